@@ -52,6 +52,11 @@ const VERBS: readonly Verb[] = [
     load: async () => (await import("./key-verbs.ts")).describeDelete,
   },
   {
+    name: "cas",
+    summary: "store a value, if another one is still there",
+    load: async () => (await import("./cas.ts")).describeCas,
+  },
+  {
     name: "batch",
     summary: "store many values",
     load: async () => (await import("./batch.ts")).describeBatch,

@@ -28,15 +28,18 @@ export interface RequestFlags extends ClusterFlags {
 
 export const BUCKET_DEFAULT = "default";
 
+export function bucketFlag(command: Command): Command {
+  return command.addOption(
+    new Option("-b, --bucket <name>", "the key's bucket")
+      .env("GRAMME_BUCKET")
+      .default(BUCKET_DEFAULT),
+  );
+}
+
 export function requestFlags(command: Command): Command {
   const levelFlag = (flags: string, description: string): Option =>
     new Option(flags, description).argParser(level);
-  return clusterFlags(command)
-    .addOption(
-      new Option("-b, --bucket <name>", "the key's bucket")
-        .env("GRAMME_BUCKET")
-        .default(BUCKET_DEFAULT),
-    )
+  return bucketFlag(clusterFlags(command))
     .addOption(
       new Option("-m, --mode <mode>", "what a put does to values it has not seen")
         .choices(["overwrite", "siblings", "lww", "merge", "cas"])

@@ -26,6 +26,7 @@ export const FLAGS: Readonly<Record<string, Shown>> = byName([
     [
       "start --tls-ca --tls-cert --tls-key --tls-clients --tls-optional",
       "put --tls-ca --tls-cert --tls-key",
+      "cas --tls-ca --tls-cert --tls-key",
       "get --tls-ca --tls-cert --tls-key",
       "delete --tls-ca --tls-cert --tls-key",
       "batch --tls-ca --tls-cert --tls-key",
@@ -333,6 +334,11 @@ export const FLAGS: Readonly<Record<string, Shown>> = byName([
     "test/end-to-end/cas",
     "cas: from the command line",
     ["put --if-version --if-absent", "delete --if-version"],
+  ],
+  [
+    "test/end-to-end/cas",
+    "cas: by value, one of several wins",
+    ["cas --expect --bucket --node --timeout --json"],
   ],
   [
     "test/end-to-end/cli-sim",

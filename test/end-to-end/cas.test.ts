@@ -108,6 +108,21 @@ test("cas: from the command line", async () => {
   assert.equal((await gramme(["delete", "lock", "--if-version", version, ...at])).code, 7);
 });
 
+test("cas: by value, one of several wins", async () => {
+  const at = ["--node", cluster.addresses[0]!, "--bucket", "seats", "--timeout", "9000", "--json"];
+  const cas = async (...words: string[]): Promise<unknown> =>
+    (await gramme(["cas", "4a", ...words, ...at])).code;
+  assert.equal(await cas("0", "--expect", ""), 7, "nothing is no empty value");
+  assert.equal(await cas("0"), 0);
+  const codes = await Promise.all(["1", "2"].map((value) => cas(value, "--expect", "0")));
+  assert.deepEqual(new Set(codes), new Set([0, 7]));
+  assert.equal(
+    await client.bucket("seats", json(), { mode: "cas" }).get("4a"),
+    codes.indexOf(0) + 1,
+  );
+  assert.equal(await cas("3"), 7);
+});
+
 test("cas: the simulator judges registers", async () => {
   const { code, stdout } = await gramme(["sim", "--cas", "--seed", "1", "--json"]);
   assert.equal(code, 0);
