@@ -8,6 +8,9 @@
  * share the cores of this machine, and a node that is started loads and compiles its code first,
  * which elsewhere happens on a machine of its own: so it is started, and waits, in a stretch that
  * is told apart. Five nodes do the same work as three with less for each.
+ *
+ * What the sharing costs, a bystander tells: another cluster on the same machine, with a light load,
+ * to which nothing is done. Where its p99 rises as well, the machine is measured and not the change.
  */
 import { execFile } from "node:child_process";
 import { mkdtempSync, rmSync } from "node:fs";
@@ -29,16 +32,18 @@ export interface ChangesResult {
   readonly racePerSecond: number;
   readonly pacePerSecond: number;
   readonly stretches: readonly Stretch[];
+  readonly bystander: readonly Stretch[];
   readonly findings: Readonly<Record<string, number>>;
   readonly loadAverage: number;
 }
 
 const KEYS = 50_000;
 const VALUE_BYTES = 1_000;
+const BYSTANDER = { keys: 2_000, perSecond: 100 };
 const RACE_IN_FLIGHT = 64;
 const WARM_UP_SECONDS = 8;
 const RACES = 3;
-const SETTLE_SECONDS = 3;
+const SETTLE_SECONDS = 10;
 const BEFORE_SECONDS = 20;
 const STARTS_WITHIN_SECONDS = 5;
 const AFTER_SECONDS = 10;
@@ -50,28 +55,37 @@ export async function benchChanges({ loadShare }: ChangesPlan): Promise<ChangesR
   const cluster = new Cluster(nodes, directory);
   const { addresses } = nodes;
   const load = await PacedLoad.start({ addresses, keys: KEYS, valueBytes: VALUE_BYTES });
-  const stretches = new Stretches();
+  const others = await startNodes(join(directory, "bystander"));
+  const beside = await PacedLoad.start({
+    addresses: others.addresses,
+    keys: BYSTANDER.keys,
+    valueBytes: VALUE_BYTES,
+  });
+  const [stretches, bystander] = [new Stretches(), new Stretches()];
   const findings: Record<string, number> = {};
   const step = async <Result>(name: string, action: () => Promise<Result>): Promise<Result> => {
-    await load.cut();
+    await Promise.all([load.cut(), beside.cut()]);
     const startedAt = performance.now();
     const result = await action();
     findings[`seconds: ${name}`] = (performance.now() - startedAt) / 1_000;
     stretches.add(name, await load.cut());
+    bystander.add(name, await beside.cut());
     return result;
   };
   try {
-    await load.race(RACE_IN_FLIGHT, WARM_UP_SECONDS);
+    for (const each of [beside, load]) await each.race(RACE_IN_FLIGHT, WARM_UP_SECONDS);
     const races: number[] = [];
     for (let race = 0; race < RACES; race++) races.push(await load.race(RACE_IN_FLIGHT, 1));
     const racePerSecond = measuredOf(races).median;
     const pacePerSecond = racePerSecond * loadShare;
     await load.pace(pacePerSecond);
+    await beside.pace(BYSTANDER.perSecond);
     await sleep(SETTLE_SECONDS * 1_000);
     await step("before", () => sleep(BEFORE_SECONDS * 1_000));
     let comers = await step("two are started", () => cluster.join(["n3", "n4"]));
     await step("three become five", () => cluster.grow(comers));
     findings["partitions of the fullest, to the mean"] = await cluster.balance();
+    findings["bytes moved, to what the new nodes hold"] = await cluster.movedShare();
     await step("five nodes", () => sleep(AFTER_SECONDS * 1_000));
     await step("five become three", () => cluster.shrink(["n1", "n4"]));
     await cluster.kill("n2");
@@ -80,10 +94,18 @@ export async function benchChanges({ loadShare }: ChangesPlan): Promise<ChangesR
     await step("all are started anew", () => cluster.restartAll());
     await step("after", () => sleep(AFTER_SECONDS * 1_000));
     const loadAverage = loadavg()[0]!;
-    return { racePerSecond, pacePerSecond, stretches: stretches.all, findings, loadAverage };
+    return {
+      racePerSecond,
+      pacePerSecond,
+      stretches: stretches.all,
+      bystander: bystander.all,
+      findings,
+      loadAverage,
+    };
   } finally {
     load.stop();
-    await cluster.stop();
+    beside.stop();
+    await Promise.all([cluster.stop(), others.stop()]);
     rmSync(directory, { recursive: true, force: true });
   }
 }
@@ -93,7 +115,8 @@ export function showChanges(result: ChangesResult): string {
   const title =
     `${Math.round(pacePerSecond)} a second, of ${Math.round(racePerSecond)}; ` +
     `load average ${loadAverage.toFixed(1)}`;
-  return [title, showStretches(stretches, findings)].join("\n");
+  const beside = ["the bystander", showStretches(result.bystander, {})];
+  return [title, showStretches(stretches, findings), ...beside].join("\n");
 }
 
 /** The processes by id; `n0` stays, and is asked. */
@@ -101,6 +124,8 @@ class Cluster {
   readonly #directory: string;
   readonly #processes: Map<string, NodeProcess> = new Map();
   readonly #asked: string;
+  /** Of those that came later. */
+  readonly #metricsAt: string[] = [];
 
   constructor({ addresses, processes }: Nodes, directory: string) {
     this.#directory = directory;
@@ -110,10 +135,12 @@ class Cluster {
 
   /** Started, and waiting to be named: answers how the layout will call them. */
   async join(ids: readonly string[]): Promise<readonly string[]> {
-    const ports = await freePorts(ids.length);
+    const ports = await freePorts(2 * ids.length);
     const comers = ids.map((id, index) => {
       const address = `127.0.0.1:${ports[index]}`;
-      const words = ["--id", id, "--listen", address, "--join", this.#asked];
+      const http = `127.0.0.1:${ports[ids.length + index]}`;
+      this.#metricsAt.push(`http://${http}/metrics`);
+      const words = ["--id", id, "--listen", address, "--join", this.#asked, "--http", http];
       const node = new NodeProcess(id, [...words, "--dir", join(this.#directory, id)]);
       // It is ready when it was named, which somebody else waits for.
       node.start().catch(() => {});
@@ -148,6 +175,15 @@ class Cluster {
       await node.stop();
       await node.start();
     }
+  }
+
+  async movedShare(): Promise<number> {
+    const pages = await Promise.all(this.#metricsAt.map(async (url) => (await fetch(url)).text()));
+    const sumOf = (name: string): number => {
+      const line = new RegExp(`^${name} (.*)`, "m");
+      return pages.reduce((sum, page) => sum + Number(line.exec(page)?.[1]), 0);
+    };
+    return sumOf("gramme_partition_filled_bytes_total") / sumOf("gramme_row_bytes");
   }
 
   async balance(): Promise<number> {
