@@ -127,6 +127,8 @@ function waitText({ node, reason, partitions }: LayoutWait): string {
       return `${node} is being brought ${count}`;
     case "erasing":
       return `${node} still erases what it once held of ${count}`;
+    case "voting":
+      return `${node} finds no majority of the voters for the next step`;
     case "giving":
       return `${node} still keeps what others need`;
   }

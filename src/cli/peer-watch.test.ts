@@ -17,6 +17,7 @@ for (const isStopping of [false, true]) {
     watch.onFact({ kind: "listening", address: SETTINGS.listen });
     watch.onFact({ kind: "members-followed", layout: firstLayout(checkSettings(SETTINGS)) });
     watch.onFact({ kind: "peer-linked", peer: nodeId("n1"), generation: 1 });
+    watch.onServing();
     watch.isStopping = isStopping;
     t.mock.timers.tick(3_000);
     write.mock.restore();

@@ -25,7 +25,7 @@ export type LayoutOrder =
   | { readonly kind: "resume" };
 
 /** Why a change does not go on. Order is the wire's: append only. */
-export const WAIT_REASONS = ["away", "behind", "filling", "erasing", "giving"] as const;
+export const WAIT_REASONS = ["away", "behind", "filling", "erasing", "giving", "voting"] as const;
 
 export interface LayoutWait {
   readonly node: NodeId;

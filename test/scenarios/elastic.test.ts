@@ -364,3 +364,16 @@ test("elastic: what voters have agreed on and lost is told by who is still stori
   }
   assert.ok(sim.layout.epoch > epoch + 1, sim.layoutWaits);
 });
+
+test("elastic: a change that lacks the votes for its next step says so", () => {
+  const sim = new Simulation({ seed: 1, nodes: 4, members: 3 });
+  sim.runFor(2_000);
+  sim.change(["n1", "n2", "n3", "n4"], "n1", () => {});
+  assert.ok(sim.runUntil(() => sim.layout.change !== undefined, { within: 5_000 }));
+  for (const voter of ["n2", "n3"]) sim.node(voter).crash();
+  sim.runFor(5_000);
+  assert.match(sim.layoutWaits, /n1 voting/);
+  for (const voter of ["n2", "n3"]) sim.node(voter).restart();
+  assert.ok(sim.runUntil(() => sim.layout.change === undefined, { within: 60_000 }));
+  assert.doesNotMatch(sim.layoutWaits, /voting/);
+});

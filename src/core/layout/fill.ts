@@ -39,6 +39,7 @@ export class Fill {
   id: number;
   readonly partition: number;
   readonly epoch: number;
+  readonly sources: Sources;
   /** Later by as long as it was paused. */
   startedAt: Instant;
   readonly #setup: FillSetup;
@@ -58,6 +59,7 @@ export class Fill {
     this.id = setup.nextId();
     this.partition = setup.partition;
     this.epoch = setup.epoch;
+    this.sources = setup.sources;
     this.startedAt = now;
     this.#setup = setup;
     this.#askAt = now;
@@ -90,8 +92,8 @@ export class Fill {
 
   /** In place of one who is away there must be half of the old owners. */
   get #isEnough(): boolean {
-    const { before, self, sources } = this.#setup;
-    if (!this.#isInstead || sources.instead.length === 0) return true;
+    const { before, self } = this.#setup;
+    if (!this.#isInstead || this.sources.instead.length === 0) return true;
     const count = this.#read.length + (before.includes(self) ? 1 : 0);
     return count >= halfOf(before);
   }
@@ -166,18 +168,18 @@ export class Fill {
   #beginReading(now: Instant): void {
     if (!this.isFenced) return;
     this.#state = "reading";
-    this.#left = [...this.#setup.sources.all];
+    this.#left = [...this.sources.all];
     this.#askAt = now;
   }
 
   /** Who has been away for long is done without, if half of the old owners are there. */
   #passOverAway(now: Instant): void {
-    const { absences, before, isUp, sources } = this.#setup;
+    const { absences, before, isUp } = this.#setup;
     const source = this.#left[0];
     if (source === undefined) return this.#readOthers();
     if (!absences.isGone(now, source)) return;
     const there = before.filter((node) => node === this.#setup.self || isUp(node));
-    if (there.length < halfOf(before) && sources.instead.length > 0) return;
+    if (there.length < halfOf(before) && this.sources.instead.length > 0) return;
     this.#without.push(source);
     this.#next();
     this.#readOthers();
@@ -196,8 +198,8 @@ export class Fill {
   /** In place of a source: everybody else who has been an owner and can be reached. */
   #readOthers(): void {
     this.#isInstead = true;
-    const { sources, isUp } = this.#setup;
-    for (const node of sources.instead) {
+    const { isUp } = this.#setup;
+    for (const node of this.sources.instead) {
       if (isUp(node) && !this.#read.includes(node) && !this.#left.includes(node)) {
         this.#left.push(node);
       }

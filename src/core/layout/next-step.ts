@@ -28,7 +28,7 @@ export interface Progress {
 /** Why a change does not go on, for an operator. */
 export interface Wait {
   readonly node: NodeId;
-  readonly reason: "away" | "behind" | "filling" | "erasing" | "giving";
+  readonly reason: "away" | "behind" | "filling" | "erasing" | "giving" | "voting";
   readonly partitions: number;
 }
 

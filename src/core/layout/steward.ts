@@ -39,6 +39,8 @@ export class Steward {
   readonly #setup: StewardSetup;
   readonly #told: Map<NodeId, Told> = new Map();
   #isProposing = false;
+  /** What it has proposed last found no majority, and it tries again. */
+  #lacksVotes = false;
   #at: Instant = NEVER;
   /** What can take a step meanwhile takes it with the next one. */
   #restsUntil: Instant = Number.NEGATIVE_INFINITY;
@@ -51,7 +53,8 @@ export class Steward {
 
   /** Why the change does not go on; of who leads it only. */
   get waits(): readonly Wait[] {
-    return this.#waits;
+    if (!this.#lacksVotes) return this.#waits;
+    return [{ node: this.#setup.self, reason: "voting", partitions: 0 }, ...this.#waits];
   }
 
   get nextDeadline(): Instant {
@@ -75,8 +78,10 @@ export class Steward {
     if (now < this.#at || this.#isProposing) return;
     this.#at = NEVER;
     this.#waits = [];
-    if (!this.#isLeading) return;
-    const next = this.#next(now);
+    const isLeading = this.#isLeading;
+    const next = isLeading ? this.#next(now) : undefined;
+    this.#lacksVotes &&= next !== undefined;
+    if (!isLeading) return;
     if (next === undefined) {
       // Members tell again and again; who is away does not.
       const late = this.#late;
@@ -155,6 +160,7 @@ export class Steward {
   #onAgreement(now: Instant, agreement: Agreement): void {
     this.#restsUntil = now + this.#setup.config.stepEveryMs;
     this.#at = this.#restsUntil;
+    this.#lacksVotes = agreement.kind !== "agreed";
     if (agreement.kind === "agreed") this.#setup.onAgreed(now, agreement.layout);
   }
 }
