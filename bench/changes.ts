@@ -9,8 +9,9 @@
  * which elsewhere happens on a machine of its own: so it is started, and waits, in a stretch that
  * is told apart. Five nodes do the same work as three with less for each.
  *
- * What the sharing costs, a bystander tells: another cluster on the same machine, with a light load,
- * to which nothing is done. Where its p99 rises as well, the machine is measured and not the change.
+ * What the sharing costs, a bystander tells: another cluster on the same machine, with a light
+ * load, to which nothing is done. Where its p99 rises as well, the machine is measured and not the
+ * change.
  */
 import { execFile } from "node:child_process";
 import { mkdtempSync, rmSync } from "node:fs";

@@ -53,7 +53,7 @@ const bundle = await rolldown({
   input: { gramme: "dist/cli/main.js", "sim-worker": "dist/cli/sim-worker.js" },
   platform: "node",
   // What few load, or what is installed beside us only for some.
-  external: ["lmdb", "classic-level", /^@(bufbuild|connectrpc)\//],
+  external: ["lmdb", "classic-level", "pino", /^@(bufbuild|connectrpc|opentelemetry)\//],
   logLevel: "warn",
   checks: { pluginTimings: false },
   plugins: [withMaps],

@@ -22,6 +22,7 @@ import type { GivenStorage } from "./host/storage-settings.ts";
 import { Turn } from "./socket/turn.ts";
 import type { CopyAsker } from "./host/copy-desk.ts";
 import { SoloLinks } from "./solo-links.ts";
+import { findTelemetry } from "./tracing/telemetry.ts";
 
 export interface SoloNode {
   readonly host: Host;
@@ -44,6 +45,7 @@ const ID = "solo";
 export async function soloNode({ config, storage, onFact }: SoloSettings): Promise<SoloNode> {
   const given = { id: ID, listen: ADDRESS, config, ...(storage === undefined ? {} : { storage }) };
   const checked = checkSettings({ ...given, clusterId: `solo-${randomUUID()}` });
+  await findTelemetry();
   const owner = { clusterId: undefined, nodeId: ID, layout: layoutLine(checked) };
   const opened =
     checked.storage === undefined ? undefined : await NodeStorage.open(checked.storage, owner);

@@ -46,7 +46,7 @@ const SUBSYSTEMS = [
 ];
 const GROUND = ["base", "causality", "ring", "storage", "crdt", "vocabulary"];
 const CORE = [...GROUND, ...SUBSYSTEMS, "wire", "caller", "identity", "node"];
-const DOORS = ["metrics", "doorway", "http", "grpc", "resp", "server"];
+const DOORS = ["metrics", "logs", "doorway", "http", "grpc", "resp", "server"];
 const SHELL = ["socket", "tls", "disk", "host", "scan", "client", "access", "overlay", ...DOORS];
 
 const LAYERS: readonly Layer[] = [
@@ -79,14 +79,16 @@ const LAYERS: readonly Layer[] = [
   // It makes sockets secure, and knows of a connection what its greeting says.
   shell("tls", [...CORE, "socket"], NODE),
   shell("disk", CORE, /^(node:|lmdb$|classic-level$)/),
-  shell("host", [...CORE, "socket", "tls", "disk"], NODE),
+  shell("tracing", CORE, /^@opentelemetry\/api$/),
+  shell("host", [...CORE, "socket", "tls", "disk", "tracing"], NODE),
   // Every door lists keys, whether it stands in the process of a node or not.
   shell("scan", CORE, NODE),
-  shell("client", [...CORE, "socket", "tls", "disk", "host", "scan"], NODE),
+  shell("client", [...CORE, "socket", "tls", "disk", "tracing", "host", "scan"], NODE),
   shell("access", [...CORE, "client", "scan"], NODE),
   shell("overlay", [...CORE, "socket", "disk", "host", "client"], NODE),
   // They count what a node notes and reports, whoever shows it.
   shell("metrics", [...CORE, "host"], NODE),
+  shell("logs", [...CORE, "host"], /^(node:|pino$)/),
   // What doors for other protocols have in common: who may come in, and what stands behind them.
   shell("doorway", [...CORE, "socket", "tls", "host", "scan", "client", "access", "overlay"], NODE),
   // Requests go in as those of a program do, by the calls of the client library.
@@ -97,7 +99,7 @@ const LAYERS: readonly Layer[] = [
     /^(node:|@bufbuild\/protobuf|@connectrpc\/connect)/,
   ),
   // Redis commands ask the store as every client does.
-  shell("resp", [...CORE, "socket", "tls", "host", "scan", "client", "access"], NODE),
+  shell("resp", [...CORE, "socket", "tls", "host", "scan", "client", "access", "doorway"], NODE),
   shell("server", [...CORE, "socket", "tls", "disk", "host", "scan"], NODE),
   shell("backup", [...CORE, "client", "scan"], NODE),
   // The table of settings takes defaults and bounds from the code that holds to them.
@@ -106,7 +108,7 @@ const LAYERS: readonly Layer[] = [
   {
     name: "door",
     path: /^src\/[^/]+\.ts$/,
-    imports: [...CORE, ...SHELL],
+    imports: [...CORE, ...SHELL, "tracing"],
     packages: NODE,
   },
 ];

@@ -10,7 +10,7 @@ import type { StoreLine } from "../client/bucket.ts";
 import { GrammeError } from "../client/gramme-error.ts";
 import { allows } from "./grant.ts";
 import { GuardedDoor } from "./guarded-door.ts";
-import { GuardedPages } from "./guarded-pages.ts";
+import { GuardedPages, refuseUnreadable } from "./guarded-pages.ts";
 import type { Token } from "./token.ts";
 import type { TokenFile } from "./token-file.ts";
 
@@ -68,5 +68,12 @@ function passOf(file: TokenFile, token: Token): Pass {
     ...line,
     door: new GuardedDoor(line.door, file, token),
     pages: line.pages && new GuardedPages(line.pages, file, token),
+    // Each key is read before it is told: a token that is taken back ends a watch there.
+    news: line.news && {
+      listen: (under, listener) => {
+        refuseUnreadable(file, token, under);
+        return line.news!.listen(under, listener);
+      },
+    },
   });
 }

@@ -20,13 +20,18 @@ export class GuardedPages implements ScanPages {
 
   async page(ask: PageAsk): Promise<KeyPage> {
     const { bucket, prefix = "" } = ask;
-    const { grants = [] } = this.#file.renewed(this.#token) ?? {};
-    if (allows(grants, "read", `${bucket}/${prefix}`)) return this.#pages.page(ask);
-    const problem = `the token ${this.#token.name} does not allow to read all of these keys`;
-    throw new GrammeError("FORBIDDEN", problem);
+    refuseUnreadable(this.#file, this.#token, `${bucket}/${prefix}`);
+    return this.#pages.page(ask);
   }
 
   cursorAt(key: Key): number {
     return this.#pages.cursorAt(key);
   }
+}
+
+/** Throws a FORBIDDEN, unless all keys that begin so may be read. */
+export function refuseUnreadable(file: TokenFile, token: Token, under: string): void {
+  if (allows(file.renewed(token)?.grants ?? [], "read", under)) return;
+  const problem = `the token ${token.name} does not allow to read all of these keys`;
+  throw new GrammeError("FORBIDDEN", problem);
 }

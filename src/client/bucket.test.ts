@@ -37,6 +37,7 @@ function bucketWith(
     updates,
     ownersOf,
     pages: undefined,
+    news: undefined,
   };
   return { bucket: new Bucket(line, "texts", text, options), door };
 }

@@ -57,6 +57,8 @@ import { runUpdate } from "./update.ts";
 import type { UserKey } from "./user-key.ts";
 import { keyIn } from "./user-key.ts";
 import { requestContext, versionOf } from "./version.ts";
+import type { NewsSource } from "./news.ts";
+import { Watch, type WatchOptions } from "./watch.ts";
 
 /** A resolver means `merge`, and `merge` needs one. */
 export type BucketOptions<V> =
@@ -80,6 +82,7 @@ export interface StoreLine extends Line {
   readonly updates: KeyQueue;
   /** Nothing where nobody can say which keys there are. */
   readonly pages: ScanPages | undefined;
+  readonly news: NewsSource | undefined;
   ownersOf(key: Key): readonly string[];
 }
 
@@ -260,6 +263,14 @@ export class Bucket<V> implements SingleKey<V> {
     return count;
   }
 
+  /** Tells of keys that are written after it has resolved, through whichever node or door. */
+  async watch({ prefix, ...reading }: WatchOptions = {}): Promise<Watch<V>> {
+    const { news } = this.#line;
+    checkOptions("get", reading);
+    if (news === undefined) throw unlisted();
+    return Watch.start(news, this, { prefix, ...reading });
+  }
+
   /** How errors and facts call this key: "bucket/key", with its bytes as characters 0 to 255. */
   fullKey(key: UserKey): string {
     return keyIn(this.name, key);
@@ -277,10 +288,7 @@ export class Bucket<V> implements SingleKey<V> {
   #scan<Item>(options: ScanOptions, read: (key: Key) => Promise<Item | typeof GONE>): Scan<Item> {
     const { pages } = this.#line;
     checkScan(options);
-    if (pages === undefined) {
-      const hint = "Open a cluster, a member or a directory: there owners list what they have";
-      throw new GrammeError("INVALID_ARGUMENT", "nobody here knows all keys", { hint });
-    }
+    if (pages === undefined) throw unlisted();
     const refuseClosed = (): void => {
       if (this.#line.isClosed) throw closed();
     };
@@ -358,4 +366,9 @@ function readDeleted(done: Done): boolean {
 
 function strange(done: Done): never {
   throw new AssertionFailure(`${done.kind} is no answer to what was asked`);
+}
+
+function unlisted(): GrammeError {
+  const hint = "Open a cluster, a member or a directory: there owners list what they have";
+  return new GrammeError("INVALID_ARGUMENT", "nobody here knows all keys", { hint });
 }

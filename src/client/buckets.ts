@@ -21,6 +21,7 @@ import { GrammeError } from "./gramme-error.ts";
 import { json } from "./json-codec.ts";
 import { KeyQueue } from "./key-queue.ts";
 import { keyIn } from "./user-key.ts";
+import { News } from "./news.ts";
 
 export const BUCKET_DEFAULT = "default";
 
@@ -69,6 +70,7 @@ export class Buckets extends Bucket<unknown> implements AsyncDisposable {
    */
   close(): Promise<void> {
     this.#line.isClosed = true;
+    this.#line.news?.close();
     this.#closing ??= this.#line.door.close();
     return this.#closing;
   }
@@ -101,12 +103,14 @@ class OpenLine implements StoreLine {
   readonly retryBudget: ShareBudget = retryBudget();
   readonly updates: KeyQueue = new KeyQueue();
   readonly pages: KeyPages | undefined;
+  readonly news: News | undefined;
   isClosed = false;
 
   constructor(door: RequestDoor, ownersOf: (key: Key) => readonly string[], rows?: RowDoor) {
     this.door = door;
     this.ownersOf = ownersOf;
     this.pages = rows === undefined ? undefined : new KeyPages(rows);
+    this.news = rows === undefined ? undefined : new News(rows);
   }
 }
 

@@ -12,7 +12,7 @@ test("an option that does not exist is refused by name", () => {
     code: "INVALID_ARGUMENT",
     message:
       "INVALID_ARGUMENT: there is no option timeout for a get. " +
-      "A get knows signal, timeoutMs, retries, consistency, session, r, pr.",
+      "A get knows signal, timeoutMs, retries, consistency, session, traceparent, r, pr.",
   });
   assert.throws(() => checkOptions("get", { w: 1 }), /no option w for a get/);
   assert.throws(() => checkOptions("put", { r: 1 }), /no option r for a put/);

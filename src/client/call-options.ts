@@ -8,6 +8,7 @@ import { type ClientRequest, type Level, TTL_MS_MAX } from "../core/requests.ts"
 import type { Context } from "./context.ts";
 import { kindOf } from "./codec.ts";
 import { GrammeError } from "./gramme-error.ts";
+import { isTraceparent } from "../core/trace-context.ts";
 
 /** So many owners, or a word that means a number of them. */
 export type OwnerCount = number | "one" | "quorum" | "all";
@@ -30,6 +31,8 @@ export interface CallOptions {
    * holds what it returns.
    */
   readonly session?: boolean | undefined;
+  /** The W3C trace that it is part of; by default that of the active span of OpenTelemetry. */
+  readonly traceparent?: string | undefined;
 }
 
 export interface GetOptions extends CallOptions {
@@ -85,7 +88,14 @@ const NONE: AnyOptions = {};
 type CallName = "get" | "put" | "delete" | "update" | "change";
 type OptionName = keyof AnyOptions;
 
-const CALL: readonly OptionName[] = ["signal", "timeoutMs", "retries", "consistency", "session"];
+const CALL: readonly OptionName[] = [
+  "signal",
+  "timeoutMs",
+  "retries",
+  "consistency",
+  "session",
+  "traceparent",
+];
 const READ: readonly OptionName[] = ["r", "pr"];
 const WRITE: readonly OptionName[] = ["w", "pw"];
 const GET: ReadonlySet<string> = new Set<OptionName>([...CALL, ...READ]);
@@ -140,7 +150,10 @@ export function checkOptions(call: CallName, options: AnyOptions | undefined): A
   if (session !== undefined && typeof session !== "boolean") {
     throw invalid("session", "true or false", session);
   }
-  const { ttlMs, ifAbsent, ifVersion } = options;
+  const { ttlMs, ifAbsent, ifVersion, traceparent } = options;
+  if (traceparent !== undefined && !isTraceparent(traceparent)) {
+    throw invalid("traceparent", "as the W3C writes it", traceparent);
+  }
   if (ifAbsent !== undefined && typeof ifAbsent !== "boolean") {
     throw invalid("ifAbsent", "true or false", ifAbsent);
   }

@@ -18,6 +18,7 @@ import type { AnyOptions } from "./call-options.ts";
 import { RETRIES_DEFAULT } from "./call-options.ts";
 import type { RequestDoor } from "./door.ts";
 import { errorOf, GrammeError } from "./gramme-error.ts";
+import { activeTraceparent } from "../tracing/telemetry.ts";
 
 /** How a request ended that did not fail. */
 export type Done = Exclude<DoorOutcome, DoorFailed>;
@@ -54,7 +55,8 @@ export class Call<T> {
 
   constructor(line: Line, request: ClientRequest, options: AnyOptions, caller: Caller<T>) {
     this.#line = line;
-    this.#request = request;
+    const traceparent = options.traceparent ?? activeTraceparent();
+    this.#request = traceparent === undefined ? request : { ...request, traceparent };
     this.#caller = caller;
     this.#retriesMax = options.retries ?? RETRIES_DEFAULT;
     this.#deadlineAt = request.timeoutMs === 0 ? Infinity : performance.now() + request.timeoutMs;

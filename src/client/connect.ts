@@ -9,6 +9,7 @@ import { checkRemoteOptions } from "./remote-bounds.ts";
 import { RemoteClient } from "./remote-client.ts";
 import type { RemoteOptions } from "./remote-options.ts";
 import { Store } from "./store.ts";
+import { findTelemetry } from "../tracing/telemetry.ts";
 
 /**
  * Resolves when one of the addresses, "host:port", has told who the members are; the others are
@@ -23,6 +24,7 @@ export async function connect(
     throw new GrammeError("INVALID_ARGUMENT", "no address of the cluster is given", { hint });
   }
   checkRemoteOptions(options);
+  await findTelemetry();
   const client = await remoteClient(cluster, options);
   return new Store({ door: client, rows: client, status: () => statuses(client) });
 }

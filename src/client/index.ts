@@ -15,6 +15,7 @@ export type { MemberSet } from "./collections/member-set.ts";
 export type { OrderOptions, SortedSet } from "./collections/sorted-set.ts";
 export type { Bucket, BucketOptions, Entry } from "./bucket.ts";
 export type { Scan, ScanOptions } from "./scan.ts";
+export type { Watch, WatchEvent, WatchOptions } from "./watch.ts";
 export type { Siblings, Stored, Versioned } from "./single-key.ts";
 export type { BatchItem, BatchResult } from "./batch.ts";
 export type { Change } from "./update.ts";

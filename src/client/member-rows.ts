@@ -13,10 +13,13 @@ import { ConnectError } from "./connect-error.ts";
 import { inTime } from "./in-time.ts";
 import { RemoteClient } from "./remote-client.ts";
 import type { StoreRows } from "./store.ts";
+import type { Plant } from "../socket/turn-socket.ts";
 
 /** The node in this process: `RunningNode`. */
 export interface OwnRows {
   readonly host: { readonly id: NodeId };
+  /** It shows others its own certificate. */
+  readonly plant?: Plant;
   /** With addresses that can be dialled. */
   layout(): Layout;
   copy(ask: CopyAsk, asker: { tell(answer: CopyAnswer): void }): void;
@@ -80,7 +83,8 @@ export class MemberRows implements StoreRows {
     const { nodes, clusterId } = this.#own.layout();
     const others = nodes.filter(({ id, address }) => id !== this.#own.host.id && address !== "");
     const addresses = others.map(({ address }) => address);
-    const connecting = RemoteClient.connect(addresses, { clusterId, connectTimeoutMs });
+    const options = { clusterId, connectTimeoutMs };
+    const connecting = RemoteClient.connect(addresses, options, this.#own.plant?.security);
     this.#others = connecting;
     // The next one tries again.
     connecting.catch(() => (this.#others = undefined));

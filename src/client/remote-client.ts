@@ -97,9 +97,10 @@ export class RemoteClient implements Door, PoolOwner, PendingOwner, Timed, TurnT
   static async connect(
     addresses: readonly string[],
     options: Partial<RemoteOptions> = {},
+    ofNode?: Plant["security"],
   ): Promise<RemoteClient> {
     const seeds = addresses.map(seedOf);
-    const security = options.tls && (await clientSecurity(options.tls));
+    const security = options.tls ? await clientSecurity(options.tls) : ofNode;
     const plant = { turn: new Turn(), pool: new WriterPool(), ...(security && { security }) };
     const client = new RemoteClient(seeds, { ...DEFAULT_REMOTE_OPTIONS, ...options }, plant);
     await client.#start();
@@ -168,7 +169,7 @@ export class RemoteClient implements Door, PoolOwner, PendingOwner, Timed, TurnT
       connection.askCopy(question, settle),
     );
     if (answer === undefined) return untold(connection, timeoutMs);
-    const isBehind = answer.kind === "copy-refused" && this.#cache.isBehind(answer.epoch);
+    const isBehind = "epoch" in answer && this.#cache.isBehind(answer.epoch);
     if (isBehind || (answer.kind === "join-told" && answer.results.includes("stale-epoch"))) {
       connection.askLayout();
     }

@@ -80,12 +80,19 @@ export type Fact =
       readonly elapsedMs: number;
     }
   | { readonly kind: "siblings-seen"; readonly key: Key; readonly count: number }
-  | {
-      readonly kind: "request-finished";
-      readonly operation: Operation;
-      readonly outcome: "found" | "not-found" | "stored" | "deleted" | "shown" | FailureCode;
-      readonly elapsedMs: number;
-      /** Owners that had to answer, of so many; 0 of 0 when it was refused before that. */
-      readonly needed: number;
-      readonly owners: number;
-    };
+  | RequestFinished;
+
+export interface RequestFinished {
+  readonly kind: "request-finished";
+  readonly operation: Operation;
+  readonly key: Key;
+  readonly outcome: "found" | "not-found" | "stored" | "deleted" | "shown" | FailureCode;
+  readonly elapsedMs: number;
+  /** Owners that had to answer, of so many; 0 of 0 when it was refused before that. */
+  readonly needed: number;
+  readonly owners: number;
+  /** Another node was to coordinate it, and tells of it too. */
+  readonly isSentOn: boolean;
+  /** Empty when it is part of no trace. */
+  readonly traceparent: string;
+}

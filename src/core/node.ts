@@ -36,6 +36,7 @@ import { layoutTold, memberTalk, pong, refused, written } from "./messages.ts";
 import type { Purge, PurgeReport } from "./purge/purge.ts";
 import { PURGE_TOKENS_MIN } from "./purge/witness.ts";
 import type { RepairOrder, RepairReport } from "./repair-orders.ts";
+import type { MerkleTree } from "./repair/merkle-tree.ts";
 import type { Repair } from "./repair/repair.ts";
 import { Replica } from "./replica/replica.ts";
 import { mayBeOverRow } from "./replica/row.ts";
@@ -174,6 +175,10 @@ export class Node {
   /** Sums of the rows as they are now, to be kept with them over a clean stop. */
   trees(): Uint8Array | undefined {
     return this.#repair.snapshot();
+  }
+
+  tree(partition: number): MerkleTree | undefined {
+    return this.#repair.tree(partition);
   }
 
   /** The node is about to stop in order: others need not find out for themselves. */
@@ -354,19 +359,14 @@ export class Node {
     return this.#coordinator.openCount + this.#comings.unawareCount;
   }
 
-  /**
-   * A write of this replica is durable (or there was no room for it): tell whoever waits for it.
-   */
+  /** A write of this replica is durable, or found no room: tell whoever waits for it. */
   onStored(now: Instant, to: NodeId, id: number, answer: DiskAnswer): void {
     const isOwn = to === this.id;
     if (answer === "full") {
       if (isOwn) this.#onRefused(now, this.id, id, "full");
       else this.#effects.send(to, refused(id, "full", this.layout.epoch));
-    } else if (isOwn) {
-      this.#onWritten(now, this.id, id);
-    } else {
-      this.#effects.send(to, written(id));
-    }
+    } else if (isOwn) this.#onWritten(now, this.id, id);
+    else this.#effects.send(to, written(id));
   }
 
   #makeLayouts(setup: NodeSetup): ClusterLayout {

@@ -82,6 +82,12 @@ export const FAILURE_CODES = [
 
 export type FailureCode = (typeof FAILURE_CODES)[number];
 
+const FAILURES: ReadonlySet<string> = new Set(FAILURE_CODES);
+
+export function isFailureCode(word: string): word is FailureCode {
+  return FAILURES.has(word);
+}
+
 export interface Failed {
   readonly kind: "failed";
   readonly code: FailureCode;

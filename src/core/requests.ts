@@ -64,6 +64,8 @@ export interface ClientRequest {
   readonly ttlMs: number;
   /** Sent on by a node that does not own the key. It is never sent on again. */
   readonly forwarded: boolean;
+  /** See `trace-context.ts`; empty for none. */
+  readonly traceparent: string;
 }
 
 /** A century: what lives longer need not expire. */
@@ -88,6 +90,7 @@ export function clientRequest(given: Given): ClientRequest {
     wallMs: given.wallMs ?? 0,
     ttlMs: given.ttlMs ?? 0,
     forwarded: given.forwarded ?? false,
+    traceparent: given.traceparent ?? "",
   };
 }
 
@@ -112,5 +115,6 @@ export function withEnvelope(
     wallMs: envelope.wallMs,
     ttlMs: request.ttlMs,
     forwarded: envelope.forwarded,
+    traceparent: request.traceparent,
   };
 }

@@ -19,6 +19,7 @@ import type { Traffic } from "../host/traffic.ts";
 import type { OverlayHost } from "../overlay/overlay-host.ts";
 import { KeyPages } from "../scan/key-pages.ts";
 import { Readiness } from "./readiness.ts";
+import { News } from "../client/news.ts";
 
 /** A running node, as `startNode` answers it, or one that is alone. */
 export interface ServedNode extends OwnRows {
@@ -47,14 +48,16 @@ export class Backstage {
     this.#node = node;
     this.#rows = new MemberRows(node);
     const ownersOf: StoreLine["ownersOf"] = (key) => host.layout().ownersOf(key);
-    this.#line = lineTo({ door: host, ownersOf, pages: new KeyPages(this.#rows) });
+    const news = new News(this.#rows);
+    this.readiness.leaving.addEventListener("abort", () => news.close());
+    this.#line = lineTo({ door: host, ownersOf, pages: new KeyPages(this.#rows), news });
     this.readiness.serve(host);
   }
 
   serveOverlay(overlay: OverlayHost): void {
     this.#overlay = overlay;
     const ownersOf: StoreLine["ownersOf"] = (key) => overlay.closestTo(key);
-    this.#line = lineTo({ door: overlay, ownersOf, pages: undefined });
+    this.#line = lineTo({ door: overlay, ownersOf, pages: undefined, news: undefined });
     this.readiness.serve(undefined);
   }
 
@@ -92,6 +95,6 @@ export class Backstage {
   }
 }
 
-function lineTo(way: Pick<StoreLine, "door" | "ownersOf" | "pages">): StoreLine {
+function lineTo(way: Pick<StoreLine, "door" | "ownersOf" | "pages" | "news">): StoreLine {
   return { ...way, retryBudget: retryBudget(), updates: new KeyQueue(), isClosed: false };
 }

@@ -7,7 +7,7 @@
  * many requests open, or too many bytes of answers not taken, we stop reading from it, and TCP
  * tells it to wait. Requests of the chunk that was being read are held back until a write has left.
  */
-import type { Asker } from "./host.ts";
+import type { Asker } from "./open-request.ts";
 import type { ClientRequest } from "../core/requests.ts";
 import { withEnvelope } from "../core/requests.ts";
 import type { CopyAsker } from "./copy-desk.ts";
@@ -123,8 +123,8 @@ export class ClientConnection implements FrameHandler, Asker, CopyAsker {
     if (!this.frames.isOpen) return;
     const { clientOutboundBytesMax } = this.#server.limits;
     const isFull = this.frames.outboundBytes >= clientOutboundBytesMax;
-    // Who does not read is told to ask again: rows are long, and so are lists of keys.
-    const isLong = told.kind === "rows-told" || told.kind === "register-keys-told";
+    // Who does not read is told to ask again: rows are long, and so are lists of keys and news.
+    const isLong = told.kind !== "join-told" && told.kind !== "copy-refused";
     encodeCopy(this.frames.writer, isLong && isFull ? this.#busy(told.id) : told);
     this.#pauseWhenFull();
   }

@@ -5,6 +5,7 @@
  *     rows-ask, keys-ask ─▶ waits ─▶ a slice, then a rest ─▶ rows-told
  *     join-ask ─▶ node.receive(write), one for each record ─▶ durable ─▶ join-told
  *     register-keys-ask ─▶ waits ─▶ node.receive(registers-ask), then a rest ─▶ register-keys-told
+ *     news-ask ─▶ news-board.ts ─▶ news-told
  *
  * Reading takes little of a turn, and a ninth of the time while clients are served, or less when
  * they have to wait, however much is asked for at once: so requests go on beside it.
@@ -42,6 +43,7 @@ import { DAMAGED_KEYS_MAX } from "../core/wire/copy-codec.ts";
 import type { Host } from "./host.ts";
 import { RowPositions } from "./row-position.ts";
 import { type RowTelling, tellingOf } from "./row-telling.ts";
+import { NewsBoard } from "./news-board.ts";
 
 /** Who the node believes to have sent the records: no node has such an id. */
 export const COPIER: NodeId = "(copier)" as NodeId;
@@ -84,6 +86,7 @@ interface JoiningRecord {
 }
 
 export class CopyDesk {
+  readonly news: NewsBoard;
   readonly #host: Host;
   readonly #positions: RowPositions = new RowPositions();
   readonly #waiting: WaitingAsk[] = [];
@@ -97,10 +100,15 @@ export class CopyDesk {
 
   constructor(host: Host) {
     this.#host = host;
+    this.news = new NewsBoard(host);
   }
 
   ask(ask: CopyAsk, asker: CopyAsker): void {
     if (ask.kind === "join-ask") return this.#join(ask, asker);
+    if (ask.kind === "news-ask") {
+      if (this.news.isFull) return this.#refuse(ask, asker, "busy");
+      return this.news.ask(ask, (told) => asker.tell(told));
+    }
     if (!this.#hasRoomFor(asker)) return this.#refuse(ask, asker, "busy");
     this.#waiting.push({ ask, asker });
     this.#schedule();

@@ -35,7 +35,7 @@ import type { NodeId } from "../core/ring/node-id.ts";
 import type { LoadReport } from "../core/load/load.ts";
 import type { PurgeReport } from "../core/purge/purge.ts";
 import type { NodeSetup } from "../core/node-setup.ts";
-import type { Operation, ClientRequest } from "../core/requests.ts";
+import type { ClientRequest } from "../core/requests.ts";
 import type { Outcome } from "../core/outcomes.ts";
 import type { RepairOrder, RepairReport } from "../core/repair-orders.ts";
 import type { Turn, TurnTask } from "../socket/turn.ts";
@@ -53,6 +53,10 @@ import type { IdentityKeeper } from "./identity-keeper.ts";
 import { Drain } from "../socket/drain.ts";
 import { throwLater } from "../socket/throw-later.ts";
 import { onlyReads, withEnvelope } from "../core/requests.ts";
+import type { MerkleTree } from "../core/repair/merkle-tree.ts";
+import { recordSpan } from "../tracing/telemetry.ts";
+import type { Asker, OpenRequest, Settle } from "./open-request.ts";
+import { RequestTally } from "./request-tally.ts";
 
 /** Numbers of requests stay small integers, which V8 does not box. */
 const REQUEST_ID_END = 2 ** 30;
@@ -84,27 +88,6 @@ export interface Links {
   abort(): void;
 }
 
-export type Settle = (outcome: Outcome) => void;
-
-/**
- * Who asked for somebody else: the number is the asker's own. Called while the node runs, so it
- * only records.
- */
-export interface Asker {
-  settle(askId: number, outcome: Outcome): void;
-}
-
-/**
- * A request that the node has and has not answered. Either an asker waits for it or a settle
- * function.
- */
-interface OpenRequest {
-  readonly operation: Operation;
-  readonly asker: Asker | undefined;
-  readonly askId: number;
-  readonly settle: Settle | undefined;
-}
-
 /**
  * In this process a request is `submit`ted: the face of `client/door.ts`, where the order of the
  * layers lets none name it.
@@ -113,6 +96,7 @@ export class Host implements Effects, EngineEvents, TurnTask {
   readonly id: NodeId;
   readonly generation: number;
   readonly startedAt: number = performance.now();
+  readonly requests: RequestTally = new RequestTally();
   readonly #node: Node;
   readonly #engine: Engine;
   readonly #keeper: IdentityKeeper | undefined;
@@ -214,6 +198,11 @@ export class Host implements Effects, EngineEvents, TurnTask {
   row(key: Key): RowRead {
     if (this.#end !== undefined) return undefined;
     return this.#engine.get(this.#node.layout.partitioner.of(key), key);
+  }
+
+  /** The sums by which anti-entropy compares a partition; nothing while they are being made. */
+  tree(partition: number): MerkleTree | undefined {
+    return this.#asked(() => this.#node.tree(partition));
   }
 
   get openRequests(): number {
@@ -341,6 +330,10 @@ export class Host implements Effects, EngineEvents, TurnTask {
   }
 
   note(fact: HostFact): void {
+    if (fact.kind === "request-finished") {
+      this.requests.add(fact);
+      recordSpan(this.id, fact);
+    }
     for (const listener of this.#factListeners) listener(fact);
   }
 

@@ -10,6 +10,7 @@ import type { EngineKind, SyncKind } from "../disk/storage-settings.ts";
 import type { LaneName } from "./outbound-lanes.ts";
 import type { MovesStatus } from "./last-moves.ts";
 import type { PeerState } from "./peer.ts";
+import type { RequestsStatus } from "./request-tally.ts";
 
 export interface PeerStatus {
   readonly id: string;
@@ -67,6 +68,10 @@ export interface NodeStatus {
   /** Of keys and rows together, without the engine's own structures. */
   readonly bytes: number;
   readonly openRequests: number;
+  readonly requests: RequestsStatus;
+  /** Of its process. */
+  readonly cpuMs: number;
+  readonly residentBytes: number;
   /** What is kept for owners that could not be reached: one for each key and owner. */
   readonly hints: number;
   readonly repair: RepairStatus;

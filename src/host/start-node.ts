@@ -28,6 +28,8 @@ import { statusDocument } from "./status-document.ts";
 import { TcpTransport } from "./tcp-transport.ts";
 import type { Traffic } from "./traffic.ts";
 import { securityOf } from "./tls-settings.ts";
+import { findTelemetry } from "../tracing/telemetry.ts";
+import type { NewsBoard } from "./news-board.ts";
 
 export interface RunningNode {
   /** The way to the cluster for this process: it has the face of `client/door.ts`. */
@@ -36,6 +38,7 @@ export interface RunningNode {
   readonly address: string;
   /** Its rows, for who lists or copies them. */
   copy(ask: CopyAsk, asker: CopyAsker): void;
+  readonly news: NewsBoard;
   readonly settings: CheckedSettings;
   /** What its sockets share, also with those of other doors beside it. */
   readonly plant: Plant;
@@ -76,6 +79,7 @@ export async function startNode(
   const { limits, id } = settings;
   // What cannot be placed is refused before anything is open.
   firstLayout(settings);
+  await findTelemetry();
   const security = securityOf(settings, (fact) => options.onFact?.(fact));
   const plant: Plant = { turn: new Turn(), pool: new WriterPool(), ...(security && { security }) };
   const listener = new Listener(plant, limits.greetingTimeoutMs);
@@ -120,6 +124,7 @@ export async function startNode(
     host,
     address,
     copy: (ask, asker) => transport.copy(ask, asker),
+    news: transport.news,
     settings,
     plant,
     status: () => statusOf(transport.peerStatuses()),

@@ -22,6 +22,7 @@ export function statusDocument(
   const layout = host.layout();
   const { keys, bytes } = host.stats();
   const { pairs, proven, oldestMs } = host.repair(LOOK);
+  const { user, system } = process.cpuUsage();
   return {
     id: host.id,
     address,
@@ -36,6 +37,9 @@ export function statusDocument(
     keys,
     bytes,
     openRequests: host.openRequests,
+    requests: host.requests.status(),
+    cpuMs: Math.round((user + system) / 1_000),
+    residentBytes: process.memoryUsage.rss(),
     hints: host.hints({ kind: "list" }).targets.reduce((sum, target) => sum + target.keys, 0),
     repair: { pairs, proven, oldestProofMs: oldestMs ?? null },
     load: host.load(),

@@ -13,7 +13,9 @@
 import type { LookupFunction } from "node:net";
 import type { ClientRequest } from "../core/requests.ts";
 import type { FrameSocket, Plant } from "../socket/frame-socket.ts";
-import type { Asker, Host, Links } from "./host.ts";
+import type { Host, Links } from "./host.ts";
+import type { NewsBoard } from "./news-board.ts";
+import type { Asker } from "./open-request.ts";
 import type { CopyAsk } from "../core/wire/copy-codec.ts";
 import type { Greeting } from "../core/wire/greeting.ts";
 import type { HintOrder, HintReport } from "../core/hint-orders.ts";
@@ -108,6 +110,10 @@ export class TcpTransport implements Links, PeerOwner, ListenerOwner, SearchOwne
     const everyMs = this.limits.peerSilenceMs / CHECKS_PER_SILENCE;
     this.#checkedAt = performance.now();
     this.#silenceTimer = setInterval(() => this.#checkSilence(everyMs), everyMs);
+  }
+
+  get news(): NewsBoard {
+    return this.#copies.news;
   }
 
   // Links

@@ -33,6 +33,7 @@ test("forward: goes to one owner, home first, with the time that is left and all
     pw: "all",
     session: true,
     ttlMs: 900,
+    traceparent: `00-${"1".repeat(32)}-${"2".repeat(16)}-01`,
   } as const;
   cluster.ask("x", { operation: "put", timeoutMs: 700, wallMs: 42, ...given });
   const asks = cluster.waiting({ kind: "ask" });

@@ -198,3 +198,16 @@ test("facts", async () => {
   await observed.put("k", 1);
   assert.equal(counts.get("request-finished"), 1);
 });
+
+test("watches", async () => {
+  await using db = await open({ memory: true });
+  const prices = new Map<unknown, unknown>();
+  using watch = await db.watch({ prefix: "price:" });
+  await db.put("price:tea", 3);
+  for await (const event of watch) {
+    if (event.type === "gap") prices.clear();
+    else prices.set(event.key, event.value);
+    break;
+  }
+  assert.deepEqual([...prices], [["price:tea", 3]]);
+});

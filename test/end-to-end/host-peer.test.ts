@@ -12,7 +12,7 @@ import { read, refused, repair, repairTalk, same, write, written } from "#src/co
 import { probeNack } from "#src/core/membership-messages.ts";
 import { failed } from "#src/core/outcomes.ts";
 import { type ClientRequest, clientRequest } from "#src/core/requests.ts";
-import type { Settle } from "#src/host/host.ts";
+import type { Settle } from "#src/host/open-request.ts";
 import { keyOf } from "#src/core/ring/key.ts";
 import { nodeId } from "#src/core/ring/node-id.ts";
 import { FRAME_KIND } from "#src/core/wire/frame-kind.ts";

@@ -415,14 +415,17 @@ export class Coordinator implements Desk {
   }
 
   #refuse(request: ClientRequest, asker: NodeId | undefined, outcome: Failed): void {
-    const { operation } = request;
+    const { operation, key, traceparent } = request;
     this.effects.note({
       kind: "request-finished",
       operation,
+      key,
       outcome: outcome.code,
       elapsedMs: 0,
       needed: 0,
       owners: 0,
+      isSentOn: false,
+      traceparent,
     });
     if (asker === undefined) this.effects.reply(request.id, outcome);
     else this.effects.send(asker, answer(request.id, outcome));

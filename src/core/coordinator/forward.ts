@@ -41,6 +41,10 @@ export class ForwardOperation extends Operation {
   #refusal: Outcome | undefined = undefined;
   #isAbandoned = false;
 
+  protected override get isSentOn(): boolean {
+    return true;
+  }
+
   start(now: Instant): void {
     this.#askNext(now);
   }

@@ -134,6 +134,10 @@ export abstract class Operation implements Timed {
     return this.#isAnswered;
   }
 
+  protected get isSentOn(): boolean {
+    return false;
+  }
+
   get isClosed(): boolean {
     return this.#isClosed;
   }
@@ -151,10 +155,13 @@ export abstract class Operation implements Timed {
     effects.note({
       kind: "request-finished",
       operation: request.operation,
+      key: request.key,
       outcome: outcome.kind === "failed" ? outcome.code : outcome.kind,
       elapsedMs: now - startedAt,
       needed: neededBy(this.admitted),
       owners: owners.length,
+      isSentOn: this.isSentOn,
+      traceparent: request.traceparent,
     });
     if (asker === undefined) effects.reply(request.id, outcome);
     else effects.send(asker, answer(request.id, outcome));

@@ -13,6 +13,7 @@
  *     4 live     until varint                   0: for ever
  *     5 last     ms varint                      the same from now on, by the coordinator's clock
  *     6 only     when u8                        the steps behind it, if the key is there, or not
+ *     7 still    seen                           the same, if the parts that they name are as seen
  */
 import { ByteReader, ByteWriter } from "../base/bytes.ts";
 import { type Shape, SHAPES } from "./shape.ts";
@@ -39,7 +40,9 @@ export type Step =
   | { readonly kind: "clear" }
   | { readonly kind: "live"; readonly untilMs: number }
   | { readonly kind: "last"; readonly ms: number }
-  | { readonly kind: "only"; readonly when: Condition };
+  | { readonly kind: "only"; readonly when: Condition }
+  /** `seen` is the `markOf` the parts. */
+  | { readonly kind: "still"; readonly seen: Uint8Array };
 
 export interface Change {
   /** What the key has to hold, if it holds anything; undefined when that does not matter. */
@@ -56,7 +59,18 @@ const KINDS = [
   "live",
   "last",
   "only",
+  "still",
 ] as const satisfies readonly Step["kind"][];
+
+/** The parts that the steps name; undefined when one of them is about the whole key. */
+export function pathsOf(steps: readonly Step[]): readonly string[] | undefined {
+  const paths: string[] = [];
+  for (const step of steps) {
+    if ("path" in step) paths.push(step.path);
+    else if (step.kind !== "still") return undefined;
+  }
+  return paths;
+}
 
 export function encodeChange({ shape, steps }: Change): Uint8Array {
   const writer = new ByteWriter();
@@ -76,6 +90,7 @@ export function encodeChange({ shape, steps }: Change): Uint8Array {
     else if (step.kind === "live") writer.varint(step.untilMs);
     else if (step.kind === "last") writer.varint(step.ms);
     else if (step.kind === "only") writer.u8(CONDITIONS.indexOf(step.when));
+    else if (step.kind === "still") writer.blob(step.seen);
   }
   return writer.finish();
 }
@@ -121,6 +136,8 @@ function readStep(reader: ByteReader): Step | undefined {
       const when = CONDITIONS[reader.u8()];
       return when === undefined ? undefined : { kind: "only", when };
     }
+    case "still":
+      return { kind: "still", seen: reader.blob() };
     default:
       return undefined;
   }

@@ -7,6 +7,7 @@
  *
  * It covers exactly the dots that it replaces, so whatever others write elsewhere in the key stays.
  */
+import { bytesEqual } from "../base/bytes.ts";
 import type { Actor } from "../causality/actor.ts";
 import { contextOf, joinContexts } from "../causality/context.ts";
 import { chainOf, countIn, countPayload, numberIn, resetsOfOthers } from "../causality/count.ts";
@@ -33,8 +34,8 @@ import {
   registerValue,
   siblingsOf,
 } from "../causality/register.ts";
-import type { Change, Condition, Step } from "./change.ts";
-import { partsOf } from "./look.ts";
+import { type Change, type Condition, pathsOf, type Step } from "./change.ts";
+import { markOf, partsOf } from "./look.ts";
 import { type Shape, shapeOf, shapeOfPath, wrongShape } from "./shape.ts";
 
 /** Who makes the change, and from which dot on. */
@@ -64,16 +65,16 @@ export function changedBy(
 ): Changed | Unchangeable {
   const detail = wrongShape(record, shape, author.wallMs);
   if (detail !== undefined) return { code: "WRONG_TYPE", detail };
+  const before = partsOf(record, pathsOf(steps), author.wallMs);
   const writing = new Writing(record, author);
   if (shape !== undefined) writing.coverHidden(shape);
   for (const step of steps) {
     if (step.kind === "only" && !isMet(step.when, record, author.wallMs)) break;
+    if (step.kind === "still" && !bytesEqual(step.seen, markOf(before))) break;
     const problem = writing.take(step);
     if (problem !== undefined) return problem;
   }
-  const isNamed = steps.every((step) => "path" in step);
-  const paths = isNamed ? steps.map((step) => ("path" in step ? step.path : "")) : undefined;
-  return { delta: writing.delta(), before: partsOf(record, paths, author.wallMs) };
+  return { delta: writing.delta(), before };
 }
 
 function isMet(when: Condition, record: Record, wallMs: number): boolean {
@@ -126,6 +127,7 @@ class Writing {
       case "last":
         return this.#live(this.#author.wallMs + step.ms);
       case "only":
+      case "still":
         return undefined;
     }
   }

@@ -8,6 +8,8 @@ import { LIFE, Record } from "../causality/record.ts";
 import { isExpired, isOver } from "../causality/register.ts";
 import { readShape, writeShape } from "./change.ts";
 import type { Shape } from "./shape.ts";
+import { contextOf } from "../causality/context.ts";
+import { encodeRecord } from "../causality/record-codec.ts";
 
 export interface Look {
   /** What the key has to hold, if it holds anything; undefined when that does not matter. */
@@ -54,4 +56,9 @@ export function partsOf(
     }),
     record.resets.filter(({ path }) => isWanted(path)),
   );
+}
+
+/** The same bytes for the same parts, and others when one was written, added or removed. */
+export function markOf({ dots }: Record): Uint8Array {
+  return encodeRecord(new Record(contextOf(dots), []));
 }

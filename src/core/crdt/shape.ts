@@ -5,6 +5,7 @@
  *     hash          "f" + field            each as a text
  *     set           "m" + member           with an empty value
  *     sorted set    "s" + member           its score
+ *     list          "l" + place            an element; places sort as bytes do
  *
  * Nobody says what a key holds: it is what its parts are. Who writes at the same time may leave two
  * shapes in one record. Then the first in this list is the one that shows, everywhere, and the next
@@ -15,7 +16,7 @@ import type { Record } from "../causality/record.ts";
 import { LIFE } from "../causality/record.ts";
 
 /** Order is the wire's, and that in which they show: append only. */
-export const SHAPES = ["text", "hash", "set", "sorted-set"] as const;
+export const SHAPES = ["text", "hash", "set", "sorted-set", "list"] as const;
 export type Shape = (typeof SHAPES)[number];
 
 const PREFIXES: Readonly<{ [Each in Shape]: string }> = {
@@ -23,6 +24,7 @@ const PREFIXES: Readonly<{ [Each in Shape]: string }> = {
   hash: "f",
   set: "m",
   "sorted-set": "s",
+  list: "l",
 };
 
 /** `name` is a binary string: a field, a member; empty for a text. */

@@ -1,6 +1,6 @@
 /**
  * What a backup, a restore and a scan ask of a node over a client's connection. The core never sees
- * these: the host answers.
+ * these: the host answers. What a watch asks goes the same way: `news-codec.ts`.
  *
  *     rows-ask            │ id u64 │ epoch │ partition u16 │ bytesMax │ position bytes │
  *     keys-ask            │ id u64 │ epoch │ partition u16 │ kept u8 │ position, under bytes │
@@ -27,6 +27,8 @@ import { readBytes } from "./field-codec.ts";
 import { FRAME_KIND } from "./frame-kind.ts";
 import { beginFrame, endFrame } from "./frame.ts";
 import { readKey, writeKey } from "./key-codec.ts";
+import type { NewsAsk, NewsTold } from "./news-codec.ts";
+import { decodeNewsAsk, decodeNewsTold, encodeNewsAsk, encodeNewsTold } from "./news-codec.ts";
 
 /** A key and its encoded record. */
 export interface KeyRecord {
@@ -129,15 +131,16 @@ export interface CopyRefused {
   readonly epoch: number;
 }
 
-export type CopyAsk = RowsAsk | KeysAsk | JoinAsk | RegisterKeysAsk;
-export type CopyAnswer = RowsTold | JoinTold | RegisterKeysTold | CopyRefused;
+export type CopyAsk = RowsAsk | KeysAsk | JoinAsk | RegisterKeysAsk | NewsAsk;
+export type CopyAnswer = RowsTold | JoinTold | RegisterKeysTold | NewsTold | CopyRefused;
 
 /** A question without its number. */
 export type CopyQuestion =
   | Omit<RowsAsk, "id">
   | Omit<KeysAsk, "id">
   | Omit<JoinAsk, "id">
-  | Omit<RegisterKeysAsk, "id">;
+  | Omit<RegisterKeysAsk, "id">
+  | Omit<NewsAsk, "id">;
 
 /** As long as a key may be. */
 const UNDER_BYTES_MAX: number = BUCKET_LENGTH_MAX + 1 + USER_KEY_BYTES_MAX;
@@ -168,6 +171,10 @@ export function encodeCopy(writer: ByteWriter, frame: CopyAsk | CopyAnswer): voi
       return encodeRegisterKeysAsk(writer, frame);
     case "register-keys-told":
       return encodeRegisterKeysTold(writer, frame);
+    case "news-ask":
+      return encodeNewsAsk(writer, frame);
+    case "news-told":
+      return encodeNewsTold(writer, frame);
     case "copy-refused":
       return encodeCopyRefused(writer, frame);
     default:
@@ -186,6 +193,7 @@ export function decodeCopyAsk(
   if (kind === FRAME_KIND.rowsAsk) return decodeRowsAsk(reader);
   if (kind === FRAME_KIND.keysAsk) return decodeKeysAsk(reader);
   if (kind === FRAME_KIND.registerKeysAsk) return decodeRegisterKeysAsk(reader);
+  if (kind === FRAME_KIND.newsAsk) return decodeNewsAsk(reader);
   return kind === FRAME_KIND.joinAsk ? decodeJoinAsk(reader) : undefined;
 }
 
@@ -200,6 +208,7 @@ export function decodeCopyAnswer(
   if (kind === FRAME_KIND.rowsTold) return decodeRowsTold(reader);
   if (kind === FRAME_KIND.joinTold) return decodeJoinTold(reader);
   if (kind === FRAME_KIND.registerKeysTold) return decodeRegisterKeysTold(reader);
+  if (kind === FRAME_KIND.newsTold) return decodeNewsTold(reader);
   return kind === FRAME_KIND.copyRefused ? decodeCopyRefused(reader) : undefined;
 }
 

@@ -54,6 +54,8 @@ export const FRAME_KIND = {
   votesAsk: 79,
   votesTold: 80,
   keysAsk: 81,
+  newsAsk: 82,
+  newsTold: 83,
 } as const;
 
 export type FrameKind = (typeof FRAME_KIND)[keyof typeof FRAME_KIND];

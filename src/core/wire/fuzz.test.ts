@@ -200,6 +200,8 @@ const AGAIN: Readonly<Record<keyof typeof FRAME_KIND, Again>> = {
   },
   rowsAsk: copyAgain(FRAME_KIND.rowsAsk, decodeCopyAsk),
   keysAsk: copyAgain(FRAME_KIND.keysAsk, decodeCopyAsk),
+  newsAsk: copyAgain(FRAME_KIND.newsAsk, decodeCopyAsk),
+  newsTold: copyAgain(FRAME_KIND.newsTold, decodeCopyAnswer),
   rowsTold: copyAgain(FRAME_KIND.rowsTold, decodeCopyAnswer),
   joinAsk: copyAgain(FRAME_KIND.joinAsk, decodeCopyAsk),
   joinTold: copyAgain(FRAME_KIND.joinTold, decodeCopyAnswer),

@@ -124,6 +124,17 @@ const MESSAGES: readonly (readonly [name: string, message: Message])[] = [
     messages.ask(clientRequest({ id: 3, operation: "get", key: KEY, session: true })),
   ],
   [
+    "ask-traced",
+    messages.ask(
+      clientRequest({
+        id: 4,
+        operation: "get",
+        key: KEY,
+        traceparent: `00-${"1".repeat(32)}-${"2".repeat(16)}-01`,
+      }),
+    ),
+  ],
+  [
     "ask-session-on",
     messages.ask(
       clientRequest({ id: 4, operation: "get", key: KEY, session: true, forwarded: true }),
@@ -317,6 +328,18 @@ const COPIES: readonly (readonly [name: string, frame: CopyAsk | CopyAnswer])[] 
       partition: 0x3fff,
       bytesMax: 262_144,
       position: Uint8Array.of(1, 2, 3),
+    },
+  ],
+  ["news-ask", { kind: "news-ask", id: 1, from: 300, under: "a/" }],
+  [
+    "news-told",
+    {
+      kind: "news-told",
+      id: 1,
+      epoch: 2,
+      next: 301,
+      hasGap: true,
+      items: [{ topic: "#c", body: Uint8Array.of(7) }],
     },
   ],
   [

@@ -6,10 +6,10 @@
  *     └────┴───────────┴──────┴───────┴───┴───┴────┴────┴───────────┴─────┴─────────┴───────┘
  *       u64  u8          u8     u8      varint each       varint      blob  blob      rest
  *
- *     ttlMs varint stands behind timeoutMs when the flags say so
+ *     ttlMs varint and traceparent blob stand behind timeoutMs when the flags say so
  *
  *     level   0 default · 1 one · 2 quorum · 3 all · 4 + n for the number n
- *     flags   bit 0 forwarded, bit 1 session, bit 2 expires, the others zero
+ *     flags   bit 0 forwarded, bit 1 session, bit 2 expires, bit 3 traced, the others zero
  *
  * Wall time does not travel: whoever runs the request stamps its own, so `wallMs` is 0 in what is
  * read. A number of owners travels as it was asked, however wrong: to refuse it by name is the
@@ -20,6 +20,7 @@ import type { ByteReader, ByteWriter } from "../base/bytes.ts";
 import type { BucketMode, ClientRequest, Level, Operation } from "../requests.ts";
 import { readBytes, readRest } from "./field-codec.ts";
 import { readKey, writeKey } from "./key-codec.ts";
+import { isTraceparent } from "../trace-context.ts";
 
 /** Order is the wire's in the lists: append only. */
 const OPERATIONS = [
@@ -41,6 +42,7 @@ const LEVEL_WORDS = ["default", "one", "quorum", "all"] as const satisfies reado
 const FORWARDED = 1;
 const SESSION = 2;
 const EXPIRES = 4;
+const TRACED = 8;
 
 export function writeRequest(writer: ByteWriter, request: ClientRequest): void {
   writer.u64(request.id);
@@ -55,6 +57,7 @@ export function writeRequest(writer: ByteWriter, request: ClientRequest): void {
   // second.
   writer.varint(Math.ceil(request.timeoutMs));
   if (request.ttlMs !== 0) writer.varint(request.ttlMs);
+  if (request.traceparent !== "") writer.binary(request.traceparent);
   writeKey(writer, request.key);
   writer.blob(request.context);
   writer.raw(request.value);
@@ -75,11 +78,14 @@ export function readRequest(reader: ByteReader): ClientRequest | undefined {
   const timeoutMs = reader.varint();
   const expires = (flags & EXPIRES) !== 0;
   const ttlMs = expires ? reader.varint() : 0;
+  const isTraced = (flags & TRACED) !== 0;
+  const traceparent = isTraced ? reader.binary() : "";
   const key = readKey(reader);
   const context = readBytes(reader);
   const value = readRest(reader);
   if (reader.failed || operation === undefined || mode === undefined) return undefined;
-  if (flags > (FORWARDED | SESSION | EXPIRES) || (expires && ttlMs === 0)) return undefined;
+  if (flags > (FORWARDED | SESSION | EXPIRES | TRACED)) return undefined;
+  if ((expires && ttlMs === 0) || (isTraced && !isTraceparent(traceparent))) return undefined;
   return {
     id,
     operation,
@@ -96,11 +102,13 @@ export function readRequest(reader: ByteReader): ClientRequest | undefined {
     wallMs: 0,
     ttlMs,
     forwarded: (flags & FORWARDED) !== 0,
+    traceparent,
   };
 }
 
-function flagsOf({ forwarded, session, ttlMs }: ClientRequest): number {
-  return (forwarded ? FORWARDED : 0) | (session ? SESSION : 0) | (ttlMs === 0 ? 0 : EXPIRES);
+function flagsOf({ forwarded, session, ttlMs, traceparent }: ClientRequest): number {
+  const fields = (ttlMs === 0 ? 0 : EXPIRES) | (traceparent === "" ? 0 : TRACED);
+  return (forwarded ? FORWARDED : 0) | (session ? SESSION : 0) | fields;
 }
 
 function writeLevel(writer: ByteWriter, level: Level): void {

@@ -21,6 +21,7 @@ export const TYPES: Readonly<Record<Shape, string>> = {
   hash: "hash",
   set: "set",
   "sorted-set": "zset",
+  list: "list",
 };
 const SEEN = { concurrently: "It deletes what it sees: what is written at the same time stays." };
 const LONGEST = { concurrently: "Of two times that are set at once the longer one counts." };

@@ -1,0 +1,39 @@
+/**
+ * The requests that a node has coordinated since its start, for its status: whoever asks twice
+ * knows their rates, and how long they took in between.
+ */
+import type { RequestFinished } from "../core/facts.ts";
+import { isFailureCode } from "../core/outcomes.ts";
+import { onlyReads } from "../core/requests.ts";
+
+export interface RequestsStatus {
+  readonly reads: number;
+  readonly writes: number;
+  /** Of both. */
+  readonly failed: number;
+  /** How many took less than 1/8 ms, less than 1/4 ms, and so on; the last are all others. */
+  readonly durations: readonly number[];
+}
+
+export const SHORTEST_MS: number = 1 / 8;
+const DOUBLINGS = 20;
+
+export class RequestTally {
+  #reads = 0;
+  #writes = 0;
+  #failed = 0;
+  readonly #durations: Float64Array = new Float64Array(DOUBLINGS);
+
+  add({ operation, outcome, elapsedMs, isSentOn }: RequestFinished): void {
+    if (isSentOn) return;
+    if (onlyReads(operation)) this.#reads++;
+    else this.#writes++;
+    if (isFailureCode(outcome)) this.#failed++;
+    this.#durations[Math.min(DOUBLINGS - 1, 32 - Math.clz32(elapsedMs / SHORTEST_MS))]!++;
+  }
+
+  status(): RequestsStatus {
+    const durations = [...this.#durations];
+    return { reads: this.#reads, writes: this.#writes, failed: this.#failed, durations };
+  }
+}
