@@ -67,7 +67,7 @@ export class CommandReader {
     if (chunk.length === 0 || this.problem !== undefined) return;
     // A plain view of what may be a Buffer: one kind of array for all who read it.
     const bytes = new Uint8Array(chunk.buffer, chunk.byteOffset, chunk.length);
-    if (this.#at < this.#bytes.length) {
+    if (this.waitingBytes > 0) {
       this.#later.push(bytes);
       this.#laterBytes += bytes.length;
     } else {
