@@ -21,6 +21,7 @@ import { benchFailures, type FailureEngine, type FailureName } from "./failures.
 import { columns, recordResults } from "./record.ts";
 import { benchRedis, showRedis } from "./redis.ts";
 import { benchStorage, showStorage } from "./storage.ts";
+import { benchDoors, showDoors } from "./doors.ts";
 
 const SIMULATION_TIMEOUT_MS = 120_000;
 
@@ -58,32 +59,29 @@ switch (name) {
   case "redis":
     await redis();
     break;
+  case "doors":
+    await doors();
+    break;
   case "storage":
     await storage();
     break;
   default:
     console.error(
       `there is no bench ${name}: ` +
-        `cluster, durable, failures, changes, storage, redis, micro or simulation`,
+        `cluster, durable, failures, changes, storage, redis, doors, micro or simulation`,
     );
     process.exitCode = 2;
 }
 
 async function cluster(): Promise<void> {
-  const plan = {
-    rounds: positive("rounds", values.rounds),
-    seconds: positive("seconds", values.seconds),
-  };
+  const plan = rounds();
   const cells = await benchCluster(plan);
   console.log(showCells(cells));
   record("cluster", cells);
 }
 
 async function durable(): Promise<void> {
-  const cells = await benchDurable({
-    rounds: positive("rounds", values.rounds),
-    seconds: positive("seconds", values.seconds),
-  });
+  const cells = await benchDurable(rounds());
   console.log(showDurable(cells));
   record("durable", cells);
 }
@@ -109,19 +107,19 @@ async function changes(): Promise<void> {
 }
 
 async function redis(): Promise<void> {
-  const cells = await benchRedis({
-    rounds: positive("rounds", values.rounds),
-    seconds: positive("seconds", values.seconds),
-  });
+  const cells = await benchRedis(rounds());
   console.log(showRedis(cells));
   record("redis", cells);
 }
 
+async function doors(): Promise<void> {
+  const cells = await benchDoors(rounds());
+  console.log(showDoors(cells));
+  record("doors", cells);
+}
+
 async function storage(): Promise<void> {
-  const results = await benchStorage({
-    rounds: positive("rounds", values.rounds),
-    seconds: positive("seconds", values.seconds),
-  });
+  const results = await benchStorage(rounds());
   console.log(showStorage(results));
   record("storage", [results]);
 }
@@ -146,6 +144,13 @@ function simulation(): void {
 function record(bench: string, results: readonly object[]): void {
   if (values["no-record"]) return;
   console.error(`\nrecorded in ${recordResults(bench, results)}`);
+}
+
+function rounds(): { readonly rounds: number; readonly seconds: number } {
+  return {
+    rounds: positive("rounds", values.rounds),
+    seconds: positive("seconds", values.seconds),
+  };
 }
 
 function positive(flag: string, text: string): number {

@@ -9,6 +9,7 @@ import { createServer } from "node:net";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { fileURLToPath } from "node:url";
+import { connect } from "#src/client/index.ts";
 
 export interface Nodes {
   readonly addresses: readonly string[];
@@ -22,12 +23,12 @@ const READY_WITHIN_MS = 20_000;
 const STOP_WITHIN_MS = 10_000;
 
 /** In memory, or each in a directory of its own below this one. */
-export async function startNodes(dir?: string): Promise<Nodes> {
+export async function startNodes(dir?: string, more: readonly string[] = []): Promise<Nodes> {
   const ports = await freePorts(NODE_COUNT);
   const members = ports.map((port, index) => ({ id: `n${index}`, address: `127.0.0.1:${port}` }));
   const peers = members.map(({ id, address }) => `${id}=${address}`).join(",");
   const processes = members.map(({ id, address }) => {
-    const kept = dir === undefined ? [] : ["--dir", join(dir, id)];
+    const kept = dir === undefined ? more : ["--dir", join(dir, id), ...more];
     return new NodeProcess(id, ["--id", id, "--listen", address, "--peers", peers, ...kept]);
   });
   const stop = async (): Promise<void> => {
@@ -40,6 +41,12 @@ export async function startNodes(dir?: string): Promise<Nodes> {
     throw error;
   }
   return { addresses: members.map(({ address }) => address), processes, stop };
+}
+
+/** Of nodes that were started with `--redis 127.0.0.1:0`. */
+export async function redisPortsOf({ addresses }: Nodes): Promise<readonly number[]> {
+  await using store = await connect(addresses);
+  return (await store.status()).map(({ doors }) => Number(doors["redis"]!.split(":")[1]));
 }
 
 export class NodeProcess {

@@ -7,10 +7,14 @@
  * Both keep all in memory. Fifty connections, each of which waits for its answers before it asks
  * again, alone or for sixteen commands at a time. What sends them shares the cores with all others.
  */
-import { type ChildProcess, spawn } from "node:child_process";
+import { type ChildProcess, execFile, spawn } from "node:child_process";
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { promisify } from "node:util";
 import { connect, type Socket } from "node:net";
 import { setTimeout as sleep } from "node:timers/promises";
-import { freePorts, NodeProcess } from "./nodes.ts";
+import { freePorts, redisPortsOf, startNodes } from "./nodes.ts";
 import { columns, type Measured, measuredOf } from "./record.ts";
 
 export interface RedisPlan {
@@ -32,41 +36,45 @@ interface Rival {
   /** What follows a SET, so that two hold it; and how many bytes answer that. */
   readonly wait: string;
   readonly waitBytes: number;
+  /** Of Redis a replica: without its master it takes no write until another one is made that. */
+  killOne(): Promise<void>;
   stop(): Promise<void>;
 }
 
 const CONNECTIONS = 50;
+const COMMANDS = ["SET", "GET"];
 const KEYS = 10_000;
 const VALUE = "v".repeat(100);
-const WARM_UP_SECONDS = 2;
+const WARM_UP_SECONDS = 4;
 const SETTLED_AFTER_MS = 2_000;
 
-export async function benchRedis({ rounds, seconds }: RedisPlan): Promise<readonly RedisCell[]> {
+export async function benchRedis(plan: RedisPlan): Promise<readonly RedisCell[]> {
   const rivals: Rival[] = [];
+  const cells: RedisCell[] = [];
+  const compare = async (command: string, how: string, rateOf: typeof load): Promise<void> => {
+    for (const together of [1, 16]) {
+      const rates: readonly number[][] = [[], []];
+      for (let round = 0; round < plan.rounds; round++) {
+        for (const [index, rival] of rivals.entries()) {
+          rates[index]!.push(await rateOf(rival, command, together, plan.seconds));
+        }
+      }
+      const [grammePerSecond, redisPerSecond] = rates.map(measuredOf) as [Measured, Measured];
+      const ratio = grammePerSecond.median / redisPerSecond.median;
+      cells.push({ command: how + command, together, grammePerSecond, redisPerSecond, ratio });
+    }
+  };
   try {
     rivals.push(await gramme());
     rivals.push(await redis());
-    const cells: RedisCell[] = [];
-    for (const command of ["SET", "GET"]) {
-      for (const together of [1, 16]) {
-        const rates: readonly number[][] = [[], []];
-        for (const rival of rivals) await load(rival, command, together, WARM_UP_SECONDS);
-        for (let round = 0; round < rounds; round++) {
-          for (const [index, rival] of rivals.entries()) {
-            rates[index]!.push(await load(rival, command, together, seconds));
-          }
-        }
-        const [ours, theirs] = rates.map(measuredOf) as [Measured, Measured];
-        const ratio = ours.median / theirs.median;
-        cells.push({
-          command,
-          together,
-          grammePerSecond: ours,
-          redisPerSecond: theirs,
-          ratio,
-        });
-      }
+    for (const rival of rivals) {
+      await storeAll(rival);
+      for (const command of COMMANDS) await load(rival, command, 4, WARM_UP_SECONDS);
     }
+    for (const command of COMMANDS) await compare(command, "", load);
+    for (const command of COMMANDS) await compare(command, "redis-benchmark, no WAIT: ", byTool);
+    for (const rival of rivals) await rival.killOne();
+    await compare("SET", "one is dead: ", load);
     return cells;
   } finally {
     await Promise.all(rivals.map((rival) => rival.stop()));
@@ -85,28 +93,31 @@ export function showRedis(cells: readonly RedisCell[]): string {
 }
 
 async function gramme(): Promise<Rival> {
-  const [first, second, third, ...ports] = await freePorts(6);
-  const peers = [first, second, third].map((port, index) => `n${index}=127.0.0.1:${port}`);
-  const nodes = ports.map((port, index) => {
-    const listen = peers[index]!.split("=")[1]!;
-    const words = ["--id", `n${index}`, "--listen", listen, "--peers", peers.join(",")];
-    return new NodeProcess(`n${index}`, [...words, "--redis", `127.0.0.1:${port}`]);
-  });
-  await Promise.all(nodes.map((node) => node.start()));
-  return {
-    ports,
-    wait: "",
-    waitBytes: 0,
-    stop: async () => void (await Promise.all(nodes.map((node) => node.stop()))),
+  const nodes = await startNodes(undefined, ["--redis", "127.0.0.1:0"]);
+  const ports = [...(await redisPortsOf(nodes))];
+  const killOne = (): Promise<void> => {
+    ports.pop();
+    return nodes.processes.at(-1)!.kill();
   };
+  return { ports, wait: "", waitBytes: 0, killOne, stop: () => nodes.stop() };
 }
 
 async function redis(): Promise<Rival> {
   const ports = await freePorts(3);
+  const cwd = mkdtempSync(join(tmpdir(), "gramme-bench-"));
   const servers: ChildProcess[] = ports.map((port, index) => {
-    const words = ["--port", `${port}`, "--save", "", "--appendonly", "no"];
+    const words = [
+      "--port",
+      `${port}`,
+      "--save",
+      "",
+      "--bind",
+      "127.0.0.1",
+      "--repl-diskless-sync-delay",
+      "0",
+    ];
     const master = index === 0 ? [] : ["--replicaof", "127.0.0.1", `${ports[0]}`];
-    return spawn("redis-server", [...words, ...master], { stdio: "ignore" });
+    return spawn("redis-server", [...words, ...master], { stdio: "ignore", cwd });
   });
   await Promise.all(servers.map(started));
   await sleep(SETTLED_AFTER_MS);
@@ -114,8 +125,10 @@ async function redis(): Promise<Rival> {
     ports: ports.slice(0, 1),
     wait: "*3\r\n$4\r\nWAIT\r\n$1\r\n1\r\n$3\r\n100\r\n",
     waitBytes: ":1\r\n".length,
+    killOne: async () => void servers[2]!.kill("SIGKILL"),
     stop: async () => {
       for (const server of servers) server.kill();
+      rmSync(cwd, { recursive: true, force: true });
     },
   };
 }
@@ -125,6 +138,34 @@ function started(server: ChildProcess): Promise<void> {
     server.once("spawn", resolve);
     server.once("error", () => reject(new Error("this bench needs redis-server")));
   });
+}
+
+async function storeAll({ ports }: Rival): Promise<void> {
+  const socket = await opened(ports[0]!);
+  socket.write(Array.from({ length: KEYS }, (_, key) => frameOf("SET", key)).join(""));
+  let missing = KEYS * "+OK\r\n".length;
+  for await (const chunk of socket) if ((missing -= (chunk as Buffer).length) <= 0) break;
+}
+
+/** It asks one server, and cannot wait for replicas: Redis answers before another one holds it. */
+async function byTool(
+  { ports }: Rival,
+  command: string,
+  together: number,
+  seconds: number,
+): Promise<number> {
+  const flags = {
+    p: ports[0],
+    t: command,
+    P: together,
+    c: CONNECTIONS,
+    d: VALUE.length,
+    r: KEYS,
+    n: Math.ceil(seconds * 30_000),
+  };
+  const words = Object.entries(flags).flatMap(([flag, value]) => [`-${flag}`, `${value}`]);
+  const { stdout } = await promisify(execFile)("redis-benchmark", ["-q", ...words]);
+  return Number(/([\d.]+) requests per second/.exec(stdout)?.[1]);
 }
 
 /** Commands a second. */

@@ -173,7 +173,7 @@ async function announced(node: RunningNode, overlay: OverlaySettings): Promise<D
 async function withRedis(node: RunningNode, door: Door, redis: RespSettings): Promise<Door> {
   const { ServedDoor } = await import("./resp/served-door.ts");
   try {
-    return await ServedDoor.open(node, door, redis);
+    return await ServedDoor.open(node, door, { ...doorTls(node.settings.tls), ...redis });
   } catch (error) {
     throw openFailure(error);
   }

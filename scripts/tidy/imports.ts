@@ -102,9 +102,15 @@ const LAYERS: readonly Layer[] = [
   shell("resp", [...CORE, "socket", "tls", "host", "scan", "client", "access", "doorway"], NODE),
   shell("server", [...CORE, "socket", "tls", "disk", "host", "scan"], NODE),
   shell("backup", [...CORE, "client", "scan"], NODE),
+  // A client of every door, to measure it.
+  shell("workload", [...CORE, "socket", "tls", "client", "grpc"], /^(node:|@bufbuild\/protobuf)/),
   // The table of settings takes defaults and bounds from the code that holds to them.
-  shell("settings", [...CORE, "socket", "tls", "disk", "host"], /^yaml$/),
-  shell("cli", [...CORE, "sim", ...SHELL, "settings", "backup", "door"], /^(node:|commander$)/),
+  shell("settings", [...CORE, "socket", "tls", "disk", "host", "logs"], /^yaml$/),
+  shell(
+    "cli",
+    [...CORE, "sim", ...SHELL, "settings", "backup", "workload", "door"],
+    /^(node:|commander$)/,
+  ),
   {
     name: "door",
     path: /^src\/[^/]+\.ts$/,

@@ -40,10 +40,10 @@ export const NOWHERE: Pass = () => {
 };
 
 export class Gate {
-  readonly #file: TokenFile | undefined;
+  readonly file: TokenFile | undefined;
 
   constructor(file: TokenFile | undefined) {
-    this.#file = file;
+    this.file = file;
   }
 
   /**
@@ -51,15 +51,23 @@ export class Gate {
    * who is known and no operator.
    */
   admit(authorization: string | undefined, need: Need): Pass {
-    const file = this.#file;
+    const { file } = this;
     if (file === undefined) return EVERYWHERE;
     if (need === "nothing") return NOWHERE;
-    const token = file.find(BEARER.exec(authorization ?? "")?.[1] ?? "");
+    const token = this.#tokenIn(authorization);
     if (token === undefined) throw new StrangerError();
     if (need === "admin" && !allows(token.grants, "admin", "")) {
       throw new GrammeError("FORBIDDEN", `the token ${token.name} is not one for admin`);
     }
     return passOf(file, token);
+  }
+
+  isStranger(authorization: string | undefined): boolean {
+    return this.file !== undefined && this.#tokenIn(authorization) === undefined;
+  }
+
+  #tokenIn(authorization = ""): Token | undefined {
+    return this.file?.find(BEARER.exec(authorization)?.[1] ?? "");
   }
 }
 

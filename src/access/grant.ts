@@ -10,6 +10,7 @@
  * takes both, since the answer tells what was there. Nothing is forbidden by name, since what is
  * not allowed is not allowed.
  */
+import { fromBinary, toBinary } from "../core/base/utf8.ts";
 import type { Operation } from "../core/requests.ts";
 
 export const DEEDS = ["read", "write", "admin"] as const;
@@ -17,7 +18,7 @@ export type Deed = (typeof DEEDS)[number];
 
 export interface Grant {
   readonly deed: Deed;
-  /** How the keys begin, "bucket/…"; empty for all. */
+  /** How the keys begin, "bucket/…", as a binary string like them; empty for all. */
   readonly under: string;
 }
 
@@ -34,13 +35,13 @@ const LINE = /^(read|write) (?:\*|([A-Za-z0-9._-]{1,64}\/[^*]*)\*)$/;
 export function parseGrant(line: string): Grant | { readonly problem: string } {
   if (line === "admin") return { deed: "admin", under: "" };
   const match = LINE.exec(line);
-  if (match !== null) return { deed: match[1] as Deed, under: match[2] ?? "" };
+  if (match !== null) return { deed: match[1] as Deed, under: toBinary(match[2] ?? "") };
   const known = '"read *", "write carts/user:7*" or "admin"';
   return { problem: `a grant is written as ${known}, got ${JSON.stringify(line)}` };
 }
 
 export function formatGrant({ deed, under }: Grant): string {
-  return deed === "admin" ? deed : `${deed} ${under}*`;
+  return deed === "admin" ? deed : `${deed} ${fromBinary(under)}*`;
 }
 
 /** What somebody does who asks for it: all of these he must be allowed. */

@@ -45,7 +45,7 @@ export class GuardedDoor implements RequestDoor {
     const { name } = this.#token;
     if (token === undefined) return failed("FORBIDDEN", `the token ${name} is not good any more`);
     const deed = deedsOf(operation).find((each) => !allows(token.grants, each, key));
-    if (deed === undefined) return undefined;
+    if (deed === undefined) return this.#file.rates.refusal(token, performance.now());
     return failed("FORBIDDEN", `the token ${name} does not allow to ${deed} this key`);
   }
 }

@@ -29,9 +29,17 @@ export class GuardedPages implements ScanPages {
   }
 }
 
-/** Throws a FORBIDDEN, unless all keys that begin so may be read. */
-export function refuseUnreadable(file: TokenFile, token: Token, under: string): void {
-  if (allows(file.renewed(token)?.grants ?? [], "read", under)) return;
-  const problem = `the token ${token.name} does not allow to read all of these keys`;
-  throw new GrammeError("FORBIDDEN", problem);
+/** Throws unless all keys that begin so may be read. It counts as a request. */
+export function refuseUnreadable(file: TokenFile, shown: Token, under: string): void {
+  const token = file.renewed(shown);
+  if (token === undefined || !allows(token.grants, "read", under)) {
+    const problem = `the token ${shown.name} does not allow to read all of these keys`;
+    throw new GrammeError("FORBIDDEN", problem);
+  }
+  const {
+    code,
+    detail = "",
+    retryAfterMs = 0,
+  } = file.rates.refusal(token, performance.now()) ?? {};
+  if (code !== undefined) throw new GrammeError(code, detail, { retryable: true, retryAfterMs });
 }

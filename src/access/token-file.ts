@@ -16,6 +16,7 @@
 import { readFileSync, renameSync, statSync, writeFileSync } from "node:fs";
 import { type Grant, formatGrant, parseGrant } from "./grant.ts";
 import { isToken, isTokenName, type Token, tokenName } from "./token.ts";
+import { Rates } from "./rates.ts";
 
 export class TokenFileError extends Error {
   override readonly name = "TokenFileError";
@@ -26,6 +27,7 @@ const LOOK_AGAIN_MS = 1_000;
 const HASH = /^[0-9a-f]{64}$/;
 
 export class TokenFile {
+  readonly rates: Rates = new Rates();
   readonly #path: string;
   #tokens: ReadonlyMap<string, Token>;
   #changedAt: number;
@@ -93,9 +95,9 @@ export function tokensIn(path: string): ReadonlyMap<string, Token> {
 /** Whole or not at all, and for its owner alone. */
 export function writeTokens(path: string, tokens: Iterable<Token>): void {
   const document = Object.fromEntries(
-    [...tokens].map(({ name, hash, grants, expiresMs }) => {
+    [...tokens].map(({ name, hash, grants, expiresMs, rate }) => {
       const expires = expiresMs === undefined ? {} : { expires: new Date(expiresMs).toISOString() };
-      return [name, { hash, grants: grants.map(formatGrant), ...expires }];
+      return [name, { hash, grants: grants.map(formatGrant), ...expires, rate }];
     }),
   );
   const next = `${path}.next`;
@@ -137,7 +139,7 @@ function tokenIn(path: string, name: string, told: unknown): Token {
   };
   if (!isTokenName(name)) return wrong("is no name: letters, digits, dots and hyphens, at most 64");
   if (typeof told !== "object" || told === null) return wrong("must be an object");
-  const { hash, grants, expires, ...others } = told as { readonly [field: string]: unknown };
+  const { hash, grants, expires, rate, ...others } = told as { readonly [field: string]: unknown };
   const [unknown] = Object.keys(others);
   if (unknown !== undefined) return wrong(`has a field ${unknown}, which there is not`);
   if (typeof hash !== "string" || !HASH.test(hash)) return wrong("needs a hash of 64 hex digits");
@@ -148,7 +150,9 @@ function tokenIn(path: string, name: string, told: unknown): Token {
   });
   const expiresMs = expires === undefined ? undefined : Date.parse(`${expires as string}`);
   if (Number.isNaN(expiresMs)) return wrong("expires at no time that can be read");
-  return { name, hash, grants: read, expiresMs };
+  const token = { name, hash, grants: read, expiresMs };
+  if (rate === undefined) return token;
+  return typeof rate === "number" && rate >= 1 ? { ...token, rate } : wrong("has a rate below 1");
 }
 
 function unreadable(path: string, error: unknown): TokenFileError {

@@ -20,6 +20,8 @@ export interface Token {
   readonly grants: readonly Grant[];
   /** In wall milliseconds; undefined when it stays good. */
   readonly expiresMs: number | undefined;
+  /** Requests a second, at each door of each node; without it as many as come. */
+  readonly rate?: number;
 }
 
 export function isTokenName(name: string): boolean {

@@ -5,17 +5,43 @@
  * that of the whole machine. Failures are counted apart: an operation that failed is not one that
  * was fast.
  */
+import { appendFileSync, readFileSync, writeFileSync } from "node:fs";
 import { Option, type Command } from "commander";
 import type { Level } from "../core/requests.ts";
-import { withCluster } from "./cluster.ts";
-import { EXIT } from "./exit-codes.ts";
-import { clusterFlags, examples, integerIn, level, numberIn, type ClusterFlags } from "./flags.ts";
-import { fill, runLoad, type LoadOperation, type LoadPlan, type LoadResult } from "./load.ts";
+import { type Address, parseAddress } from "../socket/address.ts";
+import {
+  fill,
+  runLoad,
+  type LoadOperation,
+  type LoadPlan,
+  type LoadResult,
+} from "../workload/load.ts";
+import { nativeTarget } from "../workload/native-target.ts";
+import { figuresOf, reportPage, troublesOf } from "../workload/report.ts";
+import type { Asked, Target, Way } from "../workload/target.ts";
+import { httpTarget, redisTarget } from "../workload/text-targets.ts";
+import { connect } from "./cluster.ts";
+import { CommandError, EXIT } from "./exit-codes.ts";
+import {
+  clusterFlags,
+  examples,
+  integerIn,
+  level,
+  nodesOf,
+  numberIn,
+  type ClusterFlags,
+} from "./flags.ts";
 import { freePorts, LocalCluster, localMembers } from "./local-cluster.ts";
 import { print, printJson, remark, table } from "./output.ts";
 import { toldToStop } from "./stop-signal.ts";
+import { Progress } from "./progress.ts";
+import { tlsOf } from "./tls-flags.ts";
 
 interface BenchFlags extends ClusterFlags {
+  readonly door: "native" | keyof typeof USUAL_PORTS;
+  readonly connections?: number;
+  readonly rate?: number;
+  readonly report?: string;
   readonly operation: LoadOperation;
   readonly valueBytes: number;
   readonly inFlight: number;
@@ -27,6 +53,8 @@ interface BenchFlags extends ClusterFlags {
   readonly self?: true;
 }
 
+const USUAL_PORTS = { redis: 6379, http: 7480, grpc: 7490 };
+const SILENCE_MS = 10_000;
 const VALUE_BYTES_MAX = 16 * 1024 * 1024;
 
 export function describeBench(command: Command): void {
@@ -51,10 +79,19 @@ export function describeBench(command: Command): void {
     .addOption(number("--warm-up <seconds>", "before it counts", 1).argParser(numberIn(0, 3_600)))
     .addOption(new Option("-r, --r <level>", "owners that must answer a read").argParser(level))
     .addOption(new Option("-w, --w <level>", "owners that must hold a write").argParser(level))
+    .addOption(
+      new Option("--door <name>", "what to speak; --node is then where that door is")
+        .choices(["native", ...Object.keys(USUAL_PORTS)])
+        .default("native"),
+    )
+    .option("--connections <count>", "to the other doors, shared by all", integerIn(1, 4_096))
+    .option("--rate <count>", "requests a second, however late the answers", numberIn(1, 1e7))
+    .option("--report <file>", "write a page of HTML with plots")
     .option("--self", "start three nodes for this, and stop them afterwards");
   examples(command, [
     ["gramme bench --self", "three nodes on this machine"],
     ["gramme bench -o put --value-bytes 1024 --in-flight 256", "a cluster that runs"],
+    ["gramme bench --door redis --rate 5000 --report run.html", "latencies at a steady rate"],
   ]);
   command.action(async (flags: BenchFlags) => {
     await (flags.self ? benchOwn(flags) : bench(flags));
@@ -64,12 +101,18 @@ export function describeBench(command: Command): void {
 const OWN_NODES = 3;
 
 async function benchOwn(flags: BenchFlags): Promise<void> {
-  const cluster = new LocalCluster(localMembers(await freePorts(OWN_NODES)), () => []);
+  const places = localMembers(await freePorts(2 * OWN_NODES));
+  const members = places.slice(0, OWN_NODES);
+  const isNative = flags.door === "native";
+  const node = (isNative ? members : places.slice(OWN_NODES)).map(({ address }) => address);
+  const cluster = new LocalCluster(members, (member) =>
+    isNative ? [] : [`--${flags.door}`, node[members.indexOf(member)]!],
+  );
   const told = toldToStop().then(() => "stop" as const);
-  cluster.start((node, how) => remark(`${node.id} has ended (${how})`));
+  cluster.start(({ id }, how) => remark(`${id} has ended (${how})`));
   try {
     await cluster.ready();
-    const done = bench({ ...flags, node: cluster.addresses });
+    const done = bench({ ...flags, node });
     // Without its nodes the load would only go on failing.
     if ((await Promise.race([done, told])) === "stop") process.exitCode = EXIT.unavailable;
   } finally {
@@ -79,35 +122,60 @@ async function benchOwn(flags: BenchFlags): Promise<void> {
 }
 
 async function bench(flags: BenchFlags): Promise<void> {
-  const { operation, valueBytes, inFlight, keys, seconds, warmUp, r, w } = flags;
-  const levels = { r: r ?? "default", w: w ?? "default" } as const;
-  const plan: LoadPlan = {
-    operation,
-    valueBytes,
-    inFlight,
+  const { door, operation, valueBytes, inFlight, rate, keys, seconds, warmUp, report } = flags;
+  const { r = "default", w = "default" } = flags;
+  const plan: LoadPlan = { operation, inFlight, rate, keys, seconds, warmUpSeconds: warmUp };
+  // Before an hour is spent.
+  if (report !== undefined) onFile(() => appendFileSync(report, ""));
+  const target = await targetOf(flags, {
     keys,
-    seconds,
-    warmUpSeconds: warmUp,
-    ...levels,
-  };
-  await withCluster(flags, async (client) => {
-    if (!flags.json) remark(`storing ${keys} keys, then ${operation} for ${warmUp + seconds} s`);
-    await fill(client, plan);
-    const result = await runLoad(client, plan);
-    if (flags.json) printJson({ ...plan, ...result });
-    else printResult(plan, result);
-    if (result.latency.count === 0) process.exitCode = EXIT.unavailable;
+    value: new Uint8Array(valueBytes).fill(0x67),
+    r,
+    w,
   });
+  if (!flags.json) remark(`storing ${keys} keys, then ${operation} for ${warmUp + seconds} s`);
+  await fill(target, plan);
+  const progress = new Progress(Math.ceil(warmUp + seconds), "seconds");
+  const ticks = setInterval(() => progress.step(), 1_000);
+  const result = await runLoad(target, plan);
+  clearInterval(ticks);
+  progress.end();
+  target.close();
+  const pace = rate === undefined ? `${inFlight} in flight` : `${rate} a second`;
+  const title = `${door}: ${operation}, ${valueBytes} bytes, ${pace}`;
+  if (flags.json) printJson({ door, valueBytes, r, w, ...plan, ...result });
+  else printResult(title, result);
+  if (report !== undefined) onFile(() => writeFileSync(report, reportPage(title, plan, result)));
+  if (result.latency.count === 0) process.exitCode = EXIT.unavailable;
 }
 
-function printResult(plan: LoadPlan, result: LoadResult): void {
-  const { operation, valueBytes, inFlight } = plan;
-  const { operationsPerSecond, latency, failures } = result;
-  print(`${operation}, ${valueBytes} bytes, ${inFlight} in flight`);
-  print("");
-  const head = ["OPS/S", "MEAN", "P50", "P90", "P99", "P99.9", "MAX"];
-  const { meanMs, p50Ms, p90Ms, p99Ms, p999Ms, maxMs } = latency;
-  const times = [meanMs, p50Ms, p90Ms, p99Ms, p999Ms, maxMs].map((ms) => `${ms.toFixed(2)} ms`);
-  print(table({ head, right: head, rows: [[String(operationsPerSecond), ...times]] }));
-  for (const [code, count] of Object.entries(failures)) remark(`${count} failed with ${code}`);
+async function targetOf(flags: BenchFlags, asked: Asked): Promise<Target> {
+  const { door, inFlight, timeout } = flags;
+  const tls = tlsOf(flags);
+  if (door === "native") return nativeTarget(await connect(nodesOf(flags), timeout, tls), asked);
+  const { node = [`127.0.0.1:${USUAL_PORTS[door]}`] } = flags;
+  const way: Way = {
+    addresses: node.map((address) => parseAddress(address) as Address),
+    connections: flags.connections ?? (door === "grpc" ? node.length : Math.min(inFlight, 512)),
+    timeoutMs: timeout ?? SILENCE_MS,
+    token: process.env["GRAMME_TOKEN"],
+    ca: tls && onFile(() => readFileSync(tls.ca)),
+  };
+  if (door === "grpc") return (await import("../workload/grpc-target.ts")).grpcTarget(way, asked);
+  return door === "http" ? httpTarget(way, asked) : redisTarget(way, asked);
+}
+
+function onFile<Result>(use: () => Result): Result {
+  try {
+    return use();
+  } catch (error) {
+    throw new CommandError(EXIT.usage, (error as Error).message);
+  }
+}
+
+function printResult(title: string, result: LoadResult): void {
+  const figures = figuresOf(result);
+  const head = Object.keys(figures);
+  print(`${title}\n\n${table({ head, right: head, rows: [Object.values(figures)] })}`);
+  troublesOf(result).forEach(remark);
 }

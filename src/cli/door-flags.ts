@@ -23,7 +23,7 @@ export function doorSettings(
 }
 
 /** Of a door without TLS. */
-export function remarkReadable(listen: string): void {
+function remarkReadable(listen: string): void {
   const address = parseAddress(listen);
   if ("problem" in address || isThisMachine(address.host)) return;
   remark(`warning: ${listen} is plain TCP: whoever is on the way reads the tokens`);

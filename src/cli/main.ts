@@ -72,6 +72,11 @@ const VERBS: readonly Verb[] = [
     load: async () => (await import("./status.ts")).describeStatus,
   },
   {
+    name: "top",
+    summary: "what every node does, second by second",
+    load: async () => (await import("./top.ts")).describeTop,
+  },
+  {
     name: "ring",
     summary: "who owns what, and how evenly",
     load: async () => (await import("./ring.ts")).describeRing,

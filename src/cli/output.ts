@@ -19,11 +19,27 @@ export function printJson(document: unknown): void {
   print(JSON.stringify(document));
 }
 
+/** Where stderr is a log, nothing else may stand between its lines. */
+interface Log {
+  info(line: string): void;
+  warn(line: string): void;
+  error(fields: object, line: string): void;
+}
+
+let log: Log | undefined = undefined;
+
+export function remarkInto(into: Log): void {
+  log = into;
+}
+
 export function remark(line: string): void {
-  process.stderr.write(`${line}\n`);
+  if (log === undefined) process.stderr.write(`${line}\n`);
+  else if (line.startsWith("warning: ")) log.warn(line);
+  else log.info(line);
 }
 
 export function remarkError(message: string, hint = ""): void {
+  if (log !== undefined) return log.error({ hint }, message);
   remark(`${paint("red", "error:", process.stderr)} ${message}`);
   if (hint !== "") remark(`${paint("cyan", "hint:", process.stderr)}  ${hint}`);
 }

@@ -9,11 +9,13 @@
 import type { NodeConfig } from "../core/config.ts";
 import { levelCount } from "../core/coordinator/quorum.ts";
 import type { BootReason } from "../core/identity/boot.ts";
+import { bucketOf } from "../core/ring/key.ts";
 import type { Layout } from "../core/ring/layout.ts";
 import { checkSettings, type NodeSettings } from "../host/cluster-settings.ts";
 import type { HostFact, SettlingFact } from "../host/host-fact.ts";
 import type { PeerStatus } from "../host/node-status.ts";
 import { print, remark } from "./output.ts";
+import { notifySupervisor } from "./supervisor.ts";
 
 /** Peers that do not come are done without after so long. */
 const PATIENCE_MS = 3_000;
@@ -92,7 +94,7 @@ export class PeerWatch {
     if (fact.kind === "removed") return this.#onGone(fact);
     if (fact.kind === "peer-linked") return this.#onLinked(fact.peer);
     if (fact.kind === "peer-lost") return this.#onLost(fact.peer);
-    if (fact.kind === "row-damaged") remark(`a damaged row of key ${JSON.stringify(fact.key)}`);
+    if (fact.kind === "row-damaged") remark(`a damaged row in bucket ${bucketOf(fact.key)}`);
     if (fact.kind === "sends-dropped") remark(`${fact.peer} is too slow: dropping messages to it`);
     if (fact.kind === "seed-asked") return this.#onSeedAsked(fact);
     if (fact.kind === "connection-refused") this.#onRefused(fact);
@@ -199,6 +201,7 @@ export class PeerWatch {
     clearTimeout(this.#patience);
     const [linked, all] = [peers.size - this.#missing().length, peers.size];
     print(`ready ${this.#id} at ${this.#address}, linked with ${linked} of ${all} peers`);
+    notifySupervisor("READY=1");
   }
 
   #missing(): readonly string[] {

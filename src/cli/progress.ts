@@ -4,6 +4,7 @@
  */
 import { remark, showDuration } from "./output.ts";
 
+const BAR_COLUMNS = 12;
 const REDRAW_EVERY_MS = 100;
 const REMARK_EVERY_MS = 5_000;
 
@@ -33,12 +34,19 @@ export class Progress {
     if (now - Math.max(this.#toldAt, this.#isTerminal ? 0 : this.#startedAt) < everyMs) return;
     this.#toldAt = now;
     const line = this.#line(now - this.#startedAt, extra);
-    if (this.#isTerminal) process.stderr.write(`\r\u001b[K${line}`);
+    if (this.#isTerminal) process.stderr.write(`\r\u001b[K${this.#barWith(line)}`);
     else remark(line);
   }
 
   end(): void {
     if (this.#isTerminal && this.#toldAt > 0) process.stderr.write("\r\u001b[K");
+  }
+
+  /** One that is longer than the terminal is wide could not be written over. */
+  #barWith(line: string): string {
+    const filled = Math.min(BAR_COLUMNS, Math.floor((BAR_COLUMNS * this.#done) / this.#total));
+    const bar = "█".repeat(filled).padEnd(BAR_COLUMNS, "░");
+    return `${bar} ${line}`.slice(0, (process.stderr.columns || Infinity) - 1);
   }
 
   #line(elapsedMs: number, extra: string): string {

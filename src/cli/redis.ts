@@ -7,18 +7,17 @@
 import { Option, type Command } from "commander";
 import type { RunningNode } from "../host/start-node.ts";
 import type { RespServer } from "../resp/resp-server.ts";
-import { checkedListen, checkedTokens, type RespSettings } from "../resp/resp-settings.ts";
-import { onTokensRefused, remarkReadable } from "./door-flags.ts";
+import { checkedResp, type RespSettings } from "../resp/resp-settings.ts";
+import { type DoorFlags, doorSettings, onTokensRefused } from "./door-flags.ts";
 import { CommandError, EXIT } from "./exit-codes.ts";
 import { BASE_PORT_DEFAULT, integerIn } from "./flags.ts";
 import { listenFailure } from "./listen-failure.ts";
 import { areFree } from "./local-cluster.ts";
 import { print } from "./output.ts";
 
-export interface RedisFlags {
+export interface RedisFlags extends DoorFlags {
   readonly redis?: string;
   readonly redisCluster?: string;
-  readonly tokens?: string;
   readonly redisOpen?: true;
 }
 
@@ -33,22 +32,18 @@ const REDIS_PORT_DEFAULT = 6379;
 
 /** Refuses what cannot be, before anything is open. */
 export function redisOf(flags: RedisFlags): readonly RespSettings[] {
-  const { redis, redisCluster, tokens, redisOpen } = flags;
+  const { redis, redisCluster, redisOpen } = flags;
   if (redis === undefined && redisCluster === undefined) {
     if (redisOpen === undefined) return [];
     const problem = "there is no door for Redis clients that this could be said of";
     throw new CommandError(EXIT.usage, problem, "open one with --redis host:port");
   }
-  const shared = { isOpen: redisOpen === true, ...(tokens && { tokens }) };
+  const at = (listen: string): RespSettings => doorSettings(listen, redisOpen === true, flags);
   const doors: readonly RespSettings[] = [
-    ...(redis === undefined ? [] : [{ listen: redis, ...shared }]),
-    ...(redisCluster === undefined ? [] : [{ listen: redisCluster, isCluster: true, ...shared }]),
+    ...(redis === undefined ? [] : [at(redis)]),
+    ...(redisCluster === undefined ? [] : [{ ...at(redisCluster), isCluster: true }]),
   ];
-  for (const settings of doors) {
-    checkedListen(settings);
-    checkedTokens(settings);
-    if (tokens !== undefined) remarkReadable(settings.listen);
-  }
+  for (const settings of doors) checkedResp(settings);
   return doors;
 }
 
@@ -56,7 +51,7 @@ export function redisOf(flags: RedisFlags): readonly RespSettings[] {
 export async function openRedis(node: RunningNode, redis: RespSettings): Promise<RespServer> {
   const { RespServer: Server } = await import("../resp/resp-server.ts");
   try {
-    const server = await Server.start(node, node.host, redis, onTokensRefused);
+    const server = await Server.start(node, node.host, redis, { onTokensRefused });
     const name = redis.isCluster === true ? "redis cluster" : "redis";
     print(`${name} ${node.host.id} at ${server.address}`);
     return server;

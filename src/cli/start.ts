@@ -13,7 +13,7 @@
  */
 import type { Command } from "commander";
 import type { NodeSettings } from "../host/cluster-settings.ts";
-import { exposure } from "../host/exposure.ts";
+import { handOverHints } from "../host/last-hints.ts";
 import type { MemberSettings } from "../host/member-settings.ts";
 import { DiskFailure } from "../host/disk-failure.ts";
 import type { HostFact } from "../host/host-fact.ts";
@@ -32,14 +32,18 @@ import { settingFlags } from "./setting-flags.ts";
 import { type SideDoorFlags, SideDoors } from "./side-doors.ts";
 import { parentGone, toldToStop } from "./stop-signal.ts";
 import { type ConfigFlag, configFlag, toldBy } from "./told-settings.ts";
+import { type LogFlags, logOf } from "./node-log.ts";
+import { beginStopping } from "./supervisor.ts";
 
-export interface StartFlags extends NodeFlags, ConfigFlag, SideDoorFlags, NodeTlsFlags {
+export interface StartFlags extends NodeFlags, ConfigFlag, SideDoorFlags, NodeTlsFlags, LogFlags {
   readonly id: string;
   readonly listen?: string;
   readonly advertise?: string;
   readonly peers?: readonly MemberSettings[];
   readonly seeds?: readonly string[];
   readonly join?: readonly string[];
+  readonly open?: true;
+  readonly stopWithin?: number;
   readonly auto?: true;
   readonly expect?: number;
   readonly zone?: string;
@@ -56,8 +60,8 @@ export function describeStart(command: Command): void {
   examples(command, [
     ["gramme start --id n0 --dir /var/lib/gramme", "a cluster of one that keeps what it stores"],
     ["gramme start --id n0", "the same in memory"],
-    ["gramme start --id n0 --listen 0.0.0.0:7400 --advertise db0:7400 \\", ""],
-    ["  --peers n0=db0:7400,n1=db1:7400,n2=db2:7400", "one of three"],
+    ["gramme start --id n0 --listen 0.0.0.0:7400 --open --advertise db0:7400 \\", ""],
+    ["  --peers n0=db0:7400,n1=db1:7400,n2=db2:7400", "one of three, among friends"],
     ["gramme start --id n0 … --peers n0,n1,n2 --seeds db0,db1", "who is where, seeds tell"],
     ["gramme start --id n3 --advertise db3:7400 --join db0 …", "a fourth, to the three"],
     ["gramme start --id $HOSTNAME … --expect 3 --seeds db", "the same words for every node"],
@@ -89,6 +93,7 @@ export function settingsOf(flags: StartFlags): NodeSettings {
       ...places,
       zone,
       weight,
+      isOpen: flags.open,
       tls: nodeTlsOf(flags),
     }),
   };
@@ -98,9 +103,11 @@ async function start(flags: StartFlags): Promise<void> {
   const settings = settingsOf(flags);
   const stop = Promise.race([toldToStop(), parentGone()]);
   const doors = new SideDoors();
+  void stop.then(() => beginStopping(settings.id, flags.stopWithin));
+  const log = await logOf(settings.id, flags);
   try {
     await doors.open(settings.id, flags);
-    await run(settings, flags.overlay, doors, stop);
+    await run(settings, flags.overlay, doors, { stop, log });
   } finally {
     await doors.close();
     // To listen for the end of the channel keeps the process alive.
@@ -112,16 +119,15 @@ async function run(
   settings: NodeSettings,
   overlay: readonly string[] | undefined,
   doors: SideDoors,
-  stop: Promise<void>,
+  { stop, log }: { readonly stop: Promise<void>; readonly log: (fact: HostFact) => void },
 ): Promise<void> {
   const watch = new PeerWatch(settings);
-  const exposed = exposure(settings);
-  if (exposed !== undefined) remark(`warning: ${exposed.message}: ${exposed.hint}`);
   const whileStarting = new AbortController();
   void stop.then(() => whileStarting.abort());
   const onFact = (fact: HostFact): void => {
     doors.onFact(fact);
     watch.onFact(fact);
+    log(fact);
   };
   const node = await listening(settings, onFact, whileStarting.signal);
   if (node === undefined) return print(`stopped ${settings.id}`);
@@ -150,6 +156,8 @@ async function run(
   clearInterval(waiting);
   await doors.close();
   watch.isStopping = true;
+  const left = await handOverHints(node.host, node.settings.limits.drainMs);
+  if (left > 0) remark(`${left} writes that it keeps for others are not with them yet`);
   await (announced?.close() ?? node.stop());
   print(`stopped ${settings.id}`);
 }

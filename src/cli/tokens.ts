@@ -6,7 +6,7 @@ import { formatGrant, type Grant, parseGrant } from "../access/grant.ts";
 import { drawToken, hashOfToken, isTokenName, type Token } from "../access/token.ts";
 import { TokenFileError, tokensIn, writeTokens } from "../access/token-file.ts";
 import { CommandError, EXIT } from "./exit-codes.ts";
-import { examples } from "./flags.ts";
+import { examples, integerIn } from "./flags.ts";
 import { print, printJson, remark, table } from "./output.ts";
 import { lifetime } from "./request-flags.ts";
 
@@ -14,6 +14,7 @@ interface TokensFlags {
   readonly file: string;
   readonly allow?: readonly Grant[];
   readonly for?: number;
+  readonly rate?: number;
   readonly json?: true;
 }
 
@@ -46,6 +47,7 @@ export function describeTokens(command: Command): void {
     .addOption(
       new Option("--for <time>", "create: how long it is good, as 90d").argParser(lifetime),
     )
+    .option("--rate <count>", "create: requests a second, at each door", integerIn(1, 1_000_000))
     .option("--json", "for scripts")
     .addHelpText("after", MORE_HELP);
   examples(command, [
@@ -66,19 +68,19 @@ export function describeTokens(command: Command): void {
 }
 
 function list({ file, json }: TokensFlags): void {
-  const tokens = [...tokensIn(file).values()].map(({ name, grants: allowed, expiresMs }) => {
+  const tokens = [...tokensIn(file).values()].map(({ name, grants: allowed, expiresMs, rate }) => {
     const expires = expiresMs === undefined ? null : new Date(expiresMs).toISOString();
-    return { name, grants: allowed.map(formatGrant), expires };
+    return { name, grants: allowed.map(formatGrant), expires, rate: rate ?? null };
   });
   if (json) return printJson({ tokens });
   if (tokens.length === 0) return remark(`${file} has no tokens`);
-  const rows = tokens.map(({ name, grants: allowed, expires }) => {
-    return [name, allowed.join(", "), expires ?? "never"];
+  const rows = tokens.map(({ name, grants: allowed, expires, rate }) => {
+    return [name, allowed.join(", "), expires ?? "never", rate === null ? "any" : `${rate}/s`];
   });
-  print(table({ head: ["name", "may", "expires"], rows }));
+  print(table({ head: ["name", "may", "expires", "rate"], rows }));
 }
 
-function create(name: string, { file, allow = [], for: lifeMs, json }: TokensFlags): void {
+function create(name: string, { file, allow = [], for: lifeMs, rate, json }: TokensFlags): void {
   if (allow.length === 0) {
     throw new CommandError(EXIT.usage, "a token that allows nothing", 'say what: --allow "read *"');
   }
@@ -88,7 +90,13 @@ function create(name: string, { file, allow = [], for: lifeMs, json }: TokensFla
   }
   const word = drawToken(name);
   const expiresMs = lifeMs === undefined ? undefined : Date.now() + lifeMs;
-  const token: Token = { name, hash: hashOfToken(word), grants: allow, expiresMs };
+  const token: Token = {
+    name,
+    hash: hashOfToken(word),
+    grants: allow,
+    expiresMs,
+    ...(rate && { rate }),
+  };
   writeTokens(file, [...tokens.values(), token]);
   if (json) return printJson({ name, token: word });
   print(word);

@@ -27,6 +27,8 @@ const BESIDE_NODE: ReadonlySet<string> = new Set([
   "grpc",
   "redis",
   "tokens",
+  "log",
+  "stopWithinMs",
 ]);
 
 /** What must be said as well, for a setting of this room to mean something. */

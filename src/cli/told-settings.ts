@@ -22,6 +22,7 @@ import { SETTINGS } from "../settings/table.ts";
 import { CommandError, EXIT } from "./exit-codes.ts";
 import type { Knob, NodeFlags } from "./node-flags.ts";
 import { attributeOf } from "./setting-flags.ts";
+import { refuseExposure } from "../host/exposure.ts";
 
 export interface ConfigFlag {
   readonly config?: string;
@@ -93,7 +94,9 @@ export class Told<Flags extends NodeFlags> {
       throw new CommandError(EXIT.usage, "id: the node needs a name", hint);
     }
     try {
-      return checkSettings(settings);
+      const checked = checkSettings(settings);
+      refuseExposure(settings);
+      return checked;
     } catch (error) {
       if (!(error instanceof SettingsError)) throw error;
       const place = this.sayings.get(error.field.replace(/\[.*/, ""))?.place ?? "--";

@@ -42,6 +42,7 @@ import { PlaceMark } from "./place-mark.ts";
 import { ENGINE_KINDS, type StorageSettings } from "./storage-settings.ts";
 import { forgetTrees, keepTrees, keptTrees } from "./trees-file.ts";
 import { written } from "./written.ts";
+import type { LogActivity } from "../core/storage/log/log-engine.ts";
 
 export interface Owner {
   /** Undefined: whatever is stored, else a new one is drawn. */
@@ -183,6 +184,10 @@ export class NodeStorage {
 
   get lastScrub(): ScrubResult | undefined {
     return this.#opened.lastScrub;
+  }
+
+  get activity(): LogActivity | undefined {
+    return this.#opened.activity;
   }
 
   /** That the cluster has gone over to, if it ever has; as this node has heard of it last. */

@@ -7,7 +7,7 @@ import { join } from "node:path";
 import type { Engine, EngineEvents } from "../core/storage/engine.ts";
 import type { DiskProblem } from "../core/storage/disk.ts";
 import type { StoreMark } from "../core/storage/store-mark.ts";
-import { LogEngine } from "../core/storage/log/log-engine.ts";
+import { type LogActivity, LogEngine } from "../core/storage/log/log-engine.ts";
 import type { LogOptions } from "../core/storage/log/log-options.ts";
 import { USUAL_LOG_SIZES } from "../core/storage/log/log-options.ts";
 import type { LogFindings, RecoveredLog } from "../core/storage/log/log-recovery.ts";
@@ -33,6 +33,8 @@ export interface OpenedEngine {
   readonly isEmpty: boolean;
   /** What the last scrub found that came to its end; nothing before, or where there is none. */
   readonly lastScrub: ScrubResult | undefined;
+  /** Of the engine `log`, once it has begun. */
+  readonly activity?: LogActivity | undefined;
   /**
    * Once. What can wait is done at the share of its usual pace that `share` says: above 0, at most
    * 1, which it is when nobody says. It is not asked before this has returned.
@@ -159,6 +161,10 @@ class OpenedLog implements OpenedEngine {
   get mark(): StoreMark {
     const { store, sequence } = this.#log;
     return this.#engine?.mark ?? { store, writes: sequence };
+  }
+
+  get activity(): LogActivity | undefined {
+    return this.#engine?.activity;
   }
 
   get isEmpty(): boolean {

@@ -52,7 +52,7 @@ const FIELDS: ReadonlySet<string> = new Set<keyof DoorSettings>([
 
 /** Throws a SettingsError for what cannot be, or for an address that strangers could reach. */
 export function checkedDoor(
-  name: "http" | "grpc",
+  name: "http" | "grpc" | "redis",
   settings: DoorSettings,
   { onTokensRefused }: DoorOptions<object>,
 ): DoorRules {

@@ -1,13 +1,22 @@
 /** What operators ask of a node, and order it to do: as the command line does over its own wire. */
-import type { JsonObject } from "@bufbuild/protobuf";
+import type { JsonObject, MessageInitShape } from "@bufbuild/protobuf";
 import type { ServiceImpl } from "@connectrpc/connect";
-import { GrammeError } from "../client/gramme-error.ts";
-import { leftOf } from "../core/repair-orders.ts";
-import { checkNodeId, type NodeId } from "../core/ring/node-id.ts";
-import type { Backstage } from "../doorway/backstage.ts";
-import type { Admin } from "./generated/gramme/v1/admin_pb.ts";
-import { applyLayout, planLayout, steerLayout, toldCluster } from "./layout-calls.ts";
+import { type LayoutView, layoutView } from "../client/layout-view.ts";
+import type { Backstage, ServedNode } from "../doorway/backstage.ts";
+import { applyLayout, planLayout, steerLayout } from "../doorway/layout-calls.ts";
+import { beginRepair, deliverHints, dropHints } from "../doorway/upkeep-calls.ts";
+import {
+  type Admin,
+  type GetClusterResponseSchema,
+  Steering,
+} from "./generated/gramme/v1/admin_pb.ts";
 import { whole } from "./replica-service.ts";
+
+const ORDERS: Readonly<Partial<Record<Steering, "back" | "pause" | "resume">>> = {
+  [Steering.BACK]: "back",
+  [Steering.PAUSE]: "pause",
+  [Steering.RESUME]: "resume",
+};
 
 export function admin(backstage: Backstage): ServiceImpl<typeof Admin> {
   return {
@@ -31,25 +40,33 @@ export function admin(backstage: Backstage): ServiceImpl<typeof Admin> {
     getCluster: () => toldCluster(backstage.node),
     planLayout: ({ goal }) => planLayout(backstage.node, goal),
     applyLayout: ({ goal, epoch }) => applyLayout(backstage.node, goal, epoch),
-    steerLayout: ({ steering }) => steerLayout(backstage.node, steering),
-    repair: ({ partition }) => {
-      const { host } = backstage.node;
-      return { left: leftOf(host.repair({ kind: "compare", partition, from: 0 })) };
-    },
+    steerLayout: ({ steering }) => steerLayout(backstage.node, ORDERS[steering]),
+    repair: ({ partition }) => ({ left: beginRepair(backstage.node, partition) }),
     deliverHints: ({ target }) => {
-      const only = target === "" ? undefined : nodeIn(target);
-      backstage.node.host.hints({ kind: "deliver", target: only });
+      deliverHints(backstage.node, target);
       return {};
     },
     dropHints: ({ target }) => {
-      backstage.node.host.hints({ kind: "drop", target: nodeIn(target) });
+      dropHints(backstage.node, target);
       return {};
     },
   };
 }
 
-function nodeIn(name: string): NodeId {
-  const problem = checkNodeId(name);
-  if (problem === undefined) return name as NodeId;
-  throw new GrammeError("INVALID_ARGUMENT", problem, { hint: "Name a node of the cluster" });
+function toldCluster(node: ServedNode): MessageInitShape<typeof GetClusterResponseSchema> {
+  const { host } = node;
+  const view = layoutView(node.layout());
+  const { clusterId, epoch, replicas, partitionCount: partitions, strategy } = view;
+  const peers = new Map(node.status().peers.map((peer) => [peer.id, peer]));
+  const members = view.nodes.map(({ id, address, weight, zone, partitions: owned, home }) => {
+    const problem = id === host.id ? "" : (peers.get(id)?.problem ?? "it was not met yet");
+    return { id, address, weight, zone, owned, home, isConnected: problem === "", problem };
+  });
+  return { clusterId, epoch, replicas, partitions, strategy, members, ...toldChange(view) };
+}
+
+function toldChange({ change }: LayoutView): object {
+  if (change === null) return {};
+  const { leaving, replicas, moved, isPaused } = change;
+  return { change: { leaving: [...leaving], replicas, moved, isPaused } };
 }

@@ -10,7 +10,9 @@ import {
   type HandlerContext,
   type Interceptor,
 } from "@connectrpc/connect";
+import type { IncomingHttpHeaders } from "node:http2";
 import { type Gate, type Need, NOWHERE, type Pass } from "../access/gate.ts";
+import { isTraceparent } from "../core/trace-context.ts";
 import { Admin } from "./generated/gramme/v1/admin_pb.ts";
 import { Replica } from "./generated/gramme/v1/replica_pb.ts";
 import { Health } from "./generated/grpc/health/v1/health_pb.ts";
@@ -23,21 +25,32 @@ const NEEDS: ReadonlyMap<string, Need> = new Map([
 ]);
 /** A call that nobody has let in comes nowhere. */
 const PASS: ContextKey<Pass> = createContextKey(NOWHERE, { description: "pass" });
+const TRACE: ContextKey<unknown> = createContextKey(undefined, { description: "trace" });
 
 export function passIn({ values }: Pick<HandlerContext, "values">): Pass {
   return values.get(PASS);
 }
 
+/** Nothing when it is part of no trace. */
+export function traceIn({ values }: Pick<HandlerContext, "values">): string | undefined {
+  const traceparent = values.get(TRACE);
+  return isTraceparent(traceparent) ? traceparent : undefined;
+}
+
 export function withPass(gate: Gate): Interceptor {
   return (next) => async (request) => {
-    const need = NEEDS.get(request.service.typeName) ?? "token";
-    const authorization = request.header.get("authorization") ?? undefined;
-    request.contextValues.set(PASS, gate.admit(authorization, need));
+    const { service, header, contextValues } = request;
+    const pass = gate.admit(
+      header.get("authorization") ?? undefined,
+      NEEDS.get(service.typeName) ?? "token",
+    );
+    contextValues.set(PASS, pass).set(TRACE, header.get("traceparent"));
     return next(request);
   };
 }
 
 /** The same for a call that comes by the short way. */
-export function valuesFor(gate: Gate, authorization: string | undefined): ContextValues {
-  return createContextValues().set(PASS, gate.admit(authorization, "token"));
+export function valuesFor(gate: Gate, headers: IncomingHttpHeaders): ContextValues {
+  const pass = gate.admit(headers.authorization, "token");
+  return createContextValues().set(PASS, pass).set(TRACE, headers["traceparent"]);
 }

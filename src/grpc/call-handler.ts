@@ -34,6 +34,8 @@ import { HotCalls } from "./hot-calls.ts";
 import { KvService } from "./kv-service.ts";
 import { registerServices } from "./services.ts";
 
+type Handle = ReturnType<typeof connectNodeAdapter>;
+
 interface CallSetup {
   readonly backstage: Backstage;
   readonly limits: GrpcLimits;
@@ -50,12 +52,14 @@ const SESSION_WINDOW_BYTES = 8 * STREAM_WINDOW_BYTES;
 const SESSION_MEMORY_MB = 128;
 const KEEP_ALIVE_MS = 60_000;
 const IDLE_MS = 120_000;
+/** On the long way a message is read before its token is looked at. */
+const STRANGER_BYTES_MAX = 4_096;
 const MISDIRECTED = 421;
 
 export class CallHandler {
   readonly #setup: CallSetup;
   readonly #hot: HotCalls;
-  readonly #handle: ReturnType<typeof connectNodeAdapter>;
+  readonly #handle: Handle;
   readonly #http2: Http2Server;
   readonly #http: HttpServer;
   readonly #sessions: Set<ServerHttp2Session> = new Set();
@@ -71,11 +75,16 @@ export class CallHandler {
       .add(KV.method.get, kv.get)
       .add(KV.method.put, kv.put)
       .add(KV.method.delete, kv.delete);
-    this.#handle = connectNodeAdapter({
-      routes: (router) => registerServices(router, backstage, kv),
-      interceptors: [withStatus(onBug), withPass(gate)],
-      readMaxBytes: messageBytesMax,
-    });
+    const upTo = (readMaxBytes: number): Handle =>
+      connectNodeAdapter({
+        routes: (router) => registerServices(router, backstage, kv),
+        interceptors: [withStatus(onBug), withPass(gate)],
+        readMaxBytes,
+      });
+    const [ofKnown, ofStrangers] = [upTo(messageBytesMax), upTo(STRANGER_BYTES_MAX)];
+    this.#handle = (request, response) => {
+      (gate.isStranger(request.headers.authorization) ? ofStrangers : ofKnown)(request, response);
+    };
     this.#http2 = createHttp2({
       maxSessionMemory: SESSION_MEMORY_MB,
       settings: { maxConcurrentStreams: callsMax, initialWindowSize: STREAM_WINDOW_BYTES },

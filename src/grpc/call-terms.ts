@@ -9,7 +9,7 @@ import type { CallOptions, DeleteOptions, OwnerCount } from "../client/call-opti
 import { Context } from "../client/context.ts";
 import { GrammeError } from "../client/gramme-error.ts";
 import type { Backstage, WireMode } from "../doorway/backstage.ts";
-import { passIn } from "./admission.ts";
+import { passIn, traceIn } from "./admission.ts";
 import { Level, Mode, type Owners, type Terms } from "./generated/gramme/v1/call_pb.ts";
 
 /** Who the caller is, how long he waits, and whether he still does. */
@@ -56,13 +56,16 @@ function modeIn(terms: Terms | undefined): WireMode {
 }
 
 /** Only what was said: an option that is there counts as one. */
-export function optionsIn(terms: Terms | undefined, { signal, timeoutMs }: CallScope): Told {
+export function optionsIn(terms: Terms | undefined, scope: CallScope): Told {
+  const { signal, timeoutMs } = scope;
+  const traceparent = traceIn(scope);
   const left = timeoutMs();
   const deadline = left === undefined ? {} : { timeoutMs: atMost(TIMEOUT_MS_MAX, left) };
-  if (terms === undefined) return { signal, ...deadline };
+  if (terms === undefined) return { signal, traceparent, ...deadline };
   const { consistency, r, pr, w, pw, session, timeoutMs: asked } = terms;
   return {
     signal,
+    traceparent,
     ...deadline,
     ...(asked === 0 ? {} : { timeoutMs: atMost(left ?? asked, asked) }),
     ...(consistency === Level.UNSPECIFIED ? {} : { consistency: levelIn(consistency) }),

@@ -280,6 +280,41 @@ test("grpc: one replica shows what it holds, and an operator what the node is", 
   assert.deepEqual((await failureOf(late)).slice(0, 2), [Code.Aborted, "CONFLICT"]);
 });
 
+test("grpc: a watch tells of what is written after its first message", async () => {
+  const kv = createClient(KV, grpc);
+  const stop = new AbortController();
+  const place = { bucket: "watched", key: text("a") };
+  const events = kv.watch({ bucket: "watched" }, { signal: stop.signal })[Symbol.asyncIterator]();
+  const next = async (): Promise<unknown> => {
+    const told = await events.next();
+    return told.done === true ? [] : [told.value.key.length, told.value.value?.length];
+  };
+  assert.deepEqual(await next(), [0, undefined]);
+  await kv.put({ ...place, value: text("") });
+  assert.deepEqual(await next(), [1, 0]);
+  await kv.delete(place);
+  assert.deepEqual(await next(), [1, undefined]);
+  stop.abort();
+});
+
+test("grpc: records leave a replica and enter it", async () => {
+  const [kv, replica] = [createClient(KV, grpc), createClient(Replica, grpc)];
+  const place = { bucket: "raw", key: text("{raw}a") };
+  await kv.put({ ...place, value: text("1") });
+  const { partition, record } = await replica.get(place);
+  const row = { ...place, key: text("{raw}b"), record };
+  await replica.put({ row });
+  assert.deepEqual((await kv.get(row)).values.map(String), ["49"]);
+  const records: string[] = [];
+  for await (const { rows } of replica.transfer({ partition })) {
+    for (const each of rows) if (each.bucket === "raw") records.push(each.record.join());
+  }
+  assert.deepEqual(records, [record.join(), record.join()]);
+  const invalid = { code: Code.InvalidArgument };
+  await assert.rejects(replica.put({ row: { ...row, record: text("?") } }), invalid);
+  await assert.rejects(replica.getTree({ partition: 1e6 }), invalid);
+});
+
 test("grpc: strangers are told from the first bytes, and what they send does no harm", async () => {
   const [host, port] = door.address.split(":");
   const asked = await fetch(`http://${door.address}/gramme.v1.KV/Get`, {

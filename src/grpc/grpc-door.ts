@@ -9,7 +9,6 @@
  * what it may cost stands in `grpc-limits.ts`.
  */
 import { createServer, type Server, type Socket } from "node:net";
-import { setTimeout as sleep } from "node:timers/promises";
 import { createServer as createSecureServer } from "node:tls";
 import { Backstage, type ServedNode } from "../doorway/backstage.ts";
 import {
@@ -18,6 +17,7 @@ import {
   type DoorRules,
   type DoorSettings,
 } from "../doorway/door-settings.ts";
+import { closeWithin, listenAt } from "../doorway/listening.ts";
 import type { OverlayHost } from "../overlay/overlay-host.ts";
 import { formatAddress } from "../socket/address.ts";
 import type { Credentials } from "../tls/credentials.ts";
@@ -51,16 +51,8 @@ export class GrpcDoor {
       ? secureServer(credentials, limits.greetingMs)
       : createServer({ noDelay: true });
     server.maxConnections = limits.connectionsMax;
-    await new Promise<void>((resolve, reject) => {
-      server.once("error", reject);
-      server.listen(address.port, address.host, resolve);
-    });
-    // Running out of file descriptors is reported here; the next connection may find one again.
-    server.removeAllListeners("error").on("error", () => {});
-    const bound = server.address();
-    const port = typeof bound === "object" && bound !== null ? bound.port : address.port;
     const { onBug = () => {} } = options;
-    const found = { ...rules, address: { ...address, port } };
+    const found = { ...rules, address: await listenAt(server, address) };
     return new GrpcDoor({ server, rules: found, limits, onBug });
   }
 
@@ -95,15 +87,11 @@ export class GrpcDoor {
   }
 
   async #close(): Promise<void> {
-    const closed = new Promise<void>((resolve) => this.#server.close(() => resolve()));
     this.#backstage.readiness.leave();
     this.#calls.leave();
-    const over = new AbortController();
-    const time = sleep(this.#drainMs, undefined, { signal: over.signal }).catch(() => {});
-    await Promise.race([closed, time]);
-    over.abort();
-    for (const socket of this.#sockets) socket.destroy();
-    await closed;
+    await closeWithin(this.#server, this.#drainMs, () => {
+      for (const socket of this.#sockets) socket.destroy();
+    });
     await this.#backstage.close();
   }
 }

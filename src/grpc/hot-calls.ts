@@ -69,7 +69,7 @@ export class HotCalls {
   async #run(call: HotCall, unary: UnaryStream, headers: IncomingHttpHeaders): Promise<void> {
     let answer: Uint8Array;
     try {
-      const values = valuesFor(this.#gate, headers.authorization);
+      const values = valuesFor(this.#gate, headers);
       const timeoutMs = deadlineIn(headers["grpc-timeout"]);
       answer = await call(await unary.message(), { values, signal: unary.signal, timeoutMs });
     } catch (error) {

@@ -22,6 +22,8 @@ import type {
   PutResponseSchema,
   ScanRequest,
   ScanResponseSchema,
+  WatchRequest,
+  WatchResponseSchema,
 } from "./generated/gramme/v1/kv_pb.ts";
 
 interface ToldEntry {
@@ -101,6 +103,21 @@ export class KvService {
     }
     yield { entries, cursor: scan.cursor ?? "" };
   }
+
+  async *watch(
+    request: WatchRequest,
+    scope: CallScope,
+  ): AsyncGenerator<MessageInitShape<typeof WatchResponseSchema>> {
+    const { prefix, terms } = request;
+    // The deadline ends it by the signal, and is none for each read.
+    const options = optionsIn(terms, { ...scope, timeoutMs: () => undefined });
+    const watch = await bucketFor(this.#backstage, request, scope).watch({ prefix, ...options });
+    yield {};
+    for await (const event of watch) {
+      if (event.type === "gap") yield { isGap: true };
+      else yield toldEntry(event.value ? { key: event.key, value: event.value } : event.key);
+    }
+  }
 }
 
 type Listed = UserKey | { readonly key: UserKey; readonly value: Uint8Array };
@@ -110,7 +127,7 @@ function scanOf(from: Bucket<Uint8Array>, asked: ScanRequest, scope: CallScope):
   const options = optionsIn(asked.terms, scope);
   if (!asked.keysOnly) return from.scan({ ...places, ...options });
   // The deadline ends it by the signal; what else a list cannot use is refused.
-  const { timeoutMs: _, ...listing } = options;
+  const { timeoutMs: _, traceparent: __, ...listing } = options;
   return from.keys({ ...places, ...listing });
 }
 

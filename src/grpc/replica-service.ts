@@ -5,6 +5,7 @@ import { BUCKET_DEFAULT } from "../client/buckets.ts";
 import { keyIn } from "../client/user-key.ts";
 import { binaryToBytes } from "../core/base/utf8.ts";
 import { describeActor } from "../core/causality/actor.ts";
+import { encodeRecord } from "../core/causality/record-codec.ts";
 import { decodeRow } from "../core/replica/row.ts";
 import { DAMAGED, type RowRead } from "../core/storage/engine.ts";
 import type { Backstage } from "../doorway/backstage.ts";
@@ -13,6 +14,7 @@ import {
   type ReplicaGetResponseSchema,
   RowState,
 } from "./generated/gramme/v1/replica_pb.ts";
+import { joinRow, rowsOf, toldTree } from "./raw-rows.ts";
 
 type ToldRow = Omit<MessageInitShape<typeof ReplicaGetResponseSchema>, "$typeName" | "$unknown">;
 
@@ -25,6 +27,12 @@ export function replica(backstage: Backstage): ServiceImpl<typeof Replica> {
       const partition = layout.partitioner.of(key);
       return { ...toldRow(host.row(key)), partition, owners: [...layout.owners(partition)] };
     },
+    put: async ({ row }) => {
+      await joinRow(backstage.node, row);
+      return {};
+    },
+    transfer: ({ partition }) => rowsOf(backstage.node, partition),
+    getTree: ({ partition }) => toldTree(backstage.node, partition),
     getRepair: ({ partition }) => {
       const report = backstage.node.host.repair({ kind: "look", partition, from: 0 });
       const { pairs, proven, oldestMs, left, keysMoved } = report;
@@ -57,6 +65,7 @@ function toldRow(row: RowRead): ToldRow {
   if (record === undefined) return { state: RowState.DAMAGED };
   return {
     state: record.isTombstone ? RowState.DELETED : RowState.PRESENT,
+    record: encodeRecord(record),
     dots: record.dots.map((dot) => {
       const { n, path, payload } = dot;
       return { actor: describeActor(dot), n: whole(n), path: binaryToBytes(path), payload };

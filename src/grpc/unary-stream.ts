@@ -16,12 +16,15 @@ export interface HeldBytes {
 const HEAD_BYTES = 5;
 const HEADERS = { ":status": 200, "content-type": "application/grpc+proto" };
 const TRAILERS = { "grpc-status": "0" };
+/** Of calls that are over, to be used again: to make one takes a tenth of the time of a call. */
+const unaborted: AbortController[] = [];
+const UNABORTED_MAX = 1_024;
 
 export class UnaryStream {
   readonly #stream: ServerHttp2Stream;
   readonly #limits: GrpcLimits;
   readonly #held: HeldBytes;
-  readonly #gone: AbortController = new AbortController();
+  readonly #gone: AbortController = unaborted.pop() ?? new AbortController();
   #bytes = 0;
   #isOver = false;
 
@@ -31,7 +34,7 @@ export class UnaryStream {
     this.#held = held;
     // That a client is gone is told by the end of its stream.
     stream.on("error", () => {});
-    stream.once("close", () => {
+    stream.on("close", () => {
       if (!this.#isOver) this.#gone.abort();
     });
   }
@@ -55,13 +58,13 @@ export class UnaryStream {
         stream.removeAllListeners("data").pause();
         reject(new ConnectError(problem, Code.ResourceExhausted));
       });
-      stream.once("end", () => {
+      stream.on("end", () => {
         const message = messageIn(chunks.length === 1 ? chunks[0]! : Buffer.concat(chunks));
         if (message !== undefined) return resolve(message);
         reject(new ConnectError("the call is not one plain message", Code.InvalidArgument));
       });
-      this.signal.addEventListener("abort", () => {
-        reject(new ConnectError("the client is gone", Code.Canceled));
+      stream.on("close", () => {
+        if (!this.#isOver) reject(new ConnectError("the client is gone", Code.Canceled));
       });
     });
   }
@@ -69,11 +72,13 @@ export class UnaryStream {
   answer(message: Uint8Array): void {
     this.#end();
     if (this.#stream.closed) return;
-    const head = Buffer.alloc(HEAD_BYTES);
-    head.writeUInt32BE(message.length, 1);
+    const frame = Buffer.allocUnsafe(HEAD_BYTES + message.length);
+    frame[0] = 0;
+    frame.writeUInt32BE(message.length, 1);
+    frame.set(message, HEAD_BYTES);
     this.#stream.respond(HEADERS, { waitForTrailers: true });
-    this.#stream.once("wantTrailers", () => this.#stream.sendTrailers(TRAILERS));
-    this.#stream.end(Buffer.concat([head, message]));
+    this.#stream.on("wantTrailers", () => this.#stream.sendTrailers(TRAILERS));
+    this.#stream.end(frame);
   }
 
   /** All of it in the headers. What is still on its way here is not wanted any more. */
@@ -89,6 +94,7 @@ export class UnaryStream {
 
   #end(): void {
     this.#isOver = true;
+    if (!this.signal.aborted && unaborted.length < UNABORTED_MAX) unaborted.push(this.#gone);
     this.#held.count -= this.#bytes;
   }
 

@@ -87,6 +87,8 @@ export interface NodeSettings {
   readonly storage?: GivenStorage;
   /** Without it connections are plain TCP, and whoever reaches the port is let in. */
   readonly tls?: TlsSettings;
+  /** Without TLS: it may listen where other machines reach it, and lets them all in. */
+  readonly isOpen?: boolean;
 }
 
 /** The same with nothing left open but a port that listening will find. */
@@ -137,6 +139,7 @@ const FIELDS: ReadonlySet<string> = new Set([
   "limits",
   "storage",
   "tls",
+  "isOpen",
 ] satisfies (keyof NodeSettings)[]);
 /** To whoever joins it. */
 export const SAID_BY_CLUSTER: readonly (keyof NodeSettings)[] = [

@@ -1,15 +1,16 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { exposure } from "./exposure.ts";
+import { refuseExposure } from "./exposure.ts";
 
-test("exposure: plain TCP is remarked where others can reach it, and nowhere else", () => {
+test("exposure: plain TCP is refused where others can reach it, and nowhere else", () => {
   const tls = { ca: "ca.crt", cert: "n0.crt", key: "n0.key" };
   for (const listen of ["127.0.0.1:7400", "127.0.1.1:7400", "localhost:7400", "[::1]:7400"]) {
-    assert.equal(exposure({ id: "n0", listen }), undefined, listen);
+    refuseExposure({ listen });
   }
   for (const listen of ["0.0.0.0:7400", "[::]:7400", "db0:7400", "127.example.com:7400"]) {
-    assert.match(exposure({ id: "n0", listen })?.message ?? "", /^listen: whoever reaches/, listen);
-    assert.equal(exposure({ id: "n0", listen, tls }), undefined, listen);
-    assert.ok(exposure({ id: "n0", listen, tls: { ...tls, optional: true } }));
+    assert.throws(() => refuseExposure({ listen }), /listen: whoever reaches/, listen);
+    refuseExposure({ listen, tls });
+    refuseExposure({ listen, isOpen: true });
+    assert.throws(() => refuseExposure({ listen, tls: { ...tls, optional: true } }));
   }
 });

@@ -11,6 +11,7 @@ import type { LaneName } from "./outbound-lanes.ts";
 import type { MovesStatus } from "./last-moves.ts";
 import type { PeerState } from "./peer.ts";
 import type { RequestsStatus } from "./request-tally.ts";
+import type { LogActivity } from "../core/storage/log/log-engine.ts";
 
 export interface PeerStatus {
   readonly id: string;
@@ -87,6 +88,10 @@ export interface NodeStatus {
   readonly certificateUntil: string | null;
   /** Where it serves those who speak other protocols, by the names of these. */
   readonly doors: Readonly<Record<string, string>>;
+  /** Connections of native clients. */
+  readonly clients: number;
+  /** Nothing with another engine than `log`. */
+  readonly log: LogActivity | null;
   readonly uptimeMs: number;
   /** Nothing for a node that keeps its rows in memory. */
   readonly storage: StorageStatus | null;

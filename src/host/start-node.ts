@@ -30,6 +30,7 @@ import type { Traffic } from "./traffic.ts";
 import { securityOf } from "./tls-settings.ts";
 import { findTelemetry } from "../tracing/telemetry.ts";
 import type { NewsBoard } from "./news-board.ts";
+import { refuseExposure } from "./exposure.ts";
 
 export interface RunningNode {
   /** The way to the cluster for this process: it has the face of `client/door.ts`. */
@@ -76,6 +77,7 @@ export async function startNode(
   options: StartOptions = {},
 ): Promise<RunningNode> {
   const settings = checkSettings(given);
+  refuseExposure(given);
   const { limits, id } = settings;
   // What cannot be placed is refused before anything is open.
   firstLayout(settings);
@@ -100,9 +102,10 @@ export async function startNode(
     statusDocument(host, address, peers, storage, {
       lastMoves: lastMoves.status(),
       certificateUntil: security?.until?.toISOString() ?? null,
+      clients: transport.clientCount,
       doors: Object.fromEntries(doors),
     });
-  const transport = new TcpTransport({
+  const transport: TcpTransport = new TcpTransport({
     host,
     plant,
     limits,

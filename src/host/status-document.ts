@@ -8,7 +8,7 @@ import type { NodeStatus, PeerStatus, StorageStatus } from "./node-status.ts";
 import { VERSION } from "./version.ts";
 
 /** What the host does not know. */
-type Told = Pick<NodeStatus, "unsettled" | "lastMoves" | "certificateUntil" | "doors">;
+type Told = Pick<NodeStatus, "unsettled" | "lastMoves" | "certificateUntil" | "doors" | "clients">;
 
 const LOOK: RepairOrder = { kind: "look", partition: undefined, from: 0 };
 
@@ -17,7 +17,13 @@ export function statusDocument(
   address: string,
   peers: readonly PeerStatus[],
   storage: NodeStorage | undefined,
-  { unsettled = null, lastMoves = null, certificateUntil = null, doors = {} }: Partial<Told> = {},
+  {
+    unsettled = null,
+    lastMoves = null,
+    certificateUntil = null,
+    doors = {},
+    clients = 0,
+  }: Partial<Told> = {},
 ): NodeStatus {
   const layout = host.layout();
   const { keys, bytes } = host.stats();
@@ -48,6 +54,8 @@ export function statusDocument(
     lastMoves,
     certificateUntil,
     doors,
+    clients,
+    log: storage?.activity ?? null,
     uptimeMs: Math.round(performance.now() - host.startedAt),
     storage: storage === undefined ? null : storageStatus(storage),
   };

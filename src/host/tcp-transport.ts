@@ -112,6 +112,10 @@ export class TcpTransport implements Links, PeerOwner, ListenerOwner, SearchOwne
     this.#silenceTimer = setInterval(() => this.#checkSilence(everyMs), everyMs);
   }
 
+  get clientCount(): number {
+    return this.#clients.size;
+  }
+
   get news(): NewsBoard {
     return this.#copies.news;
   }

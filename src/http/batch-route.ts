@@ -13,10 +13,11 @@ import type { BatchItem, BatchResult } from "../client/batch.ts";
 import { Context } from "../client/context.ts";
 import { jsonAnswer, type Answer } from "./answer.ts";
 import { CALL, callTerms, READ, TTL, WRITE } from "./call-terms.ts";
-import { errorDocument, Problem } from "./problem.ts";
+import { errorDocument } from "./problem.ts";
 import type { Ask, Route } from "./route.ts";
 import type { Schema } from "./schema.ts";
 import type { Visit } from "./visit.ts";
+import { fieldsOf, jsonIn, malformed, refuseOthers } from "./json-body.ts";
 
 const BYTES: Schema = {
   oneOf: [
@@ -97,21 +98,10 @@ function resultDocument(result: BatchResult): object {
   return { ok: true, context: result.context.toString() };
 }
 
-async function jsonIn(ask: Ask): Promise<unknown> {
-  const type = ask.header("content-type") ?? "";
-  if (!/^application\/json *(;|$)/i.test(type)) {
-    const hint = "Send it with content-type: application/json";
-    throw new Problem("NOT_JSON", "a batch is a JSON document, and says so", hint);
-  }
-  const text = Buffer.from(await ask.body()).toString("utf8");
-  try {
-    return JSON.parse(text) as unknown;
-  } catch {
-    throw malformed("the body is no JSON document");
-  }
-}
-
-function checkedBatch(document: unknown): { bucket: string; items: BatchItem<Uint8Array>[] } {
+export function checkedBatch(document: unknown): {
+  bucket: string;
+  items: BatchItem<Uint8Array>[];
+} {
   const { bucket = BUCKET_DEFAULT, items, ...others } = fieldsOf("the batch", document);
   refuseOthers("the batch", others);
   if (typeof bucket !== "string") throw malformed("bucket is not a text");
@@ -141,19 +131,4 @@ function bytesIn(at: string, given: unknown): Uint8Array {
     throw malformed(`${at} is neither a text nor { "base64": "…" }`);
   }
   return new Uint8Array(Buffer.from(base64, "base64"));
-}
-
-function fieldsOf(at: string, given: unknown): Record<string, unknown> {
-  if (typeof given === "object" && given !== null && !Array.isArray(given)) return { ...given };
-  throw malformed(given === undefined ? `${at} is not there` : `${at} is not an object`);
-}
-
-function refuseOthers(at: string, others: object): void {
-  const [name] = Object.keys(others);
-  if (name === undefined) return;
-  throw malformed(`${at} has no field ${JSON.stringify(name.slice(0, 40))}`);
-}
-
-function malformed(problem: string): Problem {
-  return new Problem("MALFORMED", problem, "See /openapi.json");
 }

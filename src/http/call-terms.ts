@@ -9,6 +9,8 @@
 import type { CallOptions, PutOptions } from "../client/call-options.ts";
 import { Context } from "../client/context.ts";
 import type { Receipt } from "../client/receipt.ts";
+import { bytesToBinary } from "../core/base/utf8.ts";
+import { isTraceparent } from "../core/trace-context.ts";
 import type { WireMode } from "../doorway/backstage.ts";
 import { Problem } from "./problem.ts";
 import type { Ask, Parameter } from "./route.ts";
@@ -28,6 +30,19 @@ export const CALL: readonly Parameter[] = [
   { ...query("consistency", "text", "Sets r and w"), words: LEVELS },
   query("session", "flag", "Later reads of sessions show what this one shows or writes"),
   query("timeoutMs", "number", "For the whole request, in milliseconds"),
+  {
+    name: "Gramme-Consistency",
+    in: "header",
+    reading: "text",
+    meaning: "Sets r and w, where the query does not",
+    words: LEVELS,
+  },
+  {
+    name: "traceparent",
+    in: "header",
+    reading: "text",
+    meaning: "The W3C trace that it is part of",
+  },
 ];
 export const READ: readonly Parameter[] = [
   query("r", "count", "Owners that must answer"),
@@ -38,6 +53,7 @@ export const WRITE: readonly Parameter[] = [
   query("pw", "count", "Of those, owners proper: no stand-ins"),
 ];
 export const TTL: Parameter = query("ttlMs", "number", "For how long the value lives");
+export const PREFIX: Parameter = query("prefix", "text", "Only keys that begin so");
 
 const SEEN: readonly Parameter[] = [
   {
@@ -72,12 +88,15 @@ export const BUCKET: Parameter = {
 
 /** What is no name is refused as one, whatever bytes it has. */
 export function bucketIn({ parts }: Ask): string {
-  return Buffer.from(parts["bucket"]!).toString("latin1");
+  return bytesToBinary(parts["bucket"]!);
 }
 
 /** The options of the call, and the rule of the bucket. */
-export function callTerms({ query: asked }: Ask): { mode: WireMode; options: CallOptions } {
-  const { mode = "overwrite", siblings: _, ...options } = asked;
+export function callTerms(ask: Ask): { mode: WireMode; options: CallOptions } {
+  const { mode = "overwrite", siblings: _, ...options } = { ...ask.query };
+  const [consistency, traceparent] = [ask.header("gramme-consistency"), ask.header("traceparent")];
+  if (consistency !== undefined) options["consistency"] ??= consistency;
+  if (isTraceparent(traceparent)) options["traceparent"] = traceparent;
   return { mode: mode as WireMode, options };
 }
 
@@ -101,13 +120,13 @@ export function toldTerms(
   mode: WireMode,
   { context, receipt }: { readonly context: Context; readonly receipt: Receipt },
 ): Record<string, string> {
-  const { coordinator, ...numbers } = receipt;
-  const counts = Object.entries(numbers).map(([name, count]) => `${name}=${count}`);
+  const { coordinator, epoch, needed, answered, held, hinted, siblings } = receipt;
+  const told =
+    `coordinator="${coordinator}", epoch=${epoch}, needed=${needed}, answered=${answered}, ` +
+    `held=${held}, hinted=${hinted}, siblings=${siblings}`;
   const seen = context.toString();
-  return {
-    ...(mode === "cas" ? { etag: `"${seen}"` } : { [CONTEXT_HEADER]: seen }),
-    [RECEIPT_HEADER]: [`coordinator="${coordinator}"`, ...counts].join(", "),
-  };
+  if (mode === "cas") return { etag: `"${seen}"`, [RECEIPT_HEADER]: told };
+  return { [CONTEXT_HEADER]: seen, [RECEIPT_HEADER]: told };
 }
 
 function versionIn(tag: string): string {

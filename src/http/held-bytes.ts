@@ -38,17 +38,20 @@ export class HeldBytes {
 export class Share {
   readonly #held: HeldBytes;
   #bytes = 0;
+  #isOver = false;
 
   constructor(held: HeldBytes) {
     this.#held = held;
   }
 
   take(bytes: number): void {
+    if (this.#isOver) return;
     this.#held.take(bytes);
     this.#bytes += bytes;
   }
 
   end(): void {
+    this.#isOver = true;
     this.#held.give(this.#bytes);
     this.#bytes = 0;
   }

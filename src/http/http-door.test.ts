@@ -176,6 +176,60 @@ test("http: a bucket is listed line by line, and the last line says where to go 
   assert.equal((await ask("/v1/kv/list", { method: "HEAD" })).status, 200);
 });
 
+test("http: a watch is a stream of events", async () => {
+  const response = await ask("/v1/watch/watched?prefix=a");
+  assert.equal(response.headers.get("content-type"), "text/event-stream");
+  const events = response.body!.pipeThrough(new TextDecoderStream()).getReader();
+  assert.equal((await events.read()).value, "event: ready\ndata: {}\n\n");
+  for (const key of ["b", "a"]) await ask(`/v1/kv/watched/${key}`, { method: "PUT", body: "1" });
+  assert.equal((await events.read()).value, `event: change\ndata: {"key":"a","value":"1"}\n\n`);
+  await ask("/v1/kv/watched/a", { method: "DELETE" });
+  assert.match((await events.read()).value!, /"value":null/);
+  await events.cancel();
+});
+
+test("http: answers that waited behind another one hold nothing when their client is gone", async () => {
+  const path = "/v1/kv/held/a";
+  await ask(path, { method: "PUT", body: "x".repeat(900) });
+  const comesTo = async (status: number): Promise<void> => {
+    for (let tries = 0; (await ask(path)).status !== status; tries++) assert.ok(tries < 500);
+  };
+  const socket = connect(Number(door.address.split(":")[1]), "127.0.0.1");
+  const paths = ["/v1/watch/held", path, path];
+  socket.write(paths.map((each) => `GET ${each} HTTP/1.1\r\nhost: localhost\r\n\r\n`).join(""));
+  await once(socket, "data");
+  await comesTo(503);
+  socket.destroy();
+  await comesTo(200);
+});
+
+test("http: operators give orders, in documents that are as their schemas say", async () => {
+  const headers = { "content-type": "application/json" };
+  const order = async (path: string, body: unknown): Promise<string> => {
+    const response = await ask(`/v1/${path}`, {
+      method: "POST",
+      headers,
+      body: JSON.stringify(body),
+    });
+    return `${response.status} ${await response.text()}`;
+  };
+  const goal = { members: [{ id: "solo" }, { id: "n1", address: "127.0.0.1:1" }] };
+  assert.match(
+    await order("layout/plan", { goal }),
+    /^200 .*"epoch":1,"isSo":false.*"moved":[1-9]/,
+  );
+  assert.match(await order("layout/apply", { goal, epoch: 7 }), /^412 .*at epoch 1/);
+  assert.match(await order("layout/apply", { goal }), /^400 .*body.epoch is no integer/);
+  assert.match(await order("layout/steer", { steering: "pause" }), /^400 .*INVALID_REQUEST/);
+  assert.match(await order("repair", {}), /^200 {"left":0}/);
+  assert.match(await order("hints/deliver", {}), /^200 .*"targets"/);
+  assert.match(await order("hints/drop", { target: "n1", all: true }), /^400 .*no field/);
+  assert.match(await order("batch", [[[[[[[[[]]]]]]]]]), /^400 .*8 deep/);
+  assert.deepEqual(await codeOf(await ask("/v1/repair", { method: "POST" })), [415, "NOT_JSON"]);
+  const strange = await ask("/v1/kv/a/b", { headers: { "gramme-consistency": "some" } });
+  assert.match(await strange.text(), /consistency must be one, quorum or all/);
+});
+
 test("http: what cannot be is refused by name", async () => {
   const put = { method: "PUT", body: "x" };
   const cases: readonly [string, RequestInit, number, string][] = [

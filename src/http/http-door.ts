@@ -28,6 +28,7 @@ import {
   type DoorRules,
   type DoorSettings,
 } from "../doorway/door-settings.ts";
+import { closeWithin, listenAt } from "../doorway/listening.ts";
 import type { HostFact } from "../host/host-fact.ts";
 import { NodeMetrics } from "../metrics/node-metrics.ts";
 import { formatAddress, parseAddress } from "../socket/address.ts";
@@ -77,6 +78,10 @@ export class HttpDoor {
   readonly #held: HeldBytes;
   /** Connections on which nothing was asked yet: they are no reason to stay open. */
   readonly #silent: Set<Socket> = new Set();
+  /** An answer that waits behind another one does not hear when its connection ends. */
+  readonly #shares: Map<Socket, Set<Share>> = new Map();
+  /** What the last request has called this machine. */
+  #knownHost = "";
   #closing: Promise<void> | undefined = undefined;
 
   private constructor({ server, rules, limits, onBug }: HttpParts) {
@@ -88,10 +93,14 @@ export class HttpDoor {
     this.#onBug = onBug;
     this.#held = new HeldBytes(limits.heldBytesMax);
     server.on(rules.credentials ? "secureConnection" : "connection", (socket: Socket) => {
+      const shares = new Set<Share>();
+      this.#shares.set(socket, shares);
       this.#silent.add(socket);
       this.#counts.onConnection(1);
       socket.once("close", () => {
         this.#silent.delete(socket);
+        this.#shares.delete(socket);
+        for (const share of shares) share.end();
         this.#counts.onConnection(-1);
       });
     });
@@ -114,16 +123,8 @@ export class HttpDoor {
     const server = credentials ? secureServer(credentials, setup) : createServer(setup);
     server.maxConnections = limits.connectionsMax;
     server.setTimeout(limits.idleMs);
-    await new Promise<void>((resolve, reject) => {
-      server.once("error", reject);
-      server.listen(address.port, address.host, resolve);
-    });
-    // Running out of file descriptors is reported here; the next connection may find one again.
-    server.removeAllListeners("error").on("error", () => {});
-    const bound = server.address();
-    const port = typeof bound === "object" && bound !== null ? bound.port : address.port;
     const { onBug = () => {} } = options;
-    const found = { ...rules, address: { ...address, port } };
+    const found = { ...rules, address: await listenAt(server, address) };
     return new HttpDoor({ server, rules: found, limits, onBug });
   }
 
@@ -150,14 +151,8 @@ export class HttpDoor {
     const wasReady = readiness.reasons.length === 0;
     readiness.leave();
     if (wasReady && leaveMs > 0) await sleep(leaveMs);
-    const closed = new Promise<void>((resolve) => this.#server.close(() => resolve()));
     for (const socket of this.#silent) socket.destroy();
-    const over = new AbortController();
-    const time = sleep(drainMs, undefined, { signal: over.signal }).catch(() => {});
-    await Promise.race([closed, time]);
-    over.abort();
-    this.#server.closeAllConnections();
-    await closed;
+    await closeWithin(this.#server, drainMs, () => this.#server.closeAllConnections());
     await this.#backstage.close();
     this.#metrics.stop();
   }
@@ -167,7 +162,9 @@ export class HttpDoor {
     this.#silent.delete(socket);
     const startedAt = performance.now();
     const held = this.#held.share();
-    response.once("close", () => {
+    const shares = this.#shares.get(socket)?.add(held);
+    response.on("close", () => {
+      shares?.delete(held);
       held.end();
       const route = this.#router.routeOf(method, url)?.path ?? NO_ROUTE;
       const status = response.headersSent ? String(response.statusCode) : UNHEARD;
@@ -175,7 +172,7 @@ export class HttpDoor {
     });
     // A client that is gone hears nothing.
     response.on("error", () => {});
-    const answer = await this.#answer(request, held);
+    const answer = await this.#answer(request, response, held);
     if (response.destroyed) return;
     // Clients that stay would come back by this connection.
     write(response, answer, this.#closing !== undefined);
@@ -186,12 +183,14 @@ export class HttpDoor {
   /** Piece by piece, as fast as it is taken. A client that goes away ends the looking for more. */
   #stream(pieces: AsyncIterable<string>, response: ServerResponse): void {
     const isAsked = response.req.method !== "HEAD";
-    pipeline(Readable.from(isAsked ? pieces : []), response, (error) => {
+    pipeline(Readable.from(isAsked ? pieces : [], { highWaterMark: 1 }), response, (error) => {
+      // It began before the door was to close, and has not said that it is the last.
+      if (this.#closing !== undefined) response.req.socket.end();
       if (error && error.code !== "ERR_STREAM_PREMATURE_CLOSE") this.#onBug(error);
     });
   }
 
-  async #answer(request: IncomingMessage, held: Share): Promise<Answer> {
+  async #answer(request: IncomingMessage, response: ServerResponse, held: Share): Promise<Answer> {
     try {
       this.#refuseStrangeHost(request);
       const { route, parts, query } = this.#router.find(request.method ?? "", request.url ?? "");
@@ -200,9 +199,10 @@ export class HttpDoor {
         return typeof value === "string" ? value : undefined;
       };
       const body = (): Promise<Uint8Array> => readBody(request, this.#limits.bodyBytesMax, held);
+      const ended = (): AbortSignal => endOf(response);
       const pass = this.#gate.admit(request.headers.authorization, route.needs);
       const visit = new Visit(this.#backstage, this.#metrics, pass);
-      const answer = await route.handle({ parts, query, header, body }, visit);
+      const answer = await route.handle({ parts, query, header, body, ended }, visit);
       // What was written is told in any case.
       if (route.method === "GET") held.take(answer.body?.length ?? 0);
       return answer;
@@ -220,9 +220,12 @@ export class HttpDoor {
    */
   #refuseStrangeHost({ headers: { host = "" } }: IncomingMessage): void {
     // No browser leaves it out.
-    if (!this.#isLocal || host === "") return;
+    if (!this.#isLocal || host === "" || host === this.#knownHost) return;
     const address = parseAddress(/:[0-9]+$/.test(host) ? host : `${host}:80`);
-    if (!("problem" in address) && isThisMachine(address.host)) return;
+    if (!("problem" in address) && isThisMachine(address.host)) {
+      this.#knownHost = host;
+      return;
+    }
     const hint = `Ask at ${this.address}`;
     throw new Problem("WRONG_HOST", "this door is for this machine alone", hint);
   }
@@ -236,16 +239,25 @@ function secureServer(credentials: Credentials, setup: ServerOptions): Server {
 
 function write(response: ServerResponse, answer: Answer, isLast: boolean): void {
   const { status, headers = {}, type, body = "", pieces } = answer;
-  response.statusCode = status;
-  for (const [name, value] of Object.entries(headers)) response.setHeader(name, value);
   // What is stored is nobody's page.
-  response.setHeader("x-content-type-options", "nosniff");
-  response.setHeader("cache-control", "no-store");
-  if (type !== undefined) response.setHeader("content-type", type);
-  if (isLast) response.setHeader("connection", "close");
-  if (pieces !== undefined) return;
-  if (status !== 204) response.setHeader("content-length", Buffer.byteLength(body));
-  response.end(body);
+  const lines = ["x-content-type-options", "nosniff", "cache-control", "no-store"];
+  for (const name in headers) lines.push(name, headers[name]!);
+  if (type !== undefined) lines.push("content-type", type);
+  if (isLast) lines.push("connection", "close");
+  const hasLength = pieces === undefined && status !== 204;
+  if (hasLength) lines.push("content-length", String(Buffer.byteLength(body)));
+  response.writeHead(status, lines);
+  if (pieces === undefined) response.end(body);
+}
+
+/** For answers without an end. Behind another answer one might never begin. */
+function endOf(response: ServerResponse): AbortSignal {
+  if (response.socket === null) {
+    throw new Problem("MALFORMED", "this cannot be pipelined", "Wait for the answer before");
+  }
+  const ended = new AbortController();
+  response.once("close", () => ended.abort());
+  return ended.signal;
 }
 
 const REFUSALS: Readonly<Record<string, string>> = {

@@ -18,5 +18,5 @@ export function percentBytes(text: string): Uint8Array | undefined {
     bytes[length++] = Number.parseInt(digits, 16);
     at += 2;
   }
-  return bytes.slice(0, length);
+  return length === bytes.length ? bytes : bytes.slice(0, length);
 }

@@ -58,4 +58,6 @@ export interface Ask {
   header(name: string): string | undefined;
   /** All of it. Rejects with a Problem when it is too much. */
   body(): Promise<Uint8Array>;
+  /** Aborted when its answer has ended, or its client is gone. */
+  ended(): AbortSignal;
 }

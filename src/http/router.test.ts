@@ -36,14 +36,14 @@ test("router: whatever is asked, it answers or says what is wrong", () => {
 
 test("held bytes: together they have a bound, and one alone is let in", () => {
   const held = new HeldBytes(10);
-  const [one, other] = [held.share(), held.share()];
+  const [one, other, third] = [held.share(), held.share(), held.share()];
   one.take(12);
   assert.throws(() => other.take(1), { code: "OVERLOADED" });
   one.end();
   other.take(4);
-  one.take(6);
-  assert.throws(() => one.take(1), { code: "OVERLOADED" });
-  one.end();
+  third.take(6);
+  assert.throws(() => third.take(1), { code: "OVERLOADED" });
+  third.end();
   other.end();
   assert.equal(held.bytes, 0);
 });

@@ -15,6 +15,8 @@ export interface Found extends Pick<Ask, "parts" | "query"> {
 interface Line {
   readonly route: Route;
   readonly segments: readonly string[];
+  /** Of the segments that are parameters. */
+  readonly names: readonly (string | undefined)[];
 }
 
 const PARAMETER = /^\{(\w+)\}$/;
@@ -23,7 +25,10 @@ export class Router {
   readonly #lines: readonly Line[];
 
   constructor(routes: readonly Route[]) {
-    this.#lines = routes.map((route) => ({ route, segments: route.path.split("/") }));
+    this.#lines = routes.map((route) => {
+      const segments = route.path.split("/");
+      return { route, segments, names: segments.map((segment) => PARAMETER.exec(segment)?.[1]) };
+    });
   }
 
   /** The route alone, for who only counts; it throws nothing. */
@@ -40,8 +45,7 @@ export class Router {
     const line = lines.find((each) => isFor(each, method));
     if (line === undefined) throw lines.length === 0 ? noRoute(path) : noMethod(method, lines);
     const parts: Record<string, Uint8Array> = {};
-    for (const [index, segment] of line.segments.entries()) {
-      const name = PARAMETER.exec(segment)?.[1];
+    for (const [index, name] of line.names.entries()) {
       if (name === undefined) continue;
       const bytes = percentBytes(given[index]!);
       if (bytes === undefined) {
@@ -54,10 +58,10 @@ export class Router {
   }
 
   #at(given: readonly string[]): readonly Line[] {
-    return this.#lines.filter(({ segments }) => {
+    return this.#lines.filter(({ segments, names }) => {
       if (segments.length !== given.length) return false;
       return segments.every(
-        (segment, index) => PARAMETER.test(segment) || segment === given[index],
+        (segment, index) => names[index] !== undefined || segment === given[index],
       );
     });
   }
@@ -75,6 +79,7 @@ function isFor({ route }: Line, method: string): boolean {
 
 function queryOf(route: Route, text: string): Ask["query"] {
   const query: Record<string, string | number | boolean> = {};
+  if (text === "") return query;
   for (const [name, value] of new URLSearchParams(text)) {
     const known = route.parameters.filter((parameter) => parameter.in === "query");
     const parameter = known.find((each) => each.name === name);

@@ -6,12 +6,16 @@ import { NODE_ROUTES } from "./node-routes.ts";
 import { openApi } from "./openapi.ts";
 import type { Route } from "./route.ts";
 import { SCAN_ROUTE } from "./scan-route.ts";
+import { ORDER_ROUTES } from "./order-routes.ts";
+import { WATCH_ROUTE } from "./watch-route.ts";
 
 export const ROUTES: readonly Route[] = [
   ...KV_ROUTES,
   SCAN_ROUTE,
+  WATCH_ROUTE,
   BATCH_ROUTE,
   ...NODE_ROUTES,
+  ...ORDER_ROUTES,
   {
     method: "GET",
     path: "/openapi.json",

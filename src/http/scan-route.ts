@@ -10,7 +10,8 @@
  * instead. One that ends without either was cut off.
  */
 import { type Answer, textOrBytes } from "./answer.ts";
-import { BUCKET, bucketIn, callTerms, READING } from "./call-terms.ts";
+import { BUCKET, bucketIn, callTerms, PREFIX, READING } from "./call-terms.ts";
+import type { CallOptions } from "../client/call-options.ts";
 import { GrammeError } from "../client/gramme-error.ts";
 import type { Scan, ScanOptions } from "../client/scan.ts";
 import { errorDocument } from "./problem.ts";
@@ -19,7 +20,7 @@ import type { Visit } from "./visit.ts";
 
 const LINES = "application/x-ndjson";
 const PARAMETERS: readonly Parameter[] = [
-  { name: "prefix", in: "query", reading: "text", meaning: "Only keys that begin so" },
+  PREFIX,
   { name: "limit", in: "query", reading: "number", meaning: "Ends after so many" },
   { name: "cursor", in: "query", reading: "text", meaning: "Goes on from the `next` of another" },
   { name: "values", in: "query", reading: "flag", meaning: "false: keys alone, which costs less" },
@@ -38,13 +39,14 @@ export const SCAN_ROUTE: Route = {
 
 async function scan(ask: Ask, visit: Visit): Promise<Answer> {
   const { mode, options } = callTerms(ask);
-  const { values = true, ...scanning }: ScanOptions & { values?: boolean } = options;
+  const { values = true, ...scanning }: ScanOptions & CallOptions & { values?: boolean } = options;
+  const { traceparent: _, consistency: r, ...listing } = scanning;
   const bucket = visit.bucket(bucketIn(ask), mode);
   const pieces = values
     ? lines(bucket.scan(scanning), ({ key, value }) => {
         return { key: textOrBytes(key), value: textOrBytes(value) };
       })
-    : lines(bucket.keys(scanning), (key) => ({ key: textOrBytes(key) }));
+    : lines(bucket.keys({ r, ...listing }), (key) => ({ key: textOrBytes(key) }));
   // What cannot begin is refused like anything else.
   const first = await pieces.next();
   return { status: 200, type: LINES, pieces: withFirst(first.value ?? "", pieces) };

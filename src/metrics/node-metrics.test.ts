@@ -121,6 +121,16 @@ function report(n: number): NodeReport {
     repair: { pairs: 3 * n, proven: n, oldestProofMs: n },
     tombstones: { tombstones: n, waitsFor: Array.from({ length: n }, () => N2) },
     hasLostVotes: isUp,
+    clients: n,
+    log: {
+      rowsWritten: n,
+      memoryReads: n,
+      diskReads: n,
+      compactions: n,
+      compactionsFailed: n,
+      segments: n,
+      isFull: isUp,
+    },
     storage: { scrub: { segments: n, bytes: n, damagedRows: n } },
     peers: [{ ...peer, droppedCount: n, expiredCount: n, outboundBytes: n }],
   } as unknown as NodeStatus;

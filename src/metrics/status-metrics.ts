@@ -7,6 +7,7 @@ import type { NodeStatus } from "../host/node-status.ts";
 import type { Flow, Traffic } from "../host/traffic.ts";
 import type { Reading } from "./family.ts";
 import type { Registry } from "./registry.ts";
+import type { LogActivity } from "../core/storage/log/log-engine.ts";
 
 /** What a number is read from. */
 export interface NodeReport {
@@ -26,6 +27,11 @@ export class StatusMetrics {
       ...node(registry),
       ...load(registry),
       ...upkeep(registry),
+      ...engine(registry),
+      single(
+        registry.gauge("gramme_client_connections", "Connections of native clients now"),
+        ({ clients }) => clients,
+      ),
       ...peers(registry),
       ...messages(registry),
     ];
@@ -176,6 +182,35 @@ function upkeep(registry: Registry): readonly Read[] {
     single(waits, (status) => status.tombstones.waitsFor.length),
     single(votes, ({ hasLostVotes }) => (hasLostVotes ? 1 : 0)),
     single(scrubbed, ({ storage }) => storage?.scrub?.damagedRows ?? null),
+  ];
+}
+
+function engine(registry: Registry): readonly Read[] {
+  const of = (field: keyof LogActivity, reading: Reading): Read =>
+    single(reading, ({ log }) => log && Number(log[field]));
+  return [
+    of("rowsWritten", registry.total("gramme_log_rows_written_total", "Rows appended to the log")),
+    of(
+      "memoryReads",
+      registry.total(
+        "gramme_log_memory_reads_total",
+        "Rows that were read from what was written of late",
+      ),
+    ),
+    of(
+      "diskReads",
+      registry.total("gramme_log_disk_reads_total", "Rows that were read from files"),
+    ),
+    of(
+      "compactions",
+      registry.total("gramme_log_compactions_total", "Segments that were compacted"),
+    ),
+    of(
+      "compactionsFailed",
+      registry.total("gramme_log_compactions_failed_total", "Compactions that found no room"),
+    ),
+    of("segments", registry.gauge("gramme_log_segments", "Files of the log")),
+    of("isFull", registry.gauge("gramme_log_full", "1 while writes are refused for lack of room")),
   ];
 }
 

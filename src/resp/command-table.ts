@@ -6,6 +6,7 @@ import type { Command } from "./command.ts";
 import type { Words } from "./command-reader.ts";
 import { Failure } from "./reply.ts";
 import { textOf } from "./word.ts";
+import { refusalOf } from "./refused-commands.ts";
 
 const NAME_LENGTH_MAX = 64;
 const SHOWN_LENGTH_MAX = 128;
@@ -46,7 +47,7 @@ export class CommandTable {
   find(words: Words): Command | Failure {
     const name = nameIn(words[0]!);
     const command = this.#byName.get(name) ?? this.#other(name.toLowerCase(), words);
-    if (command === undefined) return unknown(words);
+    if (command === undefined) return refusalOf(name.toLowerCase()) ?? unknown(words);
     if (command instanceof Failure) return command;
     const { arity } = command;
     if (arity > 0 ? words.length === arity : words.length >= -arity) return command;
@@ -57,7 +58,8 @@ export class CommandTable {
   #other(name: string, words: Words): Command | Failure | undefined {
     if (!this.#containers.has(name)) return this.#byName.get(name);
     if (words.length > 1) {
-      const command = this.#byName.get(`${name}|${nameIn(words[1]!).toLowerCase()}`);
+      const full = `${name}|${nameIn(words[1]!).toLowerCase()}`;
+      const command = this.#byName.get(full) ?? refusalOf(full);
       return command ?? new Failure(`ERR unknown subcommand '${shown(words[1]!)}'.`);
     }
     const bare = this.#containers.get(name);

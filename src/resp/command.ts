@@ -8,19 +8,33 @@ import type { ClientRequest } from "../core/requests.ts";
 import type { Words } from "./command-reader.ts";
 import type { Reply } from "./reply.ts";
 import type { Session } from "./session.ts";
+import { Refusal } from "./refusal.ts";
+import { optionOf } from "./word.ts";
 
 /** In the words of Redis, where clients read them. */
-export type Flag = "write" | "readonly" | "fast" | "admin" | "no_auth" | "no_multi";
+export type Flag =
+  | "write"
+  | "readonly"
+  | "fast"
+  | "admin"
+  | "no_auth"
+  | "no_multi"
+  | "pubsub"
+  | "blocking";
 
 /** Places among the words, the name being 0; `last` may count from the end. None: all zero. */
 export interface KeyPlaces {
   readonly first: number;
   readonly last: number;
   readonly step: number;
+  /** Where a number stands, with so many more keys behind it. */
+  readonly countAt?: number;
 }
 
 export const NO_KEYS: KeyPlaces = { first: 0, last: 0, step: 0 };
 export const ONE_KEY: KeyPlaces = { first: 1, last: 1, step: 1 };
+export const TWO_KEYS: KeyPlaces = { first: 1, last: 2, step: 1 };
+export const COUNTED_KEYS: KeyPlaces = { ...NO_KEYS, countAt: 1 };
 export const ALL_KEYS: KeyPlaces = { first: 1, last: -1, step: 1 };
 export const KEYS_AND_VALUES: KeyPlaces = { first: 1, last: -1, step: 2 };
 
@@ -53,7 +67,7 @@ export type Answer = Reply | Ask | Promise<Reply>;
 /** One request to the store, and the reply that its outcome makes: it costs no promise. */
 export class Ask {
   readonly request: ClientRequest;
-  readonly read: (done: Done, session: Session) => Reply;
+  readonly read: (done: Done) => Reply;
 
   constructor(request: ClientRequest, read: Ask["read"]) {
     this.request = request;
@@ -61,7 +75,7 @@ export class Ask {
   }
 }
 
-type More = Partial<Pick<Command, "keys" | "concurrently" | "isAlone">>;
+export type More = Partial<Pick<Command, "keys" | "concurrently" | "isAlone">>;
 
 /** A command that reads a key, unless `more` says which. */
 export function reads(
@@ -85,12 +99,38 @@ export function writes(
   return { name, arity, flags: ["write"], keys: ONE_KEY, summary, ...more, run };
 }
 
+/** A command about no key. */
+export function keyless(
+  name: string,
+  arity: number,
+  summary: string,
+  run: Run,
+  more: More & Partial<Pick<Command, "flags">> = {},
+): Command {
+  return { name, arity, flags: [], keys: NO_KEYS, summary, ...more, run };
+}
+
 /** The keys among the words of a command. */
 export function keysIn({ command: { keys }, words }: Given): readonly Uint8Array[] {
-  const { first, step } = keys;
-  if (first === 0) return [];
+  const { first, step, countAt } = keys;
+  const counted = countAt === undefined ? [] : (keysBehind(words, countAt) ?? []);
+  if (first === 0) return counted;
   const last = keys.last < 0 ? words.length + keys.last : keys.last;
   const found: Uint8Array[] = [];
   for (let at = first; at <= last && at < words.length; at += step) found.push(words[at]!);
-  return found;
+  return counted.length === 0 ? found : [...found, ...counted];
+}
+
+/** As many words as the one at this place says; nothing when it is no number, or too large. */
+export function keysBehind(words: Words, countAt: number): Words | undefined {
+  const count = Number(/^\d+$/.exec(optionOf(words[countAt]))?.[0]);
+  const end = countAt + 1 + count;
+  return end <= words.length ? words.slice(countAt + 1, end) : undefined;
+}
+
+/** The same, of commands that need at least one. */
+export function countedKeys(words: Words, countAt: number): Words {
+  const keys = keysBehind(words, countAt) ?? [];
+  if (keys.length > 0) return keys;
+  throw new Refusal("ERR numkeys should be greater than 0, and no more than there are words");
 }

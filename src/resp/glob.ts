@@ -2,14 +2,18 @@
  * Patterns of names as in Redis: `*` any text, `?` one character, `[a-z]` one of these, `[^a]` none
  * of these, `\*` the character itself.
  *
- * A star that turns out wrong is taken up again at the last one only: the time is bounded by the
- * two lengths, whatever a client thinks of.
+ * A star that turns out wrong is taken up again at the last one only, and not too often: the time
+ * is bounded by the length of the text, whatever a client thinks of.
  */
+import { Refusal } from "./refusal.ts";
+
 interface Piece {
   readonly matches: (unit: number) => boolean;
 }
 
 const STAR = "star";
+const PATTERN_BYTES_MAX = 16_384;
+const STEPS_PER_BYTE = 32;
 
 export class Glob {
   /** With it everything begins that matches. */
@@ -18,17 +22,31 @@ export class Glob {
 
   /** Of a binary string, one character a byte, as what it is compared with. */
   constructor(pattern: string) {
+    if (pattern.length > PATTERN_BYTES_MAX) {
+      throw new Refusal(
+        `ERR the pattern has ${pattern.length} bytes, at most ${PATTERN_BYTES_MAX}`,
+      );
+    }
     this.prefix = /^[^*?[\\]*/.exec(pattern)![0];
     this.#pieces = piecesOf(pattern);
   }
 
+  /** Throws when it would take too long to find out. */
   matches(text: string): boolean {
+    const verdict = this.verdictOn(text);
+    if (verdict === undefined) throw new Refusal("ERR the pattern takes too long to match");
+    return verdict;
+  }
+
+  /** Nothing when it would take too long to find out. */
+  verdictOn(text: string): boolean | undefined {
     const pieces = this.#pieces;
     let at = 0;
     let next = 0;
     let starAt = -1;
     let starNext = 0;
-    while (at < text.length) {
+    for (let steps = STEPS_PER_BYTE * text.length + pieces.length; at < text.length; steps--) {
+      if (steps === 0) return undefined;
       const piece = pieces[next];
       if (piece === STAR) {
         starAt = at;

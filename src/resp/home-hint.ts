@@ -6,11 +6,12 @@
  * once in a while, and only when the home has just been heard: nobody is sent to a node that is
  * gone, or back and forth.
  */
+import { keyIn } from "../client/user-key.ts";
 import { slotOf } from "../core/ring/slot.ts";
 import { formatAddress } from "../socket/address.ts";
 import type { Given } from "./command.ts";
 import { keysIn } from "./command.ts";
-import { keyOf } from "./keyspace.ts";
+import { bucketOf } from "./keyspace.ts";
 import { Failure } from "./reply.ts";
 import type { Session } from "./session.ts";
 
@@ -23,7 +24,7 @@ export function homeHint(session: Session, given: Given): Failure | undefined {
   }
   const [key] = keysIn(given);
   if (key === undefined) return undefined;
-  const slot = slotOf(keyOf(0, key));
+  const slot = slotOf(keyIn(bucketOf(0), key));
   const home = slots.homeElsewhere(slot);
   if (home === undefined) return undefined;
   session.toldHomeAt = performance.now();

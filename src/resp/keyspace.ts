@@ -4,23 +4,22 @@
  *     database 0     the default bucket: `GET k` reads what `db.put("k", …)` has written
  *     database 7     the bucket `db7`
  *
- * Most commands are one request and cost no promise. Those that read, decide and write run one
- * after the other for each key, as far as they come through this process; a plain write that comes
- * meanwhile waits for its turn, or it would be overwritten by who has not seen it.
+ * Most commands are one request and cost no promise. Those that read, decide and write
+ * (`decision.ts`) run one after the other for each key, as far as they come through this process,
+ * and a plain write that comes meanwhile waits for its turn: they would overtake each other, and
+ * have to decide again.
  */
-import { GuardedDoor } from "../access/guarded-door.ts";
-import type { Token } from "../access/token.ts";
-import type { TokenFile } from "../access/token-file.ts";
 import { BUCKET_DEFAULT } from "../client/buckets.ts";
 import { Call, type Caller, type Done, type Line } from "../client/call.ts";
 import type { AnyOptions } from "../client/call-options.ts";
-import { KeyQueue } from "../client/key-queue.ts";
-import { keyIn } from "../client/user-key.ts";
-import type { ClientRequest } from "../core/requests.ts";
+import type { KeyQueue } from "../client/key-queue.ts";
+import { type ClientRequest, onlyReads } from "../core/requests.ts";
 import type { Key } from "../core/ring/key.ts";
 import { type Answer, Ask } from "./command.ts";
 import type { Reply } from "./reply.ts";
 import type { Session } from "./session.ts";
+import { askRegister } from "./register-text.ts";
+import { USUAL_TERMS } from "./terms.ts";
 
 export const DATABASES = 16;
 
@@ -36,48 +35,40 @@ export function bucketOf(database: number): string {
   return BUCKETS[database]!;
 }
 
-/** Throws for what cannot be a key. */
-export function keyOf(database: number, word: Uint8Array): Key {
-  return keyIn(bucketOf(database), word);
-}
-
+/** As one connection sees it: by its token, and on its terms. */
 export class Keyspace {
-  readonly #line: Line;
-  readonly #turns: KeyQueue;
+  readonly #session: Session;
   /** Keys whose turn it is for whoever asks here. */
   readonly #held: ReadonlySet<Key>;
 
-  constructor(line: Line, turns: KeyQueue = new KeyQueue(), held: ReadonlySet<Key> = new Set()) {
-    this.#line = line;
-    this.#turns = turns;
+  constructor(session: Session, held: ReadonlySet<Key> = new Set()) {
+    this.#session = session;
     this.#held = held;
-  }
-
-  /** As somebody sees it who may not do everything. */
-  guardedBy(tokens: TokenFile, token: Token): Keyspace {
-    const door = new GuardedDoor(this.#line.door, tokens, token);
-    return new Keyspace({ ...this.#line, door }, this.#turns);
   }
 
   start<T>(request: ClientRequest, caller: Caller<T>): void {
     const { operation, key } = request;
-    const isRead = operation === "get" || operation === "look";
-    const isFree = isRead || !this.#turns.isTaken(key) || this.#held.has(key);
+    const isFree = onlyReads(operation) || !this.#turns.isTaken(key) || this.#held.has(key);
     if (isFree) return this.#call(request, caller);
-    this.inTurn(key, async () => this.#call(request, caller)).catch(caller.reject);
+    const begun = this.inTurn(key, async () => this.#call(request, caller));
+    begun.catch((error: unknown) => caller.reject(error));
   }
 
   /** What a request comes to, for commands that go on from there. */
   ask(request: ClientRequest): Promise<Done> {
     return new Promise((resolve, reject) => {
-      this.start(request, { read: itself, resolve, reject });
+      const read = (done: Done, asked: ClientRequest): Done => {
+        this.#session.receipts.add(done, asked);
+        return done;
+      };
+      this.start(request, { read, resolve, reject });
     });
   }
 
   /** The reply itself, for whoever has to wait for it. */
-  async answered(session: Session, answer: Answer): Promise<Reply> {
+  async answered(answer: Answer): Promise<Reply> {
     if (!(answer instanceof Ask)) return answer;
-    return answer.read(await this.ask(answer.request), session);
+    return answer.read(await this.ask(answer.request));
   }
 
   /**
@@ -96,17 +87,33 @@ export class Keyspace {
         await this.#turns.enter(places[entered]!, undefined, deadlineAt);
       }
       const held = new Set([...this.#held, ...places]);
-      return await run(new Keyspace(this.#line, this.#turns, held));
+      return await run(new Keyspace(this.#session, held));
     } finally {
       for (const key of places.slice(0, entered)) this.#turns.leave(key);
     }
   }
 
-  #call<T>(request: ClientRequest, caller: Caller<T>): void {
-    new Call(this.#line, request, PATIENT, caller).start();
+  get #turns(): KeyQueue {
+    return this.#session.server.turns;
+  }
+
+  #call<T>(asked: ClientRequest, caller: Caller<T>): void {
+    const { line, terms } = this.#session;
+    const request = terms === USUAL_TERMS ? asked : { ...asked, ...terms };
+    if (request.mode !== "cas") return new Call(line, request, PATIENT, caller).start();
+    askRegister(request, (each) => askBy(line, each))
+      .then((done) => caller.resolve(caller.read(done, request)))
+      .catch((error: unknown) => caller.reject(error));
   }
 }
 
-function itself(done: Done): Done {
-  return done;
+/** A request as it is, whatever the terms of the connection are. */
+export function askBy(
+  line: Line,
+  request: ClientRequest,
+  options: AnyOptions = PATIENT,
+): Promise<Done> {
+  return new Promise((resolve, reject) => {
+    new Call(line, request, options, { read: (done) => done, resolve, reject }).start();
+  });
 }

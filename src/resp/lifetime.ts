@@ -7,6 +7,7 @@
 import { TTL_MS_MAX } from "../core/requests.ts";
 import { Refusal } from "./refusal.ts";
 import { integerOf } from "./word.ts";
+import type { Step } from "../core/crdt/change.ts";
 
 export type LifeOption = "EX" | "PX" | "EXAT" | "PXAT";
 
@@ -36,7 +37,10 @@ export function ttlUntil(endMs: number): number {
   return ttlMs > TTL_MS_MAX ? 0 : Math.max(1, ttlMs);
 }
 
-/** As the core keeps it: 0 for ever. */
-export function keptEnd(endMs: number): number {
-  return endMs - Date.now() > TTL_MS_MAX ? 0 : endMs;
+/** The key lives until then: it is gone at once when that is over. */
+export function lifeStep(endMs: number): Step {
+  const leftMs = endMs - Date.now();
+  return leftMs <= 0
+    ? { kind: "clear" }
+    : { kind: "live", untilMs: leftMs > TTL_MS_MAX ? 0 : endMs };
 }

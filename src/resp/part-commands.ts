@@ -2,18 +2,21 @@
  * What commands on hashes, sets and sorted sets have in common: they look at parts of a key, or
  * change some in one write, and answer by what there was before.
  */
+import { keyIn } from "../client/user-key.ts";
 import { binaryToBytes, bytesToBinary } from "../core/base/utf8.ts";
 import type { Condition, Step } from "../core/crdt/change.ts";
 import { partPath, type Shape } from "../core/crdt/shape.ts";
-import { Ask } from "./command.ts";
+import { Ask, countedKeys } from "./command.ts";
 import type { Words } from "./command-reader.ts";
 import { Glob } from "./glob.ts";
-import { keyOf } from "./keyspace.ts";
 import { Refusal, SYNTAX_ERROR } from "./refusal.ts";
-import type { Reply } from "./reply.ts";
+import { NoList, type Reply } from "./reply.ts";
 import { changing, looking, SeenKey } from "./seen-key.ts";
 import type { Session } from "./session.ts";
-import { integerOf, optionOf } from "./word.ts";
+import { choiceOf, integerOf, optionOf } from "./word.ts";
+import { decide, type Decision } from "./decision.ts";
+import { replacingSteps } from "./replacement.ts";
+import { ReplySize } from "./reply-size.ts";
 
 /** Names, as binary strings, with their values. */
 export type PartMap = ReadonlyMap<string, Uint8Array>;
@@ -28,36 +31,38 @@ export class PartCommands {
 
   /** At the named parts of the key that is the second word, or at all. */
   look(session: Session, words: Words, read: Read, names?: readonly string[]): Ask {
-    const request = looking(keyOf(session.database, words[1]!), this.#shape, names);
+    const request = looking(keyIn(session.bucket, words[1]!), this.#shape, names);
     return new Ask(request, (done) => read(new SeenKey(done).parts(this.#shape)));
   }
 
   async lookAt(session: Session, word: Uint8Array): Promise<PartMap> {
-    const request = looking(keyOf(session.database, word), this.#shape);
+    const request = looking(keyIn(session.bucket, word), this.#shape);
     return new SeenKey(await session.keyspace.ask(request)).parts(this.#shape);
   }
 
   /** `read` is given what there was before. */
   change(session: Session, word: Uint8Array, steps: readonly Step[], read: Read): Ask {
-    const request = changing(keyOf(session.database, word), this.#shape, steps);
-    return new Ask(request, (done, asker) => {
-      asker.noteWrite(done);
+    const request = changing(keyIn(session.bucket, word), this.#shape, steps);
+    return new Ask(request, (done) => {
       return read(new SeenKey(done).parts(this.#shape));
     });
   }
 
-  /** Looks at all parts, decides, and changes some, as one turn of this node. */
-  decide(
+  /** Looks at all parts, decides, and changes some: see `decision.ts`. */
+  decide<Told = Reply>(
     session: Session,
     word: Uint8Array,
-    make: (parts: PartMap) => { readonly steps: readonly Step[]; readonly reply: Reply },
-  ): Promise<Reply> {
-    return session.keyspace.inTurn(keyOf(session.database, word), async (held) => {
-      const { steps, reply } = make(await this.lookAt(session, word));
-      if (steps.length === 0) return reply;
-      const change = this.change(session, word, steps, () => reply);
-      return held.answered(session, change);
-    });
+    make: (parts: PartMap) => Decision<Told>,
+  ): Promise<Told> {
+    const key = keyIn(session.bucket, word);
+    return decide(session.keyspace, key, this.#shape, (seen) => make(seen.parts(this.#shape)));
+  }
+
+  /** The key holds these parts instead of whatever it held. Answers how many they are. */
+  async replace(session: Session, word: Uint8Array, parts: PartMap): Promise<Reply> {
+    const steps = replacingSteps(this.#shape, parts);
+    await session.keyspace.ask(changing(keyIn(session.bucket, word), undefined, steps));
+    return parts.size;
   }
 
   put(name: string, value: Uint8Array, when: Condition = "always"): Step {
@@ -94,6 +99,24 @@ export class PartCommands {
       return ["0", matching.flatMap(([name, value]) => tell(name, value))];
     });
   }
+}
+
+/** `… 2 a b MIN COUNT 3`: what is popped from the first key that has anything, behind its name. */
+export async function popFirst<const End extends string>(
+  words: Words,
+  ends: readonly End[],
+  pop: (key: Uint8Array, end: End, count: number) => Promise<readonly Reply[] | undefined>,
+): Promise<Reply> {
+  const keys = countedKeys(words, 1);
+  const [side, option, number, ...more] = words.slice(2 + keys.length);
+  const end = choiceOf(side, ends);
+  const count = option === undefined ? 1 : optionOf(option) === "COUNT" ? integerOf(number) : 0;
+  if (count < 1 || more.length > 0) throw new Refusal(SYNTAX_ERROR);
+  for (const key of keys) {
+    const popped = (await pop(key, end, count)) ?? [];
+    if (popped.length > 0) return [key, popped];
+  }
+  return new NoList();
 }
 
 /** Each once, as binary strings. */
@@ -138,15 +161,17 @@ export function scanOptions(words: Words, from: number): ScanOptions {
 }
 
 /**
- * Some of these, drawn: with a negative count so many, and each perhaps several times; otherwise
- * each at most once.
+ * Names of some parts, drawn: with a negative count so many, and each perhaps several times;
+ * otherwise each at most once.
  */
-export function drawn<Item>(items: readonly Item[], count: number): readonly Item[] {
+export function drawn(parts: PartMap, count: number): readonly string[] {
+  const items = [...parts.keys()];
   if (items.length === 0) return [];
   const draw = (from: number): number => from + Math.floor(Math.random() * (items.length - from));
   if (count < 0) {
     if (count < -DRAWN_MAX) throw new Refusal("ERR value is out of range");
-    return Array.from({ length: -count }, () => items[draw(0)]!);
+    const size = new ReplySize();
+    return Array.from({ length: -count }, () => size.add(items[draw(0)]!));
   }
   const left = [...items];
   const end = Math.min(count, items.length);

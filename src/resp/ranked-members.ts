@@ -5,10 +5,14 @@
  *     by score     (1 +inf          from the first to the second, `(` leaves out the end itself
  *     by name      [a (c            `-` and `+` are before and behind all names
  */
-import { bytesToBinary } from "../core/base/utf8.ts";
-import type { PartMap } from "./part-commands.ts";
+import { bytesToBinary, utf8Encode } from "../core/base/utf8.ts";
+import { nameReply, type PartMap } from "./part-commands.ts";
 import { Refusal } from "./refusal.ts";
-import { integerOf, scoreIn } from "./word.ts";
+import { integerOf, placesOf, scoreIn } from "./word.ts";
+import { digitsOf } from "../core/causality/count.ts";
+import { Float, type Reply } from "./reply.ts";
+import { floatText } from "./reply-writer.ts";
+import type { Session } from "./session.ts";
 
 export interface Ranked {
   /** A binary string. */
@@ -35,10 +39,7 @@ export function between(
 ): (members: readonly Ranked[]) => readonly Ranked[] {
   if (order === "rank") {
     const [start, end] = [integerOf(from), integerOf(to)];
-    return (members) => {
-      const place = (at: number): number => (at < 0 ? members.length + at : at);
-      return members.slice(Math.max(0, place(start)), Math.max(0, place(end) + 1));
-    };
+    return (members) => members.slice(...placesOf(members.length, start, end));
   }
   const isIn = order === "score" ? scoresBetween(from, to) : namesBetween(from, to);
   return (members) => members.filter(isIn);
@@ -77,4 +78,24 @@ function nameEnd(word: Uint8Array, side: 1 | -1): (name: string) => boolean {
     throw new Refusal("ERR min or max not valid string range item");
   }
   return (name) => (name === end ? !isOpen : name > end === (side === 1));
+}
+
+export function scoreBytes(score: number): Uint8Array {
+  return Number.isFinite(score) ? digitsOf(score) : utf8Encode(floatText(score));
+}
+
+/** As they are stored. */
+export function scoredParts(members: readonly Ranked[]): PartMap {
+  return new Map(members.map(({ name, score }) => [name, scoreBytes(score)]));
+}
+
+export function pairOf({ name, score }: Ranked): readonly Reply[] {
+  return [nameReply(name), new Float(score)];
+}
+
+/** Pairs are lists of their own in RESP3 alone. */
+export function listReply(found: readonly Ranked[], hasScores: boolean, session: Session): Reply {
+  if (!hasScores) return found.map(({ name }) => nameReply(name));
+  const pairs = found.map(pairOf);
+  return session.protocol === 3 ? pairs : pairs.flat();
 }

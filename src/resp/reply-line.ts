@@ -5,10 +5,12 @@
  *     PING  ─▶ place 2   ready ………………… written behind it
  */
 import type { Caller, Done } from "../client/call.ts";
+import type { ClientRequest } from "../core/requests.ts";
 import type { Ask } from "./command.ts";
 import { failureOf } from "./refusal.ts";
 import type { Reply } from "./reply.ts";
 import type { Session } from "./session.ts";
+import { ReplySize } from "./reply-size.ts";
 
 /** Where the replies go. */
 export interface Listener {
@@ -41,12 +43,17 @@ export class ReplyPlace implements Caller<Reply> {
     this.#ask = ask;
   }
 
-  read(done: Done): Reply {
-    return this.#ask!.read(done, this.#line.session);
+  read(done: Done, request: ClientRequest): Reply {
+    this.#line.session.receipts.add(done, request);
+    return this.#ask!.read(done);
   }
 
   resolve(reply: Reply): void {
-    this.reply = reply;
+    try {
+      this.reply = Array.isArray(reply) ? new ReplySize().add(reply) : reply;
+    } catch (error) {
+      this.reply = failureOf(error);
+    }
     this.#line.onReady(this);
   }
 

@@ -10,7 +10,7 @@
  */
 import type { ByteWriter } from "../core/base/bytes.ts";
 import { toBinary } from "../core/base/utf8.ts";
-import { Failure, Float, NoList, type Reply, Report, Status } from "./reply.ts";
+import { Failure, Float, NoList, Pushes, type Reply, Report, Status } from "./reply.ts";
 
 export type Protocol = 2 | 3;
 
@@ -31,8 +31,14 @@ export function writeReply(writer: ByteWriter, reply: Reply, protocol: Protocol)
   if (reply instanceof Float) return writeFloat(writer, reply.value, protocol);
   if (reply instanceof Report) return writeReport(writer, reply.text, protocol);
   if (reply instanceof NoList) return writeAscii(writer, protocol === 3 ? "_\r\n" : "*-1\r\n");
+  if (reply instanceof Pushes) return writePushes(writer, reply, protocol);
   const list = reply as readonly Reply[];
   return writeList(writer, "*", list, list.length, protocol);
+}
+
+function writePushes(writer: ByteWriter, { lists }: Pushes, protocol: Protocol): void {
+  const mark = protocol === 3 ? ">" : "*";
+  for (const list of lists) writeList(writer, mark, list, list.length, protocol);
 }
 
 function writeMany(
@@ -55,7 +61,7 @@ function writeMany(
 
 function writeList(
   writer: ByteWriter,
-  mark: "*" | "~",
+  mark: "*" | "~" | ">",
   elements: Iterable<Reply>,
   count: number,
   protocol: Protocol,

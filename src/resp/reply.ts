@@ -21,7 +21,8 @@ export type Reply =
   | Failure
   | Float
   | Report
-  | NoList;
+  | NoList
+  | Pushes;
 
 /** A word, as OK. */
 export class Status {
@@ -60,5 +61,14 @@ export class Report {
 
 /** Where a list would be and is none: RESP2 has a second nothing for that. */
 export class NoList {}
+
+/** Lists that come by themselves: messages of channels, and what is said of listening to those. */
+export class Pushes {
+  readonly lists: readonly (readonly Reply[])[];
+
+  constructor(lists: Pushes["lists"]) {
+    this.lists = lists;
+  }
+}
 
 export const OK: Status = new Status("OK");

@@ -16,7 +16,7 @@ import type { CommandLimits } from "./command-reader.ts";
 import { type CommandHandler, CommandSocket } from "./command-socket.ts";
 import { homeHint } from "./home-hint.ts";
 import { failureOf } from "./refusal.ts";
-import { Failure, type Reply, Status } from "./reply.ts";
+import { Failure, type Pushes, type Reply, Status } from "./reply.ts";
 import { type Listener, ReplyLine } from "./reply-line.ts";
 import { writeReply } from "./reply-writer.ts";
 import type { Session } from "./session.ts";
@@ -34,6 +34,10 @@ const WAITING_BYTES_MAX = 64 * 1024;
 const HELD_BYTES_MAX = 512 * 1024 * 1024;
 const TOO_MUCH_HELD = new Failure("OVERLOADED too many large commands arrive at once");
 const QUEUED = new Status("QUEUED");
+const WHILE_LISTENING = /^(?:.*subscribe|ping|quit|reset)$/;
+const ONLY_LISTENS = new Failure(
+  "ERR only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context",
+);
 const NOT_TRUSTED = new Failure("NOAUTH Authentication required.");
 
 export interface ConnectionSetup {
@@ -56,8 +60,6 @@ export class RespConnection implements CommandHandler, Listener {
   #heldBytes = 0;
   #isServing = false;
   #isPaused = false;
-  /** The client says nothing more, and may still listen. */
-  #hasSaidAll = false;
 
   constructor(socket: Socket, session: Session, setup: ConnectionSetup) {
     this.#session = session;
@@ -66,7 +68,7 @@ export class RespConnection implements CommandHandler, Listener {
     this.#replies = new ReplyLine(session, this);
     if (session.user === undefined) this.#patience = this.#waitForName();
     socket.once("end", () => {
-      this.#hasSaidAll = true;
+      session.hasSaidAll = true;
       this.#endWhenDone();
     });
   }
@@ -102,6 +104,12 @@ export class RespConnection implements CommandHandler, Listener {
     this.#noteHeld(0);
     this.#session.isLeaving = true;
     this.#setup.onClosed(this.#session);
+  }
+
+  /** What nobody has asked for cannot be held back by reading less: who lags behind is let go. */
+  push(pushes: Pushes): void {
+    if (this.isTaking) this.hear(pushes);
+    else this.destroy("it does not take its messages");
   }
 
   /** Takes nothing more, answers what is open, and closes. */
@@ -193,7 +201,7 @@ export class RespConnection implements CommandHandler, Listener {
     session.lastCommand = given.command.name;
     session.lastCommandAt = performance.now();
     try {
-      this.#settle(this.#run(given));
+      this.#settle(this.#run(given), given.command.flags.includes("blocking"));
     } catch (error) {
       this.#settle(failureOf(error));
     }
@@ -201,9 +209,10 @@ export class RespConnection implements CommandHandler, Listener {
 
   #run(given: Given): Answer {
     const session = this.#session;
-    const { flags, run } = given.command;
+    const { name, flags, run } = given.command;
     if (session.user === undefined && !flags.includes("no_auth")) return NOT_TRUSTED;
     if (flags.includes("admin")) session.refuseUnlessAllowed("admin", "");
+    if (session.onlyListens && !WHILE_LISTENING.test(name)) return ONLY_LISTENS;
     const { transaction } = session;
     if (transaction === undefined || flags.includes("no_multi")) {
       return homeHint(session, given) ?? run(session, given.words);
@@ -212,17 +221,18 @@ export class RespConnection implements CommandHandler, Listener {
     return QUEUED;
   }
 
-  #settle(answer: Answer): void {
+  /** How long a command takes that waits on purpose says nothing of the pace. */
+  #settle(answer: Answer, isBlocking = false): void {
     const isSilent = !this.#session.takesReply();
     const isLater = answer instanceof Ask || answer instanceof Promise;
     if (!isLater) return this.#replies.add(isSilent).resolve(answer);
     const { server, keyspace, lastCommandAt } = this.#session;
-    server.pace.onBegun();
+    if (!isBlocking) server.pace.onBegun();
     if (answer instanceof Ask) {
       keyspace.start(answer.request, this.#replies.add(isSilent, answer, lastCommandAt));
       return;
     }
-    const place = this.#replies.add(isSilent, undefined, lastCommandAt);
+    const place = this.#replies.add(isSilent, undefined, isBlocking ? undefined : lastCommandAt);
     answer.then(
       (reply) => place.resolve(reply),
       (error: unknown) => place.reject(error),
@@ -232,6 +242,8 @@ export class RespConnection implements CommandHandler, Listener {
   #endWhenDone(): void {
     if (this.#replies.length > 0) return;
     const hasMore = this.#waiting !== undefined || this.#socket.reader.waitingBytes > 0;
-    if (this.#session.isLeaving || (this.#hasSaidAll && !hasMore)) this.#socket.end("it has left");
+    if (this.#session.isLeaving || (this.#session.hasSaidAll && !hasMore)) {
+      this.#socket.end("it has left");
+    }
   }
 }

@@ -3,22 +3,28 @@
  * the promises of a store without a leader (`docs/redis.md`).
  */
 import { createServer, type Server, type Socket } from "node:net";
-import { setTimeout as sleep } from "node:timers/promises";
+import { createServer as createSecureServer } from "node:tls";
 import type { TokenFile } from "../access/token-file.ts";
 import type { Door } from "../client/door.ts";
 import { MemberRows } from "../client/member-rows.ts";
+import type { Line } from "../client/call.ts";
+import { KeyQueue } from "../client/key-queue.ts";
+import { News } from "../client/news.ts";
 import { retryBudget } from "../core/caller/retries.ts";
 import type { NodeId } from "../core/ring/node-id.ts";
+import type { Layout } from "../core/ring/layout.ts";
+import type { DoorOptions } from "../doorway/door-settings.ts";
+import { closeWithin, listenAt } from "../doorway/listening.ts";
 import type { RunningNode } from "../host/start-node.ts";
 import { KeyPages } from "../scan/key-pages.ts";
-import { formatAddress, parseAddress } from "../socket/address.ts";
+import { type Address, formatAddress, parseAddress } from "../socket/address.ts";
+import { Channels } from "./channels.ts";
 import type { CommandLimits } from "./command-reader.ts";
 import { CommandTable } from "./command-table.ts";
 import { COMMAND_GROUPS } from "./commands/groups.ts";
-import { Keyspace } from "./keyspace.ts";
 import { Pace } from "./pace.ts";
 import { RespConnection } from "./resp-connection.ts";
-import { checkedListen, checkedTokens, type RespSettings } from "./resp-settings.ts";
+import { checkedResp, type RespRules, type RespSettings } from "./resp-settings.ts";
 import { Session, type Surroundings } from "./session.ts";
 import { CLUSTER_DOOR, SlotMap } from "./slot-map.ts";
 
@@ -27,13 +33,10 @@ const WORDS_MAX = 1_048_576;
 const COMMAND_BYTES_MAX = 256 * 1024 * 1024;
 const TOO_MANY = "-ERR max number of clients reached\r\n";
 
-interface RespParts {
-  readonly tokens: TokenFile | undefined;
-  readonly isCluster?: boolean;
-}
-
 export class RespServer implements Surroundings {
-  readonly keyspace: Keyspace;
+  readonly line: Line;
+  readonly turns: KeyQueue = new KeyQueue();
+  readonly channels: Channels;
   readonly pace: Pace;
   readonly pages: KeyPages;
   readonly commands: CommandTable = new CommandTable(COMMAND_GROUPS);
@@ -51,6 +54,7 @@ export class RespServer implements Surroundings {
   address = "";
   readonly #node: RunningNode;
   readonly #rows: MemberRows;
+  readonly #news: News;
   readonly #limits: CommandLimits;
   readonly #connections: Map<Session, RespConnection> = new Map();
   readonly #server: Server;
@@ -58,28 +62,32 @@ export class RespServer implements Surroundings {
 
   /**
    * Rejects with a SettingsError, or with the system's error when it cannot listen. What it is
-   * asked goes through `door`. A file of tokens that has changed and cannot be used is told.
+   * asked goes through `door`.
    */
   static async start(
     node: RunningNode,
     door: Door,
     settings: RespSettings,
-    onTokensRefused?: (problem: string) => void,
+    options: DoorOptions<object> = {},
   ): Promise<RespServer> {
-    const tokens = checkedTokens(settings, onTokensRefused);
-    const server = new RespServer(node, door, { ...settings, tokens });
-    await server.#listen(settings);
+    const rules = checkedResp(settings, options);
+    const server = new RespServer(node, door, rules);
+    await server.#listen(rules.address);
     return server;
   }
 
-  private constructor(node: RunningNode, door: Door, { tokens, isCluster = false }: RespParts) {
+  private constructor(node: RunningNode, door: Door, { gate, credentials, isCluster }: RespRules) {
     this.#node = node;
     this.#rows = new MemberRows(node);
     this.slots = isCluster ? new SlotMap(node, this.#rows) : undefined;
     // The door itself refuses what comes when it is closed.
-    this.keyspace = new Keyspace({ door, retryBudget: retryBudget(), isClosed: false });
+    this.line = { door, retryBudget: retryBudget(), isClosed: false };
+    this.#news = new News(this.#rows);
+    this.channels = new Channels(node.news, this.#news, (session, pushes) => {
+      this.#connections.get(session)?.push(pushes);
+    });
     this.pages = new KeyPages(this.#rows);
-    this.tokens = tokens;
+    this.tokens = gate.file;
     const { valueBytesMax, inFlightMax } = node.settings.config;
     this.pace = new Pace(inFlightMax);
     this.valueBytesMax = valueBytesMax;
@@ -88,11 +96,15 @@ export class RespServer implements Surroundings {
       wordBytesMax: valueBytesMax,
       commandBytesMax: COMMAND_BYTES_MAX,
     };
-    this.#server = createServer({ allowHalfOpen: true }, (socket) => this.#onConnection(socket));
+    this.#server = this.#serverFor(credentials);
   }
 
   get nodeId(): NodeId {
     return this.#node.host.id;
+  }
+
+  layout(): Layout {
+    return this.#node.host.layout();
   }
 
   disconnect(session: Session): void {
@@ -101,34 +113,33 @@ export class RespServer implements Surroundings {
 
   /** Answers what is open, for a bounded time, and ends all connections. The node goes on. */
   async close(): Promise<void> {
-    const closed = new Promise<void>((resolve) => {
-      this.#server.close(() => resolve());
-    });
+    this.#news.close();
     for (const connection of this.#connections.values()) connection.leave();
-    const { drainMs } = this.#node.settings.limits;
-    const isOver = new AbortController();
-    const late = sleep(drainMs, undefined, { signal: isOver.signal }).catch(() => undefined);
-    await Promise.race([closed, late]);
-    isOver.abort();
-    for (const connection of this.#connections.values()) connection.destroy("the node is closed");
-    await Promise.all([closed, this.#rows.close()]);
+    await closeWithin(this.#server, this.#node.settings.limits.drainMs, () => {
+      for (const connection of this.#connections.values()) connection.destroy("the node is closed");
+    });
+    await this.#rows.close();
   }
 
-  #listen(settings: RespSettings): Promise<void> {
-    const { host, port } = checkedListen(settings);
-    return new Promise((resolve, reject) => {
-      this.#server.once("error", reject);
-      this.#server.listen({ host, port }, () => {
-        this.#server.off("error", reject);
-        // Running out of file descriptors: the next connection may find one again.
-        this.#server.on("error", () => undefined);
-        const bound = this.#server.address();
-        this.port = typeof bound === "object" && bound !== null ? bound.port : port;
-        this.address = formatAddress({ host, port: this.port });
-        this.#announce(host);
-        resolve();
-      });
-    });
+  #serverFor(credentials: RespRules["credentials"]): Server {
+    const { greetingTimeoutMs: handshakeTimeout, clientConnectionsMax } =
+      this.#node.settings.limits;
+    const onConnection = (socket: Socket): void => this.#onConnection(socket);
+    if (credentials === undefined) return createServer({ allowHalfOpen: true }, onConnection);
+    const options = { ...credentials.current.options, handshakeTimeout, allowHalfOpen: true };
+    const server = createSecureServer(options, onConnection);
+    server.on("tlsClientError", (_error, socket) => socket.destroy());
+    // Those that are still shaking hands are no sessions yet.
+    server.maxConnections = 2 * clientConnectionsMax;
+    credentials.keepUpToDate(server);
+    return server;
+  }
+
+  async #listen(address: Address): Promise<void> {
+    const bound = await listenAt(this.#server, address);
+    this.port = bound.port;
+    this.address = formatAddress(bound);
+    this.#announce(bound.host);
   }
 
   /** Where it listens everywhere, others reach it as they reach its node. */
@@ -156,6 +167,7 @@ export class RespServer implements Surroundings {
     const session = new Session(++this.#lastId, remote, this);
     this.sessions.set(session.id, session);
     const onClosed = (): void => {
+      this.channels.forget(session);
       this.sessions.delete(session.id);
       this.#connections.delete(session);
     };

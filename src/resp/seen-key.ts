@@ -2,32 +2,28 @@
  * What a look at a key has shown, or a change before it changed anything: what commands on hashes,
  * sets and numbers make their replies of.
  */
-import { AssertionFailure } from "../core/base/assert.ts";
 import type { Done } from "../client/call.ts";
-import { decodeRecord } from "../core/causality/record-codec.ts";
-import type { Record } from "../core/causality/record.ts";
+import { BEFORE_ANY_END, recordIn } from "../client/collections/parts.ts";
+import { Record } from "../core/causality/record.ts";
 import { encodeChange, type Step } from "../core/crdt/change.ts";
 import { encodeLook } from "../core/crdt/look.ts";
 import { partPath, type Shape, shapeOf } from "../core/crdt/shape.ts";
 import { endOf, partsShown } from "../core/crdt/view.ts";
 import { type ClientRequest, clientRequest } from "../core/requests.ts";
 import type { Key } from "../core/ring/key.ts";
-
-/** What is over was left out by the node that has looked, whose clock counts. */
-const BEFORE_ANY_END = 0;
+import { isClaimed } from "./list-places.ts";
 
 export class SeenKey {
-  readonly #record: Record;
+  readonly record: Record;
 
-  constructor(done: Done) {
-    const record = done.kind === "shown" ? decodeRecord(done.parts) : undefined;
-    if (record === undefined) throw new AssertionFailure(`${done.kind} does not show any parts`);
-    this.#record = record;
+  constructor(shown: Done | Record) {
+    const record = shown instanceof Record ? shown : recordIn(shown);
+    this.record = record;
   }
 
   /** Nothing when there is no such key. */
   get shape(): Shape | undefined {
-    return shapeOf(this.#record, BEFORE_ANY_END);
+    return shapeOf(this.record, BEFORE_ANY_END);
   }
 
   get text(): Uint8Array | undefined {
@@ -36,12 +32,15 @@ export class SeenKey {
 
   /** Names, as binary strings, with their values. */
   parts(shape: Shape): ReadonlyMap<string, Uint8Array> {
-    return partsShown(this.#record, shape, BEFORE_ANY_END);
+    const parts = partsShown(this.record, shape, BEFORE_ANY_END);
+    if (shape !== "list") return parts;
+    const wallMs = Date.now();
+    return new Map([...parts].filter(([place]) => !isClaimed(place, wallMs)));
   }
 
   /** When the key is gone, in wall milliseconds; Infinity when it stays. */
   get endMs(): number {
-    return endOf(this.#record, BEFORE_ANY_END);
+    return endOf(this.record, BEFORE_ANY_END);
   }
 }
 

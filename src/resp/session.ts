@@ -5,23 +5,31 @@
 import { allows, type Deed } from "../access/grant.ts";
 import type { Token } from "../access/token.ts";
 import type { TokenFile } from "../access/token-file.ts";
-import type { Done } from "../client/call.ts";
+import { GuardedDoor } from "../access/guarded-door.ts";
+import type { Line } from "../client/call.ts";
+import type { KeyQueue } from "../client/key-queue.ts";
+import type { Layout } from "../core/ring/layout.ts";
 import type { Key } from "../core/ring/key.ts";
 import type { KeyPages } from "../scan/key-pages.ts";
 import type { CommandTable } from "./command-table.ts";
-import type { Keyspace } from "./keyspace.ts";
+import { bucketOf, Keyspace } from "./keyspace.ts";
 import { Refusal } from "./refusal.ts";
 import type { Pace } from "./pace.ts";
 import type { NodeId } from "../core/ring/node-id.ts";
 import type { Protocol } from "./reply-writer.ts";
 import type { SlotMap } from "./slot-map.ts";
 import type { Transaction } from "./transaction.ts";
+import type { ChannelKind, Channels } from "./channels.ts";
+import { Receipts } from "./receipts.ts";
+import { type Terms, USUAL_TERMS } from "./terms.ts";
 
 export const DEFAULT_USER = "default";
 
 /** What commands see of the server. */
 export interface Surroundings {
-  readonly keyspace: Keyspace;
+  readonly line: Line;
+  readonly turns: KeyQueue;
+  readonly channels: Channels;
   readonly pace: Pace;
   readonly pages: KeyPages;
   readonly commands: CommandTable;
@@ -36,6 +44,7 @@ export interface Surroundings {
   /** Of the door for clients that know slots. */
   readonly slots: SlotMap | undefined;
   readonly nodeId: NodeId;
+  layout(): Layout;
   disconnect(session: Session): void;
   /** Of all connections: received, and not made commands of yet. */
   heldBytes: number;
@@ -59,53 +68,86 @@ export class Session {
   libraryVersion = "";
   protocol: Protocol = 2;
   database = 0;
+  bucket: string = bucketOf(0);
+  terms: Terms = USUAL_TERMS;
+  /** As narrow as its token makes it. */
+  line: Line;
   /** The way to what is stored: a transaction may hold some keys on it. */
-  keyspace: Keyspace;
+  keyspace: Keyspace = new Keyspace(this);
   transaction: Transaction | undefined = undefined;
   /** What `WATCH` has seen of keys. */
   readonly watched: Map<Key, Uint8Array> = new Map();
   silence: Silence = "none";
   /** It is closed as soon as everything before is answered. */
   isLeaving = false;
+  /** The client says nothing more, and may still listen. */
+  hasSaidAll = false;
   lastCommand = "";
   lastCommandAt: number = this.startedAt;
   /** When it was last told where a key is at home. */
   toldHomeAt: number = Number.NEGATIVE_INFINITY;
-  /** Owners that held the last write when it was answered. */
-  lastWriteCopies = 0;
+  readonly receipts: Receipts = new Receipts();
+  /** Channels and patterns that it listens to. */
+  readonly subscriptions: Record<ChannelKind, Set<string>> = {
+    "": new Set(),
+    p: new Set(),
+    s: new Set(),
+  };
 
   constructor(id: number, remote: string, server: Surroundings) {
     this.id = id;
     this.remote = remote;
     this.server = server;
-    this.keyspace = server.keyspace;
+    this.line = server.line;
     this.user = server.tokens === undefined ? DEFAULT_USER : undefined;
   }
 
   /** Whoever has a token is called as that is, and sees what it allows. */
   logIn(token: Token): void {
-    const { keyspace, tokens } = this.server;
+    const { line, tokens } = this.server;
     this.user = token.name;
     this.#token = token;
-    this.keyspace = keyspace.guardedBy(tokens!, token);
+    this.line = { ...line, door: new GuardedDoor(line.door, tokens!, token) };
   }
 
   /** `under` is how the keys begin, with their bucket; empty for all. */
+  may(deed: Deed, under: string): boolean {
+    if (this.#token === undefined) return true;
+    const token = this.server.tokens!.renewed(this.#token);
+    return token !== undefined && allows(token.grants, deed, under);
+  }
+
+  /** It counts as a request. */
   refuseUnlessAllowed(deed: Deed, under: string): void {
     if (this.#token === undefined) return;
-    const token = this.server.tokens!.renewed(this.#token);
-    if (token !== undefined && allows(token.grants, deed, under)) return;
-    throw new Refusal(`NOPERM the token ${this.#token.name} does not allow that`);
+    if (!this.may(deed, under)) {
+      throw new Refusal(`NOPERM the token ${this.user} does not allow that`);
+    }
+    const { tokens } = this.server;
+    const tooMuch = tokens!.rates.refusal(
+      tokens!.renewed(this.#token) ?? this.#token,
+      performance.now(),
+    );
+    if (tooMuch !== undefined) throw new Refusal(`${tooMuch.code} ${tooMuch.detail}`);
+  }
+
+  /** In RESP2 a message looks like a reply, so who listens can do little else. */
+  get onlyListens(): boolean {
+    const { "": channels, p, s } = this.subscriptions;
+    return this.protocol === 2 && channels.size + p.size + s.size > 0;
   }
 
   /** What it is after `RESET`, and at first. */
   reset(): void {
     this.user = this.server.tokens === undefined ? DEFAULT_USER : undefined;
     this.#token = undefined;
-    this.keyspace = this.server.keyspace;
+    this.line = this.server.line;
+    this.server.channels.forget(this);
     this.name = "";
     this.protocol = 2;
     this.database = 0;
+    this.bucket = bucketOf(0);
+    this.terms = USUAL_TERMS;
     this.transaction = undefined;
     this.watched.clear();
     this.silence = "none";
@@ -117,12 +159,5 @@ export class Session {
     if (silence === "this") this.silence = "next";
     else if (silence === "next") this.silence = "none";
     return silence === "none";
-  }
-
-  noteWrite(done: Done): void {
-    if (!("receipt" in done)) return;
-    let copies = 0;
-    for (let held = done.receipt.held; held > 0; held >>>= 1) copies += held & 1;
-    this.lastWriteCopies = copies;
   }
 }

@@ -13,6 +13,7 @@ import type { MemberRows } from "../client/member-rows.ts";
 import type { NodeId } from "../core/ring/node-id.ts";
 import type { RunningNode } from "../host/start-node.ts";
 import { type Address, parseAddress } from "../socket/address.ts";
+import type { HomeRule } from "../scan/home-lister.ts";
 
 /** How members call this door in their status. */
 export const CLUSTER_DOOR = "redis-cluster";
@@ -66,6 +67,15 @@ export class SlotMap {
   async members(): Promise<readonly SlotOwner[]> {
     await this.#refresh();
     return [...this.#owners.values()];
+  }
+
+  /** Which keys this node lists. When a list begins, who is there is asked anew. */
+  async homeRule(isBeginning: boolean): Promise<HomeRule> {
+    if (isBeginning) this.#askedAt = Number.NEGATIVE_INFINITY;
+    await this.#refresh();
+    const [there, own] = [this.#owners, this.#node.host.id];
+    // Of keys without any owner a list fails, and does not leave them out.
+    return (owners) => (owners.find((id) => there.has(id)) ?? own) === own;
   }
 
   /** The home of this slot, as far as it is known without asking anybody, and not this node. */

@@ -6,14 +6,15 @@
  * was done stays done when one of them fails: a store without a leader has nobody who could promise
  * more.
  */
+import { keyIn } from "../client/user-key.ts";
 import { LANES } from "../client/lanes.ts";
 import type { Key } from "../core/ring/key.ts";
 import { type Given, keysIn } from "./command.ts";
-import { keyOf } from "./keyspace.ts";
 import { failureOf, Refusal } from "./refusal.ts";
 import type { Reply } from "./reply.ts";
 import type { Session } from "./session.ts";
 import { TouchedKeys } from "./touched-keys.ts";
+import { ReplySize } from "./reply-size.ts";
 
 const WORD_OVERHEAD_BYTES = 64;
 const KEPT_BYTES_MAX = 64 * 1024 * 1024;
@@ -38,13 +39,14 @@ export class Transaction {
   }
 
   /** What its commands name, in the database that is chosen now. */
-  keys(database: number): readonly Key[] {
+  keys(bucket: string): readonly Key[] {
     const words = this.#kept.flatMap((given) => keysIn(given));
-    return words.map((word) => keyOf(database, word));
+    return words.map((word) => keyIn(bucket, word));
   }
 
   async run(session: Session): Promise<Reply> {
     const touched = new TouchedKeys();
+    const size = new ReplySize();
     const replies: Promise<Reply>[] = [];
     let open: Promise<Reply>[] = [];
     for (const given of this.#kept) {
@@ -53,7 +55,7 @@ export class Transaction {
         open = [];
       }
       if (open.length === 0) touched.start(given);
-      const reply = replyOf(session, given);
+      const reply = replyOf(session, given, size);
       replies.push(reply);
       open.push(reply);
     }
@@ -61,9 +63,13 @@ export class Transaction {
   }
 }
 
-async function replyOf(session: Session, { command, words }: Given): Promise<Reply> {
+async function replyOf(
+  session: Session,
+  { command, words }: Given,
+  size: ReplySize,
+): Promise<Reply> {
   try {
-    return await session.keyspace.answered(session, command.run(session, words));
+    return size.add(await session.keyspace.answered(command.run(session, words)));
   } catch (error) {
     return failureOf(error);
   }

@@ -7,19 +7,24 @@ import { KeyUnion } from "./key-union.ts";
 import type { KeyLister, KeyRange } from "./partition-keys.ts";
 import type { RowDoor } from "./row-door.ts";
 
+/**
+ * Whether the asked node is the home of a partition with these owners, of whom some may be away.
+ */
+export type HomeRule = (owners: readonly NodeId[]) => boolean;
+
 export class HomeLister implements KeyLister {
   readonly #door: RowDoor;
-  readonly #home: NodeId;
+  readonly #isHome: HomeRule;
   readonly #lister: KeyLister;
 
-  constructor(door: RowDoor, home: NodeId, lister: KeyLister) {
+  constructor(door: RowDoor, isHome: HomeRule, lister: KeyLister) {
     this.#door = door;
-    this.#home = home;
+    this.#isHome = isHome;
     this.#lister = lister;
   }
 
   async of(range: KeyRange): Promise<KeyUnion> {
-    const isHome = this.#door.layout().owners(range.partition)[0] === this.#home;
+    const isHome = this.#isHome(this.#door.layout().owners(range.partition));
     return isHome ? this.#lister.of(range) : new KeyUnion(range.from);
   }
 }

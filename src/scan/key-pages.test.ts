@@ -64,9 +64,12 @@ test("key pages: keys are counted", async () => {
   const pages = new KeyPages(rows);
   assert.deepEqual(await pages.count({ bucket: "b" }), { count: 50, isExact: true });
   assert.deepEqual(await pages.count({ bucket: "none" }), { count: 0, isExact: true });
-  const home = OWNERS[0]!;
-  assert.deepEqual(await pages.count({ bucket: "b", home }), { count: 50, isExact: true });
-  assert.equal((await pages.count({ bucket: "b", home: OWNERS[1]! })).count, 0);
+  const isHome = ([first]: readonly string[]): boolean => first === OWNERS[0];
+  assert.deepEqual(await pages.count({ bucket: "b", isHome }), { count: 50, isExact: true });
+  assert.equal(
+    (await pages.count({ bucket: "b", isHome: ([first]) => first === OWNERS[1] })).count,
+    0,
+  );
 });
 
 test("key union: where there are too many, the first of them are kept, and the others named", () => {

@@ -12,8 +12,7 @@
  */
 import type { Level } from "../core/requests.ts";
 import type { Key } from "../core/ring/key.ts";
-import type { NodeId } from "../core/ring/node-id.ts";
-import { HomeLister } from "./home-lister.ts";
+import { HomeLister, type HomeRule } from "./home-lister.ts";
 import { type KeyRest, KeyRests } from "./key-rests.ts";
 import { HASH_END, hashOf, type KeyUnion } from "./key-union.ts";
 import { PartitionKeys } from "./partition-keys.ts";
@@ -28,7 +27,7 @@ export interface KeysAsk {
   /** So many owners are enough. By default there must be so many that no key is missing. */
   readonly r?: Level;
   /** Only of the partitions whose home this node is: for who asks each of them for its part. */
-  readonly home?: NodeId;
+  readonly isHome?: HomeRule;
   /** Of a `cas` bucket: its keys are told also when they were deleted, so each must be read. */
   readonly isOfRegisters?: boolean;
 }
@@ -124,11 +123,11 @@ export class KeyPages {
   }
 
   #listing(ask: KeysAsk): ListKeys {
-    const { home, r = "default", isOfRegisters = false } = ask;
+    const { isHome, r = "default", isOfRegisters = false } = ask;
     const under = underOf(ask);
     // Who has told that it has no registers has said so in this scan, not before it.
     const all = isOfRegisters ? new RegisterLister(this.#calls) : this.#partitions;
-    const lister = home === undefined ? all : new HomeLister(this.#door, home, all);
+    const lister = isHome === undefined ? all : new HomeLister(this.#door, isHome, all);
     return (partition, from) => lister.of({ partition, under, from, r });
   }
 

@@ -3,16 +3,23 @@
  * clients. Flags of `gramme start` alone.
  */
 import { CLIENT_KINDS } from "../tls/tls-security.ts";
-import { duration, type Kind, oneOf, text, YES } from "./kind.ts";
-import { DURATION, parseQuantity } from "./quantity.ts";
+import { oneOf, text, YES } from "./kind.ts";
 import type { Setting } from "./setting.ts";
+import { WHILE } from "./process-rows.ts";
 
 const HOST_PORT = text("host:port, like 127.0.0.1:7480");
 const PEM_FILE = text("a path like /etc/gramme/n0.crt");
 const TOKEN_FILE = text("a path like /etc/gramme/tokens");
-const LEAVE: Kind = duration({ min: 0, max: 600_000 });
 
 export const DOOR_SETTINGS: readonly Setting[] = [
+  {
+    name: "isOpen",
+    about: "without TLS, let nodes and native clients of other machines in, all of them",
+    kind: YES,
+    flag: "--open",
+    variable: "GRAMME_OPEN",
+    usual: false,
+  },
   {
     name: "http.listen",
     about: "where to answer HTTP",
@@ -31,8 +38,7 @@ export const DOOR_SETTINGS: readonly Setting[] = [
   {
     name: "http.leaveMs",
     about: "when told to stop, first say so at /readyz for so long",
-    // A flag may say "5s" here, as it always could.
-    kind: { ...LEAVE, ofWord: (word) => parseQuantity(word, DURATION) ?? LEAVE.ofWord(word) },
+    kind: WHILE,
     flag: "--http-leave <time>",
     variable: "GRAMME_HTTP_LEAVE",
     usual: 0,

@@ -10,6 +10,7 @@ import { LIMIT_SETTINGS } from "./limits-rows.ts";
 import { MEMBER_SETTINGS } from "./member-rows.ts";
 import type { Setting } from "./setting.ts";
 import { STORAGE_SETTINGS } from "./storage-rows.ts";
+import { PROCESS_SETTINGS } from "./process-rows.ts";
 
 /** What `gramme dev` can hand on to each of its nodes as well. */
 export const SHARED_SETTINGS: readonly Setting[] = [
@@ -20,6 +21,10 @@ export const SHARED_SETTINGS: readonly Setting[] = [
 ];
 
 /** What `gramme start` alone is told. */
-export const NODE_SETTINGS: readonly Setting[] = [...MEMBER_SETTINGS, ...DOOR_SETTINGS];
+export const NODE_SETTINGS: readonly Setting[] = [
+  ...MEMBER_SETTINGS,
+  ...DOOR_SETTINGS,
+  ...PROCESS_SETTINGS,
+];
 
 export const SETTINGS: readonly Setting[] = [...NODE_SETTINGS, ...SHARED_SETTINGS];

@@ -27,6 +27,7 @@ export const FLAGS: Readonly<Record<string, Shown>> = byName([
       "start --tls-ca --tls-cert --tls-key --tls-clients --tls-optional",
       "put --tls-ca --tls-cert --tls-key",
       "cas --tls-ca --tls-cert --tls-key",
+      "top --tls-ca --tls-cert --tls-key",
       "get --tls-ca --tls-cert --tls-key",
       "delete --tls-ca --tls-cert --tls-key",
       "batch --tls-ca --tls-cert --tls-key",
@@ -256,6 +257,15 @@ export const FLAGS: Readonly<Record<string, Shown>> = byName([
     "acceptance 13: flags of bench choose what is done, how, and to whom",
     ["bench --operation --value-bytes --keys --seconds --warm-up --r --w --self --json"],
   ],
+  [
+    "test/end-to-end/cli-process",
+    "bench: every door is loaded at a rate",
+    ["bench --door --rate --connections --report", "top --node --timeout --json --every --count"],
+  ],
+  ["test/end-to-end/cli-process", "log: slow requests", ["start --log --log-slow"]],
+  ["test/end-to-end/cli-process", "stop: systemd is told", ["start --stop-within"]],
+  ["test/end-to-end/cli-process", "start: other machines are let in", ["start --open"]],
+  ["test/end-to-end/door-tokens", "doors: a token has its rate", ["tokens --rate"]],
   ["test/end-to-end/cli", "cli: bench loads a cluster that runs", ["bench --in-flight"]],
   [
     "test/end-to-end/cli-scan",

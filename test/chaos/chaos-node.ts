@@ -63,6 +63,7 @@ export class ChaosNode {
     const peers = Array.from({ length: seats }, (_, each) => `n${each}=${nodeAddress(each)}`);
     const words = [
       ...["start", "--id", this.id, "--listen", nodeAddress(seat), "--peers", peers.join(",")],
+      "--open",
       ...["--dir", this.#directory, "--engine", "log", "--sync", "always", ...SIZES],
     ];
     const program = [process.execPath, "--import", SLOW_DISK, CLI, ...words];

@@ -7,8 +7,9 @@ import { readFileSync } from "node:fs";
 import type { IncomingMessage } from "node:http";
 import { get } from "node:https";
 import { join } from "node:path";
+import { gzipSync } from "node:zlib";
 import { after, test } from "node:test";
-import { type Grant, parseGrant } from "#src/access/grant.ts";
+import { type Grant, allows, formatGrant, parseGrant } from "#src/access/grant.ts";
 import { drawToken, hashOfToken } from "#src/access/token.ts";
 import { writeTokens } from "#src/access/token-file.ts";
 import { Admin } from "#src/grpc/generated/gramme/v1/admin_pb.ts";
@@ -19,8 +20,11 @@ import { GrpcDoor } from "#src/grpc/grpc-door.ts";
 import { HttpDoor } from "#src/http/http-door.ts";
 import { soloNode } from "#src/solo-node.ts";
 import { Certificates } from "../support/certificates.ts";
-import { Running } from "../support/cli.ts";
+import { gramme, Running } from "../support/cli.ts";
 import { at, freePorts } from "../support/ports.ts";
+import { Redis } from "ioredis";
+import { redisNode, RedisTalk } from "../support/redis-talk.ts";
+import { keyIn } from "#src/client/user-key.ts";
 
 const GRANTS = {
   reader: ["read carts/*"],
@@ -67,6 +71,8 @@ test("doors: over HTTP a token lets in to what it allows, and nobody comes witho
     assert.equal(await status("writer", ada), 403);
     assert.equal(await status("shop", "/v1/kv/carts?prefix=user:"), 200);
     assert.equal(await status("shop", "/v1/kv/carts?prefix=use&values=false"), 403);
+    assert.equal(await status("shop", "/v1/watch/carts?prefix=use"), 403);
+    assert.equal(await status("shop", "/v1/repair", { method: "POST" }), 403);
     const forOperators = ["/v1/status", "/v1/layout", "/v1/hints", "/metrics"];
     for (const path of forOperators) {
       assert.deepEqual([await status("shop", path), await status("root", path)], [403, 200], path);
@@ -132,11 +138,11 @@ test("doors: over gRPC a token lets in to what it allows, and nobody comes witho
 });
 
 test("doors: with the node's certificate they speak TLS, and others may reach them", async () => {
-  const [port, http, grpc] = (await freePorts(3)) as [number, number, number];
+  const [port = 0, http, grpc, redis = 0] = await freePorts(4);
   const { cert, key, ca: authority } = certificates.make("node", "n0");
   const node = await Running.start([
     ...["start", "--id", "n0", "--listen", at(port), "--partitions", "16", "--tokens", tokens],
-    ...["--http", `0.0.0.0:${http}`, "--grpc", `0.0.0.0:${grpc}`],
+    ...["--http", `0.0.0.0:${http}`, "--grpc", `0.0.0.0:${grpc}`, "--redis", at(redis)],
     ...["--tls-cert", cert, "--tls-key", key, "--tls-ca", authority],
   ]);
   try {
@@ -157,7 +163,43 @@ test("doors: with the node's certificate they speak TLS, and others may reach th
       assert.deepEqual(values.map(String), ["49"]);
     }
     await assert.rejects(fetch(`http://127.0.0.1:${http}/readyz`));
+    const client = new Redis(redis, "127.0.0.1", { tls: { ca }, password: words.root });
+    assert.equal(await client.get("a").finally(() => client.disconnect()), "1");
   } finally {
     assert.equal(await node.stop(), 0);
   }
+});
+
+test("doors: a token has its rate, and its channels", async () => {
+  const file = join(certificates.dir, "limited");
+  const allowed = ["--allow", "read default/*", "read channels/shop.*", "--rate", "5"];
+  const { stdout } = await gramme(["tokens", "create", "shop", ...allowed, "--file", file]);
+  await using node = await redisNode({ tokens: file });
+  using talk = new RedisTalk(node.port);
+  await talk.say(`HELLO 3 AUTH shop ${stdout.trim()}`);
+  assert.match(await talk.say("PSUBSCRIBE shop.*"), /^>3/);
+  const said = await talk.say(...Array<string>(100).fill("GET a"));
+  assert.match(said, /^(?:_\r\n){4}[^]*-OVERLOADED .*allows 5 requests a second/);
+  assert.match(await talk.say(...Array<string>(30).fill("KEYS a*")), /-OVERLOADED/);
+  for (const line of ["PSUBSCRIBE *", "SUBSCRIBE other", "PUBLISH shop.a x"]) {
+    assert.match(await talk.say(line), /^-NOPERM/, line);
+  }
+});
+
+test("doors: a grant is for the bytes of its text", () => {
+  const grant = parseGrant("write a/é*") as Grant;
+  assert.deepEqual(
+    ["é1", "香"].map((key) => allows([grant], "write", keyIn("a", key))),
+    [true, false],
+  );
+  assert.equal(formatGrant(grant), "write a/é*");
+});
+
+test("doors: of a stranger gRPC reads a few bytes, and no more", async (t) => {
+  const door = await GrpcDoor.listen({ listen: "127.0.0.1:0", tokens });
+  t.after(() => door.close());
+  const headers = { "content-type": "application/proto", "content-encoding": "gzip" };
+  const call = { method: "POST", headers, body: gzipSync(Buffer.alloc(1_000_000, "1200", "hex")) };
+  const answer = await fetch(`http://${door.address}/gramme.v1.KV/Batch`, call);
+  assert.match(await answer.text(), /resource_exhausted/);
 });

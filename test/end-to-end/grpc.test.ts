@@ -4,7 +4,7 @@ import { FileDescriptorProtoSchema, FileDescriptorSetSchema } from "@bufbuild/pr
 import { createClient } from "@connectrpc/connect";
 import { createGrpcTransport } from "@connectrpc/connect-node";
 import assert from "node:assert/strict";
-import { execFile, spawnSync } from "node:child_process";
+import { execFile } from "node:child_process";
 import { test } from "node:test";
 import { promisify } from "node:util";
 import {
@@ -14,15 +14,17 @@ import {
 import { Dev, gramme } from "../support/cli.ts";
 import { at, freeBasePort } from "../support/ports.ts";
 import { soon } from "../support/soon.ts";
+import { pythonWith } from "../support/programs.ts";
+import { Replica } from "#src/grpc/generated/gramme/v1/replica_pb.ts";
 
 type Asked = MessageInitShape<typeof ServerReflectionRequestSchema>;
 
-const PYTHONS = ["python3", "/usr/bin/python3"];
 const CLIENT = "test/support/grpc-client.py";
 
-/** A Python that can; there may be several. */
-const python = PYTHONS.find((name) => spawnSync(name, ["-c", "import grpc"]).status === 0);
-const skip = python === undefined && "it needs Python with grpcio: apt install python3-grpcio";
+const { path: python, skip } = pythonWith(
+  "grpc, google.protobuf",
+  "python3-grpcio python3-protobuf",
+);
 
 /** What the node says of itself, in the order in which it can be read. */
 async function schemasOf(address: string): Promise<Uint8Array> {
@@ -52,7 +54,7 @@ async function ask(
   calls: readonly (readonly [string, object])[],
 ): Promise<unknown[]> {
   const words = calls.flatMap(([path, request]) => [path, JSON.stringify(request)]);
-  const running = promisify(execFile)(python!, [CLIENT, address, ...words]);
+  const running = promisify(execFile)(python, [CLIENT, address, ...words]);
   running.child.stdin!.end(schemas);
   const lines = (await running).stdout.trim().split("\n");
   return lines.map((line) => JSON.parse(line) as unknown);
@@ -103,4 +105,23 @@ test("grpc: it is open to this machine alone, unless somebody says otherwise", a
   assert.equal(refused.code, 2);
   assert.match(refused.stderr, /could read and write everything.*\n.*--grpc-open/);
   assert.equal((await gramme([...words, "--grpc-open"])).code, 2);
+});
+
+test("grpc: owners that hold the same have the same tree, and a write moves one branch", async (t) => {
+  const port = await freeBasePort(2);
+  const dev = await Dev.start(["--memory", "--grpc-port", `${port}`], 2);
+  t.after(() => dev.stop());
+  const replicas = [port, port + 1].map((each) =>
+    createClient(Replica, createGrpcTransport({ baseUrl: `http://${at(each)}` })),
+  );
+  const { partition } = await replicas[0]!.get({ key: Buffer.from("a") });
+  const trees = (): Promise<{ root: bigint; branches: bigint[] }[]> =>
+    Promise.all(replicas.map((replica) => replica.getTree({ partition })));
+  await soon("the trees are made", async () => void (await trees()));
+  const [before] = await trees();
+  await dev.run(["put", "a", "1"]);
+  const [one, other] = await trees();
+  assert.deepEqual(one, other);
+  assert.notEqual(one!.root, before!.root);
+  assert.equal(one!.branches.filter((sum, index) => sum !== before!.branches[index]).length, 1);
 });

@@ -28,7 +28,7 @@ export interface PartsOf {
 }
 
 /** What is over was left out by the node, whose clock counts. */
-const BEFORE_ANY_END = 0;
+export const BEFORE_ANY_END = 0;
 
 export class Parts {
   readonly #of: PartsOf;
@@ -103,7 +103,7 @@ export class Parts {
   }
 }
 
-function recordIn(done: Done): Record {
+export function recordIn(done: Done): Record {
   const record = done.kind === "shown" ? decodeRecord(done.parts) : undefined;
   if (record === undefined) throw new AssertionFailure(`${done.kind} does not show any parts`);
   return record;

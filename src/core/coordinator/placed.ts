@@ -98,7 +98,7 @@ function neededOf(
   const all = levelCount(wanted, owners);
   if (all === undefined) return levelTooHigh(name, wanted, owners);
   if (ofThem === "default") {
-    const usual = levelCount(config[`p${name}`], owners) ?? owners;
+    const usual = levelCount(name === "r" ? config.pr : config.pw, owners) ?? owners;
     return { all, proper: Math.min(usual, all) };
   }
   const proper = levelCount(ofThem, owners);

@@ -151,9 +151,12 @@ export class PutOperation extends Operation {
     const next = this.nextDot(row);
     if ("kind" in next) return next;
     const replaced = row.record.dots.filter((dot) => contains(covered, dot, dot.n));
+    // Field by field: to spread them took a tenth of a coordinator's time.
+    const { high, low, epoch, n } = next;
+    const { kind, payload } = this.#valueAfter(row);
     return putDelta(
       covered,
-      { ...next, path: "", ...this.#valueAfter(row) },
+      { high, low, epoch, n, kind, path: "", payload },
       resetsOfOthers(row.record, replaced, next),
     );
   }
@@ -169,7 +172,8 @@ export class PutOperation extends Operation {
   protected nextDot(row: OwnRow): (Actor & { readonly n: number }) | Failed {
     const { desk, admitted } = this;
     const next = desk.replica.nextDot(admitted.place.key, row, admitted.context);
-    if (next !== undefined) return { ...desk.identity, ...next };
+    const { high, low } = desk.identity;
+    if (next !== undefined) return { high, low, epoch: next.epoch, n: next.n };
     const detail = `${desk.self} can hand out no dot: no epoch is leased, or its disk is full`;
     return failed("OVERLOADED", detail, { retryAfterMs: 50 });
   }

@@ -2,13 +2,14 @@
  * Commands for clients that know slots, at the door that is theirs. They learn which member is the
  * home of a key, and ask that one: the way that a request would have taken by itself.
  */
+import { keyIn } from "../../client/user-key.ts";
 import { sha256 } from "../../core/base/sha256.ts";
 import type { NodeId } from "../../core/ring/node-id.ts";
 import { SLOT_COUNT, slotOf } from "../../core/ring/slot.ts";
 import { formatAddress } from "../../socket/address.ts";
 import { type Command, NO_KEYS, type Run } from "../command.ts";
 import type { Words } from "../command-reader.ts";
-import { keyOf } from "../keyspace.ts";
+import { bucketOf } from "../keyspace.ts";
 import { Refusal } from "../refusal.ts";
 import { OK, type Reply, Report } from "../reply.ts";
 import type { Session } from "../session.ts";
@@ -23,7 +24,9 @@ export const CLUSTER_COMMANDS: readonly Command[] = [
   cluster("nodes", 2, "The members and the slots whose home they are, as text.", nodes),
   cluster("info", 2, "That all slots are served.", info),
   cluster("myid", 2, "How this member is called here.", ({ server }) => idOf(server.nodeId)),
-  cluster("keyslot", 3, "The slot of a key.", (_session, words) => slotOf(keyOf(0, words[2]!))),
+  cluster("keyslot", 3, "The slot of a key.", (_session, words) =>
+    slotOf(keyIn(bucketOf(0), words[2]!)),
+  ),
   ...["readonly", "readwrite", "asking"].map((name): Command => ({
     name,
     arity: 1,
@@ -55,8 +58,13 @@ function mapOf({ server }: Session): SlotMap {
 
 async function slots(session: Session): Promise<Reply> {
   const ranges = await mapOf(session).ranges();
+  // Some clients take a member for a replica alone when it is first named as one, and leave it out
+  // of scans and flushes.
+  const unnamedHomes = new Set(ranges.map(({ owners }) => owners[0]!.id));
   return ranges.map(({ from, to, owners }): Reply => {
-    return [from, to, ...owners.map(({ id, host, port }): Reply => [host, port, idOf(id), []])];
+    unnamedHomes.delete(owners[0]!.id);
+    const named = owners.filter(({ id }) => !unnamedHomes.has(id));
+    return [from, to, ...named.map(({ id, host, port }): Reply => [host, port, idOf(id), []])];
   });
 }
 

@@ -3,7 +3,7 @@
  */
 import { type Command, NO_KEYS } from "../command.ts";
 import type { Words } from "../command-reader.ts";
-import { DATABASES } from "../keyspace.ts";
+import { bucketOf, DATABASES } from "../keyspace.ts";
 import { Refusal, SYNTAX_ERROR } from "../refusal.ts";
 import { OK, type Reply, Status } from "../reply.ts";
 import { DEFAULT_USER, type Session } from "../session.ts";
@@ -53,11 +53,11 @@ export const CONNECTION_COMMANDS: readonly Command[] = [
     flags: ["fast"],
     keys: NO_KEYS,
     summary: "Answers PONG, or the given text.",
-    run: (_session, words) => {
+    run: (session, words) => {
       if (words.length > 2) {
         throw new Refusal("ERR wrong number of arguments for 'ping' command");
       }
-      return words[1] ?? PONG;
+      return session.onlyListens ? ["pong", words[1] ?? ""] : (words[1] ?? PONG);
     },
   },
   {
@@ -97,6 +97,7 @@ export const CONNECTION_COMMANDS: readonly Command[] = [
     flags: ["fast"],
     keys: NO_KEYS,
     summary: "Chooses the database: 0 is the default bucket, n the bucket `dbn`.",
+    isAlone: true,
     run: (session, words) => {
       const database = integerOf(words[1]);
       if (database < 0 || database >= DATABASES) throw new Refusal("ERR DB index is out of range");
@@ -104,6 +105,7 @@ export const CONNECTION_COMMANDS: readonly Command[] = [
         throw new Refusal("ERR SELECT is not allowed in cluster mode");
       }
       session.database = database;
+      session.bucket = bucketOf(database);
       return OK;
     },
   },

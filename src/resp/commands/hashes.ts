@@ -129,7 +129,7 @@ function add(session: Session, words: Words, amount: number, isWhole: boolean): 
 function drawFields(session: Session, words: Words): Answer {
   if (words.length === 2) {
     return hash.look(session, words, (parts) => {
-      const [name] = drawn([...parts.keys()], 1);
+      const [name] = drawn(parts, 1);
       return name === undefined ? null : nameReply(name);
     });
   }
@@ -137,7 +137,7 @@ function drawFields(session: Session, words: Words): Answer {
   const hasValues = words.length === 4 && optionOf(words[3]) === "WITHVALUES";
   if (words.length > 3 && !hasValues) throw new Refusal(SYNTAX_ERROR);
   return hash.look(session, words, (parts) => {
-    const fields = drawn([...parts], count);
+    const fields = drawn(parts, count).map((name) => [name, parts.get(name)!] as const);
     if (!hasValues) return fields.map(([name]) => nameReply(name));
     return pairsReply(fields, session);
   });

@@ -1,19 +1,20 @@
 /**
  * Commands on keys, whatever they hold.
  */
+import { keyIn } from "../../client/user-key.ts";
 import { throughLanes } from "../../client/lanes.ts";
 import type { Step } from "../../core/crdt/change.ts";
 import type { Shape } from "../../core/crdt/shape.ts";
 import { clientRequest } from "../../core/requests.ts";
 import { ALL_KEYS, type Answer, Ask, type Command, reads, writes } from "../command.ts";
 import type { Words } from "../command-reader.ts";
-import { keyOf } from "../keyspace.ts";
-import { keptEnd, lifeEnd, type LifeOption } from "../lifetime.ts";
+import { lifeEnd, type LifeOption, lifeStep } from "../lifetime.ts";
 import { Refusal } from "../refusal.ts";
 import { type Reply, Status } from "../reply.ts";
 import { changing, looking, SeenKey } from "../seen-key.ts";
 import type { Session } from "../session.ts";
 import { optionOf, textOf } from "../word.ts";
+import { decide } from "../decision.ts";
 
 /** As Redis calls them. */
 export const TYPES: Readonly<Record<Shape, string>> = {
@@ -72,10 +73,9 @@ export const KEY_COMMANDS: readonly Command[] = [
 async function remove(session: Session, words: Words): Promise<Reply> {
   let count = 0;
   // A key that is named twice is deleted once.
-  const keys = new Set(words.slice(1).map((word) => keyOf(session.database, word)));
+  const keys = new Set(words.slice(1).map((word) => keyIn(session.bucket, word)));
   await throughLanes([...keys], async (key) => {
     const done = await session.keyspace.ask(clientRequest({ operation: "delete", key }));
-    session.noteWrite(done);
     if (done.kind === "deleted" && done.existed) count++;
   });
   return count;
@@ -83,14 +83,14 @@ async function remove(session: Session, words: Words): Promise<Reply> {
 
 async function exists(session: Session, words: Words): Promise<Reply> {
   const seen = await throughLanes(words.slice(1), async (word) => {
-    const key = keyOf(session.database, word);
+    const key = keyIn(session.bucket, word);
     return new SeenKey(await session.keyspace.ask(looking(key))).shape !== undefined;
   });
   return seen.filter(Boolean).length;
 }
 
-function lookAt({ database }: Session, words: Words, read: (seen: SeenKey) => Reply): Ask {
-  return new Ask(looking(keyOf(database, words[1]!)), (done) => read(new SeenKey(done)));
+function lookAt({ bucket }: Session, words: Words, read: (seen: SeenKey) => Reply): Ask {
+  return new Ask(looking(keyIn(bucket, words[1]!)), (done) => read(new SeenKey(done)));
 }
 
 function lifeLeft(tell: (endMs: number) => number): Command["run"] {
@@ -109,12 +109,11 @@ function expire(option: LifeOption): Command["run"] {
     const unknown = conditions.findIndex((each) => !LIFE_CONDITIONS.includes(each));
     if (unknown >= 0) throw new Refusal(`ERR Unsupported option ${textOf(words[unknown + 3]!)}`);
     refuseTogether(conditions);
-    const key = keyOf(session.database, words[1]!);
-    return session.keyspace.inTurn(key, async (held) => {
-      const seen = new SeenKey(await held.ask(looking(key)));
-      if (seen.shape === undefined) return 0;
-      if (!conditions.every((each) => allows(each, seen.endMs, endMs))) return 0;
-      return held.answered(session, living(session, words[1]!, endMs));
+    const key = keyIn(session.bucket, words[1]!);
+    return decide(session.keyspace, key, undefined, (seen) => {
+      const isAllowed = conditions.every((each) => allows(each, seen.endMs, endMs));
+      if (seen.shape === undefined || !isAllowed) return { steps: [], reply: 0 };
+      return { steps: [lifeStep(endMs)], reply: 1 };
     });
   };
 }
@@ -136,19 +135,16 @@ function allows(condition: string, nowMs: number, endMs: number): boolean {
 }
 
 /** 1 when there is such a key. */
-function living({ database }: Session, word: Uint8Array, endMs: number): Ask {
-  const isOver = endMs <= Date.now();
-  const step: Step = isOver ? { kind: "clear" } : { kind: "live", untilMs: keptEnd(endMs) };
-  return new Ask(changing(keyOf(database, word), undefined, [step]), (done, session) => {
-    session.noteWrite(done);
+function living({ bucket }: Session, word: Uint8Array, endMs: number): Ask {
+  const step = lifeStep(endMs);
+  return new Ask(changing(keyIn(bucket, word), undefined, [step]), (done) => {
     return new SeenKey(done).shape === undefined ? 0 : 1;
   });
 }
 
-function persist({ database }: Session, words: Words): Ask {
+function persist({ bucket }: Session, words: Words): Ask {
   const step: Step = { kind: "live", untilMs: 0 };
-  return new Ask(changing(keyOf(database, words[1]!), undefined, [step]), (done, session) => {
-    session.noteWrite(done);
+  return new Ask(changing(keyIn(bucket, words[1]!), undefined, [step]), (done) => {
     const { shape, endMs } = new SeenKey(done);
     return shape === undefined || endMs === Infinity ? 0 : 1;
   });

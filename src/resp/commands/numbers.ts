@@ -1,10 +1,10 @@
 /**
  * Commands on keys that hold a number: what is added at the same time is all added.
  */
+import { keyIn } from "../../client/user-key.ts";
 import { numberIn } from "../../core/causality/count.ts";
 import { Ask, type Command, writes } from "../command.ts";
 import type { Words } from "../command-reader.ts";
-import { keyOf } from "../keyspace.ts";
 import type { Reply } from "../reply.ts";
 import { floatText } from "../reply-writer.ts";
 import { changing, SeenKey } from "../seen-key.ts";
@@ -48,10 +48,9 @@ export const NUMBER_COMMANDS: readonly Command[] = [
   ),
 ];
 
-function add({ database }: Session, words: Words, amount: number, isWhole = true): Ask {
+function add({ bucket }: Session, words: Words, amount: number, isWhole = true): Ask {
   const step = { kind: "add", path: "", amount, isWhole } as const;
-  return new Ask(changing(keyOf(database, words[1]!), "text", [step]), (done, session) => {
-    session.noteWrite(done);
+  return new Ask(changing(keyIn(bucket, words[1]!), "text", [step]), (done) => {
     return sumOf(new SeenKey(done).text, amount, isWhole);
   });
 }

@@ -1,6 +1,7 @@
 /**
  * Commands that list, count or delete all keys of a database, wherever in the cluster they are.
  */
+import { keyIn } from "../../client/user-key.ts";
 import { throughLanes } from "../../client/lanes.ts";
 import { clientRequest } from "../../core/requests.ts";
 import type { Key } from "../../core/ring/key.ts";
@@ -10,7 +11,7 @@ import type { PageAsk } from "../../scan/key-pages.ts";
 import { type Command, NO_KEYS, reads, writes } from "../command.ts";
 import type { Words } from "../command-reader.ts";
 import { Glob } from "../glob.ts";
-import { bucketOf, DATABASES, keyOf } from "../keyspace.ts";
+import { bucketOf, DATABASES } from "../keyspace.ts";
 import { cursorOf, nameReply, scanOptions } from "../part-commands.ts";
 import { Refusal, SYNTAX_ERROR } from "../refusal.ts";
 import { OK, type Reply } from "../reply.ts";
@@ -22,7 +23,7 @@ import { TYPES } from "./keys.ts";
 /** Keys that are asked for at once where all are wanted. */
 const PAGE = 1_000;
 
-type Listing = Pick<PageAsk, "bucket" | "prefix" | "home">;
+type Listing = Pick<PageAsk, "bucket" | "prefix" | "isOfRegisters" | "isHome">;
 const ALONE = { keys: NO_KEYS, isAlone: true } as const;
 const MEANWHILE = {
   concurrently: "What is there all the time comes; what comes or goes meanwhile may come.",
@@ -48,7 +49,7 @@ async function scan(session: Session, words: Words): Promise<Reply> {
   const cursor = cursorOf(words[1]!);
   const { glob, count: wanted, type } = scanOptions(words, 2);
   const { pages } = session.server;
-  const part = listing(session, session.database, glob?.prefix);
+  const part = await listing(session, session.bucket, glob?.prefix, cursor);
   const page = await pages.page({ ...part, cursor, count: wanted });
   const matching = page.keys.filter((key) => glob?.matches(userKeyOf(key)) !== false);
   const found = type === "" ? matching : await ofType(session, matching, type);
@@ -66,21 +67,21 @@ async function ofType(session: Session, all: readonly Key[], type: string): Prom
 async function keys(session: Session, words: Words): Promise<Reply> {
   const glob = new Glob(bytesToBinary(words[1]!));
   const found: Uint8Array[] = [];
-  for await (const page of allPages(session, session.database, glob.prefix)) {
+  for await (const page of allPages(session, session.bucket, glob.prefix)) {
     for (const key of page) if (glob.matches(userKeyOf(key))) found.push(shown(key));
   }
   return found;
 }
 
 async function count(session: Session): Promise<Reply> {
-  return (await session.server.pages.count(listing(session, session.database))).count;
+  return (await session.server.pages.count(await listing(session, session.bucket))).count;
 }
 
 async function randomKey(session: Session): Promise<Reply> {
   const { pages } = session.server;
-  const part = listing(session, session.database);
+  const part = await listing(session, session.bucket);
   // From a place that is drawn on, and from the beginning when nothing is behind it.
-  const place = keyOf(session.database, crypto.getRandomValues(new Uint8Array(16)));
+  const place = keyIn(session.bucket, crypto.getRandomValues(new Uint8Array(16)));
   for (let cursor of [pages.cursorAt(place), 0]) {
     do {
       const page = await pages.page({ ...part, cursor, count: 1 });
@@ -93,13 +94,15 @@ async function randomKey(session: Session): Promise<Reply> {
 
 async function flush(session: Session, words: Words): Promise<Reply> {
   refuseOtherThanHow(words);
-  await flushDatabase(session, session.database);
+  await flushDatabase(session, session.bucket);
   return OK;
 }
 
 async function flushAll(session: Session, words: Words): Promise<Reply> {
   refuseOtherThanHow(words);
-  for (let database = 0; database < DATABASES; database++) await flushDatabase(session, database);
+  for (let database = 0; database < DATABASES; database++) {
+    await flushDatabase(session, bucketOf(database));
+  }
   return OK;
 }
 
@@ -109,8 +112,8 @@ function refuseOtherThanHow(words: Words): void {
   if (!isKnown || words.length > 2) throw new Refusal(SYNTAX_ERROR);
 }
 
-async function flushDatabase(session: Session, database: number): Promise<void> {
-  for await (const page of allPages(session, database, "")) {
+async function flushDatabase(session: Session, bucket: string): Promise<void> {
+  for await (const page of allPages(session, bucket, "")) {
     await throughLanes(page, async (key) => {
       await session.keyspace.ask(clientRequest({ operation: "delete", key }));
     });
@@ -119,10 +122,10 @@ async function flushDatabase(session: Session, database: number): Promise<void> 
 
 async function* allPages(
   session: Session,
-  database: number,
+  bucket: string,
   prefix: string,
 ): AsyncGenerator<readonly Key[]> {
-  const part = listing(session, database, prefix);
+  const part = await listing(session, bucket, prefix);
   let cursor = 0;
   do {
     const page = await session.server.pages.page({ ...part, cursor, count: PAGE });
@@ -135,11 +138,21 @@ async function* allPages(
  * What is listed: all, or where clients know slots this member's own part, since they ask every
  * member and add up. Refuses who may not read all that he would be shown the names of.
  */
-function listing(session: Session, database: number, prefix = ""): Listing {
-  const { slots, nodeId } = session.server;
-  const bucket = bucketOf(database);
+async function listing(
+  session: Session,
+  bucket: string,
+  prefix = "",
+  cursor = 0,
+): Promise<Listing> {
+  const { slots } = session.server;
+  const isOfRegisters = session.terms.mode === "cas";
   session.refuseUnlessAllowed("read", `${bucket}/${prefix}`);
-  return { bucket, prefix, ...(slots !== undefined && { home: nodeId }) };
+  return {
+    bucket,
+    prefix,
+    isOfRegisters,
+    ...(slots !== undefined && { isHome: await slots.homeRule(cursor === 0) }),
+  };
 }
 
 function shown(key: Key): Uint8Array {

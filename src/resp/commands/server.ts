@@ -9,7 +9,7 @@ import { DATABASES } from "../keyspace.ts";
 import { Refusal } from "../refusal.ts";
 import { Failure, OK, type Reply, Report, Status } from "../reply.ts";
 import type { Session } from "../session.ts";
-import { integerOf, textOf } from "../word.ts";
+import { textOf } from "../word.ts";
 import { REDIS_VERSION } from "./connection.ts";
 
 const SETTINGS_MAX = 1_000;
@@ -42,20 +42,6 @@ export const SERVER_COMMANDS: readonly Command[] = [
     run: () => {
       const ms = Date.now();
       return [String(Math.floor(ms / 1000)), String((ms % 1000) * 1000)];
-    },
-  },
-  {
-    name: "wait",
-    arity: 3,
-    flags: [],
-    keys: NO_KEYS,
-    summary: "How many owners besides the first held the connection's last write at its answer.",
-    concurrently: "It answers at once: a write is answered only when enough owners hold it.",
-    isAlone: true,
-    run: (session, words) => {
-      integerOf(words[1]);
-      integerOf(words[2], "ERR timeout is not an integer or out of range");
-      return Math.max(0, session.lastWriteCopies - 1);
     },
   },
   {
@@ -148,14 +134,6 @@ export const SERVER_COMMANDS: readonly Command[] = [
       return keys;
     },
   },
-  ...["function|flush", "script|flush"].map((name): Command => ({
-    name,
-    arity: -2,
-    flags: [],
-    keys: NO_KEYS,
-    summary: "Accepted: there are no scripts here.",
-    run: () => OK,
-  })),
 ];
 
 function configSet({ server }: Session, words: Words): Reply {
@@ -212,7 +190,8 @@ function named({ commands }: Session["server"], words: Words): readonly (Command
 
 function described({ name, arity, flags, keys }: Command): Reply {
   const words = flags.map((flag) => new Status(flag));
-  const { first, last, step } = keys;
+  const { first, last, step, countAt } = keys;
+  if (countAt !== undefined) words.push(new Status("movablekeys"));
   return [name, arity, new Set(words), first, last, step, new Set(), [], [], []];
 }
 

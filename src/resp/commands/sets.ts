@@ -1,22 +1,29 @@
 /**
  * Commands on keys that hold members.
  */
-import { throughLanes } from "../../client/lanes.ts";
 import { EMPTY_BYTES } from "../../core/base/bytes.ts";
 import { bytesToBinary } from "../../core/base/utf8.ts";
-import { ALL_KEYS, type Answer, type Command, reads, writes } from "../command.ts";
+import {
+  ALL_KEYS,
+  type Answer,
+  type Command,
+  COUNTED_KEYS,
+  countedKeys,
+  reads,
+  writes,
+} from "../command.ts";
 import type { Words } from "../command-reader.ts";
 import { drawn, nameReply, namesIn, PartCommands, type PartMap } from "../part-commands.ts";
 import { Refusal, SYNTAX_ERROR } from "../refusal.ts";
 import type { Reply } from "../reply.ts";
 import type { Session } from "../session.ts";
-import { integerOf } from "../word.ts";
+import { integerOf, limitIn } from "../word.ts";
+import { decide, inTurnOfBoth, MOVED, POPPED } from "../decision.ts";
+import { STORED } from "../replacement.ts";
+import { changing } from "../seen-key.ts";
 
 const members = new PartCommands("set");
 const ADDED = { concurrently: "A member that is removed and added at the same time is there." };
-const POPPED = {
-  concurrently: "Two nodes that do it at the same time may answer the same member.",
-};
 
 export const SET_COMMANDS: readonly Command[] = [
   writes(
@@ -61,7 +68,7 @@ export const SET_COMMANDS: readonly Command[] = [
   reads("srandmember", -2, "Some members, drawn.", (session, words) => {
     const count = drawnCount(words);
     return members.look(session, words, (parts) => {
-      const names = drawn([...parts.keys()], count ?? 1).map(nameReply);
+      const names = drawn(parts, count ?? 1).map(nameReply);
       return count === undefined ? (names[0] ?? null) : names;
     });
   }),
@@ -73,6 +80,13 @@ export const SET_COMMANDS: readonly Command[] = [
   reads("sdiff", -2, "Members of the first set and of none of the others.", combine(rest), {
     keys: ALL_KEYS,
   }),
+  writes("sinterstore", -3, "As SINTER, into the first key.", store(common), STORED),
+  writes("sunionstore", -3, "As SUNION, into the first key.", store(all), STORED),
+  writes("sdiffstore", -3, "As SDIFF, into the first key.", store(rest), STORED),
+  reads("sintercard", -3, "How many members SINTER has; with LIMIT.", countCommon, {
+    keys: COUNTED_KEYS,
+  }),
+  writes("smove", 4, "Moves a member into another set.", move, MOVED),
 ];
 
 function replyOf(names: Iterable<string>): Reply {
@@ -90,30 +104,60 @@ function pop(session: Session, words: Words): Answer {
     throw new Refusal("ERR value is out of range, must be positive");
   }
   return members.decide(session, words[1]!, (parts) => {
-    const names = drawn([...parts.keys()], count ?? 1);
+    const names = drawn(parts, count ?? 1);
     const replies = names.map(nameReply);
     const reply = count === undefined ? (replies[0] ?? null) : new Set(replies);
     return { steps: names.map((name) => members.remove(name)), reply };
   });
 }
 
-type Combine = (first: PartMap, others: readonly PartMap[]) => Iterable<string>;
+type Combine = (names: Set<string>, other: PartMap) => void;
+
+/** One set after the other: each may be large. */
+async function combined(session: Session, keys: Words, made: Combine): Promise<string[]> {
+  const names = new Set((await members.lookAt(session, keys[0]!)).keys());
+  for (const key of keys.slice(1)) made(names, await members.lookAt(session, key));
+  return [...names];
+}
 
 function combine(made: Combine): Command["run"] {
+  return async (session, words) => replyOf(await combined(session, words.slice(1), made));
+}
+
+function store(made: Combine): Command["run"] {
   return async (session, words) => {
-    const sets = await throughLanes(words.slice(1), (word) => members.lookAt(session, word));
-    return replyOf(made(sets[0]!, sets.slice(1)));
+    const names = await combined(session, words.slice(2), made);
+    return members.replace(session, words[1]!, new Map(names.map((name) => [name, EMPTY_BYTES])));
   };
 }
 
-function common(first: PartMap, others: readonly PartMap[]): Iterable<string> {
-  return [...first.keys()].filter((name) => others.every((other) => other.has(name)));
+async function countCommon(session: Session, words: Words): Promise<Reply> {
+  const keys = countedKeys(words, 1);
+  const limit = limitIn(words.slice(2 + keys.length));
+  return Math.min(limit, (await combined(session, keys, common)).length);
 }
 
-function all(first: PartMap, others: readonly PartMap[]): Iterable<string> {
-  return new Set([first, ...others].flatMap((each) => [...each.keys()]));
+function move(session: Session, words: Words): Promise<Reply> {
+  const name = bytesToBinary(words[3]!);
+  return inTurnOfBoth(session, words, (held, from, to) => {
+    return decide(held, from, "set", async (seen) => {
+      const isMember = seen.parts("set").has(name);
+      if (!isMember || from === to) return { steps: [], reply: isMember ? 1 : 0 };
+      // It stays there when another one was faster: he may have moved it to the same set.
+      await held.ask(changing(to, "set", [members.put(name, EMPTY_BYTES)]));
+      return { steps: [members.remove(name)], reply: 1 };
+    });
+  });
 }
 
-function rest(first: PartMap, others: readonly PartMap[]): Iterable<string> {
-  return [...first.keys()].filter((name) => !others.some((other) => other.has(name)));
+function common(names: Set<string>, other: PartMap): void {
+  for (const name of names) if (!other.has(name)) names.delete(name);
+}
+
+function all(names: Set<string>, other: PartMap): void {
+  for (const name of other.keys()) names.add(name);
+}
+
+function rest(names: Set<string>, other: PartMap): void {
+  for (const name of other.keys()) names.delete(name);
 }

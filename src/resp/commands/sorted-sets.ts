@@ -1,29 +1,50 @@
 /**
  * Commands on keys that hold members with scores, in the order of these.
  */
-import { digitsOf } from "../../core/causality/count.ts";
 import type { Condition } from "../../core/crdt/change.ts";
-import { utf8Encode } from "../../core/base/utf8.ts";
 import { bytesToBinary } from "../../core/base/utf8.ts";
-import { type Answer, type Ask, type Command, reads, writes } from "../command.ts";
+import {
+  type Answer,
+  type Ask,
+  type Command,
+  COUNTED_KEYS,
+  reads,
+  TWO_KEYS,
+  writes,
+} from "../command.ts";
 import type { Words } from "../command-reader.ts";
-import { drawn, nameReply, namesIn, PartCommands } from "../part-commands.ts";
-import { between, type Order, type Ranked, ranked } from "../ranked-members.ts";
+import {
+  drawn,
+  nameReply,
+  namesIn,
+  PartCommands,
+  type PartMap,
+  popFirst,
+} from "../part-commands.ts";
+import {
+  between,
+  listReply,
+  type Order,
+  pairOf,
+  type Ranked,
+  ranked,
+  scoreBytes,
+  scoredParts,
+} from "../ranked-members.ts";
 import { Refusal, SYNTAX_ERROR } from "../refusal.ts";
 import { Float, type Reply } from "../reply.ts";
 import { floatText } from "../reply-writer.ts";
 import type { Session } from "../session.ts";
-import { floatOf, integerOf, optionOf, scoreIn } from "../word.ts";
+import { countOf, floatOf, integerOf, optionOf, scoreIn } from "../word.ts";
 import { ADDED } from "./numbers.ts";
+import { POPPED } from "../decision.ts";
+import { STORED } from "../replacement.ts";
 
 const members = new PartCommands("sorted-set");
 const NEWEST = {
   concurrently:
     "Of scores of one member the newest stays. A member that is removed and added meanwhile is " +
     "there.",
-};
-const POPPED = {
-  concurrently: "Two nodes that do it at the same time may answer the same member.",
 };
 
 export const SORTED_SET_COMMANDS: readonly Command[] = [
@@ -75,6 +96,14 @@ export const SORTED_SET_COMMANDS: readonly Command[] = [
   writes("zremrangebylex", 4, "Removes members by their names.", removeBetween("name")),
   writes("zpopmin", -2, "Removes and answers those with the lowest scores.", pop(false), POPPED),
   writes("zpopmax", -2, "Removes and answers those with the highest scores.", pop(true), POPPED),
+  writes("zmpop", -4, "The same, of the first of several keys that has any.", popMany, {
+    ...POPPED,
+    keys: COUNTED_KEYS,
+  }),
+  writes("zrangestore", -5, "As ZRANGE, into the first key.", storeRange, {
+    ...STORED,
+    keys: TWO_KEYS,
+  }),
   reads("zrandmember", -2, "Some members, drawn.", drawMembers),
   reads("zscan", -3, "All members with their scores that match, in one page.", (session, words) => {
     return members.scan(session, words, (name, value) => {
@@ -85,10 +114,6 @@ export const SORTED_SET_COMMANDS: readonly Command[] = [
 
 function scoreReply(value: Uint8Array | undefined): Reply {
   return value === undefined ? null : new Float(scoreIn(value) ?? 0);
-}
-
-function scoreBytes(score: number): Uint8Array {
-  return Number.isFinite(score) ? digitsOf(score) : utf8Encode(floatText(score));
 }
 
 function increase(session: Session, word: Uint8Array, name: string, amount: number): Answer {
@@ -224,17 +249,26 @@ interface RangeOptions {
 function range(order?: Order, isReverse = false): Command["run"] {
   return (session, words) => {
     const options = rangeOptions(words, order, isReverse);
-    const isTurned = options.isReverse && options.order !== "rank";
-    const ends = isTurned ? ([words[3]!, words[2]!] as const) : ([words[2]!, words[3]!] as const);
-    const take = between(options.order, ...ends);
-    const { offset, count } = options;
-    return members.look(session, words, (parts) => {
-      const all = ranked(parts);
-      if (options.isReverse) all.reverse();
-      const found =
-        offset < 0 ? [] : take(all).slice(offset, count < 0 ? undefined : offset + count);
-      return listReply(found, options.hasScores, session);
-    });
+    const take = rangeOf(words, options);
+    const read = (parts: PartMap): Reply => listReply(take(parts), options.hasScores, session);
+    return members.look(session, words, read);
+  };
+}
+
+async function storeRange(session: Session, [, ...words]: Words): Promise<Reply> {
+  const options = rangeOptions(words, undefined, false);
+  if (options.hasScores) throw new Refusal(SYNTAX_ERROR);
+  const found = rangeOf(words, options)(await members.lookAt(session, words[1]!));
+  return members.replace(session, words[0]!, scoredParts(found));
+}
+
+function rangeOf(words: Words, options: RangeOptions): (parts: PartMap) => readonly Ranked[] {
+  const { order, isReverse, offset, count } = options;
+  const isTurned = isReverse && order !== "rank";
+  const take = between(order, words[isTurned ? 3 : 2]!, words[isTurned ? 2 : 3]!);
+  return (parts) => {
+    const all = isReverse ? ranked(parts).reverse() : ranked(parts);
+    return offset < 0 ? [] : take(all).slice(offset, count < 0 ? undefined : offset + count);
   };
 }
 
@@ -265,29 +299,31 @@ function rangeOptions(words: Words, order: Order | undefined, isReverse: boolean
   return { order: by, isReverse: isReverse || given.has("REV"), hasScores, offset, count };
 }
 
-/** Pairs are lists of their own in RESP3 alone. */
-function listReply(found: readonly Ranked[], hasScores: boolean, session: Session): Reply {
-  if (!hasScores) return found.map(({ name }) => nameReply(name));
-  const pairs = found.map(({ name, score }) => [nameReply(name), new Float(score)]);
-  return session.protocol === 3 ? pairs : pairs.flat();
+function pop(isHighest: boolean): Command["run"] {
+  return async (session, words) => {
+    if (words.length > 3) throw new Refusal(SYNTAX_ERROR);
+    const count = words[2] && countOf(words[2]);
+    const taken = await popped(session, words[1]!, isHighest, count ?? 1);
+    return count === undefined ? taken.flatMap(pairOf) : listReply(taken, true, session);
+  };
 }
 
-function pop(isHighest: boolean): Command["run"] {
-  return (session, words) => {
-    if (words.length > 3) throw new Refusal(SYNTAX_ERROR);
-    const count = words[2] && integerOf(words[2], "ERR value is out of range, must be positive");
-    if (count !== undefined && count < 0) {
-      throw new Refusal("ERR value is out of range, must be positive");
-    }
-    return members.decide(session, words[1]!, (parts) => {
-      const all = ranked(parts);
-      if (isHighest) all.reverse();
-      const popped = all.slice(0, count ?? 1);
-      const steps = popped.map(({ name }) => members.remove(name));
-      const pairs = listReply(popped, true, session);
-      return { steps, reply: count === undefined ? (pairs as readonly Reply[]).flat() : pairs };
-    });
-  };
+function popMany(session: Session, words: Words): Promise<Reply> {
+  return popFirst(words, ["MIN", "MAX"], async (key, end, count) => {
+    return (await popped(session, key, end === "MAX", count)).map(pairOf);
+  });
+}
+
+function popped(
+  session: Session,
+  word: Uint8Array,
+  isHighest: boolean,
+  count: number,
+): Promise<readonly Ranked[]> {
+  return members.decide(session, word, (parts) => {
+    const reply = (isHighest ? ranked(parts).reverse() : ranked(parts)).slice(0, count);
+    return { steps: reply.map(({ name }) => members.remove(name)), reply };
+  });
 }
 
 function drawMembers(session: Session, words: Words): Answer {
@@ -295,7 +331,10 @@ function drawMembers(session: Session, words: Words): Answer {
   if (words.length > 3 && !hasScores) throw new Refusal(SYNTAX_ERROR);
   const count = words[2] && integerOf(words[2]);
   return members.look(session, words, (parts) => {
-    const found = drawn(ranked(parts), count ?? 1);
+    const found = drawn(parts, count ?? 1).map((name) => ({
+      name,
+      score: scoreIn(parts.get(name)!) ?? 0,
+    }));
     if (count !== undefined) return listReply(found, hasScores, session);
     return found[0] === undefined ? null : nameReply(found[0].name);
   });

@@ -1,6 +1,7 @@
 /**
  * Commands on keys that hold a text.
  */
+import { keyIn } from "../../client/user-key.ts";
 import type { Done } from "../../client/call.ts";
 import { throughLanes } from "../../client/lanes.ts";
 import type { Step } from "../../core/crdt/change.ts";
@@ -16,23 +17,24 @@ import {
   writes,
 } from "../command.ts";
 import type { Words } from "../command-reader.ts";
-import { type Keyspace, keyOf } from "../keyspace.ts";
-import { futureEnd, isLifeOption, keptEnd, ttlUntil } from "../lifetime.ts";
+import type { Keyspace } from "../keyspace.ts";
+import { futureEnd, isLifeOption, lifeStep, ttlUntil } from "../lifetime.ts";
 import { Refusal, SYNTAX_ERROR } from "../refusal.ts";
 import { OK, type Reply } from "../reply.ts";
 import { changing, looking, SeenKey } from "../seen-key.ts";
 import type { Session } from "../session.ts";
 import { integerOf, optionOf } from "../word.ts";
+import { AT_HOME, decide } from "../decision.ts";
+import { grown, rewrite, textSteps, WHOLE } from "../replacement.ts";
+import { ReplySize } from "../reply-size.ts";
 
 const NEWEST = "Of values that are written at the same time the newest stays.";
-const AT_HOME = "The key's home decides. While nodes cannot reach each other there may be two.";
-const WHOLE = "The whole value is written: of two changes at different nodes the newer stays.";
 const EMPTY = new Uint8Array(0);
 
 export const STRING_COMMANDS: readonly Command[] = [
   reads("get", 2, "The value.", (session, words) => new Ask(getting(session, words[1]!), shown)),
   writes("set", -3, "Stores a value; with NX, XX, GET, KEEPTTL, EX, PX, EXAT, PXAT.", set, {
-    concurrently: `${NEWEST} NX and XX: ${AT_HOME.toLowerCase()}`,
+    concurrently: `${NEWEST} NX and XX: as SETNX.`,
   }),
   writes("setex", 4, "Stores a value for so many seconds.", setFor("EX"), {
     concurrently: NEWEST,
@@ -78,8 +80,8 @@ function shown(done: Done): Reply {
   return valueIn(done) ?? null;
 }
 
-function getting({ database }: Session, key: Uint8Array): Ask["request"] {
-  return clientRequest({ operation: "get", key: keyOf(database, key) });
+function getting({ bucket }: Session, key: Uint8Array): Ask["request"] {
+  return clientRequest({ operation: "get", key: keyIn(bucket, key) });
 }
 
 /** What is over already is not stored, and what there was goes all the same. */
@@ -89,8 +91,7 @@ function putting(key: Key, value: Uint8Array, endMs = Infinity): Ask {
   return new Ask(clientRequest({ operation: "put", key, value, ttlMs }), stored);
 }
 
-function stored(done: Done, session: Session): Reply {
-  session.noteWrite(done);
+function stored(): Reply {
   return OK;
 }
 
@@ -102,16 +103,16 @@ interface SetOptions {
 }
 
 function set(session: Session, words: Words): Answer {
-  const key = keyOf(session.database, words[1]!);
+  const key = keyIn(session.bucket, words[1]!);
   const value = words[2]!;
   if (words.length === 3) return putting(key, value);
   const options = setOptions(words);
   const { when, tellsOld, keepsLife, endMs } = options;
   if (when === "always" && !tellsOld && !keepsLife) return putting(key, value, endMs);
   if (!keepsLife) return setUnder(key, value, options);
-  return session.keyspace.inTurn(key, async (held) => {
-    const seen = new SeenKey(await held.ask(looking(key)));
-    return held.answered(session, setUnder(key, value, { ...options, endMs: seen.endMs }));
+  return decide(session.keyspace, key, tellsOld ? "text" : undefined, (seen) => {
+    const steps = isAllowed(when, seen) ? textSteps(value, seen.endMs) : [];
+    return { steps, reply: setReply(options, seen) };
   });
 }
 
@@ -141,49 +142,46 @@ function setOptions(words: Words): SetOptions {
 }
 
 /** One write at the key's home, which sees what there is. */
-function setUnder(key: Key, value: Uint8Array, { when, tellsOld, endMs }: SetOptions): Ask {
-  const steps: Step[] = [{ kind: "only", when }, { kind: "clear" }];
-  if (endMs > Date.now()) steps.push(...textSteps(value, endMs));
-  return new Ask(changing(key, tellsOld ? "text" : undefined, steps), (done, session) => {
-    session.noteWrite(done);
-    const before = new SeenKey(done);
-    if (tellsOld) return before.text ?? null;
-    const isDone = when === "always" || (before.shape === undefined) === (when === "if-absent");
-    return isDone ? OK : null;
-  });
+function setUnder(key: Key, value: Uint8Array, options: SetOptions): Ask {
+  const { when, tellsOld, endMs } = options;
+  const steps: Step[] = [{ kind: "only", when }, ...textSteps(value, endMs)];
+  const request = changing(key, tellsOld ? "text" : undefined, steps);
+  return new Ask(request, (done) => setReply(options, new SeenKey(done)));
 }
 
-function textSteps(value: Uint8Array, endMs = Infinity): readonly Step[] {
-  const put: Step = { kind: "put", path: "", value, when: "always" };
-  const untilMs = keptEnd(endMs);
-  return untilMs === 0 ? [put] : [put, { kind: "live", untilMs }];
+function setReply({ when, tellsOld }: SetOptions, before: SeenKey): Reply {
+  if (tellsOld) return before.text ?? null;
+  return isAllowed(when, before) ? OK : null;
+}
+
+function isAllowed(when: SetOptions["when"], { shape }: SeenKey): boolean {
+  return when === "always" || (shape === undefined) === (when === "if-absent");
 }
 
 function setFor(option: "EX" | "PX"): Command["run"] {
   const name = option === "EX" ? "setex" : "psetex";
-  return ({ database }, words) => {
-    return putting(keyOf(database, words[1]!), words[3]!, futureEnd(option, words[2], name));
+  return ({ bucket }, words) => {
+    return putting(keyIn(bucket, words[1]!), words[3]!, futureEnd(option, words[2], name));
   };
 }
 
-function setNew({ database }: Session, words: Words): Ask {
+function setNew({ bucket }: Session, words: Words): Ask {
   const steps: Step[] = [{ kind: "only", when: "if-absent" }, ...textSteps(words[2]!)];
-  return new Ask(changing(keyOf(database, words[1]!), undefined, steps), (done, session) => {
-    session.noteWrite(done);
+  return new Ask(changing(keyIn(bucket, words[1]!), undefined, steps), (done) => {
     return new SeenKey(done).shape === undefined ? 1 : 0;
   });
 }
 
-function getSet({ database }: Session, words: Words): Ask {
-  return replacing(keyOf(database, words[1]!), [{ kind: "clear" }, ...textSteps(words[2]!)]);
+function getSet({ bucket }: Session, words: Words): Ask {
+  return replacing(keyIn(bucket, words[1]!), textSteps(words[2]!));
 }
 
-function getDelete({ database }: Session, words: Words): Ask {
-  return replacing(keyOf(database, words[1]!), [{ kind: "clear" }]);
+function getDelete({ bucket }: Session, words: Words): Ask {
+  return replacing(keyIn(bucket, words[1]!), [{ kind: "clear" }]);
 }
 
 function getAndExpire(session: Session, words: Words): Ask {
-  const key = keyOf(session.database, words[1]!);
+  const key = keyIn(session.bucket, words[1]!);
   if (words.length === 2) return new Ask(getting(session, words[1]!), shown);
   const option = optionOf(words[2]);
   if (option === "PERSIST" && words.length === 3) {
@@ -191,21 +189,20 @@ function getAndExpire(session: Session, words: Words): Ask {
   }
   if (!isLifeOption(option) || words.length !== 4) throw new Refusal(SYNTAX_ERROR);
   const endMs = futureEnd(option, words[3], "getex");
-  const isOver = endMs <= Date.now();
-  return replacing(key, [isOver ? { kind: "clear" } : { kind: "live", untilMs: keptEnd(endMs) }]);
+  return replacing(key, [lifeStep(endMs)]);
 }
 
 /** Answers the text that there was. */
 function replacing(key: Key, steps: readonly Step[]): Ask {
-  return new Ask(changing(key, "text", steps), (done, session) => {
-    session.noteWrite(done);
+  return new Ask(changing(key, "text", steps), (done) => {
     return new SeenKey(done).text ?? null;
   });
 }
 
 function getMany(session: Session, words: Words): Promise<Reply> {
+  const size = new ReplySize();
   return throughLanes(words.slice(1), async (key) => {
-    return shown(await session.keyspace.ask(getting(session, key)));
+    return size.add(shown(await session.keyspace.ask(getting(session, key))));
   });
 }
 
@@ -214,17 +211,17 @@ interface Pair {
   readonly value: Uint8Array;
 }
 
-function pairsIn({ database }: Session, words: Words, name: string): readonly Pair[] {
+function pairsIn({ bucket }: Session, words: Words, name: string): readonly Pair[] {
   if (words.length % 2 === 0) {
     throw new Refusal(`ERR wrong number of arguments for '${name}' command`);
   }
   return Array.from({ length: (words.length - 1) / 2 }, (_, index) => {
-    return { key: keyOf(database, words[2 * index + 1]!), value: words[2 * index + 2]! };
+    return { key: keyIn(bucket, words[2 * index + 1]!), value: words[2 * index + 2]! };
   });
 }
 
 async function setMany(session: Session, words: Words): Promise<Reply> {
-  await store(session, pairsIn(session, words, "mset"));
+  await store(session.keyspace, pairsIn(session, words, "mset"));
   return OK;
 }
 
@@ -232,22 +229,21 @@ async function setManyNew(session: Session, words: Words): Promise<Reply> {
   const pairs = pairsIn(session, words, "msetnx");
   const keys = pairs.map(({ key }) => key);
   return session.keyspace.inTurn(keys, async (held) => {
-    const seen = await throughLanes(keys, (key) => held.ask(looking(key)));
-    if (seen.some((done) => new SeenKey(done).shape !== undefined)) return 0;
-    await store(session, pairs, held);
+    const seen = await throughLanes(
+      keys,
+      async (key) => new SeenKey(await held.ask(looking(key))).shape,
+    );
+    if (seen.some((shape) => shape !== undefined)) return 0;
+    await store(held, pairs);
     return 1;
   });
 }
 
 /** Of a key that is named twice the last value stays. */
-async function store(
-  session: Session,
-  pairs: readonly Pair[],
-  keyspace: Keyspace = session.keyspace,
-): Promise<void> {
+async function store(keyspace: Keyspace, pairs: readonly Pair[]): Promise<void> {
   const last = new Map(pairs.map((pair) => [pair.key, pair]));
   await throughLanes([...last.values()], async ({ key, value }) => {
-    session.noteWrite(await keyspace.ask(putting(key, value).request));
+    await keyspace.ask(putting(key, value).request);
   });
 }
 
@@ -264,37 +260,20 @@ function getRange(session: Session, words: Words): Ask {
 }
 
 function append(session: Session, words: Words): Promise<Reply> {
-  return rewrite(session, words[1]!, (value) => Buffer.concat([value, words[2]!]));
+  return rewrite(session, words[1]!, (before = EMPTY) => {
+    const value = Buffer.concat([before, words[2]!]);
+    return { value, reply: value.length };
+  });
 }
 
 function setRange(session: Session, words: Words): Promise<Reply> {
   const start = integerOf(words[2]);
   if (start < 0) throw new Refusal("ERR offset is out of range");
   const added = words[3]!;
-  if (start + added.length > session.server.valueBytesMax) {
-    throw new Refusal("ERR string exceeds maximum allowed size (proto-max-bulk-len)");
-  }
-  return rewrite(session, words[1]!, (value) => {
-    if (added.length === 0) return value;
-    const changed = new Uint8Array(Math.max(value.length, start + added.length));
-    changed.set(value);
-    changed.set(added, start);
-    return changed;
-  });
-}
-
-/** Answers how many bytes the value has then. It lives as long as before. */
-function rewrite(
-  session: Session,
-  word: Uint8Array,
-  change: (value: Uint8Array) => Uint8Array,
-): Promise<Reply> {
-  const key = keyOf(session.database, word);
-  return session.keyspace.inTurn(key, async (held) => {
-    const seen = new SeenKey(await held.ask(looking(key, "text")));
-    const before = seen.text ?? EMPTY;
-    const after = change(before);
-    if (after !== before) await held.answered(session, putting(key, after, seen.endMs));
-    return after.length;
+  return rewrite(session, words[1]!, (before = EMPTY) => {
+    if (added.length === 0) return { reply: before.length };
+    const value = grown(session, before, start + added.length);
+    value.set(added, start);
+    return { value, reply: value.length };
   });
 }

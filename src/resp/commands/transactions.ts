@@ -1,17 +1,20 @@
 /**
  * `MULTI`, `EXEC` and `DISCARD`, and `WATCH`, which makes them depend on keys being as they were.
  */
+import { keyIn } from "../../client/user-key.ts";
+import { hash } from "node:crypto";
 import { throughLanes } from "../../client/lanes.ts";
 import { bytesEqual, EMPTY_BYTES } from "../../core/base/bytes.ts";
 import type { Key } from "../../core/ring/key.ts";
 import { ALL_KEYS, type Command, NO_KEYS } from "../command.ts";
 import type { Words } from "../command-reader.ts";
-import { keyOf } from "../keyspace.ts";
 import { Refusal } from "../refusal.ts";
 import { NoList, OK, type Reply } from "../reply.ts";
 import { looking } from "../seen-key.ts";
 import type { Session } from "../session.ts";
 import { Transaction } from "../transaction.ts";
+
+const WATCHED_MAX = 4_096;
 
 export const TRANSACTION_COMMANDS: readonly Command[] = [
   {
@@ -85,7 +88,7 @@ async function execute(session: Session): Promise<Reply> {
   if (watched.size === 0) return transaction.run(session);
   const { keyspace } = session;
   // All at once: two that wait for each other's keys would wait for long.
-  const keys = [...watched.keys(), ...transaction.keys(session.database)];
+  const keys = [...watched.keys(), ...transaction.keys(session.bucket)];
   return keyspace.inTurn(keys, async (held) => {
     const now = await seenOf(session, [...watched.keys()]);
     const isSame = [...watched.values()].every((bytes, index) => bytesEqual(bytes, now[index]!));
@@ -101,7 +104,10 @@ async function execute(session: Session): Promise<Reply> {
 
 async function watch(session: Session, words: Words): Promise<Reply> {
   if (session.transaction !== undefined) throw new Refusal("ERR WATCH inside MULTI is not allowed");
-  const keys = words.slice(1).map((word) => keyOf(session.database, word));
+  const keys = [...new Set(words.slice(1).map((word) => keyIn(session.bucket, word)))];
+  if (session.watched.size + keys.length > WATCHED_MAX) {
+    throw new Refusal(`ERR a connection watches at most ${WATCHED_MAX} keys`);
+  }
   const seen = await seenOf(session, keys);
   for (const [index, key] of keys.entries()) {
     if (!session.watched.has(key)) session.watched.set(key, seen[index]!);
@@ -109,10 +115,10 @@ async function watch(session: Session, words: Words): Promise<Reply> {
   return OK;
 }
 
-/** Records as bytes: one record has one form, and every write makes another one. */
+/** Hashes of records: one record has one form, and every write makes another one. */
 function seenOf({ keyspace }: Session, keys: readonly Key[]): Promise<readonly Uint8Array[]> {
   return throughLanes(keys, async (key) => {
     const done = await keyspace.ask(looking(key));
-    return done.kind === "shown" ? done.parts : EMPTY_BYTES;
+    return hash("sha256", done.kind === "shown" ? done.parts : EMPTY_BYTES, "buffer");
   });
 }

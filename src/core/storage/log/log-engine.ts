@@ -59,6 +59,18 @@ import type { Segments } from "./segments.ts";
 const PAUSE_ROUNDS_MIN = 8;
 const PAUSE_ROUNDS_MAX = 256;
 
+/** What it has done since it was opened, and how it stands. */
+export interface LogActivity {
+  readonly rowsWritten: number;
+  /** Rows that were read: from what was written of late, and from files. */
+  readonly memoryReads: number;
+  readonly diskReads: number;
+  readonly compactions: number;
+  readonly compactionsFailed: number;
+  readonly segments: number;
+  readonly isFull: boolean;
+}
+
 export class LogEngine implements Engine {
   readonly findings: LogFindings;
   readonly #disk: Disk;
@@ -66,6 +78,13 @@ export class LogEngine implements Engine {
   readonly #store: Uint8Array;
   readonly #segments: Segments;
   readonly #index: LogIndex;
+  readonly #counts = {
+    rowsWritten: 0,
+    memoryReads: 0,
+    diskReads: 0,
+    compactions: 0,
+    compactionsFailed: 0,
+  };
   readonly #recent: RecentBytes;
   readonly #manifest: ManifestFile;
   readonly #reserve: Reserve;
@@ -119,6 +138,10 @@ export class LogEngine implements Engine {
     return !this.#reserve.isKept;
   }
 
+  get activity(): LogActivity {
+    return { ...this.#counts, segments: this.#segments.listed().length, isFull: this.isFull };
+  }
+
   get(partition: number, key: Key): RowRead {
     const number = this.#index.keys.find(partition, key);
     if (number !== NO_NUMBER) return this.#rowOf(number, partition, key);
@@ -131,6 +154,7 @@ export class LogEngine implements Engine {
       this.#refused.push(token);
       return;
     }
+    this.#counts.rowsWritten += writes.length;
     for (const [index, { partition, key, row }] of writes.entries()) {
       const hasMore = index < writes.length - 1;
       if (row === undefined) {
@@ -244,9 +268,11 @@ export class LogEngine implements Engine {
     if (length === DAMAGED_LENGTH || this.#segments.isDoubtful(segment, offset)) return DAMAGED;
     const chunk = this.#recent.find(segment, offset);
     if (chunk !== undefined) {
+      this.#counts.memoryReads++;
       const at = offset - chunk.start;
       return chunk.bytes.subarray(at + RECORD_HEAD_BYTES + key.length, at + length);
     }
+    this.#counts.diskReads++;
     const { file } = this.#segments.get(segment);
     const bytes = this.#disk.read(file, offset, length);
     if (bytes !== UNREADABLE && isRecordOf(bytes, segment, offset, partition, length)) {
@@ -336,8 +362,8 @@ export class LogEngine implements Engine {
     this.#nextPause = Math.min(this.#nextPause * 2, PAUSE_ROUNDS_MAX);
   }
 
-  #compact(segment: Segment): Job {
-    return compactionJob(segment, {
+  *#compact(segment: Segment): Job {
+    const answer = yield* compactionJob(segment, {
       disk: this.#disk,
       segments: this.#segments,
       index: this.#index,
@@ -345,6 +371,8 @@ export class LogEngine implements Engine {
       manifest: this.#manifest,
       reserve: this.#reserve,
     });
+    this.#counts[answer === "done" ? "compactions" : "compactionsFailed"]++;
+    return answer;
   }
 
   /** A job that finds no room leaves everything as it was. */

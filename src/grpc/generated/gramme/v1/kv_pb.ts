@@ -14,7 +14,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file gramme/v1/kv.proto.
  */
 export const file_gramme_v1_kv: GenFile = /*@__PURE__*/
-  fileDesc("ChJncmFtbWUvdjEva3YucHJvdG8SCWdyYW1tZS52MSJKCgpHZXRSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRILCgNrZXkYAiABKAwSHwoFdGVybXMYAyABKAsyEC5ncmFtbWUudjEuVGVybXMiUwoLR2V0UmVzcG9uc2USDgoGdmFsdWVzGAEgAygMEg8KB2NvbnRleHQYAiABKAwSIwoHcmVjZWlwdBgDIAEoCzISLmdyYW1tZS52MS5SZWNlaXB0Io0BCgpQdXRSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRILCgNrZXkYAiABKAwSDQoFdmFsdWUYAyABKAwSDwoHY29udGV4dBgEIAEoDBIRCglpZl9hYnNlbnQYBSABKAgSDgoGdHRsX21zGAYgASgEEh8KBXRlcm1zGAcgASgLMhAuZ3JhbW1lLnYxLlRlcm1zIkMKC1B1dFJlc3BvbnNlEg8KB2NvbnRleHQYASABKAwSIwoHcmVjZWlwdBgCIAEoCzISLmdyYW1tZS52MS5SZWNlaXB0Il4KDURlbGV0ZVJlcXVlc3QSDgoGYnVja2V0GAEgASgJEgsKA2tleRgCIAEoDBIPCgdjb250ZXh0GAMgASgMEh8KBXRlcm1zGAQgASgLMhAuZ3JhbW1lLnYxLlRlcm1zIiEKDkRlbGV0ZVJlc3BvbnNlEg8KB2V4aXN0ZWQYASABKAgidAoMQmF0Y2hSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRIjCgVpdGVtcxgCIAMoCzIULmdyYW1tZS52MS5CYXRjaEl0ZW0SDgoGdHRsX21zGAMgASgEEh8KBXRlcm1zGAQgASgLMhAuZ3JhbW1lLnYxLlRlcm1zIm4KCUJhdGNoSXRlbRILCgNrZXkYASABKAwSDwoHY29udGV4dBgCIAEoDBINCgNwdXQYAyABKAxIABIqCgZkZWxldGUYBCABKAsyGC5ncmFtbWUudjEuQmF0Y2hEZWxldGlvbkgAQggKBmNoYW5nZSIPCg1CYXRjaERlbGV0aW9uIjgKDUJhdGNoUmVzcG9uc2USJwoHcmVzdWx0cxgBIAMoCzIWLmdyYW1tZS52MS5CYXRjaFJlc3VsdCKSAQoLQmF0Y2hSZXN1bHQSJQoDcHV0GAEgASgLMhYuZ3JhbW1lLnYxLlB1dFJlc3BvbnNlSAASKwoGZGVsZXRlGAIgASgLMhkuZ3JhbW1lLnYxLkRlbGV0ZVJlc3BvbnNlSAASJQoHZmFpbHVyZRgDIAEoCzISLmdyYW1tZS52MS5GYWlsdXJlSABCCAoGcmVzdWx0IoABCgtTY2FuUmVxdWVzdBIOCgZidWNrZXQYASABKAkSDgoGcHJlZml4GAIgASgMEg0KBWxpbWl0GAMgASgNEg4KBmN1cnNvchgEIAEoCRIRCglrZXlzX29ubHkYBSABKAgSHwoFdGVybXMYBiABKAsyEC5ncmFtbWUudjEuVGVybXMiQQoMU2NhblJlc3BvbnNlEiEKB2VudHJpZXMYASADKAsyEC5ncmFtbWUudjEuRW50cnkSDgoGY3Vyc29yGAIgASgJIiMKBUVudHJ5EgsKA2tleRgBIAEoDBINCgV2YWx1ZRgCIAEoDDKrAgoCS1YSOQoDR2V0EhUuZ3JhbW1lLnYxLkdldFJlcXVlc3QaFi5ncmFtbWUudjEuR2V0UmVzcG9uc2UiA5ACARI0CgNQdXQSFS5ncmFtbWUudjEuUHV0UmVxdWVzdBoWLmdyYW1tZS52MS5QdXRSZXNwb25zZRI9CgZEZWxldGUSGC5ncmFtbWUudjEuRGVsZXRlUmVxdWVzdBoZLmdyYW1tZS52MS5EZWxldGVSZXNwb25zZRI6CgVCYXRjaBIXLmdyYW1tZS52MS5CYXRjaFJlcXVlc3QaGC5ncmFtbWUudjEuQmF0Y2hSZXNwb25zZRI5CgRTY2FuEhYuZ3JhbW1lLnYxLlNjYW5SZXF1ZXN0GhcuZ3JhbW1lLnYxLlNjYW5SZXNwb25zZTABYgZwcm90bzM", [file_gramme_v1_call]);
+  fileDesc("ChJncmFtbWUvdjEva3YucHJvdG8SCWdyYW1tZS52MSJKCgpHZXRSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRILCgNrZXkYAiABKAwSHwoFdGVybXMYAyABKAsyEC5ncmFtbWUudjEuVGVybXMiUwoLR2V0UmVzcG9uc2USDgoGdmFsdWVzGAEgAygMEg8KB2NvbnRleHQYAiABKAwSIwoHcmVjZWlwdBgDIAEoCzISLmdyYW1tZS52MS5SZWNlaXB0Io0BCgpQdXRSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRILCgNrZXkYAiABKAwSDQoFdmFsdWUYAyABKAwSDwoHY29udGV4dBgEIAEoDBIRCglpZl9hYnNlbnQYBSABKAgSDgoGdHRsX21zGAYgASgEEh8KBXRlcm1zGAcgASgLMhAuZ3JhbW1lLnYxLlRlcm1zIkMKC1B1dFJlc3BvbnNlEg8KB2NvbnRleHQYASABKAwSIwoHcmVjZWlwdBgCIAEoCzISLmdyYW1tZS52MS5SZWNlaXB0Il4KDURlbGV0ZVJlcXVlc3QSDgoGYnVja2V0GAEgASgJEgsKA2tleRgCIAEoDBIPCgdjb250ZXh0GAMgASgMEh8KBXRlcm1zGAQgASgLMhAuZ3JhbW1lLnYxLlRlcm1zIiEKDkRlbGV0ZVJlc3BvbnNlEg8KB2V4aXN0ZWQYASABKAgidAoMQmF0Y2hSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRIjCgVpdGVtcxgCIAMoCzIULmdyYW1tZS52MS5CYXRjaEl0ZW0SDgoGdHRsX21zGAMgASgEEh8KBXRlcm1zGAQgASgLMhAuZ3JhbW1lLnYxLlRlcm1zIm4KCUJhdGNoSXRlbRILCgNrZXkYASABKAwSDwoHY29udGV4dBgCIAEoDBINCgNwdXQYAyABKAxIABIqCgZkZWxldGUYBCABKAsyGC5ncmFtbWUudjEuQmF0Y2hEZWxldGlvbkgAQggKBmNoYW5nZSIPCg1CYXRjaERlbGV0aW9uIjgKDUJhdGNoUmVzcG9uc2USJwoHcmVzdWx0cxgBIAMoCzIWLmdyYW1tZS52MS5CYXRjaFJlc3VsdCKSAQoLQmF0Y2hSZXN1bHQSJQoDcHV0GAEgASgLMhYuZ3JhbW1lLnYxLlB1dFJlc3BvbnNlSAASKwoGZGVsZXRlGAIgASgLMhkuZ3JhbW1lLnYxLkRlbGV0ZVJlc3BvbnNlSAASJQoHZmFpbHVyZRgDIAEoCzISLmdyYW1tZS52MS5GYWlsdXJlSABCCAoGcmVzdWx0IoABCgtTY2FuUmVxdWVzdBIOCgZidWNrZXQYASABKAkSDgoGcHJlZml4GAIgASgMEg0KBWxpbWl0GAMgASgNEg4KBmN1cnNvchgEIAEoCRIRCglrZXlzX29ubHkYBSABKAgSHwoFdGVybXMYBiABKAsyEC5ncmFtbWUudjEuVGVybXMiQQoMU2NhblJlc3BvbnNlEiEKB2VudHJpZXMYASADKAsyEC5ncmFtbWUudjEuRW50cnkSDgoGY3Vyc29yGAIgASgJIiMKBUVudHJ5EgsKA2tleRgBIAEoDBINCgV2YWx1ZRgCIAEoDCJPCgxXYXRjaFJlcXVlc3QSDgoGYnVja2V0GAEgASgJEg4KBnByZWZpeBgCIAEoDBIfCgV0ZXJtcxgDIAEoCzIQLmdyYW1tZS52MS5UZXJtcyJKCg1XYXRjaFJlc3BvbnNlEg4KBmlzX2dhcBgBIAEoCBILCgNrZXkYAiABKAwSEgoFdmFsdWUYAyABKAxIAIgBAUIICgZfdmFsdWUy6QIKAktWEjkKA0dldBIVLmdyYW1tZS52MS5HZXRSZXF1ZXN0GhYuZ3JhbW1lLnYxLkdldFJlc3BvbnNlIgOQAgESNAoDUHV0EhUuZ3JhbW1lLnYxLlB1dFJlcXVlc3QaFi5ncmFtbWUudjEuUHV0UmVzcG9uc2USPQoGRGVsZXRlEhguZ3JhbW1lLnYxLkRlbGV0ZVJlcXVlc3QaGS5ncmFtbWUudjEuRGVsZXRlUmVzcG9uc2USOgoFQmF0Y2gSFy5ncmFtbWUudjEuQmF0Y2hSZXF1ZXN0GhguZ3JhbW1lLnYxLkJhdGNoUmVzcG9uc2USOQoEU2NhbhIWLmdyYW1tZS52MS5TY2FuUmVxdWVzdBoXLmdyYW1tZS52MS5TY2FuUmVzcG9uc2UwARI8CgVXYXRjaBIXLmdyYW1tZS52MS5XYXRjaFJlcXVlc3QaGC5ncmFtbWUudjEuV2F0Y2hSZXNwb25zZTABYgZwcm90bzM", [file_gramme_v1_call]);
 
 /**
  * @generated from message gramme.v1.GetRequest
@@ -450,6 +450,68 @@ export const EntrySchema: GenMessage<Entry> = /*@__PURE__*/
   messageDesc(file_gramme_v1_kv, 13);
 
 /**
+ * @generated from message gramme.v1.WatchRequest
+ */
+export type WatchRequest = Message<"gramme.v1.WatchRequest"> & {
+  /**
+   * @generated from field: string bucket = 1;
+   */
+  bucket: string;
+
+  /**
+   * Only keys that begin so.
+   *
+   * @generated from field: bytes prefix = 2;
+   */
+  prefix: Uint8Array;
+
+  /**
+   * Those of each read.
+   *
+   * @generated from field: gramme.v1.Terms terms = 3;
+   */
+  terms?: Terms | undefined;
+};
+
+/**
+ * Describes the message gramme.v1.WatchRequest.
+ * Use `create(WatchRequestSchema)` to create a new message.
+ */
+export const WatchRequestSchema: GenMessage<WatchRequest> = /*@__PURE__*/
+  messageDesc(file_gramme_v1_kv, 14);
+
+/**
+ * @generated from message gramme.v1.WatchResponse
+ */
+export type WatchResponse = Message<"gramme.v1.WatchResponse"> & {
+  /**
+   * Changes may have been missed: read again what matters.
+   *
+   * @generated from field: bool is_gap = 1;
+   */
+  isGap: boolean;
+
+  /**
+   * @generated from field: bytes key = 2;
+   */
+  key: Uint8Array;
+
+  /**
+   * As with a get; nothing when the key was deleted.
+   *
+   * @generated from field: optional bytes value = 3;
+   */
+  value?: Uint8Array | undefined;
+};
+
+/**
+ * Describes the message gramme.v1.WatchResponse.
+ * Use `create(WatchResponseSchema)` to create a new message.
+ */
+export const WatchResponseSchema: GenMessage<WatchResponse> = /*@__PURE__*/
+  messageDesc(file_gramme_v1_kv, 15);
+
+/**
  * A bucket is 1 to 64 of A-Z a-z 0-9 . _ - and need not be made; none is the bucket "default".
  * A key is 1 to 4096 bytes.
  *
@@ -504,6 +566,17 @@ export const KV: GenService<{
     methodKind: "server_streaming";
     input: typeof ScanRequestSchema;
     output: typeof ScanResponseSchema;
+  },
+  /**
+   * Keys as they are written, each with what it holds then. The first message is empty: of what is
+   * written after it, nothing is missed without a gap. It ends when the node stops.
+   *
+   * @generated from rpc gramme.v1.KV.Watch
+   */
+  watch: {
+    methodKind: "server_streaming";
+    input: typeof WatchRequestSchema;
+    output: typeof WatchResponseSchema;
   },
 }> = /*@__PURE__*/
   serviceDesc(file_gramme_v1_kv, 0);

@@ -13,7 +13,7 @@ import type { Message, UnknownEnum } from "@bufbuild/protobuf";
  * Describes the file gramme/v1/replica.proto.
  */
 export const file_gramme_v1_replica: GenFile = /*@__PURE__*/
-  fileDesc("ChdncmFtbWUvdjEvcmVwbGljYS5wcm90bxIJZ3JhbW1lLnYxIjAKEVJlcGxpY2FHZXRSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRILCgNrZXkYAiABKAwimAEKElJlcGxpY2FHZXRSZXNwb25zZRIiCgVzdGF0ZRgBIAEoDjITLmdyYW1tZS52MS5Sb3dTdGF0ZRIRCglwYXJ0aXRpb24YAiABKA0SDgoGb3duZXJzGAMgAygJEhwKBGRvdHMYBCADKAsyDi5ncmFtbWUudjEuRG90Eh0KBHNlZW4YBSADKAsyDy5ncmFtbWUudjEuU2VlbiI+CgNEb3QSDQoFYWN0b3IYASABKAkSCQoBbhgCIAEoBBIMCgRwYXRoGAMgASgMEg8KB3BheWxvYWQYBCABKAwiLwoEU2VlbhINCgVhY3RvchgBIAEoCRIJCgFuGAIgASgEEg0KBWFoZWFkGAMgAygEIjgKEEdldFJlcGFpclJlcXVlc3QSFgoJcGFydGl0aW9uGAEgASgNSACIAQFCDAoKX3BhcnRpdGlvbiLbAQoRR2V0UmVwYWlyUmVzcG9uc2USDQoFcGFpcnMYASABKA0SDgoGcHJvdmVuGAIgASgNEhwKD29sZGVzdF9wcm9vZl9tcxgDIAEoBEgAiAEBEjQKBGxlZnQYBCADKAsyJi5ncmFtbWUudjEuR2V0UmVwYWlyUmVzcG9uc2UuTGVmdEVudHJ5EhIKCmtleXNfbW92ZWQYBSABKAQaKwoJTGVmdEVudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoDToCOAFCEgoQX29sZGVzdF9wcm9vZl9tcyIRCg9HZXRIaW50c1JlcXVlc3QiTQoQR2V0SGludHNSZXNwb25zZRISCgppc19jb3VudGVkGAEgASgIEiUKB3RhcmdldHMYAiADKAsyFC5ncmFtbWUudjEuS2VwdEhpbnRzImkKCUtlcHRIaW50cxIOCgZ0YXJnZXQYASABKAkSDAoEa2V5cxgCIAEoBBINCgVieXRlcxgDIAEoBBINCgVzdGF0ZRgEIAEoCRIUCgdhd2F5X21zGAUgASgESACIAQFCCgoIX2F3YXlfbXMqgAEKCFJvd1N0YXRlEhkKFVJPV19TVEFURV9VTlNQRUNJRklFRBAAEhQKEFJPV19TVEFURV9BQlNFTlQQARIVChFST1dfU1RBVEVfUFJFU0VOVBACEhUKEVJPV19TVEFURV9ERUxFVEVEEAMSFQoRUk9XX1NUQVRFX0RBTUFHRUQQBDLpAQoHUmVwbGljYRJHCgNHZXQSHC5ncmFtbWUudjEuUmVwbGljYUdldFJlcXVlc3QaHS5ncmFtbWUudjEuUmVwbGljYUdldFJlc3BvbnNlIgOQAgESSwoJR2V0UmVwYWlyEhsuZ3JhbW1lLnYxLkdldFJlcGFpclJlcXVlc3QaHC5ncmFtbWUudjEuR2V0UmVwYWlyUmVzcG9uc2UiA5ACARJICghHZXRIaW50cxIaLmdyYW1tZS52MS5HZXRIaW50c1JlcXVlc3QaGy5ncmFtbWUudjEuR2V0SGludHNSZXNwb25zZSIDkAIBYgZwcm90bzM");
+  fileDesc("ChdncmFtbWUvdjEvcmVwbGljYS5wcm90bxIJZ3JhbW1lLnYxIjAKEVJlcGxpY2FHZXRSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRILCgNrZXkYAiABKAwiqAEKElJlcGxpY2FHZXRSZXNwb25zZRIiCgVzdGF0ZRgBIAEoDjITLmdyYW1tZS52MS5Sb3dTdGF0ZRIRCglwYXJ0aXRpb24YAiABKA0SDgoGb3duZXJzGAMgAygJEhwKBGRvdHMYBCADKAsyDi5ncmFtbWUudjEuRG90Eh0KBHNlZW4YBSADKAsyDy5ncmFtbWUudjEuU2VlbhIOCgZyZWNvcmQYBiABKAwiOAoJS2V5UmVjb3JkEg4KBmJ1Y2tldBgBIAEoCRILCgNrZXkYAiABKAwSDgoGcmVjb3JkGAMgASgMIjYKEVJlcGxpY2FQdXRSZXF1ZXN0EiEKA3JvdxgBIAEoCzIULmdyYW1tZS52MS5LZXlSZWNvcmQiFAoSUmVwbGljYVB1dFJlc3BvbnNlIiQKD1RyYW5zZmVyUmVxdWVzdBIRCglwYXJ0aXRpb24YASABKA0iNgoQVHJhbnNmZXJSZXNwb25zZRIiCgRyb3dzGAEgAygLMhQuZ3JhbW1lLnYxLktleVJlY29yZCIjCg5HZXRUcmVlUmVxdWVzdBIRCglwYXJ0aXRpb24YASABKA0iMQoPR2V0VHJlZVJlc3BvbnNlEgwKBHJvb3QYASABKAYSEAoIYnJhbmNoZXMYAiADKAYiPgoDRG90Eg0KBWFjdG9yGAEgASgJEgkKAW4YAiABKAQSDAoEcGF0aBgDIAEoDBIPCgdwYXlsb2FkGAQgASgMIi8KBFNlZW4SDQoFYWN0b3IYASABKAkSCQoBbhgCIAEoBBINCgVhaGVhZBgDIAMoBCI4ChBHZXRSZXBhaXJSZXF1ZXN0EhYKCXBhcnRpdGlvbhgBIAEoDUgAiAEBQgwKCl9wYXJ0aXRpb24i2wEKEUdldFJlcGFpclJlc3BvbnNlEg0KBXBhaXJzGAEgASgNEg4KBnByb3ZlbhgCIAEoDRIcCg9vbGRlc3RfcHJvb2ZfbXMYAyABKARIAIgBARI0CgRsZWZ0GAQgAygLMiYuZ3JhbW1lLnYxLkdldFJlcGFpclJlc3BvbnNlLkxlZnRFbnRyeRISCgprZXlzX21vdmVkGAUgASgEGisKCUxlZnRFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKA06AjgBQhIKEF9vbGRlc3RfcHJvb2ZfbXMiEQoPR2V0SGludHNSZXF1ZXN0Ik0KEEdldEhpbnRzUmVzcG9uc2USEgoKaXNfY291bnRlZBgBIAEoCBIlCgd0YXJnZXRzGAIgAygLMhQuZ3JhbW1lLnYxLktlcHRIaW50cyJpCglLZXB0SGludHMSDgoGdGFyZ2V0GAEgASgJEgwKBGtleXMYAiABKAQSDQoFYnl0ZXMYAyABKAQSDQoFc3RhdGUYBCABKAkSFAoHYXdheV9tcxgFIAEoBEgAiAEBQgoKCF9hd2F5X21zKoABCghSb3dTdGF0ZRIZChVST1dfU1RBVEVfVU5TUEVDSUZJRUQQABIUChBST1dfU1RBVEVfQUJTRU5UEAESFQoRUk9XX1NUQVRFX1BSRVNFTlQQAhIVChFST1dfU1RBVEVfREVMRVRFRBADEhUKEVJPV19TVEFURV9EQU1BR0VEEAQyuwMKB1JlcGxpY2ESRwoDR2V0EhwuZ3JhbW1lLnYxLlJlcGxpY2FHZXRSZXF1ZXN0Gh0uZ3JhbW1lLnYxLlJlcGxpY2FHZXRSZXNwb25zZSIDkAIBEkIKA1B1dBIcLmdyYW1tZS52MS5SZXBsaWNhUHV0UmVxdWVzdBodLmdyYW1tZS52MS5SZXBsaWNhUHV0UmVzcG9uc2USRQoIVHJhbnNmZXISGi5ncmFtbWUudjEuVHJhbnNmZXJSZXF1ZXN0GhsuZ3JhbW1lLnYxLlRyYW5zZmVyUmVzcG9uc2UwARJFCgdHZXRUcmVlEhkuZ3JhbW1lLnYxLkdldFRyZWVSZXF1ZXN0GhouZ3JhbW1lLnYxLkdldFRyZWVSZXNwb25zZSIDkAIBEksKCUdldFJlcGFpchIbLmdyYW1tZS52MS5HZXRSZXBhaXJSZXF1ZXN0GhwuZ3JhbW1lLnYxLkdldFJlcGFpclJlc3BvbnNlIgOQAgESSAoIR2V0SGludHMSGi5ncmFtbWUudjEuR2V0SGludHNSZXF1ZXN0GhsuZ3JhbW1lLnYxLkdldEhpbnRzUmVzcG9uc2UiA5ACAWIGcHJvdG8z");
 
 /**
  * @generated from message gramme.v1.ReplicaGetRequest
@@ -71,6 +71,13 @@ export type ReplicaGetResponse = Message<"gramme.v1.ReplicaGetResponse"> & {
    * @generated from field: repeated gramme.v1.Seen seen = 5;
    */
   seen: Seen[];
+
+  /**
+   * All of it as it is stored, for Put.
+   *
+   * @generated from field: bytes record = 6;
+   */
+  record: Uint8Array;
 };
 
 /**
@@ -79,6 +86,138 @@ export type ReplicaGetResponse = Message<"gramme.v1.ReplicaGetResponse"> & {
  */
 export const ReplicaGetResponseSchema: GenMessage<ReplicaGetResponse> = /*@__PURE__*/
   messageDesc(file_gramme_v1_replica, 1);
+
+/**
+ * @generated from message gramme.v1.KeyRecord
+ */
+export type KeyRecord = Message<"gramme.v1.KeyRecord"> & {
+  /**
+   * @generated from field: string bucket = 1;
+   */
+  bucket: string;
+
+  /**
+   * @generated from field: bytes key = 2;
+   */
+  key: Uint8Array;
+
+  /**
+   * Empty of a row that cannot be read.
+   *
+   * @generated from field: bytes record = 3;
+   */
+  record: Uint8Array;
+};
+
+/**
+ * Describes the message gramme.v1.KeyRecord.
+ * Use `create(KeyRecordSchema)` to create a new message.
+ */
+export const KeyRecordSchema: GenMessage<KeyRecord> = /*@__PURE__*/
+  messageDesc(file_gramme_v1_replica, 2);
+
+/**
+ * @generated from message gramme.v1.ReplicaPutRequest
+ */
+export type ReplicaPutRequest = Message<"gramme.v1.ReplicaPutRequest"> & {
+  /**
+   * @generated from field: gramme.v1.KeyRecord row = 1;
+   */
+  row?: KeyRecord | undefined;
+};
+
+/**
+ * Describes the message gramme.v1.ReplicaPutRequest.
+ * Use `create(ReplicaPutRequestSchema)` to create a new message.
+ */
+export const ReplicaPutRequestSchema: GenMessage<ReplicaPutRequest> = /*@__PURE__*/
+  messageDesc(file_gramme_v1_replica, 3);
+
+/**
+ * @generated from message gramme.v1.ReplicaPutResponse
+ */
+export type ReplicaPutResponse = Message<"gramme.v1.ReplicaPutResponse"> & {
+};
+
+/**
+ * Describes the message gramme.v1.ReplicaPutResponse.
+ * Use `create(ReplicaPutResponseSchema)` to create a new message.
+ */
+export const ReplicaPutResponseSchema: GenMessage<ReplicaPutResponse> = /*@__PURE__*/
+  messageDesc(file_gramme_v1_replica, 4);
+
+/**
+ * @generated from message gramme.v1.TransferRequest
+ */
+export type TransferRequest = Message<"gramme.v1.TransferRequest"> & {
+  /**
+   * @generated from field: uint32 partition = 1;
+   */
+  partition: number;
+};
+
+/**
+ * Describes the message gramme.v1.TransferRequest.
+ * Use `create(TransferRequestSchema)` to create a new message.
+ */
+export const TransferRequestSchema: GenMessage<TransferRequest> = /*@__PURE__*/
+  messageDesc(file_gramme_v1_replica, 5);
+
+/**
+ * @generated from message gramme.v1.TransferResponse
+ */
+export type TransferResponse = Message<"gramme.v1.TransferResponse"> & {
+  /**
+   * @generated from field: repeated gramme.v1.KeyRecord rows = 1;
+   */
+  rows: KeyRecord[];
+};
+
+/**
+ * Describes the message gramme.v1.TransferResponse.
+ * Use `create(TransferResponseSchema)` to create a new message.
+ */
+export const TransferResponseSchema: GenMessage<TransferResponse> = /*@__PURE__*/
+  messageDesc(file_gramme_v1_replica, 6);
+
+/**
+ * @generated from message gramme.v1.GetTreeRequest
+ */
+export type GetTreeRequest = Message<"gramme.v1.GetTreeRequest"> & {
+  /**
+   * @generated from field: uint32 partition = 1;
+   */
+  partition: number;
+};
+
+/**
+ * Describes the message gramme.v1.GetTreeRequest.
+ * Use `create(GetTreeRequestSchema)` to create a new message.
+ */
+export const GetTreeRequestSchema: GenMessage<GetTreeRequest> = /*@__PURE__*/
+  messageDesc(file_gramme_v1_replica, 7);
+
+/**
+ * @generated from message gramme.v1.GetTreeResponse
+ */
+export type GetTreeResponse = Message<"gramme.v1.GetTreeResponse"> & {
+  /**
+   * @generated from field: fixed64 root = 1;
+   */
+  root: bigint;
+
+  /**
+   * @generated from field: repeated fixed64 branches = 2;
+   */
+  branches: bigint[];
+};
+
+/**
+ * Describes the message gramme.v1.GetTreeResponse.
+ * Use `create(GetTreeResponseSchema)` to create a new message.
+ */
+export const GetTreeResponseSchema: GenMessage<GetTreeResponse> = /*@__PURE__*/
+  messageDesc(file_gramme_v1_replica, 8);
 
 /**
  * One write, for ever: the n-th of an actor.
@@ -118,7 +257,7 @@ export type Dot = Message<"gramme.v1.Dot"> & {
  * Use `create(DotSchema)` to create a new message.
  */
 export const DotSchema: GenMessage<Dot> = /*@__PURE__*/
-  messageDesc(file_gramme_v1_replica, 2);
+  messageDesc(file_gramme_v1_replica, 9);
 
 /**
  * All writes of an actor up to the n-th, and ranges beyond: from, to, from, to …
@@ -147,7 +286,7 @@ export type Seen = Message<"gramme.v1.Seen"> & {
  * Use `create(SeenSchema)` to create a new message.
  */
 export const SeenSchema: GenMessage<Seen> = /*@__PURE__*/
-  messageDesc(file_gramme_v1_replica, 3);
+  messageDesc(file_gramme_v1_replica, 10);
 
 /**
  * @generated from message gramme.v1.GetRepairRequest
@@ -166,7 +305,7 @@ export type GetRepairRequest = Message<"gramme.v1.GetRepairRequest"> & {
  * Use `create(GetRepairRequestSchema)` to create a new message.
  */
 export const GetRepairRequestSchema: GenMessage<GetRepairRequest> = /*@__PURE__*/
-  messageDesc(file_gramme_v1_replica, 4);
+  messageDesc(file_gramme_v1_replica, 11);
 
 /**
  * @generated from message gramme.v1.GetRepairResponse
@@ -211,7 +350,7 @@ export type GetRepairResponse = Message<"gramme.v1.GetRepairResponse"> & {
  * Use `create(GetRepairResponseSchema)` to create a new message.
  */
 export const GetRepairResponseSchema: GenMessage<GetRepairResponse> = /*@__PURE__*/
-  messageDesc(file_gramme_v1_replica, 5);
+  messageDesc(file_gramme_v1_replica, 12);
 
 /**
  * @generated from message gramme.v1.GetHintsRequest
@@ -224,7 +363,7 @@ export type GetHintsRequest = Message<"gramme.v1.GetHintsRequest"> & {
  * Use `create(GetHintsRequestSchema)` to create a new message.
  */
 export const GetHintsRequestSchema: GenMessage<GetHintsRequest> = /*@__PURE__*/
-  messageDesc(file_gramme_v1_replica, 6);
+  messageDesc(file_gramme_v1_replica, 13);
 
 /**
  * @generated from message gramme.v1.GetHintsResponse
@@ -248,7 +387,7 @@ export type GetHintsResponse = Message<"gramme.v1.GetHintsResponse"> & {
  * Use `create(GetHintsResponseSchema)` to create a new message.
  */
 export const GetHintsResponseSchema: GenMessage<GetHintsResponse> = /*@__PURE__*/
-  messageDesc(file_gramme_v1_replica, 7);
+  messageDesc(file_gramme_v1_replica, 14);
 
 /**
  * What is kept for one owner.
@@ -291,7 +430,7 @@ export type KeptHints = Message<"gramme.v1.KeptHints"> & {
  * Use `create(KeptHintsSchema)` to create a new message.
  */
 export const KeptHintsSchema: GenMessage<KeptHints> = /*@__PURE__*/
-  messageDesc(file_gramme_v1_replica, 8);
+  messageDesc(file_gramme_v1_replica, 15);
 
 /**
  * @generated from enum gramme.v1.RowState
@@ -353,6 +492,37 @@ export const Replica: GenService<{
     methodKind: "unary";
     input: typeof ReplicaGetRequestSchema;
     output: typeof ReplicaGetResponseSchema;
+  },
+  /**
+   * Joins a record into this owner's row, as if another owner had sent it, and answers when that is
+   * durable. The others get it by repair. A record from before a forgotten deletion brings it back.
+   *
+   * @generated from rpc gramme.v1.Replica.Put
+   */
+  put: {
+    methodKind: "unary";
+    input: typeof ReplicaPutRequestSchema;
+    output: typeof ReplicaPutResponseSchema;
+  },
+  /**
+   * All records that this owner has of a partition, at a pace that leaves room for clients.
+   *
+   * @generated from rpc gramme.v1.Replica.Transfer
+   */
+  transfer: {
+    methodKind: "server_streaming";
+    input: typeof TransferRequestSchema;
+    output: typeof TransferResponseSchema;
+  },
+  /**
+   * The top of a partition's tree of sums. Owners that hold the same have the same.
+   *
+   * @generated from rpc gramme.v1.Replica.GetTree
+   */
+  getTree: {
+    methodKind: "unary";
+    input: typeof GetTreeRequestSchema;
+    output: typeof GetTreeResponseSchema;
   },
   /**
    * How far this node and the other owners of its partitions are proven to hold the same.

@@ -2,63 +2,55 @@
  * The layout of the cluster, seen and changed by way of this node: the same plan and the same
  * agreement as with `gramme layout`.
  */
-import type { MessageInitShape } from "@bufbuild/protobuf";
 import { GrammeError } from "../client/gramme-error.ts";
-import { type LayoutView, layoutView } from "../client/layout-view.ts";
 import type { LayoutAnswer, LayoutOrder } from "../core/layout-orders.ts";
 import type { Layout, LayoutNode } from "../core/ring/layout.ts";
-import { planReport } from "../core/ring/plan-report.ts";
+import { type PlanReport, planReport } from "../core/ring/plan-report.ts";
 import {
   goalOf,
   isReached,
   type LayoutGoal as Goal,
   planChange,
 } from "../core/ring/planned-change.ts";
-import type { ServedNode } from "../doorway/backstage.ts";
+import type { ServedNode } from "./backstage.ts";
 import { LayoutDesk } from "../host/layout-desk.ts";
 import { checkedMember } from "../host/member-settings.ts";
 import { SettingsError } from "../host/settings-error.ts";
-import {
-  type GetClusterResponseSchema,
-  type GoalMember,
-  type LayoutGoal,
-  type PlanLayoutResponseSchema,
-  Steering,
-} from "./generated/gramme/v1/admin_pb.ts";
 
-const ORDERS: Readonly<Partial<Record<Steering, "back" | "pause" | "resume">>> = {
-  [Steering.BACK]: "back",
-  [Steering.PAUSE]: "pause",
-  [Steering.RESUME]: "resume",
-};
+/** What the cluster shall be. A number that is 0, like one that is not said, stays as it is. */
+export interface LayoutGoal {
+  readonly members: readonly GoalMember[];
+  readonly replicas?: number;
+  readonly isForced?: boolean;
+}
+
+interface GoalMember {
+  readonly id: string;
+  readonly address?: string;
+  readonly weight?: number;
+  readonly zone?: string | undefined;
+}
+
+interface Plan {
+  readonly epoch: number;
+  readonly isSo: boolean;
+  readonly members: Pick<
+    PlanReport["nodes"][number],
+    "id" | "before" | "after" | "comes" | "goes"
+  >[];
+  readonly moved: number;
+  readonly movedMin: number;
+  readonly risks: string[];
+}
+
+export const STEERINGS = ["back", "pause", "resume"] as const;
 
 /** From this epoch on it is so, or on its way there. */
 interface Agreed {
   readonly epoch: number;
 }
 
-export function toldCluster(node: ServedNode): MessageInitShape<typeof GetClusterResponseSchema> {
-  const { host } = node;
-  const view = layoutView(node.layout());
-  const { clusterId, epoch, replicas, partitionCount: partitions, strategy } = view;
-  const peers = new Map(node.status().peers.map((peer) => [peer.id, peer]));
-  const members = view.nodes.map(({ id, address, weight, zone, partitions: owned, home }) => {
-    const problem = id === host.id ? "" : (peers.get(id)?.problem ?? "it was not met yet");
-    return { id, address, weight, zone, owned, home, isConnected: problem === "", problem };
-  });
-  return { clusterId, epoch, replicas, partitions, strategy, members, ...toldChange(view) };
-}
-
-function toldChange({ change }: LayoutView): object {
-  if (change === null) return {};
-  const { leaving, replicas, moved, isPaused } = change;
-  return { change: { leaving: [...leaving], replicas, moved, isPaused } };
-}
-
-export function planLayout(
-  node: ServedNode,
-  wish: LayoutGoal | undefined,
-): MessageInitShape<typeof PlanLayoutResponseSchema> {
+export function planLayout(node: ServedNode, wish: LayoutGoal | undefined): Plan {
   const layout = node.layout();
   const { epoch } = layout;
   const goal = goalIn(layout, wish);
@@ -81,8 +73,10 @@ export function applyLayout(
   return ordered(node, { kind: "change", baseEpoch, goal: goalIn(node.layout(), wish) });
 }
 
-export function steerLayout(node: ServedNode, steering: Steering): Promise<Agreed> {
-  const kind = ORDERS[steering];
+export function steerLayout(
+  node: ServedNode,
+  kind: (typeof STEERINGS)[number] | undefined,
+): Promise<Agreed> {
   if (kind === undefined) throw refused("the call does not say where to steer");
   return ordered(node, { kind });
 }
@@ -96,7 +90,7 @@ async function ordered(node: ServedNode, order: LayoutOrder): Promise<Agreed> {
 }
 
 function failureIn(answer: Exclude<LayoutAnswer, { kind: "agreed" }>): GrammeError {
-  const look = "GetCluster shows whether it was; the same order can be given again";
+  const look = "The layout shows whether it was; the same order can be given again";
   switch (answer.kind) {
     case "refused":
       return refused(answer.problem);
@@ -129,7 +123,7 @@ function goalIn(layout: Layout, wish: LayoutGoal | undefined): Goal {
       ...before,
       nodes,
       replicas: wish.replicas || before.replicas,
-      isForced: wish.isForced,
+      isForced: wish.isForced ?? false,
     };
   } catch (error) {
     if (!(error instanceof SettingsError)) throw error;
@@ -142,7 +136,7 @@ function memberIn(path: string, told: GoalMember, known: LayoutNode | undefined)
   const { id, weight, zone = known?.zone ?? "" } = told;
   const wish = { id, weight: weight || (known?.weight ?? 1), zone };
   if (known !== undefined) return { ...checkedMember(path, wish), address: known.address };
-  return checkedMember(path, { ...wish, address: told.address });
+  return checkedMember(path, { ...wish, address: told.address ?? "" });
 }
 
 function refused(problem: string): GrammeError {

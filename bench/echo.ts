@@ -1,0 +1,40 @@
+/**
+ * What the doors are measured against, as a process: `node:http` and `@grpc/grpc-js`, answering the
+ * same requests with messages of the same kind, and with no store behind them.
+ */
+import { createServer } from "node:http";
+import { create, type DescMethodUnary, fromBinary, toBinary } from "@bufbuild/protobuf";
+import { Server, ServerCredentials, type sendUnaryData } from "@grpc/grpc-js";
+import { KV } from "#src/grpc/generated/gramme/v1/kv_pb.ts";
+
+const [httpPort, grpcPort, valueBytes = 0] = process.argv.slice(2).map(Number);
+const value = Buffer.alloc(valueBytes, "g");
+const receipt = { coordinator: "n0", epoch: 1, needed: 1, answered: 1, held: 1, siblings: 1 };
+const context = new Uint8Array(24);
+
+createServer((request, response) => {
+  if (request.method === "GET") return void response.end(value);
+  const chunks: Buffer[] = [];
+  request.on("data", (chunk: Buffer) => chunks.push(chunk));
+  request.on("end", () => response.end(Buffer.concat(chunks)));
+}).listen(httpPort, "127.0.0.1");
+
+const grpc = new Server();
+answer(KV.method.get, { values: [value], context, receipt });
+answer(KV.method.put, { context, receipt });
+grpc.bindAsync(`127.0.0.1:${grpcPort}`, ServerCredentials.createInsecure(), () => process.send!(0));
+process.on("message", () => {
+  const { user, system } = process.cpuUsage();
+  process.send!((user + system) / 1_000);
+});
+process.once("disconnect", () => process.exit());
+
+function answer({ name, input, output }: DescMethodUnary, told: Record<string, unknown>): void {
+  grpc.register(
+    `/${KV.typeName}/${name}`,
+    (_call: unknown, done: sendUnaryData<typeof told>) => done(null, told),
+    (message: typeof told) => Buffer.from(toBinary(output, create(output, message))),
+    (bytes) => fromBinary(input, bytes),
+    "unary",
+  );
+}

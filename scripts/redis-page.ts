@@ -1,0 +1,35 @@
+/**
+ * Writes the end of docs/redis.md from the table of commands: `npm run docs`. A test says when that
+ * was forgotten.
+ */
+import { readFileSync, writeFileSync } from "node:fs";
+import { pathToFileURL } from "node:url";
+import { COMMAND_GROUPS } from "#src/resp/commands/groups.ts";
+import { REFUSED } from "#src/resp/refused-commands.ts";
+
+export const PAGE = "docs/redis.md";
+
+const HEADING = "\n## Commands\n";
+
+export function withCommands(page: string): string {
+  const groups = COMMAND_GROUPS.flatMap(({ name, commands }) => [
+    `\n### ${name[0]!.toUpperCase()}${name.slice(1)}\n`,
+    "| | | when others write at the same time |\n|---|---|---|",
+    ...commands.map(({ name: command, summary, concurrently = "" }) => {
+      return `| ${shown(command)} | ${summary} | ${concurrently} |`.replace("|  |", "| |");
+    }),
+  ]);
+  const refused = REFUSED.map(
+    ([names, why]) => `| ${names.split(" ").map(shown).join(" ")} | ${why} |`,
+  );
+  const lines = [...groups, "\n### Refused\n\n| | why |\n|---|---|", ...refused];
+  return `${page.slice(0, page.indexOf(HEADING))}${HEADING}${lines.join("\n")}\n`;
+}
+
+function shown(name: string): string {
+  return `\`${name.toUpperCase().replace("|", " ")}\``;
+}
+
+if (import.meta.url === pathToFileURL(process.argv[1] ?? "").href) {
+  writeFileSync(PAGE, withCommands(readFileSync(PAGE, "utf8")));
+}

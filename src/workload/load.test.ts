@@ -1,0 +1,19 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { runLoad } from "./load.ts";
+import type { Target } from "./target.ts";
+
+test("load: at a rate, one stall counts for all requests that were due meanwhile", async () => {
+  let sent = 0;
+  const stalling: Target = {
+    send: (_isPut, _key, answered) => {
+      if (sent++ === 0) setTimeout(answered, 200, undefined);
+      else queueMicrotask(() => answered(undefined));
+    },
+    close: () => {},
+  };
+  const plan = { inFlight: 1, rate: 500, keys: 1, seconds: 0.2, warmUpSeconds: 0 };
+  const { latency, unsent } = await runLoad(stalling, { ...plan, operation: "get" });
+  assert.equal(latency.count + unsent, 100);
+  assert.ok(latency.p50Ms > 90, `${latency.p50Ms} ms`);
+});

@@ -1,0 +1,101 @@
+/** What a load has met, as one page of HTML with its plots: it needs no script and no network. */
+import type { LoadPlan, LoadResult } from "./load.ts";
+
+interface Plot {
+  readonly title: string;
+  /** At equal distances, from the first point to the last. */
+  readonly labels: readonly string[];
+  /** Points are at equal distances too; NaN where there is none. */
+  readonly lines: Readonly<Record<string, readonly number[]>>;
+}
+
+const [WIDTH, HEIGHT] = [720, 180];
+const COLOURS = ["#2a6fdb", "#d9730d", "#c2255c"];
+const FIFTHS = [0, 0.2, 0.4, 0.6, 0.8, 1];
+const STYLE = `:root { color-scheme: light dark }
+body { font: 15px system-ui, sans-serif; max-width: 52em; margin: 2em auto; padding: 0 1em }
+h1 { font-size: 1.4em } h2 { font-size: 1em; margin: 2em 0 0.5em } h2 span { margin-left: 1em }
+th, td { text-align: right; padding: 0.2em 1.6em 0.2em 0 } text { font-size: 12px; fill: gray }`;
+
+export function reportPage(title: string, plan: LoadPlan, result: LoadResult): string {
+  const figures = Object.entries(figuresOf(result));
+  const row = (tag: string, at: 0 | 1): string =>
+    `<tr>${figures.map((figure) => `<${tag}>${figure[at]}</${tag}>`).join("")}</tr>`;
+  return [
+    `<!doctype html><html lang="en"><meta charset="utf-8"><title>gramme bench</title>`,
+    `<style>${STYLE}</style><h1>${escaped(title)}</h1>`,
+    `<table>${row("th", 0)}${row("td", 1)}</table>`,
+    `<p>${escaped(troublesOf(result).join("; ")) || "Nothing failed."}</p>`,
+    ...plotsOf(plan, result).map(drawn),
+    "</html>\n",
+  ].join("\n");
+}
+
+/** By the heads of their columns. */
+export function figuresOf({ operationsPerSecond, latency }: LoadResult): Record<string, string> {
+  const { meanMs, p50Ms, p90Ms, p99Ms, p999Ms, maxMs } = latency;
+  const times = { MEAN: meanMs, P50: p50Ms, P90: p90Ms, P99: p99Ms, "P99.9": p999Ms, MAX: maxMs };
+  const shown = Object.entries(times).map(([name, ms]) => [name, `${ms.toFixed(2)} ms`] as const);
+  return { "OPS/S": String(operationsPerSecond), ...Object.fromEntries(shown) };
+}
+
+export function troublesOf({ failures, unsent }: LoadResult): readonly string[] {
+  const failed = Object.entries(failures).map(([code, count]) => `${count} failed with ${code}`);
+  return unsent === 0 ? failed : [...failed, `${unsent} were never sent: the rate was not kept`];
+}
+
+function plotsOf({ seconds }: LoadPlan, { percentiles, stretches }: LoadResult): readonly Plot[] {
+  const labels = FIFTHS.map((part) => `${shortly(part * seconds)} s`);
+  const over = (field: "p50Ms" | "p99Ms" | "maxMs"): number[] =>
+    stretches.map((stretch) => (stretch.count === 0 ? Number.NaN : stretch[field]));
+  const done = stretches.map(({ count }) => (count * stretches.length) / seconds);
+  return [
+    {
+      title: "Latency by percentile",
+      labels: ["0", "90 %", "99 %", "99.9 %", "99.99 %", "99.999 %"],
+      lines: { ms: percentiles.map(({ ms }) => ms) },
+    },
+    { title: "Operations a second", labels, lines: { done } },
+    {
+      title: "Latency in ms",
+      labels,
+      lines: { p50: over("p50Ms"), p99: over("p99Ms"), max: over("maxMs") },
+    },
+  ];
+}
+
+function drawn({ title, labels, lines }: Plot): string {
+  const top = roundAbove(Math.max(0, ...Object.values(lines).flat().filter(Number.isFinite)));
+  const grid = FIFTHS.map((part, index) => {
+    const y = HEIGHT * (1 - part);
+    return `<path d="M0 ${y}H${WIDTH}" stroke="#8884"/>
+<text x="-8" y="${y + 4}" text-anchor="end">${shortly(part * top)}</text>
+<text x="${part * WIDTH}" y="${HEIGHT + 20}" text-anchor="middle">${labels[index]}</text>`;
+  });
+  const curves = Object.values(lines).map((values, index) => {
+    const points = values.flatMap((value, at) => {
+      const point = [(at * WIDTH) / (values.length - 1), HEIGHT * (1 - value / top)];
+      return Number.isNaN(value) ? [] : point.map(shortly);
+    });
+    return `<polyline points="${points.join(" ")}" stroke="${COLOURS[index]}" stroke-width="2"/>`;
+  });
+  const names = Object.keys(lines).map(
+    (name, index) => `<span style="color:${COLOURS[index]}">${name}</span>`,
+  );
+  return `<h2>${title}${names.join("")}</h2>
+<svg viewBox="-60 -10 ${WIDTH + 100} ${HEIGHT + 40}" fill="none" role="img" aria-label="${title}">
+${[...grid, ...curves].join("\n")}</svg>`;
+}
+
+function roundAbove(value: number): number {
+  const power = 10 ** Math.floor(Math.log10(value || 1));
+  return power * ([1, 1.5, 2.5, 5].find((step) => step * power >= value) ?? 10);
+}
+
+function shortly(value: number): number {
+  return Number(value.toPrecision(4));
+}
+
+function escaped(text: string): string {
+  return text.replaceAll("&", "&amp;").replaceAll("<", "&lt;");
+}

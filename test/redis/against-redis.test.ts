@@ -1,0 +1,49 @@
+/** The same drawn commands go to a node and to a real Redis, and the same bytes must come back. */
+import assert from "node:assert/strict";
+import { spawn } from "node:child_process";
+import { tmpdir } from "node:os";
+import { test } from "node:test";
+import { Random } from "#src/core/base/random.ts";
+import { until } from "../support/local-cluster.ts";
+import { freePorts } from "../support/ports.ts";
+import { redisProgram } from "../support/programs.ts";
+import { drawCommand } from "../support/redis-commands.ts";
+import { redisNode, RedisTalk } from "../support/redis-talk.ts";
+
+const COMMANDS = 25 * Number(process.env["GRAMME_TEST_SEEDS"] ?? 200);
+const { path, skip } = redisProgram("redis-server");
+
+/** Of an error the first word counts. Redis has a zero with a sign. */
+function normal(reply: string): string {
+  return reply
+    .replace(/^(-\w+).*/, "$1")
+    .replaceAll("$2\r\n-0\r", "$1\r\n0\r")
+    .replaceAll(",-0\r", ",0\r");
+}
+
+for (const protocol of [2, 3]) {
+  test(
+    `redis: ${COMMANDS} commands in RESP${protocol} are answered as Redis does`,
+    { skip },
+    async (t) => {
+      const [port = 0] = await freePorts(1);
+      const redis = spawn(path, ["--port", `${port}`, "--bind", "127.0.0.1", "--save", ""], {
+        cwd: tmpdir(),
+      });
+      t.after(() => redis.kill());
+      let said = "";
+      redis.stdout.on("data", (chunk) => (said += String(chunk)));
+      await until("Redis is there", () => said.includes("Ready to accept"));
+      await using node = await redisNode();
+      using ours = new RedisTalk(node.port);
+      using theirs = new RedisTalk(port);
+      for (const talk of [ours, theirs]) await talk.say(`HELLO ${protocol}`);
+      const random = new Random(protocol);
+      for (let count = 0; count < COMMANDS; count++) {
+        const command = drawCommand(random);
+        const [got, wanted] = await Promise.all([ours.say(command), theirs.say(command)]);
+        assert.deepEqual([command, normal(got)], [command, normal(wanted)]);
+      }
+    },
+  );
+}

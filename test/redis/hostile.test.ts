@@ -1,0 +1,63 @@
+/** Every command there is, with words that nobody meant: each is answered, and the node goes on. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { Random } from "#src/core/base/random.ts";
+import { COMMAND_GROUPS } from "#src/resp/commands/groups.ts";
+import { drawCommand } from "../support/redis-commands.ts";
+import { redisNode, RedisTalk } from "../support/redis-talk.ts";
+
+const ROUNDS = 15 * Number(process.env["GRAMME_TEST_SEEDS"] ?? 200);
+const WORDS = `t1 c1 h1 s1 z1 l1 p1 0 1 2 -1 9007199254740991 -9007199254740991 1e308 inf -inf nan
+  "" "\\xff" * [ ( #9007199254740991 __proto__ COUNT LIMIT EX PXAT WEIGHTS LEFT MAX`.split(/\s+/);
+/** After these a connection does not answer as before. */
+const ENDING = /subscribe|quit|reset|multi|reply|kill|terms|select|bucket|flushall/;
+const COMMANDS = COMMAND_GROUPS.flatMap(({ commands }) => commands).filter(
+  ({ name }) => !ENDING.test(name),
+);
+
+for (const mode of ["overwrite", "cas"]) {
+  test(`redis: commands with drawn words meet no bug, in mode ${mode}`, async () => {
+    await using node = await redisNode();
+    using talk = new RedisTalk(node.port);
+    await talk.say(`GRAMME.TERMS mode ${mode}`);
+    const random = new Random(mode);
+    for (let round = 0; round < ROUNDS; round++) {
+      const { name, arity } = random.pick(COMMANDS);
+      const made = name.split("|");
+      const length = arity > 0 ? arity : random.integer(4) - arity;
+      while (made.length < length) made.push(random.pick(WORDS));
+      const bent = drawCommand(random).split(" ");
+      bent[random.between(1, bent.length)] = random.pick(WORDS);
+      const lines = [made.join(" "), bent.join(" ")];
+      assert.doesNotMatch(await talk.say(...lines), /internal error|DAMAGED/, lines.join("; "));
+    }
+  });
+}
+
+test("redis: who listens and does not read is let go", async () => {
+  await using node = await redisNode({}, { limits: { clientOutboundBytesMax: 64 * 1024 } });
+  using listener = new RedisTalk(node.port);
+  using talk = new RedisTalk(node.port);
+  await listener.say("HELLO 3", "SUBSCRIBE news");
+  listener.socket.pause();
+  let count = 0;
+  while ((await talk.say(`PUBLISH news ${"x".repeat(60_000)}`)) === ":1\r\n") {
+    assert.ok(count++ < 1_000, "it is still there");
+  }
+});
+
+test("redis: few words cannot ask for a reply, or for a search, without an end", async () => {
+  await using node = await redisNode();
+  using talk = new RedisTalk(node.port);
+  const long = "a".repeat(60_000);
+  await talk.say(`HSET h f ${long}`, `SADD s ${long}`, "SETRANGE t 9000000 a");
+  for (const line of [
+    "HRANDFIELD h -100000 WITHVALUES",
+    "SRANDMEMBER s -100000",
+    `MGET${" t".repeat(99)}`,
+  ]) {
+    assert.match(await talk.say(line), /^-ERR the reply would have more than/);
+  }
+  assert.match(await talk.say(`SSCAN s 0 MATCH *${"a".repeat(5_000)}b`), /takes too long/);
+  assert.match(await talk.say(`KEYS ${long}`), /pattern has 60000 bytes/);
+});

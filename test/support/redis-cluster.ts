@@ -1,0 +1,48 @@
+/** Three nodes in memory, each a process with both doors for Redis clients. */
+import { Redis } from "ioredis";
+import { Running, SMALL_RING } from "./cli.ts";
+import { at, freePorts } from "./ports.ts";
+
+export class RedisCluster implements AsyncDisposable {
+  readonly ports: readonly number[];
+  /** For clients that know slots. */
+  readonly slotPorts: readonly number[];
+  /** One for each node. */
+  readonly clients: readonly [Redis, Redis, Redis];
+  readonly nodes: readonly Running[];
+  readonly #opened: Redis[] = [];
+
+  static async start(): Promise<RedisCluster> {
+    const free = await freePorts(9);
+    const peers = [0, 1, 2].map((index) => `n${index}=${at(free[index]!)}`).join();
+    const nodes = [0, 1, 2].map((index) => {
+      const member = ["--id", `n${index}`, "--listen", at(free[index]!), "--peers", peers];
+      const doors = ["--redis", at(free[3 + index]!), "--redis-cluster", at(free[6 + index]!)];
+      return Running.start(["start", ...member, ...doors, ...SMALL_RING]);
+    });
+    return new RedisCluster(await Promise.all(nodes), free.slice(3, 6), free.slice(6));
+  }
+
+  private constructor(nodes: readonly Running[], ports: number[], slotPorts: number[]) {
+    this.nodes = nodes;
+    this.ports = ports;
+    this.slotPorts = slotPorts;
+    this.clients = [this.connect(0), this.connect(1), this.connect(2)];
+  }
+
+  connect(node: number): Redis {
+    // One whose node was killed says so again and again.
+    const client = new Redis(this.ports[node]!).on("error", () => {});
+    this.#opened.push(client);
+    return client;
+  }
+
+  async kill(node: number): Promise<void> {
+    await this.nodes[node]!.stop("SIGKILL");
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    for (const client of this.#opened) client.disconnect();
+    await Promise.all(this.nodes.map((node) => node.stop("SIGKILL")));
+  }
+}
