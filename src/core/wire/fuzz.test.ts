@@ -32,28 +32,9 @@ import { decodeKademlia, encodeKademlia } from "./kademlia-codec.ts";
 import { decodeMessage, encodeMessage } from "./message-codec.ts";
 import { decodeRefusal, encodeRefusal } from "./refusal.ts";
 import { readFixtures } from "./talk-codec.test.ts";
+import { INPUTS, MARGIN, Mutator } from "./mutator.test.ts";
 
-const INPUTS = Number(process.env["GRAMME_FUZZ"] ?? 200_000);
-/** An input lies in the middle of an array, among bytes that no decoder may touch. */
-const MARGIN = 64;
-const BODY_BYTES_MAX = 1_024;
 const HEAD_BYTES = 5;
-
-/** Lengths and counts that are just not right, as a varint or as an integer. */
-const TELLING: readonly (readonly number[])[] = [
-  [0x7f],
-  [0x80],
-  [0xff],
-  [0x80, 0x00],
-  [0xff, 0xff, 0x03],
-  [0xff, 0xff, 0xff, 0xff, 0x07],
-  [0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x0f],
-  [0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff],
-  [0x00, 0x00, 0x00, 0x00],
-  [0x7f, 0xff, 0xff, 0xff],
-  [0xff, 0xff, 0xff, 0xff],
-  [0x2f],
-];
 
 const bodies: ReadonlyMap<number, readonly Uint8Array[]> = bodiesByKind();
 
@@ -65,69 +46,6 @@ function bodiesByKind(): Map<number, Uint8Array[]> {
     byKind.set(kind, [...(byKind.get(kind) ?? []), frame.subarray(HEAD_BYTES)]);
   }
   return byKind;
-}
-
-/** Bytes to decode: a fixture with some things done to it, or, now and then, nothing but chance. */
-class Mutator {
-  readonly bytes: Uint8Array = new Uint8Array(MARGIN + BODY_BYTES_MAX + MARGIN);
-  end = MARGIN;
-  readonly #random: Random;
-  readonly #bodies: readonly Uint8Array[];
-
-  constructor(random: Random, originals: readonly Uint8Array[]) {
-    this.#random = random;
-    this.#bodies = originals;
-  }
-
-  next(): void {
-    const random = this.#random;
-    if (random.integer(10) === 0) return this.#noise();
-    const body = random.pick(this.#bodies);
-    this.bytes.set(body, MARGIN);
-    this.end = MARGIN + body.length;
-    for (let count = random.between(1, 4); count > 0; count--) this.#mutate();
-  }
-
-  #noise(): void {
-    const random = this.#random;
-    this.end = MARGIN + random.integer(48);
-    for (let at = MARGIN; at < this.end; at++) this.bytes[at] = random.next();
-  }
-
-  #mutate(): void {
-    const random = this.#random;
-    const at = MARGIN + random.integer(this.end - MARGIN + 1);
-    switch (random.integer(7)) {
-      case 0:
-        this.bytes[at]! ^= 1 << random.integer(8);
-        break;
-      case 1:
-        this.bytes[at] = random.next();
-        break;
-      case 2:
-        this.bytes.set(random.pick(TELLING), at);
-        break;
-      case 3:
-        this.end = at;
-        break;
-      case 4:
-        this.#insert(at, random.pick(TELLING));
-        break;
-      case 5:
-        this.bytes.copyWithin(at, at + random.integer(4), this.end);
-        break;
-      default:
-        this.#insert(at, random.pick(this.#bodies).subarray(0, random.integer(20)));
-    }
-  }
-
-  #insert(at: number, added: ArrayLike<number>): void {
-    const end = this.end + added.length;
-    if (end > MARGIN + BODY_BYTES_MAX) return;
-    this.bytes.copyWithin(at + added.length, at, this.end);
-    this.bytes.set(added, at);
-    this.end = end;
-  }
 }
 
 /** Decodes; when that gave something, encodes it again. False when there was nothing to encode. */
@@ -284,7 +202,7 @@ test("fuzz: frames", () => {
     originals.map((body) => Uint8Array.of(0, 0, 0, body.length + 1, kind, ...body)),
   );
   const mutator = new Mutator(random, streams);
-  for (let input = 0; input < INPUTS / 4; input++) {
+  for (let input = 0; input < INPUTS; input++) {
     const reader = new FrameReader(300);
     let bodyBytes = 0;
     let streamBytes = 0;

@@ -1,0 +1,133 @@
+/**
+ * What strangers send to the doors, almost right or nothing at all: each decoder answers or
+ * refuses, and makes nothing much larger than what it got. Frames of peers:
+ * `core/wire/fuzz.test.ts`.
+ */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { Random } from "#src/core/base/random.ts";
+import { sipKeyOf } from "#src/core/base/siphash.ts";
+import { bytesToBinary, utf8Encode } from "#src/core/base/utf8.ts";
+import { termsBytes, termsIn } from "#src/core/cas-terms.ts";
+import { decodeRecord, encodeRecord } from "#src/core/causality/record-codec.ts";
+import { EMPTY_RECORD } from "#src/core/causality/record.ts";
+import { openContext, sealContext } from "#src/core/causality/sealed-context.ts";
+import { type Change, decodeChange, encodeChange } from "#src/core/crdt/change.ts";
+import { type Changed, changedBy } from "#src/core/crdt/changed.ts";
+import { decodeLook, encodeLook } from "#src/core/crdt/look.ts";
+import { partsShown } from "#src/core/crdt/view.ts";
+import { INPUTS, MARGIN, Mutator } from "#src/core/wire/mutator.test.ts";
+import { GrammeError } from "#src/client/gramme-error.ts";
+import { checkedBatch } from "#src/http/batch-route.ts";
+import { documentIn } from "#src/http/json-body.ts";
+import { Problem } from "#src/http/problem.ts";
+import { Router } from "#src/http/router.ts";
+import { ROUTES } from "#src/http/routes.ts";
+import { CommandReader } from "#src/resp/command-reader.ts";
+
+/** Whether the input was well formed. */
+type Decoding = (input: Uint8Array) => boolean;
+
+const SECRET = sipKeyOf(new Uint8Array(16));
+const AUTHOR = { high: 1, low: 2, epoch: 3, n: 1, wallMs: 1_000 };
+const CHANGE: Change = {
+  shape: "hash",
+  steps: [
+    { kind: "put", path: "fa", value: utf8Encode("12"), when: "always" },
+    { kind: "add", path: "fb", amount: 2, isWhole: true },
+    { kind: "last", ms: 5_000 },
+    { kind: "only", when: "if-present" },
+    { kind: "remove", path: "fa" },
+    { kind: "still", seen: Uint8Array.of(1) },
+  ],
+};
+const RECORD = (changedBy(EMPTY_RECORD, CHANGE, AUTHOR) as Changed).delta;
+const HUGE = 2 ** 29;
+const router = new Router(ROUTES);
+// Most inputs are refused, and a stack costs more than all the rest.
+Error.stackTraceLimit = 0;
+
+const COMMANDS = [
+  "*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$5\r\nhello\r\n",
+  `SET "a\\x41" 'b'\r\n`,
+  "*99999\r\n$99999999\r\nab",
+];
+fuzz("redis commands", COMMANDS, (input) => {
+  const reader = new CommandReader({ wordsMax: HUGE, wordBytesMax: HUGE, commandBytesMax: HUGE });
+  const cut = (input[0] ?? 0) % (input.length + 1);
+  let bytes = 0;
+  for (const piece of [input.subarray(0, cut), input.subarray(cut)]) {
+    reader.push(piece);
+    for (let words = reader.next(); words !== undefined; words = reader.next()) {
+      for (const word of words) bytes += 1 + word.length;
+    }
+  }
+  assert.ok(bytes <= input.length && reader.heldBytes < 16_384);
+  return bytes > 0;
+});
+
+fuzz("http paths", ["/v1/kv/a/b%2F%00?r=2&session=true", "/v1/watch/a?prefix=%c3"], (input) => {
+  const { parts } = router.find("GET", bytesToBinary(input));
+  for (const part of Object.values(parts)) assert.ok(part.length <= input.length);
+  return true;
+});
+
+fuzz(
+  "http bodies",
+  ['{"items":[{"type":"put","key":"a\\"b","value":{"base64":"AAEC"},"context":"AA"}]}'],
+  (input) => {
+    return checkedBatch(documentIn(input)).items.length > 0;
+  },
+);
+
+fuzz("contexts", [sealContext(SECRET, "b/k", RECORD.context)], (input) => {
+  const context = openContext(SECRET, "b/k", input, 100);
+  if (context !== undefined) assert.deepEqual(context, RECORD.context, "it was forged");
+  return context !== undefined;
+});
+
+fuzz(
+  "versions",
+  [termsBytes({ operation: 7, since: 3, expected: { change: 5, counter: 9 } })],
+  (input) => termsIn(input) !== undefined,
+);
+
+fuzz("looks", [encodeLook({ shape: "set", paths: ["ma", "mb"] })], (input) => {
+  return decodeLook(input) !== undefined;
+});
+
+fuzz("changes", [encodeChange(CHANGE)], (input) => {
+  const change = decodeChange(input);
+  const changed = change && changedBy(RECORD, change, { ...AUTHOR, n: 9 });
+  if (changed === undefined || "code" in changed) return false;
+  assert.ok(decodeRecord(encodeRecord(RECORD.join(changed.delta))), "it leaves a damaged row");
+  return true;
+});
+
+fuzz("records", [encodeRecord(RECORD)], (input) => {
+  const record = decodeRecord(input);
+  if (record !== undefined) partsShown(RECORD.join(record), "hash", 0);
+  return record !== undefined;
+});
+
+function fuzz(name: string, originals: readonly (string | Uint8Array)[], decode: Decoding): void {
+  test(`fuzz: ${name}`, () => {
+    const bodies = originals.map((each) => (typeof each === "string" ? utf8Encode(each) : each));
+    const mutator = new Mutator(new Random(name), bodies);
+    let accepted = 0;
+    for (let count = 0; count < INPUTS; count++) {
+      mutator.next();
+      const input = mutator.bytes.subarray(MARGIN, mutator.end);
+      try {
+        if (decode(input)) accepted++;
+      } catch (cause) {
+        // The router and the reader of bodies refuse by these.
+        if (name.startsWith("http") && (cause instanceof Problem || GrammeError.is(cause))) {
+          continue;
+        }
+        throw new Error(`thrown for ${Buffer.from(input).toString("hex")}`, { cause });
+      }
+    }
+    assert.ok(accepted > INPUTS / 200 && accepted < INPUTS, `${accepted} were well formed`);
+  });
+}
