@@ -6,7 +6,7 @@ import type { BucketMode, ClientRequest, Operation } from "../requests.ts";
 import { clientRequest } from "../requests.ts";
 import { keyOf } from "../ring/key.ts";
 import { sinceBytes, termsBytes, termsIn } from "../cas-terms.ts";
-import { ofLoss, unavailable } from "./door-outcome.ts";
+import { ofLoss, unanswered, unavailable } from "./door-outcome.ts";
 import { isRepeatable, Retries, retryBudget } from "./retries.ts";
 
 const KEY = keyOf("users", "ada@example.com");
@@ -143,4 +143,16 @@ test("a change of a register is asked again with its id, and what is certain is 
   assert.equal(retries.waitMsAfter(conflict, 0, 0), undefined);
   assert.equal(retries.failure, conflict);
   assert.equal(isRepeatable("OUTCOME_UNKNOWN", { ...request, context: new Uint8Array(0) }), false);
+});
+
+test("what a sleeping node may yet do to a register is not asked of another, but with a version", () => {
+  const silence = unanswered(false, "no answer in time");
+  const isRepeated = (change: number | undefined, failure = silence): boolean => {
+    const expected = change === undefined ? undefined : { change, counter: 3 };
+    const context = termsBytes({ operation: 7, since: 0, expected });
+    return retriesOf({ ...PUT, mode: "cas", context }, 1).waitMsAfter(failure, 0, 0) !== undefined;
+  };
+  assert.deepEqual([isRepeated(undefined), isRepeated(0), isRepeated(5)], [false, false, true]);
+  assert.ok(isRepeated(undefined, ofLoss(silence)));
+  assert.ok(isRepeated(undefined, UNKNOWN));
 });

@@ -57,7 +57,9 @@ export class Retries {
    * drawn evenly from [0, 1).
    */
   waitMsAfter(failure: DoorFailed, now: Instant, fraction: number): number | undefined {
+    const mayComeAgain = mayBeginLater(failure, this.#request);
     this.#note(failure);
+    if (mayComeAgain) return undefined;
     const waitMs = failure.retryAfterMs + fraction * this.#waitMsBound;
     const hasTime = now + waitMs + 1 <= this.#deadlineAt;
     if (this.#left === 0 || !hasTime || !isRepeatable(failure.code, this.#request)) {
@@ -103,6 +105,17 @@ export class Retries {
     if (!isUnknown || this.#request.mode !== "cas") return;
     this.#request = { ...this.#request, context: termsAfter(this.#request.context, context) };
   }
+}
+
+/**
+ * The first try of a change of a register may lie unread at a node that sleeps. Were another one
+ * done and forgotten before that wakes, it would be done twice. Not so one that names a version: no
+ * version comes back.
+ */
+function mayBeginLater(failure: DoorFailed, { mode, context }: ClientRequest): boolean {
+  if (mode !== "cas" || !failure.isUnanswered || failure.isOfLoss) return false;
+  const terms = termsIn(context);
+  return terms?.since === 0 && (terms.expected?.change ?? 0) === 0;
 }
 
 /** After these, nothing has been changed, whatever was asked: asking again is always right. */
