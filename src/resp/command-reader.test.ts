@@ -137,11 +137,11 @@ test("what is kept of an unfinished command is counted as it arrives, not as it 
 
 test("a chunk does not overtake those that wait, when one has just been read to its end", () => {
   const reader = new CommandReader({ wordsMax: 1, wordBytesMax: 1, commandBytesMax: 100 });
-  const send = (name: string): void => reader.push(Buffer.from(`${name}\r\n`));
-  const read = (): string => String.fromCharCode(...reader.next()![0]!);
+  const send = (line: string): void => reader.push(Buffer.from(`${line}\r\n`));
+  const name = (): string => String.fromCharCode(...reader.next()![0]!);
   send("a");
   send("b");
-  assert.equal(read(), "a");
+  assert.equal(name(), "a");
   send("c");
-  assert.deepEqual([read(), read()], ["b", "c"]);
+  assert.deepEqual([name(), name()], ["b", "c"]);
 });

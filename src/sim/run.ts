@@ -144,6 +144,11 @@ class Run {
     this.#mustConverge();
     this.#runFor(this.#drainMs());
     this.#mustForget();
+    // A change that was asked for in the trouble may have been agreed on only now.
+    if (!sim.isSettled && this.#isWell && this.#findings.length === 0) {
+      this.#mustSettle();
+      this.#mustConverge();
+    }
     this.#mustBeAtRest();
   }
 
