@@ -36,12 +36,12 @@ export function readBody(
       }
     };
     request.on("data", onData);
-    request.once("end", () => resolve(Buffer.concat(chunks, length)));
-    request.once("close", () => {
+    request.on("end", () => resolve(Buffer.concat(chunks, length)));
+    request.on("close", () => {
       // Nobody hears this: the connection is gone.
       if (!request.complete) reject(new Problem("MALFORMED", "the body broke off", ""));
     });
-    request.once("error", reject);
+    request.on("error", reject);
   });
 }
 

@@ -14,40 +14,41 @@ export interface Found extends Pick<Ask, "parts" | "query"> {
 
 interface Line {
   readonly route: Route;
-  readonly segments: readonly string[];
-  /** Of the segments that are parameters. */
-  readonly names: readonly (string | undefined)[];
+  readonly pattern: RegExp;
+  /** Of the segments that are parameters, as the pattern captures them. */
+  readonly names: readonly string[];
 }
 
-const PARAMETER = /^\{(\w+)\}$/;
+const PARAMETERS = /\{(\w+)\}/g;
 
 export class Router {
   readonly #lines: readonly Line[];
 
   constructor(routes: readonly Route[]) {
     this.#lines = routes.map((route) => {
-      const segments = route.path.split("/");
-      return { route, segments, names: segments.map((segment) => PARAMETER.exec(segment)?.[1]) };
+      const source = route.path.replaceAll(".", "\\.").replace(PARAMETERS, "([^/]*)");
+      const names = Array.from(route.path.matchAll(PARAMETERS), ([, name]) => name!);
+      return { route, pattern: new RegExp(`^${source}$`), names };
     });
   }
 
   /** The route alone, for who only counts; it throws nothing. */
   routeOf(method: string, url: string): Route | undefined {
-    const segments = pathOf(url).split("/");
-    return this.#at(segments).find((line) => isFor(line, method))?.route;
+    return this.#lineOf(method, pathOf(url))?.route;
   }
 
   /** Throws a Problem when there is none, or when it is asked what it does not know. */
   find(method: string, url: string): Found {
     const path = pathOf(url);
-    const given = path.split("/");
-    const lines = this.#at(given);
-    const line = lines.find((each) => isFor(each, method));
-    if (line === undefined) throw lines.length === 0 ? noRoute(path) : noMethod(method, lines);
+    const line = this.#lineOf(method, path);
+    if (line === undefined) {
+      const lines = this.#lines.filter(({ pattern }) => pattern.test(path));
+      throw lines.length === 0 ? noRoute(path) : noMethod(method, lines);
+    }
+    const given = line.pattern.exec(path)!;
     const parts: Record<string, Uint8Array> = {};
     for (const [index, name] of line.names.entries()) {
-      if (name === undefined) continue;
-      const bytes = percentBytes(given[index]!);
+      const bytes = percentBytes(given[index + 1]!);
       if (bytes === undefined) {
         const hint = "Write a byte as % and two hexadecimal digits, and % itself as %25";
         throw new Problem("MALFORMED", `the ${name} in the path is not percent-encoded`, hint);
@@ -57,13 +58,8 @@ export class Router {
     return { route: line.route, parts, query: queryOf(line.route, url.slice(path.length + 1)) };
   }
 
-  #at(given: readonly string[]): readonly Line[] {
-    return this.#lines.filter(({ segments, names }) => {
-      if (segments.length !== given.length) return false;
-      return segments.every(
-        (segment, index) => names[index] !== undefined || segment === given[index],
-      );
-    });
+  #lineOf(method: string, path: string): Line | undefined {
+    return this.#lines.find((line) => isFor(line, method) && line.pattern.test(path));
   }
 }
 
