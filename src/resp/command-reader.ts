@@ -118,7 +118,6 @@ export class CommandReader {
       return this.#fail("invalid multibulk length");
     }
     this.#wordsLeft = Math.max(0, count);
-    this.#words = [];
     this.#commandBytes = 0;
     return undefined;
   }
@@ -141,7 +140,9 @@ export class CommandReader {
     this.#arrivedBytes += length + WORD_OVERHEAD_BYTES;
     if (--this.#wordsLeft > 0) return undefined;
     this.#arrivedBytes = 0;
-    return this.#words;
+    const words = this.#words;
+    this.#words = [];
+    return words;
   }
 
   /** Whether the length of the next word is known now. */

@@ -241,6 +241,9 @@ export class RespConnection implements CommandHandler, Listener {
 
   #endWhenDone(): void {
     if (this.#replies.length > 0) return;
+    this.#touched.end();
+    // An end gives the other side a second to read the rest.
+    if (this.#socket.outboundBytes > 0) return;
     const hasMore = this.#waiting !== undefined || this.#socket.reader.waitingBytes > 0;
     if (this.#session.isLeaving || (this.#session.hasSaidAll && !hasMore)) {
       this.#socket.end("it has left");

@@ -38,6 +38,11 @@ export class SeenKey {
     return new Map([...parts].filter(([place]) => !isClaimed(place, wallMs)));
   }
 
+  /** Of a list, with those that are claimed: they may come back. */
+  get allElements(): ReadonlyMap<string, Uint8Array> {
+    return partsShown(this.record, "list", BEFORE_ANY_END);
+  }
+
   /** When the key is gone, in wall milliseconds; Infinity when it stays. */
   get endMs(): number {
     return endOf(this.record, BEFORE_ANY_END);

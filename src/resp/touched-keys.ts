@@ -24,6 +24,11 @@ export class TouchedKeys {
     this.#isAlone = given.command.isAlone === true;
   }
 
+  /** Nothing is open any more: an idle connection keeps no command, which may be large. */
+  end(): void {
+    this.#only = undefined;
+  }
+
   /** Whether it may run beside those that are open; then it counts among them. */
   admits(given: Given): boolean {
     if (this.#isAlone || given.command.isAlone === true) return false;

@@ -1,6 +1,9 @@
 /** Every command there is, with words that nobody meant: each is answered, and the node goes on. */
 import assert from "node:assert/strict";
+import { connect } from "node:net";
+import { buffer } from "node:stream/consumers";
 import { test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 import { Random } from "#src/core/base/random.ts";
 import { COMMAND_GROUPS } from "#src/resp/commands/groups.ts";
 import { drawCommand } from "../support/redis-commands.ts";
@@ -60,4 +63,14 @@ test("redis: few words cannot ask for a reply, or for a search, without an end",
   }
   assert.match(await talk.say(`SSCAN s 0 MATCH *${"a".repeat(5_000)}b`), /takes too long/);
   assert.match(await talk.say(`KEYS ${long}`), /pattern has 60000 bytes/);
+});
+
+test("redis: who says QUIT and reads late gets all replies", async () => {
+  await using node = await redisNode();
+  using talk = new RedisTalk(node.port);
+  await talk.say(`SET k ${"x".repeat(60_000)}`);
+  const socket = connect(node.port, "127.0.0.1").pause();
+  socket.write(`${"GET k\r\n".repeat(400)}QUIT\r\n`);
+  await sleep(1_500);
+  assert.equal((await buffer(socket)).length, 400 * 60_010 + "+OK\r\n".length);
 });

@@ -1,4 +1,5 @@
 /** Commands on keys that hold elements in an order: each is a part, named by its place. */
+import { keyIn } from "../../client/user-key.ts";
 import { bytesEqual, EMPTY_BYTES } from "../../core/base/bytes.ts";
 import type { Step } from "../../core/crdt/change.ts";
 import {
@@ -16,7 +17,7 @@ import { claimed, placeBetween } from "../list-places.ts";
 import { PartCommands, type PartMap, popFirst } from "../part-commands.ts";
 import { Refusal, SYNTAX_ERROR } from "../refusal.ts";
 import { NoList, OK, type Reply } from "../reply.ts";
-import { changing } from "../seen-key.ts";
+import { changing, looking, SeenKey } from "../seen-key.ts";
 import type { Session } from "../session.ts";
 import { choiceOf, countOf, integerOf, placesOf } from "../word.ts";
 
@@ -35,7 +36,6 @@ const PUSHED = {
   concurrently: "All are there, in one order everywhere. Two may answer the same length.",
 };
 const CLAIM_MS = 60_000;
-const IF_THERE: Step = { kind: "only", when: "if-present" };
 const CLAIMED = {
   keys: TWO_KEYS,
   concurrently: "One gets it. When its node dies meanwhile it is back after a minute, maybe twice.",
@@ -106,8 +106,8 @@ function needing(list: List): readonly Step[] {
 }
 
 /** One after the other, at this end. */
-function placed(parts: PartMap, end: End, values: Words): List {
-  let place = listOf(parts, end)[0]?.place;
+function placed(seen: SeenKey, end: End, values: Words): List {
+  let place = listOf(seen.allElements, end)[0]?.place;
   return values.map((value) => {
     place = end === "LEFT" ? placeBetween(undefined, place) : placeBetween(place, undefined);
     return { place, value };
@@ -115,12 +115,13 @@ function placed(parts: PartMap, end: End, values: Words): List {
 }
 
 function push(end: End, lengthMin: number): Run {
-  return (session, [, key, ...values]) =>
-    elements.decide(session, key!, (parts) => {
+  return ({ keyspace, bucket }, [, key, ...values]) =>
+    decide(keyspace, keyIn(bucket, key!), "list", (seen) => {
+      const parts = seen.parts("list");
       if (parts.size < lengthMin) return { steps: [], reply: 0 };
       const needed = lengthMin === 0 ? [] : needing(listOf(parts, end).slice(0, 1));
       return {
-        steps: [...needed, ...putting(placed(parts, end, values))],
+        steps: [...needed, ...putting(placed(seen, end, values))],
         reply: parts.size + values.length,
       };
     });
@@ -171,21 +172,23 @@ function move(session: Session, words: Words): Answer {
   const [out = "RIGHT", into = "LEFT"] = words.slice(3).map((word) => choiceOf(word, ENDS));
   return inTurnOfBoth(session, words, async (held, from, to) => {
     const taken = await decide(held, from, "list", (seen) => {
-      const parts = seen.parts("list");
-      const [before] = listOf(parts, out);
+      const [before] = listOf(seen.parts("list"), out);
       if (before === undefined) return { steps: [], reply: undefined };
       const claim = { ...before, place: claimed(before.place, Date.now() + CLAIM_MS) };
-      const after = from === to ? placed(parts, into, [before.value]) : [claim];
+      const after = from === to ? placed(seen, into, [before.value]) : [claim];
       return { steps: [...removing([before]), ...putting(after)], reply: { before, after } };
     });
     if (taken === undefined) return null;
     const { before, after } = taken;
     if (from === to) return before.value;
     try {
-      const copy = placed(await elements.lookAt(session, words[2]!), into, [before.value]);
+      const copy = placed(new SeenKey(await held.ask(looking(to, "list"))), into, [before.value]);
       await held.ask(changing(to, "list", putting(copy)));
     } catch (error) {
-      await held.ask(changing(from, "list", [IF_THERE, ...removing(after), ...putting([before])]));
+      const back = [...removing(after), ...putting([before])];
+      await decide(held, from, "list", ({ allElements }) => {
+        return { steps: allElements.has(after[0]!.place) ? back : [], reply: null };
+      });
       throw error;
     }
     await held.ask(changing(from, "list", removing(after)));

@@ -20,6 +20,7 @@ import { changing, looking, SeenKey } from "../seen-key.ts";
 import type { Session } from "../session.ts";
 import { choiceOf, countOf } from "../word.ts";
 
+const STAYS = "OVERLOADED others write these keys meanwhile: it was copied, and stays";
 const RENAMES_MAX = 100;
 /** What Redis calls the general form of each. */
 const ENCODINGS: Readonly<Record<Shape, string>> = {
@@ -71,7 +72,8 @@ function rename(when: Condition): Run {
         const seen: SeenKey | undefined = await decide(held, to, undefined, async (there) => {
           const source = new SeenKey(await held.ask(looking(from)));
           if (source.shape === undefined) throw new Refusal("ERR no such key");
-          const isFree = when === "always" || there.shape === undefined || isCopy(there, own);
+          if (own !== undefined && !isCopy(there, own)) throw new Refusal(STAYS);
+          const isFree = when === "always" || there.shape === undefined || own !== undefined;
           if (from === to || !isFree) return { steps: [], reply: undefined };
           return { steps: copyingSteps(source), reply: source };
         });
@@ -79,12 +81,12 @@ function rename(when: Condition): Run {
         if (await cleared(held, from, seen)) return done;
         own = seen;
       }
-      throw new Refusal("OVERLOADED the key is written all the time: it was copied, and stays");
+      throw new Refusal(STAYS);
     });
 }
 
-function isCopy(there: SeenKey, of: SeenKey | undefined): boolean {
-  return of !== undefined && isDeepStrictEqual(there.parts(of.shape!), of.parts(of.shape!));
+function isCopy(there: SeenKey, of: SeenKey): boolean {
+  return isDeepStrictEqual(there.parts(of.shape!), of.parts(of.shape!));
 }
 
 /** False when it is not as it was seen any more. */
