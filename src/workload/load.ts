@@ -116,7 +116,9 @@ class Load {
   #send(dueMs: number): void {
     const { operation, keys } = this.#plan;
     const sequence = this.#sent++;
-    const isPut = operation === "put" || (operation === "mixed" && sequence % 2 === 0);
+    // What one walk writes, the next one reads.
+    const turn = keys % 2 === 0 ? sequence + Math.floor(sequence / keys) : sequence;
+    const isPut = operation === "put" || (operation === "mixed" && turn % 2 === 0);
     const key = this.#isFilling ? sequence : (sequence * 7_919) % keys;
     this.#open++;
     this.#target.send(isPut, key, (failure) => this.#onAnswer(dueMs, failure));
