@@ -20,7 +20,7 @@ function layoutOf(epoch: number, owner: string): Layout {
   return layout;
 }
 
-test("leftovers: what may go goes a few rows at a time, however many partitions there are", () => {
+function leftoversOf(layout: Layout): { leftovers: Leftovers; erased: () => number } {
   const rows = Array.from({ length: PARTITIONS }, () => {
     return new Set(Array.from({ length: ROWS_EACH }, (_, index) => keyOf("b", `k${index}`)));
   });
@@ -42,11 +42,15 @@ test("leftovers: what may go goes a few rows at a time, however many partitions 
     effects: { note: () => {} },
     send: () => {},
     isUp: () => true,
-    hasGiven: () => false,
+    hasGiven: () => true,
     share: () => 1,
   } as unknown as LeftoversSetup;
+  return { leftovers: new Leftovers(setup, layout), erased: () => erased };
+}
+
+test("leftovers: what may go goes a few rows at a time, however many partitions there are", () => {
   const [before, after] = [layoutOf(1, "a"), layoutOf(2, "b")];
-  const leftovers = new Leftovers(setup, before);
+  const { leftovers, erased } = leftoversOf(before);
   leftovers.onLayout(0, before, after);
   assert.equal(leftovers.unknownCount, PARTITIONS);
   for (const partition of leftovers.partitions) {
@@ -54,11 +58,26 @@ test("leftovers: what may go goes a few rows at a time, however many partitions 
   }
   let mostAtOnce = 0;
   for (let now = 0; now < 1_000; now++) {
-    const erasedBefore = erased;
+    const erasedBefore = erased();
     leftovers.advance(now);
-    mostAtOnce = Math.max(mostAtOnce, erased - erasedBefore);
+    mostAtOnce = Math.max(mostAtOnce, erased() - erasedBefore);
   }
-  assert.equal(erased, PARTITIONS * ROWS_EACH);
+  assert.equal(erased(), PARTITIONS * ROWS_EACH);
   assert.ok(mostAtOnce < ROWS_EACH, `${mostAtOnce} at once`);
   assert.deepEqual(leftovers.partitions, []);
+});
+
+test("leftovers: also what was given away stays until its home has read it once more", () => {
+  const [before, after] = [layoutOf(1, "a"), layoutOf(3, "b")];
+  const holders = (): unknown => ({ coOwners: ["b"] });
+  const moving = { partitionCount: PARTITIONS, isHolder: () => true, holders } as unknown as Layout;
+  const { leftovers, erased } = leftoversOf(before);
+  leftovers.onLayout(0, before, moving);
+  leftovers.onLayout(0, moving, after);
+  assert.equal(leftovers.unknownCount, 0);
+  for (let now = 0; now < 100; now++) leftovers.advance(now);
+  assert.equal(erased(), 0);
+  leftovers.onTaken({ kind: "leftovers-taken", partition: 0, epoch: after.epochOf(0) });
+  for (let now = 100; now < 200; now++) leftovers.advance(now);
+  assert.equal(erased(), ROWS_EACH);
 });

@@ -1,12 +1,14 @@
 /**
  * Rows of partitions that this node does not hold any more, or was put back with.
  *
- *     found ──given away while it was an owner──▶ known to others ──kept for a day──▶ erased
- *       └──▶ its home takes them ────────────────────▲
+ *     found ──given away while it was an owner──▶ kept for a day
+ *       └──▶ its home takes them ◀─────────────────────┘
+ *                 └──▶ known to others ──when the day is over──▶ erased
  *
  * An old owner that was away while its partition moved may be the last to have what it alone had
- * acknowledged: its home reads all of it before anything goes. What is to be filled anew goes at
- * once: old rows may know what was forgotten since, and would bring it back.
+ * acknowledged, and so may one whose heir has lost its disk since: its home reads all of it before
+ * anything goes. What is to be filled anew goes at once: old rows may know what was forgotten
+ * since, and would bring it back.
  */
 import type { Effects, Instant } from "../effects.ts";
 import type { LayoutMessage, LeftoversTaken } from "../layout-messages.ts";
@@ -34,7 +36,7 @@ export interface LeftoversSetup {
 interface Leftover {
   readonly foundAt: Instant;
   /** Whether others have all that is in it, and how far its end has come. */
-  state: "unknown" | "known" | "erasing" | "erased";
+  state: "given" | "unknown" | "known" | "erasing" | "erased";
   erasedRows: number;
   next: ScanPosition | undefined;
 }
@@ -95,7 +97,7 @@ export class Leftovers {
         if (!isMoving) this.#given.delete(partition);
         else if (hasGiven(partition, before.epochOf(partition))) this.#given.add(partition);
       } else if (before.isHolder(self, partition)) {
-        this.#add(now, partition, this.#given.delete(partition) ? "known" : "unknown");
+        this.#add(now, partition, this.#given.delete(partition) ? "given" : "unknown");
       }
     }
     this.#at = Math.min(this.#at, now);
@@ -108,6 +110,11 @@ export class Leftovers {
     if (!this.isCounted) this.#look(now);
     for (const [partition, leftover] of this.#found) {
       const goesAt = this.#goesAt(partition, leftover);
+      if (now >= goesAt && leftover.state === "given" && !this.#isWanted(partition)) {
+        leftover.state = "unknown";
+        this.#askAt = Math.min(this.#askAt, now + TICK_MS);
+        continue;
+      }
       this.#at = Math.min(this.#at, goesAt);
       if (now < goesAt) continue;
       // Of all that may go a few rows at a time: a change can free hundreds of partitions at once.
@@ -123,7 +130,7 @@ export class Leftovers {
     this.#at = Number.NEGATIVE_INFINITY;
   }
 
-  #add(now: Instant, partition: number, state: "unknown" | "known"): void {
+  #add(now: Instant, partition: number, state: "given" | "unknown"): void {
     if (!this.#hasRows(partition)) return;
     this.#found.set(partition, { foundAt: now, state, erasedRows: 0, next: undefined });
     if (state === "unknown") this.#askAt = Math.min(this.#askAt, now);
@@ -166,10 +173,13 @@ export class Leftovers {
 
   #goesAt(partition: number, { state, foundAt }: Leftover): Instant {
     if (state === "unknown" || state === "erased") return NEVER;
-    // The change under way will fill this node with it anew.
-    const isWanted = this.#layout.nextOwners(partition).includes(this.#setup.self);
-    if (state === "erasing" || isWanted) return Number.NEGATIVE_INFINITY;
+    if (state === "erasing" || this.#isWanted(partition)) return Number.NEGATIVE_INFINITY;
     return foundAt + this.#setup.config.trashMs;
+  }
+
+  /** The change under way will fill this node with it anew. */
+  #isWanted(partition: number): boolean {
+    return this.#layout.nextOwners(partition).includes(this.#setup.self);
   }
 
   #erase(partition: number, leftover: Leftover): void {
