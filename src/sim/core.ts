@@ -131,7 +131,8 @@ export class Core {
     const { change } = this.#sim.layout;
     const hasMoved = change?.stages.every((stage) => stage === MOVED) === true;
     const leaving = hasMoved ? change.leaving : [];
-    return this.members.filter((id) => !holders.includes(id) && !leaving.includes(id));
+    const staying = this.#sim.members.filter((id) => !leaving.includes(id));
+    return this.members.filter((id) => !holders.includes(id) && staying.includes(id));
   }
 
   #takeOut(id: NodeId): void {

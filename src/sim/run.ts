@@ -267,6 +267,8 @@ class Run {
           new Attempt(sim, node, place, index % 2 === 0 ? "read and write" : "read"),
       );
       this.#untilDone(attempts);
+      // By a change that was agreed on late.
+      if (!sim.members.includes(node)) continue;
       for (const attempt of attempts.filter(({ isDone }) => !isDone)) {
         const detail = `${attempt.describe()} did not succeed in ${SUCCEED_WITHIN_MS} ms`;
         this.#found("liveness", "L1", detail);
