@@ -67,13 +67,18 @@ class Table {
     return proposal;
   }
 
-  recover(self: NodeId, counted: number, epoch: number): Recovery {
+  recover(
+    self: NodeId,
+    counted: number,
+    epoch: number,
+    proposer = proposerAfter(9, counted),
+  ): Recovery {
     const hear = (from: NodeId, answer: RegisterAnswer): void => recovery.onAnswer(from, answer);
     const recovery: Recovery = new Recovery(
       {
         id: 9,
         key: KEY,
-        proposer: proposerAfter(9, counted),
+        proposer,
         self,
         isUp: () => true,
         send: (to, question) => this.letters.push({ to, question, hear }),
@@ -199,4 +204,17 @@ test("recovery: fails when somebody refuses, and knows more the next time", () =
   assert.equal(recovery.outcome, "failed");
   const alone = new Table([A]).recover(A, 0, 2);
   assert.equal(alone.outcome, "failed", "nobody else is there to ask");
+});
+
+test("recovery: the next try is not behind again when others have gone on meanwhile", () => {
+  const table = new Table([A, B, C]);
+  const proposer = proposerAfter(9, 0);
+  const failures = [20, 5_000].map((counted) => {
+    table.claim(counted, counted, 7, 2);
+    table.deliver(B, C);
+    const recovery = table.recover(A, 0, 2, proposer);
+    table.deliver(B, C);
+    return recovery.outcome === "failed";
+  });
+  assert.deepEqual(failures, [true, false]);
 });

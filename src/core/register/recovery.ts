@@ -16,7 +16,7 @@
  * It is tried once. Whoever runs it drops it when it takes too long, and tries again.
  */
 import { EMPTY_BYTES } from "../base/bytes.ts";
-import { type Ballot, isSameBallot, NO_BALLOT } from "../ballot.ts";
+import { type Ballot, isAbove, isSameBallot, NO_BALLOT } from "../ballot.ts";
 import type { Accepted, Promised, RegisterAnswer } from "../register-messages.ts";
 import type { Key } from "../ring/key.ts";
 import type { NodeId } from "../ring/node-id.ts";
@@ -44,6 +44,9 @@ export interface RecoverySetup extends Mail {
 
 /** What to hold from now on, or that somebody is away or has refused. */
 export type RecoveryOutcome = Held | "failed";
+
+/** More ballots than others use on one key between two tries. */
+const LEAD = 65_536;
 
 export class Recovery {
   readonly #setup: RecoverySetup;
@@ -85,7 +88,7 @@ export class Recovery {
   }
 
   onAnswer(from: NodeId, answer: RegisterAnswer): void {
-    if (answer.kind === "vote-refused") this.#setup.proposer.onSeen(answer.promise);
+    if (answer.kind === "vote-refused") this.#getAheadOf(answer.promise);
     if (this.#phase === "over" || !isSameBallot(answer.ballot, this.#round.ballot)) return;
     if (this.#isYes(from, answer)) this.#round.onYes(from);
     else if (answer.kind === "vote-refused") this.#round.onNo(from);
@@ -96,6 +99,14 @@ export class Recovery {
     if (this.#phase === "over") return;
     this.#round.onNo(acceptor);
     this.#onAnswer();
+  }
+
+  /**
+   * The next try comes a while later: one ballot higher it would never catch up with a busy key.
+   */
+  #getAheadOf(promise: Ballot): void {
+    if (!isAbove(promise, this.#round.ballot)) return;
+    this.#setup.proposer.onSeen({ ...promise, counter: promise.counter + LEAD });
   }
 
   #isYes(from: NodeId, answer: RegisterAnswer): answer is Promised | Accepted {
