@@ -41,7 +41,7 @@ const REFUSED: readonly (readonly [words: string, complaint: RegExp])[] = [
   ["start --id n1 --set limits.frameBytesMax=5", /limits\.frameBytesMax: .*\(got 5\)/],
   ["start --id n1 --set speed=9", /--set.*'speed=9' is invalid/],
   ["start --id n1 --secret-file /nowhere/to/be/found", /--secret-file \/nowhere.*ENOENT/],
-  ["start --id n1 --redis 0.0.0.0:6379", /redis\.listen: .*without a password/],
+  ["start --id n1 --redis 0.0.0.0:6379", /redis: whoever reaches it could read and write/],
   ["start --id n1 --redis-open", /no door for Redis clients/],
   ["dev --nodes 0", /--nodes.*'0' is invalid/],
   ["dev --nodes 2 --replicas 3", /replicas: .*\(got 3\)/],
