@@ -37,6 +37,8 @@ interface Leftover {
   readonly foundAt: Instant;
   /** Whether others have all that is in it, and how far its end has come. */
   state: "given" | "unknown" | "known" | "erasing" | "erased";
+  /** When an owner was first asked to read it. */
+  offeredAt?: Instant;
   erasedRows: number;
   next: ScanPosition | undefined;
 }
@@ -45,6 +47,8 @@ const NEVER = Number.POSITIVE_INFINITY;
 const PARTITIONS_A_TICK = 512;
 const ROWS_A_TICK = 32;
 const TICK_MS = 5;
+/** Then the next owner is asked: one whose disk is full takes nothing. */
+const OFFER_MS = 30_000;
 
 export class Leftovers {
   readonly #setup: LeftoversSetup;
@@ -162,10 +166,12 @@ export class Leftovers {
   #offer(now: Instant): void {
     const { config, isUp, send } = this.#setup;
     this.#askAt = NEVER;
-    for (const [partition, { state }] of this.#found) {
-      if (state !== "unknown") continue;
+    for (const [partition, leftover] of this.#found) {
+      if (leftover.state !== "unknown") continue;
       this.#askAt = now + config.repeatMs;
-      const owner = this.#layout.owners(partition).find((node) => isUp(node));
+      leftover.offeredAt ??= now;
+      const owners = this.#layout.owners(partition).filter((node) => isUp(node));
+      const owner = owners[Math.floor((now - leftover.offeredAt) / OFFER_MS) % owners.length];
       const epoch = this.#layout.epochOf(partition);
       if (owner !== undefined) send(owner, { kind: "leftovers-told", partition, epoch });
     }
