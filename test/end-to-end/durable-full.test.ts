@@ -157,7 +157,8 @@ async function judgeRows(cluster: DurableCluster, rows: Rows): Promise<void> {
   const wrong = keys.filter((key, index) => values[index] !== rows.get(key));
   assert.deepEqual(wrong, []);
   const statuses = await store.status();
-  assert.equal(statuses.length, cluster.ports.length, "they all run");
+  const told = cluster.indices.map((index) => cluster.told(index)).join("\n");
+  assert.equal(statuses.length, cluster.ports.length, `not all of them run:\n${told}`);
 }
 
 async function deleteMost(cluster: DurableCluster, rows: Rows): Promise<void> {

@@ -83,3 +83,41 @@ test("reserve: writers go on while something is moved, as long as there is enoug
   reserve.endMove(0);
   assert.equal(reserve.roomToMove, 0);
 });
+
+test("reserve: all who find no room at one moment have it, not the first alone", () => {
+  const stand = new Stand(1);
+  const { disk } = stand;
+  disk.capacityBytes = 10_000;
+  const reserve = new Reserve(disk, 8192);
+  runTask(reserve.fill(), () => {});
+  stand.settle();
+  const answers: AppendAnswer[] = [];
+  for (const file of ["manifest", "log"]) {
+    const task = reserve.spend((done) => disk.append(file, [new Uint8Array(3000)], done));
+    runTask(task, (answer) => void answers.push(answer));
+  }
+  stand.settle();
+  assert.deepEqual(answers, ["done", "done"]);
+});
+
+test("reserve: what was given back is not taken again before it was used", () => {
+  const stand = new Stand(1);
+  const { disk } = stand;
+  disk.capacityBytes = 10_000;
+  const reserve = new Reserve(disk, 8192);
+  runTask(reserve.fill(), () => {});
+  stand.settle();
+  const appends: (() => void)[] = [];
+  const slow = reserve.spend((done) => {
+    appends.push(() => disk.append("log", [new Uint8Array(3000)], done));
+  });
+  const answers: AppendAnswer[] = [];
+  runTask(slow, (answer) => void answers.push(answer));
+  for (const append of appends) {
+    runTask(reserve.fill(), () => {});
+    stand.settle();
+    append();
+    stand.settle();
+  }
+  assert.deepEqual(answers, ["done"]);
+});

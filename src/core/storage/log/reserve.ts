@@ -27,6 +27,8 @@ export class Reserve {
   #writersEnd = 0;
   #isKept = false;
   #isFilling = false;
+  /** Those that it was given back for, until they have had their second try. */
+  #spenders = 0;
 
   constructor(disk: Disk, bytes: number) {
     this.#disk = disk;
@@ -70,6 +72,7 @@ export class Reserve {
 
   /** Takes the room, if there is as much. If not, it finds out how much there is. */
   *fill(): DiskTask<AppendAnswer> {
+    if (this.#spenders > 0) return "full";
     const found = this.#disk.list().find(({ name }) => name === RESERVE_FILE);
     this.#isKept = found?.bytes === this.bytes;
     if (this.#isKept) return "done";
@@ -116,10 +119,15 @@ export class Reserve {
    */
   *spend(start: Wait): DiskTask<AppendAnswer> {
     const first = yield start;
-    if (first !== "full" || !(this.#isKept || this.#isFilling)) return first;
+    if (first !== "full") return first;
+    if (this.#isKept) this.promise(0);
     this.#isKept = false;
     this.#isFilling = false;
+    this.#spenders++;
+    // Also when it is gone by now: it may have been in the way when the first try was made.
     const removed = yield (done) => this.#disk.remove(RESERVE_FILE, 0, done);
-    return removed === "done" ? yield start : removed;
+    const second = removed === "done" ? yield start : removed;
+    this.#spenders--;
+    return second;
   }
 }
