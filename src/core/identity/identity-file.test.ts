@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { crc32c } from "../base/crc32c.ts";
 import type { AppendAnswer } from "../storage/disk.ts";
 import { encodeIdentity } from "./identity-codec.ts";
-import { IDENTITY_FILES, IdentityFile } from "./identity-file.ts";
+import { DOUBTED_EPOCHS, IDENTITY_FILES, IdentityFile } from "./identity-file.ts";
 import type { Identity } from "./identity.ts";
 import { ScriptedDisk } from "./scripted-disk.test.ts";
 
@@ -86,13 +86,23 @@ test("whatever was answered done survives the loss of either copy", () => {
       const disk = new ScriptedDisk();
       for (const leaseEnd of [10, 20, 30]) write(disk, new IdentityFile(disk), leaseEnd);
       lose(disk, name);
-      assert.equal(leaseEndOn(disk), 30);
+      const isHarmed = (disk.files.get(name)?.length ?? 0) > 0;
+      assert.equal(leaseEndOn(disk), isHarmed ? 30 + DOUBTED_EPOCHS : 30);
       const file = new IdentityFile(disk);
       disk.unreadable.clear();
       write(disk, file, 40);
       assert.equal(leaseEndOn(disk), 40);
     }
   }
+});
+
+test("an earlier copy that is back beside a harmed one leaves no epoch to be taken twice", () => {
+  const disk = new ScriptedDisk();
+  write(disk, new IdentityFile(disk), 100_000);
+  const earlier = disk.files.get("identity-0")!;
+  write(disk, new IdentityFile(disk), 900_000);
+  disk.files.set("identity-0", earlier).set("identity-1", new Uint8Array(earlier.length));
+  assert.ok(Number(leaseEndOn(disk)) >= 900_000);
 });
 
 test("a crash while one copy is rotten never brings the older state back", () => {

@@ -11,10 +11,14 @@
  * state before it, and with that the epochs that were handed out since. Files that nobody can read
  * are `damaged` and not `nothing`, though no boot believes either of them.
  *
+ * Beside a copy that was harmed, the other may be an earlier one that a stray write has brought
+ * back (seed 2005555 of `sim --elastic`): its lease is taken to have gone far beyond what it says.
+ *
  * One write is under way at a time. What is asked for meanwhile is merged, the last one wins, and
  * all who asked hear how it went: every identity says at least what the one before it said.
  */
 import { assert } from "../base/assert.ts";
+import { LEASE_BLOCK } from "../replica/epochs.ts";
 import type { AppendAnswer, Disk } from "../storage/disk.ts";
 import { UNREADABLE } from "../storage/disk.ts";
 import type { IdentityCopy } from "./identity-codec.ts";
@@ -31,6 +35,9 @@ export type StoredIdentity =
 
 /** A copy stands in the file of its number's last bit. */
 export const IDENTITY_FILES: readonly [string, string] = ["identity-0", "identity-1"];
+
+/** Of 48 bits, so many epochs can be skipped more than two million times. */
+export const DOUBTED_EPOCHS: number = 1_024 * LEASE_BLOCK;
 
 type Answer = (answer: AppendAnswer) => void;
 
@@ -66,13 +73,15 @@ export class IdentityFile {
   #load(): StoredIdentity {
     let found: IdentityCopy | undefined;
     let newer = 0;
+    let isHarmed = false;
     const present = new Set(this.#disk.list().map(({ name }) => name));
     for (const [index, file] of IDENTITY_FILES.entries()) {
       const bytes = this.#disk.read(file, 0, IDENTITY_BYTES_MAX + 1);
       const copy = bytes === UNREADABLE ? undefined : decodeIdentity(bytes);
       if (typeof copy === "number") newer = Math.max(newer, copy);
-      else if (copy === undefined || copy.copy % 2 !== index) continue;
-      else if (found === undefined || copy.copy > found.copy) found = copy;
+      else if (copy === undefined || copy.copy % 2 !== index) {
+        isHarmed ||= bytes === UNREADABLE || bytes.length > 0;
+      } else if (found === undefined || copy.copy > found.copy) found = copy;
     }
     if (newer > 0) return { kind: "newer", version: newer };
     if (found === undefined) {
@@ -80,7 +89,7 @@ export class IdentityFile {
       return { kind: isThere ? "damaged" : "nothing" };
     }
     this.#copy = found.copy;
-    return { kind: "found", identity: found.identity };
+    return { kind: "found", identity: isHarmed ? doubted(found.identity) : found.identity };
   }
 
   #writeWaiting(): void {
@@ -120,4 +129,8 @@ export class IdentityFile {
       });
     });
   }
+}
+
+function doubted(identity: Identity): Identity {
+  return { ...identity, isClean: false, leaseEnd: identity.leaseEnd + DOUBTED_EPOCHS };
 }
