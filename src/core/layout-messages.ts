@@ -6,12 +6,14 @@
  *        │◀──────────────────────── fenced ──│
  *        │── rows-ask (page 0) ─────────────▶│  the one who leaves, or all of them
  *        │◀───────────────────── rows-told ──│  page by page, as often as asked
+ *        │── outlines-ask (page 0) ─────────▶│  all pages once more, without the values
+ *        │◀───────────────── outlines-told ──│  one that says something new is asked for whole
  *
  *     any member                             voters
  *        │── progress-told ─────────────────▶│  by which layout it goes, and what it has filled
  *
- *     who owns it no more                    its home
- *        │── leftovers-told ────────────────▶│  takes its rows, if they may say anything new
+ *     who owns it no more                    its owners
+ *        │── leftovers-told ────────────────▶│  each: reads outlines, and rows that it lacks
  *        │◀──────────────── leftovers-taken ─│
  *
  * Voters agree on layouts by a register, whose messages travel among these.
@@ -35,22 +37,22 @@ export interface Fenced {
 }
 
 export interface RowsAsk {
-  readonly kind: "rows-ask";
+  readonly kind: "rows-ask" | "outlines-ask";
   readonly id: number;
   readonly partition: number;
   readonly epoch: number;
-  /** From 0 on: the one that was told last may be asked for again. */
+  /** From 0 on: the one that was told last may be asked for again, in either form. */
   readonly page: number;
 }
 
 export interface MovedRow {
   readonly key: Key;
-  /** An encoded record. */
+  /** An encoded record, or its outline. */
   readonly record: Uint8Array;
 }
 
 export interface RowsTold {
-  readonly kind: "rows-told";
+  readonly kind: "rows-told" | "outlines-told";
   readonly id: number;
   readonly page: number;
   /** In which they were read: what is told later than that may have been forgotten since. */

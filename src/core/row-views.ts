@@ -2,6 +2,7 @@
  * The rows of a node as its subsystems see them: each knows what it may do with them, and none
  * knows who does it.
  */
+import { decodeRecord } from "./causality/record-codec.ts";
 import type { NodeSetup } from "./node-setup.ts";
 import type { RowStore } from "./layout/row-store.ts";
 import type { PurgeStore } from "./purge/purge-store.ts";
@@ -10,6 +11,7 @@ import type { Replica } from "./replica/replica.ts";
 import { isOverRow, mayBeOverRow, recordBytesOf, rowDigest } from "./replica/row.ts";
 import type { Key } from "./ring/key.ts";
 import type { Service } from "./service.ts";
+import { DAMAGED } from "./storage/engine.ts";
 
 /** Who does it. Asked for when it is needed: some are made later than others. */
 export interface RowKeepers {
@@ -56,6 +58,10 @@ export function rowsToMove(
     recordIn: recordBytesOf,
     // What is no record was none at its owner either.
     merge: (partition, key, record) => service().mend(partition, key, record) !== "refused",
+    absorbs: (partition, key, outline) => {
+      const [row, theirs] = [replica().load(partition, key), decodeRecord(outline)];
+      return row !== DAMAGED && theirs !== undefined && row.record.absorbs(theirs);
+    },
     erase: (partition, key) => replica().erase({ partition, key }),
     persist: (write, token) => effects.persist([write], token),
   };

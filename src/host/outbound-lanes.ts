@@ -138,7 +138,7 @@ export function laneOf(message: Message, isPatient: boolean): number {
     case "purge-talk":
       return ANTI_ENTROPY;
     case "layout-talk":
-      return message.talk.kind === "rows-told" ? ANTI_ENTROPY : 0;
+      return "rows" in message.talk ? ANTI_ENTROPY : 0;
     default:
       return isPatient ? HINTS : REQUESTS;
   }

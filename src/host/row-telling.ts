@@ -5,7 +5,7 @@
  *     keys-ask            its outline, where the key begins so      a scan
  *     keys-ask, kept      the same of what is kept for others
  */
-import { outlineOf } from "../core/causality/record-outline.ts";
+import { outlineAt } from "../core/causality/record-outline.ts";
 import { decodeHintRow } from "../core/handoff/hint-row.ts";
 import { HINT_PARTITIONS } from "../core/handoff/hints.ts";
 import { recordBytesOf } from "../core/replica/row.ts";
@@ -52,10 +52,10 @@ export function tellingOf(ask: RowsAsk | KeysAsk): RowTelling {
 }
 
 function outlineInRow(row: Uint8Array): Uint8Array {
-  return outlineOf(recordBytesOf(row), Date.now());
+  return outlineAt(recordBytesOf(row), Date.now());
 }
 
 function outlineInHint(row: Uint8Array): Uint8Array | undefined {
   const hint = decodeHintRow(row);
-  return hint === undefined ? undefined : outlineOf(hint.record, Date.now());
+  return hint === undefined ? undefined : outlineAt(hint.record, Date.now());
 }

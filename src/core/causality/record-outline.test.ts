@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { EMPTY_CONTEXT } from "./context.ts";
 import { decodeRecord, digestOf, encodeRecord } from "./record-codec.ts";
-import { outlineOf } from "./record-outline.ts";
+import { outlineAt } from "./record-outline.ts";
 import { deleteDelta, EXPIRING, putDelta, type Record, REGISTER } from "./record.ts";
 import { expiringPayload, registerPayload } from "./register.ts";
 
@@ -16,7 +16,7 @@ function put(n: number, kind: number, payload: Uint8Array): Record {
 test("outline: it is the record without what it holds, and joins as that does", () => {
   const one = put(1, REGISTER, registerPayload(TIME, VALUE));
   const other = put(2, REGISTER, registerPayload(TIME, VALUE));
-  const outline = outlineOf(encodeRecord(one.join(other)), 0);
+  const outline = outlineAt(encodeRecord(one.join(other)), 0);
   assert.ok(outline.length < 60);
   assert.deepEqual(digestOf(outline), digestOf(encodeRecord(one.join(other))));
   const left = decodeRecord(outline)!.join(deleteDelta(one.context));
@@ -26,8 +26,8 @@ test("outline: it is the record without what it holds, and joins as that does", 
 
 test("outline: what has expired is as deleted, and what is no record stays none", () => {
   const record = encodeRecord(put(1, EXPIRING, expiringPayload(TIME, 100, VALUE)));
-  assert.equal(decodeRecord(outlineOf(record, 99))!.dots.length, 1);
-  assert.ok(decodeRecord(outlineOf(record, 100))!.isTombstone);
+  assert.equal(decodeRecord(outlineAt(record, 99))!.dots.length, 1);
+  assert.ok(decodeRecord(outlineAt(record, 100))!.isTombstone);
   const cut = record.subarray(0, 20);
-  assert.equal(outlineOf(cut, 0), cut);
+  assert.equal(outlineAt(cut, 0), cut);
 });

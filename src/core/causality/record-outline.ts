@@ -12,8 +12,8 @@ import { decodeRecord, encodeRecord, mayBeOver } from "./record-codec.ts";
 import { Record } from "./record.ts";
 import { isOver } from "./register.ts";
 
-/** Of an encoded record. What has expired is as deleted; what is malformed stays so. */
-export function outlineOf(record: Uint8Array, wallMs: number): Uint8Array {
+/** Of an encoded record; what is malformed stays so. */
+export function outlineOf(record: Uint8Array): Uint8Array {
   const reader = new ByteReader(record);
   reader.u8();
   reader.skip(reader.varint());
@@ -21,12 +21,16 @@ export function outlineOf(record: Uint8Array, wallMs: number): Uint8Array {
   let dots = 0;
   for (; reader.remaining > 0; dots++) reader.skip(reader.varint());
   if (reader.failed) return record;
-  if (dots > 0 && mayBeOver(record)) {
-    const decoded = decodeRecord(record);
-    if (decoded === undefined) return record;
-    if (isOver(decoded, wallMs)) return encodeRecord(new Record(decoded.context, []));
-  }
   const outline = new Uint8Array(identityEnd + dots);
   outline.set(record.subarray(0, identityEnd));
   return outline;
+}
+
+/** The same, where what has expired is as deleted. */
+export function outlineAt(record: Uint8Array, wallMs: number): Uint8Array {
+  if (!mayBeOver(record)) return outlineOf(record);
+  const decoded = decodeRecord(record);
+  if (decoded === undefined) return record;
+  const hasExpired = !decoded.isTombstone && isOver(decoded, wallMs);
+  return hasExpired ? encodeRecord(new Record(decoded.context, [])) : outlineOf(record);
 }

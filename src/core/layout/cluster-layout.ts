@@ -21,7 +21,7 @@ import { Absences } from "./absences.ts";
 import { Filler, type FillReport } from "./filler.ts";
 import { Giver } from "./giver.ts";
 import { KeptLayout } from "./kept-layout.ts";
-import type { LayoutConfig } from "./layout-config.ts";
+import { type LayoutConfig, OUTLINES_WEIGHT } from "./layout-config.ts";
 import { Leftovers } from "./leftovers.ts";
 import type { Wait } from "./next-step.ts";
 import { OwnRows } from "./own-rows.ts";
@@ -111,8 +111,7 @@ export class ClusterLayout {
     this.#pages = new PageQueue({
       pauseMs: config.pagePauseMs,
       share,
-      give: (to, ask) =>
-        send(to, this.#giver.answer(to, ask) ?? { kind: "rows-refused", id: ask.id }),
+      give: (to, ask) => this.#give(to, ask),
     });
     const onFilled = (now: Instant): void => this.#tellings.soon(now);
     const firstId = random.integer(ID_START_MAX);
@@ -123,7 +122,7 @@ export class ClusterLayout {
     );
     const hasGiven = (partition: number, epoch: number): boolean =>
       this.#giver.hasGiven(partition, epoch);
-    this.#leftovers = new Leftovers({ ...shared, hasGiven, share }, this.current);
+    this.#leftovers = new Leftovers({ ...shared, absences, hasGiven, share }, this.current);
     this.#register = new LayoutRegister({
       self,
       own: this.#own,
@@ -214,6 +213,7 @@ export class ClusterLayout {
 
   onPeerLost(now: Instant, peer: NodeId): void {
     this.#absences.onLost(now, peer);
+    this.#filler.onPeerLost(peer);
     this.#register.onPeerLost(now, peer);
     this.#hearSelf(now);
   }
@@ -284,8 +284,10 @@ export class ClusterLayout {
       case "fenced":
         return this.#filler.onFenced(now, from, message);
       case "rows-ask":
+      case "outlines-ask":
         return this.#onRowsAsk(now, from, message);
       case "rows-told":
+      case "outlines-told":
         return this.#filler.onRows(now, from, message);
       case "rows-refused":
         return this.#filler.onRefused(now, from, message);
@@ -294,7 +296,7 @@ export class ClusterLayout {
       case "leftovers-told":
         return this.#onLeftovers(now, from, message);
       case "leftovers-taken":
-        return this.#leftovers.onTaken(message);
+        return this.#leftovers.onTaken(now, from, message);
       default:
         return this.#register.receive(now, from, message);
     }
@@ -311,6 +313,11 @@ export class ClusterLayout {
   #onRowsAsk(now: Instant, from: NodeId, ask: RowsAsk): void {
     this.onPeer(now, from, ask.epoch);
     this.#pages.ask(now, from, ask);
+  }
+
+  #give(to: NodeId, ask: RowsAsk): number {
+    this.#send(to, this.#giver.answer(to, ask) ?? { kind: "rows-refused", id: ask.id });
+    return ask.kind === "outlines-ask" ? OUTLINES_WEIGHT * this.#giver.weightOf(to, ask) : 1;
   }
 
   #onProgress(now: Instant, from: NodeId, told: ProgressTold): void {
@@ -370,7 +377,7 @@ export class ClusterLayout {
       epoch,
       filled: this.#filler.filled,
       leftovers: [...new Set([...this.#leftovers.partitions, ...oldVotes()])],
-      owed: this.#leftovers.unknownCount + keptForOthers(),
+      owed: this.#leftovers.owedCount + keptForOthers(),
       isVoting: this.#register.isVoting,
     };
     for (const voter of everyVoter(voters)) this.#send(voter, told);

@@ -9,6 +9,9 @@
  * the reading began or came since: in both cases nothing is missed. The rows are joined to what is
  * here already, in any order, as often as they come. That all of it is durable is written down, so
  * that a restart does not begin anew.
+ *
+ * A source is read twice: for its rows, then for their outlines, to verify that what is stored here
+ * knows all that the source does (decision 17). A page that it does not know comes again.
  */
 import type { Instant } from "../effects.ts";
 import type { LayoutMessage, RowsTold } from "../layout-messages.ts";
@@ -25,6 +28,8 @@ export interface FillSetup {
   readonly before: readonly NodeId[];
   readonly self: NodeId;
   readonly sources: Sources;
+  /** This node holds the partition already: it has only to verify that it lacks nothing. */
+  readonly isHeld: boolean;
   readonly config: LayoutConfig;
   readonly isUp: (peer: NodeId) => boolean;
   readonly absences: Absences;
@@ -50,6 +55,8 @@ export class Fill {
   readonly #read: NodeId[] = [];
   readonly #without: NodeId[] = [];
   #isInstead = false;
+  /** While it verifies, it mends for the length of a page. */
+  #pass: "copying" | "verifying" | "mending";
   #page = 0;
   #askAt: Instant;
   rows = 0;
@@ -62,6 +69,7 @@ export class Fill {
     this.sources = setup.sources;
     this.startedAt = now;
     this.#setup = setup;
+    this.#pass = this.#firstPass;
     this.#askAt = now;
     this.#fenced = new Set(setup.before.includes(setup.self) ? [setup.self] : []);
   }
@@ -83,6 +91,10 @@ export class Fill {
   /** It asks for pages, one after the other. */
   get isReading(): boolean {
     return this.#state === "reading";
+  }
+
+  get isVerifying(): boolean {
+    return this.#pass === "verifying";
   }
 
   /** All is here, and is to be made durable. */
@@ -122,20 +134,33 @@ export class Fill {
     this.#beginReading(now);
   }
 
-  isWaitingFor(from: NodeId, { page }: RowsTold): boolean {
+  isWaitingFor(from: NodeId, { kind, page }: RowsTold): boolean {
+    if ((kind === "outlines-told") !== this.isVerifying) return false;
     return this.#state === "reading" && from === this.#left[0] && page === this.#page;
   }
 
-  /** The page that it waits for is here, and joined. */
+  /** All that the page says for which it waits is stored here. */
   onRows(now: Instant, from: NodeId, told: RowsTold): void {
-    this.rows += told.rows.length;
-    for (const { key, record } of told.rows) this.bytes += key.length + record.length;
-    this.#page++;
-    if (told.isLast) {
-      this.#read.push(from);
-      this.#next();
-      if (told.isDamaged) this.#readOthers();
+    if (told.kind === "rows-told") {
+      this.rows += told.rows.length;
+      for (const { key, record } of told.rows) this.bytes += key.length + record.length;
     }
+    this.#page++;
+    this.#askAt = now;
+    if (this.#pass === "mending") this.#pass = "verifying";
+    if (!told.isLast) return;
+    if (told.isDamaged) this.#readOthers();
+    if (this.#pass === "copying" && this.rows > 0) {
+      this.#pass = "verifying";
+      return this.#beginScan();
+    }
+    this.#read.push(from);
+    this.#next();
+  }
+
+  /** The outlines that it waits for tell of something that is not here. */
+  onLacking(now: Instant): void {
+    this.#pass = "mending";
     this.#askAt = now;
   }
 
@@ -187,7 +212,12 @@ export class Fill {
 
   #next(): void {
     this.#left.shift();
+    this.#pass = this.#firstPass;
     this.#beginScan();
+  }
+
+  get #firstPass(): "copying" | "verifying" {
+    return this.#setup.isHeld ? "verifying" : "copying";
   }
 
   #beginScan(): void {
@@ -209,6 +239,7 @@ export class Fill {
   #askPage(): void {
     const { partition, epoch, send } = this.#setup;
     const page = this.#page;
-    send(this.#left[0]!, { kind: "rows-ask", id: this.id, partition, epoch, page });
+    const kind = this.isVerifying ? "outlines-ask" : "rows-ask";
+    send(this.#left[0]!, { kind, id: this.id, partition, epoch, page });
   }
 }

@@ -12,7 +12,7 @@ import type { Layout } from "../ring/layout.ts";
 import type { NodeId } from "../ring/node-id.ts";
 import type { Absences } from "./absences.ts";
 import { Fill } from "./fill.ts";
-import type { LayoutConfig } from "./layout-config.ts";
+import { type LayoutConfig, OUTLINES_WEIGHT } from "./layout-config.ts";
 import type { OwnRows } from "./own-rows.ts";
 import type { RowStore } from "./row-store.ts";
 import { type Sources, sourcesFor } from "./sources.ts";
@@ -95,7 +95,9 @@ export class Filler {
       if (layout.epochOf(partition) !== epoch) this.#fills.delete(partition);
     }
     for (const { fill } of this.#takes.values()) {
-      if (layout.epochOf(fill.partition) !== fill.epoch) this.#takes.delete(fill.partition);
+      const isThere = fill.sources.all.every((source) => layout.node(source) !== undefined);
+      if (!isThere || layout.epochOf(fill.partition) !== fill.epoch)
+        this.#takes.delete(fill.partition);
     }
     this.#filled.clear();
     const waiting: number[] = [];
@@ -118,12 +120,21 @@ export class Filler {
     fill.advance(now);
   }
 
+  /** It may have left for good. If not, it offers them again. */
+  onPeerLost(peer: NodeId): void {
+    for (const { fill } of this.#takes.values()) {
+      if (fill.waitsFor === peer) this.#takes.delete(fill.partition);
+    }
+  }
+
   /** Rows may be missing that were read: everything begins anew, in a while. */
   onRowRefused(now: Instant): void {
     if (this.#fills.size + this.#takes.size === 0) return;
     this.#waiting = [...this.#waiting, ...this.#fills.keys()];
     this.#fills.clear();
-    this.#takes.clear();
+    for (const { fill } of this.#takes.values()) {
+      if (fill.rows > 0) this.#takes.delete(fill.partition);
+    }
     this.#beginAt = now + this.#setup.config.repeatMs;
   }
 
@@ -131,7 +142,7 @@ export class Filler {
     if (now >= this.#beginAt) this.#begin(now);
     for (const fill of this.#going()) {
       if (now < this.#dueAt(fill)) continue;
-      if (fill.isReading) this.#rest(now, 1);
+      if (fill.isReading) this.#rest(now, fill.isVerifying ? OUTLINES_WEIGHT : 1);
       fill.advance(now);
       this.#finish(now, fill);
     }
@@ -182,9 +193,13 @@ export class Filler {
     // What was read long ago may have been forgotten since: all of it is read again.
     if (this.#setup.isOver(from, told.era)) return fill.onRefused(now, from);
     const { rows } = this.#setup;
-    // One that cannot be joined now comes again with its page.
     for (const { key, record } of told.rows) {
-      if (!rows.merge(fill.partition, key, record)) return;
+      if (told.kind === "outlines-told") {
+        if (!rows.absorbs(fill.partition, key, record)) return fill.onLacking(now);
+      } else if (!rows.merge(fill.partition, key, record)) {
+        // One that cannot be joined now comes again with its page.
+        return;
+      }
     }
     const bytes = told.rows.reduce((sum, { record }) => sum + record.length, 0);
     this.#rest(now, Math.floor(bytes / this.#setup.config.pageBytes));
@@ -214,7 +229,8 @@ export class Filler {
     const { self, config, isUp, absences, send } = this.#setup;
     const epoch = this.#layout.epochOf(partition);
     const nextId = (): number => ++this.#lastId;
-    const way = { nextId, partition, epoch, before, self, sources };
+    const isHeld = this.#layout.isOwner(self, partition);
+    const way = { nextId, partition, epoch, before, self, sources, isHeld };
     return new Fill(now, { ...way, config, isUp, absences, send });
   }
 
@@ -255,10 +271,10 @@ export class Filler {
   }
 
   #finishTake(partition: number, take: Take): void {
-    this.#setup.own.put("taken", new Uint8Array(1), (_now, answer) => {
+    this.#setup.own.putVital("taken", new Uint8Array(1), (_now, answer) => {
       if (this.#takes.get(partition) !== take) return;
       this.#takes.delete(partition);
-      if (answer === "durable") take.done();
+      if (answer === "durable" && take.fill.without.length === 0) take.done();
     });
   }
 

@@ -7,6 +7,7 @@
  * Where a scan stands is known here alone: the new owner counts pages. After a restart, or when
  * others needed the room, it has to begin anew.
  */
+import { outlineOf } from "../causality/record-outline.ts";
 import type { MovedRow, RowsAsk, RowsTold } from "../layout-messages.ts";
 import type { Layout } from "../ring/layout.ts";
 import type { NodeId } from "../ring/node-id.ts";
@@ -66,7 +67,14 @@ export class Giver {
   }
 
   /** Nothing, when it has to be asked for from the first page on, or cannot be given at all. */
-  answer(from: NodeId, { id, partition, epoch, page }: RowsAsk): RowsTold | undefined {
+  answer(from: NodeId, ask: RowsAsk): RowsTold | undefined {
+    const told = this.#page(from, ask);
+    if (told === undefined || ask.kind === "rows-ask") return told;
+    const rows = told.rows.map(({ key, record }) => ({ key, record: outlineOf(record) }));
+    return { ...told, kind: "outlines-told", rows };
+  }
+
+  #page(from: NodeId, { id, partition, epoch, page }: RowsAsk): RowsTold | undefined {
     const { layout } = this;
     if (partition >= layout.partitionCount || layout.epochOf(partition) !== epoch) return undefined;
     const ofPeer = this.#scansOf(from);
@@ -85,6 +93,13 @@ export class Giver {
     scan.told = told;
     if (told.isLast && !told.isDamaged) this.#given.set(partition, epoch);
     return told;
+  }
+
+  /** For how many pages the last one counts: a large row is read whole, for its outline too. */
+  weightOf(from: NodeId, { id }: RowsAsk): number {
+    const rows = this.#scans.get(from)?.get(id)?.told?.rows ?? [];
+    const bytes = rows.reduce((sum, { record }) => sum + record.length, 0);
+    return Math.max(1, Math.floor(bytes / this.#pageBytes));
   }
 
   /** Whether somebody was given all rows of the partition at this epoch. */

@@ -19,6 +19,9 @@ export interface LayoutConfig {
   readonly trashMs: number;
 }
 
+/** What a page of outlines counts for: little is sent for it, and nothing is written. */
+export const OUTLINES_WEIGHT: number = 1 / 4;
+
 export const DEFAULT_LAYOUT_CONFIG: LayoutConfig = {
   pageBytes: 32 * 1024,
   fillsMax: 8,

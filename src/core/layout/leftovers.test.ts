@@ -52,9 +52,13 @@ test("leftovers: what may go goes a few rows at a time, however many partitions 
   const [before, after] = [layoutOf(1, "a"), layoutOf(2, "b")];
   const { leftovers, erased } = leftoversOf(before);
   leftovers.onLayout(0, before, after);
-  assert.equal(leftovers.unknownCount, PARTITIONS);
+  assert.equal(leftovers.owedCount, PARTITIONS);
   for (const partition of leftovers.partitions) {
-    leftovers.onTaken({ kind: "leftovers-taken", partition, epoch: after.epochOf(partition) });
+    leftovers.onTaken(0, nodeId("b"), {
+      kind: "leftovers-taken",
+      partition,
+      epoch: after.epochOf(partition),
+    });
   }
   let mostAtOnce = 0;
   for (let now = 0; now < 1_000; now++) {
@@ -67,17 +71,20 @@ test("leftovers: what may go goes a few rows at a time, however many partitions 
   assert.deepEqual(leftovers.partitions, []);
 });
 
-test("leftovers: also what was given away stays until its home has read it once more", () => {
+test("leftovers: also what was given away stays until its owners have said that they have it", () => {
   const [before, after] = [layoutOf(1, "a"), layoutOf(3, "b")];
   const holders = (): unknown => ({ coOwners: ["b"] });
   const moving = { partitionCount: PARTITIONS, isHolder: () => true, holders } as unknown as Layout;
   const { leftovers, erased } = leftoversOf(before);
   leftovers.onLayout(0, before, moving);
   leftovers.onLayout(0, moving, after);
-  assert.equal(leftovers.unknownCount, 0);
   for (let now = 0; now < 100; now++) leftovers.advance(now);
   assert.equal(erased(), 0);
-  leftovers.onTaken({ kind: "leftovers-taken", partition: 0, epoch: after.epochOf(0) });
+  leftovers.onTaken(0, nodeId("b"), {
+    kind: "leftovers-taken",
+    partition: 0,
+    epoch: after.epochOf(0),
+  });
   for (let now = 100; now < 200; now++) leftovers.advance(now);
   assert.equal(erased(), ROWS_EACH);
 });

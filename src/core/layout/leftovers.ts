@@ -1,20 +1,23 @@
 /**
  * Rows of partitions that this node does not hold any more, or was put back with.
  *
- *     found ──given away while it was an owner──▶ kept for a day
- *       └──▶ its home takes them ◀─────────────────────┘
- *                 └──▶ known to others ──when the day is over──▶ erased
+ *     given away ──────────────────────────┐
+ *     found ──▶ offered ──owners have it──▶ kept for a day ──▶ offered once more ──▶ erased
  *
- * An old owner that was away while its partition moved may be the last to have what it alone had
- * acknowledged, and so may one whose heir has lost its disk since: its home reads all of it before
- * anything goes. What is to be filled anew goes at once: old rows may know what was forgotten
- * since, and would bring it back.
+ * An old owner may be the last to have a write, or the last but one: it was away while its
+ * partition moved, its heir has lost its disk since, or its heir was the stand-in that held the
+ * other copy. So nothing is erased, and nobody leaves, before most owners have verified that they
+ * hold all of it. A change does not wait for owners that are gone: it may be what replaces them.
+ *
+ * What is to be filled anew is not kept: old rows may know what was forgotten since, and would
+ * bring it back.
  */
 import type { Effects, Instant } from "../effects.ts";
 import type { LayoutMessage, LeftoversTaken } from "../layout-messages.ts";
 import type { Layout } from "../ring/layout.ts";
 import type { NodeId } from "../ring/node-id.ts";
 import type { ScanPosition } from "../storage/engine.ts";
+import type { Absences } from "./absences.ts";
 import type { LayoutConfig } from "./layout-config.ts";
 import type { OwnRows } from "./own-rows.ts";
 import type { RowStore } from "./row-store.ts";
@@ -27,6 +30,7 @@ export interface LeftoversSetup {
   readonly effects: Pick<Effects, "note">;
   readonly send: (to: NodeId, message: LayoutMessage) => void;
   readonly isUp: (peer: NodeId) => boolean;
+  readonly absences: Absences;
   /** Whether all rows of a partition were given to a new owner at this epoch. */
   readonly hasGiven: (partition: number, epoch: number) => boolean;
   /** Of the usual pace, what there is time for. */
@@ -35,10 +39,10 @@ export interface LeftoversSetup {
 
 interface Leftover {
   readonly foundAt: Instant;
-  /** Whether others have all that is in it, and how far its end has come. */
-  state: "given" | "unknown" | "known" | "erasing" | "erased";
-  /** When an owner was first asked to read it. */
-  offeredAt?: Instant;
+  /** Of what is given it is believed that others have it; of what is held they have said so. */
+  state: "given" | "offered" | "held" | "erasing" | "erased";
+  /** Owners that have answered the last offer. */
+  readonly heldBy: Set<NodeId>;
   erasedRows: number;
   next: ScanPosition | undefined;
 }
@@ -47,8 +51,6 @@ const NEVER = Number.POSITIVE_INFINITY;
 const PARTITIONS_A_TICK = 512;
 const ROWS_A_TICK = 32;
 const TICK_MS = 5;
-/** Then the next owner is asked: one whose disk is full takes nothing. */
-const OFFER_MS = 30_000;
 
 export class Leftovers {
   readonly #setup: LeftoversSetup;
@@ -76,9 +78,11 @@ export class Leftovers {
   }
 
   /** Partitions of which others may not have everything. */
-  get unknownCount(): number {
+  get owedCount(): number {
     let count = 0;
-    for (const { state } of this.#found.values()) if (state === "unknown") count++;
+    for (const { state } of this.#found.values()) {
+      if (state === "given" || state === "offered") count++;
+    }
     return count;
   }
 
@@ -101,7 +105,7 @@ export class Leftovers {
         if (!isMoving) this.#given.delete(partition);
         else if (hasGiven(partition, before.epochOf(partition))) this.#given.add(partition);
       } else if (before.isHolder(self, partition)) {
-        this.#add(now, partition, this.#given.delete(partition) ? "given" : "unknown");
+        this.#add(now, partition, this.#given.delete(partition) ? "given" : "offered");
       }
     }
     this.#at = Math.min(this.#at, now);
@@ -114,8 +118,10 @@ export class Leftovers {
     if (!this.isCounted) this.#look(now);
     for (const [partition, leftover] of this.#found) {
       const goesAt = this.#goesAt(partition, leftover);
-      if (now >= goesAt && leftover.state === "given" && !this.#isWanted(partition)) {
-        leftover.state = "unknown";
+      const isOwed = leftover.state === "given" && this.#isLeaving;
+      if (isOwed || (now >= goesAt && leftover.state !== "erasing")) {
+        leftover.state = "offered";
+        leftover.heldBy.clear();
         this.#askAt = Math.min(this.#askAt, now + TICK_MS);
         continue;
       }
@@ -127,17 +133,31 @@ export class Leftovers {
     }
   }
 
-  onTaken({ partition, epoch }: LeftoversTaken): void {
+  onTaken(now: Instant, from: NodeId, { partition, epoch }: LeftoversTaken): void {
     const leftover = this.#found.get(partition);
-    if (leftover === undefined || epoch !== this.#layout.epochOf(partition)) return;
-    if (leftover.state === "unknown") leftover.state = "known";
-    this.#at = Number.NEGATIVE_INFINITY;
+    if (leftover?.state !== "offered" || epoch !== this.#layout.epochOf(partition)) return;
+    leftover.heldBy.add(from);
+    this.#judge(now, partition, leftover);
   }
 
-  #add(now: Instant, partition: number, state: "given" | "unknown"): void {
+  #judge(now: Instant, partition: number, leftover: Leftover): void {
+    const owners = this.#layout.owners(partition);
+    const lacking = owners.filter((owner) => !leftover.heldBy.has(owner));
+    if (lacking.length === owners.length) return;
+    if (2 * lacking.length >= owners.length) {
+      if (!this.#isLeaving && !this.#isWanted(partition)) return;
+      if (!lacking.every((owner) => this.#setup.absences.isGone(now, owner))) return;
+    }
+    leftover.state = "held";
+    if (now >= this.#goesAt(partition, leftover)) leftover.state = "erasing";
+    this.#at = Math.min(this.#at, now);
+  }
+
+  #add(now: Instant, partition: number, state: "given" | "offered"): void {
     if (!this.#hasRows(partition)) return;
-    this.#found.set(partition, { foundAt: now, state, erasedRows: 0, next: undefined });
-    if (state === "unknown") this.#askAt = Math.min(this.#askAt, now);
+    const heldBy = new Set<NodeId>();
+    this.#found.set(partition, { foundAt: now, state, heldBy, erasedRows: 0, next: undefined });
+    if (state === "offered") this.#askAt = Math.min(this.#askAt, now);
   }
 
   #hasRows(partition: number): boolean {
@@ -157,28 +177,33 @@ export class Leftovers {
       const partition = this.#lookedTo;
       if (this.#found.has(partition)) continue;
       if (this.#layout.isHolder(this.#setup.self, partition)) continue;
-      this.#add(now, partition, "unknown");
+      this.#add(now, partition, "offered");
     }
     if (!this.isCounted) this.#at = now + TICK_MS;
   }
 
-  /** Asks the home of each to read what others may not have. */
+  /** Asks the owners to verify that they have all of it. */
   #offer(now: Instant): void {
     const { config, isUp, send } = this.#setup;
     this.#askAt = NEVER;
     for (const [partition, leftover] of this.#found) {
-      if (leftover.state !== "unknown") continue;
+      if (leftover.state === "offered") this.#judge(now, partition, leftover);
+      if (leftover.state !== "offered") continue;
       this.#askAt = now + config.repeatMs;
-      leftover.offeredAt ??= now;
-      const owners = this.#layout.owners(partition).filter((node) => isUp(node));
-      const owner = owners[Math.floor((now - leftover.offeredAt) / OFFER_MS) % owners.length];
       const epoch = this.#layout.epochOf(partition);
-      if (owner !== undefined) send(owner, { kind: "leftovers-told", partition, epoch });
+      for (const owner of this.#layout.owners(partition)) {
+        if (!isUp(owner) || leftover.heldBy.has(owner)) continue;
+        send(owner, { kind: "leftovers-told", partition, epoch });
+      }
     }
   }
 
+  get #isLeaving(): boolean {
+    return this.#layout.change?.leaving.includes(this.#setup.self) === true;
+  }
+
   #goesAt(partition: number, { state, foundAt }: Leftover): Instant {
-    if (state === "unknown" || state === "erased") return NEVER;
+    if (state === "offered" || state === "erased") return NEVER;
     if (state === "erasing" || this.#isWanted(partition)) return Number.NEGATIVE_INFINITY;
     return foundAt + this.#setup.config.trashMs;
   }
@@ -190,7 +215,6 @@ export class Leftovers {
 
   #erase(partition: number, leftover: Leftover): void {
     const { rows, own, effects } = this.#setup;
-    leftover.state = "erasing";
     const { entries, next, damaged = [] } = rows.scan(partition, leftover.next, ROWS_A_TICK);
     for (const { key } of entries) rows.erase(partition, key);
     for (const key of damaged) rows.erase(partition, key);
@@ -203,7 +227,7 @@ export class Leftovers {
       if (this.#found.get(partition) !== leftover) return;
       // A full disk may have refused one before it.
       if (answer !== "durable" || this.#hasRows(partition)) {
-        leftover.state = "known";
+        leftover.state = "erasing";
         this.#at = at + this.#setup.config.repeatMs;
         return;
       }

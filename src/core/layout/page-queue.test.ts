@@ -14,8 +14,9 @@ function ask(id: number, page = 0): RowsAsk {
 test("page queue: a page at a time, and longer rests when there is less time", () => {
   let share = 1;
   const given: string[] = [];
-  const give = (to: string, { id, page }: RowsAsk): void => {
+  const give = (to: string, { id, page }: RowsAsk): number => {
     given.push(`${to}${id}/${page}`);
+    return 1;
   };
   const queue = new PageQueue({ pauseMs: 2, share: () => share, give });
   queue.ask(100, A, ask(1));

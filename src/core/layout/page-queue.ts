@@ -14,7 +14,8 @@ export interface PageQueueSetup {
   readonly pauseMs: number;
   /** Of the usual pace, what there is time for. */
   readonly share: (now: Instant) => number;
-  readonly give: (to: NodeId, ask: RowsAsk) => void;
+  /** Answers for how many pages that counts. */
+  readonly give: (to: NodeId, ask: RowsAsk) => number;
 }
 
 interface Asked {
@@ -51,8 +52,8 @@ export class PageQueue {
     for (const [name, { from, ask }] of this.#waiting) {
       const { pauseMs, share, give } = this.#setup;
       this.#waiting.delete(name);
-      this.#restsUntil = now + pauseMs / share(now);
-      return give(from, ask);
+      this.#restsUntil = now + (give(from, ask) * pauseMs) / share(now);
+      return;
     }
   }
 }

@@ -10,6 +10,8 @@
  *     leftovers-told  │ 7 │ partition u16 │ epoch │
  *     leftovers-taken │ 8 │ partition u16 │ epoch │
  *     of the register │ 9 │ as in `register-codec.ts` │
+ *     outlines-ask    │ 10 │ as rows-ask │
+ *     outlines-told   │ 11 │ as rows-told │
  *
  * The first byte says which it is. What has no count goes on to the end of the frame.
  */
@@ -32,7 +34,10 @@ const KINDS = [
   "progress-told",
   "leftovers-told",
   "leftovers-taken",
-] as const satisfies readonly ChangeMessage["kind"][];
+  undefined,
+  "outlines-ask",
+  "outlines-told",
+] as const satisfies readonly (ChangeMessage["kind"] | undefined)[];
 const OF_REGISTER = 9;
 const LAST = 1;
 const DAMAGED = 2;
@@ -44,15 +49,17 @@ export function writeChange(writer: ByteWriter, message: LayoutMessage): void {
   switch (message.kind) {
     case "fence-ask":
     case "rows-ask":
+    case "outlines-ask":
       writer.u64(message.id);
       writer.u16(message.partition);
       writer.varint(message.epoch);
-      if (message.kind === "rows-ask") writer.varint(message.page);
+      if (message.kind !== "fence-ask") writer.varint(message.page);
       return;
     case "fenced":
     case "rows-refused":
       return writer.u64(message.id);
     case "rows-told":
+    case "outlines-told":
       writer.u64(message.id);
       writer.varint(message.page);
       writer.varint(message.era);
@@ -95,7 +102,8 @@ function readBody(reader: ByteReader, kind: ChangeMessage["kind"]): ChangeMessag
       const partition = reader.u16();
       return { kind, id, partition, epoch: reader.varint() };
     }
-    case "rows-ask": {
+    case "rows-ask":
+    case "outlines-ask": {
       const id = reader.u64();
       const partition = reader.u16();
       const epoch = reader.varint();
@@ -104,7 +112,8 @@ function readBody(reader: ByteReader, kind: ChangeMessage["kind"]): ChangeMessag
     case "fenced":
     case "rows-refused":
       return { kind, id: reader.u64() };
-    case "rows-told": {
+    case "rows-told":
+    case "outlines-told": {
       const id = reader.u64();
       const page = reader.varint();
       const era = reader.varint();

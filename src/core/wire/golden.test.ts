@@ -254,6 +254,22 @@ const MESSAGES: readonly (readonly [name: string, message: Message])[] = [
     "layout-talk-leftovers",
     messages.layoutTalk({ kind: "leftovers-told", partition: 9, epoch: 300 }),
   ],
+  [
+    "layout-talk-outlines-ask",
+    messages.layoutTalk({ kind: "outlines-ask", id: 7, partition: 9, epoch: 300, page: 2 }),
+  ],
+  [
+    "layout-talk-outlines",
+    messages.layoutTalk({
+      kind: "outlines-told",
+      id: 7,
+      page: 2,
+      era: 3,
+      isLast: true,
+      isDamaged: false,
+      rows: [],
+    }),
+  ],
   ["layout-talk-taken", messages.layoutTalk({ kind: "leftovers-taken", partition: 9, epoch: 300 })],
   [
     "layout-talk-register",

@@ -1,0 +1,67 @@
+/** A move leaves no fewer copies of a write than there were. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { Key } from "#src/core/ring/key.ts";
+import { nodeId } from "#src/core/ring/node-id.ts";
+import { Simulation } from "#src/sim/index.ts";
+
+const KEYS = 40;
+const [N1, N2, N3] = [nodeId("n1"), nodeId("n2"), nodeId("n3")];
+
+function written(sim: Simulation, value: string): readonly Key[] {
+  const client = sim.client("c1", { node: "n2", w: 2 });
+  const puts = Array.from({ length: KEYS }, (_, index) => client.put(`k${index}`, value).entry);
+  sim.runFor(3_000);
+  return puts.filter(({ status }) => status === "ok").map(({ key }) => key);
+}
+
+test("copies: a member stays while its heir is also the stand-in that has the other copy", () => {
+  const sim = new Simulation({ seed: 1, nodes: 3, replicas: 2, changes: { trashMs: 10 } });
+  sim.runFor(2_000);
+  sim.node(N1).fillDisk();
+  const keys = written(sim, "v").filter((key) => sim.row(N3, key) && !sim.row(N2, key));
+  assert.ok(keys.length > 0, "n3 has them as an owner, and n2 for n1");
+  sim.change([N1, N2], N2, () => {});
+  sim.runFor(60_000);
+  const moved = keys.filter((key) => !sim.layout.isHolder(N3, sim.layout.partitioner.of(key)));
+  assert.ok(moved.length > 0);
+  for (const key of moved) assert.ok(sim.row(N3, key), `${key} is on one disk`);
+  sim.node(N1).freeDisk();
+  assert.ok(
+    sim.runUntil(() => !sim.layout.node(N3), { within: 60_000 }),
+    sim.layoutWaits,
+  );
+  for (const key of keys) assert.ok(sim.row(N1, key) && sim.row(N2, key), key);
+});
+
+test("copies: a row that rots at a new owner while it is filled is brought again", () => {
+  const sim = new Simulation({ seed: 1, nodes: 3, members: 2, replicas: 2 });
+  sim.runFor(2_000);
+  written(sim, "v");
+  sim.change([N1, N3], N1, () => {});
+  assert.ok(sim.runUntil(() => sim.contents(N3).length > 0, { within: 10_000 }));
+  const { key } = sim.contents(N3)[0]!;
+  assert.ok(sim.runUntil(() => sim.node(N3).damage(key), { within: 10 }));
+  const isRead = (): boolean => sim.layout.isOwner(N3, sim.layout.partitioner.of(key));
+  assert.ok(sim.runUntil(isRead, { within: 60_000 }));
+  assert.equal(sim.node(N3).isDamaged(key), false);
+});
+
+test("copies: values travel once, however often it is checked that they are there", () => {
+  const sim = new Simulation({ seed: 1, nodes: 4, members: 3, changes: { trashMs: 10 } });
+  sim.runFor(2_000);
+  written(sim, "v".repeat(2_000));
+  let bytes = 0;
+  sim.observe({
+    onSend: (_from, _to, message) => {
+      if (message.kind !== "layout-talk" || !("rows" in message.talk)) return;
+      for (const { key, record } of message.talk.rows) bytes += key.length + record.length;
+    },
+  });
+  sim.change([N1, N2, "n4"], N1, () => {});
+  assert.ok(
+    sim.runUntil(() => !sim.layout.node(N3), { within: 60_000 }),
+    sim.layoutWaits,
+  );
+  assert.ok(bytes > KEYS * 2_000 && bytes < 1.1 * KEYS * 2_000, `${bytes} bytes`);
+});
