@@ -99,7 +99,7 @@ export class DeadlineWheel {
       let row = this.#first[tick % SLOTS];
       while (row !== undefined && row.dueMs > tick) row = row.after;
       if (row === undefined) return;
-      assert(row.dueMs === tick, `deadline ${row.dueMs} was passed over before ${tick}`);
+      assert(row.dueMs === tick, "deadline {} was passed over before {}", row.dueMs, tick);
       this.cancel(row);
       row.target.onDeadline(now);
     }

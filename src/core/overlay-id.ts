@@ -40,7 +40,7 @@ export function randomOverlayId(random: Random): OverlayId {
 
 /** Of exactly 20 bytes. */
 export function overlayIdOfBytes(bytes: ArrayLike<number> & Iterable<number>): OverlayId {
-  assert(bytes.length === OVERLAY_ID_BYTES, `an overlay id of ${bytes.length} bytes`);
+  assert(bytes.length === OVERLAY_ID_BYTES, "an overlay id of {} bytes", bytes.length);
   return String.fromCharCode(...bytes) as OverlayId;
 }
 

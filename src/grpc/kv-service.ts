@@ -56,12 +56,13 @@ export class KvService {
     scope: CallScope,
   ): Promise<MessageInitShape<typeof PutResponseSchema>> => {
     const into = bucketFor(this.#backstage, { bucket, terms }, scope);
-    const { context, receipt } = await into.put(key, value, {
-      ...optionsIn(terms, scope),
-      ...contextIn(seen),
-      ...ttlIn(ttlMs),
-      ...(ifAbsent ? { ifAbsent } : {}),
-    });
+    const options = Object.assign(
+      optionsIn(terms, scope),
+      contextIn(seen),
+      ttlIn(ttlMs),
+      ifAbsent ? { ifAbsent } : {},
+    );
+    const { context, receipt } = await into.put(key, value, options);
     return { context: context.bytes, receipt };
   };
 

@@ -15,6 +15,8 @@ export interface HeldBytes {
 
 const HEAD_BYTES = 5;
 const HEADERS = { ":status": 200, "content-type": "application/grpc+proto" };
+/** All that Node.js would add to its copy is there already, which spares it another shape. */
+const WITH_TRAILERS = { waitForTrailers: true, endStream: false, sendDate: false };
 const TRAILERS = { "grpc-status": "0" };
 /** Of calls that are over, to be used again: to make one takes a tenth of the time of a call. */
 const unaborted: AbortController[] = [];
@@ -24,7 +26,7 @@ export class UnaryStream {
   readonly #stream: ServerHttp2Stream;
   readonly #limits: GrpcLimits;
   readonly #held: HeldBytes;
-  readonly #gone: AbortController = unaborted.pop() ?? new AbortController();
+  readonly #gone: AbortController = unaborted.pop() ?? lastingController();
   #bytes = 0;
   #isOver = false;
 
@@ -76,7 +78,7 @@ export class UnaryStream {
     frame[0] = 0;
     frame.writeUInt32BE(message.length, 1);
     frame.set(message, HEAD_BYTES);
-    this.#stream.respond(HEADERS, { waitForTrailers: true });
+    this.#stream.respond(HEADERS, WITH_TRAILERS);
     this.#stream.on("wantTrailers", () => this.#stream.sendTrailers(TRAILERS));
     this.#stream.end(frame);
   }
@@ -105,6 +107,13 @@ export class UnaryStream {
     }
     return this.#held.count > heldBytesMax ? "the node reads too much at once" : undefined;
   }
+}
+
+/** A signal builds its table anew whenever its last listener goes: so one stays. */
+function lastingController(): AbortController {
+  const controller = new AbortController();
+  controller.signal.addEventListener("abort", () => {});
+  return controller;
 }
 
 /** Nothing when it is compressed, cut off, or not the only one. */

@@ -93,7 +93,11 @@ export function bucketIn({ parts }: Ask): string {
 
 /** The options of the call, and the rule of the bucket. */
 export function callTerms(ask: Ask): { mode: WireMode; options: CallOptions } {
-  const { mode = "overwrite", siblings: _, ...options } = { ...ask.query };
+  const { mode = "overwrite" } = ask.query;
+  const options: Record<string, unknown> = {};
+  for (const name in ask.query) {
+    if (name !== "mode" && name !== "siblings") options[name] = ask.query[name];
+  }
   const [consistency, traceparent] = [ask.header("gramme-consistency"), ask.header("traceparent")];
   if (consistency !== undefined) options["consistency"] ??= consistency;
   if (isTraceparent(traceparent)) options["traceparent"] = traceparent;

@@ -79,7 +79,7 @@ export class HttpDoor {
   /** Connections on which nothing was asked yet: they are no reason to stay open. */
   readonly #silent: Set<Socket> = new Set();
   /** An answer that waits behind another one does not hear when its connection ends. */
-  readonly #shares: Map<Socket, Set<Share>> = new Map();
+  readonly #shares: Map<Socket, Share[]> = new Map();
   /** What the last request has called this machine. */
   #knownHost = "";
   #closing: Promise<void> | undefined = undefined;
@@ -93,7 +93,7 @@ export class HttpDoor {
     this.#onBug = onBug;
     this.#held = new HeldBytes(limits.heldBytesMax);
     server.on(rules.credentials ? "secureConnection" : "connection", (socket: Socket) => {
-      const shares = new Set<Share>();
+      const shares: Share[] = [];
       this.#shares.set(socket, shares);
       this.#silent.add(socket);
       this.#counts.onConnection(1);
@@ -162,9 +162,10 @@ export class HttpDoor {
     this.#silent.delete(socket);
     const startedAt = performance.now();
     const held = this.#held.share();
-    const shares = this.#shares.get(socket)?.add(held);
+    const shares = this.#shares.get(socket);
+    shares?.push(held);
     response.on("close", () => {
-      shares?.delete(held);
+      shares?.splice(shares.indexOf(held), 1);
       held.end();
       const route = this.#router.routeOf(method, url)?.path ?? NO_ROUTE;
       const status = response.headersSent ? String(response.statusCode) : UNHEARD;

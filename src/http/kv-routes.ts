@@ -96,7 +96,7 @@ async function put(ask: Ask, visit: Visit): Promise<Answer> {
   const bucket = visit.bucket(bucketIn(ask), mode);
   const seen = seenTerms(ask);
   const value = await ask.body();
-  const stored = await bucket.put(ask.parts["key"]!, value, { ...options, ...seen });
+  const stored = await bucket.put(ask.parts["key"]!, value, Object.assign(options, seen));
   return { status: 204, headers: toldTerms(mode, stored) };
 }
 

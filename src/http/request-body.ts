@@ -36,7 +36,9 @@ export function readBody(
       }
     };
     request.on("data", onData);
-    request.on("end", () => resolve(Buffer.concat(chunks, length)));
+    request.on("end", () =>
+      resolve(chunks.length === 1 ? chunks[0]! : Buffer.concat(chunks, length)),
+    );
     request.on("close", () => {
       // Nobody hears this: the connection is gone.
       if (!request.complete) reject(new Problem("MALFORMED", "the body broke off", ""));

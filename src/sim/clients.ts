@@ -130,7 +130,9 @@ export class Clients {
     const owed = this.#owed.get(id);
     assert(
       owed?.host === host,
-      `${host.id} replied to request ${id}, which it does not owe a reply`,
+      "{} replied to request {}, which it does not owe a reply",
+      host.id,
+      id,
     );
     this.#owed.delete(id);
     this.#setup.recorder.trace.outcome(outcome);
@@ -292,7 +294,7 @@ export class Clients {
       return up.length === 0 ? undefined : random.pick(up);
     }
     const host = this.#hosts.get(name);
-    assert(host !== undefined, `there is no node ${name}`);
+    assert(host !== undefined, "there is no node {}", name);
     return host;
   }
 }

@@ -31,7 +31,7 @@ export class Layouts {
   add(layout: Layout): void {
     const fingerprint = layout.fingerprint();
     const known = this.#fingerprints.get(layout.epoch) ?? fingerprint;
-    assert(known === fingerprint, `two layouts of epoch ${layout.epoch}`);
+    assert(known === fingerprint, "two layouts of epoch {}", layout.epoch);
     this.#fingerprints.set(layout.epoch, fingerprint);
     if (layout.epoch > this.#latest.epoch) this.#latest = layout;
   }

@@ -139,7 +139,7 @@ export class LogStorage implements NodeStorage {
       this.#waiting = boot;
       return;
     }
-    assert(this.#state === "closed", `a storage that is ${this.#state} is not opened`);
+    assert(this.#state === "closed", "a storage that is {} is not opened", this.#state);
     this.#state = "opening";
     if (boot !== "usual") this.#setBack(boot);
     this.#asked = boot === "usual" ? this.#asked : boot;

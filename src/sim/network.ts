@@ -191,7 +191,7 @@ export class Network {
 
   /** Takes back one `hold`; after the last, what waited arrives at once and in order. */
   release(from: string, to: string): void {
-    assert(this.#linkOf(from, to).holds > 0, `the link from ${from} to ${to} is not held`);
+    assert(this.#linkOf(from, to).holds > 0, "the link from {} to {} is not held", from, to);
     this.#letGo(from, to, false);
   }
 
@@ -239,7 +239,7 @@ export class Network {
 
   #index(name: string): number {
     const index = this.#setup.nodes.indexOf(name as NodeId);
-    assert(index >= 0, `there is no node ${name}`);
+    assert(index >= 0, "there is no node {}", name);
     return index;
   }
 }

@@ -86,7 +86,7 @@ export class NodeHandle {
    * the peers are not told either. One that is starting can be hit as well.
    */
   crash({ silent = false, death = "process" }: CrashOptions = {}): void {
-    assert(!this.isDown, `${this.id} is down: it cannot crash`);
+    assert(!this.isDown, "{} is down: it cannot crash", this.id);
     this.#setup.recorder.fault(silent ? "crash-silent" : "crash", this.id);
     if (death === "machine") this.#setup.recorder.fault("machine-died", this.id);
     this.#setup.host.crash(death);
@@ -103,7 +103,7 @@ export class NodeHandle {
 
   /** By default with everything that survived the stop. */
   restart(boot: Boot = "usual"): void {
-    assert(this.isDown, `${this.id} is up and cannot be restarted`);
+    assert(this.isDown, "{} is up and cannot be restarted", this.id);
     this.#setup.host.boot(boot);
   }
 
@@ -202,6 +202,6 @@ export class NodeHandle {
   }
 
   #assertUp(verb: string): void {
-    assert(this.isUp, `${this.id} is down: it cannot ${verb}`);
+    assert(this.isUp, "{} is down: it cannot {}", this.id, verb);
   }
 }

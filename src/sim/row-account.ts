@@ -48,7 +48,7 @@ export class RowAccount {
 
   complete(number: number): void {
     const first = this.#pending.shift();
-    assert(first?.number === number, `write ${number} is durable before ${first?.number}`);
+    assert(first?.number === number, "write {} is durable before {}", number, first?.number);
     for (const { key, row } of first.writes) this.#durable.set(key, row);
   }
 

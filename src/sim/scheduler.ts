@@ -112,7 +112,7 @@ export class Scheduler {
     message: Message | undefined,
     action: (() => void) | undefined,
   ): void {
-    assert(delayMs >= 0, `an event cannot be scheduled ${-delayMs} ms ago`);
+    assert(delayMs >= 0, "an event cannot be scheduled {} ms ago", -delayMs);
     const step = this.#step + Math.ceil(delayMs * STEPS_PER_MS);
     const sequence = this.#sequence++;
     const event = { step, sequence, kind, target, source, token, life, message, action };

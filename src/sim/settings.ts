@@ -102,7 +102,7 @@ export function settingsOf(options: SimulationOptions): SimulationSettings {
   const config = nodeConfig(options.config ?? {});
   assert(!("problem" in config), "problem" in config ? config.problem : "");
   const nodes = options.nodes ?? 5;
-  assert(nodes >= 1 && nodes <= 100, `a simulation has 1 to 100 nodes, got ${nodes}`);
+  assert(nodes >= 1 && nodes <= 100, "a simulation has 1 to 100 nodes, got {}", nodes);
   return {
     seed: options.seed,
     nodes,

@@ -71,7 +71,7 @@ class Search {
     this.#given = given;
     this.smallest = runSeed(seed, given.options ?? drawRun(seed), given);
     const failure = this.smallest.findings[0];
-    assert(failure !== undefined, `seed ${seed} does not fail: there is nothing to shrink`);
+    assert(failure !== undefined, "seed {} does not fail: there is nothing to shrink", seed);
     this.#failure = failure;
   }
 

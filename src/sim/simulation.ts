@@ -126,7 +126,7 @@ export class Simulation implements RunView {
 
   node(name: string): NodeHandle {
     const handle = this.#handles[this.nodes.indexOf(name as NodeId)];
-    assert(handle !== undefined, `there is no node ${name}`);
+    assert(handle !== undefined, "there is no node {}", name);
     return handle;
   }
 
@@ -395,7 +395,7 @@ export class Simulation implements RunView {
 
   #host(node: NodeId): SimulatedHost {
     const host = this.#hosts[this.nodes.indexOf(node)];
-    assert(host !== undefined, `there is no node ${node}`);
+    assert(host !== undefined, "there is no node {}", node);
     return host;
   }
 

@@ -132,7 +132,7 @@ export class SimulatedEngine implements Engine {
     }
     const undo = this.#undo;
     const first = undo[this.#settled];
-    assert(first?.write === write, `write ${write} settles out of order`);
+    assert(first?.write === write, "write {} settles out of order", write);
     while (undo[this.#settled]?.write === write) this.#settled++;
     if (this.#settled === undo.length) {
       undo.length = 0;

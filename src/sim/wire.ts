@@ -31,7 +31,8 @@ export function messageOf(frame: Uint8Array): Message {
   const message = decodeMessage(frame[KIND_AT]!, frame, BODY_AT, frame.length);
   assert(
     message !== undefined,
-    `a frame of kind ${frame[KIND_AT]} cannot be read by its own codec`,
+    "a frame of kind {} cannot be read by its own codec",
+    frame[KIND_AT],
   );
   return message;
 }
@@ -44,6 +45,6 @@ export function throughWire(message: Message): Message {
 
 export function outcomeThroughWire(outcome: Outcome): Outcome {
   const through = throughWire(answer(0, outcome));
-  assert(through.kind === "answer", `an answer became a ${through.kind}`);
+  assert(through.kind === "answer", "an answer became a {}", through.kind);
   return through.outcome;
 }

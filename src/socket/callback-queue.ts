@@ -9,38 +9,44 @@
 import { throwLater } from "./throw-later.ts";
 
 interface Waiting<Outcome> {
-  readonly callback: (outcome: Outcome) => void;
+  readonly id: number;
+  /** None once it is cancelled. */
+  callback: ((outcome: Outcome) => void) | undefined;
   readonly outcome: Outcome;
 }
 
+/** Lists, where a `Map` would carry every request into the old generation (`numbered.ts`). */
 export class CallbackQueue<Outcome> {
-  readonly #waiting: Map<number, Waiting<Outcome>> = new Map();
+  #waiting: Waiting<Outcome>[] = [];
+  #running: Waiting<Outcome>[] = [];
 
   push(id: number, callback: (outcome: Outcome) => void, outcome: Outcome): void {
-    this.#waiting.set(id, { callback, outcome });
+    this.#waiting.push({ id, callback, outcome });
   }
 
   /** The callback of this number, if it was not called yet, never will be. */
   cancel(id: number): void {
-    this.#waiting.delete(id);
+    const isIt = (waiting: Waiting<Outcome>): boolean => waiting.id === id;
+    const found = this.#waiting.find(isIt) ?? this.#running.find(isIt);
+    if (found !== undefined) found.callback = undefined;
   }
 
   /** Calls as many as are here now: what they push may wait, or a caller could keep us for ever. */
   run(): void {
-    let left = this.#waiting.size;
-    if (left === 0) return;
-    for (const [id, { callback, outcome }] of this.#waiting) {
-      if (left-- === 0) return;
-      this.#waiting.delete(id);
+    if (this.isEmpty) return;
+    this.#running = this.#waiting;
+    this.#waiting = [];
+    for (const { callback, outcome } of this.#running) {
       try {
-        callback(outcome);
+        callback?.(outcome);
       } catch (error) {
         throwLater(error);
       }
     }
+    this.#running.length = 0;
   }
 
   get isEmpty(): boolean {
-    return this.#waiting.size === 0;
+    return this.#waiting.length === 0;
   }
 }

@@ -9,8 +9,23 @@ export class AssertionFailure extends Error {
   override readonly name = "AssertionFailure";
 }
 
-export function assert(condition: boolean, message: string): asserts condition {
-  if (!condition) throw new AssertionFailure(message);
+/**
+ * The values stand for the `{}` of the message. A template would put it together at every call, and
+ * to spell numbers takes longer than most of what is asserted about.
+ */
+export function assert(
+  condition: boolean,
+  message: string,
+  ...values: readonly unknown[]
+): asserts condition {
+  if (!condition) throw failureOf(message, ...values);
+}
+
+function failureOf(message: string, ...values: unknown[]): AssertionFailure {
+  const filled = message.replaceAll("{}", (gap) =>
+    values.length > 0 ? String(values.shift()) : gap,
+  );
+  return new AssertionFailure(filled);
 }
 
 /**

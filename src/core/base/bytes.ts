@@ -16,7 +16,7 @@ import { assert } from "./assert.ts";
 export const EMPTY_BYTES: Uint8Array = new Uint8Array(0);
 
 const SLAB_BYTES = 64 * 1024;
-let slab = EMPTY_BYTES;
+let slab = new ArrayBuffer(SLAB_BYTES);
 let slabUsed = 0;
 
 /**
@@ -26,13 +26,13 @@ let slabUsed = 0;
  */
 export function momentaryBytes(count: number): Uint8Array {
   if (count > SLAB_BYTES / 8) return new Uint8Array(count);
-  if (slabUsed + count > slab.length) {
-    slab = new Uint8Array(SLAB_BYTES);
+  if (slabUsed + count > SLAB_BYTES) {
+    slab = new ArrayBuffer(SLAB_BYTES);
     slabUsed = 0;
   }
   const start = slabUsed;
   slabUsed += count;
-  return slab.subarray(start, slabUsed);
+  return new Uint8Array(slab, start, count);
 }
 
 const U32 = 0x1_0000_0000;
@@ -62,7 +62,9 @@ export class ByteWriter {
   filled(): Uint8Array {
     assert(
       this.length === this.bytes.length,
-      `${this.length} of ${this.bytes.length} bytes written`,
+      "{} of {} bytes written",
+      this.length,
+      this.bytes.length,
     );
     return this.bytes;
   }
@@ -123,7 +125,7 @@ export class ByteWriter {
       this.bytes[this.length++] = value;
       return;
     }
-    assert(value >= 0 && value <= Number.MAX_SAFE_INTEGER, `varint out of range: ${value}`);
+    assert(value >= 0 && value <= Number.MAX_SAFE_INTEGER, "varint out of range: {}", value);
     this.reserve(varintBytes(value));
     let rest = value;
     while (rest > 0x7fff_ffff) {
@@ -169,7 +171,7 @@ export class ByteWriter {
 
   /** Writes a length that was not known when its place was passed. */
   patchU32(at: number, value: number): void {
-    assert(at + 4 <= this.length, `patch at ${at} beyond ${this.length}`);
+    assert(at + 4 <= this.length, "patch at {} beyond {}", at, this.length);
     this.#u32At(at, value);
   }
 
@@ -189,7 +191,7 @@ export class ByteReader {
   failed = false;
 
   constructor(bytes: Uint8Array, offset = 0, end: number = bytes.length) {
-    assert(offset >= 0 && offset <= end && end <= bytes.length, `bad range ${offset}..${end}`);
+    assert(offset >= 0 && offset <= end && end <= bytes.length, "bad range {}..{}", offset, end);
     this.bytes = bytes;
     this.offset = offset;
     this.end = end;

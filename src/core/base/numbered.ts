@@ -50,7 +50,7 @@ export class Numbered<Thing extends object> {
 
   set(number: number, thing: Thing): void {
     const place = number & this.#mask;
-    assert(this.#numbers[place] === FREE, `the place of number ${number} is taken`);
+    assert(this.#numbers[place] === FREE, "the place of number {} is taken", number);
     this.#numbers[place] = number;
     this.#things[place] = thing;
     this.#count++;

@@ -18,7 +18,7 @@ export class ShareBudget {
   #left: number;
 
   constructor(share: number, burst: number) {
-    assert(share >= 0 && share <= 1, `a share of ${share}`);
+    assert(share >= 0 && share <= 1, "a share of {}", share);
     this.#earned = Math.round(share * WHOLE);
     // Without a share there is nothing to save.
     this.#max = this.#earned === 0 ? 0 : burst * WHOLE;

@@ -28,7 +28,7 @@ export interface SipHash {
 const KEY_BYTES = 16;
 
 export function sipKeyOf(bytes: Uint8Array): SipKey {
-  assert(bytes.length === KEY_BYTES, `a SipHash key has ${KEY_BYTES} bytes, got ${bytes.length}`);
+  assert(bytes.length === KEY_BYTES, "a SipHash key has {} bytes, got {}", KEY_BYTES, bytes.length);
   return {
     k0Hi: wordAt(bytes, 4, KEY_BYTES),
     k0Lo: wordAt(bytes, 0, KEY_BYTES),
@@ -96,7 +96,8 @@ export function sipHash(key: SipKey, bytes: Uint8Array, start: number, end: numb
 }
 
 function carryOf(sum: number, summand: number): number {
-  return sum >>> 0 < summand >>> 0 ? 1 : 0;
+  // Without a branch: every second one would be guessed wrong.
+  return ((~sum & summand) | (~(sum ^ summand) & (sum - summand))) >>> 31;
 }
 
 /** Four bytes little-endian; those at or past `end` count as zero. */

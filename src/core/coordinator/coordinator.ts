@@ -260,7 +260,7 @@ export class Coordinator implements Desk {
 
   close(id: number): void {
     const operation = this.#operations.take(id);
-    assert(operation !== undefined, `operation ${id} closed twice`);
+    assert(operation !== undefined, "operation {} closed twice", id);
     this.#openBytes -= operation.admitted.bytes;
   }
 
@@ -358,7 +358,15 @@ export class Coordinator implements Desk {
       id: this.#operations.next(),
       request,
       place: { partition, key },
-      ...placed,
+      // Field by field: behind a spread every field is added to an object that grows.
+      owners: placed.owners,
+      holders: placed.holders,
+      sides: placed.sides,
+      epoch: placed.epoch,
+      readNeeded: placed.readNeeded,
+      writeNeeded: placed.writeNeeded,
+      readProper: placed.readProper,
+      writeProper: placed.writeProper,
       era: this.#era(),
       context,
       asker,

@@ -147,7 +147,7 @@ export abstract class Operation implements Timed {
   }
 
   protected answerWith(now: Instant, outcome: Outcome): void {
-    assert(!this.#isAnswered, `request ${this.admitted.id} answered twice`);
+    assert(!this.#isAnswered, "request {} answered twice", this.admitted.id);
     this.#isAnswered = true;
     const { asker, request, startedAt, owners } = this.admitted;
     const { effects } = this.desk;
@@ -182,7 +182,7 @@ export abstract class Operation implements Timed {
 
   /** Another one goes on in its place, and will answer. */
   retire(now: Instant): void {
-    assert(!this.#isAnswered, `request ${this.admitted.id} was answered and needs no successor`);
+    assert(!this.#isAnswered, "request {} was answered and needs no successor", this.admitted.id);
     this.#isAnswered = true;
     this.close(now);
   }
@@ -194,7 +194,7 @@ export abstract class Operation implements Timed {
 
   protected close(now: Instant): void {
     if (this.#isClosed) return;
-    assert(this.#isAnswered, `request ${this.admitted.id} closed without an answer`);
+    assert(this.#isAnswered, "request {} closed without an answer", this.admitted.id);
     this.#isClosed = true;
     this.giveUpOnSilent(now);
     this.desk.deadlines.cancel(this.deadline);

@@ -43,9 +43,9 @@ export class Tally {
   readonly #sides: readonly Side[] | undefined;
 
   constructor(owners: number, needed: number, proper = 1, sides?: readonly Side[]) {
-    assert(owners >= 1 && owners <= 31, `${owners} owners do not fit a tally`);
-    assert(needed >= 1 && needed <= owners, `needed ${needed} of ${owners} owners`);
-    assert(proper <= needed, `${proper} owners proper of ${needed}`);
+    assert(owners >= 1 && owners <= 31, "{} owners do not fit a tally", owners);
+    assert(needed >= 1 && needed <= owners, "needed {} of {} owners", needed, owners);
+    assert(proper <= needed, "{} owners proper of {}", proper, needed);
     this.owners = owners;
     this.needed = needed;
     this.proper = proper;

@@ -98,7 +98,7 @@ export class Substitutes {
   /** It keeps nothing, or will not say; answers for which owner it was asked. */
   onLost(node: NodeId): number {
     const owner = this.#awaited.get(node);
-    assert(owner !== undefined, `${node} was not asked to stand in, or has answered`);
+    assert(owner !== undefined, "{} was not asked to stand in, or has answered", node);
     this.#awaited.delete(node);
     return owner;
   }

@@ -71,7 +71,7 @@ export function encodeIdentity({ copy, identity }: IdentityCopy): Uint8Array {
   writer.u64(rows?.writes ?? 0);
   for (const text of [identity.clusterId, identity.nodeId, identity.place, identity.layout]) {
     const bytes = utf8Encode(text);
-    assert(bytes.length <= TEXT_BYTES_MAX, `${bytes.length} bytes of text in an identity`);
+    assert(bytes.length <= TEXT_BYTES_MAX, "{} bytes of text in an identity", bytes.length);
     writer.blob(bytes);
   }
   writer.u32(crc32c(writer.bytes, 0, writer.length, 0));

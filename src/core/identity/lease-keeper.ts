@@ -37,7 +37,7 @@ export class LeaseKeeper {
   #isOver = false;
 
   constructor({ identity, lease, file, onTrouble }: LeaseKeeperSetup) {
-    assert(identity.leaseEnd === lease.end, `lease ${lease.end}, stored ${identity.leaseEnd}`);
+    assert(identity.leaseEnd === lease.end, "lease {}, stored {}", lease.end, identity.leaseEnd);
     this.#identity = identity;
     this.#lease = lease;
     this.#file = file;

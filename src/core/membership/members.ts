@@ -67,7 +67,7 @@ export class Members {
   }
 
   add(now: Instant, { id, address }: NamedMember, isRing: boolean): Member {
-    assert(!this.#byId.has(id), `${id} is a member already`);
+    assert(!this.#byId.has(id), "{} is a member already", id);
     const member: Member = {
       id,
       address,

@@ -26,7 +26,7 @@ export class OwnSelf {
   #hasLeft = false;
 
   constructor({ self, clusterId, generation, address }: OwnIdentity, boot: number) {
-    assert(Number.isSafeInteger(generation) && generation >= 1, `a boot of number ${generation}`);
+    assert(Number.isSafeInteger(generation) && generation >= 1, "a boot of number {}", generation);
     this.id = self;
     this.address = address;
     const cluster = hash32OfString(clusterId, CLUSTER_SEED);

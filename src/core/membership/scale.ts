@@ -20,7 +20,7 @@ const FRACTION_BITS = 40;
 
 /** Exact at powers of ten, and within 2^-30 elsewhere; n is at least 1. */
 export function log10(n: number): number {
-  assert(n >= 1, `log10 of ${n}`);
+  assert(n >= 1, "log10 of {}", n);
   let whole = 0;
   let rest = n;
   for (; rest >= 10; rest /= 10) whole++;

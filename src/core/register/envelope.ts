@@ -58,7 +58,7 @@ export function doneIn({ operations }: Envelope, id: number): DoneOperation | un
 }
 
 export function encodeEnvelope({ value, operations, forgotten }: Envelope): Uint8Array {
-  assert(operations.length <= REMEMBERED_MAX, `${operations.length} operations remembered`);
+  assert(operations.length <= REMEMBERED_MAX, "{} operations remembered", operations.length);
   const valueBytes = value?.length ?? 0;
   const writer = new ByteWriter(HEAD_BYTES + operations.length * OPERATION_BYTES + valueBytes);
   writer.u8(VERSION);

@@ -34,7 +34,7 @@ export class Proposer {
 
   /** The id is drawn from `PROPOSERS` at every boot. No turns are kept with room for zero bytes. */
   constructor(id: number, turnBytesMax: number) {
-    assert(id >= 0 && id < PROPOSERS, `proposer ${id}`);
+    assert(id >= 0 && id < PROPOSERS, "proposer {}", id);
     this.#id = id;
     this.#turnBytesMax = turnBytesMax;
   }

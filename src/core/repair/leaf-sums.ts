@@ -84,7 +84,7 @@ export class LeafSums {
   }
 
   #place(leaf: number): number {
-    assert(leaf >= 0 && leaf < LEAVES, `leaf ${leaf} of ${LEAVES}`);
+    assert(leaf >= 0 && leaf < LEAVES, "leaf {} of {}", leaf, LEAVES);
     const found = this.#find(leaf);
     if (found !== NO_SLOT) return found;
     if (this.#used >= this.#slots * (3 / 4)) this.#grow();

@@ -23,9 +23,9 @@ export class EpochLease {
 
   /** Epochs `next` up to but not including `end` are this run's to hand out. */
   constructor(lease: { readonly next: number; readonly end: number; readonly bootFloor: number }) {
-    assert(lease.next > 0 && lease.next <= lease.end, `bad lease ${lease.next}..${lease.end}`);
-    assert(lease.end <= EPOCH_MAX, `lease end ${lease.end} beyond ${EPOCH_MAX}`);
-    assert(lease.bootFloor < lease.next, `boot floor ${lease.bootFloor} not below ${lease.next}`);
+    assert(lease.next > 0 && lease.next <= lease.end, "bad lease {}..{}", lease.next, lease.end);
+    assert(lease.end <= EPOCH_MAX, "lease end {} beyond {}", lease.end, EPOCH_MAX);
+    assert(lease.bootFloor < lease.next, "boot floor {} not below {}", lease.bootFloor, lease.next);
     this.bootFloor = lease.bootFloor;
     this.#next = lease.next;
     this.#end = lease.end;
@@ -54,7 +54,7 @@ export class EpochLease {
   }
 
   extend(end: number): void {
-    assert(end > this.#end && end <= EPOCH_MAX, `lease cannot go from ${this.#end} to ${end}`);
+    assert(end > this.#end && end <= EPOCH_MAX, "lease cannot go from {} to {}", this.#end, end);
     this.#end = end;
   }
 }

@@ -68,7 +68,7 @@ export class KeyArena {
     if (free !== undefined) return this.#takeFree(length, free);
     const size = LENGTH_BYTES + length;
     if (this.#used + size > PIECE_BYTES) {
-      assert(this.#pieces.length < PIECES_MAX, `more than ${PIECES_MAX} MiB of keys in one store`);
+      assert(this.#pieces.length < PIECES_MAX, "more than {} MiB of keys in one store", PIECES_MAX);
       this.#pieces.push(new Uint8Array(PIECE_BYTES));
       this.#used = 0;
     }

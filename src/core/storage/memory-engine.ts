@@ -107,7 +107,7 @@ export class MemoryEngine implements Engine {
   }
 
   scan(partition: number, from: ScanPosition | undefined, limit: number): ScanSlice {
-    assert(limit > 0, `scan limit ${limit}`);
+    assert(limit > 0, "scan limit {}", limit);
     const entries: RowEntry[] = [];
     const members = this.#partitions[partition]?.members ?? [];
     let place = Number(from ?? 0);

@@ -160,12 +160,12 @@ export function beginFrame(writer: ByteWriter, kind: FrameKind): number {
 
 export function endFrame(writer: ByteWriter, start: number): void {
   const length = writer.length - start - LENGTH_BYTES;
-  assert(length > 0 && length <= FRAME_BYTES_MAX, `a frame of ${length} bytes`);
+  assert(length > 0 && length <= FRAME_BYTES_MAX, "a frame of {} bytes", length);
   writer.patchU32(start, length);
 }
 
 function checkedLimit(limit: number): number {
-  assert(Number.isInteger(limit) && limit > 0 && limit <= FRAME_BYTES_MAX, `frame limit ${limit}`);
+  assert(Number.isInteger(limit) && limit > 0 && limit <= FRAME_BYTES_MAX, "frame limit {}", limit);
   return limit;
 }
 

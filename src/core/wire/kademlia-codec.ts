@@ -153,7 +153,7 @@ function readRecord(reader: ByteReader): Uint8Array {
 }
 
 function writeContacts(writer: ByteWriter, contacts: readonly Contact[]): void {
-  assert(contacts.length <= CONTACTS_MAX, `${contacts.length} contacts in a message`);
+  assert(contacts.length <= CONTACTS_MAX, "{} contacts in a message", contacts.length);
   writer.u8(contacts.length);
   for (const contact of contacts) writeContact(writer, contact);
 }

@@ -105,7 +105,7 @@ export function encodeMessage(writer: ByteWriter, message: Message): void {
     case "hello":
     case "goodbye":
     case "located":
-      return assert(false, `${message.kind} is not a frame`);
+      return assert(false, "{} is not a frame", message.kind);
     default:
       unreachable(message);
   }

@@ -102,7 +102,7 @@ export function readOutcome(reader: ByteReader): Outcome | undefined {
 
 function writeFound(writer: ByteWriter, outcome: Found): void {
   const { siblings } = outcome;
-  assert(siblings.length <= SIBLINGS_MAX, `${siblings.length} siblings in one answer`);
+  assert(siblings.length <= SIBLINGS_MAX, "{} siblings in one answer", siblings.length);
   writer.u8(FOUND);
   writeEvidence(writer, outcome);
   writer.varint(siblings.length);

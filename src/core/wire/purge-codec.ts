@@ -99,7 +99,7 @@ function isStep(step: number): step is PurgeStepNumber {
 }
 
 function writeTombstones(writer: ByteWriter, tombstones: readonly Tombstone[]): void {
-  assert(tombstones.length <= PURGE_KEYS_MAX, `${tombstones.length} tombstones in a message`);
+  assert(tombstones.length <= PURGE_KEYS_MAX, "{} tombstones in a message", tombstones.length);
   for (const { key, high, low } of tombstones) {
     writeKey(writer, key);
     writer.u32(high);

@@ -312,7 +312,7 @@ function isRound(round: number, branches: readonly number[]): boolean {
 }
 
 function writeSums(writer: ByteWriter, sums: Uint32Array, count: number): void {
-  assert(sums.length === count * 2, `${sums.length / 2} sums, not ${count}`);
+  assert(sums.length === count * 2, "{} sums, not {}", sums.length / 2, count);
   for (const half of sums) writer.u32(half);
 }
 

@@ -114,7 +114,7 @@ function flagsOf({ forwarded, session, ttlMs, traceparent }: ClientRequest): num
 function writeLevel(writer: ByteWriter, level: Level): void {
   if (typeof level === "number") {
     // Unchecked, the word behind -1 would be "all", and 1.5 owners would silently become one.
-    assert(Number.isInteger(level) && level >= 0, `a level of ${level} owners`);
+    assert(Number.isInteger(level) && level >= 0, "a level of {} owners", level);
     writer.varint(LEVEL_WORDS.length + level);
   } else {
     writer.u8(LEVEL_WORDS.indexOf(level));

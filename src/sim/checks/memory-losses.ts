@@ -151,7 +151,7 @@ export class MemoryLosses {
   /** A checker that did not say when operations begin would find an excuse for each of them. */
   #beginningOf(entry: HistoryEntry): Beginning {
     const beginning = this.#beginnings.get(entry);
-    assert(beginning !== undefined, `nobody said when operation ${entry.sequence} began`);
+    assert(beginning !== undefined, "nobody said when operation {} began", entry.sequence);
     return beginning;
   }
 }

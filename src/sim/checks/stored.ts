@@ -30,7 +30,7 @@ export function recordOf(row: RowRead): Record | undefined {
   let record = openedRows.get(row);
   if (record === undefined) {
     record = decodeRow(row)?.record;
-    assert(record !== undefined, `a node stored a row of ${row.length} bytes that is no row`);
+    assert(record !== undefined, "a node stored a row of {} bytes that is no row", row.length);
     openedRows.set(row, record);
   }
   return record;
@@ -41,7 +41,7 @@ export function deltaOf(bytes: Uint8Array): Record {
   let record = openedDeltas.get(bytes);
   if (record === undefined) {
     record = decodeRecord(bytes);
-    assert(record !== undefined, `a node sent a delta of ${bytes.length} bytes that is no record`);
+    assert(record !== undefined, "a node sent a delta of {} bytes that is no record", bytes.length);
     openedDeltas.set(bytes, record);
   }
   return record;
@@ -78,7 +78,7 @@ export function hintOf(row: RowRead): Hint | undefined {
   if (row === undefined || row === DAMAGED) return undefined;
   const hint = decodeHintRow(row);
   const record = hint === undefined ? undefined : decodeRecord(hint.record);
-  assert(record !== undefined, `a node stored ${row.length} bytes that are no hint`);
+  assert(record !== undefined, "a node stored {} bytes that are no hint", row.length);
   return { targets: new Set(hint!.targets), record };
 }
 

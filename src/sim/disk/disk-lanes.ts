@@ -82,7 +82,7 @@ export class DiskLanes {
 
   /** The operation whose turn has come; none if it was abandoned. */
   take(ticket: number): DiskOperation | undefined {
-    assert(ticket <= this.#lastTicket, `nothing was asked for under ticket ${ticket}`);
+    assert(ticket <= this.#lastTicket, "nothing was asked for under ticket {}", ticket);
     const name = this.#names.get(ticket);
     if (name === undefined) return undefined;
     this.#names.delete(ticket);

@@ -52,7 +52,7 @@ export class GrowingBytes {
   }
 
   flipBit(at: number, bit: number): void {
-    assert(at < this.#length, `there is no byte ${at} among ${this.#length}`);
+    assert(at < this.#length, "there is no byte {} among {}", at, this.#length);
     this.#array[at] = this.#array[at]! ^ (1 << bit);
   }
 }

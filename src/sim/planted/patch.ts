@@ -37,7 +37,7 @@ function redefine(
   make: (before: PropertyDescriptor) => PropertyDescriptor,
 ): Undo {
   const before = Object.getOwnPropertyDescriptor(owner, name);
-  assert(before !== undefined, `there is no ${String(name)} to replace`);
+  assert(before !== undefined, "there is no {} to replace", String(name));
   Object.defineProperty(owner, name, make(before));
   return () => Object.defineProperty(owner, name, before);
 }

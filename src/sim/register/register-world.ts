@@ -46,7 +46,7 @@ export class RegisterWorld {
 
   electorate(epoch: number): Electorate {
     const electorate = this.#electorates[epoch];
-    assert(electorate !== undefined, `epoch ${epoch} has not been planned`);
+    assert(electorate !== undefined, "epoch {} has not been planned", epoch);
     return electorate;
   }
 
@@ -92,6 +92,6 @@ function overWire<M extends RegisterMessage>(message: M): M {
   const writer = new ByteWriter();
   writeRegister(writer, message);
   const read = readRegister(new ByteReader(writer.finish()));
-  assert(read?.kind === message.kind, `${message.kind} did not arrive`);
+  assert(read?.kind === message.kind, "{} did not arrive", message.kind);
   return read as M;
 }

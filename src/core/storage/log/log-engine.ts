@@ -209,7 +209,7 @@ export class LogEngine implements Engine {
   }
 
   scan(partition: number, from: ScanPosition | undefined, limit: number): ScanSlice {
-    assert(limit > 0, `scan limit ${limit}`);
+    assert(limit > 0, "scan limit {}", limit);
     const { keys } = this.#index;
     const entries: RowEntry[] = [];
     const damaged: Key[] = [];

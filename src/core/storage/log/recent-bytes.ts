@@ -34,7 +34,7 @@ export class RecentBytes {
   room(segment: number, offset: number, size: number): Chunk {
     const last = this.#chunks.at(-1);
     if (last !== undefined && last.segment === segment && last.used + size <= last.bytes.length) {
-      assert(last.start + last.used === offset, `a gap before ${offset} of segment ${segment}`);
+      assert(last.start + last.used === offset, "a gap before {} of segment {}", offset, segment);
       return last;
     }
     const bytes = new Uint8Array(Math.max(size, this.#chunkBytes));

@@ -53,7 +53,7 @@ export class Segments implements Iterable<Segment> {
 
   get(number: number): Segment {
     const segment = this.#byNumber.get(number);
-    assert(segment !== undefined, `no segment ${number}`);
+    assert(segment !== undefined, "no segment {}", number);
     return segment;
   }
 
@@ -62,7 +62,7 @@ export class Segments implements Iterable<Segment> {
   }
 
   add(segment: Segment): void {
-    assert(segment.number > (this.#last?.number ?? 0), `segment ${segment.number} out of order`);
+    assert(segment.number > (this.#last?.number ?? 0), "segment {} out of order", segment.number);
     this.#byNumber.set(segment.number, segment);
     this.#last = segment;
   }
@@ -93,7 +93,7 @@ export class Segments implements Iterable<Segment> {
 
   /** One that was compacted; never the last one. */
   delete(segment: Segment): void {
-    assert(segment !== this.#last, `segment ${segment.number} is the active one`);
+    assert(segment !== this.#last, "segment {} is the active one", segment.number);
     this.#byNumber.delete(segment.number);
   }
 
