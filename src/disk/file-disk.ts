@@ -46,6 +46,7 @@ const DAMAGES: ReadonlySet<string> = new Set(["EIO", "EUCLEAN", "EBADMSG", "EREM
 const AT_ONCE_BYTES_MAX = 64 * 1024;
 /** So much room is taken ahead of durable appends. */
 const ROOM_BYTES = 1024 * 1024;
+/** With less, room that is taken ahead, be it for a moment, is what other files lack. */
 const SPARE_BYTES_MIN = 16 * ROOM_BYTES;
 
 type Append = Extract<Operation, { kind: "append" }>;
@@ -87,6 +88,16 @@ export class FileDisk implements Disk {
   /** What ended the work of this disk, if anything did. */
   get problem(): DiskProblem | undefined {
     return this.#problem;
+  }
+
+  freeBytes(): number {
+    try {
+      const { bavail, bfree, bsize, blocks } = fs.statfsSync(this.path);
+      // Some file systems count nothing, and root may use what is kept from others.
+      return blocks === 0 ? Infinity : (process.getuid?.() === 0 ? bfree : bavail) * bsize;
+    } catch {
+      return Infinity;
+    }
   }
 
   list(): readonly FileEntry[] {
@@ -245,19 +256,9 @@ export class FileDisk implements Disk {
       const write = (): void => {
         this.#write(file, file.durableDescriptor, pieces, file.bytes, end);
       };
-      if (end <= file.room || this.#isNearlyFull()) write();
+      if (end <= file.room || this.freeBytes() < SPARE_BYTES_MIN) write();
       else this.#takeRoom(file, end + ROOM_BYTES, write);
     });
-  }
-
-  /** Then room that is taken ahead, be it for a moment, is what other files lack. */
-  #isNearlyFull(): boolean {
-    try {
-      const { bavail, bsize } = fs.statfsSync(this.path);
-      return bavail * bsize < SPARE_BYTES_MIN;
-    } catch {
-      return false;
-    }
   }
 
   /** Zeros up to there, durable. Without room for them the write has its chance all the same. */

@@ -93,6 +93,31 @@ for (const { isKilled, count } of WAYS) {
   );
 }
 
+test("durable: more at once than disk and reserve hold is refused in part", { skip }, async () => {
+  const disks = new SmallDisks();
+  try {
+    const dir = join(disks.mount("n0"), "data");
+    const cluster = await DurableCluster.start({ count: 1, words: SIZES, dirOf: () => dir });
+    try {
+      await using store = await cluster.connect();
+      const bucket = store.bucket("full", text);
+      const rows: Rows = new Map();
+      await Promise.allSettled(
+        Array.from({ length: (2 * DISK_BYTES) / VALUE.length }, async (_, index) => {
+          await bucket.put(`key ${index}`, VALUE, { retries: 0, timeoutMs: 20_000 });
+          rows.set(`key ${index}`, VALUE);
+        }),
+      );
+      assert.ok(rows.size > 0);
+      await judgeRows(cluster, rows);
+    } finally {
+      await cluster.end();
+    }
+  } finally {
+    disks.release();
+  }
+});
+
 async function judgeFull(
   cluster: DurableCluster,
   isKilled: boolean,

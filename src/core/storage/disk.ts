@@ -37,6 +37,8 @@ export interface DiskProblem {
 }
 
 export interface Disk {
+  /** Where it can tell. Others may take the room at any moment: only an append knows. */
+  freeBytes?(): number;
   /** In the order of their names. */
   list(): readonly FileEntry[];
   /** Fewer bytes at the end of the file, none behind it or without such a file. */

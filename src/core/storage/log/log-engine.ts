@@ -93,6 +93,8 @@ export class LogEngine implements Engine {
   #scrub: Scrub | undefined = undefined;
   /** Tokens of writes there was no room for. */
   #refused: number[] = [];
+  /** What the compaction under way appends, at most. */
+  #movingBytes = 0;
   #pause = 0;
   #nextPause = PAUSE_ROUNDS_MIN;
   #isRefillDue = true;
@@ -150,7 +152,7 @@ export class LogEngine implements Engine {
 
   write(writes: readonly RowWrite[], token: number): void {
     if (this.#isClosed) return;
-    if (this.isFull && !this.#fitsIntoReserve(writes)) {
+    if (!(this.isFull ? this.#fitsIntoReserve(writes) : this.#isCovered(lengthOf(writes)))) {
       this.#refused.push(token);
       return;
     }
@@ -284,6 +286,11 @@ export class LogEngine implements Engine {
     return DAMAGED;
   }
 
+  /** What was taken on cannot be refused any more: a disk that has no room for it ends the log. */
+  #isCovered(bytes: number): boolean {
+    return this.#reserve.covers(this.#writer.waitingBytes + this.#movingBytes + bytes);
+  }
+
   /**
    * On a full disk what takes no more room than before goes on, deletes and removals above all, and
    * what is vital, as long as most of the reserve is left for compaction.
@@ -312,7 +319,9 @@ export class LogEngine implements Engine {
     const isTurn = this.#isTurnOfCompaction || unhinted === undefined;
     const victim = isTurn ? worthCompacting(this.#segments, undefined) : undefined;
     this.#isTurnOfCompaction = victim === undefined;
-    if (victim !== undefined) return this.#compact(victim);
+    if (victim !== undefined && this.#isCovered(movedBytes(victim, this.#segments))) {
+      return this.#compact(victim);
+    }
     return unhinted === undefined ? undefined : this.#hint(unhinted);
   }
 
@@ -363,6 +372,7 @@ export class LogEngine implements Engine {
   }
 
   *#compact(segment: Segment): Job {
+    this.#movingBytes = movedBytes(segment, this.#segments);
     const answer = yield* compactionJob(segment, {
       disk: this.#disk,
       segments: this.#segments,
@@ -371,6 +381,7 @@ export class LogEngine implements Engine {
       manifest: this.#manifest,
       reserve: this.#reserve,
     });
+    this.#movingBytes = 0;
     this.#counts[answer === "done" ? "compactions" : "compactionsFailed"]++;
     return answer;
   }
@@ -382,4 +393,10 @@ export class LogEngine implements Engine {
     this.#background.stop();
     this.#events.failed(answer.problem);
   }
+}
+
+function lengthOf(writes: readonly RowWrite[]): number {
+  let bytes = 0;
+  for (const { key, row } of writes) bytes += recordLength(key, row?.length ?? 0);
+  return bytes;
 }

@@ -67,6 +67,7 @@ export class LogWriter {
   /** The segment that has a file, and how much of it the system has. */
   #appendedIn: Segment | undefined;
   #appendedEnd: number;
+  #waitingBytes = 0;
 
   constructor(setup: WriterSetup) {
     this.#setup = setup;
@@ -79,6 +80,11 @@ export class LogWriter {
   /** That of the last record there is. */
   get sequence(): number {
     return this.#sequence;
+  }
+
+  /** Of records that the disk does not have yet. */
+  get waitingBytes(): number {
+    return this.#waitingBytes;
   }
 
   /** Where the next record would lie. */
@@ -104,6 +110,7 @@ export class LogWriter {
     if (piece?.chunk === chunk) piece.to = chunk.used;
     else batch.pieces.push({ chunk, from: at, to: chunk.used });
     batch.end += length;
+    this.#waitingBytes += length;
     segment.end = batch.end;
     return offset;
   }
@@ -150,19 +157,20 @@ export class LogWriter {
     const { disk, options, recent, reserve } = this.#setup;
     const isSyncWanted = options.sync === "always" || barriers.length > 0;
     if (pieces.length > 0) {
+      const wasKept = reserve.isKept;
       const begun = segment.isBegun ? "done" : yield* this.#begin(segment);
       if (begun !== "done") return begun;
       const views = pieces.map(({ chunk, from, to }) => chunk.bytes.subarray(from, to));
       const write = isSyncWanted
         ? appendAndSync(disk, segment.file, views)
         : append(disk, segment.file, views);
-      const wasKept = reserve.isKept;
       const written = yield* reserve.spend(write);
       if (written !== "done") return written;
       if (wasKept && !reserve.isKept) {
         // What was taken on before anybody knew that the disk is full comes out of the reserve.
-        reserve.promise(lengthOf(pieces) + lengthOf(this.#open.pieces));
+        reserve.promise(this.#waitingBytes);
       }
+      this.#waitingBytes -= lengthOf(pieces);
       this.#appendedEnd = end;
       if (isSyncWanted) segment.durable = end;
       recent.trim(segment.number, end);

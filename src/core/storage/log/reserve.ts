@@ -13,6 +13,8 @@ const PIECE_BYTES = 256 * 1024;
 const WRITERS_SHARE = 1 / 4;
 /** Of the reserve, when the disk is full: what nobody plans with. */
 const MARGIN = 1 / 8;
+/** Of the reserve, what may be on its way to a disk that has no room for it. */
+const BURST_SHARE = 5 / 8;
 /** Less than this part of the reserve, a power of two, is not worth finding. */
 const PARTS_LOG2 = 4;
 
@@ -38,6 +40,12 @@ export class Reserve {
   /** False when the disk has been full, or there never was enough room. */
   get isKept(): boolean {
     return this.#isKept;
+  }
+
+  /** While it is kept: whether so much can be appended, if need be by giving it back. */
+  covers(bytes: number): boolean {
+    const beyond = bytes - this.bytes * BURST_SHARE;
+    return beyond <= 0 || beyond <= (this.#disk.freeBytes?.() ?? Infinity);
   }
 
   /** The disk is full, and so much of the reserve is gone already. */
