@@ -138,6 +138,7 @@ class Run {
     if (sim.bugs.length > 0) return;
     this.#mustBoot();
     this.#mustSettle();
+    const { epoch } = sim.layout;
     this.#mustSucceed();
     if (this.#isOfRegisters) this.#mustVote();
     this.#runFor(this.#drainMs());
@@ -145,7 +146,8 @@ class Run {
     this.#runFor(this.#drainMs());
     this.#mustForget();
     // A change that was asked for in the trouble may have been agreed on only now.
-    if (!sim.isSettled && this.#isWell && this.#findings.length === 0) {
+    const isLate = sim.layout.epoch > epoch && !sim.isSettled;
+    if (isLate && this.#isWell && this.#findings.length === 0) {
       this.#mustSettle();
       this.#mustConverge();
     }

@@ -8,14 +8,14 @@ import { Simulation } from "#src/sim/index.ts";
 const KEYS = 40;
 const [N1, N2, N3] = [nodeId("n1"), nodeId("n2"), nodeId("n3")];
 
-function written(sim: Simulation, value: string): readonly Key[] {
-  const client = sim.client("c1", { node: "n2", w: 2 });
+function written(sim: Simulation, value: string, w = 2): readonly Key[] {
+  const client = sim.client("c1", { node: "n2", w });
   const puts = Array.from({ length: KEYS }, (_, index) => client.put(`k${index}`, value).entry);
   sim.runFor(3_000);
   return puts.filter(({ status }) => status === "ok").map(({ key }) => key);
 }
 
-test("copies: a member stays while its heir is also the stand-in that has the other copy", () => {
+test("copies: rows stay while their heir is also the stand-in that has the other copy", () => {
   const sim = new Simulation({ seed: 1, nodes: 3, replicas: 2, changes: { trashMs: 10 } });
   sim.runFor(2_000);
   sim.node(N1).fillDisk();
@@ -25,7 +25,10 @@ test("copies: a member stays while its heir is also the stand-in that has the ot
   sim.runFor(60_000);
   const moved = keys.filter((key) => !sim.layout.isHolder(N3, sim.layout.partitioner.of(key)));
   assert.ok(moved.length > 0);
+  sim.node(N1).crash();
+  sim.runFor(120_000);
   for (const key of moved) assert.ok(sim.row(N3, key), `${key} is on one disk`);
+  sim.node(N1).restart();
   sim.node(N1).freeDisk();
   assert.ok(
     sim.runUntil(() => !sim.layout.node(N3), { within: 60_000 }),
@@ -64,4 +67,59 @@ test("copies: values travel once, however often it is checked that they are ther
     sim.layoutWaits,
   );
   assert.ok(bytes > KEYS * 2_000 && bytes < 1.1 * KEYS * 2_000, `${bytes} bytes`);
+});
+
+test("copies: a member does not leave while an owner that stays lacks what it has", () => {
+  // With room for hints it would be for those that it stays.
+  const config = { hintBytesMax: 1, hintBytesPerTargetMax: 1 };
+  const sim = new Simulation({ seed: 1, nodes: 3, members: 2, replicas: 2, config });
+  sim.runFor(2_000);
+  sim.node(N1).fillDisk();
+  const keys = written(sim, "v", 1);
+  sim.change([N1, N3], N2, () => {});
+  sim.runFor(60_000);
+  assert.match(sim.layoutWaits, /n2 giving/);
+  sim.node(N1).freeDisk();
+  assert.ok(
+    sim.runUntil(() => !sim.layout.node(N2), { within: 60_000 }),
+    sim.layoutWaits,
+  );
+  for (const key of keys) assert.ok(sim.row(N1, key) && sim.row(N3, key), key);
+});
+
+test("copies: a full owner that lacks rows does not hold up its own removal", () => {
+  const sim = new Simulation({ seed: 1, nodes: 3, members: 2, replicas: 2 });
+  sim.runFor(2_000);
+  sim.node(N1).fillDisk();
+  const keys = written(sim, "v", 1);
+  for (const members of [
+    [N1, N2, N3],
+    [N2, N3],
+  ]) {
+    sim.change(members, N2, () => {});
+    const isThere = (): boolean => sim.members.join() === members.join() && !sim.layout.change;
+    assert.ok(sim.runUntil(isThere, { within: 60_000 }), sim.layoutWaits);
+    sim.runFor(2_000);
+  }
+  for (const key of keys) assert.ok(sim.row(N2, key) && sim.row(N3, key), key);
+});
+
+test("copies: the word of an owner that has lost its disk since counts no more", () => {
+  const changes = { trashMs: 20_000 };
+  const sim = new Simulation({ seed: 1, nodes: 3, members: 2, replicas: 2, changes });
+  sim.runFor(2_000);
+  const keys = written(sim, "v");
+  sim.change([N1, N2, N3], N2, () => {});
+  sim.runFor(10_000);
+  sim.node(N1).crash();
+  sim.runFor(30_000);
+  sim.node(N3).crash();
+  sim.runFor(100);
+  sim.node(N3).restart("new-identity");
+  sim.node(N3).fillDisk();
+  sim.runFor(5_000);
+  sim.node(N1).restart();
+  sim.runFor(20_000);
+  assert.ok(keys.some((key) => !sim.owners(key).includes(N2)));
+  for (const key of keys) assert.ok(sim.row(N2, key), key);
 });

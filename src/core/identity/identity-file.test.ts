@@ -31,9 +31,10 @@ function write(disk: ScriptedDisk, file: IdentityFile, leaseEnd: number): Append
   return heard;
 }
 
+/** As it was written, whether or not it is doubted. */
 function leaseEndOn(disk: ScriptedDisk): number | string {
   const { stored } = new IdentityFile(disk);
-  return stored.kind === "found" ? stored.identity.leaseEnd : stored.kind;
+  return stored.kind === "found" ? stored.identity.leaseEnd % DOUBTED_EPOCHS : stored.kind;
 }
 
 test("an empty disk holds nothing; what was written is found, on both files", () => {
@@ -86,8 +87,7 @@ test("whatever was answered done survives the loss of either copy", () => {
       const disk = new ScriptedDisk();
       for (const leaseEnd of [10, 20, 30]) write(disk, new IdentityFile(disk), leaseEnd);
       lose(disk, name);
-      const isHarmed = (disk.files.get(name)?.length ?? 0) > 0;
-      assert.equal(leaseEndOn(disk), isHarmed ? 30 + DOUBTED_EPOCHS : 30);
+      assert.equal(leaseEndOn(disk), 30);
       const file = new IdentityFile(disk);
       disk.unreadable.clear();
       write(disk, file, 40);
@@ -102,7 +102,10 @@ test("an earlier copy that is back beside a harmed one leaves no epoch to be tak
   const earlier = disk.files.get("identity-0")!;
   write(disk, new IdentityFile(disk), 900_000);
   disk.files.set("identity-0", earlier).set("identity-1", new Uint8Array(earlier.length));
-  assert.ok(Number(leaseEndOn(disk)) >= 900_000);
+  const doubted = { kind: "found", identity: identity(100_000 + DOUBTED_EPOCHS) };
+  assert.deepEqual(new IdentityFile(disk).stored, doubted);
+  disk.files.delete("identity-1");
+  assert.deepEqual(new IdentityFile(disk).stored, doubted, "a boot was killed as it began anew");
 });
 
 test("a crash while one copy is rotten never brings the older state back", () => {

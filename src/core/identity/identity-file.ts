@@ -11,7 +11,7 @@
  * state before it, and with that the epochs that were handed out since. Files that nobody can read
  * are `damaged` and not `nothing`, though no boot believes either of them.
  *
- * Beside a copy that was harmed, the other may be an earlier one that a stray write has brought
+ * A copy without a whole one beside it may be an earlier one that a stray write has brought
  * back (seed 2005555 of `sim --elastic`): its lease is taken to have gone far beyond what it says.
  *
  * One write is under way at a time. What is asked for meanwhile is merged, the last one wins, and
@@ -73,15 +73,14 @@ export class IdentityFile {
   #load(): StoredIdentity {
     let found: IdentityCopy | undefined;
     let newer = 0;
-    let isHarmed = false;
+    let isAlone = false;
     const present = new Set(this.#disk.list().map(({ name }) => name));
     for (const [index, file] of IDENTITY_FILES.entries()) {
       const bytes = this.#disk.read(file, 0, IDENTITY_BYTES_MAX + 1);
       const copy = bytes === UNREADABLE ? undefined : decodeIdentity(bytes);
       if (typeof copy === "number") newer = Math.max(newer, copy);
-      else if (copy === undefined || copy.copy % 2 !== index) {
-        isHarmed ||= bytes === UNREADABLE || bytes.length > 0;
-      } else if (found === undefined || copy.copy > found.copy) found = copy;
+      else if (copy === undefined || copy.copy % 2 !== index) isAlone = true;
+      else if (found === undefined || copy.copy > found.copy) found = copy;
     }
     if (newer > 0) return { kind: "newer", version: newer };
     if (found === undefined) {
@@ -89,7 +88,7 @@ export class IdentityFile {
       return { kind: isThere ? "damaged" : "nothing" };
     }
     this.#copy = found.copy;
-    return { kind: "found", identity: isHarmed ? doubted(found.identity) : found.identity };
+    return { kind: "found", identity: isAlone ? doubted(found.identity) : found.identity };
   }
 
   #writeWaiting(): void {

@@ -214,6 +214,7 @@ export class ClusterLayout {
   onPeerLost(now: Instant, peer: NodeId): void {
     this.#absences.onLost(now, peer);
     this.#filler.onPeerLost(peer);
+    this.#leftovers.onPeerLost(peer);
     this.#register.onPeerLost(now, peer);
     this.#hearSelf(now);
   }
@@ -296,6 +297,7 @@ export class ClusterLayout {
       case "leftovers-told":
         return this.#onLeftovers(now, from, message);
       case "leftovers-taken":
+        this.#giver.forget(from, message.partition);
         return this.#leftovers.onTaken(now, from, message);
       default:
         return this.#register.receive(now, from, message);

@@ -49,6 +49,12 @@ interface Take {
   readonly done: () => void;
 }
 
+interface Offer {
+  readonly from: NodeId;
+  readonly epoch: number;
+  readonly done: () => void;
+}
+
 const NEVER = Number.POSITIVE_INFINITY;
 
 export class Filler {
@@ -58,6 +64,8 @@ export class Filler {
   readonly #filled: Set<number> = new Set();
   /** Rows of partitions that this node holds, and somebody else has found. */
   readonly #takes: Map<number, Take> = new Map();
+  /** Those that wait for their turn: one that has failed comes behind the others. */
+  readonly #offers: Map<number, Offer> = new Map();
   #waiting: readonly number[] = [];
   #beginAt: Instant = NEVER;
   /** No page is asked for before. */
@@ -96,8 +104,9 @@ export class Filler {
     }
     for (const { fill } of this.#takes.values()) {
       const isThere = fill.sources.all.every((source) => layout.node(source) !== undefined);
-      if (!isThere || layout.epochOf(fill.partition) !== fill.epoch)
+      if (!isThere || layout.epochOf(fill.partition) !== fill.epoch) {
         this.#takes.delete(fill.partition);
+      }
     }
     this.#filled.clear();
     const waiting: number[] = [];
@@ -114,10 +123,21 @@ export class Filler {
 
   /** Reads the rows that `from` has of a partition and does not hold any more. */
   take(now: Instant, from: NodeId, partition: number, done: () => void): void {
-    if (this.#takes.has(partition) || this.#takes.size >= this.#setup.config.fillsMax) return;
-    const fill = this.#fillFrom(now, partition, [from], { all: [from], instead: [] });
-    this.#takes.set(partition, { fill, done });
-    fill.advance(now);
+    if (!this.#takes.has(partition)) {
+      this.#offers.set(partition, { from, epoch: this.#layout.epochOf(partition), done });
+    }
+    this.#beginTakes(now);
+  }
+
+  #beginTakes(now: Instant): void {
+    for (const [partition, { from, epoch, done }] of this.#offers) {
+      if (this.#takes.size >= this.#setup.config.fillsMax) return;
+      this.#offers.delete(partition);
+      if (epoch !== this.#layout.epochOf(partition) || !this.#setup.isUp(from)) continue;
+      const fill = this.#fillFrom(now, partition, [from], { all: [from], instead: [] });
+      this.#takes.set(partition, { fill, done });
+      fill.advance(now);
+    }
   }
 
   /** It may have left for good. If not, it offers them again. */
@@ -271,10 +291,11 @@ export class Filler {
   }
 
   #finishTake(partition: number, take: Take): void {
-    this.#setup.own.putVital("taken", new Uint8Array(1), (_now, answer) => {
+    this.#setup.own.putVital("taken", new Uint8Array(1), (now, answer) => {
       if (this.#takes.get(partition) !== take) return;
       this.#takes.delete(partition);
       if (answer === "durable" && take.fill.without.length === 0) take.done();
+      this.#beginTakes(now);
     });
   }
 

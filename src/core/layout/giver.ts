@@ -66,6 +66,14 @@ export class Giver {
     }
   }
 
+  /** It has all of that partition, and asks for no page again. */
+  forget(peer: NodeId, partition: number): void {
+    const ofPeer = this.#scans.get(peer);
+    for (const scan of ofPeer?.values() ?? []) {
+      if (scan.partition === partition) ofPeer?.delete(scan.id);
+    }
+  }
+
   /** Nothing, when it has to be asked for from the first page on, or cannot be given at all. */
   answer(from: NodeId, ask: RowsAsk): RowsTold | undefined {
     const told = this.#page(from, ask);

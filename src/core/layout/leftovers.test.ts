@@ -74,7 +74,12 @@ test("leftovers: what may go goes a few rows at a time, however many partitions 
 test("leftovers: also what was given away stays until its owners have said that they have it", () => {
   const [before, after] = [layoutOf(1, "a"), layoutOf(3, "b")];
   const holders = (): unknown => ({ coOwners: ["b"] });
-  const moving = { partitionCount: PARTITIONS, isHolder: () => true, holders } as unknown as Layout;
+  const moving = {
+    partitionCount: PARTITIONS,
+    isHolder: () => true,
+    holders,
+    epochOf: () => 2,
+  } as unknown as Layout;
   const { leftovers, erased } = leftoversOf(before);
   leftovers.onLayout(0, before, moving);
   leftovers.onLayout(0, moving, after);

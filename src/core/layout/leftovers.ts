@@ -43,6 +43,8 @@ interface Leftover {
   state: "given" | "offered" | "held" | "erasing" | "erased";
   /** Owners that have answered the last offer. */
   readonly heldBy: Set<NodeId>;
+  /** All others are gone, or about to go: no change waits for them. */
+  isHeldByRest: boolean;
   erasedRows: number;
   next: ScanPosition | undefined;
 }
@@ -80,8 +82,8 @@ export class Leftovers {
   /** Partitions of which others may not have everything. */
   get owedCount(): number {
     let count = 0;
-    for (const { state } of this.#found.values()) {
-      if (state === "given" || state === "offered") count++;
+    for (const { state, isHeldByRest } of this.#found.values()) {
+      if (state === "given" || (state === "offered" && !isHeldByRest)) count++;
     }
     return count;
   }
@@ -97,7 +99,12 @@ export class Leftovers {
 
   onLayout(now: Instant, before: Layout, layout: Layout): void {
     const { self, hasGiven } = this.#setup;
+    const wasLeaving = this.#isLeaving;
     this.#layout = layout;
+    for (const [partition, leftover] of this.#found) {
+      if (layout.epochOf(partition) !== before.epochOf(partition)) doubt(leftover);
+      if (leftover.state === "held" && this.#isLeaving && !wasLeaving) leftover.state = "given";
+    }
     for (let partition = 0; partition < layout.partitionCount; partition++) {
       if (layout.isHolder(self, partition)) {
         this.#found.delete(partition);
@@ -121,7 +128,7 @@ export class Leftovers {
       const isOwed = leftover.state === "given" && this.#isLeaving;
       if (isOwed || (now >= goesAt && leftover.state !== "erasing")) {
         leftover.state = "offered";
-        leftover.heldBy.clear();
+        doubt(leftover);
         this.#askAt = Math.min(this.#askAt, now + TICK_MS);
         continue;
       }
@@ -140,14 +147,23 @@ export class Leftovers {
     this.#judge(now, partition, leftover);
   }
 
+  /** It may come back without its disk. */
+  onPeerLost(peer: NodeId): void {
+    for (const leftover of this.#found.values()) {
+      if (leftover.heldBy.delete(peer)) leftover.isHeldByRest = false;
+    }
+  }
+
   #judge(now: Instant, partition: number, leftover: Leftover): void {
     const owners = this.#layout.owners(partition);
     const lacking = owners.filter((owner) => !leftover.heldBy.has(owner));
     if (lacking.length === owners.length) return;
-    if (2 * lacking.length >= owners.length) {
-      if (!this.#isLeaving && !this.#isWanted(partition)) return;
-      if (!lacking.every((owner) => this.#setup.absences.isGone(now, owner))) return;
-    }
+    const next = this.#layout.nextOwners(partition);
+    leftover.isHeldByRest = lacking.every((owner) => {
+      return !next.includes(owner) || this.#setup.absences.isGone(now, owner);
+    });
+    const isHeldByMost = 2 * lacking.length < owners.length;
+    if (!isHeldByMost && !(leftover.isHeldByRest && this.#isWanted(partition))) return;
     leftover.state = "held";
     if (now >= this.#goesAt(partition, leftover)) leftover.state = "erasing";
     this.#at = Math.min(this.#at, now);
@@ -156,7 +172,14 @@ export class Leftovers {
   #add(now: Instant, partition: number, state: "given" | "offered"): void {
     if (!this.#hasRows(partition)) return;
     const heldBy = new Set<NodeId>();
-    this.#found.set(partition, { foundAt: now, state, heldBy, erasedRows: 0, next: undefined });
+    this.#found.set(partition, {
+      foundAt: now,
+      state,
+      heldBy,
+      isHeldByRest: false,
+      erasedRows: 0,
+      next: undefined,
+    });
     if (state === "offered") this.#askAt = Math.min(this.#askAt, now);
   }
 
@@ -235,4 +258,9 @@ export class Leftovers {
       effects.note({ kind: "leftovers-erased", partition, rows: leftover.erasedRows });
     });
   }
+}
+
+function doubt(leftover: Leftover): void {
+  leftover.heldBy.clear();
+  leftover.isHeldByRest = false;
 }
