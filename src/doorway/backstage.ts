@@ -7,7 +7,7 @@
  */
 import type { Pass } from "../access/gate.ts";
 import { Bucket, type StoreLine } from "../client/bucket.ts";
-import { bytes } from "../client/codec.ts";
+import { bytes, type Codec } from "../client/codec.ts";
 import { GrammeError } from "../client/gramme-error.ts";
 import { KeyQueue } from "../client/key-queue.ts";
 import { MemberRows, type OwnRows } from "../client/member-rows.ts";
@@ -30,6 +30,9 @@ export interface ServedNode extends OwnRows {
 
 /** A resolver is a function, and none can come over the wire. */
 export type WireMode = Exclude<BucketMode, "merge">;
+
+/** On their way into a socket: small ones are cut from the pool of Node.js. */
+const PASSING_BYTES: Codec<Uint8Array> = { ...bytes, decode: (stored) => Buffer.from(stored) };
 
 /** What is asked for is part of another kind of node. */
 export class OtherKindError extends Error {
@@ -80,7 +83,7 @@ export class Backstage {
    */
   bucket(name: string, mode: WireMode, pass: Pass): Bucket<Uint8Array> {
     const line = this.#line ?? this.#lacking("nothing is stored here");
-    return new Bucket(pass(line), name, bytes, { mode });
+    return new Bucket(pass(line), name, PASSING_BYTES, { mode });
   }
 
   /** The ways to the rows of other nodes. */

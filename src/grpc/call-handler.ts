@@ -30,6 +30,7 @@ import { withStatus } from "./failure-status.ts";
 import { tellHttp } from "./first-bytes.ts";
 import { KV } from "./generated/gramme/v1/kv_pb.ts";
 import type { GrpcLimits } from "./grpc-limits.ts";
+import { writeDelete, writeGet, writePut } from "./hot-answers.ts";
 import { HotCalls } from "./hot-calls.ts";
 import { KvService } from "./kv-service.ts";
 import { registerServices } from "./services.ts";
@@ -72,9 +73,9 @@ export class CallHandler {
     const kv = new KvService(backstage);
     this.#setup = setup;
     this.#hot = new HotCalls(setup)
-      .add(KV.method.get, kv.get)
-      .add(KV.method.put, kv.put)
-      .add(KV.method.delete, kv.delete);
+      .add(KV.method.get, kv.get, writeGet)
+      .add(KV.method.put, kv.put, writePut)
+      .add(KV.method.delete, kv.delete, writeDelete);
     const upTo = (readMaxBytes: number): Handle =>
       connectNodeAdapter({
         routes: (router) => registerServices(router, backstage, kv),

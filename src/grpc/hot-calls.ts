@@ -4,25 +4,23 @@
  * unusual about a call (compression, another protocol) is left to that.
  */
 import {
-  create,
   type DescMethodUnary,
   type DescMessage,
   fromBinary,
-  type MessageInitShape,
   type MessageShape,
-  toBinary,
 } from "@bufbuild/protobuf";
 import { Code, ConnectError } from "@connectrpc/connect";
 import { parseTimeout } from "@connectrpc/connect/protocol-grpc";
 import type { IncomingHttpHeaders, ServerHttp2Stream } from "node:http2";
 import type { Gate } from "../access/gate.ts";
+import type { ByteWriter } from "../core/base/bytes.ts";
 import { valuesFor } from "./admission.ts";
 import type { CallScope } from "./call-terms.ts";
 import { statusOf } from "./failure-status.ts";
 import type { GrpcLimits } from "./grpc-limits.ts";
 import { type HeldBytes, UnaryStream } from "./unary-stream.ts";
 
-type HotCall = (message: Uint8Array, scope: CallScope) => Promise<Uint8Array>;
+type HotCall = (unary: UnaryStream, headers: IncomingHttpHeaders) => Promise<void>;
 
 const CONTENT_TYPE = /^application\/grpc(\+proto)?$/;
 
@@ -45,13 +43,22 @@ export class HotCalls {
     this.#onBug = onBug;
   }
 
-  add<Input extends DescMessage, Output extends DescMessage>(
-    { parent, name, input, output }: DescMethodUnary<Input, Output>,
-    serve: (request: MessageShape<Input>, scope: CallScope) => Promise<MessageInitShape<Output>>,
+  add<Input extends DescMessage, Answer>(
+    { parent, name, input }: DescMethodUnary<Input>,
+    serve: (request: MessageShape<Input>, scope: CallScope) => Promise<Answer>,
+    write: (writer: ByteWriter, answer: Answer) => void,
   ): this {
-    this.#calls.set(`/${parent.typeName}/${name}`, async (message, scope) => {
-      const answer = await serve(read(input, message), scope);
-      return toBinary(output, create(output, answer));
+    this.#calls.set(`/${parent.typeName}/${name}`, async (unary, headers) => {
+      let answer: Answer;
+      try {
+        const values = valuesFor(this.#gate, headers);
+        const timeoutMs = deadlineIn(headers["grpc-timeout"]);
+        const request = read(input, await unary.message());
+        answer = await serve(request, { values, signal: unary.signal, timeoutMs });
+      } catch (error) {
+        return unary.refuse(statusOf(error, this.#onBug));
+      }
+      unary.answer(answer, write);
     });
     return this;
   }
@@ -62,20 +69,8 @@ export class HotCalls {
     const { "grpc-encoding": encoding = "identity", "content-type": type = "" } = headers;
     if (call === undefined || encoding !== "identity" || !CONTENT_TYPE.test(type)) return false;
     const unary = new UnaryStream(stream, this.#limits, this.#held);
-    void this.#run(call, unary, headers);
+    void call(unary, headers);
     return true;
-  }
-
-  async #run(call: HotCall, unary: UnaryStream, headers: IncomingHttpHeaders): Promise<void> {
-    let answer: Uint8Array;
-    try {
-      const values = valuesFor(this.#gate, headers);
-      const timeoutMs = deadlineIn(headers["grpc-timeout"]);
-      answer = await call(await unary.message(), { values, signal: unary.signal, timeoutMs });
-    } catch (error) {
-      return unary.refuse(statusOf(error, this.#onBug));
-    }
-    unary.answer(answer);
   }
 }
 

@@ -14,17 +14,15 @@ import type {
   BatchItem as ToldItem,
   BatchResultSchema,
   DeleteRequest,
-  DeleteResponseSchema,
   GetRequest,
-  GetResponseSchema,
   KV,
   PutRequest,
-  PutResponseSchema,
   ScanRequest,
   ScanResponseSchema,
   WatchRequest,
   WatchResponseSchema,
 } from "./generated/gramme/v1/kv_pb.ts";
+import type { DeleteAnswer, GetAnswer, PutAnswer } from "./hot-answers.ts";
 
 interface ToldEntry {
   readonly key: Uint8Array;
@@ -45,7 +43,7 @@ export class KvService {
   readonly get = async (
     { bucket, key, terms }: GetRequest,
     scope: CallScope,
-  ): Promise<MessageInitShape<typeof GetResponseSchema>> => {
+  ): Promise<GetAnswer> => {
     const from = bucketFor(this.#backstage, { bucket, terms }, scope);
     const { values, context, receipt } = await from.getSiblings(key, optionsIn(terms, scope));
     return { values: [...values], context: context.bytes, receipt };
@@ -54,7 +52,7 @@ export class KvService {
   readonly put = async (
     { bucket, key, value, context: seen, ifAbsent, ttlMs, terms }: PutRequest,
     scope: CallScope,
-  ): Promise<MessageInitShape<typeof PutResponseSchema>> => {
+  ): Promise<PutAnswer> => {
     const into = bucketFor(this.#backstage, { bucket, terms }, scope);
     const options = Object.assign(
       optionsIn(terms, scope),
@@ -69,7 +67,7 @@ export class KvService {
   readonly delete = async (
     { bucket, key, context, terms }: DeleteRequest,
     scope: CallScope,
-  ): Promise<MessageInitShape<typeof DeleteResponseSchema>> => {
+  ): Promise<DeleteAnswer> => {
     const from = bucketFor(this.#backstage, { bucket, terms }, scope);
     const options = { ...optionsIn(terms, scope), ...contextIn(context) };
     return { existed: await from.delete(key, options) };

@@ -6,6 +6,7 @@
 import { Code, ConnectError } from "@connectrpc/connect";
 import { setTrailerStatus } from "@connectrpc/connect/protocol-grpc";
 import { constants, type OutgoingHttpHeaders, type ServerHttp2Stream } from "node:http2";
+import { ByteWriter } from "../core/base/bytes.ts";
 import type { GrpcLimits } from "./grpc-limits.ts";
 
 /** Of all calls together, what was read and is not answered. */
@@ -14,6 +15,8 @@ export interface HeldBytes {
 }
 
 const HEAD_BYTES = 5;
+/** Where an answer is laid, unless it outgrows it. */
+const SCRATCH = new Uint8Array(64 * 1024);
 const HEADERS = { ":status": 200, "content-type": "application/grpc+proto" };
 /** All that Node.js would add to its copy is there already, which spares it another shape. */
 const WITH_TRAILERS = { waitForTrailers: true, endStream: false, sendDate: false };
@@ -71,16 +74,17 @@ export class UnaryStream {
     });
   }
 
-  answer(message: Uint8Array): void {
+  answer<Answer>(answer: Answer, write: (writer: ByteWriter, answer: Answer) => void): void {
     this.#end();
     if (this.#stream.closed) return;
-    const frame = Buffer.allocUnsafe(HEAD_BYTES + message.length);
-    frame[0] = 0;
-    frame.writeUInt32BE(message.length, 1);
-    frame.set(message, HEAD_BYTES);
+    const frame = new ByteWriter(SCRATCH);
+    frame.u8(0);
+    frame.u32(0);
+    write(frame, answer);
+    frame.patchU32(1, frame.length - HEAD_BYTES);
     this.#stream.respond(HEADERS, WITH_TRAILERS);
     this.#stream.on("wantTrailers", () => this.#stream.sendTrailers(TRAILERS));
-    this.#stream.end(frame);
+    this.#stream.end(Buffer.from(frame.bytes.subarray(0, frame.length)));
   }
 
   /** All of it in the headers. What is still on its way here is not wanted any more. */
