@@ -23,6 +23,7 @@ import { parentGone, toldToStop } from "./stop-signal.ts";
 interface StartFlags extends GrpcFlags {
   readonly name: string;
   readonly listen: string;
+  readonly open?: true;
   readonly advertise?: string;
   readonly seeds?: readonly string[];
   readonly dir?: string;
@@ -38,6 +39,7 @@ export function describeOverlayStart(command: Command): void {
         .env("GRAMME_OVERLAY_LISTEN")
         .default(OVERLAY_NODE_DEFAULT),
     )
+    .option("--open", "listen beyond this machine, for whoever can reach it")
     .option("--advertise <host:port>", "how others reach it, where that differs")
     .option(
       "--seeds <host:port,...>",
@@ -51,12 +53,20 @@ export function describeOverlayStart(command: Command): void {
   examples(command, [
     ["gramme overlay start", "the first node"],
     ["gramme overlay start --listen 127.0.0.1:7501 --seeds 127.0.0.1:7500", "another"],
-    ["gramme overlay start --listen 0.0.0.0:7500 --advertise db1:7500 --seeds db0:7500", ""],
+    ["gramme overlay start --open --listen 0.0.0.0:7500 --advertise db1:7500 --seeds db0:7500", ""],
   ]);
   command.action(async (flags: StartFlags) => {
     const { name, listen, advertise, seeds, dir, replicas, lifetime: recordLifetimeMs } = flags;
     const config = given<Partial<OverlayConfig>>({ ownersCount: replicas, recordLifetimeMs });
-    const settings = given<OverlaySettings>({ name, listen, advertise, seeds, dir, config });
+    const settings = given<OverlaySettings>({
+      name,
+      listen,
+      isOpen: flags.open,
+      advertise,
+      seeds,
+      dir,
+      config,
+    });
     await run(settings, listen, flags);
   });
 }

@@ -1,7 +1,7 @@
 /**
  * The settings of one process in an overlay, checked.
  *
- *     { listen: "0.0.0.0:7500", advertise: "db1:7500", seeds: ["db2:7500"], dir: "overlay" }
+ *     { listen: "0.0.0.0:7500", advertise: "db1:7500", seeds: ["db2:7500"], isOpen: true }
  *     { seeds: ["db2:7500"] }              it asks, and holds nothing for others
  *
  * As everywhere, what cannot be or would do nothing is refused by name.
@@ -12,12 +12,15 @@ import { REPLICAS_MAX } from "../core/ring/layout.ts";
 import { advertisedAddress, checkedAddress } from "../host/member-settings.ts";
 import { refuseUnknown, refuseUnlessInteger, SettingsError } from "../host/settings-error.ts";
 import { type Address, formatAddress } from "../socket/address.ts";
+import { isThisMachine } from "../socket/this-machine.ts";
 
 export interface OverlaySettings {
   /** Nodes of different overlays refuse each other. Without it, `open`. */
   readonly name?: string;
   /** Where to listen. Without it this process only asks, and nobody else will know it. */
   readonly listen?: string;
+  /** It may listen beyond this machine, though it asks nobody who he is. */
+  readonly isOpen?: boolean;
   /** How others reach it, where that differs. */
   readonly advertise?: string;
   /** Some nodes of the overlay, host:port; none for the first. */
@@ -46,6 +49,7 @@ const PROCESS_OVERLAY: OverlayConfig = { ...CLUSTER_OVERLAY, answerTimeoutMs: 2_
 const FIELDS: ReadonlySet<string> = new Set([
   "name",
   "listen",
+  "isOpen",
   "advertise",
   "seeds",
   "dir",
@@ -72,6 +76,10 @@ export function checkOverlay(given: OverlaySettings): CheckedOverlay {
     const places = { id: "", listen, ...(advertise !== undefined && { advertise }) };
     const address = advertisedAddress({ ...places, peers: [], seeds: [] });
     const door = { listen: checkedAddress("listen", listen), advertise: address };
+    if (given.isOpen !== true && !isThisMachine(door.listen.host)) {
+      const problem = "whoever reaches it could read and write all records of the overlay";
+      throw new SettingsError("listen", listen, problem, "say --open (isOpen) where that is meant");
+    }
     return { ...checked, door, dir };
   }
   if (checked.seeds.length === 0) {
