@@ -4,6 +4,6 @@ import { checkOverlay } from "./overlay-settings.ts";
 
 test("overlay settings: beyond this machine it listens only when that is meant", () => {
   const settings = { listen: "0.0.0.0:7500", advertise: "db1:7500" };
-  assert.throws(() => checkOverlay(settings), /listen.*--open/);
+  assert.throws(() => checkOverlay(settings), { field: "listen", hint: /--open/ });
   assert.ok(checkOverlay({ ...settings, isOpen: true }).door);
 });

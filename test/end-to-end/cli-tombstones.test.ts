@@ -65,6 +65,9 @@ test("tombstones: they stay while a member is away, and status says for whom", a
     const store = await connect(dev.addresses);
     const texts = store.bucket("texts", text);
     for (let n = 0; n < KEYS; n++) await texts.put(`k${n}`, `${n}`, { w: "all" });
+    // That of the key by which `gramme dev` has seen that it is ready.
+    await become(dev, (nodes) => nodes.some(({ tombstones }) => tombstones?.purged === 1));
+    const before = await nodesOf(dev);
     await dev.killNode("n2");
     for (let n = 0; n < KEYS; n++) await texts.delete(`k${n}`);
     await new Promise((later) => setTimeout(later, 3_000));
@@ -72,8 +75,11 @@ test("tombstones: they stay while a member is away, and status says for whom", a
     assert.ok(nodes.every(({ keys }) => keys === null || keys >= KEYS));
     const reports = nodes.flatMap(({ tombstones }) => tombstones ?? []);
     assert.equal(reports.length, 2);
-    for (const { waitsFor, isScanned, purged } of reports) {
-      assert.deepEqual([waitsFor, isScanned, purged], [["n2"], true, 0]);
+    for (const [index, { waitsFor, isScanned, purged }] of reports.entries()) {
+      assert.deepEqual(
+        [waitsFor, isScanned, purged],
+        [["n2"], true, before[index]!.tombstones!.purged],
+      );
     }
     assert.ok(reports.some(({ tombstones }) => tombstones > 0));
     const { stderr } = await dev.run(["status"]);
