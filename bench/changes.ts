@@ -45,7 +45,9 @@ const RACE_IN_FLIGHT = 64;
 const WARM_UP_SECONDS = 8;
 const RACES = 3;
 const SETTLE_SECONDS = 10;
-const BEFORE_SECONDS = 20;
+/** Long enough for every node to compact its log, as it does in the other stretches. */
+const BEFORE_SECONDS = 90;
+const BETWEEN_STARTS_SECONDS = 20;
 const STARTS_WITHIN_SECONDS = 5;
 const AFTER_SECONDS = 10;
 const CHANGE_WITHIN_MS = 600_000;
@@ -92,7 +94,10 @@ export async function benchChanges({ loadShare }: ChangesPlan): Promise<ChangesR
     await cluster.kill("n2");
     comers = await step("another is started", () => cluster.join(["n5"]));
     await step("a dead one is replaced", () => cluster.replace("n2", comers[0]!));
-    await step("all are started anew", () => cluster.restartAll());
+    await step("all are started anew, 20 s apart", () =>
+      cluster.restartAll(BETWEEN_STARTS_SECONDS),
+    );
+    await step("all are started anew", () => cluster.restartAll(0));
     await step("after", () => sleep(AFTER_SECONDS * 1_000));
     const loadAverage = loadavg()[0]!;
     return {
@@ -170,11 +175,12 @@ class Cluster {
     await this.#processes.get(id)!.kill();
   }
 
-  /** One after the other, as soon as the one before is ready. */
-  async restartAll(): Promise<void> {
+  /** One after the other, so long after the one before is ready. */
+  async restartAll(pauseSeconds: number): Promise<void> {
     for (const node of this.#processes.values()) {
       await node.stop();
       await node.start();
+      await sleep(pauseSeconds * 1_000);
     }
   }
 
