@@ -93,8 +93,9 @@ export class LogEngine implements Engine {
   #scrub: Scrub | undefined = undefined;
   /** Tokens of writes there was no room for. */
   #refused: number[] = [];
-  /** What the compaction under way appends, at most. */
-  #movingBytes = 0;
+  #compacted: Segment | undefined = undefined;
+  /** Something was refused: even little room is worth making. */
+  #isShort = false;
   #pause = 0;
   #nextPause = PAUSE_ROUNDS_MIN;
   #isRefillDue = true;
@@ -153,6 +154,7 @@ export class LogEngine implements Engine {
   write(writes: readonly RowWrite[], token: number): void {
     if (this.#isClosed) return;
     if (!(this.isFull ? this.#fitsIntoReserve(writes) : this.#isCovered(lengthOf(writes)))) {
+      this.#isShort = !this.isFull;
       this.#refused.push(token);
       return;
     }
@@ -288,7 +290,8 @@ export class LogEngine implements Engine {
 
   /** What was taken on cannot be refused any more: a disk that has no room for it ends the log. */
   #isCovered(bytes: number): boolean {
-    return this.#reserve.covers(this.#writer.waitingBytes + this.#movingBytes + bytes);
+    const unmoved = this.#compacted === undefined ? 0 : movedBytes(this.#compacted, this.#segments);
+    return this.#reserve.covers(this.#writer.waitingBytes + unmoved + bytes);
   }
 
   /**
@@ -317,7 +320,10 @@ export class LogEngine implements Engine {
     this.#nextPause = PAUSE_ROUNDS_MIN;
     const unhinted = this.#nextUnhinted();
     const isTurn = this.#isTurnOfCompaction || unhinted === undefined;
-    const victim = isTurn ? worthCompacting(this.#segments, undefined) : undefined;
+    const victim = isTurn
+      ? worthCompacting(this.#segments, this.#isShort ? Infinity : undefined)
+      : undefined;
+    if (victim !== undefined) this.#isShort = false;
     this.#isTurnOfCompaction = victim === undefined;
     if (victim !== undefined && this.#isCovered(movedBytes(victim, this.#segments))) {
       return this.#compact(victim);
@@ -372,7 +378,7 @@ export class LogEngine implements Engine {
   }
 
   *#compact(segment: Segment): Job {
-    this.#movingBytes = movedBytes(segment, this.#segments);
+    this.#compacted = segment;
     const answer = yield* compactionJob(segment, {
       disk: this.#disk,
       segments: this.#segments,
@@ -381,7 +387,7 @@ export class LogEngine implements Engine {
       manifest: this.#manifest,
       reserve: this.#reserve,
     });
-    this.#movingBytes = 0;
+    this.#compacted = undefined;
     this.#counts[answer === "done" ? "compactions" : "compactionsFailed"]++;
     return answer;
   }
