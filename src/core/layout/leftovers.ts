@@ -43,7 +43,8 @@ interface Leftover {
   state: "given" | "offered" | "held" | "erasing" | "erased";
   /** Owners that have answered the last offer. */
   readonly heldBy: Set<NodeId>;
-  /** All others are gone, or about to go: no change waits for them. */
+  answeredAt: Instant;
+  /** All others are gone, or about to go and silent for as long: no change waits for them. */
   isHeldByRest: boolean;
   erasedRows: number;
   next: ScanPosition | undefined;
@@ -143,6 +144,7 @@ export class Leftovers {
   onTaken(now: Instant, from: NodeId, { partition, epoch }: LeftoversTaken): void {
     const leftover = this.#found.get(partition);
     if (leftover?.state !== "offered" || epoch !== this.#layout.epochOf(partition)) return;
+    if (!leftover.heldBy.has(from)) leftover.answeredAt = now;
     leftover.heldBy.add(from);
     this.#judge(now, partition, leftover);
   }
@@ -159,8 +161,9 @@ export class Leftovers {
     const lacking = owners.filter((owner) => !leftover.heldBy.has(owner));
     if (lacking.length === owners.length) return;
     const next = this.#layout.nextOwners(partition);
+    const isLate = now >= leftover.answeredAt + this.#setup.config.awayMs;
     leftover.isHeldByRest = lacking.every((owner) => {
-      return !next.includes(owner) || this.#setup.absences.isGone(now, owner);
+      return (isLate && !next.includes(owner)) || this.#setup.absences.isGone(now, owner);
     });
     const isHeldByMost = 2 * lacking.length < owners.length;
     if (!isHeldByMost && !(leftover.isHeldByRest && this.#isWanted(partition))) return;
@@ -176,6 +179,7 @@ export class Leftovers {
       foundAt: now,
       state,
       heldBy,
+      answeredAt: now,
       isHeldByRest: false,
       erasedRows: 0,
       next: undefined,
