@@ -372,6 +372,7 @@ export class Node {
   #makeLayouts(setup: NodeSetup): ClusterLayout {
     return new ClusterLayout({
       self: setup.id,
+      actor: setup.actor,
       layout: setup.layout,
       config: setup.changes,
       random: setup.random.fork("layout"),

@@ -20,10 +20,7 @@ const NONE = new Layout({
 });
 
 export function changedLayout(rows: Engine): Layout | undefined {
-  const own = new OwnRows({
-    get: (partition, key) => rows.get(partition, key),
-    persist: () => {},
-  });
+  const own = new OwnRows({ get: rows.get.bind(rows), persist: () => {} }, { high: 0, low: 0 });
   const { current } = new KeptLayout(NONE, own, () => {});
   return current === NONE ? undefined : current;
 }

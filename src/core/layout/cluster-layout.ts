@@ -8,6 +8,7 @@
  *                    progress of others ───────└─▶ Steward      judges when the next step is due
  */
 import type { Random } from "../base/random.ts";
+import type { ActorId } from "../causality/actor.ts";
 import type { Effects, Instant } from "../effects.ts";
 import type { FenceAsk, LayoutMessage, LeftoversTold, RowsAsk } from "../layout-messages.ts";
 import type { ProgressTold } from "../layout-messages.ts";
@@ -34,6 +35,7 @@ import { Tellings } from "./tellings.ts";
 
 export interface ClusterLayoutSetup {
   readonly self: NodeId;
+  readonly actor: ActorId;
   /** What the settings say. */
   readonly layout: Layout;
   readonly config: LayoutConfig;
@@ -98,7 +100,7 @@ export class ClusterLayout {
     this.#tellings = new Tellings(config.repeatMs);
     const isUp = (node: NodeId): boolean => node === self || setup.isUp(node);
     this.#setup = setup;
-    this.#own = new OwnRows(rows);
+    this.#own = new OwnRows(rows, setup.actor);
     const absences = (this.#absences = new Absences(config.awayMs, isUp));
     this.#kept = new KeptLayout(setup.layout, this.#own, (now, before) => {
       this.#onAdopted(now, before);

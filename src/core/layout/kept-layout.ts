@@ -13,6 +13,7 @@ import { readLayout, writeLayout } from "../wire/layout-codec.ts";
 import type { OwnRows } from "./own-rows.ts";
 
 const ROW = "layout";
+const WITNESS_ROW = "witness";
 const ROW_VERSION = 1;
 const ROW_BYTES = 4_096;
 const ASK_EVERY_MS = 50;
@@ -31,7 +32,8 @@ export class KeptLayout {
     const reader = new ByteReader(row ?? EMPTY_BYTES);
     const firstElection = reader.varint();
     const stored = reader.failed ? undefined : layoutFromRow(reader);
-    this.#firstElection = stored === undefined ? undefined : firstElection;
+    const isOwn = stored !== undefined && rows.getSigned(WITNESS_ROW) !== undefined;
+    this.#firstElection = isOwn ? firstElection : undefined;
     this.#rows = rows;
     this.#onAdopted = onAdopted;
     this.#current = stored !== undefined && stored.epoch > given.epoch ? stored : given;
@@ -47,7 +49,7 @@ export class KeptLayout {
   }
 
   /**
-   * In which epoch the voters were elected that this disk first heard of. Of elections before, and
+   * In which epoch the voters were elected that this actor first heard of. Of elections before, and
    * of that one, it may have forgotten what it said.
    */
   get firstElection(): number {
@@ -79,6 +81,9 @@ export class KeptLayout {
       this.#askedAt = Number.NEGATIVE_INFINITY;
       // Without room for it the node stays behind, asks again, and serves nobody who is ahead.
       if (answer !== "durable" || layout.epoch <= this.#current.epoch) return;
+      if (this.#rows.getSigned(WITNESS_ROW) === undefined) {
+        this.#rows.putSigned(WITNESS_ROW, EMPTY_BYTES, () => {});
+      }
       const before = this.#current;
       this.#current = layout;
       this.#onAdopted(now, before);

@@ -25,7 +25,11 @@ test("layout register: what a full disk did not take is not said when it is aske
   assert.ok(layout instanceof Layout);
   const tokens: number[] = [];
   const vote = encodeVote({ promise: NO_BALLOT, accepted: NO_BALLOT, value: new Uint8Array(0) });
-  const own = new OwnRows({ get: () => vote, persist: (_, token) => void tokens.push(token) });
+  const signed = Uint8Array.of(0, 0, 0, 0, 0, 0, 0, 1, ...vote);
+  const own = new OwnRows(
+    { get: () => signed, persist: (_, token) => void tokens.push(token) },
+    { high: 0, low: 1 },
+  );
   const said: RegisterMessage[] = [];
   const register = new LayoutRegister({
     self: SELF,

@@ -5,8 +5,8 @@
  *     what follows layout 7 ──▶ register: is 7 still the last? ──majority──▶ layout 8
  *                                                         └─ no: the later one is what is told
  *
- * A voter without a vote on its disk may have lost one. It asks the others first: where nobody has
- * ever voted it is new, like them. Otherwise it votes from the first election that its disk has
+ * A voter without a vote of its own actor may have lost one. It asks the others first: where nobody
+ * has ever voted it is new, like them. Otherwise it votes from the first election that its disk has
  * seen, once it has what the others hold; `isVoting` tells the steward that one is needed.
  *
  * When most voters have lost theirs there is no majority left to elect anybody. Then they wait
@@ -88,7 +88,7 @@ export class LayoutRegister {
     this.#setup = setup;
     this.#proposer = new Proposer(setup.random.integer(PROPOSERS), 0);
     this.#lastId = setup.random.integer(ID_MAX);
-    const row = setup.own.get(ROW);
+    const row = setup.own.getSigned(ROW);
     const vote = row === undefined ? undefined : decodeVote(row);
     if (vote !== undefined) this.#held = { vote, floor: NO_BALLOT };
     this.#acceptor.isVoting = vote !== undefined;
@@ -231,7 +231,7 @@ export class LayoutRegister {
     const { vote } = this.#held;
     if (vote === undefined) return;
     this.#storing++;
-    this.#setup.own.putVital(ROW, encodeVote(vote), (now, answer) => {
+    this.#setup.own.putSigned(ROW, encodeVote(vote), (now, answer) => {
       this.#storing--;
       this.#isUnstored = answer !== "durable";
       if (answer === "durable") done(now);

@@ -3,10 +3,14 @@
  * of the ring, of the hints, and that of the era.
  *
  *     layout        the one that it goes by
+ *     vote          what it has said as a voter, signed with its actor
+ *     witness       nothing but its actor: it is this one that has stored the layout
  *     filled-12     the epoch at which it had all rows of partition 12
  *     erasing-12    rows of partition 12 that it must not take for its own any more
  */
+import { ByteReader, ByteWriter, EMPTY_BYTES } from "../base/bytes.ts";
 import { Numbered } from "../base/numbered.ts";
+import { type ActorId, sameIdentity } from "../causality/actor.ts";
 import type { Instant } from "../effects.ts";
 import type { Key } from "../ring/key.ts";
 import { PARTITION_COUNT_MAX } from "../ring/slot.ts";
@@ -36,16 +40,37 @@ type Done = (now: Instant, answer: DiskAnswer) => void;
 
 export class OwnRows {
   readonly #store: Pick<RowStore, "get" | "persist">;
+  readonly #actor: ActorId;
   readonly #waiting: Numbered<Done> = new Numbered(LAYOUT_TOKENS_MIN);
 
-  constructor(store: Pick<RowStore, "get" | "persist">) {
+  constructor(store: Pick<RowStore, "get" | "persist">, actor: ActorId) {
     this.#store = store;
+    this.#actor = actor;
   }
 
   /** One that cannot be read is learned from the others, as one that was never there. */
   get(name: string): Uint8Array | undefined {
     const row = this.#store.get(LAYOUT_PARTITION, name as Key);
     return row === DAMAGED ? undefined : row;
+  }
+
+  /**
+   * Nothing when another actor has signed it: the disk was put back or copied, and what was said
+   * after it is not known.
+   */
+  getSigned(name: string): Uint8Array | undefined {
+    const reader = new ByteReader(this.get(name) ?? EMPTY_BYTES);
+    const isOwn = sameIdentity({ high: reader.i32(), low: reader.i32() }, this.#actor);
+    return isOwn && !reader.failed ? reader.raw(reader.remaining) : undefined;
+  }
+
+  /** As `putVital`. */
+  putSigned(name: string, row: Uint8Array, done: Done): void {
+    const writer = new ByteWriter();
+    writer.u32(this.#actor.high);
+    writer.u32(this.#actor.low);
+    writer.raw(row);
+    this.putVital(name, writer.finish(), done);
   }
 
   /** What was written before is durable too when this is. */
