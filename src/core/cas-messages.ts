@@ -5,6 +5,7 @@
  *     an owner                              the others
  *        │── enrol (who it is) ───────────────▶│  write it down: once known, a node is not another
  *        │◀──────────────────────── enrolled ──│  one under its name, unless it says that it was
+ *        │◀─────────────────────── enrol-ask ──│  of one that has lost what it wrote down
  *
  *     new owner                             old owners
  *        │── registers-ask (page 0) ──────────▶│  once they go by the epoch of the question
@@ -78,6 +79,7 @@ export type CasMessage =
   | RegisterMessage
   | Enrol
   | Enrolled
+  | { readonly kind: "enrol-ask" }
   | RegistersAsk
   | RegistersTold
   | WantedAsk

@@ -211,7 +211,7 @@ export class Registers {
   }
 
   onPeerLinked(peer: NodeId): void {
-    this.#roll.onPeerLinked(peer);
+    this.#roll.introduceTo(peer);
   }
 
   onPeerLost(now: Instant, peer: NodeId): void {
@@ -330,6 +330,8 @@ export class Registers {
       case "enrol":
         this.#roll.onEnrol(now, from, message);
         return this.#mender.tend(now);
+      case "enrol-ask":
+        return this.#roll.introduceTo(from);
       case "enrolled":
         this.#roll.onEnrolled(from, message);
         return this.#mender.tend(now);

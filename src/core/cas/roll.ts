@@ -72,7 +72,7 @@ export class Roll {
   }
 
   /** It may have another disk than before, and not know that there ever were registers. */
-  onPeerLinked(peer: NodeId): void {
+  introduceTo(peer: NodeId): void {
     const { send, standing } = this.#setup;
     const { words, since } = standing;
     if (words !== undefined) send(peer, { kind: "enrol", ...words, since });
@@ -126,10 +126,17 @@ export class Roll {
     return !this.#isLost && members().every((peer) => peer === self || this.#isToldTo(peer));
   }
 
-  /** Whether this node would notice that one of these comes with another disk. */
+  /**
+   * Whether this node would notice that one of these comes with another disk. Those of whom it
+   * would not are asked: they may believe that they have said who they are.
+   */
   knows(peers: readonly NodeId[]): boolean {
-    const { self, rows } = this.#setup;
-    return peers.every((peer) => peer === self || wordsIn(rows.entry(knownAs(peer))) !== undefined);
+    const { self, rows, isUp, send } = this.#setup;
+    const strangers = peers.filter((peer) => {
+      return peer !== self && wordsIn(rows.entry(knownAs(peer))) === undefined;
+    });
+    for (const peer of strangers) if (isUp(peer)) send(peer, { kind: "enrol-ask" });
+    return strangers.length === 0;
   }
 
   ask(now: Instant): void {

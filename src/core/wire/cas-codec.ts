@@ -10,6 +10,7 @@
  *                      a floor
  *     wanted-ask       │ 20 │ request u64 │ id u64 │
  *     wanted           │ 21 │ id u64 │ wanted u8 │
+ *     enrol-ask        │ 22 │
  */
 import { unreachable } from "../base/assert.ts";
 import { NO_BALLOT, readBallot, writeBallot } from "../ballot.ts";
@@ -25,6 +26,7 @@ const ASK = 18;
 const TOLD = 19;
 const WANTED_ASK = 20;
 const WANTED = 21;
+const ENROL_ASK = 22;
 const LAST = 1;
 const USED = 2;
 const WHOLE = 4;
@@ -49,6 +51,8 @@ export function writeCas(writer: ByteWriter, message: CasMessage): void {
       if (message.kind === "enrolled") writer.u8(message.isKnown ? 1 : 0);
       else if (message.since > 0) writer.varint(message.since);
       return;
+    case "enrol-ask":
+      return writer.u8(ENROL_ASK);
     case "registers-ask":
       writer.u8(ASK);
       writer.varint(message.id);
@@ -89,6 +93,8 @@ function readBody(reader: ByteReader, kind: number): CasMessage | undefined {
       const [high, low, known] = [reader.u32(), reader.u32(), reader.u8()];
       return known > 1 ? undefined : { kind: "enrolled", high, low, isKnown: known === 1 };
     }
+    case ENROL_ASK:
+      return { kind: "enrol-ask" };
     case ASK: {
       const [id, partition] = [reader.varint(), reader.varint()];
       return {

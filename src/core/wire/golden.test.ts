@@ -288,6 +288,7 @@ const MESSAGES: readonly (readonly [name: string, message: Message])[] = [
     }),
   ],
   ["cas-talk-enrol", messages.casTalk({ kind: "enrol", high: 0x8123_4567, low: 1, since: 0 })],
+  ["cas-talk-enrol-ask", messages.casTalk({ kind: "enrol-ask" })],
   [
     "cas-talk-enrolled",
     messages.casTalk({ kind: "enrolled", high: 0x8123_4567, low: 1, isKnown: true }),
