@@ -172,7 +172,6 @@ export class Mender implements Timed {
     const { layout, roll, rows, self, standing, sweep } = this.#setup;
     const epoch = layout().epochOf(partition);
     if (layout().epoch < standing.since || this.#learning.get(partition) === epoch) return;
-    this.#learning.set(partition, epoch);
     const learned = (): void =>
       standing.learn(partition, (at) => {
         this.#remains.forget(partition);
@@ -180,6 +179,7 @@ export class Mender implements Timed {
       });
     // What it does not hold any more it begins without, should it ever hold it again.
     if (!layout().isHolder(self, partition)) return learned();
+    this.#learning.set(partition, epoch);
     const { voters } = this.#setup.electorateOf(partition);
     const own = voters.filter((set) => set.includes(self));
     // Also what it has itself: an older copy of its disk may know what was forgotten since.
