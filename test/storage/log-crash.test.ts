@@ -99,3 +99,24 @@ test("log engine: killed at any two steps of beginning segments, it neither lose
     }
   }
 });
+
+test("log engine: killed between two manifests, then without power, it still has one", () => {
+  for (let round = 0; round < 600; round++) {
+    const story = new LogStory(`manifests ${round}`, "always", { ...TINY_SIZES, segmentBytes: 50 });
+    for (const end of ["close", "kill", "crash"] as const) {
+      assert.equal(story.open(), undefined);
+      story.checkRecovered();
+      for (const steps of [Infinity, story.random.integer(14)].slice(end === "close" ? 0 : 1)) {
+        story.write([[0, end, new Uint8Array(60)]]);
+        story.engine.flush();
+        story.settle(steps);
+      }
+      if (end !== "close") story.engine.close(() => {});
+      story.settle(story.random.integer(8));
+      story[end]();
+    }
+    assert.equal(story.open(), undefined);
+    assert.equal(story.engine.findings.lostPlaces, 0, `round ${round}`);
+    story.checkRecovered();
+  }
+});

@@ -336,7 +336,8 @@ class LogRecovery {
 
   /**
    * The manifest that says so is durable first: a killed process may have left one that only the
-   * system has, and after a crash the one before it would miss what was removed.
+   * system has, and after a crash the one before it would miss what was removed. Also where nothing
+   * is: the next one is written over the older, which may be the only one that the disk has.
    */
   *#removeLeftOver(): DiskTask<Problem> {
     const files = [...this.#files.keys()].filter((file) => {
@@ -344,7 +345,7 @@ class LogRecovery {
       return number !== undefined && !this.#segments.has(number);
     });
     const manifests = MANIFEST_FILES.filter((file) => this.#files.has(file));
-    for (const manifest of files.length > 0 ? manifests : []) {
+    for (const manifest of manifests) {
       const problem = problemOf(yield (done) => this.#disk.sync(manifest, done));
       if (problem !== undefined) return problem;
     }
