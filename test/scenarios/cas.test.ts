@@ -80,7 +80,7 @@ test("cas: a register whose row is damaged is learned from the others", () => {
   assert.ok(sim.runUntil(() => !sim.node("n2").isDamaged(key!), { within: 10_000 }));
 });
 
-test("cas: a change that comes long after it was done elsewhere is not done again", () => {
+test("cas: a change that comes long after it was given up is not done", () => {
   const { sim, client } = started();
   done(sim, client.put("lock", "0", CAS));
   const [home, second] = sim.owners(sim.keys[0]!) as [NodeId, NodeId];
@@ -89,7 +89,7 @@ test("cas: a change that comes long after it was done elsewhere is not done agai
   const options = { ...CAS, node: second, retries: 5 };
   const change = client.put("lock", "late", options);
   sim.runUntil(() => change.isDone, { within: 20_000 });
-  assert.equal(change.entry.status, "ok");
+  assert.equal(change.entry.code, "OUTCOME_UNKNOWN");
   const isAsk = ({ kind }: Message): boolean => kind === "ask";
   assert.ok(sim.network.held(second, home).some(isAsk));
   for (let i = 1; i <= 12; i++) done(sim, client.put("lock", `${i}`, { ...CAS, node: home }));
@@ -141,7 +141,7 @@ test("cas: who is given a partition once more brings back nothing that it alone 
   assert.deepEqual(done(sim, client.get("k63", CAS)).entry.returned, ["b"]);
 });
 
-test("cas: a put that was refused is not done later by the node that tried it first", () => {
+test("cas: a put that its first node may still do is not called refused", () => {
   const { sim, client } = started();
   done(sim, client.put("lock", "x", CAS));
   done(sim, client.delete("lock", CAS));
@@ -151,7 +151,7 @@ test("cas: a put that was refused is not done later by the node that tried it fi
   sim.runFor(1_000);
   // The second owner has sent the value to be accepted, and is cut off with it.
   sim.network.hold(second, third);
-  const refused = client.put("lock", "a", { ...create, node: third, retries: 9, timeoutMs: 4_500 });
+  const first = client.put("lock", "a", { ...create, node: third, retries: 9, timeoutMs: 4_500 });
   for (let answers = 1; answers < 9; answers++) {
     sim.runUntil(() => sim.network.held(second, third).length > 0, { within: 100 });
     if (sim.network.held(second, third).some(isAccept)) break;
@@ -167,11 +167,11 @@ test("cas: a put that was refused is not done later by the node that tried it fi
   assert.equal(done(sim, client.put("lock", "b", { ...create, node: home })).entry.status, "ok");
   sim.node(third).crash();
   sim.node(third).restart();
-  assert.equal(done(sim, refused).entry.code, "CONFLICT");
+  assert.equal(done(sim, first).entry.code, "OUTCOME_UNKNOWN");
   assert.equal(done(sim, client.delete("lock", { ...CAS, node: home })).entry.status, "ok");
   cut.heal();
   sim.runFor(5_000);
-  assert.deepEqual(done(sim, client.get("lock", CAS)).entry.returned, []);
+  assert.deepEqual(done(sim, client.get("lock", CAS)).entry.returned, ["a"]);
 });
 
 function isAccept(message: Message): boolean {

@@ -18,8 +18,6 @@ export interface DoorFailed extends Failed {
   readonly heldBack?: HeldBack;
   /** The node that was asked is gone: this says nothing of how busy the others are. */
   readonly isOfLoss?: true;
-  /** Of a write: unless its node is gone, it may not even have read it yet. */
-  readonly isUnanswered?: true;
 }
 
 export type DoorOutcome = Exclude<Outcome, Failed> | DoorFailed;
@@ -31,7 +29,7 @@ export function unavailable(detail: string, retryAfterMs = 0): DoorFailed {
 /** Nothing came back of what had left: a read is lost, a write may have been done. */
 export function unanswered(isRead: boolean, detail: string): DoorFailed {
   if (isRead) return unavailable(detail);
-  return { ...failed("OUTCOME_UNKNOWN", detail), isUnanswered: true };
+  return failed("OUTCOME_UNKNOWN", detail);
 }
 
 /** So it ended because the node that was asked is gone. */

@@ -153,6 +153,7 @@ test("what a sleeping node may yet do to a register is not asked of another, but
     return retriesOf({ ...PUT, mode: "cas", context }, 1).waitMsAfter(failure, 0, 0) !== undefined;
   };
   assert.deepEqual([isRepeated(undefined), isRepeated(0), isRepeated(5)], [false, false, true]);
-  assert.ok(isRepeated(undefined, ofLoss(silence)));
-  assert.ok(isRepeated(undefined, UNKNOWN));
+  assert.ok(!isRepeated(undefined, ofLoss(silence)), "it may have been sent on");
+  assert.ok(!isRepeated(undefined, UNKNOWN), "who has sent it on does not know how far it is");
+  assert.ok(isRepeated(undefined, { ...UNKNOWN, context: sinceBytes(7) }));
 });

@@ -108,12 +108,14 @@ export class Retries {
 }
 
 /**
- * The first try of a change of a register may lie unread at a node that sleeps. Were another one
- * done and forgotten before that wakes, it would be done twice. Not so one that names a version: no
- * version comes back.
+ * Unless its owner has said how far it came, the first try of a change of a register may still wait
+ * somewhere: unread at a node that sleeps, or at the owner that a node now gone has sent it on to.
+ * Were another one done and forgotten meanwhile, it would be done twice. Not so one that names a
+ * version: no version comes back.
  */
-function mayBeginLater(failure: DoorFailed, { mode, context }: ClientRequest): boolean {
-  if (mode !== "cas" || !failure.isUnanswered || failure.isOfLoss) return false;
+function mayBeginLater(failure: DoorFailed, { operation, mode, context }: ClientRequest): boolean {
+  if (mode !== "cas" || operation === "get") return false;
+  if (failure.code !== "OUTCOME_UNKNOWN" || failure.context.length > 0) return false;
   const terms = termsIn(context);
   return terms?.since === 0 && (terms.expected?.change ?? 0) === 0;
 }
