@@ -88,7 +88,7 @@ export class Giver {
     const ofPeer = this.#scansOf(from);
     // A first page that was lost or late is told again as it was: whoever has it asks for the next.
     const scan = ofPeer.get(id) ?? (page === 0 ? this.#begin(id, partition, epoch) : undefined);
-    if (scan === undefined || scan.epoch !== epoch) return undefined;
+    if (scan?.epoch !== epoch || scan.partition !== partition) return undefined;
     ofPeer.delete(id);
     ofPeer.set(id, scan);
     for (const oldest of ofPeer.keys()) {
