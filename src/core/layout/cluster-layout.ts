@@ -301,6 +301,10 @@ export class ClusterLayout {
       case "leftovers-taken":
         this.#giver.forget(from, message.partition);
         return this.#leftovers.onTaken(now, from, message);
+      case "vote-refused":
+        // Who leads reminds the others of a layout that they have missed, and nobody reminds it.
+        if (message.epoch > this.current.epoch) this.onPeer(now, from, message.epoch);
+        return this.#register.receive(now, from, message);
       default:
         return this.#register.receive(now, from, message);
     }
