@@ -24,7 +24,7 @@ export class EarlyRead extends Operation {
   }
 
   expire(now: Instant): void {
-    this.#fail(now, "a later layout is known of, and was not told in time");
+    this.#fail(now, "this node may not own the key any more, and no other has told it in time");
   }
 
   override abandon(now: Instant): void {

@@ -21,6 +21,7 @@ import type { DiskAnswer } from "../storage/engine.ts";
 import { Absences } from "./absences.ts";
 import { Filler, type FillReport } from "./filler.ts";
 import { Giver } from "./giver.ts";
+import { Hearsay } from "./hearsay.ts";
 import { KeptLayout } from "./kept-layout.ts";
 import { type LayoutConfig, OUTLINES_WEIGHT } from "./layout-config.ts";
 import { Leftovers } from "./leftovers.ts";
@@ -70,8 +71,6 @@ export interface ChangeReport {
 
 const ID_START_MAX: number = 2 ** 48;
 const AGREE_MS = 5_000;
-/** Whoever has heard nobody for so long after its start is taken to be alone. */
-const HEAR_WITHIN_MS = 500;
 /** Questions of others that wait; those that do not fit come again. */
 const FENCES_MAX = 1_024;
 
@@ -80,6 +79,7 @@ export class ClusterLayout {
   readonly #own: OwnRows;
   readonly #absences: Absences;
   readonly #kept: KeptLayout;
+  readonly #hearsay: Hearsay;
   readonly #giver: Giver;
   readonly #pages: PageQueue;
   readonly #filler: Filler;
@@ -88,8 +88,6 @@ export class ClusterLayout {
   readonly #steward: Steward;
   readonly #tellings: Tellings;
   #adoptedAt: Instant = Number.NEGATIVE_INFINITY;
-  #startedAt: Instant = Number.NEGATIVE_INFINITY;
-  #latestHeard = 0;
   /** Asked by who knows a later layout: answered as soon as that has been learned. */
   #earlyFences: { readonly from: NodeId; readonly ask: FenceAsk }[] = [];
   /** What this node says to itself: heard when the present input is done. */
@@ -108,6 +106,7 @@ export class ClusterLayout {
     const layout = (): Layout => this.current;
     const send = (to: NodeId, message: LayoutMessage): void => this.#send(to, message);
     const shared = { self, config, rows, own: this.#own, effects, send, isUp };
+    this.#hearsay = new Hearsay(self, this.#own, layout);
     this.#giver = new Giver(rows, config.pageBytes, layout, setup.era);
     const { isOver, share, carry } = setup;
     this.#pages = new PageQueue({
@@ -132,6 +131,7 @@ export class ClusterLayout {
       layout,
       firstElection: () => this.#kept.firstElection,
       isUp,
+      onFound: (agreed) => this.#onAgreed(agreed),
       onLost: (now) => this.#tellings.soon(now),
       send,
     });
@@ -153,12 +153,11 @@ export class ClusterLayout {
 
   /** Others may go by a later layout: one was heard of, or nobody has been heard yet. */
   mayBeBehind(now: Instant): boolean {
-    if (this.#latestHeard > 0) return this.#latestHeard > this.current.epoch;
-    return this.current.nodes.length > 1 && now < this.#startedAt + HEAR_WITHIN_MS;
+    return this.#hearsay.mayBeBehind(now);
   }
 
   start(now: Instant): void {
-    this.#startedAt = now;
+    this.#hearsay.start(now);
     this.#register.start(now);
     this.#leftovers.start(now);
     this.#filler.onLayout(now, this.current);
@@ -184,7 +183,7 @@ export class ClusterLayout {
    * knows of a later layout learns that first: what follows an old one is no new epoch for others.
    */
   fence(now: Instant, done: (now: Instant, layout?: Layout) => void): void {
-    if (this.#latestHeard > this.current.epoch) return done(now);
+    if (this.#hearsay.isBehind) return done(now);
     this.change(now, withFence(this.current, this.#setup.self), (at, agreement) => {
       if (agreement.kind === "agreed" && agreement.isOurs) done(at, agreement.layout);
       else done(at);
@@ -195,10 +194,7 @@ export class ClusterLayout {
   onPeer(now: Instant, peer: NodeId, epoch: number): void {
     // A voter tells itself as well how far it is.
     if (peer === this.#setup.self) return;
-    if (epoch > this.#latestHeard) {
-      this.#latestHeard = epoch;
-      this.#tellings.soon(now);
-    }
+    if (this.#hearsay.hear(epoch)) this.#tellings.soon(now);
     if (this.#kept.mayAskFor(now, epoch)) this.#setup.effects.send(peer, LAYOUT_ASK);
   }
 
@@ -374,7 +370,7 @@ export class ClusterLayout {
     const { keptForOthers, oldVotes } = this.#setup;
     const { epoch, voters, change } = this.current;
     // Whoever is told of an earlier layout answers with the one of now.
-    const isBehind = this.#latestHeard > epoch;
+    const { isBehind } = this.#hearsay;
     const isWorthIt =
       change !== undefined || isBehind || !this.#register.isVoting || voters.length > 1;
     this.#tellings.done(now, isWorthIt);

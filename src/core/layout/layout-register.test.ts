@@ -38,6 +38,7 @@ test("layout register: what a full disk did not take is not said when it is aske
     layout: () => layout,
     firstElection: () => 1,
     isUp: () => true,
+    onFound: () => {},
     onLost: () => {},
     send: (_to, message) => said.push(message),
   });

@@ -12,14 +12,18 @@
  * When most voters have lost theirs there is no majority left to elect anybody. Then they wait
  * until every member has been there for a while, and nobody goes by a later layout: what was agreed
  * on and forgotten was never begun, and they vote again.
+ *
+ * Who has proposed a layout may be the only one to know that it was agreed on, and forget it. So a
+ * voter that has accepted one, and is told nothing of it, reads the register.
  */
 import type { Random } from "../base/random.ts";
 import type { Ballot } from "../ballot.ts";
 import { NO_BALLOT, PROPOSERS } from "../ballot.ts";
 import type { Instant } from "../effects.ts";
 import { Acceptor } from "../register/acceptor.ts";
+import { decodeEnvelope } from "../register/envelope.ts";
 import { everyVoter } from "../register/majorities.ts";
-import type { RegisterOutcome } from "../register/operation.ts";
+import type { ChangeOperation, RegisterOutcome } from "../register/operation.ts";
 import { Proposal } from "../register/proposal.ts";
 import { Proposer } from "../register/proposer.ts";
 import { DEFAULT_REGISTER_CONFIG } from "../register/register-config.ts";
@@ -42,6 +46,8 @@ export interface LayoutRegisterSetup {
   readonly isUp: (peer: NodeId) => boolean;
   /** It does not vote before there is a new election. */
   readonly onLost: (now: Instant) => void;
+  /** This layout was agreed on, and nobody has said so. */
+  readonly onFound: (layout: Layout) => void;
   /** Also to this very node, which hears it when the present input is done. */
   readonly send: (to: NodeId, message: RegisterMessage) => void;
 }
@@ -50,6 +56,8 @@ export interface LayoutRegisterSetup {
 export type Agreement =
   | { readonly kind: "agreed"; readonly layout: Layout; readonly isOurs: boolean }
   | Extract<RegisterOutcome, { kind: "unavailable" | "unknown" }>;
+
+type Change = ChangeOperation["change"];
 
 interface Open {
   readonly proposal: Proposal;
@@ -62,6 +70,9 @@ const ASK_EVERY_MS = 1_000;
 const ID_MAX: number = 2 ** 48;
 /** Longer than any election takes, and any proposal of before. */
 const NO_ELECTION_MS = 10_000;
+/** Longer than anybody waits for a proposal. */
+const UNTOLD_MS = 10_000;
+const READ_WITHIN_MS = 2_000;
 const NEVER = Number.POSITIVE_INFINITY;
 
 export class LayoutRegister {
@@ -83,6 +94,7 @@ export class LayoutRegister {
   /** Since when everybody is there, and no other layout has come. */
   #allThereSince: Instant = NEVER;
   #askAt: Instant = NEVER;
+  #readAt: Instant = NEVER;
 
   constructor(setup: LayoutRegisterSetup) {
     this.#setup = setup;
@@ -105,12 +117,13 @@ export class LayoutRegister {
   }
 
   get nextDeadline(): Instant {
-    let at = this.#askAt;
+    let at = Math.min(this.#askAt, this.#readAt);
     for (const { proposal } of this.#open.values()) at = Math.min(at, proposal.dueAt);
     return at;
   }
 
   start(now: Instant): void {
+    this.#awaitWord(now);
     this.#askAt = now;
   }
 
@@ -121,15 +134,21 @@ export class LayoutRegister {
     withinMs: number,
     done: (now: Instant, agreement: Agreement) => void,
   ): void {
-    const { random, isUp, send, layout } = this.#setup;
-    const base = layout();
-    const id = ++this.#lastId;
-    const change = (current: Uint8Array | undefined): Uint8Array | "keep" => {
+    const base = this.#setup.layout();
+    const change: Change = (current) => {
       const last = current === undefined ? 0 : (layoutIn(current)?.epoch ?? NEVER);
       // A layout that anybody goes by was agreed on: votes that know less of it were lost.
       return last <= base.epoch ? layoutBytes(next) : "keep";
     };
-    const setup = { id, key: KEY, deadlineAt: now + withinMs, operation: { id, change } };
+    this.#begin(now, change, withinMs, done);
+  }
+
+  /** Without a change it is a read. */
+  #begin(now: Instant, change: Change | undefined, withinMs: number, done: Open["done"]): void {
+    const { random, isUp, send, layout } = this.#setup;
+    const base = layout();
+    const id = ++this.#lastId;
+    const setup = { id, key: KEY, deadlineAt: now + withinMs, operation: change && { id, change } };
     const parts = { config: DEFAULT_REGISTER_CONFIG, proposer: this.#proposer, random };
     const electorate = { epoch: base.votersSince, voters: base.voters };
     const proposal = new Proposal({ ...setup, ...parts, isUp, send }, electorate);
@@ -142,8 +161,10 @@ export class LayoutRegister {
     // Values are kept here and there, and those of a message are views of a frame.
     const message = "value" in told ? { ...told, value: told.value.slice() } : told;
     switch (message.kind) {
-      case "prepare":
       case "accept":
+        this.#judge(from, message);
+        return this.#awaitWord(now);
+      case "prepare":
       case "remove":
         return this.#judge(from, message);
       case "promised":
@@ -168,6 +189,7 @@ export class LayoutRegister {
   }
 
   onLayout(now: Instant): void {
+    this.#awaitWord(now);
     this.#askAt = now;
     this.#allThereSince = NEVER;
     const { votersSince: epoch, voters } = this.#setup.layout();
@@ -183,6 +205,24 @@ export class LayoutRegister {
       this.#settle(now, id);
     }
     if (now >= this.#askAt) this.#askForCopies(now);
+    if (now >= this.#readAt) this.#read(now);
+  }
+
+  #awaitWord(now: Instant): void {
+    const { vote } = this.#held;
+    const value = vote && decodeEnvelope(vote.value)?.value;
+    const accepted = value === undefined ? 0 : (layoutIn(value)?.epoch ?? 0);
+    const isUntold = this.#isVoter && accepted > this.#setup.layout().epoch;
+    this.#readAt = isUntold ? now + UNTOLD_MS : NEVER;
+  }
+
+  #read(now: Instant): void {
+    const { layout, onFound } = this.#setup;
+    this.#readAt = NEVER;
+    this.#begin(now, undefined, READ_WITHIN_MS, (at, agreement) => {
+      if (agreement.kind !== "agreed") this.#awaitWord(at);
+      else if (agreement.layout.epoch > layout().epoch) onFound(agreement.layout);
+    });
   }
 
   get #isVoter(): boolean {

@@ -5,6 +5,7 @@
  *     layout        the one that it goes by
  *     vote          what it has said as a voter, signed with its actor
  *     witness       nothing but its actor: it is this one that has stored the layout
+ *     met           the same: it is this one that has heard another member
  *     filled-12     the epoch at which it had all rows of partition 12
  *     erasing-12    rows of partition 12 that it must not take for its own any more
  */
@@ -22,6 +23,8 @@ export const LAYOUT_PARTITION: number = 2 * PARTITION_COUNT_MAX + 1;
 /** Tokens of writes: those of purging begin below. */
 export const LAYOUT_TOKENS_MIN: number = 2 ** 52 + 2 ** 51;
 const NOTES_EACH = 256;
+
+export type Signed = "vote" | "witness" | "met";
 
 /** Of all that an engine holds, what is no note of the node's own. */
 export function statsWithoutNotes(engine: Pick<Engine, "scan" | "stats">): EngineStats {
@@ -58,14 +61,14 @@ export class OwnRows {
    * Nothing when another actor has signed it: the disk was put back or copied, and what was said
    * after it is not known.
    */
-  getSigned(name: string): Uint8Array | undefined {
+  getSigned(name: Signed): Uint8Array | undefined {
     const reader = new ByteReader(this.get(name) ?? EMPTY_BYTES);
     const isOwn = sameIdentity({ high: reader.i32(), low: reader.i32() }, this.#actor);
     return isOwn && !reader.failed ? reader.raw(reader.remaining) : undefined;
   }
 
   /** As `putVital`. */
-  putSigned(name: string, row: Uint8Array, done: Done): void {
+  putSigned(name: Signed, row: Uint8Array, done: Done): void {
     const writer = new ByteWriter();
     writer.u32(this.#actor.high);
     writer.u32(this.#actor.low);

@@ -11,7 +11,7 @@
  *
  * One thing nobody can tell: that the end of a log was harmed, from a write that was under way when
  * the power failed. So a harmed disk may be without the end of its log after a stop that was not
- * clean.
+ * clean. Of a row that cannot be read at that restart, it shows when the row can be read again.
  *
  * Where it holds: at restarts with what survived the stop. After the others, what is found is where
  * the account begins anew.
@@ -51,6 +51,7 @@ interface Account {
   /** The last one that was called durable. */
   readonly completed: Map<Key, RowRead>;
   readonly visible: Map<Key, RowRead>;
+  readonly written: Map<Key, RowRead[]>;
   /** What a damaged row may be when compaction finds it whole after all. */
   readonly doubtful: Map<Key, readonly RowRead[]>;
   /** Damaged on an older disk that was put back: what they held nobody has written down. */
@@ -94,9 +95,13 @@ class Storage implements Checker {
   }
 
   #onPersist(node: NodeId, writes: readonly RowWrite[], token: number): void {
-    const { pending, visible } = this.#accountOf(node);
+    const { pending, visible, written } = this.#accountOf(node);
     pending.push({ token, writes });
-    for (const { key, row } of writes) visible.set(key, row);
+    for (const { key, row } of writes) {
+      visible.set(key, row);
+      if (!written.has(key)) written.set(key, []);
+      written.get(key)!.push(row);
+    }
   }
 
   #onDurable(node: NodeId, token: number): void {
@@ -126,11 +131,13 @@ class Storage implements Checker {
     const account = this.#accountOf(node);
     const isWhole = kind === "kept" || kind === "clean";
     if (isWhole) this.#checkOrder(node, account, kind);
-    const { completed, visible } = account;
+    const { completed, visible, written, pending } = account;
+    const mayLackEnd = account.isHarmed && kind === "kept";
     for (const key of visible.keys()) {
       const row = this.#run.row(node, key);
       if (isWhole) this.#checkRow(key, row, account, { node, kind, at });
-      account.doubtful.set(key, row === DAMAGED ? rowsOf(key, account.pending) : []);
+      const mayBe = mayLackEnd ? (written.get(key) ?? []) : rowsOf(key, pending);
+      account.doubtful.set(key, row === DAMAGED ? [...mayBe] : []);
       visible.set(key, row);
       if (row === DAMAGED && !isWhole) account.unknown.add(key);
       else if (row !== DAMAGED) account.unknown.delete(key);
@@ -196,6 +203,7 @@ class Storage implements Checker {
       account = {
         completed: new Map(),
         visible: new Map(),
+        written: new Map(),
         doubtful: new Map(),
         unknown: new Set(),
         pending: [],

@@ -1,0 +1,56 @@
+/** What a node knew of layouts is gone with its disk. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { Simulation } from "#src/sim/index.ts";
+
+const LONERS = [
+  { who: "a voter", nodes: 3, node: "n1" },
+  { who: "the only voter", nodes: 2, node: "n1" },
+  { who: "one who does not vote", nodes: 2, node: "n2" },
+];
+
+for (const { who, nodes, node } of LONERS) {
+  test(`lost layouts: ${who} reads alone only from a disk that has met the others`, () => {
+    const sim = new Simulation({ seed: 1, nodes, replicas: nodes });
+    const client = sim.client("c1", { node, r: 1, w: nodes });
+    const readAfter = (boot: "kept" | "lost") => {
+      sim.node(node).crash();
+      sim.node(node).restart(boot);
+      sim.runFor(1_000);
+      const { entry } = client.get("k");
+      sim.runFor(10_000);
+      return entry;
+    };
+    sim.runFor(3_000);
+    client.put("k", "v");
+    sim.runFor(1_000);
+    sim.network.partition([node]);
+    assert.deepEqual(readAfter("kept").returned, ["v"]);
+    assert.equal(readAfter("lost").status, "fail");
+    assert.equal(readAfter("kept").status, "fail", "another start teaches it nothing");
+    sim.network.heal();
+    assert.equal(readAfter("kept").status, "ok");
+  });
+}
+
+test("lost layouts: what was agreed on comes about, though its proposer has told nobody", () => {
+  const sim = new Simulation({ seed: 1, nodes: 5, members: 4 });
+  sim.runFor(3_000);
+  let accepted = 0;
+  sim.observe({
+    onSend: (from, to, message) => {
+      if (message.kind !== "layout-talk" || message.talk.kind !== "accepted" || accepted === 3)
+        return;
+      accepted++;
+      sim.network.clog(from, to, 500);
+    },
+  });
+  sim.change(["n1", "n2", "n3", "n4", "n5"], "n4", () => {});
+  assert.ok(sim.runUntil(() => accepted === 3, { within: 1_000 }));
+  sim.node("n4").crash();
+  sim.node("n4").restart("lost");
+  sim.runFor(5_000);
+  assert.equal(sim.layout.epoch, 1);
+  const isDone = (): boolean => sim.members.length === 5 && sim.isSettled;
+  assert.ok(sim.runUntil(isDone, { within: 60_000 }), sim.layoutWaits);
+});
