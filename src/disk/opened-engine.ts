@@ -23,6 +23,7 @@ import type { LibraryEngine, OpenedLibrary } from "./opened-library.ts";
 import { makeDirectory } from "./make-directory.ts";
 import { codeOf, textOf } from "./system-error.ts";
 import type { StorageSettings } from "./storage-settings.ts";
+import { WorkPace } from "./work-pace.ts";
 
 export interface OpenedEngine {
   /** What is not as a clean stop leaves it, in words; empty when nothing. */
@@ -49,9 +50,8 @@ export interface OpenedEngine {
 
 /** In which the system counts the room of a file, whatever the file system does. */
 const BLOCK_BYTES = 512;
-/** What can wait is done in slices, so often and so much when there is something to do … */
+/** What can wait is done in slices, so often when there is something to do … */
 const BUSY_MS = 10;
-const SLICE_BYTES = 512 * 1024;
 /** … and looked for so often when there was nothing. */
 const IDLE_MS = 250;
 /** From the end of one look at everything that rests on the disk to the beginning of the next. */
@@ -174,8 +174,11 @@ class OpenedLog implements OpenedEngine {
   begin(events: EngineEvents, share: () => number = () => 1): Engine {
     const engine = new LogEngine(this.#disk, this.#options, this.#log, events);
     this.#engine = engine;
+    const pace = new WorkPace();
     const work = (): void => {
-      const afterMs = engine.work(SLICE_BYTES) ? BUSY_MS / share() : IDLE_MS;
+      const hasMore = engine.work(pace.next(performance.now(), engine.activity));
+      if (!hasMore) pace.onCaughtUp();
+      const afterMs = hasMore ? BUSY_MS / share() : IDLE_MS;
       this.#worker = setTimeout(work, afterMs).unref();
     };
     this.#worker = setTimeout(work, BUSY_MS).unref();

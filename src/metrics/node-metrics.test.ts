@@ -124,6 +124,7 @@ function report(n: number): NodeReport {
     clients: n,
     log: {
       rowsWritten: n,
+      bytesWritten: n,
       memoryReads: n,
       diskReads: n,
       compactions: n,

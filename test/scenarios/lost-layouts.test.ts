@@ -39,8 +39,9 @@ test("lost layouts: what was agreed on comes about, though its proposer has told
   let accepted = 0;
   sim.observe({
     onSend: (from, to, message) => {
-      if (message.kind !== "layout-talk" || message.talk.kind !== "accepted" || accepted === 3)
+      if (message.kind !== "layout-talk" || message.talk.kind !== "accepted" || accepted === 3) {
         return;
+      }
       accepted++;
       sim.network.clog(from, to, 500);
     },

@@ -103,6 +103,13 @@ export function layoutIn(bytes: Uint8Array): Layout | undefined {
   return layoutFromRow(new ByteReader(bytes));
 }
 
+/** Without making a layout of them. Nothing for malformed bytes. */
+export function epochIn(bytes: Uint8Array): number | undefined {
+  const reader = new ByteReader(bytes);
+  const epoch = reader.u8() === ROW_VERSION ? reader.varint() : undefined;
+  return reader.failed ? undefined : epoch;
+}
+
 function layoutFromRow(reader: ByteReader): Layout | undefined {
   return reader.u8() === ROW_VERSION ? readLayout(reader) : undefined;
 }

@@ -34,7 +34,7 @@ import { keyOf } from "../ring/key.ts";
 import type { Layout } from "../ring/layout.ts";
 import type { NodeId } from "../ring/node-id.ts";
 import type { OwnRows } from "./own-rows.ts";
-import { layoutBytes, layoutIn } from "./kept-layout.ts";
+import { epochIn, layoutBytes, layoutIn } from "./kept-layout.ts";
 
 export interface LayoutRegisterSetup {
   readonly self: NodeId;
@@ -136,7 +136,7 @@ export class LayoutRegister {
   ): void {
     const base = this.#setup.layout();
     const change: Change = (current) => {
-      const last = current === undefined ? 0 : (layoutIn(current)?.epoch ?? NEVER);
+      const last = current === undefined ? 0 : (epochIn(current) ?? NEVER);
       // A layout that anybody goes by was agreed on: votes that know less of it were lost.
       return last <= base.epoch ? layoutBytes(next) : "keep";
     };
@@ -211,7 +211,7 @@ export class LayoutRegister {
   #awaitWord(now: Instant): void {
     const { vote } = this.#held;
     const value = vote && decodeEnvelope(vote.value)?.value;
-    const accepted = value === undefined ? 0 : (layoutIn(value)?.epoch ?? 0);
+    const accepted = value === undefined ? 0 : (epochIn(value) ?? 0);
     const isUntold = this.#isVoter && accepted > this.#setup.layout().epoch;
     this.#readAt = isUntold ? now + UNTOLD_MS : NEVER;
   }

@@ -237,7 +237,7 @@ export class Leftovers {
 
   /** The change under way will fill this node with it anew. */
   #isWanted(partition: number): boolean {
-    return this.#layout.nextOwners(partition).includes(this.#setup.self);
+    return this.#layout.willOwn(this.#setup.self, partition);
   }
 
   #erase(partition: number, leftover: Leftover): void {

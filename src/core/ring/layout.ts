@@ -86,7 +86,8 @@ export class Layout implements LayoutData {
   /** Owners each partition really has, and so the length of a row of `ownerIndexes`. */
   readonly ownersEach: number;
   readonly partitioner: Partitioner;
-  readonly #holders: readonly Holders[];
+  /** Made when they are first asked for: many a layout is only passed on, or known already. */
+  #holders: readonly Holders[] | undefined = undefined;
   readonly #nodeById: ReadonlyMap<NodeId, LayoutNode>;
   #fingerprint: string | undefined = undefined;
 
@@ -109,7 +110,6 @@ export class Layout implements LayoutData {
     this.ownersEach = widthOf(data.ownerIndexes, data.partitionCount);
     this.partitioner = new Partitioner(data.partitionCount);
     this.#nodeById = new Map(this.nodes.map((node) => [node.id, node]));
-    this.#holders = holdersByPartition(this);
   }
 
   /**
@@ -121,7 +121,7 @@ export class Layout implements LayoutData {
 
   /** Owners, and who else must hold what is written while the partition moves. */
   holders(partition: number): Holders {
-    const holders = this.#holders[partition];
+    const holders = (this.#holders ??= holdersByPartition(this))[partition];
     assert(holders !== undefined, "a partition lies within the layout");
     return holders;
   }
@@ -130,6 +130,15 @@ export class Layout implements LayoutData {
   nextOwners(partition: number): readonly NodeId[] {
     if (this.change === undefined) return this.owners(partition);
     return rowOf(this, this.change.ownerIndexes, partition);
+  }
+
+  willOwn(node: NodeId, partition: number): boolean {
+    const { ownerIndexes } = this.change ?? this;
+    const width = widthOf(ownerIndexes, this.partitionCount);
+    for (let entry = partition * width; entry < (partition + 1) * width; entry++) {
+      if (this.nodes[ownerIndexes[entry]!]!.id === node) return true;
+    }
+    return false;
   }
 
   /** Those of a layout that was never changed. */
@@ -312,8 +321,8 @@ function checkTable(
   if (members.size === 0) return "a cluster has members before and after a change";
   const problem = checkOwners(data, ownerIndexes, Math.min(replicas, members.size));
   if (problem !== undefined) return problem;
-  const lost = ownerIndexes.find((index) => !members.has(data.nodes[index]!.id));
-  return lost === undefined ? undefined : `${data.nodes[lost]!.id} owns what it cannot`;
+  const lost = data.nodes.find(({ id }, index) => !members.has(id) && ownerIndexes.includes(index));
+  return lost === undefined ? undefined : `${lost.id} owns what it cannot`;
 }
 
 function checkNodes(nodes: readonly LayoutNode[]): string | undefined {
@@ -359,14 +368,34 @@ function checkOwners(
   return undefined;
 }
 
+/**
+ * Partitions that rest with the same owners share one object: a few dozen in place of thousands.
+ */
 function holdersByPartition(layout: Layout): readonly Holders[] {
   const { ownerIndexes, change, partitionCount } = layout;
+  const resting = new Map<number, Holders>();
   return Array.from({ length: partitionCount }, (_, partition) => {
+    const stage = change?.stages[partition] ?? WAITING;
+    const next = change?.ownerIndexes ?? ownerIndexes;
+    const name = numberOfRow(layout, stage === MOVED ? next : ownerIndexes, partition);
+    const isShared = (stage === WAITING || stage === MOVED) && Number.isSafeInteger(name);
+    const known = isShared ? resting.get(name) : undefined;
+    if (known !== undefined) return known;
     const before = rowOf(layout, ownerIndexes, partition);
-    if (change === undefined) return holdersOf(before, before, WAITING);
-    const after = rowOf(layout, change.ownerIndexes, partition);
-    return holdersOf(before, after, change.stages[partition]!);
+    const holders = holdersOf(before, rowOf(layout, next, partition), stage);
+    if (isShared) resting.set(name, holders);
+    return holders;
   });
+}
+
+/** Its indexes as digits, behind a 1 that tells how many they are. */
+function numberOfRow(layout: Layout, ownerIndexes: Uint16Array, partition: number): number {
+  const width = widthOf(ownerIndexes, layout.partitionCount);
+  let number = 1;
+  for (let entry = partition * width; entry < (partition + 1) * width; entry++) {
+    number = number * layout.nodes.length + ownerIndexes[entry]!;
+  }
+  return number;
 }
 
 function rowOf(layout: Layout, ownerIndexes: Uint16Array, partition: number): readonly NodeId[] {

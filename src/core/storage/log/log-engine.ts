@@ -62,6 +62,7 @@ const PAUSE_ROUNDS_MAX = 256;
 /** What it has done since it was opened, and how it stands. */
 export interface LogActivity {
   readonly rowsWritten: number;
+  readonly bytesWritten: number;
   /** Rows that were read: from what was written of late, and from files. */
   readonly memoryReads: number;
   readonly diskReads: number;
@@ -80,6 +81,7 @@ export class LogEngine implements Engine {
   readonly #index: LogIndex;
   readonly #counts = {
     rowsWritten: 0,
+    bytesWritten: 0,
     memoryReads: 0,
     diskReads: 0,
     compactions: 0,
@@ -153,12 +155,14 @@ export class LogEngine implements Engine {
 
   write(writes: readonly RowWrite[], token: number): void {
     if (this.#isClosed) return;
-    if (!(this.isFull ? this.#fitsIntoReserve(writes) : this.#isCovered(lengthOf(writes)))) {
+    const bytes = lengthOf(writes);
+    if (!(this.isFull ? this.#fitsIntoReserve(writes) : this.#isCovered(bytes))) {
       this.#isShort = !this.isFull;
       this.#refused.push(token);
       return;
     }
     this.#counts.rowsWritten += writes.length;
+    this.#counts.bytesWritten += bytes;
     for (const [index, { partition, key, row }] of writes.entries()) {
       const hasMore = index < writes.length - 1;
       if (row === undefined) {

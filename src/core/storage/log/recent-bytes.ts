@@ -55,8 +55,11 @@ export class RecentBytes {
       if (other < segment || (other === segment && start <= offset)) low = middle + 1;
       else high = middle;
     }
-    const chunk = chunks[low - 1];
-    const holds = chunk?.segment === segment && offset < chunk.start + chunk.used;
+    // At -1 V8 would look for a property of that name, which costs more than the read from the
+    // file.
+    if (low === 0) return undefined;
+    const chunk = chunks[low - 1]!;
+    const holds = chunk.segment === segment && offset < chunk.start + chunk.used;
     return holds ? chunk : undefined;
   }
 

@@ -1,0 +1,35 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { SLICE_BYTES_MAX, SLICE_BYTES_MIN, WorkPace } from "./work-pace.ts";
+
+const UNUSED = { bytesWritten: 0, memoryReads: 0, diskReads: 0, isFull: false };
+
+test("work pace: slices are small beside readers, until those are gone or the disk is full", () => {
+  const pace = new WorkPace();
+  assert.equal(pace.next(0, UNUSED), SLICE_BYTES_MAX);
+  const read = { ...UNUSED, diskReads: 1 };
+  assert.equal(pace.next(10, read), SLICE_BYTES_MIN);
+  assert.equal(pace.next(20, { ...read, isFull: true }), SLICE_BYTES_MAX);
+  assert.equal(pace.next(900, read), SLICE_BYTES_MIN);
+  assert.equal(pace.next(1_010, read), SLICE_BYTES_MAX);
+});
+
+test("work pace: it keeps up with writers, be they even or in bursts", () => {
+  for (const every of [1, 100]) {
+    const pace = new WorkPace();
+    let [bytesWritten, worked] = [0, 0];
+    for (let slice = 0; slice < 1_000; slice++) {
+      if (slice % every === 0) bytesWritten += every * 30_000;
+      worked += pace.next(slice * 10, { ...UNUSED, bytesWritten, diskReads: slice });
+    }
+    assert.ok(worked > 7 * bytesWritten && worked < 10 * bytesWritten, `${worked} bytes`);
+  }
+});
+
+test("work pace: writes that have left nothing to do are not made up for later", () => {
+  const pace = new WorkPace();
+  const written = { ...UNUSED, bytesWritten: 10_000_000 };
+  pace.next(0, written);
+  pace.onCaughtUp();
+  assert.equal(pace.next(250, written), SLICE_BYTES_MIN);
+});
