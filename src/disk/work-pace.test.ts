@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { SLICE_BYTES_MAX, SLICE_BYTES_MIN, WorkPace } from "./work-pace.ts";
 
-const UNUSED = { bytesWritten: 0, memoryReads: 0, diskReads: 0, isFull: false };
+const UNUSED = { bytesChanged: 0, memoryReads: 0, diskReads: 0, isFull: false, writesRefused: 0 };
 
 test("work pace: slices are small beside readers, until those are gone or the disk is full", () => {
   const pace = new WorkPace();
@@ -17,19 +17,26 @@ test("work pace: slices are small beside readers, until those are gone or the di
 test("work pace: it keeps up with writers, be they even or in bursts", () => {
   for (const every of [1, 100]) {
     const pace = new WorkPace();
-    let [bytesWritten, worked] = [0, 0];
+    let [bytesChanged, worked] = [0, 0];
     for (let slice = 0; slice < 1_000; slice++) {
-      if (slice % every === 0) bytesWritten += every * 30_000;
-      worked += pace.next(slice * 10, { ...UNUSED, bytesWritten, diskReads: slice });
+      if (slice % every === 0) bytesChanged += every * 30_000;
+      worked += pace.next(slice * 10, { ...UNUSED, bytesChanged, diskReads: slice });
     }
-    assert.ok(worked > 7 * bytesWritten && worked < 10 * bytesWritten, `${worked} bytes`);
+    assert.ok(worked > 7 * bytesChanged && worked < 10 * bytesChanged, `${worked} bytes`);
   }
 });
 
 test("work pace: writes that have left nothing to do are not made up for later", () => {
   const pace = new WorkPace();
-  const written = { ...UNUSED, bytesWritten: 10_000_000 };
+  const written = { ...UNUSED, bytesChanged: 10_000_000 };
   pace.next(0, written);
   pace.onCaughtUp();
   assert.equal(pace.next(250, written), SLICE_BYTES_MIN);
+});
+
+test("work pace: a write that has found no room makes it hurry", () => {
+  const pace = new WorkPace();
+  for (const diskReads of [1, 2, 3]) {
+    assert.equal(pace.next(diskReads, { ...UNUSED, diskReads, writesRefused: 1 }), SLICE_BYTES_MAX);
+  }
 });

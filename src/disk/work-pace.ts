@@ -14,19 +14,26 @@ const WORK_PER_BYTE = 8;
 const OWED_BYTES_MAX: number = 1_024 * SLICE_BYTES_MAX;
 const QUIET_AFTER_MS = 1_000;
 
-type Use = Pick<LogActivity, "bytesWritten" | "memoryReads" | "diskReads" | "isFull">;
+type Use = Pick<
+  LogActivity,
+  "bytesChanged" | "memoryReads" | "diskReads" | "isFull" | "writesRefused"
+>;
 
 export class WorkPace {
   #written = 0;
   #reads = 0;
+  #refused = 0;
   #usedAt: number = Number.NEGATIVE_INFINITY;
   #owed = 0;
 
   /** The bytes of the next slice. */
-  next(now: number, { bytesWritten, memoryReads, diskReads, isFull }: Use): number {
-    const written = bytesWritten - this.#written;
+  next(now: number, use: Use): number {
+    const { bytesChanged, memoryReads, diskReads, isFull, writesRefused } = use;
+    if (writesRefused > this.#refused) this.#owed = OWED_BYTES_MAX;
+    this.#refused = writesRefused;
+    const written = bytesChanged - this.#written;
     if (written > 0 || memoryReads + diskReads > this.#reads) this.#usedAt = now;
-    this.#written = bytesWritten;
+    this.#written = bytesChanged;
     this.#reads = memoryReads + diskReads;
     const isFree = isFull || now >= this.#usedAt + QUIET_AFTER_MS;
     const due = Math.floor(this.#owed / SLICE_BYTES_MIN) * SLICE_BYTES_MIN;

@@ -124,7 +124,8 @@ function report(n: number): NodeReport {
     clients: n,
     log: {
       rowsWritten: n,
-      bytesWritten: n,
+      writesRefused: n,
+      bytesChanged: n,
       memoryReads: n,
       diskReads: n,
       compactions: n,

@@ -55,3 +55,29 @@ test("lost layouts: what was agreed on comes about, though its proposer has told
   const isDone = (): boolean => sim.members.length === 5 && sim.isSettled;
   assert.ok(sim.runUntil(isDone, { within: 60_000 }), sim.layoutWaits);
 });
+
+test("lost layouts: a voter knows whom it has met, though a founder was never there", () => {
+  const sim = new Simulation({ seed: 1, nodes: 3 });
+  sim.node("n3").crash();
+  sim.runFor(15_000);
+  for (const node of ["n1", "n2"]) sim.node(node).crash();
+  sim.node("n1").restart("kept");
+  sim.runFor(1_000);
+  const { entry } = sim.client("c1", { node: "n1", r: 1 }).get("k");
+  sim.runFor(100);
+  assert.equal(entry.status, "ok");
+});
+
+test("lost layouts: an only owner with an empty disk answers no session either", () => {
+  const sim = new Simulation({ seed: 1, nodes: 2, replicas: 1 });
+  sim.runFor(3_000);
+  sim.network.partition(["n1"]);
+  for (const node of ["n1", "n2"]) {
+    sim.node(node).crash();
+    sim.node(node).restart("lost");
+    sim.runFor(1_000);
+    const { entry } = sim.client(node, { node, session: true }).get("k");
+    sim.runFor(10_000);
+    assert.equal(entry.status, "fail");
+  }
+});

@@ -310,9 +310,11 @@ export class Coordinator implements Desk {
     switch (request.operation) {
       case "get":
       case "look":
-        if (request.session) return new SessionGetOperation(this, admitted);
-        return admitted.readNeeded === 1 && this.mayBeBehind(now)
-          ? new EarlyRead(this, admitted)
+        if (admitted.readNeeded === 1 && this.mayBeBehind(now)) {
+          return new EarlyRead(this, admitted);
+        }
+        return request.session
+          ? new SessionGetOperation(this, admitted)
           : new GetOperation(this, admitted);
       case "put":
         return new PutOperation(this, admitted);

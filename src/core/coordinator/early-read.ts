@@ -24,7 +24,7 @@ export class EarlyRead extends Operation {
   }
 
   expire(now: Instant): void {
-    this.#fail(now, "this node may not own the key any more, and no other has told it in time");
+    this.#fail(now, "this node must hear from another member who owns the key: start one");
   }
 
   override abandon(now: Instant): void {

@@ -194,7 +194,7 @@ export class ClusterLayout {
   onPeer(now: Instant, peer: NodeId, epoch: number): void {
     // A voter tells itself as well how far it is.
     if (peer === this.#setup.self) return;
-    if (this.#hearsay.hear(epoch)) this.#tellings.soon(now);
+    if (this.#hearsay.hear(now, epoch)) this.#tellings.soon(now);
     if (this.#kept.mayAskFor(now, epoch)) this.#setup.effects.send(peer, LAYOUT_ASK);
   }
 
@@ -238,6 +238,7 @@ export class ClusterLayout {
   }
 
   advance(now: Instant): void {
+    this.#hearsay.advance(now);
     this.#register.advance(now);
     this.#filler.advance(now);
     this.#pages.advance(now);

@@ -17,12 +17,16 @@ import type { OwnRows, Signed } from "./own-rows.ts";
 
 const ROW = "met";
 const HEAR_WITHIN_MS = 500;
+/** No voter signs its vote while another has never been there. */
+const VOTES_WITHIN_MS = 10_000;
+const NEVER = Number.POSITIVE_INFINITY;
 
 export class Hearsay {
   readonly #self: NodeId;
   readonly #own: OwnRows;
   readonly #layout: () => Layout;
-  #hasMet: boolean;
+  readonly #hasMet: boolean;
+  #signAt: Instant = NEVER;
   #startedAt: Instant = Number.NEGATIVE_INFINITY;
   #latest = 0;
 
@@ -30,11 +34,7 @@ export class Hearsay {
     this.#self = self;
     this.#own = own;
     this.#layout = layout;
-    const has = (name: Signed): boolean => own.getSigned(name) !== undefined;
-    // One whose layout has rotted is back at that of its settings.
-    this.#hasMet = has("witness")
-      ? own.get("layout") !== undefined
-      : has(ROW) || (this.#votesWithOthers && has("vote"));
+    this.#hasMet = this.#isSigned;
   }
 
   get isBehind(): boolean {
@@ -52,21 +52,33 @@ export class Hearsay {
   }
 
   /** True when no layout as late was heard of before. */
-  hear(epoch: number): boolean {
+  hear(now: Instant, epoch: number): boolean {
     if (epoch <= this.#latest) return false;
+    if (this.#latest === 0 && !this.#hasMet) {
+      this.#signAt = this.#votesWithOthers ? now + VOTES_WITHIN_MS : now;
+    }
     this.#latest = epoch;
-    if (!this.#hasMet && this.#signsNothingElse) this.#own.putSigned(ROW, EMPTY_BYTES, () => {});
-    this.#hasMet = true;
+    this.advance(now);
     return true;
   }
 
-  /** Who is behind, or no member yet, signs the layout that it is told. */
-  get #signsNothingElse(): boolean {
-    const isMember = this.#layout().node(this.#self) !== undefined;
-    return isMember && !this.isBehind && !this.#votesWithOthers;
+  /** It has no deadline of its own: a voter tells the others how far it is every second. */
+  advance(now: Instant): void {
+    if (now < this.#signAt) return;
+    this.#signAt = NEVER;
+    // Who is behind, or no member yet, signs the layout that it is told.
+    if (this.isBehind || this.#layout().node(this.#self) === undefined || this.#isSigned) return;
+    this.#own.putSigned(ROW, EMPTY_BYTES, () => {});
   }
 
-  /** Then it signs its vote, when they have told it theirs. */
+  get #isSigned(): boolean {
+    const has = (name: Signed): boolean => this.#own.getSigned(name) !== undefined;
+    // One whose layout has rotted is back at that of its settings.
+    if (has("witness")) return this.#own.get("layout") !== undefined;
+    return has(ROW) || (this.#votesWithOthers && has("vote"));
+  }
+
+  /** Then it signs its vote when they have told it theirs, and that says as much. */
   get #votesWithOthers(): boolean {
     const voters = everyVoter(this.#layout().voters);
     return voters.length > 1 && voters.includes(this.#self);

@@ -133,6 +133,7 @@ class Storage implements Checker {
     if (isWhole) this.#checkOrder(node, account, kind);
     const { completed, visible, written, pending } = account;
     const mayLackEnd = account.isHarmed && kind === "kept";
+    if (kind === "lost") written.clear();
     for (const key of visible.keys()) {
       const row = this.#run.row(node, key);
       if (isWhole) this.#checkRow(key, row, account, { node, kind, at });

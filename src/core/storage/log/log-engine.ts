@@ -62,7 +62,10 @@ const PAUSE_ROUNDS_MAX = 256;
 /** What it has done since it was opened, and how it stands. */
 export interface LogActivity {
   readonly rowsWritten: number;
-  readonly bytesWritten: number;
+  /** For want of room. */
+  readonly writesRefused: number;
+  /** What was written, or what that has replaced where it is more: compaction will meet it. */
+  readonly bytesChanged: number;
   /** Rows that were read: from what was written of late, and from files. */
   readonly memoryReads: number;
   readonly diskReads: number;
@@ -81,7 +84,8 @@ export class LogEngine implements Engine {
   readonly #index: LogIndex;
   readonly #counts = {
     rowsWritten: 0,
-    bytesWritten: 0,
+    writesRefused: 0,
+    bytesChanged: 0,
     memoryReads: 0,
     diskReads: 0,
     compactions: 0,
@@ -158,11 +162,12 @@ export class LogEngine implements Engine {
     const bytes = lengthOf(writes);
     if (!(this.isFull ? this.#fitsIntoReserve(writes) : this.#isCovered(bytes))) {
       this.#isShort = !this.isFull;
+      this.#counts.writesRefused++;
       this.#refused.push(token);
       return;
     }
     this.#counts.rowsWritten += writes.length;
-    this.#counts.bytesWritten += bytes;
+    const liveBefore = this.#index.bytes;
     for (const [index, { partition, key, row }] of writes.entries()) {
       const hasMore = index < writes.length - 1;
       if (row === undefined) {
@@ -176,6 +181,7 @@ export class LogEngine implements Engine {
       const length = recordLength(key, row.length);
       this.#index.place(partition, key, this.#writer.segment.number, offset, length);
     }
+    this.#counts.bytesChanged += bytes + Math.max(0, liveBefore - this.#index.bytes);
     this.#writer.complete(token);
   }
 
