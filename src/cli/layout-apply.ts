@@ -178,7 +178,9 @@ function outdated(expected: number, epoch: number): CommandError {
 }
 
 function failureOf(answer: Exclude<LayoutAnswer, { kind: "agreed" }> | DoorFailed): CommandError {
-  const look = "gramme layout shows whether it was; the same order can be given again";
+  const look =
+    "gramme layout shows whether it was, a quarter of a minute after all voters are there; " +
+    "the same order can be given again";
   switch (answer.kind) {
     case "refused":
       return new CommandError(EXIT.usage, answer.problem);

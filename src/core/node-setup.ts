@@ -31,6 +31,8 @@ export interface NodeSetup {
   readonly layout: Layout;
   /** Where to ask who is there, while members of the layout are missing. */
   readonly seeds: readonly string[];
+  /** An operator has said that its disk counts, though nobody else may be left to ask. */
+  readonly isVouchedFor?: boolean;
   readonly epochs: EpochLease;
   /** Shared by all nodes of a cluster: seals the contexts that clients carry. */
   readonly secret: SipKey;

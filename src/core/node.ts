@@ -371,13 +371,11 @@ export class Node {
 
   #makeLayouts(setup: NodeSetup): ClusterLayout {
     return new ClusterLayout({
+      ...setup,
       self: setup.id,
-      actor: setup.actor,
-      layout: setup.layout,
       config: setup.changes,
       random: setup.random.fork("layout"),
       rows: rowsToMove(setup, this.#keepers),
-      effects: setup.effects,
       era: () => this.#purge.era,
       isOver: (from, era) => this.#isOver(from, era),
       isUp: (peer) => this.#peers.isLinked(peer),

@@ -147,6 +147,7 @@ export function makeHost(
     forgetting: { ...DEFAULT_FORGETTING_CONFIG, restMs: config.requestTimeoutMsMax },
     layout: layout ?? firstLayout({ ...settings, members }),
     seeds: [...new Set([...settings.seeds, ...(storage?.addresses ?? [])])],
+    isVouchedFor: storage?.settings.keepRows === true,
     epochs: storage?.epochs ?? EpochLease.forProcess(),
     secret: secretKey(settings),
     random: new Random(randomBytes(32).toString("hex")),

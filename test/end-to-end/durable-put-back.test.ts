@@ -324,6 +324,7 @@ test("put back: a member in a process waits until it is told not to, or that its
     await kept.close();
     // It was said once.
     const again = await open({ node: { ...member, storage: copied }, linkTimeoutMs: 0 });
+    assert.equal(await again.bucket("texts", text).get(name), "v");
     await again.close();
   } finally {
     rmSync(root, { recursive: true, force: true });

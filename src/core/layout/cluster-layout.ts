@@ -39,6 +39,8 @@ export interface ClusterLayoutSetup {
   readonly actor: ActorId;
   /** What the settings say. */
   readonly layout: Layout;
+  /** As `NodeSetup`. */
+  readonly isVouchedFor?: boolean;
   readonly config: LayoutConfig;
   readonly random: Random;
   readonly rows: RowStore;
@@ -158,6 +160,7 @@ export class ClusterLayout {
 
   start(now: Instant): void {
     this.#hearsay.start(now);
+    if (this.#setup.isVouchedFor === true) this.#hearsay.vouch(now);
     this.#register.start(now);
     this.#leftovers.start(now);
     this.#filler.onLayout(now, this.current);

@@ -25,7 +25,7 @@ export class Hearsay {
   readonly #self: NodeId;
   readonly #own: OwnRows;
   readonly #layout: () => Layout;
-  readonly #hasMet: boolean;
+  #hasMet: boolean;
   #signAt: Instant = NEVER;
   #startedAt: Instant = Number.NEGATIVE_INFINITY;
   #latest = 0;
@@ -49,6 +49,13 @@ export class Hearsay {
 
   start(now: Instant): void {
     this.#startedAt = now;
+  }
+
+  /** An operator's word stands for that of the others, from now on. */
+  vouch(now: Instant): void {
+    this.#hasMet = true;
+    this.#signAt = now;
+    this.advance(now);
   }
 
   /** True when no layout as late was heard of before. */
