@@ -74,6 +74,8 @@ export class Caretaker {
   onRefused(host: SimulatedHost, generation: number): void {
     const { storage } = host;
     const refused = storage.generation;
+    // It was a late hello of an earlier process, whose connection this one does not have.
+    if (generation < refused) return;
     this.#setup.scheduler.act(this.#setup.goodbyeMs, () => {
       const node = this.#setup.node(host);
       if (!node.isUp || storage.generation !== refused) return;
