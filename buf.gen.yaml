@@ -3,5 +3,5 @@ version: v2
 clean: true
 plugins:
   - local: protoc-gen-es
-    out: src/grpc/generated
+    out: src/gateway/grpc/generated
     opt: [target=ts, import_extension=ts, erasable_syntax=true]

@@ -18,7 +18,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { loadavg, tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { RemoteClient } from "#src/client/remote-client.ts";
+import { RemoteClient } from "#src/client/remote/remote-client.ts";
 import { CLI, freePorts, NodeProcess, type Nodes, startNodes } from "./nodes.ts";
 import { PacedLoad } from "./paced-load.ts";
 import { measuredOf } from "./record.ts";

@@ -2,9 +2,9 @@
  * Whether all owners of every key hold the same bytes, read from the nodes themselves, partition by
  * partition, as a backup reads them.
  */
-import type { RemoteClient } from "#src/client/remote-client.ts";
-import type { Key } from "#src/core/ring/key.ts";
-import type { NodeId } from "#src/core/ring/node-id.ts";
+import type { RemoteClient } from "#src/client/remote/remote-client.ts";
+import type { Key } from "#src/core/model/ring/key.ts";
+import type { NodeId } from "#src/core/model/ring/node-id.ts";
 import { partitionRows } from "../test/support/partition-rows.ts";
 
 export interface RowComparison {

@@ -8,12 +8,12 @@
  */
 import { fork } from "node:child_process";
 import { once } from "node:events";
-import { RemoteClient } from "#src/client/remote-client.ts";
-import { grpcTarget } from "#src/workload/grpc-target.ts";
-import { fill, runLoad } from "#src/workload/load.ts";
-import { nativeTarget } from "#src/workload/native-target.ts";
-import type { Asked, Target, Way } from "#src/workload/target.ts";
-import { httpTarget, redisTarget } from "#src/workload/text-targets.ts";
+import { RemoteClient } from "#src/client/remote/remote-client.ts";
+import { grpcTarget } from "#src/cli/bench/grpc-target.ts";
+import { fill, runLoad } from "#src/cli/bench/load.ts";
+import { nativeTarget } from "#src/cli/bench/native-target.ts";
+import type { Asked, Target, Way } from "#src/cli/bench/target.ts";
+import { httpTarget, redisTarget } from "#src/cli/bench/text-targets.ts";
 import { freePorts, NodeProcess, redisPortsOf, startNodes } from "./nodes.ts";
 import { columns, type Measured, measuredOf } from "./record.ts";
 

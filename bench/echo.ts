@@ -5,7 +5,7 @@
 import { createServer } from "node:http";
 import { create, type DescMethodUnary, fromBinary, toBinary } from "@bufbuild/protobuf";
 import { Server, ServerCredentials, type sendUnaryData } from "@grpc/grpc-js";
-import { KV } from "#src/grpc/generated/gramme/v1/kv_pb.ts";
+import { KV } from "#src/gateway/grpc/generated/gramme/v1/kv_pb.ts";
 
 const [httpPort, grpcPort, valueBytes = 0] = process.argv.slice(2).map(Number);
 const value = Buffer.alloc(valueBytes, "g");

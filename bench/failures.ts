@@ -17,7 +17,7 @@ import { loadavg, tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
-import { RemoteClient } from "#src/client/remote-client.ts";
+import { RemoteClient } from "#src/client/remote/remote-client.ts";
 import { compareRows } from "./compare-rows.ts";
 import { CLI, type NodeProcess, type Nodes, startNodes } from "./nodes.ts";
 import { type Cut, PacedLoad, WINDOW_MS } from "./paced-load.ts";

@@ -4,10 +4,10 @@
  */
 import { type AddressInfo, createServer, type Socket } from "node:net";
 import { FRAME_KIND } from "#src/core/wire/frame-kind.ts";
-import type { FrameHandler, Plant } from "#src/socket/frame-socket.ts";
-import { FrameSocket } from "#src/socket/frame-socket.ts";
-import { Turn } from "#src/socket/turn.ts";
-import { WriterPool } from "#src/socket/writer-pool.ts";
+import type { FrameHandler, Plant } from "#src/net/tcp/frame-socket.ts";
+import { FrameSocket } from "#src/net/tcp/frame-socket.ts";
+import { Turn } from "#src/net/tcp/turn.ts";
+import { WriterPool } from "#src/net/tcp/writer-pool.ts";
 import type { Coding, FanOutOperation } from "./fan-out-frames.ts";
 import { CLIENT_INDEX, FRAME_LIMIT, NODE_COUNT } from "./fan-out-frames.ts";
 import { connected, FanOutFrames, introduce } from "./fan-out-frames.ts";

@@ -13,10 +13,10 @@
  */
 import { type ChildProcess, fork } from "node:child_process";
 import { fileURLToPath } from "node:url";
-import type { FrameHandler, Plant } from "#src/socket/frame-socket.ts";
-import { FrameSocket } from "#src/socket/frame-socket.ts";
-import { Turn } from "#src/socket/turn.ts";
-import { WriterPool } from "#src/socket/writer-pool.ts";
+import type { FrameHandler, Plant } from "#src/net/tcp/frame-socket.ts";
+import { FrameSocket } from "#src/net/tcp/frame-socket.ts";
+import { Turn } from "#src/net/tcp/turn.ts";
+import { WriterPool } from "#src/net/tcp/writer-pool.ts";
 import type { Coding, FanOutOperation } from "./fan-out-frames.ts";
 import { CLIENT_INDEX, FRAME_LIMIT, NODE_COUNT } from "./fan-out-frames.ts";
 import { connected, FanOutFrames, introduce } from "./fan-out-frames.ts";

@@ -9,13 +9,13 @@
  *     node dist/bench/kademlia.js liars            disjoint paths against a conspiracy
  *     node dist/bench/kademlia.js one 10000 60     so many nodes for so many seconds
  */
-import type { OverlayCase } from "#src/sim/kademlia/overlay-experiments.ts";
+import type { OverlayCase } from "#src/sim/subsystems/kademlia/overlay-experiments.ts";
 import {
   measureJoin,
   measureLiars,
   measureOverlay,
   measureSurvival,
-} from "#src/sim/kademlia/overlay-experiments.ts";
+} from "#src/sim/subsystems/kademlia/overlay-experiments.ts";
 
 const HOUR_MS = 3_600_000;
 const SIZES: readonly (readonly [count: number, seconds: number])[] = [

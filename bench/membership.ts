@@ -11,14 +11,14 @@ import type {
   Detection,
   FalsePositives,
   Slowness,
-} from "#src/sim/membership/member-experiments.ts";
+} from "#src/sim/subsystems/membership/member-experiments.ts";
 import {
   measureAbsences,
   measureDetection,
   measureFalsePositives,
   measureRest,
   VARIANTS,
-} from "#src/sim/membership/member-experiments.ts";
+} from "#src/sim/subsystems/membership/member-experiments.ts";
 
 const SIZES: readonly (readonly [count: number, seeds: number])[] = [
   [3, 200],

@@ -4,17 +4,17 @@
  */
 import { assert } from "#src/core/base/assert.ts";
 import { sipKeyOf } from "#src/core/base/siphash.ts";
-import type { Context } from "#src/core/causality/context.ts";
-import { entryOf } from "#src/core/causality/context.ts";
-import { decodeRecord, digestOf, encodeRecord } from "#src/core/causality/record-codec.ts";
-import { type Dot, putDelta, Record, REGISTER } from "#src/core/causality/record.ts";
-import { registerPayload } from "#src/core/causality/register.ts";
-import { openContext, sealContext } from "#src/core/causality/sealed-context.ts";
-import { Tally } from "#src/core/coordinator/quorum.ts";
-import { balancedPlacement } from "#src/core/ring/balanced-placement.ts";
-import { keyOf } from "#src/core/ring/key.ts";
-import { nodeId } from "#src/core/ring/node-id.ts";
-import { planLayout } from "#src/core/ring/placement.ts";
+import type { Context } from "#src/core/model/causality/context.ts";
+import { entryOf } from "#src/core/model/causality/context.ts";
+import { decodeRecord, digestOf, encodeRecord } from "#src/core/model/causality/record-codec.ts";
+import { type Dot, putDelta, Record, REGISTER } from "#src/core/model/causality/record.ts";
+import { registerPayload } from "#src/core/model/causality/register.ts";
+import { openContext, sealContext } from "#src/core/model/causality/sealed-context.ts";
+import { Tally } from "#src/core/replication/coordinator/quorum.ts";
+import { balancedPlacement } from "#src/core/model/ring/balanced-placement.ts";
+import { keyOf } from "#src/core/model/ring/key.ts";
+import { nodeId } from "#src/core/model/ring/node-id.ts";
+import { planLayout } from "#src/core/model/ring/placement.ts";
 import { benchWire } from "./wire.ts";
 
 export interface MicroResult {

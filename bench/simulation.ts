@@ -7,8 +7,8 @@
  * Targets: at least 500,000 events per second on one core, and 100 virtual seconds per real second.
  */
 import { Random } from "#src/core/base/random.ts";
-import { Simulation } from "#src/sim/simulation.ts";
-import { Workload } from "#src/sim/workload.ts";
+import { Simulation } from "#src/sim/cluster/simulation.ts";
+import { Workload } from "#src/sim/runner/workload.ts";
 
 const CLIENTS = 20;
 const OPERATIONS_PER_SECOND = 200;

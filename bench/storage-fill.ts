@@ -2,9 +2,9 @@
  * Fills a store with a million rows of 100 bytes and ends itself by SIGKILL, as a process that is
  * killed: `storage.ts` measures how long the next start takes.
  */
-import { keyOf } from "#src/core/ring/key.ts";
-import { openEngine } from "#src/disk/opened-engine.ts";
-import { STORAGE_DEFAULTS } from "#src/disk/storage-settings.ts";
+import { keyOf } from "#src/core/model/ring/key.ts";
+import { openEngine } from "#src/server/disk/opened-engine.ts";
+import { STORAGE_DEFAULTS } from "#src/server/disk/storage-settings.ts";
 
 const KEYS = 1_000_000;
 const PARTITIONS = 256;

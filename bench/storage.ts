@@ -18,10 +18,10 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { open as openLmdb } from "lmdb";
-import { keyOf, type Key } from "#src/core/ring/key.ts";
+import { keyOf, type Key } from "#src/core/model/ring/key.ts";
 import type { Engine } from "#src/core/storage/engine.ts";
-import { openEngine, type OpenedEngine } from "#src/disk/opened-engine.ts";
-import { STORAGE_DEFAULTS } from "#src/disk/storage-settings.ts";
+import { openEngine, type OpenedEngine } from "#src/server/disk/opened-engine.ts";
+import { STORAGE_DEFAULTS } from "#src/server/disk/storage-settings.ts";
 import { columns, measuredOf, type Measured } from "./record.ts";
 
 export interface StorageCell {

@@ -5,11 +5,11 @@
  */
 import { performance } from "node:perf_hooks";
 import { ByteWriter } from "#src/core/base/bytes.ts";
-import type { Message } from "#src/core/messages.ts";
-import { answer, ask, held, read, same, write, written } from "#src/core/messages.ts";
-import { clientRequest } from "#src/core/requests.ts";
-import { keyOf } from "#src/core/ring/key.ts";
-import { nodeId } from "#src/core/ring/node-id.ts";
+import { keyOf } from "#src/core/model/ring/key.ts";
+import { nodeId } from "#src/core/model/ring/node-id.ts";
+import type { Message } from "#src/core/node/messages.ts";
+import { answer, ask, held, read, same, write, written } from "#src/core/protocol/messages.ts";
+import { clientRequest } from "#src/core/protocol/requests.ts";
 import { FrameReader } from "#src/core/wire/frame.ts";
 import { decodeMessage, encodeMessage } from "#src/core/wire/message-codec.ts";
 

@@ -21,7 +21,7 @@ import {
 } from "node:fs";
 import { basename, join } from "node:path";
 import { type Plugin, rolldown } from "rolldown";
-import { settingsSchema } from "#src/settings/settings-schema.ts";
+import { settingsSchema } from "#src/server/config/schema/settings-schema.ts";
 
 const FOLDER = "dist/bin";
 const PACKAGE = /^.*[/\\]node_modules[/\\](@[^/\\]+[/\\])?[^/\\]+/;
@@ -50,7 +50,7 @@ function replace(path: string, content: string | Uint8Array): void {
 }
 
 const bundle = await rolldown({
-  input: { gramme: "dist/cli/main.js", "sim-worker": "dist/cli/sim-worker.js" },
+  input: { gramme: "dist/cli/main.js", "sim-worker": "dist/cli/sim/sim-worker.js" },
   platform: "node",
   // What few load, or what is installed beside us only for some.
   external: ["lmdb", "classic-level", "pino", /^@(bufbuild|connectrpc|opentelemetry)\//],

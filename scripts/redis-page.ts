@@ -4,8 +4,8 @@
  */
 import { readFileSync, writeFileSync } from "node:fs";
 import { pathToFileURL } from "node:url";
-import { COMMAND_GROUPS } from "#src/resp/commands/groups.ts";
-import { REFUSED } from "#src/resp/refused-commands.ts";
+import { COMMAND_GROUPS } from "#src/gateway/redis/commands/groups.ts";
+import { REFUSED } from "#src/gateway/redis/commands/refused-commands.ts";
 
 export const PAGE = "docs/redis.md";
 

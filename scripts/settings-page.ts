@@ -4,8 +4,8 @@
  */
 import { readFileSync, writeFileSync } from "node:fs";
 import { pathToFileURL } from "node:url";
-import { isForOneStart, placeOf, type Setting, showUsual } from "#src/settings/setting.ts";
-import { SETTINGS } from "#src/settings/table.ts";
+import { isForOneStart, placeOf, type Setting, showUsual } from "#src/server/config/schema/setting.ts";
+import { SETTINGS } from "#src/server/config/schema/table.ts";
 
 export const PAGE = "docs/configuration.md";
 

@@ -23,7 +23,7 @@ const SEED_TIMEOUT_MS = 1_000;
 /** More than the cores of most machines: tests of real processes wait for half of their time. */
 const CONCURRENCY = 3;
 /** They take minutes: begun last, they would be alone at the end. */
-const LONGEST = /^test\/(chaos|planted|seeds)\//;
+const LONGEST = /^test\/(chaos|mutations|seeds)\//;
 
 const { values, positionals } = parseArgs({
   options: { seeds: { type: "string", default: "200" } },

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { temporaryDirectory } from "./disk/temporary-directory.test.ts";
-import { openOverlay } from "./open-overlay.ts";
+import { openOverlay } from "./open.ts";
+import { temporaryDirectory } from "./server/disk/temporary-directory.test.ts";
 
 test("an overlay: what cannot be, or would do nothing, is refused by name", async () => {
   const [listen, seeds] = ["127.0.0.1:0", ["127.0.0.1:7500"]];

@@ -3,10 +3,10 @@ import { createServer } from "node:net";
 import { writeFileSync } from "node:fs";
 import type { AddressInfo } from "node:net";
 import { test } from "node:test";
-import type { HostFact } from "./host/host-fact.ts";
+import type { HostFact } from "./server/runtime/host-fact.ts";
 import { join } from "node:path";
-import { temporaryDirectory } from "./disk/temporary-directory.test.ts";
-import type { Context } from "./client/context.ts";
+import { temporaryDirectory } from "./server/disk/temporary-directory.test.ts";
+import type { Context } from "./client/request/context.ts";
 import { open } from "./open.ts";
 
 test("open takes one way, and no option that does not exist", async () => {

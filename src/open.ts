@@ -6,25 +6,30 @@
  *     open({ node: { id: "n1", … } })         a member of a cluster, in this process
  *     open({ cluster: ["db1:7411", …] })      a cluster elsewhere
  */
+import { Store } from "./client/api/store.ts";
 import { connect } from "./client/connect.ts";
-import type { Door } from "./client/door.ts";
-import { GrammeError } from "./client/gramme-error.ts";
-import { MemberRows } from "./client/member-rows.ts";
-import type { RemoteOptions } from "./client/remote-options.ts";
-import { Store } from "./client/store.ts";
-import type { NodeConfig } from "./core/config.ts";
-import type { NodeSettings } from "./host/cluster-settings.ts";
-import type { GivenStorage } from "./host/storage-settings.ts";
-import type { HostFact } from "./host/host-fact.ts";
-import type { RunningNode, StartOptions } from "./host/start-node.ts";
-import { startNode } from "./host/start-node.ts";
-import { type DoorSettings, doorTls } from "./doorway/door-settings.ts";
-import { openFailure } from "./open-failure.ts";
-import { closingHttp, openHttp } from "./open-http.ts";
+import type { RemoteOptions } from "./client/remote/remote-options.ts";
+import type { Door } from "./client/request/door.ts";
+import { GrammeError } from "./client/request/gramme-error.ts";
+import { MemberRows } from "./client/api/member-rows.ts";
+import type { NodeConfig } from "./core/protocol/config.ts";
+import { type DoorSettings, doorTls } from "./gateway/backend/door-settings.ts";
+import type { HttpDoor } from "./gateway/http/http-door.ts";
+import type { RespSettings } from "./gateway/redis/resp-settings.ts";
 import { AnnouncedMember } from "./overlay/announced-member.ts";
+import type { OverlayFact } from "./overlay/overlay-host.ts";
 import type { OverlaySettings } from "./overlay/overlay-settings.ts";
-import type { RespSettings } from "./resp/resp-settings.ts";
-import { type SoloNode, soloNode } from "./solo-node.ts";
+import { OverlayStore } from "./overlay/overlay-store.ts";
+import { startOverlay } from "./overlay/start-overlay.ts";
+import type { NodeSettings } from "./server/config/cluster-settings.ts";
+import { SettingsError } from "./server/config/settings-error.ts";
+import type { GivenStorage } from "./server/config/storage-settings.ts";
+import { DirectoryError } from "./server/disk/directory-error.ts";
+import { LibraryMissing } from "./server/disk/engines/library-engine-missing.ts";
+import { StoppedWaiting } from "./server/lifecycle/settle-rows.ts";
+import { type SoloNode, soloNode } from "./server/lifecycle/solo-node.ts";
+import { type RunningNode, type StartOptions, startNode } from "./server/lifecycle/start-node.ts";
+import type { HostFact } from "./server/runtime/host-fact.ts";
 
 export interface MemoryOptions {
   readonly memory: true;
@@ -171,7 +176,7 @@ async function announced(node: RunningNode, overlay: OverlaySettings): Promise<D
 }
 
 async function withRedis(node: RunningNode, door: Door, redis: RespSettings): Promise<Door> {
-  const { ServedDoor } = await import("./resp/served-door.ts");
+  const { ServedDoor } = await import("./gateway/redis/served-door.ts");
   try {
     return await ServedDoor.open(node, door, { ...doorTls(node.settings.tls), ...redis });
   } catch (error) {
@@ -192,5 +197,92 @@ function refuseUnknown(options: object, known: ReadonlySet<string>): void {
     if (known.has(name)) continue;
     const hint = `Known are ${[...known].join(", ")}`;
     throw new GrammeError("INVALID_ARGUMENT", `there is no option ${name} for open`, { hint });
+  }
+}
+
+/** Why nothing could be opened, as the error that the caller of the API gets. */
+
+/** What is none of these is a bug, and comes back as it was. */
+export function openFailure(error: unknown): unknown {
+  if (error instanceof SettingsError) {
+    const { message, hint, cause = error } = error;
+    return new GrammeError("INVALID_ARGUMENT", message, { hint: sentence(hint), cause });
+  }
+  if (error instanceof DirectoryError) {
+    const { message, hint } = error;
+    return new GrammeError("OPEN_FAILED", message, { hint: sentence(hint), cause: error });
+  }
+  if (error instanceof StoppedWaiting) {
+    const hint = "Its rows were put back: see docs/durability.md, A disk that is put back";
+    return new GrammeError("OPEN_FAILED", error.message, { hint, cause: error });
+  }
+  if (error instanceof LibraryMissing) {
+    const hint = "Install it, or choose another engine";
+    return new GrammeError("OPEN_FAILED", error.message, { hint, cause: error });
+  }
+  if (error instanceof Error && "syscall" in error) {
+    const hint = "Choose another address or port for listen";
+    const problem = `the node cannot listen: ${error.message}`;
+    return new GrammeError("OPEN_FAILED", problem, { hint, cause: error });
+  }
+  return error;
+}
+
+function sentence(hint: string): string {
+  return hint.slice(0, 1).toUpperCase() + hint.slice(1);
+}
+
+/**
+ * A member that answers HTTP beside its own program.
+ *
+ * The code of the door is loaded only for those who have one.
+ */
+
+async function openHttp(settings: DoorSettings): Promise<HttpDoor> {
+  const { HttpDoor: Doors } = await import("./gateway/http/http-door.ts");
+  try {
+    return await Doors.listen(settings);
+  } catch (error) {
+    throw openFailure(error);
+  }
+}
+
+/** To the program it is the same door, and closing it closes both: HTTP first. */
+function closingHttp(door: Door, http: HttpDoor): Door {
+  return {
+    submit: (request, settle) => door.submit(request, settle),
+    cancel: (id) => door.cancel(id),
+    layout: () => door.layout(),
+    close: async () => {
+      await http.close();
+      await door.close();
+    },
+  };
+}
+
+/**
+ * A process in an overlay: a store without a cluster, in which the closest to a key hold its
+ * record.
+ *
+ *     openOverlay({ listen: "127.0.0.1:7500" })                                  the first node
+ *     openOverlay({ listen: "127.0.0.1:7501", seeds: ["127.0.0.1:7500"] })       another
+ *     openOverlay({ seeds: ["127.0.0.1:7500"] })                                 one that only asks
+ */
+
+export interface OverlayOptions extends OverlaySettings {
+  /** Hears what this process observes. It looks and records, and calls nothing of the store. */
+  readonly onFact?: (fact: OverlayFact) => void;
+}
+
+/**
+ * Resolves when a seed has answered, or after a second: seeds that are down are asked again, and
+ * are no error. Rejects with INVALID_ARGUMENT for a setting that cannot be, with OPEN_FAILED when
+ * it cannot listen or use its directory.
+ */
+export async function openOverlay({ onFact, ...settings }: OverlayOptions): Promise<OverlayStore> {
+  try {
+    return new OverlayStore(await startOverlay(settings, onFact));
+  } catch (error) {
+    throw openFailure(error);
   }
 }

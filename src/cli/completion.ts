@@ -6,8 +6,8 @@
  * The shell asks each time, so that what it offers is what this version knows.
  */
 import { Argument, Command, type Option } from "commander";
-import { examples } from "./flags.ts";
-import { print } from "./output.ts";
+import { examples } from "./shared/flags.ts";
+import { print } from "./shared/output.ts";
 
 export interface CompletableVerb {
   readonly name: string;

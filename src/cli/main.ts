@@ -7,10 +7,10 @@
  * exit code that was set, so that no output is ever cut off by leaving.
  */
 import { Command, CommanderError } from "commander";
-import { VERSION } from "../host/version.ts";
-import { EXIT } from "./exit-codes.ts";
-import { reportFailure } from "./failure.ts";
-import { capitalised } from "./flags.ts";
+import { VERSION } from "../server/version.ts";
+import { EXIT } from "./shared/exit-codes.ts";
+import { reportFailure } from "./shared/failure.ts";
+import { capitalised } from "./shared/flags.ts";
 
 type Describe = (command: Command) => void;
 
@@ -24,132 +24,132 @@ const VERBS: readonly Verb[] = [
   {
     name: "dev",
     summary: "a whole cluster on this machine, to try things",
-    load: async () => (await import("./dev.ts")).describeDev,
+    load: async () => (await import("./node/dev.ts")).describeDev,
   },
   {
     name: "start",
     summary: "one node of a cluster, in the foreground",
-    load: async () => (await import("./start.ts")).describeStart,
+    load: async () => (await import("./node/start.ts")).describeStart,
   },
   {
     name: "config",
     summary: "what can be said to a node, and what is",
-    load: async () => (await import("./config.ts")).describeConfig,
+    load: async () => (await import("./node/config.ts")).describeConfig,
   },
   {
     name: "put",
     summary: "store a value",
-    load: async () => (await import("./key-verbs.ts")).describePut,
+    load: async () => (await import("./kv/key-verbs.ts")).describePut,
   },
   {
     name: "get",
     summary: "read a value, with its siblings if there are several",
-    load: async () => (await import("./key-verbs.ts")).describeGet,
+    load: async () => (await import("./kv/key-verbs.ts")).describeGet,
   },
   {
     name: "delete",
     summary: "delete a key",
-    load: async () => (await import("./key-verbs.ts")).describeDelete,
+    load: async () => (await import("./kv/key-verbs.ts")).describeDelete,
   },
   {
     name: "cas",
     summary: "store a value, if another one is still there",
-    load: async () => (await import("./cas.ts")).describeCas,
+    load: async () => (await import("./kv/cas.ts")).describeCas,
   },
   {
     name: "batch",
     summary: "store many values",
-    load: async () => (await import("./batch.ts")).describeBatch,
+    load: async () => (await import("./kv/batch.ts")).describeBatch,
   },
   {
     name: "scan",
     summary: "list keys and values, as they are found",
-    load: async () => (await import("./scan.ts")).describeScan,
+    load: async () => (await import("./kv/scan.ts")).describeScan,
   },
   {
     name: "status",
     summary: "how every node is",
-    load: async () => (await import("./status.ts")).describeStatus,
+    load: async () => (await import("./cluster/status.ts")).describeStatus,
   },
   {
     name: "top",
     summary: "what every node does, second by second",
-    load: async () => (await import("./top.ts")).describeTop,
+    load: async () => (await import("./cluster/top.ts")).describeTop,
   },
   {
     name: "ring",
     summary: "who owns what, and how evenly",
-    load: async () => (await import("./ring.ts")).describeRing,
+    load: async () => (await import("./cluster/ring.ts")).describeRing,
   },
   {
     name: "explain",
     summary: "what each node has of a key",
-    load: async () => (await import("./explain.ts")).describeExplain,
+    load: async () => (await import("./kv/explain.ts")).describeExplain,
   },
   {
     name: "layout",
     summary: "the members and what they own, and how to change that",
-    load: async () => (await import("./layout.ts")).describeLayout,
+    load: async () => (await import("./cluster/layout.ts")).describeLayout,
   },
   {
     name: "hints",
     summary: "what nodes keep for owners that are away",
-    load: async () => (await import("./hints.ts")).describeHints,
+    load: async () => (await import("./cluster/hints.ts")).describeHints,
   },
   {
     name: "registers",
     summary: "votes on cas buckets that were lost with disks",
-    load: async () => (await import("./registers.ts")).describeRegisters,
+    load: async () => (await import("./cluster/registers.ts")).describeRegisters,
   },
   {
     name: "repair",
     summary: "let owners compare what they hold, now",
-    load: async () => (await import("./repair.ts")).describeRepair,
+    load: async () => (await import("./cluster/repair.ts")).describeRepair,
   },
   {
     name: "tokens",
     summary: "who may do what",
-    load: async () => (await import("./tokens.ts")).describeTokens,
+    load: async () => (await import("./security/tokens.ts")).describeTokens,
   },
   {
     name: "inspect",
     summary: "what lies in the data directory of a stopped node",
-    load: async () => (await import("./inspect.ts")).describeInspect,
+    load: async () => (await import("./inspect/inspect.ts")).describeInspect,
   },
   {
     name: "backup",
     summary: "all that a running cluster stores, into a directory",
-    load: async () => (await import("./backup.ts")).describeBackup,
+    load: async () => (await import("./backup/backup.ts")).describeBackup,
   },
   {
     name: "verify",
     summary: "read a backup, and say whether it is as it was written",
-    load: async () => (await import("./verify.ts")).describeVerify,
+    load: async () => (await import("./backup/verify.ts")).describeVerify,
   },
   {
     name: "restore",
     summary: "a backup into a running cluster, of whatever size",
-    load: async () => (await import("./restore.ts")).describeRestore,
+    load: async () => (await import("./backup/restore.ts")).describeRestore,
   },
   {
     name: "certs",
     summary: "certificates, for connections that nobody else can read",
-    load: async () => (await import("./certs.ts")).describeCerts,
+    load: async () => (await import("./security/certs.ts")).describeCerts,
   },
   {
     name: "overlay",
     summary: "a store without a cluster, whose nodes find each other",
-    load: async () => (await import("./overlay.ts")).describeOverlay,
+    load: async () => (await import("./overlay/overlay.ts")).describeOverlay,
   },
   {
     name: "bench",
     summary: "load a cluster and measure it",
-    load: async () => (await import("./bench.ts")).describeBench,
+    load: async () => (await import("./bench/bench.ts")).describeBench,
   },
   {
     name: "sim",
     summary: "simulate clusters in trouble, and judge what they did",
-    load: async () => (await import("./sim.ts")).describeSim,
+    load: async () => (await import("./sim/sim.ts")).describeSim,
   },
   {
     name: "completion",

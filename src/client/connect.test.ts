@@ -3,7 +3,7 @@ import { createServer } from "node:net";
 import type { AddressInfo } from "node:net";
 import { test } from "node:test";
 import { connect } from "./connect.ts";
-import { ConnectError } from "./connect-error.ts";
+import { ConnectError } from "./remote/connect-error.ts";
 
 test("what cannot be an address or a setting is refused by name", async () => {
   await assert.rejects(connect([]), { code: "INVALID_ARGUMENT" });

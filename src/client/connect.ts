@@ -1,15 +1,15 @@
 /**
  * A store over sockets: `gramme/client` in one function, without any server code behind it.
  */
-import type { DoorFailed } from "../core/caller/door-outcome.ts";
-import type { NodeStatus } from "../host/node-status.ts";
-import { ConnectError } from "./connect-error.ts";
-import { GrammeError } from "./gramme-error.ts";
-import { checkRemoteOptions } from "./remote-bounds.ts";
-import { RemoteClient } from "./remote-client.ts";
-import type { RemoteOptions } from "./remote-options.ts";
-import { Store } from "./store.ts";
-import { findTelemetry } from "../tracing/telemetry.ts";
+import type { DoorFailed } from "../core/retry/door-outcome.ts";
+import type { NodeStatus } from "../core/node/status.ts";
+import { ConnectError } from "./remote/connect-error.ts";
+import { GrammeError } from "./request/gramme-error.ts";
+import { checkRemoteOptions } from "./remote/remote-bounds.ts";
+import { RemoteClient } from "./remote/remote-client.ts";
+import type { RemoteOptions } from "./remote/remote-options.ts";
+import { Store } from "./api/store.ts";
+import { findTelemetry } from "../net/telemetry.ts";
 
 /**
  * Resolves when one of the addresses, "host:port", has told who the members are; the others are

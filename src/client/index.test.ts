@@ -14,7 +14,7 @@ test("a client loads no server: no host, no node, no engine", () => {
   };
   load(new URL("index.js", import.meta.url));
   const server = [...loaded].filter((path) =>
-    /\/(host|server|cli|sim)\/|\/core\/node\./.test(path),
+    /\/(server|gateway|cli|sim)\/|\/core\/node\/node\./.test(path),
   );
   assert.deepEqual(server, []);
   assert.ok(loaded.size > 20, "the imports were found");

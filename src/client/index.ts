@@ -6,19 +6,19 @@
  *     await using db = await connect(["127.0.0.1:7411"]);
  */
 export { connect } from "./connect.ts";
-export type { RemoteOptions } from "./remote-options.ts";
-export type { TlsFiles } from "../tls/credentials.ts";
-export type { Store } from "./store.ts";
-export type { Counter } from "./collections/counter.ts";
-export type { FieldMap } from "./collections/field-map.ts";
-export type { MemberSet } from "./collections/member-set.ts";
-export type { OrderOptions, SortedSet } from "./collections/sorted-set.ts";
-export type { Bucket, BucketOptions, Entry } from "./bucket.ts";
-export type { Scan, ScanOptions } from "./scan.ts";
-export type { Watch, WatchEvent, WatchOptions } from "./watch.ts";
-export type { Siblings, Stored, Versioned } from "./single-key.ts";
-export type { BatchItem, BatchResult } from "./batch.ts";
-export type { Change } from "./update.ts";
+export type { RemoteOptions } from "./remote/remote-options.ts";
+export type { TlsFiles } from "../net/tls/credentials.ts";
+export type { Store } from "./api/store.ts";
+export type { Counter } from "./api/collections/counter.ts";
+export type { FieldMap } from "./api/collections/field-map.ts";
+export type { MemberSet } from "./api/collections/member-set.ts";
+export type { OrderOptions, SortedSet } from "./api/collections/sorted-set.ts";
+export type { Bucket, BucketOptions, Entry } from "./api/bucket.ts";
+export type { Scan, ScanOptions } from "./api/scan.ts";
+export type { Watch, WatchEvent, WatchOptions } from "./api/watch.ts";
+export type { Siblings, Stored, Versioned } from "./api/single-key.ts";
+export type { BatchItem, BatchResult } from "./api/batch.ts";
+export type { Change } from "./api/update.ts";
 export type {
   CallOptions,
   ChangeOptions,
@@ -27,19 +27,19 @@ export type {
   OwnerCount,
   PutOptions,
   UpdateOptions,
-} from "./call-options.ts";
-export { bytes, text } from "./codec.ts";
-export type { Codec } from "./codec.ts";
-export { json } from "./json-codec.ts";
-export type { OutputOf, SchemaIssue, SchemaResult, StandardSchema } from "./json-codec.ts";
-export { resolver } from "./resolver.ts";
-export type { Resolver } from "./resolver.ts";
-export { Context } from "./context.ts";
-export { GrammeError } from "./gramme-error.ts";
-export type { ErrorCode } from "./gramme-error.ts";
-export type { HeldBack } from "../core/caller/door-outcome.ts";
-export type { Receipt } from "./receipt.ts";
-export type { UserKey } from "./user-key.ts";
-export type { ChangeView, LayoutView, NodeView } from "./layout-view.ts";
-export type { NodeStatus, PeerStatus, RepairStatus } from "../host/node-status.ts";
-export type { BucketMode } from "../core/requests.ts";
+} from "./request/call-options.ts";
+export { bytes, text } from "./request/codec.ts";
+export type { Codec } from "./request/codec.ts";
+export { json } from "./request/json-codec.ts";
+export type { OutputOf, SchemaIssue, SchemaResult, StandardSchema } from "./request/json-codec.ts";
+export { resolver } from "./request/resolver.ts";
+export type { Resolver } from "./request/resolver.ts";
+export { Context } from "./request/context.ts";
+export { GrammeError } from "./request/gramme-error.ts";
+export type { ErrorCode } from "./request/gramme-error.ts";
+export type { HeldBack } from "../core/retry/door-outcome.ts";
+export type { Receipt } from "./request/receipt.ts";
+export type { UserKey } from "./request/user-key.ts";
+export type { ChangeView, LayoutView, NodeView } from "./api/layout-view.ts";
+export type { NodeStatus, PeerStatus, RepairStatus } from "../core/node/status.ts";
+export type { BucketMode } from "../core/protocol/requests.ts";

@@ -2,10 +2,10 @@
  * A member of a cluster with a node of an overlay beside it, in which it says who owns what. To its
  * program it is the same door as without.
  */
-import type { Door, Settle } from "../client/door.ts";
-import type { Layout } from "../core/ring/layout.ts";
-import type { ClientRequest } from "../core/requests.ts";
-import type { RunningNode } from "../host/start-node.ts";
+import type { Door, Settle } from "../client/request/door.ts";
+import type { Layout } from "../core/model/ring/layout.ts";
+import type { ClientRequest } from "../core/protocol/requests.ts";
+import type { RunningNode } from "../server/lifecycle/start-node.ts";
 import { Announcer } from "./announcer.ts";
 import type { OverlayHost } from "./overlay-host.ts";
 import type { OverlaySettings } from "./overlay-settings.ts";

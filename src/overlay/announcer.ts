@@ -8,8 +8,8 @@
  * that comes a moment later costs nobody more than a look.
  */
 import type { OwnersNotice } from "../core/kademlia/owners-notice.ts";
-import type { Layout } from "../core/ring/layout.ts";
-import type { NodeId } from "../core/ring/node-id.ts";
+import type { Layout } from "../core/model/ring/layout.ts";
+import type { NodeId } from "../core/model/ring/node-id.ts";
 import type { OverlayHost } from "./overlay-host.ts";
 
 export interface Member {

@@ -9,14 +9,14 @@
  * What waits are the messages themselves, not their bytes: a node that leaves gives away all that
  * it holds at once, and needs no second copy of it.
  */
-import type { KademliaMessage } from "../core/kademlia-messages.ts";
-import { OVERLAY_RECORD_BYTES_MAX } from "../core/kademlia-messages.ts";
-import type { NodeId } from "../core/ring/node-id.ts";
+import type { KademliaMessage } from "../core/kademlia/messages.ts";
+import { OVERLAY_RECORD_BYTES_MAX } from "../core/kademlia/messages.ts";
+import type { NodeId } from "../core/model/ring/node-id.ts";
 import type { Greeting } from "../core/wire/greeting.ts";
 import { encodeKademlia } from "../core/wire/kademlia-codec.ts";
 import type { Refusal } from "../core/wire/refusal.ts";
-import type { FrameHandler, FrameSocket } from "../socket/frame-socket.ts";
-import type { Greeter, HandshakeFailure } from "../socket/handshake.ts";
+import type { FrameHandler, FrameSocket } from "../net/tcp/frame-socket.ts";
+import type { Greeter, HandshakeFailure } from "../net/tcp/handshake.ts";
 
 export interface OverlayLinkOwner {
   greeting(): Greeting;

@@ -12,21 +12,21 @@
  * A connection lives as long as it is used. Whoever is asked now and then is dialled anew: a node
  * knows hundreds, and talks to a few at a time.
  */
-import type { Contact, KademliaMessage } from "../core/kademlia-messages.ts";
+import type { Contact, KademliaMessage } from "../core/kademlia/messages.ts";
 import type { Destination } from "../core/kademlia/seat.ts";
-import type { NodeId } from "../core/ring/node-id.ts";
+import type { NodeId } from "../core/model/ring/node-id.ts";
 import type { Greeting } from "../core/wire/greeting.ts";
 import { decodeKademlia } from "../core/wire/kademlia-codec.ts";
 import { FRAME_KIND } from "../core/wire/frame-kind.ts";
 import type { Refusal } from "../core/wire/refusal.ts";
-import type { TransportFact } from "../host/host-fact.ts";
-import type { Listener, ListenerOwner } from "../host/listener.ts";
-import { noteFailure } from "../host/peer.ts";
-import { parseAddress } from "../socket/address.ts";
-import { Drain } from "../socket/drain.ts";
-import { dial } from "../socket/dial.ts";
-import type { FrameSocket, Plant } from "../socket/frame-socket.ts";
-import { DONE, Handshake, type HandshakeFailure } from "../socket/handshake.ts";
+import type { TransportFact } from "../server/runtime/host-fact.ts";
+import type { Listener, ListenerOwner } from "../server/transport/listener.ts";
+import { noteFailure } from "../server/transport/peer.ts";
+import { parseAddress } from "../net/tcp/address.ts";
+import { Drain } from "../net/tcp/drain.ts";
+import { dial } from "../net/tcp/dial.ts";
+import type { FrameSocket, Plant } from "../net/tcp/frame-socket.ts";
+import { DONE, Handshake, type HandshakeFailure } from "../net/tcp/handshake.ts";
 import { OverlayLink, type OverlayLinkOwner } from "./overlay-link.ts";
 
 /** Whom the connections serve. */

@@ -7,21 +7,19 @@
  *
  * What only a cluster can promise is refused by name, and nothing is lowered in silence.
  */
-import type { Context } from "../core/causality/context.ts";
-import { EMPTY_CONTEXT } from "../core/causality/context.ts";
-import type { Record } from "../core/causality/record.ts";
-import { openContext, sealContext } from "../core/causality/sealed-context.ts";
-import { siblingsOf } from "../core/causality/register.ts";
+import type { Instant } from "../core/base/instant.ts";
 import type { SipKey } from "../core/base/siphash.ts";
-import { levelCount } from "../core/coordinator/quorum.ts";
-import type { Instant } from "../core/effects.ts";
-import type { Overlay } from "../core/kademlia/overlay.ts";
+import { placeOfKey } from "../core/kademlia/overlay-id.ts";
 import type { OverlayOutcome } from "../core/kademlia/overlay-outcomes.ts";
-import type { Failed, Outcome, Receipt } from "../core/outcomes.ts";
-import { failed } from "../core/outcomes.ts";
-import { placeOfKey } from "../core/overlay-id.ts";
-import type { ClientRequest, Level } from "../core/requests.ts";
-import type { NodeId } from "../core/ring/node-id.ts";
+import type { Overlay } from "../core/kademlia/overlay.ts";
+import { type Context, EMPTY_CONTEXT } from "../core/model/causality/context.ts";
+import type { Record } from "../core/model/causality/record.ts";
+import { siblingsOf } from "../core/model/causality/register.ts";
+import { openContext, sealContext } from "../core/model/causality/sealed-context.ts";
+import type { NodeId } from "../core/model/ring/node-id.ts";
+import { type Failed, type Outcome, type Receipt, failed } from "../core/protocol/outcomes.ts";
+import type { ClientRequest, Level } from "../core/protocol/requests.ts";
+import { levelCount } from "../core/replication/coordinator/quorum.ts";
 
 /** What all requests of a process share. */
 export interface OrderDesk {

@@ -8,11 +8,11 @@
  */
 import type { OverlayConfig } from "../core/kademlia/overlay-config.ts";
 import { CLUSTER_OVERLAY, overlayConfig } from "../core/kademlia/overlay-config.ts";
-import { REPLICAS_MAX } from "../core/ring/layout.ts";
-import { advertisedAddress, checkedAddress } from "../host/member-settings.ts";
-import { refuseUnknown, refuseUnlessInteger, SettingsError } from "../host/settings-error.ts";
-import { type Address, formatAddress } from "../socket/address.ts";
-import { isThisMachine } from "../socket/this-machine.ts";
+import { REPLICAS_MAX } from "../core/model/ring/layout.ts";
+import { advertisedAddress, checkedAddress } from "../server/config/member-settings.ts";
+import { refuseUnknown, refuseUnlessInteger, SettingsError } from "../server/config/settings-error.ts";
+import { type Address, formatAddress } from "../net/tcp/address.ts";
+import { isThisMachine } from "../net/tcp/this-machine.ts";
 
 export interface OverlaySettings {
   /** Nodes of different overlays refuse each other. Without it, `open`. */

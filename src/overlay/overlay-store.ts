@@ -2,9 +2,9 @@
  * An open overlay, as a program has it: the buckets of every store, with what an overlay promises
  * of them (docs/kademlia.md).
  */
-import { Buckets } from "../client/buckets.ts";
-import { GrammeError } from "../client/gramme-error.ts";
-import { CLUSTER_ID_DEFAULT } from "../host/cluster-settings.ts";
+import { Buckets } from "../client/api/buckets.ts";
+import { GrammeError } from "../client/request/gramme-error.ts";
+import { CLUSTER_ID_DEFAULT } from "../server/config/cluster-settings.ts";
 import type { OverlayHost } from "./overlay-host.ts";
 import type { OverlayStatus } from "./overlay-status.ts";
 import { RoutedClient } from "./routed-client.ts";

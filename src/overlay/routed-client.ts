@@ -11,29 +11,29 @@
  * connections to their owners. Whoever is asked by an old notice hands the request on.
  */
 import { Numbered } from "../core/base/numbered.ts";
-import type { DoorOutcome } from "../core/caller/door-outcome.ts";
-import { ofLoss, unanswered, unavailable } from "../core/caller/door-outcome.ts";
+import type { DoorOutcome } from "../core/retry/door-outcome.ts";
+import { ofLoss, unanswered, unavailable } from "../core/retry/door-outcome.ts";
 import type { OwnersNotice } from "../core/kademlia/owners-notice.ts";
-import { ask } from "../core/messages.ts";
-import type { Outcome } from "../core/outcomes.ts";
-import { failed } from "../core/outcomes.ts";
-import type { ClientRequest } from "../core/requests.ts";
-import { onlyReads, withEnvelope } from "../core/requests.ts";
-import type { Key } from "../core/ring/key.ts";
-import { Partitioner } from "../core/ring/slot.ts";
+import { ask } from "../core/protocol/messages.ts";
+import type { Outcome } from "../core/protocol/outcomes.ts";
+import { failed } from "../core/protocol/outcomes.ts";
+import type { ClientRequest } from "../core/protocol/requests.ts";
+import { onlyReads, withEnvelope } from "../core/protocol/requests.ts";
+import type { Key } from "../core/model/ring/key.ts";
+import { Partitioner } from "../core/model/ring/slot.ts";
 import type { Greeting } from "../core/wire/greeting.ts";
 import { clientGreeting } from "../core/wire/greeting.ts";
-import { Admission } from "../client/admission.ts";
-import { Connection, type ConnectionOwner } from "../client/connection.ts";
-import type { RequestDoor, Settle } from "../client/door.ts";
-import { DEFAULT_REMOTE_OPTIONS } from "../client/remote-options.ts";
-import { parseAddress } from "../socket/address.ts";
-import { CallbackQueue } from "../socket/callback-queue.ts";
-import { Drain } from "../socket/drain.ts";
-import type { Plant } from "../socket/frame-socket.ts";
-import { throwLater } from "../socket/throw-later.ts";
-import { Turn, type TurnTask } from "../socket/turn.ts";
-import { WriterPool } from "../socket/writer-pool.ts";
+import { Admission } from "../client/remote/admission.ts";
+import { Connection, type ConnectionOwner } from "../client/remote/connection.ts";
+import type { RequestDoor, Settle } from "../client/request/door.ts";
+import { DEFAULT_REMOTE_OPTIONS } from "../client/remote/remote-options.ts";
+import { parseAddress } from "../net/tcp/address.ts";
+import { CallbackQueue } from "../net/tcp/callback-queue.ts";
+import { Drain } from "../net/tcp/drain.ts";
+import type { Plant } from "../net/tcp/frame-socket.ts";
+import { throwLater } from "../net/tcp/throw-later.ts";
+import { Turn, type TurnTask } from "../net/tcp/turn.ts";
+import { WriterPool } from "../net/tcp/writer-pool.ts";
 import type { OverlayHost } from "./overlay-host.ts";
 
 /** One request, and where it is. */

@@ -1,11 +1,11 @@
 /** From settings to a running process of an overlay. */
-import { drawnName, keptName } from "../disk/kept-name.ts";
-import { Listener } from "../host/listener.ts";
-import { advertisedAt } from "../host/made-node.ts";
-import { formatAddress } from "../socket/address.ts";
-import type { Plant } from "../socket/frame-socket.ts";
-import { Turn } from "../socket/turn.ts";
-import { WriterPool } from "../socket/writer-pool.ts";
+import { drawnName, keptName } from "../server/disk/kept-name.ts";
+import { Listener } from "../server/transport/listener.ts";
+import { advertisedAt } from "../server/lifecycle/made-node.ts";
+import { formatAddress } from "../net/tcp/address.ts";
+import type { Plant } from "../net/tcp/frame-socket.ts";
+import { Turn } from "../net/tcp/turn.ts";
+import { WriterPool } from "../net/tcp/writer-pool.ts";
 import { type OverlayFact, OverlayHost } from "./overlay-host.ts";
 import { GREETING_TIMEOUT_MS } from "./overlay-links.ts";
 import { checkOverlay, type OverlaySettings } from "./overlay-settings.ts";

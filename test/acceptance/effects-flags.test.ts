@@ -7,7 +7,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
 import { GrammeError, open, text } from "gramme";
-import { Simulation } from "#src/sim/simulation.ts";
+import { Simulation } from "#src/sim/cluster/simulation.ts";
 import { Dev, gramme } from "../support/cli.ts";
 import { until } from "../support/local-cluster.ts";
 import { at, freePorts } from "../support/ports.ts";

@@ -6,9 +6,9 @@
 import assert from "node:assert/strict";
 import { existsSync, readFileSync } from "node:fs";
 import { test } from "node:test";
-import { DEFAULT_CONFIG } from "#src/core/config.ts";
-import { STORAGE_DEFAULTS } from "#src/disk/storage-settings.ts";
-import { DEFAULT_LIMITS } from "#src/host/host-limits.ts";
+import { DEFAULT_CONFIG } from "#src/core/protocol/config.ts";
+import { STORAGE_DEFAULTS } from "#src/server/disk/storage-settings.ts";
+import { DEFAULT_LIMITS } from "#src/server/config/host-limits.ts";
 import { gramme } from "../support/cli.ts";
 import { DurableCluster, SMALL_RESERVE } from "../support/durable-cluster.ts";
 import { FLAGS, MEANINGLESS } from "./effects-shown.ts";

@@ -5,10 +5,10 @@
 import { createHash } from "node:crypto";
 import { ByteReader } from "#src/core/base/bytes.ts";
 import { type SipKey, sipKeyOf } from "#src/core/base/siphash.ts";
-import type { Key } from "#src/core/ring/key.ts";
-import type { Layout } from "#src/core/ring/layout.ts";
-import type { NodeId } from "#src/core/ring/node-id.ts";
-import { readLayout } from "#src/core/wire/layout-codec.ts";
+import type { Key } from "#src/core/model/ring/key.ts";
+import type { Layout } from "#src/core/model/ring/layout.ts";
+import type { NodeId } from "#src/core/model/ring/node-id.ts";
+import { readLayout } from "#src/core/protocol/layout-codec.ts";
 import { bytesOf } from "./history-line.ts";
 import type { Told } from "./load-main.ts";
 

@@ -7,16 +7,16 @@
  * for the history alone: `lost-acks.ts` and `gone-values.ts`.
  */
 import assert from "node:assert/strict";
-import { DEFAULT_CONFIG, type NodeConfig } from "#src/core/config.ts";
+import { DEFAULT_CONFIG, type NodeConfig } from "#src/core/protocol/config.ts";
 import type { SipKey } from "#src/core/base/siphash.ts";
-import { wrapRecord } from "#src/core/replica/row.ts";
-import type { Key } from "#src/core/ring/key.ts";
-import type { Holders } from "#src/core/ring/change.ts";
-import type { Layout } from "#src/core/ring/layout.ts";
-import type { NodeId } from "#src/core/ring/node-id.ts";
+import { wrapRecord } from "#src/core/replication/replica/row.ts";
+import type { Key } from "#src/core/model/ring/key.ts";
+import type { Holders } from "#src/core/model/ring/change.ts";
+import type { Layout } from "#src/core/model/ring/layout.ts";
+import type { NodeId } from "#src/core/model/ring/node-id.ts";
 import { DAMAGED, type RowEntry, type RowRead } from "#src/core/storage/engine.ts";
-import type { Phase, RunView } from "#src/sim/checker.ts";
-import type { HistoryEntry } from "#src/sim/history.ts";
+import type { Phase, RunView } from "#src/sim/cluster/checker.ts";
+import type { HistoryEntry } from "#src/sim/cluster/history.ts";
 
 export interface Final {
   readonly now: number;

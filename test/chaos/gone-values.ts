@@ -11,13 +11,13 @@
  * Where it holds: while no owner of the key was killed from the first read to the end of the
  * second, since a read may return what is not durable yet.
  */
-import { contains, descends } from "#src/core/causality/context.ts";
-import type { Checker, RunView } from "#src/sim/checker.ts";
+import { contains, descends } from "#src/core/model/causality/context.ts";
+import type { Checker, RunView } from "#src/sim/cluster/checker.ts";
 import { MemoryLosses } from "#src/sim/checks/memory-losses.ts";
 import { type Seen, SeenReads } from "#src/sim/checks/seen-reads.ts";
 import { ownersRecord, valueOf } from "#src/sim/checks/stored.ts";
-import { effectsMax, type HistoryEntry } from "#src/sim/history.ts";
-import type { Observer } from "#src/sim/observer.ts";
+import { effectsMax, type HistoryEntry } from "#src/sim/cluster/history.ts";
+import type { Observer } from "#src/sim/cluster/observer.ts";
 
 export function goneValues(run: RunView): Checker {
   return new GoneValues(run);

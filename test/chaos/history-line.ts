@@ -5,13 +5,13 @@
  */
 import { readFileSync } from "node:fs";
 import type { SipKey } from "#src/core/base/siphash.ts";
-import type { FailureCode } from "#src/core/outcomes.ts";
-import type { Receipt } from "#src/core/outcomes.ts";
-import type { BucketMode, Operation } from "#src/core/requests.ts";
-import type { Key } from "#src/core/ring/key.ts";
-import type { NodeId } from "#src/core/ring/node-id.ts";
-import type { Status, Try } from "#src/sim/history.ts";
-import { RecordedEntry } from "#src/sim/recorded-entry.ts";
+import type { FailureCode } from "#src/core/protocol/outcomes.ts";
+import type { Receipt } from "#src/core/protocol/outcomes.ts";
+import type { BucketMode, Operation } from "#src/core/protocol/requests.ts";
+import type { Key } from "#src/core/model/ring/key.ts";
+import type { NodeId } from "#src/core/model/ring/node-id.ts";
+import type { Status, Try } from "#src/sim/cluster/history.ts";
+import { RecordedEntry } from "#src/sim/cluster/recorded-entry.ts";
 
 export interface HistoryLine {
   readonly client: string;

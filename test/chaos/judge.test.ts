@@ -6,23 +6,23 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { sipKeyOf } from "#src/core/base/siphash.ts";
 import { utf8Encode } from "#src/core/base/utf8.ts";
-import { type Context, EMPTY_CONTEXT, joinContexts } from "#src/core/causality/context.ts";
+import { type Context, EMPTY_CONTEXT, joinContexts } from "#src/core/model/causality/context.ts";
 import {
   deleteDelta,
   EMPTY_RECORD,
   putDelta,
   REGISTER,
   Record,
-} from "#src/core/causality/record.ts";
-import { encodeRecord } from "#src/core/causality/record-codec.ts";
-import { registerPayload } from "#src/core/causality/register.ts";
-import type { Operation } from "#src/core/requests.ts";
-import { keyOf } from "#src/core/ring/key.ts";
-import { balancedPlacement } from "#src/core/ring/balanced-placement.ts";
-import { Layout } from "#src/core/ring/layout.ts";
-import { nodeId } from "#src/core/ring/node-id.ts";
-import { planLayout } from "#src/core/ring/placement.ts";
-import type { HistoryEntry } from "#src/sim/history.ts";
+} from "#src/core/model/causality/record.ts";
+import { encodeRecord } from "#src/core/model/causality/record-codec.ts";
+import { registerPayload } from "#src/core/model/causality/register.ts";
+import type { Operation } from "#src/core/protocol/requests.ts";
+import { keyOf } from "#src/core/model/ring/key.ts";
+import { balancedPlacement } from "#src/core/model/ring/balanced-placement.ts";
+import { Layout } from "#src/core/model/ring/layout.ts";
+import { nodeId } from "#src/core/model/ring/node-id.ts";
+import { planLayout } from "#src/core/model/ring/placement.ts";
+import type { HistoryEntry } from "#src/sim/cluster/history.ts";
 import { FinalView } from "./final-view.ts";
 import { type Crash, judge } from "./judge.ts";
 

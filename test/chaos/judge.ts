@@ -6,9 +6,9 @@
  * is told twice, before the signal and after the end, since nobody knows where in between the
  * process lost what was not written.
  */
-import { unavailable } from "#src/core/caller/door-outcome.ts";
-import type { NodeId } from "#src/core/ring/node-id.ts";
-import type { Checker, CheckerFactory } from "#src/sim/checker.ts";
+import { unavailable } from "#src/core/retry/door-outcome.ts";
+import type { NodeId } from "#src/core/model/ring/node-id.ts";
+import type { Checker, CheckerFactory } from "#src/sim/cluster/checker.ts";
 import { comebacks } from "#src/sim/checks/comebacks.ts";
 import { convergence } from "#src/sim/checks/convergence.ts";
 import { invention } from "#src/sim/checks/invention.ts";

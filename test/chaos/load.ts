@@ -10,13 +10,13 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { Random } from "#src/core/base/random.ts";
 import { EMPTY_BYTES } from "#src/core/base/bytes.ts";
 import { utf8Decode, utf8Encode } from "#src/core/base/utf8.ts";
-import type { RemoteClient } from "#src/client/remote-client.ts";
-import type { DoorOutcome } from "#src/core/caller/door-outcome.ts";
-import { isRepeatable } from "#src/core/caller/retries.ts";
-import { type BucketMode, type ClientRequest, clientRequest } from "#src/core/requests.ts";
-import { type Key, keyOf } from "#src/core/ring/key.ts";
-import type { NodeId } from "#src/core/ring/node-id.ts";
-import type { Try } from "#src/sim/history.ts";
+import type { RemoteClient } from "#src/client/remote/remote-client.ts";
+import type { DoorOutcome } from "#src/core/retry/door-outcome.ts";
+import { isRepeatable } from "#src/core/retry/retries.ts";
+import { type BucketMode, type ClientRequest, clientRequest } from "#src/core/protocol/requests.ts";
+import { type Key, keyOf } from "#src/core/model/ring/key.ts";
+import type { NodeId } from "#src/core/model/ring/node-id.ts";
+import type { Try } from "#src/sim/cluster/history.ts";
 import { base64, type HistoryLine } from "./history-line.ts";
 
 export interface LoadOptions {

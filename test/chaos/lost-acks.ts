@@ -19,13 +19,13 @@
  *
  * Where it holds: always, in runs in which no node loses its disk.
  */
-import { contains, descends, EMPTY_CONTEXT } from "#src/core/causality/context.ts";
-import type { Context } from "#src/core/causality/context.ts";
-import type { Record } from "#src/core/causality/record.ts";
-import type { Key } from "#src/core/ring/key.ts";
-import type { Checker, RunView } from "#src/sim/checker.ts";
+import { contains, descends, EMPTY_CONTEXT } from "#src/core/model/causality/context.ts";
+import type { Context } from "#src/core/model/causality/context.ts";
+import type { Record } from "#src/core/model/causality/record.ts";
+import type { Key } from "#src/core/model/ring/key.ts";
+import type { Checker, RunView } from "#src/sim/cluster/checker.ts";
 import { ownersRecord, valueOf } from "#src/sim/checks/stored.ts";
-import { effectsMax, type HistoryEntry } from "#src/sim/history.ts";
+import { effectsMax, type HistoryEntry } from "#src/sim/cluster/history.ts";
 
 export function lostAcks(_run: RunView): Checker {
   return new LostAcks();

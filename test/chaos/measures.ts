@@ -2,7 +2,7 @@
  * What a history says of speed: how many operations a stretch of time had, how long they took, how
  * long there were none, and how soon it was as before.
  */
-import type { HistoryEntry } from "#src/sim/history.ts";
+import type { HistoryEntry } from "#src/sim/cluster/history.ts";
 
 export interface Stretch {
   readonly fromMs: number;

@@ -4,7 +4,7 @@
  * open, every disk has room.
  */
 import { setTimeout as sleep } from "node:timers/promises";
-import type { NodeId } from "#src/core/ring/node-id.ts";
+import type { NodeId } from "#src/core/model/ring/node-id.ts";
 import type { ChaosCluster } from "./chaos-cluster.ts";
 import { NODES } from "./chaos-cluster.ts";
 import type { ChaosNode } from "./chaos-node.ts";

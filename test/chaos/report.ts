@@ -1,7 +1,7 @@
 /** What a run came to: figures for a person, and whether anything was found. */
 import { hintedBy } from "#src/sim/checks/levels.ts";
 import { existsSync } from "node:fs";
-import type { HistoryEntry } from "#src/sim/history.ts";
+import type { HistoryEntry } from "#src/sim/cluster/history.ts";
 import type { Stretches } from "./chaos-run.ts";
 import type { FaultKind } from "./fault-plan.ts";
 import type { Finding } from "./judge.ts";

@@ -1,10 +1,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { sealContext } from "#src/core/causality/sealed-context.ts";
-import { entryOf } from "#src/core/causality/context.ts";
-import type { Failed, Outcome } from "#src/core/outcomes.ts";
-import { EpochLease } from "#src/core/replica/epochs.ts";
-import { keyOf } from "#src/core/ring/key.ts";
+import { sealContext } from "#src/core/model/causality/sealed-context.ts";
+import { entryOf } from "#src/core/model/causality/context.ts";
+import type { Failed, Outcome } from "#src/core/protocol/outcomes.ts";
+import { EpochLease } from "#src/core/model/causality/epochs.ts";
+import { keyOf } from "#src/core/model/ring/key.ts";
 import { bytesOf, KEY, SECRET, SmallCluster, valuesOf, wordOf } from "../support/small-cluster.ts";
 
 const OPERATIONS = ["get", "put", "delete"] as const;

@@ -6,8 +6,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Random } from "#src/core/base/random.ts";
-import { encodeRecord } from "#src/core/causality/record-codec.ts";
-import type { BucketMode, ClientRequest } from "#src/core/requests.ts";
+import { encodeRecord } from "#src/core/model/causality/record-codec.ts";
+import type { BucketMode, ClientRequest } from "#src/core/protocol/requests.ts";
 import { bytesOf, KEY, SmallCluster, textOf, wordOf } from "../support/small-cluster.ts";
 
 const OWNERS = ["a", "b", "c"];

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { Outcome } from "#src/core/outcomes.ts";
+import type { Outcome } from "#src/core/protocol/outcomes.ts";
 import { bytesOf, KEY, SmallCluster, valuesOf, wordOf } from "../support/small-cluster.ts";
 
 test("delete: without a context everything there is goes, and says that it was there", () => {

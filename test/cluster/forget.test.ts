@@ -1,12 +1,12 @@
 /** What is left of a deleted register, and what comes of an operation that comes after that. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { DEFAULT_FORGETTING_CONFIG } from "#src/core/cas/forgetting-config.ts";
-import { VOTE_PARTITIONS } from "#src/core/cas/vote-rows.ts";
-import { ABSENT, termsBytes, type Version, versionIn } from "#src/core/cas-terms.ts";
-import type { Outcome } from "#src/core/outcomes.ts";
-import type { ClientRequest } from "#src/core/requests.ts";
-import { keyOf } from "#src/core/ring/key.ts";
+import { DEFAULT_FORGETTING_CONFIG } from "#src/core/consensus/cas/forgetting-config.ts";
+import { VOTE_PARTITIONS } from "#src/core/consensus/cas/vote-rows.ts";
+import { ABSENT, termsBytes, type Version, versionIn } from "#src/core/protocol/cas-terms.ts";
+import type { Outcome } from "#src/core/protocol/outcomes.ts";
+import type { ClientRequest } from "#src/core/protocol/requests.ts";
+import { keyOf } from "#src/core/model/ring/key.ts";
 import { KEY, SmallCluster, valuesOf, wordOf } from "../support/small-cluster.ts";
 
 const OWNERS = ["a", "b", "c"];

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { DEFAULT_CONFIG } from "#src/core/config.ts";
-import { failed, type Outcome } from "#src/core/outcomes.ts";
+import { DEFAULT_CONFIG } from "#src/core/protocol/config.ts";
+import { failed, type Outcome } from "#src/core/protocol/outcomes.ts";
 import { bytesOf, KEY, SmallCluster, valuesOf, wordOf } from "../support/small-cluster.ts";
 
 test("forward: a node that owns nothing serves every operation through one owner", () => {

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { Outcome, Receipt } from "#src/core/outcomes.ts";
+import type { Outcome, Receipt } from "#src/core/protocol/outcomes.ts";
 import {
   bytesOf,
   KEY,

@@ -1,8 +1,8 @@
 /** Hints of owners that own nothing any more, from one node to the others. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { layoutTold } from "#src/core/messages.ts";
-import { nodeId } from "#src/core/ring/node-id.ts";
+import { layoutTold } from "#src/core/cluster/rebalance/messages.ts";
+import { nodeId } from "#src/core/model/ring/node-id.ts";
 import { SmallCluster } from "../support/small-cluster.ts";
 
 const KEPT = { pw: "one", hintBytesMax: 1e6, hintBytesPerTargetMax: 1e6 } as const;

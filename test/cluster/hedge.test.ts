@@ -4,7 +4,7 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { NodeConfig } from "#src/core/config.ts";
+import type { NodeConfig } from "#src/core/protocol/config.ts";
 import { SmallCluster, valuesOf, wordOf } from "../support/small-cluster.ts";
 
 /** Every owner has answered reads of `a` within so many milliseconds. */

@@ -1,10 +1,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { encodeRecord } from "#src/core/causality/record-codec.ts";
-import { entryOf } from "#src/core/causality/context.ts";
-import { deleteDelta } from "#src/core/causality/record.ts";
-import { GOODBYE, hello, layoutTold, read, repair, write } from "#src/core/messages.ts";
-import type { Message } from "#src/core/messages.ts";
+import { layoutTold } from "#src/core/cluster/rebalance/messages.ts";
+import { entryOf } from "#src/core/model/causality/context.ts";
+import { encodeRecord } from "#src/core/model/causality/record-codec.ts";
+import { deleteDelta } from "#src/core/model/causality/record.ts";
+import type { Message } from "#src/core/node/messages.ts";
+import { GOODBYE, hello, read, repair, write } from "#src/core/protocol/messages.ts";
 import { bytesOf, KEY, SmallCluster, valuesOf, wordOf } from "../support/small-cluster.ts";
 
 const ABSENT = { high: 0, low: 0 };

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { Outcome } from "#src/core/outcomes.ts";
-import type { BucketMode } from "#src/core/requests.ts";
+import type { Outcome } from "#src/core/protocol/outcomes.ts";
+import type { BucketMode } from "#src/core/protocol/requests.ts";
 import { bytesOf, KEY, SmallCluster, valuesOf, wordOf } from "../support/small-cluster.ts";
 
 const MODES: readonly BucketMode[] = ["overwrite", "siblings", "lww", "merge"];

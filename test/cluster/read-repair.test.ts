@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { encodeRecord } from "#src/core/causality/record-codec.ts";
+import { encodeRecord } from "#src/core/model/causality/record-codec.ts";
 import { bytesOf, KEY, SmallCluster, valuesOf, wordOf } from "../support/small-cluster.ts";
 
 test("read repair: an owner that missed a write is sent it by the read that notices", () => {

@@ -3,7 +3,7 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { Outcome } from "#src/core/outcomes.ts";
+import type { Outcome } from "#src/core/protocol/outcomes.ts";
 import { bytesOf, KEY, SmallCluster, valuesOf, wordOf } from "../support/small-cluster.ts";
 
 const SESSION = { session: true } as const;

@@ -1,7 +1,7 @@
 /** Who is asked to keep a write for an owner that is out, and who is asked for what was kept. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { keyOf, type Key } from "#src/core/ring/key.ts";
+import { keyOf, type Key } from "#src/core/model/ring/key.ts";
 import { bytesOf, KEY, SmallCluster, wordOf } from "../support/small-cluster.ts";
 
 const KEPT = { pw: "one", pr: "one", hintBytesMax: 1e6, hintBytesPerTargetMax: 1e6 } as const;

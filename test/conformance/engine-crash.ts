@@ -11,7 +11,7 @@ import { spawn } from "node:child_process";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { Random } from "#src/core/base/random.ts";
-import type { Key } from "#src/core/ring/key.ts";
+import type { Key } from "#src/core/model/ring/key.ts";
 import type { Engine } from "#src/core/storage/engine.ts";
 import { temporaryDirectory, type OpenEngine } from "./engine-on-disk.ts";
 import {

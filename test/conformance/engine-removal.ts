@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Random } from "#src/core/base/random.ts";
-import type { Key } from "#src/core/ring/key.ts";
+import type { Key } from "#src/core/model/ring/key.ts";
 import type { ScanPosition, ScanSlice } from "#src/core/storage/engine.ts";
 import {
   assertScanned,

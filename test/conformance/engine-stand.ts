@@ -7,7 +7,7 @@
  */
 import assert from "node:assert/strict";
 import type { Random } from "#src/core/base/random.ts";
-import { keyOf, type Key } from "#src/core/ring/key.ts";
+import { keyOf, type Key } from "#src/core/model/ring/key.ts";
 import type {
   DiskAnswer,
   Engine,

@@ -9,7 +9,7 @@
  */
 import { writeSync } from "node:fs";
 import { Random } from "#src/core/base/random.ts";
-import { keyOf, type Key } from "#src/core/ring/key.ts";
+import { keyOf, type Key } from "#src/core/model/ring/key.ts";
 import type { Engine, EngineEvents, RowWrite } from "#src/core/storage/engine.ts";
 import type { OpenEngine } from "./engine-on-disk.ts";
 

@@ -5,7 +5,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Random } from "#src/core/base/random.ts";
-import { USER_KEY_BYTES_MAX, type Key } from "#src/core/ring/key.ts";
+import { USER_KEY_BYTES_MAX, type Key } from "#src/core/model/ring/key.ts";
 import type { ScanPosition, ScanSlice } from "#src/core/storage/engine.ts";
 import { testRemovedForEver, testRemoving } from "./engine-removal.ts";
 import {

@@ -3,14 +3,14 @@ import { renameSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { ClassicLevel } from "classic-level";
-import { keyOf } from "#src/core/ring/key.ts";
+import { keyOf } from "#src/core/model/ring/key.ts";
 import {
   DAMAGED,
   type DiskAnswer,
   type EngineEvents,
   type ScanPosition,
 } from "#src/core/storage/engine.ts";
-import { LevelEngine, type LevelOptions } from "#src/disk/level-engine.ts";
+import { LevelEngine, type LevelOptions } from "#src/server/disk/engines/level-engine.ts";
 import { testCrashes } from "./engine-crash.ts";
 import { engineOnDisk, temporaryDirectory } from "./engine-on-disk.ts";
 import type { EngineUnderTest } from "./engine-stand.ts";

@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { open } from "lmdb";
-import { keyOf, type Key } from "#src/core/ring/key.ts";
+import { keyOf, type Key } from "#src/core/model/ring/key.ts";
 import { DAMAGED, type DiskAnswer, type EngineEvents } from "#src/core/storage/engine.ts";
-import { LmdbEngine, type LmdbOptions } from "#src/disk/lmdb-engine.ts";
+import { LmdbEngine, type LmdbOptions } from "#src/server/disk/engines/lmdb-engine.ts";
 import { testCrashes } from "./engine-crash.ts";
 import { engineOnDisk, temporaryDirectory } from "./engine-on-disk.ts";
 import type { EngineUnderTest } from "./engine-stand.ts";

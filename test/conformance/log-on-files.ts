@@ -1,6 +1,7 @@
 /** The log engine over real files, in the form in which the library engines open. */
-import { openEngine } from "#src/disk/opened-engine.ts";
-import { STORAGE_DEFAULTS, type SyncKind } from "#src/disk/storage-settings.ts";
+import type { SyncKind } from "#src/core/storage/engine.ts";
+import { openEngine } from "#src/server/disk/opened-engine.ts";
+import { STORAGE_DEFAULTS } from "#src/server/disk/storage-settings.ts";
 import type { Opened, OpenEngine } from "./engine-on-disk.ts";
 
 /** Small, so that a test meets many segments, hint files and compactions. */

@@ -5,16 +5,16 @@ import * as fs from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, test } from "node:test";
-import { keyOf } from "#src/core/ring/key.ts";
+import { keyOf } from "#src/core/model/ring/key.ts";
 import { LogEngine } from "#src/core/storage/log/log-engine.ts";
 import type { LogOptions } from "#src/core/storage/log/log-options.ts";
 import type { RecoveredLog } from "#src/core/storage/log/log-recovery.ts";
 import { recoverLog } from "#src/core/storage/log/log-recovery.ts";
-import { openDataDirectory } from "#src/disk/data-directory.ts";
+import { openDataDirectory } from "#src/server/disk/data-directory.ts";
 import type { StoreMark } from "#src/core/storage/store-mark.ts";
-import { FileDisk } from "#src/disk/file-disk.ts";
-import { NodeStorage } from "#src/disk/node-storage.ts";
-import { STORAGE_DEFAULTS } from "#src/disk/storage-settings.ts";
+import { FileDisk } from "#src/server/disk/file-disk.ts";
+import { NodeStorage } from "#src/server/disk/node-storage.ts";
+import { STORAGE_DEFAULTS } from "#src/server/disk/storage-settings.ts";
 import { gramme } from "../support/cli.ts";
 
 const OPTIONS: LogOptions = {

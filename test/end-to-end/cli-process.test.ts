@@ -7,7 +7,7 @@ import { after, test } from "node:test";
 import { createClient } from "@connectrpc/connect";
 import { createGrpcTransport } from "@connectrpc/connect-node";
 import { connect } from "gramme";
-import { KV } from "#src/grpc/generated/gramme/v1/kv_pb.ts";
+import { KV } from "#src/gateway/grpc/generated/gramme/v1/kv_pb.ts";
 import { gramme, grammeJson, Running, SMALL_RING } from "../support/cli.ts";
 import { until } from "../support/local-cluster.ts";
 import { at, freePorts } from "../support/ports.ts";

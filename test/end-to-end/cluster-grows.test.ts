@@ -6,9 +6,9 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { type Bucket, connect, type Store, text } from "gramme/client";
-import { RemoteClient } from "#src/client/remote-client.ts";
-import { keyOf } from "#src/core/ring/key.ts";
-import type { NodeId } from "#src/core/ring/node-id.ts";
+import { RemoteClient } from "#src/client/remote/remote-client.ts";
+import { keyOf } from "#src/core/model/ring/key.ts";
+import type { NodeId } from "#src/core/model/ring/node-id.ts";
 import { GrowingCluster } from "../support/growing-cluster.ts";
 import { partitionRows } from "../support/partition-rows.ts";
 

@@ -9,22 +9,22 @@ import { get } from "node:https";
 import { join } from "node:path";
 import { gzipSync } from "node:zlib";
 import { after, test } from "node:test";
-import { type Grant, allows, formatGrant, parseGrant } from "#src/access/grant.ts";
-import { drawToken, hashOfToken } from "#src/access/token.ts";
-import { writeTokens } from "#src/access/token-file.ts";
-import { Admin } from "#src/grpc/generated/gramme/v1/admin_pb.ts";
-import { Counters } from "#src/grpc/generated/gramme/v1/collections_pb.ts";
-import { KV } from "#src/grpc/generated/gramme/v1/kv_pb.ts";
-import { Health } from "#src/grpc/generated/grpc/health/v1/health_pb.ts";
-import { GrpcDoor } from "#src/grpc/grpc-door.ts";
-import { HttpDoor } from "#src/http/http-door.ts";
-import { soloNode } from "#src/solo-node.ts";
+import { type Grant, allows, formatGrant, parseGrant } from "#src/gateway/auth/grant.ts";
+import { drawToken, hashOfToken } from "#src/gateway/auth/token.ts";
+import { writeTokens } from "#src/gateway/auth/token-file.ts";
+import { Admin } from "#src/gateway/grpc/generated/gramme/v1/admin_pb.ts";
+import { Counters } from "#src/gateway/grpc/generated/gramme/v1/collections_pb.ts";
+import { KV } from "#src/gateway/grpc/generated/gramme/v1/kv_pb.ts";
+import { Health } from "#src/gateway/grpc/generated/grpc/health/v1/health_pb.ts";
+import { GrpcDoor } from "#src/gateway/grpc/grpc-door.ts";
+import { HttpDoor } from "#src/gateway/http/http-door.ts";
+import { soloNode } from "#src/server/lifecycle/solo-node.ts";
 import { Certificates } from "../support/certificates.ts";
 import { gramme, Running } from "../support/cli.ts";
 import { at, freePorts } from "../support/ports.ts";
 import { Redis } from "ioredis";
 import { redisNode, RedisTalk } from "../support/redis-talk.ts";
-import { keyIn } from "#src/client/user-key.ts";
+import { keyIn } from "#src/client/request/user-key.ts";
 
 const GRANTS = {
   reader: ["read carts/*"],

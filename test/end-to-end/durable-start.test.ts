@@ -5,7 +5,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type Store, text } from "gramme/client";
-import { throughLanes } from "#src/client/lanes.ts";
+import { throughLanes } from "#src/client/request/lanes.ts";
 import { DurableCluster } from "../support/durable-cluster.ts";
 
 const VALUE = "v".repeat(100);

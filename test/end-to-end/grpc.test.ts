@@ -10,12 +10,12 @@ import { promisify } from "node:util";
 import {
   ServerReflection,
   type ServerReflectionRequestSchema,
-} from "#src/grpc/generated/grpc/reflection/v1/reflection_pb.ts";
+} from "#src/gateway/grpc/generated/grpc/reflection/v1/reflection_pb.ts";
 import { Dev, gramme } from "../support/cli.ts";
 import { at, freeBasePort } from "../support/ports.ts";
 import { soon } from "../support/soon.ts";
 import { pythonWith } from "../support/programs.ts";
-import { Replica } from "#src/grpc/generated/gramme/v1/replica_pb.ts";
+import { Replica } from "#src/gateway/grpc/generated/gramme/v1/replica_pb.ts";
 
 type Asked = MessageInitShape<typeof ServerReflectionRequestSchema>;
 

@@ -4,11 +4,11 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { nodeId } from "#src/core/ring/node-id.ts";
-import { startNode } from "#src/host/start-node.ts";
-import { keyOf } from "#src/core/ring/key.ts";
-import { clientRequest } from "#src/core/requests.ts";
-import type { Outcome } from "#src/core/outcomes.ts";
+import { nodeId } from "#src/core/model/ring/node-id.ts";
+import { startNode } from "#src/server/lifecycle/start-node.ts";
+import { keyOf } from "#src/core/model/ring/key.ts";
+import { clientRequest } from "#src/core/protocol/requests.ts";
+import type { Outcome } from "#src/core/protocol/outcomes.ts";
 import { done, get, LocalCluster, put, until } from "../support/local-cluster.ts";
 import { NODE, RawConnection } from "../support/raw-connection.ts";
 import { FRAME_KIND } from "#src/core/wire/frame-kind.ts";

@@ -1,13 +1,13 @@
 /** What a node answers a backup and a restore with: through real sockets, asked by hand. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { RemoteClient } from "#src/client/remote-client.ts";
+import { RemoteClient } from "#src/client/remote/remote-client.ts";
 import { EMPTY_BYTES } from "#src/core/base/bytes.ts";
-import { EMPTY_CONTEXT } from "#src/core/causality/context.ts";
-import { decodeRecord, encodeRecord } from "#src/core/causality/record-codec.ts";
-import { putDelta, REGISTER, type Record } from "#src/core/causality/record.ts";
-import { keyOf, type Key } from "#src/core/ring/key.ts";
-import { nodeId, type NodeId } from "#src/core/ring/node-id.ts";
+import { EMPTY_CONTEXT } from "#src/core/model/causality/context.ts";
+import { decodeRecord, encodeRecord } from "#src/core/model/causality/record-codec.ts";
+import { putDelta, REGISTER, type Record } from "#src/core/model/causality/record.ts";
+import { keyOf, type Key } from "#src/core/model/ring/key.ts";
+import { nodeId, type NodeId } from "#src/core/model/ring/node-id.ts";
 import type { CopyAnswer, CopyQuestion, KeyRecord, RowsTold } from "#src/core/wire/copy-codec.ts";
 import { encodeCopy } from "#src/core/wire/copy-codec.ts";
 import { FRAME_KIND } from "#src/core/wire/frame-kind.ts";

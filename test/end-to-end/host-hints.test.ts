@@ -1,8 +1,8 @@
 /** What a node tells of its hints over a client's connection, and what it does not put up with. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { RemoteClient } from "#src/client/remote-client.ts";
-import { nodeId } from "#src/core/ring/node-id.ts";
+import { RemoteClient } from "#src/client/remote/remote-client.ts";
+import { nodeId } from "#src/core/model/ring/node-id.ts";
 import { decodeHintsTold, encodeHintsAsk } from "#src/core/wire/admin-hints.ts";
 import { FRAME_KIND } from "#src/core/wire/frame-kind.ts";
 import { beginFrame, endFrame } from "#src/core/wire/frame.ts";

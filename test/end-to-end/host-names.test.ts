@@ -2,8 +2,8 @@
 import assert from "node:assert/strict";
 import { readFile } from "node:fs/promises";
 import { test } from "node:test";
-import { endpointsOf, SystemNames } from "#src/host/names.ts";
-import { startNode } from "#src/host/start-node.ts";
+import { endpointsOf, SystemNames } from "#src/server/transport/names.ts";
+import { startNode } from "#src/server/lifecycle/start-node.ts";
 import { DnsServer } from "../support/dns-server.ts";
 import { QUICK_LIMITS } from "../support/local-cluster.ts";
 import { at, freePorts } from "../support/ports.ts";

@@ -1,10 +1,10 @@
 /** What a node tells of anti-entropy over a client's connection, and what it refuses. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { RemoteClient } from "#src/client/remote-client.ts";
-import type { RepairOrder, RepairReport } from "#src/core/repair-orders.ts";
-import { leftOf } from "#src/core/repair-orders.ts";
-import { nodeId } from "#src/core/ring/node-id.ts";
+import { RemoteClient } from "#src/client/remote/remote-client.ts";
+import type { RepairOrder, RepairReport } from "#src/core/replication/anti-entropy/admin.ts";
+import { leftOf } from "#src/core/replication/anti-entropy/admin.ts";
+import { nodeId } from "#src/core/model/ring/node-id.ts";
 import { encodeRepairAsk } from "#src/core/wire/admin-repair.ts";
 import { FRAME_KIND } from "#src/core/wire/frame-kind.ts";
 import { LocalCluster, put, until } from "../support/local-cluster.ts";

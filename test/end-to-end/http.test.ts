@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
-import { ROUTES } from "#src/http/routes.ts";
+import { ROUTES } from "#src/gateway/http/routes.ts";
 import { gramme, Running } from "../support/cli.ts";
 import { at, freePorts } from "../support/ports.ts";
 

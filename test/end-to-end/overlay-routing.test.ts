@@ -4,13 +4,11 @@
  */
 import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
-import { GrammeError } from "gramme";
-import type { Buckets } from "gramme";
-import type { Message } from "#src/core/messages.ts";
-import { answer } from "#src/core/messages.ts";
-import type { Outcome } from "#src/core/outcomes.ts";
-import { failed } from "#src/core/outcomes.ts";
-import { nodeId } from "#src/core/ring/node-id.ts";
+import { GrammeError, type Buckets } from "gramme";
+import { nodeId } from "#src/core/model/ring/node-id.ts";
+import type { Message } from "#src/core/node/messages.ts";
+import { answer } from "#src/core/protocol/messages.ts";
+import { type Outcome, failed } from "#src/core/protocol/outcomes.ts";
 import type { OverlayHost } from "#src/overlay/overlay-host.ts";
 import { OverlayStore } from "#src/overlay/overlay-store.ts";
 import { startOverlay } from "#src/overlay/start-overlay.ts";

@@ -8,7 +8,7 @@ import { GrammeError, openOverlay, text } from "gramme";
 import type { OverlayFact, OverlayOptions, OverlayStore } from "gramme";
 import { FRAME_KIND } from "#src/core/wire/frame-kind.ts";
 import { beginFrame, endFrame } from "#src/core/wire/frame.ts";
-import { nodeId } from "#src/core/ring/node-id.ts";
+import { nodeId } from "#src/core/model/ring/node-id.ts";
 import { decodeRefusal } from "#src/core/wire/refusal.ts";
 import { until } from "../support/local-cluster.ts";
 import { at, freePorts } from "../support/ports.ts";

@@ -3,12 +3,13 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { RemoteClient } from "#src/client/remote-client.ts";
-import type { DoorOutcome } from "#src/core/caller/door-outcome.ts";
-import { answer, layoutTold } from "#src/core/messages.ts";
-import { failed } from "#src/core/outcomes.ts";
-import { clientRequest } from "#src/core/requests.ts";
-import { keyOf } from "#src/core/ring/key.ts";
+import { RemoteClient } from "#src/client/remote/remote-client.ts";
+import { layoutTold } from "#src/core/cluster/rebalance/messages.ts";
+import { keyOf } from "#src/core/model/ring/key.ts";
+import { answer } from "#src/core/protocol/messages.ts";
+import { failed } from "#src/core/protocol/outcomes.ts";
+import { clientRequest } from "#src/core/protocol/requests.ts";
+import type { DoorOutcome } from "#src/core/retry/door-outcome.ts";
 import { FakeNode } from "../support/fake-node.ts";
 
 const GET = clientRequest({ operation: "get", key: keyOf("test", "a") });

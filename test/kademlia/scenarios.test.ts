@@ -2,17 +2,17 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ByteReader, ByteWriter } from "#src/core/base/bytes.ts";
-import type { Context } from "#src/core/causality/context.ts";
+import type { Context } from "#src/core/model/causality/context.ts";
 import { placeOfPartition } from "#src/core/kademlia/owners-notice.ts";
 import type { OwnersNotice } from "#src/core/kademlia/owners-notice.ts";
 import type { OverlayOutcome } from "#src/core/kademlia/overlay-outcomes.ts";
 import type { Overlay } from "#src/core/kademlia/overlay.ts";
-import { placeOfKey } from "#src/core/overlay-id.ts";
-import { keyOf } from "#src/core/ring/key.ts";
+import { placeOfKey } from "#src/core/kademlia/overlay-id.ts";
+import { keyOf } from "#src/core/model/ring/key.ts";
 import { readKademlia, writeKademlia } from "#src/core/wire/kademlia-codec.ts";
-import { OverlayCluster } from "#src/sim/kademlia/overlay-cluster.ts";
-import { measureLiars, measureOverlay } from "#src/sim/kademlia/overlay-experiments.ts";
-import type { OverlayProcess } from "#src/sim/kademlia/overlay-process.ts";
+import { OverlayCluster } from "#src/sim/subsystems/kademlia/overlay-cluster.ts";
+import { measureLiars, measureOverlay } from "#src/sim/subsystems/kademlia/overlay-experiments.ts";
+import type { OverlayProcess } from "#src/sim/subsystems/kademlia/overlay-process.ts";
 
 const PLACE = placeOfKey(keyOf("carts", "alice"));
 const VALUE = Uint8Array.of(1, 2, 3);

@@ -4,10 +4,10 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { OverlayBug } from "#src/sim/kademlia/overlay-bugs.ts";
-import { OVERLAY_BUGS } from "#src/sim/kademlia/overlay-bugs.ts";
-import { OVERLAY_RULES } from "#src/sim/kademlia/overlay-checker.ts";
-import { runOverlayStory } from "#src/sim/kademlia/overlay-story.ts";
+import type { OverlayBug } from "#src/sim/subsystems/kademlia/overlay-bugs.ts";
+import { OVERLAY_BUGS } from "#src/sim/subsystems/kademlia/overlay-bugs.ts";
+import { OVERLAY_RULES } from "#src/sim/subsystems/kademlia/overlay-checker.ts";
+import { runOverlayStory } from "#src/sim/subsystems/kademlia/overlay-story.ts";
 
 const SEEDS = Math.ceil(Number(process.env["GRAMME_TEST_SEEDS"] ?? 200) / 20);
 /** The rarest of the bugs shows in one run of three. */

@@ -4,12 +4,12 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ByteReader, ByteWriter } from "#src/core/base/bytes.ts";
-import type { MembershipFact } from "#src/core/membership-facts.ts";
-import type { MembershipMessage } from "#src/core/membership-messages.ts";
-import { SYNC_BYTES_MAX } from "#src/core/membership-messages.ts";
+import type { MembershipFact } from "#src/core/cluster/membership/events.ts";
+import type { MembershipMessage } from "#src/core/cluster/membership/messages.ts";
+import { SYNC_BYTES_MAX } from "#src/core/cluster/membership/messages.ts";
 import { readMembership, writeMembership } from "#src/core/wire/membership-codec.ts";
-import type { MemberClusterOptions, NotedFact } from "#src/sim/membership/member-cluster.ts";
-import { MemberCluster } from "#src/sim/membership/member-cluster.ts";
+import type { MemberClusterOptions, NotedFact } from "#src/sim/subsystems/membership/member-cluster.ts";
+import { MemberCluster } from "#src/sim/subsystems/membership/member-cluster.ts";
 
 function warm(options: MemberClusterOptions): MemberCluster {
   const cluster = new MemberCluster(options);

@@ -4,9 +4,9 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { MEMBER_BUGS } from "#src/sim/membership/member-bugs.ts";
-import type { MemberBug } from "#src/sim/membership/member-bugs.ts";
-import { runMemberStory } from "#src/sim/membership/member-story.ts";
+import { MEMBER_BUGS } from "#src/sim/subsystems/membership/member-bugs.ts";
+import type { MemberBug } from "#src/sim/subsystems/membership/member-bugs.ts";
+import { runMemberStory } from "#src/sim/subsystems/membership/member-story.ts";
 
 const SEEDS = Math.ceil(Number(process.env["GRAMME_TEST_SEEDS"] ?? 200) / 5);
 /** The rarest of the bugs shows in one run of ten. */

@@ -2,8 +2,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Cluster } from "ioredis";
-import { type RunningNode, startNode } from "#src/host/start-node.ts";
-import { RespServer } from "#src/resp/resp-server.ts";
+import { type RunningNode, startNode } from "#src/server/lifecycle/start-node.ts";
+import { RespServer } from "#src/gateway/redis/resp-server.ts";
 import { freePorts } from "../support/ports.ts";
 import { RedisTalk } from "../support/redis-talk.ts";
 

@@ -3,8 +3,8 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
-import { drawToken, hashOfToken } from "#src/access/token.ts";
-import { writeTokens } from "#src/access/token-file.ts";
+import { drawToken, hashOfToken } from "#src/gateway/auth/token.ts";
+import { writeTokens } from "#src/gateway/auth/token-file.ts";
 import { redisNode, RedisTalk } from "../support/redis-talk.ts";
 
 test("a connection says who it is, and is told what it asks", async () => {

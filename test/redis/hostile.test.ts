@@ -5,7 +5,7 @@ import { buffer } from "node:stream/consumers";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Random } from "#src/core/base/random.ts";
-import { COMMAND_GROUPS } from "#src/resp/commands/groups.ts";
+import { COMMAND_GROUPS } from "#src/gateway/redis/commands/groups.ts";
 import { drawCommand } from "../support/redis-commands.ts";
 import { redisNode, RedisTalk } from "../support/redis-talk.ts";
 

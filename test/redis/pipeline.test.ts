@@ -2,8 +2,8 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { connect } from "node:net";
 import { test } from "node:test";
-import { startNode } from "#src/host/start-node.ts";
-import { RespServer } from "#src/resp/resp-server.ts";
+import { startNode } from "#src/server/lifecycle/start-node.ts";
+import { RespServer } from "#src/gateway/redis/resp-server.ts";
 import { freePorts } from "../support/ports.ts";
 import { redisNode, RedisTalk } from "../support/redis-talk.ts";
 

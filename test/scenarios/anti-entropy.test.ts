@@ -3,7 +3,7 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { Fact } from "#src/core/facts.ts";
+import type { Fact } from "#src/core/node/events.ts";
 import { Simulation } from "#src/sim/index.ts";
 
 type Finished = Extract<Fact, { readonly kind: "exchange-finished" }>;

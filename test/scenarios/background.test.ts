@@ -4,7 +4,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Random } from "#src/core/base/random.ts";
-import type { ClientOperation } from "#src/sim/client-operation.ts";
+import type { ClientOperation } from "#src/sim/cluster/client-operation.ts";
 import { Simulation } from "#src/sim/index.ts";
 
 /** An input takes a node half a millisecond: 2,000 of them a second are all that it can do. */

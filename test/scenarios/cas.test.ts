@@ -1,11 +1,10 @@
 /** One key in a `cas` bucket: what a client may rely on, told in small stories. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { ABSENT, versionBytes } from "#src/core/cas-terms.ts";
-import type { Message } from "#src/core/messages.ts";
-import type { NodeId } from "#src/core/ring/node-id.ts";
-import type { Client, ClientOperation } from "#src/sim/index.ts";
-import { Simulation } from "#src/sim/index.ts";
+import type { NodeId } from "#src/core/model/ring/node-id.ts";
+import type { Message } from "#src/core/node/messages.ts";
+import { ABSENT, versionBytes } from "#src/core/protocol/cas-terms.ts";
+import { type Client, type ClientOperation, Simulation } from "#src/sim/index.ts";
 
 const CAS = { mode: "cas" } as const;
 

@@ -1,11 +1,11 @@
 /** Counters under all usual trouble: what was acknowledged is in them, once. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { NodeId } from "#src/core/ring/node-id.ts";
+import type { NodeId } from "#src/core/model/ring/node-id.ts";
 import { recordOf } from "#src/sim/checks/stored.ts";
 import { Simulation } from "#src/sim/index.ts";
-import { runCounts } from "#src/sim/count-run.ts";
-import { othersCountsReplaced } from "#src/sim/planted/count-bugs.ts";
+import { runCounts } from "#src/sim/runner/count-run.ts";
+import { othersCountsReplaced } from "#src/sim/mutations/count-bugs.ts";
 
 const SEEDS = 8;
 

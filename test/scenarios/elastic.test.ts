@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { FILLING, MOVED } from "#src/core/ring/change.ts";
-import { type Key, userKeyOf } from "#src/core/ring/key.ts";
-import type { NodeId } from "#src/core/ring/node-id.ts";
+import { FILLING, MOVED } from "#src/core/model/ring/change.ts";
+import { type Key, userKeyOf } from "#src/core/model/ring/key.ts";
+import type { NodeId } from "#src/core/model/ring/node-id.ts";
 import { Simulation } from "#src/sim/index.ts";
 
 test("elastic: three nodes become five while clients write, and every value is where it belongs", () => {

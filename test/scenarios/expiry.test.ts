@@ -4,10 +4,10 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { OperationOptions } from "#src/sim/clients.ts";
-import { keyIn } from "#src/sim/clients.ts";
-import type { Partition } from "#src/sim/network.ts";
-import type { Simulation } from "#src/sim/simulation.ts";
+import type { OperationOptions } from "#src/sim/cluster/clients.ts";
+import { keyIn } from "#src/sim/cluster/clients.ts";
+import type { Partition } from "#src/sim/cluster/network.ts";
+import type { Simulation } from "#src/sim/cluster/simulation.ts";
 import { done } from "../support/answered.ts";
 import { cluster, ID, KEY } from "../support/purging-cluster.ts";
 

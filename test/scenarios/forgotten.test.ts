@@ -1,7 +1,7 @@
 /** What is left of forgotten registers, the floor of their partition, is known to every owner. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { NodeId } from "#src/core/ring/node-id.ts";
+import type { NodeId } from "#src/core/model/ring/node-id.ts";
 import type { ClientOperation } from "#src/sim/index.ts";
 import { Simulation } from "#src/sim/index.ts";
 

@@ -3,9 +3,9 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { NodeConfig } from "#src/core/config.ts";
+import type { NodeConfig } from "#src/core/protocol/config.ts";
 import { Simulation } from "#src/sim/index.ts";
-import { keyIn } from "#src/sim/clients.ts";
+import { keyIn } from "#src/sim/cluster/clients.ts";
 import { answered } from "../support/answered.ts";
 
 function cluster(nodes: number, config: Partial<NodeConfig> = {}): Simulation {

@@ -4,7 +4,7 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { Fact } from "#src/core/facts.ts";
+import type { Fact } from "#src/core/node/events.ts";
 import { Simulation } from "#src/sim/index.ts";
 
 /** Mostly a millisecond there and back; of a hundred messages two are late by up to 100 ms. */

@@ -8,7 +8,7 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { PLANTED_BUGS } from "#src/sim/planted/index.ts";
+import { PLANTED_BUGS } from "#src/sim/mutations/index.ts";
 import { Story } from "../support/story.ts";
 
 /** A coordinator that lost the key adds a value beside those it forgot. */

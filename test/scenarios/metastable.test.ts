@@ -4,11 +4,11 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { growthStory } from "#src/sim/growth-story.ts";
-import { overloadStory } from "#src/sim/overload-story.ts";
-import { costIgnored, limitFixed } from "#src/sim/planted/load-bugs.ts";
-import { slowNodeStory } from "#src/sim/slow-node-story.ts";
-import type { Answered } from "#src/sim/steady-load.ts";
+import { growthStory } from "#src/sim/experiments/growth-story.ts";
+import { overloadStory } from "#src/sim/experiments/overload-story.ts";
+import { costIgnored, limitFixed } from "#src/sim/mutations/load-bugs.ts";
+import { slowNodeStory } from "#src/sim/experiments/slow-node-story.ts";
+import type { Answered } from "#src/sim/experiments/steady-load.ts";
 
 const TRIGGER_MS = 10_000;
 const WITHIN_MS = 30_000;

@@ -1,8 +1,8 @@
 /** A move leaves no fewer copies of a write than there were. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { Key } from "#src/core/ring/key.ts";
-import { nodeId } from "#src/core/ring/node-id.ts";
+import type { Key } from "#src/core/model/ring/key.ts";
+import { nodeId } from "#src/core/model/ring/node-id.ts";
 import { Simulation } from "#src/sim/index.ts";
 
 const KEYS = 40;

@@ -5,10 +5,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ALL_CHECKERS } from "#src/sim/checks/all.ts";
-import type { ClientOperation } from "#src/sim/client-operation.ts";
-import { keyIn } from "#src/sim/clients.ts";
-import type { SimulationOptions } from "#src/sim/settings.ts";
-import { Simulation } from "#src/sim/simulation.ts";
+import type { ClientOperation } from "#src/sim/cluster/client-operation.ts";
+import { keyIn } from "#src/sim/cluster/clients.ts";
+import type { SimulationOptions } from "#src/sim/cluster/settings.ts";
+import { Simulation } from "#src/sim/cluster/simulation.ts";
 import { Story } from "../support/story.ts";
 
 const NO_HINTS = { hintBytesMax: 0, hintBytesPerTargetMax: 0 };

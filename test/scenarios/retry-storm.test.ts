@@ -3,7 +3,7 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { ClientOperation } from "#src/sim/client-operation.ts";
+import type { ClientOperation } from "#src/sim/cluster/client-operation.ts";
 import { Simulation } from "#src/sim/index.ts";
 
 const REQUESTS = 2_000;

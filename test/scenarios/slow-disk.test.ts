@@ -3,8 +3,8 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { condition } from "#src/core/messages.ts";
-import { nodeId } from "#src/core/ring/node-id.ts";
+import { condition } from "#src/core/protocol/messages.ts";
+import { nodeId } from "#src/core/model/ring/node-id.ts";
 import { bytesOf, KEY, SmallCluster, valuesOf, wordOf } from "../support/small-cluster.ts";
 
 /** The cluster after `slow` has found its own disk slow, and has told the others so. */

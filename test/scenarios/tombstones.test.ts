@@ -4,11 +4,11 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { ExchangeMessage } from "#src/core/repair-messages.ts";
-import type { Simulation } from "#src/sim/simulation.ts";
+import type { ExchangeMessage } from "#src/core/replication/anti-entropy/messages.ts";
+import type { Simulation } from "#src/sim/cluster/simulation.ts";
 import { done } from "../support/answered.ts";
 import { cluster, ID, KEY, PURGE } from "../support/purging-cluster.ts";
-import type { NodeId } from "#src/core/ring/node-id.ts";
+import type { NodeId } from "#src/core/model/ring/node-id.ts";
 
 /** Long enough for several rounds. */
 const ROUNDS_MS = 20_000;

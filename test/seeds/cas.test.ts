@@ -1,9 +1,9 @@
 /** Runs on `cas` buckets: all that clients saw can have happened in one order. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { drawCasRun, withRegisters } from "#src/sim/cas-run.ts";
-import { drawElasticRun } from "#src/sim/elastic-run.ts";
-import { runSeed } from "#src/sim/run.ts";
+import { drawCasRun, withRegisters } from "#src/sim/runner/cas-run.ts";
+import { drawElasticRun } from "#src/sim/runner/elastic-run.ts";
+import { runSeed } from "#src/sim/runner/run.ts";
 
 const SEEDS = 12;
 

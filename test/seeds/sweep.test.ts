@@ -9,11 +9,11 @@ import assert from "node:assert/strict";
 import { randomInt } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
-import { differencesBetween } from "#src/sim/checks/determinism.ts";
-import { drawElasticRun } from "#src/sim/elastic-run.ts";
-import { runSeed, type RunResult } from "#src/sim/run.ts";
-import { drawRun, withModel, type RunOptions } from "#src/sim/swarm.ts";
-import { SweepTotals, type SweepSummary } from "#src/sim/sweep.ts";
+import { differencesBetween } from "#src/sim/runner/determinism.ts";
+import { drawElasticRun } from "#src/sim/runner/elastic-run.ts";
+import { runSeed, type RunResult } from "#src/sim/runner/run.ts";
+import { drawRun, withModel, type RunOptions } from "#src/sim/runner/swarm.ts";
+import { SweepTotals, type SweepSummary } from "#src/sim/runner/sweep.ts";
 
 interface KnownSeed {
   readonly seed: number;

@@ -5,7 +5,7 @@ import type { Disk } from "#src/core/storage/disk.ts";
 import { HintWriter } from "#src/core/storage/log/hint-file.ts";
 import { REMOVED_LENGTH } from "#src/core/storage/log/log-index.ts";
 import { Segments } from "#src/core/storage/log/segments.ts";
-import { patchMethod, type Undo } from "#src/sim/planted/patch.ts";
+import { patchMethod, type Undo } from "#src/sim/mutations/patch.ts";
 import { LogStory, TINY_SIZES } from "./log-story.ts";
 
 /** Lives and crashes until the account objects; answers what it said. */

@@ -9,16 +9,16 @@
  */
 import assert from "node:assert/strict";
 import { Random } from "#src/core/base/random.ts";
-import { keyOf, userKeyOf } from "#src/core/ring/key.ts";
+import { keyOf, userKeyOf } from "#src/core/model/ring/key.ts";
 import type { Disk } from "#src/core/storage/disk.ts";
 import type { DiskAnswer } from "#src/core/storage/engine.ts";
 import { DAMAGED } from "#src/core/storage/engine.ts";
 import { LogEngine } from "#src/core/storage/log/log-engine.ts";
 import type { LogOptions, LogSizes, SyncPolicy } from "#src/core/storage/log/log-options.ts";
 import { recoverLog } from "#src/core/storage/log/log-recovery.ts";
-import type { DiskFault } from "#src/sim/disk/disk-faults.ts";
-import { QUICK_PACE } from "#src/sim/disk/disk-pace.ts";
-import { SimulatedDisk } from "#src/sim/disk/simulated-disk.ts";
+import type { DiskFault } from "#src/sim/storage/disk/disk-faults.ts";
+import { QUICK_PACE } from "#src/sim/storage/disk/disk-pace.ts";
+import { SimulatedDisk } from "#src/sim/storage/disk/simulated-disk.ts";
 
 /** So small that a few hundred writes meet every border there is. */
 export const TINY_SIZES: LogSizes = {

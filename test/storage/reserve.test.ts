@@ -4,8 +4,8 @@ import { Random } from "#src/core/base/random.ts";
 import type { AppendAnswer } from "#src/core/storage/disk.ts";
 import { runTask } from "#src/core/storage/log/disk-task.ts";
 import { Reserve, RESERVE_FILE } from "#src/core/storage/log/reserve.ts";
-import { QUICK_PACE } from "#src/sim/disk/disk-pace.ts";
-import { SimulatedDisk } from "#src/sim/disk/simulated-disk.ts";
+import { QUICK_PACE } from "#src/sim/storage/disk/disk-pace.ts";
+import { SimulatedDisk } from "#src/sim/storage/disk/simulated-disk.ts";
 
 /** A disk whose tickets the test hands out, in the order in which they come due. */
 class Stand {

@@ -2,8 +2,8 @@
  * Time goes on in a simulated cluster until it has answered a client.
  */
 import assert from "node:assert/strict";
-import type { ClientOperation } from "#src/sim/client-operation.ts";
-import type { Simulation } from "#src/sim/simulation.ts";
+import type { ClientOperation } from "#src/sim/cluster/client-operation.ts";
+import type { Simulation } from "#src/sim/cluster/simulation.ts";
 
 /** Longer than any operation may take. */
 const ANSWERED_MS = 5_000;

@@ -4,8 +4,8 @@
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { issue, type KeyPair, makeAuthority } from "#src/tls/certificate.ts";
-import type { HolderRole } from "#src/tls/holder.ts";
+import { issue, type KeyPair, makeAuthority } from "#src/net/tls/certificate.ts";
+import type { HolderRole } from "#src/net/tls/holder.ts";
 
 export interface Files {
   readonly cert: string;

@@ -7,7 +7,7 @@
 import assert from "node:assert/strict";
 import { createSocket, type Socket } from "node:dgram";
 import { ByteWriter } from "#src/core/base/bytes.ts";
-import type { ServiceTarget } from "#src/host/service-order.ts";
+import type { ServiceTarget } from "#src/server/transport/service-order.ts";
 
 const TYPE_A = 1;
 const TYPE_SRV = 33;

@@ -1,16 +1,16 @@
 /**
  * A listener that greets like a node and answers as a test tells it to.
  */
-import type { Message } from "#src/core/messages.ts";
-import { Layout } from "#src/core/ring/layout.ts";
-import { type NodeId, nodeId } from "#src/core/ring/node-id.ts";
-import { decodeMessage, encodeMessage } from "#src/core/wire/message-codec.ts";
+import { Layout } from "#src/core/model/ring/layout.ts";
+import { type NodeId, nodeId } from "#src/core/model/ring/node-id.ts";
+import type { Message } from "#src/core/node/messages.ts";
 import type { Greeting } from "#src/core/wire/greeting.ts";
-import { Listener } from "#src/host/listener.ts";
-import type { FrameSocket } from "#src/socket/frame-socket.ts";
-import type { Security } from "#src/socket/security.ts";
-import { Turn } from "#src/socket/turn.ts";
-import { WriterPool } from "#src/socket/writer-pool.ts";
+import { decodeMessage, encodeMessage } from "#src/core/wire/message-codec.ts";
+import type { FrameSocket } from "#src/net/tcp/frame-socket.ts";
+import type { Security } from "#src/net/tcp/security.ts";
+import { Turn } from "#src/net/tcp/turn.ts";
+import { WriterPool } from "#src/net/tcp/writer-pool.ts";
+import { Listener } from "#src/server/transport/listener.ts";
 import { NODE } from "./raw-connection.ts";
 
 export type Reply = (message: Message, layout: Layout) => Message | undefined;

@@ -4,15 +4,15 @@
  */
 import assert from "node:assert/strict";
 import { setTimeout as sleep } from "node:timers/promises";
-import type { Door } from "#src/client/door.ts";
-import type { DoorOutcome } from "#src/core/caller/door-outcome.ts";
-import type { ClientRequest } from "#src/core/requests.ts";
-import { clientRequest } from "#src/core/requests.ts";
-import { keyOf } from "#src/core/ring/key.ts";
-import type { NodeSettings } from "#src/host/cluster-settings.ts";
-import type { HostFact } from "#src/host/host-fact.ts";
-import type { HostLimits } from "#src/host/host-limits.ts";
-import { type RunningNode, startNode } from "#src/host/start-node.ts";
+import type { Door } from "#src/client/request/door.ts";
+import type { DoorOutcome } from "#src/core/retry/door-outcome.ts";
+import type { ClientRequest } from "#src/core/protocol/requests.ts";
+import { clientRequest } from "#src/core/protocol/requests.ts";
+import { keyOf } from "#src/core/model/ring/key.ts";
+import type { NodeSettings } from "#src/server/config/cluster-settings.ts";
+import type { HostFact } from "#src/server/runtime/host-fact.ts";
+import type { HostLimits } from "#src/server/config/host-limits.ts";
+import { type RunningNode, startNode } from "#src/server/lifecycle/start-node.ts";
 import { at, freePorts } from "./ports.ts";
 import { TcpProxy } from "./tcp-proxy.ts";
 

@@ -2,9 +2,9 @@
  * What an owner holds of a partition, asked of the node itself, slice by slice, as a backup asks.
  */
 import { setTimeout as sleep } from "node:timers/promises";
-import type { RemoteClient } from "#src/client/remote-client.ts";
+import type { RemoteClient } from "#src/client/remote/remote-client.ts";
 import { EMPTY_BYTES } from "#src/core/base/bytes.ts";
-import type { NodeId } from "#src/core/ring/node-id.ts";
+import type { NodeId } from "#src/core/model/ring/node-id.ts";
 import type { RowsTold } from "#src/core/wire/copy-codec.ts";
 
 const SLICE_BYTES = 256 * 1024;

@@ -2,10 +2,10 @@
  * Five nodes that look every second for what they may forget, deletions and what has expired, and
  * the key that the stories about them are told of.
  */
-import type { Key } from "#src/core/ring/key.ts";
-import { keyIn } from "#src/sim/clients.ts";
-import type { SimulationOptions } from "#src/sim/settings.ts";
-import { Simulation } from "#src/sim/simulation.ts";
+import type { Key } from "#src/core/model/ring/key.ts";
+import { keyIn } from "#src/sim/cluster/clients.ts";
+import type { SimulationOptions } from "#src/sim/cluster/settings.ts";
+import { Simulation } from "#src/sim/cluster/simulation.ts";
 
 export const KEY = "k";
 export const ID: Key = keyIn("overwrite", KEY);

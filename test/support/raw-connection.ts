@@ -4,10 +4,10 @@
  */
 import { createConnection, type Socket } from "node:net";
 import { ByteWriter } from "#src/core/base/bytes.ts";
-import { nodeId } from "#src/core/ring/node-id.ts";
+import { nodeId } from "#src/core/model/ring/node-id.ts";
 import { FrameReader } from "#src/core/wire/frame.ts";
 import { clientGreeting, encodeGreeting, type Greeting } from "#src/core/wire/greeting.ts";
-import { parseAddress } from "#src/socket/address.ts";
+import { parseAddress } from "#src/net/tcp/address.ts";
 
 export interface RawFrame {
   readonly kind: number;

@@ -3,10 +3,10 @@
  */
 import { once } from "node:events";
 import { connect, type Socket } from "node:net";
-import type { NodeSettings } from "#src/host/cluster-settings.ts";
-import { startNode } from "#src/host/start-node.ts";
-import { RespServer } from "#src/resp/resp-server.ts";
-import type { RespSettings } from "#src/resp/resp-settings.ts";
+import type { NodeSettings } from "#src/server/config/cluster-settings.ts";
+import { startNode } from "#src/server/lifecycle/start-node.ts";
+import { RespServer } from "#src/gateway/redis/resp-server.ts";
+import type { RespSettings } from "#src/gateway/redis/resp-settings.ts";
 
 export interface RedisNode extends AsyncDisposable {
   readonly port: number;

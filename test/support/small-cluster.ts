@@ -7,26 +7,26 @@
 import assert from "node:assert/strict";
 import { Random } from "#src/core/base/random.ts";
 import { sipKeyOf, type SipKey } from "#src/core/base/siphash.ts";
-import type { Record } from "#src/core/causality/record.ts";
-import { EMPTY_RECORD } from "#src/core/causality/record.ts";
-import { siblingsOf } from "#src/core/causality/register.ts";
-import { nodeConfig, type NodeConfig } from "#src/core/config.ts";
-import type { Effects } from "#src/core/effects.ts";
-import type { Fact } from "#src/core/facts.ts";
-import { DEFAULT_LAYOUT_CONFIG } from "#src/core/layout/layout-config.ts";
-import { LAN_MEMBERSHIP } from "#src/core/membership/membership-config.ts";
-import { DEFAULT_FORGETTING_CONFIG } from "#src/core/cas/forgetting-config.ts";
-import { DEFAULT_PURGE_CONFIG } from "#src/core/purge/purge-config.ts";
-import { DEFAULT_REPAIR_CONFIG } from "#src/core/repair/repair-config.ts";
-import { GOODBYE, hello, type Message } from "#src/core/messages.ts";
-import { Node } from "#src/core/node.ts";
-import type { Outcome } from "#src/core/outcomes.ts";
-import { EpochLease } from "#src/core/replica/epochs.ts";
-import { decodeRow } from "#src/core/replica/row.ts";
-import { clientRequest, type ClientRequest } from "#src/core/requests.ts";
-import { keyOf, type Key } from "#src/core/ring/key.ts";
-import { Layout } from "#src/core/ring/layout.ts";
-import { nodeId, type NodeId } from "#src/core/ring/node-id.ts";
+import { LAN_MEMBERSHIP } from "#src/core/cluster/membership/membership-config.ts";
+import { DEFAULT_LAYOUT_CONFIG } from "#src/core/cluster/rebalance/layout-config.ts";
+import { DEFAULT_FORGETTING_CONFIG } from "#src/core/consensus/cas/forgetting-config.ts";
+import { EpochLease } from "#src/core/model/causality/epochs.ts";
+import { type Record, EMPTY_RECORD } from "#src/core/model/causality/record.ts";
+import { siblingsOf } from "#src/core/model/causality/register.ts";
+import { keyOf, type Key } from "#src/core/model/ring/key.ts";
+import { Layout } from "#src/core/model/ring/layout.ts";
+import { nodeId, type NodeId } from "#src/core/model/ring/node-id.ts";
+import type { Fact } from "#src/core/node/events.ts";
+import type { Message } from "#src/core/node/messages.ts";
+import { Node } from "#src/core/node/node.ts";
+import { nodeConfig, type NodeConfig } from "#src/core/protocol/config.ts";
+import type { Effects } from "#src/core/protocol/effects.ts";
+import { GOODBYE, hello } from "#src/core/protocol/messages.ts";
+import type { Outcome } from "#src/core/protocol/outcomes.ts";
+import { clientRequest, type ClientRequest } from "#src/core/protocol/requests.ts";
+import { DEFAULT_REPAIR_CONFIG } from "#src/core/replication/anti-entropy/repair-config.ts";
+import { decodeRow } from "#src/core/replication/replica/row.ts";
+import { DEFAULT_PURGE_CONFIG } from "#src/core/replication/tombstone-gc/purge-config.ts";
 import { DAMAGED, type DiskAnswer, type RowRead } from "#src/core/storage/engine.ts";
 import { MemoryEngine } from "#src/core/storage/memory-engine.ts";
 
@@ -150,7 +150,7 @@ export class Member {
     return completions.length > 0;
   }
 
-  #effects(): Effects {
+  #effects(): Effects<Message, Fact> {
     return {
       send: (to, message) => this.#cluster.transit.push({ from: this.name, to, message }),
       reply: (id, outcome) => this.#cluster.onReply(id, outcome),

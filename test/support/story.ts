@@ -3,12 +3,12 @@
  * each verb waits for its end. Every checker watches, and the end of a story is judged by all.
  */
 import assert from "node:assert/strict";
-import type { Checker } from "#src/sim/checker.ts";
+import type { Checker } from "#src/sim/cluster/checker.ts";
 import { ALL_CHECKERS } from "#src/sim/checks/all.ts";
-import type { ClientOperation } from "#src/sim/client-operation.ts";
-import type { OperationOptions } from "#src/sim/clients.ts";
-import type { SimulationOptions } from "#src/sim/settings.ts";
-import { Simulation } from "#src/sim/simulation.ts";
+import type { ClientOperation } from "#src/sim/cluster/client-operation.ts";
+import type { OperationOptions } from "#src/sim/cluster/clients.ts";
+import type { SimulationOptions } from "#src/sim/cluster/settings.ts";
+import { Simulation } from "#src/sim/cluster/simulation.ts";
 
 export class Story {
   readonly sim: Simulation;

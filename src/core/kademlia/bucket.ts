@@ -10,9 +10,9 @@
  * unanswered (the second is the ping that makes sure). Even then it is kept until somebody wants
  * it: a node that is itself cut off would else forget everybody.
  */
-import type { Instant } from "../effects.ts";
-import type { Contact } from "../kademlia-messages.ts";
-import type { OverlayId } from "../overlay-id.ts";
+import type { Instant } from "../base/instant.ts";
+import type { Contact } from "./messages.ts";
+import type { OverlayId } from "./overlay-id.ts";
 import { subnetOf } from "./subnet.ts";
 
 const FAILURES_OF_THE_SILENT = 2;

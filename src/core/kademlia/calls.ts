@@ -6,11 +6,10 @@
  * whoever was asked by its address alone, a seed, the answer is the first that is known of it: only
  * then, and by its own name, it can become a contact.
  */
+import { type Timed, Deadline } from "../base/deadlines.ts";
+import type { Instant } from "../base/instant.ts";
 import { Numbered } from "../base/numbered.ts";
-import type { Timed } from "../deadlines.ts";
-import { Deadline } from "../deadlines.ts";
-import type { Instant } from "../effects.ts";
-import type { Contact, KademliaMessage, Question, Reply } from "../kademlia-messages.ts";
+import type { Contact, KademliaMessage, Question, Reply } from "./messages.ts";
 import { Patience } from "./patience.ts";
 import type { Destination, Seat } from "./seat.ts";
 

@@ -9,16 +9,12 @@
  *
  * Names that others mention are never contacts. They are asked by look-ups, and who answers is.
  */
-import type { Timed } from "../deadlines.ts";
-import { Deadline } from "../deadlines.ts";
-import type { Instant } from "../effects.ts";
-import type { Contact } from "../kademlia-messages.ts";
-import { FAREWELL, PING } from "../kademlia-messages.ts";
-import type { OverlayId } from "../overlay-id.ts";
-import type { Acquaintance } from "./bucket.ts";
-import { isSilent } from "./bucket.ts";
-import type { Asker } from "./calls.ts";
-import { Calls } from "./calls.ts";
+import { type Timed, Deadline } from "../base/deadlines.ts";
+import type { Instant } from "../base/instant.ts";
+import { type Acquaintance, isSilent } from "./bucket.ts";
+import { type Asker, Calls } from "./calls.ts";
+import { type Contact, FAREWELL, PING } from "./messages.ts";
+import type { OverlayId } from "./overlay-id.ts";
 import type { Destination, Seat } from "./seat.ts";
 
 /** Strangers and doubtful contacts pinged at a time. */

@@ -2,14 +2,14 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Random } from "../base/random.ts";
-import type { OverlayId } from "../overlay-id.ts";
+import type { OverlayId } from "./overlay-id.ts";
 import {
   OVERLAY_ID_BITS,
   OVERLAY_ID_BYTES,
   overlayIdOfBytes,
   randomOverlayId,
   showOverlayId,
-} from "../overlay-id.ts";
+} from "./overlay-id.ts";
 import { compareDistance, randomPlaceBeyond, sharedBits } from "./distance.ts";
 
 const BITS = 5;

@@ -10,13 +10,13 @@
  * which two places differ, and at no more.
  */
 import type { Random } from "../base/random.ts";
-import type { OverlayId } from "../overlay-id.ts";
+import type { OverlayId } from "./overlay-id.ts";
 import {
   OVERLAY_ID_BITS,
   OVERLAY_ID_BYTES,
   overlayIdOfBytes,
   randomOverlayId,
-} from "../overlay-id.ts";
+} from "./overlay-id.ts";
 
 /** Below zero when `left` is closer to the target than `right`; zero only for one and the same. */
 export function compareDistance(target: OverlayId, left: OverlayId, right: OverlayId): number {

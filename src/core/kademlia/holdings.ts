@@ -6,17 +6,15 @@
  * listened to: after nodes came and went, an acknowledged write may lie with somebody who was close
  * and is not any more.
  */
-import { decodeRecord } from "../causality/record-codec.ts";
-import type { Record } from "../causality/record.ts";
-import { EMPTY_RECORD } from "../causality/record.ts";
-import type { Instant } from "../effects.ts";
-import type { Contact, Reply } from "../kademlia-messages.ts";
-import type { OverlayId } from "../overlay-id.ts";
+import type { Instant } from "../base/instant.ts";
+import { decodeRecord } from "../model/causality/record-codec.ts";
+import { type Record, EMPTY_RECORD } from "../model/causality/record.ts";
 import { compareDistance } from "./distance.ts";
 import type { LookUpResult } from "./look-up.ts";
+import type { Contact, Reply } from "./messages.ts";
+import type { OverlayId } from "./overlay-id.ts";
 import type { RecordStore } from "./record-store.ts";
-import type { Seat } from "./seat.ts";
-import { isClient } from "./seat.ts";
+import { type Seat, isClient } from "./seat.ts";
 
 export interface Holder {
   readonly contact: Contact;

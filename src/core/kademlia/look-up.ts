@@ -13,16 +13,14 @@
  * them: a liar can lead astray the one path that meets it (S/Kademlia, Baumgart and Mies 2007). The
  * result is the closest that any of them found.
  */
-import type { Timed } from "../deadlines.ts";
-import { Deadline } from "../deadlines.ts";
-import type { Instant } from "../effects.ts";
-import type { Contact, FindNode, FindValue, Reply } from "../kademlia-messages.ts";
-import type { OverlayId } from "../overlay-id.ts";
+import { type Timed, Deadline } from "../base/deadlines.ts";
+import type { Instant } from "../base/instant.ts";
 import type { Asker, Calls } from "./calls.ts";
 import { compareDistance } from "./distance.ts";
+import type { Contact, FindNode, FindValue, Reply } from "./messages.ts";
+import type { OverlayId } from "./overlay-id.ts";
 import type { Destination, Seat } from "./seat.ts";
-import type { Candidate } from "./shortlist.ts";
-import { Shortlist } from "./shortlist.ts";
+import { type Candidate, Shortlist } from "./shortlist.ts";
 
 export interface LookUpOrder {
   readonly question: FindNode | FindValue;

@@ -6,20 +6,17 @@
  * together. A write needs W of them to hold it. R and W are never lowered, also when fewer nodes
  * are found.
  */
-import { encodeRecord, recordBytes } from "../causality/record-codec.ts";
-import type { Context } from "../causality/context.ts";
-import { joinContexts } from "../causality/context.ts";
-import { nextTime, registerPayload, siblingsOf } from "../causality/register.ts";
-import type { Record } from "../causality/record.ts";
-import { deleteDelta, putDelta, REGISTER } from "../causality/record.ts";
-import type { Instant } from "../effects.ts";
-import type { OverlayId } from "../overlay-id.ts";
+import type { Instant } from "../base/instant.ts";
+import { type Context, joinContexts } from "../model/causality/context.ts";
+import { encodeRecord, recordBytes } from "../model/causality/record-codec.ts";
+import { type Record, deleteDelta, putDelta, REGISTER } from "../model/causality/record.ts";
+import { nextTime, registerPayload, siblingsOf } from "../model/causality/register.ts";
 import type { Calls } from "./calls.ts";
-import type { Holder, Holdings } from "./holdings.ts";
-import { holdingsOf } from "./holdings.ts";
+import { type Holder, type Holdings, holdingsOf } from "./holdings.ts";
 import { LookUp } from "./look-up.ts";
-import type { OwnDots } from "./own-dots.ts";
+import type { OverlayId } from "./overlay-id.ts";
 import type { OverlayFailure, OverlayOutcome } from "./overlay-outcomes.ts";
+import type { OwnDots } from "./own-dots.ts";
 import type { RecordStore } from "./record-store.ts";
 import type { Seat } from "./seat.ts";
 import { Spread } from "./spread.ts";

@@ -4,7 +4,7 @@
  * The names of the paper: bucketSize is k, parallelAsks is alpha. `ownersCount` is N of the open
  * mode, and nothing else: in a cluster the layout says who owns what.
  */
-import { CONTACTS_MAX, OVERLAY_RECORD_BYTES_MAX } from "../kademlia-messages.ts";
+import { CONTACTS_MAX, OVERLAY_RECORD_BYTES_MAX } from "./messages.ts";
 
 export interface OverlayConfig {
   readonly bucketSize: number;

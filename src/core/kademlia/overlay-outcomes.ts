@@ -10,9 +10,9 @@
  *     owners      whom the layout has made owners of a partition, as they last said
  *     failed      only OUTCOME_UNKNOWN may have had an effect
  */
-import type { Context } from "../causality/context.ts";
-import type { Sibling } from "../causality/register.ts";
-import type { Contact } from "../kademlia-messages.ts";
+import type { Context } from "../model/causality/context.ts";
+import type { Sibling } from "../model/causality/register.ts";
+import type { Contact } from "./messages.ts";
 import type { OwnersNotice } from "./owners-notice.ts";
 
 export type OverlayOutcome =

@@ -16,32 +16,26 @@
  *                      `store` ask R and W of them. docs/kademlia.md says what is weaker about that
  */
 import { EMPTY_BYTES } from "../base/bytes.ts";
+import { DeadlineWheel } from "../base/deadlines.ts";
+import type { Instant } from "../base/instant.ts";
 import type { Random } from "../base/random.ts";
-import type { ActorId } from "../causality/actor.ts";
-import { siblingsOf } from "../causality/register.ts";
-import { DeadlineWheel } from "../deadlines.ts";
-import type { Instant } from "../effects.ts";
-import type { Contact, KademliaMessage, Question, Reply } from "../kademlia-messages.ts";
-import { isReply, PONG } from "../kademlia-messages.ts";
-import type { OverlayId } from "../overlay-id.ts";
-import { placeOfNode } from "../overlay-id.ts";
-import type { NodeId } from "../ring/node-id.ts";
+import type { ActorId } from "../model/causality/actor.ts";
+import { siblingsOf } from "../model/causality/register.ts";
+import type { NodeId } from "../model/ring/node-id.ts";
 import { ContactKeeper } from "./contact-keeper.ts";
 import { LookUp } from "./look-up.ts";
-import type { FindOrder, StoreOrder } from "./open-store.ts";
-import { OpenStore } from "./open-store.ts";
-import type { EpochSource } from "./own-dots.ts";
-import { OwnDots } from "./own-dots.ts";
+import { type Contact, type KademliaMessage, type Question, type Reply, isReply, PONG } from "./messages.ts";
+import { type FindOrder, type StoreOrder, OpenStore } from "./open-store.ts";
 import type { OverlayConfig } from "./overlay-config.ts";
+import { type OverlayId, placeOfNode } from "./overlay-id.ts";
 import type { OverlayOutcome } from "./overlay-outcomes.ts";
-import type { OwnersNotice } from "./owners-notice.ts";
-import { encodeNotice, newestNotice } from "./owners-notice.ts";
+import { type EpochSource, OwnDots } from "./own-dots.ts";
+import { type OwnersNotice, encodeNotice, newestNotice } from "./owners-notice.ts";
 import { RecordStore } from "./record-store.ts";
 import { Refresher } from "./refresher.ts";
 import { Republisher } from "./republisher.ts";
 import { RoutingTable } from "./routing-table.ts";
-import type { OverlayEffects, Seat } from "./seat.ts";
-import { isClient } from "./seat.ts";
+import { type OverlayEffects, type Seat, isClient } from "./seat.ts";
 
 export interface OverlaySetup {
   readonly node: NodeId;

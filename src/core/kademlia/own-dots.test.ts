@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { entryOf } from "../causality/context.ts";
-import { placeOfNode } from "../overlay-id.ts";
-import { nodeId } from "../ring/node-id.ts";
+import { entryOf } from "../model/causality/context.ts";
+import { placeOfNode } from "./overlay-id.ts";
+import { nodeId } from "../model/ring/node-id.ts";
 import { OwnDots } from "./own-dots.ts";
 
 const IDENTITY = { high: 1, low: 2 };

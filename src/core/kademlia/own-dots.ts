@@ -5,10 +5,10 @@
  * not remember, or of which a record knows more than it does, goes on in an epoch that nobody has
  * seen.
  */
-import type { ActorId } from "../causality/actor.ts";
-import type { Context } from "../causality/context.ts";
-import { highestOwn } from "../causality/context.ts";
-import type { OverlayId } from "../overlay-id.ts";
+import type { ActorId } from "../model/causality/actor.ts";
+import type { Context } from "../model/causality/context.ts";
+import { highestOwn } from "../model/causality/context.ts";
+import type { OverlayId } from "./overlay-id.ts";
 
 /** Epochs that this identity has never used: `EpochLease` of the replica room is one. */
 export interface EpochSource {

@@ -13,13 +13,13 @@
  * reads the one of partition 0, which every cluster has.
  */
 import { ByteReader, ByteWriter } from "../base/bytes.ts";
-import type { Sibling } from "../causality/register.ts";
-import type { OverlayId } from "../overlay-id.ts";
-import { placeOfKey } from "../overlay-id.ts";
-import { keyOf } from "../ring/key.ts";
-import type { NodeId } from "../ring/node-id.ts";
-import { checkNodeId } from "../ring/node-id.ts";
-import { checkPartitionCount } from "../ring/slot.ts";
+import type { Sibling } from "../model/causality/register.ts";
+import type { OverlayId } from "./overlay-id.ts";
+import { placeOfKey } from "./overlay-id.ts";
+import { keyOf } from "../model/ring/key.ts";
+import type { NodeId } from "../model/ring/node-id.ts";
+import { checkNodeId } from "../model/ring/node-id.ts";
+import { checkPartitionCount } from "../model/ring/slot.ts";
 
 export interface NamedOwner {
   readonly node: NodeId;

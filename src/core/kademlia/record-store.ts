@@ -6,14 +6,13 @@
  * and what deleted it, which came later, lives longer. When there is no room a record is refused,
  * and never another one pushed out: that one was acknowledged.
  */
+import type { Instant } from "../base/instant.ts";
 import type { Random } from "../base/random.ts";
-import { decodeRecord, encodeRecord } from "../causality/record-codec.ts";
-import type { Record } from "../causality/record.ts";
-import { EMPTY_RECORD } from "../causality/record.ts";
-import type { Instant } from "../effects.ts";
-import type { StoreResult } from "../kademlia-messages.ts";
-import type { OverlayId } from "../overlay-id.ts";
+import { decodeRecord, encodeRecord } from "../model/causality/record-codec.ts";
+import { type Record, EMPTY_RECORD } from "../model/causality/record.ts";
+import type { StoreResult } from "./messages.ts";
 import type { OverlayConfig } from "./overlay-config.ts";
+import type { OverlayId } from "./overlay-id.ts";
 
 /** A deletion lives so many times as long as a value. */
 export const DELETION_LIVES = 2;

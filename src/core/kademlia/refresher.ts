@@ -10,14 +10,13 @@
  * One look-up at a time. At every look at the neighbours one seed is asked as well: two overlays
  * that began apart, or were cut apart for long, find together in this way.
  */
-import type { Timed } from "../deadlines.ts";
-import { Deadline } from "../deadlines.ts";
-import type { Instant } from "../effects.ts";
-import type { Contact, Reply } from "../kademlia-messages.ts";
-import type { OverlayId } from "../overlay-id.ts";
+import { type Timed, Deadline } from "../base/deadlines.ts";
+import type { Instant } from "../base/instant.ts";
 import type { Asker, Calls } from "./calls.ts";
 import { randomPlaceBeyond, sharedBits } from "./distance.ts";
 import { LookUp } from "./look-up.ts";
+import type { Contact, Reply } from "./messages.ts";
+import type { OverlayId } from "./overlay-id.ts";
 import type { Seat } from "./seat.ts";
 
 const RETRY_MS_MIN = 1_000;

@@ -9,14 +9,13 @@
  * that they hold it, and nothing was added to it meanwhile. A republication that did not reach all
  * of the closest is repeated soon.
  */
-import type { Timed } from "../deadlines.ts";
-import { Deadline } from "../deadlines.ts";
-import type { Instant } from "../effects.ts";
-import type { Contact, Store } from "../kademlia-messages.ts";
-import type { OverlayId } from "../overlay-id.ts";
+import { type Timed, Deadline } from "../base/deadlines.ts";
+import type { Instant } from "../base/instant.ts";
 import type { Calls } from "./calls.ts";
 import { compareDistance, sharedBits } from "./distance.ts";
 import { LookUp } from "./look-up.ts";
+import type { Contact, Store } from "./messages.ts";
+import type { OverlayId } from "./overlay-id.ts";
 import type { HeldRecord, RecordStore } from "./record-store.ts";
 import type { Seat } from "./seat.ts";
 import { Spread } from "./spread.ts";

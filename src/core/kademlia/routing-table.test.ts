@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Random } from "../base/random.ts";
-import type { Contact } from "../kademlia-messages.ts";
-import { placeOfNode, randomOverlayId } from "../overlay-id.ts";
-import { nodeId } from "../ring/node-id.ts";
+import type { Contact } from "./messages.ts";
+import { placeOfNode, randomOverlayId } from "./overlay-id.ts";
+import { nodeId } from "../model/ring/node-id.ts";
 import { Bucket, isSilent } from "./bucket.ts";
 import { compareDistance } from "./distance.ts";
 import { CLUSTER_OVERLAY } from "./overlay-config.ts";

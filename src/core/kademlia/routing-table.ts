@@ -13,14 +13,12 @@
  * self share: whoever is in bucket c shares more with the target than anybody else; all deeper
  * buckets share exactly c bits, and those before it fewer the nearer they are to bucket 0.
  */
-import type { Instant } from "../effects.ts";
-import type { Contact } from "../kademlia-messages.ts";
-import type { OverlayId } from "../overlay-id.ts";
-import { OVERLAY_ID_BITS } from "../overlay-id.ts";
-import type { Acquaintance } from "./bucket.ts";
-import { Bucket, isSilent } from "./bucket.ts";
+import type { Instant } from "../base/instant.ts";
+import { type Acquaintance, Bucket, isSilent } from "./bucket.ts";
 import { compareDistance, sharedBits } from "./distance.ts";
+import type { Contact } from "./messages.ts";
 import type { OverlayConfig } from "./overlay-config.ts";
+import { type OverlayId, OVERLAY_ID_BITS } from "./overlay-id.ts";
 
 export class RoutingTable {
   readonly #self: OverlayId;

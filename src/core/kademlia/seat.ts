@@ -2,9 +2,9 @@
  * What the parts of an overlay share: one table of contacts, one wheel of deadlines, the doors out.
  */
 import type { Random } from "../base/random.ts";
-import type { DeadlineWheel } from "../deadlines.ts";
-import type { KademliaFact } from "../kademlia-facts.ts";
-import type { Contact, KademliaMessage } from "../kademlia-messages.ts";
+import type { DeadlineWheel } from "../base/deadlines.ts";
+import type { KademliaFact } from "./events.ts";
+import type { Contact, KademliaMessage } from "./messages.ts";
 import type { OverlayConfig } from "./overlay-config.ts";
 import type { OverlayOutcome } from "./overlay-outcomes.ts";
 import type { RoutingTable } from "./routing-table.ts";

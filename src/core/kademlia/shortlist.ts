@@ -10,8 +10,8 @@
  * Distances are never equal, so whoever is mentioned twice is found at its place. The list is
  * bounded, and its far end is what falls off.
  */
-import type { Contact, Reply } from "../kademlia-messages.ts";
-import type { OverlayId } from "../overlay-id.ts";
+import type { Contact, Reply } from "./messages.ts";
+import type { OverlayId } from "./overlay-id.ts";
 import { compareDistance } from "./distance.ts";
 
 export interface Candidate {

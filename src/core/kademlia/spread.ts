@@ -2,10 +2,10 @@
  * Gives a record to some nodes, and counts who holds it. Whoever is silent is asked once more: a
  * record that is stored twice is stored once.
  */
-import type { Instant } from "../effects.ts";
-import type { Contact, Reply, Store } from "../kademlia-messages.ts";
-import type { NodeId } from "../ring/node-id.ts";
+import type { Instant } from "../base/instant.ts";
+import type { NodeId } from "../model/ring/node-id.ts";
 import type { Asker, Calls } from "./calls.ts";
+import type { Contact, Reply, Store } from "./messages.ts";
 import type { Destination } from "./seat.ts";
 
 export class Spread implements Asker {

@@ -8,16 +8,15 @@
  *
  * What is sent is the whole record, not the delta: whoever was behind is not any more.
  */
-import type { Context } from "../causality/context.ts";
-import { encodeRecord, recordBytes } from "../causality/record-codec.ts";
-import type { Record } from "../causality/record.ts";
-import type { Instant } from "../effects.ts";
-import type { OverlayId } from "../overlay-id.ts";
-import type { Holdings } from "./holdings.ts";
-import type { OverlayFailure, OverlayOutcome } from "./overlay-outcomes.ts";
-import { DELETION_LIVES } from "./record-store.ts";
-import type { RecordStore } from "./record-store.ts";
+import type { Instant } from "../base/instant.ts";
+import type { Context } from "../model/causality/context.ts";
+import { encodeRecord, recordBytes } from "../model/causality/record-codec.ts";
+import type { Record } from "../model/causality/record.ts";
 import type { Calls } from "./calls.ts";
+import type { Holdings } from "./holdings.ts";
+import type { OverlayId } from "./overlay-id.ts";
+import type { OverlayFailure, OverlayOutcome } from "./overlay-outcomes.ts";
+import { DELETION_LIVES, type RecordStore } from "./record-store.ts";
 import type { Seat } from "./seat.ts";
 import { Spread } from "./spread.ts";
 

@@ -9,7 +9,11 @@
  * A row that cannot be read is not an absent row. To say "absent" of a damaged row would let the
  * node mint a dot that it has handed out before, and an acknowledged write would be lost.
  */
-import type { Key } from "../ring/key.ts";
+import type { Key } from "../model/ring/key.ts";
+
+export type EngineKind = "log" | "lmdb" | "level";
+export type SyncKind = "always" | "interval" | "never";
+
 
 export const DAMAGED = "damaged";
 

@@ -9,7 +9,7 @@
  */
 import { assert } from "../base/assert.ts";
 import { binaryOf } from "../base/bytes.ts";
-import type { Key } from "../ring/key.ts";
+import type { Key } from "../model/ring/key.ts";
 
 const PIECE_LOG2 = 20;
 const PIECE_BYTES = 1 << PIECE_LOG2;

@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Random } from "../base/random.ts";
-import type { Key } from "../ring/key.ts";
-import { keyOf } from "../ring/key.ts";
+import type { Key } from "../model/ring/key.ts";
+import { keyOf } from "../model/ring/key.ts";
 import { KeyArena } from "./key-arena.ts";
 import { FIRST_POSITION, KeyTable, NO_NUMBER, NO_POSITION } from "./key-table.ts";
 

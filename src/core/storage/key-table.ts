@@ -20,7 +20,7 @@
 import { Column } from "../base/column.ts";
 import type { HashSecret } from "../base/half-siphash.ts";
 import { halfSipHash } from "../base/half-siphash.ts";
-import type { Key } from "../ring/key.ts";
+import type { Key } from "../model/ring/key.ts";
 import { KeyArena } from "./key-arena.ts";
 
 export const NO_NUMBER = -1;

@@ -22,7 +22,7 @@
  * the rows.
  */
 import { assert } from "../base/assert.ts";
-import type { Key } from "../ring/key.ts";
+import type { Key } from "../model/ring/key.ts";
 import type {
   Engine,
   EngineEvents,

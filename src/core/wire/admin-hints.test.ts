@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ByteWriter } from "../base/bytes.ts";
-import type { HintOrder, HintsFor } from "../hint-orders.ts";
-import { nodeId } from "../ring/node-id.ts";
+import type { HintOrder, HintsFor } from "../replication/handoff/admin.ts";
+import { nodeId } from "../model/ring/node-id.ts";
 import type { HintsTold } from "./admin-hints.ts";
 import {
   decodeHintsAsk,

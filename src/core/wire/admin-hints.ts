@@ -13,10 +13,10 @@
  */
 import type { ByteWriter } from "../base/bytes.ts";
 import { ByteReader } from "../base/bytes.ts";
-import type { HintOrder, HintReport, HintsFor } from "../hint-orders.ts";
-import { HINT_ORDERS, HINT_STATES } from "../hint-orders.ts";
-import type { NodeId } from "../ring/node-id.ts";
-import { readName, readNameOrNone } from "./field-codec.ts";
+import type { HintOrder, HintReport, HintsFor } from "../replication/handoff/admin.ts";
+import { HINT_ORDERS, HINT_STATES } from "../replication/handoff/admin.ts";
+import type { NodeId } from "../model/ring/node-id.ts";
+import { readName, readNameOrNone } from "../protocol/field-codec.ts";
 import { FRAME_KIND } from "./frame-kind.ts";
 import { beginFrame, endFrame } from "./frame.ts";
 

@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ByteWriter } from "../base/bytes.ts";
-import type { LayoutAnswer } from "../layout-orders.ts";
-import { nodeId } from "../ring/node-id.ts";
-import { VIRTUAL_NODES_MAX } from "../ring/planned-change.ts";
+import type { LayoutAnswer } from "../cluster/rebalance/admin.ts";
+import { nodeId } from "../model/ring/node-id.ts";
+import { VIRTUAL_NODES_MAX } from "../model/ring/planned-change.ts";
 import {
   decodeChangeAsk,
   decodeChangeTold,

@@ -19,16 +19,16 @@
 import { unreachable } from "../base/assert.ts";
 import type { ByteWriter } from "../base/bytes.ts";
 import { ByteReader } from "../base/bytes.ts";
-import type { LayoutAnswer, LayoutFill, LayoutOrder } from "../layout-orders.ts";
-import type { LayoutReport, LayoutWait } from "../layout-orders.ts";
-import { LAYOUT_ORDERS, WAIT_REASONS } from "../layout-orders.ts";
-import type { NodeId } from "../ring/node-id.ts";
-import { VIRTUAL_NODES_MAX } from "../ring/planned-change.ts";
-import { STRATEGIES } from "../ring/strategies.ts";
-import { readName, readNameOrNone, readText, writeText } from "./field-codec.ts";
+import type { LayoutAnswer, LayoutFill, LayoutOrder } from "../cluster/rebalance/admin.ts";
+import type { LayoutReport, LayoutWait } from "../cluster/rebalance/admin.ts";
+import { LAYOUT_ORDERS, WAIT_REASONS } from "../cluster/rebalance/admin.ts";
+import type { NodeId } from "../model/ring/node-id.ts";
+import { VIRTUAL_NODES_MAX } from "../model/ring/planned-change.ts";
+import { STRATEGIES } from "../model/ring/strategies.ts";
+import { readName, readNameOrNone, readText, writeText } from "../protocol/field-codec.ts";
 import { FRAME_KIND } from "./frame-kind.ts";
 import { beginFrame, endFrame } from "./frame.ts";
-import { readNodes, writeNodes } from "./layout-codec.ts";
+import { readNodes, writeNodes } from "../protocol/layout-codec.ts";
 
 export interface ChangeAsk {
   readonly id: number;

@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ByteWriter } from "../base/bytes.ts";
-import type { PairState } from "../repair-orders.ts";
-import { nothingTold, PAIR_STATES, PAIRS_TOLD_MAX } from "../repair-orders.ts";
-import { nodeId } from "../ring/node-id.ts";
+import type { PairState } from "../replication/anti-entropy/admin.ts";
+import { nothingTold, PAIR_STATES, PAIRS_TOLD_MAX } from "../replication/anti-entropy/admin.ts";
+import { nodeId } from "../model/ring/node-id.ts";
 import type { RepairTold } from "./admin-repair.ts";
 import { decodeRepairTold, encodeRepairTold } from "./admin-repair.ts";
 

@@ -15,10 +15,10 @@
  */
 import type { ByteWriter } from "../base/bytes.ts";
 import { ByteReader } from "../base/bytes.ts";
-import type { PairState, PairTold, RepairOrder, RepairReport } from "../repair-orders.ts";
-import { PAIR_STATES, PAIRS_TOLD_MAX, REPAIR_ORDERS } from "../repair-orders.ts";
-import type { NodeId } from "../ring/node-id.ts";
-import { readName } from "./field-codec.ts";
+import type { PairState, PairTold, RepairOrder, RepairReport } from "../replication/anti-entropy/admin.ts";
+import { PAIR_STATES, PAIRS_TOLD_MAX, REPAIR_ORDERS } from "../replication/anti-entropy/admin.ts";
+import type { NodeId } from "../model/ring/node-id.ts";
+import { readName } from "../protocol/field-codec.ts";
 import { FRAME_KIND } from "./frame-kind.ts";
 import { beginFrame, endFrame } from "./frame.ts";
 

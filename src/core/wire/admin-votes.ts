@@ -9,10 +9,10 @@
  */
 import type { ByteWriter } from "../base/bytes.ts";
 import { ByteReader } from "../base/bytes.ts";
-import type { NodeId } from "../ring/node-id.ts";
-import type { VoteOrder, VoteReport, VoteWait } from "../vote-orders.ts";
-import { VOTE_ORDERS, VOTE_WAITS } from "../vote-orders.ts";
-import { readName } from "./field-codec.ts";
+import type { NodeId } from "../model/ring/node-id.ts";
+import type { VoteOrder, VoteReport, VoteWait } from "../consensus/cas/admin.ts";
+import { VOTE_ORDERS, VOTE_WAITS } from "../consensus/cas/admin.ts";
+import { readName } from "../protocol/field-codec.ts";
 import { FRAME_KIND } from "./frame-kind.ts";
 import { beginFrame, endFrame } from "./frame.ts";
 

@@ -13,11 +13,11 @@
  *     enrol-ask        │ 22 │
  */
 import { unreachable } from "../base/assert.ts";
-import { NO_BALLOT, readBallot, writeBallot } from "../ballot.ts";
+import { NO_BALLOT, readBallot, writeBallot } from "../protocol/ballot.ts";
 import type { ByteReader, ByteWriter } from "../base/bytes.ts";
-import type { CasMessage, RegistersTold } from "../cas-messages.ts";
-import type { Key } from "../ring/key.ts";
-import { readKey, writeKey } from "./key-codec.ts";
+import type { CasMessage, RegistersTold } from "../consensus/cas/messages.ts";
+import type { Key } from "../model/ring/key.ts";
+import { readKey, writeKey } from "../protocol/key-codec.ts";
 import { readRegisterOf, writeRegister } from "./register-codec.ts";
 
 const ENROL = 16;

@@ -17,10 +17,10 @@
  */
 import { unreachable } from "../base/assert.ts";
 import type { ByteReader, ByteWriter } from "../base/bytes.ts";
-import type { LayoutMessage, MovedRow, ProgressTold } from "../layout-messages.ts";
-import type { RegisterMessage } from "../register-messages.ts";
-import { PARTITION_COUNT_MAX } from "../ring/slot.ts";
-import { readKey, writeKey } from "./key-codec.ts";
+import type { LayoutMessage, MovedRow, ProgressTold } from "../cluster/rebalance/messages.ts";
+import type { RegisterMessage } from "../consensus/paxos/messages.ts";
+import { PARTITION_COUNT_MAX } from "../model/ring/slot.ts";
+import { readKey, writeKey } from "../protocol/key-codec.ts";
 import { readRegister, writeRegister } from "./register-codec.ts";
 
 type ChangeMessage = Exclude<LayoutMessage, RegisterMessage>;

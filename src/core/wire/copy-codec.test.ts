@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ByteWriter, EMPTY_BYTES } from "../base/bytes.ts";
-import { keyOf } from "../ring/key.ts";
+import { keyOf } from "../model/ring/key.ts";
 import type { CopyAnswer, CopyAsk, KeyRecord } from "./copy-codec.ts";
 import {
   decodeCopyAnswer,

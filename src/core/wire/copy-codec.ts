@@ -19,14 +19,14 @@
 import { unreachable } from "../base/assert.ts";
 import type { ByteWriter } from "../base/bytes.ts";
 import { ByteReader } from "../base/bytes.ts";
-import type { RegistersTold } from "../cas-messages.ts";
-import type { Key } from "../ring/key.ts";
-import { BUCKET_LENGTH_MAX, USER_KEY_BYTES_MAX } from "../ring/key.ts";
-import { PARTITION_COUNT_MAX } from "../ring/slot.ts";
-import { readBytes } from "./field-codec.ts";
+import type { RegistersTold } from "../consensus/cas/messages.ts";
+import type { Key } from "../model/ring/key.ts";
+import { BUCKET_LENGTH_MAX, USER_KEY_BYTES_MAX } from "../model/ring/key.ts";
+import { PARTITION_COUNT_MAX } from "../model/ring/slot.ts";
+import { readBytes } from "../protocol/field-codec.ts";
 import { FRAME_KIND } from "./frame-kind.ts";
 import { beginFrame, endFrame } from "./frame.ts";
-import { readKey, writeKey } from "./key-codec.ts";
+import { readKey, writeKey } from "../protocol/key-codec.ts";
 import type { NewsAsk, NewsTold } from "./news-codec.ts";
 import { decodeNewsAsk, decodeNewsTold, encodeNewsAsk, encodeNewsTold } from "./news-codec.ts";
 

@@ -5,53 +5,39 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { NO_BALLOT } from "../ballot.ts";
 import { ByteWriter, EMPTY_BYTES } from "../base/bytes.ts";
 import { utf8Encode } from "../base/utf8.ts";
-import { PING } from "../kademlia-messages.ts";
-import type { Message } from "../messages.ts";
-import { probeNack } from "../membership-messages.ts";
-import * as messages from "../messages.ts";
-import type { Receipt } from "../outcomes.ts";
-import { placeOfNode } from "../overlay-id.ts";
-import { failed } from "../outcomes.ts";
-import { noReport } from "../layout-orders.ts";
-import { nothingTold } from "../repair-orders.ts";
-import { NO_VOTES_LOST } from "../vote-orders.ts";
-import { clientRequest } from "../requests.ts";
-import { withPause } from "../ring/change-steps.ts";
-import { keyOf } from "../ring/key.ts";
-import { Layout } from "../ring/layout.ts";
-import { nodeId } from "../ring/node-id.ts";
-import type { HintsAsk, HintsTold } from "./admin-hints.ts";
-import { decodeHintsAsk, decodeHintsTold, encodeHintsAsk, encodeHintsTold } from "./admin-hints.ts";
-import type { VotesAsk, VotesTold } from "./admin-votes.ts";
-import { decodeVotesAsk, decodeVotesTold, encodeVotesAsk, encodeVotesTold } from "./admin-votes.ts";
-import type { ChangeAsk, ChangeTold } from "./admin-layout.ts";
-import {
-  decodeChangeAsk,
-  decodeChangeTold,
-  encodeChangeAsk,
-  encodeChangeTold,
-} from "./admin-layout.ts";
-import type { RepairAsk, RepairTold } from "./admin-repair.ts";
-import {
-  decodeRepairAsk,
-  decodeRepairTold,
-  encodeRepairAsk,
-  encodeRepairTold,
-} from "./admin-repair.ts";
+import { memberTalk, probeNack } from "../cluster/membership/messages.ts";
+import { noReport } from "../cluster/rebalance/admin.ts";
+import { layoutTalk, LAYOUT_ASK, layoutTold } from "../cluster/rebalance/messages.ts";
+import { NO_VOTES_LOST } from "../consensus/cas/admin.ts";
+import { casTalk } from "../consensus/cas/messages.ts";
+import { PING } from "../kademlia/messages.ts";
+import { placeOfNode } from "../kademlia/overlay-id.ts";
+import { withPause } from "../model/ring/change-steps.ts";
+import { keyOf } from "../model/ring/key.ts";
+import { Layout } from "../model/ring/layout.ts";
+import { nodeId } from "../model/ring/node-id.ts";
+import type { Message } from "../node/messages.ts";
+import { NO_BALLOT } from "../protocol/ballot.ts";
+import * as messages from "../protocol/messages.ts";
+import { type Receipt, failed } from "../protocol/outcomes.ts";
+import { clientRequest } from "../protocol/requests.ts";
+import { nothingTold } from "../replication/anti-entropy/admin.ts";
+import { repairTalk } from "../replication/anti-entropy/messages.ts";
+import { purgeTalk } from "../replication/tombstone-gc/messages.ts";
+import { type HintsAsk, type HintsTold, decodeHintsAsk, decodeHintsTold, encodeHintsAsk, encodeHintsTold } from "./admin-hints.ts";
+import { type ChangeAsk, type ChangeTold, decodeChangeAsk, decodeChangeTold, encodeChangeAsk, encodeChangeTold } from "./admin-layout.ts";
+import { type RepairAsk, type RepairTold, decodeRepairAsk, decodeRepairTold, encodeRepairAsk, encodeRepairTold } from "./admin-repair.ts";
+import { type VotesAsk, type VotesTold, decodeVotesAsk, decodeVotesTold, encodeVotesAsk, encodeVotesTold } from "./admin-votes.ts";
 import { decodeStatusTold, encodeStatusAsk, encodeStatusTold } from "./admin.ts";
-import type { CopyAnswer, CopyAsk } from "./copy-codec.ts";
-import { decodeCopyAnswer, decodeCopyAsk, encodeCopy } from "./copy-codec.ts";
+import { type CopyAnswer, type CopyAsk, decodeCopyAnswer, decodeCopyAsk, encodeCopy } from "./copy-codec.ts";
 import { FRAME_KIND } from "./frame-kind.ts";
 import { FrameReader } from "./frame.ts";
-import type { Greeting } from "./greeting.ts";
-import { decodeGreeting, encodeGreeting } from "./greeting.ts";
+import { type Greeting, decodeGreeting, encodeGreeting } from "./greeting.ts";
 import { decodeKademlia, encodeKademlia } from "./kademlia-codec.ts";
 import { decodeMessage, encodeMessage } from "./message-codec.ts";
-import type { Refusal } from "./refusal.ts";
-import { decodeRefusal, encodeRefusal } from "./refusal.ts";
+import { type Refusal, decodeRefusal, encodeRefusal } from "./refusal.ts";
 import { readFixtures } from "./talk-codec.test.ts";
 
 const fixtures: ReadonlyMap<string, string> = new Map(
@@ -186,22 +172,22 @@ const MESSAGES: readonly (readonly [name: string, message: Message])[] = [
   ],
   [
     "member-talk",
-    messages.memberTalk(
+    memberTalk(
       probeNack({ cluster: 0xc1a5_7e12, generation: 300, boot: 0xb007_0001, incarnation: 2 }, 8),
     ),
   ],
-  ["repair-talk", messages.repairTalk({ kind: "roots-same", id: 7 })],
+  ["repair-talk", repairTalk({ kind: "roots-same", id: 7 })],
   [
     "purge-talk-watch",
-    messages.purgeTalk({ kind: "purge-watch", id: 7, epoch: 300, tombstones: TOMBSTONES }),
+    purgeTalk({ kind: "purge-watch", id: 7, epoch: 300, tombstones: TOMBSTONES }),
   ],
   [
     "purge-talk-step",
-    messages.purgeTalk({ kind: "purge-step", id: 7, watch: 0x8000_0001, step: 3, era: 7 }),
+    purgeTalk({ kind: "purge-step", id: 7, watch: 0x8000_0001, step: 3, era: 7 }),
   ],
   [
     "purge-talk-told",
-    messages.purgeTalk({
+    purgeTalk({
       kind: "purge-told",
       id: 7,
       watch: 0x8000_0001,
@@ -210,25 +196,25 @@ const MESSAGES: readonly (readonly [name: string, message: Message])[] = [
       unclear: [0, 4_095],
     }),
   ],
-  ["purge-talk-refused", messages.purgeTalk({ kind: "purge-refused", id: 7 })],
+  ["purge-talk-refused", purgeTalk({ kind: "purge-refused", id: 7 })],
   [
     "purge-talk-now",
-    messages.purgeTalk({ kind: "purge-now", id: 7, epoch: 300, tombstones: TOMBSTONES }),
+    purgeTalk({ kind: "purge-now", id: 7, epoch: 300, tombstones: TOMBSTONES }),
   ],
-  ["purge-talk-era", messages.purgeTalk({ kind: "era-told", era: 300 })],
+  ["purge-talk-era", purgeTalk({ kind: "era-told", era: 300 })],
   ["condition", messages.condition(300, true)],
   [
     "layout-talk-fence",
-    messages.layoutTalk({ kind: "fence-ask", id: 7, partition: 9, epoch: 300 }),
+    layoutTalk({ kind: "fence-ask", id: 7, partition: 9, epoch: 300 }),
   ],
-  ["layout-talk-fenced", messages.layoutTalk({ kind: "fenced", id: 7 })],
+  ["layout-talk-fenced", layoutTalk({ kind: "fenced", id: 7 })],
   [
     "layout-talk-rows-ask",
-    messages.layoutTalk({ kind: "rows-ask", id: 7, partition: 9, epoch: 300, page: 2 }),
+    layoutTalk({ kind: "rows-ask", id: 7, partition: 9, epoch: 300, page: 2 }),
   ],
   [
     "layout-talk-rows",
-    messages.layoutTalk({
+    layoutTalk({
       kind: "rows-told",
       id: 7,
       page: 2,
@@ -238,10 +224,10 @@ const MESSAGES: readonly (readonly [name: string, message: Message])[] = [
       rows: [{ key: KEY, record: BYTES }],
     }),
   ],
-  ["layout-talk-refused", messages.layoutTalk({ kind: "rows-refused", id: 7 })],
+  ["layout-talk-refused", layoutTalk({ kind: "rows-refused", id: 7 })],
   [
     "layout-talk-progress",
-    messages.layoutTalk({
+    layoutTalk({
       kind: "progress-told",
       epoch: 300,
       filled: [9],
@@ -252,15 +238,15 @@ const MESSAGES: readonly (readonly [name: string, message: Message])[] = [
   ],
   [
     "layout-talk-leftovers",
-    messages.layoutTalk({ kind: "leftovers-told", partition: 9, epoch: 300 }),
+    layoutTalk({ kind: "leftovers-told", partition: 9, epoch: 300 }),
   ],
   [
     "layout-talk-outlines-ask",
-    messages.layoutTalk({ kind: "outlines-ask", id: 7, partition: 9, epoch: 300, page: 2 }),
+    layoutTalk({ kind: "outlines-ask", id: 7, partition: 9, epoch: 300, page: 2 }),
   ],
   [
     "layout-talk-outlines",
-    messages.layoutTalk({
+    layoutTalk({
       kind: "outlines-told",
       id: 7,
       page: 2,
@@ -270,10 +256,10 @@ const MESSAGES: readonly (readonly [name: string, message: Message])[] = [
       rows: [],
     }),
   ],
-  ["layout-talk-taken", messages.layoutTalk({ kind: "leftovers-taken", partition: 9, epoch: 300 })],
+  ["layout-talk-taken", layoutTalk({ kind: "leftovers-taken", partition: 9, epoch: 300 })],
   [
     "layout-talk-register",
-    messages.layoutTalk({
+    layoutTalk({
       kind: "accepted",
       id: 7,
       ballot: { counter: 300, proposer: 0x1f_ffff_0000_0007 },
@@ -281,25 +267,25 @@ const MESSAGES: readonly (readonly [name: string, message: Message])[] = [
   ],
   [
     "cas-talk-register",
-    messages.casTalk({
+    casTalk({
       kind: "accepted",
       id: 7,
       ballot: { counter: 300, proposer: 0x1f_ffff_0000_0007 },
     }),
   ],
-  ["cas-talk-enrol", messages.casTalk({ kind: "enrol", high: 0x8123_4567, low: 1, since: 0 })],
-  ["cas-talk-enrol-ask", messages.casTalk({ kind: "enrol-ask" })],
+  ["cas-talk-enrol", casTalk({ kind: "enrol", high: 0x8123_4567, low: 1, since: 0 })],
+  ["cas-talk-enrol-ask", casTalk({ kind: "enrol-ask" })],
   [
     "cas-talk-enrolled",
-    messages.casTalk({ kind: "enrolled", high: 0x8123_4567, low: 1, isKnown: true }),
+    casTalk({ kind: "enrolled", high: 0x8123_4567, low: 1, isKnown: true }),
   ],
   [
     "cas-talk-ask",
-    messages.casTalk({ kind: "registers-ask", id: 7, partition: 9, epoch: 300, page: 2 }),
+    casTalk({ kind: "registers-ask", id: 7, partition: 9, epoch: 300, page: 2 }),
   ],
   [
     "cas-talk-told",
-    messages.casTalk({
+    casTalk({
       kind: "registers-told",
       id: 7,
       page: 2,
@@ -312,7 +298,7 @@ const MESSAGES: readonly (readonly [name: string, message: Message])[] = [
   ],
   [
     "cas-talk-told-floor",
-    messages.casTalk({
+    casTalk({
       kind: "registers-told",
       id: 7,
       page: 2,
@@ -325,14 +311,14 @@ const MESSAGES: readonly (readonly [name: string, message: Message])[] = [
   ],
   [
     "cas-talk-enrol-anew",
-    messages.casTalk({ kind: "enrol", high: 0x8123_4567, low: 1, since: 300 }),
+    casTalk({ kind: "enrol", high: 0x8123_4567, low: 1, since: 300 }),
   ],
-  ["cas-talk-wanted-ask", messages.casTalk({ kind: "wanted-ask", request: 7, id: 8 })],
-  ["cas-talk-wanted", messages.casTalk({ kind: "wanted", id: 8, isWanted: true })],
-  ["layout-ask", messages.LAYOUT_ASK],
-  ["layout-told", messages.layoutTold(smallLayout())],
-  ["layout-told-changing", messages.layoutTold(changingLayout())],
-  ["layout-told-paused", messages.layoutTold(withPause(changingLayout(), true))],
+  ["cas-talk-wanted-ask", casTalk({ kind: "wanted-ask", request: 7, id: 8 })],
+  ["cas-talk-wanted", casTalk({ kind: "wanted", id: 8, isWanted: true })],
+  ["layout-ask", LAYOUT_ASK],
+  ["layout-told", layoutTold(smallLayout())],
+  ["layout-told-changing", layoutTold(changingLayout())],
+  ["layout-told-paused", layoutTold(withPause(changingLayout(), true))],
 ];
 
 const COPIES: readonly (readonly [name: string, frame: CopyAsk | CopyAnswer])[] = [

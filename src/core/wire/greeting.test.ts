@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ByteWriter } from "../base/bytes.ts";
-import { nodeId } from "../ring/node-id.ts";
+import { nodeId } from "../model/ring/node-id.ts";
 import { decodeStatusAsk, decodeStatusTold, encodeStatusTold, STATUS_BYTES_MAX } from "./admin.ts";
 import { FRAME_OVERHEAD_BYTES, GREETING_FRAME_BYTES_MAX } from "./frame.ts";
 import type { Greeting } from "./greeting.ts";

@@ -18,11 +18,11 @@
 import { assert } from "../base/assert.ts";
 import type { ByteWriter } from "../base/bytes.ts";
 import { ByteReader } from "../base/bytes.ts";
-import type { NodeId } from "../ring/node-id.ts";
-import { readNameOrNone, readText, writeText } from "./field-codec.ts";
+import type { NodeId } from "../model/ring/node-id.ts";
+import { readNameOrNone, readText, writeText } from "../protocol/field-codec.ts";
 import { FRAME_KIND } from "./frame-kind.ts";
 import { beginFrame, endFrame } from "./frame.ts";
-import { ADDRESS_BYTES_MAX } from "./layout-codec.ts";
+import { ADDRESS_BYTES_MAX } from "../protocol/layout-codec.ts";
 import type { Refusal } from "./refusal.ts";
 
 /** The versions that this code speaks. */

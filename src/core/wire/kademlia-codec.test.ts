@@ -4,11 +4,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ByteReader, EMPTY_BYTES } from "../base/bytes.ts";
-import type { Contact, KademliaBody, KademliaMessage } from "../kademlia-messages.ts";
-import { FAREWELL, kademliaMessageBytes, PING, PONG, STORE_RESULTS } from "../kademlia-messages.ts";
-import { placeOfKey, placeOfNode } from "../overlay-id.ts";
-import { keyOf } from "../ring/key.ts";
-import { nodeId } from "../ring/node-id.ts";
+import type { Contact, KademliaBody, KademliaMessage } from "../kademlia/messages.ts";
+import { FAREWELL, kademliaMessageBytes, PING, PONG, STORE_RESULTS } from "../kademlia/messages.ts";
+import { placeOfKey, placeOfNode } from "../kademlia/overlay-id.ts";
+import { keyOf } from "../model/ring/key.ts";
+import { nodeId } from "../model/ring/node-id.ts";
 import { readKademlia, writeKademlia } from "./kademlia-codec.ts";
 import { testTalk, written } from "./talk-codec.test.ts";
 

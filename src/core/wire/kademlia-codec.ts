@@ -19,7 +19,7 @@
 import { assert, unreachable } from "../base/assert.ts";
 import type { ByteWriter } from "../base/bytes.ts";
 import { ByteReader } from "../base/bytes.ts";
-import type { Contact, KademliaBody, KademliaMessage } from "../kademlia-messages.ts";
+import type { Contact, KademliaBody, KademliaMessage } from "../kademlia/messages.ts";
 import {
   CONTACTS_MAX,
   FAREWELL,
@@ -27,11 +27,11 @@ import {
   PING,
   PONG,
   STORE_RESULTS,
-} from "../kademlia-messages.ts";
-import type { OverlayId } from "../overlay-id.ts";
-import { OVERLAY_ID_BYTES, overlayIdOfBytes, placeOfNode } from "../overlay-id.ts";
-import type { NodeId } from "../ring/node-id.ts";
-import { readName, readRest } from "./field-codec.ts";
+} from "../kademlia/messages.ts";
+import type { OverlayId } from "../kademlia/overlay-id.ts";
+import { OVERLAY_ID_BYTES, overlayIdOfBytes, placeOfNode } from "../kademlia/overlay-id.ts";
+import type { NodeId } from "../model/ring/node-id.ts";
+import { readName, readRest } from "../protocol/field-codec.ts";
 import { FRAME_KIND } from "./frame-kind.ts";
 import { beginFrame, endFrame } from "./frame.ts";
 

@@ -4,7 +4,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ByteReader } from "../base/bytes.ts";
-import type { MembershipMessage, Rumour, Speaker } from "../membership-messages.ts";
+import type { MembershipMessage, Rumour, Speaker } from "../cluster/membership/messages.ts";
 import {
   gossip,
   MEMBER_STATES,
@@ -18,8 +18,8 @@ import {
   sync,
   unwelcome,
   UNWELCOMES,
-} from "../membership-messages.ts";
-import { nodeId } from "../ring/node-id.ts";
+} from "../cluster/membership/messages.ts";
+import { nodeId } from "../model/ring/node-id.ts";
 import { readMembership, writeMembership } from "./membership-codec.ts";
 import { testTalk, written } from "./talk-codec.test.ts";
 

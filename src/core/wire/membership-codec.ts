@@ -26,7 +26,7 @@
 import { unreachable } from "../base/assert.ts";
 import type { ByteReader, ByteWriter } from "../base/bytes.ts";
 import { binaryOf } from "../base/bytes.ts";
-import type { MembershipMessage, Rumour, Speaker } from "../membership-messages.ts";
+import type { MembershipMessage, Rumour, Speaker } from "../cluster/membership/messages.ts";
 import {
   gossip,
   MEMBER_STATES,
@@ -38,10 +38,10 @@ import {
   sync,
   unwelcome,
   UNWELCOMES,
-} from "../membership-messages.ts";
-import type { NodeId } from "../ring/node-id.ts";
-import { readName, readNameOrNone } from "./field-codec.ts";
-import { ADDRESS_BYTES_MAX } from "./layout-codec.ts";
+} from "../cluster/membership/messages.ts";
+import type { NodeId } from "../model/ring/node-id.ts";
+import { readName, readNameOrNone } from "../protocol/field-codec.ts";
+import { ADDRESS_BYTES_MAX } from "../protocol/layout-codec.ts";
 
 /** Order is the wire's: append only. */
 const KINDS: readonly MembershipMessage["kind"][] = [

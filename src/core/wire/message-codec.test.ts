@@ -2,17 +2,14 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
 import { ByteWriter, EMPTY_BYTES } from "../base/bytes.ts";
-import type { Message } from "../messages.ts";
-import * as messages from "../messages.ts";
-import { FAILURE_CODES, failed } from "../outcomes.ts";
-import type { Outcome } from "../outcomes.ts";
-import type { Level } from "../requests.ts";
-import { clientRequest } from "../requests.ts";
-import type { Key } from "../ring/key.ts";
-import { keyOf } from "../ring/key.ts";
-import { Layout, LAYOUT_NODES_MAX, REPLICAS_MAX, WEIGHT_MAX } from "../ring/layout.ts";
-import type { NodeId } from "../ring/node-id.ts";
-import { nodeId } from "../ring/node-id.ts";
+import { LAYOUT_ASK, layoutTold } from "../cluster/rebalance/messages.ts";
+import { type Key, keyOf } from "../model/ring/key.ts";
+import { Layout, LAYOUT_NODES_MAX, REPLICAS_MAX, WEIGHT_MAX } from "../model/ring/layout.ts";
+import { type NodeId, nodeId } from "../model/ring/node-id.ts";
+import type { Message } from "../node/messages.ts";
+import * as messages from "../protocol/messages.ts";
+import { FAILURE_CODES, failed, type Outcome } from "../protocol/outcomes.ts";
+import { type Level, clientRequest } from "../protocol/requests.ts";
 import { FRAME_KIND } from "./frame-kind.ts";
 import { FRAME_OVERHEAD_BYTES, FrameReader } from "./frame.ts";
 import { decodeMessage, encodeMessage } from "./message-codec.ts";
@@ -157,8 +154,8 @@ const BY_KIND: Readonly<Record<string, fc.Arbitrary<Message>>> = {
   ask: request.map(messages.ask),
   answer: fc.tuple(integer, outcome).map((args) => messages.answer(...args)),
   condition: fc.tuple(integer, fc.boolean()).map((args) => messages.condition(...args)),
-  "layout-ask": fc.constant(messages.LAYOUT_ASK),
-  "layout-told": layout.map(messages.layoutTold),
+  "layout-ask": fc.constant(LAYOUT_ASK),
+  "layout-told": layout.map(layoutTold),
 };
 
 /**
@@ -236,7 +233,7 @@ for (const kind of [
 test("a layout that arrives answers as the one that was sent", () => {
   fc.assert(
     fc.property(layout, (sent) => {
-      const received = roundTrip(messages.layoutTold(sent));
+      const received = roundTrip(layoutTold(sent));
       assert.ok(received.kind === "layout-told");
       assert.equal(received.layout.fingerprint(), sent.fingerprint());
       assert.deepEqual(received.layout.owners(7), sent.owners(7));
@@ -266,8 +263,8 @@ test("the largest layout fits beside the largest value", () => {
     nodes,
     ownerIndexes,
   });
-  assert.ok(bodyOf(messages.layoutTold(largest)).length < 1024 * 1024);
-  const received = roundTrip(messages.layoutTold(largest));
+  assert.ok(bodyOf(layoutTold(largest)).length < 1024 * 1024);
+  const received = roundTrip(layoutTold(largest));
   assert.ok(received.kind === "layout-told");
   assert.equal(received.layout.fingerprint(), largest.fingerprint());
 });

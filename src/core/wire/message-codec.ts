@@ -27,33 +27,24 @@
  * end of a connection.
  */
 import { assert, unreachable } from "../base/assert.ts";
-import type { ByteWriter } from "../base/bytes.ts";
-import { ByteReader } from "../base/bytes.ts";
-import type {
-  Answer,
-  Ask,
-  CasTalk,
-  Condition,
-  Held,
-  Hint,
-  HintedAsk,
-  LayoutTalk,
-  LayoutTold,
-  MemberTalk,
-} from "../messages.ts";
-import type { Message, Ping, Pong, PurgeTalk, RepairTalk } from "../messages.ts";
-import type { Read, Refused, Repair, Same, Write, Written } from "../messages.ts";
-import { condition, LAYOUT_ASK, ping, pong, REFUSALS } from "../messages.ts";
-import type { NodeId } from "../ring/node-id.ts";
+import { type ByteWriter, ByteReader } from "../base/bytes.ts";
+import type { MemberTalk } from "../cluster/membership/messages.ts";
+import { type LayoutTalk, type LayoutTold, LAYOUT_ASK } from "../cluster/rebalance/messages.ts";
+import type { CasTalk } from "../consensus/cas/messages.ts";
+import type { NodeId } from "../model/ring/node-id.ts";
+import type { Message } from "../node/messages.ts";
+import { readName, readRest } from "../protocol/field-codec.ts";
+import { readKey, writeKey } from "../protocol/key-codec.ts";
+import { readLayout, writeLayout } from "../protocol/layout-codec.ts";
+import { type Answer, type Ask, type Condition, type Held, type Hint, type HintedAsk, type Ping, type Pong, type Read, type Refused, type Repair, type Same, type Write, type Written, condition, ping, pong, REFUSALS } from "../protocol/messages.ts";
+import type { RepairTalk } from "../replication/anti-entropy/messages.ts";
+import type { PurgeTalk } from "../replication/tombstone-gc/messages.ts";
 import { readCas, writeCas } from "./cas-codec.ts";
-import { readName, readRest } from "./field-codec.ts";
+import { readChange, writeChange } from "./change-codec.ts";
 import { FRAME_KIND } from "./frame-kind.ts";
 import { beginFrame, endFrame } from "./frame.ts";
-import { readKey, writeKey } from "./key-codec.ts";
-import { readLayout, writeLayout } from "./layout-codec.ts";
 import { readMembership, writeMembership } from "./membership-codec.ts";
 import { readOutcome, writeOutcome } from "./outcome-codec.ts";
-import { readChange, writeChange } from "./change-codec.ts";
 import { readPurge, writePurge } from "./purge-codec.ts";
 import { readExchange, writeExchange } from "./repair-codec.ts";
 import { readRequest, writeRequest } from "./request-codec.ts";

@@ -6,7 +6,7 @@
  *     news-told   │ id u64 │ epoch │ next │ gap u8 │ topic bytes, body bytes │ …
  */
 import type { ByteReader, ByteWriter } from "../base/bytes.ts";
-import { readBytes } from "./field-codec.ts";
+import { readBytes } from "../protocol/field-codec.ts";
 import { FRAME_KIND } from "./frame-kind.ts";
 import { beginFrame, endFrame } from "./frame.ts";
 

@@ -19,7 +19,7 @@
  */
 import { assert, unreachable } from "../base/assert.ts";
 import type { ByteReader, ByteWriter } from "../base/bytes.ts";
-import type { Sibling } from "../causality/register.ts";
+import type { Sibling } from "../model/causality/register.ts";
 import type {
   Deleted,
   Failed,
@@ -29,11 +29,11 @@ import type {
   Receipt,
   Shown,
   Stored,
-} from "../outcomes.ts";
-import { FAILURE_CODES } from "../outcomes.ts";
-import { REPLICAS_MAX } from "../ring/layout.ts";
-import type { NodeId } from "../ring/node-id.ts";
-import { readBytes, readName, readText, writeText } from "./field-codec.ts";
+} from "../protocol/outcomes.ts";
+import { FAILURE_CODES } from "../protocol/outcomes.ts";
+import { REPLICAS_MAX } from "../model/ring/layout.ts";
+import type { NodeId } from "../model/ring/node-id.ts";
+import { readBytes, readName, readText, writeText } from "../protocol/field-codec.ts";
 
 /** More siblings than any policy leaves behind; fewer than would hurt who reads them. */
 export const SIBLINGS_MAX = 65_535;

@@ -13,9 +13,9 @@
  */
 import { assert, unreachable } from "../base/assert.ts";
 import type { ByteReader, ByteWriter } from "../base/bytes.ts";
-import type { PurgeMessage, PurgeStepNumber, Tombstone } from "../purge-messages.ts";
-import { PURGE_KEYS_MAX } from "../purge-messages.ts";
-import { readKey, writeKey } from "./key-codec.ts";
+import type { PurgeMessage, PurgeStepNumber, Tombstone } from "../replication/tombstone-gc/messages.ts";
+import { PURGE_KEYS_MAX } from "../replication/tombstone-gc/messages.ts";
+import { readKey, writeKey } from "../protocol/key-codec.ts";
 
 const KINDS = [
   "purge-watch",

@@ -1,12 +1,12 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { Ballot } from "../ballot.ts";
-import { COUNTER_MAX, NO_BALLOT } from "../ballot.ts";
+import type { Ballot } from "../protocol/ballot.ts";
+import { COUNTER_MAX, NO_BALLOT } from "../protocol/ballot.ts";
 import { ByteReader, ByteWriter, EMPTY_BYTES } from "../base/bytes.ts";
 import { Random } from "../base/random.ts";
-import type { RegisterMessage } from "../register-messages.ts";
-import { VOTE_REFUSALS } from "../register-messages.ts";
-import { keyOf } from "../ring/key.ts";
+import type { RegisterMessage } from "../consensus/paxos/messages.ts";
+import { VOTE_REFUSALS } from "../consensus/paxos/messages.ts";
+import { keyOf } from "../model/ring/key.ts";
 import { readRegister, writeRegister } from "./register-codec.ts";
 
 const INPUTS = Number(process.env["GRAMME_FUZZ"] ?? 200_000);

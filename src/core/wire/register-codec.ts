@@ -13,17 +13,17 @@
  */
 import { unreachable } from "../base/assert.ts";
 import type { ByteReader, ByteWriter } from "../base/bytes.ts";
-import { COUNTER_MAX, readBallot, writeBallot } from "../ballot.ts";
+import { COUNTER_MAX, readBallot, writeBallot } from "../protocol/ballot.ts";
 import type {
   Accept,
   Promised,
   RegisterMessage,
   Remove,
   VoteRefused,
-} from "../register-messages.ts";
-import { VOTE_REFUSALS } from "../register-messages.ts";
-import { readRest } from "./field-codec.ts";
-import { readKey, writeKey } from "./key-codec.ts";
+} from "../consensus/paxos/messages.ts";
+import { VOTE_REFUSALS } from "../consensus/paxos/messages.ts";
+import { readRest } from "../protocol/field-codec.ts";
+import { readKey, writeKey } from "../protocol/key-codec.ts";
 
 const KINDS = [
   "prepare",

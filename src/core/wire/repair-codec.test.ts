@@ -2,14 +2,14 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ByteReader, ByteWriter } from "../base/bytes.ts";
 import { Random } from "../base/random.ts";
-import type { ExchangeMessage } from "../repair-messages.ts";
+import type { ExchangeMessage } from "../replication/anti-entropy/messages.ts";
 import {
   EXCHANGE_LEAVES_MAX,
   EXCHANGE_REFUSALS,
   KEYS_TOLD_MAX,
   TRADE_KEYS_MAX,
-} from "../repair-messages.ts";
-import { keyOf } from "../ring/key.ts";
+} from "../replication/anti-entropy/messages.ts";
+import { keyOf } from "../model/ring/key.ts";
 import { readExchange, writeExchange } from "./repair-codec.ts";
 
 const INPUTS = Number(process.env["GRAMME_FUZZ"] ?? 200_000);

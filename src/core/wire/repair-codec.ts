@@ -37,7 +37,7 @@ import type {
   Taken,
   Trade,
   Traded,
-} from "../repair-messages.ts";
+} from "../replication/anti-entropy/messages.ts";
 import {
   BRANCHES,
   EXCHANGE_LEAVES_MAX,
@@ -46,10 +46,10 @@ import {
   LEAVES,
   LEAVES_PER_BRANCH,
   TRADE_KEYS_MAX,
-} from "../repair-messages.ts";
-import { PARTITION_COUNT_MAX } from "../ring/slot.ts";
-import { readBytes } from "./field-codec.ts";
-import { readKey, writeKey } from "./key-codec.ts";
+} from "../replication/anti-entropy/messages.ts";
+import { PARTITION_COUNT_MAX } from "../model/ring/slot.ts";
+import { readBytes } from "../protocol/field-codec.ts";
+import { readKey, writeKey } from "../protocol/key-codec.ts";
 
 const KINDS = [
   "roots-ask",

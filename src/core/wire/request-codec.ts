@@ -17,10 +17,10 @@
  */
 import { assert } from "../base/assert.ts";
 import type { ByteReader, ByteWriter } from "../base/bytes.ts";
-import type { BucketMode, ClientRequest, Level, Operation } from "../requests.ts";
-import { readBytes, readRest } from "./field-codec.ts";
-import { readKey, writeKey } from "./key-codec.ts";
-import { isTraceparent } from "../trace-context.ts";
+import type { BucketMode, ClientRequest, Level, Operation } from "../protocol/requests.ts";
+import { readBytes, readRest } from "../protocol/field-codec.ts";
+import { readKey, writeKey } from "../protocol/key-codec.ts";
+import { isTraceparent } from "../base/trace-context.ts";
 
 /** Order is the wire's in the lists: append only. */
 const OPERATIONS = [

@@ -15,13 +15,13 @@
  * all when others stood in. Who confirms and then loses its disk leaves the coordinator with a true
  * word about the past.
  */
-import type { Context } from "../../core/causality/context.ts";
-import { descends } from "../../core/causality/context.ts";
-import type { Key } from "../../core/ring/key.ts";
-import type { NodeId } from "../../core/ring/node-id.ts";
-import type { Checker, RunView } from "../checker.ts";
-import type { HistoryEntry } from "../history.ts";
-import type { Observer } from "../observer.ts";
+import type { Context } from "../../core/model/causality/context.ts";
+import { descends } from "../../core/model/causality/context.ts";
+import type { Key } from "../../core/model/ring/key.ts";
+import type { NodeId } from "../../core/model/ring/node-id.ts";
+import type { Checker, RunView } from "../cluster/checker.ts";
+import type { HistoryEntry } from "../cluster/history.ts";
+import type { Observer } from "../cluster/observer.ts";
 import { properOf, writersOf } from "./levels.ts";
 import { MemoryLosses } from "./memory-losses.ts";
 import { Purged } from "./purged.ts";

@@ -4,7 +4,7 @@
  * S19, that the same seed gives the same trace, takes two runs and so stands apart in
  * `determinism.ts`.
  */
-import type { CheckerFactory } from "../checker.ts";
+import type { CheckerFactory } from "../cluster/checker.ts";
 import { ackHonesty } from "./ack-honesty.ts";
 import { bounds } from "./bounds.ts";
 import { chatter } from "./chatter.ts";

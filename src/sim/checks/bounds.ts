@@ -9,9 +9,9 @@
  *
  * Where it holds: always.
  */
-import type { NodeId } from "../../core/ring/node-id.ts";
-import type { Checker, RunView } from "../checker.ts";
-import type { Observer } from "../observer.ts";
+import type { NodeId } from "../../core/model/ring/node-id.ts";
+import type { Checker, RunView } from "../cluster/checker.ts";
+import type { Observer } from "../cluster/observer.ts";
 
 const OPEN_TIMES = 3;
 /** One node says the same again and again. */

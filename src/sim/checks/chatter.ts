@@ -7,9 +7,9 @@
  *
  * Where it holds: always.
  */
-import type { NodeId } from "../../core/ring/node-id.ts";
-import type { Checker } from "../checker.ts";
-import type { Observer } from "../observer.ts";
+import type { NodeId } from "../../core/model/ring/node-id.ts";
+import type { Checker } from "../cluster/checker.ts";
+import type { Observer } from "../cluster/observer.ts";
 
 const IN_A_SECOND_MAX = 500;
 const SECOND_MS = 1_000;

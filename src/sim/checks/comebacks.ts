@@ -16,14 +16,12 @@
  * the read. A blind put that overwrites is let off when more than one try of it may have been
  * carried out: it replaces whatever there is, and so was the last to replace v.
  */
-import type { Context } from "../../core/causality/context.ts";
-import { descends } from "../../core/causality/context.ts";
-import type { Instant } from "../../core/effects.ts";
-import type { Key } from "../../core/ring/key.ts";
-import type { Checker, RunView } from "../checker.ts";
-import type { HistoryEntry } from "../history.ts";
-import { effectsMax } from "../history.ts";
-import type { Observer } from "../observer.ts";
+import type { Instant } from "../../core/base/instant.ts";
+import { type Context, descends } from "../../core/model/causality/context.ts";
+import type { Key } from "../../core/model/ring/key.ts";
+import type { Checker, RunView } from "../cluster/checker.ts";
+import { type HistoryEntry, effectsMax } from "../cluster/history.ts";
+import type { Observer } from "../cluster/observer.ts";
 import { hintedBy, holdersOf, readersOf } from "./levels.ts";
 import { MemoryLosses } from "./memory-losses.ts";
 import { ownersRecord, valueOf } from "./stored.ts";

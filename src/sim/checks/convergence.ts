@@ -9,10 +9,10 @@
  * all of its owners. A row that is still damaged then is a difference like any other.
  */
 import { bytesEqual } from "../../core/base/bytes.ts";
-import { sameContext } from "../../core/causality/context.ts";
-import type { Record } from "../../core/causality/record.ts";
-import type { Key } from "../../core/ring/key.ts";
-import type { Checker, RunView } from "../checker.ts";
+import { sameContext } from "../../core/model/causality/context.ts";
+import type { Record } from "../../core/model/causality/record.ts";
+import type { Key } from "../../core/model/ring/key.ts";
+import type { Checker, RunView } from "../cluster/checker.ts";
 import { recordOf, sameDot, valueOf } from "./stored.ts";
 
 export function convergence(_run: RunView): Checker {

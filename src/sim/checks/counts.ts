@@ -7,10 +7,10 @@
  * Where it holds: at the end, at every owner, in runs in which nobody forgets.
  */
 import { utf8Decode } from "../../core/base/utf8.ts";
-import { siblingsOf } from "../../core/causality/register.ts";
-import type { Key } from "../../core/ring/key.ts";
-import type { Checker, RunView } from "../checker.ts";
-import type { ClientOperation } from "../client-operation.ts";
+import { siblingsOf } from "../../core/model/causality/register.ts";
+import type { Key } from "../../core/model/ring/key.ts";
+import type { Checker, RunView } from "../cluster/checker.ts";
+import type { ClientOperation } from "../cluster/client-operation.ts";
 import { recordOf } from "./stored.ts";
 
 /** In order: the first is 1, the next 2, then 4. */

@@ -15,14 +15,14 @@
  * Where it holds: always.
  */
 import { bytesEqual } from "../../core/base/bytes.ts";
-import { describeActor } from "../../core/causality/actor.ts";
-import type { Dot } from "../../core/causality/record.ts";
-import type { Key } from "../../core/ring/key.ts";
-import type { NodeId } from "../../core/ring/node-id.ts";
-import type { Checker, RunView } from "../checker.ts";
-import type { HistoryEntry } from "../history.ts";
-import { effectsMax } from "../history.ts";
-import type { Observer } from "../observer.ts";
+import { describeActor } from "../../core/model/causality/actor.ts";
+import type { Dot } from "../../core/model/causality/record.ts";
+import type { Key } from "../../core/model/ring/key.ts";
+import type { NodeId } from "../../core/model/ring/node-id.ts";
+import type { Checker, RunView } from "../cluster/checker.ts";
+import type { HistoryEntry } from "../cluster/history.ts";
+import { effectsMax } from "../cluster/history.ts";
+import type { Observer } from "../cluster/observer.ts";
 import { deltaOf, recordOf, valueOf } from "./stored.ts";
 
 interface Meaning {

@@ -9,12 +9,12 @@
  * Where it holds: in every mode. A node that starts anew has met nothing yet, so a read is judged
  * only if its coordinator has not started since it began.
  */
-import { EXPIRING, type Record } from "../../core/causality/record.ts";
-import { expiryOf } from "../../core/causality/register.ts";
-import type { NodeId } from "../../core/ring/node-id.ts";
-import type { Checker, RunView } from "../checker.ts";
-import type { HistoryEntry } from "../history.ts";
-import type { Observer } from "../observer.ts";
+import { EXPIRING, type Record } from "../../core/model/causality/record.ts";
+import { expiryOf } from "../../core/model/causality/register.ts";
+import type { NodeId } from "../../core/model/ring/node-id.ts";
+import type { Checker, RunView } from "../cluster/checker.ts";
+import type { HistoryEntry } from "../cluster/history.ts";
+import type { Observer } from "../cluster/observer.ts";
 import { deltaOf, recordOf, valueOf } from "./stored.ts";
 
 export function expiry(run: RunView): Checker {

@@ -11,9 +11,9 @@
  *
  * Where it holds: always.
  */
-import type { Checker, RunView } from "../checker.ts";
-import type { HistoryEntry } from "../history.ts";
-import type { Observer } from "../observer.ts";
+import type { Checker, RunView } from "../cluster/checker.ts";
+import type { HistoryEntry } from "../cluster/history.ts";
+import type { Observer } from "../cluster/observer.ts";
 
 const HEDGES_AT_ONCE = 20;
 const REPEATED_SHARE = 0.1;

@@ -13,13 +13,13 @@
  *
  * Where it holds: siblings, always. Context, at the end, at every node.
  */
-import type { Fact } from "../../core/facts.ts";
-import type { Key } from "../../core/ring/key.ts";
-import type { Layout } from "../../core/ring/layout.ts";
-import type { NodeId } from "../../core/ring/node-id.ts";
+import type { Key } from "../../core/model/ring/key.ts";
+import type { Layout } from "../../core/model/ring/layout.ts";
+import type { NodeId } from "../../core/model/ring/node-id.ts";
+import type { Fact } from "../../core/node/events.ts";
 import type { RowWrite } from "../../core/storage/engine.ts";
-import type { Checker, RunView } from "../checker.ts";
-import type { Observer } from "../observer.ts";
+import type { Checker, RunView } from "../cluster/checker.ts";
+import type { Observer } from "../cluster/observer.ts";
 import { MemoryLosses } from "./memory-losses.ts";
 import { recordOf } from "./stored.ts";
 

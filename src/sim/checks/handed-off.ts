@@ -13,13 +13,13 @@
  * confirmed before. What was purged counts as held: a hint of a tombstone may be kept just when
  * that goes, and its owner removes what it was brought.
  */
-import { descends, EMPTY_CONTEXT } from "../../core/causality/context.ts";
-import type { Key } from "../../core/ring/key.ts";
-import type { NodeId } from "../../core/ring/node-id.ts";
+import { descends, EMPTY_CONTEXT } from "../../core/model/causality/context.ts";
+import type { Key } from "../../core/model/ring/key.ts";
+import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { RowWrite } from "../../core/storage/engine.ts";
 import { DAMAGED } from "../../core/storage/engine.ts";
-import type { Checker, RunView } from "../checker.ts";
-import type { Observer } from "../observer.ts";
+import type { Checker, RunView } from "../cluster/checker.ts";
+import type { Observer } from "../cluster/observer.ts";
 import { MemoryLosses } from "./memory-losses.ts";
 import { Purged } from "./purged.ts";
 import { type Hint, hintOf, recordOf } from "./stored.ts";

@@ -8,8 +8,8 @@
  *
  * Where it holds: always, whatever was lost. This rule reads the history alone, and the final rows.
  */
-import type { Checker, RunView } from "../checker.ts";
-import type { HistoryEntry } from "../history.ts";
+import type { Checker, RunView } from "../cluster/checker.ts";
+import type { HistoryEntry } from "../cluster/history.ts";
 import { recordOf, valueOf } from "./stored.ts";
 
 export function invention(_run: RunView): Checker {

@@ -7,7 +7,7 @@
  *
  * Where it holds: at the end.
  */
-import type { Checker, RunView } from "../checker.ts";
+import type { Checker, RunView } from "../cluster/checker.ts";
 
 export function leaks(_run: RunView): Checker {
   return new Leaks();

@@ -2,9 +2,9 @@
  * What a level means in numbers, worked out apart from the core: a checker that asked the product
  * what it promised would believe whatever it was told.
  */
-import type { Level } from "../../core/requests.ts";
-import type { RunView } from "../checker.ts";
-import type { HistoryEntry } from "../history.ts";
+import type { Level } from "../../core/protocol/requests.ts";
+import type { RunView } from "../cluster/checker.ts";
+import type { HistoryEntry } from "../cluster/history.ts";
 
 /** How many owners had to answer this read. */
 export function readersOf(run: RunView, entry: HistoryEntry): number {

@@ -22,7 +22,7 @@
  * The worst case is exponential, so the work is bounded, and a search that was cut off says so: it
  * is no pass.
  */
-import type { Instant } from "../../core/effects.ts";
+import type { Instant } from "../../core/base/instant.ts";
 
 /** Nothing is an absent value. */
 export type RegisterState = string | undefined;

@@ -17,13 +17,13 @@
  * durable rows, what the others then know of the key is kept, owners and who keeps something for
  * them, and a put which none of them knew is excused, as is a replacement which none had seen.
  */
-import { describeActor } from "../../core/causality/actor.ts";
-import { contains } from "../../core/causality/context.ts";
-import type { Dot, Record } from "../../core/causality/record.ts";
-import type { Key } from "../../core/ring/key.ts";
-import type { Checker, RunView } from "../checker.ts";
-import type { HistoryEntry } from "../history.ts";
-import type { Observer } from "../observer.ts";
+import { describeActor } from "../../core/model/causality/actor.ts";
+import { contains } from "../../core/model/causality/context.ts";
+import type { Dot, Record } from "../../core/model/causality/record.ts";
+import type { Key } from "../../core/model/ring/key.ts";
+import type { Checker, RunView } from "../cluster/checker.ts";
+import type { HistoryEntry } from "../cluster/history.ts";
+import type { Observer } from "../cluster/observer.ts";
 import { MemoryLosses } from "./memory-losses.ts";
 import { durableRecord, isGone, ownersRecord, valueOf } from "./stored.ts";
 import type { Minted } from "./write-evidence.ts";

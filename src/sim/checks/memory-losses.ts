@@ -15,14 +15,15 @@
  * was never acknowledged may be seen no more, though it was read.
  */
 import { assert } from "../../core/base/assert.ts";
-import type { Fact } from "../../core/facts.ts";
-import type { Key } from "../../core/ring/key.ts";
-import type { Layout } from "../../core/ring/layout.ts";
-import type { NodeId } from "../../core/ring/node-id.ts";
-import type { RunView } from "../checker.ts";
-import type { FaultKind } from "../faults.ts";
-import type { HistoryEntry } from "../history.ts";
-import type { Observer, RestartKind } from "../observer.ts";
+import type { Key } from "../../core/model/ring/key.ts";
+import type { Layout } from "../../core/model/ring/layout.ts";
+import type { NodeId } from "../../core/model/ring/node-id.ts";
+import type { Fact } from "../../core/node/events.ts";
+import type { RunView } from "../cluster/checker.ts";
+import type { FaultKind } from "../cluster/faults.ts";
+import type { HistoryEntry } from "../cluster/history.ts";
+import type { Observer } from "../cluster/observer.ts";
+import type { RestartKind } from "../storage/identity.ts";
 
 /** What the owners of its key had forgotten when an operation began. */
 interface Beginning {

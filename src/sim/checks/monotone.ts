@@ -12,11 +12,11 @@
  * Where it holds: always, for nodes with identity files. Of a disk that was harmed until none of
  * them can be read nobody can say what is durable.
  */
-import { describeActor } from "../../core/causality/actor.ts";
-import type { Identity } from "../../core/identity/identity.ts";
-import type { NodeId } from "../../core/ring/node-id.ts";
-import type { Checker, RunView } from "../checker.ts";
-import type { Observer } from "../observer.ts";
+import { describeActor } from "../../core/model/causality/actor.ts";
+import type { Identity } from "../../core/cluster/identity/identity.ts";
+import type { NodeId } from "../../core/model/ring/node-id.ts";
+import type { Checker, RunView } from "../cluster/checker.ts";
+import type { Observer } from "../cluster/observer.ts";
 
 interface Progress {
   readonly identity: Identity;

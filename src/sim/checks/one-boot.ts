@@ -9,11 +9,12 @@
  * Where it holds: what a node believes of a peer, from its start to its end, since it learns that
  * anew. What a peer tells of layouts, within one of its boots: a disk may be put back.
  */
-import type { Fact } from "../../core/facts.ts";
-import type { Hello, Message } from "../../core/messages.ts";
-import type { NodeId } from "../../core/ring/node-id.ts";
-import type { Checker, RunView } from "../checker.ts";
-import type { Observer } from "../observer.ts";
+import type { NodeId } from "../../core/model/ring/node-id.ts";
+import type { Fact } from "../../core/node/events.ts";
+import type { Message } from "../../core/node/messages.ts";
+import type { Hello } from "../../core/protocol/messages.ts";
+import type { Checker, RunView } from "../cluster/checker.ts";
+import type { Observer } from "../cluster/observer.ts";
 
 export function oneBoot(_run: RunView): Checker {
   return new OneBoot();

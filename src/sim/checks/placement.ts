@@ -7,7 +7,7 @@
  * Where it holds: at the end, of members: what was removed is asked by nobody. That every owner
  * does hold the key is convergence (S5).
  */
-import type { Checker, RunView } from "../checker.ts";
+import type { Checker, RunView } from "../cluster/checker.ts";
 
 export function placement(_run: RunView): Checker {
   return new Placement();

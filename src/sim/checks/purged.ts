@@ -3,10 +3,9 @@
  * anything else, so who no longer knows of it has forgotten nothing: rules that demand knowledge
  * count it as known to everybody, and what it calls gone is gone for ever.
  */
-import type { Context } from "../../core/causality/context.ts";
-import { EMPTY_CONTEXT, joinContexts } from "../../core/causality/context.ts";
-import type { Fact } from "../../core/facts.ts";
-import type { Key } from "../../core/ring/key.ts";
+import { type Context, EMPTY_CONTEXT, joinContexts } from "../../core/model/causality/context.ts";
+import type { Key } from "../../core/model/ring/key.ts";
+import type { Fact } from "../../core/node/events.ts";
 
 export class Purged {
   readonly #contexts: Map<Key, Context> = new Map();

@@ -10,9 +10,9 @@
  *
  * Where it holds: always.
  */
-import type { Key } from "../../core/ring/key.ts";
-import type { Checker, RunView } from "../checker.ts";
-import type { HistoryEntry } from "../history.ts";
+import type { Key } from "../../core/model/ring/key.ts";
+import type { Checker, RunView } from "../cluster/checker.ts";
+import type { HistoryEntry } from "../cluster/history.ts";
 import { judgeRegister, type RegisterEvent, type RegisterState } from "./linearizability.ts";
 
 const STEPS_MAX = 1_000_000;

@@ -10,12 +10,12 @@
  * Where it holds: while no owner of the key lost durable rows between the beginning of the write
  * and the end of the read. After a loss the rule begins anew with the writes that begin after it.
  */
-import type { Context } from "../../core/causality/context.ts";
-import { descends, EMPTY_CONTEXT, joinContexts } from "../../core/causality/context.ts";
-import type { Key } from "../../core/ring/key.ts";
-import type { Checker, RunView } from "../checker.ts";
-import type { HistoryEntry } from "../history.ts";
-import type { Observer } from "../observer.ts";
+import type { Context } from "../../core/model/causality/context.ts";
+import { descends, EMPTY_CONTEXT, joinContexts } from "../../core/model/causality/context.ts";
+import type { Key } from "../../core/model/ring/key.ts";
+import type { Checker, RunView } from "../cluster/checker.ts";
+import type { HistoryEntry } from "../cluster/history.ts";
+import type { Observer } from "../cluster/observer.ts";
 import { hintedBy, holdersOf, readersOf } from "./levels.ts";
 import { MemoryLosses } from "./memory-losses.ts";
 import { Purged } from "./purged.ts";

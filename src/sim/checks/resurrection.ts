@@ -13,16 +13,15 @@
  * may not have been carried out twice, nor be over for one node and not for another. (Whether a put
  * may be carried out twice is S20's matter, and who sees its end S21's.)
  */
-import { contains, descends } from "../../core/causality/context.ts";
-import { EXPIRING, type Dot, type Record } from "../../core/causality/record.ts";
-import type { Message } from "../../core/messages.ts";
-import type { Key } from "../../core/ring/key.ts";
-import type { NodeId } from "../../core/ring/node-id.ts";
+import { contains, descends } from "../../core/model/causality/context.ts";
+import { EXPIRING, type Dot, type Record } from "../../core/model/causality/record.ts";
+import type { Key } from "../../core/model/ring/key.ts";
+import type { NodeId } from "../../core/model/ring/node-id.ts";
+import type { Message } from "../../core/node/messages.ts";
 import type { RowWrite } from "../../core/storage/engine.ts";
-import type { Checker, RunView } from "../checker.ts";
-import type { HistoryEntry } from "../history.ts";
-import { effectsMax } from "../history.ts";
-import type { Observer } from "../observer.ts";
+import type { Checker, RunView } from "../cluster/checker.ts";
+import { type HistoryEntry, effectsMax } from "../cluster/history.ts";
+import type { Observer } from "../cluster/observer.ts";
 import { MemoryLosses } from "./memory-losses.ts";
 import { Purged } from "./purged.ts";
 import { type Seen, SeenReads } from "./seen-reads.ts";

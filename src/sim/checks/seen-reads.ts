@@ -8,10 +8,10 @@
  * returned what was not durable yet. And reads by different steps of a layout ask others, who have
  * what was acknowledged, but maybe not all that was seen.
  */
-import type { Context } from "../../core/causality/context.ts";
-import type { Key } from "../../core/ring/key.ts";
-import type { RunView } from "../checker.ts";
-import type { HistoryEntry } from "../history.ts";
+import type { Context } from "../../core/model/causality/context.ts";
+import type { Key } from "../../core/model/ring/key.ts";
+import type { RunView } from "../cluster/checker.ts";
+import type { HistoryEntry } from "../cluster/history.ts";
 import { heldBy, hintedBy, readersOf } from "./levels.ts";
 import type { MemoryLosses } from "./memory-losses.ts";
 

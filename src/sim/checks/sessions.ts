@@ -15,12 +15,12 @@
  * while none crashed either, since a read may return what is not durable yet; and two reads by the
  * same step of a layout, unless they are session reads: others are asked after the next one.
  */
-import type { Context } from "../../core/causality/context.ts";
-import { descends, EMPTY_CONTEXT, joinContexts } from "../../core/causality/context.ts";
-import type { Key } from "../../core/ring/key.ts";
-import type { Checker, RunView } from "../checker.ts";
-import type { HistoryEntry } from "../history.ts";
-import type { Observer } from "../observer.ts";
+import type { Context } from "../../core/model/causality/context.ts";
+import { descends, EMPTY_CONTEXT, joinContexts } from "../../core/model/causality/context.ts";
+import type { Key } from "../../core/model/ring/key.ts";
+import type { Checker, RunView } from "../cluster/checker.ts";
+import type { HistoryEntry } from "../cluster/history.ts";
+import type { Observer } from "../cluster/observer.ts";
 import { heldBy, hintedBy, holdersOf, readersOf } from "./levels.ts";
 import { MemoryLosses } from "./memory-losses.ts";
 import { Purged } from "./purged.ts";

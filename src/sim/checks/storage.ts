@@ -17,14 +17,14 @@
  * the account begins anew.
  */
 import { bytesEqual } from "../../core/base/bytes.ts";
-import type { Instant } from "../../core/effects.ts";
-import type { Key } from "../../core/ring/key.ts";
-import type { NodeId } from "../../core/ring/node-id.ts";
-import type { RowRead, RowWrite } from "../../core/storage/engine.ts";
-import { DAMAGED } from "../../core/storage/engine.ts";
-import type { Checker, RunView } from "../checker.ts";
-import type { FaultKind } from "../faults.ts";
-import type { Observer, RestartKind } from "../observer.ts";
+import type { Instant } from "../../core/base/instant.ts";
+import type { Key } from "../../core/model/ring/key.ts";
+import type { NodeId } from "../../core/model/ring/node-id.ts";
+import { type RowRead, type RowWrite, DAMAGED } from "../../core/storage/engine.ts";
+import type { Checker, RunView } from "../cluster/checker.ts";
+import type { FaultKind } from "../cluster/faults.ts";
+import type { Observer } from "../cluster/observer.ts";
+import type { RestartKind } from "../storage/identity.ts";
 
 /** Also of these a disk may lose what was durable. */
 const HARMFUL: ReadonlySet<FaultKind> = new Set<FaultKind>([

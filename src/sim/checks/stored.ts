@@ -7,18 +7,18 @@
  */
 import { assert } from "../../core/base/assert.ts";
 import { utf8Decode } from "../../core/base/utf8.ts";
-import type { Dot, Record } from "../../core/causality/record.ts";
-import { EMPTY_RECORD } from "../../core/causality/record.ts";
-import { decodeRecord } from "../../core/causality/record-codec.ts";
-import { registerValue } from "../../core/causality/register.ts";
-import { contains } from "../../core/causality/context.ts";
-import { decodeHintRow } from "../../core/handoff/hint-row.ts";
-import { decodeRow } from "../../core/replica/row.ts";
-import type { Key } from "../../core/ring/key.ts";
-import type { NodeId } from "../../core/ring/node-id.ts";
+import type { Dot, Record } from "../../core/model/causality/record.ts";
+import { EMPTY_RECORD } from "../../core/model/causality/record.ts";
+import { decodeRecord } from "../../core/model/causality/record-codec.ts";
+import { registerValue } from "../../core/model/causality/register.ts";
+import { contains } from "../../core/model/causality/context.ts";
+import { decodeHintRow } from "../../core/replication/handoff/hint-row.ts";
+import { decodeRow } from "../../core/replication/replica/row.ts";
+import type { Key } from "../../core/model/ring/key.ts";
+import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { RowRead } from "../../core/storage/engine.ts";
 import { DAMAGED } from "../../core/storage/engine.ts";
-import type { RunView } from "../checker.ts";
+import type { RunView } from "../cluster/checker.ts";
 
 const openedRows = new WeakMap<Uint8Array, Record>();
 const openedDeltas = new WeakMap<Uint8Array, Record>();

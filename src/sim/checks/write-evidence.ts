@@ -21,21 +21,18 @@
  * The dot of a put is learned where it is made. Values are unique, so the value in a delta or in
  * the coordinator's row says which put it belongs to.
  */
-import type { Context } from "../../core/causality/context.ts";
-import { contains, EMPTY_CONTEXT, joinContexts } from "../../core/causality/context.ts";
-import { describeActor } from "../../core/causality/actor.ts";
-import type { Dot, Record } from "../../core/causality/record.ts";
-import { EMPTY_RECORD } from "../../core/causality/record.ts";
-import type { Instant } from "../../core/effects.ts";
-import type { Fact } from "../../core/facts.ts";
-import type { Message } from "../../core/messages.ts";
-import type { Key } from "../../core/ring/key.ts";
-import type { NodeId } from "../../core/ring/node-id.ts";
+import type { Instant } from "../../core/base/instant.ts";
+import { describeActor } from "../../core/model/causality/actor.ts";
+import { type Context, contains, EMPTY_CONTEXT, joinContexts } from "../../core/model/causality/context.ts";
+import { type Dot, type Record, EMPTY_RECORD } from "../../core/model/causality/record.ts";
+import type { Key } from "../../core/model/ring/key.ts";
+import type { NodeId } from "../../core/model/ring/node-id.ts";
+import type { Fact } from "../../core/node/events.ts";
+import type { Message } from "../../core/node/messages.ts";
 import type { RowWrite } from "../../core/storage/engine.ts";
-import type { RunView } from "../checker.ts";
-import type { HistoryEntry } from "../history.ts";
-import { effectsMax } from "../history.ts";
-import type { Observer } from "../observer.ts";
+import type { RunView } from "../cluster/checker.ts";
+import { type HistoryEntry, effectsMax } from "../cluster/history.ts";
+import type { Observer } from "../cluster/observer.ts";
 import { deltaOf, hintOf, isGone, recordOf, sameDot, valueOf } from "./stored.ts";
 
 /** A put as its coordinator made it. */

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { keyOf } from "../../ring/key.ts";
+import { keyOf } from "../../model/ring/key.ts";
 import { OpenedEngine, PlainDisk } from "./plain-disk.test.ts";
 
 const ROW = new Uint8Array(1000).fill(7);

@@ -16,7 +16,7 @@
  * given back in the end by compacting from the front, also segments of which everything is current.
  */
 import { EMPTY_BYTES } from "../../base/bytes.ts";
-import type { Key } from "../../ring/key.ts";
+import type { Key } from "../../model/ring/key.ts";
 import type { AppendAnswer, Disk } from "../disk.ts";
 import { UNREADABLE } from "../disk.ts";
 import type { Job } from "./background.ts";

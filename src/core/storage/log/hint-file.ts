@@ -5,7 +5,7 @@
  */
 import { ByteReader, ByteWriter } from "../../base/bytes.ts";
 import { crc32c } from "../../base/crc32c.ts";
-import type { Key } from "../../ring/key.ts";
+import type { Key } from "../../model/ring/key.ts";
 import { LOG_VERSION } from "./segment.ts";
 
 const MAGIC = 0x47524d48;

@@ -8,7 +8,7 @@
  * would be missed after a crash that takes the replacement. Writes go on while the segment is read,
  * and that is why the waiting comes behind it.
  */
-import type { Key } from "../../ring/key.ts";
+import type { Key } from "../../model/ring/key.ts";
 import type { AppendAnswer, Disk } from "../disk.ts";
 import { UNREADABLE } from "../disk.ts";
 import type { Job } from "./background.ts";

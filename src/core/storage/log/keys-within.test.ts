@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { keyOf } from "../../ring/key.ts";
+import { keyOf } from "../../model/ring/key.ts";
 import { keysWithin } from "./keys-within.ts";
 import { LogIndex } from "./log-index.ts";
 import { Segment } from "./segment.ts";

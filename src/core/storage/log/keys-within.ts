@@ -5,7 +5,7 @@
  * Between two slices a key may be written again or removed, and is not lost then: who would call it
  * damaged would undo that. So what is answered is looked at once more, at the end.
  */
-import type { Key } from "../../ring/key.ts";
+import type { Key } from "../../model/ring/key.ts";
 import { FIRST_POSITION, NO_POSITION } from "../key-table.ts";
 import type { LogIndex } from "./log-index.ts";
 

@@ -12,7 +12,7 @@
  */
 import { assert } from "../../base/assert.ts";
 import { EMPTY_BYTES } from "../../base/bytes.ts";
-import type { Key } from "../../ring/key.ts";
+import type { Key } from "../../model/ring/key.ts";
 import type { AppendAnswer, Disk } from "../disk.ts";
 import { UNREADABLE } from "../disk.ts";
 import type {

@@ -11,7 +11,7 @@
  */
 import { Column } from "../../base/column.ts";
 import type { HashSecret } from "../../base/half-siphash.ts";
-import type { Key } from "../../ring/key.ts";
+import type { Key } from "../../model/ring/key.ts";
 import { KeyTable, NO_NUMBER } from "../key-table.ts";
 import { RECORD_HEAD_BYTES, recordLength } from "./log-record.ts";
 import type { Segments } from "./segments.ts";

@@ -7,8 +7,8 @@
  * no record.
  */
 import { crc32c } from "../../base/crc32c.ts";
-import type { Key } from "../../ring/key.ts";
-import { BUCKET_LENGTH_MAX, USER_KEY_BYTES_MAX } from "../../ring/key.ts";
+import type { Key } from "../../model/ring/key.ts";
+import { BUCKET_LENGTH_MAX, USER_KEY_BYTES_MAX } from "../../model/ring/key.ts";
 
 export const RECORD_HEAD_BYTES = 28;
 export const KIND_ROW = 1;

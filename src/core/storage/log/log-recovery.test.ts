@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
-import type { Key } from "../../ring/key.ts";
-import { keyOf } from "../../ring/key.ts";
+import type { Key } from "../../model/ring/key.ts";
+import { keyOf } from "../../model/ring/key.ts";
 import { DAMAGED } from "../engine.ts";
 import { acceptLosses } from "./accept-losses.ts";
 import { crc32c } from "../../base/crc32c.ts";

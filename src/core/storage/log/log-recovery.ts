@@ -7,7 +7,7 @@
  * appended; everything else is rot, stays where it is, and is never taken for an absent row.
  */
 import { bytesEqual } from "../../base/bytes.ts";
-import type { Key } from "../../ring/key.ts";
+import type { Key } from "../../model/ring/key.ts";
 import type { AppendAnswer, Disk } from "../disk.ts";
 import { UNREADABLE } from "../disk.ts";
 import type { DiskTask } from "./disk-task.ts";

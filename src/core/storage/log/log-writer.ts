@@ -12,7 +12,7 @@
  * After a failed append or sync nothing is known about the disk: nothing is written any more, and
  * no token comes back.
  */
-import type { Key } from "../../ring/key.ts";
+import type { Key } from "../../model/ring/key.ts";
 import type { AppendAnswer, Disk, DiskProblem } from "../disk.ts";
 import type { EngineEvents } from "../engine.ts";
 import type { DiskTask, Wait } from "./disk-task.ts";

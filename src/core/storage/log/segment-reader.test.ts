@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Random } from "../../base/random.ts";
-import type { Key } from "../../ring/key.ts";
-import { keyOf } from "../../ring/key.ts";
+import type { Key } from "../../model/ring/key.ts";
+import { keyOf } from "../../model/ring/key.ts";
 import { KIND_ROW, RECORD_HEAD_BYTES, recordLength, writeRecord } from "./log-record.ts";
 import { PlainDisk } from "./plain-disk.test.ts";
 import { encodeSegmentHead, Segment, SEGMENT_HEAD_BYTES } from "./segment.ts";

@@ -8,7 +8,7 @@
  * A part that the disk cannot read counts as zeros, which are no record; `unreadableEnd` tells.
  */
 import { binaryOf } from "../../base/bytes.ts";
-import type { Key } from "../../ring/key.ts";
+import type { Key } from "../../model/ring/key.ts";
 import type { Disk } from "../disk.ts";
 import { UNREADABLE } from "../disk.ts";
 import { isRowIntact, readHead, RECORD_HEAD_BYTES, RecordHead } from "./log-record.ts";

@@ -1,7 +1,7 @@
 /** A device that answers with errors for a while, and is well again: nothing is lost by that. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type Key, keyOf } from "../../ring/key.ts";
+import { type Key, keyOf } from "../../model/ring/key.ts";
 import { UNREADABLE } from "../disk.ts";
 import { DAMAGED } from "../engine.ts";
 import { decodeManifest } from "./manifest.ts";

@@ -1,0 +1,180 @@
+/**
+ * `gramme backup`: all that a running cluster stores, into a directory, while it goes on.
+ */
+import { randomBytes } from "node:crypto";
+import { Option, type Command } from "commander";
+import { BackupWriter } from "./archive/backup-writer.ts";
+import { type BackedUpNode, lackingRegisters, type Manifest } from "./archive/manifest.ts";
+import { PatientCalls } from "../../client/scan/patient-calls.ts";
+import { takeBackup } from "./archive/take-backup.ts";
+import type { RemoteClient } from "../../client/remote/remote-client.ts";
+import type { NodeId } from "../../core/model/ring/node-id.ts";
+import { VERSION } from "../../server/version.ts";
+import { orCommandError } from "./backup-failure.ts";
+import { countProgress } from "./backup-progress.ts";
+import { withCluster } from "../shared/cluster.ts";
+import { EXIT } from "../shared/exit-codes.ts";
+import { clusterFlags, examples, type ClusterFlags } from "../shared/flags.ts";
+import { print, printJson, remark, showBytes, showDuration } from "../shared/output.ts";
+
+interface BackupFlags extends ClusterFlags {
+  readonly owners: "all" | "one";
+  readonly partial?: true;
+}
+
+const ANSWER_TIMEOUT_MS = 5_000;
+const NAMED_MAX = 10;
+
+const MORE_HELP = `
+The directory must be new or empty. It is a backup once there is a manifest.json in it; what an
+interrupted run leaves is none, and is refused by verify and restore.
+
+Each key is whole, the keys together are not a point in time: a put that runs at the same time is
+in it or not. Deleted keys are carried along as tombstones, so that a restore does not revive them.
+Keys of cas buckets are read like by any client, which takes a majority of their owners.
+
+Exit codes: 0 done, 3 no owner of some partition can be read, or too few for its cas keys, 5 the
+directory cannot be used, 6 done, but some row cannot be read on any owner that was asked.`;
+
+export function describeBackup(command: Command): void {
+  clusterFlags(command)
+    .argument("<dir>", "where to: new or empty")
+    .addOption(
+      new Option("--owners <which>", "read every owner that can be reached, or one of each key")
+        .choices(["all", "one"])
+        .default("all"),
+    )
+    .option("--partial", "go on without what cannot be read")
+    .addHelpText("after", MORE_HELP);
+  examples(command, [
+    ["gramme backup backups/monday", ""],
+    ["gramme backup backups/monday --node db0:7400,db1:7400", "whoever answers tells the others"],
+    ["gramme verify backups/monday", "afterwards, and before it is relied on"],
+  ]);
+  command.action(async (dir: string, flags: BackupFlags) => {
+    const startedAt = performance.now();
+    const manifest = await orCommandError(() => backUp(dir, flags));
+    const elapsedMs = performance.now() - startedAt;
+    const summary = summaryOf(manifest);
+    if (summary.lost > 0) process.exitCode = EXIT.damaged;
+    if (flags.json) printJson({ directory: dir, ...summary, elapsedMs: Math.round(elapsedMs) });
+    else printSummary(dir, manifest, elapsedMs);
+    warn(manifest);
+  });
+}
+
+async function backUp(dir: string, flags: BackupFlags): Promise<Manifest> {
+  return withCluster(flags, async (client) => {
+    const timeoutMs = flags.timeout ?? ANSWER_TIMEOUT_MS;
+    const findings = await findingsOf(client);
+    // From here on there is something to remove: `takeBackup` does, should it fail.
+    const writer = await BackupWriter.create(dir, new Uint8Array(randomBytes(8)));
+    const progress = countProgress(client.layout().partitionCount, "partitions");
+    let [total, totalRegisters] = [0, 0];
+    try {
+      return await takeBackup(new PatientCalls(client, { timeoutMs }), writer, {
+        owners: flags.owners,
+        isPartial: flags.partial === true,
+        program: VERSION,
+        findings,
+        onPartition: (bytes, registers) => {
+          total += bytes;
+          totalRegisters += registers;
+          progress?.step(`${showRegisters(totalRegisters)}${showBytes(total)}`);
+        },
+      });
+    } finally {
+      progress?.end();
+    }
+  });
+}
+
+async function findingsOf(client: RemoteClient): Promise<ReadonlyMap<NodeId, string>> {
+  const findings = new Map<NodeId, string>();
+  const ask = async (id: NodeId): Promise<void> => {
+    const status = await client.status(id);
+    if (!("kind" in status)) findings.set(id, status.storage?.findings ?? "");
+  };
+  await Promise.all(client.layout().nodes.map(({ id }) => ask(id)));
+  return findings;
+}
+
+interface Summary {
+  readonly id: string;
+  readonly clusterId: string;
+  readonly complete: boolean;
+  readonly keys: number;
+  readonly entries: number;
+  /** Keys of `cas` buckets, beside the others. */
+  readonly registers: number;
+  readonly bytes: number;
+  readonly files: number;
+  readonly partitions: number;
+  readonly missing: readonly number[];
+  readonly lackingRegisters: readonly number[];
+  readonly belowQuorum: number;
+  readonly damaged: number;
+  /** Of the damaged rows that are named, those that no other owner has given. */
+  readonly lost: number;
+  readonly nodes: readonly BackedUpNode[];
+}
+
+function summaryOf(manifest: Manifest): Summary {
+  const { id, cluster, complete, partitions, files, damaged } = manifest;
+  const missing = partitions.filter(({ read }) => read.length === 0);
+  const quorum = Math.floor(Math.min(cluster.replicas, cluster.nodes.length) / 2) + 1;
+  return {
+    id,
+    clusterId: cluster.id,
+    complete,
+    keys: partitions.reduce((sum, { keys }) => sum + keys, 0),
+    entries: partitions.reduce((sum, { entries }) => sum + entries, 0),
+    registers: partitions.reduce((sum, { registers }) => sum + (registers?.count ?? 0), 0),
+    bytes: partitions.reduce((sum, each) => sum + each.bytes + (each.registers?.bytes ?? 0), 0),
+    files: files.length,
+    partitions: partitions.length,
+    missing: missing.map(({ partition }) => partition),
+    lackingRegisters: lackingRegisters(manifest),
+    belowQuorum: partitions.filter(({ read }) => read.length < quorum).length,
+    damaged: damaged.count,
+    lost: damaged.rows.filter(({ isSaved }) => !isSaved).length,
+    nodes: cluster.nodes,
+  };
+}
+
+function printSummary(dir: string, manifest: Manifest, elapsedMs: number): void {
+  const { keys, registers, bytes, partitions, missing } = summaryOf(manifest);
+  const what = `${keys} keys, ${showRegisters(registers)}${showBytes(bytes)}`;
+  const of = `${partitions - missing.length} of ${partitions} partitions`;
+  const whole = manifest.complete ? "backup" : "partial backup";
+  print(`${whole} of cluster ${manifest.cluster.id} in ${dir}: ${what} in ${of}`);
+  print(`taken in ${showDuration(elapsedMs)}, consistent for each key`);
+}
+
+/** Most clusters have none, and need not read of them. */
+function showRegisters(count: number): string {
+  return count === 0 ? "" : `${count} registers, `;
+}
+
+function warn(manifest: Manifest): void {
+  const { missing, belowQuorum, damaged, lost, nodes, ...summary } = summaryOf(manifest);
+  for (const { id, reached, findings } of nodes) {
+    if (!reached) remark(`${id} did not answer all along: what it alone has may be missing`);
+    if (findings !== "") remark(`${id} found at its start: ${findings}`);
+  }
+  if (missing.length > 0) remark(`partitions that could not be read: ${missing.join(" ")}`);
+  if (summary.lackingRegisters.length > 0) {
+    remark(`partitions without some of their registers: ${summary.lackingRegisters.join(" ")}`);
+  }
+  if (belowQuorum > missing.length) {
+    remark(`${belowQuorum} partitions were read from less than a quorum of their owners:`);
+    remark("writes that only the others acknowledged are missing");
+  }
+  if (damaged === 0) return;
+  remark(`${damaged} rows cannot be read where they are stored; ${lost} of those named are lost`);
+  for (const { node, bucket, key, isSaved } of manifest.damaged.rows.slice(0, NAMED_MAX)) {
+    const end = isSaved ? "taken from another owner" : "not in the backup";
+    remark(`  ${node}: ${bucket}/${JSON.stringify(key)}, ${end}`);
+  }
+  if (damaged > NAMED_MAX) remark("  and others: the manifest names up to 1000");
+}

@@ -1,0 +1,25 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { type NodeId, nodeId } from "../../core/model/ring/node-id.ts";
+import { estimateOf } from "./move-estimate.ts";
+
+const [A, B, C] = ["a", "b", "c"].map(nodeId) as [NodeId, NodeId, NodeId];
+
+const planned = (id: NodeId, comes: number, comingBytes: number) => {
+  return { id, before: 0, after: comes, comes, goes: 0, comingBytes };
+};
+
+test("move estimate: the slowest node counts, at its own pace or at that of the others", () => {
+  const nodes = [planned(A, 8, 100_000_000), planned(B, 8, 100_000_000), planned(C, 0, 0)];
+  const fast = { partitions: 9, bytes: 90_000_000, elapsedMs: 1_000 };
+  const slow = { partitions: 9, bytes: 10_000_000, elapsedMs: 1_000 };
+  const none = { partitions: 9, bytes: 1_000, elapsedMs: 60_000 };
+  const etaOf = (...moves: readonly (readonly [NodeId, typeof fast | null])[]): number =>
+    estimateOf({ nodes }, new Map(moves)).etaMs;
+  assert.equal(etaOf([A, fast], [B, slow]), 11_000);
+  assert.equal(etaOf([A, fast], [B, null]), 2_111);
+  assert.equal(etaOf([A, null]), 51_000, "the pace beside clients");
+  assert.equal(etaOf([A, none], [C, none]), 51_000, "too little to tell");
+  assert.equal(estimateOf({ nodes }, new Map([[C, slow]])).isMeasured, true);
+  assert.equal(estimateOf({ nodes: [] }, new Map()).etaMs, 0);
+});

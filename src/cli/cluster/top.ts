@@ -1,0 +1,120 @@
+/**
+ * `gramme top`: what every node does, as the difference between two of its statuses. A terminal is
+ * written over; elsewhere one table, or one line of JSON, follows the other.
+ */
+import { setTimeout as sleep } from "node:timers/promises";
+import type { Command } from "commander";
+import type { RemoteClient } from "../../client/remote/remote-client.ts";
+import type { NodeStatus } from "../../core/node/status.ts";
+import { SHORTEST_MS } from "../../server/runtime/request-tally.ts";
+import { withCluster } from "../shared/cluster.ts";
+import { type ClusterFlags, clusterFlags, examples, integerIn, numberIn } from "../shared/flags.ts";
+import { paint, print, printJson, showBytes, table } from "../shared/output.ts";
+
+interface TopFlags extends ClusterFlags {
+  readonly every: number;
+  readonly count?: number;
+}
+
+interface Activity extends Pick<NodeStatus, "residentBytes" | "keys" | "hints" | "openRequests"> {
+  readonly readsPerSecond: number;
+  readonly writesPerSecond: number;
+  readonly failedPerSecond: number;
+  /** The next power of two above it; null without requests. */
+  readonly p50Ms: number | null;
+  readonly p99Ms: number | null;
+  readonly cpuShare: number;
+}
+
+interface Row {
+  readonly id: string;
+  /** Null unless the same process has answered twice. */
+  readonly activity: Activity | null;
+}
+
+const ANSWER_TIMEOUT_MS = 1_000;
+const CLEAR = "\u001b[H\u001b[J";
+const NUMBERS = "READS/S WRITES/S FAILED/S P50 P99 OPEN CPU MEMORY ROWS HINTS".split(" ");
+
+export function describeTop(command: Command): void {
+  clusterFlags(command)
+    .option("--every <seconds>", "between two looks", numberIn(0.1, 3_600), 1)
+    .option("--count <count>", "end after so many, else with Ctrl-C", integerIn(1, 1_000_000));
+  examples(command, [
+    ["gramme top", ""],
+    ["gramme top --every 10 --count 1 --json", "ten seconds, for scripts"],
+  ]);
+  command.action(({ every, count = Infinity, ...flags }: TopFlags) =>
+    withCluster({ timeout: ANSWER_TIMEOUT_MS, ...flags }, async (client) => {
+      let before = await statuses(client);
+      for (let shown = 0; shown < count; shown++) {
+        await sleep(every * 1_000);
+        const now = await statuses(client);
+        const nodes = [...now].map(([id, status]) => ({
+          id,
+          activity: between(before.get(id), status),
+        }));
+        if (flags.json) printJson({ nodes });
+        else printRows(nodes);
+        before = now;
+      }
+    }),
+  );
+}
+
+async function statuses(client: RemoteClient): Promise<Map<string, NodeStatus | undefined>> {
+  // By that the client hears of members that have come.
+  await client.orderLayout(undefined, { kind: "look" }, ANSWER_TIMEOUT_MS);
+  const asked = client.layout().nodes.map(async ({ id }) => {
+    const status = await client.status(id);
+    return [id, "kind" in status ? undefined : status] as const;
+  });
+  return new Map(await Promise.all(asked));
+}
+
+function between(before: NodeStatus | undefined, now: NodeStatus | undefined): Activity | null {
+  if (now === undefined || before?.generation !== now.generation) return null;
+  const { requests, residentBytes, keys, hints, openRequests } = now;
+  const elapsedMs = now.uptimeMs - before.uptimeMs;
+  const rateOf = (what: "reads" | "writes" | "failed"): number =>
+    Math.round(((requests[what] - before.requests[what]) * 1_000) / elapsedMs);
+  const durations = requests.durations.map((count, at) => count - before.requests.durations[at]!);
+  return {
+    readsPerSecond: rateOf("reads"),
+    writesPerSecond: rateOf("writes"),
+    failedPerSecond: rateOf("failed"),
+    p50Ms: quantileMs(durations, 0.5),
+    p99Ms: quantileMs(durations, 0.99),
+    cpuShare: (now.cpuMs - before.cpuMs) / elapsedMs,
+    openRequests,
+    residentBytes,
+    keys,
+    hints,
+  };
+}
+
+function quantileMs(durations: readonly number[], share: number): number | null {
+  let left = share * durations.reduce((sum, count) => sum + count, 0);
+  return left === 0
+    ? null
+    : SHORTEST_MS * 2 ** durations.findIndex((count) => (left -= count) <= 0);
+}
+
+function printRows(nodes: readonly Row[]): void {
+  const rows = nodes.map(({ id, activity }) => [
+    id,
+    ...(activity === null ? [paint("red", "down")] : cellsOf(activity)),
+  ]);
+  const text = table({ head: ["NODE", ...NUMBERS], right: NUMBERS, rows });
+  print(process.stdout.isTTY ? CLEAR + text : `${text}\n`);
+}
+
+function cellsOf(activity: Activity): readonly string[] {
+  const { readsPerSecond, writesPerSecond, failedPerSecond, p50Ms, p99Ms } = activity;
+  const { openRequests, cpuShare, residentBytes, keys, hints } = activity;
+  const times = [p50Ms, p99Ms].map((ms) => (ms === null ? "-" : `<${ms} ms`));
+  const used = [openRequests, `${Math.round(cpuShare * 100)} %`, showBytes(residentBytes)];
+  return [readsPerSecond, writesPerSecond, failedPerSecond, ...times, ...used, keys, hints].map(
+    String,
+  );
+}

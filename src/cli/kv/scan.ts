@@ -1,0 +1,117 @@
+/**
+ * `gramme scan`: what a bucket holds, line by line as it is found.
+ *
+ *     greeting<TAB>hello          a key and its value; with --keys the key alone
+ *     {"key":"greeting",…}        with --json, which also tells apart what holds line breaks
+ *
+ * Whoever reads slowly slows the scan, and who stops reading ends it.
+ */
+import { once } from "node:events";
+import { Option, type Command } from "commander";
+import type { Bucket } from "../../client/api/bucket.ts";
+import type { OwnerCount } from "../../client/request/call-options.ts";
+import { bytes } from "../../client/request/codec.ts";
+import type { RemoteClient } from "../../client/remote/remote-client.ts";
+import { Store } from "../../client/api/store.ts";
+import type { UserKey } from "../../client/request/user-key.ts";
+import { utf8Decode, utf8Encode } from "../../core/base/utf8.ts";
+import type { BucketMode } from "../../core/protocol/requests.ts";
+import { withCluster } from "../shared/cluster.ts";
+import { clusterFlags, examples, integerIn, level, type ClusterFlags } from "../shared/flags.ts";
+import { BUCKET_DEFAULT } from "./request-flags.ts";
+
+interface ScanFlags extends ClusterFlags {
+  readonly bucket: string;
+  readonly mode: Exclude<BucketMode, "merge">;
+  readonly prefix?: string;
+  readonly keys?: true;
+  readonly limit?: number;
+  readonly r?: OwnerCount;
+}
+
+/** Bytes as a document says them. */
+interface Told {
+  readonly text: string;
+  readonly encoding: "utf8" | "base64";
+}
+
+const TAB = Uint8Array.of(0x09);
+const LINE_END = Uint8Array.of(0x0a);
+
+export function describeScan(command: Command): void {
+  clusterFlags(command)
+    .addOption(
+      new Option("-b, --bucket <name>", "whose keys").env("GRAMME_BUCKET").default(BUCKET_DEFAULT),
+    )
+    .addOption(
+      new Option("-m, --mode <mode>", "cas for a bucket whose keys were put with it")
+        .choices(["overwrite", "siblings", "lww", "cas"])
+        .default("overwrite"),
+    )
+    .option("-p, --prefix <text>", "only keys that begin so")
+    .option("-k, --keys", "no values")
+    .addOption(
+      new Option("-r, --r <level>", "owners that are enough, though keys may be missing").argParser(
+        level,
+      ),
+    )
+    .addOption(
+      new Option("-l, --limit <count>", "end after so many").argParser(integerIn(1, 2 ** 48)),
+    );
+  examples(command, [
+    ["gramme scan", "all keys and values, in no order"],
+    ["gramme scan --keys | wc -l", "how many there are"],
+    ["gramme scan -b carts -p user: -l 10", "ten that begin so"],
+    ["gramme scan --json | gramme batch -b copy -", "into another bucket"],
+  ]);
+  command.action(async (flags: ScanFlags) => {
+    await withCluster(flags, async (client) => {
+      if (flags.keys) await tellKeys(client, flags);
+      else await tellEntries(client, flags);
+    });
+  });
+}
+
+async function tellKeys(client: RemoteClient, flags: ScanFlags): Promise<void> {
+  const { prefix, limit, r, json } = flags;
+  for await (const key of bucketOf(client, flags).keys({ prefix, limit, r })) {
+    const { text, encoding } = toldOf(key);
+    if (json) await write(`${JSON.stringify({ key: text, keyEncoding: encoding })}\n`);
+    else await write(lineOf(key));
+  }
+}
+
+async function tellEntries(client: RemoteClient, flags: ScanFlags): Promise<void> {
+  const { prefix, limit, r, json, timeout: timeoutMs } = flags;
+  for await (const entry of bucketOf(client, flags).scan({ prefix, limit, r, timeoutMs })) {
+    if (json) {
+      const key = toldOf(entry.key);
+      const value = toldOf(entry.value);
+      const document = { key: key.text, keyEncoding: key.encoding, value: value.text };
+      await write(`${JSON.stringify({ ...document, encoding: value.encoding })}\n`);
+    } else {
+      await write(lineOf(entry.key, entry.value));
+    }
+  }
+}
+
+function bucketOf(client: RemoteClient, { bucket, mode }: ScanFlags): Bucket<Uint8Array> {
+  const store = new Store({ door: client, rows: client, status: async () => [] });
+  return store.bucket(bucket, bytes, { mode });
+}
+
+function toldOf(said: UserKey): Told {
+  const text = typeof said === "string" ? said : utf8Decode(said);
+  if (text !== undefined) return { text, encoding: "utf8" };
+  return { text: Buffer.from(said).toString("base64"), encoding: "base64" };
+}
+
+/** Bytes as they are, a tab between them. */
+function lineOf(key: UserKey, value?: Uint8Array): Uint8Array {
+  const tail = value === undefined ? [LINE_END] : [TAB, value, LINE_END];
+  return Buffer.concat([typeof key === "string" ? utf8Encode(key) : key, ...tail]);
+}
+
+async function write(line: string | Uint8Array): Promise<void> {
+  if (!process.stdout.write(line)) await once(process.stdout, "drain");
+}

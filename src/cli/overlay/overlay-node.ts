@@ -1,0 +1,101 @@
+/**
+ * The way of the command line to one node of an overlay: a question, and its answer.
+ *
+ * The node does the rest. It has been there for long and knows the others, and what it writes, it
+ * writes under a name of its own: were every command a new writer, a key that many commands write
+ * would have to remember them all.
+ */
+import { Option, type Command } from "commander";
+import type { Done } from "../../client/request/call.ts";
+import { errorOf, GrammeError } from "../../client/request/gramme-error.ts";
+import { failed, type Outcome } from "../../core/protocol/outcomes.ts";
+import { ask } from "../../core/protocol/messages.ts";
+import type { ClientRequest } from "../../core/protocol/requests.ts";
+import { decodeMessage, encodeMessage } from "../../core/wire/message-codec.ts";
+import { NodeQuestion, type Question } from "../../server/transport/node-question.ts";
+import { clusterIdOf, OVERLAY_NAME_DEFAULT } from "../../overlay/overlay-settings.ts";
+import { type Address, parseAddress } from "../../net/tcp/address.ts";
+import { Turn } from "../../net/tcp/turn.ts";
+import { WriterPool } from "../../net/tcp/writer-pool.ts";
+import { integerIn, refuseUnreachable } from "../shared/flags.ts";
+
+export const OVERLAY_NODE_DEFAULT = "127.0.0.1:7500";
+
+export interface OverlayNodeFlags {
+  readonly node: string;
+  readonly name: string;
+  readonly timeout: number;
+  readonly json?: true;
+}
+
+/** For the node to tell that it could not: its own time is over first. */
+const GRACE_MS = 1_000;
+
+export function overlayNodeFlags(command: Command): Command {
+  return nameFlag(command)
+    .addOption(
+      new Option("-n, --node <host:port>", "a node of the overlay")
+        .env("GRAMME_OVERLAY_NODE")
+        .default(OVERLAY_NODE_DEFAULT)
+        .argParser(reachable),
+    )
+    .addOption(
+      new Option("-t, --timeout <ms>", "for the whole request")
+        .env("GRAMME_TIMEOUT")
+        .default(10_000)
+        .argParser(integerIn(1, 600_000)),
+    )
+    .option("--json", "print one JSON document");
+}
+
+export function nameFlag(command: Command): Command {
+  return command.addOption(
+    new Option("--name <overlay>", "of the overlay: nodes of others are refused")
+      .env("GRAMME_OVERLAY_NAME")
+      .default(OVERLAY_NAME_DEFAULT),
+  );
+}
+
+/** Rejects with a GrammeError when there is no answer. */
+export async function askOverlayNode<Told>(
+  flags: OverlayNodeFlags,
+  question: Question<Told>,
+): Promise<Told> {
+  const { node, name, timeout } = flags;
+  const plant = { turn: new Turn(), pool: new WriterPool() };
+  const questioner = { plant, clusterId: clusterIdOf(name), timeoutMs: timeout + GRACE_MS };
+  const { answer } = new NodeQuestion(question, parseAddress(node) as Address, questioner);
+  const said = await answer;
+  if ("told" in said) return said.told;
+  const hint = "Check that the node runs (gramme overlay start), or name another with --node";
+  throw new GrammeError("UNAVAILABLE", `${node}: ${said.problem}`, { hint, retryable: true });
+}
+
+/** Rejects with a GrammeError for every outcome that is a failure. */
+export async function requestOfOverlay(
+  flags: OverlayNodeFlags,
+  request: ClientRequest,
+): Promise<Done> {
+  let hasLeft = false;
+  const question: Question<Outcome> = {
+    ask: (writer) => {
+      encodeMessage(writer, ask(request));
+      hasLeft = true;
+    },
+    read: (kind, bytes, start, end) => {
+      const message = decodeMessage(kind, bytes, start, end);
+      return message?.kind === "answer" ? message.outcome : undefined;
+    },
+  };
+  const outcome = await askOverlayNode(flags, question).catch((error: unknown) => {
+    if (!hasLeft || request.operation === "get" || !(error instanceof GrammeError)) throw error;
+    return failed("OUTCOME_UNKNOWN", `the write had left for ${flags.node}, which did not answer`);
+  });
+  if (outcome.kind === "failed") throw errorOf(outcome, request);
+  return outcome;
+}
+
+function reachable(text: string): string {
+  refuseUnreachable(text);
+  return text;
+}

@@ -1,0 +1,103 @@
+/**
+ * `gramme overlay start`: one node of an overlay in the foreground.
+ *
+ *     ready 3f0c… at 127.0.0.1:7500, knows 12 nodes
+ *
+ * Told to stop it gives away what it holds, and ends with 0.
+ */
+import { Option, type Command } from "commander";
+import type { OverlayConfig } from "../../core/kademlia/overlay-config.ts";
+import type { GrpcDoor } from "../../gateway/grpc/grpc-door.ts";
+import type { OverlayFact } from "../../overlay/overlay-host.ts";
+import type { OverlaySettings } from "../../overlay/overlay-settings.ts";
+import { startOverlay } from "../../overlay/start-overlay.ts";
+import { addresses, examples, integerIn } from "../shared/flags.ts";
+import { grpcFlags, type GrpcFlags, openGrpc } from "../node/grpc.ts";
+import { listenFailure } from "../node/listen-failure.ts";
+import { given } from "../node/node-flags.ts";
+import { print, remark } from "../shared/output.ts";
+import { nameFlag, OVERLAY_NODE_DEFAULT } from "./overlay-node.ts";
+import { lifetime } from "../kv/request-flags.ts";
+import { parentGone, toldToStop } from "../shared/stop-signal.ts";
+
+interface StartFlags extends GrpcFlags {
+  readonly name: string;
+  readonly listen: string;
+  readonly open?: true;
+  readonly advertise?: string;
+  readonly seeds?: readonly string[];
+  readonly dir?: string;
+  readonly replicas?: number;
+  /** Milliseconds. */
+  readonly lifetime?: number;
+}
+
+export function describeOverlayStart(command: Command): void {
+  nameFlag(command)
+    .addOption(
+      new Option("--listen <host:port>", "where to listen for nodes and commands")
+        .env("GRAMME_OVERLAY_LISTEN")
+        .default(OVERLAY_NODE_DEFAULT),
+    )
+    .option("--open", "listen beyond this machine, for whoever can reach it")
+    .option("--advertise <host:port>", "how others reach it, where that differs")
+    .option(
+      "--seeds <host:port,...>",
+      "nodes that are there already; none for the first",
+      addresses,
+    )
+    .option("--dir <path>", "where its id is kept, so that it comes back to its place")
+    .option("--replicas <count>", "nodes that hold each record, else 3", integerIn(1, 16))
+    .option("--lifetime <time>", "of a record after its last write, else 24h", lifetime);
+  grpcFlags(command);
+  examples(command, [
+    ["gramme overlay start", "the first node"],
+    ["gramme overlay start --listen 127.0.0.1:7501 --seeds 127.0.0.1:7500", "another"],
+    ["gramme overlay start --open --listen 0.0.0.0:7500 --advertise db1:7500 --seeds db0:7500", ""],
+  ]);
+  command.action(async (flags: StartFlags) => {
+    const { name, listen, advertise, seeds, dir, replicas, lifetime: recordLifetimeMs } = flags;
+    const config = given<Partial<OverlayConfig>>({ ownersCount: replicas, recordLifetimeMs });
+    const settings = given<OverlaySettings>({
+      name,
+      listen,
+      isOpen: flags.open,
+      advertise,
+      seeds,
+      dir,
+      config,
+    });
+    await run(settings, listen, flags);
+  });
+}
+
+async function run(settings: OverlaySettings, listen: string, flags: GrpcFlags): Promise<void> {
+  const stop = Promise.race([toldToStop(), parentGone()]);
+  let grpc: GrpcDoor | undefined;
+  try {
+    grpc = await openGrpc("overlay", flags);
+    const host = await startOverlay(settings, remarkRefusal).catch((error: unknown) => {
+      throw listenFailure(error, listen);
+    });
+    grpc?.serveOverlay(host);
+    const { id, address, contacts } = host.status();
+    print(`ready ${id} at ${address}, knows ${contacts} nodes`);
+    if (contacts === 0 && settings.seeds !== undefined) {
+      remark(`no seed has answered yet: ${settings.seeds.join(" ")}. They are asked again`);
+    }
+    await stop;
+    await grpc?.close();
+    await host.close();
+    print(`stopped ${id}`);
+  } finally {
+    await grpc?.close();
+    // To listen for the end of the channel keeps the process alive.
+    if (process.connected) process.disconnect();
+  }
+}
+
+/** What an operator has to mend: the others come and go as they like. */
+function remarkRefusal(fact: OverlayFact): void {
+  if (fact.kind !== "connection-refused" || fact.by !== "them") return;
+  remark(`refused by ${fact.remote}: ${fact.code}: ${fact.message}`);
+}

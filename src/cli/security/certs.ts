@@ -1,0 +1,177 @@
+/**
+ * `gramme certs`: certificates for the nodes and clients of one cluster, by an authority of its
+ * own. Its orders: init, node, client, show.
+ */
+import { X509Certificate } from "node:crypto";
+import { readFileSync } from "node:fs";
+import { isIP } from "node:net";
+import { InvalidArgumentError, Option, type Command } from "commander";
+import { checkNodeId } from "../../core/model/ring/node-id.ts";
+import { CLUSTER_ID_DEFAULT } from "../../server/config/cluster-settings.ts";
+import {
+  CertificateStoreError,
+  createAuthority,
+  createCertificate,
+  type StoredPair,
+  type Wish,
+} from "../../net/tls/certificate-store.ts";
+import { namesOf } from "../../net/tls/holder.ts";
+import { CommandError, EXIT } from "../shared/exit-codes.ts";
+import { capitalised, examples, integerIn } from "../shared/flags.ts";
+import { print, printJson, remark } from "../shared/output.ts";
+
+interface IssueFlags {
+  readonly days: number;
+  readonly replace?: true;
+}
+
+const AUTHORITY_DAYS = 3_650;
+const CERTIFICATE_DAYS = 365;
+const DAYS_MAX = 36_500;
+const DAY_MS = 24 * 60 * 60 * 1_000;
+const HOSTS_DEFAULT = ["localhost", "127.0.0.1"];
+const HOST = /^(?:\*\.)?[A-Za-z0-9_](?:[A-Za-z0-9._-]{0,251}[A-Za-z0-9_])?$/;
+
+const MORE_HELP = `
+A node is believed to be who its certificate says, wherever it is met; docs/security.md says what
+that protects. To renew a certificate, make it again with --replace: nodes use it without a restart.
+
+Exit codes: 0 done, 2 wrong usage, or a file is there already, 5 a file cannot be read or written.`;
+
+export function describeCerts(command: Command): void {
+  describeInit(command.command("init").description("An authority, which signs all others."));
+  describeNode(command.command("node").description("A certificate for one node."));
+  describeClient(command.command("client").description("A certificate for a client."));
+  describeShow(command.command("show").description("Whom a certificate is for, and until when."));
+  command.addHelpText("after", MORE_HELP);
+  examples(command, [
+    ["gramme certs init certs", ""],
+    ["gramme certs node certs --id n0 --host db0,10.0.0.5", "certs/node-n0.crt and its key"],
+    ["gramme certs client certs --name app", "certs/client-app.crt and its key"],
+    ["gramme certs show certs/node-n0.crt", ""],
+  ]);
+}
+
+function describeInit(command: Command): void {
+  daysFlag(command, AUTHORITY_DAYS)
+    .argument("<dir>", "where to")
+    .addOption(
+      new Option("--cluster <name>", "whose nodes it signs for")
+        .env("GRAMME_CLUSTER")
+        .default(CLUSTER_ID_DEFAULT)
+        .argParser(name),
+    );
+  command.action((dir: string, { cluster, days }: { cluster: string; days: number }) => {
+    const pair = orCommandError(() => createAuthority(dir, cluster, days));
+    tell(`the authority of cluster ${cluster}`, pair);
+    remark(`whoever has ${pair.key} can pass for any node: keep it away from all of them`);
+  });
+}
+
+function describeNode(command: Command): void {
+  issueFlags(command)
+    .addOption(new Option("--id <name>", "the node's id").makeOptionMandatory().argParser(name))
+    .addOption(
+      new Option("--host <name,...>", "names and IP addresses, for browsers and Redis clients")
+        .default(HOSTS_DEFAULT)
+        .argParser(hosts),
+    );
+  command.action((dir: string, flags: IssueFlags & { id: string; host: readonly string[] }) => {
+    issue(dir, flags, { role: "node", name: flags.id, hosts: flags.host });
+  });
+}
+
+function describeClient(command: Command): void {
+  issueFlags(command).addOption(
+    new Option("--name <name>", "what it goes by").makeOptionMandatory().argParser(name),
+  );
+  command.action((dir: string, flags: IssueFlags & { name: string }) => {
+    issue(dir, flags, { role: "client", name: flags.name, hosts: [] });
+  });
+}
+
+function describeShow(command: Command): void {
+  command.argument("<file>", "a certificate").option("--json", "print one JSON document");
+  command.action((file: string, { json }: { json?: true }) => {
+    const certificate = orCommandError(() => new X509Certificate(readFileSync(file)));
+    const { subject, issuer, validFrom, validTo, ca: isAuthority } = certificate;
+    const until = new Date(validTo);
+    const names = namesOf(certificate);
+    if (json) {
+      const from = new Date(validFrom).toISOString();
+      const [of, by] = [oneLine(subject), oneLine(issuer)];
+      return printJson({ subject: of, names, issuer: by, isAuthority, from, until });
+    }
+    print(`${isAuthority ? "an authority" : "a certificate"} for ${oneLine(subject)}`);
+    for (const each of names) print(`  ${each}`);
+    print(`signed by ${oneLine(issuer)}`);
+    print(validity(until));
+  });
+}
+
+function issue(
+  dir: string,
+  { days, replace }: IssueFlags,
+  whom: Pick<Wish, "role" | "name" | "hosts">,
+): void {
+  const wish = { ...whom, days, isReplaced: replace === true };
+  tell(
+    `${whom.role} ${whom.name}`,
+    orCommandError(() => createCertificate(dir, wish)),
+  );
+}
+
+function tell(whom: string, { cert, key, until }: StoredPair): void {
+  print(`${cert} and ${key}: ${whom}, ${validity(until)}`);
+}
+
+function validity(until: Date): string {
+  const leftMs = until.getTime() - Date.now();
+  const day = until.toISOString().slice(0, 10);
+  if (leftMs <= 0) return `expired on ${day}`;
+  return `valid until ${day}, ${Math.round(leftMs / DAY_MS)} days from now`;
+}
+
+function issueFlags(command: Command): Command {
+  return daysFlag(command, CERTIFICATE_DAYS)
+    .argument("<dir>", "where the authority is")
+    .option("--replace", "renew: write over the one that is there");
+}
+
+function daysFlag(command: Command, usual: number): Command {
+  return command.addOption(
+    new Option("--days <count>", "until it expires")
+      .default(usual)
+      .argParser(integerIn(1, DAYS_MAX)),
+  );
+}
+
+function name(text: string): string {
+  const problem = checkNodeId(text);
+  if (problem === undefined) return text;
+  throw new InvalidArgumentError(`${capitalised(problem)}.`);
+}
+
+function hosts(text: string): readonly string[] {
+  return text.split(",").map((part) => {
+    const host = part.trim();
+    if (isIP(host) > 0 || HOST.test(host)) return host;
+    throw new InvalidArgumentError(`Write names or IP addresses, got ${JSON.stringify(host)}.`);
+  });
+}
+
+function oneLine(names: string): string {
+  return names.split("\n").join(", ");
+}
+
+function orCommandError<T>(run: () => T): T {
+  try {
+    return run();
+  } catch (error) {
+    const { message } = error as Error;
+    if (error instanceof CertificateStoreError) {
+      throw new CommandError(EXIT.usage, message);
+    }
+    throw new CommandError(EXIT.storage, message);
+  }
+}

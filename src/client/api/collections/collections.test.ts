@@ -1,0 +1,106 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
+import { EMPTY_BYTES } from "../../../core/base/bytes.ts";
+import { entryOf } from "../../../core/model/causality/context.ts";
+import { lifePayload } from "../../../core/model/causality/life.ts";
+import { encodeRecord } from "../../../core/model/causality/record-codec.ts";
+import { LIFE, Record, REGISTER } from "../../../core/model/causality/record.ts";
+import { decodeChange } from "../../../core/model/crdt/change.ts";
+import type { Stored } from "../../../core/protocol/outcomes.ts";
+import { open } from "../../../open.ts";
+import { GrammeError } from "../../request/gramme-error.ts";
+import { ScriptedDoor, STORED } from "../../request/scripted-door.test.ts";
+import { Store } from "../store.ts";
+
+test("counter: all that is added is there, and a plain get shows it", async () => {
+  await using db = await open({ memory: true });
+  const visits = db.counter("visits");
+  assert.equal(await visits.value(), 0);
+  const answers = await Promise.all(Array.from({ length: 50 }, () => visits.add()));
+  assert.equal(new Set(answers).size, 50, "each has a number of its own");
+  assert.equal(await visits.add(-0.5), 49.5);
+  assert.equal(await db.get("visits"), 49.5);
+  await db.put("visits", 7);
+  assert.equal(await visits.add(3), 10);
+  await visits.reset();
+  assert.equal(await visits.value(), 0);
+  assert.equal(await db.get("visits"), undefined);
+});
+
+test("set, map, sorted set: parts come and go without the others", async () => {
+  await using db = await open({ memory: true });
+  const online = db.set("online");
+  assert.equal(await online.add(["ada", "grace", "ada"]), 2);
+  assert.equal(await online.add("ada"), 0);
+  assert.equal(await online.delete(["grace", "nobody"]), 1);
+  assert.deepEqual(await online.members(), new Set(["ada"]));
+  assert.equal(await online.has("grace"), false);
+
+  const user = db.map("user");
+  await Promise.all([
+    user.set("name", { first: "Zoë" }),
+    user.set("", "no name"),
+    user.add("n", 2),
+  ]);
+  assert.deepEqual(await user.get("name"), { first: "Zoë" });
+  assert.equal(await user.add("n", 3), 5);
+  assert.equal(await user.delete(""), true);
+  await user.set("half \ud800", 1);
+  assert.equal(await user.get("half \ud800"), 1, "as it can be written");
+  assert.equal(await user.delete("half \ud800"), true);
+  assert.deepEqual(Object.fromEntries(await user.entries()), { name: { first: "Zoë" }, n: 5 });
+
+  const points = db.sortedSet("points");
+  await points.set("b", 2);
+  await points.set("a", 2);
+  assert.equal(await points.add("c", 1.5), 1.5);
+  assert.deepEqual(await points.entries({ reverse: true, limit: 2 }), [
+    ["b", 2],
+    ["a", 2],
+  ]);
+  assert.equal(await points.score("nobody"), undefined);
+});
+
+test("collections: how long something lives is for the nodes to say, whatever the clock here", async () => {
+  const actor = { high: 1, low: 1, epoch: 1 };
+  const value = { ...actor, n: 1, kind: REGISTER, path: "ma", payload: new Uint8Array(8) };
+  const life = { ...actor, n: 2, kind: LIFE, path: "!", payload: lifePayload(1) };
+  const parts = encodeRecord(new Record([entryOf(actor, 2)], [value, life]));
+  const receipt = { ...(STORED as Stored).receipt };
+  const door = new ScriptedDoor(() => ({ kind: "shown", parts, context: EMPTY_BYTES, receipt }));
+  const set = new Store({ door, rows: door, status: async () => [] }).set("k");
+  assert.deepEqual(await set.members(), new Set(["a"]));
+  await set.expire(1_000);
+  const { steps } = decodeChange(door.requests[1]!.value)!;
+  assert.deepEqual(steps, [{ kind: "last", ms: 1_000 }]);
+});
+
+test("collections: a value that is put beside what expires, does not", async () => {
+  await using db = await open({ memory: true });
+  const siblings = db.bucket("siblings", undefined, { mode: "siblings" });
+  await siblings.counter("k").add();
+  await siblings.counter("k").expire(50);
+  await siblings.put("k", 7);
+  await sleep(60);
+  assert.notEqual(await siblings.get("k"), undefined);
+});
+
+test("collections: a key holds one thing, and what it holds may expire", async () => {
+  await using db = await open({ memory: true });
+  await db.set("k").add("x");
+  const isWrong = (error: unknown): boolean => GrammeError.is(error, "WRONG_TYPE");
+  await assert.rejects(db.map("k").set("f", 1), isWrong);
+  await assert.rejects(db.counter("k").value(), isWrong);
+  await db.set("k").expire(20);
+  while ((await db.set("k").members()).size > 0) await sleep(5);
+  await db.map("k").set("f", 1);
+  await db.delete("k");
+  assert.equal(await db.map("k").get("f"), undefined);
+  await db.set("k").add("x");
+  await db.set("k").expire(1);
+  while (await db.set("k").has("x")) await sleep(1);
+  assert.equal(await db.delete("k"), false, "what is over was not there");
+  const cas = db.bucket("registers", undefined, { mode: "cas" });
+  await assert.rejects(cas.counter("k").add(), (error) => GrammeError.is(error, "INVALID_REQUEST"));
+});

@@ -1,0 +1,53 @@
+/**
+ * A set of texts. Who adds a member while another one removes it has added it.
+ *
+ *     await db.set("online").add("ada", "grace");        2
+ *     await db.set("online").has("ada");                 true
+ */
+import { EMPTY_BYTES } from "../../../core/base/bytes.ts";
+import type { ChangeOptions, GetOptions } from "../../request/call-options.ts";
+import type { Parts } from "./parts.ts";
+
+export class MemberSet {
+  readonly #parts: Parts;
+
+  constructor(parts: Parts) {
+    this.#parts = parts;
+  }
+
+  /** Answers how many of them were new. */
+  async add(members: string | readonly string[], options?: ChangeOptions): Promise<number> {
+    const names = listed(members);
+    const steps = names.map((name) => {
+      const path = this.#parts.path(name);
+      return { kind: "put", path, value: EMPTY_BYTES, when: "always" } as const;
+    });
+    const before = await this.#parts.change(steps, options);
+    return names.length - before.size;
+  }
+
+  /** Answers how many of them were there. */
+  async delete(members: string | readonly string[], options?: ChangeOptions): Promise<number> {
+    const steps = listed(members).map((name) => {
+      return { kind: "remove", path: this.#parts.path(name) } as const;
+    });
+    return (await this.#parts.change(steps, options)).size;
+  }
+
+  async has(member: string, options?: GetOptions): Promise<boolean> {
+    return (await this.#parts.look(options, [member])).size > 0;
+  }
+
+  async members(options?: GetOptions): Promise<Set<string>> {
+    return new Set((await this.#parts.look(options)).keys());
+  }
+
+  expire(ttlMs?: number, options?: ChangeOptions): Promise<void> {
+    return this.#parts.expire(ttlMs, options);
+  }
+}
+
+/** Each once. */
+function listed(members: string | readonly string[]): readonly string[] {
+  return typeof members === "string" ? [members] : [...new Set(members)];
+}

@@ -1,0 +1,93 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { Key } from "../../core/model/ring/key.ts";
+import { KeyPages } from "./key-pages.ts";
+import { HASH_END, hashOf, KeyUnion } from "./key-union.ts";
+import { OWNERS, ToldRows } from "./told-rows.test.ts";
+
+function rowsWith(count: number, bucket = "b"): { readonly rows: ToldRows; readonly keys: Key[] } {
+  const rows = new ToldRows();
+  const keys = Array.from({ length: count }, (_, index) => `${bucket}/key ${index}` as Key);
+  for (const key of keys) rows.put(key, OWNERS);
+  return { rows, keys };
+}
+
+test("key pages: each key is told once, whoever is asked for the next page", async () => {
+  const { rows, keys } = rowsWith(100);
+  rows.put("other/key" as Key, OWNERS);
+  for (const isOneDoor of [true, false]) {
+    const one = new KeyPages(rows);
+    const told: Key[] = [];
+    let cursor = 0;
+    do {
+      const page = await (isOneDoor ? one : new KeyPages(rows)).page({
+        bucket: "b",
+        cursor,
+        count: 7,
+      });
+      assert.ok(page.keys.length <= 7);
+      told.push(...page.keys);
+      cursor = page.next;
+      assert.ok(Number.isSafeInteger(cursor));
+    } while (cursor !== 0);
+    assert.deepEqual(told.toSorted(), keys.toSorted());
+  }
+});
+
+test("key pages: what was read beyond a page is not read again", async () => {
+  const { rows } = rowsWith(100);
+  const pages = new KeyPages(rows);
+  const { next } = await pages.page({ bucket: "b", cursor: 0, count: 1 });
+  const before = rows.asked.length;
+  await pages.page({ bucket: "b", cursor: next, count: 1 });
+  assert.equal(rows.asked.length, before);
+  // It is given once: whoever comes again is told anew.
+  await pages.page({ bucket: "b", cursor: next, count: 1 });
+  assert.ok(rows.asked.length > before);
+});
+
+test("key pages: a prefix leaves the others where they are", async () => {
+  const { rows, keys } = rowsWith(40);
+  const page = await new KeyPages(rows).page({
+    bucket: "b",
+    prefix: "key 1",
+    cursor: 0,
+    count: 99,
+  });
+  assert.equal(page.next, 0);
+  const wanted = keys.filter((key) => key.startsWith("b/key 1"));
+  assert.deepEqual(page.keys.toSorted(), wanted.toSorted());
+});
+
+test("key pages: keys are counted", async () => {
+  const { rows } = rowsWith(50);
+  const pages = new KeyPages(rows);
+  assert.deepEqual(await pages.count({ bucket: "b" }), { count: 50, isExact: true });
+  assert.deepEqual(await pages.count({ bucket: "none" }), { count: 0, isExact: true });
+  const isHome = ([first]: readonly string[]): boolean => first === OWNERS[0];
+  assert.deepEqual(await pages.count({ bucket: "b", isHome }), { count: 50, isExact: true });
+  assert.equal(
+    (await pages.count({ bucket: "b", isHome: ([first]) => first === OWNERS[1] })).count,
+    0,
+  );
+});
+
+test("key union: where there are too many, the first of them are kept, and the others named", () => {
+  const { keys } = rowsWith(500);
+  const found: Key[] = [];
+  let from = 0;
+  for (let rounds = 1; from < HASH_END; rounds++) {
+    assert.ok(rounds < 50, "it never ends");
+    const union = new KeyUnion(from, 40);
+    for (const key of keys) union.add({ records: [], damaged: [key] });
+    const present = union.present();
+    assert.ok(present.length <= 41);
+    for (const { key, hash } of present) {
+      assert.equal(hash, hashOf(key));
+      assert.ok(hash >= from && hash < union.until);
+      found.push(key);
+    }
+    from = union.until;
+  }
+  assert.deepEqual(found.toSorted(), keys.toSorted());
+});

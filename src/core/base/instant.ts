@@ -1,0 +1,4 @@
+/** Moved declarations. */
+
+/** Monotonic milliseconds. Where zero lies is the host's business. */
+export type Instant = number;

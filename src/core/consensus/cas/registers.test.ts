@@ -1,0 +1,77 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { DeadlineWheel } from "../../base/deadlines.ts";
+import { Random } from "../../base/random.ts";
+import { balancedPlacement } from "../../model/ring/balanced-placement.ts";
+import type { Key } from "../../model/ring/key.ts";
+import { Layout } from "../../model/ring/layout.ts";
+import { nodeId } from "../../model/ring/node-id.ts";
+import { planLayout } from "../../model/ring/placement.ts";
+import type { Effects } from "../../protocol/effects.ts";
+import { DAMAGED, type Engine } from "../../storage/engine.ts";
+import { MemoryEngine } from "../../storage/memory-engine.ts";
+import { DEFAULT_FORGETTING_CONFIG } from "./forgetting-config.ts";
+import type { CasTalk } from "./messages.ts";
+import { Registers } from "./registers.ts";
+
+const SELF = nodeId("a");
+const KEY = "locks/door" as Key;
+
+function started(
+  rows: Pick<Engine, "get" | "scan"> = new MemoryEngine({ completed() {}, failed() {} }),
+): {
+  readonly registers: Registers;
+  readonly deadlines: DeadlineWheel;
+  readonly away: Set<string>;
+} {
+  const layout = planLayout(balancedPlacement, {
+    epoch: 1,
+    clusterId: "test",
+    replicas: 3,
+    partitionCount: 16,
+    nodes: ["a", "b", "c"].map((id) => ({ id: nodeId(id), address: "", weight: 1, zone: "" })),
+  });
+  assert.ok(layout instanceof Layout);
+  const deadlines = new DeadlineWheel();
+  const away = new Set<string>();
+  const effects: Effects<CasTalk> = { send() {}, persist() {}, reply() {}, contact() {}, note() {} };
+  const registers = new Registers({
+    id: SELF,
+    actor: { high: 1, low: 1 },
+    rows,
+    effects,
+    deadlines,
+    random: new Random("registers"),
+    layout: () => layout,
+    isUp: (peer) => !away.has(peer),
+    layouts: { onPeer: () => {}, onRowRefused: () => {}, fence: (now, done) => done(now) },
+    requests: () => ({ isAskedOf: () => true, onWanted: () => {} }),
+    forgetting: DEFAULT_FORGETTING_CONFIG,
+    load: () => ({ mayCompare: () => true, onCompared: () => {} }),
+  });
+  return { registers, deadlines, away };
+}
+
+test("registers: a disk that has lost some rows says of no key that it holds a value", () => {
+  const { registers } = started({
+    get: () => DAMAGED,
+    scan: () => ({ entries: [], next: undefined }),
+  });
+  assert.equal(registers.hasValue(0, KEY), false);
+});
+
+test("registers: however many wait for a key, all of them end when its owners are lost", () => {
+  const { registers, deadlines, away } = started();
+  let ended = 0;
+  const done = (): void => void ended++;
+  for (let i = 0; i < 4_096; i++) {
+    registers.ask(0, { partition: 0, key: KEY, deadlineAt: 1_000, operation: undefined, done });
+  }
+  assert.equal(ended, 0);
+  for (const peer of ["b", "c"]) {
+    away.add(peer);
+    registers.onPeerLost(1, nodeId(peer));
+  }
+  deadlines.advance(500);
+  assert.equal(ended, 4_096);
+});

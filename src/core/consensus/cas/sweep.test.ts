@@ -1,0 +1,64 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { NO_BALLOT } from "../../protocol/ballot.ts";
+import type { CasMessage, RegistersAsk } from "./messages.ts";
+import { DeadlineWheel } from "../../base/deadlines.ts";
+import { balancedPlacement } from "../../model/ring/balanced-placement.ts";
+import type { Key } from "../../model/ring/key.ts";
+import { Layout } from "../../model/ring/layout.ts";
+import { nodeId } from "../../model/ring/node-id.ts";
+import { planLayout } from "../../model/ring/placement.ts";
+import { Sweep } from "./sweep.ts";
+
+const OWNER = nodeId("b");
+
+test("sweep: partitions that have to wait let the others pass", () => {
+  const layout = planLayout(balancedPlacement, {
+    epoch: 1,
+    clusterId: "test",
+    replicas: 1,
+    partitionCount: 64,
+    nodes: [{ id: OWNER, address: "", weight: 1, zone: "" }],
+  });
+  assert.ok(layout instanceof Layout);
+  const deadlines = new DeadlineWheel();
+  const asked: RegistersAsk[] = [];
+  let id = 0;
+  const sweep = new Sweep({
+    deadlines,
+    layout: () => layout,
+    isUp: () => true,
+    send: (_to, message: CasMessage) => void asked.push(message as RegistersAsk),
+    nextId: () => ++id,
+  });
+  const visited = new Set<Key>();
+  const finished: number[] = [];
+  for (let partition = 0; partition < 64; partition++) {
+    sweep.begin(0, {
+      partition,
+      owners: [OWNER],
+      isEnough: (told) => told.get(OWNER)?.isWhole === true,
+      visit: (now, key, done) => {
+        visited.add(key);
+        done(now, true);
+      },
+      finish: () => finished.push(partition) > 0,
+    });
+  }
+  for (let now = 0; now < 10_000; now += 50) {
+    deadlines.advance(now);
+    for (const ask of asked.splice(0)) {
+      const keys = [`locks/${ask.partition}.${ask.page}` as Key];
+      const { id: question, page, partition } = ask;
+      // Of the first half the owner has lost what it knew.
+      const floor = NO_BALLOT;
+      const told = { id: question, page, isLast: page === 2, isUsed: true, floor, keys };
+      sweep.onTold(now, OWNER, { kind: "registers-told", ...told, isWhole: partition >= 32 });
+    }
+  }
+  assert.deepEqual(
+    finished.toSorted((left, right) => left - right),
+    Array.from({ length: 32 }, (_, index) => index + 32),
+  );
+  assert.equal(visited.size, 3 * 32);
+});

@@ -1,0 +1,87 @@
+/**
+ * One operation on a register of this node: in its key's queue, then a proposal, until its end.
+ *
+ * It knows who said yes last, for whoever wants to know what stands behind the answer.
+ */
+import { Deadline, type Timed } from "../../base/deadlines.ts";
+import type { Instant } from "../../base/instant.ts";
+import type { Key } from "../../model/ring/key.ts";
+import type { NodeId } from "../../model/ring/node-id.ts";
+import { type Ballot, isAbove, isSameBallot, NO_BALLOT } from "../../protocol/ballot.ts";
+import { decodeEnvelope, type Envelope } from "../paxos/envelope.ts";
+import type { RegisterAnswer, RegisterQuestion } from "../paxos/messages.ts";
+import type { ChangeOperation, RegisterOutcome } from "../paxos/operation.ts";
+import type { Proposal } from "../paxos/proposal.ts";
+
+/** What an operation on a register came to, and what stands behind it. */
+export interface RegisterReport {
+  readonly outcome: RegisterOutcome;
+  /**
+   * Counter of the ballot that brought the value: what is made in view of it has no lower one. Of
+   * this operation, when it was done.
+   */
+  readonly counter: number;
+  /** Who said yes in the last round. */
+  readonly voters: readonly NodeId[];
+}
+
+export interface RegisterTask {
+  readonly partition: number;
+  readonly key: Key;
+  readonly deadlineAt: Instant;
+  /** Nothing for a read. */
+  readonly operation: ChangeOperation | undefined;
+  readonly done: (now: Instant, report: RegisterReport) => void;
+}
+
+export class Task implements Timed {
+  readonly id: number;
+  readonly asked: RegisterTask;
+  readonly deadline: Deadline = new Deadline(this);
+  proposal: Proposal | undefined = undefined;
+  readonly #onDue: (now: Instant, task: Task) => void;
+  #ballot: Ballot = NO_BALLOT;
+  /** Under which the envelope was accepted, by somebody at least. */
+  #accepted: Ballot = NO_BALLOT;
+  #envelope: Uint8Array | undefined = undefined;
+  #voters: NodeId[] = [];
+
+  constructor(id: number, asked: RegisterTask, onDue: (now: Instant, task: Task) => void) {
+    this.id = id;
+    this.asked = asked;
+    this.#onDue = onDue;
+  }
+
+  onDeadline(now: Instant): void {
+    this.#onDue(now, this);
+  }
+
+  note(from: NodeId, answer: RegisterAnswer): void {
+    if (answer.kind === "vote-refused") return;
+    const { ballot } = answer;
+    if (answer.kind === "promised" && isAbove(answer.accepted, this.#accepted)) {
+      this.#accepted = answer.accepted;
+      this.#envelope = answer.value.slice();
+    }
+    if (!isSameBallot(ballot, this.#ballot)) this.#voters = [];
+    this.#ballot = ballot;
+    if (!this.#voters.includes(from)) this.#voters.push(from);
+  }
+
+  noteSent(question: RegisterQuestion): void {
+    if (question.kind !== "accept") return;
+    this.#accepted = question.ballot;
+    this.#envelope = question.value;
+  }
+
+  finish(now: Instant, outcome: RegisterOutcome): void {
+    const envelope = this.#envelope === undefined ? undefined : decodeEnvelope(this.#envelope);
+    const counter = envelope === undefined ? 0 : this.#counterIn(envelope);
+    this.asked.done(now, { outcome, counter, voters: this.#voters });
+  }
+
+  #counterIn({ operations, forgotten }: Envelope): number {
+    const own = operations.find(({ id }) => id === this.asked.operation?.id);
+    return (own ?? operations[0])?.counter ?? forgotten;
+  }
+}

@@ -1,0 +1,135 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { Ballot } from "../../protocol/ballot.ts";
+import { COUNTER_MAX, NO_BALLOT } from "../../protocol/ballot.ts";
+import { EMPTY_BYTES } from "../../base/bytes.ts";
+import { Random } from "../../base/random.ts";
+import type { Envelope } from "./envelope.ts";
+import { changedBy, decodeEnvelope, doneIn, encodeEnvelope, isTombstone } from "./envelope.ts";
+import { REMEMBERED_MAX } from "./envelope.ts";
+import type { Vote } from "./vote.ts";
+import { decodeFloor, decodeVote, encodeFloor, encodeVote } from "./vote.ts";
+
+const INPUTS = Number(process.env["GRAMME_FUZZ"] ?? 200_000);
+const MARGIN = 16;
+
+const ballot = (counter: number): Ballot => ({ counter, proposer: 77 });
+const operations = Array.from({ length: REMEMBERED_MAX }, (_, at) => ({
+  id: Number.MAX_SAFE_INTEGER - at,
+  counter: COUNTER_MAX - at,
+}));
+
+const envelopes: readonly Envelope[] = [
+  { value: undefined, operations: [], forgotten: 0 },
+  { value: EMPTY_BYTES, operations: [], forgotten: 300 },
+  { value: Uint8Array.of(1, 2, 3), operations: [{ id: 1, counter: 9 }], forgotten: 8 },
+  { value: undefined, operations: [{ id: 2, counter: 9, isIdle: true }], forgotten: 8 },
+  { value: undefined, operations, forgotten: COUNTER_MAX },
+];
+const tombstone = encodeEnvelope(envelopes[0]!);
+const votes: readonly Vote[] = [
+  { promise: ballot(1), accepted: NO_BALLOT, value: EMPTY_BYTES },
+  { promise: ballot(5), accepted: ballot(5), value: tombstone },
+  { promise: ballot(300), accepted: ballot(5), value: encodeEnvelope(envelopes[2]!) },
+];
+
+test("envelope: each comes back, and no part of one does but as another", () => {
+  for (const envelope of envelopes) {
+    const bytes = encodeEnvelope(envelope);
+    assert.deepEqual(decodeEnvelope(bytes), envelope);
+    assert.equal(isTombstone(bytes), envelope.value === undefined);
+    for (let end = 0; end < bytes.length; end++) {
+      const part = decodeEnvelope(bytes.subarray(0, end));
+      if (part !== undefined) assert.deepEqual(encodeEnvelope(part), bytes.slice(0, end));
+    }
+  }
+});
+
+test("envelope: the last eight operations are remembered, and when the ninth was", () => {
+  let envelope: Envelope = { value: undefined, operations: [], forgotten: 3 };
+  for (let at = 1; at <= 20; at++) {
+    envelope = changedBy(envelope, { id: at, counter: 10 * at }, Uint8Array.of(at));
+    const first = Math.max(1, at - REMEMBERED_MAX + 1);
+    for (let id = 1; id <= 21; id++) {
+      assert.equal(doneIn(envelope, id) !== undefined, id >= first && id <= at);
+    }
+    assert.equal(envelope.forgotten, first === 1 ? 3 : 10 * (first - 1));
+    assert.deepEqual(envelope.value, Uint8Array.of(at));
+  }
+});
+
+test("vote: each comes back, and no part of one does but as another", () => {
+  for (const vote of votes) {
+    const bytes = encodeVote(vote);
+    assert.deepEqual(decodeVote(bytes), vote);
+    for (let end = 0; end < bytes.length; end++) {
+      const part = decodeVote(bytes.subarray(0, end));
+      if (part !== undefined) assert.deepEqual(encodeVote(part), bytes.slice(0, end));
+    }
+  }
+  // Twenty bytes around the envelope, as long as counters are small.
+  assert.equal(encodeVote(votes[1]!).length, 19 + tombstone.length);
+});
+
+test("vote: what no acceptor holds is malformed", () => {
+  const wrong: readonly Vote[] = [
+    { promise: ballot(4), accepted: ballot(5), value: tombstone },
+    { promise: ballot(5), accepted: ballot(5), value: EMPTY_BYTES },
+    { promise: ballot(5), accepted: NO_BALLOT, value: tombstone },
+    { promise: ballot(COUNTER_MAX + 1), accepted: NO_BALLOT, value: EMPTY_BYTES },
+  ];
+  for (const vote of wrong) assert.equal(decodeVote(encodeVote(vote)), undefined);
+  assert.equal(decodeVote(encodeVote(votes[0]!).with(0, 2)), undefined);
+});
+
+test("floor: each comes back", () => {
+  for (const floor of [NO_BALLOT, ballot(1), ballot(COUNTER_MAX)]) {
+    assert.deepEqual(decodeFloor(encodeFloor(floor)), floor);
+    assert.equal(decodeFloor(Uint8Array.of(...encodeFloor(floor), 0)), undefined);
+  }
+});
+
+/** Decodes, and encodes again what that gave. */
+const CODECS: Readonly<Record<string, (bytes: Uint8Array) => Uint8Array | undefined>> = {
+  envelope: (bytes) => {
+    const envelope = decodeEnvelope(bytes);
+    return envelope === undefined ? undefined : encodeEnvelope(envelope);
+  },
+  vote: (bytes) => {
+    const vote = decodeVote(bytes);
+    return vote === undefined ? undefined : encodeVote(vote);
+  },
+  floor: (bytes) => {
+    const floor = decodeFloor(bytes);
+    return floor === undefined ? undefined : encodeFloor(floor);
+  },
+};
+const ORIGINALS: Readonly<Record<string, readonly Uint8Array[]>> = {
+  envelope: envelopes.map(encodeEnvelope),
+  vote: votes.map(encodeVote),
+  floor: [encodeFloor(NO_BALLOT), encodeFloor(ballot(300))],
+};
+
+for (const [name, again] of Object.entries(CODECS)) {
+  test(`${name}: nothing throws, and what is accepted has one form`, () => {
+    const random = new Random(`register ${name}`);
+    let accepted = 0;
+    for (let input = 0; input < INPUTS; input++) {
+      const original = random.pick(ORIGINALS[name]!);
+      const bytes = new Uint8Array(original.length + MARGIN);
+      bytes.set(original);
+      let end = original.length;
+      for (let count = random.between(1, 4); count > 0; count--) {
+        const at = random.integer(original.length);
+        if (random.integer(4) === 0) end = random.integer(original.length + 8);
+        else if (random.integer(2) === 0) bytes[at] = random.integer(256);
+        else bytes[at]! ^= 1 << random.integer(8);
+      }
+      const form = again(bytes.subarray(0, end));
+      if (form === undefined) continue;
+      accepted++;
+      assert.deepEqual(form, bytes.slice(0, end));
+    }
+    assert.ok(accepted > INPUTS / 100, `${accepted} accepted`);
+  });
+}

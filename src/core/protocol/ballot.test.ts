@@ -1,0 +1,39 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { Ballot } from "./ballot.ts";
+import { COUNTER_MAX, higherBallot, isAbove, isSameBallot, NO_BALLOT } from "./ballot.ts";
+import { PROPOSERS, readBallot, writeBallot } from "./ballot.ts";
+import { ByteReader, ByteWriter } from "../base/bytes.ts";
+
+const ascending: readonly Ballot[] = [
+  NO_BALLOT,
+  { counter: 1, proposer: 0 },
+  { counter: 1, proposer: PROPOSERS - 1 },
+  { counter: 2, proposer: 7 },
+  { counter: COUNTER_MAX, proposer: 0 },
+];
+
+test("ballots: a total order, the counter first", () => {
+  for (const [place, left] of ascending.entries()) {
+    for (const [other, right] of ascending.entries()) {
+      assert.equal(isAbove(left, right), place > other);
+      assert.equal(isSameBallot(left, right), place === other);
+      assert.equal(higherBallot(left, right), ascending[Math.max(place, other)]);
+    }
+  }
+});
+
+test("ballots: each comes back, and none is one byte", () => {
+  for (const ballot of ascending) {
+    const writer = new ByteWriter();
+    writeBallot(writer, ballot);
+    const bytes = writer.finish();
+    assert.equal(bytes.length === 1, ballot.counter === 0);
+    const reader = new ByteReader(bytes);
+    assert.deepEqual(readBallot(reader), ballot);
+    assert.ok(reader.finished);
+    const part = new ByteReader(bytes, 0, bytes.length - 1);
+    readBallot(part);
+    assert.ok(part.failed);
+  }
+});

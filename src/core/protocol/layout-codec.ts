@@ -1,0 +1,188 @@
+/**
+ * A layout as the body of a `layout-told`.
+ *
+ *     │ epoch │ clusterId │ strategy │ replicas │ partitionCount │ count │ nodes │ owners … │
+ *       varint  name        name       u8         u16              u16             u16 each
+ *
+ *     node      id name · address text · weight varint · zone (a name, or length 0)
+ *
+ * The owner table has no length: it is min(replicas, nodes) indexes for each partition, home first,
+ * and whatever else is left in the frame is malformed. So the table is made only when its bytes are
+ * there. What the fields may say is the business of `layoutFrom`, which believes nothing.
+ *
+ * A layout that has ever changed says more. It has 0x80 added to `replicas`, and this in place of
+ * the owner table:
+ *
+ *     │ width u8 │ owners, `width` each │ ages: varint each │ count u16 │ removed ids │
+ *     │ age of the voters │ sets of them u8 │ count u16 │ ids … │ 0, 1 or 2 │
+ *     and with a 1, the change under way, or with a 2, one that is paused:
+ *     │ strategy │ replicas u8 │ width u8 │ owners │ stages, u8 each │ count u16 │ leaving ids │
+ *     │ count u16 │ coming ids │
+ *
+ * An age is by how many epochs the partition is behind the layout.
+ */
+import type { ByteReader, ByteWriter } from "../base/bytes.ts";
+import type { LayoutChange } from "../model/ring/change.ts";
+import type { Layout, LayoutData, LayoutHead, LayoutNode } from "../model/ring/layout.ts";
+import { LAYOUT_NODES_MAX, layoutFrom } from "../model/ring/layout.ts";
+import type { NodeId } from "../model/ring/node-id.ts";
+import { readName, readNameOrNone, readText, writeText } from "./field-codec.ts";
+
+export const ADDRESS_BYTES_MAX = 255;
+
+const INDEX_BYTES = 2;
+/** Added to `replicas`, which are 16 at most. */
+const EXTENDED = 0x80;
+const SETTLED = 0;
+const CHANGING = 1;
+const PAUSED = 2;
+
+export function writeLayout(writer: ByteWriter, layout: Layout): void {
+  const { nodes } = layout;
+  writer.varint(layout.epoch);
+  writer.binary(layout.clusterId);
+  writer.binary(layout.strategy);
+  const isPlain = hasNeverChanged(layout);
+  writer.u8(isPlain ? layout.replicas : layout.replicas + EXTENDED);
+  writer.u16(layout.partitionCount);
+  writeNodes(writer, nodes);
+  if (isPlain) for (const index of layout.ownerIndexes) writer.u16(index);
+  else writeHistory(writer, layout);
+}
+
+function hasNeverChanged(layout: Layout): boolean {
+  const { epoch, epochs, change, removed } = layout;
+  if (change !== undefined || removed.length > 0 || !layout.hasUsualVoters) return false;
+  return epochs.every((each) => each === epoch);
+}
+
+function writeHistory(writer: ByteWriter, layout: Layout): void {
+  const { epoch, epochs, change, removed, partitionCount } = layout;
+  writeOwners(writer, layout.ownerIndexes, partitionCount);
+  for (const each of epochs) writer.varint(epoch - each);
+  writeIds(writer, removed);
+  writer.varint(epoch - layout.votersSince);
+  writer.u8(layout.voters.length);
+  for (const set of layout.voters) writeIds(writer, set);
+  writer.u8(change === undefined ? SETTLED : change.isPaused ? PAUSED : CHANGING);
+  if (change === undefined) return;
+  writer.binary(change.strategy);
+  writer.u8(change.replicas);
+  writeOwners(writer, change.ownerIndexes, partitionCount);
+  for (const stage of change.stages) writer.u8(stage);
+  writeIds(writer, change.leaving);
+  writeIds(writer, change.coming);
+}
+
+function writeOwners(writer: ByteWriter, ownerIndexes: Uint16Array, partitions: number): void {
+  writer.u8(ownerIndexes.length / partitions);
+  for (const index of ownerIndexes) writer.u16(index);
+}
+
+function writeIds(writer: ByteWriter, ids: readonly NodeId[]): void {
+  writer.u16(ids.length);
+  for (const id of ids) writer.binary(id);
+}
+
+/** Takes the reader to its end. Nothing for malformed bytes. */
+export function readLayout(reader: ByteReader): Layout | undefined {
+  const epoch = reader.varint();
+  const clusterId = readName(reader);
+  const strategy = readName(reader);
+  const told = reader.u8();
+  const isPlain = told < EXTENDED;
+  const replicas = isPlain ? told : told - EXTENDED;
+  const partitionCount = reader.u16();
+  const nodes = readNodes(reader);
+  if (nodes === undefined) return undefined;
+  const width = Math.min(replicas, nodes.length);
+  const history = isPlain
+    ? { ownerIndexes: readTable(reader, partitionCount * width) }
+    : readHistory(reader, epoch, partitionCount);
+  if (history?.ownerIndexes === undefined || !reader.finished) return undefined;
+  const head = { epoch, clusterId, strategy, replicas, partitionCount, nodes };
+  const layout = layoutFrom({ ...head, ...history, ownerIndexes: history.ownerIndexes });
+  if ("problem" in layout) return undefined;
+  // Every layout has one form.
+  return isPlain || !hasNeverChanged(layout) ? layout : undefined;
+}
+
+type History = Omit<LayoutData, keyof LayoutHead>;
+
+function readHistory(reader: ByteReader, epoch: number, partitions: number): History | undefined {
+  const ownerIndexes = readOwners(reader, partitions);
+  // Each takes a byte at least: no table is made for those that are not there.
+  if (ownerIndexes === undefined || reader.remaining < partitions) return undefined;
+  const epochs = new Float64Array(partitions);
+  for (let i = 0; i < partitions; i++) epochs[i] = epoch - reader.varint();
+  const removed = readIds(reader);
+  const votersSince = epoch - reader.varint();
+  const voters: (readonly NodeId[])[] = [];
+  for (let left = reader.u8(); left > 0 && !reader.failed; left--) voters.push(readIds(reader));
+  const state = reader.u8();
+  if (state > PAUSED || reader.failed) return undefined;
+  const settled = { ownerIndexes, epochs, removed, voters, votersSince };
+  if (state === SETTLED) return settled;
+  const change = readChange(reader, partitions, state === PAUSED);
+  return change === undefined ? undefined : { ...settled, change };
+}
+
+function readChange(
+  reader: ByteReader,
+  partitions: number,
+  isPaused: boolean,
+): LayoutChange | undefined {
+  const strategy = readName(reader);
+  const replicas = reader.u8();
+  const ownerIndexes = readOwners(reader, partitions);
+  if (ownerIndexes === undefined || reader.remaining < partitions) return undefined;
+  const stages = new Uint8Array(partitions);
+  for (let i = 0; i < partitions; i++) stages[i] = reader.u8();
+  const leaving = readIds(reader);
+  const coming = readIds(reader);
+  return { strategy, replicas, ownerIndexes, stages, leaving, coming, isPaused };
+}
+
+function readOwners(reader: ByteReader, partitions: number): Uint16Array | undefined {
+  return readTable(reader, partitions * reader.u8());
+}
+
+function readTable(reader: ByteReader, entries: number): Uint16Array | undefined {
+  if (reader.failed || reader.remaining < entries * INDEX_BYTES) return undefined;
+  const table = new Uint16Array(entries);
+  for (let entry = 0; entry < entries; entry++) table[entry] = reader.u16();
+  return table;
+}
+
+function readIds(reader: ByteReader): readonly NodeId[] {
+  const ids: NodeId[] = [];
+  for (let left = reader.u16(); left > 0 && !reader.failed; left--) {
+    ids.push(readName(reader) as NodeId);
+  }
+  return ids;
+}
+
+export function writeNodes(writer: ByteWriter, nodes: readonly LayoutNode[]): void {
+  writer.u16(nodes.length);
+  for (const node of nodes) {
+    writer.binary(node.id);
+    writeText(writer, node.address, ADDRESS_BYTES_MAX);
+    writer.varint(node.weight);
+    writer.binary(node.zone);
+  }
+}
+
+export function readNodes(reader: ByteReader): readonly LayoutNode[] | undefined {
+  const count = reader.u16();
+  if (count > LAYOUT_NODES_MAX) return undefined;
+  const nodes: LayoutNode[] = [];
+  for (let i = 0; i < count; i++) {
+    const id = readName(reader) as NodeId;
+    const address = readText(reader, ADDRESS_BYTES_MAX);
+    const weight = reader.varint();
+    const zone = readNameOrNone(reader);
+    if (reader.failed) return undefined;
+    nodes.push({ id, address, weight, zone });
+  }
+  return nodes;
+}

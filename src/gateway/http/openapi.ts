@@ -1,0 +1,100 @@
+/** The route table as an OpenAPI 3.1 document. */
+import { VERSION } from "../../server/version.ts";
+import { JSON_TYPE } from "./answer.ts";
+import { STATUS_OF } from "./problem.ts";
+import type { Body, Parameter, Reading, Route } from "./route.ts";
+import type { Schema } from "./schema.ts";
+
+const READINGS: Readonly<Record<Reading, Schema>> = {
+  text: { type: "string" },
+  number: { type: "integer", minimum: 0 },
+  flag: { type: "boolean" },
+  count: {
+    oneOf: [
+      { type: "integer", minimum: 1 },
+      { type: "string", enum: ["one", "quorum", "all"] },
+    ],
+  },
+};
+const PROBLEM: Schema = {
+  type: "object",
+  required: ["code", "message", "hint", "retryable"],
+  properties: {
+    code: { type: "string", enum: Object.keys(STATUS_OF) },
+    message: { type: "string", description: "What happened, for a person" },
+    hint: { type: "string", description: "What to do about it" },
+    retryable: {
+      type: "boolean",
+      description: "Whether the same request may be sent again and means the same then",
+    },
+    needed: { type: "integer", description: "Owners that were needed, or the limit" },
+    got: { type: "integer", description: "Owners that said yes, or what was asked" },
+    retryAfterMs: { type: "integer" },
+    version: { type: "string", description: "Of a conflict: what is there instead" },
+  },
+};
+const FAILED = {
+  description: "What went wrong. With 503 Retry-After says when to ask again",
+  content: {
+    [JSON_TYPE]: {
+      schema: {
+        type: "object",
+        required: ["error"],
+        properties: { error: { $ref: "#/components/schemas/Error" } },
+      },
+    },
+  },
+};
+
+export function openApi(routes: readonly Route[]): object {
+  const paths: Record<string, Record<string, object>> = {};
+  for (const route of routes) {
+    (paths[route.path] ??= {})[route.method.toLowerCase()] = operationOf(route);
+  }
+  return {
+    openapi: "3.1.0",
+    info: {
+      title: "Gramme",
+      version: VERSION,
+      license: { name: "MIT", identifier: "MIT" },
+      description: "One node of a leaderless, replicated key-value store. Any node will do.",
+    },
+    servers: [{ url: "/" }],
+    // A door without tokens asks nobody for one.
+    security: [{}, { token: [] }],
+    paths,
+    components: {
+      schemas: { Error: PROBLEM },
+      responses: { Failed: FAILED },
+      securitySchemes: { token: { type: "http", scheme: "bearer" } },
+    },
+  };
+}
+
+function operationOf(route: Route): object {
+  const { name, meaning, needs, parameters, takes, answers } = route;
+  const responses = Object.entries(answers).map(([status, answer]) => [
+    status,
+    typeof answer === "string" ? { description: answer } : contentOf(answer),
+  ]);
+  return {
+    operationId: name,
+    summary: meaning,
+    ...(needs === "nothing" ? { security: [] } : {}),
+    parameters: parameters.map(parameterOf),
+    ...(takes === undefined ? {} : { requestBody: { required: true, ...contentOf(takes) } }),
+    responses: {
+      ...Object.fromEntries(responses),
+      default: { $ref: "#/components/responses/Failed" },
+    },
+  };
+}
+
+function parameterOf({ name, in: place, reading, meaning, words }: Parameter): object {
+  const schema = { ...READINGS[reading], ...(words === undefined ? {} : { enum: words }) };
+  return { name, in: place, required: place === "path", description: meaning, schema };
+}
+
+function contentOf({ type, meaning, schema = {} }: Body): object {
+  return { description: meaning, content: { [type]: { schema } } };
+}

@@ -1,0 +1,134 @@
+/**
+ * Commands for clients that know slots, at the door that is theirs. They learn which member is the
+ * home of a key, and ask that one: the way that a request would have taken by itself.
+ */
+import { keyIn } from "../../../client/request/user-key.ts";
+import { sha256 } from "../../../core/base/sha256.ts";
+import type { NodeId } from "../../../core/model/ring/node-id.ts";
+import { SLOT_COUNT, slotOf } from "../../../core/model/ring/slot.ts";
+import { formatAddress } from "../../../net/tcp/address.ts";
+import { type Command, NO_KEYS, type Run } from "../session/command.ts";
+import type { Words } from "../resp/command-reader.ts";
+import { bucketOf } from "../session/keyspace.ts";
+import { Refusal } from "../resp/refusal.ts";
+import { OK, type Reply, Report } from "../resp/reply.ts";
+import type { Session } from "../session/session.ts";
+import type { SlotMap, SlotOwner } from "../session/slot-map.ts";
+
+const ID_BYTES = 20;
+const NO_CLUSTER = "ERR This instance has cluster support disabled";
+
+export const CLUSTER_COMMANDS: readonly Command[] = [
+  cluster("slots", 2, "Ranges of slots, each with its owners, home first.", slots),
+  cluster("shards", 2, "The same, as newer clients ask for it.", shards),
+  cluster("nodes", 2, "The members and the slots whose home they are, as text.", nodes),
+  cluster("info", 2, "That all slots are served.", info),
+  cluster("myid", 2, "How this member is called here.", ({ server }) => idOf(server.nodeId)),
+  cluster("keyslot", 3, "The slot of a key.", (_session, words) =>
+    slotOf(keyIn(bucketOf(0), words[2]!)),
+  ),
+  ...["readonly", "readwrite", "asking"].map((name): Command => ({
+    name,
+    arity: 1,
+    flags: ["fast"],
+    keys: NO_KEYS,
+    summary: "Accepted: every member reads and writes every key.",
+    run: () => OK,
+  })),
+];
+
+function cluster(name: string, arity: number, summary: string, run: Run): Command {
+  return {
+    name: `cluster|${name}`,
+    arity,
+    flags: [],
+    keys: NO_KEYS,
+    summary,
+    run: (session, words) => {
+      mapOf(session);
+      return run(session, words);
+    },
+  };
+}
+
+function mapOf({ server }: Session): SlotMap {
+  if (server.slots === undefined) throw new Refusal(NO_CLUSTER);
+  return server.slots;
+}
+
+async function slots(session: Session): Promise<Reply> {
+  const ranges = await mapOf(session).ranges();
+  // Some clients take a member for a replica alone when it is first named as one, and leave it out
+  // of scans and flushes.
+  const unnamedHomes = new Set(ranges.map(({ owners }) => owners[0]!.id));
+  return ranges.map(({ from, to, owners }): Reply => {
+    unnamedHomes.delete(owners[0]!.id);
+    const named = owners.filter(({ id }) => !unnamedHomes.has(id));
+    return [from, to, ...named.map(({ id, host, port }): Reply => [host, port, idOf(id), []])];
+  });
+}
+
+async function shards(session: Session): Promise<Reply> {
+  const ranges = await mapOf(session).ranges();
+  return ranges.map(({ from, to, owners }): Reply => {
+    const members = owners.map((owner, index): Reply => memberOf(owner, index === 0));
+    return new Map<Reply, Reply>([
+      ["slots", [from, to]],
+      ["nodes", members],
+    ]);
+  });
+}
+
+function memberOf({ id, host, port }: SlotOwner, isHome: boolean): Reply {
+  return new Map<Reply, Reply>([
+    ["id", idOf(id)],
+    ["port", port],
+    ["ip", host],
+    ["endpoint", host],
+    ["role", isHome ? "master" : "replica"],
+    ["replication-offset", 0],
+    ["health", "online"],
+  ]);
+}
+
+async function nodes(session: Session): Promise<Reply> {
+  const map = mapOf(session);
+  const ranges = await map.ranges();
+  const lines = (await map.members()).map((member) => {
+    const own = ranges.filter(({ owners }) => owners[0]!.id === member.id);
+    const isSelf = member.id === session.server.nodeId;
+    const flags = isSelf ? "myself,master" : "master";
+    // The second port is that of a bus which there is not.
+    const words = [idOf(member.id), `${formatAddress(member)}@${member.port}`, flags, "-", 0, 0];
+    const served = own.map(({ from, to }) => (from === to ? from : `${from}-${to}`));
+    return [...words, 1, "connected", ...served].join(" ");
+  });
+  return new Report(`${lines.join("\n")}\n`);
+}
+
+async function info(session: Session, _words: Words): Promise<Reply> {
+  const map = mapOf(session);
+  const ranges = await map.ranges();
+  const served = ranges.reduce((sum, { from, to }) => sum + to - from + 1, 0);
+  const members = await map.members();
+  const fields = {
+    cluster_enabled: 1,
+    cluster_state: served === SLOT_COUNT ? "ok" : "fail",
+    cluster_slots_assigned: served,
+    cluster_slots_ok: served,
+    cluster_slots_pfail: 0,
+    cluster_slots_fail: SLOT_COUNT - served,
+    cluster_known_nodes: members.length,
+    cluster_size: new Set(ranges.map(({ owners }) => owners[0]!.id)).size,
+  };
+  return new Report(
+    Object.entries(fields)
+      .map(([name, value]) => `${name}:${value}\r\n`)
+      .join(""),
+  );
+}
+
+/** As long as those clients expect it. */
+function idOf(node: NodeId): string {
+  return Buffer.from(sha256(node).subarray(0, ID_BYTES)).toString("hex");
+}

@@ -1,0 +1,41 @@
+/**
+ * All commands there are, in the groups in which `docs/redis.md` shows them.
+ */
+import type { CommandGroup } from "./command-table.ts";
+import { CLIENT_COMMANDS } from "./clients.ts";
+import { CLUSTER_COMMANDS } from "./cluster.ts";
+import { CONNECTION_COMMANDS } from "./connection.ts";
+import { HASH_COMMANDS } from "./hashes.ts";
+import { KEY_COMMANDS } from "./keys.ts";
+import { NUMBER_COMMANDS } from "./numbers.ts";
+import { SCANNING_COMMANDS } from "./scanning.ts";
+import { SERVER_COMMANDS } from "./server.ts";
+import { SET_COMMANDS } from "./sets.ts";
+import { SORTED_SET_COMMANDS } from "./sorted-sets.ts";
+import { STRING_COMMANDS } from "./strings.ts";
+import { TRANSACTION_COMMANDS } from "./transactions.ts";
+import { WHOLE_KEY_COMMANDS } from "./whole-keys.ts";
+import { BIT_COMMANDS } from "./bits.ts";
+import { ESTIMATE_COMMANDS } from "./estimates.ts";
+import { COMBINING_COMMANDS } from "./combined-scores.ts";
+import { LIST_COMMANDS } from "./lists.ts";
+import { SUBSCRIPTION_COMMANDS } from "./subscriptions.ts";
+import { SCRIPT_COMMANDS } from "./scripts.ts";
+import { CONSISTENCY_COMMANDS } from "./consistency.ts";
+
+export const COMMAND_GROUPS: readonly CommandGroup[] = [
+  { name: "connection", commands: [...CONNECTION_COMMANDS, ...CLIENT_COMMANDS] },
+  { name: "server", commands: SERVER_COMMANDS },
+  { name: "cluster", commands: CLUSTER_COMMANDS },
+  { name: "keys", commands: [...KEY_COMMANDS, ...WHOLE_KEY_COMMANDS, ...SCANNING_COMMANDS] },
+  { name: "strings", commands: [...STRING_COMMANDS, ...NUMBER_COMMANDS] },
+  { name: "bits and estimates", commands: [...BIT_COMMANDS, ...ESTIMATE_COMMANDS] },
+  { name: "hashes", commands: HASH_COMMANDS },
+  { name: "sets", commands: SET_COMMANDS },
+  { name: "sorted sets", commands: [...SORTED_SET_COMMANDS, ...COMBINING_COMMANDS] },
+  { name: "lists", commands: LIST_COMMANDS },
+  { name: "channels", commands: SUBSCRIPTION_COMMANDS },
+  { name: "scripts", commands: SCRIPT_COMMANDS },
+  { name: "transactions", commands: TRANSACTION_COMMANDS },
+  { name: "consistency", commands: CONSISTENCY_COMMANDS },
+];

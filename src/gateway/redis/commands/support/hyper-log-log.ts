@@ -1,0 +1,65 @@
+/**
+ * About how many different things were seen, in 16 KiB and to 0.8 %: each goes to one of 16,384
+ * registers by its hash, which keeps the longest run of zeros that any such hash has begun with.
+ * The estimator is Ertl's (2017), which needs no table for small counts.
+ *
+ *     "HYLL" │ version u8 │ a byte for each register
+ */
+import { hash } from "node:crypto";
+import { bytesEqual } from "../../../../core/base/bytes.ts";
+import { Refusal } from "../../resp/refusal.ts";
+
+const HEAD = Uint8Array.of(0x48, 0x59, 0x4c, 0x4c, 0x81);
+const REGISTERS = 16_384;
+
+export class HyperLogLog {
+  readonly bytes: Uint8Array = new Uint8Array(HEAD.length + REGISTERS);
+  readonly #registers: Uint8Array = this.bytes.subarray(HEAD.length);
+
+  /** Of all that these have seen. Throws for a value that is something else. */
+  constructor(stored: readonly (Uint8Array | undefined)[]) {
+    this.bytes.set(HEAD);
+    for (const value of stored) if (value !== undefined) this.#merge(value);
+  }
+
+  /** Whether that has changed anything. */
+  add(thing: Uint8Array): boolean {
+    const digest = hash("sha256", thing, "buffer");
+    const register = digest.readUInt16BE(0) % REGISTERS;
+    const run = Math.clz32(digest.readUInt32BE(2)) + 1;
+    if (run <= this.#registers[register]!) return false;
+    this.#registers[register] = run;
+    return true;
+  }
+
+  get count(): number {
+    let [empty, sum] = [0, 0];
+    for (const run of this.#registers) {
+      if (run === 0) empty++;
+      else sum += 2 ** -Math.min(run, 33);
+    }
+    return Math.round(
+      REGISTERS ** 2 / (2 * Math.LN2 * (sum + REGISTERS * sigma(empty / REGISTERS))),
+    );
+  }
+
+  #merge(value: Uint8Array): void {
+    const { bytes } = this;
+    if (value.length !== bytes.length || !bytesEqual(value.subarray(0, HEAD.length), HEAD)) {
+      throw new Refusal("WRONGTYPE Key is not a valid HyperLogLog string value.");
+    }
+    for (let at = HEAD.length; at < bytes.length; at++) {
+      bytes[at] = Math.max(bytes[at]!, value[at]!);
+    }
+  }
+}
+
+/** What empty registers count for: x + x² + 2x⁴ + 4x⁸ + … */
+function sigma(share: number): number {
+  if (share === 1) return Infinity;
+  let sum = share;
+  for (let power = share ** 2, weight = 1; power > 0; power **= 2, weight *= 2) {
+    sum += power * weight;
+  }
+  return sum;
+}

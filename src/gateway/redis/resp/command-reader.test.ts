@@ -1,0 +1,147 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import fc from "fast-check";
+import { binaryToBytes, bytesToBinary } from "../../../core/base/utf8.ts";
+import { type CommandLimits, CommandReader } from "./command-reader.ts";
+
+const LIMITS: CommandLimits = { wordsMax: 1_000, wordBytesMax: 2_000, commandBytesMax: 70_000 };
+
+/** Everything that comes of these chunks: commands as lists of binary strings, then the problem. */
+function read(chunks: readonly Uint8Array[], limits = LIMITS): unknown[] {
+  const reader = new CommandReader(limits);
+  const found: unknown[] = [];
+  for (const chunk of chunks) {
+    reader.push(chunk);
+    for (let words = reader.next(); words !== undefined; words = reader.next()) {
+      found.push(words.map((word) => bytesToBinary(word)));
+    }
+  }
+  if (reader.problem !== undefined) found.push(reader.problem);
+  return found;
+}
+
+function readText(text: string): unknown[] {
+  return read([binaryToBytes(text)]);
+}
+
+function encode(words: readonly Uint8Array[]): string {
+  const bulks = words.map((word) => `$${word.length}\r\n${bytesToBinary(word)}\r\n`);
+  return `*${words.length}\r\n${bulks.join("")}`;
+}
+
+function cut(bytes: Uint8Array, cuts: readonly number[]): Uint8Array[] {
+  const places = cuts.map((place) => place % (bytes.length + 1)).toSorted((a, b) => a - b);
+  const ends = [...places, bytes.length];
+  return ends.map((end, index) => bytes.slice(ends[index - 1] ?? 0, end));
+}
+
+test("commands come as lists, as lines, and after empty ones", () => {
+  assert.deepEqual(
+    readText("*2\r\n$3\r\nGET\r\n$1\r\nk\r\n\r\n*0\r\n*-1\r\nPING  you\r\n\nECHO x\n"),
+    [
+      ["GET", "k"],
+      ["PING", "you"],
+      ["ECHO", "x"],
+    ],
+  );
+});
+
+test("typed words may stand in quotes", () => {
+  assert.deepEqual(readText(`SET "a b" 'it\\'s \\n' "\\x41\\n\\"" ""\r\n`), [
+    ["SET", "a b", "it's \\n", 'A\n"', ""],
+  ]);
+  for (const line of ['SET "a', "SET 'a", 'SET "a"b']) {
+    assert.deepEqual(readText(`${line}\r\n`), ["unbalanced quotes in request"]);
+  }
+});
+
+test("what cannot be ends the reading, in the words of Redis", () => {
+  const problems = [
+    ["*x\r\n", "invalid multibulk length"],
+    ["*1001\r\n", "invalid multibulk length"],
+    ["*99999999999999999999\r\n", "invalid multibulk length"],
+    ["*1\r\n:3\r\n", "expected '$', got ':'"],
+    ["*1\r\n$-1\r\n", "invalid bulk length"],
+    ["*1\r\n$2001\r\n", "invalid bulk length"],
+    ["*1\r\n$1\r\nabc", "invalid bulk length"],
+    [`*40\r\n${"$2000\r\n".concat("x".repeat(2_000), "\r\n").repeat(40)}`, "invalid bulk length"],
+    ["POST / HTTP/1.1\r\n", "this is no HTTP server"],
+    ["Host: localhost:6379\r\n", "this is no HTTP server"],
+    ["x".repeat(70_000), "too big inline request"],
+    [`*${"1".repeat(70_000)}`, "too big mbulk count string"],
+    [`*1\r\n$${"1".repeat(70_000)}`, "too big bulk count string"],
+  ] as const;
+  for (const [text, problem] of problems) {
+    assert.deepEqual(readText(`${text}PING\r\nPING\r\n`), [problem], text.slice(0, 40));
+  }
+});
+
+test("however the bytes are cut, the commands are the same", () => {
+  const word = fc.uint8Array({ maxLength: 40 });
+  const command = fc.oneof(
+    fc.array(word, { minLength: 1, maxLength: 5 }).map(encode),
+    fc.constantFrom("PING\r\n", "\r\n", 'SET k "a b"\n', "*0\r\n", "*x\r\n", "*1\r\n$1\r\nabc"),
+  );
+  fc.assert(
+    fc.property(
+      fc.array(command, { maxLength: 6 }),
+      fc.array(fc.nat(), { maxLength: 12 }),
+      (all, cuts) => {
+        const bytes = binaryToBytes(all.join(""));
+        assert.deepEqual(read(cut(bytes, cuts)), read([bytes]));
+      },
+    ),
+    { numRuns: 300 },
+  );
+});
+
+test("noise neither throws nor hangs, and a huge length costs nothing", () => {
+  const piece = fc.oneof(
+    fc.uint8Array({ maxLength: 30 }).map((bytes) => bytesToBinary(bytes)),
+    fc.constantFrom("*", "$", "\r\n", "*3\r\n", "$5\r\n", "-1", "999999999\r\n", '"', "'", "\\x"),
+  );
+  fc.assert(
+    fc.property(
+      fc.array(piece, { maxLength: 20 }),
+      fc.array(fc.nat(), { maxLength: 6 }),
+      (all, cuts) => {
+        read(cut(binaryToBytes(all.join("")), cuts), {
+          wordsMax: 1_000_000,
+          wordBytesMax: 2 ** 40,
+          commandBytesMax: 2 ** 41,
+        });
+      },
+    ),
+    { numRuns: 500 },
+  );
+});
+
+test("what waits is counted, and read in its order", () => {
+  const reader = new CommandReader(LIMITS);
+  for (const text of ["PING 1\r\nPI", "NG 2\r\n", "PING 3\r\n"]) reader.push(binaryToBytes(text));
+  assert.equal(reader.waitingBytes, 24);
+  assert.equal(reader.heldBytes, 24);
+  const seen = Array.from({ length: 3 }, () => bytesToBinary(reader.next()![1]!));
+  assert.deepEqual([seen, reader.next(), reader.waitingBytes], [["1", "2", "3"], undefined, 0]);
+});
+
+test("what is kept of an unfinished command is counted as it arrives, not as it is announced", () => {
+  const reader = new CommandReader(LIMITS);
+  reader.push(binaryToBytes("*3\r\n$1\r\na\r\n$2000\r\nabc"));
+  assert.equal(reader.next(), undefined);
+  assert.ok(reader.heldBytes > 0 && reader.heldBytes < 2_000, `${reader.heldBytes}`);
+  reader.push(binaryToBytes(`${"x".repeat(1_997)}\r\n$0\r\n\r\n`));
+  assert.equal(reader.next()?.length, 3);
+  assert.equal(reader.heldBytes, 0);
+});
+
+test("a chunk does not overtake those that wait, when one has just been read to its end", () => {
+  const reader = new CommandReader({ wordsMax: 1, wordBytesMax: 1, commandBytesMax: 100 });
+  const send = (line: string): void => reader.push(Buffer.from(`${line}\r\n`));
+  const name = (): string => String.fromCharCode(...reader.next()![0]!);
+  send("a");
+  send("b");
+  assert.equal(name(), "a");
+  send("c");
+  assert.deepEqual([name(), name()], ["b", "c"]);
+});

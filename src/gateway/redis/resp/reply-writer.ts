@@ -1,0 +1,134 @@
+/**
+ * Writes replies as RESP2 or RESP3, whichever the client asked for.
+ *
+ *     reply           RESP2                        RESP3
+ *     null            $-1                          _
+ *     Map {a → 1}     *2  $1 a  :1                 %1  $1 a  :1
+ *     Set {a}         *1  $1 a                     ~1  $1 a
+ *     Float 1.5       $3 1.5                       ,1.5
+ *     Report          $…                           =… txt:…
+ */
+import type { ByteWriter } from "../../../core/base/bytes.ts";
+import { toBinary } from "../../../core/base/utf8.ts";
+import { Failure, Float, NoList, Pushes, type Reply, Report, Status } from "./reply.ts";
+
+export type Protocol = 2 | 3;
+
+const ZERO = 48;
+const CR = 13;
+const LF = 10;
+const DOLLAR = 36;
+const COLON = 58;
+
+export function writeReply(writer: ByteWriter, reply: Reply, protocol: Protocol): void {
+  if (reply instanceof Uint8Array) return writeBulk(writer, reply);
+  if (typeof reply === "number" || typeof reply === "bigint") return writeInteger(writer, reply);
+  if (typeof reply === "string") return writeText(writer, reply);
+  if (reply === null) return writeAscii(writer, protocol === 3 ? "_\r\n" : "$-1\r\n");
+  if (reply instanceof Status) return writeAscii(writer, `+${onOneLine(reply.text)}\r\n`);
+  if (reply instanceof Failure) return writeAscii(writer, `-${onOneLine(reply.text)}\r\n`);
+  if (reply instanceof Map || reply instanceof Set) return writeMany(writer, reply, protocol);
+  if (reply instanceof Float) return writeFloat(writer, reply.value, protocol);
+  if (reply instanceof Report) return writeReport(writer, reply.text, protocol);
+  if (reply instanceof NoList) return writeAscii(writer, protocol === 3 ? "_\r\n" : "*-1\r\n");
+  if (reply instanceof Pushes) return writePushes(writer, reply, protocol);
+  const list = reply as readonly Reply[];
+  return writeList(writer, "*", list, list.length, protocol);
+}
+
+function writePushes(writer: ByteWriter, { lists }: Pushes, protocol: Protocol): void {
+  const mark = protocol === 3 ? ">" : "*";
+  for (const list of lists) writeList(writer, mark, list, list.length, protocol);
+}
+
+function writeMany(
+  writer: ByteWriter,
+  reply: ReadonlyMap<Reply, Reply> | ReadonlySet<Reply>,
+  protocol: Protocol,
+): void {
+  if (!(reply instanceof Map)) {
+    const elements = reply as ReadonlySet<Reply>;
+    return writeList(writer, protocol === 3 ? "~" : "*", elements, elements.size, protocol);
+  }
+  const pairs = reply as ReadonlyMap<Reply, Reply>;
+  const head = protocol === 3 ? `%${pairs.size}\r\n` : `*${2 * pairs.size}\r\n`;
+  writeAscii(writer, head);
+  for (const [key, value] of pairs) {
+    writeReply(writer, key, protocol);
+    writeReply(writer, value, protocol);
+  }
+}
+
+function writeList(
+  writer: ByteWriter,
+  mark: "*" | "~" | ">",
+  elements: Iterable<Reply>,
+  count: number,
+  protocol: Protocol,
+): void {
+  writeAscii(writer, `${mark}${count}\r\n`);
+  for (const element of elements) writeReply(writer, element, protocol);
+}
+
+function writeBulk(writer: ByteWriter, bytes: Uint8Array): void {
+  writeHead(writer, DOLLAR, bytes.length);
+  writer.raw(bytes);
+  writeEnd(writer);
+}
+
+function writeText(writer: ByteWriter, text: string): void {
+  const binary = toBinary(text);
+  writeHead(writer, DOLLAR, binary.length);
+  writeAscii(writer, binary);
+  writeEnd(writer);
+}
+
+function writeInteger(writer: ByteWriter, value: number | bigint): void {
+  if (typeof value === "number" && value >= 0 && value < 10) writeHead(writer, COLON, value);
+  else writeAscii(writer, `:${value}\r\n`);
+}
+
+function writeFloat(writer: ByteWriter, value: number, protocol: Protocol): void {
+  const text = floatText(value);
+  if (protocol === 3) writeAscii(writer, `,${text}\r\n`);
+  else writeText(writer, text);
+}
+
+/** As Redis writes it: without an exponent as long as that is short. */
+export function floatText(value: number): string {
+  if (Number.isNaN(value)) return "nan";
+  if (Number.isFinite(value)) return String(value);
+  return value > 0 ? "inf" : "-inf";
+}
+
+function writeReport(writer: ByteWriter, text: string, protocol: Protocol): void {
+  if (protocol === 2) return writeText(writer, text);
+  const binary = toBinary(text);
+  writeAscii(writer, `=${binary.length + 4}\r\ntxt:${binary}\r\n`);
+}
+
+function writeHead(writer: ByteWriter, mark: number, value: number): void {
+  writer.u8(mark);
+  if (value < 10) writer.u8(ZERO + value);
+  else writeAscii(writer, String(value));
+  writeEnd(writer);
+}
+
+function writeEnd(writer: ByteWriter): void {
+  writer.u8(CR);
+  writer.u8(LF);
+}
+
+/** Characters 0 to 255, a byte each. */
+function writeAscii(writer: ByteWriter, text: string): void {
+  const count = text.length;
+  writer.reserve(count);
+  const { bytes, length } = writer;
+  for (let i = 0; i < count; i++) bytes[length + i] = text.charCodeAt(i);
+  writer.length = length + count;
+}
+
+/** A line break in a reply of one line would begin the next reply. */
+function onOneLine(text: string): string {
+  return toBinary(text).replaceAll(/[\r\n]+/g, " ");
+}

@@ -1,0 +1,49 @@
+/**
+ * Runs in which members come and go under all other trouble: `gramme sim --elastic`.
+ *
+ *     a full run (full-run.ts)        five members, 30 virtual seconds, 40 strikes and more
+ *     and beside it                   up to three nodes that join, members that leave or are
+ *                                     replaced, changes that are paused, or called off in the
+ *                                     middle, voters that are lost
+ *
+ * An id is used once: who has left does not come back.
+ */
+import { Random } from "../../core/base/random.ts";
+import { STRATEGIES } from "../../core/model/ring/strategies.ts";
+import { drawFullRun, FULL_NODES } from "./full-run.ts";
+import type { RunOptions } from "./swarm.ts";
+
+const COMERS = 3;
+
+export function drawElasticRun(seed: number): RunOptions {
+  const drawn = drawFullRun(seed);
+  const draws = new Random(seed).fork("elastic");
+  const isPatient = draws.fork("patience").chance(0.7);
+  return {
+    ...drawn,
+    simulation: {
+      ...drawn.simulation,
+      nodes: FULL_NODES + COMERS,
+      members: FULL_NODES,
+      placement: draws.fork("placement").pick(STRATEGIES),
+      changes: {
+        awayMs: isPatient ? 3_600_000 : 3_000,
+        fillsMax: draws.fork("fillsMax").pick([1, 4, 16]),
+        pageBytes: draws.fork("pageBytes").pick([64, 1_024, 65_536]),
+        trashMs: draws.fork("trashMs").pick([100, 5_000]),
+      },
+    },
+    nemesis: {
+      ...drawn.nemesis,
+      changes: {
+        everyMs: draws.fork("changes").pick([500, 2_000, 5_000]),
+        lastsMsMax: 0,
+        isPatient,
+      },
+      changePauses: {
+        everyMs: draws.fork("changePauses").pick([1_000, 4_000]),
+        lastsMsMax: 3_000,
+      },
+    },
+  };
+}

@@ -1,0 +1,403 @@
+/**
+ * The one who breaks things: faults at random instants, each for a drawn while.
+ *
+ * Every kind of fault is a plan of its own with its own generator, so that leaving one out does not
+ * move the others.
+ *
+ * Permanent loss is limited: only nodes in `forgetful` ever lose rows, and there are fewer of them
+ * than the smallest write quorum has members. So some owner always remembers every acknowledged
+ * write, and whatever is lost is a bug.
+ *
+ * An older copy of a disk is put back however old it is: what the others have forgotten since, the
+ * node has to find out.
+ */
+import type { Random } from "../../core/base/random.ts";
+import type { Key } from "../../core/model/ring/key.ts";
+import type { NodeId } from "../../core/model/ring/node-id.ts";
+import type { Simulation } from "../cluster/simulation.ts";
+import type { RestartKind } from "../storage/identity.ts";
+import type { Harm } from "../storage/node-storage.ts";
+
+/** How often, on average, and for how long at most. */
+export interface FaultPlan {
+  readonly everyMs: number;
+  readonly lastsMsMax: number;
+}
+
+export type PartitionKind = "split" | "isolate" | "bridge";
+
+export interface NemesisOptions {
+  readonly partitions:
+    | (FaultPlan & { readonly kinds: readonly PartitionKind[]; readonly oneWayRate: number })
+    | undefined;
+  readonly clogs: FaultPlan | undefined;
+  readonly crashes:
+    | (FaultPlan & {
+        readonly silentRate: number;
+        /** Probability of a stop in order instead. */
+        readonly stopRate: number;
+        /** Probability that a forgetful node forgets when it crashes. */
+        readonly forgetRate: number;
+      })
+    | undefined;
+  readonly pauses: FaultPlan | undefined;
+  readonly slowness: (FaultPlan & { readonly factorMax: number }) | undefined;
+  readonly slowDisks: (FaultPlan & { readonly syncMsMax: number }) | undefined;
+  readonly fullDisks: FaultPlan | undefined;
+  readonly damage: FaultPlan | undefined;
+  /** Of a forgetful node that has a real enough disk. */
+  readonly harms: (FaultPlan & { readonly kinds: readonly Harm[] }) | undefined;
+  readonly backups: FaultPlan | undefined;
+  /** A machine of a forgetful node dies, and comes back with another disk than it had. */
+  readonly diskSwaps?: (FaultPlan & { readonly kinds: readonly DiskSwap[] }) | undefined;
+  /**
+   * The cluster gets other members, or goes back to those before. `isPatient`: who leaves is waited
+   * for while it is down, so that it can be anybody; otherwise only those leave that may lose rows.
+   */
+  readonly changes?: (FaultPlan & { readonly isPatient: boolean }) | undefined;
+  /** The change under way is paused for a while. */
+  readonly changePauses?: FaultPlan | undefined;
+  readonly wallJumps: (FaultPlan & { readonly jumpMsMax: number }) | undefined;
+  /** Probability that a crash is that of the machine. */
+  readonly machineRate: number;
+  /** Number of nodes that may lose rows. */
+  readonly forgetful: number;
+  /** None of them does while another one has not got its votes back. */
+  readonly isInTurn?: boolean;
+  /** Strikes, as `crashes 3`, that are drawn and not done: how a failing run is made smaller. */
+  readonly skipped: readonly string[];
+}
+
+/** The parts of the options that are faults. */
+export const PLANS = [
+  "partitions",
+  "clogs",
+  "crashes",
+  "pauses",
+  "slowness",
+  "slowDisks",
+  "fullDisks",
+  "damage",
+  "harms",
+  "backups",
+  "diskSwaps",
+  "changes",
+  "changePauses",
+  "wallJumps",
+] as const;
+
+/** The disk that a node finds: none of its rows, or those of an older copy. */
+export const DISK_SWAPS = ["lost", "new-identity", "restored", "copied"] as const;
+
+export type DiskSwap = (typeof DISK_SWAPS)[number];
+
+const RESUME_AGAIN_MS = 500;
+const SET_BACK: readonly RestartKind[] = ["restored", "copied"];
+
+export class Nemesis {
+  readonly #sim: Simulation;
+  readonly #random: Random;
+  readonly #options: NemesisOptions;
+  readonly #forgetful: readonly NodeId[];
+  readonly #skipped: ReadonlySet<string>;
+  readonly #done: string[] = [];
+  /** Who had all its votes when it ran last, and has lost nothing since. */
+  readonly #voting: Set<NodeId> = new Set();
+  /** Who has a copy of its disk. */
+  readonly #backedUp: Set<NodeId> = new Set();
+  /** Rows that nobody has mended yet. */
+  readonly #damaged: Set<{ readonly id: NodeId; readonly key: Key }> = new Set();
+  #hits = 0;
+  #isStopped = false;
+
+  constructor(sim: Simulation, random: Random, options: NemesisOptions) {
+    this.#sim = sim;
+    this.#random = random;
+    this.#options = options;
+    this.#skipped = new Set(options.skipped);
+    const nodes = [...sim.nodes];
+    random.fork("forgetful").shuffle(nodes);
+    this.#forgetful = nodes.slice(0, options.forgetful);
+  }
+
+  start(): void {
+    const { partitions, clogs, crashes, pauses, slowness } = this.#options;
+    const { slowDisks, fullDisks, damage, harms, backups, diskSwaps } = this.#options;
+    const { changes, changePauses } = this.#options;
+    this.#plan("partitions", partitions, (random, plan, ms) => this.#partition(random, plan, ms));
+    this.#plan("clogs", clogs, (random, _plan, ms) => this.#clog(random, ms));
+    this.#plan("crashes", crashes, (random, plan, ms) => this.#crash(random, plan, ms));
+    this.#plan("pauses", pauses, (random, _plan, ms) => this.#pause(random, ms));
+    this.#plan("slowness", slowness, (random, plan, ms) => this.#slow(random, plan.factorMax, ms));
+    this.#plan("slowDisks", slowDisks, (random, plan, ms) => this.#slowDisk(random, plan, ms));
+    this.#plan("fullDisks", fullDisks, (random, _plan, ms) => this.#fillDisk(random, ms));
+    this.#plan("damage", damage, (random) => this.#damage(random));
+    this.#plan("harms", harms, (random, plan) => this.#harm(random, plan.kinds));
+    this.#plan("backups", backups, (random) => this.#backUp(random));
+    this.#plan("diskSwaps", diskSwaps, (random, plan, ms) => this.#swapDisk(random, plan, ms));
+    this.#plan("changes", changes, (random, plan) => this.#change(random, plan.isPatient));
+    this.#plan("changePauses", changePauses, (random, _plan, ms) => this.#pauseChange(random, ms));
+    this.#plan("wallJumps", this.#options.wallJumps, (random, plan) =>
+      this.#jump(random, plan.jumpMsMax),
+    );
+  }
+
+  /** Every strike that was done, by its name: what `skipped` may name. */
+  get strikesDone(): readonly string[] {
+    return this.#done;
+  }
+
+  /** Strikes that did something: one that finds its node down already does nothing. */
+  get hits(): number {
+    return this.#hits;
+  }
+
+  /** No further fault, and every fault that lasts ends now. */
+  stop(): void {
+    this.#isStopped = true;
+    const sim = this.#sim;
+    sim.network.heal();
+    for (const id of sim.nodes) {
+      const node = sim.node(id);
+      if (node.isDown) node.restart();
+      node.resume();
+      node.slow(1);
+      node.quickDisk();
+      node.freeDisk();
+    }
+    if (this.#options.changePauses !== undefined) this.#resumeSoon();
+  }
+
+  #plan<Plan extends FaultPlan>(
+    name: (typeof PLANS)[number],
+    plan: Plan | undefined,
+    strike: (random: Random, plan: Plan, lastsMs: number) => void,
+  ): void {
+    if (plan === undefined) return;
+    const random = this.#random.fork(name);
+    let count = 0;
+    const next = (): void => {
+      this.#sim.after(random.exponential(plan.everyMs), () => {
+        if (this.#isStopped) return;
+        const strikeName = `${name} ${++count}`;
+        // A generator for each strike: one that is left out leaves the next as they were.
+        const drawn = random.fork(strikeName);
+        if (!this.#skipped.has(strikeName)) {
+          this.#done.push(strikeName);
+          const before = this.#sim.faultsInjected;
+          strike(drawn, plan, drawn.fraction() * plan.lastsMsMax);
+          if (this.#sim.faultsInjected > before) this.#hits++;
+        }
+        next();
+      });
+    };
+    next();
+  }
+
+  #partition(
+    random: Random,
+    plan: NonNullable<NemesisOptions["partitions"]>,
+    lastsMs: number,
+  ): void {
+    const nodes = [...this.#sim.nodes];
+    if (nodes.length < 2) return;
+    random.shuffle(nodes);
+    const kind = random.pick(plan.kinds);
+    const oneWay = random.chance(plan.oneWayRate);
+    const size = kind === "isolate" ? 1 : random.between(1, nodes.length - 1);
+    const left = nodes.slice(0, size);
+    // A bridge is a node that both sides reach, though they do not reach each other.
+    const right = nodes.slice(kind === "bridge" ? size + 1 : size);
+    if (right.length === 0) return;
+    this.#sim.count(`partition-${kind}`);
+    if (oneWay) this.#sim.count("partition-one-way");
+    const direction = oneWay ? "one-way" : "both";
+    const partition = random.chance(0.5)
+      ? this.#sim.network.partition(left, right, { direction })
+      : this.#sim.network.partition(right, left, { direction });
+    this.#later(lastsMs, () => partition.heal());
+  }
+
+  #clog(random: Random, lastsMs: number): void {
+    const nodes = [...this.#sim.nodes];
+    random.shuffle(nodes);
+    const [from, to] = nodes;
+    if (from === undefined || to === undefined) return;
+    this.#sim.count("clog");
+    this.#sim.network.clog(from, to, lastsMs);
+  }
+
+  #crash(random: Random, plan: NonNullable<NemesisOptions["crashes"]>, lastsMs: number): void {
+    const id = random.pick(this.#sim.nodes);
+    const stops = random.chance(plan.stopRate);
+    const silent = random.chance(plan.silentRate);
+    const isForgetful = random.chance(plan.forgetRate) && this.#forgetful.includes(id);
+    const newIdentity = random.chance(0.5);
+    const death = random.chance(this.#options.machineRate) ? "machine" : "process";
+    const node = this.#sim.node(id);
+    if (node.isDown) return;
+    const forgets = isForgetful && this.#mayForget(id);
+    if (stops && node.isUp) node.stop();
+    else node.crash({ silent, death });
+    const usual: RestartKind = newIdentity ? "new-identity" : "lost";
+    const forgotten = this.#backedUp.has(id) ? random.pick([usual, ...SET_BACK]) : usual;
+    const kind = forgets ? forgotten : undefined;
+    this.#later(lastsMs, () => {
+      if (node.isDown) node.restart(kind === undefined ? undefined : this.#possible(id, kind));
+    });
+  }
+
+  #mayForget(id: NodeId): boolean {
+    if (this.#options.isInTurn !== true) return true;
+    const { members } = this.#sim;
+    for (const each of this.#damaged) {
+      if (!this.#sim.node(each.id).isDamaged(each.key)) this.#damaged.delete(each);
+    }
+    for (const other of members) {
+      const node = this.#sim.node(other);
+      if (node.hasVotes) this.#voting.add(other);
+      else if (node.isUp) this.#voting.delete(other);
+    }
+    const isWhole = (other: NodeId): boolean =>
+      this.#voting.has(other) && [...this.#damaged].every((each) => each.id !== other);
+    // Who is no member yet may become one, and would then be a second one without its votes.
+    const isTurn = members.includes(id) && members.every((other) => other === id || isWhole(other));
+    if (isTurn) this.#voting.delete(id);
+    return isTurn;
+  }
+
+  #pause(random: Random, lastsMs: number): void {
+    const node = this.#sim.node(random.pick(this.#sim.nodes));
+    if (!node.isUp || node.isPaused) return;
+    node.pause();
+    this.#later(lastsMs, () => node.resume());
+  }
+
+  #slow(random: Random, factorMax: number, lastsMs: number): void {
+    const node = this.#sim.node(random.pick(this.#sim.nodes));
+    node.slow(random.between(2, factorMax));
+    this.#later(lastsMs, () => node.slow(1));
+  }
+
+  #slowDisk(random: Random, { syncMsMax }: { readonly syncMsMax: number }, lastsMs: number): void {
+    const node = this.#sim.node(random.pick(this.#sim.nodes));
+    node.slowDisk(random.between(1, syncMsMax));
+    this.#later(lastsMs, () => node.quickDisk());
+  }
+
+  #fillDisk(random: Random, lastsMs: number): void {
+    const node = this.#sim.node(random.pick(this.#sim.nodes));
+    node.fillDisk();
+    this.#later(lastsMs, () => node.freeDisk());
+  }
+
+  #damage(random: Random): void {
+    if (this.#forgetful.length === 0 || this.#sim.keys.length === 0) return;
+    const id = random.pick(this.#forgetful);
+    const key = random.pick(this.#sim.keys);
+    if (!this.#mayForget(id) || !this.#sim.node(id).damage(key)) return;
+    this.#damaged.add({ id, key });
+  }
+
+  #harm(random: Random, kinds: readonly Harm[]): void {
+    if (this.#forgetful.length === 0) return;
+    this.#sim.node(random.pick(this.#forgetful)).harm(random.pick(kinds));
+  }
+
+  #swapDisk(random: Random, { kinds }: { kinds: readonly DiskSwap[] }, lastsMs: number): void {
+    if (this.#forgetful.length === 0) return;
+    const id = random.pick(this.#forgetful);
+    const node = this.#sim.node(id);
+    const kind = random.pick(kinds);
+    if (node.isDown) return;
+    node.crash({ death: "machine" });
+    this.#later(lastsMs, () => {
+      if (node.isDown) node.restart(this.#possible(id, kind));
+    });
+  }
+
+  /** Without a copy the disk is an empty one. */
+  #possible(id: NodeId, kind: RestartKind): RestartKind {
+    return SET_BACK.includes(kind) && !this.#backedUp.has(id) ? "new-identity" : kind;
+  }
+
+  /** The end of something that lasts, unless all of it has ended meanwhile. */
+  #later(ms: number, action: () => void): void {
+    this.#sim.after(ms, () => {
+      if (!this.#isStopped) action();
+    });
+  }
+
+  #backUp(random: Random): void {
+    if (this.#forgetful.length === 0) return;
+    const id = random.pick(this.#forgetful);
+    this.#sim.node(id).backUp();
+    this.#backedUp.add(id);
+  }
+
+  #change(random: Random, isPatient: boolean): void {
+    const sim = this.#sim;
+    const { layout, members } = sim;
+    const mayLeave = (node: NodeId): boolean => isPatient || this.#forgetful.includes(node);
+    const at = random.pick(members);
+    const isTurn = random.chance(0.3);
+    const comers = sim.nodes.filter((node) => {
+      return !members.includes(node) && !layout.removed.includes(node);
+    });
+    const comer = random.chance(0.7) && comers.length > 0 ? random.pick(comers) : undefined;
+    const leavers = members.filter(mayLeave);
+    const leaver = random.chance(0.6) && leavers.length > 0 ? random.pick(leavers) : undefined;
+    if (!sim.isUp(at)) return;
+    if (layout.change !== undefined) {
+      const came = members.filter((node) => !layout.change!.leaving.includes(node));
+      if (isTurn && came.every((node) => mayLeave(node) || !comers.includes(node))) {
+        sim.turnBack(at, (agreement) => {
+          if (agreement.kind === "agreed" && agreement.isOurs) sim.count("change-turned-back");
+        });
+      }
+      return;
+    }
+    const next = members.filter((node) => node !== leaver);
+    if (comer !== undefined) next.push(comer);
+    const isSame = comer === undefined && leaver === undefined;
+    if (isSame || next.length < sim.settings.replicas) return;
+    sim.change(next, at, (agreement) => {
+      if (agreement.kind === "agreed" && agreement.isOurs) sim.count("members-changed");
+    });
+  }
+
+  #pauseChange(random: Random, lastsMs: number): void {
+    const sim = this.#sim;
+    const at = random.pick(sim.members);
+    if (this.#isStopped || !sim.isUp(at) || sim.node(at).isPaused) return;
+    sim.pause(true, at, (agreement) => {
+      if (agreement.kind !== "agreed") return;
+      // The next step was agreed on just before.
+      if (!agreement.isOurs) return this.#pauseChange(random, lastsMs);
+      sim.count("change-paused");
+      sim.after(lastsMs, () => this.#resumeChange());
+    });
+  }
+
+  /**
+   * By whoever can, until it goes on. When all other trouble is over somebody looks after it to the
+   * end: whoever asked for a pause and was not answered may get it only then.
+   */
+  #resumeChange(): void {
+    const sim = this.#sim;
+    const isPaused = sim.layout.change?.isPaused === true;
+    if (!isPaused && !this.#isStopped) return;
+    const at = sim.members.find((member) => sim.isUp(member) && !sim.node(member).isPaused);
+    if (isPaused && at !== undefined) sim.pause(false, at);
+    this.#resumeSoon();
+  }
+
+  #resumeSoon(): void {
+    this.#sim.after(RESUME_AGAIN_MS, () => this.#resumeChange());
+  }
+
+  #jump(random: Random, jumpMsMax: number): void {
+    const node = this.#sim.node(random.pick(this.#sim.nodes));
+    node.jumpWall(random.between(-jumpMsMax, jumpMsMax));
+  }
+}

@@ -1,0 +1,239 @@
+/**
+ * Many nodes of one overlay in one virtual time: ten thousand of them, which come and go.
+ *
+ * Processes reach each other by address, and a message that names a node is lost when another one
+ * lives there now. Clients have no address: they are reached by their name while they are up, as on
+ * the connection they have opened.
+ */
+import type { Instant } from "../../../core/base/instant.ts";
+import { Random } from "../../../core/base/random.ts";
+import { compareDistance } from "../../../core/kademlia/distance.ts";
+import type { KademliaFact } from "../../../core/kademlia/events.ts";
+import { type Contact, type KademliaMessage, kademliaMessageBytes } from "../../../core/kademlia/messages.ts";
+import { type OverlayConfig, CLUSTER_OVERLAY } from "../../../core/kademlia/overlay-config.ts";
+import type { OverlayId } from "../../../core/kademlia/overlay-id.ts";
+import type { OverlayOutcome } from "../../../core/kademlia/overlay-outcomes.ts";
+import { Overlay } from "../../../core/kademlia/overlay.ts";
+import type { Destination } from "../../../core/kademlia/seat.ts";
+import { Scheduler } from "../../cluster/scheduler.ts";
+import { MemberNetwork, type MemberNetworkOptions } from "../membership/member-network.ts";
+import { OverlayProcess } from "./overlay-process.ts";
+import { WarmTables } from "./warm-tables.ts";
+
+export interface OverlayClusterOptions {
+  readonly seed: number | string;
+  readonly count: number;
+  /** As many more, which only ask. */
+  readonly clients?: number;
+  readonly config?: Partial<OverlayConfig>;
+  readonly network?: Partial<MemberNetworkOptions>;
+  /** Whoever asks a process that has ended hears so, as from a machine that is still there. */
+  readonly refuses?: boolean;
+  /** What leaves a process, instead of what it said: a liar, say, or a codec. */
+  readonly mangle?: (from: OverlayProcess, message: KademliaMessage) => KademliaMessage;
+}
+
+/** Between towns: one way takes 30 ms in the mean. */
+const WIDE: MemberNetworkOptions = {
+  delayMs: 10,
+  delayMsMean: 20,
+  lossRate: 0,
+  duplicateRate: 0,
+};
+const SEEDS = 3;
+
+export class OverlayCluster {
+  readonly config: OverlayConfig;
+  readonly network: MemberNetwork;
+  readonly processes: readonly OverlayProcess[];
+  readonly traffic: { messages: number; bytes: number } = { messages: 0, bytes: 0 };
+  readonly random: Random;
+  onFact: (by: OverlayProcess, fact: KademliaFact) => void = () => {};
+  onMessage: (by: OverlayProcess, message: KademliaMessage) => void = () => {};
+  /** Requests that have no answer yet. */
+  readonly #open: Map<number, (outcome: OverlayOutcome) => void> = new Map();
+  readonly #options: OverlayClusterOptions;
+  readonly #scheduler: Scheduler = new Scheduler();
+  readonly #byAddress: Map<string, OverlayProcess> = new Map();
+  readonly #byNode: Map<string, OverlayProcess> = new Map();
+  #requests = 0;
+
+  constructor(options: OverlayClusterOptions) {
+    this.#options = options;
+    this.config = { ...CLUSTER_OVERLAY, ...options.config };
+    this.random = new Random(options.seed);
+    this.network = new MemberNetwork(this.random.fork("network"));
+    this.network.options = { ...WIDE, ...options.network };
+    const { count, clients = 0 } = options;
+    this.processes = Array.from(
+      { length: count + clients },
+      (_, index) => new OverlayProcess(index, index >= count),
+    );
+    for (const process of this.processes) this.#byAddress.set(process.contact.address, process);
+  }
+
+  get now(): Instant {
+    return this.#scheduler.now;
+  }
+
+  get events(): number {
+    return this.#scheduler.executed;
+  }
+
+  get unanswered(): number {
+    return this.#open.size;
+  }
+
+  /** Everybody at once, with the contacts that they would have after a while. */
+  startWarm(): void {
+    for (const process of this.processes) {
+      this.#begin(process, []);
+      process.upSince = Number.NEGATIVE_INFINITY;
+    }
+    const contacts = this.processes.filter(({ isClient }) => !isClient);
+    const tables = new WarmTables(
+      contacts.map(({ contact }) => contact),
+      this.random.fork("tables"),
+    );
+    for (const process of this.processes) {
+      const known = tables.of(process.contact.id, this.config.bucketSize);
+      this.run(process, (overlay, now) => overlay.start(now, known));
+    }
+  }
+
+  /** A new life that knows nothing but some addresses, of those who are up if there are any. */
+  join(process: OverlayProcess): void {
+    const seeds: string[] = [];
+    for (let tries = 0; tries < SEEDS * 8 && seeds.length < SEEDS; tries++) {
+      const { isUp, isClient, contact } = this.random.pick(this.processes);
+      if (isUp && !isClient && !seeds.includes(contact.address)) seeds.push(contact.address);
+    }
+    for (const { contact } of seeds.length > 0 ? [] : this.processes.slice(0, SEEDS)) {
+      seeds.push(contact.address);
+    }
+    this.#begin(process, seeds);
+    this.run(process, (overlay, now) => overlay.start(now));
+  }
+
+  crash(process: OverlayProcess): void {
+    process.isUp = false;
+    this.#byNode.delete(process.contact.node);
+  }
+
+  leave(process: OverlayProcess): void {
+    this.run(process, (overlay, now) => overlay.leave(now));
+    this.crash(process);
+  }
+
+  /** Asks a process for something; its answer comes once, unless the process crashes before. */
+  request(
+    process: OverlayProcess,
+    ask: (overlay: Overlay, now: Instant, request: number) => void,
+    onOutcome: (outcome: OverlayOutcome) => void,
+  ): void {
+    const request = ++this.#requests;
+    this.#open.set(request, onOutcome);
+    this.run(process, (overlay, now) => ask(overlay, now, request));
+  }
+
+  run(process: OverlayProcess, input: (overlay: Overlay, now: Instant) => void): void {
+    if (!process.isUp) return;
+    input(process.overlay, this.now);
+    const next = process.overlay.nextDeadline;
+    if (next === undefined || next >= process.wakeAt) return;
+    process.wakeAt = next;
+    const { life } = process;
+    this.#scheduler.act(Math.max(next - this.now, 0), () => {
+      // An earlier deadline came up since, or another life.
+      if (process.life !== life || process.wakeAt !== next) return;
+      process.wakeAt = Number.POSITIVE_INFINITY;
+      this.run(process, (overlay, now) => overlay.advance(now));
+    });
+  }
+
+  at(delayMs: number, action: () => void): void {
+    this.#scheduler.act(delayMs, action);
+  }
+
+  runFor(ms: number): void {
+    const until = this.now + ms;
+    for (;;) {
+      const event = this.#scheduler.next(until);
+      if (event === undefined) return;
+      event.action!();
+    }
+  }
+
+  /** The truth: the closest of all that are up. */
+  closest(target: OverlayId, count: number): OverlayProcess[] {
+    const found: OverlayProcess[] = [];
+    for (const process of this.processes) {
+      if (!process.isUp || process.isClient) continue;
+      let at = found.length;
+      const { id } = process.contact;
+      while (at > 0 && compareDistance(target, id, found[at - 1]!.contact.id) < 0) at--;
+      if (at === count) continue;
+      found.splice(at, 0, process);
+      if (found.length > count) found.pop();
+    }
+    return found;
+  }
+
+  #begin(process: OverlayProcess, seeds: readonly string[]): void {
+    process.begin(this.now, (contact) => {
+      const random = this.random.fork(contact.node);
+      return new Overlay({
+        node: contact.node,
+        address: contact.address,
+        seeds,
+        config: this.config,
+        random,
+        identity: { high: random.next() | 0, low: random.next() | 0 },
+        epochs: countFromOne(),
+        effects: {
+          send: (to, message) => this.#send(process, to, message),
+          reply: (request, outcome) => this.#onReply(request, outcome),
+          note: (fact) => this.onFact(process, fact),
+        },
+      });
+    });
+    this.#byNode.set(process.contact.node, process);
+  }
+
+  #onReply(request: number, outcome: OverlayOutcome): void {
+    const onOutcome = this.#open.get(request);
+    this.#open.delete(request);
+    onOutcome!(outcome);
+  }
+
+  #send(from: OverlayProcess, to: Destination, said: KademliaMessage): void {
+    const message = this.#options.mangle?.(from, said) ?? said;
+    this.traffic.messages++;
+    this.traffic.bytes += kademliaMessageBytes(message);
+    this.onMessage(from, message);
+    const target = this.#find(to);
+    if (target === undefined || !this.network.passes(from.index, target.index)) return;
+    const { contact, life } = from;
+    for (const delayMs of this.network.delaysMs()) {
+      this.#scheduler.act(delayMs, () => {
+        if (target.isUp) return this.#deliver(contact, target, to, message);
+        if (this.#options.refuses !== true || from.life !== life) return;
+        this.run(from, (overlay, now) => overlay.unreached(now, to.address));
+      });
+    }
+  }
+
+  #deliver(from: Contact, target: OverlayProcess, to: Destination, message: KademliaMessage): void {
+    if (to.node !== undefined && to.node !== target.contact.node) return;
+    this.run(target, (overlay, now) => overlay.receive(now, from.node, message));
+  }
+
+  #find({ node, address }: Destination): OverlayProcess | undefined {
+    return address === "" ? this.#byNode.get(node ?? "") : this.#byAddress.get(address);
+  }
+}
+
+function countFromOne(): { take(): number } {
+  let last = 0;
+  return { take: () => ++last };
+}

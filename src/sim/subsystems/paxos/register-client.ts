@@ -1,0 +1,184 @@
+/**
+ * A client of the register: reads, writes, compares and sets, one operation after the other, at any
+ * of the proposers, and writes down what it saw for the judge.
+ *
+ * What is held is a text behind the epoch that the register is in: `2:c1.3`, or `2` alone while it
+ * has no text. A value of a later epoch than the proposer's is not changed by it: its voters are
+ * others. The client goes on when the proposer has heard of them.
+ */
+import type { Random } from "../../../core/base/random.ts";
+import type { Change, ChangeOperation, RegisterOutcome } from "../../../core/consensus/paxos/operation.ts";
+import { utf8Decode, utf8Encode } from "../../../core/base/utf8.ts";
+import type { RegisterEvent, RegisterState } from "../../checks/linearizability.ts";
+import type { ProposerProcess } from "./proposer-process.ts";
+import type { RegisterWorld } from "./register-world.ts";
+
+interface Cell {
+  readonly epoch: number;
+  readonly text: RegisterState;
+}
+
+interface Step {
+  readonly id: number;
+  readonly calledAt: number;
+  /** As long as its outcome is unknown; nothing for a read, and for a change of epoch. */
+  readonly event: RegisterEvent | undefined;
+  /** Nothing for a read. */
+  readonly change: ((cell: Cell) => Cell | undefined | "keep") | undefined;
+  tries: number;
+}
+
+const TRIES_MAX = 4;
+const ID_SPAN = 1_000;
+const ID_STRIDE = 20;
+
+export class RegisterClient {
+  readonly #index: number;
+  readonly #world: RegisterWorld;
+  readonly #random: Random;
+  readonly #nodes: readonly ProposerProcess[];
+  readonly #history: Set<RegisterEvent>;
+  #left: number;
+  #seen: RegisterState = undefined;
+  readonly counts: Map<string, number> = new Map();
+
+  constructor(
+    index: number,
+    world: RegisterWorld,
+    nodes: readonly ProposerProcess[],
+    history: Set<RegisterEvent>,
+  ) {
+    this.#index = index;
+    this.#world = world;
+    this.#random = world.random.fork(`client ${index}`);
+    this.#nodes = nodes;
+    this.#history = history;
+    this.#left = world.options.operations;
+  }
+
+  get isDone(): boolean {
+    return this.#left === 0;
+  }
+
+  start(): void {
+    const thinkMs = this.#random.exponential(this.#world.options.thinkMsMean);
+    this.#world.after(thinkMs, () => this.#try(this.#draw(), undefined));
+  }
+
+  /** One more read, after everything else. */
+  readLast(): void {
+    this.#left = 1;
+    this.#try(this.#step(undefined, undefined), undefined);
+  }
+
+  #next(): void {
+    this.#left--;
+    if (this.#left > 0) this.start();
+  }
+
+  #draw(): Step {
+    const { blindRate, deleteRate, isMoving, operations, readRate } = this.#world.options;
+    const calledAt = this.#world.now;
+    const value = `c${this.#index}.${operations - this.#left}`;
+    const expected = this.#seen;
+    const open = { calledAt, answeredAt: undefined } as const;
+    const kind = this.#random.fraction();
+    if (kind < readRate) return this.#step(undefined, undefined);
+    if (kind < readRate + deleteRate) {
+      return this.#step({ kind: "write", value: undefined, ...open }, () => undefined);
+    }
+    if (isMoving && this.#random.chance(0.3)) return this.#step(undefined, this.#move());
+    if (this.#random.chance(blindRate)) {
+      const write = ({ epoch }: Cell): Cell => ({ epoch, text: value });
+      return this.#step({ kind: "write", value, ...open }, write);
+    }
+    return this.#step({ kind: "cas", expected, isDone: true, value, ...open }, ({ epoch, text }) =>
+      text === expected ? { epoch, text: value } : "keep",
+    );
+  }
+
+  #step(event: RegisterEvent | undefined, change: Step["change"]): Step {
+    if (event !== undefined) this.#history.add(event);
+    const id = (this.#index + 1) * ID_SPAN + this.#left;
+    return { id, calledAt: this.#world.now, event, change, tries: 0 };
+  }
+
+  /** To the next voters. */
+  #move(): Step["change"] {
+    const { lastEpoch } = this.#world;
+    return ({ epoch, text }) => (epoch < lastEpoch ? { epoch: epoch + 1, text } : "keep");
+  }
+
+  #try(step: Step, since: number | undefined): void {
+    const node = this.#random.pick(this.#nodes);
+    step.tries++;
+    node.propose(operationOf(step, node, since), (outcome) => {
+      this.#onOutcome(step, node, outcome);
+    });
+  }
+
+  #onOutcome(step: Step, node: ProposerProcess, outcome: RegisterOutcome): void {
+    this.#count(outcome.kind);
+    if (outcome.kind === "unknown") return this.#onUnknown(step, outcome.since);
+    if (outcome.kind === "unavailable") {
+      if (step.event !== undefined) this.#history.delete(step.event);
+      return this.#next();
+    }
+    const { epoch, text } = cellIn(outcome.value);
+    const isOfLater = epoch > node.epoch;
+    node.learnEpoch(epoch);
+    if (outcome.kind === "kept" && isOfLater && step.change !== undefined) {
+      // What was kept is over: this is another operation.
+      return this.#try({ ...step, id: step.id + ID_STRIDE }, undefined);
+    }
+    this.#seen = text;
+    this.#record(step, outcome.kind === "kept", text);
+    this.#next();
+  }
+
+  /** What kept the value has read it. */
+  #record({ event, calledAt, change }: Step, isKept: boolean, text: RegisterState): void {
+    const answeredAt = this.#world.now;
+    if (event !== undefined) this.#history.delete(event);
+    if (isKept) this.#history.add({ kind: "read", value: text, calledAt, answeredAt });
+    else if (event !== undefined) this.#history.add({ ...event, answeredAt });
+    else if (change === undefined) this.#count("read that changed");
+  }
+
+  #onUnknown(step: Step, since: number): void {
+    const isRead = step.change === undefined;
+    const isGivenUp = step.tries >= TRIES_MAX || this.#random.chance(0.3);
+    if (isGivenUp && !this.#world.isHealed) return this.#next();
+    this.#count("tried again");
+    this.#try(step, isRead ? undefined : since);
+  }
+
+  #count(name: string): void {
+    this.counts.set(name, (this.counts.get(name) ?? 0) + 1);
+  }
+}
+
+function operationOf(
+  { id, change }: Step,
+  node: ProposerProcess,
+  since: number | undefined,
+): ChangeOperation | undefined {
+  if (change === undefined) return undefined;
+  const ofBytes: Change = (bytes) => {
+    const cell = cellIn(bytes);
+    if (cell.epoch > node.epoch) return "keep";
+    const changed = change(cell);
+    return changed === "keep" || changed === undefined ? changed : bytesOf(changed);
+  };
+  return since === undefined ? { id, change: ofBytes } : { id, change: ofBytes, since };
+}
+
+function cellIn(bytes: Uint8Array | undefined): Cell {
+  if (bytes === undefined) return { epoch: 0, text: undefined };
+  const [epoch, text] = utf8Decode(bytes, 0, bytes.length)!.split(":");
+  return { epoch: Number(epoch), text };
+}
+
+function bytesOf({ epoch, text }: Cell): Uint8Array {
+  return utf8Encode(text === undefined ? `${epoch}` : `${epoch}:${text}`);
+}
