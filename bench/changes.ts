@@ -22,7 +22,7 @@ import { RemoteClient } from "#src/client/remote/remote-client.ts";
 import { CLI, freePorts, NodeProcess, type Nodes, startNodes } from "./nodes.ts";
 import { PacedLoad } from "./paced-load.ts";
 import { measuredOf } from "./record.ts";
-import { showStretches, type Stretch, Stretches } from "./stretches.ts";
+import { formatPhases, type Phase, Phases } from "./phases.ts";
 
 export interface ChangesPlan {
   /** Of what the cluster can do, 0 to 1. */
@@ -32,8 +32,8 @@ export interface ChangesPlan {
 export interface ChangesResult {
   readonly racePerSecond: number;
   readonly pacePerSecond: number;
-  readonly stretches: readonly Stretch[];
-  readonly bystander: readonly Stretch[];
+  readonly phases: readonly Phase[];
+  readonly bystander: readonly Phase[];
   readonly findings: Readonly<Record<string, number>>;
   readonly loadAverage: number;
 }
@@ -64,14 +64,14 @@ export async function benchChanges({ loadShare }: ChangesPlan): Promise<ChangesR
     keys: BYSTANDER.keys,
     valueBytes: VALUE_BYTES,
   });
-  const [stretches, bystander] = [new Stretches(), new Stretches()];
+  const [phases, bystander] = [new Phases(), new Phases()];
   const findings: Record<string, number> = {};
   const step = async <Result>(name: string, action: () => Promise<Result>): Promise<Result> => {
     await Promise.all([load.cut(), beside.cut()]);
     const startedAt = performance.now();
     const result = await action();
     findings[`seconds: ${name}`] = (performance.now() - startedAt) / 1_000;
-    stretches.add(name, await load.cut());
+    phases.add(name, await load.cut());
     bystander.add(name, await beside.cut());
     return result;
   };
@@ -85,15 +85,15 @@ export async function benchChanges({ loadShare }: ChangesPlan): Promise<ChangesR
     await beside.pace(BYSTANDER.perSecond);
     await sleep(SETTLE_SECONDS * 1_000);
     await step("before", () => sleep(BEFORE_SECONDS * 1_000));
-    let comers = await step("two are started", () => cluster.join(["n3", "n4"]));
-    await step("three become five", () => cluster.grow(comers));
+    let joiners = await step("two are started", () => cluster.join(["n3", "n4"]));
+    await step("three become five", () => cluster.grow(joiners));
     findings["partitions of the fullest, to the mean"] = await cluster.balance();
     findings["bytes moved, to what the new nodes hold"] = await cluster.movedShare();
     await step("five nodes", () => sleep(AFTER_SECONDS * 1_000));
     await step("five become three", () => cluster.shrink(["n1", "n4"]));
     await cluster.kill("n2");
-    comers = await step("another is started", () => cluster.join(["n5"]));
-    await step("a dead one is replaced", () => cluster.replace("n2", comers[0]!));
+    joiners = await step("another is started", () => cluster.join(["n5"]));
+    await step("a dead one is replaced", () => cluster.replace("n2", joiners[0]!));
     await step("all are started anew, 20 s apart", () =>
       cluster.restartAll(BETWEEN_STARTS_SECONDS),
     );
@@ -103,7 +103,7 @@ export async function benchChanges({ loadShare }: ChangesPlan): Promise<ChangesR
     return {
       racePerSecond,
       pacePerSecond,
-      stretches: stretches.all,
+      phases: phases.all,
       bystander: bystander.all,
       findings,
       loadAverage,
@@ -116,13 +116,13 @@ export async function benchChanges({ loadShare }: ChangesPlan): Promise<ChangesR
   }
 }
 
-export function showChanges(result: ChangesResult): string {
-  const { pacePerSecond, racePerSecond, loadAverage, stretches, findings } = result;
+export function formatChanges(result: ChangesResult): string {
+  const { pacePerSecond, racePerSecond, loadAverage, phases, findings } = result;
   const title =
     `${Math.round(pacePerSecond)} a second, of ${Math.round(racePerSecond)}; ` +
     `load average ${loadAverage.toFixed(1)}`;
-  const beside = ["the bystander", showStretches(result.bystander, {})];
-  return [title, showStretches(stretches, findings), ...beside].join("\n");
+  const beside = ["the bystander", formatPhases(result.bystander, {})];
+  return [title, formatPhases(phases, findings), ...beside].join("\n");
 }
 
 /** The processes by id; `n0` stays, and is asked. */
@@ -142,23 +142,23 @@ class Cluster {
   /** Started, and waiting to be named: answers how the layout will call them. */
   async join(ids: readonly string[]): Promise<readonly string[]> {
     const ports = await freePorts(2 * ids.length);
-    const comers = ids.map((id, index) => {
+    const joiners = ids.map((id, index) => {
       const address = `127.0.0.1:${ports[index]}`;
       const http = `127.0.0.1:${ports[ids.length + index]}`;
       this.#metricsAt.push(`http://${http}/metrics`);
-      const words = ["--id", id, "--listen", address, "--join", this.#asked, "--http", http];
-      const node = new NodeProcess(id, [...words, "--dir", join(this.#directory, id)]);
+      const args = ["--id", id, "--listen", address, "--join", this.#asked, "--http", http];
+      const node = new NodeProcess(id, [...args, "--dir", join(this.#directory, id)]);
       // It is ready when it was named, which somebody else waits for.
       node.start().catch(() => {});
       this.#processes.set(id, node);
       return `${id}=${address}`;
     });
     await sleep(STARTS_WITHIN_SECONDS * 1_000);
-    return comers;
+    return joiners;
   }
 
-  async grow(comers: readonly string[]): Promise<void> {
-    await this.#layout(["apply", "--add", comers.join(",")]);
+  async grow(joiners: readonly string[]): Promise<void> {
+    await this.#layout(["apply", "--add", joiners.join(",")]);
   }
 
   async shrink(ids: readonly string[]): Promise<void> {
@@ -166,8 +166,8 @@ class Cluster {
     for (const id of ids) await this.#forget(id);
   }
 
-  async replace(dead: string, comer: string): Promise<void> {
-    await this.#layout(["apply", "--replace", `${dead}=${comer}`]);
+  async replace(dead: string, joiner: string): Promise<void> {
+    await this.#layout(["apply", "--replace", `${dead}=${joiner}`]);
     this.#processes.delete(dead);
   }
 
@@ -190,7 +190,7 @@ class Cluster {
       const line = new RegExp(`^${name} (.*)`, "m");
       return pages.reduce((sum, page) => sum + Number(line.exec(page)?.[1]), 0);
     };
-    return sumOf("gramme_partition_filled_bytes_total") / sumOf("gramme_row_bytes");
+    return sumOf("gramme_partition_received_bytes_total") / sumOf("gramme_row_bytes");
   }
 
   async balance(): Promise<number> {
@@ -216,13 +216,13 @@ class Cluster {
     this.#processes.delete(id);
   }
 
-  #layout(words: readonly string[]): Promise<void> {
+  #layout(args: readonly string[]): Promise<void> {
     return new Promise((resolve, reject) => {
       const options = { timeout: CHANGE_WITHIN_MS };
-      const all = [CLI, "layout", ...words, "--node", this.#asked];
+      const all = [CLI, "layout", ...args, "--node", this.#asked];
       execFile(process.execPath, all, options, (error) => {
         if (error === null) resolve();
-        else reject(new Error(`gramme layout ${words.join(" ")}`, { cause: error }));
+        else reject(new Error(`gramme layout ${args.join(" ")}`, { cause: error }));
       });
     });
   }

@@ -74,7 +74,7 @@ export async function benchCluster(plan: ClusterPlan): Promise<readonly ClusterC
   }
 }
 
-export function showCells(cells: readonly ClusterCell[]): string {
+export function formatCells(cells: readonly ClusterCell[]): string {
   const head = [
     "load",
     "ops/s",
@@ -103,8 +103,8 @@ export function showCells(cells: readonly ClusterCell[]): string {
 function summary(cell: ClusterCell): string {
   const { operation, valueBytes, inFlight, operationsPerSecond, ratio } = cell;
   const rate = Math.round(operationsPerSecond.median);
-  const what = `${operation} ${valueBytes} B, ${inFlight} in flight`;
-  return `${what}: ${rate} ops/s, ${ratio.toFixed(2)} of the ceiling`;
+  const description = `${operation} ${valueBytes} B, ${inFlight} in flight`;
+  return `${description}: ${rate} ops/s, ${ratio.toFixed(2)} of the ceiling`;
 }
 
 /** The three operations at one size and one number in flight. */
@@ -187,10 +187,10 @@ export async function runLoad(
     "--r": 2,
     "--w": 2,
   };
-  const words = Object.entries(flags).flatMap(([flag, value]) => [flag, String(value)]);
+  const args = Object.entries(flags).flatMap(([flag, value]) => [flag, String(value)]);
   const { stdout } = await promisify(execFile)(
     process.execPath,
-    [CLI, "bench", "--json", ...words],
+    [CLI, "bench", "--json", ...args],
     { timeout: CHILD_TIMEOUT_MS },
   );
   const result = JSON.parse(stdout) as Load;

@@ -65,7 +65,7 @@ export async function benchDurable(plan: ClusterPlan): Promise<readonly DurableC
   }
 }
 
-export function showDurable(cells: readonly DurableCell[]): string {
+export function formatDurable(cells: readonly DurableCell[]): string {
   const head = ["durable quorum puts", "ops/s", "in memory", "ratio", "p50 ms", "p99 ms"];
   const rows = cells.map((cell) => [
     `${cell.valueBytes} B, ${cell.inFlight} in flight`,

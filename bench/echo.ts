@@ -9,7 +9,7 @@ import { KV } from "#src/gateway/grpc/generated/gramme/v1/kv_pb.ts";
 
 const [httpPort, grpcPort, valueBytes = 0] = process.argv.slice(2).map(Number);
 const value = Buffer.alloc(valueBytes, "g");
-const receipt = { coordinator: "n0", epoch: 1, needed: 1, answered: 1, held: 1, siblings: 1 };
+const receipt = { coordinator: "n0", epoch: 1, needed: 1, answered: 1, stored: 1, siblings: 1 };
 const context = new Uint8Array(24);
 
 createServer((request, response) => {
@@ -29,11 +29,11 @@ process.on("message", () => {
 });
 process.once("disconnect", () => process.exit());
 
-function answer({ name, input, output }: DescMethodUnary, told: Record<string, unknown>): void {
+function answer({ name, input, output }: DescMethodUnary, result: Record<string, unknown>): void {
   grpc.register(
     `/${KV.typeName}/${name}`,
-    (_call: unknown, done: sendUnaryData<typeof told>) => done(null, told),
-    (message: typeof told) => Buffer.from(toBinary(output, create(output, message))),
+    (_call: unknown, done: sendUnaryData<typeof result>) => done(null, result),
+    (message: typeof result) => Buffer.from(toBinary(output, create(output, message))),
     (bytes) => fromBinary(input, bytes),
     "unary",
   );

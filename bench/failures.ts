@@ -22,7 +22,7 @@ import { compareRows } from "./compare-rows.ts";
 import { CLI, type NodeProcess, type Nodes, startNodes } from "./nodes.ts";
 import { type Cut, PacedLoad, WINDOW_MS } from "./paced-load.ts";
 import { measuredOf } from "./record.ts";
-import { showStretches, type Stretch, Stretches } from "./stretches.ts";
+import { formatPhases, type Phase, Phases } from "./phases.ts";
 
 export type FailureName = "killed" | "slowed" | "away";
 export type FailureEngine = "memory" | "durable";
@@ -42,7 +42,7 @@ export interface FailureCell {
   /** What it reached with many requests in flight, and the pace that was kept from then on. */
   readonly racePerSecond: number;
   readonly pacePerSecond: number;
-  readonly stretches: readonly Stretch[];
+  readonly phases: readonly Phase[];
   /** What else there is to say, by name. */
   readonly findings: Readonly<Record<string, number>>;
   readonly loadAverage: number;
@@ -81,19 +81,19 @@ export async function benchFailures(plan: FailurePlan): Promise<readonly Failure
       // A node in memory has nothing left of what it had, whatever it missed.
       if (failure === "away" && engine === "memory") continue;
       const cell = await measureCell(failure, engine, plan);
-      console.error(`${showCell(cell)}\n`);
+      console.error(`${formatCell(cell)}\n`);
       cells.push(cell);
     }
   }
   return cells;
 }
 
-export function showCell(cell: FailureCell): string {
+export function formatCell(cell: FailureCell): string {
   const { failure, engine, racePerSecond, pacePerSecond, loadAverage } = cell;
   const title =
     `${failure}, ${engine}: ${Math.round(pacePerSecond)} a second, of ` +
     `${Math.round(racePerSecond)}; load average ${loadAverage.toFixed(1)}`;
-  return [title, showStretches(cell.stretches, cell.findings)].join("\n");
+  return [title, formatPhases(cell.phases, cell.findings)].join("\n");
 }
 
 async function measureCell(
@@ -125,7 +125,7 @@ async function measureCell(
 class FailureRun {
   readonly #nodes: Nodes;
   readonly #load: PacedLoad;
-  readonly #stretches: Stretches = new Stretches();
+  readonly #phases: Phases = new Phases();
   readonly #findings: Record<string, number> = {};
   readonly #loadShare: number;
   #racePerSecond = 0;
@@ -148,7 +148,7 @@ class FailureRun {
       await this.#load.cut();
       await sleep(BEFORE_SECONDS * 1_000);
       const before = await this.#load.cut();
-      if (this.#isWell(before)) return this.#stretches.add("before", before);
+      if (this.#isWell(before)) return this.#phases.add("before", before);
       // The machine has got other work since: nothing that is measured now would say anything.
       await this.#load.pace(0);
       await sleep(CALM_DOWN_SECONDS * 1_000);
@@ -168,7 +168,7 @@ class FailureRun {
     await victim.kill();
     await sleep(KILLED_SECONDS * 1_000);
     const cut = await this.#end("killed");
-    const { perSecond } = this.#stretches.before;
+    const { perSecond } = this.#phases.before;
     this.#findings["ms until at 80 % again"] = backAfterMs(cut, perSecond * 0.8);
     this.#findings["lowest quarter of a second"] = lowest(cut, perSecond);
     await this.#comesBack(victim);
@@ -205,12 +205,12 @@ class FailureRun {
 
   result(): Pick<
     FailureCell,
-    "racePerSecond" | "pacePerSecond" | "stretches" | "findings" | "loadAverage"
+    "racePerSecond" | "pacePerSecond" | "phases" | "findings" | "loadAverage"
   > {
     return {
       racePerSecond: this.#racePerSecond,
       pacePerSecond: this.#pacePerSecond,
-      stretches: this.#stretches.all,
+      phases: this.#phases.all,
       findings: this.#findings,
       loadAverage: loadavg()[0]!,
     };
@@ -262,7 +262,7 @@ class FailureRun {
 
   async #end(name: string): Promise<Cut> {
     const cut = await this.#load.cut();
-    this.#stretches.add(name, cut);
+    this.#phases.add(name, cut);
     return cut;
   }
 }
@@ -306,11 +306,11 @@ interface Repaired {
 }
 
 async function repair(addresses: readonly string[]): Promise<Repaired> {
-  const words = [CLI, "repair", "--json", "--node", addresses.join(",")];
+  const args = [CLI, "repair", "--json", "--node", addresses.join(",")];
   const stdout = await new Promise<string>((resolve, reject) => {
     const options = { timeout: REPAIR_WITHIN_MS };
     // That a pair could not be proven is told by the exit code as well, and by the document.
-    execFile(process.execPath, words, options, (error, out) =>
+    execFile(process.execPath, args, options, (error, out) =>
       out === "" ? reject(error ?? new Error("gramme repair said nothing")) : resolve(out),
     );
   });

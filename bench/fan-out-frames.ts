@@ -6,7 +6,7 @@
 import { createConnection, type Socket } from "node:net";
 import { assert } from "#src/core/base/assert.ts";
 import { ByteReader, ByteWriter } from "#src/core/base/bytes.ts";
-import { sipKeyOf } from "#src/core/base/siphash.ts";
+import { parseSipKey } from "#src/core/base/siphash.ts";
 import { encodeRecord } from "#src/core/model/causality/record-codec.ts";
 import { putDelta, REGISTER } from "#src/core/model/causality/record.ts";
 import { registerPayload } from "#src/core/model/causality/register.ts";
@@ -14,10 +14,17 @@ import { sealContext } from "#src/core/model/causality/sealed-context.ts";
 import { keyOf } from "#src/core/model/ring/key.ts";
 import { nodeId } from "#src/core/model/ring/node-id.ts";
 import type { Message } from "#src/core/node/messages.ts";
-import { answer, ask, read, same, write, written } from "#src/core/protocol/messages.ts";
+import {
+  forwardResponse,
+  forwardRequest,
+  read,
+  digestMatch,
+  write,
+  writeAck,
+} from "#src/core/protocol/messages.ts";
 import type { Outcome } from "#src/core/protocol/outcomes.ts";
 import { clientRequest } from "#src/core/protocol/requests.ts";
-import { FRAME_KIND } from "#src/core/wire/frame-kind.ts";
+import { FRAME_KIND } from "#src/core/wire/frame.ts";
 import { decodeMessage, encodeMessage } from "#src/core/wire/message-codec.ts";
 import type { FrameSocket } from "#src/net/tcp/frame-socket.ts";
 
@@ -35,7 +42,7 @@ const WRITTEN_MS = 1_700_000_000_000;
 export type Coding = "copied" | "coded";
 
 /** What is said at each of the four places of a fan-out, by number. */
-type Saying = (id: number) => Message;
+type FrameSpec = (id: number) => Message;
 
 export class FanOutFrames {
   readonly ask: Frame;
@@ -52,14 +59,14 @@ export class FanOutFrames {
     const actor = { high: 0x1234_5678, low: -0x1234_5678, epoch: 1 };
     const record = putDelta([], { ...actor, n: 1, kind: REGISTER, path: "", payload });
     const delta = encodeRecord(record);
-    const context = sealContext(sipKeyOf(new Uint8Array(16)), key, record.context);
+    const context = sealContext(parseSipKey(new Uint8Array(16)), key, record.context);
     const coordinator = nodeId("n1");
     const receipt = {
       coordinator,
       epoch: 1,
       needed: 2,
       answered: 3,
-      held: 3,
+      stored: 3,
       hinted: 0,
       siblings: 1,
     };
@@ -72,17 +79,17 @@ export class FanOutFrames {
     const request = clientRequest(
       isPut ? { operation, key, timeoutMs, value } : { operation, key, timeoutMs },
     );
-    this.ask = new Frame((id) => ask({ ...request, id }));
+    this.ask = new Frame((id) => forwardRequest({ ...request, id }));
     this.toOwner = new Frame((id) =>
       isPut ? write(id, 1, 0, timeoutMs, key, delta) : read(id, 1, timeoutMs, key, digest),
     );
-    this.fromOwner = new Frame((id) => (isPut ? written(id) : same(id)));
-    this.answer = new Frame((id) => answer(id, isPut ? stored : found));
+    this.fromOwner = new Frame((id) => (isPut ? writeAck(id) : digestMatch(id)));
+    this.answer = new Frame((id) => forwardResponse(id, isPut ? stored : found));
   }
 
   send(frames: FrameSocket, frame: Frame, id: number): void {
     const { writer } = frames;
-    if (this.#coding === "coded") return encodeMessage(writer, frame.saying(id));
+    if (this.#coding === "coded") return encodeMessage(writer, frame.frameSpec(id));
     const start = writer.length;
     writer.raw(frame.bytes);
     writer.patchU32(start + ID_OFFSET + 4, id);
@@ -92,20 +99,20 @@ export class FanOutFrames {
   idOf(kind: number, bytes: Uint8Array, start: number, end: number): number {
     if (this.#coding === "copied") return new ByteReader(bytes, start + 4, start + 8).i32();
     const message = decodeMessage(kind, bytes, start, end);
-    if (message?.kind === "ask") return message.request.id;
+    if (message?.kind === "forward-request") return message.request.id;
     assert(message !== undefined && "id" in message, `a strange frame of kind ${kind}`);
     return message.id;
   }
 }
 
 class Frame {
-  readonly saying: Saying;
+  readonly frameSpec: FrameSpec;
   readonly bytes: Uint8Array;
 
-  constructor(saying: Saying) {
+  constructor(frameSpec: FrameSpec) {
     const writer = new ByteWriter();
-    encodeMessage(writer, saying(1));
-    this.saying = saying;
+    encodeMessage(writer, frameSpec(1));
+    this.frameSpec = frameSpec;
     this.bytes = writer.finish();
   }
 }
@@ -119,5 +126,5 @@ export function connected(port: number): Promise<Socket> {
 
 /** The first frame of a connection says who dialled it. */
 export function introduce(frames: FrameSocket, index: number): void {
-  frames.writer.raw(new Uint8Array([0, 0, 0, 2, FRAME_KIND.greeting, index]));
+  frames.writer.raw(new Uint8Array([0, 0, 0, 2, FRAME_KIND.handshake, index]));
 }

@@ -3,14 +3,20 @@
  * nothing. The process that forked it tells it the ports of all three, and asks for its CPU time.
  */
 import { type AddressInfo, createServer, type Socket } from "node:net";
-import { FRAME_KIND } from "#src/core/wire/frame-kind.ts";
-import type { FrameHandler, Plant } from "#src/net/tcp/frame-socket.ts";
-import { FrameSocket } from "#src/net/tcp/frame-socket.ts";
-import { Turn } from "#src/net/tcp/turn.ts";
+import { FRAME_KIND } from "#src/core/wire/frame.ts";
+import { type FrameHandler, type SocketEnv, FrameSocket } from "#src/net/tcp/frame-socket.ts";
+import { Tick } from "#src/net/tcp/tick.ts";
 import { WriterPool } from "#src/net/tcp/writer-pool.ts";
-import type { Coding, FanOutOperation } from "./fan-out-frames.ts";
-import { CLIENT_INDEX, FRAME_LIMIT, NODE_COUNT } from "./fan-out-frames.ts";
-import { connected, FanOutFrames, introduce } from "./fan-out-frames.ts";
+import {
+  type Coding,
+  type FanOutOperation,
+  CLIENT_INDEX,
+  FRAME_LIMIT,
+  NODE_COUNT,
+  connected,
+  FanOutFrames,
+  introduce,
+} from "./fan-out-frames.ts";
 
 /** What stands at the coordinator for an operation: who asked, and how many answers are to come. */
 class Slot {
@@ -23,7 +29,7 @@ class Slot {
 class FanOutNode {
   readonly #frames: FanOutFrames;
   readonly #ownersAsked: number;
-  readonly #plant: Plant = { turn: new Turn(), pool: new WriterPool() };
+  readonly #socketEnv: SocketEnv = { tick: new Tick(), pool: new WriterPool() };
   readonly #peers: FrameSocket[] = [];
   readonly #slots: Slot[] = [];
   readonly #free: number[] = [];
@@ -40,7 +46,7 @@ class FanOutNode {
   }
 
   accept(socket: Socket): void {
-    const frames = new FrameSocket(socket, IGNORING, this.#plant);
+    const frames = new FrameSocket(socket, IGNORING, this.#socketEnv);
     frames.reader.limit = FRAME_LIMIT;
     frames.handler = {
       ...IGNORING,
@@ -53,7 +59,7 @@ class FanOutNode {
   }
 
   async dial(port: number, index: number): Promise<void> {
-    const frames = new FrameSocket(await connected(port), IGNORING, this.#plant);
+    const frames = new FrameSocket(await connected(port), IGNORING, this.#socketEnv);
     frames.reader.limit = FRAME_LIMIT;
     introduce(frames, index);
     this.#join(frames);
@@ -65,8 +71,9 @@ class FanOutNode {
       ...IGNORING,
       onFrame: (kind, bytes, start, end) => {
         const id = this.#frames.idOf(kind, bytes, start, end);
-        if (kind === FRAME_KIND.written || kind === FRAME_KIND.same) this.#onOwnerAnswered(id);
-        else this.#frames.send(peer, this.#frames.fromOwner, id);
+        if (kind === FRAME_KIND.writeAck || kind === FRAME_KIND.digestMatch) {
+          this.#onOwnerAnswered(id);
+        } else this.#frames.send(peer, this.#frames.fromOwner, id);
         return true;
       },
     };

@@ -13,9 +13,9 @@
  */
 import { type ChildProcess, fork } from "node:child_process";
 import { fileURLToPath } from "node:url";
-import type { FrameHandler, Plant } from "#src/net/tcp/frame-socket.ts";
+import type { FrameHandler, SocketEnv } from "#src/net/tcp/frame-socket.ts";
 import { FrameSocket } from "#src/net/tcp/frame-socket.ts";
-import { Turn } from "#src/net/tcp/turn.ts";
+import { Tick } from "#src/net/tcp/tick.ts";
 import { WriterPool } from "#src/net/tcp/writer-pool.ts";
 import type { Coding, FanOutOperation } from "./fan-out-frames.ts";
 import { CLIENT_INDEX, FRAME_LIMIT, NODE_COUNT } from "./fan-out-frames.ts";
@@ -95,7 +95,7 @@ async function cpuMicros(nodes: readonly ChildProcess[]): Promise<number> {
 class CeilingClient implements FrameHandler {
   readonly #frames: FanOutFrames;
   readonly #inFlight: number;
-  readonly #plant: Plant = { turn: new Turn(), pool: new WriterPool() };
+  readonly #socketEnv: SocketEnv = { tick: new Tick(), pool: new WriterPool() };
   readonly #connections: FrameSocket[] = [];
   #doneCount = 0;
   #openCount = 0;
@@ -110,7 +110,7 @@ class CeilingClient implements FrameHandler {
 
   async connect(ports: readonly number[]): Promise<void> {
     for (const port of ports) {
-      const frames = new FrameSocket(await connected(port), this, this.#plant);
+      const frames = new FrameSocket(await connected(port), this, this.#socketEnv);
       frames.reader.limit = FRAME_LIMIT;
       introduce(frames, CLIENT_INDEX);
       this.#connections.push(frames);

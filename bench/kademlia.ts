@@ -9,10 +9,10 @@
  *     node dist/bench/kademlia.js liars            disjoint paths against a conspiracy
  *     node dist/bench/kademlia.js one 10000 60     so many nodes for so many seconds
  */
-import type { OverlayCase } from "#src/sim/subsystems/kademlia/overlay-experiments.ts";
+import type { OverlayExperiment } from "#src/sim/subsystems/kademlia/overlay-experiments.ts";
 import {
   measureJoin,
-  measureLiars,
+  measureEclipseAttack,
   measureOverlay,
   measureSurvival,
 } from "#src/sim/subsystems/kademlia/overlay-experiments.ts";
@@ -47,13 +47,13 @@ if (only === "one") {
   row("1 h", { ...caseOf(Number(count), Number(seconds)), sessionMs: HOUR_MS, lossRate: 0.01 });
 }
 
-function caseOf(nodes: number, forSeconds: number): OverlayCase {
-  const lookUpsPerSecond = 2_000 / forSeconds;
+function caseOf(nodes: number, forSeconds: number): OverlayExperiment {
+  const lookupsPerSecond = 2_000 / forSeconds;
   return {
     seed: 1,
     count: nodes,
     seconds: forSeconds,
-    lookUpsPerSecond,
+    lookupsPerSecond,
     lossRate: 0,
     sessionMs: Number.POSITIVE_INFINITY,
   };
@@ -76,16 +76,16 @@ function sizes(): void {
   }
 }
 
-function row(sessions: string, one: OverlayCase): void {
+function row(sessions: string, one: OverlayExperiment): void {
   const figures = measureOverlay(one);
   const cells = [
     one.count,
     sessions,
     percent(figures.foundClosest),
-    percent(figures.foundOwners),
+    percent(figures.foundReplicas),
     figures.hopsMean.toFixed(1),
     figures.hopsMax,
-    figures.asksMean.toFixed(1),
+    figures.queriesMean.toFixed(1),
     `${Math.round(figures.medianMs)} ms`,
     `${Math.round(figures.p99Ms)} ms`,
     figures.messagesPerSecond.toFixed(2),
@@ -106,15 +106,15 @@ function join(): void {
 function open(): void {
   console.log("| N | W, R | republished | sessions | written | found | held by anybody |");
   console.log(`|${"---|".repeat(7)}`);
-  for (const [ownersCount, interval, republishIntervalMs] of REPUBLISHING) {
+  for (const [replicas, interval, republishIntervalMs] of REPUBLISHING) {
     for (const [sessions, sessionMs] of [
       ["6 h", 6 * HOUR_MS],
       ["1 h", HOUR_MS],
     ] as const) {
-      const one = { seed: 1, count: 100, hours: 3, ownersCount, republishIntervalMs, sessionMs };
-      const { acked, found, held } = measureSurvival(one);
-      const quorum = Math.floor(ownersCount / 2) + 1;
-      const cells = [ownersCount, quorum, interval, sessions, acked, found, held];
+      const one = { seed: 1, count: 100, hours: 3, replicas, republishIntervalMs, sessionMs };
+      const { acked, found, stored } = measureSurvival(one);
+      const quorum = Math.floor(replicas / 2) + 1;
+      const cells = [replicas, quorum, interval, sessions, acked, found, stored];
       console.log(`| ${cells.join(" | ")} |`);
     }
   }
@@ -124,7 +124,7 @@ function liars(): void {
   console.log(`| liars | ${PATHS.map((paths) => `${paths} paths`).join(" | ")} |`);
   console.log(`|${"---|".repeat(PATHS.length + 1)}`);
   for (const share of LIARS) {
-    const cells = PATHS.map((paths) => percent(measureLiars(1, 1_000, share, paths)));
+    const cells = PATHS.map((paths) => percent(measureEclipseAttack(1, 1_000, share, paths)));
     console.log(`| ${percent(share)} | ${cells.join(" | ")} |`);
   }
 }

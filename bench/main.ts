@@ -13,15 +13,15 @@
 import { spawnSync } from "node:child_process";
 import { fileURLToPath } from "node:url";
 import { parseArgs } from "node:util";
-import { benchChanges, showChanges } from "./changes.ts";
-import { benchCluster, showCells } from "./cluster.ts";
+import { benchChanges, formatChanges } from "./changes.ts";
+import { benchCluster, formatCells } from "./cluster.ts";
 import { benchMicro } from "./micro.ts";
-import { benchDurable, showDurable } from "./durable.ts";
+import { benchDurable, formatDurable } from "./durable.ts";
 import { benchFailures, type FailureEngine, type FailureName } from "./failures.ts";
 import { columns, recordResults } from "./record.ts";
-import { benchRedis, showRedis } from "./redis.ts";
-import { benchStorage, showStorage } from "./storage.ts";
-import { benchDoors, showDoors } from "./doors.ts";
+import { benchRedis, formatRedis } from "./redis.ts";
+import { benchStorage, formatStorage } from "./storage.ts";
+import { benchGateways, formatGateways } from "./gateways.ts";
 
 const SIMULATION_TIMEOUT_MS = 120_000;
 
@@ -60,7 +60,7 @@ switch (name) {
     await redis();
     break;
   case "doors":
-    await doors();
+    await listeners();
     break;
   case "storage":
     await storage();
@@ -76,19 +76,19 @@ switch (name) {
 async function cluster(): Promise<void> {
   const plan = rounds();
   const cells = await benchCluster(plan);
-  console.log(showCells(cells));
+  console.log(formatCells(cells));
   record("cluster", cells);
 }
 
 async function durable(): Promise<void> {
   const cells = await benchDurable(rounds());
-  console.log(showDurable(cells));
+  console.log(formatDurable(cells));
   record("durable", cells);
 }
 
-async function failures(words: readonly string[]): Promise<void> {
+async function failures(args: readonly string[]): Promise<void> {
   const only = <Word extends string>(all: readonly Word[]): readonly Word[] => {
-    const chosen = all.filter((word) => words.includes(word));
+    const chosen = all.filter((word) => args.includes(word));
     return chosen.length === 0 ? all : chosen;
   };
   const cells = await benchFailures({
@@ -102,25 +102,25 @@ async function failures(words: readonly string[]): Promise<void> {
 
 async function changes(): Promise<void> {
   const result = await benchChanges({ loadShare: positive("load", values.load) / 100 });
-  console.log(showChanges(result));
+  console.log(formatChanges(result));
   record("changes", [result]);
 }
 
 async function redis(): Promise<void> {
   const cells = await benchRedis(rounds());
-  console.log(showRedis(cells));
+  console.log(formatRedis(cells));
   record("redis", cells);
 }
 
-async function doors(): Promise<void> {
-  const cells = await benchDoors(rounds());
-  console.log(showDoors(cells));
+async function listeners(): Promise<void> {
+  const cells = await benchGateways(rounds());
+  console.log(formatGateways(cells));
   record("doors", cells);
 }
 
 async function storage(): Promise<void> {
   const results = await benchStorage(rounds());
-  console.log(showStorage(results));
+  console.log(formatStorage(results));
   record("storage", [results]);
 }
 

@@ -8,15 +8,15 @@
  *     node dist/bench/membership.js absent         the same for processes that stall
  */
 import type {
-  Detection,
+  DetectionTimes,
   FalsePositives,
-  Slowness,
+  SlowMemberParams,
 } from "#src/sim/subsystems/membership/member-experiments.ts";
 import {
-  measureAbsences,
+  measureStalls,
   measureDetection,
   measureFalsePositives,
-  measureRest,
+  measureIdleTraffic,
   VARIANTS,
 } from "#src/sim/subsystems/membership/member-experiments.ts";
 
@@ -44,7 +44,7 @@ if (only === undefined || only === "absent") absent();
 function rest(): void {
   console.log("| members | messages/s | bytes/s |\n|---|---|---|");
   for (const [count] of SIZES) {
-    const { messagesPerSecond, bytesPerSecond } = measureRest(count, 120);
+    const { messagesPerSecond, bytesPerSecond } = measureIdleTraffic(count, 120);
     console.log(`| ${count} | ${messagesPerSecond.toFixed(2)} | ${Math.round(bytesPerSecond)} |`);
   }
 }
@@ -53,20 +53,24 @@ function detection(): void {
   console.log("| members | hint | first: median | 99 % | all: median | 99 % |");
   console.log("|---|---|---|---|---|---|");
   for (const [count, seeds] of SIZES) {
-    for (const isTold of [false, true]) {
+    for (const isNotified of [false, true]) {
       const runs = Array.from({ length: seeds }, (_, index) =>
-        measureDetection(index + 1, count, isTold),
+        measureDetection(index + 1, count, isNotified),
       );
       const cells = (["firstMs", "allMs"] as const).flatMap((field) => [
         quantile(runs, field, 0.5),
         quantile(runs, field, 0.99),
       ]);
-      console.log(`| ${count} | ${isTold ? "yes" : "no"} | ${cells.join(" | ")} |`);
+      console.log(`| ${count} | ${isNotified ? "yes" : "no"} | ${cells.join(" | ")} |`);
     }
   }
 }
 
-function quantile(runs: readonly Detection[], field: keyof Detection, share: number): string {
+function quantile(
+  runs: readonly DetectionTimes[],
+  field: keyof DetectionTimes,
+  share: number,
+): string {
   const sorted = runs.map((run) => run[field]).toSorted((left, right) => left - right);
   const value = sorted[Math.min(Math.floor(share * sorted.length), sorted.length - 1)]!;
   return `${(value / 1_000).toFixed(2)} s`;
@@ -77,21 +81,21 @@ function slow(): void {
   console.log("|---|---|---|---|---|---|---|");
   const totals = new Map<string, FalsePositives[]>();
   for (const concurrent of CONCURRENT) {
-    for (const awayMs of AWAY_MS) {
-      for (const awakeMs of AWAKE_MS) slowCase({ concurrent, awayMs, awakeMs }, totals);
+    for (const stalledMs of AWAY_MS) {
+      for (const runningMs of AWAKE_MS) slowCase({ concurrent, stalledMs, runningMs }, totals);
     }
   }
   for (const [name, runs] of totals) show(`all | | ${name}`, runs);
 }
 
-function slowCase(slowness: Slowness, totals: Map<string, FalsePositives[]>): void {
-  const { concurrent, awayMs, awakeMs } = slowness;
+function slowCase(slowness: SlowMemberParams, totals: Map<string, FalsePositives[]>): void {
+  const { concurrent, stalledMs, runningMs } = slowness;
   for (const variant of [VARIANTS[0]!, VARIANTS.at(-1)!]) {
     const runs = Array.from({ length: SLOW_SEEDS }, (_, index) =>
       measureFalsePositives(index + 1, SLOW_COUNT, slowness, variant),
     );
     totals.set(variant.name, [...(totals.get(variant.name) ?? []), ...runs]);
-    show(`${concurrent} | held ${awayMs} ms, then well ${awakeMs} ms | ${variant.name}`, runs);
+    show(`${concurrent} | held ${stalledMs} ms, then well ${runningMs} ms | ${variant.name}`, runs);
   }
 }
 
@@ -101,7 +105,7 @@ function absent(): void {
     let verdicts = 0;
     let wrong = 0;
     for (let seed = 1; seed <= ABSENT_SEEDS; seed++) {
-      const run = measureAbsences(seed, ABSENT_COUNT, variant);
+      const run = measureStalls(seed, ABSENT_COUNT, variant);
       verdicts += run.verdicts;
       wrong += run.wrong;
     }

@@ -3,14 +3,14 @@
  * seal. These are the numbers to look at first when `cluster.ts` has become slower.
  */
 import { assert } from "#src/core/base/assert.ts";
-import { sipKeyOf } from "#src/core/base/siphash.ts";
-import type { Context } from "#src/core/model/causality/context.ts";
-import { entryOf } from "#src/core/model/causality/context.ts";
+import { parseSipKey } from "#src/core/base/siphash.ts";
+import type { CausalContext } from "#src/core/model/causality/context.ts";
+import { createEntry } from "#src/core/model/causality/context.ts";
 import { decodeRecord, digestOf, encodeRecord } from "#src/core/model/causality/record-codec.ts";
-import { type Dot, putDelta, Record, REGISTER } from "#src/core/model/causality/record.ts";
+import { type Dot, putDelta, CausalRecord, REGISTER } from "#src/core/model/causality/record.ts";
 import { registerPayload } from "#src/core/model/causality/register.ts";
 import { openContext, sealContext } from "#src/core/model/causality/sealed-context.ts";
-import { Tally } from "#src/core/replication/coordinator/quorum.ts";
+import { QuorumTracker } from "#src/core/replication/coordinator/quorum.ts";
 import { balancedPlacement } from "#src/core/model/ring/balanced-placement.ts";
 import { keyOf } from "#src/core/model/ring/key.ts";
 import { nodeId } from "#src/core/model/ring/node-id.ts";
@@ -38,10 +38,14 @@ export function benchMicro(): readonly MicroResult[] {
 
 function benchRecords(): readonly MicroResult[] {
   const [first, second, third] = [actor(1), actor(2), actor(3)] as const;
-  const seen: Context = [entryOf(first, 7), entryOf(second, 4), entryOf(third, 2)];
-  const held = new Record(seen, [dotOf(first, 7)]);
+  const seen: CausalContext = [
+    createEntry(first, 7),
+    createEntry(second, 4),
+    createEntry(third, 2),
+  ];
+  const held = new CausalRecord(seen, [dotOf(first, 7)]);
   const newer = putDelta(seen, dotOf(first, 8));
-  const concurrent = putDelta([entryOf(first, 6)], dotOf(second, 5));
+  const concurrent = putDelta([createEntry(first, 6)], dotOf(second, 5));
   const bytes = encodeRecord(held);
   return [
     measured("join: a newer write", () => held.join(newer)),
@@ -56,7 +60,7 @@ function benchRecords(): readonly MicroResult[] {
 function benchQuorum(): readonly MicroResult[] {
   return [
     measured("quorum: a tally of 3, two yes", () => {
-      const tally = new Tally(3, 2);
+      const tally = new QuorumTracker(3, 2);
       tally.accept(0);
       tally.accept(2);
       return tally.isMet;
@@ -80,9 +84,9 @@ function benchLayout(): readonly MicroResult[] {
 }
 
 function benchContexts(): readonly MicroResult[] {
-  const secret = sipKeyOf(new Uint8Array(16).fill(9));
+  const secret = parseSipKey(new Uint8Array(16).fill(9));
   const key = keyOf("carts", "user:000000000007");
-  const context: Context = [entryOf(actor(1), 7), entryOf(actor(2), 4)];
+  const context: CausalContext = [createEntry(actor(1), 7), createEntry(actor(2), 4)];
   const token = sealContext(secret, key, context);
   return [
     measured("context: seal", () => sealContext(secret, key, context)),

@@ -46,17 +46,17 @@ export async function startNodes(dir?: string, more: readonly string[] = []): Pr
 /** Of nodes that were started with `--redis 127.0.0.1:0`. */
 export async function redisPortsOf({ addresses }: Nodes): Promise<readonly number[]> {
   await using store = await connect(addresses);
-  return (await store.status()).map(({ doors }) => Number(doors["redis"]!.split(":")[1]));
+  return (await store.status()).map(({ listeners }) => Number(listeners["redis"]!.split(":")[1]));
 }
 
 export class NodeProcess {
   readonly id: string;
-  readonly #words: readonly string[];
+  readonly #args: readonly string[];
   #child: ChildProcess | undefined = undefined;
 
-  constructor(id: string, words: readonly string[]) {
+  constructor(id: string, args: readonly string[]) {
     this.id = id;
-    this.#words = words;
+    this.#args = args;
   }
 
   get pid(): number {
@@ -67,7 +67,7 @@ export class NodeProcess {
 
   /** Resolves when it has said that it is ready. */
   start(): Promise<void> {
-    const child = spawn(process.execPath, [CLI, "start", ...this.#words], {
+    const child = spawn(process.execPath, [CLI, "start", ...this.#args], {
       stdio: ["ignore", "pipe", "inherit", "ipc"],
     });
     this.#child = child;

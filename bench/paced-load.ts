@@ -120,7 +120,7 @@ class PacedClient {
     await Promise.all(Array.from({ length: 64 }, work));
   }
 
-  async obey(order: Order): Promise<Cut | number | true> {
+  async execute(order: Order): Promise<Cut | number | true> {
     switch (order.kind) {
       case "race":
         return this.#race(order.inFlight, order.seconds);
@@ -215,7 +215,7 @@ async function main(plan: PacedLoadPlan, channel: NodeJS.Process): Promise<void>
   await client.fill();
   setInterval(() => client.onTick(), TICK_MS);
   channel.on("message", (order: Order) => {
-    void client.obey(order).then((answer) => channel.send!(answer));
+    void client.execute(order).then((answer) => channel.send!(answer));
   });
   channel.once("disconnect", () => channel.exit(1));
   channel.send!(true);

@@ -55,7 +55,7 @@ export function columns(rows: readonly (readonly string[])[]): string {
 /** With a plus when the tree has changes that the commit does not know. */
 function commit(): string {
   try {
-    const git = (...words: string[]): string => execFileSync("git", words, { encoding: "utf8" });
+    const git = (...args: string[]): string => execFileSync("git", args, { encoding: "utf8" });
     const isDirty = git("status", "--porcelain", "--untracked-files=no").trim() !== "";
     return git("rev-parse", "--short", "HEAD").trim() + (isDirty ? "+" : "");
   } catch {

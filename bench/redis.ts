@@ -31,7 +31,7 @@ export interface RedisCell {
   readonly ratio: number;
 }
 
-interface Rival {
+interface Contender {
   readonly ports: readonly number[];
   /** What follows a SET, so that two hold it; and how many bytes answer that. */
   readonly wait: string;
@@ -49,14 +49,14 @@ const WARM_UP_SECONDS = 4;
 const SETTLED_AFTER_MS = 2_000;
 
 export async function benchRedis(plan: RedisPlan): Promise<readonly RedisCell[]> {
-  const rivals: Rival[] = [];
+  const contenders: Contender[] = [];
   const cells: RedisCell[] = [];
   const compare = async (command: string, how: string, rateOf: typeof load): Promise<void> => {
     for (const together of [1, 16]) {
       const rates: readonly number[][] = [[], []];
       for (let round = 0; round < plan.rounds; round++) {
-        for (const [index, rival] of rivals.entries()) {
-          rates[index]!.push(await rateOf(rival, command, together, plan.seconds));
+        for (const [index, contender] of contenders.entries()) {
+          rates[index]!.push(await rateOf(contender, command, together, plan.seconds));
         }
       }
       const [grammePerSecond, redisPerSecond] = rates.map(measuredOf) as [Measured, Measured];
@@ -65,23 +65,23 @@ export async function benchRedis(plan: RedisPlan): Promise<readonly RedisCell[]>
     }
   };
   try {
-    rivals.push(await gramme());
-    rivals.push(await redis());
-    for (const rival of rivals) {
-      await storeAll(rival);
-      for (const command of COMMANDS) await load(rival, command, 4, WARM_UP_SECONDS);
+    contenders.push(await gramme());
+    contenders.push(await redis());
+    for (const contender of contenders) {
+      await storeAll(contender);
+      for (const command of COMMANDS) await load(contender, command, 4, WARM_UP_SECONDS);
     }
     for (const command of COMMANDS) await compare(command, "", load);
     for (const command of COMMANDS) await compare(command, "redis-benchmark, no WAIT: ", byTool);
-    for (const rival of rivals) await rival.killOne();
+    for (const contender of contenders) await contender.killOne();
     await compare("SET", "one is dead: ", load);
     return cells;
   } finally {
-    await Promise.all(rivals.map((rival) => rival.stop()));
+    await Promise.all(contenders.map((contender) => contender.stop()));
   }
 }
 
-export function showRedis(cells: readonly RedisCell[]): string {
+export function formatRedis(cells: readonly RedisCell[]): string {
   const head = ["commands", "gramme/s", "redis/s", "ratio"];
   const rows = cells.map(({ command, together, grammePerSecond, redisPerSecond, ratio }) => [
     together === 1 ? command : `${command} × ${together}`,
@@ -92,7 +92,7 @@ export function showRedis(cells: readonly RedisCell[]): string {
   return columns([head, ...rows]);
 }
 
-async function gramme(): Promise<Rival> {
+async function gramme(): Promise<Contender> {
   const nodes = await startNodes(undefined, ["--redis", "127.0.0.1:0"]);
   const ports = [...(await redisPortsOf(nodes))];
   const killOne = (): Promise<void> => {
@@ -102,11 +102,11 @@ async function gramme(): Promise<Rival> {
   return { ports, wait: "", waitBytes: 0, killOne, stop: () => nodes.stop() };
 }
 
-async function redis(): Promise<Rival> {
+async function redis(): Promise<Contender> {
   const ports = await freePorts(3);
   const cwd = mkdtempSync(join(tmpdir(), "gramme-bench-"));
   const servers: ChildProcess[] = ports.map((port, index) => {
-    const words = [
+    const args = [
       "--port",
       `${port}`,
       "--save",
@@ -117,7 +117,7 @@ async function redis(): Promise<Rival> {
       "0",
     ];
     const master = index === 0 ? [] : ["--replicaof", "127.0.0.1", `${ports[0]}`];
-    return spawn("redis-server", [...words, ...master], { stdio: "ignore", cwd });
+    return spawn("redis-server", [...args, ...master], { stdio: "ignore", cwd });
   });
   await Promise.all(servers.map(started));
   await sleep(SETTLED_AFTER_MS);
@@ -140,7 +140,7 @@ function started(server: ChildProcess): Promise<void> {
   });
 }
 
-async function storeAll({ ports }: Rival): Promise<void> {
+async function storeAll({ ports }: Contender): Promise<void> {
   const socket = await opened(ports[0]!);
   socket.write(Array.from({ length: KEYS }, (_, key) => frameOf("SET", key)).join(""));
   let missing = KEYS * "+OK\r\n".length;
@@ -149,7 +149,7 @@ async function storeAll({ ports }: Rival): Promise<void> {
 
 /** It asks one server, and cannot wait for replicas: Redis answers before another one holds it. */
 async function byTool(
-  { ports }: Rival,
+  { ports }: Contender,
   command: string,
   together: number,
   seconds: number,
@@ -163,14 +163,14 @@ async function byTool(
     r: KEYS,
     n: Math.ceil(seconds * 30_000),
   };
-  const words = Object.entries(flags).flatMap(([flag, value]) => [`-${flag}`, `${value}`]);
-  const { stdout } = await promisify(execFile)("redis-benchmark", ["-q", ...words]);
+  const args = Object.entries(flags).flatMap(([flag, value]) => [`-${flag}`, `${value}`]);
+  const { stdout } = await promisify(execFile)("redis-benchmark", ["-q", ...args]);
   return Number(/([\d.]+) requests per second/.exec(stdout)?.[1]);
 }
 
 /** Commands a second. */
 async function load(
-  { ports, wait, waitBytes }: Rival,
+  { ports, wait, waitBytes }: Contender,
   command: string,
   together: number,
   seconds: number,
@@ -210,8 +210,8 @@ async function load(
 
 function frameOf(command: string, number: number): string {
   const key = `key:${`${number}`.padStart(8, "0")}`;
-  const words = command === "SET" ? [command, key, VALUE] : [command, key];
-  return `*${words.length}\r\n${words.map((word) => `$${word.length}\r\n${word}\r\n`).join("")}`;
+  const args = command === "SET" ? [command, key, VALUE] : [command, key];
+  return `*${args.length}\r\n${args.map((word) => `$${word.length}\r\n${word}\r\n`).join("")}`;
 }
 
 function opened(port: number): Promise<Socket> {

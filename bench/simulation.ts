@@ -8,7 +8,7 @@
  */
 import { Random } from "#src/core/base/random.ts";
 import { Simulation } from "#src/sim/cluster/simulation.ts";
-import { Workload } from "#src/sim/runner/workload.ts";
+import { RandomWorkload } from "#src/sim/runner/workload.ts";
 
 const CLIENTS = 20;
 const OPERATIONS_PER_SECOND = 200;
@@ -17,7 +17,7 @@ const ROUNDS = 5;
 
 const virtualMs = Number(process.argv[2] ?? 300) * 1_000;
 const sim = new Simulation({ seed: 1, nodes: 5 });
-const workload = new Workload(sim, new Random(1), {
+const workload = new RandomWorkload(sim, new Random(1), {
   clients: CLIENTS,
   keys: 1_000,
   modes: ["overwrite"],
@@ -31,7 +31,7 @@ const workload = new Workload(sim, new Random(1), {
   foreignContextRate: 0,
   r: ["default"],
   w: ["default"],
-  ownerRate: 0.5,
+  replicaRate: 0.5,
   timeoutMs: [0],
   retries: [0],
   updateRate: 0,

@@ -3,7 +3,7 @@
  * killed: `storage.ts` measures how long the next start takes.
  */
 import { keyOf } from "#src/core/model/ring/key.ts";
-import { openEngine } from "#src/server/disk/opened-engine.ts";
+import { openEngine } from "#src/server/disk/open-engine.ts";
 import { STORAGE_DEFAULTS } from "#src/server/disk/storage-settings.ts";
 
 const KEYS = 1_000_000;
@@ -16,7 +16,7 @@ const path = process.argv[2]!;
 const opened = await openEngine(path, { ...STORAGE_DEFAULTS, dir: path, sync: "never" });
 let completed = 0;
 let written = 0;
-const engine = opened.begin({
+const engine = opened.start({
   completed: () => {
     completed++;
   },

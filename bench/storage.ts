@@ -20,7 +20,7 @@ import { promisify } from "node:util";
 import { open as openLmdb } from "lmdb";
 import { keyOf, type Key } from "#src/core/model/ring/key.ts";
 import type { Engine } from "#src/core/storage/engine.ts";
-import { openEngine, type OpenedEngine } from "#src/server/disk/opened-engine.ts";
+import { openEngine, type OpenedEngine } from "#src/server/disk/open-engine.ts";
 import { STORAGE_DEFAULTS } from "#src/server/disk/storage-settings.ts";
 import { columns, measuredOf, type Measured } from "./record.ts";
 
@@ -98,7 +98,7 @@ export async function benchStorage(plan: {
   }
 }
 
-export function showStorage({ cells, reads, start, stallMs }: StorageResults): string {
+export function formatStorage({ cells, reads, start, stallMs }: StorageResults): string {
   const head = ["durable writes", "log/s", "spread", "lmdb/s", "× lmdb", "redis/s", "× redis"];
   const rows = cells.map((cell) => [
     name(cell),
@@ -222,7 +222,7 @@ class LogStore {
 
   private constructor(opened: OpenedEngine) {
     this.#opened = opened;
-    this.engine = opened.begin({
+    this.engine = opened.start({
       completed: (token) => {
         const done = this.#waiting.get(token)!;
         this.#waiting.delete(token);
@@ -248,7 +248,7 @@ class LogStore {
 
   async close(): Promise<void> {
     await new Promise<void>((closed) => this.engine.close(closed));
-    await this.#opened.rest();
+    await this.#opened.close();
   }
 }
 
@@ -305,8 +305,8 @@ async function measureReads(
 
 /** In a process of its own, which is ended by SIGKILL: nothing is closed in order. */
 async function measureStart(path: string): Promise<StorageStart> {
-  const filler = fileURLToPath(new URL("./storage-fill.js", import.meta.url));
-  const { signal } = await ended(spawn(process.execPath, [filler, path], { stdio: "inherit" }));
+  const receiver = fileURLToPath(new URL("./storage-fill.js", import.meta.url));
+  const { signal } = await ended(spawn(process.execPath, [receiver, path], { stdio: "inherit" }));
   if (signal !== "SIGKILL") throw new Error("the store was not filled");
   const before = process.memoryUsage();
   const startedAt = performance.now();

@@ -8,7 +8,15 @@ import { ByteWriter } from "#src/core/base/bytes.ts";
 import { keyOf } from "#src/core/model/ring/key.ts";
 import { nodeId } from "#src/core/model/ring/node-id.ts";
 import type { Message } from "#src/core/node/messages.ts";
-import { answer, ask, held, read, same, write, written } from "#src/core/protocol/messages.ts";
+import {
+  forwardResponse,
+  forwardRequest,
+  readResponse,
+  read,
+  digestMatch,
+  write,
+  writeAck,
+} from "#src/core/protocol/messages.ts";
 import { clientRequest } from "#src/core/protocol/requests.ts";
 import { FrameReader } from "#src/core/wire/frame.ts";
 import { decodeMessage, encodeMessage } from "#src/core/wire/message-codec.ts";
@@ -44,7 +52,7 @@ function subjects(): readonly (readonly [name: string, message: Message])[] {
     epoch: 12,
     needed: 2,
     answered: 3,
-    held: 3,
+    stored: 3,
     hinted: 0,
     siblings: 1,
   };
@@ -56,14 +64,17 @@ function subjects(): readonly (readonly [name: string, message: Message])[] {
   } as const;
   return [
     ["write", write(id, 12, 0, 987, key, record)],
-    ["written", written(id)],
+    ["write-ack", writeAck(id)],
     ["read", read(id, 12, 987, key, { high: 0x8123_4567, low: 0x89ab_cdef })],
-    ["same", same(id)],
-    ["held", held(id, record)],
-    ["ask (put)", ask(clientRequest({ id, operation: "put", key, value, timeoutMs: 987 }))],
-    ["ask (get)", ask(clientRequest({ id, operation: "get", key, timeoutMs: 987 }))],
-    ["answer (stored)", answer(id, { kind: "stored", context, receipt })],
-    ["answer (found)", answer(id, found)],
+    ["digest-match", digestMatch(id)],
+    ["read-response", readResponse(id, record)],
+    [
+      "ask (put)",
+      forwardRequest(clientRequest({ id, operation: "put", key, value, timeoutMs: 987 })),
+    ],
+    ["ask (get)", forwardRequest(clientRequest({ id, operation: "get", key, timeoutMs: 987 }))],
+    ["answer (stored)", forwardResponse(id, { kind: "stored", context, receipt })],
+    ["answer (found)", forwardResponse(id, found)],
   ];
 }
 

@@ -19,7 +19,7 @@ console.log(`${nodes.length} nodes, ${replicas} owners for a key`);
 
 const readings = db.bucket("readings", json<Reading>());
 const { receipt } = await readings.put("kitchen", { celsius: 21.5 }, { w: "all", timeoutMs: 500 });
-console.log(`${receipt.held} owners hold it`);
+console.log(`${receipt.stored} owners hold it`);
 
 // The loosest and the strictest read of the same key.
 console.log(await readings.get("kitchen", { consistency: "one" }));

@@ -15,7 +15,7 @@ const [first, second, third] = await Promise.all(
 );
 
 const { receipt } = await first!.put("motto", "every node will do", { consistency: "all" });
-console.log(`stored by ${receipt.held} of ${receipt.needed} owners`);
+console.log(`stored by ${receipt.stored} of ${receipt.needed} owners`);
 
 // What one has acknowledged, all of them read.
 console.log(await second!.get("motto"));

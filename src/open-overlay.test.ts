@@ -14,7 +14,7 @@ test("an overlay: what cannot be, or would do nothing, is refused by name", asyn
     [{ listen, seeds: "db1:7500" }, /seeds: must be a list/],
     [{ listen, seeds: ["db1"] }, /seeds\[0\]: /],
     [{ listen, seeds: ["db1:0"] }, /seeds\[0\]: nobody can be dialled at port 0/],
-    [{ listen, config: { ownersCount: 17 } }, /config\.ownersCount: .*17/],
+    [{ listen, config: { replicas: 17 } }, /config\.replicas: .*17/],
     [{ listen, config: { recordsMax: -1 } }, /config\.recordsMax: .*-1/],
     [{ listen, config: { speed: 9 } }, /config\.speed/],
     [{ seeds, dir: "somewhere" }, /dir: has no effect without listen/],

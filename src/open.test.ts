@@ -3,7 +3,7 @@ import { createServer } from "node:net";
 import { writeFileSync } from "node:fs";
 import type { AddressInfo } from "node:net";
 import { test } from "node:test";
-import type { HostFact } from "./server/runtime/host-fact.ts";
+import type { NodeEvent } from "./server/runtime/events.ts";
 import { join } from "node:path";
 import { temporaryDirectory } from "./server/disk/temporary-directory.test.ts";
 import type { Context } from "./client/request/context.ts";
@@ -25,7 +25,7 @@ test("open takes one way, and no option that does not exist", async () => {
     [{ memory: true, config: { inFlight: 1 } }, /config\.inFlight/],
     [{ node: { id: "n 1", listen: "127.0.0.1:0" } }, /a node id is made of/],
     [{ node: { id: "n1", listen: "127.0.0.1:0", port: 1 } }, /port: there is no such setting/],
-    [{ node: { id: "n1", listen: "127.0.0.1:0" }, linkTimeoutMs: -1 }, /linkTimeoutMs/],
+    [{ node: { id: "n1", listen: "127.0.0.1:0" }, connectTimeoutMs: -1 }, /linkTimeoutMs/],
     [{ cluster: [] }, /no address/],
   ];
   for (const [options, message] of wrong) {
@@ -51,8 +51,8 @@ test("a port that is taken: OPEN_FAILED, with the system's error as the cause", 
 });
 
 test("a memory store is a node of its own, and its facts are heard", async () => {
-  const facts: HostFact[] = [];
-  await using db = await open({ memory: true, onFact: (fact) => facts.push(fact) });
+  const events: NodeEvent[] = [];
+  await using db = await open({ memory: true, onEvent: (event) => events.push(event) });
   await using other = await open({ memory: true });
   await db.put("k", 1);
   assert.equal(await db.get("k"), 1);
@@ -62,7 +62,7 @@ test("a memory store is a node of its own, and its facts are heard", async () =>
   // Its own row of the era comes to the key when it is ready.
   assert.ok([1, 2].includes(status!.keys), `${status!.keys} keys`);
   assert.equal(status!.state, "running");
-  const finished = facts.filter(({ kind }) => kind === "request-finished");
+  const finished = events.filter(({ kind }) => kind === "request-finished");
   assert.equal(finished.length, 2);
 });
 

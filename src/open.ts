@@ -9,27 +9,27 @@
 import { Store } from "./client/api/store.ts";
 import { connect } from "./client/connect.ts";
 import type { RemoteOptions } from "./client/remote/remote-options.ts";
-import type { Door } from "./client/request/door.ts";
+import type { Backend } from "./client/request/backend.ts";
 import { GrammeError } from "./client/request/gramme-error.ts";
-import { MemberRows } from "./client/api/member-rows.ts";
+import { MemberRows } from "./client/remote/member-rows.ts";
 import type { NodeConfig } from "./core/protocol/config.ts";
-import { type DoorSettings, doorTls } from "./gateway/backend/door-settings.ts";
-import type { HttpDoor } from "./gateway/http/http-door.ts";
+import { type GatewaySettings, gatewayTls } from "./gateway/backend/gateway-settings.ts";
+import type { HttpGateway } from "./gateway/http/http-gateway.ts";
 import type { RespSettings } from "./gateway/redis/resp-settings.ts";
 import { AnnouncedMember } from "./overlay/announced-member.ts";
-import type { OverlayFact } from "./overlay/overlay-host.ts";
+import type { OverlayEvent } from "./overlay/overlay-host.ts";
 import type { OverlaySettings } from "./overlay/overlay-settings.ts";
 import { OverlayStore } from "./overlay/overlay-store.ts";
 import { startOverlay } from "./overlay/start-overlay.ts";
-import type { NodeSettings } from "./server/config/cluster-settings.ts";
+import type { NodeSettings } from "./server/config/node-settings.ts";
 import { SettingsError } from "./server/config/settings-error.ts";
-import type { GivenStorage } from "./server/config/storage-settings.ts";
+import type { StorageOptions } from "./server/config/storage-settings.ts";
 import { DirectoryError } from "./server/disk/directory-error.ts";
-import { LibraryMissing } from "./server/disk/engines/library-engine-missing.ts";
-import { StoppedWaiting } from "./server/lifecycle/settle-rows.ts";
-import { type SoloNode, soloNode } from "./server/lifecycle/solo-node.ts";
+import { MissingPackageError } from "./server/disk/engines/optional-package.ts";
+import { StartupAbortedError } from "./server/lifecycle/restore-check.ts";
+import { type StandaloneNode, startStandaloneNode } from "./server/lifecycle/standalone-node.ts";
 import { type RunningNode, type StartOptions, startNode } from "./server/lifecycle/start-node.ts";
-import type { HostFact } from "./server/runtime/host-fact.ts";
+import type { NodeEvent } from "./server/runtime/events.ts";
 
 export interface MemoryOptions {
   readonly memory: true;
@@ -39,13 +39,13 @@ export interface MemoryOptions {
    * Hears what the node observes, from the first fact on. It looks and records, and calls nothing
    * of the store.
    */
-  readonly onFact?: (fact: HostFact) => void;
+  readonly onEvent?: (event: NodeEvent) => void;
 }
 
 /** One durable node in this process, without a server. */
-export interface DirOptions extends GivenStorage {
+export interface DirOptions extends StorageOptions {
   readonly config?: Partial<NodeConfig>;
-  readonly onFact?: (fact: HostFact) => void;
+  readonly onEvent?: (event: NodeEvent) => void;
 }
 
 export interface NodeOptions {
@@ -56,15 +56,15 @@ export interface NodeOptions {
    */
   readonly overlay?: OverlaySettings;
   /** Answers HTTP too, as `docs/http.md` says. */
-  readonly http?: DoorSettings;
+  readonly http?: GatewaySettings;
   /** Serves Redis clients too, as `docs/redis.md` says. */
   readonly redis?: RespSettings;
   /**
    * How long to wait for connections to the other members; 0 for not at all. Members that are down
    * then are no error: the node goes on without them, as it would later.
    */
-  readonly linkTimeoutMs?: number;
-  readonly onFact?: (fact: HostFact) => void;
+  readonly connectTimeoutMs?: number;
+  readonly onEvent?: (event: NodeEvent) => void;
   /** Ends an `open` that waits for other members to say whether rows that were put back count. */
   readonly signal?: AbortSignal;
 }
@@ -80,16 +80,20 @@ export type OpenOptions =
   | (NodeOptions & { readonly memory?: never; readonly dir?: never; readonly cluster?: never })
   | (ClusterOptions & { readonly memory?: never; readonly dir?: never; readonly node?: never });
 
-const LINK_TIMEOUT_MS_DEFAULT = 1_000;
-const LINK_TIMEOUT_MS_MAX = 600_000;
-const MEMORY: ReadonlySet<string> = new Set<keyof MemoryOptions>(["memory", "config", "onFact"]);
-const NODE: ReadonlySet<string> = new Set<keyof NodeOptions>([
+const CONNECT_TIMEOUT_MS_DEFAULT = 1_000;
+const CONNECT_TIMEOUT_MS_MAX = 600_000;
+const MEMORY_OPTION_NAMES: ReadonlySet<string> = new Set<keyof MemoryOptions>([
+  "memory",
+  "config",
+  "onEvent",
+]);
+const NODE_OPTION_NAMES: ReadonlySet<string> = new Set<keyof NodeOptions>([
   "node",
   "overlay",
   "http",
   "redis",
-  "linkTimeoutMs",
-  "onFact",
+  "connectTimeoutMs",
+  "onEvent",
   "signal",
 ]);
 
@@ -98,8 +102,8 @@ const NODE: ReadonlySet<string> = new Set<keyof NodeOptions>([
  * listen or connect.
  */
 export async function open(options: OpenOptions): Promise<Store> {
-  const ways = [options.memory, options.dir, options.node, options.cluster];
-  if (ways.filter((way) => way !== undefined).length !== 1) {
+  const modes = [options.memory, options.dir, options.node, options.cluster];
+  if (modes.filter((mode) => mode !== undefined).length !== 1) {
     const hint = "Pass { memory: true }, { dir: … }, { node: { … } } or { cluster: [ … ] }";
     throw new GrammeError("INVALID_ARGUMENT", "open takes one of four ways", { hint });
   }
@@ -111,88 +115,108 @@ export async function open(options: OpenOptions): Promise<Store> {
   return options.dir === undefined ? openMemory(options) : openDir(options);
 }
 
-async function openDir({ config = {}, onFact, ...storage }: DirOptions): Promise<Store> {
+async function openDir({ config = {}, onEvent, ...storage }: DirOptions): Promise<Store> {
   try {
-    const node = await soloNode({ config, storage, onFact });
-    return soloStore(node);
+    const node = await startStandaloneNode({ config, storage, onEvent });
+    return standaloneStore(node);
   } catch (error) {
-    throw openFailure(error);
+    throw toOpenError(error);
   }
 }
 
 async function openMemory(options: MemoryOptions): Promise<Store> {
-  refuseUnknown(options, MEMORY);
+  rejectUnknownOptions(options, MEMORY_OPTION_NAMES);
   if (options.memory !== true) {
     const hint = "Pass { memory: true }";
     throw new GrammeError("INVALID_ARGUMENT", "memory must be true", { hint });
   }
   try {
-    const { config = {}, onFact } = options;
-    const node = await soloNode({ config, storage: undefined, onFact });
-    return soloStore(node);
+    const { config = {}, onEvent } = options;
+    const node = await startStandaloneNode({ config, storage: undefined, onEvent });
+    return standaloneStore(node);
   } catch (error) {
-    throw openFailure(error);
+    throw toOpenError(error);
   }
 }
 
-function soloStore(node: SoloNode): Store {
+function standaloneStore(node: StandaloneNode): Store {
   const rows = new MemberRows(node);
-  return new Store({ door: node.host, rows, status: async () => [node.status()] });
+  return new Store({ backend: node.host, rows, status: async () => [node.status()] });
 }
 
 async function openNode(options: NodeOptions): Promise<Store> {
-  refuseUnknown(options, NODE);
-  const { node, overlay, redis, linkTimeoutMs = LINK_TIMEOUT_MS_DEFAULT, onFact, signal } = options;
-  if (!(linkTimeoutMs >= 0 && linkTimeoutMs <= LINK_TIMEOUT_MS_MAX)) {
-    const problem = `linkTimeoutMs must be from 0 to ${LINK_TIMEOUT_MS_MAX}, got ${linkTimeoutMs}`;
+  rejectUnknownOptions(options, NODE_OPTION_NAMES);
+  const {
+    node,
+    overlay,
+    redis,
+    connectTimeoutMs = CONNECT_TIMEOUT_MS_DEFAULT,
+    onEvent,
+    signal,
+  } = options;
+  if (!(connectTimeoutMs >= 0 && connectTimeoutMs <= CONNECT_TIMEOUT_MS_MAX)) {
+    const problem = `linkTimeoutMs must be from 0 to ${CONNECT_TIMEOUT_MS_MAX}, got ${connectTimeoutMs}`;
     throw new GrammeError("INVALID_ARGUMENT", problem);
   }
-  const http = options.http && (await openHttp({ ...doorTls(node.tls), ...options.http }));
-  const heard = (fact: HostFact): void => {
-    http?.onFact(fact);
-    onFact?.(fact);
+  const http = options.http && (await openHttp({ ...gatewayTls(node.tls), ...options.http }));
+  const handleEvent = (event: NodeEvent): void => {
+    http?.onEvent(event);
+    onEvent?.(event);
   };
   try {
-    const running = await started(node, { onFact: heard, ...(signal && { signal }) });
+    const running = await startNodeOrThrow(node, {
+      onEvent: handleEvent,
+      ...(signal && { signal }),
+    });
     http?.serve(running);
-    if (linkTimeoutMs > 0) await running.linked(linkTimeoutMs);
-    const inner = overlay === undefined ? running.host : await announced(running, overlay);
+    if (connectTimeoutMs > 0) await running.connected(connectTimeoutMs);
+    const inner = overlay === undefined ? running.host : await announceOnOverlay(running, overlay);
     const served = redis === undefined ? inner : await withRedis(running, inner, redis);
-    const door = http === undefined ? served : closingHttp(served, http);
+    const backend = http === undefined ? served : withHttp(served, http);
     const rows = new MemberRows(running);
-    return new Store({ door, rows, status: async () => [running.status()] });
+    return new Store({ backend, rows, status: async () => [running.status()] });
   } catch (error) {
     await http?.close();
     throw error;
   }
 }
 
-async function announced(node: RunningNode, overlay: OverlaySettings): Promise<Door> {
+async function announceOnOverlay(node: RunningNode, overlay: OverlaySettings): Promise<Backend> {
   try {
     return await AnnouncedMember.start(node, overlay);
   } catch (error) {
-    throw openFailure(error);
+    throw toOpenError(error);
   }
 }
 
-async function withRedis(node: RunningNode, door: Door, redis: RespSettings): Promise<Door> {
-  const { ServedDoor } = await import("./gateway/redis/served-door.ts");
+async function withRedis(
+  node: RunningNode,
+  backend: Backend,
+  redis: RespSettings,
+): Promise<Backend> {
+  const { RespServingBackend } = await import("./gateway/redis/resp-serving-backend.ts");
   try {
-    return await ServedDoor.open(node, door, { ...doorTls(node.settings.tls), ...redis });
+    return await RespServingBackend.open(node, backend, {
+      ...gatewayTls(node.settings.tls),
+      ...redis,
+    });
   } catch (error) {
-    throw openFailure(error);
+    throw toOpenError(error);
   }
 }
 
-async function started(settings: NodeSettings, options: StartOptions): Promise<RunningNode> {
+async function startNodeOrThrow(
+  settings: NodeSettings,
+  options: StartOptions,
+): Promise<RunningNode> {
   try {
     return await startNode(settings, options);
   } catch (error) {
-    throw openFailure(error);
+    throw toOpenError(error);
   }
 }
 
-function refuseUnknown(options: object, known: ReadonlySet<string>): void {
+function rejectUnknownOptions(options: object, known: ReadonlySet<string>): void {
   for (const name of Object.keys(options)) {
     if (known.has(name)) continue;
     const hint = `Known are ${[...known].join(", ")}`;
@@ -203,20 +227,20 @@ function refuseUnknown(options: object, known: ReadonlySet<string>): void {
 /** Why nothing could be opened, as the error that the caller of the API gets. */
 
 /** What is none of these is a bug, and comes back as it was. */
-export function openFailure(error: unknown): unknown {
+export function toOpenError(error: unknown): unknown {
   if (error instanceof SettingsError) {
     const { message, hint, cause = error } = error;
-    return new GrammeError("INVALID_ARGUMENT", message, { hint: sentence(hint), cause });
+    return new GrammeError("INVALID_ARGUMENT", message, { hint: capitalize(hint), cause });
   }
   if (error instanceof DirectoryError) {
     const { message, hint } = error;
-    return new GrammeError("OPEN_FAILED", message, { hint: sentence(hint), cause: error });
+    return new GrammeError("OPEN_FAILED", message, { hint: capitalize(hint), cause: error });
   }
-  if (error instanceof StoppedWaiting) {
+  if (error instanceof StartupAbortedError) {
     const hint = "Its rows were put back: see docs/durability.md, A disk that is put back";
     return new GrammeError("OPEN_FAILED", error.message, { hint, cause: error });
   }
-  if (error instanceof LibraryMissing) {
+  if (error instanceof MissingPackageError) {
     const hint = "Install it, or choose another engine";
     return new GrammeError("OPEN_FAILED", error.message, { hint, cause: error });
   }
@@ -228,7 +252,7 @@ export function openFailure(error: unknown): unknown {
   return error;
 }
 
-function sentence(hint: string): string {
+function capitalize(hint: string): string {
   return hint.slice(0, 1).toUpperCase() + hint.slice(1);
 }
 
@@ -238,24 +262,24 @@ function sentence(hint: string): string {
  * The code of the door is loaded only for those who have one.
  */
 
-async function openHttp(settings: DoorSettings): Promise<HttpDoor> {
-  const { HttpDoor: Doors } = await import("./gateway/http/http-door.ts");
+async function openHttp(settings: GatewaySettings): Promise<HttpGateway> {
+  const { HttpGateway: Gateway } = await import("./gateway/http/http-gateway.ts");
   try {
-    return await Doors.listen(settings);
+    return await Gateway.listen(settings);
   } catch (error) {
-    throw openFailure(error);
+    throw toOpenError(error);
   }
 }
 
 /** To the program it is the same door, and closing it closes both: HTTP first. */
-function closingHttp(door: Door, http: HttpDoor): Door {
+function withHttp(backend: Backend, http: HttpGateway): Backend {
   return {
-    submit: (request, settle) => door.submit(request, settle),
-    cancel: (id) => door.cancel(id),
-    layout: () => door.layout(),
+    submit: (request, settle) => backend.submit(request, settle),
+    cancel: (id) => backend.cancel(id),
+    layout: () => backend.layout(),
     close: async () => {
       await http.close();
-      await door.close();
+      await backend.close();
     },
   };
 }
@@ -271,7 +295,7 @@ function closingHttp(door: Door, http: HttpDoor): Door {
 
 export interface OverlayOptions extends OverlaySettings {
   /** Hears what this process observes. It looks and records, and calls nothing of the store. */
-  readonly onFact?: (fact: OverlayFact) => void;
+  readonly onEvent?: (event: OverlayEvent) => void;
 }
 
 /**
@@ -279,10 +303,10 @@ export interface OverlayOptions extends OverlaySettings {
  * are no error. Rejects with INVALID_ARGUMENT for a setting that cannot be, with OPEN_FAILED when
  * it cannot listen or use its directory.
  */
-export async function openOverlay({ onFact, ...settings }: OverlayOptions): Promise<OverlayStore> {
+export async function openOverlay({ onEvent, ...settings }: OverlayOptions): Promise<OverlayStore> {
   try {
-    return new OverlayStore(await startOverlay(settings, onFact));
+    return new OverlayStore(await startOverlay(settings, onEvent));
   } catch (error) {
-    throw openFailure(error);
+    throw toOpenError(error);
   }
 }

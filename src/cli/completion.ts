@@ -6,18 +6,18 @@
  * The shell asks each time, so that what it offers is what this version knows.
  */
 import { Argument, Command, type Option } from "commander";
-import { examples } from "./shared/flags.ts";
+import { addExamples } from "./shared/flags.ts";
 import { print } from "./shared/output.ts";
 
-export interface CompletableVerb {
+export interface CompletableCommand {
   readonly name: string;
   readonly summary: string;
   readonly load: () => Promise<(command: Command) => void>;
 }
 
 interface Candidate {
-  readonly word: string;
-  readonly meaning: string;
+  readonly value: string;
+  readonly description: string;
 }
 
 const SCRIPTS = {
@@ -39,39 +39,43 @@ compdef _gramme gramme`,
 
 type Shell = keyof typeof SCRIPTS;
 
-export function describeCompletion(verbs: readonly CompletableVerb[]): (command: Command) => void {
+export function defineCompletion(
+  entries: readonly CompletableCommand[],
+): (command: Command) => void {
   return (command) => {
     const shells = Object.keys(SCRIPTS);
     command
       .addArgument(new Argument("<shell>", "whose script to print").choices([...shells, "words"]))
       .argument("[words...]", "words: what stands in the line so far");
-    examples(command, [
+    addExamples(command, [
       ["gramme completion bash >> ~/.bashrc", ""],
       ["gramme completion zsh >> ~/.zshrc", ""],
       ["gramme completion fish > ~/.config/fish/completions/gramme.fish", ""],
     ]);
-    command.action(async (shell: Shell | "words", words: readonly string[]) => {
+    command.action(async (shell: Shell | "words", args: readonly string[]) => {
       if (shell !== "words") return print(SCRIPTS[shell]);
-      for (const { word, meaning } of await completed(verbs, words)) print(`${word}\t${meaning}`);
+      for (const { value, description } of await complete(entries, args)) {
+        print(`${value}\t${description}`);
+      }
     });
   };
 }
 
-async function completed(
-  verbs: readonly CompletableVerb[],
-  words: readonly string[],
+async function complete(
+  entries: readonly CompletableCommand[],
+  args: readonly string[],
 ): Promise<readonly Candidate[]> {
-  const begun = words.at(-1) ?? "";
-  const before = words.slice(0, -1);
-  const verb = verbs.find(({ name }) => name === before[0]);
+  const prefix = args.at(-1) ?? "";
+  const before = args.slice(0, -1);
+  const entry = entries.find(({ name }) => name === before[0]);
   const all =
-    verb === undefined
-      ? verbs.map(({ name, summary }) => ({ word: name, meaning: summary }))
-      : candidatesIn(await described(verb), before.slice(1), begun);
-  return all.filter(({ word }) => word.startsWith(begun));
+    entry === undefined
+      ? entries.map(({ name, summary }) => ({ value: name, description: summary }))
+      : candidatesIn(await loadCommand(entry), before.slice(1), prefix);
+  return all.filter(({ value }) => value.startsWith(prefix));
 }
 
-async function described({ name, load }: CompletableVerb): Promise<Command> {
+async function loadCommand({ name, load }: CompletableCommand): Promise<Command> {
   const command = new Command(name);
   (await load())(command);
   return command;
@@ -79,25 +83,28 @@ async function described({ name, load }: CompletableVerb): Promise<Command> {
 
 function candidatesIn(
   command: Command,
-  words: readonly string[],
-  begun: string,
+  args: readonly string[],
+  prefix: string,
 ): readonly Candidate[] {
-  const order = command.commands.find((each) => each.name() === words[0]);
-  if (order !== undefined) return candidatesIn(order, words.slice(1), begun);
-  const said = words.at(-1) ?? "";
-  const last = command.options.find(({ long, short }) => long === said || short === said);
+  const subcommand = command.commands.find((each) => each.name() === args[0]);
+  if (subcommand !== undefined) return candidatesIn(subcommand, args.slice(1), prefix);
+  const previous = args.at(-1) ?? "";
+  const last = command.options.find(({ long, short }) => long === previous || short === previous);
   if (last?.required === true) return choicesOf(last);
-  if (begun.startsWith("-")) {
+  if (prefix.startsWith("-")) {
     return command.options.map(({ long, short, description }) => {
-      return { word: long ?? short ?? "", meaning: description };
+      return { value: long ?? short ?? "", description };
     });
   }
-  const orders = command.commands.map((each) => ({ word: each.name(), meaning: each.summary() }));
-  const place = words.filter((word) => !word.startsWith("-")).length;
-  const argument = command.registeredArguments[place];
-  return [...orders, ...(argument === undefined ? [] : choicesOf(argument))];
+  const subcommands = command.commands.map((each) => ({
+    value: each.name(),
+    description: each.summary(),
+  }));
+  const position = args.filter((arg) => !arg.startsWith("-")).length;
+  const argument = command.registeredArguments[position];
+  return [...subcommands, ...(argument === undefined ? [] : choicesOf(argument))];
 }
 
 function choicesOf({ argChoices = [] }: Option | Argument): readonly Candidate[] {
-  return argChoices.map((word) => ({ word, meaning: "" }));
+  return argChoices.map((arg) => ({ value: arg, description: "" }));
 }

@@ -10,151 +10,151 @@ import { Command, CommanderError } from "commander";
 import { VERSION } from "../server/version.ts";
 import { EXIT } from "./shared/exit-codes.ts";
 import { reportFailure } from "./shared/failure.ts";
-import { capitalised } from "./shared/flags.ts";
+import { capitalize } from "./shared/flags.ts";
 
-type Describe = (command: Command) => void;
+type DefineCommand = (command: Command) => void;
 
-interface Verb {
+interface CommandEntry {
   readonly name: string;
   readonly summary: string;
-  readonly load: () => Promise<Describe>;
+  readonly load: () => Promise<DefineCommand>;
 }
 
-const VERBS: readonly Verb[] = [
+const COMMANDS: readonly CommandEntry[] = [
   {
     name: "dev",
     summary: "a whole cluster on this machine, to try things",
-    load: async () => (await import("./node/dev.ts")).describeDev,
+    load: async () => (await import("./node/dev.ts")).defineDev,
   },
   {
     name: "start",
     summary: "one node of a cluster, in the foreground",
-    load: async () => (await import("./node/start.ts")).describeStart,
+    load: async () => (await import("./node/start.ts")).defineStart,
   },
   {
     name: "config",
     summary: "what can be said to a node, and what is",
-    load: async () => (await import("./node/config.ts")).describeConfig,
+    load: async () => (await import("./node/config.ts")).defineConfig,
   },
   {
     name: "put",
     summary: "store a value",
-    load: async () => (await import("./kv/key-verbs.ts")).describePut,
+    load: async () => (await import("./kv/key-commands.ts")).definePut,
   },
   {
     name: "get",
     summary: "read a value, with its siblings if there are several",
-    load: async () => (await import("./kv/key-verbs.ts")).describeGet,
+    load: async () => (await import("./kv/key-commands.ts")).defineGet,
   },
   {
     name: "delete",
     summary: "delete a key",
-    load: async () => (await import("./kv/key-verbs.ts")).describeDelete,
+    load: async () => (await import("./kv/key-commands.ts")).defineDelete,
   },
   {
     name: "cas",
     summary: "store a value, if another one is still there",
-    load: async () => (await import("./kv/cas.ts")).describeCas,
+    load: async () => (await import("./kv/cas.ts")).defineCas,
   },
   {
     name: "batch",
     summary: "store many values",
-    load: async () => (await import("./kv/batch.ts")).describeBatch,
+    load: async () => (await import("./kv/batch.ts")).defineBatch,
   },
   {
     name: "scan",
     summary: "list keys and values, as they are found",
-    load: async () => (await import("./kv/scan.ts")).describeScan,
+    load: async () => (await import("./kv/scan.ts")).defineScan,
   },
   {
     name: "status",
     summary: "how every node is",
-    load: async () => (await import("./cluster/status.ts")).describeStatus,
+    load: async () => (await import("./cluster/status.ts")).defineStatus,
   },
   {
     name: "top",
     summary: "what every node does, second by second",
-    load: async () => (await import("./cluster/top.ts")).describeTop,
+    load: async () => (await import("./cluster/top.ts")).defineTop,
   },
   {
     name: "ring",
     summary: "who owns what, and how evenly",
-    load: async () => (await import("./cluster/ring.ts")).describeRing,
+    load: async () => (await import("./cluster/ring.ts")).defineRing,
   },
   {
     name: "explain",
     summary: "what each node has of a key",
-    load: async () => (await import("./kv/explain.ts")).describeExplain,
+    load: async () => (await import("./kv/explain.ts")).defineExplain,
   },
   {
     name: "layout",
     summary: "the members and what they own, and how to change that",
-    load: async () => (await import("./cluster/layout.ts")).describeLayout,
+    load: async () => (await import("./cluster/layout.ts")).defineLayout,
   },
   {
     name: "hints",
     summary: "what nodes keep for owners that are away",
-    load: async () => (await import("./cluster/hints.ts")).describeHints,
+    load: async () => (await import("./cluster/hints.ts")).defineHints,
   },
   {
     name: "registers",
     summary: "votes on cas buckets that were lost with disks",
-    load: async () => (await import("./cluster/registers.ts")).describeRegisters,
+    load: async () => (await import("./cluster/cas-recovery.ts")).defineRegisters,
   },
   {
     name: "repair",
     summary: "let owners compare what they hold, now",
-    load: async () => (await import("./cluster/repair.ts")).describeRepair,
+    load: async () => (await import("./cluster/repair.ts")).defineRepair,
   },
   {
     name: "tokens",
     summary: "who may do what",
-    load: async () => (await import("./security/tokens.ts")).describeTokens,
+    load: async () => (await import("./security/tokens.ts")).defineTokens,
   },
   {
     name: "inspect",
     summary: "what lies in the data directory of a stopped node",
-    load: async () => (await import("./inspect/inspect.ts")).describeInspect,
+    load: async () => (await import("./inspect/inspect.ts")).defineInspect,
   },
   {
     name: "backup",
     summary: "all that a running cluster stores, into a directory",
-    load: async () => (await import("./backup/backup.ts")).describeBackup,
+    load: async () => (await import("./backup/backup.ts")).defineBackup,
   },
   {
     name: "verify",
     summary: "read a backup, and say whether it is as it was written",
-    load: async () => (await import("./backup/verify.ts")).describeVerify,
+    load: async () => (await import("./backup/verify.ts")).defineVerify,
   },
   {
     name: "restore",
     summary: "a backup into a running cluster, of whatever size",
-    load: async () => (await import("./backup/restore.ts")).describeRestore,
+    load: async () => (await import("./backup/restore.ts")).defineRestore,
   },
   {
     name: "certs",
     summary: "certificates, for connections that nobody else can read",
-    load: async () => (await import("./security/certs.ts")).describeCerts,
+    load: async () => (await import("./security/certs.ts")).defineCerts,
   },
   {
     name: "overlay",
     summary: "a store without a cluster, whose nodes find each other",
-    load: async () => (await import("./overlay/overlay.ts")).describeOverlay,
+    load: async () => (await import("./overlay/overlay.ts")).defineOverlay,
   },
   {
     name: "bench",
     summary: "load a cluster and measure it",
-    load: async () => (await import("./bench/bench.ts")).describeBench,
+    load: async () => (await import("./bench/bench.ts")).defineBench,
   },
   {
     name: "sim",
     summary: "simulate clusters in trouble, and judge what they did",
-    load: async () => (await import("./sim/sim.ts")).describeSim,
+    load: async () => (await import("./sim/sim.ts")).defineSim,
   },
   {
     name: "completion",
     summary: "for your shell, to complete verbs and flags",
-    load: async () => (await import("./completion.ts")).describeCompletion(VERBS),
+    load: async () => (await import("./completion.ts")).defineCompletion(COMMANDS),
   },
 ];
 
@@ -167,29 +167,29 @@ To begin:
   $ gramme put greeting hello     in another terminal
   $ gramme get greeting`;
 
-async function main(words: readonly string[]): Promise<void> {
+async function main(args: readonly string[]): Promise<void> {
   const program = new Command("gramme")
     .description("Gramme: a leaderless, always-writable, replicated key-value store.")
     .version(VERSION, "-v, --version", "print the version")
     .helpCommand("help [verb]", "explain a verb")
     .addHelpText("after", OVERVIEW)
     .exitOverride();
-  const asked = words.find((word) => VERBS.some(({ name }) => name === word));
-  for (const { name, summary, load } of VERBS) {
+  const requested = args.find((arg) => COMMANDS.some(({ name }) => name === arg));
+  for (const { name, summary, load } of COMMANDS) {
     const command = program
       .command(name)
       .summary(summary)
-      .description(`${capitalised(summary)}.`);
-    if (name === asked) (await load())(command);
+      .description(`${capitalize(summary)}.`);
+    if (name === requested) (await load())(command);
   }
   try {
-    await program.parseAsync(words, { from: "user" });
+    await program.parseAsync(args, { from: "user" });
   } catch (error) {
     if (error instanceof CommanderError) {
       process.exitCode = error.exitCode === 0 ? EXIT.ok : EXIT.usage;
     } else {
-      const verb = program.commands.find((command) => command.name() === asked);
-      process.exitCode = reportFailure(error, verb !== undefined && wantsJson(verb));
+      const entry = program.commands.find((command) => command.name() === requested);
+      process.exitCode = reportFailure(error, entry !== undefined && wantsJson(entry));
     }
   }
 }

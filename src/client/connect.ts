@@ -1,15 +1,14 @@
 /**
  * A store over sockets: `gramme/client` in one function, without any server code behind it.
  */
-import type { DoorFailed } from "../core/retry/door-outcome.ts";
 import type { NodeStatus } from "../core/node/status.ts";
-import { ConnectError } from "./remote/connect-error.ts";
-import { GrammeError } from "./request/gramme-error.ts";
-import { checkRemoteOptions } from "./remote/remote-bounds.ts";
-import { RemoteClient } from "./remote/remote-client.ts";
-import type { RemoteOptions } from "./remote/remote-options.ts";
+import type { CallFailure } from "../core/retry/call-outcome.ts";
+import { loadTelemetry } from "../net/telemetry.ts";
 import { Store } from "./api/store.ts";
-import { findTelemetry } from "../net/telemetry.ts";
+import { ConnectError } from "./remote/connect-error.ts";
+import { RemoteClient } from "./remote/remote-client.ts";
+import { checkRemoteOptions, type RemoteOptions } from "./remote/remote-options.ts";
+import { GrammeError } from "./request/gramme-error.ts";
 
 /**
  * Resolves when one of the addresses, "host:port", has told who the members are; the others are
@@ -24,12 +23,12 @@ export async function connect(
     throw new GrammeError("INVALID_ARGUMENT", "no address of the cluster is given", { hint });
   }
   checkRemoteOptions(options);
-  await findTelemetry();
-  const client = await remoteClient(cluster, options);
-  return new Store({ door: client, rows: client, status: () => statuses(client) });
+  await loadTelemetry();
+  const client = await connectClient(cluster, options);
+  return new Store({ backend: client, rows: client, status: () => statuses(client) });
 }
 
-async function remoteClient(
+async function connectClient(
   cluster: readonly string[],
   options: Partial<RemoteOptions>,
 ): Promise<RemoteClient> {
@@ -58,14 +57,14 @@ function connectFailure(cause: ConnectError): GrammeError {
  * Of all members that answer. A member that does not is left out: its peers say how they see it.
  */
 async function statuses(client: RemoteClient): Promise<readonly NodeStatus[]> {
-  const asked = client.layout().nodes.map(({ id }) => client.status(id));
-  const answers = await Promise.all(asked);
-  const known = answers.filter((answer): answer is NodeStatus => !isFailed(answer));
+  const requests = client.layout().nodes.map(({ id }) => client.status(id));
+  const responses = await Promise.all(requests);
+  const known = responses.filter((response): response is NodeStatus => !isFailed(response));
   if (known.length > 0) return known;
-  const failure = answers.find(isFailed);
+  const failure = responses.find(isFailed);
   throw new GrammeError("UNAVAILABLE", failure?.detail ?? "no node answered", { retryable: true });
 }
 
-function isFailed(answer: NodeStatus | DoorFailed): answer is DoorFailed {
-  return "kind" in answer;
+function isFailed(response: NodeStatus | CallFailure): response is CallFailure {
+  return "kind" in response;
 }

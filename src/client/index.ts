@@ -13,18 +13,18 @@ export type { Counter } from "./api/collections/counter.ts";
 export type { FieldMap } from "./api/collections/field-map.ts";
 export type { MemberSet } from "./api/collections/member-set.ts";
 export type { OrderOptions, SortedSet } from "./api/collections/sorted-set.ts";
-export type { Bucket, BucketOptions, Entry } from "./api/bucket.ts";
+export type { Bucket, BucketOptions, ScanEntry } from "./api/bucket.ts";
 export type { Scan, ScanOptions } from "./api/scan.ts";
 export type { Watch, WatchEvent, WatchOptions } from "./api/watch.ts";
-export type { Siblings, Stored, Versioned } from "./api/single-key.ts";
+export type { Siblings, PutResult, Versioned } from "./api/single-key.ts";
 export type { BatchItem, BatchResult } from "./api/batch.ts";
-export type { Change } from "./api/update.ts";
+export type { Updater } from "./api/update.ts";
 export type {
   CallOptions,
   ChangeOptions,
   DeleteOptions,
   GetOptions,
-  OwnerCount,
+  ConsistencyLevel,
   PutOptions,
   UpdateOptions,
 } from "./request/call-options.ts";
@@ -37,9 +37,9 @@ export type { Resolver } from "./request/resolver.ts";
 export { Context } from "./request/context.ts";
 export { GrammeError } from "./request/gramme-error.ts";
 export type { ErrorCode } from "./request/gramme-error.ts";
-export type { HeldBack } from "../core/retry/door-outcome.ts";
+export type { ThrottleReason } from "../core/retry/call-outcome.ts";
 export type { Receipt } from "./request/receipt.ts";
 export type { UserKey } from "./request/user-key.ts";
 export type { ChangeView, LayoutView, NodeView } from "./api/layout-view.ts";
-export type { NodeStatus, PeerStatus, RepairStatus } from "../core/node/status.ts";
+export type { NodeStatus, PeerStatus, AntiEntropyStatus } from "../core/node/status.ts";
 export type { BucketMode } from "../core/protocol/requests.ts";

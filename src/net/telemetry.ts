@@ -13,14 +13,14 @@ import type { RequestFinished } from "../core/protocol/events.ts";
 import { isFailureCode } from "../core/protocol/outcomes.ts";
 import { bucketOf } from "../core/model/ring/key.ts";
 
-const REGISTERED = Symbol.for("opentelemetry.js.api.1");
+const OTEL_API_SYMBOL = Symbol.for("opentelemetry.js.api.1");
 
 /** There is one for a process, as there is one SDK. */
 let api: typeof OpenTelemetry | undefined = undefined;
 
 /** When a store is opened, or a node started. */
-export async function findTelemetry(): Promise<void> {
-  if (!(REGISTERED in globalThis)) return;
+export async function loadTelemetry(): Promise<void> {
+  if (!(OTEL_API_SYMBOL in globalThis)) return;
   // An agent may have brought a copy that we cannot find: that is no reason not to start.
   api ??= await import("@opentelemetry/api").catch(() => undefined);
 }
@@ -34,7 +34,7 @@ export function activeTraceparent(): string | undefined {
 
 /** Made when the request is over: one that is not traced costs nothing. */
 export function recordSpan(node: string, finished: RequestFinished): void {
-  const { traceparent, operation, key, outcome, elapsedMs, needed, isSentOn } = finished;
+  const { traceparent, operation, key, outcome, elapsedMs, needed, isForwarded } = finished;
   if (api === undefined || traceparent === "") return;
   const [, traceId = "", spanId = "", flags = ""] = traceparent.split("-");
   const caller = { traceId, spanId, traceFlags: Number.parseInt(flags, 16), isRemote: true };
@@ -45,7 +45,7 @@ export function recordSpan(node: string, finished: RequestFinished): void {
     "gramme.node": node,
     "gramme.outcome": outcome,
     "gramme.needed": needed,
-    "gramme.sent_on": isSentOn,
+    "gramme.sent_on": isForwarded,
   };
   const endedAt = performance.now();
   const options = { kind: api.SpanKind.SERVER, startTime: endedAt - elapsedMs, attributes };

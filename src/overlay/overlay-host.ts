@@ -9,49 +9,69 @@
  * told (law 9).
  */
 import { createHash, randomBytes } from "node:crypto";
-import type { RequestDoor } from "../client/request/door.ts";
+import type { RequestBackend } from "../client/request/backend.ts";
+import { IdTable } from "../core/base/id-table.ts";
 import type { Instant } from "../core/base/instant.ts";
-import { Numbered } from "../core/base/numbered.ts";
 import { Random } from "../core/base/random.ts";
-import { sipKeyOf } from "../core/base/siphash.ts";
+import { parseSipKey } from "../core/base/siphash.ts";
 import { utf8Encode } from "../core/base/utf8.ts";
-import type { KademliaFact } from "../core/kademlia/events.ts";
+import type { KademliaEvent } from "../core/kademlia/events.ts";
 import { type Contact, type KademliaMessage, isReply } from "../core/kademlia/messages.ts";
 import type { OverlayConfig } from "../core/kademlia/overlay-config.ts";
-import { placeOfKey } from "../core/kademlia/overlay-id.ts";
+import { overlayIdOfKey } from "../core/kademlia/overlay-id.ts";
 import type { OverlayOutcome } from "../core/kademlia/overlay-outcomes.ts";
 import { Overlay } from "../core/kademlia/overlay.ts";
-import { type OwnersNotice, placeOfPartition } from "../core/kademlia/owners-notice.ts";
-import type { Destination, OverlayEffects } from "../core/kademlia/seat.ts";
+import {
+  type OwnerAnnouncement,
+  overlayIdOfPartition,
+} from "../core/kademlia/owner-announcement.ts";
+import type { OverlayDestination, OverlayEffects } from "../core/kademlia/env.ts";
+import { EpochLease } from "../core/model/causality/epoch-lease.ts";
 import type { Key } from "../core/model/ring/key.ts";
 import type { NodeId } from "../core/model/ring/node-id.ts";
-import { answer } from "../core/protocol/messages.ts";
+import { forwardResponse } from "../core/protocol/messages.ts";
 import { type Outcome, failed } from "../core/protocol/outcomes.ts";
-import { type ClientRequest, onlyReads, withEnvelope } from "../core/protocol/requests.ts";
-import { EpochLease } from "../core/model/causality/epochs.ts";
-import { encodeStatusTold } from "../core/wire/admin.ts";
-import { FRAME_KIND } from "../core/wire/frame-kind.ts";
-import { type Greeting, clientGreeting } from "../core/wire/greeting.ts";
+import { type ClientRequest, isReadOnly, withEnvelope } from "../core/protocol/requests.ts";
+import { encodeStatusResponse } from "../core/wire/admin.ts";
+import { FRAME_KIND } from "../core/wire/frame.ts";
+import { type HandshakeMessage, clientHandshake } from "../core/wire/handshake.ts";
 import { decodeMessage, encodeMessage } from "../core/wire/message-codec.ts";
-import { Alarm } from "../net/tcp/alarm.ts";
+import { DeadlineTimer } from "../net/tcp/deadline-timer.ts";
 import { CallbackQueue } from "../net/tcp/callback-queue.ts";
 import { Drain } from "../net/tcp/drain.ts";
-import type { Plant } from "../net/tcp/frame-socket.ts";
+import type { SocketEnv } from "../net/tcp/frame-socket.ts";
 import { throwLater } from "../net/tcp/throw-later.ts";
-import type { TurnTask } from "../net/tcp/turn.ts";
-import { drawnActor } from "../server/disk/drawn-actor.ts";
-import type { TransportFact } from "../server/runtime/host-fact.ts";
+import type { TickTask } from "../net/tcp/tick.ts";
+import { randomActorId } from "../server/disk/random-actor.ts";
+import type { TransportEvent } from "../server/runtime/events.ts";
+import type { NodeListener } from "../server/transport/listener.ts";
 import { VERSION } from "../server/version.ts";
-import type { Listener } from "../server/transport/listener.ts";
-import type { OverlayLink } from "./overlay-link.ts";
-import { type OverlayEars, OverlayLinks } from "./overlay-links.ts";
-import { type OrderDesk, OverlayOrder } from "./overlay-order.ts";
+import type { OverlayConnection } from "./overlay-connection.ts";
+import { type OverlayTransportDelegate, OverlayTransport } from "./overlay-transport.ts";
+import { type OverlayOperationEnv, OverlayOperation } from "./overlay-operation.ts";
 import { clusterIdOf } from "./overlay-settings.ts";
-import type { OverlayStatus } from "./overlay-status.ts";
 
-export type OverlayFact = KademliaFact | TransportFact;
+/** How a node of an overlay is: a JSON document that gains fields with releases and loses none. */
 
-export interface OverlayHostSetup {
+export interface OverlayStatus {
+  /** Of the overlay. */
+  readonly name: string;
+  readonly id: string;
+  /** Empty for a process that only asks. */
+  readonly address: string;
+  readonly version: string;
+  readonly pid: number;
+  /** Nodes that it knows, since they have answered. */
+  readonly contacts: number;
+  /** What it holds for the others, deletions included. */
+  readonly records: number;
+  readonly openRequests: number;
+  readonly uptimeMs: number;
+}
+
+export type OverlayEvent = KademliaEvent | TransportEvent;
+
+export interface OverlayHostDeps {
   /** Of the overlay. */
   readonly name: string;
   readonly node: NodeId;
@@ -59,84 +79,88 @@ export interface OverlayHostSetup {
   readonly address: string;
   readonly seeds: readonly string[];
   readonly config: OverlayConfig;
-  readonly plant: Plant;
-  readonly listener: Listener | undefined;
-  readonly onFact: ((fact: OverlayFact) => void) | undefined;
+  readonly socketEnv: SocketEnv;
+  readonly listener: NodeListener | undefined;
+  readonly onEvent: ((event: OverlayEvent) => void) | undefined;
   /** Once, when it has ended. */
   readonly onEnd: () => void;
 }
 
-type Settle = (outcome: Outcome) => void;
+type OutcomeCallback = (outcome: Outcome) => void;
 
-type Ask = (overlay: Overlay, now: Instant, number: number) => void;
+type OverlayCall = (overlay: Overlay, now: Instant, requestId: number) => void;
 
 /** What the overlay was asked. It gets an outcome, or none. */
-interface Open {
+interface PendingRequest {
   readonly timer?: NodeJS.Timeout | undefined;
   onOutcome(outcome: OverlayOutcome): void;
-  onGivenUp(reason: string): void;
+  onAbort(reason: string): void;
 }
 
 /** How long a process that leaves waits: for what is open, and for what it gives away. */
 const DRAIN_MS = 5_000;
 const CLOSED = "the overlay is being closed";
 
-export class OverlayHost implements RequestDoor, OverlayEffects, OverlayEars, TurnTask {
-  readonly #setup: OverlayHostSetup;
+export class OverlayHost
+  implements RequestBackend, OverlayEffects, OverlayTransportDelegate, TickTask
+{
+  readonly #deps: OverlayHostDeps;
   readonly #overlay: Overlay;
-  readonly #links: OverlayLinks;
-  readonly #desk: OrderDesk;
-  readonly #alarm: Alarm = new Alarm(() => this.#run((now) => this.#overlay.advance(now)));
-  readonly #open: Numbered<Open> = new Numbered();
-  readonly #answers: CallbackQueue<Outcome> = new CallbackQueue();
+  readonly #connections: OverlayTransport;
+  readonly #env: OverlayOperationEnv;
+  readonly #timer: DeadlineTimer = new DeadlineTimer(() =>
+    this.#run((now) => this.#overlay.advance(now)),
+  );
+  readonly #pending: IdTable<PendingRequest> = new IdTable();
+  readonly #callbacks: CallbackQueue<Outcome> = new CallbackQueue();
   readonly #drain: Drain = new Drain();
   readonly #startedAt: number = performance.now();
   /** Grows with every boot, as a greeting wants it. */
   readonly #generation: number = Date.now();
-  #asked: OverlayLink | undefined = undefined;
+  #replyConnection: OverlayConnection | undefined = undefined;
   #closing: Promise<void> | undefined = undefined;
-  #isOver = false;
-  #onMet: () => void = () => {};
+  #isStopped = false;
+  #onFirstContact: () => void = () => {};
 
-  constructor(setup: OverlayHostSetup) {
-    const { name, node, config, plant } = setup;
-    this.#setup = setup;
+  constructor(deps: OverlayHostDeps) {
+    const { name, node, config, socketEnv } = deps;
+    this.#deps = deps;
     // It detects accidents, and forgery by nobody who knows that name.
     const secret = createHash("sha256").update(`gramme overlay ${name}`).digest();
-    const { ownersCount } = config;
-    this.#desk = { node, ownersCount, secret: sipKeyOf(new Uint8Array(secret.subarray(0, 16))) };
+    const { replicas } = config;
+    this.#env = { node, replicas, secret: parseSipKey(new Uint8Array(secret.subarray(0, 16))) };
     this.#overlay = new Overlay({
-      ...setup,
+      ...deps,
       random: new Random(randomBytes(32).toString("hex")),
-      identity: drawnActor(),
+      identity: randomActorId(),
       epochs: EpochLease.forProcess(),
       effects: this,
     });
-    this.#links = new OverlayLinks(this, plant, setup.listener);
-    plant.turn.first = this;
+    this.#connections = new OverlayTransport(this, socketEnv, deps.listener);
+    socketEnv.tick.first = this;
   }
 
   /**
    * Resolves when somebody has answered, or the time is over: the first one has nobody to wait for.
    */
-  start(metWithinMs: number): Promise<void> {
+  start(contactTimeoutMs: number): Promise<void> {
     this.#run((now) => this.#overlay.start(now));
-    if (this.#setup.seeds.length === 0) return Promise.resolve();
+    if (this.#deps.seeds.length === 0) return Promise.resolve();
     return new Promise((resolve) => {
-      const timer = setTimeout(resolve, metWithinMs);
-      this.#onMet = () => {
+      const timer = setTimeout(resolve, contactTimeoutMs);
+      this.#onFirstContact = () => {
         clearTimeout(timer);
         resolve();
       };
     });
   }
 
-  get recordLifetimeMs(): number {
-    return this.#setup.config.recordLifetimeMs;
+  get recordTtlMs(): number {
+    return this.#deps.config.recordTtlMs;
   }
 
   status(): OverlayStatus {
-    const { name, node, address } = this.#setup;
+    const { name, node, address } = this.#deps;
     const { table, records } = this.#overlay;
     return {
       name,
@@ -144,9 +168,9 @@ export class OverlayHost implements RequestDoor, OverlayEffects, OverlayEars, Tu
       address,
       version: VERSION,
       pid: process.pid,
-      contacts: [...table.acquaintances()].length,
+      contacts: [...table.entries()].length,
       records: records.size,
-      openRequests: this.#open.size,
+      openRequests: this.#pending.size,
       uptimeMs: Math.round(performance.now() - this.#startedAt),
     };
   }
@@ -158,49 +182,53 @@ export class OverlayHost implements RequestDoor, OverlayEffects, OverlayEars, Tu
 
   /** The same, and where they are. */
   contactsNear(key: Key): readonly Contact[] {
-    return this.#overlay.table.closest(placeOfKey(key), this.#setup.config.ownersCount);
+    return this.#overlay.table.closest(overlayIdOfKey(key), this.#deps.config.replicas);
   }
 
   // The door
 
-  submit(request: ClientRequest, settle: Settle): number {
-    const id = this.#open.next();
+  submit(request: ClientRequest, settle: OutcomeCallback): number {
+    const id = this.#pending.nextId();
     const { timeoutMs } = request;
     const envelope = { id, timeoutMs, wallMs: Date.now(), forwarded: false };
-    const order = OverlayOrder.of(this.#desk, withEnvelope(request, envelope));
-    if (this.#closing !== undefined || this.#isOver) {
+    const operation = OverlayOperation.of(this.#env, withEnvelope(request, envelope));
+    if (this.#closing !== undefined || this.#isStopped) {
       this.#settle(id, settle, failed("QUORUM_NOT_MET", CLOSED, { needed: 1, got: 0 }));
-    } else if ("kind" in order) {
-      this.#settle(id, settle, order);
+    } else if ("kind" in operation) {
+      this.#settle(id, settle, operation);
     } else {
       const timer = timeoutMs > 0 ? setTimeout(() => this.#expire(id), timeoutMs) : undefined;
-      this.#ask(id, (overlay, now) => order.start(now, overlay, id), {
+      this.#call(id, (overlay, now) => operation.start(now, overlay, id), {
         timer,
-        onOutcome: (outcome) => this.#settle(id, settle, order.outcomeOf(outcome)),
-        onGivenUp: (reason) => this.#settle(id, settle, givenUp(request, reason)),
+        onOutcome: (outcome) => this.#settle(id, settle, operation.outcomeOf(outcome)),
+        onAbort: (reason) => this.#settle(id, settle, abortedOutcome(request, reason)),
       });
     }
     return id;
   }
 
   cancel(id: number): void {
-    this.#take(id);
-    this.#answers.cancel(id);
+    this.#removePending(id);
+    this.#callbacks.cancel(id);
   }
 
   /** Whom the layout of a cluster has made owners, if any of them has said it here. */
-  ownersOf(clusterId: string, partition: number): Promise<OwnersNotice | undefined> {
-    const place = placeOfPartition(clusterId, partition);
-    return this.#outcome((overlay, now, number) =>
-      overlay.ownersOf(now, number, place, Date.now()),
-    ).then((outcome) => (outcome?.kind === "owners" ? outcome.notice : undefined));
+  ownersOf(clusterId: string, partition: number): Promise<OwnerAnnouncement | undefined> {
+    const keyId = overlayIdOfPartition(clusterId, partition);
+    return this.#execute((overlay, now, requestId) =>
+      overlay.ownersOf(now, requestId, keyId, Date.now()),
+    ).then((outcome) => (outcome?.kind === "owners" ? outcome.announcement : undefined));
   }
 
   /** Whether the notice is there now, or a later one. */
-  announce(clusterId: string, partition: number, notice: OwnersNotice): Promise<boolean> {
-    const place = placeOfPartition(clusterId, partition);
-    return this.#outcome((overlay, now, number) =>
-      overlay.announce(now, number, { place, notice, wallMs: Date.now() }),
+  announce(
+    clusterId: string,
+    partition: number,
+    announcement: OwnerAnnouncement,
+  ): Promise<boolean> {
+    const keyId = overlayIdOfPartition(clusterId, partition);
+    return this.#execute((overlay, now, requestId) =>
+      overlay.announce(now, requestId, { keyId, announcement, wallMs: Date.now() }),
     ).then((outcome) => outcome?.kind === "stored" || outcome?.kind === "superseded");
   }
 
@@ -212,120 +240,120 @@ export class OverlayHost implements RequestDoor, OverlayEffects, OverlayEars, Tu
 
   // What the overlay does
 
-  send(to: Destination, message: KademliaMessage): void {
+  send(to: OverlayDestination, message: KademliaMessage): void {
     // An answer is given while its question is heard, and goes back the way that came.
-    if (isReply(message.body)) this.#asked?.send(undefined, message);
-    else this.#links.send(to, message);
+    if (isReply(message.body)) this.#replyConnection?.send(undefined, message);
+    else this.#connections.send(to, message);
   }
 
   reply(id: number, outcome: OverlayOutcome): void {
-    this.#take(id)?.onOutcome(outcome);
+    this.#removePending(id)?.onOutcome(outcome);
   }
 
-  note(fact: OverlayFact): void {
-    if (fact.kind === "contact-met") this.#onMet();
-    this.#setup.onFact?.(fact);
+  emit(event: OverlayEvent): void {
+    if (event.kind === "contact-added") this.#onFirstContact();
+    this.#deps.onEvent?.(event);
   }
 
   // What comes in
 
-  greeting(): Greeting {
-    const { name, node, address } = this.#setup;
-    const greeting = clientGreeting(clusterIdOf(name));
-    if (address === "") return greeting;
-    return { ...greeting, role: "node", nodeId: node, generation: this.#generation, address };
+  localHandshake(): HandshakeMessage {
+    const { name, node, address } = this.#deps;
+    const handshake = clientHandshake(clusterIdOf(name));
+    if (address === "") return handshake;
+    return { ...handshake, role: "node", nodeId: node, generation: this.#generation, address };
   }
 
-  onMessage(from: NodeId, message: KademliaMessage, link: OverlayLink): void {
-    this.#asked = link;
+  onMessage(from: NodeId, message: KademliaMessage, connection: OverlayConnection): void {
+    this.#replyConnection = connection;
     this.#run((now) => this.#overlay.receive(now, from, message));
-    this.#asked = undefined;
+    this.#replyConnection = undefined;
   }
 
-  onUnreached(address: string): void {
-    this.#run((now) => this.#overlay.unreached(now, address));
+  onUnreachable(address: string): void {
+    this.#run((now) => this.#overlay.onUnreachable(now, address));
   }
 
-  onAsked({ frames, isFull }: OverlayLink, kind: number, bytes: Uint8Array): boolean {
+  onClientFrame({ frames, isFull }: OverlayConnection, kind: number, bytes: Uint8Array): boolean {
     if (isFull) return false;
-    if (kind === FRAME_KIND.statusAsk) {
-      encodeStatusTold(frames.writer, utf8Encode(JSON.stringify(this.status())));
+    if (kind === FRAME_KIND.statusRequest) {
+      encodeStatusResponse(frames.writer, utf8Encode(JSON.stringify(this.status())));
       return bytes.length === 0;
     }
     const message = decodeMessage(kind, bytes, 0, bytes.length);
-    if (message?.kind !== "ask") return false;
+    if (message?.kind !== "forward-request") return false;
     const { request } = message;
     this.submit(request, (outcome) => {
-      if (frames.isOpen) encodeMessage(frames.writer, answer(request.id, outcome));
+      if (frames.isOpen) encodeMessage(frames.writer, forwardResponse(request.id, outcome));
     });
     return true;
   }
 
-  endTurn(): void {
-    if (!this.#isOver) this.#alarm.at(this.#overlay.nextDeadline);
-    this.#answers.run();
-    if (!this.#answers.isEmpty) this.#setup.plant.turn.wake();
+  onTickEnd(): void {
+    if (!this.#isStopped) this.#timer.schedule(this.#overlay.nextDeadline);
+    this.#callbacks.run();
+    if (!this.#callbacks.isEmpty) this.#deps.socketEnv.tick.schedule();
   }
 
   #run(input: (now: Instant) => void): void {
-    if (this.#isOver) return;
+    if (this.#isStopped) return;
     try {
       input(performance.now());
     } catch (error) {
-      void this.#end();
+      void this.#stop();
       throwLater(error);
     }
-    this.#setup.plant.turn.wake();
+    this.#deps.socketEnv.tick.schedule();
   }
 
-  #ask(id: number, ask: Ask, open: Open): void {
-    this.#open.set(id, open);
-    this.#run((now) => ask(this.#overlay, now, id));
+  #call(id: number, call: OverlayCall, pending: PendingRequest): void {
+    this.#pending.set(id, pending);
+    this.#run((now) => call(this.#overlay, now, id));
   }
 
   /** Undefined when it ends before. */
-  #outcome(ask: Ask): Promise<OverlayOutcome | undefined> {
-    if (this.#closing !== undefined || this.#isOver) return Promise.resolve(undefined);
+  #execute(call: OverlayCall): Promise<OverlayOutcome | undefined> {
+    if (this.#closing !== undefined || this.#isStopped) return Promise.resolve(undefined);
     return new Promise((resolve) => {
-      const onGivenUp = (): void => resolve(undefined);
-      this.#ask(this.#open.next(), ask, { onOutcome: resolve, onGivenUp });
+      const onAbort = (): void => resolve(undefined);
+      this.#call(this.#pending.nextId(), call, { onOutcome: resolve, onAbort });
     });
   }
 
-  #take(id: number): Open | undefined {
-    const open = this.#open.take(id);
-    clearTimeout(open?.timer);
-    if (this.#open.size === 0) this.#drain.finish();
-    return open;
+  #removePending(id: number): PendingRequest | undefined {
+    const pending = this.#pending.take(id);
+    clearTimeout(pending?.timer);
+    if (this.#pending.size === 0) this.#drain.finish();
+    return pending;
   }
 
-  #settle(id: number, settle: Settle, outcome: Outcome): void {
-    this.#answers.push(id, settle, outcome);
-    this.#setup.plant.turn.wake();
+  #settle(id: number, settle: OutcomeCallback, outcome: Outcome): void {
+    this.#callbacks.push(id, settle, outcome);
+    this.#deps.socketEnv.tick.schedule();
   }
 
   #expire(id: number): void {
-    this.#take(id)?.onGivenUp("the time for the request is over");
+    this.#removePending(id)?.onAbort("the time for the request is over");
   }
 
   async #close(): Promise<void> {
-    if (this.#open.size > 0) await this.#drain.wait(DRAIN_MS);
+    if (this.#pending.size > 0) await this.#drain.wait(DRAIN_MS);
     this.#run((now) => this.#overlay.leave(now));
-    await this.#links.sent(DRAIN_MS);
-    await this.#end();
+    await this.#connections.flush(DRAIN_MS);
+    await this.#stop();
   }
 
-  async #end(): Promise<void> {
-    this.#isOver = true;
-    this.#alarm.stop();
-    for (const id of this.#open.numbers()) this.#take(id)?.onGivenUp(CLOSED);
-    await this.#links.close();
-    this.#setup.onEnd();
+  async #stop(): Promise<void> {
+    this.#isStopped = true;
+    this.#timer.stop();
+    for (const id of this.#pending.ids()) this.#removePending(id)?.onAbort(CLOSED);
+    await this.#connections.close();
+    this.#deps.onEnd();
   }
 }
 
-function givenUp({ operation }: ClientRequest, reason: string): Outcome {
-  return onlyReads(operation)
+function abortedOutcome({ operation }: ClientRequest, reason: string): Outcome {
+  return isReadOnly(operation)
     ? failed("QUORUM_NOT_MET", reason, { needed: 1, got: 0 })
     : failed("OUTCOME_UNKNOWN", reason);
 }

@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { checkOverlay } from "./overlay-settings.ts";
+import { resolveOverlaySettings } from "./overlay-settings.ts";
 
 test("overlay settings: beyond this machine it listens only when that is meant", () => {
   const settings = { listen: "0.0.0.0:7500", advertise: "db1:7500" };
-  assert.throws(() => checkOverlay(settings), { field: "listen", hint: /--open/ });
-  assert.ok(checkOverlay({ ...settings, isOpen: true }).door);
+  assert.throws(() => resolveOverlaySettings(settings), { field: "listen", hint: /--open/ });
+  assert.ok(resolveOverlaySettings({ ...settings, isOpen: true }).endpoint);
 });

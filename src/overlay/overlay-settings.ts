@@ -9,10 +9,14 @@
 import type { OverlayConfig } from "../core/kademlia/overlay-config.ts";
 import { CLUSTER_OVERLAY, overlayConfig } from "../core/kademlia/overlay-config.ts";
 import { REPLICAS_MAX } from "../core/model/ring/layout.ts";
-import { advertisedAddress, checkedAddress } from "../server/config/member-settings.ts";
-import { refuseUnknown, refuseUnlessInteger, SettingsError } from "../server/config/settings-error.ts";
+import { advertisedAddress, validateAddress } from "../server/config/member-settings.ts";
+import {
+  rejectUnknownFields,
+  requireInteger,
+  SettingsError,
+} from "../server/config/settings-error.ts";
 import { type Address, formatAddress } from "../net/tcp/address.ts";
-import { isThisMachine } from "../net/tcp/this-machine.ts";
+import { isLoopback } from "../net/tcp/loopback.ts";
 
 export interface OverlaySettings {
   /** Nodes of different overlays refuse each other. Without it, `open`. */
@@ -31,10 +35,10 @@ export interface OverlaySettings {
   readonly config?: Partial<OverlayConfig>;
 }
 
-export interface CheckedOverlay {
+export interface ResolvedOverlaySettings {
   readonly name: string;
   /** Nothing for a process that only asks. */
-  readonly door: { readonly listen: Address; readonly advertise: Address } | undefined;
+  readonly endpoint: { readonly listen: Address; readonly advertise: Address } | undefined;
   readonly seeds: readonly string[];
   readonly dir: string | undefined;
   readonly config: OverlayConfig;
@@ -45,7 +49,7 @@ export const OVERLAY_NAME_DEFAULT = "open";
  * A process on a busy machine answers later than any network. Those that are gone are seldom waited
  * for: their machine refuses the connection.
  */
-const PROCESS_OVERLAY: OverlayConfig = { ...CLUSTER_OVERLAY, answerTimeoutMs: 2_000 };
+const PROCESS_OVERLAY: OverlayConfig = { ...CLUSTER_OVERLAY, rpcTimeoutMs: 2_000 };
 const FIELDS: ReadonlySet<string> = new Set([
   "name",
   "listen",
@@ -64,23 +68,23 @@ export function clusterIdOf(name: string): string {
 }
 
 /** Throws a SettingsError for the first thing that cannot be. */
-export function checkOverlay(given: OverlaySettings): CheckedOverlay {
-  refuseUnknown("", given, FIELDS);
-  const { name = OVERLAY_NAME_DEFAULT, listen, advertise, seeds = [], dir } = given;
+export function resolveOverlaySettings(input: OverlaySettings): ResolvedOverlaySettings {
+  rejectUnknownFields("", input, FIELDS);
+  const { name = OVERLAY_NAME_DEFAULT, listen, advertise, seeds = [], dir } = input;
   if (typeof name !== "string" || !NAME.test(name)) {
     const problem = "a name has 1 to 48 characters of A-Z a-z 0-9 . _ -";
     throw new SettingsError("name", name, problem, "all nodes of an overlay have the same");
   }
-  const checked = { name, seeds: checkedSeeds(seeds), config: checkedConfig(given.config ?? {}) };
+  const checked = { name, seeds: resolveSeeds(seeds), config: resolveConfig(input.config ?? {}) };
   if (listen !== undefined) {
-    const places = { id: "", listen, ...(advertise !== undefined && { advertise }) };
-    const address = advertisedAddress({ ...places, peers: [], seeds: [] });
-    const door = { listen: checkedAddress("listen", listen), advertise: address };
-    if (given.isOpen !== true && !isThisMachine(door.listen.host)) {
+    const addresses = { id: "", listen, ...(advertise !== undefined && { advertise }) };
+    const address = advertisedAddress({ ...addresses, peers: [], seeds: [] });
+    const endpoint = { listen: validateAddress("listen", listen), advertise: address };
+    if (input.isOpen !== true && !isLoopback(endpoint.listen.host)) {
       const problem = "whoever reaches it could read and write all records of the overlay";
       throw new SettingsError("listen", listen, problem, "say --open (isOpen) where that is meant");
     }
-    return { ...checked, door, dir };
+    return { ...checked, endpoint, dir };
   }
   if (checked.seeds.length === 0) {
     const problem = "a process that does not listen has nobody to ask without any";
@@ -90,10 +94,10 @@ export function checkOverlay(given: OverlaySettings): CheckedOverlay {
     if (value === undefined) continue;
     throw new SettingsError(field, value, "has no effect without listen", "leave it out");
   }
-  return { ...checked, door: undefined, dir: undefined };
+  return { ...checked, endpoint: undefined, dir: undefined };
 }
 
-function checkedSeeds(seeds: readonly string[]): readonly string[] {
+function resolveSeeds(seeds: readonly string[]): readonly string[] {
   const hint = "write them like db1:7500";
   if (!Array.isArray(seeds)) throw new SettingsError("seeds", seeds, "must be a list", hint);
   if (seeds.length > SEEDS_MAX) {
@@ -101,21 +105,21 @@ function checkedSeeds(seeds: readonly string[]): readonly string[] {
     throw new SettingsError("seeds", seeds.length, problem, "name fewer");
   }
   const texts = seeds.map((text: string, index) => {
-    const address = checkedAddress(`seeds[${index}]`, text);
+    const address = validateAddress(`seeds[${index}]`, text);
     if (address.port !== 0) return formatAddress(address);
     throw new SettingsError(`seeds[${index}]`, text, "nobody can be dialled at port 0", hint);
   });
   return [...new Set(texts)];
 }
 
-function checkedConfig(given: Partial<OverlayConfig>): OverlayConfig {
-  const config = overlayConfig(given, PROCESS_OVERLAY);
+function resolveConfig(input: Partial<OverlayConfig>): OverlayConfig {
+  const config = overlayConfig(input, PROCESS_OVERLAY);
   if ("problem" in config) {
     const field = /overlay\.(\w+)/.exec(config.problem)?.[1] as keyof OverlayConfig;
-    throw new SettingsError(`config.${field}`, given[field], config.problem, "leave it out");
+    throw new SettingsError(`config.${field}`, input[field], config.problem, "leave it out");
   }
-  const { ownersCount } = config;
+  const { replicas } = config;
   const hint = "3 is usual, and 5 where nodes come and go";
-  refuseUnlessInteger("config.ownersCount", ownersCount, { min: 1, max: REPLICAS_MAX, hint });
+  requireInteger("config.replicas", replicas, { min: 1, max: REPLICAS_MAX, hint });
   return config;
 }

@@ -4,9 +4,8 @@
  */
 import { Buckets } from "../client/api/buckets.ts";
 import { GrammeError } from "../client/request/gramme-error.ts";
-import { CLUSTER_ID_DEFAULT } from "../server/config/cluster-settings.ts";
-import type { OverlayHost } from "./overlay-host.ts";
-import type { OverlayStatus } from "./overlay-status.ts";
+import { CLUSTER_ID_DEFAULT } from "../server/config/node-settings.ts";
+import type { OverlayHost, OverlayStatus } from "./overlay-host.ts";
 import { RoutedClient } from "./routed-client.ts";
 
 export class OverlayStore extends Buckets {
@@ -23,7 +22,7 @@ export class OverlayStore extends Buckets {
    * said anything.
    */
   async cluster(clusterId: string = CLUSTER_ID_DEFAULT): Promise<Buckets> {
-    this.refuseClosed();
+    this.assertOpen();
     const client = await RoutedClient.find(this.#host, clusterId);
     if (client !== undefined) return new Buckets(client, (key) => client.ownersOf(key));
     const hint = "Check the id, and that its members were started with this overlay";
@@ -33,7 +32,7 @@ export class OverlayStore extends Buckets {
 
   /** Of this process: nobody knows how the others are. */
   status(): OverlayStatus {
-    this.refuseClosed();
+    this.assertOpen();
     return this.#host.status();
   }
 }

@@ -10,114 +10,114 @@
  * What it keeps does not grow with the cluster: contacts, the notices that it used last, and
  * connections to their owners. Whoever is asked by an old notice hands the request on.
  */
-import { Numbered } from "../core/base/numbered.ts";
-import type { DoorOutcome } from "../core/retry/door-outcome.ts";
-import { ofLoss, unanswered, unavailable } from "../core/retry/door-outcome.ts";
-import type { OwnersNotice } from "../core/kademlia/owners-notice.ts";
-import { ask } from "../core/protocol/messages.ts";
+import { IdTable } from "../core/base/id-table.ts";
+import type { CallOutcome } from "../core/retry/call-outcome.ts";
+import { asConnectionLoss, lostResponse, unavailable } from "../core/retry/call-outcome.ts";
+import type { OwnerAnnouncement } from "../core/kademlia/owner-announcement.ts";
+import { forwardRequest } from "../core/protocol/messages.ts";
 import type { Outcome } from "../core/protocol/outcomes.ts";
 import { failed } from "../core/protocol/outcomes.ts";
 import type { ClientRequest } from "../core/protocol/requests.ts";
-import { onlyReads, withEnvelope } from "../core/protocol/requests.ts";
+import { isReadOnly, withEnvelope } from "../core/protocol/requests.ts";
 import type { Key } from "../core/model/ring/key.ts";
 import { Partitioner } from "../core/model/ring/slot.ts";
-import type { Greeting } from "../core/wire/greeting.ts";
-import { clientGreeting } from "../core/wire/greeting.ts";
-import { Admission } from "../client/remote/admission.ts";
-import { Connection, type ConnectionOwner } from "../client/remote/connection.ts";
-import type { RequestDoor, Settle } from "../client/request/door.ts";
+import type { HandshakeMessage } from "../core/wire/handshake.ts";
+import { clientHandshake } from "../core/wire/handshake.ts";
+import { ClientAdmission } from "../client/remote/admission.ts";
+import { Connection, type ConnectionDelegate } from "../client/remote/connection.ts";
+import type { RequestBackend, OutcomeCallback } from "../client/request/backend.ts";
 import { DEFAULT_REMOTE_OPTIONS } from "../client/remote/remote-options.ts";
 import { parseAddress } from "../net/tcp/address.ts";
 import { CallbackQueue } from "../net/tcp/callback-queue.ts";
 import { Drain } from "../net/tcp/drain.ts";
-import type { Plant } from "../net/tcp/frame-socket.ts";
+import type { SocketEnv } from "../net/tcp/frame-socket.ts";
 import { throwLater } from "../net/tcp/throw-later.ts";
-import { Turn, type TurnTask } from "../net/tcp/turn.ts";
+import { Tick, type TickTask } from "../net/tcp/tick.ts";
 import { WriterPool } from "../net/tcp/writer-pool.ts";
 import type { OverlayHost } from "./overlay-host.ts";
 
 /** One request, and where it is. */
-interface Pending {
+interface PendingRequest {
   readonly request: ClientRequest;
-  readonly settle: Settle;
-  readonly answerBy: number;
+  readonly settle: OutcomeCallback;
+  readonly deadlineAt: number;
   readonly timer: NodeJS.Timeout;
   readonly partition: number;
   /** Where it has left for. */
   connection: Connection | undefined;
   sendCount: number;
-  isLookedUpAgain: boolean;
+  hasRetriedLookup: boolean;
 }
 
 /** For a request that does not say: a look-up, and then what a node allows it. */
 const TIMEOUT_MS = 10_000;
 /** The node answers in time by itself, and says more. */
 const GRACE_MS = 100;
-const NOTICES_MAX = 4_096;
+const CACHED_ANNOUNCEMENTS_MAX = 4_096;
 const CONNECTIONS_MAX = 256;
 /** A read whose owner is lost goes elsewhere so often, and no request is refused more often. */
 const SEND_COUNT_MAX = 3;
 const CLOSED = "the client is closed";
 
-export class RoutedClient implements RequestDoor, ConnectionOwner, TurnTask {
-  readonly plant: Plant = { turn: new Turn(), pool: new WriterPool() };
+export class RoutedClient implements RequestBackend, ConnectionDelegate, TickTask {
+  readonly socketEnv: SocketEnv = { tick: new Tick(), pool: new WriterPool() };
   readonly limits: typeof DEFAULT_REMOTE_OPTIONS = DEFAULT_REMOTE_OPTIONS;
   readonly #clusterId: string;
   readonly #partitioner: Partitioner;
   /** Any member hands on what it does not own: for partitions of which nobody says anything. */
-  readonly #first: OwnersNotice;
+  readonly #fallback: OwnerAnnouncement;
   readonly #overlay: OverlayHost;
   /** The one that was used last is the last. */
-  readonly #notices: Map<number, OwnersNotice> = new Map();
-  readonly #lookUps: Map<number, Promise<OwnersNotice | undefined>> = new Map();
+  readonly #announcements: Map<number, OwnerAnnouncement> = new Map();
+  readonly #lookups: Map<number, Promise<OwnerAnnouncement | undefined>> = new Map();
   readonly #connections: Map<string, Connection> = new Map();
-  readonly #pending: Numbered<Pending> = new Numbered(0, 2 ** 30);
+  readonly #pending: IdTable<PendingRequest> = new IdTable(0, 2 ** 30);
   /** Those that no owner can take yet, since it is still being dialled. */
   readonly #waiting: Set<number> = new Set();
-  readonly #admission: Admission = new Admission(this.limits);
-  readonly #answers: CallbackQueue<DoorOutcome> = new CallbackQueue();
+  readonly #admission: ClientAdmission = new ClientAdmission(this.limits);
+  readonly #callbacks: CallbackQueue<CallOutcome> = new CallbackQueue();
   readonly #drain: Drain = new Drain();
   #closing: Promise<void> | undefined = undefined;
 
   /** Undefined when none of its members has said anything. */
   static async find(overlay: OverlayHost, clusterId: string): Promise<RoutedClient | undefined> {
-    const notice = await overlay.ownersOf(clusterId, 0);
-    return notice && new RoutedClient(overlay, clusterId, notice);
+    const announcement = await overlay.ownersOf(clusterId, 0);
+    return announcement && new RoutedClient(overlay, clusterId, announcement);
   }
 
-  private constructor(overlay: OverlayHost, clusterId: string, first: OwnersNotice) {
+  private constructor(overlay: OverlayHost, clusterId: string, fallback: OwnerAnnouncement) {
     this.#overlay = overlay;
     this.#clusterId = clusterId;
-    this.#partitioner = new Partitioner(first.partitions);
-    this.#first = first;
-    this.#notices.set(0, first);
-    this.plant.turn.first = this;
+    this.#partitioner = new Partitioner(fallback.partitions);
+    this.#fallback = fallback;
+    this.#announcements.set(0, fallback);
+    this.socketEnv.tick.first = this;
   }
 
   /** As far as it was looked up already. */
   ownersOf(key: Key): readonly string[] {
-    const notice = this.#notices.get(this.#partitioner.of(key));
-    return notice?.owners.map(({ node }) => node) ?? [];
+    const announcement = this.#announcements.get(this.#partitioner.of(key));
+    return announcement?.owners.map(({ node }) => node) ?? [];
   }
 
-  submit(request: ClientRequest, settle: Settle): number {
-    const id = this.#pending.next();
-    const refusal =
-      this.#closing === undefined ? this.#admission.refusal(request) : unavailable(CLOSED);
-    if (refusal !== undefined) {
-      this.#settle(id, settle, refusal);
+  submit(request: ClientRequest, settle: OutcomeCallback): number {
+    const id = this.#pending.nextId();
+    const rejection =
+      this.#closing === undefined ? this.#admission.rejection(request) : unavailable(CLOSED);
+    if (rejection !== undefined) {
+      this.#settle(id, settle, rejection);
       return id;
     }
     const waitMs = request.timeoutMs || TIMEOUT_MS;
-    const pending: Pending = {
+    const pending: PendingRequest = {
       request,
       settle,
-      answerBy: performance.now() + waitMs,
+      deadlineAt: performance.now() + waitMs,
       timer: setTimeout(() => this.#expire(id, waitMs), waitMs + GRACE_MS),
       partition: this.#partitioner.of(request.key),
       connection: undefined,
       sendCount: 0,
-      isLookedUpAgain: false,
+      hasRetriedLookup: false,
     };
     this.#pending.set(id, pending);
     this.#admission.add(request);
@@ -126,8 +126,8 @@ export class RoutedClient implements RequestDoor, ConnectionOwner, TurnTask {
   }
 
   cancel(id: number): void {
-    this.#take(id);
-    this.#answers.cancel(id);
+    this.#removePending(id);
+    this.#callbacks.cancel(id);
   }
 
   close(): Promise<void> {
@@ -137,25 +137,25 @@ export class RoutedClient implements RequestDoor, ConnectionOwner, TurnTask {
 
   // What connections report
 
-  greeting(): Greeting {
-    return clientGreeting(this.#clusterId);
+  localHandshake(): HandshakeMessage {
+    return clientHandshake(this.#clusterId);
   }
 
   onReady(): void {
     this.#routeWaiting();
   }
 
-  onAnswer(connection: Connection, id: number, outcome: Outcome): void {
+  onResponse(connection: Connection, id: number, outcome: Outcome): void {
     const pending = this.#pending.get(id);
     // What was sent elsewhere since is answered there.
     if (pending?.connection !== connection) return;
     if (outcome.kind !== "failed") {
       this.#onEpoch(pending.partition, outcome.receipt.epoch);
     } else if (outcome.code === "STALE_EPOCH" || outcome.code === "NOT_OWNER") {
-      this.#notices.delete(pending.partition);
+      this.#announcements.delete(pending.partition);
       if (pending.sendCount < SEND_COUNT_MAX) return void this.#route(id, pending);
     }
-    this.#take(id);
+    this.#removePending(id);
     // Now: its bytes are those of the frame.
     try {
       pending.settle(outcome);
@@ -168,23 +168,23 @@ export class RoutedClient implements RequestDoor, ConnectionOwner, TurnTask {
   onLayout(): void {}
 
   onLost(connection: Connection, reason: string): void {
-    for (const id of this.#pending.numbers()) {
+    for (const id of this.#pending.ids()) {
       const pending = this.#pending.get(id);
       if (pending?.connection !== connection) continue;
-      const isRead = onlyReads(pending.request.operation);
+      const isRead = isReadOnly(pending.request.operation);
       if (isRead && pending.sendCount < SEND_COUNT_MAX) {
         void this.#route(id, pending);
       } else {
         const detail = `the connection to ${connection.node ?? "an owner"} was lost: ${reason}`;
-        this.#finish(id, ofLoss(unanswered(isRead, detail)));
+        this.#finish(id, asConnectionLoss(lostResponse(isRead, detail)));
       }
     }
     this.#routeWaiting();
   }
 
-  endTurn(): void {
-    this.#answers.run();
-    if (!this.#answers.isEmpty) this.plant.turn.wake();
+  onTickEnd(): void {
+    this.#callbacks.run();
+    if (!this.#callbacks.isEmpty) this.socketEnv.tick.schedule();
   }
 
   #routeWaiting(): void {
@@ -194,24 +194,24 @@ export class RoutedClient implements RequestDoor, ConnectionOwner, TurnTask {
   }
 
   /** To the first owner that is connected; the others are dialled meanwhile. */
-  async #route(id: number, pending: Pending | undefined): Promise<void> {
+  async #route(id: number, pending: PendingRequest | undefined): Promise<void> {
     if (pending === undefined) return;
     const { partition } = pending;
     pending.connection = undefined;
-    const notice = (await this.#noticeOf(partition)) ?? this.#first;
+    const announcement = (await this.#announcementOf(partition)) ?? this.#fallback;
     if (this.#pending.get(id) !== pending) return;
-    let isDialling = false;
-    for (const { address } of notice.owners) {
+    let isDialing = false;
+    for (const { address } of announcement.owners) {
       const connection = this.#connectionTo(address);
       if (connection?.isReady === true) return this.#send(id, pending, connection);
       connection?.connect();
-      isDialling ||= connection !== undefined && connection.retryAt === undefined;
+      isDialing ||= connection !== undefined && connection.retryAt === undefined;
     }
-    if (isDialling) {
+    if (isDialing) {
       this.#waiting.add(id);
-    } else if (!pending.isLookedUpAgain) {
-      pending.isLookedUpAgain = true;
-      this.#notices.delete(partition);
+    } else if (!pending.hasRetriedLookup) {
+      pending.hasRetriedLookup = true;
+      this.#announcements.delete(partition);
       await this.#route(id, pending);
     } else {
       const detail = `no owner of partition ${partition} of ${this.#clusterId} can be reached`;
@@ -220,30 +220,32 @@ export class RoutedClient implements RequestDoor, ConnectionOwner, TurnTask {
   }
 
   #onEpoch(partition: number, epoch: number): void {
-    const notice = this.#notices.get(partition);
-    if (notice !== undefined && notice.epoch < epoch) this.#notices.delete(partition);
+    const announcement = this.#announcements.get(partition);
+    if (announcement !== undefined && announcement.epoch < epoch) {
+      this.#announcements.delete(partition);
+    }
   }
 
   /** One look-up at a time for a partition, however many wait for it. */
-  async #noticeOf(partition: number): Promise<OwnersNotice | undefined> {
-    const kept = this.#notices.get(partition);
-    if (kept !== undefined) return this.#keep(partition, kept);
-    const open = this.#lookUps.get(partition);
-    if (open !== undefined) return open;
-    const lookUp = this.#overlay.ownersOf(this.#clusterId, partition);
-    this.#lookUps.set(partition, lookUp);
-    const notice = await lookUp;
-    this.#lookUps.delete(partition);
-    return notice && this.#keep(partition, notice);
+  async #announcementOf(partition: number): Promise<OwnerAnnouncement | undefined> {
+    const cached = this.#announcements.get(partition);
+    if (cached !== undefined) return this.#cache(partition, cached);
+    const inFlight = this.#lookups.get(partition);
+    if (inFlight !== undefined) return inFlight;
+    const lookup = this.#overlay.ownersOf(this.#clusterId, partition);
+    this.#lookups.set(partition, lookup);
+    const announcement = await lookup;
+    this.#lookups.delete(partition);
+    return announcement && this.#cache(partition, announcement);
   }
 
-  #keep(partition: number, notice: OwnersNotice): OwnersNotice {
-    this.#notices.delete(partition);
-    this.#notices.set(partition, notice);
-    if (this.#notices.size > NOTICES_MAX) {
-      this.#notices.delete(this.#notices.keys().next().value!);
+  #cache(partition: number, announcement: OwnerAnnouncement): OwnerAnnouncement {
+    this.#announcements.delete(partition);
+    this.#announcements.set(partition, announcement);
+    if (this.#announcements.size > CACHED_ANNOUNCEMENTS_MAX) {
+      this.#announcements.delete(this.#announcements.keys().next().value!);
     }
-    return notice;
+    return announcement;
   }
 
   /** Nothing for an address that nobody can dial. The one that was used last is the last. */
@@ -252,7 +254,7 @@ export class RoutedClient implements RequestDoor, ConnectionOwner, TurnTask {
     if (connection === undefined) {
       const address = parseAddress(text);
       if ("problem" in address || address.port === 0) return undefined;
-      if (this.#connections.size >= CONNECTIONS_MAX) this.#endOldest();
+      if (this.#connections.size >= CONNECTIONS_MAX) this.#closeOldest();
       connection = new Connection(address, this);
     }
     this.#connections.delete(text);
@@ -260,8 +262,8 @@ export class RoutedClient implements RequestDoor, ConnectionOwner, TurnTask {
     return connection;
   }
 
-  #endOldest(): void {
-    const used = new Set(this.#pending.numbers().map((id) => this.#pending.get(id)!.connection));
+  #closeOldest(): void {
+    const used = new Set(this.#pending.ids().map((id) => this.#pending.get(id)!.connection));
     for (const [address, connection] of this.#connections) {
       if (used.has(connection)) continue;
       this.#connections.delete(address);
@@ -269,12 +271,14 @@ export class RoutedClient implements RequestDoor, ConnectionOwner, TurnTask {
     }
   }
 
-  #send(id: number, pending: Pending, connection: Connection): void {
-    const { request, answerBy } = pending;
-    const leftMs = Math.max(1, Math.round(answerBy - performance.now()));
-    const timeoutMs = request.timeoutMs === 0 ? 0 : leftMs;
+  #send(id: number, pending: PendingRequest, connection: Connection): void {
+    const { request, deadlineAt } = pending;
+    const remainingMs = Math.max(1, Math.round(deadlineAt - performance.now()));
+    const timeoutMs = request.timeoutMs === 0 ? 0 : remainingMs;
     try {
-      connection.send(ask(withEnvelope(request, { id, timeoutMs, wallMs: 0, forwarded: false })));
+      connection.send(
+        forwardRequest(withEnvelope(request, { id, timeoutMs, wallMs: 0, forwarded: false })),
+      );
     } catch (error) {
       const detail = error instanceof Error ? error.message : String(error);
       return this.#finish(id, failed("INVALID_REQUEST", detail));
@@ -284,22 +288,22 @@ export class RoutedClient implements RequestDoor, ConnectionOwner, TurnTask {
   }
 
   #expire(id: number, waitedMs: number): void {
-    this.#giveUp(id, `no answer within ${waitedMs} ms`);
+    this.#abort(id, `no answer within ${waitedMs} ms`);
   }
 
   /** What has not left, or only reads, has changed nothing. */
-  #giveUp(id: number, reason: string): void {
+  #abort(id: number, reason: string): void {
     const { connection, request } = this.#pending.get(id)!;
-    const isHarmless = onlyReads(request.operation) || connection === undefined;
-    this.#finish(id, unanswered(isHarmless, reason));
+    const hasNoEffect = isReadOnly(request.operation) || connection === undefined;
+    this.#finish(id, lostResponse(hasNoEffect, reason));
   }
 
-  #finish(id: number, outcome: DoorOutcome): void {
-    const pending = this.#take(id);
+  #finish(id: number, outcome: CallOutcome): void {
+    const pending = this.#removePending(id);
     if (pending !== undefined) this.#settle(id, pending.settle, outcome);
   }
 
-  #take(id: number): Pending | undefined {
+  #removePending(id: number): PendingRequest | undefined {
     const pending = this.#pending.take(id);
     if (pending === undefined) return undefined;
     clearTimeout(pending.timer);
@@ -309,14 +313,14 @@ export class RoutedClient implements RequestDoor, ConnectionOwner, TurnTask {
     return pending;
   }
 
-  #settle(id: number, settle: Settle, outcome: DoorOutcome): void {
-    this.#answers.push(id, settle, outcome);
-    this.plant.turn.wake();
+  #settle(id: number, settle: OutcomeCallback, outcome: CallOutcome): void {
+    this.#callbacks.push(id, settle, outcome);
+    this.socketEnv.tick.schedule();
   }
 
   async #close(): Promise<void> {
     if (!this.#admission.isEmpty) await this.#drain.wait(this.limits.drainMs);
-    for (const id of this.#pending.numbers()) this.#giveUp(id, CLOSED);
+    for (const id of this.#pending.ids()) this.#abort(id, CLOSED);
     for (const connection of this.#connections.values()) connection.end(CLOSED);
   }
 }

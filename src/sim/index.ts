@@ -7,18 +7,18 @@
  *     for (const step of shrink(7)) …              a failing one made small
  */
 export { Simulation } from "./cluster/simulation.ts";
-export type { Bug } from "./cluster/simulation.ts";
+export type { NodeException } from "./cluster/simulation.ts";
 export type { SimulationOptions, SimulationSettings } from "./cluster/settings.ts";
 export type { Client } from "./cluster/client.ts";
 export type { ClientOperation } from "./cluster/client-operation.ts";
 export type { OperationOptions } from "./cluster/clients.ts";
 export type { NodeHandle } from "./cluster/node-handle.ts";
 export type { Direction, Network, NetworkOptions, Partition } from "./cluster/network.ts";
-export type { ConnectionOptions } from "./cluster/connections.ts";
-export type { DiskOptions } from "./storage/storage.ts";
-export type { HistoryEntry, Status, Try } from "./cluster/history.ts";
+export type { SimulatedConnectionOptions } from "./cluster/connections.ts";
+export type { DiskOptions } from "./storage/simulated-engine.ts";
+export type { HistoryEntry, OperationStatus, RequestAttempt } from "./cluster/history.ts";
 export type { Observer } from "./cluster/observer.ts";
-export type { RestartKind } from "./storage/identity.ts";
+export type { RestartKind } from "./storage/model-identity.ts";
 export type { Checker, CheckerFactory, Phase, RunView } from "./cluster/checker.ts";
 export { FAULT_KINDS } from "./cluster/faults.ts";
 export type { FaultKind } from "./cluster/faults.ts";
@@ -26,8 +26,8 @@ export { ALL_CHECKERS } from "./checks/all.ts";
 export { describeRun, drawRun } from "./runner/swarm.ts";
 export type { RunOptions } from "./runner/swarm.ts";
 export { runSeed } from "./runner/run.ts";
-export type { Finding, RunExtras, RunResult, Verdict } from "./runner/run.ts";
-export { REQUIRED_FACTS, SEEDS_ENOUGH, sweep, SweepTotals } from "./runner/sweep.ts";
+export type { Finding, RunHooks, RunResult, Verdict } from "./runner/run.ts";
+export { REQUIRED_EVENTS, COVERAGE_SEEDS_MIN, sweep, SweepTotals } from "./runner/sweep.ts";
 export type { SweepSummary } from "./runner/sweep.ts";
 export { shrink } from "./runner/shrink.ts";
 export type { ShrinkOptions, ShrinkStep } from "./runner/shrink.ts";

@@ -17,8 +17,8 @@ const MIB = 1024 * 1024;
 test("acceptance 13: flags of requests do what they say, with one of three owners left", async () => {
   const dev = await Dev.start(["--memory"]);
   try {
-    const run = async (words: string): Promise<string> => {
-      const { code, stdout } = await dev.run(words.split(" "));
+    const run = async (args: string): Promise<string> => {
+      const { code, stdout } = await dev.run(args.split(" "));
       return `${code} ${stdout}`;
     };
     await run("put key value -w all");
@@ -32,13 +32,13 @@ test("acceptance 13: flags of requests do what they say, with one of three owner
       ["get key -r 1", /^0 value/, ["-r 2", "--pr 2", "--session"]],
       ["delete new -r 1 -w 1", /^0/, ["-r 2", "-w 2", "--pr 2", "--session"]],
     ];
-    for (const [verb, done, refused] of alone) {
-      assert.match(await run(verb), done, verb);
-      const answers = await Promise.all(refused.map((flag) => run(`${verb} ${flag}`)));
+    for (const [command, done, refused] of alone) {
+      assert.match(await run(command), done, command);
+      const answers = await Promise.all(refused.map((flag) => run(`${command} ${flag}`)));
       for (const [each, answer] of answers.entries()) {
-        assert.match(answer, /^3/, `${verb} ${refused[each]!}`);
+        assert.match(answer, /^3/, `${command} ${refused[each]!}`);
       }
-      const usual = verb.replaceAll(/ -[rw] 1/g, "");
+      const usual = command.replaceAll(/ -[rw] 1/g, "");
       assert.match(await run(usual), /^3/, usual);
       assert.match(await run(`${usual} --consistency one`), done, usual);
     }
@@ -65,11 +65,11 @@ test("acceptance 13: flags of requests do what they say, with one of three owner
 test("acceptance 13: flags of bench choose what is done, how, and to whom", async () => {
   const dev = await Dev.start(["--memory"]);
   const short = ["--seconds", "1", "--warm-up", "0", "--keys", "10"];
-  const failures = async (words: string): Promise<number> => {
-    const flags = [...short, "--value-bytes", "5000", ...words.split(" ")];
+  const failures = async (args: string): Promise<number> => {
+    const flags = [...short, "--value-bytes", "5000", ...args.split(" ")];
     const { stdout } = await dev.run(["bench", "--json", ...flags]);
-    const told = JSON.parse(stdout) as { readonly failures: object };
-    return Object.keys(told.failures).length;
+    const result = JSON.parse(stdout) as { readonly failures: object };
+    return Object.keys(result.failures).length;
   };
   try {
     assert.equal(await failures("--operation put"), 0);
@@ -91,14 +91,23 @@ test("acceptance 13: --timeout bounds the waiting for who is silent, whatever th
   const silent = createServer(() => {});
   const [port = 0] = await freePorts(1);
   await new Promise<void>((resolve) => silent.listen({ host: "127.0.0.1", port }, resolve));
-  const verbs = ["put k v", "get k", "delete k", "batch k v", "status", "ring", "hints", "layout"];
+  const commands = [
+    "put k v",
+    "get k",
+    "delete k",
+    "batch k v",
+    "status",
+    "ring",
+    "hints",
+    "layout",
+  ];
   const others = ["registers", "repair", "bench", `backup ${join(tmpdir(), "gramme-never-made")}`];
   try {
-    for (const verb of [...verbs, ...others]) {
-      const words = [...verb.split(" "), "--node", at(port), "--timeout", "50"];
-      const { code, stderr } = await gramme(words);
-      assert.equal(code, 3, `${verb}: ${stderr}`);
-      assert.match(stderr, /no answer in time/, verb);
+    for (const command of [...commands, ...others]) {
+      const args = [...command.split(" "), "--node", at(port), "--timeout", "50"];
+      const { code, stderr } = await gramme(args);
+      assert.equal(code, 3, `${command}: ${stderr}`);
+      assert.match(stderr, /no answer in time/, command);
     }
     const { stderr } = await gramme(["get", "k", "--node", at(port), "--timeout", "0"]);
     assert.match(stderr, /--timeout/);
@@ -108,13 +117,13 @@ test("acceptance 13: --timeout bounds the waiting for who is silent, whatever th
 });
 
 test("acceptance 13: flags of sim choose how large and how long a run is", async () => {
-  const sim = async (words: string): Promise<string> =>
-    (await gramme(["sim", "--seed", "3", ...words.split(" ")])).stdout;
+  const sim = async (args: string): Promise<string> =>
+    (await gramme(["sim", "--seed", "3", ...args.split(" ")])).stdout;
   assert.match(await sim("--nodes 4 --virtual-seconds 1 --trace"), /\bn4\b/);
   assert.doesNotMatch(await sim("--nodes 3 --virtual-seconds 1 --trace"), /\bn4\b/);
   const operations = async (seconds: number): Promise<number> => {
-    const told = await sim(`--nodes 3 --virtual-seconds ${seconds} --json`);
-    return (JSON.parse(told) as { operations: { ok: number } }).operations.ok;
+    const result = await sim(`--nodes 3 --virtual-seconds ${seconds} --json`);
+    return (JSON.parse(result) as { operations: { ok: number } }).operations.ok;
   };
   assert.ok((await operations(1)) < (await operations(4)));
 });
@@ -130,16 +139,16 @@ test("acceptance 13: recordBytesMax bounds all siblings of a key together", asyn
 });
 
 test("acceptance 13: standInAfterMs is how long a silent owner is waited for", () => {
-  for (const [standInAfterMs, asked] of [
+  for (const [fallbackDelayMs, asked] of [
     [100, true],
     [900, false],
   ] as const) {
-    const sim = new Simulation({ seed: 1, nodes: 5, replicas: 3, config: { standInAfterMs } });
+    const sim = new Simulation({ seed: 1, nodes: 5, replicas: 3, config: { fallbackDelayMs } });
     sim.runFor(200);
     for (const node of sim.nodes) sim.node(node).slowDisk(5_000);
     sim.client("c").put("key", "value");
     sim.runFor(500);
-    assert.equal(sim.factCount("stand-in-asked") > 0, asked, `${standInAfterMs}`);
+    assert.equal(sim.eventCount("fallback-requested") > 0, asked, `${fallbackDelayMs}`);
   }
 });
 
@@ -147,17 +156,17 @@ test("acceptance 13: recentBytes of the log are read without the disk", async (t
   const read = t.mock.method(fs, "readSync");
   syncBuiltinESMExports();
   try {
-    for (const [recentBytes, isRead] of [
+    for (const [tailCacheBytes, isRead] of [
       [64 * MIB, false],
       [65_536, true],
     ] as const) {
       const dir = mkdtempSync(join(tmpdir(), "gramme-acceptance-"));
       t.after(() => rmSync(dir, { recursive: true }));
-      const store = await open({ dir, recentBytes, reserveBytes: 65_536, sync: "never" });
+      const store = await open({ dir, tailCacheBytes, reserveBytes: 65_536, sync: "never" });
       for (let i = 0; i < 100; i++) await store.put(`${i}`, "x".repeat(50_000));
       const before = read.mock.callCount();
       for (let i = 0; i < 100; i++) await store.get(`${i}`);
-      assert.equal(read.mock.callCount() > before, isRead, `${recentBytes}`);
+      assert.equal(read.mock.callCount() > before, isRead, `${tailCacheBytes}`);
       await store.close();
     }
   } finally {
@@ -167,7 +176,7 @@ test("acceptance 13: recentBytes of the log are read without the disk", async (t
 });
 
 test("acceptance 13: redialMsMin and redialMsMax are how often a lost peer is dialled", async () => {
-  for (const [redialMsMin, redialMsMax] of [
+  for (const [reconnectDelayMsMin, reconnectDelayMsMax] of [
     [5, 10],
     [5, 600_000],
     [60_000, 60_000],
@@ -180,12 +189,17 @@ test("acceptance 13: redialMsMin and redialMsMax are how often a lost peer is di
     });
     await new Promise<void>((resolve) => refusing.listen({ host: "127.0.0.1", port }, resolve));
     const peers = [{ id: "n2", address: at(port) }];
-    const limits = { redialMsMin, redialMsMax };
+    const limits = { reconnectDelayMsMin, reconnectDelayMsMax };
     const node = { id: "n1", listen: at(own), peers, limits };
-    const store = await open({ node, linkTimeoutMs: 500 });
-    if (redialMsMax === 10) await until("it dials again and again", () => dials >= 40);
+    const store = await open({ node, connectTimeoutMs: 500 });
+    if (reconnectDelayMsMax === 10) await until("it dials again and again", () => dials >= 40);
     // Each wait is from a range twice as wide: half a second holds a few of them.
-    else assert.ok(redialMsMin === 5 ? dials >= 2 && dials < 40 : dials <= 2, `${dials} dials`);
+    else {
+      assert.ok(
+        reconnectDelayMsMin === 5 ? dials >= 2 && dials < 40 : dials <= 2,
+        `${dials} dials`,
+      );
+    }
     await store.close();
     refusing.close();
   }

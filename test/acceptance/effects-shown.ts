@@ -2,7 +2,7 @@
  * For every flag, the test that shows its effect: its file, its name or the beginning of it, and
  * what it shows. What is added needs a line here; settings have theirs in `settings-shown.ts`.
  */
-import { byName, type Shown } from "./shown.ts";
+import { byName, type CoveringTest } from "./shown.ts";
 
 /**
  * Verbs that work on keys share their flags; these are taken and mean nothing to the verb. To be
@@ -19,7 +19,7 @@ export const MEANINGLESS: readonly string[] = [
   "ring --bucket",
 ];
 
-export const FLAGS: Readonly<Record<string, Shown>> = byName([
+export const FLAGS: Readonly<Record<string, CoveringTest>> = byName([
   [
     "test/end-to-end/cli-tls",
     "tls: start, and verbs that talk to a cluster, go by --tls-ca, --tls-cert and --tls-key",
@@ -80,12 +80,12 @@ export const FLAGS: Readonly<Record<string, Shown>> = byName([
     ["start --restored", "dev --restored"],
   ],
   [
-    "test/end-to-end/durable-put-back",
+    "test/end-to-end/durable-restored-disk",
     "put back: an old copy whose rows are to count keeps them, deleted or not",
     ["start --keep-rows", "dev --keep-rows"],
   ],
   [
-    "test/end-to-end/durable-put-back",
+    "test/end-to-end/durable-restored-disk",
     "put back: a node that finds too few others waits, says why, and stops when it is told to",
     ["start --give-up-rows", "dev --give-up-rows"],
   ],
@@ -125,7 +125,7 @@ export const FLAGS: Readonly<Record<string, Shown>> = byName([
     ["start --join --auto"],
   ],
   [
-    "test/end-to-end/cluster-founds",
+    "test/end-to-end/cluster-bootstrap",
     "founding: three that are started alike become one cluster, and a fourth joins it",
     ["start --expect"],
   ],
@@ -265,7 +265,7 @@ export const FLAGS: Readonly<Record<string, Shown>> = byName([
   ["test/end-to-end/cli-process", "log: slow requests", ["start --log --log-slow"]],
   ["test/end-to-end/cli-process", "stop: systemd is told", ["start --stop-within"]],
   ["test/end-to-end/cli-process", "start: other machines are let in", ["start --open"]],
-  ["test/end-to-end/door-tokens", "doors: a token has its rate", ["tokens --rate"]],
+  ["test/end-to-end/gateway-tokens", "doors: a token has its rate", ["tokens --rate"]],
   ["test/end-to-end/cli", "cli: bench loads a cluster that runs", ["bench --in-flight"]],
   [
     "test/end-to-end/cli-scan",
@@ -296,7 +296,7 @@ export const FLAGS: Readonly<Record<string, Shown>> = byName([
     "grpc: it is open to this machine alone, unless somebody says otherwise",
     ["start --grpc --grpc-open", "dev --grpc-port"],
   ],
-  ["test/end-to-end/door-tokens", "doors: with the node's certificate", ["start --tokens"]],
+  ["test/end-to-end/gateway-tokens", "doors: with the node's certificate", ["start --tokens"]],
   [
     "test/end-to-end/cli-redis",
     "cli: a node serves Redis clients where it is told to, before it is ready",

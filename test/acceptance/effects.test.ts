@@ -8,16 +8,16 @@ import { existsSync, readFileSync } from "node:fs";
 import { test } from "node:test";
 import { DEFAULT_CONFIG } from "#src/core/protocol/config.ts";
 import { STORAGE_DEFAULTS } from "#src/server/disk/storage-settings.ts";
-import { DEFAULT_LIMITS } from "#src/server/config/host-limits.ts";
+import { DEFAULT_LIMITS } from "#src/server/config/server-limits.ts";
 import { gramme } from "../support/cli.ts";
 import { DurableCluster, SMALL_RESERVE } from "../support/durable-cluster.ts";
 import { FLAGS, MEANINGLESS } from "./effects-shown.ts";
-import type { Shown } from "./shown.ts";
+import type { CoveringTest } from "./shown.ts";
 import { SETTINGS } from "./settings-shown.ts";
 import { STATUS_FIELDS } from "./status-shown.ts";
 
 /** The named test is there, and its file speaks of the name in question. */
-function assertShown(name: string, word: string, [file, title]: Shown): void {
+function assertShown(name: string, word: string, [file, title]: CoveringTest): void {
   const path = `dist/${file}.test.js`;
   assert.ok(existsSync(path), `${name}: there is no ${path}`);
   const text = readFileSync(path, "utf8");
@@ -27,17 +27,17 @@ function assertShown(name: string, word: string, [file, title]: Shown): void {
 }
 
 function assertAll(
-  what: string,
+  description: string,
   names: readonly string[],
-  table: Readonly<Record<string, Shown>>,
+  table: Readonly<Record<string, CoveringTest>>,
 ): void {
-  assert.deepEqual(names.toSorted(), Object.keys(table).toSorted(), what);
+  assert.deepEqual(names.toSorted(), Object.keys(table).toSorted(), description);
 }
 
 test("acceptance 13: every setting has an effect that a test shows", () => {
-  const rooms = { config: DEFAULT_CONFIG, limits: DEFAULT_LIMITS, storage: STORAGE_DEFAULTS };
-  const names = Object.entries(rooms).flatMap(([room, fields]) =>
-    Object.keys(fields).map((field) => `${room}.${field}`),
+  const sections = { config: DEFAULT_CONFIG, limits: DEFAULT_LIMITS, storage: STORAGE_DEFAULTS };
+  const names = Object.entries(sections).flatMap(([section, fields]) =>
+    Object.keys(fields).map((field) => `${section}.${field}`),
   );
   assertAll("settings", names, SETTINGS);
   for (const [name, shown] of Object.entries(SETTINGS)) {
@@ -47,12 +47,12 @@ test("acceptance 13: every setting has an effect that a test shows", () => {
 
 test("acceptance 13: every flag of every verb has an effect that a test shows", async () => {
   const { stdout } = await gramme(["--help"]);
-  const verbs = [...stdout.matchAll(/^ {2}([a-z]+) {2,}\S/gm)].map(([, verb]) => verb!);
+  const commands = [...stdout.matchAll(/^ {2}([a-z]+) {2,}\S/gm)].map(([, command]) => command!);
   const names: string[] = [];
-  for (const verb of verbs.filter((each) => each !== "help")) {
-    const help = await gramme([verb, "--help"]);
+  for (const command of commands.filter((each) => each !== "help")) {
+    const help = await gramme([command, "--help"]);
     for (const [, flag] of help.stdout.matchAll(/^ {2}(?:-\w, )?(--[a-z-]+)/gm)) {
-      if (flag !== "--help") names.push(`${verb} ${flag}`);
+      if (flag !== "--help") names.push(`${command} ${flag}`);
     }
   }
   assert.ok(names.length > 100, `only ${names.length} flags were found`);
@@ -70,8 +70,8 @@ test("acceptance 13: every flag of every verb has an effect that a test shows", 
 test("acceptance 13: every field of the status says what is so", async () => {
   const cluster = await DurableCluster.start({ words: [...SMALL_RESERVE, "--partitions", "16"] });
   const ask = async (): Promise<StatusDocument> => {
-    const words = ["status", "--partitions", "--json", "--node", cluster.addresses[0]!];
-    return JSON.parse((await gramme(words)).stdout) as StatusDocument;
+    const args = ["status", "--partitions", "--json", "--node", cluster.addresses[0]!];
+    return JSON.parse((await gramme(args)).stdout) as StatusDocument;
   };
   try {
     const store = await cluster.connect();
@@ -111,7 +111,7 @@ test("acceptance 13: every field of the status says what is so", async () => {
     assert.notEqual(left[2]!.reason, "");
     assert.ok(left[0]!.hints + left[1]!.hints >= 20);
     const lost = left[0]!.peers.find(({ id }) => id === "n2")!;
-    assert.notEqual(lost.state, "linked");
+    assert.notEqual(lost.state, "connected");
     assert.notEqual(lost.problem, "");
     assert.equal(lost.address, cluster.addresses[2]);
     await store.close();

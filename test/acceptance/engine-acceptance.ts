@@ -13,7 +13,7 @@ import { after, before, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { type Bucket, GrammeError, type Store, text, type Context } from "gramme/client";
 import { DurableCluster, SMALL_RESERVE } from "../support/durable-cluster.ts";
-import { patiently } from "../support/durable-load.ts";
+import { withRetries } from "../support/durable-load.ts";
 import { until } from "../support/local-cluster.ts";
 
 export type EngineName = "memory" | "log" | "lmdb" | "level";
@@ -137,10 +137,10 @@ function testEmptyAndDeleted(engine: EngineName, stand: EngineStand): void {
           const { values } = await bucket.getSiblings(`${key} ${w}`, { r });
           assert.deepEqual(values, expected, `${key}, W = ${w}, R = ${r}`);
         };
-        const judge = isSure ? look : eventually(look);
-        await judge("empty", [""]);
-        await judge("deleted", []);
-        await judge("empty, then deleted", []);
+        const verify = isSure ? look : eventually(look);
+        await verify("empty", [""]);
+        await verify("deleted", []);
+        await verify("empty, then deleted", []);
       }
     }
   });
@@ -175,7 +175,7 @@ function testKilled(engine: EngineName, stand: EngineStand): void {
     const siblings = stand.store.bucket("siblings", text, { mode: "siblings" });
     // Right after a restart the nodes may not all have met again: nothing is written then.
     const put = (key: string, value: string, context?: Context): Promise<unknown> =>
-      patiently(() => siblings.put(key, value, { w: "all", context }));
+      withRetries(() => siblings.put(key, value, { w: "all", context }));
     await put("both", "one");
     const first = await siblings.getSiblings("both");
     await put("both", "two");
@@ -183,13 +183,13 @@ function testKilled(engine: EngineName, stand: EngineStand): void {
     const { context } = await siblings.getSiblings("merged");
     await put("merged", "new", context);
     await stand.killAll();
-    const both = await patiently(() => siblings.getSiblings("both", { r: "all" }));
+    const both = await withRetries(() => siblings.getSiblings("both", { r: "all" }));
     assert.deepEqual([...both.values].sort(), ["one", "two"]);
     assert.deepEqual((await siblings.getSiblings("merged", { r: "all" })).values, ["new"]);
     // A context from before the restart still covers what it saw, and only that.
     await put("both", "three", first.context);
     await stand.killAll();
-    const again = await patiently(() => siblings.getSiblings("both", { r: "all" }));
+    const again = await withRetries(() => siblings.getSiblings("both", { r: "all" }));
     assert.deepEqual([...again.values].sort(), ["three", "two"]);
   });
 }
@@ -202,7 +202,7 @@ function testTornTail(engine: EngineName, stand: EngineStand): void {
     for (let life = 0; life < 3; life++) {
       for (let i = 0; i < KEYS; i++) {
         const [key, value] = [`${life} ${i}`, `${life} and ${i}`];
-        await patiently(() => bucket.put(key, value, { w: "all" }));
+        await withRetries(() => bucket.put(key, value, { w: "all" }));
         expected.set(key, value);
       }
       await cluster.kill(...cluster.indices);
@@ -216,7 +216,7 @@ function testTornTail(engine: EngineName, stand: EngineStand): void {
 function testOneDown(engine: EngineName, stand: EngineStand): void {
   void test(`acceptance 7: ${engine}: one of three down, all succeeds, quickly`, async () => {
     const bucket = stand.store.bucket("one-down", text);
-    for (let i = 0; i < KEYS; i++) await patiently(() => bucket.put(`${i}`, "before"));
+    for (let i = 0; i < KEYS; i++) await withRetries(() => bucket.put(`${i}`, "before"));
     await stand.cluster.kill(2);
     const took: number[] = [];
     for (let i = 0; i < KEYS; i++) {
@@ -242,9 +242,9 @@ function testDistinct(engine: EngineName, stand: EngineStand): void {
     const one = await cluster.connect([0]);
     const bucket = one.bucket("distinct", text);
     for (let i = 0; i < KEYS; i++) {
-      const { receipt } = await patiently(() => bucket.put(`${i}`, `value ${i}`, { w: 2 }));
+      const { receipt } = await withRetries(() => bucket.put(`${i}`, `value ${i}`, { w: 2 }));
       // It keeps the write for n2 as well, and that is no second machine.
-      assert.deepEqual([receipt.held, receipt.hinted], [2, 0]);
+      assert.deepEqual([receipt.stored, receipt.hinted], [2, 0]);
     }
     await one.close();
     await cluster.kill(0);
@@ -277,25 +277,25 @@ async function assertStored(
   expected: ReadonlyMap<string, string>,
 ): Promise<void> {
   for (const [key, value] of expected) {
-    const stored = await patiently(() => bucket.get(key, { r: "all" }));
+    const stored = await withRetries(() => bucket.get(key, { r: "all" }));
     assert.equal(stored, value, `${key}: ${stored}, and ${value} was acknowledged`);
   }
 }
 
 /** The same, which may need some time to become true. */
 function eventually<Words extends unknown[]>(
-  look: (...words: Words) => Promise<void>,
-): (...words: Words) => Promise<void> {
-  return async (...words) => {
+  look: (...args: Words) => Promise<void>,
+): (...args: Words) => Promise<void> {
+  return async (...args) => {
     for (let i = 0; i < 100; i++) {
-      const isSo = await look(...words).then(
+      const predicate = await look(...args).then(
         () => true,
         () => false,
       );
-      if (isSo) return;
+      if (predicate) return;
       await sleep(20);
     }
-    await look(...words);
+    await look(...args);
   };
 }
 

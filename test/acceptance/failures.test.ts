@@ -6,7 +6,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { open } from "gramme";
 import { text, type Store } from "gramme/client";
-import { grammeJson, Running } from "../support/cli.ts";
+import { grammeJson, RunningProcess } from "../support/cli.ts";
 import { DurableCluster, SMALL_RESERVE } from "../support/durable-cluster.ts";
 import { until } from "../support/local-cluster.ts";
 import { at, freePorts } from "../support/ports.ts";
@@ -32,19 +32,19 @@ const BUCKET = "failures";
 const KEYS = 200;
 const SOON_MS = 30_000;
 
-function ask(cluster: DurableCluster, words: readonly string[]): Promise<unknown> {
-  return grammeJson([...words, ...cluster.addresses.flatMap((address) => ["--node", address])]);
+function ask(cluster: DurableCluster, args: readonly string[]): Promise<unknown> {
+  return grammeJson([...args, ...cluster.addresses.flatMap((address) => ["--node", address])]);
 }
 
 /** Ready is a node when it has a quorum; here all are to be there. */
-async function started(words: readonly string[]): Promise<DurableCluster> {
-  const cluster = await DurableCluster.start({ words: [...SMALL_RESERVE, ...words] });
-  let isLinked = false;
+async function started(args: readonly string[]): Promise<DurableCluster> {
+  const cluster = await DurableCluster.start({ words: [...SMALL_RESERVE, ...args] });
+  let isConnected = false;
   const look = async (): Promise<void> => {
     const nodes = await Promise.all(cluster.indices.map((index) => cluster.status(index)));
-    isLinked = nodes.every(({ peers }) => peers.every(({ state }) => state === "linked"));
+    isConnected = nodes.every(({ peers }) => peers.every(({ state }) => state === "connected"));
   };
-  for (const end = performance.now() + SOON_MS; !isLinked; await look()) {
+  for (const end = performance.now() + SOON_MS; !isConnected; await look()) {
     assert.ok(performance.now() < end, "they are not connected");
   }
   return cluster;
@@ -62,11 +62,11 @@ async function hintsOf(cluster: DurableCluster): Promise<HintsDocument> {
 
 async function hintsBecome(
   cluster: DurableCluster,
-  isSo: (keys: number) => boolean,
+  predicate: (keys: number) => boolean,
 ): Promise<number> {
   for (const end = performance.now() + SOON_MS; ;) {
     const { keys } = await hintsOf(cluster);
-    if (isSo(keys)) return keys;
+    if (predicate(keys)) return keys;
     assert.ok(performance.now() < end, `${keys} hints`);
   }
 }
@@ -82,14 +82,14 @@ async function assertEverywhere(store: Store, value: string, count: number): Pro
   const bucket = store.bucket(BUCKET, text);
   for (let key = 0; key < count; key++) {
     const { values, receipt } = await bucket.getSiblings(`${key}`, { r: "all", timeoutMs: 5_000 });
-    assert.deepEqual([values, receipt.held], [[value], 3], `key ${key}`);
+    assert.deepEqual([values, receipt.stored], [[value], 3], `key ${key}`);
   }
 }
 
 test("acceptance 8: hints are for the node that failed, survive a restart, and go one by one", async () => {
   // Who is silent for so long that a write may fail counts as failed: here nobody is to be.
-  const patiently = ["--set", "config.standInAfterMs=30000"];
-  const cluster = await started([...patiently, "--set", "config.handoffRowsPerSecond=5"]);
+  const withRetries = ["--set", "config.standInAfterMs=30000"];
+  const cluster = await started([...withRetries, "--set", "config.handoffRowsPerSecond=5"]);
   const store = await cluster.connect();
   try {
     await putAll(store, "before", KEYS, "all");
@@ -126,22 +126,22 @@ test("acceptance 8: hints are for the node that failed, survive a restart, and g
 test("acceptance 9: who stands still is suspected, dead after seconds, and alive when it goes on", async () => {
   const ports = await freePorts(3);
   const peers = ports.map((port, index) => ({ id: `n${index}`, address: at(port) }));
-  const words = ["--peers", peers.map(({ id, address }) => `${id}=${address}`).join(",")];
-  const start = (index: number): Promise<Running> =>
-    Running.start(["start", "--id", `n${index}`, "--listen", at(ports[index]!), ...words]);
-  const told: { readonly state: string; readonly atMs: number }[] = [];
+  const args = ["--peers", peers.map(({ id, address }) => `${id}=${address}`).join(",")];
+  const start = (index: number): Promise<RunningProcess> =>
+    RunningProcess.start(["start", "--id", `n${index}`, "--listen", at(ports[index]!), ...args]);
+  const result: { readonly state: string; readonly atMs: number }[] = [];
   const store = await open({
     node: { id: "n0", listen: at(ports[0]!), peers },
-    linkTimeoutMs: 0,
-    onFact: (fact) => {
-      if (fact.kind !== "member-changed" || fact.member !== "n2") return;
-      told.push({ state: fact.state, atMs: performance.now() });
+    connectTimeoutMs: 0,
+    onEvent: (event) => {
+      if (event.kind !== "member-changed" || event.member !== "n2") return;
+      result.push({ state: event.state, atMs: performance.now() });
     },
   });
   const nodes = await Promise.all([start(1), start(2)]);
   const becomes = async (state: string): Promise<number> => {
-    await until(`n2 is ${state}`, () => told.at(-1)?.state === state, SOON_MS);
-    return told.at(-1)!.atMs;
+    await until(`n2 is ${state}`, () => result.at(-1)?.state === state, SOON_MS);
+    return result.at(-1)!.atMs;
   };
   try {
     await becomes("alive");
@@ -149,7 +149,7 @@ test("acceptance 9: who stands still is suspected, dead after seconds, and alive
     const stoppedAt = performance.now();
     nodes[1].kill("SIGSTOP");
     const deadAt = await becomes("dead");
-    const suspect = told.findLast(({ state }) => state === "suspect");
+    const suspect = result.findLast(({ state }) => state === "suspect");
     assert.ok(suspect !== undefined && suspect.atMs > stoppedAt);
     assert.ok(deadAt - suspect.atMs > 2_000, "it was given no time to object");
     nodes[1].kill("SIGCONT");
@@ -173,8 +173,8 @@ test("acceptance 10: one round moves nothing between replicas that agree, and k 
     `config.${name}=0`,
   ]);
   // A comparison waits for twice the time that a write may take.
-  const impatient = ["--set", "config.requestTimeoutMs=250", "--partitions", "16"];
-  const cluster = await started([...none, ...impatient]);
+  const shortTimeout = ["--set", "config.requestTimeoutMs=250", "--partitions", "16"];
+  const cluster = await started([...none, ...shortTimeout]);
   const store = await cluster.connect();
   const repair = async (): Promise<RepairDocument> =>
     (await ask(cluster, ["repair"])) as RepairDocument;

@@ -1,7 +1,7 @@
 /** For everything that a node can be told in its settings, the test that shows its effect. */
-import { byName, type Shown } from "./shown.ts";
+import { byName, type CoveringTest } from "./shown.ts";
 
-export const SETTINGS: Readonly<Record<string, Shown>> = byName([
+export const SETTINGS: Readonly<Record<string, CoveringTest>> = byName([
   [
     "test/cluster/admission",
     "admission: pr and pw raise what r and w ask for, and never lower it",
@@ -58,13 +58,17 @@ export const SETTINGS: Readonly<Record<string, Shown>> = byName([
     ["config.vectorEntriesMax"],
   ],
   [
-    "core/handoff/hints",
+    "core/replication/handoff/hint-store",
     "hints: a target has a cap, and what needs no more room passes under it",
     ["config.hintBytesPerTargetMax"],
   ],
-  ["core/handoff/hints", "hints: all targets together have a cap", ["config.hintBytesMax"]],
   [
-    "core/handoff/handoff",
+    "core/replication/handoff/hint-store",
+    "hints: all targets together have a cap",
+    ["config.hintBytesMax"],
+  ],
+  [
+    "core/replication/handoff/handoff",
     "handoff: for who is away too long nothing more is kept, from its loss on",
     ["config.hintAwayMsMax"],
   ],
@@ -74,7 +78,7 @@ export const SETTINGS: Readonly<Record<string, Shown>> = byName([
     ["config.handoffAfterMs"],
   ],
   [
-    "core/handoff/delivery",
+    "core/replication/handoff/delivery",
     "delivery: so many in a second, after a first burst",
     ["config.handoffRowsPerSecond"],
   ],
@@ -94,27 +98,27 @@ export const SETTINGS: Readonly<Record<string, Shown>> = byName([
     ["limits.frameBytesMax"],
   ],
   [
-    "test/end-to-end/host-strangers",
+    "test/end-to-end/host-untrusted-input",
     "strangers: one client too many is refused by name, and let in when another leaves",
     ["limits.clientConnectionsMax"],
   ],
   [
-    "test/end-to-end/host-strangers",
+    "test/end-to-end/host-untrusted-input",
     "strangers: of a client with too many open requests nothing more is read",
     ["limits.clientInFlightMax"],
   ],
   [
-    "test/end-to-end/host-strangers",
+    "test/end-to-end/host-untrusted-input",
     "strangers: a client that does not read its answers is not read from either",
     ["limits.clientOutboundBytesMax"],
   ],
   [
-    "test/end-to-end/host-strangers",
+    "test/end-to-end/host-untrusted-input",
     "strangers: a client that says nothing for long is disconnected",
     ["limits.clientIdleMs"],
   ],
   [
-    "test/end-to-end/host-strangers",
+    "test/end-to-end/host-untrusted-input",
     "strangers: whoever does not greet in time is cut off",
     ["limits.greetingTimeoutMs"],
   ],
@@ -129,7 +133,7 @@ export const SETTINGS: Readonly<Record<string, Shown>> = byName([
     ["limits.redialMsMin", "limits.redialMsMax"],
   ],
   [
-    "host/host",
+    "server/runtime/host",
     "host: closing waits a bounded time for what is open, then says what is known of it",
     ["limits.drainMs"],
   ],
@@ -155,12 +159,12 @@ export const SETTINGS: Readonly<Record<string, Shown>> = byName([
     ["storage.restored"],
   ],
   [
-    "test/end-to-end/durable-put-back",
+    "test/end-to-end/durable-restored-disk",
     "put back: a member in a process waits until it is told not to, or that its rows count",
     ["storage.keepRows"],
   ],
   [
-    "test/end-to-end/durable-put-back",
+    "test/end-to-end/durable-restored-disk",
     "put back: a node that finds too few others waits, says why, and stops when it is told to",
     ["storage.giveUpRows"],
   ],

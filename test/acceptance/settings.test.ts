@@ -11,8 +11,8 @@ import { test } from "node:test";
 import { GrammeError, open, type NodeConfig, type OpenOptions } from "gramme";
 import { DEFAULT_CONFIG } from "#src/core/protocol/config.ts";
 import { STORAGE_DEFAULTS } from "#src/server/disk/storage-settings.ts";
-import { DEFAULT_LIMITS } from "#src/server/config/host-limits.ts";
-import { gramme, grammeJson, Running } from "../support/cli.ts";
+import { DEFAULT_LIMITS } from "#src/server/config/server-limits.ts";
+import { gramme, grammeJson, RunningProcess } from "../support/cli.ts";
 import { TcpProxy } from "../support/tcp-proxy.ts";
 import { at, freePorts } from "../support/ports.ts";
 
@@ -45,14 +45,14 @@ test("acceptance 11: a node is the same after a restart, advertises what it is t
   const [outside = 0, first = 0, second = 0, third = 0] = await freePorts(4);
   // Nobody can dial n0 where it listens, as far as anybody is told: a proxy stands before it.
   const proxy = await TcpProxy.start(outside, first);
-  const words = (id: string, listen: number, advertise: number): string[] => {
+  const args = (id: string, listen: number, advertise: number): string[] => {
     const members = ["--peers", "n0,n1,n2", "--seeds", `localhost:${outside}`];
     const where = ["--listen", at(listen), "--advertise", `localhost:${advertise}`];
     return ["start", "--id", id, ...where, ...members, "--dir", join(root, id), ...RESERVE];
   };
   const ports = [first, second, third];
-  const start = (index: number): Promise<Running> =>
-    Running.start(words(`n${index}`, ports[index]!, index === 0 ? outside : ports[index]!));
+  const start = (index: number): Promise<RunningProcess> =>
+    RunningProcess.start(args(`n${index}`, ports[index]!, index === 0 ? outside : ports[index]!));
   const nodes = await Promise.all([start(0), start(1), start(2)]);
   try {
     const put = ["put", "key", "value", "-w", "all", "--node", `localhost:${outside}`];
@@ -98,14 +98,14 @@ test("acceptance 14: a setting that cannot be stops the process, by name, before
     ["--no-such-flag", /no-such-flag/],
   ];
   try {
-    for (const [index, [words, complaint]] of wrong.entries()) {
+    for (const [index, [args, expectedError]] of wrong.entries()) {
       const dir = join(root, `${index}`);
       const where = ["start", "--id", "n0", "--listen", at(port), "--dir", dir];
-      const { code, stdout, stderr } = await gramme([...where, ...words.split(" ")]);
-      assert.match(stderr, complaint);
-      assert.deepEqual([code, stdout], [2, ""], words);
-      assert.equal(existsSync(dir), false, `${words}: it made its directory`);
-      assert.equal(await isListening(port), false, words);
+      const { code, stdout, stderr } = await gramme([...where, ...args.split(" ")]);
+      assert.match(stderr, expectedError);
+      assert.deepEqual([code, stdout], [2, ""], args);
+      assert.equal(existsSync(dir), false, `${args}: it made its directory`);
+      assert.equal(await isListening(port), false, args);
     }
   } finally {
     rmSync(root, { recursive: true });

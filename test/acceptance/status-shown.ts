@@ -1,7 +1,7 @@
 /** For everything that the status tells, the test that shows that it is so. */
-import { byName, type Shown } from "./shown.ts";
+import { byName, type CoveringTest } from "./shown.ts";
 
-export const STATUS_FIELDS: Readonly<Record<string, Shown>> = byName([
+export const STATUS_FIELDS: Readonly<Record<string, CoveringTest>> = byName([
   [
     "test/acceptance/effects",
     "acceptance 13: every field of the status says what is so",
@@ -47,12 +47,12 @@ export const STATUS_FIELDS: Readonly<Record<string, Shown>> = byName([
     ["change"],
   ],
   [
-    "test/end-to-end/durable-put-back",
+    "test/end-to-end/durable-restored-disk",
     "put back: an old copy of a directory",
     ["nodes[].storage.givenUp"],
   ],
   [
-    "core/purge/witness",
+    "core/replication/tombstone-gc/participant",
     "witness: a member says what era it may still be led to",
     ["nodes[].tombstones.eraAhead"],
   ],
@@ -70,7 +70,7 @@ export const STATUS_FIELDS: Readonly<Record<string, Shown>> = byName([
     ],
   ],
   [
-    "test/end-to-end/host-strangers",
+    "test/end-to-end/host-untrusted-input",
     "strangers: answers that come when there is no more room are short ones",
     ["nodes[].openRequests"],
   ],
@@ -91,27 +91,27 @@ export const STATUS_FIELDS: Readonly<Record<string, Shown>> = byName([
     ],
   ],
   [
-    "core/load/background-budget",
+    "core/replication/admission/background-budget",
     "background: with more in flight anti-entropy gives way first, read repair last",
     ["nodes[].load.inFlight", "nodes[].load.inFlightLimit"],
   ],
   [
-    "core/load/background-budget",
+    "core/replication/admission/background-budget",
     "strain: latency counts against the own best",
     ["nodes[].load.latencyMs", "nodes[].load.strain"],
   ],
   [
-    "core/load/background-budget",
+    "core/replication/admission/background-budget",
     "background: with more in flight",
     ["nodes[].load.repairsLeftOut", "nodes[].load.shares[].kind", "nodes[].load.shares[].share"],
   ],
   [
-    "core/load/disk-health",
+    "core/replication/admission/disk-health",
     "disk health: a disk that is slow for ten seconds",
     ["nodes[].load.disk.latencyMs", "nodes[].load.disk.isDegraded"],
   ],
   [
-    "core/load/disk-health",
+    "core/replication/admission/disk-health",
     "disk health: what another said holds for ten seconds",
     ["nodes[].load.disk.degraded"],
   ],
@@ -121,12 +121,12 @@ export const STATUS_FIELDS: Readonly<Record<string, Shown>> = byName([
     ["nodes[].peers[].droppedCount", "nodes[].peers[].outboundBytes"],
   ],
   [
-    "host/outbound-lanes",
+    "server/transport/outbound-lanes",
     "lanes: a request whose time passed while it waited is not sent, and counted",
     ["nodes[].peers[].expiredCount"],
   ],
   [
-    "host/outbound-lanes",
+    "server/transport/outbound-lanes",
     "lanes: what clients do not wait for has less room",
     ["nodes[].peers[].waiting"],
   ],

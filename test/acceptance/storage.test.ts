@@ -17,7 +17,7 @@ const WRITERS = 4;
 const STEPS = 400;
 const ROUNDS_MAX = 50;
 /** So small that thousands of writes are many segments. */
-const LOG_SIZES = { segmentBytes: 65_536, reserveBytes: 65_536, recentBytes: 65_536 };
+const LOG_SIZES = { segmentBytes: 65_536, reserveBytes: 65_536, tailCacheBytes: 65_536 };
 const QUIET_MS = 300;
 const REST_MS = 200;
 
@@ -92,7 +92,7 @@ function countSyncs(t: TestContext): () => number {
   const syncing = new Set<number>();
   let count = 0;
   const { open: openFile, writev, fdatasync, fsync } = fs;
-  const replace = (name: keyof typeof fs, call: (...words: never[]) => void): void => {
+  const replace = (name: keyof typeof fs, call: (...args: never[]) => void): void => {
     t.mock.method(fs, name, call as never);
   };
   type Opened = (error: Error | null, descriptor: number) => void;
@@ -108,9 +108,9 @@ function countSyncs(t: TestContext): () => number {
     Reflect.apply(writev, fs, [descriptor, ...rest]);
   });
   for (const sync of [fdatasync, fsync]) {
-    replace(sync.name as keyof typeof fs, (...words: never[]) => {
+    replace(sync.name as keyof typeof fs, (...args: never[]) => {
       count += 1;
-      Reflect.apply(sync, fs, words);
+      Reflect.apply(sync, fs, args);
     });
   }
   syncBuiltinESMExports();

@@ -11,8 +11,8 @@
 import { ChaosNode, DISK_MIB, nodeAddress } from "./chaos-node.ts";
 import type { LoadSettings } from "./load-main.ts";
 import { LoadProcess } from "./load-process.ts";
-import { removeLeftDisks, SmallDisks } from "./small-disks.ts";
-import { removeLeftWires, Wire } from "./wire.ts";
+import { removeStaleDisks, SmallDisks } from "./small-disks.ts";
+import { removeStaleNetworks, TestNetwork } from "./test-network.ts";
 
 export const NODES = 5;
 export const CLIENTS = 2;
@@ -21,7 +21,7 @@ const SIGNALS = ["SIGINT", "SIGTERM", "SIGHUP"] as const;
 const INTERRUPTED = 130;
 
 export class ChaosCluster {
-  readonly wire: Wire;
+  readonly wire: TestNetwork;
   readonly nodes: readonly ChaosNode[];
   readonly clients: LoadProcess[] = [];
   readonly #disks: SmallDisks;
@@ -30,7 +30,7 @@ export class ChaosCluster {
   #isClosed = false;
 
   /** Why there can be none on this machine, in one sentence; undefined when there can. */
-  static whyNot(): string | undefined {
+  static skipReason(): string | undefined {
     const { platform } = process;
     if (platform !== "linux") return `network namespaces are of Linux, not ${platform}`;
     if (process.getuid?.() !== 0) return "only root may make network namespaces and mount disks";
@@ -43,21 +43,26 @@ export class ChaosCluster {
   }
 
   /** What dead runs have left. */
-  static removeLeft(): readonly string[] {
-    return [...removeLeftWires(isDead), ...removeLeftDisks(isDead)];
+  static removeStale(): readonly string[] {
+    return [...removeStaleNetworks(isDead), ...removeStaleDisks(isDead)];
   }
 
   constructor() {
-    const wire = Wire.open(NODES + CLIENTS);
+    const wire = TestNetwork.open(NODES + CLIENTS);
     const disks = new SmallDisks();
     this.wire = wire;
     this.#disks = disks;
     process.once("exit", this.#onExit);
     for (const signal of SIGNALS) process.once(signal, this.#onSignal);
     try {
-      this.nodes = Array.from({ length: NODES }, (_, seat) => {
-        const disk = disks.mount(`n${seat}`, DISK_MIB);
-        return new ChaosNode({ seat, seats: NODES, namespace: wire.namespace(seat), disk });
+      this.nodes = Array.from({ length: NODES }, (_, host) => {
+        const disk = disks.mount(`n${host}`, DISK_MIB);
+        return new ChaosNode({
+          env: host,
+          hostCount: NODES,
+          namespace: wire.namespace(host),
+          disk,
+        });
       });
     } catch (error) {
       this.nodes = [];
@@ -72,7 +77,7 @@ export class ChaosCluster {
 
   async addClient(settings: Omit<LoadSettings, "client" | "addresses">): Promise<LoadProcess> {
     const number = this.clients.length;
-    const addresses = this.nodes.map(({ place }) => nodeAddress(place.seat));
+    const addresses = this.nodes.map(({ location }) => nodeAddress(location.env));
     const client = await LoadProcess.start(this.wire.namespace(NODES + number), {
       ...settings,
       client: `c${number}`,

@@ -25,17 +25,17 @@ const SIZES = [
   ...["--set", `storage.reserveBytes=${64 * KIB}`],
 ];
 
-export interface NodePlace {
-  readonly seat: number;
-  readonly seats: number;
+export interface NodeLocation {
+  readonly env: number;
+  readonly hostCount: number;
   readonly namespace: string;
   readonly disk: string;
 }
 
 export class ChaosNode {
-  readonly place: NodePlace;
+  readonly location: NodeLocation;
   /** What all lives of it have said on stderr. */
-  told = "";
+  stderrText = "";
   /** Ends that nobody asked for. */
   readonly problems: string[] = [];
   /** A disk without room may end it. */
@@ -45,12 +45,12 @@ export class ChaosNode {
   #child: ChildProcess | undefined = undefined;
   #isExpectedToEnd = false;
 
-  constructor(place: NodePlace) {
-    this.place = place;
+  constructor(location: NodeLocation) {
+    this.location = location;
   }
 
   get id(): string {
-    return `n${this.place.seat}`;
+    return `n${this.location.env}`;
   }
 
   get isRunning(): boolean {
@@ -59,14 +59,14 @@ export class ChaosNode {
 
   /** Does not wait until it is ready: it cannot be, while the others are away. */
   start(): void {
-    const { namespace, seat, seats } = this.place;
-    const peers = Array.from({ length: seats }, (_, each) => `n${each}=${nodeAddress(each)}`);
-    const words = [
-      ...["start", "--id", this.id, "--listen", nodeAddress(seat), "--peers", peers.join(",")],
+    const { namespace, env: host, hostCount } = this.location;
+    const peers = Array.from({ length: hostCount }, (_, each) => `n${each}=${nodeAddress(each)}`);
+    const args = [
+      ...["start", "--id", this.id, "--listen", nodeAddress(host), "--peers", peers.join(",")],
       "--open",
       ...["--dir", this.#directory, "--engine", "log", "--sync", "always", ...SIZES],
     ];
-    const program = [process.execPath, "--import", SLOW_DISK, CLI, ...words];
+    const program = [process.execPath, "--import", SLOW_DISK, CLI, ...args];
     const child = spawn("ip", ["netns", "exec", namespace, ...program], {
       stdio: ["ignore", "ignore", "pipe", "ipc"],
       env: ownEnvironment(),
@@ -74,7 +74,7 @@ export class ChaosNode {
     this.#child = child;
     this.#isExpectedToEnd = false;
     child.on("error", (error) => this.problems.push(`${this.id}: ${error.message}`));
-    child.stderr!.setEncoding("utf8").on("data", (text: string) => (this.told += text));
+    child.stderr!.setEncoding("utf8").on("data", (text: string) => (this.stderrText += text));
     child.once("exit", (code, signal) => this.#onExit(child, code, signal));
   }
 
@@ -102,18 +102,18 @@ export class ChaosNode {
     if (child?.connected === true) child.send({ syncMs }, () => {});
   }
 
-  get roomBytes(): number {
-    const { bavail, bsize } = statfsSync(this.place.disk);
+  get freeBytes(): number {
+    const { bavail, bsize } = statfsSync(this.location.disk);
     return bavail * bsize;
   }
 
   /** Leaves so much room, and may be called again. */
   fill(leftBytes: number): void {
     this.isFull = true;
-    const file = openSync(join(this.place.disk, "ballast"), "a");
+    const file = openSync(join(this.location.disk, "ballast"), "a");
     const piece = new Uint8Array(64 * KIB);
     try {
-      for (let left = this.roomBytes - leftBytes; left > 0; left -= piece.length) {
+      for (let left = this.freeBytes - leftBytes; left > 0; left -= piece.length) {
         writeSync(file, piece, 0, Math.min(left, piece.length));
       }
     } catch (error) {
@@ -125,7 +125,7 @@ export class ChaosNode {
   }
 
   empty(): void {
-    rmSync(join(this.place.disk, "ballast"), { force: true });
+    rmSync(join(this.location.disk, "ballast"), { force: true });
     this.isFull = false;
   }
 
@@ -134,8 +134,8 @@ export class ChaosNode {
   }
 
   /** What it said that no fault of these explains: no disk was damaged, and none was swapped. */
-  doubts(): readonly string[] {
-    const lines = this.told.split("\n").filter((line) => UNEXPLAINED.test(line));
+  warnings(): readonly string[] {
+    const lines = this.stderrText.split("\n").filter((line) => UNEXPLAINED.test(line));
     return lines.map((line) => `${this.id} said: ${line}`);
   }
 
@@ -146,7 +146,7 @@ export class ChaosNode {
   }
 
   get #directory(): string {
-    return join(this.place.disk, "data");
+    return join(this.location.disk, "data");
   }
 
   #end(signal: "SIGKILL" | "SIGTERM"): Promise<void> {
@@ -164,13 +164,13 @@ export class ChaosNode {
     this.onEnd?.();
     if (this.#isExpectedToEnd && (signal !== null || code === 0)) return;
     if (this.isFull && code === STORAGE_EXIT) return;
-    const last = this.told.trimEnd().split("\n").slice(-6).join(" | ");
+    const last = this.stderrText.trimEnd().split("\n").slice(-6).join(" | ");
     this.problems.push(`${this.id} ended by itself with ${code ?? signal}: ${last}`);
   }
 }
 
-export function nodeAddress(seat: number): string {
-  return `${addressOf(seat)}:${PORT}`;
+export function nodeAddress(host: number): string {
+  return `${addressOf(host)}:${PORT}`;
 }
 
 /** Nothing of the shell around the run reaches its processes. */

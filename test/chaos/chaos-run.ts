@@ -18,16 +18,15 @@ import { type Key, keyOf } from "#src/core/model/ring/key.ts";
 import type { NodeId } from "#src/core/model/ring/node-id.ts";
 import type { NodeStatus } from "#src/core/node/status.ts";
 import { ChaosCluster, CLIENTS, NODES } from "./chaos-cluster.ts";
+import { checkHistory } from "./check-history.ts";
 import { FaultLog } from "./fault-log.ts";
 import { type Fault, type FaultKind, planOf } from "./fault-plan.ts";
 import { differingKeys, layoutIn, openSecret, rowsIn } from "./final-rows.ts";
 import { FinalView } from "./final-view.ts";
 import { entriesOf, readHistory } from "./history-line.ts";
-import { judge } from "./judge.ts";
-import type { Told } from "./load-main.ts";
-import type { Stretch } from "./measures.ts";
+import type { LoadResponse } from "./load-main.ts";
 import { Nemesis } from "./nemesis.ts";
-import { Report } from "./report.ts";
+import { type Phases, Report } from "./report.ts";
 
 export interface ChaosOptions {
   readonly seed: number;
@@ -35,12 +34,9 @@ export interface ChaosOptions {
   readonly faultsMs: number;
   readonly keepsLogs: boolean;
   /** Whether a bug is planted, which must be found. */
-  readonly isPlanted: boolean;
+  readonly isInjected: boolean;
   readonly show?: (line: string) => void;
 }
-
-/** By name: what was going on, from when to when. */
-export type Stretches = Map<string, Stretch>;
 
 const KEYS = 300;
 /** While speed is measured; and while there are faults, where many of them wait. */
@@ -69,7 +65,7 @@ class ChaosRun {
   readonly #cluster: ChaosCluster = new ChaosCluster();
   readonly #log: FaultLog;
   readonly #nemesis: Nemesis;
-  readonly #stretches: Stretches = new Map();
+  readonly #phases: Phases = new Map();
   readonly #problems: string[] = [];
   #dropped = 0;
 
@@ -86,10 +82,10 @@ class ChaosRun {
     this.#log.note("run", { seed, nodes: NODES, netem: this.#cluster.wire.hasNetem });
     await this.#start();
     await this.#measure();
-    await this.#suffer();
+    await this.#applyFault();
     await this.#heal();
     const last = await this.#readEverything();
-    return this.#judge(last);
+    return this.#checkHistory(last);
   }
 
   close(): void {
@@ -107,7 +103,7 @@ class ChaosRun {
     for (let number = 0; number < CLIENTS; number++) {
       await this.#cluster.addClient({ ...common, file: this.#historyFile(number) });
     }
-    const unlinked = await this.#untilLinked(START_WITHIN_MS);
+    const unlinked = await this.#untilConnected(START_WITHIN_MS);
     if (unlinked !== undefined) throw new Error(`the cluster did not start: ${unlinked}`);
   }
 
@@ -115,33 +111,33 @@ class ChaosRun {
   async #measure(): Promise<void> {
     await this.#pace(WORKERS_MEASURED, 0);
     await sleep(1_500);
-    await this.#stretch("calm", () => sleep(CALM_MS));
+    await this.#phase("calm", () => sleep(CALM_MS));
     const victim = this.#options.seed % NODES;
-    await this.#stretch("one killed", () => this.#strikeNow("kill", victim, 4_000));
-    await this.#untilLinked(START_WITHIN_MS);
+    await this.#phase("one killed", () => this.#injectNow("kill", victim, 4_000));
+    await this.#untilConnected(START_WITHIN_MS);
     await sleep(1_000);
-    await this.#stretch("calm again", () => sleep(CALM_MS));
+    await this.#phase("calm again", () => sleep(CALM_MS));
     const slow = (victim + 1) % NODES;
-    await this.#stretch("one stutters", () => this.#strikeNow("stutter", slow, 4_000, 100));
+    await this.#phase("one stutters", () => this.#injectNow("stutter", slow, 4_000, 100));
     await sleep(500);
     const kind = this.#cluster.wire.hasNetem ? "late-link" : "slow-link";
     const amount = kind === "late-link" ? 30 : 1_000;
-    await this.#stretch("one behind a bad link", () => this.#strikeNow(kind, slow, 4_000, amount));
+    await this.#phase("one behind a bad link", () => this.#injectNow(kind, slow, 4_000, amount));
     await sleep(500);
     const cutOff = (victim + 2) % NODES;
-    await this.#stretch("one cut off from the others", () => {
-      return this.#strikeNow("isolate", cutOff, 5_000);
+    await this.#phase("one cut off from the others", () => {
+      return this.#injectNow("isolate", cutOff, 5_000);
     });
   }
 
-  async #suffer(): Promise<void> {
-    const { seed, faultsMs, isPlanted } = this.#options;
-    if (isPlanted) await this.#nemesis.loseEverything();
+  async #applyFault(): Promise<void> {
+    const { seed, faultsMs, isInjected } = this.#options;
+    if (isInjected) await this.#nemesis.loseEverything();
     const { hasNetem } = this.#cluster.wire;
     const canMake = (kind: FaultKind): boolean => hasNetem || kind !== "late-link";
     const plan = planOf(seed, NODES, faultsMs, canMake);
     await this.#pace(WORKERS, THINK_MS);
-    await this.#stretch("faults", () => this.#nemesis.carryOut(plan));
+    await this.#phase("faults", () => this.#nemesis.execute(plan));
     this.#dropped = this.#cluster.wire.dropped();
   }
 
@@ -149,31 +145,31 @@ class ChaosRun {
   async #heal(): Promise<void> {
     this.#cluster.startAll();
     const healedAt = this.#now();
-    const unlinked = await this.#untilLinked(HEAL_WITHIN_MS);
+    const unlinked = await this.#untilConnected(HEAL_WITHIN_MS);
     if (unlinked !== undefined) this.#problems.push(`L1: not healed in time: ${unlinked}`);
     this.#log.note("healed", { afterMs: Math.round(this.#now() - healedAt) });
     // What was asked before may still fail, and nobody says that this machine can do all at once.
     await this.#pace(WORKERS_MEASURED, THINK_MS);
     await sleep(1_500);
-    await this.#stretch("healed", () => sleep(2_000));
-    await Promise.all(this.#cluster.clients.map((each) => each.order({ kind: "end-load" })));
+    await this.#phase("healed", () => sleep(2_000));
+    await Promise.all(this.#cluster.clients.map((each) => each.command({ kind: "end-load" })));
   }
 
   async #readEverything(): Promise<{
-    readonly told: Told;
+    readonly told: LoadResponse;
     readonly statuses: readonly NodeStatus[];
   }> {
     const [first] = this.#cluster.clients;
     const startedAt = this.#now();
     for (;;) {
       await this.#readAll();
-      const told = await first!.order({ kind: "rows" });
-      const differing = differingKeys(told, allKeys());
+      const result = await first!.command({ kind: "rows" });
+      const differing = differingKeys(result, allKeys());
       this.#log.note("rows", { differing: differing.length });
       if (differing.length === 0 || this.#now() - startedAt > CONVERGE_WITHIN_MS) {
-        const { statuses = [] } = await first!.order({ kind: "statuses" });
-        for (const each of this.#cluster.clients) await each.order({ kind: "close" });
-        return { told, statuses };
+        const { statuses = [] } = await first!.command({ kind: "statuses" });
+        for (const each of this.#cluster.clients) await each.command({ kind: "close" });
+        return { told: result, statuses };
       }
       await sleep(1_000);
     }
@@ -183,31 +179,31 @@ class ChaosRun {
     const all = allKeys();
     const shares = this.#cluster.clients.map((client, number) => {
       const keys = all.filter((_, index) => index % CLIENTS === number);
-      return client.order({ kind: "read-all", keys, withinMs: READ_WITHIN_MS });
+      return client.command({ kind: "read-all", keys, withinMs: READ_WITHIN_MS });
     });
     for (const { unread = [] } of await Promise.all(shares)) {
       for (const { key, why } of unread) this.#problems.push(`L1: ${key} cannot be read: ${why}`);
     }
   }
 
-  #judge({
-    told,
+  #checkHistory({
+    told: result,
     statuses,
   }: {
-    readonly told: Told;
+    readonly told: LoadResponse;
     readonly statuses: readonly NodeStatus[];
   }): Report {
     const endedAt = this.#now();
-    const view = this.#view(told, statuses);
-    const findings = judge(view, this.#nemesis.crashes);
+    const view = this.#view(result, statuses);
+    const findings = checkHistory(view, this.#nemesis.crashes);
     for (const node of this.#cluster.nodes) {
-      this.#problems.push(...node.problems, ...node.doubts());
-      writeFileSync(join(this.#folder, `${node.id}.stderr`), node.told);
+      this.#problems.push(...node.problems, ...node.warnings());
+      writeFileSync(join(this.#folder, `${node.id}.stderr`), node.stderrText);
     }
     const report = new Report({
       seed: this.#options.seed,
       history: view.history,
-      stretches: this.#stretches,
+      phases: this.#phases,
       faults: this.#nemesis.counts,
       findings,
       problems: this.#problems,
@@ -221,7 +217,7 @@ class ChaosRun {
     return report;
   }
 
-  #view(told: Told, statuses: readonly NodeStatus[]): FinalView {
+  #view(result: LoadResponse, statuses: readonly NodeStatus[]): FinalView {
     const secret = openSecret();
     const lines = this.#cluster.clients.flatMap((_, number) => {
       return readHistory(this.#historyFile(number));
@@ -229,35 +225,37 @@ class ChaosRun {
     return new FinalView({
       now: this.#now(),
       history: entriesOf(lines, secret),
-      layout: layoutIn(told),
+      layout: layoutIn(result),
       secret,
-      rows: rowsIn(told),
+      rows: rowsIn(result),
       openRequests: new Map(statuses.map(({ id, openRequests }) => [id as NodeId, openRequests])),
     });
   }
 
-  async #strikeNow(kind: FaultKind, node: number, forMs: number, amount = 0): Promise<void> {
+  async #injectNow(kind: FaultKind, node: number, forMs: number, amount = 0): Promise<void> {
     const nodes = Array.from({ length: NODES }, (_, each) => (node + each) % NODES);
     const fault: Fault = { number: 0, kind, atMs: 0, forMs, nodes, amount };
-    await this.#nemesis.strike(fault);
+    await this.#nemesis.inject(fault);
   }
 
-  async #stretch(name: string, during: () => Promise<void>): Promise<void> {
+  async #phase(name: string, during: () => Promise<void>): Promise<void> {
     const fromMs = this.#now();
     this.#log.note("stretch", { name });
     await during();
-    this.#stretches.set(name, { fromMs, toMs: this.#now() });
+    this.#phases.set(name, { fromMs, toMs: this.#now() });
   }
 
   async #pace(workers: number, thinkMs: number): Promise<void> {
-    for (const each of this.#cluster.clients) await each.order({ kind: "pace", workers, thinkMs });
+    for (const each of this.#cluster.clients) {
+      await each.command({ kind: "pace", workers, thinkMs });
+    }
   }
 
   /** Why not every node is linked with every other, when it takes too long. */
-  async #untilLinked(withinMs: number): Promise<string | undefined> {
+  async #untilConnected(withinMs: number): Promise<string | undefined> {
     const until = this.#now() + withinMs;
     for (;;) {
-      const { statuses = [] } = await this.#cluster.clients[0]!.order({ kind: "statuses" });
+      const { statuses = [] } = await this.#cluster.clients[0]!.command({ kind: "statuses" });
       const missing = missingLinks(statuses);
       if (missing.length === 0) return undefined;
       if (this.#now() > until) return missing.join(", ");
@@ -272,11 +270,11 @@ class ChaosRun {
 
 function missingLinks(statuses: readonly NodeStatus[]): readonly string[] {
   const up = statuses.map(({ id }) => id);
-  const down = Array.from({ length: NODES }, (_, seat) => `n${seat}`).filter(
+  const down = Array.from({ length: NODES }, (_, host) => `n${host}`).filter(
     (id) => !up.includes(id),
   );
   const unlinked = statuses.flatMap(({ id, peers }) => {
-    const others = peers.filter(({ state }) => state !== "linked");
+    const others = peers.filter(({ state }) => state !== "connected");
     return others.map((peer) => `${id} is not linked with ${peer.id}`);
   });
   return [...down.map((id) => `${id} does not answer`), ...unlinked];

@@ -8,21 +8,21 @@ import { ChaosCluster } from "./chaos-cluster.ts";
 import { chaosRun } from "./chaos-run.ts";
 import { packetsThrough } from "./packet-probe.ts";
 import { OPEN } from "./link-condition.ts";
-import { Wire } from "./wire.ts";
+import { TestNetwork } from "./test-network.ts";
 
 const FAULTS_MS = 20_000;
 const SEED = Number(process.env["CHAOS_SEED"] ?? process.pid);
 /** As many as a socket keeps for a process that is not given the processor. */
 const SENT = 150;
 
-for (const name of ChaosCluster.removeLeft()) console.log(`removed ${name}, left by a dead run`);
-const skip = ChaosCluster.whyNot() ?? false;
+for (const name of ChaosCluster.removeStale()) console.log(`removed ${name}, left by a dead run`);
+const skip = ChaosCluster.skipReason() ?? false;
 
 test(
   "chaos, wire: a link is cut, loses and opens again in one direction alone",
   { skip },
   async () => {
-    const wire = Wire.open(3);
+    const wire = TestNetwork.open(3);
     try {
       const counts = async (): Promise<readonly number[]> => [
         await packetsThrough(wire, 0, 1, SENT),
@@ -51,7 +51,7 @@ test(
 
 test("chaos: a minute of kills, pauses, partitions and full disks", { skip }, async (t) => {
   t.diagnostic(`seed ${SEED}`);
-  const options = { seed: SEED, faultsMs: FAULTS_MS, keepsLogs: false, isPlanted: false };
+  const options = { seed: SEED, faultsMs: FAULTS_MS, keepsLogs: false, isInjected: false };
   const report = await chaosRun(options);
   for (const line of report.lines) t.diagnostic(line);
   assert.deepEqual(report.problems.slice(0, 20), []);

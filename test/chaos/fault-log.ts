@@ -14,8 +14,8 @@ export class FaultLog {
     this.#show = show;
   }
 
-  note(what: string, details: Readonly<Record<string, unknown>> = {}): void {
-    const line = JSON.stringify({ atMs: Math.round(this.#now()), what, ...details });
+  note(description: string, details: Readonly<Record<string, unknown>> = {}): void {
+    const line = JSON.stringify({ atMs: Math.round(this.#now()), what: description, ...details });
     appendFileSync(this.file, `${line}\n`);
     this.#show?.(line);
   }

@@ -94,7 +94,7 @@ export function planOf(
     if (atMs >= durationMs) return plan.filter(({ kind }) => canMake(kind));
     for (let tries = 0; tries < TRIES_MAX; tries++) {
       const fault = drawFault(random, kinds, plan.length, atMs, nodes);
-      if (atMs + fault.forMs > durationMs || !hasRoom(plan, fault)) continue;
+      if (atMs + fault.forMs > durationMs || !canOverlap(plan, fault)) continue;
       plan.push(fault);
       break;
     }
@@ -128,7 +128,7 @@ function drawFault(
 }
 
 /** Only what the fault shares with others that are under way keeps it from beginning. */
-function hasRoom(plan: readonly Fault[], fault: Fault): boolean {
+function canOverlap(plan: readonly Fault[], fault: Fault): boolean {
   const { lane, reach } = SHAPES[fault.kind];
   const open = plan.filter(({ kind, atMs, forMs }) => {
     return SHAPES[kind].lane === lane && atMs + forMs + REST_MS > fault.atMs;

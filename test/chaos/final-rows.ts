@@ -4,16 +4,18 @@
  */
 import { createHash } from "node:crypto";
 import { ByteReader } from "#src/core/base/bytes.ts";
-import { type SipKey, sipKeyOf } from "#src/core/base/siphash.ts";
+import { type SipKey, parseSipKey } from "#src/core/base/siphash.ts";
 import type { Key } from "#src/core/model/ring/key.ts";
 import type { Layout } from "#src/core/model/ring/layout.ts";
 import type { NodeId } from "#src/core/model/ring/node-id.ts";
 import { readLayout } from "#src/core/protocol/layout-codec.ts";
 import { bytesOf } from "./history-line.ts";
-import type { Told } from "./load-main.ts";
+import type { LoadResponse } from "./load-main.ts";
 
 /** Of each node and key the encoded record; null for one that the node cannot read. */
-export function rowsIn({ rows }: Told): ReadonlyMap<NodeId, ReadonlyMap<Key, Uint8Array | null>> {
+export function rowsIn({
+  rows,
+}: LoadResponse): ReadonlyMap<NodeId, ReadonlyMap<Key, Uint8Array | null>> {
   const ofNodes = new Map<NodeId, Map<Key, Uint8Array | null>>();
   for (const { node, rows: copied } of rows!) {
     const records = new Map<Key, Uint8Array | null>();
@@ -25,15 +27,15 @@ export function rowsIn({ rows }: Told): ReadonlyMap<NodeId, ReadonlyMap<Key, Uin
   return ofNodes;
 }
 
-export function layoutIn({ layout }: Told): Layout {
+export function layoutIn({ layout }: LoadResponse): Layout {
   return readLayout(new ByteReader(bytesOf(layout!)))!;
 }
 
 /** Keys whose owners do not hold the same bytes, or cannot read them. */
-export function differingKeys(told: Told, keys: readonly Key[]): readonly Key[] {
-  const layout = layoutIn(told);
+export function differingKeys(result: LoadResponse, keys: readonly Key[]): readonly Key[] {
+  const layout = layoutIn(result);
   const records = new Map<NodeId, ReadonlyMap<Key, string | null>>();
-  for (const { node, rows } of told.rows!) {
+  for (const { node, rows } of result.rows!) {
     records.set(node, new Map(rows.map(({ key, record }) => [key, record])));
   }
   return keys.filter((key) => {
@@ -45,5 +47,5 @@ export function differingKeys(told: Told, keys: readonly Key[]): readonly Key[] 
 /** That seals the contexts of a cluster which was given no secret. */
 export function openSecret(): SipKey {
   const digest = createHash("sha256").update("gramme open cluster gramme").digest();
-  return sipKeyOf(new Uint8Array(digest.subarray(0, 16)));
+  return parseSipKey(new Uint8Array(digest.subarray(0, 16)));
 }

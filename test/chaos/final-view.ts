@@ -11,7 +11,7 @@ import { DEFAULT_CONFIG, type NodeConfig } from "#src/core/protocol/config.ts";
 import type { SipKey } from "#src/core/base/siphash.ts";
 import { wrapRecord } from "#src/core/replication/replica/row.ts";
 import type { Key } from "#src/core/model/ring/key.ts";
-import type { Holders } from "#src/core/model/ring/change.ts";
+import type { PartitionHolders } from "#src/core/model/ring/layout-change.ts";
 import type { Layout } from "#src/core/model/ring/layout.ts";
 import type { NodeId } from "#src/core/model/ring/node-id.ts";
 import { DAMAGED, type RowEntry, type RowRead } from "#src/core/storage/engine.ts";
@@ -66,11 +66,11 @@ export class FinalView implements RunView {
     return 0;
   }
 
-  owners(key: Key): readonly NodeId[] {
+  replicas(key: Key): readonly NodeId[] {
     return this.layout.ownersOf(key);
   }
 
-  holders(key: Key): Holders {
+  holders(key: Key): PartitionHolders {
     return this.layout.holders(this.layout.partitioner.of(key));
   }
 
@@ -112,7 +112,7 @@ export class FinalView implements RunView {
     return undefined;
   }
 
-  factCount(): number {
+  eventCount(): number {
     return 0;
   }
 

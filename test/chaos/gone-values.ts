@@ -13,10 +13,10 @@
  */
 import { contains, descends } from "#src/core/model/causality/context.ts";
 import type { Checker, RunView } from "#src/sim/cluster/checker.ts";
-import { MemoryLosses } from "#src/sim/checks/memory-losses.ts";
-import { type Seen, SeenReads } from "#src/sim/checks/seen-reads.ts";
-import { ownersRecord, valueOf } from "#src/sim/checks/stored.ts";
-import { effectsMax, type HistoryEntry } from "#src/sim/cluster/history.ts";
+import { DataLossTracker } from "#src/sim/checks/data-loss-tracker.ts";
+import { type ObservedRead, ReadHistory } from "#src/sim/checks/read-history.ts";
+import { mergedRecord, valueOf } from "#src/sim/checks/stored-records.ts";
+import { executionsMax, type HistoryEntry } from "#src/sim/cluster/history.ts";
 import type { Observer } from "#src/sim/cluster/observer.ts";
 
 export function goneValues(run: RunView): Checker {
@@ -27,15 +27,15 @@ class GoneValues implements Checker {
   readonly id = "S3";
   readonly rule = "a value that a read saw gone is not read again, and not there at the end";
   readonly observer: Observer;
-  readonly #losses: MemoryLosses;
+  readonly #losses: DataLossTracker;
   readonly #puts: Map<string, HistoryEntry> = new Map();
-  readonly #seen: SeenReads;
+  readonly #seen: ReadHistory;
   readonly #problems: string[] = [];
   #checked = 0;
 
   constructor(run: RunView) {
-    this.#losses = new MemoryLosses(run);
-    this.#seen = new SeenReads(run, this.#losses);
+    this.#losses = new DataLossTracker(run);
+    this.#seen = new ReadHistory(run, this.#losses);
     for (const entry of run.history) {
       if (entry.value !== undefined) this.#puts.set(entry.value, entry);
     }
@@ -54,8 +54,8 @@ class GoneValues implements Checker {
 
   finish(run: RunView): readonly string[] {
     for (const key of run.keys) {
-      const earlier = this.#seen.unforgotten(key);
-      for (const dot of ownersRecord(run, key).dots) {
+      const earlier = this.#seen.sinceLastLoss(key);
+      for (const dot of mergedRecord(run, key).dots) {
         const value = valueOf(dot);
         const seen = earlier.find(({ read, context }) => {
           return contains(context, dot, dot.n) && !shows(read, value);
@@ -76,16 +76,16 @@ class GoneValues implements Checker {
     }
   }
 
-  #compare(seen: Seen, read: HistoryEntry): void {
+  #compare(seen: ObservedRead, read: HistoryEntry): void {
     for (const value of read.returned ?? []) {
       const put = this.#puts.get(value);
       if (put?.status !== "ok" || put.context === undefined || shows(seen.read, value)) continue;
       if (!descends(seen.context, put.context)) continue;
-      const isBlind = put.mode === "overwrite" && put.given === undefined;
-      if (isBlind && effectsMax(put) > 1) continue;
+      const isBlind = put.mode === "overwrite" && put.inputContext === undefined;
+      if (isBlind && executionsMax(put) > 1) continue;
       this.#problems.push(
         `${read.key}: ${nameOf(read)} returned ${value.trim()}, which ${nameOf(seen.read)}` +
-          ` before it had seen gone at ${seen.held} owners`,
+          ` before it had seen gone at ${seen.replicaCount} owners`,
       );
     }
   }

@@ -5,17 +5,19 @@
  */
 import { readFileSync } from "node:fs";
 import type { SipKey } from "#src/core/base/siphash.ts";
-import type { FailureCode } from "#src/core/protocol/outcomes.ts";
-import type { Receipt } from "#src/core/protocol/outcomes.ts";
-import type { BucketMode, Operation } from "#src/core/protocol/requests.ts";
 import type { Key } from "#src/core/model/ring/key.ts";
 import type { NodeId } from "#src/core/model/ring/node-id.ts";
-import type { Status, Try } from "#src/sim/cluster/history.ts";
-import { RecordedEntry } from "#src/sim/cluster/recorded-entry.ts";
+import type { FailureCode, CoreReceipt } from "#src/core/protocol/outcomes.ts";
+import type { BucketMode, OperationKind } from "#src/core/protocol/requests.ts";
+import {
+  type OperationStatus,
+  type RequestAttempt,
+  RecordedEntry,
+} from "#src/sim/cluster/history.ts";
 
 export interface HistoryLine {
   readonly client: string;
-  readonly operation: Operation;
+  readonly operation: OperationKind;
   readonly key: Key;
   readonly mode: BucketMode;
   readonly r: number;
@@ -25,16 +27,16 @@ export interface HistoryLine {
   readonly given: string;
   readonly invokedAt: number;
   readonly completedAt: number;
-  readonly status: Exclude<Status, "open">;
+  readonly status: Exclude<OperationStatus, "open">;
   readonly code: FailureCode | undefined;
   readonly detail: string | undefined;
   readonly returned: readonly string[] | undefined;
   readonly sealed: string;
-  readonly receipt: Receipt | undefined;
-  readonly tries: readonly Try[];
+  readonly receipt: CoreReceipt | undefined;
+  readonly tries: readonly RequestAttempt[];
 }
 
-const NOBODY = "" as NodeId;
+const NO_NODE = "" as NodeId;
 
 /** Numbered by where they stand: in order of invocation, over all clients. */
 export function entriesOf(lines: readonly HistoryLine[], secret: SipKey): RecordedEntry[] {
@@ -52,7 +54,7 @@ function entryOf(line: HistoryLine, sequence: number, secret: SipKey): RecordedE
   const entry = new RecordedEntry(secret, {
     client,
     sequence,
-    node: line.receipt?.coordinator ?? NOBODY,
+    node: line.receipt?.coordinator ?? NO_NODE,
     operation,
     key,
     mode,
@@ -61,10 +63,10 @@ function entryOf(line: HistoryLine, sequence: number, secret: SipKey): RecordedE
     session,
     ttlMs: 0,
     value,
-    given: line.given === "" ? undefined : bytesOf(line.given),
+    inputContext: line.given === "" ? undefined : bytesOf(line.given),
     invokedAt,
   });
-  entry.tries.push(...line.tries);
+  entry.attempts.push(...line.tries);
   entry.completedAt = line.completedAt;
   entry.status = line.status;
   entry.code = line.code;

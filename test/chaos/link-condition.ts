@@ -42,12 +42,12 @@ const QUEUE_PACKETS = 1_000;
 const NO_ROOM = "bfifo limit 1";
 const U32_END = 2 ** 32;
 
-export function addressOf(seat: number): string {
-  return `10.213.0.${10 + seat}`;
+export function addressOf(host: number): string {
+  return `10.213.0.${10 + host}`;
 }
 
-export function portOf(seat: number): string {
-  return `p${seat}`;
+export function portOf(host: number): string {
+  return `p${host}`;
 }
 
 /** Both of two faults at once: the worse of each kind. */
@@ -65,7 +65,7 @@ export function worse(left: LinkCondition, right: LinkCondition): LinkCondition 
 }
 
 /** For the port of a seat, once. */
-export function portLines(to: number, seats: number): readonly string[] {
+export function portLines(to: number, hostCount: number): readonly string[] {
   const port = portOf(to);
   const lines = [
     `qdisc replace dev ${port} root handle 1: htb default ${OTHERS_CLASS}`,
@@ -73,7 +73,7 @@ export function portLines(to: number, seats: number): readonly string[] {
     `class replace dev ${port} parent 1: classid 1:${LOST_CLASS} htb ${rateOf(0)}`,
     `qdisc replace dev ${port} parent 1:${LOST_CLASS} ${NO_ROOM}`,
   ];
-  for (let from = 0; from < seats; from++) {
+  for (let from = 0; from < hostCount; from++) {
     const ip = `protocol ip prio ${200 + from} u32 match ip src ${addressOf(from)}`;
     lines.push(
       `class replace dev ${port} parent 1: classid 1:${from + 1} htb ${rateOf(0)}`,
@@ -105,7 +105,7 @@ export function conditionLines(
   const filter = `dev ${port} parent 1: protocol ip prio ${10 + from}`;
   if (before.lossShare > 0) lines.push(`filter del ${filter}`);
   if (after.lossShare > 0) {
-    const lots = drawingLots(addressOf(from), after.lossShare);
+    const lots = randomFilterProgram(addressOf(from), after.lossShare);
     lines.push(`filter add ${filter} bpf bytecode "${lots}" flowid 1:${LOST_CLASS}`);
   }
   return lines;
@@ -140,7 +140,7 @@ function percent(share: number): string {
  * A classic filter program: does the packet come from this address, and is a random word below the
  * share? The number of instructions, then code, jump if true, jump if false and operand of each.
  */
-function drawingLots(address: string, share: number): string {
+function randomFilterProgram(address: string, share: number): string {
   const source = address.split(".").reduce((sum, part) => sum * 256 + Number(part), 0);
   const threshold = Math.floor(share * (U32_END - 1));
   const [sourceAt, randomAt, everything] = [26, 0xfffff038, U32_END - 1];

@@ -6,7 +6,7 @@ import { createWriteStream } from "node:fs";
 import { once } from "node:events";
 import { setTimeout as sleep } from "node:timers/promises";
 import { RemoteClient } from "#src/client/remote/remote-client.ts";
-import type { DoorFailed } from "#src/core/retry/door-outcome.ts";
+import type { CallFailure } from "#src/core/retry/call-outcome.ts";
 import { ByteWriter } from "#src/core/base/bytes.ts";
 import { type BucketMode, clientRequest } from "#src/core/protocol/requests.ts";
 import { bucketOf, type Key } from "#src/core/model/ring/key.ts";
@@ -25,7 +25,7 @@ export interface LoadSettings extends LoadOptions {
 }
 
 /** What the process is asked. Each is answered, with `Told`, in its turn. */
-export type LoadOrder =
+export type LoadCommand =
   | { readonly kind: "pace"; readonly workers: number; readonly thinkMs: number }
   | { readonly kind: "end-load" }
   | { readonly kind: "read-all"; readonly keys: readonly Key[]; readonly withinMs: number }
@@ -39,7 +39,7 @@ export interface CopiedRow {
   readonly record: string | null;
 }
 
-export interface Told {
+export interface LoadResponse {
   /** Keys that could not be read at all, and why. */
   readonly unread?: readonly { readonly key: Key; readonly why: string }[];
   readonly statuses?: readonly NodeStatus[];
@@ -57,8 +57,8 @@ const lines = createWriteStream(settings.file);
 const client = await connected();
 const load = new Load(client, settings, now, (line) => lines.write(`${JSON.stringify(line)}\n`));
 
-process.on("message", (order: LoadOrder) => {
-  void answer(order);
+process.on("message", (command: LoadCommand) => {
+  void answer(command);
 });
 process.once("disconnect", () => process.exit(1));
 process.send!({});
@@ -68,7 +68,7 @@ async function connected(): Promise<RemoteClient> {
   for (const until = now() + CONNECT_WITHIN_MS; ;) {
     try {
       // A node that is back should be used at once.
-      return await RemoteClient.connect(settings.addresses, { redialMsMax: 200 });
+      return await RemoteClient.connect(settings.addresses, { reconnectDelayMsMax: 200 });
     } catch (error) {
       if (now() > until) throw error;
       await sleep(100);
@@ -80,21 +80,21 @@ function now(): number {
   return Number(process.hrtime.bigint() / 1_000n) / 1_000 - settings.zeroMs;
 }
 
-async function answer(order: LoadOrder): Promise<void> {
-  const told = await obey(order).catch((error: unknown) => ({ problem: String(error) }));
-  process.send!(told);
+async function answer(command: LoadCommand): Promise<void> {
+  const result = await execute(command).catch((error: unknown) => ({ problem: String(error) }));
+  process.send!(result);
 }
 
-async function obey(order: LoadOrder): Promise<Told> {
-  switch (order.kind) {
+async function execute(command: LoadCommand): Promise<LoadResponse> {
+  switch (command.kind) {
     case "pace":
-      load.pace(order.workers, order.thinkMs);
+      load.pace(command.workers, command.thinkMs);
       return {};
     case "end-load":
       await load.end();
       return {};
     case "read-all":
-      return { unread: await readAll(order.keys, order.withinMs) };
+      return { unread: await readAll(command.keys, command.withinMs) };
     case "statuses":
       return { statuses: await statuses() };
     case "rows":
@@ -104,7 +104,7 @@ async function obey(order: LoadOrder): Promise<Told> {
       await once(lines, "close");
       return {};
     default:
-      return order satisfies never;
+      return command satisfies never;
   }
 }
 
@@ -142,7 +142,7 @@ async function readKey(key: Key, until: number): Promise<string | undefined> {
 
 async function statuses(): Promise<readonly NodeStatus[]> {
   const asked = client.layout().nodes.map(({ id }) => client.status(id));
-  const isStatus = (answered: NodeStatus | DoorFailed): answered is NodeStatus => {
+  const isStatus = (answered: NodeStatus | CallFailure): answered is NodeStatus => {
     return !("kind" in answered);
   };
   return (await Promise.all(asked)).filter(isStatus);
@@ -154,7 +154,7 @@ function layoutText(): string {
   return base64(writer.bytes.subarray(0, writer.length));
 }
 
-async function rows(): Promise<NonNullable<Told["rows"]>> {
+async function rows(): Promise<NonNullable<LoadResponse["rows"]>> {
   const layout = client.layout();
   return Promise.all(
     layout.nodes.map(async ({ id }) => {

@@ -2,15 +2,15 @@
 import { type ChildProcess, spawn } from "node:child_process";
 import { fileURLToPath } from "node:url";
 import { ownEnvironment } from "./chaos-node.ts";
-import type { LoadOrder, LoadSettings, Told } from "./load-main.ts";
+import type { LoadCommand, LoadSettings, LoadResponse } from "./load-main.ts";
 
 const PROGRAM = fileURLToPath(new URL("load-main.js", import.meta.url));
 
 export class LoadProcess {
   readonly #child: ChildProcess;
-  readonly #awaited: ((told: Told) => void)[] = [];
-  #said = "";
-  #ended: Told | undefined = undefined;
+  readonly #awaited: ((request: LoadResponse) => void)[] = [];
+  #stderr = "";
+  #ended: LoadResponse | undefined = undefined;
 
   static async start(namespace: string, settings: LoadSettings): Promise<LoadProcess> {
     const load = new LoadProcess(namespace, settings);
@@ -25,19 +25,19 @@ export class LoadProcess {
       stdio: ["ignore", "ignore", "pipe", "ipc"],
       env: ownEnvironment(),
     });
-    this.#child.stderr!.setEncoding("utf8").on("data", (text: string) => (this.#said += text));
-    this.#child.on("message", (told: Told) => this.#awaited.shift()?.(told));
+    this.#child.stderr!.setEncoding("utf8").on("data", (text: string) => (this.#stderr += text));
+    this.#child.on("message", (request: LoadResponse) => this.#awaited.shift()?.(request));
     this.#child.once("exit", (code) => {
-      this.#ended = { problem: `the process of a client ended with ${code}: ${this.#said}` };
+      this.#ended = { problem: `the process of a client ended with ${code}: ${this.#stderr}` };
       for (const answer of this.#awaited.splice(0)) answer(this.#ended);
     });
   }
 
-  async order(order: LoadOrder): Promise<Told> {
-    const told = this.#next();
+  async command(command: LoadCommand): Promise<LoadResponse> {
+    const request = this.#next();
     // When the channel is closed, the end of the process has answered already, or will.
-    this.#child.send(order, () => {});
-    const answer = await told;
+    this.#child.send(command, () => {});
+    const answer = await request;
     if (answer.problem !== undefined) throw new Error(answer.problem);
     return answer;
   }
@@ -46,7 +46,7 @@ export class LoadProcess {
     this.#child.kill("SIGKILL");
   }
 
-  #next(): Promise<Told> {
+  #next(): Promise<LoadResponse> {
     if (this.#ended !== undefined) return Promise.resolve(this.#ended);
     return new Promise((resolve) => {
       this.#awaited.push(resolve);

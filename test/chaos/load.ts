@@ -11,12 +11,12 @@ import { Random } from "#src/core/base/random.ts";
 import { EMPTY_BYTES } from "#src/core/base/bytes.ts";
 import { utf8Decode, utf8Encode } from "#src/core/base/utf8.ts";
 import type { RemoteClient } from "#src/client/remote/remote-client.ts";
-import type { DoorOutcome } from "#src/core/retry/door-outcome.ts";
-import { isRepeatable } from "#src/core/retry/retries.ts";
+import type { CallOutcome } from "#src/core/retry/call-outcome.ts";
+import { isRetryable } from "#src/core/retry/retries.ts";
 import { type BucketMode, type ClientRequest, clientRequest } from "#src/core/protocol/requests.ts";
 import { type Key, keyOf } from "#src/core/model/ring/key.ts";
 import type { NodeId } from "#src/core/model/ring/node-id.ts";
-import type { Try } from "#src/sim/cluster/history.ts";
+import type { RequestAttempt } from "#src/sim/cluster/history.ts";
 import { base64, type HistoryLine } from "./history-line.ts";
 
 export interface LoadOptions {
@@ -36,7 +36,7 @@ export interface Asked {
 }
 
 /** The client library chooses the node, and does not tell. */
-const NOBODY = "" as NodeId;
+const NO_NODE = "" as NodeId;
 const GET_SHARE = 0.45;
 const PUT_SHARE = 0.45;
 const STRICT_SHARE = 0.4;
@@ -142,12 +142,12 @@ export class Load {
   }
 
   /** One operation with its tries, written down when it ends. */
-  async ask(name: string, asked: Asked): Promise<DoorOutcome> {
+  async ask(name: string, asked: Asked): Promise<CallOutcome> {
     const invokedAt = this.#now();
-    const tries: Try[] = [];
-    let told: DoorOutcome | undefined = undefined;
+    const tries: RequestAttempt[] = [];
+    let result: CallOutcome | undefined = undefined;
     for (;;) {
-      const one: Try = { node: NOBODY, at: this.#now(), failure: undefined };
+      const one: RequestAttempt = { node: NO_NODE, at: this.#now(), failure: undefined };
       tries.push(one);
       const outcome = await this.#submit(asked.request);
       if (outcome.kind !== "failed") {
@@ -156,17 +156,17 @@ export class Load {
       }
       one.failure = outcome.code;
       // After a try that may have been done, no later one may say that nothing was.
-      if (told?.kind !== "failed" || told.code !== "OUTCOME_UNKNOWN") told = outcome;
-      if (tries.length > 1 || !asked.isRepeated || !isRepeatable(outcome.code, asked.request)) {
-        this.#note(name, asked, invokedAt, tries, told);
-        return told;
+      if (result?.kind !== "failed" || result.code !== "OUTCOME_UNKNOWN") result = outcome;
+      if (tries.length > 1 || !asked.isRepeated || !isRetryable(outcome.code, asked.request)) {
+        this.#note(name, asked, invokedAt, tries, result);
+        return result;
       }
       const jitterMs = this.#retryRandom.fraction() * REPEATED_AFTER_MS_MAX;
       await sleep(outcome.retryAfterMs + jitterMs);
     }
   }
 
-  #submit(request: ClientRequest): Promise<DoorOutcome> {
+  #submit(request: ClientRequest): Promise<CallOutcome> {
     return new Promise((resolve) => {
       this.#client.submit(request, resolve);
     });
@@ -176,8 +176,8 @@ export class Load {
     client: string,
     { key, request, value }: Asked,
     invokedAt: number,
-    tries: readonly Try[],
-    outcome: DoorOutcome,
+    tries: readonly RequestAttempt[],
+    outcome: CallOutcome,
   ): void {
     const { operation, mode, r, w, session, context } = request;
     const isFailed = outcome.kind === "failed";
@@ -205,7 +205,7 @@ export class Load {
   }
 }
 
-function returnedOf(outcome: DoorOutcome): readonly string[] | undefined {
+function returnedOf(outcome: CallOutcome): readonly string[] | undefined {
   if (outcome.kind === "not-found") return [];
   if (outcome.kind !== "found") return undefined;
   return outcome.siblings.map(({ value }) => utf8Decode(value) ?? "(not text)");

@@ -20,12 +20,12 @@
  * Where it holds: always, in runs in which no node loses its disk.
  */
 import { contains, descends, EMPTY_CONTEXT } from "#src/core/model/causality/context.ts";
-import type { Context } from "#src/core/model/causality/context.ts";
-import type { Record } from "#src/core/model/causality/record.ts";
+import type { CausalContext } from "#src/core/model/causality/context.ts";
+import type { CausalRecord } from "#src/core/model/causality/record.ts";
 import type { Key } from "#src/core/model/ring/key.ts";
 import type { Checker, RunView } from "#src/sim/cluster/checker.ts";
-import { ownersRecord, valueOf } from "#src/sim/checks/stored.ts";
-import { effectsMax, type HistoryEntry } from "#src/sim/cluster/history.ts";
+import { mergedRecord, valueOf } from "#src/sim/checks/stored-records.ts";
+import { executionsMax, type HistoryEntry } from "#src/sim/cluster/history.ts";
 
 export function lostAcks(_run: RunView): Checker {
   return new LostAcks();
@@ -46,11 +46,11 @@ class LostAcks implements Checker {
     for (const key of run.keys) ofKeys.set(key, []);
     for (const entry of run.history) ofKeys.get(entry.key)!.push(entry);
     return [...ofKeys].flatMap(([key, entries]) => {
-      return this.#judgeKey(key, entries, ownersRecord(run, key));
+      return this.#checkKey(key, entries, mergedRecord(run, key));
     });
   }
 
-  #judgeKey(key: Key, entries: readonly HistoryEntry[], final: Record): string[] {
+  #checkKey(key: Key, entries: readonly HistoryEntry[], final: CausalRecord): string[] {
     const shown = shownOf(entries);
     const live = new Set(final.dots.map(valueOf));
     const writes = entries.filter(({ operation, status }) => {
@@ -61,12 +61,12 @@ class LostAcks implements Checker {
     for (const write of writes) {
       if (write.status !== "ok" || write.context === undefined) continue;
       this.#checked++;
-      const told = `${key}: ${write.operation} ${write.sequence} of ${nameOf(write)}`;
+      const result = `${key}: ${write.operation} ${write.sequence} of ${nameOf(write)}`;
       if (!descends(final.context, write.context)) {
-        problems.push(`${told} was acknowledged, and its owners do not know of it`);
+        problems.push(`${result} was acknowledged, and its owners do not know of it`);
       } else if (write.value !== undefined && !live.has(write.value)) {
         const isEntitled = writes.some((other) => mayReplace(other, write, shown));
-        if (!isEntitled) problems.push(`${told} is gone, and nobody who saw it replaced it`);
+        if (!isEntitled) problems.push(`${result} is gone, and nobody who saw it replaced it`);
       }
     }
     for (const dot of final.dots) {
@@ -97,9 +97,11 @@ function mayReplace(
   shown: ReadonlyMap<string, ReadonlySet<string>>,
 ): boolean {
   if (write === put) return false;
-  if (write.given !== undefined) return shown.get(textOf(write.given))?.has(put.value!) === true;
+  if (write.inputContext !== undefined) {
+    return shown.get(textOf(write.inputContext))?.has(put.value!) === true;
+  }
   if (write.operation === "put" && write.mode !== "overwrite") return false;
-  if (write.status !== "ok" || effectsMax(write) > 1) return true;
+  if (write.status !== "ok" || executionsMax(write) > 1) return true;
   if (write.completedAt! < put.invokedAt) return false;
   return write.context === undefined || descends(write.context, put.context!);
 }
@@ -119,9 +121,9 @@ function shownOf(entries: readonly HistoryEntry[]): ReadonlyMap<string, Readonly
 }
 
 /** Contexts never change, and each is looked at very often. */
-const texts = new WeakMap<Context, string>();
+const texts = new WeakMap<CausalContext, string>();
 
-function textOf(context: Context): string {
+function textOf(context: CausalContext): string {
   let text = texts.get(context);
   if (text === undefined) {
     text = JSON.stringify(context);

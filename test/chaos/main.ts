@@ -12,13 +12,13 @@ const { values } = parseArgs({
     minutes: { type: "string", default: "10" },
     seed: { type: "string", default: `${Date.now() % 1_000_000}` },
     keep: { type: "boolean", default: false },
-    planted: { type: "boolean", default: false },
+    injected: { type: "boolean", default: false },
     quiet: { type: "boolean", default: false },
   },
 });
 
-for (const name of ChaosCluster.removeLeft()) console.log(`removed ${name}, left by a dead run`);
-const why = ChaosCluster.whyNot();
+for (const name of ChaosCluster.removeStale()) console.log(`removed ${name}, left by a dead run`);
+const why = ChaosCluster.skipReason();
 if (why === undefined) await go();
 else console.log(`skipped: ${why}`);
 
@@ -32,8 +32,8 @@ async function go(): Promise<void> {
   console.log(`seed ${seed}`);
   const faultsMs = Math.max(5_000, wholeMs - AROUND_MS);
   const show = values.quiet ? {} : { show: (line: string): void => console.log(line) };
-  const { keep: keepsLogs, planted: isPlanted } = values;
-  const report = await chaosRun({ seed, faultsMs, keepsLogs, isPlanted, ...show });
+  const { keep: keepsLogs, injected: isInjected } = values;
+  const report = await chaosRun({ seed, faultsMs, keepsLogs, isInjected, ...show });
   for (const line of report.lines) console.log(line);
   if (!report.isClean) process.exitCode = 1;
 }

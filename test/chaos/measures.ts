@@ -4,7 +4,7 @@
  */
 import type { HistoryEntry } from "#src/sim/cluster/history.ts";
 
-export interface Stretch {
+export interface Phase {
   readonly fromMs: number;
   readonly toMs: number;
 }
@@ -23,13 +23,13 @@ const STEP_MS = 50;
 const ENOUGH_SHARE = 0.8;
 
 /** Of the operations that ended in it. */
-export function speedIn(history: readonly HistoryEntry[], stretch: Stretch): Speed {
-  const ended = endedIn(history, stretch);
+export function speedIn(history: readonly HistoryEntry[], phase: Phase): Speed {
+  const ended = endedIn(history, phase);
   const done = ended.filter(({ status }) => status === "ok");
   const reads = durations(done.filter(({ operation }) => operation === "get"));
   const writes = durations(done.filter(({ operation }) => operation !== "get"));
   return {
-    perSecond: (done.length * 1_000) / (stretch.toMs - stretch.fromMs),
+    perSecond: (done.length * 1_000) / (phase.toMs - phase.fromMs),
     failed: ended.filter(isFailure).length,
     readP50Ms: quantile(reads, 0.5),
     readP99Ms: quantile(reads, 0.99),
@@ -46,12 +46,12 @@ export function isFailure({ status, code }: HistoryEntry): boolean {
 /** The operations that failed though they could be tried once more, by code. */
 export function failuresIn(
   history: readonly HistoryEntry[],
-  stretch: Stretch,
+  phase: Phase,
 ): ReadonlyMap<string, number> {
   const counts = new Map<string, number>();
-  for (const entry of endedIn(history, stretch)) {
+  for (const entry of endedIn(history, phase)) {
     if (!isFailure(entry)) continue;
-    const tries = entry.tries.length > 1 ? "tried twice" : "tried once";
+    const tries = entry.attempts.length > 1 ? "tried twice" : "tried once";
     const name = `${entry.operation} ${entry.code ?? ""} ${tries}`;
     counts.set(name, (counts.get(name) ?? 0) + 1);
   }
@@ -61,31 +61,31 @@ export function failuresIn(
 /** From the start of the stretch until half a second was good enough; undefined when none was. */
 export function recoveredAfterMs(
   history: readonly HistoryEntry[],
-  stretch: Stretch,
+  phase: Phase,
   perSecondBefore: number,
 ): number | undefined {
   const ends = okEnds(history);
   const enough = (perSecondBefore * ENOUGH_SHARE * WINDOW_MS) / 1_000;
-  for (let from = stretch.fromMs; from + WINDOW_MS <= stretch.toMs; from += STEP_MS) {
+  for (let from = phase.fromMs; from + WINDOW_MS <= phase.toMs; from += STEP_MS) {
     const count = ends.filter((end) => end >= from && end < from + WINDOW_MS).length;
-    if (count >= enough) return from - stretch.fromMs;
+    if (count >= enough) return from - phase.fromMs;
   }
   return undefined;
 }
 
 /** The longest time within the stretch in which no operation of anybody succeeded. */
-export function longestSilenceMs(history: readonly HistoryEntry[], stretch: Stretch): number {
+export function longestSilenceMs(history: readonly HistoryEntry[], phase: Phase): number {
   let longest = 0;
-  let last = stretch.fromMs;
+  let last = phase.fromMs;
   for (const end of okEnds(history)) {
-    if (end < stretch.fromMs || end > stretch.toMs) continue;
+    if (end < phase.fromMs || end > phase.toMs) continue;
     longest = Math.max(longest, end - last);
     last = end;
   }
-  return Math.max(longest, stretch.toMs - last);
+  return Math.max(longest, phase.toMs - last);
 }
 
-function endedIn(history: readonly HistoryEntry[], { fromMs, toMs }: Stretch): HistoryEntry[] {
+function endedIn(history: readonly HistoryEntry[], { fromMs, toMs }: Phase): HistoryEntry[] {
   return history.filter(({ completedAt }) => completedAt! >= fromMs && completedAt! < toMs);
 }
 

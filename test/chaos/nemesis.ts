@@ -10,7 +10,7 @@ import { NODES } from "./chaos-cluster.ts";
 import type { ChaosNode } from "./chaos-node.ts";
 import type { FaultLog } from "./fault-log.ts";
 import type { Fault, FaultKind } from "./fault-plan.ts";
-import type { Crash } from "./judge.ts";
+import type { Crash } from "./check-history.ts";
 import { OPEN, worse } from "./link-condition.ts";
 import { conditionUnder } from "./network-faults.ts";
 
@@ -35,12 +35,12 @@ export class Nemesis {
     for (const node of cluster.nodes) node.onEnd = () => this.#noteEnd(node.id);
   }
 
-  async carryOut(plan: readonly Fault[]): Promise<void> {
+  async execute(plan: readonly Fault[]): Promise<void> {
     const startedAt = this.#now();
     await Promise.all(
       plan.map(async (fault) => {
         await sleep(startedAt + fault.atMs - this.#now());
-        await this.strike(fault);
+        await this.inject(fault);
       }),
     );
   }
@@ -56,16 +56,16 @@ export class Nemesis {
     }
   }
 
-  async strike(fault: Fault): Promise<void> {
+  async inject(fault: Fault): Promise<void> {
     const { kind, forMs, nodes, amount, number } = fault;
     this.counts.set(kind, (this.counts.get(kind) ?? 0) + 1);
-    const who = nodes.map((node) => `n${node}`);
-    this.#log.note("begin", { number, kind, forMs, nodes: who, amount });
-    await this.#suffer(fault, this.#cluster.nodes[nodes[0]!]!);
+    const caller = nodes.map((node) => `n${node}`);
+    this.#log.note("begin", { number, kind, forMs, nodes: caller, amount });
+    await this.#applyFault(fault, this.#cluster.nodes[nodes[0]!]!);
     this.#log.note("end", { number, kind });
   }
 
-  async #suffer(fault: Fault, node: ChaosNode): Promise<void> {
+  async #applyFault(fault: Fault, node: ChaosNode): Promise<void> {
     const { kind, forMs, amount } = fault;
     switch (kind) {
       case "kill":

@@ -64,9 +64,9 @@ function weaknessOf({ kind, amount }: Fault): LinkCondition {
 }
 
 /** The first so many of the nodes are on one side, the first client with them. */
-function sideOf({ nodes }: Fault, seat: number, first: number, nodeCount: number): boolean {
-  if (seat >= nodeCount) return seat === nodeCount;
-  return nodes.indexOf(seat) < first;
+function sideOf({ nodes }: Fault, host: number, first: number, nodeCount: number): boolean {
+  if (host >= nodeCount) return host === nodeCount;
+  return nodes.indexOf(host) < first;
 }
 
 /** Two and two, and the last sees all. */

@@ -4,7 +4,7 @@ import { once } from "node:events";
 import { setTimeout as sleep } from "node:timers/promises";
 import { ownEnvironment } from "./chaos-node.ts";
 import { addressOf } from "./link-condition.ts";
-import type { Wire } from "./wire.ts";
+import type { TestNetwork } from "./test-network.ts";
 
 const PORT = 7_401;
 /** From the last packet that was sent. */
@@ -26,7 +26,7 @@ const SENDER = `
 `;
 
 export async function packetsThrough(
-  wire: Wire,
+  wire: TestNetwork,
   from: number,
   to: number,
   count: number,
@@ -48,9 +48,9 @@ export async function packetsThrough(
 function start(
   namespace: string,
   program: string,
-  words: readonly string[],
+  args: readonly string[],
 ): ReturnType<typeof spawn> {
-  const command = [process.execPath, "-e", program, ...words];
+  const command = [process.execPath, "-e", program, ...args];
   return spawn("ip", ["netns", "exec", namespace, ...command], {
     stdio: ["ignore", "ignore", "inherit", "ipc"],
     env: ownEnvironment(),

@@ -1,16 +1,25 @@
 /** What a run came to: figures for a person, and whether anything was found. */
-import { hintedBy } from "#src/sim/checks/levels.ts";
 import { existsSync } from "node:fs";
+import { hintedCount } from "#src/sim/checks/quorum-sizes.ts";
 import type { HistoryEntry } from "#src/sim/cluster/history.ts";
-import type { Stretches } from "./chaos-run.ts";
+import type { Finding } from "./check-history.ts";
 import type { FaultKind } from "./fault-plan.ts";
-import type { Finding } from "./judge.ts";
-import { failuresIn, isFailure, longestSilenceMs, recoveredAfterMs, speedIn } from "./measures.ts";
+import {
+  type Phase,
+  failuresIn,
+  isFailure,
+  longestSilenceMs,
+  recoveredAfterMs,
+  speedIn,
+} from "./measures.ts";
+
+/** By name: what was going on, from when to when. */
+export type Phases = Map<string, Phase>;
 
 export interface Outcome {
   readonly seed: number;
   readonly history: readonly HistoryEntry[];
-  readonly stretches: Stretches;
+  readonly phases: Phases;
   readonly faults: ReadonlyMap<FaultKind, number>;
   readonly findings: readonly Finding[];
   /** Found on the way, by nobody of the checkers. */
@@ -77,15 +86,15 @@ export class Report {
       counts.set(name, (counts.get(name) ?? 0) + 1);
     }
     const sorted = [...counts].toSorted(([left], [right]) => (left < right ? -1 : 1));
-    const hinted = this.#outcome.history.filter((entry) => hintedBy(entry) > 0).length;
+    const hinted = this.#outcome.history.filter((entry) => hintedCount(entry) > 0).length;
     const named = sorted.map(([name, count]) => `${name} ${count}`).join(", ");
     return `${named}; with a stand-in ${hinted}`;
   }
 
   #speeds(): readonly string[] {
-    const { history, stretches } = this.#outcome;
-    return [...stretches].map(([name, stretch]) => {
-      const speed = speedIn(history, stretch);
+    const { history, phases } = this.#outcome;
+    return [...phases].map(([name, phase]) => {
+      const speed = speedIn(history, phase);
       const rate = `${Math.round(speed.perSecond)} a second`;
       const reads = `reads ${ms(speed.readP50Ms)} / ${ms(speed.readP99Ms)}`;
       const writes = `writes ${ms(speed.writeP50Ms)} / ${ms(speed.writeP99Ms)}`;
@@ -94,8 +103,8 @@ export class Report {
   }
 
   #afterKill(): readonly string[] {
-    const { history, stretches } = this.#outcome;
-    const [calm, killed] = [stretches.get("calm"), stretches.get("one killed")];
+    const { history, phases } = this.#outcome;
+    const [calm, killed] = [phases.get("calm"), phases.get("one killed")];
     if (calm === undefined || killed === undefined) return [];
     const before = speedIn(history, calm).perSecond;
     const backAfterMs = recoveredAfterMs(history, killed, before);
@@ -109,8 +118,8 @@ export class Report {
   }
 
   #unavailability(): string {
-    const { history, stretches } = this.#outcome;
-    const during = stretches.get("faults")!;
+    const { history, phases } = this.#outcome;
+    const during = phases.get("faults")!;
     const changes = history.filter(({ operation }) => operation !== "get");
     const all = Math.round(longestSilenceMs(history, during));
     const writes = Math.round(longestSilenceMs(changes, during));
@@ -132,14 +141,14 @@ export class Report {
   }
 
   #failedAfterHealing(): readonly string[] {
-    const { history, stretches } = this.#outcome;
-    const { fromMs, toMs } = stretches.get("healed")!;
+    const { history, phases } = this.#outcome;
+    const { fromMs, toMs } = phases.get("healed")!;
     return history
       .filter(({ invokedAt }) => invokedAt >= fromMs && invokedAt < toMs)
       .filter(isFailure)
       .map(({ key, operation, sequence, code }) => {
-        const what = `${operation} ${sequence} failed with ${code}`;
-        return `L1: ${key}: ${what} after everything had healed`;
+        const description = `${operation} ${sequence} failed with ${code}`;
+        return `L1: ${key}: ${description} after everything had healed`;
       });
   }
 }

@@ -5,7 +5,7 @@
 import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { run } from "./wire.ts";
+import { run } from "./test-network.ts";
 
 const NAME = /^gramme-chaos-(\d+)-/;
 
@@ -27,7 +27,7 @@ export class SmallDisks {
   }
 }
 
-export function removeLeftDisks(isDead: (pid: number) => boolean): readonly string[] {
+export function removeStaleDisks(isDead: (pid: number) => boolean): readonly string[] {
   const left = readdirSync(tmpdir()).filter((name) => {
     const pid = NAME.exec(name)?.[1];
     return pid !== undefined && isDead(Number(pid));

@@ -30,10 +30,10 @@ test("abandon: a write goes on, a deletion that only reads so far does not", () 
   assert.equal(wordOf(cluster.reply(deletion)), "QUORUM_NOT_MET");
   assert.deepEqual(valuesOf(cluster.get("b")), ["v"]);
   const { context } = cluster.get("a");
-  const told = cluster.ask("a", { operation: "delete", context });
-  cluster.at("a").node.abandon(cluster.now, new Set([told]));
+  const result = cluster.ask("a", { operation: "delete", context });
+  cluster.at("a").node.abandon(cluster.now, new Set([result]));
   cluster.run();
-  assert.equal(wordOf(cluster.reply(told)), "deleted");
+  assert.equal(wordOf(cluster.reply(result)), "deleted");
   cluster.finish();
 });
 
@@ -55,7 +55,9 @@ test("abandon: a change of a register that was sent on is not begun any more", (
   cluster.live(1_000);
   const put = { operation: "put", mode: "cas", value: Uint8Array.of(118) } as const;
   const left = cluster.ask("x", put);
-  while (cluster.waiting({ kind: "ask" }).length === 0) assert.ok(cluster.deliver() > 0);
+  while (cluster.waiting({ kind: "forward-request" }).length === 0) {
+    assert.ok(cluster.deliver() > 0);
+  }
   cluster.at("x").node.abandon(cluster.now, new Set([left]));
   cluster.run();
   assert.equal(wordOf(cluster.reply(left)), "QUORUM_NOT_MET");
@@ -89,7 +91,7 @@ test("asleep: work whose time is over by then is not begun, and counted; what ha
   for (const { message } of toB) node.receive(cluster.now + 3_000, cluster.names[0]!, message);
   const reasons = cluster
     .at("b")
-    .factsOf("message-dropped")
+    .eventsOf("message-dropped")
     .map(({ reason }) => reason);
   assert.deepEqual(reasons.slice(-2), ["expired", "expired"]);
   assert.deepEqual(cluster.at("b").values(KEY), []);

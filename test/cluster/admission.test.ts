@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { sealContext } from "#src/core/model/causality/sealed-context.ts";
-import { entryOf } from "#src/core/model/causality/context.ts";
+import { createEntry } from "#src/core/model/causality/context.ts";
 import type { Failed, Outcome } from "#src/core/protocol/outcomes.ts";
-import { EpochLease } from "#src/core/model/causality/epochs.ts";
+import { EpochLease } from "#src/core/model/causality/epoch-lease.ts";
 import { keyOf } from "#src/core/model/ring/key.ts";
 import { bytesOf, KEY, SECRET, SmallCluster, valuesOf, wordOf } from "../support/small-cluster.ts";
 
@@ -154,7 +154,7 @@ test("admission: a context of another key, of another cluster, or changed is ref
   const changed = context.slice();
   changed[changed.length - 1]! ^= 1;
   const elsewhere = { k0Hi: 1, k0Lo: 2, k1Hi: 3, k1Lo: 4 };
-  const foreign = sealContext(elsewhere, KEY, [entryOf({ high: 1, low: 1, epoch: 1 }, 1)]);
+  const foreign = sealContext(elsewhere, KEY, [createEntry({ high: 1, low: 1, epoch: 1 }, 1)]);
   for (const operation of OPERATIONS) {
     const other = { operation, key: keyOf("carts", "user:8"), context };
     assert.equal(wordOf(cluster.do("a", other)), "CONTEXT_INVALID");
@@ -173,7 +173,7 @@ test("admission: a context with more entries than allowed is refused", () => {
     [5, "CONTEXT_INVALID"],
   ] as const) {
     const entries = Array.from({ length: count }, (_, low) =>
-      entryOf({ high: 1, low, epoch: 1 }, 1),
+      createEntry({ high: 1, low, epoch: 1 }, 1),
     );
     const context = sealContext(SECRET, KEY, entries);
     assert.equal(wordOf(cluster.put("a", "v", { context })), expected);
@@ -222,7 +222,7 @@ test("admission: every refusal is a fact with its code, and leaves nothing open"
   const cluster = new SmallCluster({ config: { valueBytesMax: 1 } });
   cluster.put("a", "too large");
   cluster.get("a", { r: 9 });
-  const finished = cluster.at("a").factsOf("request-finished");
+  const finished = cluster.at("a").eventsOf("request-finished");
   assert.deepEqual(
     finished.map(({ operation, outcome }) => [operation, outcome]),
     [

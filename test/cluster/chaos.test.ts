@@ -106,7 +106,7 @@ class Chaos {
       if (dice < 0.4) cluster.transit.push(envelope);
       else cluster.receive(envelope.from, envelope.to, envelope.message);
       // Only messages between owners are safe to double: a request that comes twice is asked twice.
-      if (dice > 0.9 && envelope.message.kind !== "ask") cluster.transit.push(envelope);
+      if (dice > 0.9 && envelope.message.kind !== "forward-request") cluster.transit.push(envelope);
     }
     random.shuffle(cluster.transit);
   }

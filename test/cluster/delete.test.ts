@@ -85,7 +85,7 @@ test("delete: an acknowledged one is held by W owners, also when another has del
   const second = cluster.ask("a", { operation: "delete" });
   cluster.deliver({ kind: "read" });
   cluster.deliver();
-  cluster.drop({ kind: "repair" });
+  cluster.drop({ kind: "read-repair" });
   cluster.run();
   assert.equal(wordOf(cluster.reply(second)), "deleted");
   const holders = ["a", "b", "c"].filter((name) => cluster.at(name).record().isTombstone);
@@ -139,7 +139,7 @@ test("delete: silence while it reads is a quorum not met, silence while it write
   assert.deepEqual(cluster.at("a").values(), ["x"], "nothing was deleted");
   const writing = cluster.ask("a", { operation: "delete", timeoutMs: 100 });
   cluster.deliver({ kind: "read" });
-  cluster.deliver({ kind: "same" });
+  cluster.deliver({ kind: "digest-match" });
   cluster.complete();
   cluster.drop();
   cluster.pass(100);
@@ -172,7 +172,7 @@ test("delete: an acknowledgement that comes twice is one owner", () => {
   cluster.drop({ kind: "write", to: "c" });
   cluster.deliver();
   cluster.complete();
-  const [written] = cluster.drop({ kind: "written" });
+  const [written] = cluster.drop({ kind: "write-ack" });
   for (let copy = 0; copy < 4; copy++) cluster.receive("b", "a", written!.message);
   assert.ok(!cluster.replies.has(id));
   cluster.finish();
@@ -207,7 +207,7 @@ function clusterWith(text: string): SmallCluster {
 
 function deletedBy(outcome: Outcome): { existed: boolean; held: number; needed: number } {
   assert.ok(outcome.kind === "deleted", wordOf(outcome));
-  return { existed: outcome.existed, held: outcome.receipt.held, needed: outcome.receipt.needed };
+  return { existed: outcome.existed, held: outcome.receipt.stored, needed: outcome.receipt.needed };
 }
 
 function numbersOf(outcome: Outcome): [code: string, needed: number, got: number] {

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { Outcome, Receipt } from "#src/core/protocol/outcomes.ts";
+import type { Outcome, CoreReceipt } from "#src/core/protocol/outcomes.ts";
 import {
   bytesOf,
   KEY,
@@ -25,7 +25,7 @@ test("get: where owners agree the answer is one byte, no record travels and noth
   cluster.deliver({ kind: "read" });
   assert.deepEqual(
     cluster.waiting().map(({ message }) => message.kind),
-    ["same", "same"],
+    ["digest-match", "digest-match"],
   );
   cluster.run();
   assert.deepEqual(valuesOf(cluster.reply(id)), ["x"]);
@@ -34,11 +34,11 @@ test("get: where owners agree the answer is one byte, no record travels and noth
     epoch: 1,
     needed: 3,
     answered: 0b111,
-    held: 0b111,
+    stored: 0b111,
     hinted: 0,
     siblings: 1,
   });
-  assert.deepEqual(cluster.at("a").factsOf("read-repaired"), []);
+  assert.deepEqual(cluster.at("a").eventsOf("read-repaired"), []);
   cluster.finish();
 });
 
@@ -48,7 +48,7 @@ test("get: absent rows agree with each other too", () => {
   cluster.deliver({ kind: "read" });
   assert.deepEqual(
     cluster.waiting().map(({ message }) => message.kind),
-    ["same", "same"],
+    ["digest-match", "digest-match"],
   );
   cluster.finish();
 });
@@ -78,7 +78,7 @@ test("get: an answer that comes twice is one owner", () => {
   const id = cluster.ask("a", { operation: "get", r: "all" });
   cluster.drop({ kind: "read", to: "c" });
   cluster.deliver({ kind: "read" });
-  const [same] = cluster.drop({ kind: "same" });
+  const [same] = cluster.drop({ kind: "digest-match" });
   for (let copy = 0; copy < 5; copy++) cluster.receive("b", "a", same!.message);
   assert.ok(!cluster.replies.has(id));
   cluster.pass(1000);
@@ -90,16 +90,16 @@ test("get: an answer from somebody who is no owner counts for nothing", () => {
   const cluster = clusterWith("x", { others: 1 });
   const id = cluster.ask("a", { operation: "get", r: "all" });
   cluster.deliver({ kind: "read", to: "b" });
-  const [same] = cluster.drop({ kind: "same" });
-  for (const stranger of ["x", "nobody"]) cluster.receive(stranger, "a", same!.message);
+  const [same] = cluster.drop({ kind: "digest-match" });
+  for (const outsider of ["x", "nobody"]) cluster.receive(outsider, "a", same!.message);
   cluster.receive("b", "a", same!.message);
   assert.ok(!cluster.replies.has(id));
-  assert.equal(cluster.at("a").factsOf("message-dropped").length, 2);
+  assert.equal(cluster.at("a").eventsOf("message-dropped").length, 2);
   cluster.finish();
 });
 
 test("get: the others are asked when the first is silent for too long", () => {
-  const cluster = clusterWith("x", { config: { spareAfterMs: 20 } });
+  const cluster = clusterWith("x", { config: { speculativeReadDelayMs: 20 } });
   const id = cluster.ask("a", { operation: "get" });
   const [first] = cluster.drop({ kind: "read" });
   cluster.pass(19);
@@ -110,7 +110,7 @@ test("get: the others are asked when the first is silent for too long", () => {
   assert.deepEqual(
     cluster
       .at("a")
-      .factsOf("spare-asked")
+      .eventsOf("speculative-read-sent")
       .map(({ peer }) => peer),
     [spare.to],
   );
@@ -125,7 +125,7 @@ test("get: no spare is asked once it is answered, and none when everybody was as
   cluster.ask("a", { operation: "get", r: "all" });
   cluster.drop();
   cluster.pass(500);
-  assert.deepEqual(cluster.at("a").factsOf("spare-asked"), []);
+  assert.deepEqual(cluster.at("a").eventsOf("speculative-read-sent"), []);
   cluster.finish();
 });
 
@@ -184,7 +184,7 @@ test("get: silence to the end is not an absent value", () => {
 });
 
 test("get: a time-out shorter than the spare's wait is kept", () => {
-  const cluster = clusterWith("x", { config: { spareAfterMs: 500 } });
+  const cluster = clusterWith("x", { config: { speculativeReadDelayMs: 500 } });
   const id = cluster.ask("a", { operation: "get", timeoutMs: 40 });
   cluster.drop();
   cluster.pass(40);
@@ -260,7 +260,7 @@ function contextOf(outcome: Outcome): Uint8Array {
   return outcome.context;
 }
 
-function receiptOf(outcome: Outcome): Receipt {
+function receiptOf(outcome: Outcome): CoreReceipt {
   assert.ok(outcome.kind !== "failed", wordOf(outcome));
   return outcome.receipt;
 }

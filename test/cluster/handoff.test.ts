@@ -1,7 +1,7 @@
 /** Hints of owners that own nothing any more, from one node to the others. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { layoutTold } from "#src/core/cluster/rebalance/messages.ts";
+import { layoutResponse } from "#src/core/cluster/rebalance/messages.ts";
 import { nodeId } from "#src/core/model/ring/node-id.ts";
 import { SmallCluster } from "../support/small-cluster.ts";
 
@@ -26,7 +26,7 @@ test("hand-off: what is kept for one that left goes to the owners of now, the ow
   cluster.link("a", "b");
   cluster.link("a", "x");
   const next = cluster.layout(2, ["a", "b", "x", "c"], 3);
-  for (const to of ["a", "b", "x"]) cluster.receive("c", to, layoutTold(next));
+  for (const to of ["a", "b", "x"]) cluster.receive("c", to, layoutResponse(next));
   cluster.live(20_000);
   assert.equal(keysFor(cluster, "a", "c"), 0);
   for (const name of ["a", "b", "x"]) assert.deepEqual(cluster.at(name).values(), ["v"], name);

@@ -9,7 +9,7 @@ import { SmallCluster, valuesOf, wordOf } from "../support/small-cluster.ts";
 
 /** Every owner has answered reads of `a` within so many milliseconds. */
 function clusterWith(usualMs: number, config: Partial<NodeConfig> = {}): SmallCluster {
-  const cluster = new SmallCluster({ config: { spareAfterMs: 50, ...config } });
+  const cluster = new SmallCluster({ config: { speculativeReadDelayMs: 50, ...config } });
   cluster.put("a", "x");
   answerAll(cluster, usualMs, 80);
   return cluster;
@@ -42,12 +42,12 @@ test("hedge: one more is asked soon after the usual time, and nobody else before
   const times = askedAfter(cluster, 100);
   assert.equal(times.length, 1, times.join());
   assert.ok(times[0]! >= 4 && times[0]! <= 6, times.join());
-  assert.equal(cluster.at("a").factsOf("hedge-asked").length, 1);
-  assert.equal(cluster.at("a").factsOf("spare-asked").length, 0);
+  assert.equal(cluster.at("a").eventsOf("hedge-sent").length, 1);
+  assert.equal(cluster.at("a").eventsOf("speculative-read-sent").length, 0);
 });
 
 test("hedge: of five owners one is asked first, and the rest at spareAfterMs", () => {
-  const cluster = new SmallCluster({ owners: 5, config: { spareAfterMs: 50 } });
+  const cluster = new SmallCluster({ owners: 5, config: { speculativeReadDelayMs: 50 } });
   answerAll(cluster, 4, 80);
   const [first, ...rest] = askedAfter(cluster, 100);
   assert.ok(first! >= 4 && first! <= 6, `${first}`);
@@ -63,7 +63,7 @@ test("hedge: its answer counts, and is said to have won", () => {
   assert.notEqual(hedge!.to, slow!.to);
   cluster.run();
   assert.deepEqual(valuesOf(cluster.reply(id)), ["x"]);
-  const won = cluster.at("a").factsOf("hedge-won");
+  const won = cluster.at("a").eventsOf("hedge-won");
   assert.deepEqual(
     won.map(({ peer }) => peer),
     [hedge!.to],
@@ -83,17 +83,20 @@ test("hedge: when the asked owner answers first, the further one has not won", (
   assert.deepEqual(valuesOf(cluster.reply(id)), ["x"]);
   cluster.transit.push(hedge!);
   cluster.finish();
-  assert.equal(cluster.at("a").factsOf("hedge-won").length, 0);
+  assert.equal(cluster.at("a").eventsOf("hedge-won").length, 0);
 });
 
 test("hedge: owners as quick as they may be are given a millisecond, unknown ones spareAfterMs", () => {
   assert.deepEqual(askedAfter(clusterWith(0), 100), [1]);
-  assert.deepEqual(askedAfter(new SmallCluster({ config: { spareAfterMs: 50 } }), 100), [50]);
+  assert.deepEqual(
+    askedAfter(new SmallCluster({ config: { speculativeReadDelayMs: 50 } }), 100),
+    [50],
+  );
 });
 
 test("hedge: without a share it waits for spareAfterMs, as it does when the budget is spent", () => {
-  assert.deepEqual(askedAfter(clusterWith(4, { hedgeShare: 0 }), 100), [50]);
-  const cluster = clusterWith(4, { hedgeShare: 0.001, requestTimeoutMs: 60 });
+  assert.deepEqual(askedAfter(clusterWith(4, { hedgeRatio: 0 }), 100), [50]);
+  const cluster = clusterWith(4, { hedgeRatio: 0.001, requestTimeoutMs: 60 });
   const all = Array.from({ length: 30 }, () => {
     const [first] = askedAfter(cluster, 100);
     answerAll(cluster, 4, 20);
@@ -101,7 +104,7 @@ test("hedge: without a share it waits for spareAfterMs, as it does when the budg
   });
   assert.ok(all.slice(0, 20).every((ms) => ms < 50));
   assert.deepEqual(all.slice(20), Array(10).fill(50));
-  assert.equal(cluster.at("a").factsOf("hedge-asked").length, 20);
+  assert.equal(cluster.at("a").eventsOf("hedge-sent").length, 20);
 });
 
 test("hedge: a node with much to do asks nobody twice", () => {
@@ -120,5 +123,5 @@ test("hedge: with nobody left to ask, none is asked and none is paid for", () =>
   cluster.ask("a", { operation: "get", r: "all" });
   cluster.drop();
   cluster.pass(40);
-  assert.equal(cluster.at("a").factsOf("hedge-asked").length, 0);
+  assert.equal(cluster.at("a").eventsOf("hedge-sent").length, 0);
 });

@@ -61,6 +61,6 @@ test("liveness: who is asked changes with the health of the owners, who owns doe
   assert.deepEqual(valuesOf(cluster.get("a")), ["v"]);
   assert.equal(cluster.at("a").node.layout.owners(0), owners);
   const stored = cluster.put("a", "w");
-  assert.ok(stored.kind === "stored" && stored.receipt.held === 0b101);
+  assert.ok(stored.kind === "stored" && stored.receipt.stored === 0b101);
   cluster.finish();
 });

@@ -1,11 +1,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { layoutTold } from "#src/core/cluster/rebalance/messages.ts";
-import { entryOf } from "#src/core/model/causality/context.ts";
+import { layoutResponse } from "#src/core/cluster/rebalance/messages.ts";
+import { createEntry } from "#src/core/model/causality/context.ts";
 import { encodeRecord } from "#src/core/model/causality/record-codec.ts";
 import { deleteDelta } from "#src/core/model/causality/record.ts";
 import type { Message } from "#src/core/node/messages.ts";
-import { GOODBYE, hello, read, repair, write } from "#src/core/protocol/messages.ts";
+import { GOODBYE, hello, read, readRepair, write } from "#src/core/protocol/messages.ts";
 import { bytesOf, KEY, SmallCluster, valuesOf, wordOf } from "../support/small-cluster.ts";
 
 const ABSENT = { high: 0, low: 0 };
@@ -13,12 +13,12 @@ const ABSENT = { high: 0, low: 0 };
 test("node: an owner that is ahead refuses a write, which goes on when its coordinator has learned the layout", () => {
   const cluster = new SmallCluster();
   cluster.put("a", "v");
-  cluster.receive("c", "b", layoutTold(cluster.layout(2, ["a", "b", "c"], 3)));
+  cluster.receive("c", "b", layoutResponse(cluster.layout(2, ["a", "b", "c"], 3)));
   cluster.complete();
   const id = cluster.ask("a", { operation: "put", value: bytesOf("w"), w: 3 });
   cluster.deliver({ kind: "write" });
-  const [refused] = cluster.waiting({ kind: "refused", from: "b" });
-  assert.ok(refused?.message.kind === "refused" && refused.message.reason === "stale-epoch");
+  const [refused] = cluster.waiting({ kind: "rejected", from: "b" });
+  assert.ok(refused?.message.kind === "rejected" && refused.message.reason === "stale-epoch");
   cluster.run();
   assert.equal(wordOf(cluster.reply(id)), "stored");
   for (const name of ["a", "b", "c"]) assert.equal(cluster.at(name).node.layout.epoch, 2, name);
@@ -28,11 +28,11 @@ test("node: an owner that is ahead refuses a write, which goes on when its coord
 
 test("node: an owner that is behind keeps a write until it has learned the layout", () => {
   const cluster = new SmallCluster();
-  cluster.receive("c", "a", layoutTold(cluster.layout(2, ["a", "b", "c"], 3)));
+  cluster.receive("c", "a", layoutResponse(cluster.layout(2, ["a", "b", "c"], 3)));
   cluster.complete();
   const id = cluster.ask("a", { operation: "put", value: bytesOf("w"), w: 3 });
   cluster.deliver({ kind: "write" });
-  assert.equal(cluster.waiting({ kind: "refused" }).length, 0);
+  assert.equal(cluster.waiting({ kind: "rejected" }).length, 0);
   cluster.run();
   assert.equal(wordOf(cluster.reply(id)), "stored");
   assert.equal(cluster.at("b").node.layout.epoch, 2);
@@ -41,7 +41,7 @@ test("node: an owner that is behind keeps a write until it has learned the layou
 
 test("node: a hello of a newer layout is answered by asking for it", () => {
   const cluster = new SmallCluster();
-  cluster.receive("c", "a", layoutTold(cluster.layout(7, ["b", "c", "a"], 3)));
+  cluster.receive("c", "a", layoutResponse(cluster.layout(7, ["b", "c", "a"], 3)));
   cluster.complete();
   cluster.link("a", "b");
   cluster.run();
@@ -49,7 +49,7 @@ test("node: a hello of a newer layout is answered by asking for it", () => {
     ["a", "b", "c"].map((name) => cluster.at(name).node.layout.epoch),
     [7, 7, 1],
   );
-  assert.deepEqual(cluster.at("b").factsOf("layout-adopted"), [
+  assert.deepEqual(cluster.at("b").eventsOf("layout-adopted"), [
     { kind: "layout-adopted", epoch: 7 },
   ]);
 });
@@ -57,34 +57,34 @@ test("node: a hello of a newer layout is answered by asking for it", () => {
 test("node: an older layout, an equal one, and one of another cluster are not adopted", () => {
   const cluster = new SmallCluster();
   const current = cluster.layout(5, ["a", "b", "c"], 3);
-  cluster.receive("b", "a", layoutTold(current));
+  cluster.receive("b", "a", layoutResponse(current));
   cluster.complete();
   for (const epoch of [4, 5]) {
-    cluster.receive("b", "a", layoutTold(cluster.layout(epoch, ["c", "b", "a"], 2)));
+    cluster.receive("b", "a", layoutResponse(cluster.layout(epoch, ["c", "b", "a"], 2)));
     cluster.complete();
   }
   const foreign = cluster.layout(9, ["a", "b", "c"], 3, "other");
-  cluster.receive("b", "a", layoutTold(foreign));
+  cluster.receive("b", "a", layoutResponse(foreign));
   cluster.complete();
   assert.equal(cluster.at("a").node.layout, current);
 });
 
 test("node: what it does not own it neither reads nor writes for others", () => {
   const cluster = new SmallCluster({ others: 1 });
-  const delta = encodeRecord(deleteDelta([entryOf({ high: 1, low: 1, epoch: 1 }, 1)]));
+  const delta = encodeRecord(deleteDelta([createEntry({ high: 1, low: 1, epoch: 1 }, 1)]));
   for (const message of [read(1, 1, 100, KEY, ABSENT), write(2, 1, 0, 100, KEY, delta)]) {
     cluster.receive("a", "x", message);
   }
   const answers = cluster.drop({ from: "x" }).map(({ message }) => message);
   assert.deepEqual(
-    answers.map((message) => message.kind === "refused" && message.reason),
+    answers.map((message) => message.kind === "rejected" && message.reason),
     ["not-owner", "not-owner"],
   );
-  cluster.receive("a", "x", repair(1, 0, KEY, delta));
+  cluster.receive("a", "x", readRepair(1, 0, KEY, delta));
   assert.deepEqual(
     cluster
       .at("x")
-      .factsOf("message-dropped")
+      .eventsOf("message-dropped")
       .map(({ reason }) => reason),
     ["not-owner"],
   );
@@ -93,24 +93,24 @@ test("node: what it does not own it neither reads nor writes for others", () => 
 
 test("node: messages whose time is over, or that make no sense, are dropped and noted", () => {
   const cluster = new SmallCluster();
-  const delta = encodeRecord(deleteDelta([entryOf({ high: 1, low: 1, epoch: 1 }, 1)]));
+  const delta = encodeRecord(deleteDelta([createEntry({ high: 1, low: 1, epoch: 1 }, 1)]));
   const table: readonly [Message, string][] = [
     [read(1, 1, 0, KEY, ABSENT), "expired"],
     [write(1, 1, 0, 0, KEY, delta), "expired"],
     [write(1, 1, 0, 9, KEY, Uint8Array.of(1, 2, 3)), "malformed"],
     [write(1, 1, 0, 9, KEY, new Uint8Array(0)), "malformed"],
-    [repair(1, 0, KEY, Uint8Array.of(9)), "malformed"],
-    [{ kind: "written", id: 5 }, "unknown-id"],
-    [{ kind: "same", id: 5 }, "unknown-id"],
-    [{ kind: "held", id: 5, record: delta }, "unknown-id"],
-    [{ kind: "refused", id: 5, reason: "full", epoch: 1 }, "unknown-id"],
+    [readRepair(1, 0, KEY, Uint8Array.of(9)), "malformed"],
+    [{ kind: "write-ack", id: 5 }, "unknown-id"],
+    [{ kind: "digest-match", id: 5 }, "unknown-id"],
+    [{ kind: "read-response", id: 5, record: delta }, "unknown-id"],
+    [{ kind: "rejected", id: 5, reason: "full", epoch: 1 }, "unknown-id"],
     [hello(0, 1, 0), "old-generation"],
   ];
   for (const [message, reason] of table) {
     cluster.receive("b", "a", message);
-    assert.equal(cluster.at("a").factsOf("message-dropped").at(-1)?.reason, reason, message.kind);
+    assert.equal(cluster.at("a").eventsOf("message-dropped").at(-1)?.reason, reason, message.kind);
   }
-  assert.equal(cluster.at("a").factsOf("message-dropped").length, table.length);
+  assert.equal(cluster.at("a").eventsOf("message-dropped").length, table.length);
   assert.equal(cluster.at("a").record().context.length, 0);
 });
 
@@ -121,8 +121,12 @@ test("node: replies for another operation's number, or of the wrong kind, change
   const sent = cluster.drop({ kind: "read" });
   const [first] = sent;
   assert.ok(first?.message.kind === "read");
-  cluster.receive("b", "a", { kind: "written", id: first.message.id });
-  cluster.receive("c", "a", { kind: "answer", id: first.message.id, outcome: cluster.get("b") });
+  cluster.receive("b", "a", { kind: "write-ack", id: first.message.id });
+  cluster.receive("c", "a", {
+    kind: "forward-response",
+    id: first.message.id,
+    outcome: cluster.get("b"),
+  });
   assert.ok(!cluster.replies.has(id));
   cluster.transit.push(...sent);
   cluster.run();
@@ -137,16 +141,18 @@ test("node: a connection that comes again is used again", () => {
   cluster.link("a", "c");
   assert.equal(wordOf(cluster.put("a", "v")), "stored");
   assert.deepEqual(valuesOf(cluster.get("c")), ["v"]);
-  const { facts } = cluster.at("a");
-  const words = facts.flatMap((fact) =>
-    fact.kind === "peer-linked" || fact.kind === "peer-lost" ? [`${fact.kind} ${fact.peer}`] : [],
+  const { events } = cluster.at("a");
+  const args = events.flatMap((event) =>
+    event.kind === "peer-connected" || event.kind === "peer-lost"
+      ? [`${event.kind} ${event.peer}`]
+      : [],
   );
-  assert.deepEqual(words, [
-    "peer-linked b",
-    "peer-linked c",
+  assert.deepEqual(args, [
+    "peer-connected b",
+    "peer-connected c",
     "peer-lost b",
     "peer-lost c",
-    "peer-linked c",
+    "peer-connected c",
   ]);
   cluster.finish();
 });

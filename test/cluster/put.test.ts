@@ -165,7 +165,7 @@ test("put: is answered when W distinct owners hold it durably, not before", () =
   assert.ok(!cluster.replies.has(id), "the disk of the second has not finished");
   cluster.at("b").isDiskHeld = false;
   cluster.complete();
-  cluster.deliver({ kind: "written", from: "b" });
+  cluster.deliver({ kind: "write-ack", from: "b" });
   const stored = cluster.reply(id);
   assert.equal(stored.kind, "stored");
   assert.deepEqual(stored.kind === "stored" && stored.receipt, {
@@ -173,7 +173,7 @@ test("put: is answered when W distinct owners hold it durably, not before", () =
     epoch: 1,
     needed: 2,
     answered: 0b011,
-    held: 0b011,
+    stored: 0b011,
     hinted: 0,
     siblings: 1,
   });
@@ -186,7 +186,7 @@ test("put: an acknowledgement that comes twice is one owner", () => {
   cluster.drop({ kind: "write", to: "c" });
   cluster.deliver();
   cluster.complete();
-  const [written] = cluster.drop({ kind: "written", from: "b" });
+  const [written] = cluster.drop({ kind: "write-ack", from: "b" });
   for (let copy = 0; copy < 5; copy++) cluster.receive("b", "a", written!.message);
   assert.ok(!cluster.replies.has(id));
   cluster.pass(2000);
@@ -244,7 +244,7 @@ test("put: an owner that was thought lost and did it counts after all", () => {
   const id = cluster.ask("a", { operation: "put", value: bytesOf("x"), w: 2 });
   cluster.deliver({ kind: "write" });
   cluster.at("b").complete();
-  const [written] = cluster.drop({ kind: "written", from: "b" });
+  const [written] = cluster.drop({ kind: "write-ack", from: "b" });
   cluster.unlink("a", "b");
   cluster.receive("b", "a", written!.message);
   assert.ok(!cluster.replies.has(id));
@@ -295,7 +295,7 @@ test("put: a coordinator whose disk was full never hands out the same dot again"
   assert.equal(wordOf(cluster.put("a", "while full")), "stored");
   cluster.at("a").disk = "durable";
   assert.equal(wordOf(cluster.put("a", "after", { w: "all" })), "stored");
-  const dots = cluster.at("a").factsOf("dot-minted");
+  const dots = cluster.at("a").eventsOf("dot-minted");
   const names = dots.map(({ high, low, epoch, n }) => `${high} ${low} ${epoch} ${n}`);
   assert.equal(new Set(names).size, 3);
   // The row at a had not seen the second write, so it stands beside the third, and nothing is lost.

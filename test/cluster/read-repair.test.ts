@@ -9,9 +9,12 @@ test("read repair: an owner that missed a write is sent it by the read that noti
     putWithout(cluster, "c", "x");
     const outcome = cluster.get(reader, { r: "all" });
     assert.deepEqual(valuesOf(outcome), ["x"]);
-    assert.ok(outcome.kind === "found" && outcome.receipt.held === 0b011, "c did not hold it then");
+    assert.ok(
+      outcome.kind === "found" && outcome.receipt.stored === 0b011,
+      "c did not hold it then",
+    );
     assert.deepEqual(cluster.at("c").values(), ["x"]);
-    assert.deepEqual(cluster.at(reader).factsOf("read-repaired"), [
+    assert.deepEqual(cluster.at(reader).eventsOf("read-repaired"), [
       { kind: "read-repaired", key: KEY, target: "c", late: false },
     ]);
     assertAgreed(cluster);
@@ -41,8 +44,8 @@ test("read repair: an answer that comes after the client was served still mends"
   assert.ok(
     cluster
       .at("a")
-      .factsOf("read-repaired")
-      .every((fact) => fact.late),
+      .eventsOf("read-repaired")
+      .every((event) => event.late),
   );
   assertAgreed(cluster);
 });
@@ -119,7 +122,7 @@ test("read repair: a repair that comes late, twice, or after newer writes does n
   cluster.ask("a", { operation: "get", r: "all" });
   cluster.deliver({ kind: "read" });
   cluster.deliver();
-  const repairs = cluster.drop({ kind: "repair" });
+  const repairs = cluster.drop({ kind: "read-repair" });
   assert.equal(repairs.length, 1);
   cluster.run();
   cluster.put("b", "new");

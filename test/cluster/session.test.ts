@@ -25,7 +25,7 @@ function numbersOf(outcome: Outcome): readonly unknown[] {
 
 function heldIn(outcome: Outcome): number {
   assert.ok(outcome.kind === "found" || outcome.kind === "not-found");
-  return outcome.receipt.held;
+  return outcome.receipt.stored;
 }
 
 test("session: a read whose owners agree is answered at once, and writes nothing", () => {
@@ -33,7 +33,7 @@ test("session: a read whose owners agree is answered at once, and writes nothing
   cluster.put("a", "x");
   const id = cluster.ask("a", { operation: "get", ...SESSION });
   cluster.deliver({ kind: "read" });
-  assert.equal(cluster.waiting({ kind: "same" }).length, 1);
+  assert.equal(cluster.waiting({ kind: "digest-match" }).length, 1);
   cluster.deliver();
   assert.deepEqual(valuesOf(cluster.reply(id)), ["x"]);
   assert.equal(cluster.waiting({ kind: "write" }).length, 0);
@@ -43,7 +43,7 @@ test("session: a read whose owners agree is answered at once, and writes nothing
 test("session: nothing anywhere is not-found at once", () => {
   const cluster = new SmallCluster();
   assert.equal(wordOf(cluster.get("a", SESSION)), "not-found");
-  assert.equal(cluster.at("a").factsOf("read-written-back").length, 0);
+  assert.equal(cluster.at("a").eventsOf("read-written-back").length, 0);
 });
 
 test("session: what one owner holds is returned when a majority holds it durably", () => {
@@ -54,7 +54,7 @@ test("session: what one owner holds is returned when a majority holds it durably
   const asked = cluster.waiting({ kind: "read" })[0]!.to;
   cluster.run();
   assert.ok(!cluster.replies.has(id), "it is on its way to a disk");
-  assert.deepEqual(cluster.at("a").factsOf("read-written-back"), [
+  assert.deepEqual(cluster.at("a").eventsOf("read-written-back"), [
     { kind: "read-written-back", key: KEY, target: asked },
   ]);
   cluster.at(asked).isDiskHeld = false;
@@ -62,7 +62,7 @@ test("session: what one owner holds is returned when a majority holds it durably
   assert.deepEqual(valuesOf(cluster.reply(id)), ["x"]);
   assert.equal(heldIn(cluster.reply(id)), asked === "b" ? 0b011 : 0b101);
   // The one that was written to is not sent the same once more.
-  assert.equal(cluster.at("a").factsOf("read-repaired").length, 0);
+  assert.equal(cluster.at("a").eventsOf("read-repaired").length, 0);
   cluster.at("b").isDiskHeld = false;
   cluster.at("c").isDiskHeld = false;
   cluster.finish();
@@ -99,17 +99,17 @@ test("session: who is told and lost, slow, or has no room, is replaced by anothe
     const cluster = heldByOne();
     const id = cluster.ask("a", { operation: "get", ...SESSION });
     cluster.deliver({ kind: "read" });
-    const told = cluster.waiting({ kind: "held" })[0]!.from;
-    if (trouble === "full") cluster.at(told).disk = "full";
-    cluster.deliver({ kind: "held" });
-    if (trouble === "lost") cluster.unlink("a", told);
+    const result = cluster.waiting({ kind: "read-response" })[0]!.from;
+    if (trouble === "full") cluster.at(result).disk = "full";
+    cluster.deliver({ kind: "read-response" });
+    if (trouble === "lost") cluster.unlink("a", result);
     if (trouble === "silent") {
       cluster.drop({ kind: "write" });
       cluster.pass(200);
     }
     cluster.run();
     assert.deepEqual(valuesOf(cluster.reply(id)), ["x"], trouble);
-    assert.equal(heldIn(cluster.reply(id)), told === "b" ? 0b101 : 0b011, trouble);
+    assert.equal(heldIn(cluster.reply(id)), result === "b" ? 0b101 : 0b011, trouble);
   }
 });
 
@@ -124,7 +124,7 @@ test("session: a write-back that is not confirmed in time is QUORUM_NOT_MET", ()
   const cluster = heldByOne();
   const id = cluster.ask("a", { operation: "get", timeoutMs: 500, ...SESSION });
   cluster.deliver({ kind: "read" });
-  cluster.deliver({ kind: "held" });
+  cluster.deliver({ kind: "read-response" });
   for (let ms = 0; ms < 500; ms++) {
     cluster.drop({ kind: "write" });
     cluster.pass(1);
@@ -179,7 +179,7 @@ test("session: through a node that owns nothing it is the same", () => {
   const outcome = cluster.get("x", SESSION);
   assert.deepEqual(valuesOf(outcome), ["x"]);
   assert.ok(outcome.kind === "found" && outcome.receipt.coordinator !== "x");
-  assert.equal(cluster.at(outcome.receipt.coordinator).factsOf("read-written-back").length, 1);
+  assert.equal(cluster.at(outcome.receipt.coordinator).eventsOf("read-written-back").length, 1);
 });
 
 test("session: one who reads after another has read sees as much, whoever is asked", () => {

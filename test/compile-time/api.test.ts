@@ -10,14 +10,14 @@ import type {
   Bucket,
   Codec,
   ErrorCode,
-  HostFact,
+  NodeEvent,
   LayoutView,
   NodeStatus,
   Receipt,
   Siblings,
   StandardSchema,
   Store,
-  Stored,
+  PutResult,
 } from "gramme";
 import * as client from "gramme/client";
 
@@ -56,7 +56,7 @@ test("what may be missing is undefined", () => {
     expectTypeOf(await users.get("ada")).toEqualTypeOf<User | undefined>();
     expectTypeOf(await db.get("motto")).toEqualTypeOf<unknown>();
     expectTypeOf(await users.getSiblings("ada")).toEqualTypeOf<Siblings<User>>();
-    expectTypeOf(await users.put("ada", { name: "Ada", age: 36 })).toEqualTypeOf<Stored>();
+    expectTypeOf(await users.put("ada", { name: "Ada", age: 36 })).toEqualTypeOf<PutResult>();
     expectTypeOf(await users.delete("ada")).toEqualTypeOf<boolean>();
     expectTypeOf(await users.update("ada", (user) => user)).toEqualTypeOf<User | undefined>();
     expectTypeOf(await users.batch([])).toEqualTypeOf<BatchResult[]>();
@@ -153,8 +153,8 @@ test("a mode and its resolver belong together", () => {
 
 test("open takes one way", () => {
   promises(
-    () => open({ memory: true, config: { r: "one" }, onFact: (fact: HostFact) => fact.kind }),
-    () => open({ node: { id: "n1", listen: "127.0.0.1:0" }, linkTimeoutMs: 0 }),
+    () => open({ memory: true, config: { r: "one" }, onEvent: (event: NodeEvent) => event.kind }),
+    () => open({ node: { id: "n1", listen: "127.0.0.1:0" }, connectTimeoutMs: 0 }),
     () => open({ cluster: ["127.0.0.1:7411"], requestTimeoutMs: 500 }),
     // @ts-expect-error none
     () => open({}),

@@ -15,7 +15,7 @@ import type { Key } from "#src/core/model/ring/key.ts";
 import type { Engine } from "#src/core/storage/engine.ts";
 import { temporaryDirectory, type OpenEngine } from "./engine-on-disk.ts";
 import {
-  comingAndGoing,
+  toggledKey,
   indexOf,
   numberIn,
   numberOf,
@@ -83,7 +83,7 @@ async function check(
   completed: readonly number[],
 ): Promise<number> {
   const events = { completed: () => {}, failed: (problem: string) => assert.fail(problem) };
-  const engine = (await open(directory)).begin(events);
+  const engine = (await open(directory)).start(events);
   let highest = -1;
   let keys = 0;
   for (const [index, number] of completed.entries()) {
@@ -108,6 +108,6 @@ function storedNumber(engine: Engine, index: number): number {
   const [number, other] = writerKeys(index).map(read) as [number, number];
   assert.equal(number, other, "half a write is there");
   const third = number % 2 === 0 ? number : -1;
-  assert.equal(read(comingAndGoing(index)), third, "a removal is not there, or half of a write");
+  assert.equal(read(toggledKey(index)), third, "a removal is not there, or half of a write");
   return number;
 }

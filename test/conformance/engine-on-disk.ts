@@ -7,10 +7,10 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after } from "node:test";
 import type { Engine, EngineEvents } from "#src/core/storage/engine.ts";
-import type { EngineUnderTest } from "./engine-stand.ts";
+import type { EngineUnderTest } from "./engine-harness.ts";
 
 export interface Opened {
-  begin(events: EngineEvents): Engine;
+  start(events: EngineEvents): Engine;
 }
 export type OpenEngine = (directory: string) => Promise<Opened>;
 
@@ -29,10 +29,10 @@ export async function engineOnDisk(
   let outstanding = 0;
   let onSettled = (): void => {};
   const opened = await open(directory);
-  const engine = opened.begin({
-    completed: (token, answer) => {
+  const engine = opened.start({
+    completed: (token, result) => {
       outstanding--;
-      events.completed(token, answer);
+      events.completed(token, result);
       if (outstanding === 0) onSettled();
     },
     failed: (problem) => events.failed(problem),

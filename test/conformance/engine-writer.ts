@@ -21,7 +21,7 @@ export function writerKeys(index: number): readonly [Key, Key] {
 }
 
 /** The third key: it has a row when the number is even. */
-export function comingAndGoing(index: number): Key {
+export function toggledKey(index: number): Key {
   return keyOf("crash", `${index} comes and goes`);
 }
 
@@ -46,37 +46,37 @@ interface EngineClass {
   readonly open: OpenEngine;
 }
 
-const WRITES_OF_A_TURN = 8;
-const UNDER_WAY_MAX = 64;
+const WRITES_PER_TICK = 8;
+const IN_FLIGHT_MAX = 64;
 
 async function write(open: OpenEngine, directory: string, first: number): Promise<void> {
   const random = new Random(`writer ${first}`);
-  let underWay = 0;
+  let inFlight = 0;
   let number = first;
   let lines = "";
   const events: EngineEvents = {
     completed: (token) => {
-      underWay--;
+      inFlight--;
       lines += `${token}\n`;
     },
     failed: (problem) => {
       throw new Error(problem);
     },
   };
-  const engine: Engine = (await open(directory)).begin(events);
-  const onTurn = (): void => {
+  const engine: Engine = (await open(directory)).start(events);
+  const onTick = (): void => {
     if (lines !== "") writeSync(1, lines);
     lines = "";
-    for (let i = 0; i < WRITES_OF_A_TURN && underWay < UNDER_WAY_MAX; i++) {
+    for (let i = 0; i < WRITES_PER_TICK && inFlight < IN_FLIGHT_MAX; i++) {
       const index = random.integer(WRITER_KEYS);
-      underWay++;
+      inFlight++;
       engine.write(writesOf(index, number), tokenOf(number, index));
       number++;
     }
     engine.flush();
-    setImmediate(onTurn);
+    setImmediate(onTick);
   };
-  onTurn();
+  onTick();
 }
 
 function writesOf(index: number, number: number): RowWrite[] {
@@ -87,7 +87,7 @@ function writesOf(index: number, number: number): RowWrite[] {
     { partition: WRITER_PARTITION, key: short, row },
     {
       partition: WRITER_PARTITION,
-      key: comingAndGoing(index),
+      key: toggledKey(index),
       row: number % 2 === 0 ? row : undefined,
     },
     { partition: WRITER_PARTITION, key: long, row },

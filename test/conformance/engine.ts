@@ -7,26 +7,26 @@ import { test } from "node:test";
 import { Random } from "#src/core/base/random.ts";
 import { USER_KEY_BYTES_MAX, type Key } from "#src/core/model/ring/key.ts";
 import type { ScanPosition, ScanSlice } from "#src/core/storage/engine.ts";
-import { testRemovedForEver, testRemoving } from "./engine-removal.ts";
+import { testRemovalIsDurable, testRemoval } from "./engine-removal.ts";
 import {
   assertScanned,
   bytes,
   key,
-  type MakeEngine,
+  type EngineFactory,
   type Model,
-  type Open,
-  openStand,
-  scanInPieces,
-  type Stand,
+  type OpenHarness,
+  openHarness,
+  scanInSlices,
+  type EngineHarness,
   statsOf,
-  turn,
+  nextTick,
   writeBoth,
-} from "./engine-stand.ts";
+} from "./engine-harness.ts";
 
-export function testEngine(name: string, make: MakeEngine): void {
-  const open = (): Promise<Stand> => openStand(make, []);
+export function testEngine(name: string, createEngine: EngineFactory): void {
+  const open = (): Promise<EngineHarness> => openHarness(createEngine, []);
   testOneRow(name, open);
-  testRemoving(name, open);
+  testRemoval(name, open);
   testCompletions(name, open);
   testScan(name, open);
   testScanWhileWriting(name, open);
@@ -36,13 +36,13 @@ export function testEngine(name: string, make: MakeEngine): void {
 }
 
 /** For engines that remember: what was completed is there after a restart. */
-export function testDurableEngine(name: string, make: MakeEngine): void {
-  testEngine(name, make);
-  testReopening(name, () => openStand(make, []));
-  testRemovedForEver(name, () => openStand(make, []));
+export function testDurableEngine(name: string, createEngine: EngineFactory): void {
+  testEngine(name, createEngine);
+  testReopening(name, () => openHarness(createEngine, []));
+  testRemovalIsDurable(name, () => openHarness(createEngine, []));
 }
 
-function testOneRow(name: string, open: Open): void {
+function testOneRow(name: string, open: OpenHarness): void {
   void test(`${name}: a write is visible at once, to its partition and its key only`, async () => {
     const { engine, close } = await open();
     assert.equal(engine.get(1, key("a")), undefined);
@@ -102,15 +102,15 @@ function testOneRow(name: string, open: Open): void {
   });
 }
 
-function testCompletions(name: string, open: Open): void {
+function testCompletions(name: string, open: OpenHarness): void {
   void test(`${name}: every token comes back once, in the order of the writes`, async () => {
-    const stand = await open();
-    const { engine, completions, close } = stand;
+    const harness = await open();
+    const { engine, completions, close } = harness;
     const tokens = [5, 0, 7, 7, 2 ** 40, 0];
     for (const token of tokens) {
       engine.write([{ partition: 0, key: key(`${token}`), row: bytes(1) }], token);
     }
-    await stand.settle();
+    await harness.settle();
     assert.deepEqual(
       completions,
       tokens.map((token) => [token, "durable"]),
@@ -119,17 +119,17 @@ function testCompletions(name: string, open: Open): void {
   });
 
   void test(`${name}: a batch is completed once`, async () => {
-    const stand = await open();
-    const { engine, completions, close } = stand;
+    const harness = await open();
+    const { engine, completions, close } = harness;
     const writes = ["a", "b", "a"].map((text) => ({ partition: 0, key: key(text), row: bytes(1) }));
     engine.write(writes, 9);
-    await stand.settle();
+    await harness.settle();
     assert.deepEqual(completions, [[9, "durable"]]);
     await close();
   });
 }
 
-function testScan(name: string, open: Open): void {
+function testScan(name: string, open: OpenHarness): void {
   void test(`${name}: a scan meets every row of its partition once, in any pieces`, async () => {
     const { engine, close } = await open();
     const texts = Array.from({ length: 50 }, (_, index) => `key ${(index * 37) % 50}`);
@@ -143,7 +143,7 @@ function testScan(name: string, open: Open): void {
     for (const entry of whole) assert.deepEqual(entry.row, engine.get(3, entry.key));
     for (const limit of [1, 7, 49, 50, 51]) {
       assert.deepEqual(
-        scanInPieces(engine, 3, limit),
+        scanInSlices(engine, 3, limit),
         whole.map((entry) => entry.key),
       );
     }
@@ -152,10 +152,10 @@ function testScan(name: string, open: Open): void {
   });
 }
 
-function testScanWhileWriting(name: string, open: Open): void {
+function testScanWhileWriting(name: string, open: OpenHarness): void {
   void test(`${name}: a scan meets every row that is not written meanwhile once`, async () => {
-    const stand = await open();
-    const { engine, close } = stand;
+    const harness = await open();
+    const { engine, close } = harness;
     const random = new Random("engine scan");
     const untouched = new Map<Key, Uint8Array>();
     for (let i = 0; i < 400; i++) {
@@ -163,37 +163,37 @@ function testScanWhileWriting(name: string, open: Open): void {
       const row = new Uint8Array(random.integer(200)).fill(i);
       engine.write([{ partition: 7, key: each, row }], i);
       untouched.set(each, row);
-      if (i % 90 === 0) await stand.settle();
+      if (i % 90 === 0) await harness.settle();
     }
     const hot = [...untouched.keys()].filter(() => random.chance(0.2));
     for (const each of hot) untouched.delete(each);
-    const met = new Map<Key, number>();
+    const visited = new Map<Key, number>();
     let from: ScanPosition | undefined = undefined;
     do {
       const slice: ScanSlice = engine.scan(7, from, 1 + random.integer(20));
       for (const entry of slice.entries) {
-        met.set(entry.key, (met.get(entry.key) ?? 0) + 1);
+        visited.set(entry.key, (visited.get(entry.key) ?? 0) + 1);
         if (untouched.has(entry.key)) assert.deepEqual(entry.row, untouched.get(entry.key));
       }
       from = slice.next;
       for (let i = 0; i < 5; i++) {
-        const isNew = met.size < 300 && random.chance(0.5);
+        const isNew = visited.size < 300 && random.chance(0.5);
         const each = isNew ? key(`${random.integer(1e9)}`) : hot[random.integer(hot.length)]!;
         engine.write([{ partition: 7, key: each, row: bytes(i) }], i);
       }
-      if (random.chance(0.3)) await stand.settle();
+      if (random.chance(0.3)) await harness.settle();
       else if (random.chance(0.5)) engine.flush();
     } while (from !== undefined);
-    for (const each of untouched.keys()) assert.equal(met.get(each), 1, each);
-    await stand.settle();
+    for (const each of untouched.keys()) assert.equal(visited.get(each), 1, each);
+    await harness.settle();
     await close();
   });
 }
 
-function testAgainstModel(name: string, open: Open): void {
+function testAgainstModel(name: string, open: OpenHarness): void {
   void test(`${name}: agrees with a map over thousands of writes, its statistics too`, async () => {
-    const stand = await open();
-    const { engine, close } = stand;
+    const harness = await open();
+    const { engine, close } = harness;
     const random = new Random("engine model");
     const model = new Map<string, Uint8Array>();
     for (let step = 0; step < 8000; step++) {
@@ -205,68 +205,68 @@ function testAgainstModel(name: string, open: Open): void {
       engine.write([{ partition, key: each, row: isRemoved ? undefined : row }], step);
       if (isRemoved) model.delete(`${partition} ${each}`);
       else model.set(`${partition} ${each}`, row);
-      if (step % 100 === 0) await stand.settle();
+      if (step % 100 === 0) await harness.settle();
     }
-    for (const [place, row] of model) {
-      const at = place.indexOf(" ");
-      const stored = engine.get(Number(place.slice(0, at)), place.slice(at + 1) as Key);
-      assert.deepEqual(stored, row, place);
+    for (const [rowId, row] of model) {
+      const at = rowId.indexOf(" ");
+      const stored = engine.get(Number(rowId.slice(0, at)), rowId.slice(at + 1) as Key);
+      assert.deepEqual(stored, row, rowId);
     }
     let size = 0;
-    for (const [place, row] of model) size += place.length - 2 + row.length;
+    for (const [rowId, row] of model) size += rowId.length - 2 + row.length;
     assert.deepEqual(engine.stats(), { keys: model.size, bytes: size });
     await close();
   });
 }
 
-function testInterleaved(name: string, open: Open): void {
+function testInterleaved(name: string, open: OpenHarness): void {
   void test(`${name}: agrees with a map while it writes, reads, scans and pauses`, async () => {
-    let stand = await open();
+    let harness = await open();
     const random = new Random("engine interleaved");
     const model: Model = new Map([0, 1, 300].map((partition) => [partition, new Map()]));
     const partitions = [...model.keys()];
     const expected: number[] = [];
     for (let step = 0; step < 3000; step++) {
-      const { engine } = stand;
+      const { engine } = harness;
       const partition = partitions[random.integer(3)]!;
       const rows = model.get(partition)!;
       const each = key(`${random.integer(random.chance(0.5) ? 10 : 500)}`);
       if (random.chance(0.6)) {
         expected.push(step);
-        writeBoth(stand, model, random, step);
+        writeBoth(harness, model, random, step);
       } else if (random.chance(0.8)) {
         assert.deepEqual(engine.get(partition, each), rows.get(each));
       } else {
         assertScanned(engine, partition, rows, 1 + random.integer(200));
       }
       if (random.chance(0.05)) engine.flush();
-      if (random.chance(0.05)) await turn();
+      if (random.chance(0.05)) await nextTick();
       if (random.chance(0.01)) {
-        await stand.settle();
-        assert.equal(stand.completions.length, expected.length);
+        await harness.settle();
+        assert.equal(harness.completions.length, expected.length);
       }
-      if (stand.canRestart && random.chance(0.003)) stand = await stand.restarted();
+      if (harness.canRestart && random.chance(0.003)) harness = await harness.restart();
     }
-    await stand.settle();
+    await harness.settle();
     assert.deepEqual(
-      stand.completions,
+      harness.completions,
       expected.map((token) => [token, "durable"]),
     );
     for (const partition of partitions) {
-      assertScanned(stand.engine, partition, model.get(partition)!, 33);
+      assertScanned(harness.engine, partition, model.get(partition)!, 33);
     }
-    assert.deepEqual(stand.engine.stats(), statsOf(model));
-    await stand.close();
+    assert.deepEqual(harness.engine.stats(), statsOf(model));
+    await harness.close();
   });
 }
 
-function testClosing(name: string, open: Open): void {
+function testClosing(name: string, open: OpenHarness): void {
   void test(`${name}: closing completes what was written, flushed or not`, async () => {
     const { engine, completions, close } = await open();
     for (let token = 0; token < 50; token++) {
       engine.write([{ partition: 0, key: key(`${token}`), row: bytes(token) }], token);
       if (token === 20) engine.flush();
-      if (token === 30) await turn();
+      if (token === 30) await nextTick();
     }
     await close();
     assert.deepEqual(
@@ -276,15 +276,15 @@ function testClosing(name: string, open: Open): void {
   });
 
   void test(`${name}: nothing written, nothing kept, and it closes`, async () => {
-    const stand = await open();
-    stand.engine.flush();
-    assert.deepEqual(stand.engine.stats(), { keys: 0, bytes: 0 });
-    await stand.close();
-    assert.deepEqual(stand.completions, []);
+    const harness = await open();
+    harness.engine.flush();
+    assert.deepEqual(harness.engine.stats(), { keys: 0, bytes: 0 });
+    await harness.close();
+    assert.deepEqual(harness.completions, []);
   });
 }
 
-function testReopening(name: string, open: Open): void {
+function testReopening(name: string, open: OpenHarness): void {
   void test(`${name}: nothing is completed from inside a call`, async () => {
     const { engine, completions, close } = await open();
     engine.write([{ partition: 0, key: key("a"), row: bytes(1) }], 1);
@@ -294,20 +294,20 @@ function testReopening(name: string, open: Open): void {
   });
 
   void test(`${name}: reopened, it has every row, and goes on with them`, async () => {
-    let stand = await open();
+    let harness = await open();
     const model: Model = new Map([2, 255, 256, 1023].map((partition) => [partition, new Map()]));
     const random = new Random("engine reopened");
     for (let round = 0; round < 4; round++) {
-      for (let i = 0; i < 100; i++) writeBoth(stand, model, random, i);
-      stand = await stand.restarted();
-      assert.deepEqual(stand.engine.stats(), statsOf(model));
-      for (const [partition, rows] of model) assertScanned(stand.engine, partition, rows, 17);
+      for (let i = 0; i < 100; i++) writeBoth(harness, model, random, i);
+      harness = await harness.restart();
+      assert.deepEqual(harness.engine.stats(), statsOf(model));
+      for (const [partition, rows] of model) assertScanned(harness.engine, partition, rows, 17);
     }
-    await stand.close();
+    await harness.close();
   });
 
   void test(`${name}: keys of every length come back, and are told apart`, async () => {
-    let stand = await open();
+    let harness = await open();
     const rows = new Map<Key, Uint8Array>();
     const most = "x".repeat(USER_KEY_BYTES_MAX - 1);
     for (const length of [1, 500, 1900, 1960, 1975, 1976, 1977, 1978, 2000, 4000, 4095]) {
@@ -316,21 +316,21 @@ function testReopening(name: string, open: Open): void {
     for (const round of [1, 2]) {
       for (const each of rows.keys()) {
         rows.set(each, Uint8Array.from(Buffer.from(`${round} ${each.length} ${each.at(-1)}`)));
-        stand.engine.write([{ partition: 9, key: each, row: rows.get(each)! }], round);
+        harness.engine.write([{ partition: 9, key: each, row: rows.get(each)! }], round);
       }
-      assertScanned(stand.engine, 9, rows, 4);
-      stand = await stand.restarted();
-      assertScanned(stand.engine, 9, rows, 5);
-      assert.deepEqual(stand.engine.stats(), statsOf(new Map([[9, rows]])));
+      assertScanned(harness.engine, 9, rows, 4);
+      harness = await harness.restart();
+      assertScanned(harness.engine, 9, rows, 5);
+      assert.deepEqual(harness.engine.stats(), statsOf(new Map([[9, rows]])));
     }
     for (const each of [...rows.keys()].filter((_, index) => index % 2 === 0)) {
       rows.delete(each);
-      stand.engine.write([{ partition: 9, key: each, row: undefined }], 3);
-      assert.equal(stand.engine.get(9, each), undefined);
+      harness.engine.write([{ partition: 9, key: each, row: undefined }], 3);
+      assert.equal(harness.engine.get(9, each), undefined);
     }
-    stand = await stand.restarted();
-    assertScanned(stand.engine, 9, rows, 5);
-    assert.deepEqual(stand.engine.stats(), statsOf(new Map([[9, rows]])));
-    await stand.close();
+    harness = await harness.restart();
+    assertScanned(harness.engine, 9, rows, 5);
+    assert.deepEqual(harness.engine.stats(), statsOf(new Map([[9, rows]])));
+    await harness.close();
   });
 }

@@ -4,11 +4,11 @@ import type { EngineEvents } from "#src/core/storage/engine.ts";
 import { LogEngine } from "#src/core/storage/log/log-engine.ts";
 import type { LogOptions } from "#src/core/storage/log/log-options.ts";
 import { recoverLog, type RecoveredLog } from "#src/core/storage/log/log-recovery.ts";
-import { QUICK_PACE } from "#src/sim/storage/disk/disk-pace.ts";
+import { FAST_LATENCY } from "#src/sim/storage/disk/disk-latency.ts";
 import { SimulatedDisk } from "#src/sim/storage/disk/simulated-disk.ts";
 import { testCrashes } from "./engine-crash.ts";
 import { engineOnDisk, temporaryDirectory } from "./engine-on-disk.ts";
-import type { EngineUnderTest } from "./engine-stand.ts";
+import type { EngineUnderTest } from "./engine-harness.ts";
 import { testDurableEngine } from "./engine.ts";
 import { AlwaysLog, IntervalLog, NeverLog } from "./log-on-files.ts";
 
@@ -16,16 +16,16 @@ const OPTIONS: LogOptions = {
   sync: "always",
   segmentBytes: 64 * 1024,
   reserveBytes: 64 * 1024,
-  recentBytes: 16 * 1024,
+  tailCacheBytes: 16 * 1024,
   chunkBytes: 4096,
   hashSecret: { high: 1, low: 2 },
-  newStore: new Uint8Array(8),
+  newStoreId: new Uint8Array(8),
 };
 
 /** A simulated disk and the tickets that its world still holds. */
-class Bench {
+class DiskHarness {
   readonly #tickets: number[] = [];
-  readonly disk: SimulatedDisk = new SimulatedDisk(new Random("conformance"), QUICK_PACE, {
+  readonly disk: SimulatedDisk = new SimulatedDisk(new Random("conformance"), FAST_LATENCY, {
     now: 0,
     complete: (_delayMs, ticket) => void this.#tickets.push(ticket),
     onFault: () => {},
@@ -33,34 +33,34 @@ class Bench {
 
   settle(): void {
     for (let ticket = this.#tickets.shift(); ticket !== undefined;) {
-      this.disk.settle(ticket);
+      this.disk.complete(ticket);
       ticket = this.#tickets.shift();
     }
   }
 }
 
-function simulated(bench: Bench, events: EngineEvents): EngineUnderTest {
+function simulated(diskHarness: DiskHarness, events: EngineEvents): EngineUnderTest {
   const recovered: RecoveredLog[] = [];
-  recoverLog(bench.disk, OPTIONS, (log) => {
+  recoverLog(diskHarness.disk, OPTIONS, (log) => {
     assert.ok(!("problem" in log));
     recovered.push(log);
   });
-  bench.settle();
-  const made = new LogEngine(bench.disk, OPTIONS, recovered[0]!, events);
+  diskHarness.settle();
+  const instance = new LogEngine(diskHarness.disk, OPTIONS, recovered[0]!, events);
   return {
-    engine: made,
+    engine: instance,
     settle: () => {
-      made.flush();
-      bench.settle();
-      made.work(64 * 1024);
-      bench.settle();
+      instance.flush();
+      diskHarness.settle();
+      instance.work(64 * 1024);
+      diskHarness.settle();
     },
-    advance: () => bench.settle(),
-    reopen: (again) => simulated(bench, again),
+    advance: () => diskHarness.settle(),
+    reopen: (again) => simulated(diskHarness, again),
   };
 }
 
-testDurableEngine("log engine, simulated disk", (events) => simulated(new Bench(), events));
+testDurableEngine("log engine, simulated disk", (events) => simulated(new DiskHarness(), events));
 
 for (const [policy, log] of [
   ["always", AlwaysLog],

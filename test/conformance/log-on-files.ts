@@ -1,22 +1,22 @@
 /** The log engine over real files, in the form in which the library engines open. */
 import type { SyncKind } from "#src/core/storage/engine.ts";
-import { openEngine } from "#src/server/disk/opened-engine.ts";
+import { openEngine } from "#src/server/disk/open-engine.ts";
 import { STORAGE_DEFAULTS } from "#src/server/disk/storage-settings.ts";
 import type { Opened, OpenEngine } from "./engine-on-disk.ts";
 
 /** Small, so that a test meets many segments, hint files and compactions. */
-const SIZES = { segmentBytes: 256 * 1024, reserveBytes: 64 * 1024, recentBytes: 64 * 1024 };
+const SIZES = { segmentBytes: 256 * 1024, reserveBytes: 64 * 1024, tailCacheBytes: 64 * 1024 };
 
 async function openLog(sync: SyncKind, directory: string): Promise<Opened> {
   const settings = { ...STORAGE_DEFAULTS, ...SIZES, dir: directory, sync, syncIntervalMs: 20 };
   const opened = await openEngine(directory, settings);
   return {
-    begin(events) {
-      const engine = opened.begin(events);
+    start(events) {
+      const engine = opened.start(events);
       const close = engine.close.bind(engine);
       engine.close = (closed) => {
         close(() => {
-          void opened.rest().then(() => closed());
+          void opened.close().then(() => closed());
         });
       };
       return engine;

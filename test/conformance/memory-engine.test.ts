@@ -6,7 +6,7 @@ import { keyOf } from "#src/core/model/ring/key.ts";
 import { MemoryEngine } from "#src/core/storage/memory-engine.ts";
 import { testEngine } from "./engine.ts";
 
-const NOBODY = { completed: () => {}, failed: () => {} };
+const NO_EVENTS = { completed: () => {}, failed: () => {} };
 
 testEngine("memory engine", (events) => ({
   engine: new MemoryEngine(events),
@@ -14,7 +14,7 @@ testEngine("memory engine", (events) => ({
 }));
 
 test("memory engine: closed, it holds nothing", () => {
-  const engine = new MemoryEngine(NOBODY);
+  const engine = new MemoryEngine(NO_EVENTS);
   engine.write([{ partition: 0, key: keyOf("b", "k"), row: new Uint8Array(9) }], 1);
   engine.close(() => {});
   assert.deepEqual(engine.stats(), { keys: 0, bytes: 0 });
@@ -23,7 +23,7 @@ test("memory engine: closed, it holds nothing", () => {
 });
 
 test("memory engine: a few rows among many overwritten ones do not keep the memory of those", () => {
-  const engine = new MemoryEngine(NOBODY);
+  const engine = new MemoryEngine(NO_EVENTS);
   let token = 0;
   const write = (text: string): void => {
     const row = new Uint8Array(1024);
@@ -40,7 +40,7 @@ test("memory engine: a few rows among many overwritten ones do not keep the memo
 });
 
 test("memory engine: rows that are removed do not keep their memory, nor that of others", () => {
-  const engine = new MemoryEngine(NOBODY);
+  const engine = new MemoryEngine(NO_EVENTS);
   const write = (text: string, row: Uint8Array | undefined): void =>
     engine.write([{ partition: 0, key: keyOf("b", text), row }], 0);
   for (let i = 0; i < 20_000; i++) write(`key ${i}`, new Uint8Array(1024).fill(i));
@@ -71,7 +71,7 @@ test("memory engine: overwriting for ever behind one row that stays takes no mor
       await new Promise((resolve) => setTimeout(resolve, 20));
     }
   };
-  const engine = new MemoryEngine(NOBODY);
+  const engine = new MemoryEngine(NO_EVENTS);
   const write = (text: string, size: number): void => {
     engine.write([{ partition: 0, key: keyOf("b", text), row: new Uint8Array(size) }], 0);
   };

@@ -19,7 +19,7 @@ export async function startCluster(settings: Partial<NodeSettings> = {}): Promis
   }));
   const stores = await Promise.all(
     peers.map(({ id, address }) =>
-      open({ node: { ...settings, id, listen: address, peers }, linkTimeoutMs: 10_000 }),
+      open({ node: { ...settings, id, listen: address, peers }, connectTimeoutMs: 10_000 }),
     ),
   );
   return {

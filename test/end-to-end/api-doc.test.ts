@@ -193,7 +193,7 @@ test("facts", async () => {
   const counts = new Map<string, number>();
   await using observed = await open({
     memory: true,
-    onFact: ({ kind }) => counts.set(kind, (counts.get(kind) ?? 0) + 1),
+    onEvent: ({ kind }) => counts.set(kind, (counts.get(kind) ?? 0) + 1),
   });
   await observed.put("k", 1);
   assert.equal(counts.get("request-finished"), 1);

@@ -116,7 +116,7 @@ for (const way of WAYS) {
       await texts.put(key, "");
       assert.equal(await texts.get(key), "");
       const { receipt } = await texts.put(key, "value");
-      assert.ok(receipt.held >= receipt.needed);
+      assert.ok(receipt.stored >= receipt.needed);
       assert.equal(await texts.get(Buffer.from(key)), "value");
       assert.equal(await texts.delete(key), true);
       assert.equal(await texts.get(key), undefined);

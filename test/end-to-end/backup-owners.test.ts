@@ -5,19 +5,19 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, test } from "node:test";
 import { BackupWriter } from "#src/cli/backup/archive/backup-writer.ts";
-import { checkBackup } from "#src/cli/backup/archive/check.ts";
+import { verifyBackup } from "#src/cli/backup/archive/verify-backup.ts";
 import type { Manifest } from "#src/cli/backup/archive/manifest.ts";
-import type { CopyDoor } from "#src/cli/backup/archive/copy-door.ts";
-import { PatientCalls } from "#src/client/scan/patient-calls.ts";
+import type { BackupBackend } from "#src/cli/backup/archive/register-client.ts";
 import { restoreBackup } from "#src/cli/backup/archive/restore-backup.ts";
 import { takeBackup } from "#src/cli/backup/archive/take-backup.ts";
 import { RemoteClient } from "#src/client/remote/remote-client.ts";
+import { RetryingCalls } from "#src/client/scan/retrying-calls.ts";
 import { EMPTY_CONTEXT } from "#src/core/model/causality/context.ts";
 import { encodeRecord } from "#src/core/model/causality/record-codec.ts";
 import { putDelta, REGISTER } from "#src/core/model/causality/record.ts";
 import { type Key, keyOf, userKeyOf } from "#src/core/model/ring/key.ts";
 import { type RunningNode, startNode } from "#src/server/lifecycle/start-node.ts";
-import { copyDoor } from "../support/copy-door.ts";
+import { copyBackend } from "../support/copy-backend.ts";
 import { done, get, LocalCluster, put, QUICK_LIMITS } from "../support/local-cluster.ts";
 import { at, freePorts } from "../support/ports.ts";
 
@@ -33,14 +33,14 @@ function newDirectory(): string {
 }
 
 async function backUp(
-  door: CopyDoor,
+  gateway: BackupBackend,
   owners: "all" | "one" = "all",
 ): Promise<{ readonly dir: string; readonly manifest: Manifest }> {
   const dir = newDirectory();
   const writer = await BackupWriter.create(dir, new Uint8Array(8));
-  const calls = new PatientCalls(door, { timeoutMs: TIMEOUT_MS });
+  const calls = new RetryingCalls(gateway, { timeoutMs: TIMEOUT_MS });
   const manifest = await takeBackup(calls, writer, { ...PLAN, owners });
-  assert.deepEqual((await checkBackup(dir, () => {})).damage, []);
+  assert.deepEqual((await verifyBackup(dir, () => {})).damage, []);
   return { dir, manifest };
 }
 
@@ -56,16 +56,16 @@ test("backup: what a single owner has is in it, unless one owner is enough", asy
   const dot = { high: 9, low: 9, epoch: 1, n: 1, kind: REGISTER, path: "" };
   const record = encodeRecord(putDelta(EMPTY_CONTEXT, { ...dot, payload: Uint8Array.of(0, 5) }));
   const records = [{ key, record }];
-  const answer = await client.copy(last, { kind: "join-ask", epoch: 1, records }, TIMEOUT_MS);
-  assert.equal(answer.kind, "join-told");
+  const answer = await client.copy(last, { kind: "merge-request", epoch: 1, records }, TIMEOUT_MS);
+  assert.equal(answer.kind, "merge-response");
   assert.equal(keysIn((await backUp(client, "one")).manifest), 0);
   const { dir, manifest } = await backUp(client);
   assert.equal(keysIn(manifest), 1);
-  const report = await restoreBackup(new PatientCalls(client, { timeoutMs: TIMEOUT_MS }), dir, {
-    onChecked: () => {},
+  const report = await restoreBackup(new RetryingCalls(client, { timeoutMs: TIMEOUT_MS }), dir, {
+    onVerified: () => {},
     onSent: () => {},
   });
-  assert.deepEqual(report.heldBy, [0, 0, 0, 1]);
+  assert.deepEqual(report.byReplicaCount, [0, 0, 0, 1]);
   assert.equal((await done(client, { operation: "get", key, r: "all" })).kind, "found");
   await client.close();
   await cluster.stop();
@@ -100,8 +100,8 @@ test("backup: a node that restarts in the middle of a partition is read again fr
   for (let i = 0; i < 30; i++) await put(host, `{same}${i}`, new Uint8Array(30_000));
   const client = await RemoteClient.connect(cluster.addresses);
   let restarts = 0;
-  const door = copyDoor(client, async (node, question, timeoutMs) => {
-    const isMidway = question.kind === "rows-ask" && question.position.length > 0;
+  const gateway = copyBackend(client, async (node, question, timeoutMs) => {
+    const isMidway = question.kind === "rows-request" && question.position.length > 0;
     if (isMidway && restarts === 0) {
       restarts++;
       await cluster.nodes[0]!.stop();
@@ -109,7 +109,7 @@ test("backup: a node that restarts in the middle of a partition is read again fr
     }
     return client.copy(node, question, timeoutMs);
   });
-  const { manifest } = await backUp(door);
+  const { manifest } = await backUp(gateway);
   assert.equal(restarts, 1);
   assert.equal(keysIn(manifest), 30);
   await client.close();
@@ -132,9 +132,9 @@ test("backup: siblings that are too long for one question are restored in pieces
   assert.equal(keysIn(manifest), 2);
   const other = await LocalCluster.start({ count: 1 });
   const restored = await RemoteClient.connect(other.addresses);
-  const plan = { onChecked: () => {}, onSent: () => {} };
-  const calls = new PatientCalls(restored, { timeoutMs: 10_000 });
-  assert.deepEqual((await restoreBackup(calls, dir, plan)).heldBy, [0, 2]);
+  const plan = { onVerified: () => {}, onSent: () => {} };
+  const calls = new RetryingCalls(restored, { timeoutMs: 10_000 });
+  assert.deepEqual((await restoreBackup(calls, dir, plan)).byReplicaCount, [0, 2]);
   const found = await done(restored, { operation: "get", key });
   assert.equal(found.kind === "found" && found.siblings.length, 3);
   assert.deepEqual(await get(restored, "short"), Uint8Array.of(1));
@@ -150,14 +150,14 @@ test("backup: of many rows that cannot be read, those that are lost are named", 
   for (let i = 0; i < keys.length; i++) await put(client, `key ${i}`, Uint8Array.of(1));
   // Partitions are read in their order, so when this one is, a thousand others have been named.
   const lost = keys.find((key) => layout.partitioner.of(key) === 15)!;
-  const door = copyDoor(client, async (node, question, timeoutMs) => {
+  const gateway = copyBackend(client, async (node, question, timeoutMs) => {
     const answer = await client.copy(node, question, timeoutMs);
-    if (answer.kind !== "rows-told") return answer;
+    if (answer.kind !== "rows-response") return answer;
     const isBad = ({ key }: { readonly key: Key }): boolean => node === "n1" || key === lost;
     const damaged = answer.records.filter(isBad).map(({ key }) => key);
     return { ...answer, damaged, records: answer.records.filter((each) => !isBad(each)) };
   });
-  const { manifest } = await backUp(door);
+  const { manifest } = await backUp(gateway);
   const { count, rows } = manifest.damaged;
   assert.equal(count, 2_001);
   assert.equal(rows.length, 1_000);
@@ -179,25 +179,25 @@ test("backup: a value that is too long for the nodes there leaves out no other",
   const record = encodeRecord(putDelta(EMPTY_CONTEXT, { ...dot, payload }));
   const long = { key: keyOf("test", "{same}long"), record };
   // As from a node with a larger `config.valueBytesMax`.
-  const door = copyDoor(source, async (node, question, timeoutMs) => {
+  const gateway = copyBackend(source, async (node, question, timeoutMs) => {
     const answer = await source.copy(node, question, timeoutMs);
-    if (answer.kind !== "rows-told" || answer.records.length === 0) return answer;
-    const isFirst = question.kind === "rows-ask" && question.position.length === 0;
+    if (answer.kind !== "rows-response" || answer.records.length === 0) return answer;
+    const isFirst = question.kind === "rows-request" && question.position.length === 0;
     return isFirst ? { ...answer, records: [long, ...answer.records] } : answer;
   });
-  const calls = new PatientCalls(door, { timeoutMs: TIMEOUT_MS });
+  const calls = new RetryingCalls(gateway, { timeoutMs: TIMEOUT_MS });
   await takeBackup(calls, writer, { ...PLAN, owners: "one" });
   const to = await LocalCluster.start({ count: 2 });
   const target = await RemoteClient.connect(to.addresses);
-  const report = await restoreBackup(new PatientCalls(target, { timeoutMs: TIMEOUT_MS }), dir, {
-    onChecked: () => {},
+  const report = await restoreBackup(new RetryingCalls(target, { timeoutMs: TIMEOUT_MS }), dir, {
+    onVerified: () => {},
     onSent: () => {},
   });
-  assert.deepEqual(report.heldBy, [1, 0, 500]);
-  for (const problem of report.silent.values()) {
+  assert.deepEqual(report.byReplicaCount, [1, 0, 500]);
+  for (const problem of report.unresponsive.values()) {
     assert.match(problem, /a record of 199229\d\d bytes, and its config.valueBytesMax may be less/);
   }
-  assert.equal(report.silent.size, 2);
+  assert.equal(report.unresponsive.size, 2);
   for (const each of [source, target]) await each.close();
   for (const each of [from, to]) await each.stop();
 });
@@ -205,16 +205,16 @@ test("backup: a value that is too long for the nodes there leaves out no other",
 test("backup: what goes to other owners while it is taken and restored is in it, and back", async () => {
   const cluster = await LocalCluster.start({ settings: { partitions: 16 } });
   const client = await RemoteClient.connect(cluster.addresses);
-  const door = cluster.nodes[0]!.host;
+  const gateway = cluster.nodes[0]!.host;
   const keys = Array.from({ length: 300 }, (_, number) => `key ${number}`);
-  for (const key of keys) await put(door, key, Uint8Array.from(Buffer.from(key)));
+  for (const key of keys) await put(gateway, key, Uint8Array.from(Buffer.from(key)));
   const added: RunningNode[] = [];
   const add = async (id: string): Promise<void> => {
     const [port = 0] = await freePorts(1);
     const asked = { join: [cluster.addresses[0]!], auto: true, limits: QUICK_LIMITS };
     added.push(await startNode({ id, listen: at(port), ...asked }));
   };
-  const isSettled = (): boolean => door.layout().change === undefined;
+  const isSettled = (): boolean => gateway.layout().change === undefined;
   try {
     await add("n4");
     const during = [];
@@ -224,12 +224,12 @@ test("backup: what goes to other owners while it is taken and restored is in it,
     const { dir } = during[0]!;
     let restores = 0;
     while (!isSettled() || restores === 0) {
-      const calls = new PatientCalls(client, { timeoutMs: TIMEOUT_MS });
-      const report = await restoreBackup(calls, dir, { onChecked: () => {}, onSent: () => {} });
-      assert.equal(report.belowQuorum, 0, JSON.stringify([...report.refusals]));
+      const calls = new RetryingCalls(client, { timeoutMs: TIMEOUT_MS });
+      const report = await restoreBackup(calls, dir, { onVerified: () => {}, onSent: () => {} });
+      assert.equal(report.belowQuorum, 0, JSON.stringify([...report.rejections]));
       restores++;
     }
-    for (const key of keys) assert.equal(Buffer.from(await get(door, key)).toString(), key);
+    for (const key of keys) assert.equal(Buffer.from(await get(gateway, key)).toString(), key);
   } finally {
     await Promise.all(added.map((node) => node.stop()));
     await client.close();

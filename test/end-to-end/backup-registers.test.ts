@@ -6,16 +6,16 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, test } from "node:test";
 import { BackupWriter } from "#src/cli/backup/archive/backup-writer.ts";
-import { checkBackup } from "#src/cli/backup/archive/check.ts";
-import type { CopyDoor } from "#src/cli/backup/archive/copy-door.ts";
+import { verifyBackup } from "#src/cli/backup/archive/verify-backup.ts";
 import type { Manifest } from "#src/cli/backup/archive/manifest.ts";
+import type { BackupBackend } from "#src/cli/backup/archive/register-client.ts";
 import { restoreBackup, type RestoreReport } from "#src/cli/backup/archive/restore-backup.ts";
 import { takeBackup } from "#src/cli/backup/archive/take-backup.ts";
 import { RemoteClient } from "#src/client/remote/remote-client.ts";
-import type { Door } from "#src/client/request/door.ts";
-import { PatientCalls } from "#src/client/scan/patient-calls.ts";
+import type { Backend } from "#src/client/request/backend.ts";
+import { RetryingCalls } from "#src/client/scan/retrying-calls.ts";
 import { ByteWriter } from "#src/core/base/bytes.ts";
-import { casTalk } from "#src/core/consensus/cas/messages.ts";
+import { casEnvelope } from "#src/core/consensus/cas/messages.ts";
 import { encodeEnvelope } from "#src/core/consensus/paxos/envelope.ts";
 import { EMPTY_CONTEXT } from "#src/core/model/causality/context.ts";
 import { encodeRecord } from "#src/core/model/causality/record-codec.ts";
@@ -24,7 +24,7 @@ import { keyOf } from "#src/core/model/ring/key.ts";
 import { nodeId } from "#src/core/model/ring/node-id.ts";
 import { startNode } from "#src/server/lifecycle/start-node.ts";
 import { CLI, gramme } from "../support/cli.ts";
-import { copyDoor } from "../support/copy-door.ts";
+import { copyBackend } from "../support/copy-backend.ts";
 import { done, get, LocalCluster, put, QUICK_LIMITS, until } from "../support/local-cluster.ts";
 import { at, freePorts } from "../support/ports.ts";
 
@@ -65,49 +65,49 @@ interface Taken {
   readonly registers: number;
 }
 
-async function backUp(door: CopyDoor, isPartial = false): Promise<Taken> {
+async function backUp(gateway: BackupBackend, isPartial = false): Promise<Taken> {
   const dir = newDirectory();
   const writer = await BackupWriter.create(dir, new Uint8Array(8));
-  const calls = new PatientCalls(door, { timeoutMs: TIMEOUT_MS });
+  const calls = new RetryingCalls(gateway, { timeoutMs: TIMEOUT_MS });
   const manifest = await takeBackup(calls, writer, { ...PLAN, isPartial });
-  const { damage, registers } = await checkBackup(dir, () => {});
+  const { damage, registers } = await verifyBackup(dir, () => {});
   assert.deepEqual(damage, []);
   return { dir, manifest, registers };
 }
 
 function restore(client: RemoteClient, dir: string): Promise<RestoreReport> {
-  const calls = new PatientCalls(client, { timeoutMs: TIMEOUT_MS });
-  return restoreBackup(calls, dir, { onChecked: () => {}, onSent: () => {} });
+  const calls = new RetryingCalls(client, { timeoutMs: TIMEOUT_MS });
+  return restoreBackup(calls, dir, { onVerified: () => {}, onSent: () => {} });
 }
 
-type Asked = Pick<Door, "submit">;
+type Asked = Pick<Backend, "submit">;
 
 const LOCK = { mode: "cas", timeoutMs: 10_000 } as const;
 
-async function lock(door: Asked, name: string, owner: string): Promise<void> {
+async function lock(gateway: Asked, name: string, owner: string): Promise<void> {
   const request = { ...LOCK, key: keyOf("locks", name), value: Buffer.from(owner) };
-  const outcome = await done(door, { operation: "put", ...request });
+  const outcome = await done(gateway, { operation: "put", ...request });
   assert.equal(outcome.kind, "stored", JSON.stringify(outcome));
 }
 
-async function unlock(door: Asked, name: string): Promise<void> {
+async function unlock(gateway: Asked, name: string): Promise<void> {
   const request = { ...LOCK, key: keyOf("locks", name) };
-  assert.equal((await done(door, { operation: "delete", ...request })).kind, "deleted");
+  assert.equal((await done(gateway, { operation: "delete", ...request })).kind, "deleted");
 }
 
-async function ownerOf(door: Asked, name: string): Promise<string | undefined> {
+async function ownerOf(gateway: Asked, name: string): Promise<string | undefined> {
   const request = { ...LOCK, key: keyOf("locks", name) };
-  const outcome = await done(door, { operation: "get", ...request });
+  const outcome = await done(gateway, { operation: "get", ...request });
   if (outcome.kind === "not-found") return undefined;
   assert.equal(outcome.kind, "found");
   return Buffer.from(outcome.siblings[0]!.value).toString();
 }
 
-async function lockMany(door: Asked, count: number): Promise<readonly string[]> {
+async function lockMany(gateway: Asked, count: number): Promise<readonly string[]> {
   const names = Array.from({ length: count }, (_, number) => `lock ${number}`);
   for (let from = 0; from < count; from += 50) {
     const some = names.slice(from, from + 50);
-    await Promise.all(some.map((name) => lock(door, name, `owner of ${name}`)));
+    await Promise.all(some.map((name) => lock(gateway, name, `owner of ${name}`)));
   }
   return names;
 }
@@ -130,7 +130,10 @@ test("backup: registers come back, into other numbers of nodes and partitions", 
   ] as const) {
     await withCluster({ count, settings: { partitions } }, async (client) => {
       const { registers, records } = await restore(client, dir);
-      assert.deepEqual([registers.put, registers.left.count, registers.failures.size], [300, 0, 0]);
+      assert.deepEqual(
+        [registers.created, registers.skipped.count, registers.failures.size],
+        [300, 0, 0],
+      );
       assert.equal(records, 1);
       assert.equal(await ownerOf(client, "lock 1"), "another");
       assert.equal(await ownerOf(client, "lock 2"), undefined);
@@ -149,8 +152,8 @@ test("backup: registers of nodes that let no request take long are in it, and co
     assert.equal(outcome.kind, "stored", JSON.stringify(outcome));
     const { dir, manifest, registers } = await backUp(client);
     assert.deepEqual([registers, manifest.damaged.count], [1, 0]);
-    const { same, left } = (await restore(client, dir)).registers;
-    assert.deepEqual([same, left.count], [1, 0]);
+    const { unchanged, skipped } = (await restore(client, dir)).registers;
+    assert.deepEqual([unchanged, skipped.count], [1, 0]);
   });
 });
 
@@ -163,15 +166,15 @@ test("backup: with an owner away every register is in it; without a majority it 
       [nodeId("n2"), 0],
       [nodeId("n3"), 1],
     ]);
-    const door = copyDoor(client, async (node, question, timeoutMs) => {
+    const gateway = copyBackend(client, async (node, question, timeoutMs) => {
       const answer = await client.copy(node, question, timeoutMs);
-      if (answer.kind !== "register-keys-told") return answer;
+      if (answer.kind !== "register-keys-response") return answer;
       const keys = answer.keys.filter(
         (key) => key.charCodeAt(key.length - 1) % 2 === half.get(node),
       );
       return { ...answer, keys };
     });
-    assert.equal((await backUp(door)).registers, 200);
+    assert.equal((await backUp(gateway)).registers, 200);
     await cluster.nodes[1]!.stop();
     await assert.rejects(backUp(client), /registers: |the register of /);
     const { manifest } = await backUp(client, true);
@@ -189,7 +192,7 @@ test("backup: a value that one owner alone has accepted is settled, not guessed"
     writer.u64(77);
     writer.raw(Buffer.from("halfway"));
     const operations = [{ id: 77, counter: ballot.counter }];
-    const value = encodeEnvelope({ value: writer.finish(), operations, forgotten: 0 });
+    const value = encodeEnvelope({ value: writer.finish(), operations, evictedCounter: 0 });
     const { host } = cluster.nodes[0]!;
     const epoch = host.layout().epochOf(host.layout().partitioner.of(key));
     const accept = {
@@ -201,7 +204,7 @@ test("backup: a value that one owner alone has accepted is settled, not guessed"
       next: ballot.counter,
       value,
     } as const;
-    host.receive(nodeId("n2"), casTalk(accept));
+    host.receive(nodeId("n2"), casEnvelope(accept));
     // Whether this one has accepted it too, and so it was agreed on, nobody can know now.
     await cluster.nodes[2]!.stop();
     const { dir } = await backUp(client);
@@ -228,8 +231,8 @@ test("backup: registers that go to other owners meanwhile are in it, and come ba
       during.push(await backUp(client));
       assert.ok(during.length > 1);
       for (const { registers } of during) assert.equal(registers, names.length);
-      const { same } = (await restore(client, during[0]!.dir)).registers;
-      assert.equal(same, names.length);
+      const { unchanged } = (await restore(client, during[0]!.dir)).registers;
+      assert.equal(unchanged, names.length);
     } finally {
       await added.stop();
     }
@@ -243,9 +246,9 @@ test("backup: a restore leaves registers that are there as they are, and names t
     await lock(client, "lock 1", "a newer one");
     await unlock(client, "lock 2");
     for (let round = 0; round < 2; round++) {
-      const { put: count, same, left } = (await restore(client, dir)).registers;
-      assert.deepEqual([count, same, left.count], [0, 48, 2]);
-      const found = new Map(left.rows.map((row) => [row.key, row.found]));
+      const { created: count, unchanged, skipped } = (await restore(client, dir)).registers;
+      assert.deepEqual([count, unchanged, skipped.count], [0, 48, 2]);
+      const found = new Map(skipped.rows.map((row) => [row.key, row.reason]));
       assert.deepEqual([found.get("lock 1"), found.get("lock 2")], ["another-value", "deleted"]);
     }
     assert.equal(await ownerOf(client, "lock 1"), "a newer one");
@@ -253,10 +256,10 @@ test("backup: a restore leaves registers that are there as they are, and names t
     await withCluster({ count: 1 }, async (other) => {
       const key = keyOf("locks", "lock 3");
       await done(other, { operation: "put", key, value: Uint8Array.of(3) });
-      const { put: count, left } = (await restore(other, dir)).registers;
+      const { created: count, skipped } = (await restore(other, dir)).registers;
       assert.equal(count, 49);
       const row = { bucket: "locks", key: "lock 3", encoding: "utf8", found: "ordinary-value" };
-      assert.deepEqual(left, { count: 1, rows: [row] });
+      assert.deepEqual(skipped, { count: 1, rows: [row] });
     });
   });
 });
@@ -274,9 +277,9 @@ test("backup: a restore of registers that was interrupted is run again", async (
     await until("it has begun", () => host.stats().keys > 100);
     child.kill("SIGKILL");
     await closed;
-    const { put: rest, same, left } = (await restore(client, dir)).registers;
-    assert.deepEqual([rest + same, left.count], [count, 0]);
-    assert.ok(rest > 0 && same > 0, `${rest} were left, ${same} there`);
+    const { created: rest, unchanged, skipped } = (await restore(client, dir)).registers;
+    assert.deepEqual([rest + unchanged, skipped.count], [count, 0]);
+    assert.ok(rest > 0 && unchanged > 0, `${rest} were left, ${unchanged} there`);
     assert.equal(await ownerOf(client, "lock 4999"), "owner of lock 4999");
   });
 });
@@ -285,11 +288,11 @@ test("backup: of a cluster without registers it is as before, at one question a 
   await withCluster({ settings: { partitions: 256 } }, async (client) => {
     await put(client, "ordinary", Uint8Array.of(1));
     let questions = 0;
-    const door = copyDoor(client, (node, question, timeoutMs) => {
-      if (question.kind === "register-keys-ask") questions++;
+    const gateway = copyBackend(client, (node, question, timeoutMs) => {
+      if (question.kind === "register-keys-request") questions++;
       return client.copy(node, question, timeoutMs);
     });
-    const { manifest } = await backUp(door);
+    const { manifest } = await backUp(gateway);
     assert.equal(manifest.version, 1);
     assert.ok(manifest.partitions.every((partition) => !("registers" in partition)));
     // Four partitions are read at once.
@@ -303,9 +306,9 @@ test("backup: a register whose key has an ordinary value too is named, and keeps
     const key = keyOf("locks", "lock 7");
     const dot = { high: 9, low: 9, epoch: 1, n: 1, kind: REGISTER, path: "" };
     const record = encodeRecord(putDelta(EMPTY_CONTEXT, { ...dot, payload: Uint8Array.of(0, 5) }));
-    const question = { kind: "join-ask", epoch: 1, records: [{ key, record }] } as const;
+    const question = { kind: "merge-request", epoch: 1, records: [{ key, record }] } as const;
     for (const owner of client.layout().ownersOf(key)) {
-      assert.equal((await client.copy(owner, question, TIMEOUT_MS)).kind, "join-told");
+      assert.equal((await client.copy(owner, question, TIMEOUT_MS)).kind, "merge-response");
     }
     const { manifest, registers } = await backUp(client);
     assert.deepEqual([registers, manifest.complete, manifest.damaged.count], [19, true, 1]);

@@ -101,8 +101,8 @@ test("cas: from the command line", async () => {
   const lost = await gramme(["put", "lock", "bob", "--if-absent", ...at]);
   assert.equal(lost.code, 7, lost.stderr);
   assert.match(lost.stderr, /CONFLICT.*expected nothing, found version/);
-  const told = await gramme(["get", "lock", "--json", ...at]);
-  const { value, version } = JSON.parse(told.stdout) as { value: string; version: string };
+  const result = await gramme(["get", "lock", "--json", ...at]);
+  const { value, version } = JSON.parse(result.stdout) as { value: string; version: string };
   assert.equal(value, "alice");
   assert.equal((await gramme(["put", "lock", "bob", "--if-version", version, ...at])).code, 0);
   assert.equal((await gramme(["delete", "lock", "--if-version", version, ...at])).code, 7);
@@ -110,8 +110,8 @@ test("cas: from the command line", async () => {
 
 test("cas: by value, one of several wins", async () => {
   const at = ["--node", cluster.addresses[0]!, "--bucket", "seats", "--timeout", "9000", "--json"];
-  const cas = async (...words: string[]): Promise<unknown> =>
-    (await gramme(["cas", "4a", ...words, ...at])).code;
+  const cas = async (...args: string[]): Promise<unknown> =>
+    (await gramme(["cas", "4a", ...args, ...at])).code;
   assert.equal(await cas("0", "--expect", ""), 7, "nothing is no empty value");
   assert.equal(await cas("0"), 0);
   const codes = await Promise.all(["1", "2"].map((value) => cas(value, "--expect", "0")));
@@ -136,10 +136,10 @@ test("cas: a node that has lost its disk votes again", async () => {
   const peers = cluster.addresses.map((address, index) => ({ id: `n${index + 1}`, address }));
   await cluster.stores[2]!.close();
   const listen = cluster.addresses[2]!;
-  await using again = await open({ node: { id: "n3", listen, peers }, linkTimeoutMs: 10_000 });
+  await using again = await open({ node: { id: "n3", listen, peers }, connectTimeoutMs: 10_000 });
   const hasLearned = async (): Promise<boolean> => {
     const [status] = await again.status();
-    return status!.layoutEpoch > 1 && !status!.hasLostVotes;
+    return status!.layoutEpoch > 1 && !status!.casRecovering;
   };
   while (!(await hasLearned())) await setTimeout(20);
   // Of three only two are left, and it is one of them.

@@ -19,11 +19,11 @@ function newDirectory(): string {
 
 /** Runs the test with a cluster that is stopped whatever happens. */
 async function withDev<T>(
-  words: readonly string[],
+  args: readonly string[],
   nodes: number,
   use: (dev: Dev) => Promise<T>,
 ): Promise<T> {
-  const dev = await Dev.start(words, nodes);
+  const dev = await Dev.start(args, nodes);
   try {
     return await use(dev);
   } finally {
@@ -46,7 +46,7 @@ async function read(dev: Dev, key: string): Promise<unknown> {
   return { values, siblings, found };
 }
 
-interface Told {
+interface Report {
   readonly verdict: string;
   readonly keys: number;
   readonly tombstones: number;
@@ -57,14 +57,14 @@ interface Told {
 
 async function verdict(
   dir: string,
-): Promise<{ readonly code: number | null; readonly told: Told }> {
+): Promise<{ readonly code: number | null; readonly report: Report }> {
   const { code, stdout } = await gramme(["verify", dir, "--json"]);
-  return { code, told: JSON.parse(stdout) as Told };
+  return { code, report: JSON.parse(stdout) as Report };
 }
 
-async function backUp(dev: Dev, ...words: string[]): Promise<string> {
+async function backUp(dev: Dev, ...args: string[]): Promise<string> {
   const dir = newDirectory();
-  const { complete, lost } = await dev.json(["backup", dir, ...words]);
+  const { complete, lost } = await dev.json(["backup", dir, ...args]);
   assert.deepEqual({ complete, lost }, { complete: true, lost: 0 });
   return dir;
 }
@@ -72,8 +72,8 @@ async function backUp(dev: Dev, ...words: string[]): Promise<string> {
 /** Restores, and sees that every owner holds every key. */
 async function restore(dev: Dev, dir: string): Promise<Record<string, unknown>> {
   const report = await dev.json(["restore", dir]);
-  const heldBy = report["heldBy"] as readonly number[];
-  assert.equal(heldBy.at(-1), report["records"], JSON.stringify(report));
+  const byReplicaCount = report["byReplicaCount"] as readonly number[];
+  assert.equal(byReplicaCount.at(-1), report["records"], JSON.stringify(report));
   return report;
 }
 
@@ -84,27 +84,27 @@ async function twoSiblings(dev: Dev, key: string): Promise<string> {
   return String((await dev.json(["get", key]))["context"]);
 }
 
-for (const [engine, words] of [
+for (const [engine, args] of [
   ["memory", ["--memory"]],
   ["log", []],
 ] as const) {
   test(`backup: a round trip, engine ${engine}: values, siblings, deletions and contexts`, async () => {
-    const { dir, context, before } = await withDev(words, 3, async (dev) => {
+    const { dir, context, before } = await withDev(args, 3, async (dev) => {
       await fill(dev, 300);
       const token = await twoSiblings(dev, "both");
       await dev.run(["delete", "key 7"]);
       const taken = await backUp(dev);
       return { dir: taken, context: token, before: await read(dev, "both") };
     });
-    const { code, told } = await verdict(dir);
+    const { code, report } = await verdict(dir);
     assert.equal(code, 0);
-    assert.equal(told.verdict, "good");
-    assert.equal(told.damagedRows, 0);
+    assert.equal(report.verdict, "good");
+    assert.equal(report.damagedRows, 0);
     // Also the key with which `dev` sees that it is ready, which it deletes.
-    assert.equal(told.keys, 302);
-    assert.equal(told.tombstones, 2);
-    await withDev(words, 3, async (dev) => {
-      assert.equal((await restore(dev, dir))["owners"], 3);
+    assert.equal(report.keys, 302);
+    assert.equal(report.tombstones, 2);
+    await withDev(args, 3, async (dev) => {
+      assert.equal((await restore(dev, dir))["replicas"], 3);
       assert.deepEqual(await read(dev, "both"), before);
       assert.equal((await dev.run(["get", "key 7"])).code, 1);
       for (const i of [0, 6, 8, 299]) {
@@ -142,8 +142,8 @@ test("backup: from one engine into another", async () => {
       assert.deepEqual(await read(dev, "both"), both, engine);
       assert.equal((await dev.run(["get", "key 7"])).code, 1);
       dir = await backUp(dev);
-      const { told } = await verdict(dir);
-      assert.deepEqual([told.verdict, told.keys, told.tombstones], ["good", 302, 2], engine);
+      const { report } = await verdict(dir);
+      assert.deepEqual([report.verdict, report.keys, report.tombstones], ["good", 302, 2], engine);
     });
   }
 });
@@ -153,14 +153,14 @@ test("backup: into clusters of one and of five nodes, with other partitions", as
     await fill(dev, 500);
     return backUp(dev, "--owners", "one");
   });
-  for (const [nodes, owners, words] of [
+  for (const [nodes, owners, args] of [
     [1, 1, ["--partitions", "16"]],
     [5, 4, ["--partitions", "256", "--replicas", "4"]],
   ] as const) {
-    await withDev(words, nodes, async (dev) => {
+    await withDev(args, nodes, async (dev) => {
       const report = await restore(dev, dir);
       assert.equal(report["records"], 501);
-      assert.equal(report["owners"], owners);
+      assert.equal(report["replicas"], owners);
       for (const i of [0, 250, 499]) {
         const { value } = await dev.json(["get", `key ${i}`, "-c", "all"]);
         assert.equal(value, `value ${i}`.padEnd(10, "."));
@@ -180,8 +180,8 @@ test("backup: a restore undoes nothing that is newer, and running it again chang
     assert.equal((await dev.json(["get", "key 1"]))["value"], "newer");
     assert.equal((await dev.run(["get", "key 2"])).code, 1);
     assert.equal((await dev.json(["get", "key 50"]))["value"], "new");
-    const { told } = await verdict(await backUp(dev));
-    assert.equal(told.keys, 52);
+    const { report } = await verdict(await backUp(dev));
+    assert.equal(report.keys, 52);
   });
 });
 
@@ -203,9 +203,9 @@ test("backup: while a writer writes, what was acknowledged before is in it", asy
     const dir = await backUp(dev);
     isDone = true;
     assert.ok((await writing) > 0);
-    const { code, told } = await verdict(dir);
+    const { code, report } = await verdict(dir);
     assert.equal(code, 0);
-    assert.equal(told.keys, 2_001);
+    assert.equal(report.keys, 2_001);
     await withDev([], 1, async (other) => {
       await restore(other, dir);
       for (const i of [0, 499, 500, 1_999]) {
@@ -228,10 +228,10 @@ test("backup: a node that dies meanwhile is done without, and named", async () =
     const { code, stdout, stderr } = await backup;
     assert.equal(code, 0, stderr);
     assert.match(stderr, /n2 did not answer all along/);
-    const told = JSON.parse(stdout);
-    assert.equal(told.complete, true);
-    assert.equal(told.belowQuorum, 0);
-    assert.equal(told.keys, 4_001);
+    const report = JSON.parse(stdout);
+    assert.equal(report.complete, true);
+    assert.equal(report.belowQuorum, 0);
+    assert.equal(report.keys, 4_001);
     assert.equal((await verdict(dir)).code, 0);
     // Into the cluster without that node: a quorum holds each key, and the warning says so.
     const restored = await dev.run(["restore", dir]);
@@ -258,10 +258,10 @@ test("backup: a partition without an owner fails it, or is listed as missing", a
     const partial = await dev.run(["backup", dir, "--partial"]);
     assert.equal(partial.code, 0, partial.stderr);
     assert.match(partial.stdout, /partial backup .* in 8 of 16 partitions/);
-    const { code, told } = await verdict(dir);
+    const { code, report } = await verdict(dir);
     assert.equal(code, 0);
-    assert.equal(told.verdict, "partial");
-    assert.equal(told.missing.length, 8);
+    assert.equal(report.verdict, "partial");
+    assert.equal(report.missing.length, 8);
   });
 });
 
@@ -274,10 +274,10 @@ test("backup: what is damaged, cut short or interrupted is found, and nothing of
     const middle = good.length >> 1;
     for (const bad of [good.with(middle, good[middle]! ^ 1), good.subarray(0, -1)]) {
       fs.writeFileSync(path, bad);
-      const { code, told } = await verdict(whole);
+      const { code, report } = await verdict(whole);
       assert.equal(code, 6);
-      assert.equal(told.verdict, "damaged");
-      assert.equal(told.damage[0]!.file, "data-0001");
+      assert.equal(report.verdict, "damaged");
+      assert.equal(report.damage[0]!.file, "data-0001");
       assert.match((await gramme(["verify", whole])).stdout, /damaged {2}data-0001, byte \d+: /);
       await withDev(["--memory"], 1, async (empty) => {
         const refused = await empty.run(["restore", whole]);
@@ -293,11 +293,11 @@ test("backup: what is damaged, cut short or interrupted is found, and nothing of
     child.kill("SIGKILL");
     await closed;
     assert.ok(!fs.existsSync(join(half, "manifest.json")));
-    for (const words of [
+    for (const args of [
       ["verify", half],
       ["restore", half, ...dev.nodeFlags],
     ]) {
-      const refused = await gramme(words);
+      const refused = await gramme(args);
       assert.equal(refused.code, 6);
       assert.match(refused.stderr, /a backup that was interrupted: it has no manifest/);
     }

@@ -4,8 +4,8 @@ import { execFileSync } from "node:child_process";
 import { test } from "node:test";
 import { gramme } from "../support/cli.ts";
 
-async function offered(...words: readonly string[]): Promise<readonly string[]> {
-  const { stdout } = await gramme(["completion", "words", "--", ...words]);
+async function offered(...args: readonly string[]): Promise<readonly string[]> {
+  const { stdout } = await gramme(["completion", "words", "--", ...args]);
   return stdout.split("\n").flatMap((line) => line.split("\t")[0] || []);
 }
 

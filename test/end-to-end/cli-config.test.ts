@@ -4,7 +4,7 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
-import { gramme, grammeJson, Running } from "../support/cli.ts";
+import { gramme, grammeJson, RunningProcess } from "../support/cli.ts";
 import { at, freePorts } from "../support/ports.ts";
 
 interface Printed {
@@ -28,10 +28,10 @@ test("cli: a node does what its --config says, and what is said beside it wins",
   const file = join(folder, "gramme.yaml");
   writeFileSync(file, FILE);
   const [port = 0] = await freePorts(1);
-  const words = ["--config", file, "--listen", at(port), "--partitions", "64"];
+  const args = ["--config", file, "--listen", at(port), "--partitions", "64"];
   const env = { GRAMME_CLUSTER: "from-env", GRAMME_SECRET: "swordfish-and-more" };
 
-  const node = await Running.start(["start", ...words], env);
+  const node = await RunningProcess.start(["start", ...args], env);
   const large = await gramme(["put", "key", "x".repeat(1_025), "--node", at(port)]);
   const { clusterId, partitions } = await grammeJson(["ring", "--node", at(port)]);
   assert.equal(await node.stop(), 0);
@@ -39,7 +39,7 @@ test("cli: a node does what its --config says, and what is said beside it wins",
   assert.match(large.stderr, /VALUE_TOO_LARGE/);
   assert.deepEqual([clusterId, partitions], ["from-env", 64]);
 
-  const { stdout } = await gramme(["config", "print", "--json", ...words], { env });
+  const { stdout } = await gramme(["config", "print", "--json", ...args], { env });
   const { settings } = JSON.parse(stdout) as { settings: readonly Printed[] };
   const printed = (name: string): unknown => settings.find((setting) => setting.name === name);
   for (const [name, value, from] of [
@@ -49,12 +49,12 @@ test("cli: a node does what its --config says, and what is said beside it wins",
     ["secretFile", "(not shown)", "GRAMME_SECRET"],
     ["partitions", 64, "--partitions"],
     ["config.valueBytesMax", 1_024, `${file}:7`],
-    ["limits.drainMs", 5_000, "usual"],
+    ["limits.drainMs", 5_000, "default"],
   ] as const) {
     assert.deepEqual(printed(name), { name, value, from });
   }
   assert.ok(!stdout.includes("swordfish"));
-  const table = await gramme(["config", "print", ...words], { env });
+  const table = await gramme(["config", "print", ...args], { env });
   assert.match(table.stdout, /^config\.valueBytesMax +1 KiB +.*gramme\.yaml:7$/m);
   assert.ok(!table.stdout.includes("swordfish"));
 });
@@ -68,8 +68,8 @@ test("cli: config check ends as a start would, and names the line", async (t) =>
   assert.deepEqual([good.code, good.stderr], [0, ""]);
   assert.match(good.stdout, /^filed can start: 4 of \d+ settings are given/);
   writeFileSync(file, `${FILE}  requestTimeout: 5\n`);
-  for (const verb of [["config", "check"], ["start"]]) {
-    const { code, stderr, stdout } = await gramme([...verb, "--config", file]);
+  for (const command of [["config", "check"], ["start"]]) {
+    const { code, stderr, stdout } = await gramme([...command, "--config", file]);
     assert.deepEqual([code, stdout], [2, ""]);
     assert.match(stderr, /gramme\.yaml:8: config\.requestTimeout: there is no such setting\n/);
     assert.match(stderr, /config\.requestTimeoutMs/);
@@ -83,8 +83,8 @@ test("cli: config explain says what a setting is for, by any of its names", asyn
   const { stdout } = await gramme(["config", "explain", "config.requestTimeoutMs"]);
   assert.match(stdout, /^config\.requestTimeoutMs: .*\n +may be +from 1 ms to 10 min/);
   const names = ["--replicas", "GRAMME_REPLICAS"];
-  const told = await Promise.all(names.map((name) => gramme(["config", "explain", name])));
-  for (const each of told) assert.match(each.stdout, /^replicas: owners of each key/);
+  const result = await Promise.all(names.map((name) => gramme(["config", "explain", name])));
+  for (const each of result) assert.match(each.stdout, /^replicas: owners of each key/);
   const all = await gramme(["config", "explain"]);
   assert.match(all.stdout, /^limits\.drainMs +how long/m);
   const unknown = await gramme(["config", "explain", "speed"]);

@@ -10,18 +10,18 @@ test("explain: every owner has it, and one that is away says nothing", async () 
     const whole = await dev.run(["explain", "greeting"]);
     assert.match(whole.stdout, /^default\/greeting: slot \d+, partition \d+ since layout 1\n/);
     assert.equal(whole.stdout.match(/ 1 +all there is/g)?.length, 3, whole.stdout);
-    const { copies } = JSON.parse((await dev.run(["explain", "nothing", "--json"])).stdout) as {
-      readonly copies: readonly { readonly versions: number }[];
+    const { replicas } = JSON.parse((await dev.run(["explain", "nothing", "--json"])).stdout) as {
+      readonly replicas: readonly { readonly versions: number }[];
     };
     assert.deepEqual(
-      copies.map(({ versions }) => versions),
+      replicas.map(({ versions }) => versions),
       [0, 0, 0],
     );
     await dev.killNode("n1");
     await dev.run(["put", "greeting", "again"]);
     const gone = await dev.run(["explain", "greeting"]);
     assert.match(gone.stdout, /n1 +\w+ +0 +no answer: /);
-    assert.match(gone.stdout, /keeper +1 +kept for owners that were away/);
+    assert.match(gone.stdout, /hint holder +1 +kept for owners that were away/);
   } finally {
     await dev.stop();
   }

@@ -5,7 +5,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { connect, text, type Store } from "gramme/client";
-import { Dev, gramme, Running } from "../support/cli.ts";
+import { Dev, gramme, RunningProcess } from "../support/cli.ts";
 import { until } from "../support/local-cluster.ts";
 import { at, untilFree } from "../support/ports.ts";
 
@@ -64,14 +64,14 @@ class Load {
 
   /** One try and one retry, which is what a call of the API makes. */
   async #timed<T>(
-    what: string,
+    description: string,
     call: () => Promise<T>,
   ): Promise<{ readonly answer: T } | undefined> {
     const startedAt = performance.now();
     try {
       return { answer: await call() };
     } catch (error) {
-      this.failures.push(`${what}: ${String(error)}`);
+      this.failures.push(`${description}: ${String(error)}`);
       return undefined;
     } finally {
       this.slowestMs = Math.max(this.slowestMs, performance.now() - startedAt);
@@ -94,17 +94,17 @@ test("cli: one node down is no error, two are exit code 3 with both numbers", as
 
     await dev.killNode("n2");
     await until("n2 is missed", () => dev.running.stderr.includes("n0 | lost n2"));
-    for (const words of [
+    for (const args of [
       ["get", "key"],
       ["put", "key", "newest"],
       ["delete", "key"],
     ]) {
-      const { code, stderr } = await dev.run(words);
+      const { code, stderr } = await dev.run(args);
       assert.equal(code, 3, stderr);
       assert.match(stderr, /QUORUM_NOT_MET: .*needed 2, got 1/);
     }
-    const told = await dev.run(["put", "key", "newest", "--json"]);
-    const { error } = JSON.parse(told.stdout) as { error: Record<string, unknown> };
+    const result = await dev.run(["put", "key", "newest", "--json"]);
+    const { error } = JSON.parse(result.stdout) as { error: Record<string, unknown> };
     assert.deepEqual([error["code"], error["needed"], error["got"]], ["QUORUM_NOT_MET", 2, 1]);
     const weak = await dev.run(["get", "key", "-r", "one"]);
     assert.equal(weak.stdout, "newer\n");
@@ -144,8 +144,8 @@ test("cli: a node that was killed is started again by the line that dev prints",
     await dev.killNode("n2");
     const hint = /^ +gramme (start --id n2 .*)$/m;
     await until("dev says how", () => hint.test(dev.running.stderr));
-    const words = hint.exec(dev.running.stderr)![1]!.split(" ");
-    const again = await Running.start(words);
+    const args = hint.exec(dev.running.stderr)![1]!.split(" ");
+    const again = await RunningProcess.start(args);
     try {
       assert.match(again.readyLine, /^ready n2 at /);
       const { nodes } = await dev.json(["status"]);

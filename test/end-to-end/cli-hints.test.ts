@@ -5,7 +5,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { connect, text, type Store } from "gramme/client";
-import { Dev, Running } from "../support/cli.ts";
+import { Dev, RunningProcess } from "../support/cli.ts";
 import { until } from "../support/local-cluster.ts";
 
 interface TargetDocument {
@@ -13,14 +13,14 @@ interface TargetDocument {
   readonly keys: number;
   readonly bytes: number;
   readonly state: string;
-  readonly awayMs: number | null;
+  readonly downMs: number | null;
   readonly rowsPerSecond: number;
 }
 
 interface NodeDocument {
   readonly id: string;
   readonly state: "up" | "down";
-  readonly counted: boolean;
+  readonly isCounted: boolean;
   readonly keys: number;
   readonly targets: readonly TargetDocument[];
 }
@@ -39,11 +39,11 @@ async function hintsOf(dev: Dev): Promise<HintsDocument> {
   return (await dev.json(["hints"])) as unknown as HintsDocument;
 }
 
-async function hintsBecome(dev: Dev, isSo: (hints: HintsDocument) => boolean): Promise<void> {
+async function hintsBecome(dev: Dev, predicate: (hints: HintsDocument) => boolean): Promise<void> {
   const end = performance.now() + GONE_WITHIN_MS;
   for (;;) {
     const hints = await hintsOf(dev);
-    if (isSo(hints)) return;
+    if (predicate(hints)) return;
     assert.ok(performance.now() < end, `the hints stay: ${JSON.stringify(hints)}`);
   }
 }
@@ -71,21 +71,21 @@ async function kill(dev: Dev, id: string): Promise<void> {
   });
 }
 
-async function startAgain(dev: Dev, id: string): Promise<Running> {
+async function startAgain(dev: Dev, id: string): Promise<RunningProcess> {
   const hint = new RegExp(`^ +gramme (start --id ${id} .*)$`, "m");
   await until("dev says how", () => hint.test(dev.running.stderr));
-  return Running.start(hint.exec(dev.running.stderr)![1]!.split(" "));
+  return RunningProcess.start(hint.exec(dev.running.stderr)![1]!.split(" "));
 }
 
 test("hints: a node that dies under load misses nothing once it is back", async () => {
   const dev = await Dev.start(QUORUM);
   const store = await connect(dev.addresses);
-  let again: Running | undefined = undefined;
+  let again: RunningProcess | undefined = undefined;
   try {
     await writeAll(store, "before");
     await hintsBecome(
       dev,
-      ({ keys, nodes }) => keys === 0 && nodes.every(({ counted }) => counted),
+      ({ keys, nodes }) => keys === 0 && nodes.every(({ isCounted }) => isCounted),
     );
     const [, ...load] = await Promise.all([kill(dev, "n2"), writeAll(store, "while")]);
     assert.deepEqual(load, [undefined]);
@@ -109,7 +109,7 @@ test("hints: a node that dies under load misses nothing once it is back", async 
     const keeper = nodes.find((node) => forN2(node) !== undefined)!;
     const first = forN2(keeper)!;
     assert.equal(first.state, "waiting");
-    assert.ok(first.awayMs !== null && first.awayMs > 0 && first.bytes > first.keys);
+    assert.ok(first.downMs !== null && first.downMs > 0 && first.bytes > first.keys);
     const shown = await dev.run(["hints"]);
     assert.match(shown.stdout, /hints, .* for 1 node\n/);
     assert.match(shown.stdout, new RegExp(`^${keeper.id} {2,}n2 .* waiting`, "m"));
@@ -123,14 +123,14 @@ test("hints: a node that dies under load misses nothing once it is back", async 
     again = await startAgain(dev, "n2");
     await hintsBecome(
       dev,
-      (hints) => hints.keys === 0 && hints.nodes.every((each) => each.counted),
+      (hints) => hints.keys === 0 && hints.nodes.every((each) => each.isCounted),
     );
     const alone = store.bucket("load", text);
     for (let n = 0; n < KEYS; n++) {
       assert.equal(await alone.get(`k${n}`, { r: "all" }), `after ${n}`);
     }
     const read = await dev.json(["get", "k7", "--bucket", "load", "-r", "all"]);
-    assert.deepEqual((read["receipt"] as { held: string[] }).held.length, 3, "nothing differs");
+    assert.deepEqual((read["receipt"] as { stored: string[] }).stored.length, 3, "nothing differs");
   } finally {
     await store.close();
     if (again !== undefined) await again.stop();
@@ -141,7 +141,7 @@ test("hints: a node that dies under load misses nothing once it is back", async 
 test("hints: deliver spares the patience, and says what it waits for", async () => {
   const dev = await Dev.start([...QUORUM, "--set", "config.handoffAfterMs=600000"]);
   const store = await connect(dev.addresses);
-  let again: Running | undefined = undefined;
+  let again: RunningProcess | undefined = undefined;
   try {
     await kill(dev, "n2");
     await writeAll(store, "while");
@@ -153,7 +153,7 @@ test("hints: deliver spares the patience, and says what it waits for", async () 
 
     again = await startAgain(dev, "n2");
     await hintsBecome(dev, ({ nodes }) =>
-      nodes.every(({ targets }) => targets.every(({ awayMs }) => awayMs === null)),
+      nodes.every(({ targets }) => targets.every(({ downMs }) => downMs === null)),
     );
     const other = await dev.run(["hints", "deliver", "--to", "n1"]);
     assert.deepEqual(
@@ -176,15 +176,15 @@ test("hints: who stops watching a delivery leaves it running", async () => {
   const slow = ["config.handoffAfterMs=600000", "config.handoffRowsPerSecond=40"];
   const dev = await Dev.start([...QUORUM, ...slow.flatMap((each) => ["--set", each])]);
   const store = await connect(dev.addresses);
-  let again: Running | undefined = undefined;
+  let again: RunningProcess | undefined = undefined;
   try {
     await kill(dev, "n2");
     await writeAll(store, "while");
     again = await startAgain(dev, "n2");
     await hintsBecome(dev, ({ nodes }) =>
-      nodes.every(({ targets }) => targets.every(({ awayMs }) => awayMs === null)),
+      nodes.every(({ targets }) => targets.every(({ downMs }) => downMs === null)),
     );
-    const watcher = Running.watch(["hints", "deliver", ...dev.nodeFlags]);
+    const watcher = RunningProcess.watch(["hints", "deliver", ...dev.nodeFlags]);
     await hintsBecome(dev, ({ nodes }) =>
       nodes.some(({ targets }) => targets.some(({ state }) => state === "delivering")),
     );
@@ -219,7 +219,7 @@ test("hints: drop needs a name and a yes, and forgets what is kept for that node
     assert.match(dropped.stdout, new RegExp(`^dropped ${keys} keys, .* kept for n2\n$`));
     assert.equal(keysForN2(await hintsOf(dev)), 0);
     const nothing = await dev.json(["hints", "drop", "--to", "n2", "--yes"]);
-    assert.deepEqual([nothing["keys"], nothing["left"]], [0, 0]);
+    assert.deepEqual([nothing["keys"], nothing["remaining"]], [0, 0]);
     assert.equal(await store.bucket("load", text).get("k7"), "while 7");
   } finally {
     await store.close();

@@ -20,11 +20,11 @@ import { gramme } from "../support/cli.ts";
 const OPTIONS: LogOptions = {
   segmentBytes: 4096,
   reserveBytes: 1024,
-  recentBytes: 4096,
+  tailCacheBytes: 4096,
   chunkBytes: 1024,
   sync: "always",
   hashSecret: { high: 1, low: 2 },
-  newStore: Uint8Array.of(1, 2, 3, 4, 5, 6, 7, 8),
+  newStoreId: Uint8Array.of(1, 2, 3, 4, 5, 6, 7, 8),
 };
 const ROW = new Uint8Array(100).fill(7);
 const HEAD_BYTES = 30;
@@ -47,8 +47,8 @@ async function stored(rows = 100, known?: StoreMark): Promise<string> {
     leaseEnd: 30_001,
     bootFloor: 10_001,
     isClean: true,
-    isSettled: true,
-    place: directory.place,
+    isVerified: true,
+    dirFingerprint: directory.fingerprint,
     rows: known,
     layout: "",
   };
@@ -84,7 +84,7 @@ function segmentPath(dir: string, number: number): string {
   return join(dir, "log", `segment-${String(number).padStart(10, "0")}.log`);
 }
 
-function spoil(path: string, at: number): void {
+function corrupt(path: string, at: number): void {
   const bytes = fs.readFileSync(path);
   bytes[at]! ^= 0xff;
   fs.writeFileSync(path, bytes);
@@ -102,7 +102,7 @@ function state(dir: string): readonly string[] {
     .toSorted();
 }
 
-interface Told {
+interface Report {
   readonly verdict: string;
   readonly engine: string | null;
   readonly identity: Record<string, unknown>;
@@ -118,12 +118,12 @@ interface Told {
 }
 
 /** Runs it with --json, and sees that it changes nothing. */
-async function inspected(dir: string, code: number, ...words: string[]): Promise<Told> {
+async function inspected(dir: string, code: number, ...args: string[]): Promise<Report> {
   const before = state(dir);
-  const ended = await gramme(["inspect", dir, "--json", ...words]);
+  const ended = await gramme(["inspect", dir, "--json", ...args]);
   assert.equal(ended.code, code, ended.stderr + ended.stdout);
   assert.deepEqual(state(dir), before, "it changed the directory");
-  return JSON.parse(ended.stdout) as Told;
+  return JSON.parse(ended.stdout) as Report;
 }
 
 test("inspect: the directory of a real node is at home, and a copy of it is not", async () => {
@@ -138,28 +138,28 @@ test("inspect: the directory of a real node is at home, and a copy of it is not"
     });
     await new Promise<void>((closed) => engine.close(closed));
     await storage.close(true);
-    assert.equal((await inspected(dir, 0)).identity["isAtHome"], true);
+    assert.equal((await inspected(dir, 0)).identity["isOriginalDirectory"], true);
   }
   assert.doesNotMatch((await gramme(["inspect", dir])).stdout, /this is a copy/);
   const copy = join(root, String(made++));
   fs.cpSync(dir, copy, { recursive: true });
-  assert.equal((await inspected(copy, 0)).identity["isAtHome"], false);
+  assert.equal((await inspected(copy, 0)).identity["isOriginalDirectory"], false);
   assert.match((await gramme(["inspect", copy])).stdout, /this is a copy/);
 });
 
 test("inspect: rows that are not those which the identity knows are told", async () => {
-  const dir = await stored(3, { store: OPTIONS.newStore, writes: 4 });
+  const dir = await stored(3, { store: OPTIONS.newStoreId, writes: 4 });
   const { code, stdout } = await gramme(["inspect", dir]);
   assert.equal(code, 0);
   assert.match(stdout, /its rows are older than it.*the next start draws a new actor/);
-  const same = await stored(3, { store: OPTIONS.newStore, writes: 3 });
+  const same = await stored(3, { store: OPTIONS.newStoreId, writes: 3 });
   assert.match((await gramme(["inspect", same])).stdout, /stopped in order/);
 });
 
 test("inspect: a whole store, with all fields", async () => {
   const dir = await stored();
-  const told = await inspected(dir, 0, "--check", "--keys", "--limit", "3");
-  assert.deepEqual(Object.keys(told), [
+  const report = await inspected(dir, 0, "--check", "--keys", "--limit", "3");
+  assert.deepEqual(Object.keys(report), [
     "directory",
     "engine",
     "verdict",
@@ -167,9 +167,9 @@ test("inspect: a whole store, with all fields", async () => {
     "log",
     "keys",
   ]);
-  assert.equal(told.verdict, "good");
-  assert.equal(told.engine, "log");
-  assert.deepEqual(told.identity, {
+  assert.equal(report.verdict, "good");
+  assert.equal(report.engine, "log");
+  assert.deepEqual(report.identity, {
     state: "found",
     clusterId: "c1",
     nodeId: "n1",
@@ -178,11 +178,11 @@ test("inspect: a whole store, with all fields", async () => {
     leaseEnd: 30_001,
     bootFloor: 10_001,
     isClean: true,
-    isSettled: true,
-    isAtHome: true,
-    hasItsRows: null,
+    isVerified: true,
+    isOriginalDirectory: true,
+    hasMatchingRows: null,
   });
-  const { segments, totals, findings, loss, check } = told.log;
+  const { segments, totals, findings, loss, check } = report.log;
   assert.ok(segments.length >= 3);
   assert.deepEqual(Object.keys(segments[0]!), [
     "number",
@@ -197,7 +197,7 @@ test("inspect: a whole store, with all fields", async () => {
   ]);
   assert.equal(totals["keys"], 100);
   assert.equal(totals["keyAndRowBytes"], 100 * (RECORD_BYTES - 28));
-  assert.deepEqual(findings, { tornBytes: 0, damagedRows: 0, lostPlaces: 0 });
+  assert.deepEqual(findings, { tornBytes: 0, damagedRows: 0, lostRegions: 0 });
   assert.equal(loss, null);
   assert.equal(check!["records"], 100);
   assert.equal(check!["damagedRows"], 0);
@@ -209,7 +209,7 @@ test("inspect: a whole store, with all fields", async () => {
     records,
     segments.map((segment) => segment["records"]),
   );
-  assert.deepEqual(told.keys, [
+  assert.deepEqual(report.keys, [
     ...["key 000", "key 004", "key 008"].map((key) => ({
       bucket: "b",
       key,
@@ -231,7 +231,7 @@ test("inspect: text for people, and the exit code, say what is damaged", async (
   assert.match(whole.stdout, /SEGMENT +STATE +BYTES/);
   assert.match(whole.stdout, /100 keys/);
   assert.match(whole.stdout, /nothing is wrong that a start would see/);
-  spoil(segmentPath(dir, 2), HEAD_BYTES + RECORD_BYTES - 1);
+  corrupt(segmentPath(dir, 2), HEAD_BYTES + RECORD_BYTES - 1);
   const damaged = await gramme(["inspect", dir, "--keys"]);
   assert.equal(damaged.code, 6);
   assert.match(damaged.stdout, /damaged: the rows of 1 keys cannot be read/);
@@ -242,8 +242,8 @@ test("inspect: a torn end is told, is no damage, and is left where it is", async
   const dir = await stored(10);
   // A clean stop says how much was durable: that a write was under way is not its word.
   fs.appendFileSync(segmentPath(dir, 1), new Uint8Array(50).fill(1));
-  const told = await inspected(dir, 0, "--check");
-  assert.equal(told.log.findings["tornBytes"], 50);
+  const report = await inspected(dir, 0, "--check");
+  assert.equal(report.log.findings["tornBytes"], 50);
   assert.match((await gramme(["inspect", dir])).stdout, /50 bytes of a write that was under way/);
 });
 
@@ -257,19 +257,19 @@ test("inspect: a check finds what a hint file hides", async () => {
   while (engine.work(1 << 20)) await new Promise((next) => setImmediate(next));
   await new Promise<void>((done) => engine.close(done));
   await new Promise((done) => disk.close(done));
-  spoil(segmentPath(dir, 1), HEAD_BYTES + 3);
-  spoil(segmentPath(dir, 1), HEAD_BYTES + 3 * RECORD_BYTES - 1);
+  corrupt(segmentPath(dir, 1), HEAD_BYTES + 3);
+  corrupt(segmentPath(dir, 1), HEAD_BYTES + 3 * RECORD_BYTES - 1);
   const unread = await inspected(dir, 0);
   assert.equal(unread.log.segments[0]!["hasHint"], true);
-  const told = await inspected(dir, 6, "--check");
-  assert.equal(told.log.check!["damagedRows"], 2);
-  assert.equal(told.log.check!["badPlaces"], 1);
-  assert.equal(told.log.totals["damagedKeys"], 2);
+  const report = await inspected(dir, 6, "--check");
+  assert.equal(report.log.check!["damagedRows"], 2);
+  assert.equal(report.log.check!["corruptRegions"], 1);
+  assert.equal(report.log.totals["damagedKeys"], 2);
 });
 
 test("inspect: losses are accepted with --yes alone, and then what is left is good", async () => {
   const dir = await stored();
-  spoil(segmentPath(dir, 2), HEAD_BYTES + 3);
+  corrupt(segmentPath(dir, 2), HEAD_BYTES + 3);
   assert.equal((await inspected(dir, 6)).log.loss!.segment, 2);
   const before = state(dir);
   const asked = await gramme(["inspect", dir, "--accept-losses"]);
@@ -280,10 +280,10 @@ test("inspect: losses are accepted with --yes alone, and then what is left is go
   const accepted = await gramme(["inspect", dir, "--accept-losses", "--yes", "--json"]);
   assert.equal(accepted.code, 0, accepted.stderr);
   assert.match(accepted.stderr, /accepted: what was lost before byte \d+ of segment 2/);
-  const told = JSON.parse(accepted.stdout) as Told;
-  assert.equal(told.log.loss, null);
-  assert.equal(told.log.totals["keys"], 99);
-  assert.equal(told.identity["isClean"], false, "the next start must raise its boot floor");
+  const report = JSON.parse(accepted.stdout) as Report;
+  assert.equal(report.log.loss, null);
+  assert.equal(report.log.totals["keys"], 99);
+  assert.equal(report.identity["isClean"], false, "the next start must raise its boot floor");
   assert.equal((await inspected(dir, 0, "--check")).verdict, "good");
   const again = await gramme(["inspect", dir, "--accept-losses", "--yes"]);
   assert.match(again.stderr, /nothing to accept/);
@@ -316,8 +316,8 @@ test("inspect: a damaged identity, a copied directory, and rows of another engin
   const dir = await stored(3);
   const copy = join(root, "copy");
   fs.cpSync(dir, copy, { recursive: true });
-  assert.equal((await inspected(copy, 0)).identity["isAtHome"], false);
-  for (const file of ["identity-0", "identity-1"]) spoil(join(dir, file), 20);
+  assert.equal((await inspected(copy, 0)).identity["isOriginalDirectory"], false);
+  for (const file of ["identity-0", "identity-1"]) corrupt(join(dir, file), 20);
   assert.equal((await inspected(dir, 6)).identity["state"], "damaged");
   fs.renameSync(join(copy, "log"), join(copy, "level"));
   const other = await inspected(copy, 0);

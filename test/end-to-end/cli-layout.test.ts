@@ -5,7 +5,7 @@ import { Dev } from "../support/cli.ts";
 import { until } from "../support/local-cluster.ts";
 
 interface Plan {
-  readonly isSo: boolean;
+  readonly isNoop: boolean;
   readonly epoch: number;
   readonly moved: number;
   readonly nodes: readonly { readonly id: string; readonly after: number }[];
@@ -15,10 +15,10 @@ interface Plan {
 test("layout: flags say what shall be different, and a plan what that means", async () => {
   const dev = await Dev.start(["--memory", "--partitions", "16"]);
   try {
-    const plan = async (words: string): Promise<Plan> =>
-      (await dev.json(["layout", "plan", ...words.split(" ")])) as unknown as Plan;
-    const after = async (words: string): Promise<string> =>
-      (await plan(words)).nodes.map(({ id, after: owned }) => `${id} ${owned}`).join(", ");
+    const plan = async (args: string): Promise<Plan> =>
+      (await dev.json(["layout", "plan", ...args.split(" ")])) as unknown as Plan;
+    const after = async (args: string): Promise<string> =>
+      (await plan(args)).nodes.map(({ id, after: owned }) => `${id} ${owned}`).join(", ");
     assert.equal(await after("--add n3=127.0.0.1:1"), "n0 12, n1 12, n2 12, n3 12");
     assert.equal(await after("--replicas 2 --remove n1"), "n0 16, n1 0, n2 16");
     assert.equal(await after("--replace n1=n9=127.0.0.1:1"), "n0 16, n1 0, n2 16, n9 16");
@@ -44,7 +44,7 @@ test("layout: flags say what shall be different, and a plan what that means", as
       /n1 is a member already, at .*, and is not looked for at 127.0.0.1:1/,
     );
     const so = await plan("--replicas 3");
-    assert.deepEqual([so.isSo, so.moved, so.epoch], [true, 0, 1]);
+    assert.deepEqual([so.isNoop, so.moved, so.epoch], [true, 0, 1]);
   } finally {
     await dev.stop();
   }
@@ -56,8 +56,8 @@ test("layout: who stops watching leaves it going on, and who applies it again wa
     const shown = await dev.run(["layout"]);
     assert.match(shown.stdout, /^cluster gramme, epoch 1: 4 nodes, 3 replicas, 16 partitions/);
     assert.match(shown.stdout, /n3 +127.0.0.1:\d+ +- +1 +12 +\d +- +up/);
-    const told = JSON.parse((await dev.run(["layout", "--json"])).stdout) as { epoch: number };
-    assert.equal(told.epoch, 1);
+    const result = JSON.parse((await dev.run(["layout", "--json"])).stdout) as { epoch: number };
+    assert.equal(result.epoch, 1);
     const remove = ["layout", "apply", "--remove", "n3"];
     const begun = await dev.run([...remove, "--no-wait"]);
     assert.equal(begun.code, 0, begun.stderr);

@@ -2,19 +2,19 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { openOverlay, text } from "gramme";
-import { gramme, grammeJson, Running } from "../support/cli.ts";
-import { soon } from "../support/soon.ts";
+import { gramme, grammeJson, RunningProcess } from "../support/cli.ts";
+import { eventually } from "../support/eventually.ts";
 import { at, freePorts } from "../support/ports.ts";
 
 test("cli: an overlay keeps what it was given, also without one of its nodes", async (context) => {
   const [first, second, third] = (await freePorts(3)).map(at) as [string, string, string];
-  const start = (listen: string, ...words: readonly string[]): Promise<Running> =>
-    Running.start(["overlay", "start", "--listen", listen, ...words]);
+  const start = (listen: string, ...args: readonly string[]): Promise<RunningProcess> =>
+    RunningProcess.start(["overlay", "start", "--listen", listen, ...args]);
   const nodes = [await start(first)];
   context.after(() => nodes.forEach((node) => node.kill("SIGKILL")));
   nodes.push(await start(second, "--seeds", first), await start(third, "--seeds", first));
-  const overlay = (words: string, node: string): ReturnType<typeof gramme> =>
-    gramme(["overlay", ...words.split(" "), "--node", node]);
+  const overlay = (args: string, node: string): ReturnType<typeof gramme> =>
+    gramme(["overlay", ...args.split(" "), "--node", node]);
 
   const stored = await overlay("put greeting hello -w all", first);
   assert.deepEqual(stored, { code: 0, stdout: "stored, held by 3 nodes (needed 3)\n", stderr: "" });
@@ -45,14 +45,14 @@ test("cli: an overlay keeps what it was given, also without one of its nodes", a
 
 test("cli: a member tells an overlay where it is", async (context) => {
   const [overlay, member] = (await freePorts(2)).map(at) as [string, string];
-  const nodes = [await Running.start(["overlay", "start", "--listen", overlay])];
+  const nodes = [await RunningProcess.start(["overlay", "start", "--listen", overlay])];
   context.after(() => nodes.forEach((node) => node.kill("SIGKILL")));
   nodes.push(
-    await Running.start(["start", "--id", "n0", "--listen", member, "--overlay", overlay]),
+    await RunningProcess.start(["start", "--id", "n0", "--listen", member, "--overlay", overlay]),
   );
   assert.equal((await gramme(["put", "greeting", "hello", "--node", member])).code, 0);
   await using client = await openOverlay({ seeds: [overlay] });
-  const cluster = await soon("it has told", () => client.cluster());
+  const cluster = await eventually("it has told", () => client.cluster());
   assert.equal(await cluster.bucket("default", text).get("greeting"), "hello");
   await cluster.close();
   assert.equal(await nodes[1]!.stop(), 0);

@@ -8,26 +8,32 @@ import { createClient } from "@connectrpc/connect";
 import { createGrpcTransport } from "@connectrpc/connect-node";
 import { connect } from "gramme";
 import { KV } from "#src/gateway/grpc/generated/gramme/v1/kv_pb.ts";
-import { gramme, grammeJson, Running, SMALL_RING } from "../support/cli.ts";
+import { gramme, grammeJson, RunningProcess, SMALL_RING } from "../support/cli.ts";
 import { until } from "../support/local-cluster.ts";
 import { at, freePorts } from "../support/ports.ts";
-import { RedisTalk } from "../support/redis-talk.ts";
-import { soon } from "../support/soon.ts";
+import { RawRedisClient } from "../support/raw-redis-client.ts";
+import { eventually } from "../support/eventually.ts";
 import { SMALL_RESERVE } from "../support/durable-cluster.ts";
 
 const dir = mkdtempSync(join(tmpdir(), "gramme-process-"));
 const [port = 0, http = 0, grpc = 0, redis = 0] = await freePorts(4);
-const DOORS = { http, grpc, redis };
-const started: Running[] = [];
+const GATEWAYS = { http, grpc, redis };
+const started: RunningProcess[] = [];
 after(() => {
   for (const node of started) node.kill("SIGKILL");
   rmSync(dir, { recursive: true });
 });
 
-async function start(words: readonly string[], env: Record<string, string> = {}): Promise<Running> {
-  const doors = Object.entries(DOORS).flatMap(([door, place]) => [`--${door}`, at(place)]);
-  const all = ["start", "--id", "n0", "--listen", at(port), ...SMALL_RING, ...doors, ...words];
-  started.push(await Running.start(all, env));
+async function start(
+  args: readonly string[],
+  env: Record<string, string> = {},
+): Promise<RunningProcess> {
+  const listeners = Object.entries(GATEWAYS).flatMap(([gateway, place]) => [
+    `--${gateway}`,
+    at(place),
+  ]);
+  const all = ["start", "--id", "n0", "--listen", at(port), ...SMALL_RING, ...listeners, ...args];
+  started.push(await RunningProcess.start(all, env));
   return started.at(-1)!;
 }
 
@@ -39,11 +45,14 @@ test("log: slow requests of every door are lines with their trace, without keys,
   await fetch(url, { method: "PUT", body: "secret", headers: { traceparent: first } });
   const kv = createClient(KV, createGrpcTransport({ baseUrl: `http://${at(grpc)}` }));
   await kv.get({ key: Buffer.from("secret") }, { headers: { traceparent: second } });
-  using talk = new RedisTalk(redis);
-  await talk.say(`GRAMME.TERMS traceparent ${third}`, ...Array<string>(2_000).fill("GET secret"));
-  await soon("it says how many were left out", async () => {
-    await talk.say("GET secret");
-    assert.match(node.stderr, /"leftOut":\d+/);
+  using payload = new RawRedisClient(redis);
+  await payload.send(
+    `GRAMME.OPTIONS traceparent ${third}`,
+    ...Array<string>(2_000).fill("GET secret"),
+  );
+  await eventually("it says how many were left out", async () => {
+    await payload.send("GET secret");
+    assert.match(node.stderr, /"suppressed":\d+/);
   });
   assert.equal(await node.stop(), 0);
   const lines = node.stderr
@@ -62,28 +71,29 @@ test("log: slow requests of every door are lines with their trace, without keys,
 });
 
 test("stop: systemd is told, and a node that cannot stop in time ends and says so", async () => {
-  const told = join(dir, "told");
+  const result = join(dir, "told");
   writeFileSync(join(dir, "systemd-notify"), `#!/bin/sh\necho "$1" >> "$NOTIFY_SOCKET"\n`, {
     mode: 0o755,
   });
-  const words = ["--http-leave", "60s", "--stop-within", "200ms", "--log", "info"];
-  const node = await start(words, { PATH: dir, NOTIFY_SOCKET: told });
-  const hasSaid = (text: string) => () => existsSync(told) && readFileSync(told, "utf8") === text;
-  await until("it is ready", hasSaid("READY=1\n"));
+  const args = ["--http-leave", "60s", "--stop-within", "200ms", "--log", "info"];
+  const node = await start(args, { PATH: dir, NOTIFY_SOCKET: result });
+  const hasPrinted = (text: string) => () =>
+    existsSync(result) && readFileSync(result, "utf8") === text;
+  await until("it is ready", hasPrinted("READY=1\n"));
   assert.equal(await node.stop(), 3);
   assert.match(node.stderr, /"msg":"listening"[^]*"error".*not stopped in order within 200 ms/);
-  await until("it stops", hasSaid("READY=1\nSTOPPING=1\n"));
+  await until("it stops", hasPrinted("READY=1\nSTOPPING=1\n"));
 });
 
 test("start: other machines are let in without TLS only when that is said", async () => {
-  const words = ["--listen", `0.0.0.0:${port}`, "--advertise", at(port)];
-  await assert.rejects(start(words), /ended with 2/);
-  await (await start([...words, "--open"])).stop();
+  const args = ["--listen", `0.0.0.0:${port}`, "--advertise", at(port)];
+  await assert.rejects(start(args), /ended with 2/);
+  await (await start([...args, "--open"])).stop();
 });
 
 test("bench: every door is loaded at a rate, and top sees it", async () => {
   const node = await start([]);
-  const top = Running.watch(["top", "--node", at(port), "--every", "0.2", "--json"]);
+  const top = RunningProcess.watch(["top", "--node", at(port), "--every", "0.2", "--json"]);
   started.push(top);
   await grammeJson([
     "bench",
@@ -98,14 +108,14 @@ test("bench: every door is loaded at a rate, and top sees it", async () => {
   ]);
   const report = join(dir, "report.html");
   const load = "--rate 200 --seconds 0.5 --warm-up 0 --keys 20 --connections 2".split(" ");
-  for (const [door, place] of Object.entries(DOORS)) {
-    const words = ["bench", "--door", door, "--node", at(place), ...load];
+  for (const [gateway, place] of Object.entries(GATEWAYS)) {
+    const args = ["bench", "--door", gateway, "--node", at(place), ...load];
     // A key has one owner: writes to two are refused.
-    const told = await grammeJson([...words, "-r", "all", "-w", "2", "--report", report]);
-    const { latency, failures } = told as { latency: { count: number }; failures: object };
-    assert.ok(latency.count >= 25 && latency.count <= 50, `${door}: ${latency.count}`);
+    const result = await grammeJson([...args, "-r", "all", "-w", "2", "--report", report]);
+    const { latency, failures } = result as { latency: { count: number }; failures: object };
+    assert.ok(latency.count >= 25 && latency.count <= 50, `${gateway}: ${latency.count}`);
     assert.match(Object.keys(failures).join(), /^(?:HTTP 400|gRPC 3|ERR)$/);
-    assert.match(readFileSync(report, "utf8"), new RegExp(`<h1>${door}: mixed[^]*<polyline`));
+    assert.match(readFileSync(report, "utf8"), new RegExp(`<h1>${gateway}: mixed[^]*<polyline`));
   }
   await top.stop();
   assert.match(top.stdout, /"writesPerSecond":[1-9]\d*,"failedPerSecond":[1-9]/);
@@ -116,8 +126,10 @@ test("bench: every door is loaded at a rate, and top sees it", async () => {
 
 test("stop: what a node keeps for another one is brought home first", async () => {
   const peers = ["--peers", `n0=${at(port)},n1=${at(http)}`, "--r", "1", "--w", "1", ...SMALL_RING];
-  const member = async (id: string, place: number): Promise<Running> => {
-    started.push(await Running.start(["start", "--id", id, "--listen", at(place), ...peers]));
+  const member = async (id: string, place: number): Promise<RunningProcess> => {
+    started.push(
+      await RunningProcess.start(["start", "--id", id, "--listen", at(place), ...peers]),
+    );
     return started.at(-1)!;
   };
   const keeper = await member("n0", port);
@@ -143,7 +155,7 @@ test("metrics: a node with a directory counts what its log does, and its clients
   ]);
   await using db = await connect([at(port)]);
   for (let i = 0; i < 40; i++) await db.put("k", "x".repeat(100_000));
-  await soon("a segment is compacted", async () => {
+  await eventually("a segment is compacted", async () => {
     const page = await (await fetch(`http://${at(http)}/metrics`)).text();
     for (const name of [
       "log_rows_written",

@@ -4,9 +4,9 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
-import { Dev, gramme, grammeJson, Running } from "../support/cli.ts";
+import { Dev, gramme, grammeJson, RunningProcess } from "../support/cli.ts";
 import { at, freePorts } from "../support/ports.ts";
-import { RedisTalk } from "../support/redis-talk.ts";
+import { RawRedisClient } from "../support/raw-redis-client.ts";
 
 test("cli: a node serves Redis clients where it is told to, before it is ready", async () => {
   const [port = 0, redisPort = 0, clusterPort = 0] = await freePorts(3);
@@ -14,19 +14,19 @@ test("cli: a node serves Redis clients where it is told to, before it is ready",
   const file = join(dir, "tokens");
   const allow = ["--allow", "read *", "--allow", "write *"];
   const { token } = await grammeJson(["tokens", "create", "shop", "--file", file, ...allow]);
-  const words = ["start", "--id", "n0", "--listen", at(port), "--redis", `0.0.0.0:${redisPort}`];
+  const args = ["start", "--id", "n0", "--listen", at(port), "--redis", `0.0.0.0:${redisPort}`];
   const more = ["--redis-cluster", at(clusterPort), "--redis-open", "--tokens", file];
-  const node = await Running.start([...words, ...more]);
+  const node = await RunningProcess.start([...args, ...more]);
   assert.match(node.stdout, new RegExp(`^redis cluster n0 at ${at(clusterPort)}$`, "m"));
   assert.match(node.stdout, new RegExp(`^redis n0 at 0.0.0.0:${redisPort}$`, "m"));
-  using talk = new RedisTalk(redisPort);
-  talk.socket.write(`SET motto hello\r\nAUTH ${String(token)}\r\n`);
-  const replies = await talk.say("SET motto hello");
+  using payload = new RawRedisClient(redisPort);
+  payload.socket.write(`SET motto hello\r\nAUTH ${String(token)}\r\n`);
+  const replies = await payload.send("SET motto hello");
   assert.equal(replies, "-NOAUTH Authentication required.\r\n+OK\r\n+OK\r\n");
   const { stdout } = await gramme(["get", "motto", "--node", at(port)]);
   assert.equal(stdout, "hello\n");
   const stopped = node.stop();
-  assert.equal(await talk.lastWords(), "");
+  assert.equal(await payload.readUntilClose(), "");
   assert.equal(await stopped, 0);
   rmSync(dir, { recursive: true });
 });
@@ -34,8 +34,8 @@ test("cli: a node serves Redis clients where it is told to, before it is ready",
 test("cli: dev serves Redis clients at the ports that it is given", async () => {
   const [redisPort = 0] = await freePorts(1);
   const dev = await Dev.start(["--redis-port", `${redisPort}`], 1);
-  using talk = new RedisTalk(redisPort);
-  assert.equal(await talk.say("PING"), "+PONG\r\n");
-  talk[Symbol.dispose]();
+  using payload = new RawRedisClient(redisPort);
+  assert.equal(await payload.send("PING"), "+PONG\r\n");
+  payload[Symbol.dispose]();
   await dev.stop();
 });

@@ -11,9 +11,9 @@ import { LocalCluster } from "../support/local-cluster.ts";
 interface VotesDocument {
   readonly id: string;
   readonly state: "up" | "down";
-  readonly hasLost: boolean;
+  readonly isRecovering: boolean;
   readonly partitions: number;
-  readonly givenUp: number;
+  readonly forced: number;
   readonly waits: readonly { readonly node: string; readonly reason: string }[];
 }
 
@@ -38,20 +38,20 @@ test("registers: what most owners have lost is given up with --yes alone, and th
 
     for (const index of LOST) await cluster.nodes[index]!.stop();
     for (const index of LOST) await cluster.startNode(index);
-    await cluster.linked();
-    let told: readonly VotesDocument[] = [];
+    await cluster.connected();
+    let result: readonly VotesDocument[] = [];
     const areWaiting = (): boolean =>
       ["n4", "n5"].every((id) => {
-        const { waits = [] } = told.find((node) => node.id === id) ?? {};
+        const { waits = [] } = result.find((node) => node.id === id) ?? {};
         return waits.length === 1 && waits[0]!.reason === "none";
       });
     const end = performance.now() + WAITS_WITHIN_MS;
     while (!areWaiting()) {
-      assert.ok(performance.now() < end, JSON.stringify(told));
-      told = await nodes();
+      assert.ok(performance.now() < end, JSON.stringify(result));
+      result = await nodes();
     }
     assert.deepEqual(
-      told.map(({ hasLost }) => hasLost),
+      result.map(({ isRecovering }) => isRecovering),
       [false, false, false, true, true],
     );
 
@@ -59,11 +59,11 @@ test("registers: what most owners have lost is given up with --yes alone, and th
     assert.equal(refused.code, 2);
     assert.match(refused.stdout, /^n4 .* n5 \(has lost all of \d+\)/m);
     assert.match(refused.stderr, /nothing was changed/);
-    assert.ok((await nodes()).every(({ givenUp }) => givenUp === 0));
+    assert.ok((await nodes()).every(({ forced }) => forced === 0));
 
     const given = await gramme(["registers", "give-up", "--yes", ...at]);
     assert.equal(given.code, 0, given.stdout + given.stderr);
-    assert.ok((await nodes()).every(({ hasLost }) => !hasLost));
+    assert.ok((await nodes()).every(({ isRecovering }) => !isRecovering));
     for (const key of KEYS) assert.equal(await locks.get(key), "taken", key);
   } finally {
     await store.close();

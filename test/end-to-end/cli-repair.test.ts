@@ -7,22 +7,22 @@ import { readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { text, type Store } from "gramme/client";
-import { gramme, grammeJson, Running, type Ended } from "../support/cli.ts";
+import { gramme, grammeJson, RunningProcess, type ProcessResult } from "../support/cli.ts";
 import { DurableCluster, SMALL_RESERVE } from "../support/durable-cluster.ts";
 
 interface RepairDocument {
-  readonly asked: number;
-  readonly proven: number;
-  readonly left: number;
+  readonly requested: number;
+  readonly verified: number;
+  readonly remaining: number;
   readonly keysMoved: number;
   readonly keysUnchanged: number;
   readonly nodes: readonly { readonly id: string; readonly state: string }[];
-  readonly pairsLeft: readonly {
+  readonly pairsRemaining: readonly {
     readonly partition: number;
     readonly node: string;
     readonly peer: string;
     readonly state: string;
-    readonly provenMs: number | null;
+    readonly verifiedMs: number | null;
   }[];
 }
 
@@ -30,11 +30,11 @@ const PARTITIONS = 16;
 const PAIRS = PARTITIONS * 6;
 const KEYS = 400;
 /** A comparison waits for twice the time that a write may take. */
-const IMPATIENT = ["--set", "config.requestTimeoutMs=250"];
-const WORDS = [...SMALL_RESERVE, ...IMPATIENT, "--partitions", `${PARTITIONS}`];
+const SHORT_TIMEOUT = ["--set", "config.requestTimeoutMs=250"];
+const ARGS = [...SMALL_RESERVE, ...SHORT_TIMEOUT, "--partitions", `${PARTITIONS}`];
 
 async function filled(): Promise<DurableCluster> {
-  const cluster = await DurableCluster.start({ words: WORDS });
+  const cluster = await DurableCluster.start({ words: ARGS });
   try {
     const store = await cluster.connect();
     await writeAll(store);
@@ -59,12 +59,12 @@ function valueOf(n: number): string {
   return `the value of key ${n}.`;
 }
 
-function run(cluster: DurableCluster, words: readonly string[]): Promise<Ended> {
+function run(cluster: DurableCluster, args: readonly string[]): Promise<ProcessResult> {
   const nodes = cluster.addresses.flatMap((address) => ["--node", address]);
-  return gramme([...words, ...nodes]);
+  return gramme([...args, ...nodes]);
 }
 
-function documentOf({ stdout }: Ended): RepairDocument {
+function documentOf({ stdout }: ProcessResult): RepairDocument {
   return JSON.parse(stdout) as RepairDocument;
 }
 
@@ -76,33 +76,33 @@ test("repair: a node whose disk was lost holds everything again when it ends", a
     await cluster.start(2);
     const repaired = await run(cluster, ["repair", "--json"]);
     assert.equal(repaired.code, 0, repaired.stderr);
-    const { asked, proven, left, pairsLeft } = documentOf(repaired);
-    assert.deepEqual([asked, proven, left, pairsLeft], [PAIRS, PAIRS, 0, []]);
+    const { requested, verified, remaining, pairsRemaining } = documentOf(repaired);
+    assert.deepEqual([requested, verified, remaining, pairsRemaining], [PAIRS, PAIRS, 0, []]);
     // Be it by this repair, or by what nodes do without being asked, before it began.
     const { keys } = await cluster.status(2);
     assert.ok(keys >= KEYS, `${keys} of ${KEYS}`);
 
     const again = await run(cluster, ["repair"]);
     assert.equal(again.code, 0, again.stderr);
-    const says = `^${PAIRS} of ${PAIRS} pairs are proven in sync after .*: 0 keys moved`;
-    assert.match(again.stdout, new RegExp(says));
+    const prints = `^${PAIRS} of ${PAIRS} pairs are proven in sync after .*: 0 keys moved`;
+    assert.match(again.stdout, new RegExp(prints));
     const one = await run(cluster, ["repair", "--at", "n2", "--partition", "7", "--json"]);
-    assert.deepEqual([documentOf(one).asked, documentOf(one).nodes.length], [2, 1]);
+    assert.deepEqual([documentOf(one).requested, documentOf(one).nodes.length], [2, 1]);
 
     const status = await run(cluster, ["status", "--partitions", "--json"]);
     const { nodes, pairs } = JSON.parse(status.stdout) as {
-      nodes: { repair: { pairs: number; proven: number; oldestProofMs: number } }[];
-      pairs: { partition: number; provenMs: number }[];
+      nodes: { repair: { pairs: number; verified: number; oldestVerifiedMs: number } }[];
+      pairs: { partition: number; verifiedMs: number }[];
     };
     for (const { repair } of nodes) {
-      assert.deepEqual([repair.pairs, repair.proven], [PAIRS / 3, PAIRS / 3]);
-      assert.ok(repair.oldestProofMs < 60_000);
+      assert.deepEqual([repair.pairs, repair.verified], [PAIRS / 3, PAIRS / 3]);
+      assert.ok(repair.oldestVerifiedMs < 60_000);
     }
     assert.equal(pairs.length, PAIRS);
-    assert.ok(pairs.every(({ provenMs }) => provenMs < 60_000));
+    assert.ok(pairs.every(({ verifiedMs }) => verifiedMs < 60_000));
     const shown = await run(cluster, ["status", "--partitions"]);
     assert.match(shown.stdout, /IN SYNC +OLDEST\nn0 .* 32 of 32 /);
-    assert.match(shown.stdout, /PARTITION +NODE +PEER +LAST +PROVEN\n +0 +n0 +n1 +proven +\d/);
+    assert.match(shown.stdout, /PARTITION +NODE +PEER +LAST +PROVEN\n +0 +n0 +n1 +verified +\d/);
   } finally {
     await cluster.end();
   }
@@ -112,18 +112,18 @@ test("repair: what cannot be proven is named, with the reason, and the exit code
   const cluster = await filled();
   try {
     await cluster.stop(2);
-    const told = await run(cluster, ["repair"]);
-    assert.equal(told.code, 3, told.stderr);
+    const result = await run(cluster, ["repair"]);
+    assert.equal(result.code, 3, result.stderr);
     assert.match(
-      told.stdout,
+      result.stdout,
       new RegExp(`^${PARTITIONS * 2} of ${PARTITIONS * 4} pairs are proven`),
     );
-    assert.match(told.stderr, /n2 does not answer, and compares nothing/);
-    assert.match(told.stderr, /n0 with n2: n2 cannot be reached: 16 left, partition 0 1 2/);
+    assert.match(result.stderr, /n2 does not answer, and compares nothing/);
+    assert.match(result.stderr, /n0 with n2: n2 cannot be reached: 16 left, partition 0 1 2/);
     const json = await run(cluster, ["repair", "--json"]);
-    const { left, pairsLeft } = documentOf(json);
-    assert.deepEqual([left, pairsLeft.length], [PARTITIONS * 2, PARTITIONS * 2]);
-    assert.ok(pairsLeft.every(({ peer, state }) => peer === "n2" && state === "away"));
+    const { remaining, pairsRemaining } = documentOf(json);
+    assert.deepEqual([remaining, pairsRemaining.length], [PARTITIONS * 2, PARTITIONS * 2]);
+    assert.ok(pairsRemaining.every(({ peer, state }) => peer === "n2" && state === "down"));
 
     await cluster.stop(0);
     await cluster.stop(1);
@@ -131,7 +131,7 @@ test("repair: what cannot be proven is named, with the reason, and the exit code
     await cluster.startAll();
     const stuck = await run(cluster, ["repair", "--json"]);
     assert.equal(stuck.code, 6, `${stuck.stderr}${stuck.stdout}`);
-    const unproven = documentOf(stuck).pairsLeft;
+    const unproven = documentOf(stuck).pairsRemaining;
     assert.equal(new Set(unproven.map(({ partition }) => partition)).size, 1);
     assert.ok(unproven.length > 0 && unproven.every(({ state }) => state === "stuck"));
     const read = await run(cluster, ["get", "k8", "--bucket", "load"]);
@@ -139,20 +139,23 @@ test("repair: what cannot be proven is named, with the reason, and the exit code
 
     const usage = await run(cluster, ["repair", "--partition", `${PARTITIONS}`]);
     assert.deepEqual([usage.code, /they are 0 to 15/.test(usage.stderr)], [2, true]);
-    const nobody = await run(cluster, ["repair", "--at", "n9"]);
-    assert.deepEqual([nobody.code, /its nodes are n0 n1 n2/.test(nobody.stderr)], [2, true]);
+    const unreachable = await run(cluster, ["repair", "--at", "n9"]);
+    assert.deepEqual(
+      [unreachable.code, /its nodes are n0 n1 n2/.test(unreachable.stderr)],
+      [2, true],
+    );
   } finally {
     await cluster.end();
   }
 });
 
 test("repair: who stops watching leaves it going on", async () => {
-  const words = [...SMALL_RESERVE, "--partitions", "2048"];
-  const cluster = await DurableCluster.start({ words });
+  const args = [...SMALL_RESERVE, "--partitions", "2048"];
+  const cluster = await DurableCluster.start({ words: args });
   try {
     const node = ["--node", cluster.addresses[0]!];
-    const watcher = Running.watch(["repair", ...node]);
-    const provenCount = async (): Promise<number> => (await cluster.status(0)).repair.proven;
+    const watcher = RunningProcess.watch(["repair", ...node]);
+    const provenCount = async (): Promise<number> => (await cluster.status(0)).repair.verified;
     const before = await provenCount();
     await new Promise((resolve) => setTimeout(resolve, 1_000));
     assert.equal(await watcher.stop("SIGINT"), 0, watcher.stderr);
@@ -160,7 +163,7 @@ test("repair: who stops watching leaves it going on", async () => {
     const end = performance.now() + 20_000;
     while ((await provenCount()) <= before) assert.ok(performance.now() < end, "it has stopped");
     const begun = await grammeJson(["repair", "--no-wait", ...node]);
-    assert.equal(begun["asked"], 2048 * 6);
+    assert.equal(begun["requested"], 2048 * 6);
     const short = await gramme(["repair", "--wait", "300", ...node]);
     assert.equal(short.code, 3, short.stderr);
     assert.match(short.stderr, /it was not its turn yet/);

@@ -10,8 +10,8 @@ test("scan: its flags choose whose keys, which, how many and how they are told",
   try {
     assert.equal((await fetch(`http://127.0.0.1:${port}/healthz`)).status, 200);
     for (const key of ["a1", "a2", "b1"]) await dev.run(["put", "--bucket", "carts", key, "v"]);
-    const scan = async (...words: readonly string[]): Promise<readonly string[]> => {
-      const { stdout } = await dev.run(["scan", "--bucket", "carts", ...words]);
+    const scan = async (...args: readonly string[]): Promise<readonly string[]> => {
+      const { stdout } = await dev.run(["scan", "--bucket", "carts", ...args]);
       return stdout.split("\n").slice(0, -1).toSorted();
     };
     assert.deepEqual(await scan("--keys"), ["a1", "a2", "b1"]);

@@ -4,7 +4,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
-import { gramme, grammeJson, Running } from "../support/cli.ts";
+import { gramme, grammeJson, RunningProcess } from "../support/cli.ts";
 import { until } from "../support/local-cluster.ts";
 import { at, freePorts } from "../support/ports.ts";
 
@@ -17,7 +17,7 @@ interface Status {
   }[];
 }
 
-function words(id: string, port: number, seeds: string, more: readonly string[] = []): string[] {
+function args(id: string, port: number, seeds: string, more: readonly string[] = []): string[] {
   const members = ["--peers", "n0,n1,n2", "--seeds", seeds];
   return ["start", "--id", id, "--listen", at(port), ...members, ...more];
 }
@@ -31,9 +31,9 @@ test("cli: three nodes with one seed are a cluster, and one that moves stays in 
   const [first = 0, second = 0, third = 0, fourth = 0] = ports;
   const seed = `localhost:${first}`;
   const nodes = await Promise.all([
-    Running.start(words("n0", first, seed)),
-    Running.start(words("n1", second, seed)),
-    Running.start(words("n2", third, seed)),
+    RunningProcess.start(args("n0", first, seed)),
+    RunningProcess.start(args("n1", second, seed)),
+    RunningProcess.start(args("n2", third, seed)),
   ]);
   // A client that is told the seed learns the rest.
   const all = ["put", "key", "value", "-w", "all", "--node", at(first)];
@@ -50,7 +50,7 @@ test("cli: three nodes with one seed are a cluster, and one that moves stays in 
   assert.equal(await nodes[2].stop(), 0);
   const alone = await gramme(["status", "--node", at(first)]);
   assert.match(alone.stderr, /n0 is not connected with n2: (lost|connect ECONNREFUSED)/);
-  nodes[2] = await Running.start(words("n2", fourth, seed));
+  nodes[2] = await RunningProcess.start(args("n2", fourth, seed));
   await untilDone(all);
   const after = await status(second);
   assert.equal(after.nodes[2]!.address, at(fourth));
@@ -58,12 +58,12 @@ test("cli: three nodes with one seed are a cluster, and one that moves stays in 
 });
 
 test("cli: whoever finds nobody says what it waits for, and a wrong seed by name", async () => {
-  const [port = 0, stranger = 0, nowhere = 0] = await freePorts(3);
-  const other = await Running.start([
-    ...["start", "--id", "n0", "--listen", at(stranger), "--cluster", "blue"],
+  const [port = 0, outsider = 0, nowhere = 0] = await freePorts(3);
+  const other = await RunningProcess.start([
+    ...["start", "--id", "n0", "--listen", at(outsider), "--cluster", "blue"],
   ]);
-  const seeds = `${at(stranger)},${at(nowhere)},no-such-name.invalid`;
-  const node = Running.watch(words("n2", port, seeds));
+  const seeds = `${at(outsider)},${at(nowhere)},no-such-name.invalid`;
+  const node = RunningProcess.watch(args("n2", port, seeds));
   await until("the wrong cluster", () => /seed \S+: .*WRONG_CLUSTER: n\d is of/.test(node.stderr));
   await until("the closed port", () => /seed \S+: .*ECONNREFUSED/.test(node.stderr));
   await until(
@@ -95,16 +95,16 @@ test("cli: a node with a directory finds its cluster without any seed left", asy
   const dir = ["--dir", join(folder, "n2")];
   try {
     const [n0, n1, n2] = await Promise.all([
-      Running.start(words("n0", first, at(first))),
-      Running.start(words("n1", second, at(first))),
-      Running.start(words("n2", third, at(first), dir)),
+      RunningProcess.start(args("n0", first, at(first))),
+      RunningProcess.start(args("n1", second, at(first))),
+      RunningProcess.start(args("n2", third, at(first), dir)),
     ]);
     await untilDone(["put", "key", "value", "-w", "all", "--node", at(first)]);
     assert.equal(await n2.stop(), 0);
     assert.equal(await n0.stop(), 0);
     const env = { GRAMME_PEERS: "n0,n1,n2", GRAMME_SEEDS: at(first) };
     const start = ["start", "--id", "n2", "--listen", at(fourth), ...dir];
-    const again = await Running.start(start, env);
+    const again = await RunningProcess.start(start, env);
     assert.match(again.readyLine, /linked with 1 of 2 peers/);
     const read = await gramme(["get", "key", "--node", at(fourth)]);
     assert.equal(read.stdout, "value\n");
@@ -116,9 +116,9 @@ test("cli: a node with a directory finds its cluster without any seed left", asy
 });
 
 /** A cluster that is coming together takes a moment. */
-async function untilDone(verb: readonly string[]): Promise<void> {
+async function untilDone(command: readonly string[]): Promise<void> {
   for (let tries = 0; ; tries++) {
-    const { code, stderr } = await gramme(verb);
+    const { code, stderr } = await gramme(command);
     if (code === 0) return;
     assert.ok(tries < 20, stderr);
   }

@@ -6,26 +6,26 @@ import { gramme } from "../support/cli.ts";
 const QUICK = ["--nodes", "3", "--virtual-seconds", "3"];
 
 test("cli: one seed is one run, told in numbers, and the same each time", async () => {
-  const words = ["sim", "--seed", "7", ...QUICK];
-  const first = await gramme([...words, "--json"]);
+  const args = ["sim", "--seed", "7", ...QUICK];
+  const first = await gramme([...args, "--json"]);
   assert.equal(first.code, 0, first.stderr);
   const run = JSON.parse(first.stdout) as Record<string, unknown>;
   assert.equal(run["seed"], 7);
   assert.equal(run["verdict"], "ok");
   assert.match(run["traceHash"] as string, /^[0-9a-f]{16}$/);
-  const again = JSON.parse((await gramme([...words, "--json"])).stdout) as Record<string, unknown>;
+  const again = JSON.parse((await gramme([...args, "--json"])).stdout) as Record<string, unknown>;
   assert.equal(again["traceHash"], run["traceHash"]);
-  const told = await gramme(words);
+  const result = await gramme(args);
   for (const part of ["seed 7", "faults", "facts", "seeds an hour", run["traceHash"] as string]) {
-    assert.ok(told.stdout.includes(part), part);
+    assert.ok(result.stdout.includes(part), part);
   }
-  assert.match(told.stdout, /verdict +ok/);
+  assert.match(result.stdout, /verdict +ok/);
 });
 
 test("cli: many seeds add up, in threads, whatever their order", async () => {
   const run = async (jobs: string): Promise<Record<string, unknown>> => {
-    const words = ["sim", "--seeds", "1..6", "--jobs", jobs, ...QUICK, "--json"];
-    const { code, stdout, stderr } = await gramme(words);
+    const args = ["sim", "--seeds", "1..6", "--jobs", jobs, ...QUICK, "--json"];
+    const { code, stdout, stderr } = await gramme(args);
     assert.equal(code, 0, stderr);
     const { elapsedMs, seedsPerHour, ...sums } = JSON.parse(stdout) as Record<string, unknown>;
     assert.ok((elapsedMs as number) > 0 && (seedsPerHour as number) > 0);
@@ -46,15 +46,15 @@ test("cli: full runs say how much hit them, and none is quieter than it should b
 });
 
 test("cli: members come and go in elastic runs", async () => {
-  const words = ["sim", "--elastic", "--seed", "2", "--trace"];
-  const { code, stdout, stderr } = await gramme(words, { withinMs: 120_000 });
+  const args = ["sim", "--elastic", "--seed", "2", "--trace"];
+  const { code, stdout, stderr } = await gramme(args, { withinMs: 120_000 });
   assert.equal(code, 0, stderr);
-  assert.match(stdout, /partition-filled/);
+  assert.match(stdout, /partition-received/);
 });
 
 test("cli: a planted bug is a broken promise, found, named and made small", async () => {
-  const words = ["sim", "--planted", "newest-only", "--seeds", "1..2", "--shrink", ...QUICK];
-  const { code, stdout, stderr } = await gramme(words, { withinMs: 120_000 });
+  const args = ["sim", "--planted", "newest-only", "--seeds", "1..2", "--shrink", ...QUICK];
+  const { code, stdout, stderr } = await gramme(args, { withinMs: 120_000 });
   assert.equal(code, 11, stderr);
   assert.match(stdout, /seed \d+: S1 /);
   assert.match(stdout, /the smallest run that fails the same way/);
@@ -65,9 +65,9 @@ test("cli: a planted bug is a broken promise, found, named and made small", asyn
 });
 
 test("cli: a run that is not the same twice is found", async () => {
-  const words = ["sim", "--seeds", "1..4", "--twice", "--json", ...QUICK];
-  assert.equal((await gramme(words)).code, 0);
-  const { code, stdout } = await gramme([...words, "--planted", "memory-between-runs"]);
+  const args = ["sim", "--seeds", "1..4", "--twice", "--json", ...QUICK];
+  assert.equal((await gramme(args)).code, 0);
+  const { code, stdout } = await gramme([...args, "--planted", "state-leaks-between-runs"]);
   assert.equal(code, 11);
   const { failed } = JSON.parse(stdout) as {
     failed: readonly { findings: readonly { checker: string }[] }[];

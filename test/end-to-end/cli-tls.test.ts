@@ -6,7 +6,7 @@ import { mkdtempSync, readFileSync, rmSync, statSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
-import { gramme, Running } from "../support/cli.ts";
+import { gramme, RunningProcess } from "../support/cli.ts";
 import { until } from "../support/local-cluster.ts";
 import { at, freePorts } from "../support/ports.ts";
 
@@ -23,17 +23,17 @@ test("tls: the commands of docs/security.md do what it says", async () => {
   const [port = 0] = await freePorts(1);
   const env: Record<string, string> = { GRAMME_LISTEN: at(port), GRAMME_NODE: at(port) };
   const answers: string[] = [];
-  let node: Running | undefined = undefined;
+  let node: RunningProcess | undefined = undefined;
   try {
     for (const line of typed(readFileSync("docs/security.md", "utf8"))) {
-      const [program, verb = "", ...words] = line.split(/[ =]/);
+      const [program, command = "", ...args] = line.split(/[ =]/);
       if (program === "export") {
-        env[verb] = here(words[0]!);
+        env[command] = here(args[0]!);
         continue;
       }
-      const all = [verb, ...words.map(here)];
-      if (verb === "start") {
-        node = await Running.start(all, env);
+      const all = [command, ...args.map(here)];
+      if (command === "start") {
+        node = await RunningProcess.start(all, env);
         continue;
       }
       const { code, stdout, stderr } = await gramme(all, { env });
@@ -65,10 +65,10 @@ test("tls: start, and verbs that talk to a cluster, go by --tls-ca, --tls-cert a
     "--tls-key",
     "/nowhere/k",
   ];
-  for (const verb of ["get k", "status", "start --id n0"]) {
-    const { code, stderr } = await gramme([...verb.split(" "), ...files]);
-    assert.equal(code, 2, `${verb}: ${stderr}`);
-    assert.match(stderr, /tls\.ca: .*\/nowhere\/ca/, verb);
+  for (const command of ["get k", "status", "start --id n0"]) {
+    const { code, stderr } = await gramme([...command.split(" "), ...files]);
+    assert.equal(code, 2, `${command}: ${stderr}`);
+    assert.match(stderr, /tls\.ca: .*\/nowhere\/ca/, command);
   }
   const half = await gramme(["get", "k", "--tls-cert", "/nowhere/cert"]);
   assert.equal(half.code, 2);

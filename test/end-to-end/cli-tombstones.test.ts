@@ -15,11 +15,11 @@ interface NodeDocument {
   readonly id: string;
   readonly keys: number | null;
   readonly tombstones: {
-    readonly era: number;
+    readonly gcEpoch: number;
     readonly tombstones: number;
     readonly isScanned: boolean;
-    readonly purged: number;
-    readonly waitsFor: readonly string[];
+    readonly collected: number;
+    readonly waitingFor: readonly string[];
   } | null;
 }
 
@@ -28,11 +28,14 @@ async function nodesOf(dev: Dev): Promise<readonly NodeDocument[]> {
   return nodes;
 }
 
-async function become(dev: Dev, isSo: (nodes: readonly NodeDocument[]) => boolean): Promise<void> {
+async function become(
+  dev: Dev,
+  predicate: (nodes: readonly NodeDocument[]) => boolean,
+): Promise<void> {
   const end = performance.now() + WITHIN_MS;
   for (;;) {
     const nodes = await nodesOf(dev);
-    if (isSo(nodes)) return;
+    if (predicate(nodes)) return;
     assert.ok(performance.now() < end, `it stays so: ${JSON.stringify(nodes)}`);
   }
 }
@@ -47,7 +50,7 @@ test("tombstones: what is deleted is forgotten by all nodes, and does not come b
     for (let n = 0; n < KEYS; n++) await texts.delete(`k${n}`);
     // Of each node the kept key, and the era that it is in, are left.
     await become(dev, (nodes) =>
-      nodes.every(({ keys, tombstones }) => keys! <= 2 && tombstones!.era > 0),
+      nodes.every(({ keys, tombstones }) => keys! <= 2 && tombstones!.gcEpoch > 0),
     );
     for (let n = 0; n < KEYS; n++) assert.equal(await texts.get(`k${n}`, { r: "all" }), undefined);
     assert.equal(await texts.get("stays", { r: "all" }), "v");
@@ -66,7 +69,7 @@ test("tombstones: they stay while a member is away, and status says for whom", a
     const texts = store.bucket("texts", text);
     for (let n = 0; n < KEYS; n++) await texts.put(`k${n}`, `${n}`, { w: "all" });
     // That of the key by which `gramme dev` has seen that it is ready.
-    await become(dev, (nodes) => nodes.some(({ tombstones }) => tombstones?.purged === 1));
+    await become(dev, (nodes) => nodes.some(({ tombstones }) => tombstones?.collected === 1));
     const before = await nodesOf(dev);
     await dev.killNode("n2");
     for (let n = 0; n < KEYS; n++) await texts.delete(`k${n}`);
@@ -75,10 +78,10 @@ test("tombstones: they stay while a member is away, and status says for whom", a
     assert.ok(nodes.every(({ keys }) => keys === null || keys >= KEYS));
     const reports = nodes.flatMap(({ tombstones }) => tombstones ?? []);
     assert.equal(reports.length, 2);
-    for (const [index, { waitsFor, isScanned, purged }] of reports.entries()) {
+    for (const [index, { waitingFor, isScanned, collected }] of reports.entries()) {
       assert.deepEqual(
-        [waitsFor, isScanned, purged],
-        [["n2"], true, before[index]!.tombstones!.purged],
+        [waitingFor, isScanned, collected],
+        [["n2"], true, before[index]!.tombstones!.collected],
       );
     }
     assert.ok(reports.some(({ tombstones }) => tombstones > 0));

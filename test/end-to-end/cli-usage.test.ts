@@ -54,14 +54,14 @@ const REFUSED: readonly (readonly [words: string, complaint: RegExp])[] = [
   ["overlay put key value --mode cas", /--mode.*'cas' is invalid.*overwrite, siblings/],
   ["overlay start --listen 0.0.0.0:7500", /listen: .*0\.0\.0\.0/],
   ["overlay start --name a/b", /name: .*"a\/b"/],
-  ["overlay start --lifetime 1m", /config\.recordLifetimeMs: .*60000/],
+  ["overlay start --lifetime 1m", /config\.recordTtlMs: .*60000/],
   ["bench --operation scan", /--operation.*'scan' is invalid/],
 ];
 
-for (const [words, complaint] of REFUSED) {
-  test(`cli: refused: gramme ${words}`, async () => {
-    const { code, stdout, stderr } = await gramme(words.split(" "));
-    assert.match(stderr, complaint);
+for (const [args, expectedError] of REFUSED) {
+  test(`cli: refused: gramme ${args}`, async () => {
+    const { code, stdout, stderr } = await gramme(args.split(" "));
+    assert.match(stderr, expectedError);
     assert.equal(code, 2);
     assert.equal(stdout, "");
   });
@@ -85,13 +85,13 @@ test("cli: a secret that is too short is refused, and not shown", async () => {
 });
 
 test("cli: a cluster that is not there is exit code 3, and JSON says so too", async () => {
-  const words = ["get", "key", "--node", "127.0.0.1:1"];
-  const { code, stderr } = await gramme(words);
+  const args = ["get", "key", "--node", "127.0.0.1:1"];
+  const { code, stderr } = await gramme(args);
   assert.equal(code, 3);
   assert.match(stderr, /UNAVAILABLE.*127\.0\.0\.1:1.*ECONNREFUSED/);
-  const told = await gramme([...words, "--json"]);
-  const { error } = JSON.parse(told.stdout) as { error: Record<string, unknown> };
-  assert.equal(told.code, 3);
+  const result = await gramme([...args, "--json"]);
+  const { error } = JSON.parse(result.stdout) as { error: Record<string, unknown> };
+  assert.equal(result.code, 3);
   const fields = ["code", "message", "retryable", "hint", "needed", "got", "retryAfterMs"];
   assert.deepEqual(Object.keys(error), fields);
   assert.equal(error["code"], "UNAVAILABLE");
@@ -101,14 +101,26 @@ test("cli: a cluster that is not there is exit code 3, and JSON says so too", as
 test("cli: help for everything, with examples", async () => {
   const overview = await gramme(["--help"]);
   assert.equal(overview.code, 0);
-  const verbs = [...overview.stdout.matchAll(/^ {2}([a-z]+) {2,}\S/gm)].map(([, verb]) => verb!);
-  for (const verb of ["dev", "start", "put", "get", "delete", "batch", "status", "ring", "sim"]) {
-    assert.ok(verbs.includes(verb), verb);
+  const commands = [...overview.stdout.matchAll(/^ {2}([a-z]+) {2,}\S/gm)].map(
+    ([, command]) => command!,
+  );
+  for (const command of [
+    "dev",
+    "start",
+    "put",
+    "get",
+    "delete",
+    "batch",
+    "status",
+    "ring",
+    "sim",
+  ]) {
+    assert.ok(commands.includes(command), command);
   }
-  for (const verb of verbs.filter((each) => each !== "help")) {
-    const { code, stdout } = await gramme([verb, "--help"]);
-    assert.equal(code, 0, verb);
-    assert.match(stdout, /Examples:\n {2}\$ gramme /, verb);
+  for (const command of commands.filter((each) => each !== "help")) {
+    const { code, stdout } = await gramme([command, "--help"]);
+    assert.equal(code, 0, command);
+    assert.match(stdout, /Examples:\n {2}\$ gramme /, command);
   }
   assert.equal((await gramme(["help", "put"])).stdout, (await gramme(["put", "--help"])).stdout);
   assert.match((await gramme(["--version"])).stdout, /^\d+\.\d+\.\d+\n$/);

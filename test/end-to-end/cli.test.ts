@@ -56,10 +56,10 @@ test("cli: what a put tells in JSON", async () => {
   const put = await dev.json(["put", "told", "v"]);
   assert.deepEqual(Object.keys(put), ["key", "stored", "context", "receipt", "elapsedMs"]);
   assert.equal(put["stored"], true);
-  const receipt = put["receipt"] as { needed: number; held: string[]; answered: string[] };
+  const receipt = put["receipt"] as { needed: number; stored: string[]; answered: string[] };
   assert.equal(receipt.needed, 2);
-  assert.ok(receipt.held.length >= 2, receipt.held.join());
-  for (const id of [...receipt.held, ...receipt.answered]) assert.match(id, /^n[012]$/);
+  assert.ok(receipt.stored.length >= 2, receipt.stored.join());
+  for (const id of [...receipt.stored, ...receipt.answered]) assert.match(id, /^n[012]$/);
 });
 
 test("cli: what a get tells in JSON, found and not", async () => {
@@ -146,8 +146,8 @@ test("cli: after 200 blind puts there is one value", async () => {
 });
 
 test("cli: batch stores pairs, from words and from lines", async () => {
-  const words = await dev.run(["batch", "b1", "1", "b2", "2", "b3", "3"]);
-  assert.deepEqual(words, { code: 0, stdout: "stored 3 of 3\n", stderr: "" });
+  const args = await dev.run(["batch", "b1", "1", "b2", "2", "b3", "3"]);
+  assert.deepEqual(args, { code: 0, stdout: "stored 3 of 3\n", stderr: "" });
   const input = Array.from({ length: 300 }, (_, n) => JSON.stringify({ key: `l${n}`, value: "v" }));
   const lines = await dev.run(["batch", "-", "--json"], { input: `${input.join("\n")}\n` });
   const { stored, failed, errors } = JSON.parse(lines.stdout) as Record<string, unknown>;
@@ -204,13 +204,13 @@ test("cli: colours when asked for, and none with NO_COLOR", async () => {
 test("cli: ring tells who owns what, and where a key belongs", async () => {
   const ring = await dev.json(["ring"]);
   assert.equal((ring["owners"] as readonly unknown[]).length, 256);
-  const nodes = ring["nodes"] as readonly { partitions: number; home: number }[];
+  const nodes = ring["nodes"] as readonly { partitions: number; coordinated: number }[];
   assert.deepEqual(
     nodes.map(({ partitions }) => partitions),
     [256, 256, 256],
   );
   assert.equal(
-    nodes.reduce((sum, { home }) => sum + home, 0),
+    nodes.reduce((sum, { coordinated }) => sum + coordinated, 0),
     256,
   );
   const { key } = await dev.json(["ring", "--key", "cart"]);
@@ -241,8 +241,8 @@ test("cli: GRAMME_NODE and GRAMME_BUCKET stand in for flags, and flags win", asy
 });
 
 test("cli: bench loads a cluster that runs", async () => {
-  const words = "bench -o mixed --seconds 0.3 --warm-up 0.1 --keys 100 --in-flight 8".split(" ");
-  const { operationsPerSecond, latency, failures } = await dev.json(words);
+  const args = "bench -o mixed --seconds 0.3 --warm-up 0.1 --keys 100 --in-flight 8".split(" ");
+  const { operationsPerSecond, latency, failures } = await dev.json(args);
   assert.ok((operationsPerSecond as number) > 100);
   assert.deepEqual(failures, {});
   const { count, p50Ms, p99Ms } = latency as { count: number; p50Ms: number; p99Ms: number };

@@ -1,8 +1,8 @@
 /** Members that come and are started again, and changes that are turned back. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { gramme, Running } from "../support/cli.ts";
-import { GrowingCluster, putAndGet, said } from "../support/growing-cluster.ts";
+import { gramme, RunningProcess } from "../support/cli.ts";
+import { GrowingCluster, putAndGet, output } from "../support/growing-cluster.ts";
 
 const FEW: readonly string[] = ["--partitions", "16"];
 
@@ -10,21 +10,21 @@ test("members: who came with --join, and who was there, is started again with th
   const cluster = await GrowingCluster.start(1, 3, FEW);
   try {
     await putAndGet(cluster.addresses.slice(0, 1), 50);
-    const comer = cluster.join(1, ["--auto"]);
-    await said(comer, /^ready n1/m);
+    const joiner = cluster.join(1, ["--auto"]);
+    await output(joiner, /^ready n1/m);
     await cluster.settled();
     const waiting = cluster.join(2);
-    await said(
+    await output(
       waiting,
       /waiting: n2 is no member of cluster gramme yet: gramme layout apply --add n2=/,
     );
     await cluster.apply(["--replicas", "3", "--add", `n2=${cluster.addresses[2]}`]);
-    await said(waiting, /^ready n2/m);
+    await output(waiting, /^ready n2/m);
     await putAndGet(cluster.addresses.slice(0, 1), 50);
     for (const index of [0, 1, 2]) {
       assert.equal(await cluster.running(index).stop(), 0);
       if (index === 0) await cluster.found(0);
-      else await said(cluster.join(index), /^ready/m);
+      else await output(cluster.join(index), /^ready/m);
     }
     // As an operator would write the flags now.
     const named = cluster.addresses.map((address, index) => `n${index}=${address}`).join(",");
@@ -41,10 +41,14 @@ test("members: who came with --join, and who was there, is started again with th
 test("members: a change is turned back, and what cannot be is refused by name", async () => {
   const cluster = await GrowingCluster.start(3, 5, FEW);
   try {
-    const refused = async (words: readonly string[], code: number, what: RegExp): Promise<void> => {
-      const ended = await cluster.layout(words);
+    const refused = async (
+      args: readonly string[],
+      code: number,
+      description: RegExp,
+    ): Promise<void> => {
+      const ended = await cluster.layout(args);
       assert.equal(ended.code, code, ended.stderr);
-      assert.match(ended.stderr, what);
+      assert.match(ended.stderr, description);
     };
     await refused(["apply", "--remove", "n1"], 2, /2 nodes cannot be 3 owners/);
     await refused(["apply", "--remove", "n9"], 2, /no node "n9"\n.*n0 n1 n2/);
@@ -72,11 +76,11 @@ test("members: a change is turned back, and what cannot be is refused by name", 
     const status = await gramme(["status", "--node", cluster.addresses[0]!]);
     assert.match(status.stderr, /on its way to 4 nodes/);
     const node = ["--node", cluster.addresses[0]!];
-    const watching = Running.watch(["layout", "apply", ...add, ...node]);
-    await said(watching, /0 of \d+ partitions/);
+    const watching = RunningProcess.watch(["layout", "apply", ...add, ...node]);
+    await output(watching, /0 of \d+ partitions/);
     const paused = await cluster.layout(["pause"]);
     assert.match(paused.stdout, /is paused on its way to 4 nodes/);
-    await said(watching, /moves nothing before gramme layout resume/);
+    await output(watching, /moves nothing before gramme layout resume/);
     assert.equal((await cluster.layout(["pause"])).code, 0, "it is so already");
     const shown = await gramme(["status", "--node", cluster.addresses[1]!]);
     assert.match(shown.stderr, /paused on its way to 4 nodes/);
@@ -93,9 +97,9 @@ test("members: a change is turned back, and what cannot be is refused by name", 
     const late = cluster.join(3);
     assert.equal(await cluster.ended(3), 2);
     assert.match(late.stderr, /n3 was removed from cluster gramme/);
-    const stranger = Running.watch([...cluster.wordsOf(4), "--cluster", "other"]);
-    assert.equal(await stranger.ended(), 2);
-    assert.match(stranger.stderr, /WRONG_CLUSTER/);
+    const outsider = RunningProcess.watch([...cluster.argsOf(4), "--cluster", "other"]);
+    assert.equal(await outsider.ended(), 2);
+    assert.match(outsider.stderr, /WRONG_CLUSTER/);
   } finally {
     await cluster.end();
   }
@@ -109,9 +113,9 @@ test("members: without a disk a member that is started again learns who is there
     await putAndGet(cluster.addresses.slice(0, 3), 50);
     assert.equal(await cluster.running(1).stop(), 0);
     await cluster.found(1);
-    await said(cluster.running(1), /n3 was added to the cluster/);
+    await output(cluster.running(1), /n3 was added to the cluster/);
     assert.equal(await cluster.running(3).stop(), 0);
-    await said(cluster.join(3), /^ready n3/m);
+    await output(cluster.join(3), /^ready n3/m);
     await putAndGet([cluster.addresses[1]!], 50);
   } finally {
     await cluster.end();
@@ -124,8 +128,8 @@ test("members: who watches a change of which all nodes are gone does not watch f
     const add = ["--add", `n1=${cluster.addresses[1]!}`];
     await cluster.apply([...add, "--no-wait"]);
     const node = ["--node", cluster.addresses[0]!];
-    const watching = Running.watch(["layout", "apply", ...add, ...node]);
-    await said(watching, /0 of \d+ partitions/);
+    const watching = RunningProcess.watch(["layout", "apply", ...add, ...node]);
+    await output(watching, /0 of \d+ partitions/);
     await cluster.running(0).stop("SIGKILL");
     assert.equal(await watching.ended(), 3);
     assert.match(watching.stderr, /no node answers any more/);

@@ -1,7 +1,7 @@
 /** A member that is dead is replaced, and learns of it when it is back. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Running } from "../support/cli.ts";
+import { RunningProcess } from "../support/cli.ts";
 import { GrowingCluster, putAndGet } from "../support/growing-cluster.ts";
 
 const FEW: readonly string[] = ["--partitions", "16"];
@@ -18,10 +18,10 @@ test("members: who was removed while it was away is told, and ends; so does the 
     assert.equal(code, 0);
     assert.match(stdout, /is so already/);
     await putAndGet([cluster.addresses[2]!], 50);
-    const back = Running.watch(cluster.wordsOf(1));
+    const back = RunningProcess.watch(cluster.argsOf(1));
     assert.equal(await back.ended(), 0, back.stderr);
     assert.match(back.stdout, /^removed n1 from cluster gramme/m);
-    const again = Running.watch(cluster.wordsOf(1));
+    const again = RunningProcess.watch(cluster.argsOf(1));
     assert.equal(await again.ended(), 2);
     assert.match(again.stderr, /n1 was removed from cluster gramme.*\n.*an id is used once/);
   } finally {

@@ -16,20 +16,20 @@ import {
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, test } from "node:test";
-import { CLI, type Ended, gramme, grammeJson, Running } from "../support/cli.ts";
+import { CLI, type ProcessResult, gramme, grammeJson, RunningProcess } from "../support/cli.ts";
 import { SMALL_RESERVE } from "../support/durable-cluster.ts";
 import { at, freeBasePort, freePorts } from "../support/ports.ts";
 
 const root = mkdtempSync(join(tmpdir(), "gramme-directory-"));
 /** A test that fails leaves its nodes behind, and they would keep this process alive. */
-const started: Running[] = [];
+const started: RunningProcess[] = [];
 after(() => {
   for (const running of started) running.kill("SIGKILL");
   rmSync(root, { recursive: true, force: true });
 });
 
-async function start(words: readonly string[]): Promise<Running> {
-  const running = await Running.start(words);
+async function start(args: readonly string[]): Promise<RunningProcess> {
+  const running = await RunningProcess.start(args);
   started.push(running);
   return running;
 }
@@ -55,17 +55,17 @@ class Solo {
     return ["start", ...id, "--listen", at(this.port), "--dir", this.dir, ...reserve, ...more];
   }
 
-  start(...more: readonly string[]): Promise<Running> {
+  start(...more: readonly string[]): Promise<RunningProcess> {
     return start(this.words(...more));
   }
 
   /** A start that must fail. */
-  refused(...more: readonly string[]): Promise<Ended> {
+  refused(...more: readonly string[]): Promise<ProcessResult> {
     return gramme(this.words(...more));
   }
 
-  run(...words: readonly string[]): Promise<Ended> {
-    return gramme([...words, "--node", at(this.port)]);
+  run(...args: readonly string[]): Promise<ProcessResult> {
+    return gramme([...args, "--node", at(this.port)]);
   }
 
   async storage(): Promise<Record<string, unknown>> {
@@ -98,29 +98,31 @@ for (const engine of ["log", "lmdb", "level"]) {
   });
 }
 
-async function startDev(...words: readonly string[]): Promise<{ dev: Running; node: string }> {
+async function startDev(
+  ...args: readonly string[]
+): Promise<{ dev: RunningProcess; node: string }> {
   const basePort = await freeBasePort(3);
-  const dev = await start(["dev", "--base-port", `${basePort}`, ...words]);
+  const dev = await start(["dev", "--base-port", `${basePort}`, ...args]);
   return { dev, node: at(basePort) };
 }
 
 test("durable: dev keeps its rows over a stop, and over a kill", async () => {
   const dir = join(root, "dev");
-  const words = ["--dir", dir, ...SMALL_RESERVE];
-  const first = await startDev(...words);
+  const args = ["--dir", dir, ...SMALL_RESERVE];
+  const first = await startDev(...args);
   assert.equal((await gramme(["put", "key", "value", "--node", first.node])).code, 0);
   assert.equal(await first.dev.stop(), 0);
   assert.deepEqual(readdirSync(dir), ["n0", "n1", "n2"]);
 
   // Other ports are other addresses, and the same members.
-  const second = await startDev(...words);
+  const second = await startDev(...args);
   assert.equal((await gramme(["get", "key", "--node", second.node])).stdout, "value\n");
   assert.equal((await gramme(["put", "key", "newer", "--node", second.node])).code, 0);
   const { nodes } = await grammeJson(["status", "--node", second.node]);
   for (const { pid } of nodes as readonly { pid: number }[]) process.kill(pid, "SIGKILL");
   assert.equal(await second.dev.ended(), 3);
 
-  const third = await startDev(...words);
+  const third = await startDev(...args);
   const read = await gramme(["get", "key", "-r", "all", "--node", third.node]);
   assert.equal(read.stdout, "newer\n");
   assert.equal(await third.dev.stop(), 0);
@@ -143,8 +145,8 @@ test("durable: a second process on a directory is told who has it, and disturbs 
   const holder = await solo.start();
   const [port = 0] = await freePorts(1);
   const elsewhere = ["--listen", at(port)];
-  for (const words of [elsewhere, [...elsewhere, "--restored"]]) {
-    const second = await solo.refused(...words);
+  for (const args of [elsewhere, [...elsewhere, "--restored"]]) {
+    const second = await solo.refused(...args);
     assert.equal(second.code, 5);
     const { pid } = holder.process;
     assert.match(second.stderr, new RegExp(`held: it is in use by the process ${pid}; stop that`));
@@ -175,10 +177,10 @@ test("durable: another node, cluster, layout or engine is refused by name, and c
     [["--engine", "lmdb"], /was written by the engine log, and the settings name lmdb/],
     [["--engine", "level"], /was written by the engine log, and the settings name level/],
   ];
-  for (const [words, told] of cases) {
-    const { code, stdout, stderr } = await solo.refused(...words);
-    assert.equal(code, 5, `${words.join(" ")}: ${stderr}`);
-    assert.match(stderr, told, words.join(" "));
+  for (const [args, result] of cases) {
+    const { code, stdout, stderr } = await solo.refused(...args);
+    assert.equal(code, 5, `${args.join(" ")}: ${stderr}`);
+    assert.match(stderr, result, args.join(" "));
     assert.ok(stderr.includes(solo.dir), "the directory is named");
     assert.equal(stdout, "");
   }
@@ -192,13 +194,13 @@ test("durable: another node, cluster, layout or engine is refused by name, and c
 test("durable: one of the same members on the directory of another is refused", async () => {
   const [first = 0, second = 0] = await freePorts(2);
   const dir = join(root, "swapped");
-  const words = (id: string, port: number): readonly string[] => {
+  const args = (id: string, port: number): readonly string[] => {
     const peers = `n0=${at(first)},n1=${at(second)}`;
     return ["start", "--id", id, "--listen", at(port), "--peers", peers, "--dir", dir];
   };
-  const n0 = await start([...words("n0", first), "--w", "1", "--r", "1", ...SMALL_RESERVE]);
+  const n0 = await start([...args("n0", first), "--w", "1", "--r", "1", ...SMALL_RESERVE]);
   assert.equal(await n0.stop(), 0);
-  const { code, stderr } = await gramme(words("n1", second));
+  const { code, stderr } = await gramme(args("n1", second));
   assert.equal(code, 5);
   assert.match(stderr, /belongs to the node "n0", and the configuration names the node "n1"/);
 });
@@ -223,26 +225,26 @@ test("durable: a path that is a file, or lies below one, is refused", async () =
 });
 
 /** Whom permissions hold: root would be let in everywhere. */
-const NOBODY = { uid: 65_534, gid: 65_534 };
+const UNKNOWN_ID = { uid: 65_534, gid: 65_534 };
 
-function whyNot(): string | false {
+function skipReason(): string | false {
   if (process.platform === "win32") return "Windows has other permissions";
   if (process.getuid?.() !== 0) return false;
-  const { status } = spawnSync(process.execPath, [CLI, "--version"], NOBODY);
+  const { status } = spawnSync(process.execPath, [CLI, "--version"], UNKNOWN_ID);
   return status === 0 ? false : "nobody but root can read the program here";
 }
 
-test("durable: a directory without permission is refused", { skip: whyNot() }, async () => {
+test("durable: a directory without permission is refused", { skip: skipReason() }, async () => {
   chmodSync(root, 0o755);
   const [port = 0] = await freePorts(1);
   const closed = join(root, "closed");
   mkdirSync(closed, { mode: 0o500 });
   const isRoot = process.getuid?.() === 0;
-  if (isRoot) chownSync(closed, NOBODY.uid, NOBODY.gid);
+  if (isRoot) chownSync(closed, UNKNOWN_ID.uid, UNKNOWN_ID.gid);
   for (const dir of [closed, join(closed, "below")]) {
-    const words = ["start", "--id", "n0", "--listen", at(port), "--dir", dir];
-    const options = { ...(isRoot ? NOBODY : {}), encoding: "utf8", timeout: 15_000 } as const;
-    const { status, stderr } = spawnSync(process.execPath, [CLI, ...words], options);
+    const args = ["start", "--id", "n0", "--listen", at(port), "--dir", dir];
+    const options = { ...(isRoot ? UNKNOWN_ID : {}), encoding: "utf8", timeout: 15_000 } as const;
+    const { status, stderr } = spawnSync(process.execPath, [CLI, ...args], options);
     assert.equal(status, 5, stderr);
     assert.match(stderr, /EACCES/);
     assert.ok(stderr.includes(dir), stderr);

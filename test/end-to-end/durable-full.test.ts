@@ -14,7 +14,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { GrammeError, text } from "gramme/client";
 import { gramme } from "../support/cli.ts";
 import { DurableCluster } from "../support/durable-cluster.ts";
-import { patiently } from "../support/durable-load.ts";
+import { withRetries } from "../support/durable-load.ts";
 
 const MIB = 1024 * 1024;
 const DISK_BYTES = 5 * MIB;
@@ -25,7 +25,7 @@ const SIZES = [
 const VALUE = "x".repeat(20_000);
 const DELETED_OF_TEN = 8;
 const ROOM_WITHIN_MS = 100_000;
-const REFUSALS = 10;
+const REJECTIONS = 10;
 const AGAIN = 50;
 
 /** Small disks, mounted for the length of a test; undefined where that is not allowed. */
@@ -49,7 +49,7 @@ class SmallDisks {
   }
 }
 
-function whyNot(): string | false {
+function skipReason(): string | false {
   const disks = new SmallDisks();
   try {
     disks.mount("probe");
@@ -61,7 +61,7 @@ function whyNot(): string | false {
   }
 }
 
-const skip = whyNot();
+const skip = skipReason();
 
 /** What happens to the nodes while their disks are full. */
 const WAYS: readonly { readonly isKilled: boolean; readonly count: number }[] = [
@@ -82,7 +82,7 @@ for (const { isKilled, count } of WAYS) {
         const dirOf = (index: number): string => join(mounts[index]!, "data");
         const cluster = await DurableCluster.start({ count, words: SIZES, dirOf });
         try {
-          await judgeFull(cluster, isKilled, t);
+          await verifyFull(cluster, isKilled, t);
         } finally {
           await cluster.end();
         }
@@ -109,7 +109,7 @@ test("durable: more at once than disk and reserve hold is refused in part", { sk
         }),
       );
       assert.ok(rows.size > 0);
-      await judgeRows(cluster, rows);
+      await verifyRows(cluster, rows);
     } finally {
       await cluster.end();
     }
@@ -118,27 +118,27 @@ test("durable: more at once than disk and reserve hold is refused in part", { sk
   }
 });
 
-async function judgeFull(
+async function verifyFull(
   cluster: DurableCluster,
   isKilled: boolean,
   t: TestContext,
 ): Promise<void> {
   const rows = await fill(cluster, t);
-  await judgeRows(cluster, rows);
+  await verifyRows(cluster, rows);
   await deleteMost(cluster, rows);
-  await judgeRows(cluster, rows);
+  await verifyRows(cluster, rows);
   if (isKilled) {
     await cluster.kill(...cluster.indices);
     await cluster.startAll();
-    await judgeRows(cluster, rows);
+    await verifyRows(cluster, rows);
   }
   t.diagnostic(`room again after ${await writeAgain(cluster, rows)} ms`);
-  await judgeRows(cluster, rows);
+  await verifyRows(cluster, rows);
   for (const index of cluster.indices) assert.equal(await cluster.stop(index), 0);
   await cluster.startAll();
-  await judgeRows(cluster, rows);
+  await verifyRows(cluster, rows);
   for (const index of cluster.indices) {
-    assert.doesNotMatch(cluster.told(index), /damaged|were lost|new identity|error/);
+    assert.doesNotMatch(cluster.optionsOf(index), /damaged|were lost|new identity|error/);
   }
 }
 
@@ -150,40 +150,40 @@ async function fill(cluster: DurableCluster, t: TestContext): Promise<Rows> {
   await using store = await cluster.connect();
   const bucket = store.bucket("full", text);
   const rows: Rows = new Map();
-  const refusals: GrammeError[] = [];
-  for (let count = 0; refusals.length < REFUSALS; count++) {
+  const rejections: GrammeError[] = [];
+  for (let count = 0; rejections.length < REJECTIONS; count++) {
     const value = `${count} ${VALUE}`;
     try {
       await bucket.put(`key ${count}`, value, { retries: 0, timeoutMs: 5_000 });
       rows.set(`key ${count}`, value);
     } catch (error) {
       assert.ok(GrammeError.is(error), String(error));
-      refusals.push(error);
+      rejections.push(error);
     }
   }
   assert.ok(rows.size * VALUE.length > DISK_BYTES / 2, `only ${rows.size} values found room`);
   assert.ok(
-    refusals.every(({ code }) => code !== "UNAVAILABLE"),
+    rejections.every(({ code }) => code !== "UNAVAILABLE"),
     "a full node is no node that is away",
   );
-  t.diagnostic(`${rows.size} values of ${VALUE.length} bytes fit; then ${refusals[0]!.message}`);
-  const words = ["put", "key", VALUE, "--node", cluster.addresses[0]!];
-  const { code, stderr } = await gramme(words);
+  t.diagnostic(`${rows.size} values of ${VALUE.length} bytes fit; then ${rejections[0]!.message}`);
+  const args = ["put", "key", VALUE, "--node", cluster.addresses[0]!];
+  const { code, stderr } = await gramme(args);
   assert.ok(code === 3 || code === 4, `exit code ${code}: ${stderr}`);
   t.diagnostic(`exit code ${code}: ${stderr.trim()}`);
   return rows;
 }
 
-async function judgeRows(cluster: DurableCluster, rows: Rows): Promise<void> {
+async function verifyRows(cluster: DurableCluster, rows: Rows): Promise<void> {
   await using store = await cluster.connect();
   const bucket = store.bucket("full", text);
   const keys = [...rows.keys()];
-  const values = await patiently(() => bucket.getMany(keys, { timeoutMs: 20_000 }));
+  const values = await withRetries(() => bucket.getMany(keys, { timeoutMs: 20_000 }));
   const wrong = keys.filter((key, index) => values[index] !== rows.get(key));
   assert.deepEqual(wrong, []);
   const statuses = await store.status();
-  const told = cluster.indices.map((index) => cluster.told(index)).join("\n");
-  assert.equal(statuses.length, cluster.ports.length, `not all of them run:\n${told}`);
+  const result = cluster.indices.map((index) => cluster.optionsOf(index)).join("\n");
+  assert.equal(statuses.length, cluster.ports.length, `not all of them run:\n${result}`);
 }
 
 async function deleteMost(cluster: DurableCluster, rows: Rows): Promise<void> {

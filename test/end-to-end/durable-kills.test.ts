@@ -41,7 +41,7 @@ test("durable: the account knows which answers fit", () => {
   assert.deepEqual([7, undefined].map(fits), [true, false]);
 });
 
-for (const [engine, sync, words] of [
+for (const [engine, sync, args] of [
   ["log", "always", LOG],
   ["log", "interval", [...LOG, "--set", "storage.syncIntervalMs=50"]],
   ["log", "never", LOG],
@@ -50,17 +50,17 @@ for (const [engine, sync, words] of [
   ["level", "never", []],
 ] as const) {
   test(`durable: ${engine}, sync ${sync}: nodes killed in ${CYCLES} cycles, nothing is lost`, async (t) => {
-    const flags = ["--engine", engine, "--sync", sync, ...words];
+    const flags = ["--engine", engine, "--sync", sync, ...args];
     const cluster = await DurableCluster.start({ words: flags });
     try {
-      await killAndJudge(cluster, new Random(`kills ${engine} ${sync} ${SEED}`), t);
+      await killAndVerify(cluster, new Random(`kills ${engine} ${sync} ${SEED}`), t);
     } finally {
       await cluster.end();
     }
   });
 }
 
-async function killAndJudge(
+async function killAndVerify(
   cluster: DurableCluster,
   random: Random,
   t: TestContext,
@@ -91,7 +91,7 @@ async function killAndJudge(
   for (const index of cluster.indices) {
     // A kill is no damage, no reason to doubt who a node is, and makes no node refuse another.
     assert.doesNotMatch(
-      cluster.told(index),
+      cluster.optionsOf(index),
       /damaged|were lost|new identity|new one|refused|stack/,
     );
   }

@@ -18,8 +18,8 @@ import { until } from "../support/local-cluster.ts";
 const LOAD = { keys: 200, writers: 16, valueBytesMax: 300 };
 const ROUNDS = 6;
 /** A node is ready as soon as it has a quorum; the last link may come a little later. */
-const PATIENT = { retries: 50, timeoutMs: 10_000 } as const;
-const ALL = { ...PATIENT, r: "all" } as const;
+const LONG_TIMEOUT = { retries: 50, timeoutMs: 10_000 } as const;
+const ALL = { ...LONG_TIMEOUT, r: "all" } as const;
 
 /** Of a node that is not running. */
 async function actorOf(cluster: DurableCluster, index: number): Promise<string> {
@@ -53,9 +53,9 @@ test("durable: a node that lost its directory comes back by itself, and is fille
     await store.close();
     // What the new directory holds by itself:
     await cluster.kill(0, 1);
-    await judgeAlone(cluster, 2, load);
+    await verifyAlone(cluster, 2, load);
     assert.deepEqual(load.problems, []);
-    assert.doesNotMatch([0, 1, 2].map((index) => cluster.told(index)).join(), /refused/);
+    assert.doesNotMatch([0, 1, 2].map((index) => cluster.optionsOf(index)).join(), /refused/);
     await cluster.stop(2);
     assert.notEqual(await actorOf(cluster, 2), before);
   } finally {
@@ -77,7 +77,7 @@ async function keysOf(cluster: DurableCluster): Promise<readonly number[]> {
   return statuses.map(({ keys }) => keys);
 }
 
-async function judgeAlone(cluster: DurableCluster, index: number, load: Load): Promise<void> {
+async function verifyAlone(cluster: DurableCluster, index: number, load: Load): Promise<void> {
   const store = await cluster.connect([index]);
   await load.readAll(store, "one");
   await store.close();
@@ -123,8 +123,8 @@ function refill(directory: string, backup: string): void {
   cpSync(backup, directory, { recursive: true });
 }
 
-for (const { what, change, words = [], boot } of SET_BACK) {
-  test(`durable: a directory that was ${what}: a new identity, and no write is swallowed`, async () => {
+for (const { what: description, change, words: args = [], boot } of SET_BACK) {
+  test(`durable: a directory that was ${description}: a new identity, and no write is swallowed`, async () => {
     const cluster = await DurableCluster.start({ words: SMALL_RESERVE });
     try {
       const backup = join(cluster.root, "backup");
@@ -132,9 +132,9 @@ for (const { what, change, words = [], boot } of SET_BACK) {
       await cluster.stop(0);
       const before = await actorOf(cluster, 0);
       change(cluster.directory(0), backup);
-      await cluster.start(0, words);
+      await cluster.start(0, args);
       assert.equal((await cluster.status(0)).storage!.boot, boot);
-      await judgeWrites(cluster);
+      await verifyWrites(cluster);
       await cluster.stop(0);
       assert.notEqual(await actorOf(cluster, 0), before);
     } finally {
@@ -184,7 +184,7 @@ async function putThrough(
 ): Promise<void> {
   const endsAt = performance.now() + THROUGH_WITHIN_MS;
   while (performance.now() < endsAt) {
-    const { receipt } = await bucket.put(key, value, PATIENT);
+    const { receipt } = await bucket.put(key, value, LONG_TIMEOUT);
     if (receipt.coordinator === id) return;
     await sleep(10);
   }
@@ -197,7 +197,7 @@ async function keysServedBy(id: string, bucket: Bucket<string>): Promise<readonl
   // A read mends the row of its key: the first of them is for this question alone.
   const [probe = "", ...keys] = names.filter((name) => bucket.ownersOf(name)[0] === id).slice(0, 6);
   for (;;) {
-    const { receipt } = await bucket.getSiblings(probe, PATIENT);
+    const { receipt } = await bucket.getSiblings(probe, LONG_TIMEOUT);
     if (receipt.coordinator === id) return keys;
     await sleep(10);
   }
@@ -207,12 +207,12 @@ async function keysServedBy(id: string, bucket: Bucket<string>): Promise<readonl
  * What was acknowledged before the node was set back is there, and so is what it writes now, also
  * over rows that it has not seen as they are by now.
  */
-async function judgeWrites(cluster: DurableCluster): Promise<void> {
+async function verifyWrites(cluster: DurableCluster): Promise<void> {
   await using store = await cluster.connect();
   const bucket = store.bucket("durable", text);
   const [read = ""] = await keysServedBy("n0", bucket);
   assert.equal(
-    await bucket.get(read, PATIENT),
+    await bucket.get(read, LONG_TIMEOUT),
     LAST,
     `${read} at quorum, with a node that was set back`,
   );

@@ -5,7 +5,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type Store, text } from "gramme/client";
-import { throughLanes } from "#src/client/request/lanes.ts";
+import { mapConcurrent } from "#src/client/request/map-concurrent.ts";
 import { DurableCluster } from "../support/durable-cluster.ts";
 
 const VALUE = "v".repeat(100);
@@ -21,8 +21,8 @@ for (const [engine, usual] of [
   test(`durable: ${engine}: a start with ${wanted} keys after a kill`, async (t) => {
     // What an engine leaves for the clock to make durable is none of this test's business.
     const sync = engine === "lmdb" ? "always" : "never";
-    const words = ["--engine", engine, "--sync", sync];
-    const cluster = await DurableCluster.start({ count: 1, words });
+    const args = ["--engine", engine, "--sync", sync];
+    const cluster = await DurableCluster.start({ count: 1, words: args });
     try {
       const writingMs = await timed(async () => {
         await using store = await cluster.connect();
@@ -56,6 +56,6 @@ async function fill(store: Store, wanted: number): Promise<void> {
   for (let from = 0; from < wanted; from += CHUNK) {
     const count = Math.min(CHUNK, wanted - from);
     const keys = Array.from({ length: count }, (_, index) => `key ${from + index}`);
-    await throughLanes(keys, (key) => bucket.put(key, VALUE));
+    await mapConcurrent(keys, (key) => bucket.put(key, VALUE));
   }
 }

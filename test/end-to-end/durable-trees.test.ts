@@ -8,7 +8,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
 import { text } from "gramme/client";
-import type { HostFact } from "#src/server/runtime/host-fact.ts";
+import type { NodeEvent } from "#src/server/runtime/events.ts";
 import { type RunningNode, startNode } from "#src/server/lifecycle/start-node.ts";
 import { gramme } from "../support/cli.ts";
 import { DurableCluster, SMALL_RESERVE } from "../support/durable-cluster.ts";
@@ -22,7 +22,7 @@ const VALUE = new Uint8Array(50);
 
 class Trio {
   readonly nodes: RunningNode[] = [];
-  readonly facts: HostFact[][] = [[], [], []];
+  readonly events: NodeEvent[][] = [[], [], []];
   readonly root: string = mkdtempSync(join(tmpdir(), "gramme-trees-"));
   readonly #engine: Engine;
   readonly #ports: readonly number[];
@@ -34,7 +34,7 @@ class Trio {
 
   async start(): Promise<void> {
     for (const index of [0, 1, 2]) {
-      this.facts[index]!.length = 0;
+      this.events[index]!.length = 0;
       this.nodes[index] = await startNode(
         {
           id: `n${index}`,
@@ -44,11 +44,11 @@ class Trio {
           limits: QUICK_LIMITS,
           storage: { dir: this.directory(index), engine: this.#engine },
         },
-        { onFact: (fact) => this.facts[index]!.push(fact) },
+        { onEvent: (event) => this.events[index]!.push(event) },
       );
     }
     await until("all are linked", () =>
-      this.nodes.every((node) => node.status().peers.every(({ state }) => state === "linked")),
+      this.nodes.every((node) => node.status().peers.every(({ state }) => state === "connected")),
     );
   }
 
@@ -56,14 +56,14 @@ class Trio {
     return join(this.root, `n${index}`);
   }
 
-  count(index: number, kind: HostFact["kind"]): number {
-    return this.facts[index]!.filter((fact) => fact.kind === kind).length;
+  count(index: number, kind: NodeEvent["kind"]): number {
+    return this.events[index]!.filter((event) => event.kind === kind).length;
   }
 
   async proven(): Promise<void> {
     await until(
       "all is proven in sync",
-      () => this.nodes.every((node) => node.status().repair.proven === 2 * PARTITIONS),
+      () => this.nodes.every((node) => node.status().repair.verified === 2 * PARTITIONS),
       30_000,
     );
   }
@@ -71,8 +71,10 @@ class Trio {
   /** Of all exchanges of this life: also of those that moved something for nothing. */
   moved(): number {
     let keys = 0;
-    for (const facts of this.facts) {
-      for (const fact of facts) if (fact.kind === "exchange-finished") keys += fact.keysMoved;
+    for (const events of this.events) {
+      for (const event of events) {
+        if (event.kind === "anti-entropy-finished") keys += event.keysMoved;
+      }
     }
     return keys;
   }
@@ -111,8 +113,8 @@ for (const engine of ["log", "lmdb", "level"] as const) {
 }
 
 test("trees: one that was put back behind a kill is not believed", async () => {
-  const words = [...SMALL_RESERVE, "--partitions", `${PARTITIONS}`];
-  const cluster = await DurableCluster.start({ words });
+  const args = [...SMALL_RESERVE, "--partitions", `${PARTITIONS}`];
+  const cluster = await DurableCluster.start({ words: args });
   const repair = async (): Promise<Record<string, number>> => {
     const { code, stdout, stderr } = await gramme([
       "repair",
@@ -127,7 +129,7 @@ test("trees: one that was put back behind a kill is not believed", async () => {
     const store = await cluster.connect();
     const bucket = store.bucket("load", text);
     const write = async (round: string): Promise<void> => {
-      await cluster.linked();
+      await cluster.connected();
       for (let n = 0; n < 100; n++) await bucket.put(`k${n}`, round, { w: "all" });
     };
     await write("before");

@@ -13,7 +13,7 @@ import {
 } from "#src/gateway/grpc/generated/grpc/reflection/v1/reflection_pb.ts";
 import { Dev, gramme } from "../support/cli.ts";
 import { at, freeBasePort } from "../support/ports.ts";
-import { soon } from "../support/soon.ts";
+import { eventually } from "../support/eventually.ts";
 import { pythonWith } from "../support/programs.ts";
 import { Replica } from "#src/gateway/grpc/generated/gramme/v1/replica_pb.ts";
 
@@ -53,8 +53,8 @@ async function ask(
   address: string,
   calls: readonly (readonly [string, object])[],
 ): Promise<unknown[]> {
-  const words = calls.flatMap(([path, request]) => [path, JSON.stringify(request)]);
-  const running = promisify(execFile)(python, [CLIENT, address, ...words]);
+  const args = calls.flatMap(([path, request]) => [path, JSON.stringify(request)]);
+  const running = promisify(execFile)(python, [CLIENT, address, ...args]);
   running.child.stdin!.end(schemas);
   const lines = (await running).stdout.trim().split("\n");
   return lines.map((line) => JSON.parse(line) as unknown);
@@ -70,12 +70,12 @@ test("grpc: a program in Python is served, and told what fails", { skip }, async
     const value = Buffer.from("hello").toString("base64");
     const [health, put, get, count] = (await ask(schemas, address, [
       ["grpc.health.v1.Health/Check", {}],
-      ["gramme.v1.KV/Put", { key, value, terms: { w: { level: "LEVEL_ALL" } } }],
+      ["gramme.v1.KV/Put", { key, value, options: { w: { level: "LEVEL_ALL" } } }],
       ["gramme.v1.KV/Get", { key }],
-      ["gramme.v1.Counters/Add", { place: { key: "AA==" }, amount: 2 }],
-    ])) as [string, { values?: string[]; receipt?: { held: number } }][];
+      ["gramme.v1.Counters/Add", { location: { key: "AA==" }, amount: 2 }],
+    ])) as [string, { values?: string[]; receipt?: { stored: number } }][];
     assert.deepEqual(health, ["OK", { status: "SERVING" }]);
-    assert.deepEqual([put![0], put![1].receipt?.held], ["OK", 3]);
+    assert.deepEqual([put![0], put![1].receipt?.stored], ["OK", 3]);
     assert.deepEqual([get![0], get![1].values], ["OK", [value]]);
     assert.deepEqual(count, ["OK", { value: 2 }]);
     const [scan] = await ask(schemas, other, [["gramme.v1.KV/Scan", { prefix: key }]]);
@@ -85,10 +85,10 @@ test("grpc: a program in Python is served, and told what fails", { skip }, async
     const pids = await dev.pids();
     for (const id of ["n1", "n2"]) process.kill(pids.get(id)!, "SIGKILL");
     // What was on its way when they died has another answer.
-    await soon("too few owners", async () => {
+    await eventually("too few owners", async () => {
       const alone = await ask(schemas, address, [
-        ["gramme.v1.KV/Put", { key, value, terms: { timeoutMs: 500 } }],
-        ["gramme.v1.KV/Get", { key, terms: { consistency: "LEVEL_ONE" } }],
+        ["gramme.v1.KV/Put", { key, value, options: { timeoutMs: 500 } }],
+        ["gramme.v1.KV/Get", { key, options: { consistency: "LEVEL_ONE" } }],
       ]);
       const [[status, detail], [found]] = alone as [[string, string], [string]];
       assert.match(`${status} ${detail}`, /^UNAVAILABLE QUORUM_NOT_MET: .*needed 2, got 1/);
@@ -100,11 +100,11 @@ test("grpc: a program in Python is served, and told what fails", { skip }, async
 });
 
 test("grpc: it is open to this machine alone, unless somebody says otherwise", async () => {
-  const words = ["start", "--id", "n0", "--listen", "127.0.0.1:0"];
-  const refused = await gramme([...words, "--grpc", "0.0.0.0:0"]);
+  const args = ["start", "--id", "n0", "--listen", "127.0.0.1:0"];
+  const refused = await gramme([...args, "--grpc", "0.0.0.0:0"]);
   assert.equal(refused.code, 2);
   assert.match(refused.stderr, /could read and write everything.*\n.*--grpc-open/);
-  assert.equal((await gramme([...words, "--grpc-open"])).code, 2);
+  assert.equal((await gramme([...args, "--grpc-open"])).code, 2);
 });
 
 test("grpc: owners that hold the same have the same tree, and a write moves one branch", async (t) => {
@@ -117,7 +117,7 @@ test("grpc: owners that hold the same have the same tree, and a write moves one 
   const { partition } = await replicas[0]!.get({ key: Buffer.from("a") });
   const trees = (): Promise<{ root: bigint; branches: bigint[] }[]> =>
     Promise.all(replicas.map((replica) => replica.getTree({ partition })));
-  await soon("the trees are made", async () => void (await trees()));
+  await eventually("the trees are made", async () => void (await trees()));
   const [before] = await trees();
   await dev.run(["put", "a", "1"]);
   const [one, other] = await trees();

@@ -4,16 +4,16 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { nodeId } from "#src/core/model/ring/node-id.ts";
-import { startNode } from "#src/server/lifecycle/start-node.ts";
 import { keyOf } from "#src/core/model/ring/key.ts";
-import { clientRequest } from "#src/core/protocol/requests.ts";
+import { nodeId } from "#src/core/model/ring/node-id.ts";
 import type { Outcome } from "#src/core/protocol/outcomes.ts";
+import { clientRequest } from "#src/core/protocol/requests.ts";
+import { FRAME_KIND } from "#src/core/wire/frame.ts";
+import { decodeRejection } from "#src/core/wire/rejection.ts";
+import { startNode } from "#src/server/lifecycle/start-node.ts";
 import { done, get, LocalCluster, put, until } from "../support/local-cluster.ts";
-import { NODE, RawConnection } from "../support/raw-connection.ts";
-import { FRAME_KIND } from "#src/core/wire/frame-kind.ts";
-import { decodeRefusal } from "#src/core/wire/refusal.ts";
 import { at, freePorts } from "../support/ports.ts";
+import { NODE, RawConnection } from "../support/raw-connection.ts";
 
 const BYTES = new Uint8Array([1, 2, 3]);
 
@@ -26,7 +26,7 @@ test("host: what one node stored another node reads", async () => {
   const status = first!.status();
   assert.deepEqual(
     status.peers.map(({ id, state }) => `${id} ${state}`),
-    ["n2 linked", "n3 linked"],
+    ["n2 connected", "n3 connected"],
   );
   assert.equal(status.keys, 1);
   assert.equal(status.state, "running");
@@ -39,9 +39,9 @@ test("host: a node that is closed answers what was on its way to it", async () =
   const keys = Array.from({ length: 64 }, (_, number) => keyOf("test", `k${number}`));
   const key = keys.find((each) => !host.layout().ownersOf(each).includes(host.id))!;
   let stopped: Promise<void> | undefined;
-  host.onFact((fact) => {
-    if (fact.kind !== "request-forwarded") return;
-    stopped ??= cluster.nodes.find((node) => node.host.id === fact.to)!.stop();
+  host.onEvent((event) => {
+    if (event.kind !== "request-forwarded") return;
+    stopped ??= cluster.nodes.find((node) => node.host.id === event.to)!.stop();
   });
   const outcome = await done(host, { operation: "put", key, value: BYTES });
   assert.equal(outcome.kind, "stored", JSON.stringify(outcome));
@@ -62,17 +62,19 @@ test("host: a connection that was cut is made again, and goodbye and hello alter
   for (let round = 1; round <= 3; round++) {
     for (const proxy of cluster.proxies) proxy.cut();
     await until("all see a loss", () =>
-      [0, 1, 2].every((index) => cluster.factsOf(index, "peer-lost").length >= 2 * round),
+      [0, 1, 2].every((index) => cluster.eventsOf(index, "peer-lost").length >= 2 * round),
     );
-    await cluster.linked();
+    await cluster.connected();
     await put(cluster.nodes[0]!.host, `a${round}`, BYTES);
   }
-  for (const facts of cluster.facts) {
+  for (const events of cluster.events) {
     for (const peer of ["n1", "n2", "n3"]) {
-      const turns = facts.filter((fact) => "peer" in fact && fact.peer === peer);
-      const words = turns.map(({ kind }) => kind).filter((kind) => kind.startsWith("peer-"));
-      const alternating = words.map((_, index) => (index % 2 === 0 ? "peer-linked" : "peer-lost"));
-      assert.deepEqual(words, alternating);
+      const turns = events.filter((event) => "peer" in event && event.peer === peer);
+      const args = turns.map(({ kind }) => kind).filter((kind) => kind.startsWith("peer-"));
+      const alternating = args.map((_, index) =>
+        index % 2 === 0 ? "peer-connected" : "peer-lost",
+      );
+      assert.deepEqual(args, alternating);
     }
   }
   await cluster.stop();
@@ -81,46 +83,48 @@ test("host: a connection that was cut is made again, and goodbye and hello alter
 test("host: a peer that goes dead without a word is given up, and found again", async () => {
   const cluster = await LocalCluster.start({
     proxied: true,
-    settings: { limits: { peerSilenceMs: 100 } },
+    settings: { limits: { peerTimeoutMs: 100 } },
   });
   cluster.proxies[2]!.goDead();
   // Something must be owed: silence alone proves nothing.
   await done(cluster.nodes[0]!.host, { operation: "put", key: keyOf("test", "a"), value: BYTES });
   await until("n1 gives n3 up", () =>
     cluster
-      .factsOf(0, "link-closed")
+      .eventsOf(0, "peer-connection-closed")
       .some(({ peer, reason }) => peer === "n3" && /silent/.test(reason)),
   );
   await put(cluster.nodes[0]!.host, "b", BYTES);
   cluster.proxies[2]!.revive();
-  await cluster.linked();
+  await cluster.connected();
   await cluster.stop();
 });
 
 test("host: an idle peer is left in peace", async () => {
-  const cluster = await LocalCluster.start({ settings: { limits: { peerSilenceMs: 100 } } });
+  const cluster = await LocalCluster.start({ settings: { limits: { peerTimeoutMs: 100 } } });
   await new Promise((resolve) => setTimeout(resolve, 500));
-  for (const index of [0, 1, 2]) assert.deepEqual(cluster.factsOf(index, "link-closed"), []);
+  for (const index of [0, 1, 2]) {
+    assert.deepEqual(cluster.eventsOf(index, "peer-connection-closed"), []);
+  }
   await cluster.stop();
 });
 
 test("host: a node of another cluster is refused by name, on both sides", async () => {
   const cluster = await LocalCluster.start({ count: 2 });
   const [port] = await freePorts(1);
-  const stranger = { id: "n0", address: at(port!) };
-  const peers = [stranger, { id: "n1", address: cluster.addresses[0]! }];
-  const facts: string[] = [];
+  const outsider = { id: "n0", address: at(port!) };
+  const peers = [outsider, { id: "n1", address: cluster.addresses[0]! }];
+  const events: string[] = [];
   const other = await startNode(
-    { id: "n0", listen: stranger.address, peers, clusterId: "elsewhere" },
-    { onFact: (fact) => facts.push(JSON.stringify(fact)) },
+    { id: "n0", listen: outsider.address, peers, clusterId: "elsewhere" },
+    { onEvent: (event) => events.push(JSON.stringify(event)) },
   );
-  await until("a refusal", () => facts.some((fact) => fact.includes("WRONG_CLUSTER")));
-  await until("a refusal there", () => cluster.factsOf(0, "connection-refused").length > 0);
-  const [refusal] = cluster.factsOf(0, "connection-refused");
-  assert.equal(refusal!.code, "WRONG_CLUSTER");
-  assert.match(refusal!.message, /elsewhere/);
-  assert.match(refusal!.message, /gramme/);
-  assert.equal(await other.linked(10), false);
+  await until("a refusal", () => events.some((event) => event.includes("WRONG_CLUSTER")));
+  await until("a refusal there", () => cluster.eventsOf(0, "connection-rejected").length > 0);
+  const [rejection] = cluster.eventsOf(0, "connection-rejected");
+  assert.equal(rejection!.code, "WRONG_CLUSTER");
+  assert.match(rejection!.message, /elsewhere/);
+  assert.match(rejection!.message, /gramme/);
+  assert.equal(await other.connected(10), false);
   await other.stop();
   await cluster.stop();
 });
@@ -131,13 +135,13 @@ test("host: nodes that were told different members refuse each other", async () 
     { id: "n1", address: at(first!) },
     { id: "n2", address: at(second!) },
   ];
-  const facts: string[] = [];
+  const events: string[] = [];
   const one = await startNode(
     { id: "n1", listen: at(first!), peers },
-    { onFact: (fact) => facts.push(JSON.stringify(fact)) },
+    { onEvent: (event) => events.push(JSON.stringify(event)) },
   );
   const other = await startNode({ id: "n2", listen: at(second!), peers, replicas: 1 });
-  await until("a refusal", () => facts.some((fact) => fact.includes("LAYOUT_DIFFERS")));
+  await until("a refusal", () => events.some((event) => event.includes("LAYOUT_DIFFERS")));
   await Promise.all([one.stop(), other.stop()]);
 });
 
@@ -148,23 +152,29 @@ test("host: the younger boot of a node takes the place of the older, never the r
   const as = (generation: number): RawConnection => {
     const raw = new RawConnection(cluster.addresses[1]!);
     const layoutFingerprint = layout.fingerprint();
-    raw.greet({ ...NODE, nodeId: nodeId("n1"), generation, layoutEpoch: 1, layoutFingerprint });
+    raw.sendHandshake({
+      ...NODE,
+      nodeId: nodeId("n1"),
+      generation,
+      layoutEpoch: 1,
+      layoutFingerprint,
+    });
     return raw;
   };
   const older = as(1);
   await until("the older is refused", () => older.isClosed);
-  const said = older.frames.find(({ kind }) => kind === FRAME_KIND.refusal);
-  const refusal = decodeRefusal(said!.body, 0, said!.body.length)!;
-  assert.equal(refusal.code, "OLDER_BOOT");
-  assert.ok(refusal.known! > 1);
-  assert.equal(cluster.factsOf(1, "peer-lost").length, 0);
+  const output = older.frames.find(({ kind }) => kind === FRAME_KIND.rejection);
+  const rejection = decodeRejection(output!.body, 0, output!.body.length)!;
+  assert.equal(rejection.code, "OLDER_BOOT");
+  assert.ok(rejection.knownGeneration! > 1);
+  assert.equal(cluster.eventsOf(1, "peer-lost").length, 0);
 
   const younger = as(Date.now() + 1_000_000);
-  await until("the younger is taken", () => cluster.factsOf(1, "peer-linked").length === 2);
-  assert.equal(cluster.factsOf(1, "peer-lost").length, 1);
+  await until("the younger is taken", () => cluster.eventsOf(1, "peer-connected").length === 2);
+  assert.equal(cluster.eventsOf(1, "peer-lost").length, 1);
   assert.equal(younger.isClosed, false);
   await until("the older boot is told", () =>
-    cluster.factsOf(0, "connection-refused").some(({ code }) => code === "OLDER_BOOT"),
+    cluster.eventsOf(0, "connection-rejected").some(({ code }) => code === "OLDER_BOOT"),
   );
   younger.close();
   await cluster.stop();
@@ -173,9 +183,9 @@ test("host: the younger boot of a node takes the place of the older, never the r
 test("host: a node that no layout names is refused", async () => {
   const cluster = await LocalCluster.start({ count: 1 });
   const raw = new RawConnection(cluster.addresses[0]!);
-  raw.greet({ ...NODE, layoutEpoch: 0 });
+  raw.sendHandshake({ ...NODE, layoutEpoch: 0 });
   await until("refused", () => raw.isClosed);
-  assert.equal(cluster.factsOf(0, "connection-refused")[0]!.code, "NOT_MEMBER");
+  assert.equal(cluster.eventsOf(0, "connection-rejected")[0]!.code, "NOT_MEMBER");
   await cluster.stop();
 });
 
@@ -193,7 +203,7 @@ test("host: values of megabytes travel whole", async () => {
 test("host: what finds no room on its way to a peer is dropped, and counted", async () => {
   const cluster = await LocalCluster.start({
     proxied: true,
-    settings: { limits: { outboundBytesMax: 64 * 1024, peerSilenceMs: 60_000 } },
+    settings: { limits: { outboundBytesMax: 64 * 1024, peerTimeoutMs: 60_000 } },
   });
   cluster.proxies[2]!.goDead();
   const value = new Uint8Array(256 * 1024);
@@ -201,7 +211,7 @@ test("host: what finds no room on its way to a peer is dropped, and counted", as
   const n3 = cluster.nodes[0]!.status().peers.find(({ id }) => id === "n3")!;
   assert.ok(n3.droppedCount > 0, `${n3.droppedCount} dropped`);
   assert.ok(n3.outboundBytes < 1024 * 1024, `${n3.outboundBytes} bytes wait`);
-  assert.ok(cluster.factsOf(0, "sends-dropped").length > 0);
+  assert.ok(cluster.eventsOf(0, "sends-dropped").length > 0);
   await cluster.stop();
 });
 
@@ -234,7 +244,7 @@ test("host: a node that restarts on its address is found again", async () => {
   await cluster.nodes[1]!.stop();
   await put(cluster.nodes[0]!.host, "b", BYTES);
   await cluster.startNode(1);
-  await cluster.linked();
+  await cluster.connected();
   assert.deepEqual(await get(cluster.nodes[1]!.host, "b"), BYTES);
   await cluster.stop();
 });
@@ -250,7 +260,7 @@ test("host: a node alone finds a free port and says which", async () => {
   const node = await startNode({ id: "alone", listen: "127.0.0.1:0" });
   assert.notEqual(node.address, "127.0.0.1:0");
   assert.equal(node.host.layout().nodes[0]!.address, node.address);
-  assert.equal(await node.linked(0), true);
+  assert.equal(await node.connected(0), true);
   await put(node.host, "a", BYTES);
   await node.stop();
 });

@@ -5,12 +5,17 @@ import { RemoteClient } from "#src/client/remote/remote-client.ts";
 import { EMPTY_BYTES } from "#src/core/base/bytes.ts";
 import { EMPTY_CONTEXT } from "#src/core/model/causality/context.ts";
 import { decodeRecord, encodeRecord } from "#src/core/model/causality/record-codec.ts";
-import { putDelta, REGISTER, type Record } from "#src/core/model/causality/record.ts";
+import { putDelta, REGISTER, type CausalRecord } from "#src/core/model/causality/record.ts";
 import { keyOf, type Key } from "#src/core/model/ring/key.ts";
 import { nodeId, type NodeId } from "#src/core/model/ring/node-id.ts";
-import type { CopyAnswer, CopyQuestion, KeyRecord, RowsTold } from "#src/core/wire/copy-codec.ts";
-import { encodeCopy } from "#src/core/wire/copy-codec.ts";
-import { FRAME_KIND } from "#src/core/wire/frame-kind.ts";
+import {
+  type BulkResponse,
+  type BulkRequestBody,
+  type KeyRecord,
+  type BulkRowsResponse,
+  encodeBulk,
+} from "#src/core/wire/bulk-codec.ts";
+import { FRAME_KIND } from "#src/core/wire/frame.ts";
 import { done, get, LocalCluster, put, until } from "../support/local-cluster.ts";
 import { RawConnection } from "../support/raw-connection.ts";
 
@@ -27,11 +32,11 @@ async function started(
 async function ask(
   client: RemoteClient,
   node: NodeId,
-  question: CopyQuestion,
-): Promise<CopyAnswer> {
+  question: BulkRequestBody,
+): Promise<BulkResponse> {
   const answer = await client.copy(node, question, TIMEOUT_MS);
   assert.notEqual(answer.kind, "failed");
-  return answer as CopyAnswer;
+  return answer as BulkResponse;
 }
 
 interface Range {
@@ -41,24 +46,28 @@ interface Range {
   readonly epoch?: number;
 }
 
-function rows(client: RemoteClient, node: NodeId, range: Range): Promise<CopyAnswer> {
+function rows(client: RemoteClient, node: NodeId, range: Range): Promise<BulkResponse> {
   const defaults = { epoch: 1, bytesMax: 1_000, position: EMPTY_BYTES };
-  return ask(client, node, { kind: "rows-ask", ...defaults, ...range });
+  return ask(client, node, { kind: "rows-request", ...defaults, ...range });
 }
 
-async function told(client: RemoteClient, node: NodeId, range: Range): Promise<RowsTold> {
+async function result(client: RemoteClient, node: NodeId, range: Range): Promise<BulkRowsResponse> {
   const answer = await rows(client, node, range);
-  assert.equal(answer.kind, "rows-told");
+  assert.equal(answer.kind, "rows-response");
   return answer;
 }
 
-function value(low: number, n: number): Record {
+function value(low: number, n: number): CausalRecord {
   const payload = Uint8Array.of(0, n);
   return putDelta(EMPTY_CONTEXT, { high: 9, low, epoch: 1, n, kind: REGISTER, path: "", payload });
 }
 
-function join(client: RemoteClient, records: readonly KeyRecord[], epoch = 1): Promise<CopyAnswer> {
-  return ask(client, N1, { kind: "join-ask", epoch, records });
+function join(
+  client: RemoteClient,
+  records: readonly KeyRecord[],
+  epoch = 1,
+): Promise<BulkResponse> {
+  return ask(client, N1, { kind: "merge-request", epoch, records });
 }
 
 test("copying: a partition is told in slices, each key once, as it is stored", async () => {
@@ -70,7 +79,7 @@ test("copying: a partition is told in slices, each key once, as it is stored", a
   for (let partition = 0; partition < 16; partition++) {
     let position = EMPTY_BYTES;
     do {
-      const { records, next } = await told(client, N1, { partition, bytesMax: 500, position });
+      const { records, next } = await result(client, N1, { partition, bytesMax: 500, position });
       slices++;
       position = next;
       assert.ok(records.length <= 10, `${records.length} records`);
@@ -95,7 +104,7 @@ test("copying: a row that is longer than a slice comes alone", async () => {
   const partition = host.layout().partitioner.of(keyOf("test", "{a}1"));
   let position = EMPTY_BYTES;
   for (let i = 0; i < 3; i++) {
-    const slice = await told(client, N1, { partition, bytesMax: 1e9, position });
+    const slice = await result(client, N1, { partition, bytesMax: 1e9, position });
     assert.equal(slice.records.length, 1);
     position = slice.next;
   }
@@ -112,20 +121,23 @@ test("copying: what is read is little more than what is told, however long the r
     const partition = host.layout().partitioner.of(keyOf("test", "{same}0"));
     const scan = host.scan.bind(host);
     let readCount = 0;
-    host.scan = (...words) => {
-      const slice = scan(...words);
+    host.scan = (...args) => {
+      const slice = scan(...args);
       readCount += slice!.entries.length;
       return slice;
     };
-    let toldCount = 0;
+    let responseCount = 0;
     let position = EMPTY_BYTES;
     do {
-      const slice = await told(client, N1, { partition, bytesMax: 128 * 1024, position });
-      toldCount += slice.records.length;
+      const slice = await result(client, N1, { partition, bytesMax: 128 * 1024, position });
+      responseCount += slice.records.length;
       position = slice.next;
     } while (position.length > 0);
-    assert.equal(toldCount, 60);
-    assert.ok(readCount <= 1.5 * toldCount, `${readCount} rows of ${valueBytes} bytes are read`);
+    assert.equal(responseCount, 60);
+    assert.ok(
+      readCount <= 1.5 * responseCount,
+      `${readCount} rows of ${valueBytes} bytes are read`,
+    );
     await client.close();
     await cluster.stop();
   }
@@ -137,17 +149,17 @@ test("copying: who asks for much at once does not keep others waiting", async ()
   await put(host, "a", new Uint8Array(1_000));
   const partition = host.layout().partitioner.of(keyOf("test", "a"));
   const greedy = new RawConnection(cluster.addresses[0]!);
-  greedy.greet();
-  const question = { kind: "rows-ask", epoch: 1, partition, bytesMax: 10 } as const;
-  greedy.say((writer) => {
+  greedy.sendHandshake();
+  const question = { kind: "rows-request", epoch: 1, partition, bytesMax: 10 } as const;
+  greedy.send((writer) => {
     const position = EMPTY_BYTES;
-    for (let id = 1; id <= 300; id++) encodeCopy(writer, { ...question, id, position });
+    for (let id = 1; id <= 300; id++) encodeBulk(writer, { ...question, id, position });
   });
   const answers = (): number => greedy.frames.filter(({ kind }) => kind !== 0).length;
   await until("most are told to come again", () => answers() > 280);
-  const refused = greedy.frames.filter(({ kind }) => kind === FRAME_KIND.copyRefused);
+  const refused = greedy.frames.filter(({ kind }) => kind === FRAME_KIND.bulkRejected);
   assert.ok(refused.length > 280, `${refused.length} refusals`);
-  assert.equal((await rows(client, N1, { partition })).kind, "rows-told");
+  assert.equal((await rows(client, N1, { partition })).kind, "rows-response");
   greedy.close();
   await client.close();
   await cluster.stop();
@@ -161,9 +173,9 @@ test("copying: what is not owned, of another layout, or goes on from nowhere is 
     (partition) => !layout.isOwner(N1, partition),
   )!;
   const own = layout.owners(0)[0]!;
-  const reasonOf = async (answer: Promise<CopyAnswer>): Promise<string> => {
+  const reasonOf = async (answer: Promise<BulkResponse>): Promise<string> => {
     const refused = await answer;
-    return refused.kind === "copy-refused" ? refused.reason : refused.kind;
+    return refused.kind === "bulk-rejected" ? refused.reason : refused.kind;
   };
   assert.equal(await reasonOf(rows(client, N1, { partition: foreign })), "not-owner");
   assert.equal(await reasonOf(rows(client, own, { partition: 16 })), "not-owner");
@@ -172,7 +184,7 @@ test("copying: what is not owned, of another layout, or goes on from nowhere is 
   assert.equal(await reasonOf(rows(client, own, { partition: 0, position })), "unknown-position");
   const records = [{ key: keyOf("b", "k"), record: encodeRecord(value(1, 1)) }];
   const answer = await join(client, records, 0);
-  assert.deepEqual(answer.kind === "join-told" && answer.results, ["stale-epoch"]);
+  assert.deepEqual(answer.kind === "merge-response" && answer.results, ["stale-epoch"]);
   await client.close();
   await cluster.stop();
 });
@@ -191,11 +203,11 @@ test("copying: records are joined, each with a result of its own", async () => {
     { key: own, record: Uint8Array.of(1, 2, 3) },
     { key: own, record: encodeRecord(value(2, 1)) },
   ]);
-  assert.equal(answer.kind, "join-told");
-  const results = answer.kind === "join-told" ? answer.results : [];
+  assert.equal(answer.kind, "merge-response");
+  const results = answer.kind === "merge-response" ? answer.results : [];
   assert.deepEqual(results, ["held", "not-owner", "malformed", "held"]);
   const partition = layout.partitioner.of(own);
-  const { records } = await told(client, N1, { partition, bytesMax: 100_000 });
+  const { records } = await result(client, N1, { partition, bytesMax: 100_000 });
   const held = records.find(({ key }) => key === own)!;
   assert.deepEqual(decodeRecord(held.record), value(1, 1).join(value(2, 1)));
   await client.close();
@@ -208,16 +220,16 @@ test("copying: a node that gets a dot of its own from elsewhere goes on under a 
   await put(host, "a", Uint8Array.of(1));
   const key = keyOf("test", "a");
   const partition = host.layout().partitioner.of(key);
-  const { records } = await told(client, N1, { partition });
+  const { records } = await result(client, N1, { partition });
   const before = decodeRecord(records[0]!.record)!;
   const { high, low, epoch, n, payload } = before.dots[0]!;
   // As a backup of a time when this node had handed out more for the key.
   const ahead = putDelta(before.context, { ...before.dots[0]!, n: n + 1, payload });
   await join(client, [{ key, record: encodeRecord(ahead) }]);
-  assert.equal(cluster.factsOf(0, "epoch-taken").at(-1)!.reason, "replica-ahead");
+  assert.equal(cluster.eventsOf(0, "epoch-allocated").at(-1)!.reason, "replica-ahead");
   await put(host, "a", Uint8Array.of(2));
   assert.deepEqual(await get(host, "a"), Uint8Array.of(2));
-  const after = decodeRecord((await told(client, N1, { partition })).records[0]!.record)!;
+  const after = decodeRecord((await result(client, N1, { partition })).records[0]!.record)!;
   const dot = after.dots.at(-1)!;
   assert.deepEqual([dot.high, dot.low], [high, low]);
   assert.ok(dot.epoch > epoch);
@@ -231,9 +243,9 @@ test("copying: a deletion that is given again deletes what it saw and nothing ne
   const key = keyOf("test", "a");
   const partition = host.layout().partitioner.of(key);
   await put(host, "a", Uint8Array.of(1));
-  const alive = (await told(client, N1, { partition })).records;
+  const alive = (await result(client, N1, { partition })).records;
   await done(host, { operation: "delete", key });
-  const dead = (await told(client, N1, { partition })).records;
+  const dead = (await result(client, N1, { partition })).records;
   await join(client, alive);
   assert.equal((await done(host, { operation: "get", key })).kind, "not-found");
   await put(host, "a", Uint8Array.of(2));
@@ -252,10 +264,10 @@ test("copying: many questions at once are all answered, or told to come again", 
     Array.from({ length: 600 }, () => rows(client, N1, { partition })),
   );
   const kinds = new Set(
-    answers.map((answer) => (answer.kind === "copy-refused" ? answer.reason : answer.kind)),
+    answers.map((answer) => (answer.kind === "bulk-rejected" ? answer.reason : answer.kind)),
   );
-  assert.deepEqual([...kinds].toSorted(), ["busy", "rows-told"]);
-  assert.equal((await rows(client, N1, { partition })).kind, "rows-told");
+  assert.deepEqual([...kinds].toSorted(), ["busy", "rows-response"]);
+  assert.equal((await rows(client, N1, { partition })).kind, "rows-response");
   await client.close();
   await cluster.stop();
 });
@@ -263,24 +275,24 @@ test("copying: many questions at once are all answered, or told to come again", 
 test("copying: nobody is served who has not greeted, and malformed questions end the connection", async () => {
   const cluster = await LocalCluster.start({ count: 1 });
   const address = cluster.addresses[0]!;
-  const question = { kind: "rows-ask", id: 1, epoch: 1, partition: 0, bytesMax: 10 } as const;
-  const stranger = new RawConnection(address);
-  stranger.say((writer) => encodeCopy(writer, { ...question, position: EMPTY_BYTES }));
-  await until("closed", () => stranger.isClosed);
-  assert.ok(!stranger.frames.some(({ kind }) => kind === FRAME_KIND.rowsTold));
-  const wrong: readonly CopyAnswer[] = [
-    { kind: "join-told", id: 1, results: [] },
-    { kind: "copy-refused", id: 1, reason: "busy", epoch: 1 },
+  const question = { kind: "rows-request", id: 1, epoch: 1, partition: 0, bytesMax: 10 } as const;
+  const outsider = new RawConnection(address);
+  outsider.send((writer) => encodeBulk(writer, { ...question, position: EMPTY_BYTES }));
+  await until("closed", () => outsider.isClosed);
+  assert.ok(!outsider.frames.some(({ kind }) => kind === FRAME_KIND.rowsResponse));
+  const wrong: readonly BulkResponse[] = [
+    { kind: "merge-response", id: 1, results: [] },
+    { kind: "bulk-rejected", id: 1, reason: "busy", epoch: 1 },
   ];
   for (const answer of wrong) {
     const raw = new RawConnection(address);
-    raw.greet();
-    raw.say((writer) => encodeCopy(writer, answer));
+    raw.sendHandshake();
+    raw.send((writer) => encodeBulk(writer, answer));
     await until("closed", () => raw.isClosed);
   }
   const raw = new RawConnection(address);
-  raw.greet();
-  raw.say((writer) => encodeCopy(writer, { ...question, position: new Uint8Array(9_000) }));
+  raw.sendHandshake();
+  raw.send((writer) => encodeBulk(writer, { ...question, position: new Uint8Array(9_000) }));
   await until("closed", () => raw.isClosed);
   await cluster.stop();
 });

@@ -5,12 +5,12 @@ import { createServer } from "node:net";
 import { test } from "node:test";
 import { balanceOf } from "#src/core/model/ring/balance.ts";
 import { RemoteClient } from "#src/client/remote/remote-client.ts";
-import type { LayoutAnswer } from "#src/core/cluster/rebalance/admin.ts";
+import type { LayoutCommandResult } from "#src/core/cluster/rebalance/admin.ts";
 import { nodeId } from "#src/core/model/ring/node-id.ts";
-import { goalOf } from "#src/core/model/ring/planned-change.ts";
-import type { NodeSettings } from "#src/server/config/cluster-settings.ts";
-import type { HostFact } from "#src/server/runtime/host-fact.ts";
-import { StoppedWaiting } from "#src/server/lifecycle/settle-rows.ts";
+import { targetLayoutOf } from "#src/core/model/ring/desired-layout.ts";
+import type { NodeSettings } from "#src/server/config/node-settings.ts";
+import type { NodeEvent } from "#src/server/runtime/events.ts";
+import { StartupAbortedError } from "#src/server/lifecycle/restore-check.ts";
 import { type RunningNode, startNode } from "#src/server/lifecycle/start-node.ts";
 import { get, LocalCluster, put, QUICK_LIMITS, until } from "../support/local-cluster.ts";
 import { at, freePorts } from "../support/ports.ts";
@@ -19,7 +19,7 @@ const FEW = { partitions: 16 } as const;
 const BYTES = Uint8Array.of(1, 2, 3);
 const TIMEOUT_MS = 10_000;
 
-async function comer(cluster: LocalCluster): Promise<NodeSettings> {
+async function joiner(cluster: LocalCluster): Promise<NodeSettings> {
   const [port = 0] = await freePorts(1);
   const join = [cluster.addresses[2]!, cluster.addresses[0]!];
   return { id: "n4", listen: at(port), join, limits: QUICK_LIMITS };
@@ -28,21 +28,21 @@ async function comer(cluster: LocalCluster): Promise<NodeSettings> {
 test("joining: a member asks to be added, serves, and hears when it is one no more", async () => {
   const cluster = await LocalCluster.start({ settings: FEW });
   const client = await RemoteClient.connect(cluster.addresses.slice(0, 1));
-  const facts: HostFact[] = [];
-  const onFact = (fact: HostFact): void => void facts.push(fact);
-  const node = await startNode({ ...(await comer(cluster)), auto: true }, { onFact });
+  const events: NodeEvent[] = [];
+  const onEvent = (event: NodeEvent): void => void events.push(event);
+  const node = await startNode({ ...(await joiner(cluster)), auto: true }, { onEvent });
   try {
     const isSettled = (): boolean => cluster.nodes[0]!.host.layout().change === undefined;
     await until("it has its share", isSettled, 30_000);
     assert.equal(balanceOf(node.host.layout()).perNode.get(nodeId("n4"))!.partitions, 12);
     await put(node.host, "a", BYTES);
     assert.deepEqual(await get(cluster.nodes[1]!.host, "a"), BYTES);
-    const order = async (): Promise<LayoutAnswer | { readonly kind: "failed" }> => {
+    const order = async (): Promise<LayoutCommandResult | { readonly kind: "failed" }> => {
       const layout = cluster.nodes[0]!.host.layout();
-      const goal = goalOf(layout);
+      const goal = targetLayoutOf(layout);
       const nodes = goal.nodes.filter(({ id }) => id !== nodeId("n4"));
       const change = { kind: "change", baseEpoch: layout.epoch, goal: { ...goal, nodes } } as const;
-      return client.orderLayout(nodeId("n1"), change, TIMEOUT_MS);
+      return client.sendLayoutCommand(nodeId("n1"), change, TIMEOUT_MS);
     };
     const answers = await Promise.all([order(), order()]);
     assert.ok(
@@ -53,7 +53,7 @@ test("joining: a member asks to be added, serves, and hears when it is one no mo
       answers.some(({ kind }) => kind === "agreed"),
       "of two who want the same, one at least",
     );
-    const isRemoved = (): boolean => facts.some(({ kind }) => kind === "removed");
+    const isRemoved = (): boolean => events.some(({ kind }) => kind === "removed");
     await until("it hears of it", isRemoved, 30_000);
     assert.deepEqual(await get(cluster.nodes[1]!.host, "a"), BYTES);
   } finally {
@@ -67,12 +67,12 @@ test("joining: who waits to be named can be stopped, and leaves nothing open", a
   const cluster = await LocalCluster.start({ settings: FEW });
   const stop = new AbortController();
   const waits: string[] = [];
-  const settings = await comer(cluster);
-  const onFact = (fact: HostFact): void => {
-    if (fact.kind === "join-waits") waits.push(fact.waits);
+  const settings = await joiner(cluster);
+  const onEvent = (event: NodeEvent): void => {
+    if (event.kind === "join-waiting") waits.push(event.reason);
   };
-  const starting = startNode(settings, { onFact, signal: stop.signal });
-  const rejected = assert.rejects(starting, StoppedWaiting);
+  const starting = startNode(settings, { onEvent, signal: stop.signal });
+  const rejected = assert.rejects(starting, StartupAbortedError);
   await until("it waits", () => waits.length > 0);
   assert.match(waits[0]!, /^n4 is no member of cluster gramme yet: .* --add n4=127/);
   stop.abort();
@@ -83,7 +83,7 @@ test("joining: who waits to be named can be stopped, and leaves nothing open", a
 test("joining: under the id of a member that runs nobody comes, and the member stays", async () => {
   const cluster = await LocalCluster.start({ settings: FEW });
   try {
-    const twin = startNode({ ...(await comer(cluster)), id: "n2" });
+    const twin = startNode({ ...(await joiner(cluster)), id: "n2" });
     await assert.rejects(twin, /n2 is a member already, and runs at 127/);
     assert.equal(cluster.nodes[1]!.host.state, "running");
   } finally {
@@ -99,7 +99,10 @@ test("joining: who waits for an answer that does not come can be stopped at once
   });
   const stop = new AbortController();
   const settings = { id: "n4", listen: "127.0.0.1:0", join: [at(port)] };
-  const rejected = assert.rejects(startNode(settings, { signal: stop.signal }), StoppedWaiting);
+  const rejected = assert.rejects(
+    startNode(settings, { signal: stop.signal }),
+    StartupAbortedError,
+  );
   await once(silent, "connection");
   const stoppedAt = performance.now();
   stop.abort();
@@ -112,17 +115,17 @@ test("joining: a client that was idle while all members were replaced finds the 
   const cluster = await LocalCluster.start({ count: 1, settings: FEW });
   const idle = await RemoteClient.connect(cluster.addresses);
   const client = await RemoteClient.connect(cluster.addresses);
-  const settings = { ...(await comer(cluster)), join: [cluster.addresses[0]!], auto: true };
+  const settings = { ...(await joiner(cluster)), join: [cluster.addresses[0]!], auto: true };
   const node = await startNode(settings);
   try {
     await put(idle, "a", BYTES);
     const isSettled = (): boolean => cluster.nodes[0]!.host.layout().change === undefined;
     await until("it has its share", isSettled, 30_000);
     const layout = cluster.nodes[0]!.host.layout();
-    const goal = goalOf(layout);
+    const goal = targetLayoutOf(layout);
     const nodes = goal.nodes.filter(({ id }) => id === nodeId("n4"));
     const change = { kind: "change", baseEpoch: layout.epoch, goal: { ...goal, nodes } } as const;
-    const answer = await client.orderLayout(undefined, change, TIMEOUT_MS);
+    const answer = await client.sendLayoutCommand(undefined, change, TIMEOUT_MS);
     assert.equal(answer.kind, "agreed", JSON.stringify(answer));
     // The first has to know it itself: it is the one that tells its clients.
     const isAlone = ({ host }: RunningNode): boolean => host.layout().nodes.length === 1;

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { readFile } from "node:fs/promises";
 import { test } from "node:test";
-import { endpointsOf, SystemNames } from "#src/server/transport/names.ts";
+import { resolveSeed, DnsResolver } from "#src/server/transport/dns-resolver.ts";
 import { startNode } from "#src/server/lifecycle/start-node.ts";
 import { DnsServer } from "../support/dns-server.ts";
 import { QUICK_LIMITS } from "../support/local-cluster.ts";
@@ -12,7 +12,7 @@ const SERVICE = "_gramme._tcp.example.test";
 
 test("names: addresses and services of a real name server, asked anew each time", async () => {
   const server = await DnsServer.start();
-  const names = new SystemNames([server.address]);
+  const names = new DnsResolver([server.address]);
   server.hosts.set("db.example.test", ["10.0.0.1", "10.0.0.2"]);
   const addresses = await names.addresses("db.example.test");
   assert.deepEqual(addresses.toSorted(), ["10.0.0.1", "10.0.0.2"]);
@@ -22,7 +22,7 @@ test("names: addresses and services of a real name server, asked anew each time"
     { name: "db.example.test", port: 2, priority: 2, weight: 0 },
     { name: "db.example.test", port: 1, priority: 1, weight: 7 },
   ]);
-  const endpoints = await endpointsOf({ kind: "service", name: SERVICE }, names, () => 0);
+  const endpoints = await resolveSeed({ kind: "service", name: SERVICE }, names, () => 0);
   assert.deepEqual(endpoints, [
     { host: "10.0.0.3", port: 1 },
     { host: "10.0.0.3", port: 2 },
@@ -34,7 +34,7 @@ test("names: addresses and services of a real name server, asked anew each time"
 test("names: a server that is silent costs a few seconds, and stalls nothing", async () => {
   const server = await DnsServer.start();
   server.isSilent = true;
-  const names = new SystemNames([server.address]);
+  const names = new DnsResolver([server.address]);
   const began = performance.now();
   const asked = Array.from({ length: 16 }, (_, index) =>
     assert.rejects(names.addresses(`db${index}.example.test`), { code: "ETIMEOUT" }),
@@ -68,11 +68,11 @@ test("names: three nodes that know one service find each other", async () => {
           seeds: [`srv:${SERVICE}`],
           limits: QUICK_LIMITS,
         },
-        { names: new SystemNames([server.address]) },
+        { resolver: new DnsResolver([server.address]) },
       ),
     ),
   );
-  for (const node of nodes) assert.ok(await node.linked(15_000), node.host.id);
+  for (const node of nodes) assert.ok(await node.connected(15_000), node.host.id);
   await Promise.all(nodes.map((node) => node.stop()));
   server.close();
 });

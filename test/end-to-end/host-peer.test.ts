@@ -6,29 +6,38 @@ import { createServer, type Socket } from "node:net";
 import { test } from "node:test";
 import { ByteWriter } from "#src/core/base/bytes.ts";
 import { Random } from "#src/core/base/random.ts";
-import { memberTalk, probeNack } from "#src/core/cluster/membership/messages.ts";
-import { LAYOUT_ASK, layoutTold } from "#src/core/cluster/rebalance/messages.ts";
+import { membershipEnvelope, probeNack } from "#src/core/cluster/membership/messages.ts";
+import { LAYOUT_REQUEST, layoutResponse } from "#src/core/cluster/rebalance/messages.ts";
 import { keyOf } from "#src/core/model/ring/key.ts";
 import { nodeId } from "#src/core/model/ring/node-id.ts";
 import type { Message } from "#src/core/node/messages.ts";
-import { answer, ask, held, read, refused, repair, same, write, written } from "#src/core/protocol/messages.ts";
+import {
+  forwardResponse,
+  forwardRequest,
+  readResponse,
+  read,
+  rejected,
+  readRepair,
+  digestMatch,
+  write,
+  writeAck,
+} from "#src/core/protocol/messages.ts";
 import { failed } from "#src/core/protocol/outcomes.ts";
 import { type ClientRequest, clientRequest } from "#src/core/protocol/requests.ts";
-import { repairTalk } from "#src/core/replication/anti-entropy/messages.ts";
-import { FRAME_KIND } from "#src/core/wire/frame-kind.ts";
-import { FrameReader } from "#src/core/wire/frame.ts";
-import { encodeGreeting } from "#src/core/wire/greeting.ts";
+import { antiEntropyEnvelope } from "#src/core/replication/anti-entropy/messages.ts";
+import { FRAME_KIND, FrameReader } from "#src/core/wire/frame.ts";
+import { encodeHandshake } from "#src/core/wire/handshake.ts";
 import { encodeMessage } from "#src/core/wire/message-codec.ts";
-import { Turn } from "#src/net/tcp/turn.ts";
+import { Tick } from "#src/net/tcp/tick.ts";
 import { WriterPool } from "#src/net/tcp/writer-pool.ts";
-import { DEFAULT_LIMITS, type HostLimits } from "#src/server/config/host-limits.ts";
-import type { HostFact } from "#src/server/runtime/host-fact.ts";
-import type { Settle } from "#src/server/runtime/open-request.ts";
-import { Traffic } from "#src/server/runtime/traffic.ts";
-import { lookupBy, SystemNames } from "#src/server/transport/names.ts";
+import { DEFAULT_LIMITS, type ServerLimits } from "#src/server/config/server-limits.ts";
+import type { NodeEvent } from "#src/server/runtime/events.ts";
+import type { OutcomeHandler } from "#src/server/runtime/host.ts";
+import { TrafficStats } from "#src/server/runtime/traffic-stats.ts";
+import { createLookup, DnsResolver } from "#src/server/transport/dns-resolver.ts";
 import { Peer } from "#src/server/transport/peer.ts";
 import { LocalCluster, put, until } from "../support/local-cluster.ts";
-import { laidOut, NODE, RawConnection } from "../support/raw-connection.ts";
+import { encodeFrame, NODE, RawConnection } from "../support/raw-connection.ts";
 
 const KEY = keyOf("test", "a");
 const KIB = 1024;
@@ -36,18 +45,18 @@ const KIB = 1024;
 interface Wire {
   readonly peer: Peer;
   readonly heard: Message[];
-  readonly facts: HostFact[];
+  readonly events: NodeEvent[];
   /** The other end, which has greeted and then reads nothing. */
   readonly far: Socket;
   readonly close: () => void;
 }
 
-async function wire(changes: Partial<HostLimits>): Promise<Wire> {
+async function wire(changes: Partial<ServerLimits>): Promise<Wire> {
   const sockets: Socket[] = [];
   const server = createServer((socket) => {
     socket.on("error", () => {});
     socket.pause();
-    socket.write(laidOut((writer) => encodeGreeting(writer, NODE)));
+    socket.write(encodeFrame((writer) => encodeHandshake(writer, NODE)));
     sockets.push(socket);
   });
   await new Promise<void>((resolve) => {
@@ -56,41 +65,41 @@ async function wire(changes: Partial<HostLimits>): Promise<Wire> {
   const bound = server.address();
   assert.ok(typeof bound === "object" && bound !== null);
   const heard: Message[] = [];
-  const facts: HostFact[] = [];
+  const events: NodeEvent[] = [];
   const peer = new Peer(nodeId("n9"), {
     id: nodeId("n1"),
     limits: { ...DEFAULT_LIMITS, ...changes },
-    plant: { turn: new Turn(), pool: new WriterPool() },
-    lookup: lookupBy(new SystemNames()),
-    traffic: new Traffic(),
-    located: () => {},
-    greeting: () => ({ ...NODE, nodeId: nodeId("n1") }),
-    linkedAt: () => undefined,
+    socketEnv: { tick: new Tick(), pool: new WriterPool() },
+    lookup: createLookup(new DnsResolver()),
+    traffic: new TrafficStats(),
+    onPeerAddress: () => {},
+    localHandshake: () => ({ ...NODE, nodeId: nodeId("n1") }),
+    connectedAt: () => undefined,
     receive: (_from, message) => heard.push(message),
-    note: (fact) => facts.push(fact),
+    emit: (event) => events.push(event),
   });
-  peer.follow(`127.0.0.1:${bound.port}`);
-  await until("linked", () => peer.state === "linked" && sockets.length === 1);
+  peer.addAsMember(`127.0.0.1:${bound.port}`);
+  await until("connected", () => peer.state === "connected" && sockets.length === 1);
   const close = (): void => {
     peer.abort("done");
     server.close();
     for (const socket of sockets) socket.destroy();
   };
-  return { peer, heard, facts, far: sockets[0]!, close };
+  return { peer, heard, events, far: sockets[0]!, close };
 }
 
 const endOfTurn = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 
 test("peer: of what waits for a slow peer repairs are dropped first, then everything", async () => {
   const outboundBytesMax = 256 * KIB;
-  const { peer, facts, close } = await wire({ outboundBytesMax });
+  const { peer, events, close } = await wire({ outboundBytesMax });
   const bytes = new Uint8Array(16 * KIB);
   while (peer.outboundBytes < outboundBytesMax / 2) {
     peer.send(write(1, 1, 0, 100, KEY, bytes));
     await endOfTurn();
   }
   assert.equal(peer.droppedCount, 0);
-  peer.send(repair(1, 0, KEY, bytes));
+  peer.send(readRepair(1, 0, KEY, bytes));
   assert.equal(peer.droppedCount, 1);
   peer.send(write(1, 1, 0, 100, KEY, bytes));
   assert.equal(peer.droppedCount, 1);
@@ -98,7 +107,7 @@ test("peer: of what waits for a slow peer repairs are dropped first, then everyt
   assert.ok(peer.droppedCount > 80, "droppedCount");
   assert.ok(peer.outboundBytes < outboundBytesMax + 2 * bytes.length);
   // One fact for a row of drops: not one each.
-  assert.equal(facts.filter(({ kind }) => kind === "sends-dropped").length, 1);
+  assert.equal(events.filter(({ kind }) => kind === "sends-dropped").length, 1);
   close();
 });
 
@@ -107,18 +116,25 @@ test("peer: to one that reads slowly membership goes before megabytes that wait"
   const bytes = new Uint8Array(256 * KIB);
   const offers = [{ key: KEY, record: bytes }];
   for (let count = 0; count < 60; count++) {
-    peer.send(repairTalk({ kind: "trade", id: count, era: 0, step: 1, offers }));
+    peer.send(
+      antiEntropyEnvelope({ kind: "sync-request", id: count, gcEpoch: 0, step: 1, offers }),
+    );
     await endOfTurn();
   }
-  assert.ok((peer.waiting["anti-entropy"] ?? 0) > 4 * 1024 * KIB, JSON.stringify(peer.waiting));
-  peer.send(memberTalk(probeNack({ cluster: 1, generation: 1, boot: 1, incarnation: 0 }, 77)));
+  assert.ok(
+    (peer.queuedBytes["anti-entropy"] ?? 0) > 4 * 1024 * KIB,
+    JSON.stringify(peer.queuedBytes),
+  );
+  peer.send(
+    membershipEnvelope(probeNack({ cluster: 1, generation: 1, boot: 1, incarnation: 0 }, 77)),
+  );
   const kinds: number[] = [];
   let before = 0;
   const reader = new FrameReader(1024 * KIB);
   far.on("data", (chunk: Uint8Array) => {
     reader.push(chunk, (kind) => {
       kinds.push(kind);
-      if (kind === FRAME_KIND.memberTalk) before = kinds.length;
+      if (kind === FRAME_KIND.membershipEnvelope) before = kinds.length;
       return true;
     });
   });
@@ -138,12 +154,12 @@ test("peer: a message that no frame can hold is dropped, and the connection goes
   far.resume();
   await until("the greeting", () => arrived > 0);
   const before = arrived;
-  peer.send(held(1, new Uint8Array(200 * KIB)));
+  peer.send(readResponse(1, new Uint8Array(200 * KIB)));
   assert.equal(peer.droppedCount, 1);
-  peer.send(held(1, new Uint8Array(100 * KIB)));
+  peer.send(readResponse(1, new Uint8Array(100 * KIB)));
   await until("arrived", () => arrived - before > 100 * KIB);
   assert.ok(arrived < 110 * KIB);
-  assert.equal(peer.state, "linked");
+  assert.equal(peer.state, "connected");
   close();
 });
 
@@ -153,10 +169,10 @@ test("peer: what is sent in one turn leaves in one piece, in order", async () =>
   far.on("data", (chunk: Uint8Array) => chunks.push(chunk));
   far.resume();
   await until("the greeting", () => chunks.length === 1);
-  for (let id = 1; id <= 1_000; id++) peer.send(written(id));
+  for (let id = 1; id <= 1_000; id++) peer.send(writeAck(id));
   assert.equal(chunks.length, 1);
   const expected = new ByteWriter();
-  for (let id = 1; id <= 1_000; id++) encodeMessage(expected, written(id));
+  for (let id = 1; id <= 1_000; id++) encodeMessage(expected, writeAck(id));
   await until("the rest", () => Buffer.concat(chunks.slice(1)).length >= expected.length);
   assert.deepEqual(new Uint8Array(Buffer.concat(chunks.slice(1))), expected.finish());
   assert.ok(chunks.length <= 3, `${chunks.length} pieces`);
@@ -165,13 +181,13 @@ test("peer: what is sent in one turn leaves in one piece, in order", async () =>
 
 test("peer: hello when it is linked, goodbye when it is not, and nothing is sent to nobody", async () => {
   const { peer, heard, far, close } = await wire({});
-  assert.deepEqual(heard, [{ kind: "hello", generation: 1, layoutEpoch: 0, era: 0 }]);
+  assert.deepEqual(heard, [{ kind: "hello", generation: 1, layoutEpoch: 0, gcEpoch: 0 }]);
   far.destroy();
   await until("lost", () => heard.length >= 2);
   assert.equal(heard[1]!.kind, "goodbye");
   const { droppedCount } = peer;
-  if (peer.state !== "linked") {
-    peer.send(written(1));
+  if (peer.state !== "connected") {
+    peer.send(writeAck(1));
     assert.equal(peer.droppedCount, droppedCount + 1);
   }
   close();
@@ -194,28 +210,28 @@ test("peer: nothing that a peer can send stops a node", async () => {
   const digest = { high: 1, low: 2 };
   const kinds: (() => Message)[] = [
     () => write(number(), number(), number(), number(), KEY, bytes()),
-    () => written(number()),
+    () => writeAck(number()),
     () => read(number(), number(), number(), KEY, digest),
-    () => same(number()),
-    () => held(number(), bytes()),
-    () => refused(number(), random.pick(["not-owner", "stale-epoch", "damaged"]), number()),
-    () => repair(number(), number(), KEY, bytes()),
+    () => digestMatch(number()),
+    () => readResponse(number(), bytes()),
+    () => rejected(number(), random.pick(["not-owner", "stale-epoch", "damaged"]), number()),
+    () => readRepair(number(), number(), KEY, bytes()),
     () => {
       const operation = random.pick(["get", "put", "delete"] as const);
       const forwarded = random.chance(0.5);
       const levels = { r: number(), w: number(), pr: number(), pw: number() };
       const timeoutMs = number();
       const given = { operation, key: KEY, forwarded, timeoutMs, ...levels, id: number() };
-      return ask(clientRequest({ ...given, value: bytes(), context: bytes() }));
+      return forwardRequest(clientRequest({ ...given, value: bytes(), context: bytes() }));
     },
-    () => answer(number(), failed("DAMAGED", "so it says")),
-    () => LAYOUT_ASK,
-    () => layoutTold(layout),
+    () => forwardResponse(number(), failed("DAMAGED", "so it says")),
+    () => LAYOUT_REQUEST,
+    () => layoutResponse(layout),
   ];
   const connect = (generation: number): RawConnection => {
     const raw = new RawConnection(cluster.addresses[1]!);
     const layoutFingerprint = layout.fingerprint();
-    raw.greet({
+    raw.sendHandshake({
       ...NODE,
       nodeId: nodeId("n1"),
       generation,
@@ -226,7 +242,7 @@ test("peer: nothing that a peer can send stops a node", async () => {
   };
   for (let round = 0; round < 200; round++) {
     const raw = connect(Date.now() + 1_000_000 + round);
-    const frames = laidOut((writer) => {
+    const frames = encodeFrame((writer) => {
       for (let count = 0; count < 50; count++) encodeMessage(writer, random.pick(kinds)());
     });
     // Half of the rounds are well formed; in the others one byte is not what it was.
@@ -235,12 +251,12 @@ test("peer: nothing that a peer can send stops a node", async () => {
     raw.socket.end();
     await until("closed", () => raw.isClosed);
   }
-  const linkedCount = cluster.factsOf(1, "peer-linked").length;
-  assert.ok(linkedCount >= 200, `${linkedCount} times linked`);
+  const connectedCount = cluster.eventsOf(1, "peer-connected").length;
+  assert.ok(connectedCount >= 200, `${connectedCount} times linked`);
   assert.deepEqual(fatal, []);
   assert.equal(host.state, "running");
   const own = {
-    submit: (request: ClientRequest, settle: Settle) =>
+    submit: (request: ClientRequest, settle: OutcomeHandler) =>
       host.submit({ ...request, w: "one" }, settle),
   };
   await put(own, "b", new Uint8Array(1));
@@ -248,21 +264,21 @@ test("peer: nothing that a peer can send stops a node", async () => {
 });
 
 test("peer: nobody looks for it where another member is, whose connection that would end", async () => {
-  const facts: HostFact[] = [];
+  const events: NodeEvent[] = [];
   const peer = new Peer(nodeId("n9"), {
     id: nodeId("n1"),
     limits: DEFAULT_LIMITS,
-    plant: { turn: new Turn(), pool: new WriterPool() },
-    lookup: lookupBy(new SystemNames()),
-    traffic: new Traffic(),
-    located: () => {},
-    greeting: () => ({ ...NODE, nodeId: nodeId("n1") }),
-    linkedAt: () => nodeId("n5"),
+    socketEnv: { tick: new Tick(), pool: new WriterPool() },
+    lookup: createLookup(new DnsResolver()),
+    traffic: new TrafficStats(),
+    onPeerAddress: () => {},
+    localHandshake: () => ({ ...NODE, nodeId: nodeId("n1") }),
+    connectedAt: () => nodeId("n5"),
     receive: () => {},
-    note: (fact) => facts.push(fact),
+    emit: (event) => events.push(event),
   });
-  peer.follow("127.0.0.1:9");
+  peer.addAsMember("127.0.0.1:9");
   assert.deepEqual([peer.state, peer.problem], ["down", "n5 is at 127.0.0.1:9"]);
   peer.abort("done");
-  assert.deepEqual(facts, []);
+  assert.deepEqual(events, []);
 });

@@ -7,20 +7,25 @@ import { createServer } from "node:net";
 import { test } from "node:test";
 import { ConnectError } from "#src/client/remote/connect-error.ts";
 import { RemoteClient } from "#src/client/remote/remote-client.ts";
-import { layoutTold } from "#src/core/cluster/rebalance/messages.ts";
+import { layoutResponse } from "#src/core/cluster/rebalance/messages.ts";
 import { type Key, keyOf } from "#src/core/model/ring/key.ts";
 import { Layout } from "#src/core/model/ring/layout.ts";
 import { nodeId } from "#src/core/model/ring/node-id.ts";
-import { answer } from "#src/core/protocol/messages.ts";
+import { forwardResponse } from "#src/core/protocol/messages.ts";
 import { failed, type Outcome } from "#src/core/protocol/outcomes.ts";
 import { clientRequest } from "#src/core/protocol/requests.ts";
-import type { DoorOutcome } from "#src/core/retry/door-outcome.ts";
+import type { CallOutcome } from "#src/core/retry/call-outcome.ts";
 import { FakeNode } from "../support/fake-node.ts";
 import { done, get, LocalCluster, put, until } from "../support/local-cluster.ts";
 import { at, freePorts } from "../support/ports.ts";
 
 const BYTES = new Uint8Array([1, 2, 3]);
-const QUICK = { redialMsMin: 5, redialMsMax: 20, requestTimeoutMs: 300, drainMs: 100 };
+const QUICK = {
+  reconnectDelayMsMin: 5,
+  reconnectDelayMsMax: 20,
+  requestTimeoutMs: 300,
+  drainMs: 100,
+};
 
 /** A key whose home is this node. */
 function keyAtHomeOf(client: RemoteClient, node: string): Key {
@@ -67,8 +72,8 @@ test("remote client: once connected, a request goes to the home of its key", asy
 
 test("remote client: a seed that is down does not matter while another is up", async () => {
   const cluster = await LocalCluster.start();
-  const [nobody] = await freePorts(1);
-  const seeds = [at(nobody!), cluster.addresses[0]!];
+  const [unreachable] = await freePorts(1);
+  const seeds = [at(unreachable!), cluster.addresses[0]!];
   const client = await RemoteClient.connect(seeds, QUICK);
   await put(client, "a", BYTES);
   await client.close();
@@ -99,7 +104,7 @@ test("remote client: a listener that says nothing is not waited for beyond the l
   const limits = { connectTimeoutMs: 100 };
   await assert.rejects(RemoteClient.connect([at(bound.port)], limits), { code: "UNAVAILABLE" });
   await assert.rejects(
-    RemoteClient.connect([at(bound.port)], { greetingTimeoutMs: 50 }),
+    RemoteClient.connect([at(bound.port)], { handshakeTimeoutMs: 50 }),
     (error) => {
       assert.ok(error instanceof ConnectError);
       assert.match(error.attempts[0]!.reason, /no greeting within 50 ms/);
@@ -125,7 +130,7 @@ test("remote client: with one node down every key is still read and written", as
   for (let number = 0; number < 100; number++) await put(client, `k${number}`, BYTES);
   for (let number = 0; number < 100; number++) await get(client, `k${number}`);
   await cluster.startNode(2);
-  await cluster.linked();
+  await cluster.connected();
   const key = keyAtHomeOf(client, "n3");
   let coordinator = "";
   await until("its keys are asked there again", () => {
@@ -288,7 +293,7 @@ test("remote client: the bytes of open requests are bounded, but one is always l
     inFlightBytesMax: 100_000,
   });
   const key = keyOf("test", "a");
-  const putOf = (bytes: number): Promise<DoorOutcome> =>
+  const putOf = (bytes: number): Promise<CallOutcome> =>
     done(client, { operation: "put", key, value: new Uint8Array(bytes) });
   const kinds = await Promise.all([putOf(60_000), putOf(60_000), putOf(10_000)]);
   assert.deepEqual(
@@ -323,7 +328,7 @@ test("remote client: a value beyond the node's own bound is refused by name, and
   const key = keyOf("test", "a");
   const large = await done(client, { operation: "put", key, value: new Uint8Array(1_000_000) });
   assert.equal(large.kind === "failed" && large.code, "VALUE_TOO_LARGE");
-  assert.deepEqual(cluster.factsOf(0, "client-closed"), []);
+  assert.deepEqual(cluster.eventsOf(0, "client-closed"), []);
   await client.close();
   await cluster.stop();
 });
@@ -348,16 +353,16 @@ test("remote client: what one callback throws is the process's to handle, not th
 });
 
 test("remote client: refused for its layout, it asks for the new one and tries again, not for ever", async () => {
-  let refusals = 1;
+  let rejections = 1;
   const node = await FakeNode.start((message, layout) => {
-    if (message.kind === "layout-ask") return layoutTold(layout);
-    if (message.kind !== "ask") return undefined;
+    if (message.kind === "layout-request") return layoutResponse(layout);
+    if (message.kind !== "forward-request") return undefined;
     const { id } = message.request;
-    if (refusals-- > 0) {
+    if (rejections-- > 0) {
       node.layout = node.layoutOf(layout.epoch + 1);
-      return answer(id, failed("STALE_EPOCH", "another layout"));
+      return forwardResponse(id, failed("STALE_EPOCH", "another layout"));
     }
-    return answer(id, notFound(layout.epoch));
+    return forwardResponse(id, notFound(layout.epoch));
   });
   const client = await RemoteClient.connect([node.address], QUICK);
   const key = keyOf("test", "a");
@@ -365,10 +370,10 @@ test("remote client: refused for its layout, it asks for the new one and tries a
   assert.equal(outcome.kind, "not-found");
   assert.equal(client.layout().epoch, 2);
 
-  refusals = 100;
+  rejections = 100;
   const refused = await done(client, { operation: "put", key });
   assert.equal(refused.kind === "failed" && refused.code, "STALE_EPOCH");
-  assert.equal(refusals, 97);
+  assert.equal(rejections, 97);
   await client.close();
   await node.stop();
 });
@@ -417,11 +422,13 @@ test("remote client: a home that stands still is left alone, and its keys go to 
 
 test("remote client: a receipt of a later epoch is a reason to ask for the layout", async () => {
   const node = await FakeNode.start((message, layout) => {
-    if (message.kind === "layout-ask") return layoutTold(layout);
-    return message.kind === "ask" ? answer(message.request.id, notFound(layout.epoch)) : undefined;
+    if (message.kind === "layout-request") return layoutResponse(layout);
+    return message.kind === "forward-request"
+      ? forwardResponse(message.request.id, notFound(layout.epoch))
+      : undefined;
   });
   const client = await RemoteClient.connect([node.address], QUICK);
-  const asks = (): number => node.heard.filter(({ kind }) => kind === "layout-ask").length;
+  const asks = (): number => node.heard.filter(({ kind }) => kind === "layout-request").length;
   await done(client, { operation: "get", key: keyOf("test", "a") });
   assert.equal(asks(), 1);
   node.layout = node.layoutOf(5);
@@ -439,10 +446,10 @@ async function connectToTwo(
 ): Promise<{ readonly client: RemoteClient; readonly stop: () => Promise<void> }> {
   const startOne = (index: number): Promise<FakeNode> =>
     FakeNode.start((message, layout) => {
-      if (message.kind === "layout-ask") return layoutTold(layout);
-      if (message.kind !== "ask") return undefined;
+      if (message.kind === "layout-request") return layoutResponse(layout);
+      if (message.kind !== "forward-request") return undefined;
       const outcome = outcomeOf(index, layout.epoch);
-      return outcome === undefined ? undefined : answer(message.request.id, outcome);
+      return outcome === undefined ? undefined : forwardResponse(message.request.id, outcome);
     }, `fake${index}`);
   const [home, other] = await Promise.all([startOne(0), startOne(1)]);
   const nodes = [home, other].map(({ id, address }) => ({ id, address, weight: 1, zone: "" }));
@@ -467,6 +474,6 @@ function inOrder(one: string, other: string): number {
 
 function notFound(epoch: number): Outcome {
   const coordinator = nodeId("fake");
-  const receipt = { coordinator, epoch, needed: 1, answered: 1, held: 1, hinted: 0, siblings: 0 };
+  const receipt = { coordinator, epoch, needed: 1, answered: 1, stored: 1, hinted: 0, siblings: 0 };
   return { kind: "not-found", context: new Uint8Array(0), receipt };
 }

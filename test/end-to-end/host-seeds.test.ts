@@ -9,10 +9,10 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { RemoteClient } from "#src/client/remote/remote-client.ts";
 import { nodeId } from "#src/core/model/ring/node-id.ts";
-import type { NodeSettings } from "#src/server/config/cluster-settings.ts";
-import type { HostFact } from "#src/server/runtime/host-fact.ts";
-import type { NameSource } from "#src/server/transport/names.ts";
-import type { ServiceTarget } from "#src/server/transport/service-order.ts";
+import type { NodeSettings } from "#src/server/config/node-settings.ts";
+import type { NodeEvent } from "#src/server/runtime/events.ts";
+import type { NameResolver } from "#src/server/transport/dns-resolver.ts";
+import type { SrvTarget } from "#src/server/transport/srv-order.ts";
 import { type RunningNode, startNode } from "#src/server/lifecycle/start-node.ts";
 import { get, put, QUICK_LIMITS, until } from "../support/local-cluster.ts";
 import { at, freePorts } from "../support/ports.ts";
@@ -21,31 +21,31 @@ const NAMES = ["n1", "n2", "n3"];
 const VALUE = Uint8Array.of(1, 2, 3);
 
 /** What a test says names mean; it may say something else later. */
-class ToldNames implements NameSource {
+class FakeDns implements NameResolver {
   readonly hosts: Map<string, readonly string[]> = new Map();
-  readonly services: Map<string, readonly ServiceTarget[]> = new Map();
+  readonly services: Map<string, readonly SrvTarget[]> = new Map();
 
   addresses(name: string): Promise<readonly string[]> {
-    return told(this.hosts.get(name));
+    return lookup(this.hosts.get(name));
   }
 
-  targets(service: string): Promise<readonly ServiceTarget[]> {
-    return told(this.services.get(service));
+  targets(service: string): Promise<readonly SrvTarget[]> {
+    return lookup(this.services.get(service));
   }
 }
 
-function told<T>(answer: T | undefined): Promise<T> {
+function lookup<T>(answer: T | undefined): Promise<T> {
   if (answer !== undefined) return Promise.resolve(answer);
   return Promise.reject(Object.assign(new Error("queryA"), { code: "ENOTFOUND" }));
 }
 
 class Started {
   readonly node: RunningNode;
-  readonly facts: HostFact[];
+  readonly events: NodeEvent[];
 
-  constructor(node: RunningNode, facts: HostFact[]) {
+  constructor(node: RunningNode, events: NodeEvent[]) {
     this.node = node;
-    this.facts = facts;
+    this.events = events;
   }
 
   get address(): string {
@@ -54,8 +54,8 @@ class Started {
 
   /** The ids of those it is connected with. */
   get links(): readonly string[] {
-    const linked = this.node.status().peers.filter(({ state }) => state === "linked");
-    return linked.map(({ id }) => id);
+    const connected = this.node.status().peers.filter(({ state }) => state === "connected");
+    return connected.map(({ id }) => id);
   }
 
   problem(peer: string): string {
@@ -63,23 +63,25 @@ class Started {
   }
 
   seedProblems(): readonly string[] {
-    return this.facts.flatMap((fact) => (fact.kind === "seed-asked" ? [fact.problem] : []));
+    return this.events.flatMap((event) => (event.kind === "seed-probed" ? [event.problem] : []));
   }
 
-  refusals(): readonly string[] {
-    return this.facts.flatMap((fact) => (fact.kind === "connection-refused" ? [fact.message] : []));
+  rejections(): readonly string[] {
+    return this.events.flatMap((event) =>
+      event.kind === "connection-rejected" ? [event.message] : [],
+    );
   }
 }
 
 interface Given {
   readonly seeds: readonly string[];
   readonly listen?: string;
-  readonly names?: NameSource;
+  readonly names?: NameResolver;
   readonly settings?: Partial<NodeSettings>;
 }
 
 async function start(id: string, { seeds, listen, names, settings }: Given): Promise<Started> {
-  const facts: HostFact[] = [];
+  const events: NodeEvent[] = [];
   const node = await startNode(
     {
       id,
@@ -89,14 +91,14 @@ async function start(id: string, { seeds, listen, names, settings }: Given): Pro
       limits: QUICK_LIMITS,
       ...settings,
     },
-    { onFact: (fact) => facts.push(fact), ...(names === undefined ? {} : { names }) },
+    { onEvent: (event) => events.push(event), ...(names === undefined ? {} : { resolver: names }) },
   );
-  return new Started(node, facts);
+  return new Started(node, events);
 }
 
 async function whole(nodes: readonly Started[]): Promise<void> {
   for (const { node } of nodes) {
-    assert.ok(await node.linked(20_000), JSON.stringify(node.status().peers));
+    assert.ok(await node.connected(20_000), JSON.stringify(node.status().peers));
   }
 }
 
@@ -112,7 +114,7 @@ test("seeds: three nodes, two with one seed each, are one cluster", async () => 
   await whole([n1, n2, n3]);
   await put(n1.node.host, "a", VALUE);
   assert.deepEqual(await get(n3.node.host, "a"), VALUE);
-  assert.deepEqual(n3.refusals(), [], "a node that finds itself at its seed says nothing of it");
+  assert.deepEqual(n3.rejections(), [], "a node that finds itself at its seed says nothing of it");
   await stop([n1, n2, n3]);
 });
 
@@ -122,7 +124,7 @@ test("seeds: whoever asks with the larger id is dialled by the one it found", as
   const n2 = await start("n2", { seeds: [at(port)] });
   const n3 = await start("n3", { seeds: [at(port)] });
   await whole([n1, n2, n3]);
-  assert.equal(n1.facts.filter(({ kind }) => kind === "link-closed").length, 0);
+  assert.equal(n1.events.filter(({ kind }) => kind === "peer-connection-closed").length, 0);
   await stop([n1, n2, n3]);
 });
 
@@ -176,7 +178,10 @@ test("seeds: a client is told where a member is now", async () => {
   const [port = 0] = await freePorts(1);
   const n1 = await start("n1", { seeds: [at(port)], listen: at(port) });
   const n2 = await start("n2", { seeds: [at(port)] });
-  const client = await RemoteClient.connect([n1.address], { redialMsMin: 5, redialMsMax: 50 });
+  const client = await RemoteClient.connect([n1.address], {
+    reconnectDelayMsMin: 5,
+    reconnectDelayMsMax: 50,
+  });
   const n3 = await start("n3", { seeds: [at(port)] });
   await whole([n1, n2, n3]);
   const answers = async (): Promise<string> => {
@@ -241,15 +246,15 @@ test("seeds: a durable node finds its cluster again when all seeds are gone", as
 });
 
 test("seeds: of another cluster is refused by name, and the others go on", async () => {
-  const stranger = await startNode({ id: "n1", listen: at(0), clusterId: "blue" });
+  const outsider = await startNode({ id: "n1", listen: at(0), clusterId: "blue" });
   const [port = 0] = await freePorts(1);
   const n2 = await start("n2", { seeds: [at(port)], listen: at(port) });
-  const n3 = await start("n3", { seeds: [stranger.address, n2.address] });
-  await until("linked", () => n3.links.includes("n2"));
-  await until("refused", () => n3.refusals().length > 0);
-  assert.match(n3.refusals()[0]!, /^n[13] is of cluster (gramme|blue), n[13] of (gramme|blue)$/);
+  const n3 = await start("n3", { seeds: [outsider.address, n2.address] });
+  await until("connected", () => n3.links.includes("n2"));
+  await until("refused", () => n3.rejections().length > 0);
+  assert.match(n3.rejections()[0]!, /^n[13] is of cluster (gramme|blue), n[13] of (gramme|blue)$/);
   assert.match(n3.seedProblems().join(), /WRONG_CLUSTER: n[13] is of cluster/);
-  await stranger.stop();
+  await outsider.stop();
   await stop([n2, n3]);
 });
 
@@ -258,17 +263,17 @@ test("seeds: a node of no layout, and a second one of an id, are refused by name
   const n1 = await start("n1", { seeds: [at(port)], listen: at(port) });
   const settings = { peers: [{ id: "n2" }, { id: "n3" }] };
   const twin = await start("n1", { seeds: [at(port)] });
-  await until("twin refused", () => twin.refusals().length > 0);
-  assert.match(twin.refusals()[0]!, /two nodes call themselves n1: generation \d+ at \S+ and/);
+  await until("twin refused", () => twin.rejections().length > 0);
+  assert.match(twin.rejections()[0]!, /two nodes call themselves n1: generation \d+ at \S+ and/);
   const n4 = await start("n4", { seeds: [at(port)], settings });
-  await until("n4 refused", () => n4.refusals().length > 0);
-  assert.match(n4.refusals()[0]!, /n1/);
-  assert.match(n4.refusals()[0]!, /n4/);
+  await until("n4 refused", () => n4.rejections().length > 0);
+  assert.match(n4.rejections()[0]!, /n1/);
+  assert.match(n4.rejections()[0]!, /n4/);
   await stop([n1, twin, n4]);
 });
 
 test("seeds: all addresses of a name are tried in turn, a service by its ports", async () => {
-  const names = new ToldNames();
+  const names = new FakeDns();
   const [port = 0, shut = 0] = await freePorts(2);
   const seeds = ["srv:_gramme._tcp.db", `db:${port}`];
   const n1 = await start("n1", { seeds: [`db:${port}`], listen: at(port), names });
@@ -279,7 +284,7 @@ test("seeds: all addresses of a name are tried in turn, a service by its ports",
     "DNS: db is not found (ENOTFOUND)",
   ]);
   names.hosts.set("db", ["127.0.0.2", "127.0.0.1"]);
-  await until("linked", () => n2.links.includes("n1"));
+  await until("connected", () => n2.links.includes("n1"));
   names.services.set("_gramme._tcp.db", [
     { name: "db", port: shut, priority: 1, weight: 1 },
     { name: "db", port, priority: 2, weight: 1 },

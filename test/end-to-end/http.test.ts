@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { ROUTES } from "#src/gateway/http/routes.ts";
-import { gramme, Running } from "../support/cli.ts";
+import { gramme, RunningProcess } from "../support/cli.ts";
 import { at, freePorts } from "../support/ports.ts";
 
 const DOC = readFileSync("docs/http.md", "utf8");
@@ -14,10 +14,12 @@ const COMMANDS = [...DOC.matchAll(/```sh\n(.*?)```/gs)].flatMap(([, example]) =>
   return example!.split(/^(?=curl )/m).filter((command) => command !== "");
 });
 
-async function started(words: readonly string[] = []): Promise<{ node: Running; http: string }> {
+async function started(
+  args: readonly string[] = [],
+): Promise<{ node: RunningProcess; http: string }> {
   const [port, http] = (await freePorts(2)).map(at);
   const flags = ["--listen", port!, "--http", http!, "--partitions", "16"];
-  const node = await Running.start(["start", "--id", "n0", ...flags, ...words]);
+  const node = await RunningProcess.start(["start", "--id", "n0", ...flags, ...args]);
   assert.match(node.stdout, new RegExp(`^http n0 at http://${http}$`, "m"));
   return { node, http: http! };
 }
@@ -27,13 +29,13 @@ async function curl(command: string, http: string, before: Headers): Promise<Res
   const headers = new Headers({ "content-type": "application/x-www-form-urlencoded" });
   const init: RequestInit = { headers };
   let url = "";
-  const words = [...command.matchAll(/'([^']*)'|"([^"]*)"|(\S+)/g)].slice(1);
+  const args = [...command.matchAll(/'([^']*)'|"([^"]*)"|(\S+)/g)].slice(1);
   const next = (): string => {
-    const [, quoted, filled, plain] = words.shift()!;
-    const told = filled?.replace("$CONTEXT", before.get("gramme-context") ?? "");
-    return quoted ?? told?.replace("$ETAG", before.get("etag") ?? "") ?? plain!;
+    const [, quoted, filled, plain] = args.shift()!;
+    const result = filled?.replace("$CONTEXT", before.get("gramme-context") ?? "");
+    return quoted ?? result?.replace("$ETAG", before.get("etag") ?? "") ?? plain!;
   };
-  while (words.length > 0) {
+  while (args.length > 0) {
     const word = next();
     if (word === "-X") init.method = next();
     else if (word === "-d" || word === "--data-binary") init.body = next();
@@ -46,15 +48,15 @@ async function curl(command: string, http: string, before: Headers): Promise<Res
 
 test("http: the commands of docs/http.md do what the page says", async () => {
   const { node, http } = await started();
-  const said: string[] = [];
+  const output: string[] = [];
   let headers = new Headers();
   for (const command of COMMANDS) {
     const answer = await curl(command, http, headers);
     ({ headers } = answer);
-    said.push(`${answer.status} ${await answer.text()}`.trim());
+    output.push(`${answer.status} ${await answer.text()}`.trim());
   }
-  const batch = said.splice(-2, 1)[0]!;
-  assert.deepEqual(said, [
+  const batch = output.splice(-2, 1)[0]!;
+  assert.deepEqual(output, [
     ...["204", "200 book, ink", "204", "204"],
     ...["204", "204", '300 ["cGVu","Ym9vaw=="]', "204"],
     ...["204", "204", '200 {"key":"bob","value":"book, pen"}\n{"next":null}'],

@@ -8,7 +8,7 @@ import { GrammeError, open, openOverlay } from "gramme";
 import type { Buckets, Store } from "gramme";
 import { until } from "../support/local-cluster.ts";
 import { at, freePorts } from "../support/ports.ts";
-import { soon } from "../support/soon.ts";
+import { eventually } from "../support/eventually.ts";
 
 const KEYS = Array.from({ length: 200 }, (_, index) => `key ${index}`);
 
@@ -25,7 +25,7 @@ test("overlay: who knows one node of it finds the owners of a cluster, also late
   );
   context.after(() => Promise.all(members.map((member) => member.close())));
   await using client = await openOverlay({ seeds });
-  const shop = await soon("the cluster is announced", () => client.cluster(clusterId));
+  const shop = await eventually("the cluster is announced", () => client.cluster(clusterId));
   await assert.rejects(
     client.cluster("elsewhere"),
     /OPEN_FAILED: no member of the cluster elsewhere/,

@@ -20,7 +20,7 @@ const KILLED = 6;
 const AT_A_TIME = 2;
 const INTERVAL_MS = 4_000;
 
-const config = { ownersCount: 5, republishIntervalMs: INTERVAL_MS };
+const config = { replicas: 5, republishIntervalMs: INTERVAL_MS };
 
 test("overlay: what was acknowledged outlives the nodes that held it", async (context) => {
   const staying: OverlayStore[] = [];

@@ -7,7 +7,7 @@ import { test, type TestContext } from "node:test";
 import { GrammeError, type Buckets } from "gramme";
 import { nodeId } from "#src/core/model/ring/node-id.ts";
 import type { Message } from "#src/core/node/messages.ts";
-import { answer } from "#src/core/protocol/messages.ts";
+import { forwardResponse } from "#src/core/protocol/messages.ts";
 import { type Outcome, failed } from "#src/core/protocol/outcomes.ts";
 import type { OverlayHost } from "#src/overlay/overlay-host.ts";
 import { OverlayStore } from "#src/overlay/overlay-store.ts";
@@ -20,13 +20,15 @@ const PARTITIONS = 16;
 
 function answering(outcome: (epoch: number) => Outcome): Reply {
   return (message, { epoch }) =>
-    message.kind === "ask" ? answer(message.request.id, outcome(epoch)) : undefined;
+    message.kind === "forward-request"
+      ? forwardResponse(message.request.id, outcome(epoch))
+      : undefined;
 }
 
 const refusing: Reply = answering(() => failed("NOT_OWNER", "not here any more"));
 
 const storing: Reply = answering((epoch) => {
-  const receipt = { coordinator: nodeId("fake"), epoch, needed: 1, answered: 1, held: 1 };
+  const receipt = { coordinator: nodeId("fake"), epoch, needed: 1, answered: 1, stored: 1 };
   return { kind: "stored", context: EMPTY, receipt: { ...receipt, hinted: 0, siblings: 1 } };
 });
 
@@ -71,7 +73,7 @@ class Stand {
 }
 
 function asksOf({ heard }: FakeNode): number {
-  return heard.filter(({ kind }: Message) => kind === "ask").length;
+  return heard.filter(({ kind }: Message) => kind === "forward-request").length;
 }
 
 test("routing: whoever follows an old notice is refused by name, and looks again", async (context) => {

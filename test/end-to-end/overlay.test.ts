@@ -4,12 +4,17 @@
  */
 import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
-import { GrammeError, openOverlay, text } from "gramme";
-import type { OverlayFact, OverlayOptions, OverlayStore } from "gramme";
-import { FRAME_KIND } from "#src/core/wire/frame-kind.ts";
-import { beginFrame, endFrame } from "#src/core/wire/frame.ts";
+import {
+  GrammeError,
+  openOverlay,
+  text,
+  type OverlayEvent,
+  type OverlayOptions,
+  type OverlayStore,
+} from "gramme";
 import { nodeId } from "#src/core/model/ring/node-id.ts";
-import { decodeRefusal } from "#src/core/wire/refusal.ts";
+import { FRAME_KIND, beginFrame, endFrame } from "#src/core/wire/frame.ts";
+import { decodeRejection } from "#src/core/wire/rejection.ts";
 import { until } from "../support/local-cluster.ts";
 import { at, freePorts } from "../support/ports.ts";
 import { RawConnection } from "../support/raw-connection.ts";
@@ -35,7 +40,7 @@ test("overlay: every node and every client finds what another one wrote", async 
   const [first, second, third] = nodes as [OverlayStore, OverlayStore, OverlayStore];
   await using client = await openOverlay({ seeds: [first.status().address] });
   const { receipt } = await second.put("motto", { text: "all nodes will do" });
-  assert.ok(receipt.needed === 2 && receipt.held >= 2);
+  assert.ok(receipt.needed === 2 && receipt.stored >= 2);
   for (const store of [...nodes, client]) {
     assert.deepEqual(await store.get("motto"), { text: "all nodes will do" });
   }
@@ -107,29 +112,35 @@ test("overlay: an address at which nobody answers is no contact", async (context
   const [first] = (await openNodes(context, 1)) as [OverlayStore];
   const [silent] = await freePorts(1);
   const { address, id } = first.status();
-  const met: OverlayFact[] = [];
-  const onFact = (fact: OverlayFact): unknown => fact.kind === "contact-met" && met.push(fact);
-  await using second = await openOverlay({ listen: at(0), seeds: [at(silent!), address], onFact });
-  assert.deepEqual(met, [{ kind: "contact-met", node: id }]);
+  const met: OverlayEvent[] = [];
+  const onEvent = (event: OverlayEvent): unknown =>
+    event.kind === "contact-added" && met.push(event);
+  await using second = await openOverlay({ listen: at(0), seeds: [at(silent!), address], onEvent });
+  assert.deepEqual(met, [{ kind: "contact-added", node: id }]);
   assert.equal(second.status().contacts, 1);
 });
 
 test("overlay: another overlay, and a client of clusters, are refused by name", async (context) => {
   const [node] = (await openNodes(context, 1)) as [OverlayStore];
   const { address } = node.status();
-  const refusals: string[] = [];
-  const onFact = (fact: OverlayFact): void => {
-    if (fact.kind === "connection-refused") refusals.push(fact.code);
+  const rejections: string[] = [];
+  const onEvent = (event: OverlayEvent): void => {
+    if (event.kind === "connection-rejected") rejections.push(event.code);
   };
-  await using other = await openOverlay({ name: "other", listen: at(0), seeds: [address], onFact });
+  await using other = await openOverlay({
+    name: "other",
+    listen: at(0),
+    seeds: [address],
+    onEvent,
+  });
   assert.equal(other.status().contacts, 0);
-  assert.ok(refusals.includes("WRONG_CLUSTER"));
+  assert.ok(rejections.includes("WRONG_CLUSTER"));
   const client = new RawConnection(address);
-  client.greet({ clusterId: "" });
+  client.sendHandshake({ clusterId: "" });
   await until("it is refused", () => client.isClosed);
   const { kind, body } = client.frames.at(-1)!;
-  assert.equal(kind, FRAME_KIND.refusal);
-  assert.match(decodeRefusal(body, 0, body.length)!.message, /but of overlay\.open/);
+  assert.equal(kind, FRAME_KIND.rejection);
+  assert.match(decodeRejection(body, 0, body.length)!.message, /but of overlay\.open/);
 });
 
 test("overlay: one connection too many is refused by name", async (context) => {
@@ -137,37 +148,37 @@ test("overlay: one connection too many is refused by name", async (context) => {
   const { address } = node.status();
   const crowd = Array.from({ length: 513 }, () => new RawConnection(address));
   context.after(() => crowd.forEach((connection) => connection.close()));
-  for (const connection of crowd) connection.greet(OVERLAY);
+  for (const connection of crowd) connection.sendHandshake(OVERLAY);
   await until("one is refused", () => crowd.some(({ isClosed }) => isClosed));
   const refused = crowd.filter(({ isClosed }) => isClosed);
   assert.equal(refused.length, 1);
   const { body } = refused[0]!.frames.at(-1)!;
-  assert.equal(decodeRefusal(body, 0, body.length)?.code, "BUSY");
+  assert.equal(decodeRejection(body, 0, body.length)?.code, "BUSY");
 });
 
 test("overlay: noise ends a connection and nothing else", async (context) => {
   const [node] = (await openNodes(context, 2)) as [OverlayStore];
   const { address } = node.status();
-  const talk = (body: readonly number[]) => (connection: RawConnection) =>
-    connection.say((writer) => {
-      const frame = beginFrame(writer, FRAME_KIND.overlayTalk);
+  const payload = (body: readonly number[]) => (connection: RawConnection) =>
+    connection.send((writer) => {
+      const frame = beginFrame(writer, FRAME_KIND.overlayMessage);
       writer.raw(Uint8Array.from(body));
       endFrame(writer, frame);
     });
   const noises: readonly ((connection: RawConnection) => void)[] = [
     (connection) => connection.write(Uint8Array.of(0x7f, 0xff, 0xff, 0xff, 46)),
     (connection) => connection.write(Uint8Array.of(0, 0, 0, 0)),
-    (connection) => connection.write(Uint8Array.of(0, 0, 0, 1, FRAME_KIND.layoutAsk)),
-    talk([]),
-    talk([99, 0, 0, 0, 1, 1, 0x61, 0]),
+    (connection) => connection.write(Uint8Array.of(0, 0, 0, 1, FRAME_KIND.layoutRequest)),
+    payload([]),
+    payload([99, 0, 0, 0, 1, 1, 0x61, 0]),
     // A client that says where it can be reached.
-    talk([1, 0, 0, 0, 1, 1, 0x61, 3, 0x62, 0x3a, 0x31]),
+    payload([1, 0, 0, 0, 1, 1, 0x61, 3, 0x62, 0x3a, 0x31]),
   ];
   const asNode = { role: "node", nodeId: nodeId("stranger"), address: "nowhere:1" } as const;
   for (const [index, say] of noises.entries()) {
-    for (const greeting of index < 5 ? [OVERLAY, { ...OVERLAY, ...asNode }] : [OVERLAY]) {
+    for (const handshake of index < 5 ? [OVERLAY, { ...OVERLAY, ...asNode }] : [OVERLAY]) {
       const connection = new RawConnection(address);
-      connection.greet(greeting);
+      connection.sendHandshake(handshake);
       await until("it greets", () => connection.frames.length > 0);
       say(connection);
       await until(`noise ${index} is cut off`, () => connection.isClosed);

@@ -4,30 +4,33 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { RemoteClient } from "#src/client/remote/remote-client.ts";
-import { layoutTold } from "#src/core/cluster/rebalance/messages.ts";
+import { layoutResponse } from "#src/core/cluster/rebalance/messages.ts";
 import { keyOf } from "#src/core/model/ring/key.ts";
-import { answer } from "#src/core/protocol/messages.ts";
+import { forwardResponse } from "#src/core/protocol/messages.ts";
 import { failed } from "#src/core/protocol/outcomes.ts";
 import { clientRequest } from "#src/core/protocol/requests.ts";
-import type { DoorOutcome } from "#src/core/retry/door-outcome.ts";
+import type { CallOutcome } from "#src/core/retry/call-outcome.ts";
 import { FakeNode } from "../support/fake-node.ts";
 
 const GET = clientRequest({ operation: "get", key: keyOf("test", "a") });
 
 test("remote client: of a node that refuses everything it asks less and less, and says so", async () => {
   const full = await FakeNode.start((message, layout) => {
-    if (message.kind === "layout-ask") return layoutTold(layout);
-    if (message.kind !== "ask") return undefined;
-    return answer(message.request.id, failed("OVERLOADED", "no room", { retryAfterMs: 5 }));
+    if (message.kind === "layout-request") return layoutResponse(layout);
+    if (message.kind !== "forward-request") return undefined;
+    return forwardResponse(
+      message.request.id,
+      failed("OVERLOADED", "no room", { retryAfterMs: 5 }),
+    );
   });
   const client = await RemoteClient.connect([full.address]);
-  const outcomes: DoorOutcome[] = [];
+  const outcomes: CallOutcome[] = [];
   for (let count = 0; count < 200; count++) {
     outcomes.push(await new Promise((resolve) => client.submit(GET, resolve)));
   }
   assert.ok(outcomes.every((each) => each.kind === "failed" && each.code === "OVERLOADED"));
-  const kept = outcomes.filter((each) => each.kind === "failed" && each.heldBack === "throttle");
-  const asked = full.heard.filter(({ kind }) => kind === "ask").length;
+  const kept = outcomes.filter((each) => each.kind === "failed" && each.throttled === "throttle");
+  const asked = full.heard.filter(({ kind }) => kind === "forward-request").length;
   assert.equal(asked + kept.length, 200);
   // After n refusals one more is sent with a chance of 1 in n + 1: of two hundred about six.
   assert.ok(asked >= 1 && asked < 40, `${asked} were sent`);

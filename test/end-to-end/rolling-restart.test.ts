@@ -5,7 +5,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
 import { connect, GrammeError, text } from "#src/client/index.ts";
-import { Running } from "../support/cli.ts";
+import { RunningProcess } from "../support/cli.ts";
 import { at, freePorts } from "../support/ports.ts";
 
 const EVERY_MS = 5;
@@ -14,11 +14,11 @@ test("cluster: all nodes are restarted one after the other, and no operation fai
   const directory = mkdtempSync(join(tmpdir(), "gramme-rolling-"));
   const ports = await freePorts(3);
   const peers = ports.map((port, index) => `n${index}=${at(port)}`).join(",");
-  const words = ports.map((port, index) => {
+  const args = ports.map((port, index) => {
     const own = ["--id", `n${index}`, "--dir", join(directory, `n${index}`), "--listen", at(port)];
     return ["start", ...own, "--peers", peers];
   });
-  const nodes = await Promise.all(words.map((each) => Running.start(each)));
+  const nodes = await Promise.all(args.map((each) => RunningProcess.start(each)));
   const store = await connect(ports.map(at));
   const bucket = store.bucket("rolling", text);
   const failures: string[] = [];
@@ -39,9 +39,9 @@ test("cluster: all nodes are restarted one after the other, and no operation fai
     open.add(asked);
   }, EVERY_MS);
   try {
-    for (const [index, each] of words.entries()) {
+    for (const [index, each] of args.entries()) {
       assert.equal(await nodes[index]!.stop(), 0);
-      nodes[index] = await Running.start(each);
+      nodes[index] = await RunningProcess.start(each);
       assert.match(nodes[index].readyLine, /linked with 2 of 2 peers$/);
     }
     clearInterval(timer);

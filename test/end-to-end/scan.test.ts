@@ -61,6 +61,6 @@ test("scan: a node that goes in the middle of it costs no key, and two of three 
     needed: 2,
     got: 1,
   });
-  const told = await db.bucket("texts", text).keys({ r: "one" }).toArray();
-  assert.deepEqual(told.map(String).toSorted(), keys.toSorted());
+  const result = await db.bucket("texts", text).keys({ r: "one" }).toArray();
+  assert.deepEqual(result.map(String).toSorted(), keys.toSorted());
 });

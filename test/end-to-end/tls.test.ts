@@ -11,20 +11,19 @@ import { after, test } from "node:test";
 import { connect as connectTls, createServer } from "node:tls";
 import { connect, open, text } from "gramme";
 import { nodeId } from "#src/core/model/ring/node-id.ts";
-import { clientGreeting, type Greeting } from "#src/core/wire/greeting.ts";
-import { decodeRefusal } from "#src/core/wire/refusal.ts";
-import type { NodeSettings } from "#src/server/config/cluster-settings.ts";
-import type { HostFact } from "#src/server/runtime/host-fact.ts";
-import { problemOf } from "#src/server/transport/peer.ts";
-import { type RunningNode, startNode } from "#src/server/lifecycle/start-node.ts";
-import type { TlsSettings } from "#src/server/config/tls-settings.ts";
+import { clientHandshake, type HandshakeMessage } from "#src/core/wire/handshake.ts";
+import { decodeRejection } from "#src/core/wire/rejection.ts";
 import { type Address, parseAddress } from "#src/net/tcp/address.ts";
-import { dial } from "#src/net/tcp/dial.ts";
-import { Handshake } from "#src/net/tcp/handshake.ts";
-import { Turn } from "#src/net/tcp/turn.ts";
+import { dial, Handshake } from "#src/net/tcp/handshake.ts";
+import { Tick } from "#src/net/tcp/tick.ts";
 import { WriterPool } from "#src/net/tcp/writer-pool.ts";
 import { Credentials, type TlsFiles } from "#src/net/tls/credentials.ts";
 import { TlsSecurity } from "#src/net/tls/tls-security.ts";
+import type { NodeSettings } from "#src/server/config/node-settings.ts";
+import type { TlsSettings } from "#src/server/config/tls-settings.ts";
+import { type RunningNode, startNode } from "#src/server/lifecycle/start-node.ts";
+import type { NodeEvent } from "#src/server/runtime/events.ts";
+import { formatHandshakeFailure } from "#src/server/transport/peer.ts";
 import { Certificates, type Files } from "../support/certificates.ts";
 import { FakeNode } from "../support/fake-node.ts";
 import { QUICK_LIMITS, until } from "../support/local-cluster.ts";
@@ -42,16 +41,16 @@ after(() => ours.remove());
 
 interface Seen {
   readonly node: RunningNode;
-  readonly facts: readonly HostFact[];
+  readonly events: readonly NodeEvent[];
 }
 
 async function started(settings: NodeSettings): Promise<Seen> {
-  const facts: HostFact[] = [];
+  const events: NodeEvent[] = [];
   const node = await startNode(
     { limits: QUICK_LIMITS, ...settings },
-    { onFact: (fact) => facts.push(fact) },
+    { onEvent: (event) => events.push(event) },
   );
-  return { node, facts };
+  return { node, events };
 }
 
 /** n1 and n2, of which n1 dials. */
@@ -70,7 +69,7 @@ async function pair(tls: readonly (TlsSettings | undefined)[]): Promise<readonly
 
 test("tls: nodes and clients with certificates of one authority talk", async () => {
   const [one, two] = await pair([nodeFiles["n1"], nodeFiles["n2"]]);
-  assert.equal(await one.node.linked(5_000), true);
+  assert.equal(await one.node.connected(5_000), true);
   const store = await connect([one.node.address], { tls: app, ...QUICK });
   await store.bucket("default", text).put("key", "value", { w: "all" });
   await store.close();
@@ -90,7 +89,7 @@ test("tls: where it is optional, a node talks with those that have gone over and
   ];
   for (const [index, step] of steps.entries()) {
     const [one, two] = await pair(step);
-    assert.equal(await one.node.linked(5_000), true, `step ${index}`);
+    assert.equal(await one.node.connected(5_000), true, `step ${index}`);
     await Promise.all([one.node.stop(), two.node.stop()]);
   }
 });
@@ -101,22 +100,24 @@ async function alone(tls: Partial<TlsSettings> | undefined): Promise<Seen> {
 }
 
 test("tls: who has no certificate of the authority is told so, and so is the node", async () => {
-  const { node, facts } = await alone({});
-  const strangers = new Certificates();
-  const theirs = { ...strangers.make("client", "app"), ca: ours.ca };
+  const { node, events } = await alone({});
+  const outsiders = new Certificates();
+  const theirs = { ...outsiders.make("client", "app"), ca: ours.ca };
   const refused = [
     [{ ca: ours.ca }, /NO_CERTIFICATE.*it has shown none/],
     [theirs, /NO_CERTIFICATE.*of an authority that is not known here/],
-    [{ ...app, ca: strangers.ca }, /its certificate is of an authority that is not known here/],
+    [{ ...app, ca: outsiders.ca }, /its certificate is of an authority that is not known here/],
     [undefined, /NOT_SECURE: connections are made by TLS here/],
   ] as const;
-  for (const [tls, complaint] of refused) {
-    await assert.rejects(connect([node.address], { ...QUICK, ...(tls && { tls }) }), complaint);
+  for (const [tls, expectedError] of refused) {
+    await assert.rejects(connect([node.address], { ...QUICK, ...(tls && { tls }) }), expectedError);
   }
-  const reasons = facts.flatMap((fact) => (fact.kind === "connection-refused" ? [fact.code] : []));
+  const reasons = events.flatMap((event) =>
+    event.kind === "connection-rejected" ? [event.code] : [],
+  );
   assert.deepEqual(reasons, ["NO_CERTIFICATE", "NO_CERTIFICATE", "NOT_SECURE"]);
   await node.stop();
-  strangers.remove();
+  outsiders.remove();
 });
 
 test("tls: who says nothing is turned away, in time and when the node is closed", async () => {
@@ -143,19 +144,19 @@ test("tls: a connection that is resumed is no way around the certificate", async
     const trust = { ca, checkServerIdentity: () => undefined, ...(known && { session: known }) };
     const socket = connectTls({ host: "127.0.0.1", port, ...trust });
     socket.on("session", (session: Buffer) => sessions.push(session));
-    const [said] = (await once(socket, "data")) as [Buffer];
-    assert.match(said.toString("latin1"), /NO_CERTIFICATE/);
+    const [output] = (await once(socket, "data")) as [Buffer];
+    assert.match(output.toString("latin1"), /NO_CERTIFICATE/);
     socket.destroy();
   }
   await node.stop();
 });
 
 test("tls: a plain port tells a TLS client what it is, and hears what came", async () => {
-  const { node, facts } = await alone(undefined);
+  const { node, events } = await alone(undefined);
   await assert.rejects(connect([node.address], { tls: app, ...QUICK }), /does not speak TLS/);
-  const isTold = (fact: HostFact): boolean =>
-    fact.kind === "greeting-failed" && /it speaks TLS/.test(fact.reason);
-  await until("the node has noticed", () => facts.some(isTold));
+  const isNotified = (event: NodeEvent): boolean =>
+    event.kind === "handshake-failed" && /it speaks TLS/.test(event.reason);
+  await until("the node has noticed", () => events.some(isNotified));
   await node.stop();
 });
 
@@ -164,17 +165,19 @@ test("tls: clients: any lets in clients without a certificate, and no node", asy
   const store = await connect([node.address], { tls: { ca: ours.ca }, ...QUICK });
   await store.bucket("default", text).put("key", "value");
   await store.close();
-  const refusal = await greeted(node, { ca: ours.ca }, "n2");
-  assert.match(refusal, /WRONG_CERTIFICATE: n2 needs a certificate for gramme:gramme\/node\/n2/);
+  const rejection = await greeted(node, { ca: ours.ca }, "n2");
+  assert.match(rejection, /WRONG_CERTIFICATE: n2 needs a certificate for gramme:gramme\/node\/n2/);
   await node.stop();
 });
 
 test("tls: a node that says it is another is refused, and a fact says so", async () => {
-  const { node, facts } = await alone({});
+  const { node, events } = await alone({});
   for (const files of [ours.make("node", "n3"), app]) {
     assert.match(await greeted(node, files, "n2"), /WRONG_CERTIFICATE.*has shown one for gramme:/);
   }
-  const codes = facts.flatMap((fact) => (fact.kind === "connection-refused" ? [fact.code] : []));
+  const codes = events.flatMap((event) =>
+    event.kind === "connection-rejected" ? [event.code] : [],
+  );
   assert.deepEqual(codes, ["WRONG_CERTIFICATE", "WRONG_CERTIFICATE"]);
   await node.stop();
 });
@@ -182,8 +185,8 @@ test("tls: a node that says it is another is refused, and a fact says so", async
 test("tls: a client talks with no node that has the certificate of another", async () => {
   const security = new TlsSecurity(new Credentials(ours.make("node", "n3")), {});
   const fake = await FakeNode.start(() => undefined, "n1", security);
-  const complaint = /WRONG_CERTIFICATE: n1 needs .* has shown one for gramme:gramme\/node\/n3/;
-  await assert.rejects(connect([fake.address], { tls: app, ...QUICK }), complaint);
+  const expectedError = /WRONG_CERTIFICATE: n1 needs .* has shown one for gramme:gramme\/node\/n3/;
+  await assert.rejects(connect([fake.address], { tls: app, ...QUICK }), expectedError);
   assert.deepEqual(fake.heard, []);
   await fake.stop();
 });
@@ -198,7 +201,7 @@ test("tls: a client's certificate is good for no server", async () => {
 
 test("tls: a renewed certificate is used from the next connection on", async () => {
   const tls = ours.make("node", "n1", "renewed");
-  const { node, facts } = await alone(tls);
+  const { node, events } = await alone(tls);
   const shown = async (): Promise<string> => {
     const { port } = parseAddress(node.address) as Address;
     const files = { ca: readFileSync(ours.ca), checkServerIdentity: () => undefined };
@@ -215,9 +218,9 @@ test("tls: a renewed certificate is used from the next connection on", async () 
   ours.make("node", "n1", "renewed");
   assert.notEqual(await shown(), first);
   const { validTo } = new X509Certificate(readFileSync(tls.cert));
-  assert.equal(node.status().certificateUntil, new Date(validTo).toISOString());
-  const kinds = facts.map(({ kind }) => kind).filter((kind) => kind.startsWith("certificate"));
-  assert.deepEqual(kinds, ["certificate-refused", "certificate-read"]);
+  assert.equal(node.status().certificateExpiresAt, new Date(validTo).toISOString());
+  const kinds = events.map(({ kind }) => kind).filter((kind) => kind.startsWith("certificate"));
+  assert.deepEqual(kinds, ["certificate-rejected", "certificate-reloaded"]);
   await node.stop();
 });
 
@@ -241,18 +244,18 @@ test("tls: files that do not fit are refused by name before anything is open", a
     [{ ca: app.key }, /^tls\.ca: it is no certificate/],
     [app, /^tls\.cert: it is for gramme:gramme\/client\/app, and not for gramme:gramme\/node\/n1/],
   ] as const;
-  for (const [tls, complaint] of wrong) {
-    await assert.rejects(alone(tls), (error: Error) => complaint.test(error.message));
+  for (const [tls, expectedError] of wrong) {
+    await assert.rejects(alone(tls), (error: Error) => expectedError.test(error.message));
   }
 });
 
 /** Says that it is this node, and answers how that ended. */
 async function greeted(node: RunningNode, files: TlsFiles, id: string): Promise<string> {
   const security = new TlsSecurity(new Credentials(files), {});
-  const plant = { turn: new Turn(), pool: new WriterPool(), security };
+  const socketEnv = { tick: new Tick(), pool: new WriterPool(), security };
   const layout = node.layout();
-  const greeting: Greeting = {
-    ...clientGreeting(layout.clusterId),
+  const handshake: HandshakeMessage = {
+    ...clientHandshake(layout.clusterId),
     role: "node",
     nodeId: nodeId(id),
     generation: 1,
@@ -261,23 +264,23 @@ async function greeted(node: RunningNode, files: TlsFiles, id: string): Promise<
     address: "127.0.0.1:1",
   };
   return new Promise((resolve) => {
-    const frames = dial(plant, parseAddress(node.address) as Address);
-    const told = (kind: number, bytes: Uint8Array, start: number, end: number): boolean => {
-      const refusal = decodeRefusal(bytes, start, end);
-      resolve(`${refusal?.code}: ${refusal?.message}`);
+    const frames = dial(socketEnv, parseAddress(node.address) as Address);
+    const result = (kind: number, bytes: Uint8Array, start: number, end: number): boolean => {
+      const rejection = decodeRejection(bytes, start, end);
+      resolve(`${rejection?.code}: ${rejection?.message}`);
       frames.destroy("told");
       return kind < 0;
     };
-    const handler = { onFrame: told, onWritten: () => {}, onClose: resolve };
+    const handler = { onFrame: result, onWritten: () => {}, onClose: resolve };
     new Handshake(
       frames,
       {
-        greeting: () => greeting,
-        judge: () => undefined,
-        onGreeted: () => {
+        localHandshake: () => handshake,
+        validatePeer: () => undefined,
+        onHandshakeComplete: () => {
           frames.handler = handler;
         },
-        onFailed: (_frames, failure) => resolve(problemOf(failure)),
+        onFailed: (_frames, failure) => resolve(formatHandshakeFailure(failure)),
       },
       2_000,
     );

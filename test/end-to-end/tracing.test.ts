@@ -29,14 +29,14 @@ test("tracing: the active span travels to the node that is asked, and on to the 
     await assert.rejects(client.get("cart", { r: 3 }));
     return span.spanContext();
   });
-  const told = spans.getFinishedSpans().map(({ name, attributes, status, parentSpanContext }) => {
+  const result = spans.getFinishedSpans().map(({ name, attributes, status, parentSpanContext }) => {
     assert.deepEqual(
       [parentSpanContext?.traceId, parentSpanContext?.spanId],
       [checkout.traceId, checkout.spanId],
     );
     return [name, attributes["gramme.node"], attributes["gramme.sent_on"], status.code];
   });
-  assert.deepEqual(told, [
+  assert.deepEqual(result, [
     ["gramme put", owner, false, SpanStatusCode.UNSET],
     ["gramme put", `n${other + 1}`, true, SpanStatusCode.UNSET],
     ["gramme get", owner, false, SpanStatusCode.ERROR],

@@ -79,7 +79,10 @@ test("watch: members that speak TLS watch and list each other's keys", async (t)
   const peers = (await freePorts(2)).map((port, index) => ({ id: `n${index}`, address: at(port) }));
   const opening = peers.map(({ id, address: listen }) => {
     const node = { id, listen, peers, replicas: 1, partitions: 16 };
-    return open({ node: { ...node, tls: certificates.make("node", id) }, linkTimeoutMs: 10_000 });
+    return open({
+      node: { ...node, tls: certificates.make("node", id) },
+      connectTimeoutMs: 10_000,
+    });
   });
   await using one = await opening[0]!;
   await using other = await opening[1]!;

@@ -5,22 +5,25 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { GrammeError } from "#src/client/request/gramme-error.ts";
 import { Random } from "#src/core/base/random.ts";
-import { sipKeyOf } from "#src/core/base/siphash.ts";
+import { parseSipKey } from "#src/core/base/siphash.ts";
 import { bytesToBinary, utf8Encode } from "#src/core/base/utf8.ts";
-import { termsBytes, termsIn } from "#src/core/protocol/cas-terms.ts";
 import { decodeRecord, encodeRecord } from "#src/core/model/causality/record-codec.ts";
 import { EMPTY_RECORD } from "#src/core/model/causality/record.ts";
 import { openContext, sealContext } from "#src/core/model/causality/sealed-context.ts";
-import { type Change, decodeChange, encodeChange } from "#src/core/model/crdt/change.ts";
-import { type Changed, changedBy } from "#src/core/model/crdt/changed.ts";
-import { decodeLook, encodeLook } from "#src/core/model/crdt/look.ts";
-import { partsShown } from "#src/core/model/crdt/view.ts";
+import { type MutationResult, applyMutation } from "#src/core/model/crdt/apply-mutation.ts";
+import {
+  type CrdtMutation,
+  decodeMutation,
+  encodeMutation,
+} from "#src/core/model/crdt/mutation.ts";
+import { decodeQuery, encodeQuery, visibleParts } from "#src/core/model/crdt/query.ts";
+import { encodeCasOptions, decodeCasOptions } from "#src/core/protocol/cas-options.ts";
 import { INPUTS, MARGIN, Mutator } from "#src/core/wire/mutator.test.ts";
-import { GrammeError } from "#src/client/request/gramme-error.ts";
-import { checkedBatch } from "#src/gateway/http/batch-route.ts";
-import { documentIn } from "#src/gateway/http/json-body.ts";
-import { Problem } from "#src/gateway/http/problem.ts";
+import { parseBatch } from "#src/gateway/http/batch-route.ts";
+import { parseJson } from "#src/gateway/http/json-body.ts";
+import { HttpError } from "#src/gateway/http/http-error.ts";
 import { Router } from "#src/gateway/http/router.ts";
 import { ROUTES } from "#src/gateway/http/routes.ts";
 import { CommandReader } from "#src/gateway/redis/resp/command-reader.ts";
@@ -28,20 +31,20 @@ import { CommandReader } from "#src/gateway/redis/resp/command-reader.ts";
 /** Whether the input was well formed. */
 type Decoding = (input: Uint8Array) => boolean;
 
-const SECRET = sipKeyOf(new Uint8Array(16));
+const SECRET = parseSipKey(new Uint8Array(16));
 const AUTHOR = { high: 1, low: 2, epoch: 3, n: 1, wallMs: 1_000 };
-const CHANGE: Change = {
-  shape: "hash",
+const CHANGE: CrdtMutation = {
+  dataType: "hash",
   steps: [
     { kind: "put", path: "fa", value: utf8Encode("12"), when: "always" },
-    { kind: "add", path: "fb", amount: 2, isWhole: true },
-    { kind: "last", ms: 5_000 },
-    { kind: "only", when: "if-present" },
+    { kind: "add", path: "fb", amount: 2, isInteger: true },
+    { kind: "expire-after", ms: 5_000 },
+    { kind: "require", when: "if-present" },
     { kind: "remove", path: "fa" },
-    { kind: "still", seen: Uint8Array.of(1) },
+    { kind: "require-unchanged", versionTag: Uint8Array.of(1) },
   ],
 };
-const RECORD = (changedBy(EMPTY_RECORD, CHANGE, AUTHOR) as Changed).delta;
+const RECORD = (applyMutation(EMPTY_RECORD, CHANGE, AUTHOR) as MutationResult).delta;
 const HUGE = 2 ** 29;
 const router = new Router(ROUTES);
 // Most inputs are refused, and a stack costs more than all the rest.
@@ -53,22 +56,22 @@ const COMMANDS = [
   "*99999\r\n$99999999\r\nab",
 ];
 fuzz("redis commands", COMMANDS, (input) => {
-  const reader = new CommandReader({ wordsMax: HUGE, wordBytesMax: HUGE, commandBytesMax: HUGE });
+  const reader = new CommandReader({ argsMax: HUGE, argBytesMax: HUGE, commandBytesMax: HUGE });
   const cut = (input[0] ?? 0) % (input.length + 1);
   let bytes = 0;
   for (const piece of [input.subarray(0, cut), input.subarray(cut)]) {
     reader.push(piece);
-    for (let words = reader.next(); words !== undefined; words = reader.next()) {
-      for (const word of words) bytes += 1 + word.length;
+    for (let args = reader.next(); args !== undefined; args = reader.next()) {
+      for (const word of args) bytes += 1 + word.length;
     }
   }
-  assert.ok(bytes <= input.length && reader.heldBytes < 16_384);
+  assert.ok(bytes <= input.length && reader.bufferedBytes < 16_384);
   return bytes > 0;
 });
 
 fuzz("http paths", ["/v1/kv/a/b%2F%00?r=2&session=true", "/v1/watch/a?prefix=%c3"], (input) => {
-  const { parts } = router.find("GET", bytesToBinary(input));
-  for (const part of Object.values(parts)) assert.ok(part.length <= input.length);
+  const { pathParams } = router.find("GET", bytesToBinary(input));
+  for (const part of Object.values(pathParams)) assert.ok(part.length <= input.length);
   return true;
 });
 
@@ -76,7 +79,7 @@ fuzz(
   "http bodies",
   ['{"items":[{"type":"put","key":"a\\"b","value":{"base64":"AAEC"},"context":"AA"}]}'],
   (input) => {
-    return checkedBatch(documentIn(input)).items.length > 0;
+    return parseBatch(parseJson(input)).items.length > 0;
   },
 );
 
@@ -88,17 +91,17 @@ fuzz("contexts", [sealContext(SECRET, "b/k", RECORD.context)], (input) => {
 
 fuzz(
   "versions",
-  [termsBytes({ operation: 7, since: 3, expected: { change: 5, counter: 9 } })],
-  (input) => termsIn(input) !== undefined,
+  [encodeCasOptions({ operation: 7, since: 3, expected: { operationId: 5, counter: 9 } })],
+  (input) => decodeCasOptions(input) !== undefined,
 );
 
-fuzz("looks", [encodeLook({ shape: "set", paths: ["ma", "mb"] })], (input) => {
-  return decodeLook(input) !== undefined;
+fuzz("looks", [encodeQuery({ dataType: "set", paths: ["ma", "mb"] })], (input) => {
+  return decodeQuery(input) !== undefined;
 });
 
-fuzz("changes", [encodeChange(CHANGE)], (input) => {
-  const change = decodeChange(input);
-  const changed = change && changedBy(RECORD, change, { ...AUTHOR, n: 9 });
+fuzz("changes", [encodeMutation(CHANGE)], (input) => {
+  const change = decodeMutation(input);
+  const changed = change && applyMutation(RECORD, change, { ...AUTHOR, n: 9 });
   if (changed === undefined || "code" in changed) return false;
   assert.ok(decodeRecord(encodeRecord(RECORD.join(changed.delta))), "it leaves a damaged row");
   return true;
@@ -106,7 +109,7 @@ fuzz("changes", [encodeChange(CHANGE)], (input) => {
 
 fuzz("records", [encodeRecord(RECORD)], (input) => {
   const record = decodeRecord(input);
-  if (record !== undefined) partsShown(RECORD.join(record), "hash", 0);
+  if (record !== undefined) visibleParts(RECORD.join(record), "hash", 0);
   return record !== undefined;
 });
 
@@ -122,7 +125,7 @@ function fuzz(name: string, originals: readonly (string | Uint8Array)[], decode:
         if (decode(input)) accepted++;
       } catch (cause) {
         // The router and the reader of bodies refuse by these.
-        if (name.startsWith("http") && (cause instanceof Problem || GrammeError.is(cause))) {
+        if (name.startsWith("http") && (cause instanceof HttpError || GrammeError.is(cause))) {
           continue;
         }
         throw new Error(`thrown for ${Buffer.from(input).toString("hex")}`, { cause });

@@ -2,22 +2,29 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ByteReader, ByteWriter } from "#src/core/base/bytes.ts";
-import type { Context } from "#src/core/model/causality/context.ts";
-import { placeOfPartition } from "#src/core/kademlia/owners-notice.ts";
-import type { OwnersNotice } from "#src/core/kademlia/owners-notice.ts";
+import { overlayIdOfKey } from "#src/core/kademlia/overlay-id.ts";
 import type { OverlayOutcome } from "#src/core/kademlia/overlay-outcomes.ts";
 import type { Overlay } from "#src/core/kademlia/overlay.ts";
-import { placeOfKey } from "#src/core/kademlia/overlay-id.ts";
+import {
+  overlayIdOfPartition,
+  type OwnerAnnouncement,
+} from "#src/core/kademlia/owner-announcement.ts";
+import type { CausalContext } from "#src/core/model/causality/context.ts";
 import { keyOf } from "#src/core/model/ring/key.ts";
 import { readKademlia, writeKademlia } from "#src/core/wire/kademlia-codec.ts";
-import { OverlayCluster } from "#src/sim/subsystems/kademlia/overlay-cluster.ts";
-import { measureLiars, measureOverlay } from "#src/sim/subsystems/kademlia/overlay-experiments.ts";
-import type { OverlayProcess } from "#src/sim/subsystems/kademlia/overlay-process.ts";
+import {
+  OverlayCluster,
+  type OverlayProcess,
+} from "#src/sim/subsystems/kademlia/overlay-cluster.ts";
+import {
+  measureEclipseAttack,
+  measureOverlay,
+} from "#src/sim/subsystems/kademlia/overlay-experiments.ts";
 
-const PLACE = placeOfKey(keyOf("carts", "alice"));
+const KEY_ID = overlayIdOfKey(keyOf("carts", "alice"));
 const VALUE = Uint8Array.of(1, 2, 3);
 
-function ask(
+function execute(
   cluster: OverlayCluster,
   process: OverlayProcess,
   input: (overlay: Overlay, now: number, request: number) => void,
@@ -30,40 +37,40 @@ function ask(
 }
 
 function put(cluster: OverlayCluster, process: OverlayProcess, needed: number): OverlayOutcome {
-  const order = { place: PLACE, needed, wallMs: 1, value: VALUE, context: undefined };
-  return ask(cluster, process, (overlay, now, request) => overlay.store(now, request, order));
+  const params = { keyId: KEY_ID, needed, wallMs: 1, value: VALUE, context: undefined };
+  return execute(cluster, process, (overlay, now, request) => overlay.store(now, request, params));
 }
 
 function get(cluster: OverlayCluster, process: OverlayProcess, needed: number): OverlayOutcome {
-  const order = { place: PLACE, needed, wallMs: 1 };
-  return ask(cluster, process, (overlay, now, request) => overlay.find(now, request, order));
+  const params = { keyId: KEY_ID, needed, wallMs: 1 };
+  return execute(cluster, process, (overlay, now, request) => overlay.find(now, request, params));
 }
 
 test("overlay: nodes that live for ten minutes find each other (1,000 nodes)", (t) => {
-  const figures = measureOverlay({
+  const metrics = measureOverlay({
     seed: 1,
     count: 1_000,
     seconds: 30,
-    lookUpsPerSecond: 20,
+    lookupsPerSecond: 20,
     lossRate: 0.01,
     sessionMs: 600_000,
   });
-  t.diagnostic(JSON.stringify(figures));
-  assert.ok(figures.foundOwners > 0.98, `${figures.foundOwners} found all owners`);
-  assert.ok(figures.hopsMean < 3 && figures.contactsMean < 160);
+  t.diagnostic(JSON.stringify(metrics));
+  assert.ok(metrics.foundReplicas > 0.98, `${metrics.foundReplicas} found all owners`);
+  assert.ok(metrics.hopsMean < 3 && metrics.contactsMean < 160);
 });
 
 test("overlay: all join at once by seeds, and find each other (300 nodes)", () => {
-  const figures = measureOverlay({
+  const metrics = measureOverlay({
     seed: 1,
     count: 300,
     seconds: 20,
-    lookUpsPerSecond: 20,
+    lookupsPerSecond: 20,
     lossRate: 0,
     sessionMs: Number.POSITIVE_INFINITY,
     isCold: true,
   });
-  assert.ok(figures.foundOwners > 0.995, `${figures.foundOwners} found all owners`);
+  assert.ok(metrics.foundReplicas > 0.995, `${metrics.foundReplicas} found all owners`);
 });
 
 test("overlay: a client without a layout finds the owners of a partition (300 nodes)", () => {
@@ -71,26 +78,26 @@ test("overlay: a client without a layout finds the owners of a partition (300 no
   cluster.startWarm();
   const owner = cluster.processes[7]!;
   const client = cluster.processes.at(-1)!;
-  const place = placeOfPartition("prod", 42);
-  const noticeOf = (epoch: number, indexes: readonly number[]): OwnersNotice => ({
+  const keyId = overlayIdOfPartition("prod", 42);
+  const announcementOf = (epoch: number, indexes: readonly number[]): OwnerAnnouncement => ({
     epoch,
     partitions: 256,
     owners: indexes
       .map((index) => cluster.processes[index]!.contact)
       .map(({ node, address }) => ({ node, address })),
   });
-  const announce = (notice: OwnersNotice): OverlayOutcome =>
-    ask(cluster, owner, (overlay, now, request) =>
-      overlay.announce(now, request, { place, notice, wallMs: now }),
+  const announce = (announcement: OwnerAnnouncement): OverlayOutcome =>
+    execute(cluster, owner, (overlay, now, request) =>
+      overlay.announce(now, request, { keyId, announcement, wallMs: now }),
     );
   const ownersOf = (): OverlayOutcome =>
-    ask(cluster, client, (overlay, now, request) => overlay.ownersOf(now, request, place, now));
+    execute(cluster, client, (overlay, now, request) => overlay.ownersOf(now, request, keyId, now));
   assert.equal(ownersOf().kind, "not-found");
-  const later = noticeOf(6, [7, 8, 10]);
-  assert.equal(announce(noticeOf(5, [7, 8, 9])).kind, "stored");
+  const later = announcementOf(6, [7, 8, 10]);
+  assert.equal(announce(announcementOf(5, [7, 8, 9])).kind, "stored");
   assert.equal(announce(later).kind, "stored");
-  assert.equal(announce(noticeOf(5, [7, 8, 9])).kind, "superseded", "old news is no news");
-  assert.deepEqual(ownersOf(), { kind: "owners", notice: later });
+  assert.equal(announce(announcementOf(5, [7, 8, 9])).kind, "superseded", "old news is no news");
+  assert.deepEqual(ownersOf(), { kind: "owners", announcement: later });
   assert.ok(client.overlay.table.size < 150, "it knows a part of them");
 });
 
@@ -98,9 +105,9 @@ test("overlay: W and R are not lowered where there are fewer nodes (2 nodes)", (
   const cluster = new OverlayCluster({ seed: 3, count: 2 });
   cluster.startWarm();
   const [one, other] = cluster.processes as [OverlayProcess, OverlayProcess];
-  const refused = { kind: "failed", code: "QUORUM_NOT_MET", needed: 3, got: 2 };
-  assert.deepEqual(put(cluster, one, 3), refused);
-  assert.deepEqual(get(cluster, one, 3), refused);
+  const rejected = { kind: "failed", code: "QUORUM_NOT_MET", needed: 3, got: 2 };
+  assert.deepEqual(put(cluster, one, 3), rejected);
+  assert.deepEqual(get(cluster, one, 3), rejected);
   assert.equal(get(cluster, one, 2).kind, "not-found", "nothing was written");
   assert.equal(put(cluster, one, 2).kind, "stored");
   assert.equal(get(cluster, other, 2).kind, "found");
@@ -109,12 +116,12 @@ test("overlay: W and R are not lowered where there are fewer nodes (2 nodes)", (
 test("overlay: concurrent writes are siblings, and who has read them replaces both (40 nodes)", () => {
   const cluster = new OverlayCluster({ seed: 4, count: 40 });
   cluster.startWarm();
-  const order = { place: PLACE, needed: 2, wallMs: 1, context: undefined };
+  const params = { keyId: KEY_ID, needed: 2, wallMs: 1, context: undefined };
   for (const index of [1, 2]) {
     cluster.request(
       cluster.processes[index]!,
       (overlay, now, request) =>
-        overlay.store(now, request, { ...order, value: Uint8Array.of(index) }),
+        overlay.store(now, request, { ...params, value: Uint8Array.of(index) }),
       ({ kind }) => assert.equal(kind, "stored"),
     );
   }
@@ -122,8 +129,8 @@ test("overlay: concurrent writes are siblings, and who has read them replaces bo
   const found = get(cluster, cluster.processes[3]!, 2);
   assert.ok(found.kind === "found" && found.siblings.length === 2);
   const { context } = found;
-  const deletion = { ...order, value: undefined, context };
-  const deleted = ask(cluster, cluster.processes[4]!, (overlay, now, request) =>
+  const deletion = { ...params, value: undefined, context };
+  const deleted = execute(cluster, cluster.processes[4]!, (overlay, now, request) =>
     overlay.store(now, request, deletion),
   );
   assert.equal(deleted.kind, "stored");
@@ -133,10 +140,10 @@ test("overlay: concurrent writes are siblings, and who has read them replaces bo
 test("overlay: the context of a write covers nothing that its writer has not seen (40 nodes)", () => {
   const cluster = new OverlayCluster({ seed: 6, count: 40 });
   cluster.startWarm();
-  const write = (value: number, context: Context): OverlayOutcome =>
-    ask(cluster, cluster.processes[value]!, (overlay, now, request) => {
-      const order = { place: PLACE, needed: 2, wallMs: value, context };
-      overlay.store(now, request, { ...order, value: Uint8Array.of(value) });
+  const write = (value: number, context: CausalContext): OverlayOutcome =>
+    execute(cluster, cluster.processes[value]!, (overlay, now, request) => {
+      const params = { keyId: KEY_ID, needed: 2, wallMs: value, context };
+      overlay.store(now, request, { ...params, value: Uint8Array.of(value) });
     });
   write(1, []);
   const second = write(2, []);
@@ -156,7 +163,7 @@ test("overlay: whoever leaves gives away what it holds (60 nodes)", () => {
   assert.equal(put(cluster, cluster.processes[0]!, 3).kind, "stored");
   // All who hold it, and much faster than anybody republishes.
   for (let round = 0; round < 10; round++) {
-    cluster.leave(cluster.closest(PLACE, 1)[0]!);
+    cluster.leave(cluster.closest(KEY_ID, 1)[0]!);
     cluster.runFor(1_000);
   }
   const reader = cluster.processes.find(({ isUp }) => isUp)!;
@@ -167,23 +174,26 @@ test("overlay: a new neighbour is given what it is close to, before anybody asks
   const cluster = new OverlayCluster({ seed: 6, count: 60 });
   cluster.startWarm();
   assert.equal(put(cluster, cluster.processes[0]!, 3).kind, "stored");
-  let closest = cluster.closest(PLACE, 3);
-  for (let tries = 0; tries < 200; tries++) {
-    const process = cluster.processes[tries % 60]!;
+  let closest = cluster.closest(KEY_ID, 3);
+  for (let attempts = 0; attempts < 200; attempts++) {
+    const process = cluster.processes[attempts % 60]!;
     if (closest.includes(process)) continue;
     cluster.crash(process);
     cluster.join(process);
     cluster.runFor(5_000);
-    closest = cluster.closest(PLACE, 3);
+    closest = cluster.closest(KEY_ID, 3);
     if (closest.includes(process)) break;
   }
   for (const { overlay, contact } of closest) {
-    assert.ok(overlay.records.get(cluster.now, PLACE) !== undefined, `${contact.node} holds it`);
+    assert.ok(overlay.records.get(cluster.now, KEY_ID) !== undefined, `${contact.node} holds it`);
   }
 });
 
 test("overlay: disjoint paths find what one path is led away from (400 nodes, two in five lie)", (t) => {
-  const [one, four] = [1, 4].map((paths) => measureLiars(1, 400, 0.4, paths)) as [number, number];
+  const [one, four] = [1, 4].map((paths) => measureEclipseAttack(1, 400, 0.4, paths)) as [
+    number,
+    number,
+  ];
   t.diagnostic(`found the closest: ${one} on one path, ${four} on four`);
   assert.ok(four > one);
   assert.ok(four > 0.9);
@@ -193,7 +203,7 @@ test("overlay: all of it passes through its bytes (50 nodes)", () => {
   const cluster = new OverlayCluster({
     seed: 7,
     count: 50,
-    mangle: (_from, message) => {
+    intercept: (_from, message) => {
       const writer = new ByteWriter();
       writeKademlia(writer, message);
       const frame = writer.finish();

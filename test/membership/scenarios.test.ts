@@ -4,11 +4,14 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ByteReader, ByteWriter } from "#src/core/base/bytes.ts";
-import type { MembershipFact } from "#src/core/cluster/membership/events.ts";
+import type { MembershipEvent } from "#src/core/cluster/membership/events.ts";
 import type { MembershipMessage } from "#src/core/cluster/membership/messages.ts";
 import { SYNC_BYTES_MAX } from "#src/core/cluster/membership/messages.ts";
 import { readMembership, writeMembership } from "#src/core/wire/membership-codec.ts";
-import type { MemberClusterOptions, NotedFact } from "#src/sim/subsystems/membership/member-cluster.ts";
+import type {
+  MemberClusterOptions,
+  ObservedEvent,
+} from "#src/sim/subsystems/membership/member-cluster.ts";
 import { MemberCluster } from "#src/sim/subsystems/membership/member-cluster.ts";
 
 function warm(options: MemberClusterOptions): MemberCluster {
@@ -18,22 +21,22 @@ function warm(options: MemberClusterOptions): MemberCluster {
   return cluster;
 }
 
-function record(cluster: MemberCluster): NotedFact[] {
-  const noted: NotedFact[] = [];
-  cluster.onFact = (fact) => void noted.push(fact);
-  return noted;
+function record(cluster: MemberCluster): ObservedEvent[] {
+  const observed: ObservedEvent[] = [];
+  cluster.onEvent = (event) => void observed.push(event);
+  return observed;
 }
 
-function verdicts(noted: readonly NotedFact[], state: "suspect" | "dead"): NotedFact[] {
-  return noted.filter(({ fact }) => fact.kind === "member-changed" && fact.state === state);
+function verdicts(observed: readonly ObservedEvent[], state: "suspect" | "dead"): ObservedEvent[] {
+  return observed.filter(({ event }) => event.kind === "member-changed" && event.state === state);
 }
 
-function kinds(noted: readonly NotedFact[], by: number): MembershipFact["kind"][] {
-  return noted.filter((one) => one.by === by).map(({ fact }) => fact.kind);
+function kinds(observed: readonly ObservedEvent[], by: number): MembershipEvent["kind"][] {
+  return observed.filter((one) => one.by === by).map(({ event }) => event.kind);
 }
 
 function allAlive(cluster: MemberCluster): boolean {
-  return cluster.processes.every(({ index }) => cluster.allHold(index, "alive"));
+  return cluster.processes.every(({ index }) => cluster.allSee(index, "alive"));
 }
 
 /** Everybody has heard of everybody, and holds it alive. */
@@ -58,17 +61,17 @@ for (const [count, firstMs, allMs] of [
   test(`a crash among ${count} is known to all within ${allMs / 1_000} s`, () => {
     for (let seed = 1; seed <= 10; seed++) {
       const cluster = warm({ seed, count });
-      const noted = record(cluster);
+      const observed = record(cluster);
       const { now } = cluster;
       cluster.crash(1);
       assert.ok(
-        cluster.runUntil(() => cluster.allHold(1, "dead"), allMs),
+        cluster.runUntil(() => cluster.allSee(1, "dead"), allMs),
         `seed ${seed}`,
       );
-      const dead = verdicts(noted, "dead");
+      const dead = verdicts(observed, "dead");
       assert.ok(dead[0]!.at - now <= firstMs, `first after ${dead[0]!.at - now} ms`);
       const member = cluster.id(1);
-      assert.ok(dead.every(({ fact }) => "member" in fact && fact.member === member));
+      assert.ok(dead.every(({ event }) => "member" in event && event.member === member));
     }
   });
 }
@@ -79,15 +82,15 @@ test("a connection that ended makes everybody look at once", () => {
   for (const process of cluster.processes) {
     process.run(cluster.now, () => process.membership.onLost(cluster.id(1)));
   }
-  assert.ok(cluster.runUntil(() => cluster.allHold(1, "dead"), 6_500));
+  assert.ok(cluster.runUntil(() => cluster.allSee(1, "dead"), 6_500));
 });
 
 test("a lost connection alone is nothing", () => {
   const cluster = warm({ seed: 1, count: 3 });
-  const noted = record(cluster);
+  const observed = record(cluster);
   cluster.processes[0]!.membership.onLost(cluster.id(1));
   cluster.runFor(10_000);
-  assert.deepEqual(noted, []);
+  assert.deepEqual(observed, []);
 });
 
 for (const [count, seeds] of [
@@ -98,11 +101,11 @@ for (const [count, seeds] of [
   test(`nobody of ${count} is declared dead because anybody stalls for two seconds`, () => {
     for (let seed = 1; seed <= seeds; seed++) {
       const cluster = warm({ seed, count });
-      const noted = record(cluster);
+      const observed = record(cluster);
       cluster.runFor(seed * 97);
       cluster.stall(1, 2_000);
       cluster.runFor(20_000);
-      assert.deepEqual(verdicts(noted, "dead"), [], `seed ${seed}`);
+      assert.deepEqual(verdicts(observed, "dead"), [], `seed ${seed}`);
       assert.ok(allAlive(cluster));
     }
   });
@@ -112,15 +115,15 @@ test("a node that was away for 20 s comes back, and accuses nobody of its own ab
   for (let seed = 1; seed <= 20; seed++) {
     const cluster = warm({ seed, count: 5 });
     cluster.runFor(seed * 71);
-    const noted = record(cluster);
+    const observed = record(cluster);
     cluster.stall(2, 20_000);
     cluster.runFor(19_990);
-    assert.ok(cluster.allHold(2, "dead"));
+    assert.ok(cluster.allSee(2, "dead"));
     cluster.runFor(20);
-    const wake = noted.findIndex(({ fact }) => fact.kind === "stall-noticed");
-    assert.equal(noted[wake]!.by, 2);
+    const wake = observed.findIndex(({ event }) => event.kind === "stall-detected");
+    assert.equal(observed[wake]!.by, 2);
     cluster.runFor(20_000);
-    const own = noted.slice(wake).filter(({ by }) => by === 2);
+    const own = observed.slice(wake).filter(({ by }) => by === 2);
     assert.deepEqual(verdicts(own, "suspect"), [], `seed ${seed}`);
     assert.deepEqual(verdicts(own, "dead"), []);
     assert.ok(kinds(own, 2).includes("accusation-refuted"));
@@ -130,14 +133,14 @@ test("a node that was away for 20 s comes back, and accuses nobody of its own ab
 
 test("a suspicion that ran out while its holder was away is begun again", () => {
   const cluster = warm({ seed: 4, count: 3 });
-  const noted = record(cluster);
+  const observed = record(cluster);
   // 1 stalls until 0 suspects it; then 0 stalls, and the refutation waits in its socket.
   cluster.stall(1, 3_500);
   assert.ok(cluster.runUntil(() => cluster.stateOf(0, 1) === "suspect", 3_400));
   cluster.stall(0, 8_000);
   cluster.runFor(20_000);
   assert.deepEqual(
-    verdicts(noted, "dead").filter(({ by }) => by === 0),
+    verdicts(observed, "dead").filter(({ by }) => by === 0),
     [],
   );
   assert.ok(allAlive(cluster));
@@ -146,10 +149,10 @@ test("a suspicion that ran out while its holder was away is begun again", () => 
 test("a direction that is cut between two members worries nobody", () => {
   for (const count of [3, 5]) {
     const cluster = warm({ seed: 2, count });
-    const noted = record(cluster);
+    const observed = record(cluster);
     cluster.network.cut([0], [1]);
     cluster.runFor(60_000);
-    assert.deepEqual(verdicts(noted, "dead"), []);
+    assert.deepEqual(verdicts(observed, "dead"), []);
     assert.ok(allAlive(cluster));
   }
 });
@@ -157,25 +160,25 @@ test("a direction that is cut between two members worries nobody", () => {
 test("a member that another cannot reach, and the rest can, stays alive for all", () => {
   for (const count of [3, 5]) {
     const cluster = warm({ seed: 3, count });
-    const noted = record(cluster);
+    const observed = record(cluster);
     cluster.network.cut([0], [1]);
     cluster.network.cut([1], [0]);
     cluster.runFor(60_000);
-    assert.deepEqual(verdicts(noted, "suspect"), []);
+    assert.deepEqual(verdicts(observed, "suspect"), []);
     assert.ok(allAlive(cluster));
   }
 });
 
 test("a member that speaks and does not hear is dead, and kills nobody with what it thinks", () => {
   const cluster = warm({ seed: 5, count: 5 });
-  const noted = record(cluster);
+  const observed = record(cluster);
   cluster.network.cut([0, 2, 3, 4], [1]);
   cluster.runFor(120_000);
-  assert.ok(cluster.allHold(1, "dead"));
-  const mistaken = verdicts(noted, "dead").filter(({ by, fact }) => {
-    return by !== 1 && "member" in fact && fact.member !== cluster.id(1);
+  assert.ok(cluster.allSee(1, "dead"));
+  const falseDeaths = verdicts(observed, "dead").filter(({ by, event }) => {
+    return by !== 1 && "member" in event && event.member !== cluster.id(1);
   });
-  assert.deepEqual(mistaken, []);
+  assert.deepEqual(falseDeaths, []);
 });
 
 for (const [count, seconds] of [
@@ -210,19 +213,19 @@ test("a member that is down for an hour is welcome when it boots", () => {
   const cluster = warm({ seed: 8, count: 3 });
   cluster.crash(1);
   cluster.runFor(3_600_000);
-  assert.ok(cluster.allHold(1, "dead"));
+  assert.ok(cluster.allSee(1, "dead"));
   cluster.boot(1);
   assert.ok(cluster.runUntil(() => allAlive(cluster), 2_000));
 });
 
 test("a quick restart is never taken for a death", () => {
   const cluster = warm({ seed: 9, count: 5 });
-  const noted = record(cluster);
+  const observed = record(cluster);
   cluster.crash(3);
   cluster.runFor(500);
   cluster.boot(3);
   cluster.runFor(20_000);
-  assert.deepEqual(verdicts(noted, "dead"), []);
+  assert.deepEqual(verdicts(observed, "dead"), []);
   for (const index of [0, 1, 2, 4]) {
     const view = cluster.processes[index]!.membership.view(cluster.id(3));
     assert.deepEqual([view?.state, view?.generation], ["alive", 2]);
@@ -231,14 +234,14 @@ test("a quick restart is never taken for a death", () => {
 
 test("whoever leaves is not dead, is not looked for, and may come back", () => {
   const cluster = warm({ seed: 10, count: 5 });
-  const noted = record(cluster);
+  const observed = record(cluster);
   cluster.leave(2);
-  assert.ok(cluster.runUntil(() => cluster.processes[2]!.membership.pendingRumours === 0, 3_000));
+  assert.ok(cluster.runUntil(() => cluster.processes[2]!.membership.pendingUpdates === 0, 3_000));
   cluster.crash(2);
-  assert.ok(cluster.allHold(2, "left"));
+  assert.ok(cluster.allSee(2, "left"));
   cluster.runFor(120_000);
-  assert.ok(cluster.allHold(2, "left"));
-  assert.deepEqual([...verdicts(noted, "dead"), ...verdicts(noted, "suspect")], []);
+  assert.ok(cluster.allSee(2, "left"));
+  assert.deepEqual([...verdicts(observed, "dead"), ...verdicts(observed, "suspect")], []);
   cluster.boot(2);
   assert.ok(cluster.runUntil(() => allAlive(cluster), 2_000));
 });
@@ -247,14 +250,14 @@ test("an older boot of a member is refused by name", () => {
   const cluster = warm({ seed: 11, count: 3 });
   cluster.boot(1);
   cluster.runFor(5_000);
-  const noted = record(cluster);
+  const observed = record(cluster);
   cluster.boot(1, 1);
   cluster.runFor(2_000);
-  assert.ok(kinds(noted, 0).includes("member-refused"));
-  const refusal = noted.find(({ by, fact }) => by === 1 && fact.kind === "refused-by");
-  assert.deepEqual(refusal?.fact, {
-    kind: "refused-by",
-    peer: refusal?.fact.kind === "refused-by" ? refusal.fact.peer : "",
+  assert.ok(kinds(observed, 0).includes("member-rejected"));
+  const rejection = observed.find(({ by, event }) => by === 1 && event.kind === "rejected-by");
+  assert.deepEqual(rejection?.event, {
+    kind: "rejected-by",
+    peer: rejection?.event.kind === "rejected-by" ? rejection.event.peer : "",
     reason: "old-generation",
   });
   assert.equal(cluster.processes[0]!.membership.view(cluster.id(1))?.generation, 2);
@@ -262,7 +265,7 @@ test("an older boot of a member is refused by name", () => {
 
 test("a removed member is refused by name, and nobody speaks of it again", () => {
   const cluster = warm({ seed: 12, count: 4 });
-  const noted = record(cluster);
+  const observed = record(cluster);
   cluster.network.cut([3], [0, 1, 2]);
   cluster.remove(3);
   cluster.runFor(1_000);
@@ -271,19 +274,19 @@ test("a removed member is refused by name, and nobody speaks of it again", () =>
   cluster.boot(3);
   cluster.runFor(10_000);
   assert.equal(cluster.stateOf(0, 3), undefined);
-  const refusals = noted.filter(({ fact }) => fact.kind === "refused-by");
-  assert.ok(refusals.some(({ by }) => by === 3));
-  assert.ok(refusals.every(({ fact }) => "reason" in fact && fact.reason === "removed"));
+  const rejections = observed.filter(({ event }) => event.kind === "rejected-by");
+  assert.ok(rejections.some(({ by }) => by === 3));
+  assert.ok(rejections.every(({ event }) => "reason" in event && event.reason === "removed"));
 });
 
 test("two members that know nothing but seeds find each other", () => {
   for (const count of [2, 5]) {
     const cluster = new MemberCluster({ seed: 13, count, seeds: [0, 1] });
     cluster.startAll();
-    const isWhole = (): boolean =>
+    const isConverged = (): boolean =>
       allAlive(cluster) &&
       cluster.processes.every(({ membership }) => membership.members().length === count - 1);
-    assert.ok(cluster.runUntil(isWhole, 10_000), `${count} members`);
+    assert.ok(cluster.runUntil(isConverged, 10_000), `${count} members`);
   }
 });
 
@@ -303,7 +306,7 @@ for (const [count, seeds] of [
   [64, [0, 1, 2]],
 ] as const) {
   test(`${count} members that know names and ${seeds.length} seeds, cut in two for 30 s at the start`, () => {
-    const cluster = new MemberCluster({ seed: 20, count, asks: () => seeds });
+    const cluster = new MemberCluster({ seed: 20, count, seedsOf: () => seeds });
     const left = range(0, count / 2);
     const right = range(Math.ceil(count / 2), count);
     cluster.network.cut(left, right);
@@ -320,8 +323,9 @@ for (const [count, seeds] of [
 
 test("two halves that each ask at one of their own are one as soon as anybody asks at both", () => {
   const count = 6;
-  const asks = (index: number): readonly number[] => (index === 5 ? [3, 0] : index < 3 ? [0] : [3]);
-  const cluster = new MemberCluster({ seed: 21, count, asks });
+  const seedsOf = (index: number): readonly number[] =>
+    index === 5 ? [3, 0] : index < 3 ? [0] : [3];
+  const cluster = new MemberCluster({ seed: 21, count, seedsOf });
   for (const index of range(0, 5)) cluster.boot(index);
   cluster.runFor(600_000);
   assert.equal(cluster.stateOf(0, 2), "alive");
@@ -331,7 +335,7 @@ test("two halves that each ask at one of their own are one as soon as anybody as
 });
 
 test("all who know nothing but a seed go down, and come back elsewhere", () => {
-  const cluster = new MemberCluster({ seed: 22, count: 5, asks: () => [0] });
+  const cluster = new MemberCluster({ seed: 22, count: 5, seedsOf: () => [0] });
   cluster.startAll();
   assert.ok(cluster.runUntil(() => isMet(cluster), 10_000));
   for (const index of range(0, 5)) cluster.crash(index);
@@ -368,53 +372,53 @@ test("64 members that start at once: no packet is larger than it may be", () => 
   const { packetBytesMax, syncBytesMax } = cluster.traffic;
   assert.ok(packetBytesMax > 1_000 && packetBytesMax <= cluster.config.packetBytesMax);
   assert.ok(syncBytesMax <= SYNC_BYTES_MAX);
-  assert.ok(cluster.processes.every(({ membership }) => membership.pendingRumours === 0));
+  assert.ok(cluster.processes.every(({ membership }) => membership.pendingUpdates === 0));
 });
 
 test("1,000 members: a crash is known to all, and a state takes one message", () => {
   const cluster = new MemberCluster({ seed: 17, count: 1_000 });
   cluster.startWarm();
-  const noted = record(cluster);
+  const observed = record(cluster);
   cluster.crash(1);
-  assert.ok(cluster.runUntil(() => cluster.allHold(1, "dead"), 20_000));
+  assert.ok(cluster.runUntil(() => cluster.allSee(1, "dead"), 20_000));
   const member = cluster.id(1);
   assert.ok(
-    verdicts(noted, "dead").every(({ fact }) => "member" in fact && fact.member === member),
+    verdicts(observed, "dead").every(({ event }) => "member" in event && event.member === member),
   );
   assert.ok(cluster.traffic.packetBytesMax <= cluster.config.packetBytesMax);
 });
 
 test("every message of a run with troubles survives its bytes", () => {
   const kindsSeen = new Set<string>();
-  const carry = (message: MembershipMessage): MembershipMessage => {
+  const intercept = (message: MembershipMessage): MembershipMessage => {
     const writer = new ByteWriter();
     writeMembership(writer, message);
-    const carried = readMembership(new ByteReader(writer.finish()));
-    assert.ok(carried !== undefined);
-    assert.deepEqual(carried, message);
+    const decoded = readMembership(new ByteReader(writer.finish()));
+    assert.ok(decoded !== undefined);
+    assert.deepEqual(decoded, message);
     kindsSeen.add(message.kind);
-    return carried;
+    return decoded;
   };
-  const cluster = warm({ seed: 19, count: 5, carry });
+  const cluster = warm({ seed: 19, count: 5, intercept });
   cluster.crash(4);
   cluster.stall(3, 12_000);
   cluster.runFor(40_000);
   cluster.boot(4);
   cluster.leave(2);
   cluster.runFor(10_000);
-  assert.ok(cluster.runUntil(() => cluster.allHold(4, "alive"), 1_000));
+  assert.ok(cluster.runUntil(() => cluster.allSee(4, "alive"), 1_000));
   assert.ok(kindsSeen.size >= 6, [...kindsSeen].join(" "));
 });
 
 test("the same seed gives the same run", () => {
   const trace = (): string => {
     const cluster = warm({ seed: 18, count: 8 });
-    const noted = record(cluster);
+    const observed = record(cluster);
     cluster.network.options = { ...cluster.network.options, lossRate: 0.1, duplicateRate: 0.1 };
     cluster.stall(3, 5_000);
     cluster.crash(4);
     cluster.runFor(60_000);
-    return JSON.stringify([noted, cluster.traffic, cluster.events]);
+    return JSON.stringify([observed, cluster.traffic, cluster.events]);
   };
   assert.equal(trace(), trace());
 });

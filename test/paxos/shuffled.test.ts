@@ -4,17 +4,17 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Recovery } from "#src/core/consensus/paxos/recovery.ts";
+import { RegisterRecovery } from "#src/core/consensus/paxos/recovery.ts";
 import type { LinearizabilityVerdict } from "#src/sim/checks/linearizability.ts";
 import { patchMethod, type Undo } from "#src/sim/mutations/patch.ts";
-import { ShuffledStory } from "#src/sim/subsystems/paxos/shuffled-story.ts";
+import { ShuffledScenario } from "#src/sim/subsystems/paxos/shuffled-scenario.ts";
 
 const SEEDS = 25 * Number(process.env["GRAMME_TEST_SEEDS"] ?? 200);
 const BUG_SEEDS_MAX = 60_000;
 
 function run(seed: number): LinearizabilityVerdict {
   const acceptors = seed % 4 === 0 ? 5 : 3;
-  return new ShuffledStory(seed, { acceptors, operations: 4, losses: 1 + (seed % 3) }).run();
+  return new ShuffledScenario(seed, { acceptors, operations: 4, losses: 1 + (seed % 3) }).run();
 }
 
 test(`${SEEDS} registers in any order of messages are linearizable, though disks are lost`, () => {
@@ -22,13 +22,16 @@ test(`${SEEDS} registers in any order of messages are linearizable, though disks
 });
 
 const BUGS: readonly (readonly [string, () => Undo])[] = [
-  ["no new epoch begins", () => patchMethod(ShuffledStory.prototype, "beginFence", () => () => 0)],
-  ["one other is asked", () => patchMethod(Recovery.prototype, "needed", () => () => 1)],
+  [
+    "no new epoch begins",
+    () => patchMethod(ShuffledScenario.prototype, "beginFence", () => () => 0),
+  ],
+  ["one other is asked", () => patchMethod(RegisterRecovery.prototype, "needed", () => () => 1)],
 ];
 
-for (const [what, plant] of BUGS) {
-  test(`S10 finds it when ${what} before an acceptor votes again`, (t) => {
-    const undo = plant();
+for (const [description, inject] of BUGS) {
+  test(`S10 finds it when ${description} before an acceptor votes again`, (t) => {
+    const undo = inject();
     try {
       let seed = 1;
       while (seed <= BUG_SEEDS_MAX && run(seed) !== "violated") seed++;

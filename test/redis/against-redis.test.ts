@@ -8,7 +8,7 @@ import { until } from "../support/local-cluster.ts";
 import { freePorts } from "../support/ports.ts";
 import { redisProgram } from "../support/programs.ts";
 import { drawCommand } from "../support/redis-commands.ts";
-import { redisNode, RedisTalk } from "../support/redis-talk.ts";
+import { redisNode, RawRedisClient } from "../support/raw-redis-client.ts";
 
 const COMMANDS = 25 * Number(process.env["GRAMME_TEST_SEEDS"] ?? 200);
 const { path, skip } = redisProgram("redis-server");
@@ -31,18 +31,18 @@ for (const protocol of [2, 3]) {
         cwd: tmpdir(),
       });
       t.after(() => redis.kill());
-      let said = "";
-      redis.stdout.on("data", (chunk) => (said += String(chunk)));
-      await until("Redis is there", () => said.includes("Ready to accept"));
+      let output = "";
+      redis.stdout.on("data", (chunk) => (output += String(chunk)));
+      await until("Redis is there", () => output.includes("Ready to accept"));
       await using node = await redisNode();
-      using ours = new RedisTalk(node.port);
-      using theirs = new RedisTalk(port);
-      for (const talk of [ours, theirs]) await talk.say(`HELLO ${protocol}`);
+      using ours = new RawRedisClient(node.port);
+      using theirs = new RawRedisClient(port);
+      for (const payload of [ours, theirs]) await payload.send(`HELLO ${protocol}`);
       const random = new Random(protocol);
       for (let count = 0; count < COMMANDS; count++) {
         const command = drawCommand(random);
-        const [got, wanted] = await Promise.all([ours.say(command), theirs.say(command)]);
-        assert.deepEqual([command, normal(got)], [command, normal(wanted)]);
+        const [got, expected] = await Promise.all([ours.send(command), theirs.send(command)]);
+        assert.deepEqual([command, normal(got)], [command, normal(expected)]);
       }
     },
   );

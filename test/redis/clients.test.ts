@@ -8,7 +8,7 @@ import { createClient } from "@redis/client";
 import { bytes, open } from "gramme";
 import { Redis } from "ioredis";
 import { freePorts } from "../support/ports.ts";
-import { redisNode } from "../support/redis-talk.ts";
+import { redisNode } from "../support/raw-redis-client.ts";
 
 test("ioredis", async () => {
   await using node = await redisNode();

@@ -5,7 +5,7 @@ import { Cluster } from "ioredis";
 import { type RunningNode, startNode } from "#src/server/lifecycle/start-node.ts";
 import { RespServer } from "#src/gateway/redis/resp-server.ts";
 import { freePorts } from "../support/ports.ts";
-import { RedisTalk } from "../support/redis-talk.ts";
+import { RawRedisClient } from "../support/raw-redis-client.ts";
 
 test("redis cluster: an ioredis cluster client, before and after a member is gone", async () => {
   const ports = await freePorts(3);
@@ -13,7 +13,7 @@ test("redis cluster: an ioredis cluster client, before and after a member is gon
   const nodes: RunningNode[] = await Promise.all(
     peers.map(({ id, address }) => startNode({ id, listen: address, peers, partitions: 16 })),
   );
-  await Promise.all(nodes.map((node) => node.linked(10_000)));
+  await Promise.all(nodes.map((node) => node.connected(10_000)));
   const listen = { listen: "127.0.0.1:0", isCluster: true };
   const servers = await Promise.all(nodes.map((node) => RespServer.start(node, node.host, listen)));
   const redis = new Cluster(servers.map(({ port }) => ({ host: "127.0.0.1", port })));
@@ -22,9 +22,9 @@ test("redis cluster: an ioredis cluster client, before and after a member is gon
     await Promise.all(keys.map((key) => redis.set(key, key)));
     const counted = servers.map(({ commandCount }) => commandCount);
     assert.ok(Math.min(...counted) > 10, `each is asked for its own: ${counted.join()}`);
-    using talk = new RedisTalk(servers[0]!.port);
-    assert.match(await talk.say("CLUSTER INFO"), /cluster_state:ok[^]*cluster_slots_ok:16384/);
-    assert.match(await talk.say("SELECT 1"), /not allowed in cluster mode/);
+    using payload = new RawRedisClient(servers[0]!.port);
+    assert.match(await payload.send("CLUSTER INFO"), /cluster_state:ok[^]*cluster_slots_ok:16384/);
+    assert.match(await payload.send("SELECT 1"), /not allowed in cluster mode/);
     const parts = await Promise.all(redis.nodes("master").map((node) => node.dbsize()));
     assert.equal(
       parts.reduce((sum, part) => sum + part, 0),

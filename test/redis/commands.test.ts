@@ -4,19 +4,19 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { redisNode, RedisTalk } from "../support/redis-talk.ts";
+import { redisNode, RawRedisClient } from "../support/raw-redis-client.ts";
 
 const WRONG = "-WRONGTYPE Operation against a key holding the wrong kind of value";
 
-async function holds(story: string): Promise<void> {
+async function holds(scenario: string): Promise<void> {
   await using node = await redisNode();
-  using talk = new RedisTalk(node.port);
-  for (const line of story.trim().split("\n")) {
+  using payload = new RawRedisClient(node.port);
+  for (const line of scenario.trim().split("\n")) {
     const [command = "", reply = ""] = line.trim().split(/ +→ ?/);
-    const heard = (await talk.say(...command.split("; ")))
+    const received = (await payload.send(...command.split("; ")))
       .replaceAll(/\$\d+\r\n/g, "")
       .replaceAll("\r\n", " ");
-    assert.equal(heard.trimEnd(), reply, command);
+    assert.equal(received.trimEnd(), reply, command);
   }
 }
 

@@ -3,58 +3,69 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
-import { drawToken, hashOfToken } from "#src/gateway/auth/token.ts";
+import { generateToken, hashToken } from "#src/gateway/auth/token.ts";
 import { writeTokens } from "#src/gateway/auth/token-file.ts";
-import { redisNode, RedisTalk } from "../support/redis-talk.ts";
+import { redisNode, RawRedisClient } from "../support/raw-redis-client.ts";
 
 test("a connection says who it is, and is told what it asks", async () => {
   await using node = await redisNode();
-  using talk = new RedisTalk(node.port);
-  const one = await talk.say("PING", "ping you", "*1\r\n$4\r\nPING", "SELECT 1", "SELECT 16", "NO");
+  using payload = new RawRedisClient(node.port);
+  const one = await payload.send(
+    "PING",
+    "ping you",
+    "*1\r\n$4\r\nPING",
+    "SELECT 1",
+    "SELECT 16",
+    "NO",
+  );
   assert.equal(
     one,
     "+PONG\r\n$3\r\nyou\r\n+PONG\r\n+OK\r\n-ERR DB index is out of range\r\n" +
       "-ERR unknown command 'NO', with args beginning with: \r\n",
   );
   assert.equal(
-    await talk.say("GET", "CLIENT", "CLIENT NO"),
+    await payload.send("GET", "CLIENT", "CLIENT NO"),
     [
       "-ERR wrong number of arguments for 'get' command\r\n",
       "-ERR wrong number of arguments for 'client' command\r\n",
       "-ERR unknown subcommand 'NO'.\r\n",
     ].join(""),
   );
-  assert.equal(await talk.say("CLIENT GETNAME"), "$-1\r\n");
-  const hello = await talk.say("HELLO 3 SETNAME me", "CLIENT GETNAME", "CLIENT SETINFO lib-name x");
+  assert.equal(await payload.send("CLIENT GETNAME"), "$-1\r\n");
+  const hello = await payload.send(
+    "HELLO 3 SETNAME me",
+    "CLIENT GETNAME",
+    "CLIENT SETINFO lib-name x",
+  );
   assert.match(hello, /^%7\r\n\$6\r\nserver\r\n.*proto\r\n:3\r\n.*%?\$2\r\nme\r\n\+OK\r\n$/s);
-  const line = await talk.say("CLIENT LIST", "HELLO 4", "AUTH x");
+  const line = await payload.send("CLIENT LIST", "HELLO 4", "AUTH x");
   assert.match(line, /^=\d+\r\ntxt:id=1 addr=127\.0\.0\.1:\d+ .* name=me .* lib-name=x lib-ver=\n/);
   assert.match(line, /-NOPROTO .*-ERR AUTH <password> called without any password/s);
-  assert.equal(await talk.say("RESET", "CLIENT GETNAME"), "+RESET\r\n$-1\r\n");
+  assert.equal(await payload.send("RESET", "CLIENT GETNAME"), "+RESET\r\n$-1\r\n");
 });
 
 test("what was sent before the end is answered, also before a mistake", async () => {
   await using node = await redisNode();
-  using one = new RedisTalk(node.port);
-  assert.equal(await one.lastWords("PING", "QUIT", "PING"), "+PONG\r\n+OK\r\n");
-  using two = new RedisTalk(node.port);
+  using one = new RawRedisClient(node.port);
+  assert.equal(await one.readUntilClose("PING", "QUIT", "PING"), "+PONG\r\n+OK\r\n");
+  using two = new RawRedisClient(node.port);
   const problem = "-ERR Protocol error: invalid multibulk length\r\n";
-  assert.equal(await two.lastWords("PING", "*x", "PING"), `+PONG\r\n${problem}`);
-  using three = new RedisTalk(node.port);
+  assert.equal(await two.readUntilClose("PING", "*x", "PING"), `+PONG\r\n${problem}`);
+  using three = new RawRedisClient(node.port);
   three.socket.end("PING\r\nPING\r\n");
-  assert.equal(await three.lastWords(), "+PONG\r\n+PONG\r\n");
+  assert.equal(await three.readUntilClose(), "+PONG\r\n+PONG\r\n");
 });
 
 test("replies can be turned off, and others' connections ended", async () => {
   await using node = await redisNode();
-  using talk = new RedisTalk(node.port);
-  assert.equal(await talk.say("CLIENT REPLY SKIP", "PING a", "PING b"), "$1\r\nb\r\n");
-  assert.equal(await talk.say("CLIENT REPLY OFF", "PING a", "CLIENT REPLY ON"), "+OK\r\n");
-  using other = new RedisTalk(node.port);
-  assert.equal(await other.say("CLIENT ID"), ":2\r\n");
-  const ended = other.lastWords();
+  using payload = new RawRedisClient(node.port);
+  assert.equal(await payload.send("CLIENT REPLY SKIP", "PING a", "PING b"), "$1\r\nb\r\n");
+  assert.equal(await payload.send("CLIENT REPLY OFF", "PING a", "CLIENT REPLY ON"), "+OK\r\n");
+  using other = new RawRedisClient(node.port);
+  assert.equal(await other.send("CLIENT ID"), ":2\r\n");
+  const ended = other.readUntilClose();
   assert.equal(
-    await talk.say("CLIENT KILL ID 2", "CLIENT KILL 1:1"),
+    await payload.send("CLIENT KILL ID 2", "CLIENT KILL 1:1"),
     ":1\r\n-ERR No such client\r\n",
   );
   assert.equal(await ended, "");
@@ -64,20 +75,20 @@ test("where there are tokens nothing is done for strangers, and for others what 
   const dir = mkdtempSync(join(tmpdir(), "gramme-tokens-"));
   try {
     const tokens = join(dir, "tokens");
-    const word = drawToken("shop");
+    const secret = generateToken("shop");
     const grants = [
-      { deed: "read", under: "" },
-      { deed: "write", under: "default/cart:" },
+      { permission: "read", prefix: "" },
+      { permission: "write", prefix: "default/cart:" },
     ] as const;
-    writeTokens(tokens, [{ name: "shop", hash: hashOfToken(word), grants, expiresMs: undefined }]);
+    writeTokens(tokens, [{ name: "shop", hash: hashToken(secret), grants, expiresMs: undefined }]);
     await using node = await redisNode({ tokens });
-    using talk = new RedisTalk(node.port);
+    using payload = new RawRedisClient(node.port);
     const wrong = "-WRONGPASS invalid username-password pair or user is disabled.\r\n";
-    talk.socket.write(`PING\r\nAUTH no\r\nAUTH eve ${word}\r\nAUTH ${word}\r\nPING\r\n`);
-    const start = await talk.say("PING");
+    payload.socket.write(`PING\r\nAUTH no\r\nAUTH eve ${secret}\r\nAUTH ${secret}\r\nPING\r\n`);
+    const start = await payload.send("PING");
     const noAuth = "-NOAUTH Authentication required.\r\n";
     assert.equal(start, `${noAuth}${wrong}${wrong}+OK\r\n+PONG\r\n+PONG\r\n`);
-    const done = await talk.say(
+    const done = await payload.send(
       "SET cart:1 x",
       "GET cart:1",
       "KEYS *",
@@ -88,10 +99,13 @@ test("where there are tokens nothing is done for strangers, and for others what 
       done,
       /^\+OK\r\n\$1\r\nx\r\n\*1\r\n\$6\r\ncart:1\r\n-NOPERM .*\r\n-NOPERM .*\r\n$/,
     );
-    using other = new RedisTalk(node.port);
-    assert.match(await other.lastWords("HELLO 3", `*11`), /^-NOAUTH HELLO .*-ERR Protocol error/s);
-    using third = new RedisTalk(node.port);
-    assert.match(await third.say(`HELLO 2 AUTH shop ${word}`), /^\*14\r\n/);
+    using other = new RawRedisClient(node.port);
+    assert.match(
+      await other.readUntilClose("HELLO 3", `*11`),
+      /^-NOAUTH HELLO .*-ERR Protocol error/s,
+    );
+    using third = new RawRedisClient(node.port);
+    assert.match(await third.send(`HELLO 2 AUTH shop ${secret}`), /^\*14\r\n/);
   } finally {
     rmSync(dir, { recursive: true });
   }
@@ -99,17 +113,24 @@ test("where there are tokens nothing is done for strangers, and for others what 
 
 test("the table of commands can be asked", async () => {
   await using node = await redisNode();
-  using talk = new RedisTalk(node.port);
-  const info = await talk.say("COMMAND INFO ping no", "COMMAND GETKEYS PING");
+  using payload = new RawRedisClient(node.port);
+  const info = await payload.send("COMMAND INFO ping no", "COMMAND GETKEYS PING");
   assert.match(info, /^\*2\r\n\*10\r\n\$4\r\nping\r\n:-1\r\n\*1\r\n\+fast\r\n:0\r\n:0\r\n:0\r\n/);
   assert.match(info, /\$-1\r\n-ERR The command has no key arguments\r\n$/);
-  assert.match(await talk.say("COMMAND DOCS ping"), /summary\r\n.*group\r\n\$10\r\nconnection/s);
-  assert.match(await talk.say("INFO server"), /redis_version:7\.2\.4\r\n/);
-  const config = await talk.say("CONFIG GET save appendonly", "CONFIG SET a b", "CONFIG GET a*");
-  assert.match(config, /^\*4\r\n.*\+OK\r\n.*\$1\r\na\r\n\$1\r\nb\r\n$/s);
-  assert.equal(await talk.say("MULTI", "PING", "EXEC"), "+OK\r\n+QUEUED\r\n*1\r\n+PONG\r\n");
   assert.match(
-    await talk.say("MULTI", "NO", "EXEC", "EXEC"),
+    await payload.send("COMMAND DOCS ping"),
+    /summary\r\n.*group\r\n\$10\r\nconnection/s,
+  );
+  assert.match(await payload.send("INFO server"), /redis_version:7\.2\.4\r\n/);
+  const config = await payload.send(
+    "CONFIG GET save appendonly",
+    "CONFIG SET a b",
+    "CONFIG GET a*",
+  );
+  assert.match(config, /^\*4\r\n.*\+OK\r\n.*\$1\r\na\r\n\$1\r\nb\r\n$/s);
+  assert.equal(await payload.send("MULTI", "PING", "EXEC"), "+OK\r\n+QUEUED\r\n*1\r\n+PONG\r\n");
+  assert.match(
+    await payload.send("MULTI", "NO", "EXEC", "EXEC"),
     /^\+OK\r\n-ERR.*-EXECABORT .*-ERR EXEC/s,
   );
 });

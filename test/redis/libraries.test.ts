@@ -19,7 +19,7 @@ import { createStorage } from "unstorage";
 import redisDriver from "unstorage/drivers/redis";
 import { pythonWith, redisProgram } from "../support/programs.ts";
 import { RedisCluster } from "../support/redis-cluster.ts";
-import { soon } from "../support/soon.ts";
+import { eventually } from "../support/eventually.ts";
 
 interface Lock {
   extend(ms: number): Promise<Lock>;
@@ -59,7 +59,7 @@ test("a home is killed while ioredis writes, plain and by slots: what was stored
     for (let i = 0; i < 200; i++) assert.equal(await client.get(`w${index}:${i}`), `${i}`);
   });
   await Promise.all(writers);
-  await soon("it is listed no more", async () => {
+  await eventually("it is listed no more", async () => {
     assert.ok(
       !JSON.stringify(await bySlots.cluster("SLOTS")).includes(`,${cluster.slotPorts[2]},`),
     );
@@ -69,11 +69,11 @@ test("a home is killed while ioredis writes, plain and by slots: what was stored
 testAll("one was killed");
 
 function testAll(state: string): void {
-  for (const knowsSlots of [false, true]) {
-    const name = `${state}, ${knowsSlots ? "by slots" : "plain"}`;
-    test(`connect-redis on node-redis: ${name}`, () => sessions(knowsSlots));
-    test(`cache-manager on keyv: ${name}`, () => cache(knowsSlots));
-    test(`unstorage on ioredis: ${name}`, () => storage(knowsSlots));
+  for (const isClusterAware of [false, true]) {
+    const name = `${state}, ${isClusterAware ? "by slots" : "plain"}`;
+    test(`connect-redis on node-redis: ${name}`, () => sessions(isClusterAware));
+    test(`cache-manager on keyv: ${name}`, () => cache(isClusterAware));
+    test(`unstorage on ioredis: ${name}`, () => storage(isClusterAware));
   }
   test(`rate limits and locks by their scripts: ${state}`, () => scripts(state));
   test(`redis-py: ${state}`, python, async () => {
@@ -82,8 +82,8 @@ function testAll(state: string): void {
   test(`redis-cli and redis-benchmark: ${state}`, tools, commandLine);
 }
 
-async function sessions(knowsSlots: boolean): Promise<void> {
-  const client = knowsSlots ? createCluster(roots) : createClient({ url });
+async function sessions(isClusterAware: boolean): Promise<void> {
+  const client = isClusterAware ? createCluster(roots) : createClient({ url });
   await client.connect();
   try {
     const store = new RedisStore({ client, ttl: 100 });
@@ -99,8 +99,8 @@ async function sessions(knowsSlots: boolean): Promise<void> {
   }
 }
 
-async function cache(knowsSlots: boolean): Promise<void> {
-  const store = new KeyvRedis(knowsSlots ? roots : url);
+async function cache(isClusterAware: boolean): Promise<void> {
+  const store = new KeyvRedis(isClusterAware ? roots : url);
   const keyv = new Keyv({ store, namespace: "cache" });
   try {
     const cached = createCache({ stores: [keyv], ttl: 100_000 });
@@ -118,14 +118,14 @@ async function cache(knowsSlots: boolean): Promise<void> {
   }
 }
 
-async function storage(knowsSlots: boolean): Promise<void> {
-  const driver = redisDriver({ base: "items", ...(knowsSlots ? { cluster: seeds } : { url }) });
+async function storage(isClusterAware: boolean): Promise<void> {
+  const driver = redisDriver({ base: "items", ...(isClusterAware ? { cluster: seeds } : { url }) });
   const items = createStorage({ driver });
   try {
     for (const key of KEYS) await items.setItem(key, { key }, { ttl: 100 });
     for (const key of KEYS) assert.deepEqual(await items.getItem(key), { key });
     // It asks a single node, which in a Redis Cluster has a part of them.
-    if (!knowsSlots) assert.deepEqual((await items.getKeys()).sort(), KEYS.toSorted());
+    if (!isClusterAware) assert.deepEqual((await items.getKeys()).sort(), KEYS.toSorted());
     await items.removeItem("k0");
     assert.equal(await items.hasItem("k0"), false);
   } finally {
@@ -142,7 +142,7 @@ async function scripts(key: string): Promise<void> {
   assert.equal(tries.filter(({ status }) => status === "fulfilled").length, 5);
 
   const hits = new HitStore({
-    sendCommand: (name: string, ...words: string[]) => one.call(name, ...words) as Promise<number>,
+    sendCommand: (name: string, ...args: string[]) => one.call(name, ...args) as Promise<number>,
   });
   await hits.init({ windowMs: 100_000 } as never);
   for (const count of [1, 2]) assert.equal((await hits.increment(key)).totalHits, count);
@@ -157,13 +157,21 @@ async function scripts(key: string): Promise<void> {
 }
 
 async function commandLine(): Promise<void> {
-  const cli = async (...words: string[]): Promise<string> => (await run("redis-cli", words)).stdout;
+  const cli = async (...args: string[]): Promise<string> => (await run("redis-cli", args)).stdout;
   assert.equal(await cli("-c", "-p", `${slotPort}`, "SET", "motto", "hello"), "OK\n");
   assert.equal(await cli("-3", "-p", `${port}`, "GET", "motto"), "hello\n");
   assert.equal(await cli("-p", `${port}`, "--scan", "--pattern", "mot*"), "motto\n");
   assert.match(await cli("-p", `${port}`, "--memkeys"), /Biggest string found/);
-  for (const door of [[`${port}`], [`${slotPort}`, "--cluster"]]) {
-    const { stdout, stderr } = await run(tools.path, ["-q", "-n", "30", "-c", "3", "-p", ...door]);
+  for (const gateway of [[`${port}`], [`${slotPort}`, "--cluster"]]) {
+    const { stdout, stderr } = await run(tools.path, [
+      "-q",
+      "-n",
+      "30",
+      "-c",
+      "3",
+      "-p",
+      ...gateway,
+    ]);
     assert.doesNotMatch(stdout + stderr, /error/i);
     assert.match(stdout, /LRANGE_600[^]*MSET.* requests per second/);
   }

@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { startNode } from "#src/server/lifecycle/start-node.ts";
 import { RespServer } from "#src/gateway/redis/resp-server.ts";
 import { freePorts } from "../support/ports.ts";
-import { redisNode, RedisTalk } from "../support/redis-talk.ts";
+import { redisNode, RawRedisClient } from "../support/raw-redis-client.ts";
 
 test("what is sent together is done in its order, also where another node owns the key", async () => {
   const ports = await freePorts(2);
@@ -15,10 +15,10 @@ test("what is sent together is done in its order, also where another node owns t
       startNode({ id, listen: address, peers, replicas: 1, partitions: 16 }),
     ),
   );
-  await Promise.all([one!.linked(5_000), other!.linked(5_000)]);
+  await Promise.all([one!.connected(5_000), other!.connected(5_000)]);
   const server = await RespServer.start(one!, one!.host, { listen: "127.0.0.1:0" });
   try {
-    using talk = new RedisTalk(server.port);
+    using payload = new RawRedisClient(server.port);
     const rounds = Array.from({ length: 10 }, (_, index) => [
       `SET k${index} ${index}`,
       `INCR k${index}`,
@@ -34,7 +34,7 @@ test("what is sent together is done in its order, also where another node owns t
       const multi = `+OK\r\n+QUEUED\r\n+QUEUED\r\n*2\r\n:${length + 1}\r\n$${length + 1}\r\n${text}x\r\n`;
       return `+OK\r\n:${text}\r\n$${length}\r\n${text}\r\n${multi}`;
     });
-    assert.equal(await talk.say(...rounds.flat()), expected.join(""));
+    assert.equal(await payload.send(...rounds.flat()), expected.join(""));
   } finally {
     await server.close();
     await Promise.all([one!.stop(), other!.stop()]);
@@ -43,9 +43,9 @@ test("what is sent together is done in its order, also where another node owns t
 
 test("who does not read his replies is not read from, and loses none", async () => {
   await using node = await redisNode({}, { limits: { clientOutboundBytesMax: 64 * 1024 } });
-  using talk = new RedisTalk(node.port);
+  using payload = new RawRedisClient(node.port);
   const value = "x".repeat(50_000);
-  await talk.say(`*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$${value.length}\r\n${value}`);
+  await payload.send(`*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$${value.length}\r\n${value}`);
   const count = 200;
   const socket = connect(node.port, "127.0.0.1");
   socket.end("GET k\r\n".repeat(count));
@@ -58,8 +58,8 @@ test("who does not read his replies is not read from, and loses none", async () 
 test("of more commands than a node takes at a time none is refused", async () => {
   await using node = await redisNode({}, { config: { inFlightMax: 8 } });
   const lines = Array.from({ length: 200 }, (_, index) => `SET k${index} v`);
-  const talks = [1, 2, 3].map(() => new RedisTalk(node.port));
-  const heard = await Promise.all(talks.map((talk) => talk.say(...lines)));
-  for (const replies of heard) assert.equal(replies, "+OK\r\n".repeat(200));
-  for (const talk of talks) talk[Symbol.dispose]();
+  const conversations = [1, 2, 3].map(() => new RawRedisClient(node.port));
+  const received = await Promise.all(conversations.map((payload) => payload.send(...lines)));
+  for (const replies of received) assert.equal(replies, "+OK\r\n".repeat(200));
+  for (const payload of conversations) payload[Symbol.dispose]();
 });

@@ -1,12 +1,12 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { redisNode, RedisTalk } from "../support/redis-talk.ts";
+import { redisNode, RawRedisClient } from "../support/raw-redis-client.ts";
 
 test("texts are stored, read, measured and deleted", async () => {
   await using node = await redisNode();
-  using talk = new RedisTalk(node.port);
+  using payload = new RawRedisClient(node.port);
   assert.equal(
-    await talk.say(
+    await payload.send(
       "SET a hello",
       "GET a",
       "GET b",
@@ -17,25 +17,28 @@ test("texts are stored, read, measured and deleted", async () => {
     ),
     "+OK\r\n$5\r\nhello\r\n$-1\r\n:5\r\n:0\r\n+OK\r\n*3\r\n$1\r\n1\r\n$-1\r\n$1\r\n2\r\n",
   );
-  assert.equal(await talk.say("EXISTS a a no", "DEL a no b", "EXISTS a b"), ":2\r\n:2\r\n:0\r\n");
   assert.equal(
-    await talk.say("SET a x PX 1", "SET b y EXAT 1", "SET b"),
+    await payload.send("EXISTS a a no", "DEL a no b", "EXISTS a b"),
+    ":2\r\n:2\r\n:0\r\n",
+  );
+  assert.equal(
+    await payload.send("SET a x PX 1", "SET b y EXAT 1", "SET b"),
     "+OK\r\n+OK\r\n-ERR wrong number of arguments for 'set' command\r\n",
   );
   assert.equal(
-    await talk.say("GET b", "SET a x EX 0", "SET a x NO 1"),
+    await payload.send("GET b", "SET a x EX 0", "SET a x NO 1"),
     "$-1\r\n-ERR invalid expire time in 'set' command\r\n-ERR syntax error\r\n",
   );
   assert.equal(
-    await talk.say('SET "" x'),
+    await payload.send('SET "" x'),
     "-ERR a key needs 1 to 4096 bytes, got 0. Use another key or bucket name.\r\n",
   );
 });
 
 test("GETRANGE counts places as Redis does", async () => {
   await using node = await redisNode();
-  using talk = new RedisTalk(node.port);
-  await talk.say("SET k Hello");
+  using payload = new RawRedisClient(node.port);
+  await payload.send("SET k Hello");
   const cases = [
     [0, 1, "He"],
     [1, -2, "ell"],
@@ -47,6 +50,9 @@ test("GETRANGE counts places as Redis does", async () => {
     [-1, -3, ""],
   ] as const;
   for (const [start, end, part] of cases) {
-    assert.equal(await talk.say(`GETRANGE k ${start} ${end}`), `$${part.length}\r\n${part}\r\n`);
+    assert.equal(
+      await payload.send(`GETRANGE k ${start} ${end}`),
+      `$${part.length}\r\n${part}\r\n`,
+    );
   }
 });

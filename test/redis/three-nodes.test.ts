@@ -4,7 +4,7 @@ import { after, test } from "node:test";
 import type { Redis } from "ioredis";
 import { until } from "../support/local-cluster.ts";
 import { RedisCluster } from "../support/redis-cluster.ts";
-import { RedisTalk } from "../support/redis-talk.ts";
+import { RawRedisClient } from "../support/raw-redis-client.ts";
 
 const cluster = await RedisCluster.start();
 after(() => cluster[Symbol.asyncDispose]());
@@ -12,7 +12,7 @@ const { clients } = cluster;
 const [first, second] = clients;
 const NUMBERS = Array.from({ length: 60 }, (_, index) => `${index}`);
 
-function byAll<T>(
+function onAllClients<T>(
   run: (client: Redis, number: string) => Promise<T>,
   all: readonly Redis[] = clients,
 ): Promise<T[]> {
@@ -24,23 +24,23 @@ function assertEachOnce(got: readonly unknown[]): void {
 }
 
 test("three nodes: what is pushed through all is popped once, and nothing appended is lost", async () => {
-  await byAll((client, number) => client.rpush("jobs", number));
-  assertEachOnce(await byAll((client) => client.rpoplpush("jobs", "begun")));
-  assertEachOnce(await byAll((client) => client.lpop("begun")));
+  await onAllClients((client, number) => client.rpush("jobs", number));
+  assertEachOnce(await onAllClients((client) => client.rpoplpush("jobs", "begun")));
+  assertEachOnce(await onAllClients((client) => client.lpop("begun")));
   assert.equal(await first.exists("jobs", "begun"), 0);
-  await byAll((client, number) => client.zadd("due", number, number));
-  assertEachOnce(await byAll(async (client) => (await client.zpopmin("due"))[0]));
+  await onAllClients((client, number) => client.zadd("due", number, number));
+  assertEachOnce(await onAllClients(async (client) => (await client.zpopmin("due"))[0]));
   await first.sadd("lots", NUMBERS);
-  assertEachOnce(await byAll((client) => client.spop("lots")));
-  await byAll((client, number) => client.append("log", `${number} `));
+  assertEachOnce(await onAllClients((client) => client.spop("lots")));
+  await onAllClients((client, number) => client.append("log", `${number} `));
   assertEachOnce((await first.get("log"))!.trim().split(" "));
-  await byAll((client, number) => client.setbit("seen", number, 1));
+  await onAllClients((client, number) => client.setbit("seen", number, 1));
   assert.equal(await first.bitcount("seen"), NUMBERS.length);
 });
 
 test("three nodes: workers take each job once, and a race for a key has one winner", async () => {
   await first.rpush("queue", ...NUMBERS);
-  const done = await byAll(async (client) => {
+  const done = await onAllClients(async (client) => {
     const job = await client.rpoplpush("queue", "working");
     assert.equal(await client.lrem("working", 1, job), 1);
     return job;
@@ -60,29 +60,31 @@ test("three nodes: workers take each job once, and a race for a key has one winn
 
 test("three nodes: what is published at one is heard at the others, in its order", async () => {
   const listener = cluster.connect(1);
-  const heard: string[] = [];
-  listener.on("pmessage", (_pattern, _channel, message) => heard.push(message));
+  const received: string[] = [];
+  listener.on("pmessage", (_pattern, _channel, message) => received.push(message));
   await listener.psubscribe("news.*");
-  using talk = new RedisTalk(cluster.ports[0]!);
-  let said = "";
-  talk.socket.on("data", (text) => (said += String(text))).write("SUBSCRIBE last\r\nGET k\r\n");
-  await until("it listens", () => said.includes("-ERR only"));
+  using payload = new RawRedisClient(cluster.ports[0]!);
+  let output = "";
+  payload.socket
+    .on("data", (text) => (output += String(text)))
+    .write("SUBSCRIBE last\r\nGET k\r\n");
+  await until("it listens", () => output.includes("-ERR only"));
   assert.deepEqual(await first.pubsub("NUMSUB", "last"), ["last", 1]);
   await first.spublish("news.a", "for shard channels");
-  await byAll((client, number) => client.publish("news.a", number), [first]);
+  await onAllClients((client, number) => client.publish("news.a", number), [first]);
   assert.equal(await first.publish("last", "x"), 1);
-  await until("all is heard", () => heard.length >= NUMBERS.length);
-  assert.deepEqual(heard, NUMBERS);
+  await until("all is heard", () => received.length >= NUMBERS.length);
+  assert.deepEqual(received, NUMBERS);
   await until("it is told", () =>
-    said.endsWith("*3\r\n$7\r\nmessage\r\n$4\r\nlast\r\n$1\r\nx\r\n"),
+    output.endsWith("*3\r\n$7\r\nmessage\r\n$4\r\nlast\r\n$1\r\nx\r\n"),
   );
-  assert.match(await talk.say("UNSUBSCRIBE", "PUBSUB CHANNELS"), /last\r\n:0\r\n\*0\r\n$/);
+  assert.match(await payload.send("UNSUBSCRIBE", "PUBSUB CHANNELS"), /last\r\n:0\r\n\*0\r\n$/);
 });
 
 test("three nodes: a connection has its own terms, and sees siblings and receipts", async () => {
   const client = cluster.connect(0);
   await client.call("GRAMME.BUCKET", "carts");
-  await client.call("GRAMME.TERMS", "mode", "siblings", "w", "all");
+  await client.call("GRAMME.OPTIONS", "mode", "siblings", "w", "all");
   for (const item of ["book", "pen"]) await client.set("alice", item);
   assert.match(JSON.stringify(await client.call("GRAMME.RECEIPT")), /needed\W+3.*held\W+3/);
   const siblings = (): Promise<[string, string[]]> =>
@@ -95,7 +97,7 @@ test("three nodes: a connection has its own terms, and sees siblings and receipt
   assert.equal(await client.call("GRAMME.DEL", "alice", String(merged)), 1);
   assert.deepEqual((await siblings())[1], ["ink"]);
   assert.equal(await first.get("alice"), null);
-  await assert.rejects(client.call("GRAMME.TERMS", "w", "many"), /w is default, one/);
+  await assert.rejects(client.call("GRAMME.OPTIONS", "w", "many"), /w is default, one/);
   await assert.rejects(client.blpop("jobs", 1), /BLPOP is not supported: no node sees/);
   await assert.rejects(client.eval("return 1", 0), /scripts are not supported/);
 });
@@ -104,11 +106,11 @@ test("three nodes: in a cas bucket strings have one order of changes", async () 
   const all = [0, 1, 2].map((node) => cluster.connect(node));
   for (const client of all) {
     await client.call("GRAMME.BUCKET", "ids");
-    await client.call("GRAMME.TERMS", "mode", "cas");
+    await client.call("GRAMME.OPTIONS", "mode", "cas");
   }
   const [client] = all as [Redis];
-  assertEachOnce(await byAll(async (each) => (await each.incr("next")) - 1, all));
-  const won = await byAll((each, number) => each.set("lock", number, "NX"), all);
+  assertEachOnce(await onAllClients(async (each) => (await each.incr("next")) - 1, all));
+  const won = await onAllClients((each, number) => each.set("lock", number, "NX"), all);
   assert.equal(won.filter(Boolean).length, 1);
   assert.equal(await client.getset("lock", "a"), `${won.indexOf("OK")}`);
   assert.equal(await client.append("lock", "b"), 2);

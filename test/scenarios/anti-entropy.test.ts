@@ -3,10 +3,10 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { Fact } from "#src/core/node/events.ts";
+import type { CoreEvent } from "#src/core/node/events.ts";
 import { Simulation } from "#src/sim/index.ts";
 
-type Finished = Extract<Fact, { readonly kind: "exchange-finished" }>;
+type Finished = Extract<CoreEvent, { readonly kind: "anti-entropy-finished" }>;
 
 /** Without hints: whatever a node misses, only an exchange can bring. */
 function cluster(): { readonly sim: Simulation; readonly finished: Finished[] } {
@@ -14,8 +14,8 @@ function cluster(): { readonly sim: Simulation; readonly finished: Finished[] } 
   const sim = new Simulation({ seed: 1, nodes: 3, config });
   const finished: Finished[] = [];
   sim.observe({
-    onFact: (_node, fact) => {
-      if (fact.kind === "exchange-finished") finished.push(fact);
+    onEvent: (_node, event) => {
+      if (event.kind === "anti-entropy-finished") finished.push(event);
     },
   });
   sim.runFor(200);

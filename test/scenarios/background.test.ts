@@ -23,7 +23,7 @@ function returned(perSecond: number, seconds: number): Returned {
   const sim = new Simulation({ seed: 1, nodes: 4 });
   sim.runFor(100);
   sim.node("n4").crash();
-  const writer = sim.client("writer", { persists: true });
+  const writer = sim.client("writer", { bypassThrottle: true });
   for (let key = 0; key < MISSED; key++) {
     writer.put(`missed${key}`, "v");
     sim.runFor(1);

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { NodeId } from "#src/core/model/ring/node-id.ts";
 import type { Message } from "#src/core/node/messages.ts";
-import { ABSENT, versionBytes } from "#src/core/protocol/cas-terms.ts";
+import { ABSENT, encodeVersion } from "#src/core/protocol/cas-options.ts";
 import { type Client, type ClientOperation, Simulation } from "#src/sim/index.ts";
 
 const CAS = { mode: "cas" } as const;
@@ -29,7 +29,7 @@ test("cas: a change whose node dies at any moment is tried again, and done once"
   for (let ms = 0; ms < 8; ms += 0.5) {
     const { sim, client } = started();
     const { context } = done(sim, client.put("count", "1", CAS));
-    const home = sim.owners(sim.keys[0]!)[0]!;
+    const home = sim.replicas(sim.keys[0]!)[0]!;
     const options = { ...CAS, context, node: home, retries: 5 };
     const change = client.put("count", "2", options);
     sim.runFor(ms);
@@ -51,9 +51,9 @@ test("cas: owners that lose their disks one after the other vote again", () => {
     sim.runFor(1_000);
     sim.node(lost).crash();
     sim.node(lost).restart("lost");
-    assert.ok(!sim.node(lost).hasVotes);
+    assert.ok(!sim.node(lost).hasAcceptorState);
     assert.ok(
-      sim.runUntil(() => sim.node(lost).hasVotes, { within: 10_000 }),
+      sim.runUntil(() => sim.node(lost).hasAcceptorState, { within: 10_000 }),
       lost,
     );
     // Of three two are left, and it is one of them.
@@ -82,14 +82,14 @@ test("cas: a register whose row is damaged is learned from the others", () => {
 test("cas: a change that comes long after it was given up is not done", () => {
   const { sim, client } = started();
   done(sim, client.put("lock", "0", CAS));
-  const [home, second] = sim.owners(sim.keys[0]!) as [NodeId, NodeId];
+  const [home, second] = sim.replicas(sim.keys[0]!) as [NodeId, NodeId];
   done(sim, client.get("lock", { ...CAS, node: second }));
   sim.network.hold(second, home);
   const options = { ...CAS, node: second, retries: 5 };
   const change = client.put("lock", "late", options);
   sim.runUntil(() => change.isDone, { within: 20_000 });
   assert.equal(change.entry.code, "OUTCOME_UNKNOWN");
-  const isAsk = ({ kind }: Message): boolean => kind === "ask";
+  const isAsk = ({ kind }: Message): boolean => kind === "forward-request";
   assert.ok(sim.network.held(second, home).some(isAsk));
   for (let i = 1; i <= 12; i++) done(sim, client.put("lock", `${i}`, { ...CAS, node: home }));
   sim.network.release(second, home);
@@ -98,13 +98,18 @@ test("cas: a change that comes long after it was given up is not done", () => {
 });
 
 test("cas: who is given a partition once more brings back nothing that it alone had accepted", () => {
-  const sim = new Simulation({ seed: 1, nodes: 4, members: 3, changes: { awayMs: 1_000 } });
+  const sim = new Simulation({
+    seed: 1,
+    nodes: 4,
+    members: 3,
+    rebalance: { downTimeoutMs: 1_000 },
+  });
   sim.runFor(2_000);
   const client = sim.client("c1");
-  const goTo = (members: readonly string[]): void => sim.change(members, "n3", () => {});
+  const goTo = (members: readonly string[]): void => sim.changeMembers(members, "n3", () => {});
   const isThere = (): boolean => sim.layout.change === undefined;
   const { context } = done(sim, client.put("k63", "a", CAS));
-  assert.deepEqual(sim.owners(sim.keys[0]!), ["n1", "n3", "n2"]);
+  assert.deepEqual(sim.replicas(sim.keys[0]!), ["n1", "n3", "n2"]);
   // The ballots of n1 come to be far above those that n2 has seen of this key.
   sim.node("n1").crash();
   sim.node("n1").restart();
@@ -124,19 +129,19 @@ test("cas: who is given a partition once more brings back nothing that it alone 
   for (const cut of cuts) cut.heal();
   goTo(["n1", "n2", "n3", "n4"]);
   const hasLeft = (): boolean => !sim.holders(sim.keys[0]!).all.includes("n1" as NodeId);
-  assert.ok(sim.runUntil(hasLeft, { within: 10_000 }), sim.layoutWaits);
+  assert.ok(sim.runUntil(hasLeft, { within: 10_000 }), sim.layoutBlockers);
   // What n3 has promised is not heard.
   sim.network.hold("n3", "n4");
   const change = done(sim, client.put("k63", "b", { ...CAS, context, node: "n2" }));
   assert.equal(change.entry.status, "ok");
   sim.network.release("n3", "n4");
-  assert.ok(sim.runUntil(isThere, { within: 10_000 }), sim.layoutWaits);
+  assert.ok(sim.runUntil(isThere, { within: 10_000 }), sim.layoutBlockers);
   sim.runFor(2_000);
   goTo(["n1", "n2", "n3"]);
   sim.runFor(2_000);
   sim.node("n1").restart();
-  assert.ok(sim.runUntil(isThere, { within: 60_000 }), sim.layoutWaits);
-  assert.ok(sim.owners(sim.keys[0]!).includes("n1" as NodeId));
+  assert.ok(sim.runUntil(isThere, { within: 60_000 }), sim.layoutBlockers);
+  assert.ok(sim.replicas(sim.keys[0]!).includes("n1" as NodeId));
   assert.deepEqual(done(sim, client.get("k63", CAS)).entry.returned, ["b"]);
 });
 
@@ -144,8 +149,8 @@ test("cas: a put that its first node may still do is not called refused", () => 
   const { sim, client } = started();
   done(sim, client.put("lock", "x", CAS));
   done(sim, client.delete("lock", CAS));
-  const [home, second, third] = sim.owners(sim.keys[0]!) as [NodeId, NodeId, NodeId];
-  const create = { ...CAS, context: versionBytes(ABSENT) };
+  const [home, second, third] = sim.replicas(sim.keys[0]!) as [NodeId, NodeId, NodeId];
+  const create = { ...CAS, context: encodeVersion(ABSENT) };
   sim.node(home).crash();
   sim.runFor(1_000);
   // The second owner has sent the value to be accepted, and is cut off with it.
@@ -174,11 +179,11 @@ test("cas: a put that its first node may still do is not called refused", () => 
 });
 
 function isAccept(message: Message): boolean {
-  return message.kind === "cas-talk" && message.talk.kind === "accept";
+  return message.kind === "cas" && message.payload.kind === "accept";
 }
 
 function isPromise(message: Message): boolean {
-  return message.kind === "cas-talk" && message.talk.kind === "promised";
+  return message.kind === "cas" && message.payload.kind === "promised";
 }
 
 function started(): { readonly sim: Simulation; readonly client: Client } {

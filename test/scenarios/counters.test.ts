@@ -2,17 +2,17 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { NodeId } from "#src/core/model/ring/node-id.ts";
-import { recordOf } from "#src/sim/checks/stored.ts";
+import { recordOf } from "#src/sim/checks/stored-records.ts";
 import { Simulation } from "#src/sim/index.ts";
-import { runCounts } from "#src/sim/runner/count-run.ts";
-import { othersCountsReplaced } from "#src/sim/mutations/count-bugs.ts";
+import { counterOverwritesSiblings } from "#src/sim/mutations/merge-bugs.ts";
+import { runCounters } from "#src/sim/runner/counter-run.ts";
 
 const SEEDS = 8;
 
 test("counters: what clients add at the same time is all there in the end, and once", (t) => {
   let additions = 0;
   for (let seed = 1; seed <= SEEDS; seed++) {
-    const { findings, checked } = runCounts(seed);
+    const { findings, checked } = runCounters(seed);
     assert.deepEqual(findings, [], `seed ${seed}`);
     additions += checked.get("S22") ?? 0;
   }
@@ -21,9 +21,9 @@ test("counters: what clients add at the same time is all there in the end, and o
 });
 
 test("counters: where a change replaces what others have counted, it is found", () => {
-  const undo = othersCountsReplaced();
+  const undo = counterOverwritesSiblings();
   try {
-    assert.ok(runCounts(1).findings.some(({ checker }) => checker === "S22"));
+    assert.ok(runCounters(1).findings.some(({ checker }) => checker === "S22"));
   } finally {
     undo();
   }
@@ -34,7 +34,7 @@ test("counters: whoever adds does so at the home of the counter, also when other
   const client = sim.client("c");
   client.get("k");
   const key = sim.keys[0]!;
-  const home = sim.owners(key)[0]!;
+  const home = sim.replicas(key)[0]!;
   sim.node(home).slow(20);
   for (let round = 0; round < 20; round++) {
     for (const node of sim.members) client.add("k", 1, { node });
@@ -49,7 +49,7 @@ test("counters: who resets one has seen what was added, also at an owner that ha
   const client = sim.client("c");
   client.get("k");
   const key = sim.keys[0]!;
-  const [home, behind, third] = sim.owners(key) as [NodeId, NodeId, NodeId];
+  const [home, behind, third] = sim.replicas(key) as [NodeId, NodeId, NodeId];
   sim.runFor(100);
   sim.network.partition([behind]);
   const added = client.add("k", 5, { node: home });

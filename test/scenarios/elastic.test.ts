@@ -1,18 +1,18 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { FILLING, MOVED } from "#src/core/model/ring/change.ts";
+import { TRANSFERRING, MOVED } from "#src/core/model/ring/layout-change.ts";
 import { type Key, userKeyOf } from "#src/core/model/ring/key.ts";
 import type { NodeId } from "#src/core/model/ring/node-id.ts";
 import { Simulation } from "#src/sim/index.ts";
 
 test("elastic: three nodes become five while clients write, and every value is where it belongs", () => {
-  const sim = new Simulation({ seed: 1, nodes: 5, members: 3, changes: { trashMs: 1_000 } });
+  const sim = new Simulation({ seed: 1, nodes: 5, members: 3, rebalance: { trashMs: 1_000 } });
   sim.runFor(2_000);
   const client = sim.client("c1");
   for (let i = 0; i < 100; i++) client.put(`k${i}`, `v${i}`);
   sim.runFor(1_000);
   let answer: string | undefined;
-  sim.change(["n1", "n2", "n3", "n4", "n5"], "n1", (agreement) => {
+  sim.changeMembers(["n1", "n2", "n3", "n4", "n5"], "n1", (agreement) => {
     answer = agreement.kind;
   });
   for (let i = 0; i < 50; i++) {
@@ -33,17 +33,17 @@ test("elastic: three nodes become five while clients write, and every value is w
 });
 
 test("elastic: of two owners the one that has died is replaced", () => {
-  const changes = { awayMs: 3_000 };
-  const sim = new Simulation({ seed: 1, nodes: 4, members: 3, replicas: 2, changes });
+  const rebalance = { downTimeoutMs: 3_000 };
+  const sim = new Simulation({ seed: 1, nodes: 4, members: 3, replicas: 2, rebalance });
   sim.runFor(2_000);
   const client = sim.client("c1", { w: "quorum", r: "quorum" });
   for (let i = 0; i < 20; i++) client.put(`k${i}`, `v${i}`);
   sim.runFor(1_000);
   sim.node("n3").crash();
   sim.runFor(5_000);
-  sim.change(["n1", "n2", "n4"], "n1", () => {});
+  sim.changeMembers(["n1", "n2", "n4"], "n1", () => {});
   const isOver = (): boolean => sim.layout.node("n3" as NodeId) === undefined;
-  assert.ok(sim.runUntil(isOver, { within: 60_000 }), sim.layoutWaits);
+  assert.ok(sim.runUntil(isOver, { within: 60_000 }), sim.layoutBlockers);
   for (let i = 0; i < 20; i++) {
     const got = client.get(`k${i}`);
     sim.runFor(50);
@@ -52,27 +52,33 @@ test("elastic: of two owners the one that has died is replaced", () => {
 });
 
 test("elastic: rows that are larger than a page move no faster than small ones", () => {
-  const sim = new Simulation({ seed: 1, nodes: 4, members: 3, changes: { pageBytes: 1_024 } });
+  const sim = new Simulation({ seed: 1, nodes: 4, members: 3, rebalance: { pageBytes: 1_024 } });
   sim.runFor(2_000);
   const client = sim.client("c1");
   for (let i = 0; i < 10; i++) client.put(`k${i}`, "v".repeat(200_000));
   sim.runFor(3_000);
   const startedAt = sim.now;
-  sim.change(["n1", "n2", "n4"], "n1", () => {});
+  sim.changeMembers(["n1", "n2", "n4"], "n1", () => {});
   const isOver = (): boolean => sim.layout.node("n3" as NodeId) === undefined;
-  assert.ok(sim.runUntil(isOver, { within: 60_000 }), sim.layoutWaits);
+  assert.ok(sim.runUntil(isOver, { within: 60_000 }), sim.layoutBlockers);
   assert.ok(sim.now - startedAt > 3_900, "2 MB are some 2,000 pages, with 2 ms between any two");
 });
 
 test("elastic: a page that was under way for too long does not hold up a change", () => {
-  const changes = { awayMs: 3_600_000, pageBytes: 64, fillsMax: 1, pagePauseMs: 10 };
-  const purge = { eraMs: 100, everyMs: 100, repeatMs: 50 };
-  const sim = new Simulation({ seed: 1, nodes: 4, members: 3, changes, purge });
+  const rebalance = { downTimeoutMs: 3_600_000, pageBytes: 64, transfersMax: 1, pagePauseMs: 10 };
+  const tombstoneGc = { gcEpochMs: 100, intervalMs: 100, resendMs: 50 };
+  const sim = new Simulation({
+    seed: 1,
+    nodes: 4,
+    members: 3,
+    rebalance,
+    tombstoneGc,
+  });
   sim.runFor(2_000);
   const client = sim.client("c1");
   for (let i = 0; i < 300; i++) client.put(`k${i}`, `v${i}`);
   sim.runFor(3_000);
-  sim.change(["n1", "n2", "n4"], "n1", () => {});
+  sim.changeMembers(["n1", "n2", "n4"], "n1", () => {});
   const isBegun = (): boolean => sim.contents("n4" as NodeId).length > 3;
   assert.ok(sim.runUntil(isBegun, { within: 10_000 }));
   sim.network.clog("n3", "n4", 10_000);
@@ -80,63 +86,63 @@ test("elastic: a page that was under way for too long does not hold up a change"
     client.delete(`k${i}`);
     sim.runFor(500);
   }
-  assert.ok(sim.factDetails.get("era-begun")! > 20);
+  assert.ok(sim.eventDetails.get("gc-epoch-started")! > 20);
   const isOver = (): boolean => sim.layout.node("n3" as NodeId) === undefined;
-  assert.ok(sim.runUntil(isOver, { within: 60_000 }), sim.layoutWaits);
+  assert.ok(sim.runUntil(isOver, { within: 60_000 }), sim.layoutBlockers);
 });
 
 test("elastic: a first page that comes late, and twice, leaves no row behind", () => {
-  const changes = { pageBytes: 8_192 };
+  const rebalance = { pageBytes: 8_192 };
   const network = { inOrder: true };
-  const sim = new Simulation({ seed: 1, nodes: 4, members: 3, changes, network });
+  const sim = new Simulation({ seed: 1, nodes: 4, members: 3, rebalance, network });
   sim.runFor(2_000);
   const client = sim.client("c1", { node: "n1" });
   for (let i = 0; i < 300; i++) client.put(`k${i}`, "long".repeat(600));
   sim.runFor(3_000);
-  const told: Key[] = [];
+  const result: Key[] = [];
   const missing: Key[] = [];
   sim.observe({
     onSend: (_from, _to, message) => {
-      if (message.kind !== "layout-talk" || message.talk.kind !== "rows-told") return;
-      if (told.length === 0) told.push(...message.talk.rows.map(({ key }) => key));
+      if (message.kind !== "rebalance" || message.payload.kind !== "rows-response") return;
+      if (result.length === 0) result.push(...message.payload.rows.map(({ key }) => key));
     },
-    onFact: (node, fact) => {
-      if (fact.kind !== "partition-filled") return;
+    onEvent: (node, event) => {
+      if (event.kind !== "partition-received") return;
       for (const { key } of sim.contents("n1" as NodeId)) {
-        const isOfIt = sim.layout.partitioner.of(key) === fact.partition;
+        const isOfIt = sim.layout.partitioner.of(key) === event.partition;
         if (isOfIt && sim.row(node, key) === undefined) missing.push(key);
       }
     },
   });
-  sim.change(["n1", "n2", "n4"], "n1", () => {});
-  assert.ok(sim.runUntil(() => told.length > 0, { within: 10_000 }));
+  sim.changeMembers(["n1", "n2", "n4"], "n1", () => {});
+  assert.ok(sim.runUntil(() => result.length > 0, { within: 10_000 }));
   // It asks again after a second. What it was told is shorter then, and more fits into the page.
   sim.network.clog("n3", "n4", 1_500);
-  for (const key of told) client.put(userKeyOf(key), "");
+  for (const key of result) client.put(userKeyOf(key), "");
   const isOver = (): boolean => sim.layout.node("n3" as NodeId) === undefined;
-  assert.ok(sim.runUntil(isOver, { within: 60_000 }), sim.layoutWaits);
+  assert.ok(sim.runUntil(isOver, { within: 60_000 }), sim.layoutBlockers);
   assert.deepEqual(missing, []);
 });
 
 test("elastic: a voter that loses its disk during a change does not end it", () => {
   const sim = new Simulation({ seed: 1, nodes: 4, members: 3 });
   sim.runFor(2_000);
-  sim.change(["n1", "n2", "n4"], "n2", () => {});
-  const isFilling = (): boolean => sim.layout.change?.stages.includes(FILLING) === true;
+  sim.changeMembers(["n1", "n2", "n4"], "n2", () => {});
+  const isFilling = (): boolean => sim.layout.change?.stages.includes(TRANSFERRING) === true;
   assert.ok(sim.runUntil(isFilling, { within: 10_000 }));
   sim.node("n1").crash();
   sim.node("n1").restart("lost");
   const isOver = (): boolean => sim.layout.node("n3" as NodeId) === undefined;
-  assert.ok(sim.runUntil(isOver, { within: 60_000 }), sim.layoutWaits);
+  assert.ok(sim.runUntil(isOver, { within: 60_000 }), sim.layoutBlockers);
 });
 
 test("elastic: the only voter of two members is back without its disk, and layouts go on", () => {
   const sim = new Simulation({ seed: 1, nodes: 4, members: 2, replicas: 2 });
   sim.runFor(2_000);
   const goTo = (members: readonly string[]): void => {
-    sim.change(members, "n2", () => {});
-    const isThere = (): boolean => sim.members.join() === members.join() && sim.isSettled;
-    assert.ok(sim.runUntil(isThere, { within: 60_000 }), sim.layoutWaits);
+    sim.changeMembers(members, "n2", () => {});
+    const isThere = (): boolean => sim.members.join() === members.join() && sim.isRebalanced;
+    assert.ok(sim.runUntil(isThere, { within: 60_000 }), sim.layoutBlockers);
   };
   goTo(["n2", "n3"]);
   const [voter] = sim.layout.voters.flat();
@@ -147,19 +153,24 @@ test("elastic: the only voter of two members is back without its disk, and layou
 });
 
 test("elastic: members that die while they are filled do not keep a change from being called off", () => {
-  const sim = new Simulation({ seed: 1, nodes: 7, members: 5, changes: { awayMs: 3_000 } });
+  const sim = new Simulation({
+    seed: 1,
+    nodes: 7,
+    members: 5,
+    rebalance: { downTimeoutMs: 3_000 },
+  });
   sim.runFor(2_000);
   // They never learn that they are being filled.
-  for (const comer of ["n6", "n7"]) sim.node(comer).slowDisk(1_000);
-  sim.change(["n1", "n2", "n3", "n6", "n7"], "n1", () => {});
-  const isFilling = (): boolean => sim.layout.change?.stages.includes(FILLING) === true;
+  for (const joiner of ["n6", "n7"]) sim.node(joiner).slowDisk(1_000);
+  sim.changeMembers(["n1", "n2", "n3", "n6", "n7"], "n1", () => {});
+  const isFilling = (): boolean => sim.layout.change?.stages.includes(TRANSFERRING) === true;
   assert.ok(sim.runUntil(isFilling, { within: 10_000 }));
-  for (const comer of ["n6", "n7"]) sim.node(comer).crash();
+  for (const joiner of ["n6", "n7"]) sim.node(joiner).crash();
   sim.runFor(5_000);
-  sim.turnBack("n1", () => {});
+  sim.revertChange("n1", () => {});
   sim.runFor(1_000);
   const isOver = (): boolean => sim.layout.change === undefined;
-  assert.ok(sim.runUntil(isOver, { within: 60_000 }), sim.layoutWaits);
+  assert.ok(sim.runUntil(isOver, { within: 60_000 }), sim.layoutBlockers);
   assert.deepEqual(sim.members, ["n1", "n2", "n3", "n4", "n5"]);
 });
 
@@ -167,9 +178,9 @@ test("elastic: two of three voters lose their disks at once, and layouts go on",
   const sim = new Simulation({ seed: 1, nodes: 4, members: 3 });
   sim.runFor(2_000);
   const goTo = (members: readonly string[]): void => {
-    sim.change(members, "n1", () => {});
-    const isThere = (): boolean => sim.members.join() === members.join() && sim.isSettled;
-    assert.ok(sim.runUntil(isThere, { within: 60_000 }), sim.layoutWaits);
+    sim.changeMembers(members, "n1", () => {});
+    const isThere = (): boolean => sim.members.join() === members.join() && sim.isRebalanced;
+    assert.ok(sim.runUntil(isThere, { within: 60_000 }), sim.layoutBlockers);
   };
   goTo(["n1", "n2", "n4"]);
   for (const voter of ["n1", "n2"]) sim.node(voter).crash();
@@ -194,7 +205,7 @@ test("elastic: a voter that was just started does not take itself for others, an
 });
 
 test("elastic: a member whose disk is full is relieved by another one, and then removed", () => {
-  const sim = new Simulation({ seed: 1, nodes: 5, members: 3, changes: { trashMs: 1_000 } });
+  const sim = new Simulation({ seed: 1, nodes: 5, members: 3, rebalance: { trashMs: 1_000 } });
   sim.runFor(2_000);
   const client = sim.client("c1", { node: "n1" });
   for (let i = 0; i < 100; i++) client.put(`k${i}`, `v${i}`);
@@ -204,9 +215,9 @@ test("elastic: a member whose disk is full is relieved by another one, and then 
     ["n1", "n2", "n3", "n4"],
     ["n1", "n3", "n4"],
   ]) {
-    sim.change(members, "n1", () => {});
-    const isThere = (): boolean => sim.members.join() === members.join() && sim.isSettled;
-    assert.ok(sim.runUntil(isThere, { within: 60_000 }), sim.layoutWaits);
+    sim.changeMembers(members, "n1", () => {});
+    const isThere = (): boolean => sim.members.join() === members.join() && sim.isRebalanced;
+    assert.ok(sim.runUntil(isThere, { within: 60_000 }), sim.layoutBlockers);
   }
   for (let i = 0; i < 100; i++) {
     const got = client.get(`k${i}`);
@@ -223,20 +234,20 @@ test("elastic: three become five and three again, and hardly more is moved than 
   sim.runFor(2_000);
   let movedBytes = 0;
   sim.observe({
-    onFact: (_node, fact) => {
-      if (fact.kind === "partition-filled") movedBytes += fact.bytes;
+    onEvent: (_node, event) => {
+      if (event.kind === "partition-received") movedBytes += event.bytes;
     },
   });
   for (const members of [sim.nodes, ["n1", "n3", "n4"]]) {
     const before = sim.layout;
     movedBytes = 0;
-    sim.change(members, "n1", () => {});
+    sim.changeMembers(members, "n1", () => {});
     for (let i = 0; i < 50; i++) {
       client.put(`k${i}`, `w${i}`);
       sim.runFor(20);
     }
     const isOver = (): boolean => sim.members.join() === members.join() && !sim.layout.change;
-    assert.ok(sim.runUntil(isOver, { within: 60_000 }), sim.layoutWaits);
+    assert.ok(sim.runUntil(isOver, { within: 60_000 }), sim.layoutBlockers);
     let neededBytes = 0;
     for (const node of sim.members) {
       for (const { key, row } of sim.contents(node)) {
@@ -255,19 +266,19 @@ test("elastic: three become five and three again, and hardly more is moved than 
 });
 
 test("elastic: while a change is paused nothing moves, and all is served and remembered", () => {
-  const changes = { pageBytes: 64, fillsMax: 1, pagePauseMs: 10 };
-  const sim = new Simulation({ seed: 1, nodes: 4, members: 3, changes });
+  const rebalance = { pageBytes: 64, transfersMax: 1, pagePauseMs: 10 };
+  const sim = new Simulation({ seed: 1, nodes: 4, members: 3, rebalance });
   sim.runFor(2_000);
   const client = sim.client("c1");
   for (let i = 0; i < 300; i++) client.put(`k${i}`, `v${i}`);
   sim.runFor(2_000);
-  sim.change(["n1", "n2", "n4"], "n1", () => {});
+  sim.changeMembers(["n1", "n2", "n4"], "n1", () => {});
   const isBegun = (): boolean => sim.contents("n4" as NodeId).length > 20;
   assert.ok(sim.runUntil(isBegun, { within: 10_000 }));
   const isPaused = (): boolean => sim.layout.change?.isPaused === true;
   // The next step may be agreed on just before.
   for (let tries = 0; !isPaused() && tries < 10; tries++) {
-    sim.pause(true, "n2");
+    sim.pauseChange(true, "n2");
     sim.runFor(50);
   }
   assert.ok(isPaused());
@@ -287,42 +298,42 @@ test("elastic: while a change is paused nothing moves, and all is served and rem
     sim.runFor(50);
     assert.deepEqual(got.entry.returned, [`v${i}`]);
   }
-  sim.pause(false, "n3");
+  sim.pauseChange(false, "n3");
   const isOver = (): boolean => sim.layout.node("n3" as NodeId) === undefined;
-  assert.ok(sim.runUntil(isOver, { within: 60_000 }), sim.layoutWaits);
+  assert.ok(sim.runUntil(isOver, { within: 60_000 }), sim.layoutBlockers);
 });
 
 test("elastic: the time that a change was paused does not count as time that rows took", () => {
-  const changes = { pageBytes: 64, pagePauseMs: 10 };
-  const sim = new Simulation({ seed: 1, nodes: 4, members: 3, changes });
+  const rebalance = { pageBytes: 64, pagePauseMs: 10 };
+  const sim = new Simulation({ seed: 1, nodes: 4, members: 3, rebalance });
   sim.runFor(2_000);
   const client = sim.client("c1", { node: "n1" });
   for (let i = 0; i < 300; i++) client.put(`k${i}`, `v${i}`);
   sim.runFor(3_000);
   let longestMs = 0;
   sim.observe({
-    onFact: (_node, fact) => {
-      if (fact.kind === "partition-filled") longestMs = Math.max(longestMs, fact.elapsedMs);
+    onEvent: (_node, event) => {
+      if (event.kind === "partition-received") longestMs = Math.max(longestMs, event.elapsedMs);
     },
   });
-  sim.change(["n1", "n2", "n4"], "n1", () => {});
+  sim.changeMembers(["n1", "n2", "n4"], "n1", () => {});
   const isBegun = (): boolean => sim.contents("n4" as NodeId).length > 3;
   assert.ok(sim.runUntil(isBegun, { within: 10_000 }));
-  sim.pause(true, "n1");
+  sim.pauseChange(true, "n1");
   sim.runFor(600_000);
-  sim.pause(false, "n1");
+  sim.pauseChange(false, "n1");
   const isOver = (): boolean => sim.layout.node("n3" as NodeId) === undefined;
-  assert.ok(sim.runUntil(isOver, { within: 60_000 }), sim.layoutWaits);
+  assert.ok(sim.runUntil(isOver, { within: 60_000 }), sim.layoutBlockers);
   assert.ok(longestMs > 0 && longestMs < 60_000, `${longestMs} ms`);
 });
 
 test("elastic: a member that is about to go stands in for nobody any more", () => {
   const sim = new Simulation({ seed: 1, nodes: 5, replicas: 2 });
   sim.runFor(2_000);
-  sim.change(["n1", "n2", "n3", "n4"], "n1", () => {});
+  sim.changeMembers(["n1", "n2", "n3", "n4"], "n1", () => {});
   const hasMoved = (): boolean =>
     sim.layout.change?.stages.every((stage) => stage === MOVED) === true;
-  assert.ok(sim.runUntil(hasMoved, { within: 60_000 }), sim.layoutWaits);
+  assert.ok(sim.runUntil(hasMoved, { within: 60_000 }), sim.layoutBlockers);
   // It has said that it keeps nothing, and the voters take their time to agree that it may go.
   for (const voter of ["n1", "n2", "n3"]) sim.node(voter).slowDisk(100);
   sim.node("n4").crash();
@@ -332,23 +343,23 @@ test("elastic: a member that is about to go stands in for nobody any more", () =
     client.put(`k${i}`, `v${i}`);
     sim.runFor(5);
   }
-  assert.ok(isOver(), sim.layoutWaits);
+  assert.ok(isOver(), sim.layoutBlockers);
   assert.deepEqual(sim.node("n5").hints, [], "nobody would ever hear of them");
 });
 
 test("elastic: what voters have agreed on and lost is told by who is still storing it", () => {
   const sim = new Simulation({ seed: 1, nodes: 5, members: 4 });
   sim.runFor(2_000);
-  sim.change(["n1", "n2", "n3", "n5"], "n1", () => {});
-  const isOver = (): boolean => sim.members.includes("n5" as NodeId) && sim.isSettled;
-  assert.ok(sim.runUntil(isOver, { within: 60_000 }), sim.layoutWaits);
+  sim.changeMembers(["n1", "n2", "n3", "n5"], "n1", () => {});
+  const isOver = (): boolean => sim.members.includes("n5" as NodeId) && sim.isRebalanced;
+  assert.ok(sim.runUntil(isOver, { within: 60_000 }), sim.layoutBlockers);
   const voters = ["n1", "n2", "n3"];
   assert.deepEqual(sim.layout.voters, [voters]);
   const { epoch } = sim.layout;
   sim.node("n5").slowDisk(30_000);
   sim.network.partition(["n3"], ["n1", "n2", "n5"]);
   let agreed: number | undefined;
-  sim.change(voters, "n5", (agreement) => {
+  sim.changeMembers(voters, "n5", (agreement) => {
     if (agreement.kind === "agreed") agreed = agreement.layout.epoch;
   });
   assert.ok(sim.runUntil(() => agreed !== undefined, { within: 5_000 }));
@@ -359,21 +370,21 @@ test("elastic: what voters have agreed on and lost is told by who is still stori
   sim.network.heal();
   // They vote again after a while: with another layout of that epoch the simulation ends.
   for (let i = 0; i < 40; i++) {
-    sim.change(["n1", "n2", "n3", "n5"].slice(i % 2), "n1", () => {});
+    sim.changeMembers(["n1", "n2", "n3", "n5"].slice(i % 2), "n1", () => {});
     sim.runFor(1_000);
   }
-  assert.ok(sim.layout.epoch > epoch + 1, sim.layoutWaits);
+  assert.ok(sim.layout.epoch > epoch + 1, sim.layoutBlockers);
 });
 
 test("elastic: a change that lacks the votes for its next step says so", () => {
   const sim = new Simulation({ seed: 1, nodes: 4, members: 3 });
   sim.runFor(2_000);
-  sim.change(["n1", "n2", "n3", "n4"], "n1", () => {});
+  sim.changeMembers(["n1", "n2", "n3", "n4"], "n1", () => {});
   assert.ok(sim.runUntil(() => sim.layout.change !== undefined, { within: 5_000 }));
   for (const voter of ["n2", "n3"]) sim.node(voter).crash();
   sim.runFor(5_000);
-  assert.match(sim.layoutWaits, /n1 voting/);
+  assert.match(sim.layoutBlockers, /n1 voting/);
   for (const voter of ["n2", "n3"]) sim.node(voter).restart();
   assert.ok(sim.runUntil(() => sim.layout.change === undefined, { within: 60_000 }));
-  assert.doesNotMatch(sim.layoutWaits, /voting/);
+  assert.doesNotMatch(sim.layoutBlockers, /voting/);
 });

@@ -9,7 +9,7 @@ import { keyIn } from "#src/sim/cluster/clients.ts";
 import type { Partition } from "#src/sim/cluster/network.ts";
 import type { Simulation } from "#src/sim/cluster/simulation.ts";
 import { done } from "../support/answered.ts";
-import { cluster, ID, KEY } from "../support/purging-cluster.ts";
+import { cluster, ID, KEY } from "../support/gc-cluster.ts";
 
 function read(sim: Simulation, options: OperationOptions = {}): readonly string[] {
   return done(sim, sim.client("c").get(KEY, options)).entry.returned!;
@@ -35,7 +35,7 @@ test("expiry: what has expired takes no room for long", () => {
 
 test("expiry: a value that is brought home by a hint has the time that it had", () => {
   const sim = cluster();
-  const [, , away] = sim.owners(ID);
+  const [, , away] = sim.replicas(ID);
   sim.node(away!).crash();
   sim.runFor(1_000);
   done(sim, sim.client("c").put(KEY, "v", { ttlMs: 8_000 }));
@@ -49,7 +49,7 @@ test("expiry: a value that is brought home by a hint has the time that it had", 
 
 test("expiry: an owner that was away when the time was over does not bring the value back", () => {
   const sim = cluster();
-  const [, , away] = sim.owners(ID);
+  const [, , away] = sim.replicas(ID);
   done(sim, sim.client("c").put(KEY, "v", { ttlMs: 2_000, w: "all" }));
   sim.node(away!).crash();
   sim.runFor(60_000);
@@ -62,26 +62,26 @@ test("expiry: an owner that was away when the time was over does not bring the v
 test("expiry: a clock that is set back brings nothing back at its node", () => {
   const sim = cluster();
   done(sim, sim.client("c").put(KEY, "v", { ttlMs: 5_000 }));
-  const [home] = sim.owners(ID);
+  const [home] = sim.replicas(ID);
   sim.runFor(6_000);
   assert.deepEqual(read(sim, { node: home! }), []);
-  sim.node(home!).jumpWall(-3_600_000);
+  sim.node(home!).jumpClock(-3_600_000);
   assert.deepEqual(read(sim, { node: home! }), []);
 });
 
 test("expiry: an owner whose clock is behind keeps the others from forgetting, not from expiring", () => {
   const sim = cluster();
-  const [home, behind] = sim.owners(ID);
+  const [home, behind] = sim.replicas(ID);
   sim.node(behind!).crash();
   sim.node(behind!).restart();
-  sim.node(behind!).jumpWall(-60_000);
+  sim.node(behind!).jumpClock(-60_000);
   sim.runFor(3_000);
   done(sim, sim.client("c").put(KEY, "v", { ttlMs: 5_000, node: home! }));
   sim.runFor(20_000);
   assert.deepEqual(read(sim, { node: home! }), []);
-  assert.equal(sim.factCount("tombstone-purged"), 0);
+  assert.equal(sim.eventCount("tombstone-collected"), 0);
   sim.runFor(60_000);
-  assert.ok(sim.factCount("tombstone-purged") >= 3);
+  assert.ok(sim.eventCount("tombstone-collected") >= 3);
 });
 
 test("expiry: a later put takes its place, and lives for ever unless it says otherwise", () => {
@@ -116,12 +116,12 @@ test("expiry: to delete what has expired is to delete nothing", () => {
 
 test("expiry: a time to live counts from now, also after a write of a clock that was ahead", () => {
   const sim = cluster();
-  const [home, second] = sim.owners(ID);
+  const [home, second] = sim.replicas(ID);
   const client = sim.client("c");
-  sim.node(home!).jumpWall(365 * 24 * 3_600_000);
+  sim.node(home!).jumpClock(365 * 24 * 3_600_000);
   sim.runFor(100);
   done(sim, client.put(KEY, "ahead", { node: home!, w: "all" }));
-  sim.node(home!).jumpWall(-365 * 24 * 3_600_000);
+  sim.node(home!).jumpClock(-365 * 24 * 3_600_000);
   done(sim, client.put(KEY, "brief", { node: second!, ttlMs: 1_000, w: "all" }));
   sim.runFor(2_000);
   assert.deepEqual(read(sim, { node: second! }), []);
@@ -130,13 +130,13 @@ test("expiry: a time to live counts from now, also after a write of a clock that
 test("expiry: a clock that was ahead for a moment deletes nothing of others", () => {
   const sim = cluster();
   const mode = { mode: "siblings" } as const;
-  const [home, second] = sim.owners(keyIn("siblings", KEY));
+  const [home, second] = sim.replicas(keyIn("siblings", KEY));
   const client = sim.client("c");
   const day = 24 * 3_600_000;
   done(sim, client.put(KEY, "for a day", { ...mode, node: second!, ttlMs: day, w: "all" }));
-  sim.node(home!).jumpWall(2 * day);
+  sim.node(home!).jumpClock(2 * day);
   sim.runFor(5_000);
-  sim.node(home!).jumpWall(-2 * day);
+  sim.node(home!).jumpClock(-2 * day);
   sim.runFor(60_000);
   done(sim, client.put(KEY, "beside it", { ...mode, node: home!, w: "all" }));
   const seen = done(sim, client.get(KEY, { ...mode, node: second!, r: "all" })).entry.returned!;
@@ -145,20 +145,20 @@ test("expiry: a clock that was ahead for a moment deletes nothing of others", ()
 
 test("expiry: what was forgotten as expired is not back when clocks are set right", () => {
   const sim = cluster({ nodes: 3 });
-  const [, , third] = sim.owners(ID);
+  const [, , third] = sim.replicas(ID);
   const ten = 10 * 60_000;
   done(sim, sim.client("c").put(KEY, "v", { ttlMs: ten, w: "all" }));
-  for (const node of sim.nodes) sim.node(node).jumpWall(ten + 60_000);
+  for (const node of sim.nodes) sim.node(node).jumpClock(ten + 60_000);
   let cut: Partition | undefined = undefined;
   sim.observe({
-    onFact: (_node, fact) => {
+    onEvent: (_node, event) => {
       // The third does not hear of it.
-      if (fact.kind === "tombstone-purged") cut ??= sim.network.partition([third!]);
+      if (event.kind === "tombstone-collected") cut ??= sim.network.partition([third!]);
     },
   });
   sim.runFor(30_000);
-  assert.ok(sim.factCount("tombstone-purged") > 0);
-  for (const node of sim.nodes) sim.node(node).jumpWall(-ten - 60_000);
+  assert.ok(sim.eventCount("tombstone-collected") > 0);
+  for (const node of sim.nodes) sim.node(node).jumpClock(-ten - 60_000);
   sim.node(third!).crash();
   sim.node(third!).restart();
   sim.network.heal();

@@ -55,7 +55,7 @@ test("pause: a coordinator that slept through its deadlines answers unknown, and
   sim.node("n1").resume();
   sim.runFor(100);
   assert.ok(put.isDone);
-  assert.equal(sim.owed.length, 0);
+  assert.equal(sim.pendingOperations.length, 0);
   const read = sim.client("c1").get("k", { node: "n2" });
   sim.runFor(100);
   assert.deepEqual(read.entry.returned, ["v"]);

@@ -19,13 +19,13 @@ const ID = keyIn("overwrite", KEY);
 
 test("handoff: with two of three owners away a write at quorum is kept elsewhere, and read", () => {
   const sim = cluster(5);
-  const [home, ...away] = sim.owners(ID);
+  const [home, ...away] = sim.replicas(ID);
   for (const node of away) sim.node(node).crash();
   sim.runFor(500);
   const put = answered(sim, sim.client("c").put(KEY, "v", { node: home! }));
   assert.equal(put.entry.status, "ok");
-  const { held, hinted } = put.entry.receipt!;
-  assert.equal(held, 0b001);
+  const { stored, hinted } = put.entry.receipt!;
+  assert.equal(stored, 0b001);
   assert.ok(hinted === 0b010 || hinted === 0b100 || hinted === 0b110);
   const get = answered(sim, sim.client("c").get(KEY, { node: home! }));
   assert.deepEqual(get.entry.returned, ["v"]);
@@ -36,7 +36,7 @@ test("handoff: with two of three owners away a write at quorum is kept elsewhere
 
 test("handoff: in strict mode nobody stands in", () => {
   const sim = cluster(5, { pw: "quorum" });
-  const [home, ...away] = sim.owners(ID);
+  const [home, ...away] = sim.replicas(ID);
   for (const node of away) sim.node(node).crash();
   sim.runFor(500);
   const put = answered(sim, sim.client("c").put(KEY, "v", { node: home! }));
@@ -46,7 +46,7 @@ test("handoff: in strict mode nobody stands in", () => {
 
 test("handoff: an absent key is not found by a quorum of stand-ins", () => {
   const sim = cluster(5);
-  const [home, ...away] = sim.owners(ID);
+  const [home, ...away] = sim.replicas(ID);
   for (const node of away) sim.node(node).crash();
   sim.runFor(500);
   const get = answered(sim, sim.client("c").get(KEY, { node: home! }));
@@ -75,8 +75,8 @@ test("handoff: a node that is only slow gets no hints", () => {
   sim.node("n3").slow(50);
   for (let i = 0; i < 50; i++) answered(sim, sim.client("c").put(`k${i}`, "v", { node: "n1" }));
   sim.runFor(1_000);
-  assert.equal(sim.factCount("hint-kept"), 0);
-  assert.equal(sim.factCount("stand-in-asked"), 0);
+  assert.equal(sim.eventCount("hint-stored"), 0);
+  assert.equal(sim.eventCount("fallback-requested"), 0);
 });
 
 test("handoff: a million writes to one key are one hint", () => {
@@ -106,7 +106,7 @@ test("handoff: who keeps hints may restart, and delivers them then", () => {
 test("handoff: a stand-in that hears and is not heard makes way for the next", () => {
   const sim = new Simulation({ seed: 1, nodes: 5, replicas: 2 });
   sim.runFor(200);
-  const [home, away] = sim.owners(ID);
+  const [home, away] = sim.replicas(ID);
   sim.node(away!).crash();
   sim.runFor(500);
   const client = sim.client("c");

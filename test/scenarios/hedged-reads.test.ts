@@ -4,7 +4,7 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { Fact } from "#src/core/node/events.ts";
+import type { CoreEvent } from "#src/core/node/events.ts";
 import { Simulation } from "#src/sim/index.ts";
 
 /** Mostly a millisecond there and back; of a hundred messages two are late by up to 100 ms. */
@@ -22,12 +22,12 @@ interface Measured {
 
 /** Reads, and a write for every ten of them, through two nodes of which neither is slow. */
 function measure(options: {
-  readonly hedgeShare: number;
+  readonly hedgeRatio: number;
   readonly slowness?: number;
   readonly network?: typeof NETWORK;
 }): Measured {
-  const { hedgeShare, slowness = 1, network = NETWORK } = options;
-  const sim = new Simulation({ seed: 1, nodes: 3, config: { hedgeShare }, network });
+  const { hedgeRatio, slowness = 1, network = NETWORK } = options;
+  const sim = new Simulation({ seed: 1, nodes: 3, config: { hedgeRatio }, network });
   sim.runFor(100);
   const client = sim.client("c1");
   for (let key = 0; key < KEYS; key++) client.put(`k${key}`, `v${key}`, { node: "n1" });
@@ -52,14 +52,14 @@ function measure(options: {
     p50: took[READS * 0.5]!,
     p99: took[READS * 0.99]!,
     questions,
-    hedges: sim.factCount("hedge-asked"),
-    won: sim.factCount("hedge-won"),
+    hedges: sim.eventCount("hedge-sent"),
+    won: sim.eventCount("hedge-won"),
   };
 }
 
 test("hedged reads: late messages no longer make the 99th of a hundred reads", (t) => {
-  const before = measure({ hedgeShare: 0 });
-  const after = measure({ hedgeShare: 0.05 });
+  const before = measure({ hedgeRatio: 0 });
+  const after = measure({ hedgeRatio: 0.05 });
   t.diagnostic(`p99 ${before.p99.toFixed(1)} ms, hedged ${after.p99.toFixed(1)} ms`);
   assert.ok(before.p99 > 20, `${before.p99}`);
   assert.ok(after.p99 < before.p99 / 2, `${after.p99}`);
@@ -69,10 +69,10 @@ test("hedged reads: late messages no longer make the 99th of a hundred reads", (
 
 test("hedged reads: one node ten times slower, and the 99th read takes at most twice as long", (t) => {
   for (const network of [NETWORK, { ...NETWORK, spikeRate: 0 }]) {
-    const well = measure({ hedgeShare: 0.05, network });
+    const well = measure({ hedgeRatio: 0.05, network });
     for (const slowness of [10, 100]) {
-      const slow = measure({ hedgeShare: 0.05, network, slowness });
-      const unhedged = measure({ hedgeShare: 0, network, slowness });
+      const slow = measure({ hedgeRatio: 0.05, network, slowness });
+      const unhedged = measure({ hedgeRatio: 0, network, slowness });
       const numbers = [well, slow, unhedged].map(({ p99 }) => p99.toFixed(1)).join(", ");
       t.diagnostic(`slowness ${slowness}: p99 well, slow, slow without hedges: ${numbers} ms`);
       if (slowness === 10) assert.ok(slow.p99 <= 2 * well.p99, numbers);
@@ -82,8 +82,8 @@ test("hedged reads: one node ten times slower, and the 99th read takes at most t
 });
 
 test("hedged reads: they cost a twentieth more questions at most", () => {
-  const before = measure({ hedgeShare: 0, network: { ...NETWORK, spikeRate: 0 } });
-  const after = measure({ hedgeShare: 0.05 });
+  const before = measure({ hedgeRatio: 0, network: { ...NETWORK, spikeRate: 0 } });
+  const after = measure({ hedgeRatio: 0.05 });
   assert.ok(after.hedges <= READS * 0.05 + 2 * 20, `${after.hedges}`);
   assert.ok(after.questions <= before.questions + after.hedges + 2, `${after.questions}`);
 });
@@ -97,8 +97,9 @@ test("hedged reads: when every owner stalls, there is no storm of further questi
     sim.runFor(2);
   }
   let hedges = 0;
-  const count = (_node: string, fact: Fact): void => void (fact.kind === "hedge-asked" && hedges++);
-  sim.observe({ onFact: count });
+  const count = (_node: string, event: CoreEvent): void =>
+    void (event.kind === "hedge-sent" && hedges++);
+  sim.observe({ onEvent: count });
   for (const name of ["n2", "n3", "n4", "n5"]) sim.node(name).pause();
   for (let index = 0; index < 1_000; index++) {
     client.get(`k${index % KEYS}`, { node: "n1" });

@@ -8,70 +8,70 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { PLANTED_BUGS } from "#src/sim/mutations/index.ts";
-import { Story } from "../support/story.ts";
+import { INJECTED_BUGS } from "#src/sim/mutations/index.ts";
+import { Scenario } from "../support/scenario.ts";
 
 /** A coordinator that lost the key adds a value beside those it forgot. */
 function dataloss(): void {
-  const story = new Story();
+  const scenario = new Scenario();
   const mode = { mode: "siblings" } as const;
-  story.put("n1", "phil", mode);
-  story.put("n1", "bob", mode);
-  story.forgets("n1");
-  story.put("n1", "jon", mode);
-  assert.deepEqual(story.ends(mode), ["bob", "jon", "phil"]);
+  scenario.put("n1", "phil", mode);
+  scenario.put("n1", "bob", mode);
+  scenario.forgets("n1");
+  scenario.put("n1", "jon", mode);
+  assert.deepEqual(scenario.ends(mode), ["bob", "jon", "phil"]);
 }
 
 /** An old copy of its own past does not make a node repeat the rest. */
 function dataloss_fb(): void {
-  const story = new Story();
-  story.connectOnly("n1", "n2");
-  story.put("n1", "bob");
-  story.connectOnly("n1", "n3");
-  story.put("n1", "jim");
-  story.put("n1", "joe");
-  story.forgets("n1");
-  story.connectOnly("n1", "n2");
+  const scenario = new Scenario();
+  scenario.connectOnly("n1", "n2");
+  scenario.put("n1", "bob");
+  scenario.connectOnly("n1", "n3");
+  scenario.put("n1", "jim");
+  scenario.put("n1", "joe");
+  scenario.forgets("n1");
+  scenario.connectOnly("n1", "n2");
   // Read repair brings back the first dot of three.
-  const { context } = story.get("n1");
-  story.put("n1", "anne", { context });
-  story.connectAll();
-  assert.deepEqual(story.ends(), ["anne", "joe"]);
+  const { context } = scenario.get("n1");
+  scenario.put("n1", "anne", { context });
+  scenario.connectAll();
+  assert.deepEqual(scenario.ends(), ["anne", "joe"]);
 }
 
 /** Neither does one that came while it held only what others wrote. */
 function dataloss_fb2(): void {
-  const story = new Story({ nodes: 4, replicas: 4 });
+  const scenario = new Scenario({ nodes: 4, replicas: 4 });
   const two = { r: 2, w: 2 };
-  story.connectOnly("n1", "n4");
-  story.put("n1", "alice", two);
-  story.connectOnly("n1", "n3");
-  story.put("n1", "bob", two);
-  story.put("n1", "charlie", two);
-  story.connectOnly("n2");
-  story.put("n2", "dave", { w: 1 });
-  story.forgets("n1");
-  story.connectOnly("n1", "n2");
-  story.get("n2", two);
-  story.connectOnly("n1", "n4");
-  story.get("n1", two);
-  story.put("n1", "emma", two);
-  story.connectAll();
-  assert.deepEqual(story.ends(), ["charlie", "emma"]);
+  scenario.connectOnly("n1", "n4");
+  scenario.put("n1", "alice", two);
+  scenario.connectOnly("n1", "n3");
+  scenario.put("n1", "bob", two);
+  scenario.put("n1", "charlie", two);
+  scenario.connectOnly("n2");
+  scenario.put("n2", "dave", { w: 1 });
+  scenario.forgets("n1");
+  scenario.connectOnly("n1", "n2");
+  scenario.get("n2", two);
+  scenario.connectOnly("n1", "n4");
+  scenario.get("n1", two);
+  scenario.put("n1", "emma", two);
+  scenario.connectAll();
+  assert.deepEqual(scenario.ends(), ["charlie", "emma"]);
 }
 
 /** A deletion that arrives late does not delete the key that was created again meanwhile. */
 function tombstone(): void {
-  const story = new Story();
-  for (const value of ["bob", "phil", "pete"]) story.put("n1", value);
-  story.sim.network.hold("n1", "n3");
-  story.delete("n1");
-  story.forgets("n1");
-  story.forgets("n2");
-  story.put("n1", "jon");
-  story.sim.network.release("n1", "n3");
-  story.sim.runFor(20);
-  assert.deepEqual(story.ends(), ["jon"]);
+  const scenario = new Scenario();
+  for (const value of ["bob", "phil", "pete"]) scenario.put("n1", value);
+  scenario.sim.network.hold("n1", "n3");
+  scenario.delete("n1");
+  scenario.forgets("n1");
+  scenario.forgets("n2");
+  scenario.put("n1", "jon");
+  scenario.sim.network.release("n1", "n3");
+  scenario.sim.runFor(20);
+  assert.deepEqual(scenario.ends(), ["jon"]);
 }
 
 /**
@@ -79,50 +79,50 @@ function tombstone(): void {
  * repairs from.
  */
 function tombstone2(): void {
-  const story = new Story();
-  for (const value of ["bob", "phil", "pete"]) story.put("n1", value);
-  story.delete("n1", { w: "all" });
-  story.sim.node("n3").crash();
-  story.forgets("n1");
-  story.forgets("n2");
-  story.put("n1", "jon");
-  story.sim.node("n3").restart();
-  story.connectOnly("n2", "n3");
-  assert.deepEqual(story.get("n2").entry.returned, ["jon"]);
-  story.connectAll();
-  assert.deepEqual(story.ends(), ["jon"]);
+  const scenario = new Scenario();
+  for (const value of ["bob", "phil", "pete"]) scenario.put("n1", value);
+  scenario.delete("n1", { w: "all" });
+  scenario.sim.node("n3").crash();
+  scenario.forgets("n1");
+  scenario.forgets("n2");
+  scenario.put("n1", "jon");
+  scenario.sim.node("n3").restart();
+  scenario.connectOnly("n2", "n3");
+  assert.deepEqual(scenario.get("n2").entry.returned, ["jon"]);
+  scenario.connectAll();
+  assert.deepEqual(scenario.ends(), ["jon"]);
 }
 
 /** No two nodes, and no two lives of one without its disk, are one actor. */
 function uid(): void {
-  const story = new Story();
+  const scenario = new Scenario();
   const actors: string[] = [];
-  story.sim.observe({
-    onFact: (_node, fact) => {
-      if (fact.kind === "dot-minted") actors.push(`${fact.high}/${fact.low}`);
+  scenario.sim.observe({
+    onEvent: (_node, event) => {
+      if (event.kind === "dot-minted") actors.push(`${event.high}/${event.low}`);
     },
   });
-  for (const node of story.sim.nodes) story.put(node, `by ${node}`);
-  story.sim.node("n1").crash();
-  story.sim.node("n1").restart("new-identity");
-  story.sim.runFor(20);
-  const { context } = story.get("n1");
-  story.put("n1", "by n1 again", { context });
+  for (const node of scenario.sim.nodes) scenario.put(node, `by ${node}`);
+  scenario.sim.node("n1").crash();
+  scenario.sim.node("n1").restart("new-identity");
+  scenario.sim.runFor(20);
+  const { context } = scenario.get("n1");
+  scenario.put("n1", "by n1 again", { context });
   assert.equal(new Set(actors).size, 4);
-  assert.deepEqual(story.ends(), ["by n1 again"]);
+  assert.deepEqual(scenario.ends(), ["by n1 again"]);
 }
 
-const STORIES = { dataloss, dataloss_fb, dataloss_fb2, tombstone, tombstone2, uid };
-for (const [name, story] of Object.entries(STORIES)) test(`kv679_${name}`, story);
+const SCENARIOS = { dataloss, dataloss_fb, dataloss_fb2, tombstone, tombstone2, uid };
+for (const [name, scenario] of Object.entries(SCENARIOS)) test(`kv679_${name}`, scenario);
 
 for (const [bug, names] of Object.entries({
   "epochs-unused": ["dataloss", "dataloss_fb", "dataloss_fb2", "tombstone", "tombstone2"],
   "reserved-epoch-ignored": ["dataloss_fb", "dataloss_fb2"],
 } as const)) {
   test(`each of them ends badly when a rule is left out: ${bug}`, () => {
-    const undo = PLANTED_BUGS.get(bug)!.apply();
+    const undo = INJECTED_BUGS.get(bug)!.apply();
     try {
-      for (const name of names) assert.throws(STORIES[name], `kv679_${name} ended well`);
+      for (const name of names) assert.throws(SCENARIOS[name], `kv679_${name} ended well`);
     } finally {
       undo();
     }

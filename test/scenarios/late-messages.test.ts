@@ -53,11 +53,11 @@ test("late messages: an acknowledgement for another life of its coordinator is d
   const other = client.put("other", "w", { node: "n1", w: "all", timeoutMs: 500 });
   sim.runFor(10);
   assert.equal(other.entry.status, "open");
-  const dropped = sim.factCount("message-dropped");
+  const dropped = sim.eventCount("message-dropped");
   // The old acknowledgements arrive before the new ones: they must not count for the new put.
   sim.network.release("n2", "n1");
   sim.runFor(10);
-  assert.ok(sim.factCount("message-dropped") > dropped);
+  assert.ok(sim.eventCount("message-dropped") > dropped);
   assert.equal(other.entry.status, "open", "n3 has not answered yet");
   sim.network.release("n3", "n1");
   sim.runFor(10);

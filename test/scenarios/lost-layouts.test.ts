@@ -4,16 +4,16 @@ import { test } from "node:test";
 import { Simulation } from "#src/sim/index.ts";
 
 const LONERS = [
-  { who: "a voter", nodes: 3, node: "n1" },
-  { who: "the only voter", nodes: 2, node: "n1" },
-  { who: "one who does not vote", nodes: 2, node: "n2" },
+  { caller: "a voter", nodes: 3, node: "n1" },
+  { caller: "the only voter", nodes: 2, node: "n1" },
+  { caller: "one who does not vote", nodes: 2, node: "n2" },
 ];
 
-for (const { who, nodes, node } of LONERS) {
-  test(`lost layouts: ${who} reads alone only from a disk that has met the others`, () => {
+for (const { caller, nodes, node } of LONERS) {
+  test(`lost layouts: ${caller} reads alone only from a disk that has met the others`, () => {
     const sim = new Simulation({ seed: 1, nodes, replicas: nodes });
     const client = sim.client("c1", { node, r: 1, w: nodes });
-    const readAfter = (boot: "kept" | "lost") => {
+    const readAfter = (boot: "unclean" | "lost") => {
       sim.node(node).crash();
       sim.node(node).restart(boot);
       sim.runFor(1_000);
@@ -25,11 +25,11 @@ for (const { who, nodes, node } of LONERS) {
     client.put("k", "v");
     sim.runFor(1_000);
     sim.network.partition([node]);
-    assert.deepEqual(readAfter("kept").returned, ["v"]);
+    assert.deepEqual(readAfter("unclean").returned, ["v"]);
     assert.equal(readAfter("lost").status, "fail");
-    assert.equal(readAfter("kept").status, "fail", "another start teaches it nothing");
+    assert.equal(readAfter("unclean").status, "fail", "another start teaches it nothing");
     sim.network.heal();
-    assert.equal(readAfter("kept").status, "ok");
+    assert.equal(readAfter("unclean").status, "ok");
   });
 }
 
@@ -39,21 +39,21 @@ test("lost layouts: what was agreed on comes about, though its proposer has told
   let accepted = 0;
   sim.observe({
     onSend: (from, to, message) => {
-      if (message.kind !== "layout-talk" || message.talk.kind !== "accepted" || accepted === 3) {
+      if (message.kind !== "rebalance" || message.payload.kind !== "accepted" || accepted === 3) {
         return;
       }
       accepted++;
       sim.network.clog(from, to, 500);
     },
   });
-  sim.change(["n1", "n2", "n3", "n4", "n5"], "n4", () => {});
+  sim.changeMembers(["n1", "n2", "n3", "n4", "n5"], "n4", () => {});
   assert.ok(sim.runUntil(() => accepted === 3, { within: 1_000 }));
   sim.node("n4").crash();
   sim.node("n4").restart("lost");
   sim.runFor(5_000);
   assert.equal(sim.layout.epoch, 1);
-  const isDone = (): boolean => sim.members.length === 5 && sim.isSettled;
-  assert.ok(sim.runUntil(isDone, { within: 60_000 }), sim.layoutWaits);
+  const isDone = (): boolean => sim.members.length === 5 && sim.isRebalanced;
+  assert.ok(sim.runUntil(isDone, { within: 60_000 }), sim.layoutBlockers);
 });
 
 test("lost layouts: a voter knows whom it has met, though a founder was never there", () => {
@@ -61,7 +61,7 @@ test("lost layouts: a voter knows whom it has met, though a founder was never th
   sim.node("n3").crash();
   sim.runFor(15_000);
   for (const node of ["n1", "n2"]) sim.node(node).crash();
-  sim.node("n1").restart("kept");
+  sim.node("n1").restart("unclean");
   sim.runFor(1_000);
   const { entry } = sim.client("c1", { node: "n1", r: 1 }).get("k");
   sim.runFor(100);

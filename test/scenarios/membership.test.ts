@@ -30,8 +30,8 @@ test("membership: a node that is stopped for two seconds is called dead by nobod
   const sim = cluster(5);
   const dead: string[] = [];
   sim.observe({
-    onFact: (_node, fact) => {
-      if (fact.kind === "member-changed" && fact.state === "dead") dead.push(fact.member);
+    onEvent: (_node, event) => {
+      if (event.kind === "member-changed" && event.state === "dead") dead.push(event.member);
     },
   });
   for (let round = 0; round < 10; round++) {

@@ -4,11 +4,11 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { growthStory } from "#src/sim/experiments/growth-story.ts";
-import { overloadStory } from "#src/sim/experiments/overload-story.ts";
+import { scaleOutScenario } from "#src/sim/experiments/scale-out.ts";
+import { overloadScenario } from "#src/sim/experiments/overload.ts";
 import { costIgnored, limitFixed } from "#src/sim/mutations/load-bugs.ts";
-import { slowNodeStory } from "#src/sim/experiments/slow-node-story.ts";
-import type { Answered } from "#src/sim/experiments/steady-load.ts";
+import { slowNodeScenario } from "#src/sim/experiments/slow-node.ts";
+import type { LoadStats } from "#src/sim/experiments/steady-load.ts";
 
 const TRIGGER_MS = 10_000;
 const WITHIN_MS = 30_000;
@@ -23,15 +23,15 @@ interface Goodput {
 
 /** An input takes a node half a millisecond; about 400 requests a second are what they can do. */
 function stormed(seed: number): Goodput {
-  const windows = overloadStory({
+  const windows = overloadScenario({
     seed,
-    slowness: 10,
-    usual: 150,
-    most: 1_200,
+    slowdown: 10,
+    baseRate: 150,
+    peakRate: 1_200,
     triggerMs: TRIGGER_MS,
     afterMs: WITHIN_MS,
   });
-  const shares = windows.map(({ asked, succeeded }) => succeeded / asked);
+  const shares = windows.map(({ requests, succeeded }) => succeeded / requests);
   return { before: shares[2]!, during: shares[4]!, after: shares.at(-1)! };
 }
 
@@ -59,9 +59,9 @@ test("metastable retry storm: with a limit that stays where it is, it is found t
 
 test("slow node: one that is ten times as slow makes the others less than twice as slow", (t) => {
   for (const perSecond of [200, 800]) {
-    const { before, while: during } = slowNodeStory({ seed: 1, perSecond });
-    t.diagnostic(`${perSecond} a second: p99 ${told(before)}, ${told(during)}`);
-    assert.ok(during.p99Ms < 2 * before.p99Ms, `${told(during)}, and ${told(before)} before`);
+    const { before, during } = slowNodeScenario({ seed: 1, perSecond });
+    t.diagnostic(`${perSecond} a second: p99 ${result(before)}, ${result(during)}`);
+    assert.ok(during.p99Ms < 2 * before.p99Ms, `${result(during)}, and ${result(before)} before`);
     assert.equal(before.failed + during.failed, 0);
   }
 });
@@ -69,8 +69,8 @@ test("slow node: one that is ten times as slow makes the others less than twice 
 test("slow node: where nobody looks at who is slow, it is found", () => {
   const undo = costIgnored();
   try {
-    const { before, while: during } = slowNodeStory({ seed: 1, perSecond: 800 });
-    assert.ok(during.p99Ms >= 2 * before.p99Ms, told(during));
+    const { before, during } = slowNodeScenario({ seed: 1, perSecond: 800 });
+    assert.ok(during.p99Ms >= 2 * before.p99Ms, result(during));
   } finally {
     undo();
   }
@@ -82,19 +82,19 @@ test("growth: while three nodes become five clients wait less than twice as long
     [800, 1_000],
     [3_000, 1_000],
   ] as const) {
-    const { before, while: during } = growthStory({ seed: 1, perSecond, valueBytes });
-    t.diagnostic(`${perSecond} of ${valueBytes} B: p99 ${told(before)}, ${told(during)}`);
-    assert.ok(during.p99Ms < 2 * before.p99Ms, `${told(during)}, and ${told(before)} before`);
+    const { before, during } = scaleOutScenario({ seed: 1, perSecond, valueBytes });
+    t.diagnostic(`${perSecond} of ${valueBytes} B: p99 ${result(before)}, ${result(during)}`);
+    assert.ok(during.p99Ms < 2 * before.p99Ms, `${result(during)}, and ${result(before)} before`);
     assert.equal(before.failed + during.failed, 0);
   }
 });
 
 test("growth: where rows come as fast as they can, it is found", () => {
-  const changes = { pagePauseMs: 0 };
-  const growth = growthStory({ seed: 1, perSecond: 800, valueBytes: 100, changes });
-  assert.ok(growth.while.p99Ms >= 2 * growth.before.p99Ms, told(growth.while));
+  const rebalance = { pagePauseMs: 0 };
+  const growth = scaleOutScenario({ seed: 1, perSecond: 800, valueBytes: 100, rebalance });
+  assert.ok(growth.during.p99Ms >= 2 * growth.before.p99Ms, result(growth.during));
 });
 
-function told({ p99Ms }: Answered): string {
+function result({ p99Ms }: LoadStats): string {
   return `${p99Ms.toFixed(1)} ms`;
 }

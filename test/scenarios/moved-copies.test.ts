@@ -16,12 +16,12 @@ function written(sim: Simulation, value: string, w = 2): readonly Key[] {
 }
 
 test("copies: rows stay while their heir is also the stand-in that has the other copy", () => {
-  const sim = new Simulation({ seed: 1, nodes: 3, replicas: 2, changes: { trashMs: 10 } });
+  const sim = new Simulation({ seed: 1, nodes: 3, replicas: 2, rebalance: { trashMs: 10 } });
   sim.runFor(2_000);
   sim.node(N1).fillDisk();
   const keys = written(sim, "v").filter((key) => sim.row(N3, key) && !sim.row(N2, key));
   assert.ok(keys.length > 0, "n3 has them as an owner, and n2 for n1");
-  sim.change([N1, N2], N2, () => {});
+  sim.changeMembers([N1, N2], N2, () => {});
   sim.runFor(60_000);
   const moved = keys.filter((key) => !sim.layout.isHolder(N3, sim.layout.partitioner.of(key)));
   assert.ok(moved.length > 0);
@@ -32,7 +32,7 @@ test("copies: rows stay while their heir is also the stand-in that has the other
   sim.node(N1).freeDisk();
   assert.ok(
     sim.runUntil(() => !sim.layout.node(N3), { within: 60_000 }),
-    sim.layoutWaits,
+    sim.layoutBlockers,
   );
   for (const key of keys) assert.ok(sim.row(N1, key) && sim.row(N2, key), key);
 });
@@ -41,7 +41,7 @@ test("copies: a row that rots at a new owner while it is filled is brought again
   const sim = new Simulation({ seed: 1, nodes: 3, members: 2, replicas: 2 });
   sim.runFor(2_000);
   written(sim, "v");
-  sim.change([N1, N3], N1, () => {});
+  sim.changeMembers([N1, N3], N1, () => {});
   assert.ok(sim.runUntil(() => sim.contents(N3).length > 0, { within: 10_000 }));
   const { key } = sim.contents(N3)[0]!;
   assert.ok(sim.runUntil(() => sim.node(N3).damage(key), { within: 10 }));
@@ -51,20 +51,20 @@ test("copies: a row that rots at a new owner while it is filled is brought again
 });
 
 test("copies: values travel once, however often it is checked that they are there", () => {
-  const sim = new Simulation({ seed: 1, nodes: 4, members: 3, changes: { trashMs: 10 } });
+  const sim = new Simulation({ seed: 1, nodes: 4, members: 3, rebalance: { trashMs: 10 } });
   sim.runFor(2_000);
   written(sim, "v".repeat(2_000));
   let bytes = 0;
   sim.observe({
     onSend: (_from, _to, message) => {
-      if (message.kind !== "layout-talk" || !("rows" in message.talk)) return;
-      for (const { key, record } of message.talk.rows) bytes += key.length + record.length;
+      if (message.kind !== "rebalance" || !("rows" in message.payload)) return;
+      for (const { key, record } of message.payload.rows) bytes += key.length + record.length;
     },
   });
-  sim.change([N1, N2, "n4"], N1, () => {});
+  sim.changeMembers([N1, N2, "n4"], N1, () => {});
   assert.ok(
     sim.runUntil(() => !sim.layout.node(N3), { within: 60_000 }),
-    sim.layoutWaits,
+    sim.layoutBlockers,
   );
   assert.ok(bytes > KEYS * 2_000 && bytes < 1.1 * KEYS * 2_000, `${bytes} bytes`);
 });
@@ -76,13 +76,13 @@ test("copies: a member does not leave while an owner that stays lacks what it ha
   sim.runFor(2_000);
   sim.node(N1).fillDisk();
   const keys = written(sim, "v", 1);
-  sim.change([N1, N3], N2, () => {});
+  sim.changeMembers([N1, N3], N2, () => {});
   sim.runFor(60_000);
-  assert.match(sim.layoutWaits, /n2 giving/);
+  assert.match(sim.layoutBlockers, /n2 giving/);
   sim.node(N1).freeDisk();
   assert.ok(
     sim.runUntil(() => !sim.layout.node(N2), { within: 60_000 }),
-    sim.layoutWaits,
+    sim.layoutBlockers,
   );
   for (const key of keys) assert.ok(sim.row(N1, key) && sim.row(N3, key), key);
 });
@@ -96,20 +96,20 @@ test("copies: a full owner that lacks rows does not hold up its own removal", ()
     [N1, N2, N3],
     [N2, N3],
   ]) {
-    sim.change(members, N2, () => {});
+    sim.changeMembers(members, N2, () => {});
     const isThere = (): boolean => sim.members.join() === members.join() && !sim.layout.change;
-    assert.ok(sim.runUntil(isThere, { within: 60_000 }), sim.layoutWaits);
+    assert.ok(sim.runUntil(isThere, { within: 60_000 }), sim.layoutBlockers);
     sim.runFor(2_000);
   }
   for (const key of keys) assert.ok(sim.row(N2, key) && sim.row(N3, key), key);
 });
 
 test("copies: the word of an owner that has lost its disk since counts no more", () => {
-  const changes = { trashMs: 20_000 };
-  const sim = new Simulation({ seed: 1, nodes: 3, members: 2, replicas: 2, changes });
+  const rebalance = { trashMs: 20_000 };
+  const sim = new Simulation({ seed: 1, nodes: 3, members: 2, replicas: 2, rebalance });
   sim.runFor(2_000);
   const keys = written(sim, "v");
-  sim.change([N1, N2, N3], N2, () => {});
+  sim.changeMembers([N1, N2, N3], N2, () => {});
   sim.runFor(10_000);
   sim.node(N1).crash();
   sim.runFor(30_000);
@@ -120,6 +120,6 @@ test("copies: the word of an owner that has lost its disk since counts no more",
   sim.runFor(5_000);
   sim.node(N1).restart();
   sim.runFor(20_000);
-  assert.ok(keys.some((key) => !sim.owners(key).includes(N2)));
+  assert.ok(keys.some((key) => !sim.replicas(key).includes(N2)));
   for (const key of keys) assert.ok(sim.row(N2, key), key);
 });

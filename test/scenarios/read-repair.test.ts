@@ -25,7 +25,7 @@ test("read repair: a read that meets an owner that is behind mends it", () => {
   sim.runFor(500);
   assert.deepEqual(read.entry.returned, ["v"]);
   assert.equal(sim.converged, true);
-  assert.ok(sim.factCount("read-repaired") > 0);
+  assert.ok(sim.eventCount("read-repaired") > 0);
 });
 
 test("read repair: an owner that answers after the client was served is mended as well", () => {

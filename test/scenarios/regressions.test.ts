@@ -9,7 +9,7 @@ import type { ClientOperation } from "#src/sim/cluster/client-operation.ts";
 import { keyIn } from "#src/sim/cluster/clients.ts";
 import type { SimulationOptions } from "#src/sim/cluster/settings.ts";
 import { Simulation } from "#src/sim/cluster/simulation.ts";
-import { Story } from "../support/story.ts";
+import { Scenario } from "../support/scenario.ts";
 
 const NO_HINTS = { hintBytesMax: 0, hintBytesPerTargetMax: 0 };
 const KEYS = 60;
@@ -53,17 +53,17 @@ function areOk(operations: readonly ClientOperation[]): boolean {
 }
 
 test("regression: who repairs hands on the deletion, not the row that it replaced (Scylla 3557)", () => {
-  const story = new Story({ config: NO_HINTS });
-  story.put("n1", "old", { w: "all" });
-  story.connectOnly("n1", "n2");
-  story.delete("n1");
+  const scenario = new Scenario({ config: NO_HINTS });
+  scenario.put("n1", "old", { w: "all" });
+  scenario.connectOnly("n1", "n2");
+  scenario.delete("n1");
   // n3 still holds the row, and coordinates: with one of the two, then with both.
-  story.connectOnly("n2", "n3");
-  assert.deepEqual(story.get("n3", { r: 2 }).entry.returned, []);
-  story.connectOnly("n1", "n3");
-  assert.deepEqual(story.get("n3", { r: 2 }).entry.returned, []);
-  story.connectAll();
-  assert.deepEqual(story.ends(), []);
+  scenario.connectOnly("n2", "n3");
+  assert.deepEqual(scenario.get("n3", { r: 2 }).entry.returned, []);
+  scenario.connectOnly("n1", "n3");
+  assert.deepEqual(scenario.get("n3", { r: 2 }).entry.returned, []);
+  scenario.connectAll();
+  assert.deepEqual(scenario.ends(), []);
 });
 
 test("regression: a failed write that is in the log was told as unknown, and may come back (Scylla 6082)", () => {
@@ -96,19 +96,19 @@ test("regression: overload in which all stand in for all makes no storm of hints
   for (const node of sim.nodes) sim.node(node).slowDisk(600);
   const writes = 10 * KEYS;
   for (let round = 0; round < 10; round++) watched.putAll(`round ${round}`);
-  const kept = sim.factCount("hint-kept");
+  const kept = sim.eventCount("hint-stored");
   assert.ok(kept > 0, "nobody stood in, and nothing is shown");
   // Hints are of writes, and never of hints: at most one for each owner of each write.
-  assert.ok(sim.factCount("stand-in-asked") <= 3 * writes);
+  assert.ok(sim.eventCount("fallback-requested") <= 3 * writes);
   // One that was asked and is silent makes way for the coordinator itself.
-  assert.ok(kept <= sim.factCount("stand-in-asked") + 3 * writes, `${kept} hints`);
+  assert.ok(kept <= sim.eventCount("fallback-requested") + 3 * writes, `${kept} hints`);
   assert.ok(sim.hints.length <= sim.nodes.length * KEYS);
-  for (const node of sim.nodes) sim.node(node).quickDisk();
+  for (const node of sim.nodes) sim.node(node).resetDiskSpeed();
   assert.ok(sim.runUntil(() => sim.hints.length === 0, { within: 60_000 }));
-  assert.ok(sim.factCount("hint-delivered") <= 2 * kept, "each is brought home about once");
-  const quiet = sim.factCount("hint-kept");
+  assert.ok(sim.eventCount("hint-delivered") <= 2 * kept, "each is brought home about once");
+  const quiet = sim.eventCount("hint-stored");
   sim.runFor(30_000);
-  assert.equal(sim.factCount("hint-kept"), quiet, "it does not go on by itself");
+  assert.equal(sim.eventCount("hint-stored"), quiet, "it does not go on by itself");
   watched.ends();
 });
 
@@ -176,7 +176,7 @@ test("regression: a sync that fails once and then succeeds stops the node, and l
   sim.runFor(200);
   assert.ok(areOk(watched.putAll("before")));
   for (const [round, node] of sim.nodes.entries()) {
-    sim.node(node).harm("sync-failed");
+    sim.node(node).injectCorruption("sync-failed");
     const puts = watched.putAll(`round ${round}`);
     assert.equal(sim.faultCount("fail-stop"), round + 1, `${node} goes on with a failed sync`);
     assert.ok(puts.some(({ entry }) => entry.status === "ok"));
@@ -194,7 +194,7 @@ test("regression: a log that rots in its middle is mended from others, and nothi
   sim.runFor(1_000);
   sim.node("n2").crash();
   let harmed = 0;
-  for (let i = 0; i < 3; i++) if (sim.node("n2").harm("sector-rotted")) harmed++;
+  for (let i = 0; i < 3; i++) if (sim.node("n2").injectCorruption("sector-rotted")) harmed++;
   assert.ok(harmed > 0);
   sim.node("n2").restart();
   sim.runFor(1_000);
@@ -217,7 +217,7 @@ test("regression: a copy of a directory is another node's past, and swallows no 
   sim.node("n1").crash();
   sim.node("n1").restart("copied");
   sim.runFor(1_000);
-  assert.equal(sim.factDetails.get("boot/copied"), 1);
+  assert.equal(sim.eventDetails.get("boot/copied"), 1);
   const client = sim.client("c");
   const puts = Array.from({ length: KEYS }, (_, i) => {
     return client.put(`k${i}`, `by the copy, ${i}`, { node: "n1" });
@@ -226,7 +226,7 @@ test("regression: a copy of a directory is another node's past, and swallows no 
   assert.ok(areOk(puts));
   watched.ends();
   for (let i = 0; i < KEYS; i++) {
-    assert.ok(sim.agreeOn(keyIn("overwrite", `k${i}`)));
+    assert.ok(sim.isConverged(keyIn("overwrite", `k${i}`)));
     const read = client.get(`k${i}`, { r: "all" });
     sim.runFor(100);
     assert.ok(

@@ -9,7 +9,7 @@ import { Simulation } from "#src/sim/index.ts";
 const REQUESTS = 2_000;
 
 function triesOf(operations: readonly ClientOperation[]): number {
-  return operations.reduce((sum, { entry }) => sum + entry.tries.length, 0);
+  return operations.reduce((sum, { entry }) => sum + entry.attempts.length, 0);
 }
 
 test("retry storm: however much fails, a tenth more is asked, and a hundred once", () => {
@@ -27,7 +27,7 @@ test("retry storm: however much fails, a tenth more is asked, and a hundred once
   assert.ok(tries > REQUESTS && tries <= REQUESTS * 1.1 + 100, `${tries}`);
   const { outcome } = reads.at(-1)!;
   assert.ok(outcome?.kind === "failed");
-  assert.deepEqual([outcome.code, outcome.heldBack], ["UNAVAILABLE", "retry-budget"]);
+  assert.deepEqual([outcome.code, outcome.throttled], ["UNAVAILABLE", "retry-budget"]);
 });
 
 test("retry storm: a node that was away for a moment is asked again by everybody", () => {
@@ -43,17 +43,17 @@ test("retry storm: a node that was away for a moment is asked again by everybody
 });
 
 /** Reads of a node that takes two at a time, in bursts of twenty; what reached it. */
-function overload(persists: boolean): { readonly refused: number; readonly served: number } {
+function overload(bypassThrottle: boolean): { readonly refused: number; readonly served: number } {
   const sim = new Simulation({ seed: 1, nodes: 3, config: { inFlightMax: 2 } });
   sim.runFor(100);
-  const client = sim.client("c1", { persists });
+  const client = sim.client("c1", { bypassThrottle });
   for (let burst = 0; burst < 200; burst++) {
     for (let index = 0; index < 20; index++) client.get(`k${index}`, { node: "n1", retries: 1 });
     sim.runFor(50);
   }
   sim.runFor(1_000);
   const served = sim.history.filter(({ status }) => status === "ok").length;
-  return { refused: sim.factDetails.get("request-finished/OVERLOADED") ?? 0, served };
+  return { refused: sim.eventDetails.get("request-finished/OVERLOADED") ?? 0, served };
 }
 
 test("overload: who is refused most of the time asks less, and is served about as much", (t) => {
@@ -71,7 +71,7 @@ test("overload: a client that was refused is told by whom, and is served when it
   const burst = Array.from({ length: 40 }, (_, key) => client.get(`k${key}`, { node: "n1" }));
   sim.runFor(1_000);
   const kept = burst.filter(({ outcome }) => {
-    return outcome?.kind === "failed" && outcome.heldBack === "throttle";
+    return outcome?.kind === "failed" && outcome.throttled === "throttle";
   });
   assert.ok(kept.length > 0 && kept.length < 40, `${kept.length}`);
   const [first] = kept;

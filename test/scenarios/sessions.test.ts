@@ -62,5 +62,5 @@ test("sessions: a client reads its own writes through any node", () => {
     assert.ok(sim.runUntil(() => read.isDone, { within: 1_000 }));
     assert.deepEqual(read.entry.returned, [`v${round}`]);
   }
-  assert.equal(sim.factCount("read-written-back"), 0);
+  assert.equal(sim.eventCount("read-written-back"), 0);
 });

@@ -3,7 +3,7 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { condition } from "#src/core/protocol/messages.ts";
+import { diskHealthMessage } from "#src/core/protocol/messages.ts";
 import { nodeId } from "#src/core/model/ring/node-id.ts";
 import { bytesOf, KEY, SmallCluster, valuesOf, wordOf } from "../support/small-cluster.ts";
 
@@ -32,9 +32,9 @@ test("slow disk: an owner that finds its own disk slow leaves coordination to an
   assert.ok(stored.kind === "stored" && stored.receipt.coordinator !== "a", wordOf(stored));
   assert.deepEqual(valuesOf(cluster.get("a")), ["w"]);
   assert.deepEqual(cluster.at("a").values(), ["w"], "it owns what it owned");
-  const facts = cluster.at("a").factsOf("disk-degraded");
-  assert.equal(facts.length, 1);
-  assert.ok(facts[0]!.latencyMs > 50 && facts[0]!.medianMs === 0);
+  const events = cluster.at("a").eventsOf("disk-degraded");
+  assert.equal(events.length, 1);
+  assert.ok(events[0]!.latencyMs > 50 && events[0]!.medianMs === 0);
 });
 
 test("slow disk: where no other owner can, it coordinates as ever", () => {
@@ -63,15 +63,15 @@ test("slow disk: what no other owner takes it does itself, though their connecti
 test("slow disk: what it does not own any more by then it does not do", () => {
   const cluster = withSlow("a", { config: { w: "one", pw: "one", r: "one", pr: "one" } });
   cluster.pass(1_000);
-  const minted = cluster.at("a").factsOf("dot-minted").length;
+  const minted = cluster.at("a").eventsOf("dot-minted").length;
   const id = cluster.ask("a", { operation: "put", value: bytesOf("w"), timeoutMs: 1_000 });
   const layout = cluster.layout(2, ["b", "c", "a"], 2);
-  cluster.receive("b", "a", { kind: "layout-told", layout });
+  cluster.receive("b", "a", { kind: "layout-response", layout });
   cluster.complete();
   cluster.drop();
   cluster.pass(1_000);
   assert.equal(wordOf(cluster.reply(id)), "QUORUM_NOT_MET");
-  assert.equal(cluster.at("a").factsOf("dot-minted").length, minted);
+  assert.equal(cluster.at("a").eventsOf("dot-minted").length, minted);
 });
 
 test("slow disk: what the others refuse it does itself", () => {
@@ -90,7 +90,7 @@ test("slow disk: others know for as long as it says so, and forward to those tha
   assert.ok(stored.kind === "stored" && stored.receipt.coordinator !== "a", wordOf(stored));
   cluster.pass(60_000);
   cluster.run();
-  assert.equal(cluster.at("a").factsOf("disk-recovered").length, 1);
+  assert.equal(cluster.at("a").eventsOf("disk-recovered").length, 1);
   assert.deepEqual(cluster.at("b").node.load(cluster.now).disk.degraded, []);
   const again = cluster.put("a", "w");
   assert.ok(again.kind === "stored" && again.receipt.coordinator === "a");
@@ -103,7 +103,7 @@ test("slow disk: it stands in for nobody, unless there is nobody else", () => {
       config: { pr: "one", pw: "one", hintBytesMax: 2 ** 20, hintBytesPerTargetMax: 2 ** 20 },
     });
     for (const name of degraded) {
-      cluster.at("a").node.receive(cluster.now, nodeId(name), condition(400, true));
+      cluster.at("a").node.receive(cluster.now, nodeId(name), diskHealthMessage(400, true));
     }
     cluster.unlink("a", "c");
     const id = cluster.ask("a", { operation: "put", value: bytesOf("v") });

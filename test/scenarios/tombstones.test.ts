@@ -4,10 +4,10 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { ExchangeMessage } from "#src/core/replication/anti-entropy/messages.ts";
+import type { AntiEntropyMessage } from "#src/core/replication/anti-entropy/messages.ts";
 import type { Simulation } from "#src/sim/cluster/simulation.ts";
 import { done } from "../support/answered.ts";
-import { cluster, ID, KEY, PURGE } from "../support/purging-cluster.ts";
+import { cluster, ID, KEY, PURGE } from "../support/gc-cluster.ts";
 import type { NodeId } from "#src/core/model/ring/node-id.ts";
 
 /** Long enough for several rounds. */
@@ -30,7 +30,7 @@ test("tombstones: a deletion that everybody knows is forgotten by everybody", ()
   putAndDelete(sim);
   assert.equal(sim.tombstones.length, 3);
   assert.ok(forgets(sim));
-  assert.equal(sim.factCount("tombstone-purged"), 3);
+  assert.equal(sim.eventCount("tombstone-collected"), 3);
   const read = done(sim, sim.client("c").get(KEY));
   assert.deepEqual(read.entry.returned, []);
 });
@@ -38,7 +38,7 @@ test("tombstones: a deletion that everybody knows is forgotten by everybody", ()
 test("tombstones: one that rots when all have vouched for it is forgotten like the others", () => {
   const sim = cluster();
   putAndDelete(sim);
-  const isPurgedSomewhere = (): boolean => sim.factCount("tombstone-purged") > 0;
+  const isPurgedSomewhere = (): boolean => sim.eventCount("tombstone-collected") > 0;
   assert.ok(sim.runUntil(isPurgedSomewhere, { within: ROUNDS_MS }));
   const left = sim.nodes.filter((node) => sim.node(node).damage(ID));
   assert.ok(left.length > 0);
@@ -53,7 +53,7 @@ test("tombstones: a node that had no room for the era of the others is listened 
   putAndDelete(sim);
   assert.ok(forgets(sim));
   sim.runFor(5_000);
-  const [, victim] = sim.owners(ID);
+  const [, victim] = sim.replicas(ID);
   sim.node(victim!).crash();
   sim.runFor(2_000);
   sim.node(victim!).restart("lost");
@@ -69,7 +69,7 @@ test("tombstones: a cluster that deletes nothing stays in its first era", () => 
   const sim = cluster();
   for (let i = 0; i < 20; i++) done(sim, sim.client("c").put(`k${i}`, "v"));
   sim.runFor(ROUNDS_MS);
-  assert.equal(sim.factCount("era-begun"), 0);
+  assert.equal(sim.eventCount("gc-epoch-started"), 0);
 });
 
 test("tombstones: a write that comes after its deletion was forgotten is refused", () => {
@@ -84,7 +84,7 @@ test("tombstones: a write that comes after its deletion was forgotten is refused
   done(sim, client.delete(KEY));
   assert.ok(forgets(sim));
   sim.runFor(60_000);
-  assert.ok((sim.factDetails.get("tombstone-purged") ?? 0) >= 3);
+  assert.ok((sim.eventDetails.get("tombstone-collected") ?? 0) >= 3);
   for (const node of sim.nodes) assert.deepEqual(sim.contents(node), [], node);
 });
 
@@ -92,12 +92,12 @@ test("tombstones: nothing is forgotten while an owner is away that missed the de
   const sim = cluster();
   const client = sim.client("c");
   done(sim, client.put(KEY, "v", { w: "all" }));
-  const [home, , away] = sim.owners(ID);
+  const [home, , away] = sim.replicas(ID);
   sim.node(away!).crash();
   sim.runFor(1_000);
   done(sim, client.delete(KEY, { node: home! }));
   sim.runFor(10 * ROUNDS_MS);
-  assert.equal(sim.factCount("tombstone-purged"), 0);
+  assert.equal(sim.eventCount("tombstone-collected"), 0);
   sim.node(away!).restart();
   assert.ok(sim.runUntil(() => sim.hints.length === 0, { within: ROUNDS_MS }));
   assert.ok(forgets(sim));
@@ -107,20 +107,20 @@ test("tombstones: nothing is forgotten while an owner is away that missed the de
 
 test("tombstones: nothing is forgotten while a member is away that may keep a hint", () => {
   const sim = cluster();
-  const stranger = sim.nodes.find((node) => !sim.owners(ID).includes(node));
-  sim.node(stranger!).crash();
+  const outsider = sim.nodes.find((node) => !sim.replicas(ID).includes(node));
+  sim.node(outsider!).crash();
   sim.runFor(15_000);
   putAndDelete(sim);
   sim.runFor(ROUNDS_MS);
-  assert.equal(sim.factCount("tombstone-purged"), 0);
-  sim.node(stranger!).restart();
+  assert.equal(sim.eventCount("tombstone-collected"), 0);
+  sim.node(outsider!).restart();
   assert.ok(forgets(sim));
 });
 
 test("tombstones: a hint of the value, delivered late, does not bring it back (Scylla 23712)", () => {
   const sim = cluster();
   const client = sim.client("c");
-  const [home, second, third] = sim.owners(ID);
+  const [home, second, third] = sim.replicas(ID);
   sim.node(third!).crash();
   sim.runFor(1_000);
   done(sim, client.put(KEY, "v", { node: home! }));
@@ -152,10 +152,10 @@ test("tombstones: a key that was forgotten can be written again, also with what 
 });
 
 test("tombstones: those of an earlier life are found after a start", () => {
-  const sim = cluster({ purge: { ...PURGE, everyMs: 3_000 } });
+  const sim = cluster({ tombstoneGc: { ...PURGE, intervalMs: 3_000 } });
   putAndDelete(sim);
   for (const node of sim.nodes) sim.node(node).stop();
-  assert.equal(sim.factCount("tombstone-purged"), 0);
+  assert.equal(sim.eventCount("tombstone-collected"), 0);
   for (const node of sim.nodes) sim.node(node).restart();
   assert.ok(forgets(sim));
 });
@@ -164,13 +164,13 @@ test("tombstones: an era that was begun is not forgotten by a restart", () => {
   const sim = cluster();
   putAndDelete(sim);
   assert.ok(forgets(sim));
-  const eras = sim.factCount("era-begun");
-  assert.equal(eras, 2 * sim.nodes.length);
+  const gcEpochs = sim.eventCount("gc-epoch-started");
+  assert.equal(gcEpochs, 2 * sim.nodes.length);
   sim.runFor(1_000);
   for (const node of sim.nodes) sim.node(node).crash();
   for (const node of sim.nodes) sim.node(node).restart();
   sim.runFor(ROUNDS_MS);
-  assert.equal(sim.factCount("era-begun"), eras);
+  assert.equal(sim.eventCount("gc-epoch-started"), gcEpochs);
 });
 
 test("tombstones: while writes go on, a deletion purges nothing that is newer", () => {
@@ -192,7 +192,7 @@ function purgedSinceCopy(sim: Simulation): string {
   const client = sim.client("c");
   done(sim, client.put(KEY, "v", { w: "all" }));
   done(sim, client.put(STAYS, "v", { w: "all" }));
-  const home = sim.owners(ID)[0]!;
+  const home = sim.replicas(ID)[0]!;
   sim.node(home).backUp();
   done(sim, client.delete(KEY, { w: "all" }));
   const isForgotten = (): boolean => sim.tombstones.length === 0;
@@ -200,7 +200,7 @@ function purgedSinceCopy(sim: Simulation): string {
   return home;
 }
 
-function putBack(sim: Simulation, ...nodes: readonly string[]): void {
+function restoreCopy(sim: Simulation, ...nodes: readonly string[]): void {
   for (const node of nodes) sim.node(node).crash();
   for (const node of nodes) sim.node(node).restart("restored");
 }
@@ -211,9 +211,9 @@ function readsOf(sim: Simulation, key: string): readonly (string | undefined)[] 
 
 function verdicts(sim: Simulation): Record<string, number> {
   const counts: Record<string, number> = {};
-  for (const [detail, count] of sim.factDetails) {
+  for (const [detail, count] of sim.eventDetails) {
     const [kind, verdict] = detail.split("/");
-    if (kind === "rows-put-back") counts[verdict!] = count;
+    if (kind === "restore-check") counts[verdict!] = count;
   }
   return counts;
 }
@@ -222,7 +222,7 @@ for (const storage of ["model", "log"] as const) {
   test(`tombstones: a copy of a disk from before a purge brings back nothing (${storage})`, () => {
     const sim = cluster({ storage });
     const home = purgedSinceCopy(sim);
-    putBack(sim, home);
+    restoreCopy(sim, home);
     sim.runFor(ROUNDS_MS);
     assert.deepEqual(verdicts(sim), { "give-up": 1 });
     assert.deepEqual([readsOf(sim, KEY), readsOf(sim, STAYS)], [[], ["v"]]);
@@ -234,7 +234,7 @@ for (const storage of ["model", "log"] as const) {
     const sim = cluster({ storage });
     const home = purgedSinceCopy(sim);
     sim.node(home).backUp();
-    putBack(sim, home);
+    restoreCopy(sim, home);
     assert.ok(sim.runUntil(() => sim.isUp(home as NodeId), { within: 1_000 }));
     assert.deepEqual(verdicts(sim), { keep: 1 });
   });
@@ -244,7 +244,7 @@ test("tombstones: a copy that is put back is away until it knows what it is wort
   const sim = cluster();
   const home = purgedSinceCopy(sim);
   sim.network.partition([home]);
-  putBack(sim, home);
+  restoreCopy(sim, home);
   sim.runFor(ROUNDS_MS);
   assert.equal(sim.isUp(home as NodeId), false);
   // A crash makes no difference to that.
@@ -273,7 +273,7 @@ test("tombstones: a cluster that is put back as a whole keeps all its rows", () 
   const sim = cluster();
   purgedSinceCopy(sim);
   for (const node of sim.nodes) sim.node(node).backUp();
-  putBack(sim, ...sim.nodes);
+  restoreCopy(sim, ...sim.nodes);
   sim.runFor(ROUNDS_MS);
   assert.deepEqual(verdicts(sim), { keep: 5 });
   assert.deepEqual([readsOf(sim, KEY), readsOf(sim, STAYS)], [[], ["v"]]);
@@ -283,17 +283,17 @@ test("tombstones: an old copy among young ones waits for those, and gives up its
   const sim = cluster();
   const home = purgedSinceCopy(sim);
   for (const node of sim.nodes) if (node !== home) sim.node(node).backUp();
-  putBack(sim, ...sim.nodes);
+  restoreCopy(sim, ...sim.nodes);
   sim.runFor(ROUNDS_MS);
   assert.deepEqual([verdicts(sim)["keep"], verdicts(sim)["give-up"]], [4, 1]);
   assert.deepEqual([readsOf(sim, KEY), readsOf(sim, STAYS)], [[], ["v"]]);
 });
 
 test("tombstones: a copy of a disk from before a deletion that is remembered brings back nothing", () => {
-  const sim = cluster({ purge: { ...PURGE, everyMs: 3_600_000 } });
+  const sim = cluster({ tombstoneGc: { ...PURGE, intervalMs: 3_600_000 } });
   const client = sim.client("c");
   done(sim, client.put(KEY, "v", { w: "all" }));
-  const home = sim.owners(ID)[0]!;
+  const home = sim.replicas(ID)[0]!;
   sim.node(home).backUp();
   done(sim, client.delete(KEY, { w: "all" }));
   sim.node(home).crash();
@@ -306,15 +306,18 @@ test("tombstones: an exchange of before, all of it late, brings nothing back", (
   const sim = cluster({ nodes: 3 });
   const client = sim.client("c");
   const usual = sim.network.options;
-  const asked: { readonly from: string; readonly at: number; readonly talk: ExchangeMessage }[] =
-    [];
+  const asked: {
+    readonly from: string;
+    readonly at: number;
+    readonly payload: AntiEntropyMessage;
+  }[] = [];
   sim.observe({
     onSend: (from, _to, message, at) => {
-      if (message.kind === "repair-talk") asked.push({ from, at, talk: message.talk });
+      if (message.kind === "anti-entropy") asked.push({ from, at, payload: message.payload });
     },
   });
   done(sim, client.put(KEY, "v", { w: "all" }));
-  const [, , third] = sim.owners(ID);
+  const [, , third] = sim.replicas(ID);
   sim.runFor(8_000);
   sim.node(third!).damage(ID);
   // A second copy of everything that is sent now comes five minutes later.
@@ -323,8 +326,10 @@ test("tombstones: an exchange of before, all of it late, brings nothing back", (
   sim.node(third!).crash();
   sim.node(third!).restart();
   const tradeOfIt = (): (typeof asked)[number] | undefined =>
-    asked.find(({ talk }) => {
-      return talk.kind === "trade" && talk.offers.some(({ record }) => record.length > 0);
+    asked.find(({ payload }) => {
+      return (
+        payload.kind === "sync-request" && payload.offers.some(({ record }) => record.length > 0)
+      );
     });
   assert.ok(sim.runUntil(() => tradeOfIt() !== undefined, { within: 250_000 }));
   const trade = tradeOfIt()!;

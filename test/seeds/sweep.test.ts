@@ -28,7 +28,7 @@ const SEED_MAX = 2 ** 31 - 1;
 /** Every so many seeds, one runs twice: the two traces must be the same. */
 const TWICE_EVERY = 20;
 /** Met by one seed in a hundred: a shorter sweep may well miss them. */
-const RARE = new Set(["fact epoch-taken/context-ahead", "fact message-dropped/expired"]);
+const RARE = new Set(["fact epoch-allocated/context-ahead", "fact message-dropped/expired"]);
 const SEEDS_FOR_RARE = 2_000;
 const ELASTIC_SEEDS = 20;
 const count = Number(process.env["GRAMME_TEST_SEEDS"] ?? 200);
@@ -36,36 +36,36 @@ const first = Number(process.env["GRAMME_TEST_FIRST_SEED"] ?? randomInt(SEED_MAX
 
 test(`${count} fresh seeds, from ${first} on, break no promise`, (t) => {
   const totals = new SweepTotals();
-  const problems: string[] = [];
+  const violations: string[] = [];
   const startedAt = performance.now();
   for (let seed = first; seed < first + count; seed++) {
     const result = runSeed(seed, withFiveNodes(seed));
     totals.add(result);
-    problems.push(...problemsOf(result, " --nodes 5"));
+    violations.push(...violationsOf(result, " --nodes 5"));
     if ((seed - first) % TWICE_EVERY !== 0) continue;
-    problems.push(...differencesBetween(result, runSeed(seed, withFiveNodes(seed))));
+    violations.push(...differencesBetween(result, runSeed(seed, withFiveNodes(seed))));
   }
   const hours = (performance.now() - startedAt) / 3_600_000;
   const summary = totals.summary();
   t.diagnostic(`seeds ${first} to ${first + count - 1}, ${Math.round(count / hours)} in an hour`);
   for (const line of reportOf(summary)) t.diagnostic(line);
-  assert.deepEqual(problems, []);
+  assert.deepEqual(violations, []);
   const missing = summary.missing.filter((name) => count >= SEEDS_FOR_RARE || !RARE.has(name));
   assert.deepEqual(missing, [], "these never happened");
 });
 
 test(`${ELASTIC_SEEDS} fresh seeds in which members come and go, from ${first} on, too`, () => {
-  const problems: string[] = [];
+  const violations: string[] = [];
   for (let seed = first; seed < first + ELASTIC_SEEDS; seed++) {
-    problems.push(...problemsOf(runSeed(seed, drawElasticRun(seed)), " --elastic"));
+    violations.push(...violationsOf(runSeed(seed, drawElasticRun(seed)), " --elastic"));
   }
-  assert.deepEqual(problems, []);
+  assert.deepEqual(violations, []);
 });
 
 for (const known of knownSeeds()) {
   const { seed, checker, what } = known;
   test(`seed ${seed}, which ${checker} once failed (${what}), is well`, () => {
-    assert.deepEqual(problemsOf(runSeed(seed, optionsOf(known))), []);
+    assert.deepEqual(violationsOf(runSeed(seed, optionsOf(known))), []);
   });
 }
 
@@ -78,18 +78,18 @@ function withFiveNodes(seed: number): RunOptions {
   return { ...drawn, simulation: { ...drawn.simulation, nodes: 5 } };
 }
 
-function problemsOf({ seed, findings }: RunResult, flags = ""): readonly string[] {
+function violationsOf({ seed, findings }: RunResult, flags = ""): readonly string[] {
   const command = `gramme sim --seed ${seed}${flags}`;
   return findings.map(({ checker, detail }) => `${command}: ${checker} ${detail}`);
 }
 
 function reportOf(summary: SweepSummary): readonly string[] {
-  const { runs, events, virtualMs, operations, faults, facts, checked } = summary;
+  const { runs, events, virtualMs, operations, faults, eventCounts, checked } = summary;
   return [
     `${runs} runs, ${events} events, ${Math.round(virtualMs / 1_000)} virtual seconds`,
     `operations: ${countsOf(operations)}`,
     `faults: ${countsOf(faults)}`,
-    `sometimes: ${countsOf(facts)}`,
+    `sometimes: ${countsOf(eventCounts)}`,
     `checked: ${countsOf(checked)}`,
   ];
 }

@@ -1,25 +1,25 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { LogStory } from "./log-story.ts";
+import { LogScenario } from "./log-scenario.ts";
 
 /** A store of some segments, everything in it durable, and closed. */
-function settled(seed: string, steps = 250, removalRate = 0.25): LogStory {
-  const story = new LogStory(seed);
-  story.removalRate = removalRate;
-  assert.equal(story.open(), undefined);
+function settled(seed: string, steps = 250, removalRate = 0.25): LogScenario {
+  const scenario = new LogScenario(seed);
+  scenario.removalRate = removalRate;
+  assert.equal(scenario.open(), undefined);
   for (let step = 0; step < steps; step++) {
-    story.writeDrawn();
-    story.engine.flush();
-    story.settle();
-    if (story.random.chance(0.2)) story.engine.work(4096);
+    scenario.writeRandom();
+    scenario.engine.flush();
+    scenario.settle();
+    if (scenario.random.chance(0.2)) scenario.engine.work(4096);
   }
-  if (story.random.chance(0.7)) story.rest();
-  story.close();
-  story.crash();
-  return story;
+  if (scenario.random.chance(0.7)) scenario.drain();
+  scenario.close();
+  scenario.crash();
+  return scenario;
 }
 
-const DAMAGES: readonly (readonly [string, (story: LogStory) => unknown])[] = [
+const DAMAGES: readonly (readonly [string, (scenario: LogScenario) => unknown])[] = [
   ["rotten sectors", ({ disk }) => disk.damage.rot()],
   ["broken sectors", ({ disk }) => disk.damage.breakSector()],
   ["truncated files", ({ disk }) => disk.damage.truncate()],
@@ -30,21 +30,21 @@ for (const [name, damage] of DAMAGES) {
   test(`log engine: ${name} are answered as damage, never as other data and never as nothing`, () => {
     let damaged = 0;
     for (let seed = 0; seed < 80; seed++) {
-      const story = settled(`${name} ${seed}`);
-      const times = story.random.between(1, 3);
-      for (let i = 0; i < times; i++) damage(story);
+      const scenario = settled(`${name} ${seed}`);
+      const times = scenario.random.between(1, 3);
+      for (let i = 0; i < times; i++) damage(scenario);
       // A start that says no loses nothing either: nobody is told anything wrong.
-      if (story.open() !== undefined) continue;
-      damaged += story.checkHonest();
+      if (scenario.open() !== undefined) continue;
+      damaged += scenario.checkAfterDamage();
       // And it goes on: what is written now is there, through work, crashes and starts.
-      for (let life = 0; life < 3; life++) {
-        for (let step = 0; step < 60; step++) story.writeDrawn();
-        story.rest();
-        damaged += story.checkHonest();
-        story.close();
-        story.crash();
-        assert.equal(story.open(), undefined);
-        story.checkHonest();
+      for (let boot = 0; boot < 3; boot++) {
+        for (let step = 0; step < 60; step++) scenario.writeRandom();
+        scenario.drain();
+        damaged += scenario.checkAfterDamage();
+        scenario.close();
+        scenario.crash();
+        assert.equal(scenario.open(), undefined);
+        scenario.checkAfterDamage();
       }
     }
     assert.ok(damaged > 0, "no damage was ever met");
@@ -54,109 +54,109 @@ for (const [name, damage] of DAMAGES) {
 test("log engine: damage while it runs is found by reading and by compaction", () => {
   let damaged = 0;
   for (let seed = 0; seed < 80; seed++) {
-    const story = new LogStory(`running damage ${seed}`);
-    assert.equal(story.open(), undefined);
+    const scenario = new LogScenario(`running damage ${seed}`);
+    assert.equal(scenario.open(), undefined);
     for (let round = 0; round < 6; round++) {
       for (let step = 0; step < 60; step++) {
-        story.writeDrawn();
-        story.engine.flush();
-        story.settle();
+        scenario.writeRandom();
+        scenario.engine.flush();
+        scenario.settle();
       }
-      if (story.random.chance(0.5)) story.disk.damage.rot();
-      else story.disk.faults.arm("write-misdirected");
-      story.rest();
-      damaged += story.checkHonest();
+      if (scenario.random.chance(0.5)) scenario.disk.damage.rot();
+      else scenario.disk.faults.arm("write-misdirected");
+      scenario.drain();
+      damaged += scenario.checkAfterDamage();
     }
-    story.close();
-    story.crash();
-    assert.equal(story.open(), undefined);
-    damaged += story.checkHonest();
+    scenario.close();
+    scenario.crash();
+    assert.equal(scenario.open(), undefined);
+    damaged += scenario.checkAfterDamage();
   }
   assert.ok(damaged > 0, "no damage was ever met");
 });
 
 test("log engine: an overwritten row is not damaged any more", () => {
-  const story = settled("overwrite", 20, 0);
-  for (const { name } of story.disk.list()) {
-    if (name.endsWith(".log")) story.disk.damage.rot(name, 1);
+  const scenario = settled("overwrite", 20, 0);
+  for (const { name } of scenario.disk.list()) {
+    if (name.endsWith(".log")) scenario.disk.damage.rot(name, 1);
   }
-  assert.equal(story.open(), undefined);
-  assert.ok(story.checkHonest() > 0);
-  for (let i = 0; i < 150; i++) story.write([[i % 3, `cold ${i}`, Uint8Array.of(i)]]);
+  assert.equal(scenario.open(), undefined);
+  assert.ok(scenario.checkAfterDamage() > 0);
+  for (let i = 0; i < 150; i++) scenario.write([[i % 3, `cold ${i}`, Uint8Array.of(i)]]);
   for (let partition = 0; partition < 3; partition++) {
-    for (let i = 0; i < 150; i++) story.write([[partition, `cold ${i}`, Uint8Array.of(i)]]);
-    for (let i = 0; i < 6; i++) story.write([[partition, `hot ${i}`, Uint8Array.of(i)]]);
+    for (let i = 0; i < 150; i++) scenario.write([[partition, `cold ${i}`, Uint8Array.of(i)]]);
+    for (let i = 0; i < 6; i++) scenario.write([[partition, `hot ${i}`, Uint8Array.of(i)]]);
   }
-  story.rest();
-  assert.equal(story.checkHonest(), 0);
+  scenario.drain();
+  assert.equal(scenario.checkAfterDamage(), 0);
 });
 
 test("log engine: a failed sync or append stops it, and what was acknowledged is there afterwards", () => {
   for (const fault of ["sync-failed", "append-failed"] as const) {
     for (let seed = 0; seed < 40; seed++) {
-      const story = new LogStory(`${fault} ${seed}`);
-      assert.equal(story.open(), undefined);
-      for (let step = 0; step < 60; step++) story.writeDrawn();
-      story.rest();
-      story.disk.faults.arm(fault);
+      const scenario = new LogScenario(`${fault} ${seed}`);
+      assert.equal(scenario.open(), undefined);
+      for (let step = 0; step < 60; step++) scenario.writeRandom();
+      scenario.drain();
+      scenario.disk.faults.arm(fault);
       for (let step = 0; step < 40; step++) {
-        story.writeDrawn();
-        story.engine.flush();
-        if (story.random.chance(0.5)) story.settle(3);
-        story.engine.work(4096);
+        scenario.writeRandom();
+        scenario.engine.flush();
+        if (scenario.random.chance(0.5)) scenario.settle(3);
+        scenario.engine.work(4096);
       }
-      story.settle();
-      assert.match(story.failure ?? "nothing", /could not/);
-      const { acknowledged } = story;
-      story.engine.flush();
-      story.settle();
-      assert.equal(story.acknowledged, acknowledged, "something was acknowledged afterwards");
-      story.disk.faults.calm();
-      story.crash();
-      assert.equal(story.open(), undefined);
-      story.checkRecovered();
+      scenario.settle();
+      assert.match(scenario.failure ?? "nothing", /could not/);
+      const { acknowledged } = scenario;
+      scenario.engine.flush();
+      scenario.settle();
+      assert.equal(scenario.acknowledged, acknowledged, "something was acknowledged afterwards");
+      scenario.disk.faults.disableFaults();
+      scenario.crash();
+      assert.equal(scenario.open(), undefined);
+      scenario.checkRecovered();
     }
   }
 });
 
 test("log engine: a full disk refuses what needs room, and compaction makes some again", () => {
-  let refusals = 0;
+  let rejections = 0;
   for (let seed = 0; seed < 30; seed++) {
-    const story = new LogStory(`full ${seed}`);
-    story.disk.capacityBytes = 48_000;
-    assert.equal(story.open(), undefined);
+    const scenario = new LogScenario(`full ${seed}`);
+    scenario.disk.capacityBytes = 48_000;
+    assert.equal(scenario.open(), undefined);
     for (let step = 0; step < 600; step++) {
-      story.writeDrawn();
-      story.engine.flush();
-      story.settle();
-      story.engine.work(8192);
-      if (story.failure !== undefined) break;
+      scenario.writeRandom();
+      scenario.engine.flush();
+      scenario.settle();
+      scenario.engine.work(8192);
+      if (scenario.failure !== undefined) break;
     }
-    assert.equal(story.failure, undefined);
-    story.checkNow();
-    refusals += story.refusals;
-    story.crash();
-    assert.equal(story.open(), undefined);
-    story.checkRecovered();
+    assert.equal(scenario.failure, undefined);
+    scenario.checkCurrent();
+    rejections += scenario.rejections;
+    scenario.crash();
+    assert.equal(scenario.open(), undefined);
+    scenario.checkRecovered();
     // Deletes are rows that are shorter than those before them, and removals make room too.
-    const before = story.refusals;
+    const before = scenario.rejections;
     for (let i = 0; i < 6; i++) {
       for (let partition = 0; partition < 3; partition++) {
-        story.write([[partition, `hot ${i}`, new Uint8Array(0)]]);
-        story.rest();
-        story.write([[partition, `hot ${i}`, undefined]]);
-        story.rest();
+        scenario.write([[partition, `hot ${i}`, new Uint8Array(0)]]);
+        scenario.drain();
+        scenario.write([[partition, `hot ${i}`, undefined]]);
+        scenario.drain();
       }
     }
-    assert.ok(story.refusals - before < 36, "no delete went through");
-    story.disk.capacityBytes = Infinity;
-    for (let i = 0; i < 400 && story.engine.isFull; i++) story.rest();
-    assert.equal(story.engine.isFull, false, "it never noticed that there is room again");
-    const refused = story.refusals;
-    story.write([[0, "large", new Uint8Array(3000)]]);
-    story.rest();
-    assert.equal(story.refusals, refused);
-    story.checkNow();
+    assert.ok(scenario.rejections - before < 36, "no delete went through");
+    scenario.disk.capacityBytes = Infinity;
+    for (let i = 0; i < 400 && scenario.engine.isFull; i++) scenario.drain();
+    assert.equal(scenario.engine.isFull, false, "it never noticed that there is room again");
+    const rejected = scenario.rejections;
+    scenario.write([[0, "large", new Uint8Array(3000)]]);
+    scenario.drain();
+    assert.equal(scenario.rejections, rejected);
+    scenario.checkCurrent();
   }
-  assert.ok(refusals > 0, "nothing was ever refused");
+  assert.ok(rejections > 0, "nothing was ever refused");
 });

@@ -1,21 +1,21 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Random } from "#src/core/base/random.ts";
-import type { AppendAnswer } from "#src/core/storage/disk.ts";
+import type { AppendResult } from "#src/core/storage/disk.ts";
 import { runTask } from "#src/core/storage/log/disk-task.ts";
-import { Reserve, RESERVE_FILE } from "#src/core/storage/log/reserve.ts";
-import { QUICK_PACE } from "#src/sim/storage/disk/disk-pace.ts";
+import { DiskReserve, RESERVE_FILE } from "#src/core/storage/log/reserve.ts";
+import { FAST_LATENCY } from "#src/sim/storage/disk/disk-latency.ts";
 import { SimulatedDisk } from "#src/sim/storage/disk/simulated-disk.ts";
 
 /** A disk whose tickets the test hands out, in the order in which they come due. */
-class Stand {
+class Harness {
   readonly #tickets: { readonly at: number; readonly ticket: number }[] = [];
   #now = 0;
   readonly disk: SimulatedDisk;
 
   constructor(seed: number) {
     const now = (): number => this.#now;
-    this.disk = new SimulatedDisk(new Random(seed), QUICK_PACE, {
+    this.disk = new SimulatedDisk(new Random(seed), FAST_LATENCY, {
       get now() {
         return now();
       },
@@ -32,7 +32,7 @@ class Stand {
       const next = this.#tickets.shift();
       if (next === undefined) return;
       this.#now = next.at;
-      this.disk.settle(next.ticket);
+      this.disk.complete(next.ticket);
     }
   }
 }
@@ -42,82 +42,82 @@ test("reserve: while it looks for room it never takes that of somebody who write
   for (const used of [1000, 4000, 6900]) {
     for (let steps = 0; steps < 14; steps++) {
       for (let seed = 0; seed < 8; seed++) {
-        const stand = new Stand(seed);
-        const { disk } = stand;
+        const harness = new Harness(seed);
+        const { disk } = harness;
         disk.capacityBytes = 10_000;
         disk.append("rows", [new Uint8Array(used)], () => {});
-        stand.settle();
-        const reserve = new Reserve(disk, 8192);
+        harness.settle();
+        const reserve = new DiskReserve(disk, 8192);
         runTask(reserve.fill(), () => {});
-        stand.settle(steps);
-        let answer: AppendAnswer | undefined = undefined;
+        harness.settle(steps);
+        let answer: AppendResult | undefined = undefined;
         const append = [new Uint8Array(3000)];
         runTask(
-          reserve.spend((done) => disk.append("log", append, done)),
+          reserve.withRetry((done) => disk.append("log", append, done)),
           (result) => {
             answer = result;
           },
         );
-        stand.settle();
+        harness.settle();
         assert.equal(answer, "done", `${used} used, after ${steps} steps, seed ${seed}`);
-        const isThere = disk.list().some(({ name }) => name === RESERVE_FILE);
-        assert.equal(isThere, reserve.isKept);
+        const exists = disk.list().some(({ name }) => name === RESERVE_FILE);
+        assert.equal(exists, reserve.isAllocated);
       }
     }
   }
 });
 
 test("reserve: writers go on while something is moved, as long as there is enough for both", () => {
-  const { disk } = new Stand(1);
-  const reserve = new Reserve(disk, 8000);
-  reserve.promise(4000);
-  assert.equal(reserve.roomToMove, 3000);
-  assert.equal(reserve.give(400), true);
+  const { disk } = new Harness(1);
+  const reserve = new DiskReserve(disk, 8000);
+  reserve.setSpent(4000);
+  assert.equal(reserve.compactionBudget, 3000);
+  assert.equal(reserve.tryConsume(400), true);
   reserve.beginMove(2000);
-  assert.equal(reserve.give(500), true, "a quarter of what was left is for writers");
-  assert.equal(reserve.give(200), false, "and no more");
+  assert.equal(reserve.tryConsume(500), true, "a quarter of what was left is for writers");
+  assert.equal(reserve.tryConsume(200), false, "and no more");
   reserve.endMove(2500);
-  assert.equal(reserve.give(500), true, "what was freed is there for them too");
-  reserve.beginMove(reserve.roomToMove);
-  assert.equal(reserve.give(100), false, "what is moved must find its room");
+  assert.equal(reserve.tryConsume(500), true, "what was freed is there for them too");
+  reserve.beginMove(reserve.compactionBudget);
+  assert.equal(reserve.tryConsume(100), false, "what is moved must find its room");
   reserve.endMove(0);
-  assert.equal(reserve.roomToMove, 0);
+  assert.equal(reserve.compactionBudget, 0);
 });
 
 test("reserve: all who find no room at one moment have it, not the first alone", () => {
-  const stand = new Stand(1);
-  const { disk } = stand;
+  const harness = new Harness(1);
+  const { disk } = harness;
   disk.capacityBytes = 10_000;
-  const reserve = new Reserve(disk, 8192);
+  const reserve = new DiskReserve(disk, 8192);
   runTask(reserve.fill(), () => {});
-  stand.settle();
-  const answers: AppendAnswer[] = [];
+  harness.settle();
+  const results: AppendResult[] = [];
   for (const file of ["manifest", "log"]) {
-    const task = reserve.spend((done) => disk.append(file, [new Uint8Array(3000)], done));
-    runTask(task, (answer) => void answers.push(answer));
+    const task = reserve.withRetry((done) => disk.append(file, [new Uint8Array(3000)], done));
+    runTask(task, (result) => void results.push(result));
   }
-  stand.settle();
-  assert.deepEqual(answers, ["done", "done"]);
+  harness.settle();
+  assert.deepEqual(results, ["done", "done"]);
 });
 
 test("reserve: what was given back is not taken again before it was used", () => {
-  const stand = new Stand(1);
-  const { disk } = stand;
+  const harness = new Harness(1);
+  const { disk } = harness;
   disk.capacityBytes = 10_000;
-  const reserve = new Reserve(disk, 8192);
+  const reserve = new DiskReserve(disk, 8192);
   runTask(reserve.fill(), () => {});
-  stand.settle();
+  harness.settle();
   const appends: (() => void)[] = [];
-  const slow = reserve.spend((done) => {
+  const slow = reserve.withRetry((done) => {
     appends.push(() => disk.append("log", [new Uint8Array(3000)], done));
   });
-  const answers: AppendAnswer[] = [];
-  runTask(slow, (answer) => void answers.push(answer));
+  const results: AppendResult[] = [];
+  runTask(slow, (result) => void results.push(result));
   for (const append of appends) {
     runTask(reserve.fill(), () => {});
-    stand.settle();
+    harness.settle();
     append();
-    stand.settle();
+    harness.settle();
   }
-  assert.deepEqual(answers, ["done"]);
+  assert.deepEqual(results, ["done"]);
 });

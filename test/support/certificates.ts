@@ -4,8 +4,8 @@
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { issue, type KeyPair, makeAuthority } from "#src/net/tls/certificate.ts";
-import type { HolderRole } from "#src/net/tls/holder.ts";
+import { issueCertificate, type KeyPair, generateAuthority } from "#src/net/tls/certificate.ts";
+import type { CertificateRole } from "#src/net/tls/certificate-identity.ts";
 
 export interface Files {
   readonly cert: string;
@@ -21,15 +21,15 @@ export class Certificates {
 
   constructor(cluster = "gramme") {
     this.#cluster = cluster;
-    this.#authority = makeAuthority(cluster, 10);
+    this.#authority = generateAuthority(cluster, 10);
     this.ca = join(this.dir, "ca.crt");
     writeFileSync(this.ca, this.#authority.cert);
   }
 
   /** Written over what was there under this name of a file. */
-  make(role: HolderRole, name: string, file = `${role}-${name}`): Files {
+  make(role: CertificateRole, name: string, file = `${role}-${name}`): Files {
     const holder = { cluster: this.#cluster, role, name };
-    const pair = issue(this.#authority, holder, { hosts: ["127.0.0.1"], days: 1 });
+    const pair = issueCertificate(this.#authority, holder, { hosts: ["127.0.0.1"], days: 1 });
     const [cert, key] = [join(this.dir, `${file}.crt`), join(this.dir, `${file}.key`)];
     writeFileSync(key, pair.key);
     writeFileSync(cert, pair.cert);

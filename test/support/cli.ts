@@ -11,7 +11,7 @@ import { createInterface } from "node:readline";
 import { fileURLToPath } from "node:url";
 import { at, freeBasePort } from "./ports.ts";
 
-export interface Ended {
+export interface ProcessResult {
   readonly code: number | null;
   readonly stdout: string;
   readonly stderr: string;
@@ -32,34 +32,37 @@ const STOP_WITHIN_MS = 15_000;
 export const SMALL_RING: readonly string[] = ["--partitions", "16"];
 
 /** Runs a verb to its end. */
-export async function gramme(words: readonly string[], options: RunOptions = {}): Promise<Ended> {
-  const child = start(words, options.env);
-  const said = listen(child);
+export async function gramme(
+  args: readonly string[],
+  options: RunOptions = {},
+): Promise<ProcessResult> {
+  const child = start(args, options.env);
+  const output = listen(child);
   child.stdin!.on("error", () => {});
   child.stdin!.end(options.input ?? "");
   const code = await ended(child, options.withinMs ?? RUN_WITHIN_MS);
-  return { code, ...said() };
+  return { code, ...output() };
 }
 
 /** Runs a verb that must succeed, and parses what it prints. */
-export async function grammeJson(words: readonly string[]): Promise<Record<string, unknown>> {
-  const { code, stdout, stderr } = await gramme([...words, "--json"]);
-  assert.equal(code, 0, `gramme ${words.join(" ")}: ${stderr}${stdout}`);
+export async function grammeJson(args: readonly string[]): Promise<Record<string, unknown>> {
+  const { code, stdout, stderr } = await gramme([...args, "--json"]);
+  assert.equal(code, 0, `gramme ${args.join(" ")}: ${stderr}${stdout}`);
   return JSON.parse(stdout) as Record<string, unknown>;
 }
 
 /** A verb that goes on: `dev` or `start`. */
-export class Running {
+export class RunningProcess {
   readonly process: ChildProcess;
   /** The line that says it is ready. */
   readyLine = "";
   readonly #said: () => { readonly stdout: string; readonly stderr: string };
 
   static async start(
-    words: readonly string[],
+    args: readonly string[],
     env: Readonly<Record<string, string>> = {},
-  ): Promise<Running> {
-    const running = new Running(words, env);
+  ): Promise<RunningProcess> {
+    const running = new RunningProcess(args, env);
     try {
       await running.#ready();
     } catch (error) {
@@ -70,12 +73,12 @@ export class Running {
   }
 
   /** Without waiting for anything: a verb that ends by itself, and may be ended before. */
-  static watch(words: readonly string[]): Running {
-    return new Running(words, {});
+  static watch(args: readonly string[]): RunningProcess {
+    return new RunningProcess(args, {});
   }
 
-  private constructor(words: readonly string[], env: Readonly<Record<string, string>>) {
-    this.process = start(words, env);
+  private constructor(args: readonly string[], env: Readonly<Record<string, string>>) {
+    this.process = start(args, env);
     this.#said = listen(this.process);
   }
 
@@ -122,19 +125,19 @@ export class Running {
 
 /** `gramme dev` on ports of its own. */
 export class Dev {
-  readonly running: Running;
+  readonly running: RunningProcess;
   readonly ports: readonly number[];
 
-  static async start(words: readonly string[] = [], nodes = 3): Promise<Dev> {
+  static async start(args: readonly string[] = [], nodes = 3): Promise<Dev> {
     const basePort = await freeBasePort(nodes);
     const dir = mkdtempSync(join(tmpdir(), "gramme-dev-"));
     const flags = ["--base-port", `${basePort}`, "--nodes", `${nodes}`, "--dir", dir];
-    const running = await Running.start(["dev", ...flags, ...SMALL_RING, ...words]);
+    const running = await RunningProcess.start(["dev", ...flags, ...SMALL_RING, ...args]);
     running.process.once("exit", () => rmSync(dir, { recursive: true, force: true }));
     return new Dev(running, basePort, nodes);
   }
 
-  private constructor(running: Running, basePort: number, nodes: number) {
+  private constructor(running: RunningProcess, basePort: number, nodes: number) {
     this.running = running;
     this.ports = Array.from({ length: nodes }, (_, index) => basePort + index);
   }
@@ -148,12 +151,12 @@ export class Dev {
     return this.addresses.flatMap((address) => ["--node", address]);
   }
 
-  run(words: readonly string[], options: RunOptions = {}): Promise<Ended> {
-    return gramme([...words, ...this.nodeFlags], options);
+  run(args: readonly string[], options: RunOptions = {}): Promise<ProcessResult> {
+    return gramme([...args, ...this.nodeFlags], options);
   }
 
-  json(words: readonly string[]): Promise<Record<string, unknown>> {
-    return grammeJson([...words, ...this.nodeFlags]);
+  json(args: readonly string[]): Promise<Record<string, unknown>> {
+    return grammeJson([...args, ...this.nodeFlags]);
   }
 
   /** Of the nodes that are up, by id. */
@@ -178,21 +181,21 @@ export class Dev {
   }
 }
 
-function start(words: readonly string[], env: Readonly<Record<string, string>> = {}): ChildProcess {
+function start(args: readonly string[], env: Readonly<Record<string, string>> = {}): ChildProcess {
   const inherited = Object.entries(process.env).filter(
     ([name]) => !/^(GRAMME_|NODE_TEST|FORCE_COLOR|NO_COLOR)/.test(name),
   );
-  return spawn(process.execPath, [CLI, ...words], {
+  return spawn(process.execPath, [CLI, ...args], {
     stdio: ["pipe", "pipe", "pipe"],
     env: { ...Object.fromEntries(inherited), ...env },
   });
 }
 
 function listen(child: ChildProcess): () => { readonly stdout: string; readonly stderr: string } {
-  const said = { stdout: "", stderr: "" };
-  child.stdout!.setEncoding("utf8").on("data", (text: string) => (said.stdout += text));
-  child.stderr!.setEncoding("utf8").on("data", (text: string) => (said.stderr += text));
-  return () => ({ ...said });
+  const output = { stdout: "", stderr: "" };
+  child.stdout!.setEncoding("utf8").on("data", (text: string) => (output.stdout += text));
+  child.stderr!.setEncoding("utf8").on("data", (text: string) => (output.stderr += text));
+  return () => ({ ...output });
 }
 
 /** The exit code. A process that does not end in time is killed, and fails the test. */

@@ -7,7 +7,7 @@
 import assert from "node:assert/strict";
 import { createSocket, type Socket } from "node:dgram";
 import { ByteWriter } from "#src/core/base/bytes.ts";
-import type { ServiceTarget } from "#src/server/transport/service-order.ts";
+import type { SrvTarget } from "#src/server/transport/srv-order.ts";
 
 const TYPE_A = 1;
 const TYPE_SRV = 33;
@@ -19,7 +19,7 @@ const QUESTION_NAME = 0xc00c;
 
 export class DnsServer {
   readonly hosts: Map<string, readonly string[]> = new Map();
-  readonly services: Map<string, readonly ServiceTarget[]> = new Map();
+  readonly services: Map<string, readonly SrvTarget[]> = new Map();
   isSilent = false;
   askedCount = 0;
   readonly #socket: Socket = createSocket("udp4");
@@ -78,7 +78,7 @@ export class DnsServer {
   }
 }
 
-function targetBytes({ priority, weight, port, name }: ServiceTarget): Uint8Array {
+function targetBytes({ priority, weight, port, name }: SrvTarget): Uint8Array {
   const writer = new ByteWriter();
   for (const field of [priority, weight, port]) writer.u16(field);
   for (const label of name.split(".")) {

@@ -11,7 +11,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { connect, GrammeError, type NodeStatus, type Store, text } from "gramme/client";
-import { CLI, grammeJson, Running, SMALL_RING } from "./cli.ts";
+import { CLI, grammeJson, RunningProcess, SMALL_RING } from "./cli.ts";
 import { at, freePorts } from "./ports.ts";
 
 export interface DurableOptions {
@@ -25,22 +25,22 @@ export interface DurableOptions {
 /** A fresh log takes its reserve first, and 64 MiB for each of many nodes is a lot of writing. */
 export const SMALL_RESERVE: readonly string[] = ["--set", "storage.reserveBytes=65536"];
 
-const LINKED_WITHIN_MS = 30_000;
+const CONNECTED_WITHIN_MS = 30_000;
 
 export class DurableCluster {
   readonly root: string = mkdtempSync(join(tmpdir(), "gramme-durable-"));
   readonly ports: readonly number[];
-  readonly #running: (Running | undefined)[];
-  readonly #words: readonly string[];
+  readonly #running: (RunningProcess | undefined)[];
+  readonly #args: readonly string[];
   readonly #dirOf: (index: number) => string | undefined;
   /** What all lives of a node have told on stderr. */
-  readonly #told: string[];
+  readonly #optionsOf: string[];
 
   static async start(options: DurableOptions = {}): Promise<DurableCluster> {
     const cluster = new DurableCluster(await freePorts(options.count ?? 3), options);
     try {
       await cluster.startAll();
-      await cluster.linked();
+      await cluster.connected();
       return cluster;
     } catch (error) {
       await cluster.end();
@@ -48,12 +48,12 @@ export class DurableCluster {
     }
   }
 
-  private constructor(ports: readonly number[], { words = [], dirOf }: DurableOptions) {
+  private constructor(ports: readonly number[], { words: args = [], dirOf }: DurableOptions) {
     this.ports = ports;
-    this.#words = words;
+    this.#args = args;
     this.#dirOf = dirOf ?? ((index) => join(this.root, `n${index}`));
     this.#running = ports.map(() => undefined);
-    this.#told = ports.map(() => "");
+    this.#optionsOf = ports.map(() => "");
   }
 
   get addresses(): readonly string[] {
@@ -70,13 +70,13 @@ export class DurableCluster {
     return path;
   }
 
-  running(index: number): Running {
+  running(index: number): RunningProcess {
     return this.#running[index]!;
   }
 
   /** On stderr, by all of its lives. */
-  told(index: number): string {
-    return this.#told[index]! + (this.#running[index]?.stderr ?? "");
+  optionsOf(index: number): string {
+    return this.#optionsOf[index]! + (this.#running[index]?.stderr ?? "");
   }
 
   words(index: number): readonly string[] {
@@ -84,12 +84,12 @@ export class DurableCluster {
     const listen = ["--listen", this.addresses[index]!, "--peers", peers];
     const path = this.#dirOf(index);
     const dir = path === undefined ? [] : ["--dir", path];
-    return ["start", "--id", `n${index}`, ...listen, ...dir, ...SMALL_RING, ...this.#words];
+    return ["start", "--id", `n${index}`, ...listen, ...dir, ...SMALL_RING, ...this.#args];
   }
 
   /** Answers when it is ready: those that it needs for a quorum are started at the same time. */
-  async start(index: number, words: readonly string[] = []): Promise<void> {
-    this.#running[index] = await Running.start([...this.words(index), ...words]);
+  async start(index: number, args: readonly string[] = []): Promise<void> {
+    this.#running[index] = await RunningProcess.start([...this.words(index), ...args]);
   }
 
   async startAll(): Promise<void> {
@@ -100,9 +100,9 @@ export class DurableCluster {
   }
 
   /** Whoever has just started serves a quorum, and may not be connected with all others yet. */
-  async linked(): Promise<void> {
+  async connected(): Promise<void> {
     for (const index of this.indices) {
-      const end = performance.now() + LINKED_WITHIN_MS;
+      const end = performance.now() + CONNECTED_WITHIN_MS;
       while (!(await this.#reachesAll(index))) {
         assert.ok(performance.now() < end, `n${index} is not connected with all others in time`);
       }
@@ -113,7 +113,7 @@ export class DurableCluster {
   async #reachesAll(index: number): Promise<boolean> {
     const store = await this.connect([index]);
     try {
-      await store.bucket("linked", text).get("key", { r: "all", pr: "all", retries: 0 });
+      await store.bucket("connected", text).get("key", { r: "all", pr: "all", retries: 0 });
       return true;
     } catch (error) {
       if (GrammeError.is(error)) return false;
@@ -144,7 +144,7 @@ export class DurableCluster {
   async #end(index: number, signal: "SIGKILL" | "SIGTERM"): Promise<number | null> {
     const running = this.#running[index]!;
     const code = await running.stop(signal);
-    this.#told[index] += running.stderr;
+    this.#optionsOf[index] += running.stderr;
     this.#running[index] = undefined;
     return code;
   }
@@ -153,7 +153,7 @@ export class DurableCluster {
     // A node that is back should be used at once.
     return connect(
       indices.map((index) => this.addresses[index]!),
-      { redialMsMax: 100 },
+      { reconnectDelayMsMax: 100 },
     );
   }
 

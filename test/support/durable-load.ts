@@ -64,8 +64,12 @@ export class Load {
   async readAll(store: Store, consistency: "one" | "quorum" | "all"): Promise<void> {
     const bucket = store.bucket("durable", text);
     const { keys } = this.ledger;
-    const values = await patiently(() => bucket.getMany(keys, { consistency, timeoutMs: 20_000 }));
-    for (const [index, key] of keys.entries()) this.#judge(key, values[index], `at ${consistency}`);
+    const values = await withRetries(() =>
+      bucket.getMany(keys, { consistency, timeoutMs: 20_000 }),
+    );
+    for (const [index, key] of keys.entries()) {
+      this.#verify(key, values[index], `at ${consistency}`);
+    }
   }
 
   async #write(writer: number): Promise<void> {
@@ -88,7 +92,7 @@ export class Load {
 
   async #read(key: string): Promise<void> {
     try {
-      this.#judge(key, await this.#bucket.get(key, ONCE), "under way");
+      this.#verify(key, await this.#bucket.get(key, ONCE), "under way");
     } catch (error) {
       this.#codeOf(error);
       this.readsFailed += 1;
@@ -120,18 +124,18 @@ export class Load {
     return error.code;
   }
 
-  #judge(key: string, value: string | undefined, when: string): void {
+  #verify(key: string, value: string | undefined, when: string): void {
     this.reads += 1;
     const problem = this.ledger.problemOf(key, value === undefined ? value : parseInt(value, 10));
     if (problem !== undefined) this.problems.push(`${problem} (${when})`);
   }
 }
 
-const PATIENCE_MS = 20_000;
+const RETRY_WINDOW_MS = 20_000;
 
 /** What may be asked again, again: repeats that the library makes by itself have a budget. */
-export async function patiently<Answer>(ask: () => Promise<Answer>): Promise<Answer> {
-  for (const end = performance.now() + PATIENCE_MS; ; await sleep(200)) {
+export async function withRetries<Answer>(ask: () => Promise<Answer>): Promise<Answer> {
+  for (const end = performance.now() + RETRY_WINDOW_MS; ; await sleep(200)) {
     try {
       return await ask();
     } catch (error) {

@@ -4,13 +4,13 @@
 import { Layout } from "#src/core/model/ring/layout.ts";
 import { type NodeId, nodeId } from "#src/core/model/ring/node-id.ts";
 import type { Message } from "#src/core/node/messages.ts";
-import type { Greeting } from "#src/core/wire/greeting.ts";
+import type { HandshakeMessage } from "#src/core/wire/handshake.ts";
 import { decodeMessage, encodeMessage } from "#src/core/wire/message-codec.ts";
 import type { FrameSocket } from "#src/net/tcp/frame-socket.ts";
-import type { Security } from "#src/net/tcp/security.ts";
-import { Turn } from "#src/net/tcp/turn.ts";
+import type { TransportSecurity } from "#src/net/tcp/security.ts";
+import { Tick } from "#src/net/tcp/tick.ts";
 import { WriterPool } from "#src/net/tcp/writer-pool.ts";
-import { Listener } from "#src/server/transport/listener.ts";
+import { NodeListener } from "#src/server/transport/listener.ts";
 import { NODE } from "./raw-connection.ts";
 
 export type Reply = (message: Message, layout: Layout) => Message | undefined;
@@ -20,29 +20,29 @@ export class FakeNode {
   readonly heard: Message[] = [];
   layout: Layout;
   readonly address: string;
-  readonly #listener: Listener;
+  readonly #listener: NodeListener;
   readonly #reply: Reply;
   readonly #connections: FrameSocket[] = [];
 
-  private constructor(listener: Listener, port: number, reply: Reply, name: string) {
+  private constructor(listener: NodeListener, port: number, reply: Reply, name: string) {
     this.id = nodeId(name);
     this.#listener = listener;
     this.#reply = reply;
     this.address = `127.0.0.1:${port}`;
     this.layout = this.layoutOf(1);
     listener.serve({
-      greeting: () => this.#greeting(),
-      judge: () => undefined,
+      localHandshake: () => this.#handshake(),
+      validatePeer: () => undefined,
       onNode: (frames) => frames.destroy("not expected"),
-      onScout: (frames) => frames.destroy("not expected"),
+      onProbe: (frames) => frames.destroy("not expected"),
       onClient: (frames) => this.#onClient(frames),
-      note: () => {},
+      emit: () => {},
     });
   }
 
-  static async start(reply: Reply, name = "fake", security?: Security): Promise<FakeNode> {
-    const plant = { turn: new Turn(), pool: new WriterPool(), ...(security && { security }) };
-    const listener = new Listener(plant, 1_000);
+  static async start(reply: Reply, name = "fake", security?: TransportSecurity): Promise<FakeNode> {
+    const socketEnv = { tick: new Tick(), pool: new WriterPool(), ...(security && { security }) };
+    const listener = new NodeListener(socketEnv, 1_000);
     const { port } = await listener.listen({ host: "127.0.0.1", port: 0 });
     return new FakeNode(listener, port, reply, name);
   }
@@ -64,7 +64,7 @@ export class FakeNode {
     await this.#listener.stop();
   }
 
-  #greeting(): Greeting {
+  #handshake(): HandshakeMessage {
     return {
       ...NODE,
       nodeId: this.id,

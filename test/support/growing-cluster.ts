@@ -8,7 +8,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { connect, text } from "gramme/client";
-import { type Ended, gramme, grammeJson, Running, SMALL_RING } from "./cli.ts";
+import { type ProcessResult, gramme, grammeJson, RunningProcess, SMALL_RING } from "./cli.ts";
 import { SMALL_RESERVE } from "./durable-cluster.ts";
 import { at, freePorts } from "./ports.ts";
 
@@ -17,22 +17,22 @@ const WITHIN_MS = 20_000;
 export class GrowingCluster {
   readonly root: string = mkdtempSync(join(tmpdir(), "gramme-growing-"));
   readonly addresses: readonly string[];
-  readonly #founders: number;
-  readonly #words: readonly string[];
+  readonly #initialMembers: number;
+  readonly #args: readonly string[];
   readonly #isDurable: boolean;
-  readonly #running: Map<number, Running> = new Map();
+  readonly #running: Map<number, RunningProcess> = new Map();
 
   /** Ports for `places` nodes, of which the first are founders. */
   static async start(
-    founders: number,
+    initialMembers: number,
     places: number,
-    words: readonly string[] = [],
+    args: readonly string[] = [],
     { isDurable }: { readonly isDurable: boolean } = { isDurable: true },
   ): Promise<GrowingCluster> {
     const addresses = (await freePorts(places)).map(at);
-    const cluster = new GrowingCluster(addresses, founders, words, isDurable);
+    const cluster = new GrowingCluster(addresses, initialMembers, args, isDurable);
     try {
-      const starts = Array.from({ length: founders }, (_, index) => cluster.found(index));
+      const starts = Array.from({ length: initialMembers }, (_, index) => cluster.found(index));
       await Promise.all(starts);
       return cluster;
     } catch (error) {
@@ -43,40 +43,40 @@ export class GrowingCluster {
 
   private constructor(
     addresses: readonly string[],
-    founders: number,
-    words: readonly string[],
+    initialMembers: number,
+    args: readonly string[],
     isDurable: boolean,
   ) {
     this.#isDurable = isDurable;
     this.addresses = addresses;
-    this.#founders = founders;
-    this.#words = words;
+    this.#initialMembers = initialMembers;
+    this.#args = args;
   }
 
   /** As it was started first, and may be again. */
-  async found(index: number, words: readonly string[] = []): Promise<void> {
-    this.#running.set(index, await Running.start([...this.wordsOf(index), ...words]));
+  async found(index: number, args: readonly string[] = []): Promise<void> {
+    this.#running.set(index, await RunningProcess.start([...this.argsOf(index), ...args]));
   }
 
   /** Without waiting: it has to be named first. */
-  join(index: number, words: readonly string[] = []): Running {
-    const running = Running.watch([...this.wordsOf(index), ...words]);
+  join(index: number, args: readonly string[] = []): RunningProcess {
+    const running = RunningProcess.watch([...this.argsOf(index), ...args]);
     this.#running.set(index, running);
     return running;
   }
 
   /** Founders name each other, and the others somebody who is there. */
-  wordsOf(index: number): readonly string[] {
+  argsOf(index: number): readonly string[] {
     const listen = ["start", "--id", `n${index}`, "--listen", this.addresses[index]!];
     const dir = ["--dir", join(this.root, `n${index}`), ...SMALL_RESERVE];
     const own = [...listen, ...(this.#isDurable ? dir : [])];
-    if (index >= this.#founders) return [...own, "--join", this.addresses[0]!];
-    const peers = this.addresses.slice(0, this.#founders);
+    if (index >= this.#initialMembers) return [...own, "--join", this.addresses[0]!];
+    const peers = this.addresses.slice(0, this.#initialMembers);
     const named = peers.map((address, each) => `n${each}=${address}`).join(",");
-    return [...own, "--peers", named, ...SMALL_RING, ...this.#words];
+    return [...own, "--peers", named, ...SMALL_RING, ...this.#args];
   }
 
-  running(index: number): Running {
+  running(index: number): RunningProcess {
     return this.#running.get(index)!;
   }
 
@@ -88,17 +88,17 @@ export class GrowingCluster {
   }
 
   /** Asks a node that is a member all the time. */
-  layout(words: readonly string[], by = 0): Promise<Ended> {
-    return gramme(["layout", ...words, "--node", this.addresses[by]!], { withinMs: 60_000 });
+  layout(args: readonly string[], by = 0): Promise<ProcessResult> {
+    return gramme(["layout", ...args, "--node", this.addresses[by]!], { withinMs: 60_000 });
   }
 
-  layoutJson(words: readonly string[], by = 0): Promise<Record<string, unknown>> {
-    return grammeJson(["layout", ...words, "--node", this.addresses[by]!]);
+  layoutJson(args: readonly string[], by = 0): Promise<Record<string, unknown>> {
+    return grammeJson(["layout", ...args, "--node", this.addresses[by]!]);
   }
 
-  async apply(words: readonly string[], by = 0): Promise<void> {
-    const { code, stdout, stderr } = await this.layout(["apply", ...words], by);
-    assert.equal(code, 0, `layout apply ${words.join(" ")}: ${stderr}${stdout}`);
+  async apply(args: readonly string[], by = 0): Promise<void> {
+    const { code, stdout, stderr } = await this.layout(["apply", ...args], by);
+    assert.equal(code, 0, `layout apply ${args.join(" ")}: ${stderr}${stdout}`);
   }
 
   /** No change is under way any more. */
@@ -118,11 +118,11 @@ export class GrowingCluster {
 }
 
 /** On either stream, by now or soon. */
-export async function said(running: Running, what: RegExp): Promise<void> {
+export async function output(running: RunningProcess, description: RegExp): Promise<void> {
   for (const end = performance.now() + WITHIN_MS; ; await sleep(20)) {
-    const told = `${running.stdout}${running.stderr}`;
-    if (what.test(told)) return;
-    assert.ok(performance.now() < end, `${String(what)} was not said in time: ${told}`);
+    const result = `${running.stdout}${running.stderr}`;
+    if (description.test(result)) return;
+    assert.ok(performance.now() < end, `${String(description)} was not said in time: ${result}`);
   }
 }
 

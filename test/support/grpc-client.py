@@ -8,7 +8,7 @@ import sys
 import grpc
 from google.protobuf import descriptor_pb2, descriptor_pool, json_format, message_factory
 
-address, *words = sys.argv[1:]
+address, *args = sys.argv[1:]
 files = descriptor_pb2.FileDescriptorSet.FromString(sys.stdin.buffer.read())
 pool = descriptor_pool.DescriptorPool()
 for file in files.file:
@@ -33,19 +33,19 @@ def call(channel, path, request):
     method = pool.FindServiceByName(service).FindMethodByName(name)
     message = json_format.Parse(request, class_of(method.input_type)())
     kind = channel.unary_stream if path in streams else channel.unary_unary
-    ask = kind(
+    invoke = kind(
         f"/{path}",
-        request_serializer=lambda asked: asked.SerializeToString(),
+        request_serializer=lambda request: request.SerializeToString(),
         response_deserializer=class_of(method.output_type).FromString,
     )
     try:
-        answer = ask(message, timeout=10)
-        answers = list(answer) if path in streams else [answer]
-        return ["OK", *map(json_format.MessageToDict, answers)]
+        response = invoke(message, timeout=10)
+        responses = list(response) if path in streams else [response]
+        return ["OK", *map(json_format.MessageToDict, responses)]
     except grpc.RpcError as error:
         return [error.code().name, error.details()]
 
 
 with grpc.insecure_channel(address) as channel:
-    for path, request in zip(words[::2], words[1::2]):
+    for path, request in zip(args[::2], args[1::2]):
         print(json.dumps(call(channel, path, request)), flush=True)

@@ -4,14 +4,14 @@
  */
 import assert from "node:assert/strict";
 import { setTimeout as sleep } from "node:timers/promises";
-import type { Door } from "#src/client/request/door.ts";
-import type { DoorOutcome } from "#src/core/retry/door-outcome.ts";
+import type { Backend } from "#src/client/request/backend.ts";
+import type { CallOutcome } from "#src/core/retry/call-outcome.ts";
 import type { ClientRequest } from "#src/core/protocol/requests.ts";
 import { clientRequest } from "#src/core/protocol/requests.ts";
 import { keyOf } from "#src/core/model/ring/key.ts";
-import type { NodeSettings } from "#src/server/config/cluster-settings.ts";
-import type { HostFact } from "#src/server/runtime/host-fact.ts";
-import type { HostLimits } from "#src/server/config/host-limits.ts";
+import type { NodeSettings } from "#src/server/config/node-settings.ts";
+import type { NodeEvent } from "#src/server/runtime/events.ts";
+import type { ServerLimits } from "#src/server/config/server-limits.ts";
 import { type RunningNode, startNode } from "#src/server/lifecycle/start-node.ts";
 import { at, freePorts } from "./ports.ts";
 import { TcpProxy } from "./tcp-proxy.ts";
@@ -23,20 +23,20 @@ export interface LocalClusterOptions {
 }
 
 /** Impatient: what a test waits for should come soon. */
-export const QUICK_LIMITS: Partial<HostLimits> = {
-  redialMsMin: 5,
-  redialMsMax: 50,
-  greetingTimeoutMs: 500,
+export const QUICK_LIMITS: Partial<ServerLimits> = {
+  reconnectDelayMsMin: 5,
+  reconnectDelayMsMax: 50,
+  handshakeTimeoutMs: 500,
   drainMs: 500,
 };
 
-const LINKED_WITHIN_MS = 10_000;
+const CONNECTED_WITHIN_MS = 10_000;
 
 export class LocalCluster {
   readonly nodes: RunningNode[] = [];
   readonly proxies: TcpProxy[] = [];
   /** What each node has observed, since its first start. */
-  readonly facts: HostFact[][] = [];
+  readonly events: NodeEvent[][] = [];
   readonly #settings: NodeSettings[] = [];
 
   static async start(options: LocalClusterOptions = {}): Promise<LocalCluster> {
@@ -56,11 +56,11 @@ export class LocalCluster {
         limits: { ...QUICK_LIMITS, ...limits },
         ...others,
       });
-      cluster.facts.push([]);
+      cluster.events.push([]);
       if (proxied) cluster.proxies.push(await TcpProxy.start(dialled[index]!, ports[index]!));
     }
     for (const index of peers.keys()) await cluster.startNode(index);
-    await cluster.linked();
+    await cluster.connected();
     return cluster;
   }
 
@@ -75,24 +75,28 @@ export class LocalCluster {
   async startNode(index: number, changes: Partial<NodeSettings> = {}): Promise<RunningNode> {
     const node = await startNode(
       { ...this.#settings[index]!, ...changes },
-      { onFact: (fact) => this.facts[index]!.push(fact) },
+      { onEvent: (event) => this.events[index]!.push(event) },
     );
     this.nodes[index] = node;
     return node;
   }
 
-  async linked(): Promise<void> {
+  async connected(): Promise<void> {
     for (const node of this.nodes) {
-      assert.equal(await node.linked(LINKED_WITHIN_MS), true, `${node.host.id} is not connected`);
+      assert.equal(
+        await node.connected(CONNECTED_WITHIN_MS),
+        true,
+        `${node.host.id} is not connected`,
+      );
     }
   }
 
   /** The facts of one kind that a node has observed. */
-  factsOf<Kind extends HostFact["kind"]>(
+  eventsOf<Kind extends NodeEvent["kind"]>(
     index: number,
     kind: Kind,
-  ): readonly Extract<HostFact, { readonly kind: Kind }>[] {
-    return this.facts[index]!.filter((fact) => fact.kind === kind) as never;
+  ): readonly Extract<NodeEvent, { readonly kind: Kind }>[] {
+    return this.events[index]!.filter((event) => event.kind === kind) as never;
   }
 
   async stop(): Promise<void> {
@@ -103,38 +107,42 @@ export class LocalCluster {
 
 /** A promise for one request, as the public API would make it. */
 export function done(
-  door: Pick<Door, "submit">,
+  gateway: Pick<Backend, "submit">,
   request: Partial<ClientRequest> & Pick<ClientRequest, "operation" | "key">,
-): Promise<DoorOutcome> {
+): Promise<CallOutcome> {
   return new Promise((resolve) => {
-    door.submit(clientRequest(request), resolve);
+    gateway.submit(clientRequest(request), resolve);
   });
 }
 
 export async function put(
-  door: Pick<Door, "submit">,
+  gateway: Pick<Backend, "submit">,
   name: string,
   value: Uint8Array,
 ): Promise<void> {
-  const outcome = await done(door, { operation: "put", key: keyOf("test", name), value });
+  const outcome = await done(gateway, { operation: "put", key: keyOf("test", name), value });
   assert.equal(outcome.kind, "stored", problemOf(outcome));
 }
 
-export async function get(door: Pick<Door, "submit">, name: string): Promise<Uint8Array> {
-  const outcome = await done(door, { operation: "get", key: keyOf("test", name) });
+export async function get(gateway: Pick<Backend, "submit">, name: string): Promise<Uint8Array> {
+  const outcome = await done(gateway, { operation: "get", key: keyOf("test", name) });
   assert.equal(outcome.kind, "found", problemOf(outcome));
   return outcome.siblings[0]!.value;
 }
 
-function problemOf(outcome: DoorOutcome): string {
+function problemOf(outcome: CallOutcome): string {
   return outcome.kind === "failed" ? `${outcome.code}: ${outcome.detail}` : outcome.kind;
 }
 
 /** Looks again and again; a fact or a state that never comes fails the test. */
-export async function until(what: string, isSo: () => boolean, withinMs = 10_000): Promise<void> {
+export async function until(
+  description: string,
+  predicate: () => boolean,
+  withinMs = 10_000,
+): Promise<void> {
   const end = performance.now() + withinMs;
-  while (!isSo()) {
-    assert.ok(performance.now() < end, `${what}: not within ${withinMs} ms`);
+  while (!predicate()) {
+    assert.ok(performance.now() < end, `${description}: not within ${withinMs} ms`);
     await sleep(2);
   }
 }

@@ -18,7 +18,7 @@ export class OverlayProcess {
   static async start(options: OverlayOptions): Promise<OverlayProcess> {
     const child = fork(FILE, [JSON.stringify(options)]);
     const address = await new Promise<string>((resolve, reject) => {
-      child.once("message", (told) => resolve(told as string));
+      child.once("message", (result) => resolve(result as string));
       child.once("exit", (code) => reject(new Error(`a node ended with ${code}`)));
     });
     return new OverlayProcess(child, address);

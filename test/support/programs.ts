@@ -20,8 +20,8 @@ export function pythonWith(module: string, debian: string): Program {
   return firstOf(["python3", "/usr/bin/python3"], ["-c", `import ${module}`], debian);
 }
 
-function firstOf(paths: readonly string[], words: readonly string[], debian: string): Program {
-  const path = paths.find((each) => spawnSync(each, words).status === 0);
+function firstOf(paths: readonly string[], args: readonly string[], debian: string): Program {
+  const path = paths.find((each) => spawnSync(each, args).status === 0);
   if (path !== undefined) return { path, skip: false };
   assert.equal(process.env["GRAMME_TEST_PROGRAMS"], undefined, `${debian} is not installed`);
   return { path: "", skip: `it needs ${paths[0]}: apt install ${debian}` };

@@ -6,7 +6,11 @@ import { createConnection, type Socket } from "node:net";
 import { ByteWriter } from "#src/core/base/bytes.ts";
 import { nodeId } from "#src/core/model/ring/node-id.ts";
 import { FrameReader } from "#src/core/wire/frame.ts";
-import { clientGreeting, encodeGreeting, type Greeting } from "#src/core/wire/greeting.ts";
+import {
+  clientHandshake,
+  encodeHandshake,
+  type HandshakeMessage,
+} from "#src/core/wire/handshake.ts";
 import { parseAddress } from "#src/net/tcp/address.ts";
 
 export interface RawFrame {
@@ -39,12 +43,12 @@ export class RawConnection {
   }
 
   /** Writes what the function lays out. */
-  say(layOut: (writer: ByteWriter) => void): void {
-    this.write(laidOut(layOut));
+  send(encode: (writer: ByteWriter) => void): void {
+    this.write(encodeFrame(encode));
   }
 
-  greet(changes: Partial<Greeting> = {}): void {
-    this.say((writer) => encodeGreeting(writer, { ...CLIENT, ...changes }));
+  sendHandshake(changes: Partial<HandshakeMessage> = {}): void {
+    this.send((writer) => encodeHandshake(writer, { ...CLIENT, ...changes }));
   }
 
   close(): void {
@@ -52,15 +56,15 @@ export class RawConnection {
   }
 }
 
-export function laidOut(layOut: (writer: ByteWriter) => void): Uint8Array {
+export function encodeFrame(encode: (writer: ByteWriter) => void): Uint8Array {
   const writer = new ByteWriter();
-  layOut(writer);
+  encode(writer);
   return writer.finish();
 }
 
-export const CLIENT: Greeting = clientGreeting("gramme");
+export const CLIENT: HandshakeMessage = clientHandshake("gramme");
 
-export const NODE: Greeting = {
+export const NODE: HandshakeMessage = {
   ...CLIENT,
   role: "node",
   nodeId: nodeId("n9"),

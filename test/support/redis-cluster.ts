@@ -1,6 +1,6 @@
 /** Three nodes in memory, each a process with both doors for Redis clients. */
 import { Redis } from "ioredis";
-import { Running, SMALL_RING } from "./cli.ts";
+import { RunningProcess, SMALL_RING } from "./cli.ts";
 import { at, freePorts } from "./ports.ts";
 
 export class RedisCluster implements AsyncDisposable {
@@ -9,7 +9,7 @@ export class RedisCluster implements AsyncDisposable {
   readonly slotPorts: readonly number[];
   /** One for each node. */
   readonly clients: readonly [Redis, Redis, Redis];
-  readonly nodes: readonly Running[];
+  readonly nodes: readonly RunningProcess[];
   readonly #opened: Redis[] = [];
 
   static async start(): Promise<RedisCluster> {
@@ -17,13 +17,13 @@ export class RedisCluster implements AsyncDisposable {
     const peers = [0, 1, 2].map((index) => `n${index}=${at(free[index]!)}`).join();
     const nodes = [0, 1, 2].map((index) => {
       const member = ["--id", `n${index}`, "--listen", at(free[index]!), "--peers", peers];
-      const doors = ["--redis", at(free[3 + index]!), "--redis-cluster", at(free[6 + index]!)];
-      return Running.start(["start", ...member, ...doors, ...SMALL_RING]);
+      const listeners = ["--redis", at(free[3 + index]!), "--redis-cluster", at(free[6 + index]!)];
+      return RunningProcess.start(["start", ...member, ...listeners, ...SMALL_RING]);
     });
     return new RedisCluster(await Promise.all(nodes), free.slice(3, 6), free.slice(6));
   }
 
-  private constructor(nodes: readonly Running[], ports: number[], slotPorts: number[]) {
+  private constructor(nodes: readonly RunningProcess[], ports: number[], slotPorts: number[]) {
     this.nodes = nodes;
     this.ports = ports;
     this.slotPorts = slotPorts;

@@ -48,8 +48,8 @@ const FORMS = `
   .split(/; |\n */);
 
 export function drawCommand(random: Random): string {
-  const words = random.pick(FORMS).split(" ");
-  const drawn = words.map((word) => random.pick((KINDS[word] ?? word).split("|")));
+  const args = random.pick(FORMS).split(" ");
+  const drawn = args.map((word) => random.pick((KINDS[word] ?? word).split("|")));
   return drawn
     .filter((word) => word !== "")
     .join(" ")

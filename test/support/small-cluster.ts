@@ -6,17 +6,17 @@
  */
 import assert from "node:assert/strict";
 import { Random } from "#src/core/base/random.ts";
-import { sipKeyOf, type SipKey } from "#src/core/base/siphash.ts";
+import { parseSipKey, type SipKey } from "#src/core/base/siphash.ts";
 import { LAN_MEMBERSHIP } from "#src/core/cluster/membership/membership-config.ts";
 import { DEFAULT_LAYOUT_CONFIG } from "#src/core/cluster/rebalance/layout-config.ts";
-import { DEFAULT_FORGETTING_CONFIG } from "#src/core/consensus/cas/forgetting-config.ts";
-import { EpochLease } from "#src/core/model/causality/epochs.ts";
-import { type Record, EMPTY_RECORD } from "#src/core/model/causality/record.ts";
+import { DEFAULT_REGISTER_GC_CONFIG } from "#src/core/consensus/cas/register-gc.ts";
+import { EpochLease } from "#src/core/model/causality/epoch-lease.ts";
+import { type CausalRecord, EMPTY_RECORD } from "#src/core/model/causality/record.ts";
 import { siblingsOf } from "#src/core/model/causality/register.ts";
 import { keyOf, type Key } from "#src/core/model/ring/key.ts";
 import { Layout } from "#src/core/model/ring/layout.ts";
 import { nodeId, type NodeId } from "#src/core/model/ring/node-id.ts";
-import type { Fact } from "#src/core/node/events.ts";
+import type { CoreEvent } from "#src/core/node/events.ts";
 import type { Message } from "#src/core/node/messages.ts";
 import { Node } from "#src/core/node/node.ts";
 import { nodeConfig, type NodeConfig } from "#src/core/protocol/config.ts";
@@ -24,10 +24,10 @@ import type { Effects } from "#src/core/protocol/effects.ts";
 import { GOODBYE, hello } from "#src/core/protocol/messages.ts";
 import type { Outcome } from "#src/core/protocol/outcomes.ts";
 import { clientRequest, type ClientRequest } from "#src/core/protocol/requests.ts";
-import { DEFAULT_REPAIR_CONFIG } from "#src/core/replication/anti-entropy/repair-config.ts";
+import { DEFAULT_ANTI_ENTROPY_CONFIG } from "#src/core/replication/anti-entropy/config.ts";
 import { decodeRow } from "#src/core/replication/replica/row.ts";
-import { DEFAULT_PURGE_CONFIG } from "#src/core/replication/tombstone-gc/purge-config.ts";
-import { DAMAGED, type DiskAnswer, type RowRead } from "#src/core/storage/engine.ts";
+import { DEFAULT_TOMBSTONE_GC_CONFIG } from "#src/core/replication/tombstone-gc/config.ts";
+import { DAMAGED, type DiskWriteResult, type RowRead } from "#src/core/storage/engine.ts";
 import { MemoryEngine } from "#src/core/storage/memory-engine.ts";
 
 export interface Envelope {
@@ -59,7 +59,7 @@ const OWNERS_ONLY: Partial<NodeConfig> = {
 };
 
 export const KEY: Key = keyOf("carts", "user:7");
-export const SECRET: SipKey = sipKeyOf(new Uint8Array(16).fill(7));
+export const SECRET: SipKey = parseSipKey(new Uint8Array(16).fill(7));
 const PARTITIONS = 16;
 const OWNER_NAMES = ["a", "b", "c", "d", "e", "f", "g"];
 const OTHER_NAMES = ["x", "y", "z", "u", "v"];
@@ -67,14 +67,14 @@ const OTHER_NAMES = ["x", "y", "z", "u", "v"];
 export class Member {
   readonly name: string;
   readonly node: Node;
-  readonly facts: Fact[] = [];
+  readonly events: CoreEvent[] = [];
   readonly #cluster: SmallCluster;
   readonly #engine: MemoryEngine;
   readonly #damaged = new Set<Key>();
   /** What the disk has finished and the node has not been told. */
-  #completions: [token: number, answer: DiskAnswer][] = [];
+  #completions: [token: number, answer: DiskWriteResult][] = [];
   /** What the disk says of what it is given from now on. */
-  disk: DiskAnswer = "durable";
+  disk: DiskWriteResult = "durable";
   isDiskHeld = false;
 
   constructor(cluster: SmallCluster, name: string, layout: Layout, options: ClusterOptions) {
@@ -90,10 +90,10 @@ export class Member {
       generation: 1,
       config,
       membership: LAN_MEMBERSHIP,
-      repair: DEFAULT_REPAIR_CONFIG,
-      purge: DEFAULT_PURGE_CONFIG,
-      forgetting: DEFAULT_FORGETTING_CONFIG,
-      changes: DEFAULT_LAYOUT_CONFIG,
+      antiEntropy: DEFAULT_ANTI_ENTROPY_CONFIG,
+      tombstoneGc: DEFAULT_TOMBSTONE_GC_CONFIG,
+      registerGc: DEFAULT_REGISTER_GC_CONFIG,
+      rebalance: DEFAULT_LAYOUT_CONFIG,
       layout,
       seeds: [],
       epochs: options.epochs?.(name) ?? EpochLease.forProcess(),
@@ -125,7 +125,7 @@ export class Member {
     this.#engine.write([{ partition, key, row: Uint8Array.of(0, 9, 9) }], 0);
   }
 
-  record(key: Key = KEY): Record {
+  record(key: Key = KEY): CausalRecord {
     const row = this.row(this.node.layout.partitioner.of(key), key);
     assert.notEqual(row, DAMAGED);
     return row instanceof Uint8Array ? decodeRow(row)!.record : EMPTY_RECORD;
@@ -136,8 +136,11 @@ export class Member {
     return siblingsOf(this.record(key), this.#cluster.now).map(({ value }) => textOf(value));
   }
 
-  factsOf<Kind extends Fact["kind"]>(kind: Kind): Extract<Fact, { kind: Kind }>[] {
-    return this.facts.filter((fact) => fact.kind === kind) as Extract<Fact, { kind: Kind }>[];
+  eventsOf<Kind extends CoreEvent["kind"]>(kind: Kind): Extract<CoreEvent, { kind: Kind }>[] {
+    return this.events.filter((event) => event.kind === kind) as Extract<
+      CoreEvent,
+      { kind: Kind }
+    >[];
   }
 
   /** Tells the node what its disk has finished; answers whether there was anything. */
@@ -150,11 +153,11 @@ export class Member {
     return completions.length > 0;
   }
 
-  #effects(): Effects<Message, Fact> {
+  #effects(): Effects<Message, CoreEvent> {
     return {
       send: (to, message) => this.#cluster.transit.push({ from: this.name, to, message }),
       reply: (id, outcome) => this.#cluster.onReply(id, outcome),
-      note: (fact) => this.facts.push(fact),
+      emit: (event) => this.events.push(event),
       contact: () => {},
       persist: (writes, token) => {
         this.#completions.push([token, this.disk]);
@@ -185,14 +188,14 @@ export class SmallCluster {
   }
 
   /** A layout in which the first of these nodes own everything. */
-  layout(epoch: number, names: readonly string[], owners: number, clusterId = "small"): Layout {
+  layout(epoch: number, names: readonly string[], replicas: number, clusterId = "small"): Layout {
     const ids = names.toSorted();
-    const row = names.slice(0, owners).map((name) => ids.indexOf(name));
+    const row = names.slice(0, replicas).map((name) => ids.indexOf(name));
     return new Layout({
       epoch,
       clusterId,
       strategy: "by-hand",
-      replicas: owners,
+      replicas,
       partitionCount: PARTITIONS,
       nodes: ids.map((id) => ({ id: nodeId(id), address: `${id}:1`, weight: 1, zone: "" })),
       ownerIndexes: Uint16Array.from(Array.from({ length: PARTITIONS }, () => row).flat()),
@@ -210,7 +213,7 @@ export class SmallCluster {
       [one, other],
       [other, one],
     ] as const) {
-      this.receive(from, to, hello(1, this.at(from).node.layout.epoch, this.at(from).node.era));
+      this.receive(from, to, hello(1, this.at(from).node.layout.epoch, this.at(from).node.gcEpoch));
     }
   }
 

@@ -3,29 +3,28 @@
  */
 import { randomBytes } from "node:crypto";
 import { Option, type Command } from "commander";
-import { BackupWriter } from "./archive/backup-writer.ts";
-import { type BackedUpNode, lackingRegisters, type Manifest } from "./archive/manifest.ts";
-import { PatientCalls } from "../../client/scan/patient-calls.ts";
-import { takeBackup } from "./archive/take-backup.ts";
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
+import { RetryingCalls } from "../../client/scan/retrying-calls.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import { VERSION } from "../../server/version.ts";
-import { orCommandError } from "./backup-failure.ts";
-import { countProgress } from "./backup-progress.ts";
 import { withCluster } from "../shared/cluster.ts";
 import { EXIT } from "../shared/exit-codes.ts";
-import { clusterFlags, examples, type ClusterFlags } from "../shared/flags.ts";
-import { print, printJson, remark, showBytes, showDuration } from "../shared/output.ts";
+import { clusterFlags, addExamples, type ClusterFlags } from "../shared/flags.ts";
+import { print, printJson, printStderr, formatBytes, formatDuration } from "../shared/output.ts";
+import { BackupWriter } from "./archive/backup-writer.ts";
+import { type BackedUpNode, missingRegisters, type Manifest } from "./archive/manifest.ts";
+import { takeBackup } from "./archive/take-backup.ts";
+import { withBackupErrors, countProgress } from "./reporting.ts";
 
 interface BackupFlags extends ClusterFlags {
   readonly owners: "all" | "one";
   readonly partial?: true;
 }
 
-const ANSWER_TIMEOUT_MS = 5_000;
-const NAMED_MAX = 10;
+const RESPONSE_TIMEOUT_MS = 5_000;
+const LISTED_MAX = 10;
 
-const MORE_HELP = `
+const EXTRA_HELP = `
 The directory must be new or empty. It is a backup once there is a manifest.json in it; what an
 interrupted run leaves is none, and is refused by verify and restore.
 
@@ -36,7 +35,7 @@ Keys of cas buckets are read like by any client, which takes a majority of their
 Exit codes: 0 done, 3 no owner of some partition can be read, or too few for its cas keys, 5 the
 directory cannot be used, 6 done, but some row cannot be read on any owner that was asked.`;
 
-export function describeBackup(command: Command): void {
+export function defineBackup(command: Command): void {
   clusterFlags(command)
     .argument("<dir>", "where to: new or empty")
     .addOption(
@@ -45,17 +44,17 @@ export function describeBackup(command: Command): void {
         .default("all"),
     )
     .option("--partial", "go on without what cannot be read")
-    .addHelpText("after", MORE_HELP);
-  examples(command, [
+    .addHelpText("after", EXTRA_HELP);
+  addExamples(command, [
     ["gramme backup backups/monday", ""],
     ["gramme backup backups/monday --node db0:7400,db1:7400", "whoever answers tells the others"],
     ["gramme verify backups/monday", "afterwards, and before it is relied on"],
   ]);
   command.action(async (dir: string, flags: BackupFlags) => {
     const startedAt = performance.now();
-    const manifest = await orCommandError(() => backUp(dir, flags));
+    const manifest = await withBackupErrors(() => runBackup(dir, flags));
     const elapsedMs = performance.now() - startedAt;
-    const summary = summaryOf(manifest);
+    const summary = summarize(manifest);
     if (summary.lost > 0) process.exitCode = EXIT.damaged;
     if (flags.json) printJson({ directory: dir, ...summary, elapsedMs: Math.round(elapsedMs) });
     else printSummary(dir, manifest, elapsedMs);
@@ -63,16 +62,16 @@ export function describeBackup(command: Command): void {
   });
 }
 
-async function backUp(dir: string, flags: BackupFlags): Promise<Manifest> {
+async function runBackup(dir: string, flags: BackupFlags): Promise<Manifest> {
   return withCluster(flags, async (client) => {
-    const timeoutMs = flags.timeout ?? ANSWER_TIMEOUT_MS;
-    const findings = await findingsOf(client);
+    const timeoutMs = flags.timeout ?? RESPONSE_TIMEOUT_MS;
+    const findings = await fetchRecoveryFindings(client);
     // From here on there is something to remove: `takeBackup` does, should it fail.
     const writer = await BackupWriter.create(dir, new Uint8Array(randomBytes(8)));
     const progress = countProgress(client.layout().partitionCount, "partitions");
     let [total, totalRegisters] = [0, 0];
     try {
-      return await takeBackup(new PatientCalls(client, { timeoutMs }), writer, {
+      return await takeBackup(new RetryingCalls(client, { timeoutMs }), writer, {
         owners: flags.owners,
         isPartial: flags.partial === true,
         program: VERSION,
@@ -80,7 +79,7 @@ async function backUp(dir: string, flags: BackupFlags): Promise<Manifest> {
         onPartition: (bytes, registers) => {
           total += bytes;
           totalRegisters += registers;
-          progress?.step(`${showRegisters(totalRegisters)}${showBytes(total)}`);
+          progress?.step(`${formatRegisterCount(totalRegisters)}${formatBytes(total)}`);
         },
       });
     } finally {
@@ -89,13 +88,13 @@ async function backUp(dir: string, flags: BackupFlags): Promise<Manifest> {
   });
 }
 
-async function findingsOf(client: RemoteClient): Promise<ReadonlyMap<NodeId, string>> {
+async function fetchRecoveryFindings(client: RemoteClient): Promise<ReadonlyMap<NodeId, string>> {
   const findings = new Map<NodeId, string>();
-  const ask = async (id: NodeId): Promise<void> => {
+  const fetchOne = async (id: NodeId): Promise<void> => {
     const status = await client.status(id);
     if (!("kind" in status)) findings.set(id, status.storage?.findings ?? "");
   };
-  await Promise.all(client.layout().nodes.map(({ id }) => ask(id)));
+  await Promise.all(client.layout().nodes.map(({ id }) => fetchOne(id)));
   return findings;
 }
 
@@ -111,7 +110,7 @@ interface Summary {
   readonly files: number;
   readonly partitions: number;
   readonly missing: readonly number[];
-  readonly lackingRegisters: readonly number[];
+  readonly missingRegisters: readonly number[];
   readonly belowQuorum: number;
   readonly damaged: number;
   /** Of the damaged rows that are named, those that no other owner has given. */
@@ -119,7 +118,7 @@ interface Summary {
   readonly nodes: readonly BackedUpNode[];
 }
 
-function summaryOf(manifest: Manifest): Summary {
+function summarize(manifest: Manifest): Summary {
   const { id, cluster, complete, partitions, files, damaged } = manifest;
   const missing = partitions.filter(({ read }) => read.length === 0);
   const quorum = Math.floor(Math.min(cluster.replicas, cluster.nodes.length) / 2) + 1;
@@ -134,7 +133,7 @@ function summaryOf(manifest: Manifest): Summary {
     files: files.length,
     partitions: partitions.length,
     missing: missing.map(({ partition }) => partition),
-    lackingRegisters: lackingRegisters(manifest),
+    missingRegisters: missingRegisters(manifest),
     belowQuorum: partitions.filter(({ read }) => read.length < quorum).length,
     damaged: damaged.count,
     lost: damaged.rows.filter(({ isSaved }) => !isSaved).length,
@@ -143,38 +142,42 @@ function summaryOf(manifest: Manifest): Summary {
 }
 
 function printSummary(dir: string, manifest: Manifest, elapsedMs: number): void {
-  const { keys, registers, bytes, partitions, missing } = summaryOf(manifest);
-  const what = `${keys} keys, ${showRegisters(registers)}${showBytes(bytes)}`;
-  const of = `${partitions - missing.length} of ${partitions} partitions`;
-  const whole = manifest.complete ? "backup" : "partial backup";
-  print(`${whole} of cluster ${manifest.cluster.id} in ${dir}: ${what} in ${of}`);
-  print(`taken in ${showDuration(elapsedMs)}, consistent for each key`);
+  const { keys, registers, bytes, partitions, missing } = summarize(manifest);
+  const totals = `${keys} keys, ${formatRegisterCount(registers)}${formatBytes(bytes)}`;
+  const coverage = `${partitions - missing.length} of ${partitions} partitions`;
+  const label = manifest.complete ? "backup" : "partial backup";
+  print(`${label} of cluster ${manifest.cluster.id} in ${dir}: ${totals} in ${coverage}`);
+  print(`taken in ${formatDuration(elapsedMs)}, consistent for each key`);
 }
 
 /** Most clusters have none, and need not read of them. */
-function showRegisters(count: number): string {
+function formatRegisterCount(count: number): string {
   return count === 0 ? "" : `${count} registers, `;
 }
 
 function warn(manifest: Manifest): void {
-  const { missing, belowQuorum, damaged, lost, nodes, ...summary } = summaryOf(manifest);
+  const { missing, belowQuorum, damaged, lost, nodes, ...summary } = summarize(manifest);
   for (const { id, reached, findings } of nodes) {
-    if (!reached) remark(`${id} did not answer all along: what it alone has may be missing`);
-    if (findings !== "") remark(`${id} found at its start: ${findings}`);
+    if (!reached) printStderr(`${id} did not answer all along: what it alone has may be missing`);
+    if (findings !== "") printStderr(`${id} found at its start: ${findings}`);
   }
-  if (missing.length > 0) remark(`partitions that could not be read: ${missing.join(" ")}`);
-  if (summary.lackingRegisters.length > 0) {
-    remark(`partitions without some of their registers: ${summary.lackingRegisters.join(" ")}`);
+  if (missing.length > 0) printStderr(`partitions that could not be read: ${missing.join(" ")}`);
+  if (summary.missingRegisters.length > 0) {
+    printStderr(
+      `partitions without some of their registers: ${summary.missingRegisters.join(" ")}`,
+    );
   }
   if (belowQuorum > missing.length) {
-    remark(`${belowQuorum} partitions were read from less than a quorum of their owners:`);
-    remark("writes that only the others acknowledged are missing");
+    printStderr(`${belowQuorum} partitions were read from less than a quorum of their owners:`);
+    printStderr("writes that only the others acknowledged are missing");
   }
   if (damaged === 0) return;
-  remark(`${damaged} rows cannot be read where they are stored; ${lost} of those named are lost`);
-  for (const { node, bucket, key, isSaved } of manifest.damaged.rows.slice(0, NAMED_MAX)) {
+  printStderr(
+    `${damaged} rows cannot be read where they are stored; ${lost} of those named are lost`,
+  );
+  for (const { node, bucket, key, isSaved } of manifest.damaged.rows.slice(0, LISTED_MAX)) {
     const end = isSaved ? "taken from another owner" : "not in the backup";
-    remark(`  ${node}: ${bucket}/${JSON.stringify(key)}, ${end}`);
+    printStderr(`  ${node}: ${bucket}/${JSON.stringify(key)}, ${end}`);
   }
-  if (damaged > NAMED_MAX) remark("  and others: the manifest names up to 1000");
+  if (damaged > LISTED_MAX) printStderr("  and others: the manifest names up to 1000");
 }

@@ -9,36 +9,29 @@ import { appendFileSync, readFileSync, writeFileSync } from "node:fs";
 import { Option, type Command } from "commander";
 import type { Level } from "../../core/protocol/requests.ts";
 import { type Address, parseAddress } from "../../net/tcp/address.ts";
-import {
-  fill,
-  runLoad,
-  type LoadOperation,
-  type LoadPlan,
-  type LoadResult,
-} from "./load.ts";
-import { nativeTarget } from "./native-target.ts";
-import { figuresOf, reportPage, troublesOf } from "./report.ts";
-import type { Asked, Target, Way } from "./target.ts";
-import { httpTarget, redisTarget } from "./text-targets.ts";
-import { connect } from "../shared/cluster.ts";
+import { freePorts, LocalCluster, localMembers } from "../node/local-cluster.ts";
+import { connectToCluster } from "../shared/cluster.ts";
 import { CommandError, EXIT } from "../shared/exit-codes.ts";
 import {
   clusterFlags,
-  examples,
+  addExamples,
   integerIn,
-  level,
+  parseLevel,
   nodesOf,
   numberIn,
   type ClusterFlags,
+  tlsOf,
 } from "../shared/flags.ts";
-import { freePorts, LocalCluster, localMembers } from "../node/local-cluster.ts";
-import { print, printJson, remark, table } from "../shared/output.ts";
-import { toldToStop } from "../shared/stop-signal.ts";
+import { print, printJson, printStderr, formatTable } from "../shared/output.ts";
 import { Progress } from "../shared/progress.ts";
-import { tlsOf } from "../shared/tls-flags.ts";
+import { waitForStopSignal } from "../shared/stop-signal.ts";
+import { preload, runLoad, type LoadOperation, type LoadPlan, type LoadResult } from "./load.ts";
+import { summaryColumns, reportPage, formatFailures } from "./report.ts";
+import { nativeTarget, type Workload, type BenchTarget, type ConnectionOptions } from "./target.ts";
+import { httpTarget, redisTarget } from "./text-targets.ts";
 
 interface BenchFlags extends ClusterFlags {
-  readonly door: "native" | keyof typeof USUAL_PORTS;
+  readonly door: "native" | keyof typeof DEFAULT_PORTS;
   readonly connections?: number;
   readonly rate?: number;
   readonly report?: string;
@@ -53,13 +46,13 @@ interface BenchFlags extends ClusterFlags {
   readonly self?: true;
 }
 
-const USUAL_PORTS = { redis: 6379, http: 7480, grpc: 7490 };
-const SILENCE_MS = 10_000;
+const DEFAULT_PORTS = { redis: 6379, http: 7480, grpc: 7490 };
+const IDLE_TIMEOUT_MS = 10_000;
 const VALUE_BYTES_MAX = 16 * 1024 * 1024;
 
-export function describeBench(command: Command): void {
-  const number = (flags: string, description: string, usual: number): Option =>
-    new Option(flags, description).default(usual);
+export function defineBench(command: Command): void {
+  const number = (flags: string, description: string, defaultValue: number): Option =>
+    new Option(flags, description).default(defaultValue);
   clusterFlags(command)
     .addOption(
       new Option("-o, --operation <name>", "what to do; mixed is half of each")
@@ -77,44 +70,46 @@ export function describeBench(command: Command): void {
     )
     .addOption(number("--seconds <count>", "how long", 5).argParser(numberIn(0.1, 3_600)))
     .addOption(number("--warm-up <seconds>", "before it counts", 1).argParser(numberIn(0, 3_600)))
-    .addOption(new Option("-r, --r <level>", "owners that must answer a read").argParser(level))
-    .addOption(new Option("-w, --w <level>", "owners that must hold a write").argParser(level))
+    .addOption(
+      new Option("-r, --r <level>", "owners that must answer a read").argParser(parseLevel),
+    )
+    .addOption(new Option("-w, --w <level>", "owners that must hold a write").argParser(parseLevel))
     .addOption(
       new Option("--door <name>", "what to speak; --node is then where that door is")
-        .choices(["native", ...Object.keys(USUAL_PORTS)])
+        .choices(["native", ...Object.keys(DEFAULT_PORTS)])
         .default("native"),
     )
     .option("--connections <count>", "to the other doors, shared by all", integerIn(1, 4_096))
     .option("--rate <count>", "requests a second, however late the answers", numberIn(1, 1e7))
     .option("--report <file>", "write a page of HTML with plots")
     .option("--self", "start three nodes for this, and stop them afterwards");
-  examples(command, [
+  addExamples(command, [
     ["gramme bench --self", "three nodes on this machine"],
     ["gramme bench -o put --value-bytes 1024 --in-flight 256", "a cluster that runs"],
     ["gramme bench --door redis --rate 5000 --report run.html", "latencies at a steady rate"],
   ]);
   command.action(async (flags: BenchFlags) => {
-    await (flags.self ? benchOwn(flags) : bench(flags));
+    await (flags.self ? benchLocalCluster(flags) : bench(flags));
   });
 }
 
-const OWN_NODES = 3;
+const LOCAL_NODES = 3;
 
-async function benchOwn(flags: BenchFlags): Promise<void> {
-  const places = localMembers(await freePorts(2 * OWN_NODES));
-  const members = places.slice(0, OWN_NODES);
+async function benchLocalCluster(flags: BenchFlags): Promise<void> {
+  const endpoints = localMembers(await freePorts(2 * LOCAL_NODES));
+  const members = endpoints.slice(0, LOCAL_NODES);
   const isNative = flags.door === "native";
-  const node = (isNative ? members : places.slice(OWN_NODES)).map(({ address }) => address);
+  const node = (isNative ? members : endpoints.slice(LOCAL_NODES)).map(({ address }) => address);
   const cluster = new LocalCluster(members, (member) =>
     isNative ? [] : [`--${flags.door}`, node[members.indexOf(member)]!],
   );
-  const told = toldToStop().then(() => "stop" as const);
-  cluster.start(({ id }, how) => remark(`${id} has ended (${how})`));
+  const stopped = waitForStopSignal().then(() => "stop" as const);
+  cluster.start(({ id }, status) => printStderr(`${id} has ended (${status})`));
   try {
     await cluster.ready();
     const done = bench({ ...flags, node });
     // Without its nodes the load would only go on failing.
-    if ((await Promise.race([done, told])) === "stop") process.exitCode = EXIT.unavailable;
+    if ((await Promise.race([done, stopped])) === "stop") process.exitCode = EXIT.unavailable;
   } finally {
     await cluster.stop();
   }
@@ -122,19 +117,29 @@ async function benchOwn(flags: BenchFlags): Promise<void> {
 }
 
 async function bench(flags: BenchFlags): Promise<void> {
-  const { door, operation, valueBytes, inFlight, rate, keys, seconds, warmUp, report } = flags;
+  const {
+    door: protocol,
+    operation,
+    valueBytes,
+    inFlight,
+    rate,
+    keys,
+    seconds,
+    warmUp,
+    report,
+  } = flags;
   const { r = "default", w = "default" } = flags;
   const plan: LoadPlan = { operation, inFlight, rate, keys, seconds, warmUpSeconds: warmUp };
   // Before an hour is spent.
-  if (report !== undefined) onFile(() => appendFileSync(report, ""));
-  const target = await targetOf(flags, {
+  if (report !== undefined) withFileErrors(() => appendFileSync(report, ""));
+  const target = await createTarget(flags, {
     keys,
     value: new Uint8Array(valueBytes).fill(0x67),
     r,
     w,
   });
-  if (!flags.json) remark(`storing ${keys} keys, then ${operation} for ${warmUp + seconds} s`);
-  await fill(target, plan);
+  if (!flags.json) printStderr(`storing ${keys} keys, then ${operation} for ${warmUp + seconds} s`);
+  await preload(target, plan);
   const progress = new Progress(Math.ceil(warmUp + seconds), "seconds");
   const ticks = setInterval(() => progress.step(), 1_000);
   const result = await runLoad(target, plan);
@@ -142,30 +147,34 @@ async function bench(flags: BenchFlags): Promise<void> {
   progress.end();
   target.close();
   const pace = rate === undefined ? `${inFlight} in flight` : `${rate} a second`;
-  const title = `${door}: ${operation}, ${valueBytes} bytes, ${pace}`;
-  if (flags.json) printJson({ door, valueBytes, r, w, ...plan, ...result });
+  const title = `${protocol}: ${operation}, ${valueBytes} bytes, ${pace}`;
+  if (flags.json) printJson({ protocol, valueBytes, r, w, ...plan, ...result });
   else printResult(title, result);
-  if (report !== undefined) onFile(() => writeFileSync(report, reportPage(title, plan, result)));
+  if (report !== undefined) {
+    withFileErrors(() => writeFileSync(report, reportPage(title, plan, result)));
+  }
   if (result.latency.count === 0) process.exitCode = EXIT.unavailable;
 }
 
-async function targetOf(flags: BenchFlags, asked: Asked): Promise<Target> {
-  const { door, inFlight, timeout } = flags;
+async function createTarget(flags: BenchFlags, workload: Workload): Promise<BenchTarget> {
+  const { door: protocol, inFlight, timeout } = flags;
   const tls = tlsOf(flags);
-  if (door === "native") return nativeTarget(await connect(nodesOf(flags), timeout, tls), asked);
-  const { node = [`127.0.0.1:${USUAL_PORTS[door]}`] } = flags;
-  const way: Way = {
+  if (protocol === "native") {
+    return nativeTarget(await connectToCluster(nodesOf(flags), timeout, tls), workload);
+  }
+  const { node = [`127.0.0.1:${DEFAULT_PORTS[protocol]}`] } = flags;
+  const options: ConnectionOptions = {
     addresses: node.map((address) => parseAddress(address) as Address),
-    connections: flags.connections ?? (door === "grpc" ? node.length : Math.min(inFlight, 512)),
-    timeoutMs: timeout ?? SILENCE_MS,
+    connections: flags.connections ?? (protocol === "grpc" ? node.length : Math.min(inFlight, 512)),
+    timeoutMs: timeout ?? IDLE_TIMEOUT_MS,
     token: process.env["GRAMME_TOKEN"],
-    ca: tls && onFile(() => readFileSync(tls.ca)),
+    ca: tls && withFileErrors(() => readFileSync(tls.ca)),
   };
-  if (door === "grpc") return (await import("./grpc-target.ts")).grpcTarget(way, asked);
-  return door === "http" ? httpTarget(way, asked) : redisTarget(way, asked);
+  if (protocol === "grpc") return (await import("./grpc-target.ts")).grpcTarget(options, workload);
+  return protocol === "http" ? httpTarget(options, workload) : redisTarget(options, workload);
 }
 
-function onFile<Result>(use: () => Result): Result {
+function withFileErrors<Result>(use: () => Result): Result {
   try {
     return use();
   } catch (error) {
@@ -174,8 +183,8 @@ function onFile<Result>(use: () => Result): Result {
 }
 
 function printResult(title: string, result: LoadResult): void {
-  const figures = figuresOf(result);
+  const figures = summaryColumns(result);
   const head = Object.keys(figures);
-  print(`${title}\n\n${table({ head, right: head, rows: [Object.values(figures)] })}`);
-  troublesOf(result).forEach(remark);
+  print(`${title}\n\n${formatTable({ head, right: head, rows: [Object.values(figures)] })}`);
+  formatFailures(result).forEach(printStderr);
 }

@@ -12,11 +12,11 @@
  *
  * Counting is an index and an increment: measuring must not be what is measured.
  */
-const PARTS = 32;
-const PART_BITS = 5;
+const SUB_BUCKETS = 32;
+const SUB_BUCKET_BITS = 5;
 const BITS_MAX = 32;
 const MICROSECONDS_MAX = 2 ** BITS_MAX - 1;
-const BUCKETS = (BITS_MAX - PART_BITS) * PARTS + PARTS;
+const BUCKETS = (BITS_MAX - SUB_BUCKET_BITS) * SUB_BUCKETS + SUB_BUCKETS;
 
 export interface LatencySummary {
   readonly count: number;
@@ -46,8 +46,8 @@ export class LatencyHistogram {
   }
 
   /** The latency that this part of all (0 to 1) did not exceed; 0 when there were none. */
-  quantileMs(part: number): number {
-    const rank = Math.max(1, Math.ceil(part * this.#count));
+  quantileMs(fraction: number): number {
+    const rank = Math.max(1, Math.ceil(fraction * this.#count));
     let seen = 0;
     for (let bucket = 0; bucket < BUCKETS; bucket++) {
       seen += this.#counts[bucket]!;
@@ -72,18 +72,18 @@ export class LatencyHistogram {
 function bucketOf(microseconds: number): number {
   const whole = Math.min(MICROSECONDS_MAX, Math.max(0, Math.floor(microseconds)));
   const shift = shiftOf(whole);
-  return shift * PARTS + (whole >>> shift);
+  return shift * SUB_BUCKETS + (whole >>> shift);
 }
 
 /** How many low bits do not count: six bits are kept, and small numbers are kept whole. */
 function shiftOf(whole: number): number {
-  return Math.max(0, BITS_MAX - Math.clz32(whole) - PART_BITS - 1);
+  return Math.max(0, BITS_MAX - Math.clz32(whole) - SUB_BUCKET_BITS - 1);
 }
 
 /** The highest microsecond that counts in this bucket. */
 function upperMicroseconds(bucket: number): number {
-  const shift = Math.max(0, Math.floor(bucket / PARTS) - 1);
-  const kept = bucket - shift * PARTS;
+  const shift = Math.max(0, Math.floor(bucket / SUB_BUCKETS) - 1);
+  const kept = bucket - shift * SUB_BUCKETS;
   return (kept + 1) * 2 ** shift - 1;
 }
 

@@ -1,14 +1,14 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { runLoad } from "./load.ts";
-import type { Target } from "./target.ts";
+import type { BenchTarget } from "./target.ts";
 
 test("load: at a rate, one stall counts for all requests that were due meanwhile", async () => {
   let sent = 0;
-  const stalling: Target = {
-    send: (_isPut, _key, answered) => {
-      if (sent++ === 0) setTimeout(answered, 200, undefined);
-      else queueMicrotask(() => answered(undefined));
+  const stalling: BenchTarget = {
+    send: (_isPut, _key, onResponse) => {
+      if (sent++ === 0) setTimeout(onResponse, 200, undefined);
+      else queueMicrotask(() => onResponse(undefined));
     },
     close: () => {},
   };

@@ -9,7 +9,7 @@
  * by its code and is no reason to stop; what counts as done was answered without one.
  */
 import { LatencyHistogram, type LatencySummary } from "./latency-histogram.ts";
-import type { Target } from "./target.ts";
+import type { BenchTarget } from "./target.ts";
 
 export type LoadOperation = "put" | "get" | "mixed";
 
@@ -32,40 +32,45 @@ export interface LoadResult {
   /** Those that were due and had found no place when the time was over. */
   readonly unsent: number;
   /** What took no longer than so long, for shares that come ever closer to all. */
-  readonly percentiles: readonly { readonly share: number; readonly ms: number }[];
+  readonly percentiles: readonly { readonly quantile: number; readonly ms: number }[];
   /** Of what was answered in each of equal stretches of the time. */
-  readonly stretches: readonly LatencySummary[];
+  readonly intervals: readonly LatencySummary[];
 }
 
-const STRETCHES = 50;
+const INTERVALS = 50;
 /** Up to 99.999 %, eight for each nine. */
-const SHARES = Array.from({ length: 41 }, (_, step) => 1 - 10 ** (-step / 8));
+const QUANTILES = Array.from({ length: 41 }, (_, step) => 1 - 10 ** (-step / 8));
 
 /** Every key is stored once, so that reads find what they ask for. */
-export async function fill(target: Target, plan: LoadPlan): Promise<void> {
-  await new Load(target, { ...plan, operation: "put", rate: undefined, seconds: Infinity }).run();
+export async function preload(target: BenchTarget, plan: LoadPlan): Promise<void> {
+  await new LoadGenerator(target, {
+    ...plan,
+    operation: "put",
+    rate: undefined,
+    seconds: Infinity,
+  }).run();
 }
 
-export async function runLoad(target: Target, plan: LoadPlan): Promise<LoadResult> {
-  await new Load(target, { ...plan, seconds: plan.warmUpSeconds }).run();
-  return new Load(target, plan).run();
+export async function runLoad(target: BenchTarget, plan: LoadPlan): Promise<LoadResult> {
+  await new LoadGenerator(target, { ...plan, seconds: plan.warmUpSeconds }).run();
+  return new LoadGenerator(target, plan).run();
 }
 
-class Load {
-  readonly #target: Target;
+class LoadGenerator {
+  readonly #target: BenchTarget;
   readonly #plan: LoadPlan;
   readonly #all: LatencyHistogram = new LatencyHistogram();
-  readonly #stretches: LatencyHistogram[] = Array.from(
-    { length: STRETCHES },
+  readonly #intervals: LatencyHistogram[] = Array.from(
+    { length: INTERVALS },
     () => new LatencyHistogram(),
   );
   readonly #failures: Map<string, number> = new Map();
   readonly #startedAt: number = performance.now();
   #sent = 0;
-  #open = 0;
+  #inFlight = 0;
   #onEnd: () => void = () => {};
 
-  constructor(target: Target, plan: LoadPlan) {
+  constructor(target: BenchTarget, plan: LoadPlan) {
     this.#target = target;
     this.#plan = plan;
   }
@@ -85,8 +90,8 @@ class Load {
       latency: this.#all.summary(),
       failures: Object.fromEntries(this.#failures),
       unsent: rate === 0 ? 0 : Math.max(0, Math.floor(rate * seconds) - this.#sent),
-      percentiles: SHARES.map((share) => ({ share, ms: this.#all.quantileMs(share) })),
-      stretches: this.#stretches.map((stretch) => stretch.summary()),
+      percentiles: QUANTILES.map((quantile) => ({ quantile, ms: this.#all.quantileMs(quantile) })),
+      intervals: this.#intervals.map((interval) => interval.summary()),
     };
   }
 
@@ -94,20 +99,20 @@ class Load {
     return performance.now() - this.#startedAt;
   }
 
-  get #isFilling(): boolean {
+  get #isPreloading(): boolean {
     return this.#plan.seconds === Infinity;
   }
 
   #sendDue(nowMs: number = this.#elapsedMs): void {
     const { rate, inFlight, keys, seconds } = this.#plan;
-    while (this.#open < inFlight) {
+    while (this.#inFlight < inFlight) {
       const dueMs = rate === undefined ? nowMs : (this.#sent * 1_000) / rate;
       // What is late has a second more. A door that stores nothing is not asked for every key.
-      const isOver = this.#isFilling
+      const isDone = this.#isPreloading
         ? this.#sent >= keys || (this.#all.count === 0 && this.#sent >= 2 * inFlight)
         : Math.max(Math.min(dueMs, nowMs), nowMs - 1_000) >= seconds * 1_000;
-      if (isOver && this.#open === 0) this.#onEnd();
-      if (isOver || dueMs > nowMs) return;
+      if (isDone && this.#inFlight === 0) this.#onEnd();
+      if (isDone || dueMs > nowMs) return;
       this.#send(dueMs);
     }
   }
@@ -117,20 +122,20 @@ class Load {
     const { operation, keys } = this.#plan;
     const sequence = this.#sent++;
     // What one walk writes, the next one reads.
-    const turn = keys % 2 === 0 ? sequence + Math.floor(sequence / keys) : sequence;
-    const isPut = operation === "put" || (operation === "mixed" && turn % 2 === 0);
-    const key = this.#isFilling ? sequence : (sequence * 7_919) % keys;
-    this.#open++;
-    this.#target.send(isPut, key, (failure) => this.#onAnswer(dueMs, failure));
+    const step = keys % 2 === 0 ? sequence + Math.floor(sequence / keys) : sequence;
+    const isPut = operation === "put" || (operation === "mixed" && step % 2 === 0);
+    const key = this.#isPreloading ? sequence : (sequence * 7_919) % keys;
+    this.#inFlight++;
+    this.#target.send(isPut, key, (failure) => this.#onResponse(dueMs, failure));
   }
 
-  #onAnswer(dueMs: number, failure: string | undefined): void {
+  #onResponse(dueMs: number, failure: string | undefined): void {
     const nowMs = this.#elapsedMs;
-    this.#open--;
+    this.#inFlight--;
     if (failure === undefined) {
-      const stretch = Math.floor((nowMs * STRETCHES) / (this.#plan.seconds * 1_000));
+      const interval = Math.floor((nowMs * INTERVALS) / (this.#plan.seconds * 1_000));
       this.#all.record(nowMs - dueMs);
-      this.#stretches[stretch]?.record(nowMs - dueMs);
+      this.#intervals[interval]?.record(nowMs - dueMs);
     } else this.#failures.set(failure, (this.#failures.get(failure) ?? 0) + 1);
     this.#sendDue(nowMs);
   }

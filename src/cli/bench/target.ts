@@ -1,17 +1,19 @@
 /** What a load is put on: a cluster, by one of its doors. */
-import type { Level } from "../../core/protocol/requests.ts";
+import type { RequestBackend } from "../../client/request/backend.ts";
+import { keyOf } from "../../core/model/ring/key.ts";
+import { clientRequest, type Level } from "../../core/protocol/requests.ts";
 import type { Address } from "../../net/tcp/address.ts";
 
 /** With the code of a failure, or nothing. */
-export type Answered = (failure: string | undefined) => void;
+export type OnResponse = (failure: string | undefined) => void;
 
-export interface Target {
+export interface BenchTarget {
   /** `answered` is called once, and never inside this call. */
-  send(isPut: boolean, key: number, answered: Answered): void;
+  send(isPut: boolean, key: number, onResponse: OnResponse): void;
   close(): void;
 }
 
-export interface Asked {
+export interface Workload {
   readonly keys: number;
   readonly value: Uint8Array;
   readonly r: Level;
@@ -19,7 +21,7 @@ export interface Asked {
 }
 
 /** Of a door for another protocol. */
-export interface Way {
+export interface ConnectionOptions {
   readonly addresses: readonly Address[];
   readonly connections: number;
   /** A connection that answers nothing for so long is lost. */
@@ -30,7 +32,7 @@ export interface Way {
 }
 
 export const BUCKET = "gramme.bench";
-export const LOST = "CONNECTION_LOST";
+export const CONNECTION_LOST = "CONNECTION_LOST";
 
 /** A Redis has no buckets: there the name tells whose it is. */
 export function keyName(key: number): string {
@@ -38,28 +40,48 @@ export function keyName(key: number): string {
 }
 
 /** One connection, which is made when it is needed, and to the next address when it was lost. */
-export interface Lane extends Target {
-  readonly open: number;
+export interface BenchConnection extends BenchTarget {
+  readonly inFlight: number;
 }
 
 /** Each request takes the connection that has the fewest open. */
-export function overLanes(
-  { addresses, connections }: Way,
-  make: (next: () => Address) => Lane,
-): Target {
-  const lanes = Array.from({ length: connections }, (_, index) => {
+export function connectionPool(
+  { addresses, connections }: ConnectionOptions,
+  create: (next: () => Address) => BenchConnection,
+): BenchTarget {
+  const pool = Array.from({ length: connections }, (_, index) => {
     let dials = index;
-    return make(() => addresses[dials++ % addresses.length]!);
+    return create(() => addresses[dials++ % addresses.length]!);
   });
-  let turn = 0;
+  let cursor = 0;
   return {
-    send: (isPut, key, answered) => {
-      let best = lanes[turn++ % connections]!;
-      for (const lane of lanes) if (lane.open < best.open) best = lane;
-      best.send(isPut, key, answered);
+    send: (isPut, key, onResponse) => {
+      let best = pool[cursor++ % connections]!;
+      for (const connection of pool) if (connection.inFlight < best.inFlight) best = connection;
+      best.send(isPut, key, onResponse);
     },
     close: () => {
-      for (const lane of lanes) lane.close();
+      for (const connection of pool) connection.close();
     },
+  };
+}
+
+/** Load through the door of the client, below promises, as a program that wants all throughput. */
+
+export function nativeTarget(
+  backend: RequestBackend,
+  { keys: length, value, r, w }: Workload,
+): BenchTarget {
+  const keys = Array.from({ length }, (_, index) => keyOf(BUCKET, keyName(index)));
+  // A request is a value and may be sent any number of times: making it is not what is measured.
+  const puts = keys.map((key) => clientRequest({ operation: "put", key, value, r, w }));
+  const gets = keys.map((key) => clientRequest({ operation: "get", key, r, w }));
+  return {
+    send: (isPut, key, onResponse) => {
+      backend.submit((isPut ? puts : gets)[key]!, (outcome) => {
+        onResponse(outcome.kind === "failed" ? outcome.code : undefined);
+      });
+    },
+    close: () => void backend.close(),
   };
 }

@@ -7,35 +7,35 @@ import { connect, type Socket } from "node:net";
 import { connect as connectSecurely } from "node:tls";
 import type { Address } from "../../net/tcp/address.ts";
 import {
-  type Answered,
-  type Asked,
+  type OnResponse,
+  type Workload,
   BUCKET,
   keyName,
-  type Lane,
-  LOST,
-  overLanes,
-  type Target,
-  type Way,
+  type BenchConnection,
+  CONNECTION_LOST,
+  connectionPool,
+  type BenchTarget,
+  type ConnectionOptions,
 } from "./target.ts";
 
-interface Dialect {
+interface TextProtocol {
   /** Requests with which a connection begins. */
-  readonly greeting: readonly string[];
+  readonly handshake: readonly string[];
   readonly headEnd: string;
   request(isPut: boolean, key: number): string;
   bodyBytes(head: string): number;
   failure(head: string): string | undefined;
 }
 
-export function redisTarget(way: Way, { value, r, w }: Asked): Target {
+export function redisTarget(options: ConnectionOptions, { value, r, w }: Workload): BenchTarget {
   const text = Buffer.from(value).toString("latin1");
-  const command = (...words: string[]): string =>
-    `*${words.length}\r\n${words.map((word) => `$${word.length}\r\n${word}\r\n`).join("")}`;
-  const hasTerms = r !== "default" || w !== "default";
-  const dialect: Dialect = {
-    greeting: [
-      ...(way.token === undefined ? [] : [command("AUTH", way.token)]),
-      ...(hasTerms ? [command("GRAMME.TERMS", "r", `${r}`, "w", `${w}`)] : []),
+  const command = (...args: string[]): string =>
+    `*${args.length}\r\n${args.map((arg) => `$${arg.length}\r\n${arg}\r\n`).join("")}`;
+  const hasOptions = r !== "default" || w !== "default";
+  const protocol: TextProtocol = {
+    handshake: [
+      ...(options.token === undefined ? [] : [command("AUTH", options.token)]),
+      ...(hasOptions ? [command("GRAMME.OPTIONS", "r", `${r}`, "w", `${w}`)] : []),
       command("GRAMME.BUCKET", BUCKET),
     ],
     headEnd: "\r\n",
@@ -44,17 +44,17 @@ export function redisTarget(way: Way, { value, r, w }: Asked): Target {
     bodyBytes: (head) => (head.startsWith("$") && head !== "$-1" ? Number(head.slice(1)) + 2 : 0),
     failure: (head) => /^-(\w*)/.exec(head)?.[1],
   };
-  return overLanes(way, (next) => new TextLane(dialect, way, next));
+  return connectionPool(options, (next) => new TextConnection(protocol, options, next));
 }
 
-export function httpTarget(way: Way, { value, r, w }: Asked): Target {
-  const bearer = way.token === undefined ? "" : `authorization: Bearer ${way.token}\r\n`;
+export function httpTarget(options: ConnectionOptions, { value, r, w }: Workload): BenchTarget {
+  const bearer = options.token === undefined ? "" : `authorization: Bearer ${options.token}\r\n`;
   const rest = ` HTTP/1.1\r\nhost: localhost\r\n${bearer}`;
   const body = `content-length: ${value.length}\r\n\r\n${Buffer.from(value).toString("latin1")}`;
   const put = `${w === "default" ? "" : `?w=${w}`}${rest}${body}`;
   const get = `${r === "default" ? "" : `?r=${r}`}${rest}\r\n`;
-  const dialect: Dialect = {
-    greeting: [],
+  const protocol: TextProtocol = {
+    handshake: [],
     headEnd: "\r\n\r\n",
     request: (isPut, key) =>
       `${isPut ? "PUT" : "GET"} /v1/kv/${BUCKET}/${keyName(key)}${isPut ? put : get}`,
@@ -62,41 +62,41 @@ export function httpTarget(way: Way, { value, r, w }: Asked): Target {
     failure: (head) =>
       /^HTTP\/1.1 (?:20.|300)/.test(head) ? undefined : `HTTP ${head.slice(9, 12)}`,
   };
-  return overLanes(way, (next) => new TextLane(dialect, way, next));
+  return connectionPool(options, (next) => new TextConnection(protocol, options, next));
 }
 
-class TextLane implements Lane {
-  readonly #dialect: Dialect;
-  readonly #way: Way;
+class TextConnection implements BenchConnection {
+  readonly #protocol: TextProtocol;
+  readonly #options: ConnectionOptions;
   readonly #next: () => Address;
-  readonly #waiting: Answered[] = [];
+  readonly #waiting: OnResponse[] = [];
   #socket: Socket | undefined = undefined;
   #unsent = "";
-  #heard = "";
+  #received = "";
   /** Of the answer whose head has come. */
-  #wantedBytes = 0;
+  #expectedBytes = 0;
 
-  constructor(dialect: Dialect, way: Way, next: () => Address) {
-    this.#dialect = dialect;
-    this.#way = way;
+  constructor(protocol: TextProtocol, options: ConnectionOptions, next: () => Address) {
+    this.#protocol = protocol;
+    this.#options = options;
     this.#next = next;
   }
 
-  get open(): number {
+  get inFlight(): number {
     return this.#waiting.length;
   }
 
-  send(isPut: boolean, key: number, answered: Answered): void {
+  send(isPut: boolean, key: number, onResponse: OnResponse): void {
     this.#socket ??= this.#dial();
-    this.#say(this.#dialect.request(isPut, key), answered);
+    this.#enqueue(this.#protocol.request(isPut, key), onResponse);
   }
 
   close(): void {
     this.#socket?.destroy();
   }
 
-  #say(request: string, answered: Answered): void {
-    this.#waiting.push(answered);
+  #enqueue(request: string, onResponse: OnResponse): void {
+    this.#waiting.push(onResponse);
     if (this.#unsent === "") queueMicrotask(this.#flush);
     this.#unsent += request;
   }
@@ -107,32 +107,32 @@ class TextLane implements Lane {
   };
 
   #dial(): Socket {
-    const { ca, timeoutMs } = this.#way;
+    const { ca, timeoutMs } = this.#options;
     const socket = ca ? connectSecurely({ ...this.#next(), ca }) : connect(this.#next());
     socket.setNoDelay(true).setEncoding("latin1");
     socket.setTimeout(timeoutMs, () => socket.destroy());
-    socket.on("data", (text: string) => this.#hear(text)).on("error", () => {});
+    socket.on("data", (text: string) => this.#onData(text)).on("error", () => {});
     socket.once("close", () => {
-      [this.#socket, this.#heard, this.#wantedBytes] = [undefined, "", 0];
-      for (const answered of this.#waiting.splice(0)) answered(LOST);
+      [this.#socket, this.#received, this.#expectedBytes] = [undefined, "", 0];
+      for (const onResponse of this.#waiting.splice(0)) onResponse(CONNECTION_LOST);
     });
     // What is refused of it shows in what follows.
-    for (const request of this.#dialect.greeting) this.#say(request, () => {});
+    for (const request of this.#protocol.handshake) this.#enqueue(request, () => {});
     return socket;
   }
 
-  #hear(text: string): void {
-    const dialect = this.#dialect;
-    this.#heard += text;
-    while (this.#heard.length >= this.#wantedBytes) {
-      const end = this.#heard.indexOf(dialect.headEnd);
+  #onData(text: string): void {
+    const protocol = this.#protocol;
+    this.#received += text;
+    while (this.#received.length >= this.#expectedBytes) {
+      const end = this.#received.indexOf(protocol.headEnd);
       if (end < 0) return;
-      const head = this.#heard.slice(0, end);
-      this.#wantedBytes = end + dialect.headEnd.length + dialect.bodyBytes(head);
-      if (this.#heard.length < this.#wantedBytes) return;
-      this.#heard = this.#heard.slice(this.#wantedBytes);
-      this.#wantedBytes = 0;
-      this.#waiting.shift()?.(dialect.failure(head));
+      const head = this.#received.slice(0, end);
+      this.#expectedBytes = end + protocol.headEnd.length + protocol.bodyBytes(head);
+      if (this.#received.length < this.#expectedBytes) return;
+      this.#received = this.#received.slice(this.#expectedBytes);
+      this.#expectedBytes = 0;
+      this.#waiting.shift()?.(protocol.failure(head));
     }
   }
 }

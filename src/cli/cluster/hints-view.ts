@@ -7,11 +7,11 @@
  *     n2 does not answer   ┘   what it keeps for others, nobody can say
  */
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
-import type { HintOrder, HintsFor, HintState } from "../../core/replication/handoff/admin.ts";
+import type { HintCommand, TargetHints, HintState } from "../../core/replication/handoff/admin.ts";
 import type { Layout, LayoutNode } from "../../core/model/ring/layout.ts";
 import { type NodeId, checkNodeId } from "../../core/model/ring/node-id.ts";
 import { CommandError, EXIT } from "../shared/exit-codes.ts";
-import { remark } from "../shared/output.ts";
+import { printStderr } from "../shared/output.ts";
 
 /** What `--json` tells of one target. */
 interface TargetDocument {
@@ -20,96 +20,100 @@ interface TargetDocument {
   readonly bytes: number;
   readonly state: HintState;
   /** Null when it can be reached. */
-  readonly awayMs: number | null;
+  readonly downMs: number | null;
   readonly rowsPerSecond: number;
 }
 
 /** What `--json` tells of one node. */
-interface NodeDocument {
+interface NodeHintsDocument {
   readonly id: string;
   readonly address: string;
   readonly state: "up" | "down";
   /** Why it counts as down; empty for a node that is up. */
   readonly reason: string;
   /** False while it may keep more than it says, and for a node that is down. */
-  readonly counted: boolean;
+  readonly isCounted: boolean;
   readonly keys: number;
   readonly bytes: number;
   readonly targets: readonly TargetDocument[];
 }
 
 /** What one node keeps for one target. */
-export interface Keeping extends HintsFor {
-  readonly keeper: NodeId;
+export interface HintBacklog extends TargetHints {
+  readonly holder: NodeId;
 }
 
 export class HintsView {
   readonly layout: Layout;
-  readonly nodes: readonly NodeDocument[];
-  readonly keepings: readonly Keeping[];
+  readonly nodes: readonly NodeHintsDocument[];
+  readonly backlogs: readonly HintBacklog[];
 
-  private constructor(layout: Layout, told: readonly Told[]) {
+  private constructor(layout: Layout, responses: readonly NodeHints[]) {
     this.layout = layout;
-    this.nodes = told.map(({ document }) => document);
-    this.keepings = told.flatMap(({ keepings }) => keepings);
+    this.nodes = responses.map(({ document }) => document);
+    this.backlogs = responses.flatMap(({ backlogs }) => backlogs);
   }
 
   /** Gives the order to every node of the layout, and gathers what they say. */
-  static async ask(client: RemoteClient, order: HintOrder, timeoutMs: number): Promise<HintsView> {
+  static async fetch(
+    client: RemoteClient,
+    command: HintCommand,
+    timeoutMs: number,
+  ): Promise<HintsView> {
     const layout = client.layout();
-    const told = layout.nodes.map((node) => askNode(client, node, order, timeoutMs));
-    return new HintsView(layout, await Promise.all(told));
+    const responses = layout.nodes.map((node) => queryNode(client, node, command, timeoutMs));
+    return new HintsView(layout, await Promise.all(responses));
   }
 
   get isCounted(): boolean {
-    return this.nodes.every(({ state, counted }) => state === "down" || counted);
+    return this.nodes.every(({ state, isCounted }) => state === "down" || isCounted);
   }
 
   /** Nodes of which nobody knows what they keep, but for the one that is asked about. */
-  unknown(target: NodeId | undefined): readonly NodeDocument[] {
+  unreachable(target: NodeId | undefined): readonly NodeHintsDocument[] {
     return this.nodes.filter(({ id, state }) => state === "down" && id !== target);
   }
 
-  of(target: NodeId | undefined): readonly Keeping[] {
-    if (target === undefined) return this.keepings;
-    return this.keepings.filter((keeping) => keeping.target === target);
+  forTarget(target: NodeId | undefined): readonly HintBacklog[] {
+    if (target === undefined) return this.backlogs;
+    return this.backlogs.filter((backlog) => backlog.target === target);
   }
 
   /** Those for whom something is kept that somebody can be told now. */
-  deliverable(target: NodeId | undefined): readonly Keeping[] {
+  deliverable(target: NodeId | undefined): readonly HintBacklog[] {
     const isMember = (node: NodeId): boolean => this.layout.node(node) !== undefined;
-    const keepings = this.of(target);
-    return keepings.filter((each) => each.awayMs === undefined || !isMember(each.target));
+    const backlogs = this.forTarget(target);
+    return backlogs.filter((each) => each.downMs === undefined || !isMember(each.target));
   }
 
   get document(): object {
     const { clusterId, epoch } = this.layout;
-    return { clusterId, epoch, ...sumOf(this.keepings), nodes: this.nodes };
+    return { clusterId, epoch, ...totalsOf(this.backlogs), nodes: this.nodes };
   }
 
-  remarkUnknown(target?: NodeId): void {
-    for (const { id, reason } of this.unknown(target)) {
-      remark(`${id} does not answer, and what it keeps is not known: ${reason}`);
+  warnUnreachable(target?: NodeId): void {
+    for (const { id, reason } of this.unreachable(target)) {
+      printStderr(`${id} does not answer, and what it keeps is not known: ${reason}`);
     }
-    if (!this.isCounted) remark("a node that has just started still counts what it keeps");
+    if (!this.isCounted) printStderr("a node that has just started still counts what it keeps");
   }
 }
 
-export function sumOf(keepings: readonly HintsFor[]): {
+export function totalsOf(backlogs: readonly TargetHints[]): {
   readonly keys: number;
   readonly bytes: number;
 } {
   return {
-    keys: keepings.reduce((sum, { keys }) => sum + keys, 0),
-    bytes: keepings.reduce((sum, { bytes }) => sum + bytes, 0),
+    keys: backlogs.reduce((sum, { keys }) => sum + keys, 0),
+    bytes: backlogs.reduce((sum, { bytes }) => sum + bytes, 0),
   };
 }
 
 /** The target of a flag: a member of the cluster, or a node for which something is still kept. */
-export function knownTarget(view: HintsView, name: string): NodeId {
-  const { layout, keepings } = view;
+export function resolveTarget(view: HintsView, name: string): NodeId {
+  const { layout, backlogs } = view;
   const id = name as NodeId;
-  const isKnown = layout.node(id) !== undefined || keepings.some(({ target }) => target === id);
+  const isKnown = layout.node(id) !== undefined || backlogs.some(({ target }) => target === id);
   if (checkNodeId(name) === undefined && isKnown) return id;
   const members = layout.nodes.map((node) => node.id).join(" ");
   throw new CommandError(
@@ -119,33 +123,33 @@ export function knownTarget(view: HintsView, name: string): NodeId {
   );
 }
 
-interface Told {
-  readonly document: NodeDocument;
-  readonly keepings: readonly Keeping[];
+interface NodeHints {
+  readonly document: NodeHintsDocument;
+  readonly backlogs: readonly HintBacklog[];
 }
 
-async function askNode(
+async function queryNode(
   client: RemoteClient,
   { id, address }: LayoutNode,
-  order: HintOrder,
+  command: HintCommand,
   timeoutMs: number,
-): Promise<Told> {
-  const report = await client.hints(id, order, timeoutMs);
+): Promise<NodeHints> {
+  const report = await client.hints(id, command, timeoutMs);
   if ("kind" in report) {
     const reason = report.detail;
-    const nothing = { counted: false, keys: 0, bytes: 0, targets: [] };
-    return { document: { id, address, state: "down", reason, ...nothing }, keepings: [] };
+    const empty = { isCounted: false, keys: 0, bytes: 0, targets: [] };
+    return { document: { id, address, state: "down", reason, ...empty }, backlogs: [] };
   }
-  const { isCounted: counted, targets } = report;
-  const keepings = targets.map((hints) => ({ ...hints, keeper: id }));
-  const document: NodeDocument = {
+  const { isCounted, targets } = report;
+  const backlogs = targets.map((hints) => ({ ...hints, holder: id }));
+  const document: NodeHintsDocument = {
     id,
     address,
     state: "up",
     reason: "",
-    counted,
-    ...sumOf(targets),
-    targets: targets.map((hints) => ({ ...hints, awayMs: hints.awayMs ?? null })),
+    isCounted,
+    ...totalsOf(targets),
+    targets: targets.map((hints) => ({ ...hints, downMs: hints.downMs ?? null })),
   };
-  return { document, keepings };
+  return { document, backlogs };
 }

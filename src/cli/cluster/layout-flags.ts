@@ -1,8 +1,172 @@
-/** What `gramme layout` is told, whatever the order. */
-import type { ClusterFlags } from "../shared/flags.ts";
-import type { GoalFlags } from "./layout-goal.ts";
+/**
+ * What a cluster shall be, from what is to be different: the flags of `gramme layout plan` and
+ * `apply`. Who asks for what is so already asks for nothing, so that a command can be repeated.
+ */
+import { InvalidArgumentError } from "commander";
+import { targetLayoutOf, type TargetLayout } from "../../core/model/ring/desired-layout.ts";
+import type { Layout, LayoutNode } from "../../core/model/ring/layout.ts";
+import type { NodeId } from "../../core/model/ring/node-id.ts";
+import type { StrategyName } from "../../core/model/ring/strategies.ts";
+import type { MemberSettings } from "../../server/config/member-settings.ts";
+import { parseMember } from "../../server/config/schema/member-word.ts";
+import { CommandError, EXIT } from "../shared/exit-codes.ts";
+import { type ClusterFlags, assertDialable } from "../shared/flags.ts";
 
-export interface LayoutFlags extends ClusterFlags, GoalFlags {
+/** What `gramme layout` is told, whatever the order. */
+
+export interface LayoutFlags extends ClusterFlags, DesiredLayoutFlags {
   readonly epoch?: number;
   readonly wait: boolean;
+}
+
+export interface DesiredLayoutFlags {
+  readonly add?: readonly MemberSettings[];
+  readonly remove?: readonly string[];
+  readonly replace?: readonly Replacement[];
+  readonly weight?: readonly NodeValue[];
+  readonly zone?: readonly NodeValue[];
+  readonly replicas?: number;
+  readonly strategy?: StrategyName;
+  readonly virtualNodes?: number;
+  readonly force?: true;
+}
+
+/** `n1=2` */
+interface NodeValue {
+  readonly id: string;
+  readonly value: string;
+}
+
+interface Replacement {
+  readonly oldId: string;
+  readonly newMember: MemberSettings;
+}
+
+export function desiredLayoutFrom(layout: Layout, flags: DesiredLayoutFlags): TargetLayout {
+  const { add, remove, replace, weight, zone, replicas, strategy, virtualNodes } = flags;
+  if ([add, remove, replace, weight, zone, replicas, strategy, virtualNodes].every(isUndefined)) {
+    throw new CommandError(EXIT.usage, "what shall be different?", "say it with --add, --remove …");
+  }
+  const before = targetLayoutOf(layout);
+  const nodes = new Map(before.nodes.map((node) => [node.id as string, node]));
+  const removedIds: ReadonlySet<string> = new Set([
+    ...layout.removed,
+    ...(layout.change?.leaving ?? []),
+  ]);
+  const lookUp = (flag: string, id: string): LayoutNode | undefined => {
+    const node = nodes.get(id);
+    if (node !== undefined || removedIds.has(id)) return node;
+    const problem = `--${flag}: cluster ${layout.clusterId} has no node ${JSON.stringify(id)}`;
+    throw new CommandError(EXIT.usage, problem, `its nodes are ${[...nodes.keys()].join(" ")}`);
+  };
+  for (const member of add ?? []) nodes.set(member.id, memberOf(member, nodes.get(member.id)));
+  for (const { oldId, newMember } of replace ?? []) {
+    const old = lookUp("replace", oldId);
+    // That would only remove the old one.
+    if (old !== undefined && nodes.has(newMember.id)) {
+      const problem = `--replace: ${newMember.id} is a member already, and cannot come for ${oldId}`;
+      throw new CommandError(EXIT.usage, problem, "an id is used once: choose another one");
+    }
+    nodes.set(newMember.id, memberOf(newMember, nodes.get(newMember.id) ?? old));
+    nodes.delete(oldId);
+  }
+  for (const id of remove ?? []) if (lookUp("remove", id) !== undefined) nodes.delete(id);
+  for (const { id, value } of weight ?? []) {
+    nodes.set(id, { ...requireMember(lookUp("weight", id), id), weight: Number(value) });
+  }
+  for (const { id, value } of zone ?? []) {
+    nodes.set(id, { ...requireMember(lookUp("zone", id), id), zone: value });
+  }
+  const isStrategyChanged = strategy !== undefined && strategy !== before.strategy;
+  return {
+    replicas: replicas ?? before.replicas,
+    strategy: strategy ?? before.strategy,
+    virtualNodes: virtualNodes ?? (isStrategyChanged ? undefined : before.virtualNodes),
+    nodes: [...nodes.values()],
+    isForced: flags.force === true,
+  };
+}
+
+/** Who was named with another address than it has: nobody is moved by that. */
+export function addressMismatches(
+  { nodes }: Layout,
+  { add = [] }: DesiredLayoutFlags,
+): readonly string[] {
+  return add.flatMap(({ id, address = "" }) => {
+    const current = nodes.find((node) => node.id === id)?.address ?? address;
+    if (current === address) return [];
+    const problem = `${id} is a member already, at ${current}, and is not looked for at ${address}`;
+    return [`${problem}: members say themselves where they are (gramme start --advertise)`];
+  });
+}
+
+function parseMembers(text: string): readonly MemberSettings[] {
+  return text.split(",").map((item) => {
+    const member = parseMember(item);
+    if (member !== undefined) return member;
+    throw new InvalidArgumentError(`Write id or id=host:port, got ${JSON.stringify(item)}.`);
+  });
+}
+
+export function parseAddedMembers(
+  text: string,
+  before: readonly MemberSettings[] | undefined,
+): readonly MemberSettings[] {
+  const added = parseMembers(text);
+  for (const { id, address } of added) assertMemberAddress(id, address);
+  return [...(before ?? []), ...added];
+}
+
+/** `n1=n4=db4:7400`: the old one, then the new one as it is added. */
+export function parseReplacement(
+  text: string,
+  before: readonly Replacement[] | undefined,
+): readonly Replacement[] {
+  const [, oldId = "", rest = ""] = /^([^=@*:,]+)=([^=,]+=[^,]+)$/.exec(text.trim()) ?? [];
+  const [newMember] = rest === "" ? [] : parseMembers(rest);
+  if (newMember === undefined) throw new InvalidArgumentError("Write old=new=host:port.");
+  assertMemberAddress(newMember.id, newMember.address);
+  return [...(before ?? []), { oldId, newMember }];
+}
+
+export function parseIds(text: string, before: readonly string[] | undefined): readonly string[] {
+  return [...(before ?? []), ...text.split(",").map((part) => part.trim())];
+}
+
+/** `n1=2`, where the value has this form. */
+export function nodeValueParser(
+  pattern: RegExp,
+  hint: string,
+): (text: string, before: readonly NodeValue[] | undefined) => readonly NodeValue[] {
+  return (text, before) => {
+    const added = text.split(",").map((part) => {
+      const [, id = "", value = ""] = /^([^=]+)=(.*)$/.exec(part.trim()) ?? [];
+      if (id === "" || !pattern.test(value)) throw new InvalidArgumentError(hint);
+      return { id, value };
+    });
+    return [...(before ?? []), ...added];
+  };
+}
+
+function memberOf(input: MemberSettings, known: LayoutNode | undefined): LayoutNode {
+  const { id, address = known?.address ?? "" } = input;
+  const { weight = known?.weight ?? 1, zone = known?.zone ?? "" } = input;
+  return { id: id as NodeId, address, weight, zone };
+}
+
+function requireMember(node: LayoutNode | undefined, id: string): LayoutNode {
+  if (node !== undefined) return node;
+  throw new CommandError(EXIT.usage, `${id} was removed, and has neither weight nor zone`);
+}
+
+/** A member that cannot be dialled is waited for, and to turn that back uses up its id. */
+function assertMemberAddress(id: string, address: string | undefined): void {
+  if (address === undefined) throw new InvalidArgumentError(`Say where ${id} is: ${id}=host:port.`);
+  assertDialable(address);
+  if (!/^(?:0\.0\.0\.0|\[::\]):/.test(address)) return;
+  throw new InvalidArgumentError(`Say where others reach ${id}, not where it listens.`);
+}
+
+function isUndefined(value: unknown): boolean {
+  return value === undefined;
 }

@@ -3,17 +3,27 @@
  * applied, for the layout of now; nothing is changed.
  */
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
+import {
+  matchesTarget,
+  type TargetLayout,
+  planChange,
+} from "../../core/model/ring/desired-layout.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import { planReport, type PlanReport } from "../../core/model/ring/plan-report.ts";
-import { isReached, type LayoutGoal, planChange } from "../../core/model/ring/planned-change.ts";
 import type { NodeStatus } from "../../core/node/status.ts";
 import { CommandError, EXIT } from "../shared/exit-codes.ts";
-import type { LayoutFlags } from "./layout-flags.ts";
-import { goalWith, misplaced } from "./layout-goal.ts";
-import { LayoutLook } from "./layout-look.ts";
-import { estimateOf, type MoveEstimate } from "./move-estimate.ts";
-import { print, printJson, remark, showBytes, showDuration, table } from "../shared/output.ts";
+import {
+  print,
+  printJson,
+  printStderr,
+  formatBytes,
+  formatDuration,
+  formatTable,
+} from "../shared/output.ts";
+import { type LayoutFlags, desiredLayoutFrom, addressMismatches } from "./layout-flags.ts";
+import { ClusterLayoutView } from "./layout-view.ts";
+import { estimateMove, type MoveEstimate } from "./move-estimate.ts";
 
 /** Of nodes that may not fail. */
 const NAMES_SHOWN = 5;
@@ -23,62 +33,64 @@ export async function planLayoutChange(
   flags: LayoutFlags,
   timeoutMs: number,
 ): Promise<void> {
-  const { layout, problems } = await LayoutLook.ask(client, timeoutMs);
-  const goal = goalWith(layout, flags);
-  for (const problem of misplaced(layout, flags)) remark(problem);
-  const isSo = isReached(layout, goal);
-  const planned = isSo ? layout : plannedFor(layout, goal);
-  const statuses = await statusesOf(client, layout);
-  const away = new Set(problems.keys());
-  const report = planReport(layout, planned, (node) => statuses.get(node)?.bytes, away);
-  const moves = new Map([...statuses].map(([id, { lastMoves }]) => [id, lastMoves ?? null]));
-  const estimate = estimateOf(report, moves);
+  const { layout, problems } = await ClusterLayoutView.fetch(client, timeoutMs);
+  const desired = desiredLayoutFrom(layout, flags);
+  for (const problem of addressMismatches(layout, flags)) printStderr(problem);
+  const isNoop = matchesTarget(layout, desired);
+  const planned = isNoop ? layout : planOrThrow(layout, desired);
+  const statuses = await fetchStatuses(client, layout);
+  const down = new Set(problems.keys());
+  const report = planReport(layout, planned, (node) => statuses.get(node)?.bytes, down);
+  const moves = new Map([...statuses].map(([id, { lastTransfer }]) => [id, lastTransfer ?? null]));
+  const estimate = estimateMove(report, moves);
   const { epoch, clusterId } = layout;
-  if (flags.json) return printJson({ clusterId, epoch, isSo, ...report, ...estimate });
-  if (isSo) return print(`cluster ${clusterId} is so already, at epoch ${epoch}`);
+  if (flags.json) return printJson({ clusterId, epoch, isNoop, ...report, ...estimate });
+  if (isNoop) return print(`cluster ${clusterId} is so already, at epoch ${epoch}`);
   printReport(report, estimate);
   print("");
   print(`for epoch ${epoch}: nothing was changed; apply the same flags, with --epoch ${epoch}`);
 }
 
 /** Throws what a node would say. */
-export function plannedFor(layout: Layout, goal: LayoutGoal): Layout {
-  const planned = planChange(layout, goal);
+export function planOrThrow(layout: Layout, desired: TargetLayout): Layout {
+  const planned = planChange(layout, desired);
   if (!("problem" in planned)) return planned;
   const isBusy = layout.change !== undefined;
   throw new CommandError(isBusy ? EXIT.unavailable : EXIT.usage, planned.problem);
 }
 
-async function statusesOf(
+async function fetchStatuses(
   client: RemoteClient,
   { nodes }: Layout,
 ): Promise<ReadonlyMap<NodeId, NodeStatus>> {
   const statuses = new Map<NodeId, NodeStatus>();
-  const asked = nodes.map(async ({ id }) => {
+  const requests = nodes.map(async ({ id }) => {
     const status = await client.status(id);
-    if ("kind" in status) remark(`${id} does not answer, and what it holds is not counted`);
+    if ("kind" in status) printStderr(`${id} does not answer, and what it holds is not counted`);
     else statuses.set(id, status);
   });
-  await Promise.all(asked);
+  await Promise.all(requests);
   return statuses;
 }
 
 function printReport(report: PlanReport, estimate: MoveEstimate): void {
   const head = ["NODE", "OWNS", "THEN", "COMES", "GOES", "TO FETCH"];
-  const rows = report.nodes.map(({ id, before, after, comes, goes, comingBytes }) => {
-    return [id, `${before}`, `${after}`, `${comes}`, `${goes}`, showBytes(comingBytes)];
+  const rows = report.nodes.map(({ id, before, after, gained, lost, incomingBytes }) => {
+    return [id, `${before}`, `${after}`, `${gained}`, `${lost}`, formatBytes(incomingBytes)];
   });
-  print(table({ head, right: head.slice(1), rows }));
+  print(formatTable({ head, right: head.slice(1), rows }));
   print("");
   print(stepsTable(report));
   print("");
   const { moved, movedMin, movedBytes, maxOverMeanBefore, maxOverMeanAfter } = report;
   print(
-    `moves     ${moved} partitions, ${showBytes(movedBytes)}; ${movedMin} is the least possible`,
+    `moves     ${moved} partitions, ${formatBytes(movedBytes)}; ${movedMin} is the least possible`,
   );
   const { etaMs, bytesPerSecond, isMeasured } = estimate;
-  const pace = `${showBytes(bytesPerSecond)}/s${isMeasured ? ", as nodes were filled last" : ""}`;
-  print(`takes     about ${showDuration(etaMs)} at ${pace}; longer while clients need the nodes`);
+  const throughput = `${formatBytes(bytesPerSecond)}/s${isMeasured ? ", as nodes were filled last" : ""}`;
+  print(
+    `takes     about ${formatDuration(etaMs)} at ${throughput}; longer while clients need the nodes`,
+  );
   print(
     `balance   ${percent(maxOverMeanBefore)} ─▶ ${percent(maxOverMeanAfter)} for the fullest node`,
   );
@@ -98,14 +110,16 @@ function stepsTable({ steps }: PlanReport): string {
     const { step, partitions, withoutQuorum, neededNodes, neededZones, inZoneMax } = risk;
     if (partitions === 0) return [step, "0"];
     const node =
-      withoutQuorum > 0 ? `none: ${withoutQuorum} have no quorum` : anyBut(neededNodes, risk.nodes);
-    const zone = risk.zones < 2 ? "-" : anyBut(neededZones, risk.zones);
+      withoutQuorum > 0
+        ? `none: ${withoutQuorum} have no quorum`
+        : formatTolerance(neededNodes, risk.nodes);
+    const zone = risk.zones < 2 ? "-" : formatTolerance(neededZones, risk.zones);
     return [step, `${partitions}`, node, zone, `${inZoneMax}`];
   });
-  return table({ head, right: ["PARTITIONS", "OWNERS IN A ZONE"], rows });
+  return formatTable({ head, right: ["PARTITIONS", "OWNERS IN A ZONE"], rows });
 }
 
-function anyBut(needed: readonly string[], all: number): string {
+function formatTolerance(needed: readonly string[], all: number): string {
   if (needed.length === 0) return "any";
   if (needed.length >= all) return "none";
   const names = needed.slice(0, NAMES_SHOWN).map((name) => name || "those without one");

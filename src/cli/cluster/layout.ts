@@ -6,19 +6,24 @@ import { Argument, Option, type Command } from "commander";
 import { STRATEGIES } from "../../core/model/ring/strategies.ts";
 import { withCluster } from "../shared/cluster.ts";
 import { CommandError, EXIT } from "../shared/exit-codes.ts";
-import { clusterFlags, examples, integerIn } from "../shared/flags.ts";
-import { applyLayout, pauseLayout, resumeLayout, turnLayoutBack } from "./layout-apply.ts";
-import { addedMembers, namedValue, names, replacement } from "./layout-goal.ts";
-import type { LayoutFlags } from "./layout-flags.ts";
+import { clusterFlags, addExamples, integerIn } from "../shared/flags.ts";
+import { applyLayout, pauseLayout, resumeLayout, revertLayout } from "./layout-apply.ts";
+import {
+  parseAddedMembers,
+  nodeValueParser,
+  parseIds,
+  parseReplacement,
+  type LayoutFlags,
+} from "./layout-flags.ts";
+import { printLayout } from "./layout-view.ts";
 import { planLayoutChange } from "./layout-plan.ts";
-import { showLayout } from "./layout-show.ts";
 
-const ORDERS = ["show", "plan", "apply", "back", "pause", "resume"] as const;
-type Order = (typeof ORDERS)[number];
+const SUBCOMMANDS = ["show", "plan", "apply", "back", "pause", "resume"] as const;
+type Subcommand = (typeof SUBCOMMANDS)[number];
 
-const ANSWER_TIMEOUT_MS = 1_000;
+const RESPONSE_TIMEOUT_MS = 1_000;
 
-const MORE_HELP = `
+const EXTRA_HELP = `
 The layout says who the members of a cluster are, and which partitions each of them owns. It is
 changed while clients read and write, which notice nothing of it.
 
@@ -36,22 +41,26 @@ Exit codes: 0 done, it was so already, or it is not watched any more, 2 wrong us
 cannot be, or another epoch than that of --epoch, 3 too few nodes could be asked, another change is
 under way, or it was turned back meanwhile, 4 nobody knows whether it was agreed on.`;
 
-export function describeLayout(command: Command): void {
+export function defineLayout(command: Command): void {
   const strategy = new Option("--strategy <name>", "who owns which partition");
   clusterFlags(command)
-    .addArgument(new Argument("[order]", "what to do").choices(ORDERS).default("show"))
-    .option("--add <id=host:port,...>", "new members, as in gramme start --peers", addedMembers)
-    .option("--remove <id,...>", "members that leave", names)
-    .option("--replace <old=new=host:port>", "a new member for an old one", replacement)
+    .addArgument(new Argument("[order]", "what to do").choices(SUBCOMMANDS).default("show"))
+    .option(
+      "--add <id=host:port,...>",
+      "new members, as in gramme start --peers",
+      parseAddedMembers,
+    )
+    .option("--remove <id,...>", "members that leave", parseIds)
+    .option("--replace <old=new=host:port>", "a new member for an old one", parseReplacement)
     .option(
       "--weight <id=number,...>",
       "capacity beside the others'",
-      namedValue(/^[0-9]{1,7}$/, "Write id=number."),
+      nodeValueParser(/^[0-9]{1,7}$/, "Write id=number."),
     )
     .option(
       "--zone <id=name,...>",
       "what fails together with it",
-      namedValue(/^[A-Za-z0-9._-]{0,64}$/, "Write id=name, of A-Z a-z 0-9 . _ -"),
+      nodeValueParser(/^[A-Za-z0-9._-]{0,64}$/, "Write id=name, of A-Z a-z 0-9 . _ -"),
     )
     .option("--replicas <count>", "owners of each key", integerIn(1, 16))
     .addOption(strategy.choices(STRATEGIES))
@@ -63,8 +72,8 @@ export function describeLayout(command: Command): void {
     .option("--force", "plan, apply: also where a key gets too few owners, or a zone too many")
     .option("--epoch <number>", "apply: only if this is the layout", integerIn(1, 2 ** 48))
     .option("--no-wait", "apply, back, resume: begin, and do not watch")
-    .addHelpText("after", MORE_HELP);
-  examples(command, [
+    .addHelpText("after", EXTRA_HELP);
+  addExamples(command, [
     ["gramme layout", ""],
     ["gramme layout plan --add n3=db3:7400", "what it would mean"],
     ["gramme layout apply --add n3=db3:7400", ""],
@@ -74,19 +83,19 @@ export function describeLayout(command: Command): void {
     ["gramme layout back", "it was a mistake"],
     ["gramme layout pause", "not while there is so much to do"],
   ]);
-  command.action(async (order: Order, flags: LayoutFlags) => {
-    checkFlags(order, flags);
-    const timeoutMs = flags.timeout ?? ANSWER_TIMEOUT_MS;
+  command.action(async (subcommand: Subcommand, flags: LayoutFlags) => {
+    checkFlags(subcommand, flags);
+    const timeoutMs = flags.timeout ?? RESPONSE_TIMEOUT_MS;
     await withCluster({ ...flags, timeout: timeoutMs }, (client) => {
-      switch (order) {
+      switch (subcommand) {
         case "show":
-          return showLayout(client, flags.json === true, timeoutMs);
+          return printLayout(client, flags.json === true, timeoutMs);
         case "plan":
           return planLayoutChange(client, flags, timeoutMs);
         case "apply":
           return applyLayout(client, flags, timeoutMs);
         case "back":
-          return turnLayoutBack(client, flags, timeoutMs);
+          return revertLayout(client, flags, timeoutMs);
         case "pause":
           return pauseLayout(client, flags, timeoutMs);
         case "resume":
@@ -97,22 +106,22 @@ export function describeLayout(command: Command): void {
 }
 
 /** A flag that would do nothing is a mistake. */
-function checkFlags(order: Order, flags: LayoutFlags): void {
+function checkFlags(subcommand: Subcommand, flags: LayoutFlags): void {
   const { add, remove, replace, weight, zone, replicas, strategy, virtualNodes } = flags;
-  const isGoal = { add, remove, replace, weight, zone, replicas, strategy, virtualNodes };
-  const given = Object.entries(isGoal).find(([, value]) => value !== undefined)?.[0];
-  const isPlanning = order === "plan" || order === "apply";
+  const layoutFlags = { add, remove, replace, weight, zone, replicas, strategy, virtualNodes };
+  const provided = Object.entries(layoutFlags).find(([, value]) => value !== undefined)?.[0];
+  const isPlanning = subcommand === "plan" || subcommand === "apply";
   if (flags.force === true && !isPlanning) {
-    throw new CommandError(EXIT.usage, `--force has no effect with ${order}`);
+    throw new CommandError(EXIT.usage, `--force has no effect with ${subcommand}`);
   }
-  if (given !== undefined && !isPlanning) {
+  if (provided !== undefined && !isPlanning) {
     throw new CommandError(
       EXIT.usage,
-      `--${given} has no effect with ${order}`,
+      `--${provided} has no effect with ${subcommand}`,
       "plan or apply it",
     );
   }
-  if (flags.epoch !== undefined && order !== "apply") {
-    throw new CommandError(EXIT.usage, `--epoch has no effect with ${order}`);
+  if (flags.epoch !== undefined && subcommand !== "apply") {
+    throw new CommandError(EXIT.usage, `--epoch has no effect with ${subcommand}`);
   }
 }

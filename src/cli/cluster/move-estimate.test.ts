@@ -1,12 +1,12 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type NodeId, nodeId } from "../../core/model/ring/node-id.ts";
-import { estimateOf } from "./move-estimate.ts";
+import { estimateMove } from "./move-estimate.ts";
 
 const [A, B, C] = ["a", "b", "c"].map(nodeId) as [NodeId, NodeId, NodeId];
 
-const planned = (id: NodeId, comes: number, comingBytes: number) => {
-  return { id, before: 0, after: comes, comes, goes: 0, comingBytes };
+const planned = (id: NodeId, gained: number, incomingBytes: number) => {
+  return { id, before: 0, after: gained, gained, lost: 0, incomingBytes };
 };
 
 test("move estimate: the slowest node counts, at its own pace or at that of the others", () => {
@@ -15,11 +15,11 @@ test("move estimate: the slowest node counts, at its own pace or at that of the 
   const slow = { partitions: 9, bytes: 10_000_000, elapsedMs: 1_000 };
   const none = { partitions: 9, bytes: 1_000, elapsedMs: 60_000 };
   const etaOf = (...moves: readonly (readonly [NodeId, typeof fast | null])[]): number =>
-    estimateOf({ nodes }, new Map(moves)).etaMs;
+    estimateMove({ nodes }, new Map(moves)).etaMs;
   assert.equal(etaOf([A, fast], [B, slow]), 11_000);
   assert.equal(etaOf([A, fast], [B, null]), 2_111);
   assert.equal(etaOf([A, null]), 51_000, "the pace beside clients");
   assert.equal(etaOf([A, none], [C, none]), 51_000, "too little to tell");
-  assert.equal(estimateOf({ nodes }, new Map([[C, slow]])).isMeasured, true);
-  assert.equal(estimateOf({ nodes: [] }, new Map()).etaMs, 0);
+  assert.equal(estimateMove({ nodes }, new Map([[C, slow]])).isMeasured, true);
+  assert.equal(estimateMove({ nodes: [] }, new Map()).etaMs, 0);
 });

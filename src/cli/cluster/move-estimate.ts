@@ -7,7 +7,7 @@
  */
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { PlanReport } from "../../core/model/ring/plan-report.ts";
-import type { MovesStatus } from "../../core/node/status.ts";
+import type { TransferStatus } from "../../core/node/status.ts";
 
 export interface MoveEstimate {
   readonly etaMs: number;
@@ -22,28 +22,28 @@ const PARTITIONS_PER_SECOND = 8;
 /** Where no pace is known: a page of 32 KB each 16 ms, as rows come while clients are served. */
 const BYTES_PER_SECOND = 2_000_000;
 /** Of less most of the time went to questions and answers. */
-const TELLING_BYTES = 10_000_000;
+const SAMPLE_BYTES_MIN = 10_000_000;
 
-export function estimateOf(
+export function estimateMove(
   { nodes }: Pick<PlanReport, "nodes">,
-  moves: ReadonlyMap<NodeId, MovesStatus | null>,
+  moves: ReadonlyMap<NodeId, TransferStatus | null>,
 ): MoveEstimate {
-  const usual = paceOf([...moves.values()]);
-  const bytesPerSecond = usual ?? BYTES_PER_SECOND;
-  const seconds = nodes.map(({ id, comes, comingBytes }) => {
-    const pace = paceOf([moves.get(id) ?? null]) ?? bytesPerSecond;
-    return comes / PARTITIONS_PER_SECOND + comingBytes / pace;
+  const measured = throughputOf([...moves.values()]);
+  const bytesPerSecond = measured ?? BYTES_PER_SECOND;
+  const seconds = nodes.map(({ id, gained, incomingBytes }) => {
+    const throughput = throughputOf([moves.get(id) ?? null]) ?? bytesPerSecond;
+    return gained / PARTITIONS_PER_SECOND + incomingBytes / throughput;
   });
   const etaMs = Math.round(Math.max(0, ...seconds) * 1_000);
-  return { etaMs, bytesPerSecond: Math.round(bytesPerSecond), isMeasured: usual !== undefined };
+  return { etaMs, bytesPerSecond: Math.round(bytesPerSecond), isMeasured: measured !== undefined };
 }
 
 /** Bytes a second for one of them in the mean, if they tell it. */
-function paceOf(moves: readonly (MovesStatus | null)[]): number | undefined {
+function throughputOf(moves: readonly (TransferStatus | null)[]): number | undefined {
   let [bytes, elapsedMs] = [0, 0];
   for (const each of moves) {
     bytes += each?.bytes ?? 0;
     elapsedMs += each?.elapsedMs ?? 0;
   }
-  return bytes < TELLING_BYTES || elapsedMs === 0 ? undefined : (bytes * 1_000) / elapsedMs;
+  return bytes < SAMPLE_BYTES_MIN || elapsedMs === 0 ? undefined : (bytes * 1_000) / elapsedMs;
 }

@@ -6,11 +6,16 @@
  * twice, from both ends, and each end must have seen the proof to say so.
  */
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
-import type { PairState, PairTold, RepairOrder, RepairReport } from "../../core/replication/anti-entropy/admin.ts";
+import type {
+  PairState,
+  PairStatus,
+  RepairCommand,
+  RepairReport,
+} from "../../core/replication/anti-entropy/admin.ts";
 import type { LayoutNode } from "../../core/model/ring/layout.ts";
 
 /** What one node says, or why it says nothing. */
-export interface NodeRepair {
+export interface NodeRepairResponse {
   readonly node: LayoutNode;
   readonly report: RepairReport | undefined;
   /** Empty when there is a report. */
@@ -18,7 +23,7 @@ export interface NodeRepair {
 }
 
 /** A pair, and who tells of it. */
-export interface NodePair extends PairTold {
+export interface NodePair extends PairStatus {
   readonly node: string;
 }
 
@@ -29,16 +34,16 @@ export interface PairDocument {
   readonly peer: string;
   readonly state: PairState;
   /** Null when it was never proven in sync in this life of the node. */
-  readonly provenMs: number | null;
+  readonly verifiedMs: number | null;
 }
 
-export function askNodes(
+export function queryNodes(
   client: RemoteClient,
   nodes: readonly LayoutNode[],
-  order: RepairOrder,
+  command: RepairCommand,
   timeoutMs: number,
-): Promise<readonly NodeRepair[]> {
-  return Promise.all(nodes.map((node) => askNode(client, node, order, timeoutMs)));
+): Promise<readonly NodeRepairResponse[]> {
+  return Promise.all(nodes.map((node) => queryNode(client, node, command, timeoutMs)));
 }
 
 /** All pairs of these nodes, or those of a partition: ascending, with the nodes in their order. */
@@ -48,15 +53,17 @@ export async function listPairs(
   partition: number | undefined,
   timeoutMs: number,
 ): Promise<readonly NodePair[]> {
-  const lists = await Promise.all(nodes.map((node) => listOf(client, node, partition, timeoutMs)));
+  const lists = await Promise.all(
+    nodes.map((node) => listNodePairs(client, node, partition, timeoutMs)),
+  );
   return lists.flat().toSorted((one, other) => one.partition - other.partition);
 }
 
-export function pairDocument({ partition, node, peer, state, provenMs }: NodePair): PairDocument {
-  return { partition, node, peer, state, provenMs: provenMs ?? null };
+export function pairDocument({ partition, node, peer, state, verifiedMs }: NodePair): PairDocument {
+  return { partition, node, peer, state, verifiedMs: verifiedMs ?? null };
 }
 
-async function listOf(
+async function listNodePairs(
   client: RemoteClient,
   node: LayoutNode,
   partition: number | undefined,
@@ -65,21 +72,21 @@ async function listOf(
   const pairs: NodePair[] = [];
   let from: number | undefined = 0;
   while (from !== undefined) {
-    const order: RepairOrder = { kind: "list", partition, from };
-    const { report }: NodeRepair = await askNode(client, node, order, timeoutMs);
-    for (const pair of report?.told ?? []) pairs.push({ ...pair, node: node.id });
+    const command: RepairCommand = { kind: "list", partition, from };
+    const { report }: NodeRepairResponse = await queryNode(client, node, command, timeoutMs);
+    for (const pair of report?.pairStatuses ?? []) pairs.push({ ...pair, node: node.id });
     from = report?.next;
   }
   return pairs;
 }
 
-async function askNode(
+async function queryNode(
   client: RemoteClient,
   node: LayoutNode,
-  order: RepairOrder,
+  command: RepairCommand,
   timeoutMs: number,
-): Promise<NodeRepair> {
-  const report = await client.repair(node.id, order, timeoutMs);
+): Promise<NodeRepairResponse> {
+  const report = await client.repair(node.id, command, timeoutMs);
   if ("kind" in report) return { node, report: undefined, reason: report.detail };
   return { node, report, reason: "" };
 }

@@ -8,57 +8,61 @@
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
-import type { PairState, RepairOrder, RepairReport } from "../../core/replication/anti-entropy/admin.ts";
-import { leftOf } from "../../core/replication/anti-entropy/admin.ts";
+import type {
+  PairState,
+  RepairCommand,
+  RepairReport,
+} from "../../core/replication/anti-entropy/admin.ts";
+import { pendingPairCount } from "../../core/replication/anti-entropy/admin.ts";
 import type { LayoutNode } from "../../core/model/ring/layout.ts";
 import { Progress } from "../shared/progress.ts";
-import type { NodeRepair } from "./repair-view.ts";
-import { askNodes } from "./repair-view.ts";
+import type { NodeRepairResponse } from "./repair-view.ts";
+import { queryNodes } from "./repair-view.ts";
 
-export interface RepairWatch {
+export interface RepairWatchOptions {
   readonly nodes: readonly LayoutNode[];
   readonly partition: number | undefined;
   readonly timeoutMs: number;
   /** Told to stop, or long enough. */
-  readonly isOver: () => boolean;
+  readonly isDone: () => boolean;
 }
 
 /** Of one node since it was asked. */
-export interface NodeRun {
+export interface NodeRepairProgress {
   readonly node: LayoutNode;
   /** Why it has not answered when it was asked last; empty when it has. */
   readonly reason: string;
-  readonly asked: number;
-  readonly left: ReadonlyMap<PairState, number>;
+  readonly requested: number;
+  readonly remaining: ReadonlyMap<PairState, number>;
   readonly keysMoved: number;
   readonly keysUnchanged: number;
 }
 
-const LOOK_EVERY_MS = 250;
+const POLL_INTERVAL_MS = 250;
 /** So long without any change: longer than a pair that failed waits to be tried again. */
 const STALLED_MS = 60_000;
-const GIVEN_UP: readonly PairState[] = ["away", "stuck"];
+const BLOCKED_STATES: readonly PairState[] = ["down", "stuck"];
 
 export class RepairRun {
   readonly #client: RemoteClient;
-  readonly #watch: RepairWatch;
-  readonly #runs: Map<string, Run> = new Map();
+  readonly #watch: RepairWatchOptions;
+  readonly #runs: Map<string, NodeRepairTracker> = new Map();
   #isStalled = false;
 
-  static async start(client: RemoteClient, watch: RepairWatch): Promise<RepairRun> {
+  static async start(client: RemoteClient, watch: RepairWatchOptions): Promise<RepairRun> {
     const run = new RepairRun(client, watch);
-    for (const told of await run.#ask("compare", watch.nodes)) {
-      run.#runs.set(told.node.id, new Run(told));
+    for (const response of await run.#send("compare", watch.nodes)) {
+      run.#runs.set(response.node.id, new NodeRepairTracker(response));
     }
     return run;
   }
 
-  private constructor(client: RemoteClient, watch: RepairWatch) {
+  private constructor(client: RemoteClient, watch: RepairWatchOptions) {
     this.#client = client;
     this.#watch = watch;
   }
 
-  get nodes(): readonly NodeRun[] {
+  get nodes(): readonly NodeRepairProgress[] {
     return [...this.#runs.values()];
   }
 
@@ -66,12 +70,12 @@ export class RepairRun {
     return this.#isStalled;
   }
 
-  get asked(): number {
-    return this.#sum(({ asked }) => asked);
+  get requested(): number {
+    return this.#sum(({ requested }) => requested);
   }
 
-  get left(): number {
-    return this.#sum(({ leftCount }) => leftCount);
+  get remaining(): number {
+    return this.#sum(({ remainingCount }) => remainingCount);
   }
 
   get keysMoved(): number {
@@ -84,19 +88,19 @@ export class RepairRun {
 
   /** Comes back when there is nothing more to see. */
   async follow(): Promise<void> {
-    const progress = new Progress(this.asked, "pairs");
+    const progress = new Progress(this.requested, "pairs");
     let done = 0;
     let before = "";
-    let movedAt = performance.now();
-    while (!this.#watch.isOver() && !this.#isEnded) {
-      await sleep(LOOK_EVERY_MS);
-      await this.#look();
-      for (; done < this.asked - this.left; done++) progress.step(this.#extra);
-      progress.tell(this.#extra);
-      const state = `${this.left} ${this.keysMoved} ${this.#isBuilding}`;
-      if (state !== before || this.#isBuilding) movedAt = performance.now();
+    let progressedAt = performance.now();
+    while (!this.#watch.isDone() && !this.#isEnded) {
+      await sleep(POLL_INTERVAL_MS);
+      await this.#view();
+      for (; done < this.requested - this.remaining; done++) progress.step(this.#extra);
+      progress.update(this.#extra);
+      const state = `${this.remaining} ${this.keysMoved} ${this.#isBuilding}`;
+      if (state !== before || this.#isBuilding) progressedAt = performance.now();
       before = state;
-      this.#isStalled = performance.now() - movedAt > STALLED_MS;
+      this.#isStalled = performance.now() - progressedAt > STALLED_MS;
       if (this.#isStalled) break;
     }
     progress.end();
@@ -107,46 +111,49 @@ export class RepairRun {
   }
 
   get #isEnded(): boolean {
-    for (const { left } of this.#runs.values()) {
-      for (const state of left.keys()) if (!GIVEN_UP.includes(state)) return false;
+    for (const { remaining } of this.#runs.values()) {
+      for (const state of remaining.keys()) if (!BLOCKED_STATES.includes(state)) return false;
     }
     return true;
   }
 
   /** A tree is made of its rows: it takes as long as it takes. */
   get #isBuilding(): boolean {
-    return this.nodes.some(({ left }) => left.has("building"));
+    return this.nodes.some(({ remaining }) => remaining.has("building"));
   }
 
-  async #look(): Promise<void> {
-    const asked = this.#watch.nodes.filter(({ id }) => this.#runs.get(id)!.isAsked);
-    const forgot: LayoutNode[] = [];
-    for (const told of await this.#ask("look", asked)) {
-      if (!this.#runs.get(told.node.id)!.onTold(told)) forgot.push(told.node);
+  async #view(): Promise<void> {
+    const requested = this.#watch.nodes.filter(({ id }) => this.#runs.get(id)!.isStarted);
+    const restarted: LayoutNode[] = [];
+    for (const response of await this.#send("status", requested)) {
+      if (!this.#runs.get(response.node.id)!.onResponse(response)) restarted.push(response.node);
     }
-    for (const told of await this.#ask("compare", forgot)) {
-      this.#runs.get(told.node.id)!.onAskedAgain(told);
+    for (const response of await this.#send("compare", restarted)) {
+      this.#runs.get(response.node.id)!.onRestarted(response);
     }
   }
 
-  #ask(kind: RepairOrder["kind"], nodes: readonly LayoutNode[]): Promise<readonly NodeRepair[]> {
+  #send(
+    kind: RepairCommand["kind"],
+    nodes: readonly LayoutNode[],
+  ): Promise<readonly NodeRepairResponse[]> {
     const { partition, timeoutMs } = this.#watch;
-    return askNodes(this.#client, nodes, { kind, partition, from: 0 }, timeoutMs);
+    return queryNodes(this.#client, nodes, { kind, partition, from: 0 }, timeoutMs);
   }
 
-  #sum(of: (run: Run) => number): number {
+  #sum(of: (run: NodeRepairTracker) => number): number {
     let sum = 0;
     for (const run of this.#runs.values()) sum += of(run);
     return sum;
   }
 }
 
-class Run implements NodeRun {
+class NodeRepairTracker implements NodeRepairProgress {
   readonly node: LayoutNode;
-  readonly asked: number;
+  readonly requested: number;
   reason: string;
-  left: ReadonlyMap<PairState, number>;
-  leftCount: number;
+  remaining: ReadonlyMap<PairState, number>;
+  remainingCount: number;
   keysMoved = 0;
   keysUnchanged = 0;
   /** What it said when it was last asked to compare: the beginning of what is counted. */
@@ -155,28 +162,28 @@ class Run implements NodeRun {
   #movedBefore = 0;
   #unchangedBefore = 0;
 
-  constructor({ node, report, reason }: NodeRepair) {
+  constructor({ node, report, reason }: NodeRepairResponse) {
     this.node = node;
     this.reason = reason;
     this.#first = report;
-    this.left = report?.left ?? new Map();
-    this.leftCount = report === undefined ? 0 : leftOf(report);
-    this.asked = this.leftCount;
+    this.remaining = report?.pending ?? new Map();
+    this.remainingCount = report === undefined ? 0 : pendingPairCount(report);
+    this.requested = this.remainingCount;
   }
 
   /** One that did not answer then was never asked. */
-  get isAsked(): boolean {
+  get isStarted(): boolean {
     return this.#first !== undefined;
   }
 
   /** False when the node has forgotten that it was asked. */
-  onTold({ report, reason }: NodeRepair): boolean {
+  onResponse({ report, reason }: NodeRepairResponse): boolean {
     this.reason = reason;
     if (report === undefined) return true;
     const first = this.#first!;
     if (report.generation !== first.generation) return false;
-    this.left = report.left;
-    this.leftCount = Math.min(leftOf(report), this.asked);
+    this.remaining = report.pending;
+    this.remainingCount = Math.min(pendingPairCount(report), this.requested);
     const moved = Math.max(0, report.keysMoved - first.keysMoved);
     const unchanged = Math.max(0, report.keysUnchanged - first.keysUnchanged);
     this.keysMoved = this.#movedBefore + moved;
@@ -184,12 +191,12 @@ class Run implements NodeRun {
     return true;
   }
 
-  onAskedAgain(told: NodeRepair): void {
-    this.reason = told.reason;
-    if (told.report === undefined) return;
-    this.#first = told.report;
+  onRestarted(response: NodeRepairResponse): void {
+    this.reason = response.reason;
+    if (response.report === undefined) return;
+    this.#first = response.report;
     this.#movedBefore = this.keysMoved;
     this.#unchangedBefore = this.keysUnchanged;
-    this.onTold(told);
+    this.onResponse(response);
   }
 }

@@ -11,11 +11,11 @@ import type { PairState } from "../../core/replication/anti-entropy/admin.ts";
 import type { Layout, LayoutNode } from "../../core/model/ring/layout.ts";
 import { withCluster } from "../shared/cluster.ts";
 import { CommandError, EXIT, type ExitCode } from "../shared/exit-codes.ts";
-import { clusterFlags, examples, integerIn, type ClusterFlags } from "../shared/flags.ts";
-import { print, printJson, remark, showDuration } from "../shared/output.ts";
+import { clusterFlags, addExamples, integerIn, type ClusterFlags } from "../shared/flags.ts";
+import { print, printJson, printStderr, formatDuration } from "../shared/output.ts";
 import { listPairs, type NodePair, pairDocument } from "./repair-view.ts";
 import { RepairRun } from "./repair-watch.ts";
-import { toldToStop } from "../shared/stop-signal.ts";
+import { waitForStopSignal } from "../shared/stop-signal.ts";
 
 interface RepairFlags extends ClusterFlags {
   readonly partition?: number;
@@ -24,11 +24,11 @@ interface RepairFlags extends ClusterFlags {
   readonly wait: boolean | number;
 }
 
-const ANSWER_TIMEOUT_MS = 1_000;
+const RESPONSE_TIMEOUT_MS = 1_000;
 const WAIT_MS_MAX = 2 ** 31 - 1;
 const PARTITIONS_SHOWN = 8;
 
-const MORE_HELP = `
+const EXTRA_HELP = `
 Owners of a partition compare sums of what they hold, and merge the records that differ. They do so
 by themselves, each pair about every ten minutes; this makes them begin now, and watches until every
 pair is proven in sync. Ctrl-C stops the watching, not the repair.
@@ -37,14 +37,14 @@ Exit codes: 0 all pairs are proven in sync, or it is no longer watched, 2 wrong 
 partition or node, 3 some could not be proven, or a node could not be asked, 6 some could not,
 because of rows that nobody can read.`;
 
-export function describeRepair(command: Command): void {
+export function defineRepair(command: Command): void {
   clusterFlags(command)
     .option("-p, --partition <number>", "only this one", integerIn(0, 16_383))
     .option("--at <node>", "only pairs of this node")
     .option("--wait <ms>", "watch for so long at most", integerIn(1, WAIT_MS_MAX))
     .option("--no-wait", "begin, and do not watch")
-    .addHelpText("after", MORE_HELP);
-  examples(command, [
+    .addHelpText("after", EXTRA_HELP);
+  addExamples(command, [
     ["gramme repair", ""],
     ["gramme repair --partition 17", ""],
     ["gramme repair --at n2", "after its disk was replaced"],
@@ -52,7 +52,7 @@ export function describeRepair(command: Command): void {
     ["gramme repair --json", "for scripts"],
   ]);
   command.action(async (flags: RepairFlags) => {
-    const timeoutMs = flags.timeout ?? ANSWER_TIMEOUT_MS;
+    const timeoutMs = flags.timeout ?? RESPONSE_TIMEOUT_MS;
     await withCluster({ ...flags, timeout: timeoutMs }, (client) =>
       repair(client, flags, timeoutMs),
     );
@@ -65,23 +65,23 @@ async function repair(client: RemoteClient, flags: RepairFlags, timeoutMs: numbe
   const layout = client.layout();
   const nodes = nodesOf(layout, flags);
   let isStopped = false;
-  void toldToStop().then(() => (isStopped = true));
+  void waitForStopSignal().then(() => (isStopped = true));
   const isLate = (): boolean => typeof wait === "number" && performance.now() - startedAt >= wait;
-  const isOver = (): boolean => isStopped || isLate();
-  const run = await RepairRun.start(client, { nodes, partition, timeoutMs, isOver });
+  const isDone = (): boolean => isStopped || isLate();
+  const run = await RepairRun.start(client, { nodes, partition, timeoutMs, isDone });
   if (wait !== false) await run.follow();
   const elapsedMs = Math.round(performance.now() - startedAt);
   const pairs = await listPairs(client, nodes, partition, timeoutMs);
-  const left = pairs.filter(({ isLeft }) => isLeft);
+  const remaining = pairs.filter(({ isPending }) => isPending);
   const isWatched = wait !== false && !isStopped;
   const exitCode = exitCodeOf(run, isWatched);
   if (exitCode !== EXIT.ok) process.exitCode = exitCode;
-  if (flags.json) printJson(documentOf(layout, partition, run, left, elapsedMs));
-  else print(sentence(run, elapsedMs, wait !== false));
-  remarkNodes(run);
-  if (isWatched) remarkLeft(left);
-  if (run.left > 0 && wait !== false) {
-    remark(
+  if (flags.json) printJson(toDocument(layout, partition, run, remaining, elapsedMs));
+  else print(formatSummary(run, elapsedMs, wait !== false));
+  warnUnreachable(run);
+  if (isWatched) warnRemaining(remaining);
+  if (run.remaining > 0 && wait !== false) {
+    printStderr(
       `${run.isStalled ? "nothing has moved for a while: " : ""}the nodes go on by themselves`,
     );
   }
@@ -105,61 +105,61 @@ function nodesOf(layout: Layout, { partition, at }: RepairFlags): readonly Layou
 }
 
 function exitCodeOf(run: RepairRun, isWatched: boolean): ExitCode {
-  if (isWatched && run.nodes.some(({ left }) => left.has("stuck"))) return EXIT.damaged;
-  const isUnasked = run.nodes.some(({ reason }) => reason !== "");
-  return isUnasked || (isWatched && run.left > 0) ? EXIT.unavailable : EXIT.ok;
+  if (isWatched && run.nodes.some(({ remaining }) => remaining.has("stuck"))) return EXIT.damaged;
+  const hasUnreachable = run.nodes.some(({ reason }) => reason !== "");
+  return hasUnreachable || (isWatched && run.remaining > 0) ? EXIT.unavailable : EXIT.ok;
 }
 
-function documentOf(
+function toDocument(
   { clusterId, epoch }: Layout,
   partition: number | undefined,
   run: RepairRun,
-  left: readonly NodePair[],
+  remaining: readonly NodePair[],
   elapsedMs: number,
 ): object {
-  const { asked, keysMoved, keysUnchanged } = run;
+  const { requested, keysMoved, keysUnchanged } = run;
   return {
     clusterId,
     epoch,
     partition: partition ?? null,
-    asked,
-    proven: asked - run.left,
-    left: run.left,
+    requested,
+    verified: requested - run.remaining,
+    remaining: run.remaining,
     keysMoved,
     keysUnchanged,
     elapsedMs,
-    nodes: run.nodes.map(({ node, reason, ...numbers }) => ({
+    nodes: run.nodes.map(({ node, reason, ...progress }) => ({
       id: node.id,
       address: node.address,
       state: reason === "" ? "up" : "down",
       reason,
-      asked: numbers.asked,
-      left: Object.fromEntries(numbers.left),
-      keysMoved: numbers.keysMoved,
-      keysUnchanged: numbers.keysUnchanged,
+      requested: progress.requested,
+      remaining: Object.fromEntries(progress.remaining),
+      keysMoved: progress.keysMoved,
+      keysUnchanged: progress.keysUnchanged,
     })),
-    pairsLeft: left.map(pairDocument),
+    pairsRemaining: remaining.map(pairDocument),
   };
 }
 
-function sentence(run: RepairRun, elapsedMs: number, isWatched: boolean): string {
-  const { asked, left, keysMoved, keysUnchanged } = run;
-  if (!isWatched) return `asked to compare ${asked} pairs: the nodes go on by themselves`;
+function formatSummary(run: RepairRun, elapsedMs: number, isWatched: boolean): string {
+  const { requested, remaining, keysMoved, keysUnchanged } = run;
+  if (!isWatched) return `asked to compare ${requested} pairs: the nodes go on by themselves`;
   const keys = `${keysMoved} keys moved, ${keysUnchanged} of them unchanged`;
-  const proven = `${asked - left} of ${asked} pairs are proven in sync`;
-  return `${proven} after ${showDuration(elapsedMs)}: ${keys}`;
+  const proven = `${requested - remaining} of ${requested} pairs are proven in sync`;
+  return `${proven} after ${formatDuration(elapsedMs)}: ${keys}`;
 }
 
-function remarkNodes(run: RepairRun): void {
+function warnUnreachable(run: RepairRun): void {
   for (const { node, reason } of run.nodes) {
-    if (reason !== "") remark(`${node.id} does not answer, and compares nothing: ${reason}`);
+    if (reason !== "") printStderr(`${node.id} does not answer, and compares nothing: ${reason}`);
   }
 }
 
 /** Of each node and peer, and each reason, how many and which. */
-function remarkLeft(left: readonly NodePair[]): void {
+function warnRemaining(remaining: readonly NodePair[]): void {
   const groups = new Map<string, NodePair[]>();
-  for (const pair of left) {
+  for (const pair of remaining) {
     const name = `${pair.node} with ${pair.peer}: ${reasonOf(pair.state, pair.peer)}`;
     const group = groups.get(name);
     if (group === undefined) groups.set(name, [pair]);
@@ -168,31 +168,31 @@ function remarkLeft(left: readonly NodePair[]): void {
   for (const [name, pairs] of groups) {
     const shown = pairs.slice(0, PARTITIONS_SHOWN).map(({ partition }) => partition);
     const more = pairs.length > shown.length ? " …" : "";
-    remark(`${name}: ${pairs.length} left, partition ${shown.join(" ")}${more}`);
+    printStderr(`${name}: ${pairs.length} left, partition ${shown.join(" ")}${more}`);
   }
 }
 
 function reasonOf(state: PairState, peer: string): string {
   switch (state) {
-    case "away":
+    case "down":
       return `${peer} cannot be reached`;
     case "building":
       return "one of the two still makes its sums from its rows";
     case "busy":
       return `${peer} is busy with others`;
-    case "unsettled":
+    case "unstable":
       return "what differs is being written to";
     case "repaired":
       return "records have moved, and are to be compared once more";
     case "stuck":
       return "there are rows that cannot be read, and no copy mends them";
-    case "silent":
+    case "unresponsive":
       return `${peer} has not answered in time`;
     case "moved":
       return "the connection or the layout changed meanwhile";
     case "waiting":
     case "comparing":
-    case "proven":
+    case "verified":
       return "it was not its turn yet";
   }
 }

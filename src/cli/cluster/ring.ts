@@ -7,24 +7,24 @@
  */
 import { Option, type Command } from "commander";
 import { balanceOf } from "../../core/model/ring/balance.ts";
-import { keyIn } from "../../client/request/user-key.ts";
+import { toFullKey } from "../../client/request/user-key.ts";
 import type { NodeLoad } from "../../core/model/ring/balance.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
-import { strategyTold } from "../../core/model/ring/strategies.ts";
+import { resolveStrategy } from "../../core/model/ring/strategies.ts";
 import { slotOf } from "../../core/model/ring/slot.ts";
 import { withCluster } from "../shared/cluster.ts";
-import { clusterFlags, examples, type ClusterFlags } from "../shared/flags.ts";
-import { changeText } from "./layout-look.ts";
-import { paint, print, printJson, table } from "../shared/output.ts";
+import { clusterFlags, addExamples, type ClusterFlags } from "../shared/flags.ts";
+import { formatChange } from "./layout-view.ts";
+import { colorize, print, printJson, formatTable } from "../shared/output.ts";
 import { BUCKET_DEFAULT } from "../kv/request-flags.ts";
-import { letterOf, ringPicture } from "./ring-picture.ts";
+import { letterOf, renderRing } from "./ring-diagram.ts";
 
 interface RingFlags extends ClusterFlags {
   readonly key?: string;
   readonly bucket: string;
 }
 
-interface KeyPlace {
+interface KeyLocation {
   readonly key: string;
   readonly slot: number;
   readonly partition: number;
@@ -33,7 +33,7 @@ interface KeyPlace {
   readonly coOwners: readonly string[];
 }
 
-export function describeRing(command: Command): void {
+export function defineRing(command: Command): void {
   clusterFlags(command)
     .option("-k, --key <key>", "where this key belongs")
     .addOption(
@@ -41,7 +41,7 @@ export function describeRing(command: Command): void {
         .env("GRAMME_BUCKET")
         .default(BUCKET_DEFAULT),
     );
-  examples(command, [
+  addExamples(command, [
     ["gramme ring", ""],
     ["gramme ring --key greeting", "its slot, partition and owners"],
     ["gramme ring --json", "with the owners of every partition"],
@@ -49,50 +49,51 @@ export function describeRing(command: Command): void {
   command.action(async (flags: RingFlags) => {
     await withCluster(flags, async (client) => {
       const layout = client.layout();
-      const place = flags.key === undefined ? undefined : placeOf(layout, flags.bucket, flags.key);
-      if (flags.json) return printJson(ringDocument(layout, place));
-      printRing(layout, place);
+      const location =
+        flags.key === undefined ? undefined : locateKey(layout, flags.bucket, flags.key);
+      if (flags.json) return printJson(ringDocument(layout, location));
+      printRing(layout, location);
     });
   });
 }
 
-function placeOf(layout: Layout, bucket: string, userKey: string): KeyPlace {
-  const key = keyIn(bucket, userKey);
+function locateKey(layout: Layout, bucket: string, userKey: string): KeyLocation {
+  const key = toFullKey(bucket, userKey);
   const partition = layout.partitioner.of(key);
   const { owners, coOwners } = layout.holders(partition);
   return { key: userKey, slot: slotOf(key), partition, owners, coOwners };
 }
 
-function ringDocument(layout: Layout, place: KeyPlace | undefined): object {
+function ringDocument(layout: Layout, location: KeyLocation | undefined): object {
   const { clusterId, epoch, strategy, replicas, partitionCount: partitions } = layout;
-  const { perNode, maxOverMean, homeMaxOverMean } = balanceOf(layout);
+  const { perNode, maxOverMean, coordinatorMaxOverMean } = balanceOf(layout);
   const nodes = layout.nodes.map(({ id, address, weight, zone }) => {
-    const { partitions: owned, home, share, homeShare } = perNode.get(id)!;
-    return { id, address, weight, zone, partitions: owned, home, share, homeShare };
+    const { partitions: owned, coordinated, share, coordinatorShare } = perNode.get(id)!;
+    return { id, address, weight, zone, partitions: owned, coordinated, share, coordinatorShare };
   });
-  const balance = { maxOverMean, homeMaxOverMean };
-  const head = { clusterId, epoch, ...strategyTold(strategy), replicas, partitions };
+  const balance = { maxOverMean, coordinatorMaxOverMean };
+  const head = { clusterId, epoch, ...resolveStrategy(strategy), replicas, partitions };
   const ring = { ...head, nodes, balance };
-  if (place !== undefined) return { ...ring, key: place };
+  if (location !== undefined) return { ...ring, key: location };
   return { ...ring, owners: Array.from({ length: partitions }, (_, each) => layout.owners(each)) };
 }
 
-function printRing(layout: Layout, place: KeyPlace | undefined): void {
+function printRing(layout: Layout, location: KeyLocation | undefined): void {
   const { clusterId, epoch, strategy, replicas, partitionCount } = layout;
   print(
-    `cluster ${paint("bold", clusterId)}, epoch ${epoch}: ` +
+    `cluster ${colorize("bold", clusterId)}, epoch ${epoch}: ` +
       `${partitionCount} partitions, ${replicas} replicas, placement ${strategy}`,
   );
-  if (layout.change !== undefined) print(`  ${changeText(layout)}`);
+  if (layout.change !== undefined) print(`  ${formatChange(layout)}`);
   print("");
-  print(ringPicture(layout, place?.partition));
+  print(renderRing(layout, location?.partition));
   print("");
   printLoads(layout);
-  if (place !== undefined) printPlace(layout, place);
+  if (location !== undefined) printKeyLocation(layout, location);
 }
 
 function printLoads(layout: Layout): void {
-  const { perNode, maxOverMean, homeMaxOverMean } = balanceOf(layout);
+  const { perNode, maxOverMean, coordinatorMaxOverMean } = balanceOf(layout);
   const head = [
     "",
     "NODE",
@@ -106,25 +107,33 @@ function printLoads(layout: Layout): void {
   ];
   const right = ["WEIGHT", "OWNS", "SHARE", "HOME OF", "SHARE OF HOMES"];
   const rows = layout.nodes.map(({ id, address, zone, weight }) => {
-    const { partitions, home, share, homeShare }: NodeLoad = perNode.get(id)!;
-    const numbers = [String(partitions), showShare(share), String(home), showShare(homeShare)];
+    const { partitions, coordinated, share, coordinatorShare }: NodeLoad = perNode.get(id)!;
+    const numbers = [
+      String(partitions),
+      formatPercent(share),
+      String(coordinated),
+      formatPercent(coordinatorShare),
+    ];
     return [letterOf(layout, id), id, address, zone || "-", String(weight), ...numbers];
   });
-  print(table({ head, right, rows }));
+  print(formatTable({ head, right, rows }));
   print("");
   print(
-    `the fullest node owns ${showShare(maxOverMean)} of its fair share, ` +
-      `and is home of ${showShare(homeMaxOverMean)}`,
+    `the fullest node owns ${formatPercent(maxOverMean)} of its fair share, ` +
+      `and is home of ${formatPercent(coordinatorMaxOverMean)}`,
   );
 }
 
-function printPlace(layout: Layout, { key, slot, partition, ...place }: KeyPlace): void {
+function printKeyLocation(
+  layout: Layout,
+  { key, slot, partition, ...location }: KeyLocation,
+): void {
   const nameOf = (owner: string): string => {
     const node = layout.nodes.find(({ id }) => id === owner)!;
     return `${letterOf(layout, node.id)} ${owner} (${node.address})`;
   };
-  const names = place.owners.map(nameOf);
-  const others = place.coOwners.filter((owner) => !place.owners.includes(owner));
+  const names = location.owners.map(nameOf);
+  const others = location.coOwners.filter((owner) => !location.owners.includes(owner));
   print("");
   print(`key ${JSON.stringify(key)}: slot ${slot}, partition ${partition}`);
   print(`  home   ${names[0] ?? ""}`);
@@ -133,6 +142,6 @@ function printPlace(layout: Layout, { key, slot, partition, ...place }: KeyPlace
 }
 
 /** 1 is exactly fair. */
-function showShare(share: number): string {
+function formatPercent(share: number): string {
   return `${(share * 100).toFixed(1)} %`;
 }

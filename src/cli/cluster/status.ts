@@ -6,17 +6,29 @@
  */
 import type { Command } from "commander";
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
-import type { LoadReport } from "../../core/replication/admission/load.ts";
-import type { PurgeReport } from "../../core/replication/tombstone-gc/purge.ts";
 import type { Layout, LayoutNode } from "../../core/model/ring/layout.ts";
-import { strategyTold } from "../../core/model/ring/strategies.ts";
-import type { NodeStatus, PeerStatus, RepairStatus, StorageStatus } from "../../core/node/status.ts";
+import { resolveStrategy } from "../../core/model/ring/strategies.ts";
+import type {
+  NodeStatus,
+  PeerStatus,
+  AntiEntropyStatus,
+  StorageStatus,
+} from "../../core/node/status.ts";
+import type { LoadReport } from "../../core/replication/admission/load-monitor.ts";
+import type { TombstoneGcReport } from "../../core/replication/tombstone-gc/tombstone-gc.ts";
 import { withCluster } from "../shared/cluster.ts";
-import { clusterFlags, examples, type ClusterFlags } from "../shared/flags.ts";
-import { LayoutLook } from "./layout-look.ts";
-import { remarkChange } from "./layout-show.ts";
+import { clusterFlags, addExamples, type ClusterFlags } from "../shared/flags.ts";
+import {
+  colorize,
+  print,
+  printJson,
+  printStderr,
+  formatBytes,
+  formatDuration,
+  formatTable,
+} from "../shared/output.ts";
+import { ClusterLayoutView, printChangeProgress } from "./layout-view.ts";
 import { listPairs, type NodePair, pairDocument } from "./repair-view.ts";
-import { paint, print, printJson, remark, showBytes, showDuration, table } from "../shared/output.ts";
 
 interface StatusFlags extends ClusterFlags {
   readonly partitions?: true;
@@ -36,50 +48,50 @@ interface NodeDocument {
   readonly bytes: number | null;
   readonly openRequests: number | null;
   readonly hints: number | null;
-  readonly repair: RepairStatus | null;
+  readonly repair: AntiEntropyStatus | null;
   readonly load: LoadReport | null;
-  readonly tombstones: PurgeReport | null;
-  readonly hasLostVotes: boolean | null;
-  readonly certificateUntil: string | null;
+  readonly tombstones: TombstoneGcReport | null;
+  readonly casRecovering: boolean | null;
+  readonly certificateExpiresAt: string | null;
   readonly uptimeMs: number | null;
   readonly storage: StorageStatus | null;
   readonly peers: readonly PeerStatus[];
 }
 
-const ANSWER_TIMEOUT_MS = 1_000;
+const RESPONSE_TIMEOUT_MS = 1_000;
 /** Time enough to notice it, and to do it. */
 const RENEW_BEFORE_MS = 30 * 24 * 60 * 60 * 1_000;
 /** Of missing connections. */
 const MISSING_SHOWN = 20;
 
-export function describeStatus(command: Command): void {
+export function defineStatus(command: Command): void {
   clusterFlags(command).option("--partitions", "when each pair of owners was last proven in sync");
-  examples(command, [
+  addExamples(command, [
     ["gramme status", ""],
     ["gramme status --json", "for scripts"],
     ["gramme status --partitions", ""],
   ]);
   command.action(async (flags: StatusFlags) => {
-    const bounded = { timeout: ANSWER_TIMEOUT_MS, ...flags };
+    const bounded = { timeout: RESPONSE_TIMEOUT_MS, ...flags };
     await withCluster(bounded, async (client) => {
       const first = client.layout();
       const isChanging = first.change !== undefined;
-      const look = isChanging ? await LayoutLook.ask(client, bounded.timeout) : undefined;
-      const layout = look?.layout ?? first;
-      const nodes = await Promise.all(layout.nodes.map((node) => documentOf(client, node)));
+      const view = isChanging ? await ClusterLayoutView.fetch(client, bounded.timeout) : undefined;
+      const layout = view?.layout ?? first;
+      const nodes = await Promise.all(layout.nodes.map((node) => toDocument(client, node)));
       const pairs = flags.partitions
         ? await listPairs(client, layout.nodes, undefined, bounded.timeout)
         : undefined;
-      const change = look?.changeDocument ?? null;
+      const change = view?.changeDocument ?? null;
       if (flags.json) return printJson({ ...clusterDocument(layout, nodes, pairs), change });
       printCluster(layout, nodes);
-      if (look !== undefined && change !== null) remarkChange(look);
+      if (view !== undefined && change !== null) printChangeProgress(view);
       if (pairs !== undefined) printPairs(pairs);
     });
   });
 }
 
-async function documentOf(client: RemoteClient, node: LayoutNode): Promise<NodeDocument> {
+async function toDocument(client: RemoteClient, node: LayoutNode): Promise<NodeDocument> {
   const status = await client.status(node.id);
   if ("kind" in status) return downDocument(node, status.detail);
   const {
@@ -94,19 +106,19 @@ async function documentOf(client: RemoteClient, node: LayoutNode): Promise<NodeD
     repair,
     load,
     tombstones,
-    hasLostVotes,
-    certificateUntil,
+    casRecovering,
+    certificateExpiresAt,
     uptimeMs,
     storage,
     peers,
-    unsettled,
+    restoreCheck,
   } = status satisfies NodeStatus;
   return {
     id: node.id,
     address: node.address,
     // A node of an earlier release does not tell, and never waits.
-    state: typeof unsettled === "string" ? "waiting" : "up",
-    reason: unsettled ?? "",
+    state: typeof restoreCheck === "string" ? "waiting" : "up",
+    reason: restoreCheck ?? "",
     pid,
     version,
     generation,
@@ -119,8 +131,8 @@ async function documentOf(client: RemoteClient, node: LayoutNode): Promise<NodeD
     repair: repair ?? null,
     load,
     tombstones,
-    hasLostVotes: hasLostVotes ?? null,
-    certificateUntil: certificateUntil ?? null,
+    casRecovering: casRecovering ?? null,
+    certificateExpiresAt: certificateExpiresAt ?? null,
     uptimeMs,
     storage,
     peers,
@@ -144,8 +156,8 @@ function downDocument({ id, address }: LayoutNode, reason: string): NodeDocument
     repair: null,
     load: null,
     tombstones: null,
-    hasLostVotes: null,
-    certificateUntil: null,
+    casRecovering: null,
+    certificateExpiresAt: null,
     uptimeMs: null,
     storage: null,
     peers: [],
@@ -158,7 +170,7 @@ function clusterDocument(
   pairs: readonly NodePair[] | undefined,
 ): object {
   const { clusterId, epoch, strategy, replicas, partitionCount: partitions } = layout;
-  const placement = strategyTold(strategy);
+  const placement = resolveStrategy(strategy);
   const document = { clusterId, epoch, ...placement, replicas, partitions, nodes };
   return pairs === undefined ? document : { ...document, pairs: pairs.map(pairDocument) };
 }
@@ -167,39 +179,47 @@ function printCluster(layout: Layout, nodes: readonly NodeDocument[]): void {
   const { clusterId, epoch, strategy, replicas, partitionCount } = layout;
   const up = nodes.filter(({ state }) => state === "up").length;
   print(
-    `cluster ${paint("bold", clusterId)}, epoch ${epoch}: ${up} of ${nodes.length} nodes up, ` +
+    `cluster ${colorize("bold", clusterId)}, epoch ${epoch}: ${up} of ${nodes.length} nodes up, ` +
       `${replicas} replicas, ${partitionCount} partitions (${strategy})`,
   );
   print("");
   const right = ["PID", "KEYS", "BYTES", "OPEN", "HINTS"];
   const head = ["NODE", "ADDRESS", "STATE", "PID", "UPTIME", "KEYS", "BYTES", "OPEN"];
   print(
-    table({
+    formatTable({
       head: [...head, "HINTS", "PEERS", "IN SYNC", "OLDEST"],
       right,
-      rows: nodes.map(rowOf),
+      rows: nodes.map(tableRow),
     }),
   );
-  for (const { id, state, reason, load, tombstones, hasLostVotes, certificateUntil } of nodes) {
-    if (state === "down") remark(`${id} does not answer: ${reason}`);
-    if (state === "waiting") remark(`${id} waits: ${reason}`);
-    const busy = load === null ? "" : busyWith(load);
-    if (busy !== "") remark(`${id} is busy: ${busy}`);
-    if (load?.disk.isDegraded) remark(`${id} has a slow disk: ${slowDisk(load)}`);
-    const kept = tombstones === null ? "" : keptFor(tombstones);
-    if (kept !== "") remark(`${id} ${kept}`);
-    if (hasLostVotes === true) remark(`${id} ${LOST_VOTES}`);
-    if (expiresSoon(certificateUntil)) {
-      remark(`${id} has a certificate that expires at ${certificateUntil}: renew it`);
+  for (const {
+    id,
+    state,
+    reason,
+    load,
+    tombstones,
+    casRecovering,
+    certificateExpiresAt,
+  } of nodes) {
+    if (state === "down") printStderr(`${id} does not answer: ${reason}`);
+    if (state === "waiting") printStderr(`${id} waits: ${reason}`);
+    const busy = load === null ? "" : formatThrottling(load);
+    if (busy !== "") printStderr(`${id} is busy: ${busy}`);
+    if (load?.disk.isDegraded) printStderr(`${id} has a slow disk: ${formatSlowDisk(load)}`);
+    const blockedGc = tombstones === null ? "" : formatBlockedGc(tombstones);
+    if (blockedGc !== "") printStderr(`${id} ${blockedGc}`);
+    if (casRecovering === true) printStderr(`${id} ${CAS_RECOVERING}`);
+    if (expiresSoon(certificateExpiresAt)) {
+      printStderr(`${id} has a certificate that expires at ${certificateExpiresAt}: renew it`);
     }
   }
-  const missing = missingLinks(nodes);
-  for (const line of missing.slice(0, MISSING_SHOWN)) remark(line);
+  const missing = missingConnections(nodes);
+  for (const line of missing.slice(0, MISSING_SHOWN)) printStderr(line);
   const hidden = missing.length - MISSING_SHOWN;
-  if (hidden > 0) remark(`… and ${hidden} more: see --json`);
+  if (hidden > 0) printStderr(`… and ${hidden} more: see --json`);
 }
 
-const LOST_VOTES =
+const CAS_RECOVERING =
   "has lost votes on registers of cas buckets, and learns them from the other owners: " +
   "gramme registers says for whom it waits";
 
@@ -208,71 +228,71 @@ function expiresSoon(until: string | null): boolean {
 }
 
 /** Why nodes that are up are not connected with others. */
-function missingLinks(nodes: readonly NodeDocument[]): readonly string[] {
+function missingConnections(nodes: readonly NodeDocument[]): readonly string[] {
   const up = nodes.filter(({ state }) => state === "up");
   return up.flatMap(({ id, peers }) =>
     peers
-      .filter(({ state }) => state !== "linked")
+      .filter(({ state }) => state !== "connected")
       .map((peer) => `${id} is not connected with ${peer.id}: ${peer.problem}`),
   );
 }
 
 /** Deletions that cannot be forgotten while somebody is away; empty when there are none. */
-function keptFor({ tombstones, waitsFor }: PurgeReport): string {
-  if (tombstones === 0 || waitsFor.length === 0) return "";
-  return `keeps ${tombstones} tombstones until ${waitsFor.join(", ")} can be reached`;
+function formatBlockedGc({ tombstones, waitingFor }: TombstoneGcReport): string {
+  if (tombstones === 0 || waitingFor.length === 0) return "";
+  return `keeps ${tombstones} tombstones until ${waitingFor.join(", ")} can be reached`;
 }
 
-function slowDisk({ disk }: LoadReport): string {
+function formatSlowDisk({ disk }: LoadReport): string {
   const ms = Math.round(disk.latencyMs);
   return `a write takes ${ms} ms; it coordinates only what no other owner can`;
 }
 
 /** What gives way to the clients, and how far; empty where nothing does. */
-function busyWith({ inFlight, inFlightLimit, shares }: LoadReport): string {
+function formatThrottling({ inFlight, inFlightLimit, shares }: LoadReport): string {
   const waiting = shares.filter(({ share }) => share < 1);
   if (waiting.length === 0) return "";
   const slowed = waiting.map(({ kind, share }) => `${kind} at ${Math.round(share * 100)} %`);
   return `${inFlight} of ${inFlightLimit} requests in flight; ${slowed.join(", ")} of its pace`;
 }
 
-function rowOf(node: NodeDocument): readonly string[] {
+function tableRow(node: NodeDocument): readonly string[] {
   const { id, address, pid, uptimeMs, keys, bytes, openRequests, hints, repair, peers } = node;
-  if (node.state === "down") return [id, address, paint("red", "down")];
-  const linked = peers.filter(({ state }) => state === "linked").length;
-  const links = `${linked} of ${peers.length}`;
+  if (node.state === "down") return [id, address, colorize("red", "down")];
+  const connected = peers.filter(({ state }) => state === "connected").length;
+  const connections = `${connected} of ${peers.length}`;
   return [
     id,
     address,
-    node.state === "up" ? paint("green", "up") : paint("yellow", "waiting"),
+    node.state === "up" ? colorize("green", "up") : colorize("yellow", "waiting"),
     String(pid),
-    showDuration(uptimeMs ?? 0),
+    formatDuration(uptimeMs ?? 0),
     String(keys),
-    showBytes(bytes ?? 0),
+    formatBytes(bytes ?? 0),
     String(openRequests),
-    hints === 0 ? "0" : paint("yellow", String(hints)),
-    linked === peers.length ? links : paint("yellow", links),
-    ...proofsOf(repair),
+    hints === 0 ? "0" : colorize("yellow", String(hints)),
+    connected === peers.length ? connections : colorize("yellow", connections),
+    ...syncCells(repair),
   ];
 }
 
 /** How many pairs were proven in sync, and how old the oldest of these proofs is. */
-function proofsOf(repair: RepairStatus | null): readonly string[] {
+function syncCells(repair: AntiEntropyStatus | null): readonly string[] {
   if (repair === null) return ["-", "-"];
-  const { pairs, proven, oldestProofMs } = repair;
-  const share = `${proven} of ${pairs}`;
+  const { pairs, verified, oldestVerifiedMs } = repair;
+  const share = `${verified} of ${pairs}`;
   return [
-    proven === pairs ? share : paint("yellow", share),
-    oldestProofMs === null ? "-" : showDuration(oldestProofMs),
+    verified === pairs ? share : colorize("yellow", share),
+    oldestVerifiedMs === null ? "-" : formatDuration(oldestVerifiedMs),
   ];
 }
 
 function printPairs(pairs: readonly NodePair[]): void {
   const head = ["PARTITION", "NODE", "PEER", "LAST", "PROVEN"];
-  const rows = pairs.map(({ partition, node, peer, state, provenMs }) => {
-    const proven = provenMs === undefined ? "never" : `${showDuration(provenMs)} ago`;
+  const rows = pairs.map(({ partition, node, peer, state, verifiedMs }) => {
+    const proven = verifiedMs === undefined ? "never" : `${formatDuration(verifiedMs)} ago`;
     return [String(partition), node, peer, state, proven];
   });
   print("");
-  print(table({ head, right: ["PARTITION"], rows }));
+  print(formatTable({ head, right: ["PARTITION"], rows }));
 }

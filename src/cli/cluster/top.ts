@@ -6,10 +6,16 @@ import { setTimeout as sleep } from "node:timers/promises";
 import type { Command } from "commander";
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
 import type { NodeStatus } from "../../core/node/status.ts";
-import { SHORTEST_MS } from "../../server/runtime/request-tally.ts";
+import { FIRST_BUCKET_MS } from "../../server/runtime/request-stats.ts";
 import { withCluster } from "../shared/cluster.ts";
-import { type ClusterFlags, clusterFlags, examples, integerIn, numberIn } from "../shared/flags.ts";
-import { paint, print, printJson, showBytes, table } from "../shared/output.ts";
+import {
+  type ClusterFlags,
+  clusterFlags,
+  addExamples,
+  integerIn,
+  numberIn,
+} from "../shared/flags.ts";
+import { colorize, print, printJson, formatBytes, formatTable } from "../shared/output.ts";
 
 interface TopFlags extends ClusterFlags {
   readonly every: number;
@@ -32,27 +38,27 @@ interface Row {
   readonly activity: Activity | null;
 }
 
-const ANSWER_TIMEOUT_MS = 1_000;
-const CLEAR = "\u001b[H\u001b[J";
-const NUMBERS = "READS/S WRITES/S FAILED/S P50 P99 OPEN CPU MEMORY ROWS HINTS".split(" ");
+const RESPONSE_TIMEOUT_MS = 1_000;
+const CLEAR_SCREEN = "\u001b[H\u001b[J";
+const NUMERIC_COLUMNS = "READS/S WRITES/S FAILED/S P50 P99 OPEN CPU MEMORY ROWS HINTS".split(" ");
 
-export function describeTop(command: Command): void {
+export function defineTop(command: Command): void {
   clusterFlags(command)
     .option("--every <seconds>", "between two looks", numberIn(0.1, 3_600), 1)
     .option("--count <count>", "end after so many, else with Ctrl-C", integerIn(1, 1_000_000));
-  examples(command, [
+  addExamples(command, [
     ["gramme top", ""],
     ["gramme top --every 10 --count 1 --json", "ten seconds, for scripts"],
   ]);
   command.action(({ every, count = Infinity, ...flags }: TopFlags) =>
-    withCluster({ timeout: ANSWER_TIMEOUT_MS, ...flags }, async (client) => {
-      let before = await statuses(client);
+    withCluster({ timeout: RESPONSE_TIMEOUT_MS, ...flags }, async (client) => {
+      let before = await fetchStatuses(client);
       for (let shown = 0; shown < count; shown++) {
         await sleep(every * 1_000);
-        const now = await statuses(client);
+        const now = await fetchStatuses(client);
         const nodes = [...now].map(([id, status]) => ({
           id,
-          activity: between(before.get(id), status),
+          activity: activityBetween(before.get(id), status),
         }));
         if (flags.json) printJson({ nodes });
         else printRows(nodes);
@@ -62,27 +68,30 @@ export function describeTop(command: Command): void {
   );
 }
 
-async function statuses(client: RemoteClient): Promise<Map<string, NodeStatus | undefined>> {
+async function fetchStatuses(client: RemoteClient): Promise<Map<string, NodeStatus | undefined>> {
   // By that the client hears of members that have come.
-  await client.orderLayout(undefined, { kind: "look" }, ANSWER_TIMEOUT_MS);
-  const asked = client.layout().nodes.map(async ({ id }) => {
+  await client.sendLayoutCommand(undefined, { kind: "status" }, RESPONSE_TIMEOUT_MS);
+  const requests = client.layout().nodes.map(async ({ id }) => {
     const status = await client.status(id);
     return [id, "kind" in status ? undefined : status] as const;
   });
-  return new Map(await Promise.all(asked));
+  return new Map(await Promise.all(requests));
 }
 
-function between(before: NodeStatus | undefined, now: NodeStatus | undefined): Activity | null {
+function activityBetween(
+  before: NodeStatus | undefined,
+  now: NodeStatus | undefined,
+): Activity | null {
   if (now === undefined || before?.generation !== now.generation) return null;
   const { requests, residentBytes, keys, hints, openRequests } = now;
   const elapsedMs = now.uptimeMs - before.uptimeMs;
-  const rateOf = (what: "reads" | "writes" | "failed"): number =>
-    Math.round(((requests[what] - before.requests[what]) * 1_000) / elapsedMs);
+  const formatRate = (counter: "reads" | "writes" | "failed"): number =>
+    Math.round(((requests[counter] - before.requests[counter]) * 1_000) / elapsedMs);
   const durations = requests.durations.map((count, at) => count - before.requests.durations[at]!);
   return {
-    readsPerSecond: rateOf("reads"),
-    writesPerSecond: rateOf("writes"),
-    failedPerSecond: rateOf("failed"),
+    readsPerSecond: formatRate("reads"),
+    writesPerSecond: formatRate("writes"),
+    failedPerSecond: formatRate("failed"),
     p50Ms: quantileMs(durations, 0.5),
     p99Ms: quantileMs(durations, 0.99),
     cpuShare: (now.cpuMs - before.cpuMs) / elapsedMs,
@@ -94,26 +103,26 @@ function between(before: NodeStatus | undefined, now: NodeStatus | undefined): A
 }
 
 function quantileMs(durations: readonly number[], share: number): number | null {
-  let left = share * durations.reduce((sum, count) => sum + count, 0);
-  return left === 0
+  let remaining = share * durations.reduce((sum, count) => sum + count, 0);
+  return remaining === 0
     ? null
-    : SHORTEST_MS * 2 ** durations.findIndex((count) => (left -= count) <= 0);
+    : FIRST_BUCKET_MS * 2 ** durations.findIndex((count) => (remaining -= count) <= 0);
 }
 
 function printRows(nodes: readonly Row[]): void {
   const rows = nodes.map(({ id, activity }) => [
     id,
-    ...(activity === null ? [paint("red", "down")] : cellsOf(activity)),
+    ...(activity === null ? [colorize("red", "down")] : cellsOf(activity)),
   ]);
-  const text = table({ head: ["NODE", ...NUMBERS], right: NUMBERS, rows });
-  print(process.stdout.isTTY ? CLEAR + text : `${text}\n`);
+  const text = formatTable({ head: ["NODE", ...NUMERIC_COLUMNS], right: NUMERIC_COLUMNS, rows });
+  print(process.stdout.isTTY ? CLEAR_SCREEN + text : `${text}\n`);
 }
 
 function cellsOf(activity: Activity): readonly string[] {
   const { readsPerSecond, writesPerSecond, failedPerSecond, p50Ms, p99Ms } = activity;
   const { openRequests, cpuShare, residentBytes, keys, hints } = activity;
   const times = [p50Ms, p99Ms].map((ms) => (ms === null ? "-" : `<${ms} ms`));
-  const used = [openRequests, `${Math.round(cpuShare * 100)} %`, showBytes(residentBytes)];
+  const used = [openRequests, `${Math.round(cpuShare * 100)} %`, formatBytes(residentBytes)];
   return [readsPerSecond, writesPerSecond, failedPerSecond, ...times, ...used, keys, hints].map(
     String,
   );

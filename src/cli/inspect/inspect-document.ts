@@ -2,16 +2,14 @@
  * What was found in a data directory, as one document: `gramme inspect --json` prints it, and the
  * text for people is made from it. Every field is always there.
  */
-import type { Identity } from "../../core/cluster/identity/identity.ts";
 import { fromBinary, toBinary } from "../../core/base/utf8.ts";
+import type { NodeIdentity } from "../../core/cluster/identity/identity.ts";
 import { bucketOf, type Key, userKeyOf } from "../../core/model/ring/key.ts";
 import { FIRST_POSITION } from "../../core/storage/key-table.ts";
-import type { LogIndex } from "../../core/storage/log/log-index.ts";
-import { DAMAGED_LENGTH } from "../../core/storage/log/log-index.ts";
-import { RECORD_HEAD_BYTES } from "../../core/storage/log/log-record.ts";
-import type { LogFindings } from "../../core/storage/log/log-recovery.ts";
-import type { Segment } from "../../core/storage/log/segment.ts";
-import type { Place } from "../../core/storage/log/place.ts";
+import { type LogIndex, DAMAGED_LENGTH } from "../../core/storage/log/log-index.ts";
+import { RECORD_HEADER_BYTES } from "../../core/storage/log/log-record.ts";
+import type { RecoveryFindings } from "../../core/storage/log/log-recovery.ts";
+import type { Segment, LogPosition } from "../../core/storage/log/segment.ts";
 import type { Segments } from "../../core/storage/log/segments.ts";
 import { isBehind, type StoreMark } from "../../core/storage/store-mark.ts";
 import type { InspectedLog, InspectedManifest, InspectedStore } from "./inspect-store.ts";
@@ -36,11 +34,11 @@ export interface IdentityDocument {
   readonly bootFloor: number | null;
   readonly isClean: boolean | null;
   /** Otherwise its rows were put back, and the next start asks whether they count. */
-  readonly isSettled: boolean | null;
+  readonly isVerified: boolean | null;
   /** The directory is the one in which the identity was written, and no copy of it. */
-  readonly isAtHome: boolean | null;
+  readonly isOriginalDirectory: boolean | null;
   /** Its rows are those that it left; null when nobody can tell, as with another engine. */
-  readonly hasItsRows: boolean | null;
+  readonly hasMatchingRows: boolean | null;
 }
 
 export interface LogDocument {
@@ -48,8 +46,8 @@ export interface LogDocument {
   readonly manifests: readonly ManifestDocument[];
   readonly segments: readonly SegmentDocument[];
   readonly totals: TotalsDocument;
-  readonly findings: LogFindings;
-  readonly loss: Place | null;
+  readonly findings: RecoveryFindings;
+  readonly loss: LogPosition | null;
   /** Null when it was not asked for. */
   readonly check: CheckDocument | null;
 }
@@ -87,7 +85,7 @@ interface CheckDocument {
   readonly bytes: number;
   readonly records: number;
   readonly damagedRows: number;
-  readonly badPlaces: number;
+  readonly corruptRegions: number;
 }
 
 export interface KeyDocument {
@@ -101,7 +99,7 @@ export interface KeyDocument {
   readonly state: "good" | "damaged" | "doubtful";
 }
 
-export function documentOf(store: InspectedStore, keysMax: number | undefined): StoreDocument {
+export function storeDocument(store: InspectedStore, keysMax: number | undefined): StoreDocument {
   const identity = identityDocument(store);
   const log = store.log === undefined ? null : logDocument(store.log);
   const isDamaged =
@@ -113,29 +111,35 @@ export function documentOf(store: InspectedStore, keysMax: number | undefined): 
     verdict: isDamaged ? "damaged" : "good",
     identity,
     log,
-    keys: keysMax === undefined || store.log === undefined ? null : keysOf(store.log, keysMax),
+    keys: keysMax === undefined || store.log === undefined ? null : listKeys(store.log, keysMax),
   };
 }
 
-function identityDocument({ stored, place, log }: InspectedStore): IdentityDocument {
-  const found: Partial<Identity> = stored.kind === "found" ? stored.identity : {};
-  const { clusterId, nodeId, actor, generation, leaseEnd, bootFloor, isClean, isSettled } = found;
+function identityDocument({ stored, fingerprint, log }: InspectedStore): IdentityDocument {
+  const found: Partial<NodeIdentity> = stored.kind === "found" ? stored.identity : {};
+  const { clusterId, nodeId, actor, generation, leaseEnd, bootFloor, isClean, isVerified } = found;
   return {
     state: stored.kind,
     clusterId: clusterId ?? null,
     nodeId: nodeId ?? null,
-    actor: actor === undefined ? null : half(actor.high) + half(actor.low),
+    actor: actor === undefined ? null : hex32(actor.high) + hex32(actor.low),
     generation: generation ?? null,
     leaseEnd: leaseEnd ?? null,
     bootFloor: bootFloor ?? null,
     isClean: isClean ?? null,
-    isSettled: isSettled ?? null,
-    isAtHome: found.place === undefined ? null : found.place === "" || found.place === place,
-    hasItsRows: hasItsRows(found.rows, log),
+    isVerified: isVerified ?? null,
+    isOriginalDirectory:
+      found.dirFingerprint === undefined
+        ? null
+        : found.dirFingerprint === "" || found.dirFingerprint === fingerprint,
+    hasMatchingRows: hasMatchingRows(found.rows, log),
   };
 }
 
-function hasItsRows(known: StoreMark | undefined, log: InspectedLog | undefined): boolean | null {
+function hasMatchingRows(
+  known: StoreMark | undefined,
+  log: InspectedLog | undefined,
+): boolean | null {
   if (known === undefined || log === undefined) return null;
   const { store, sequence: writes } = log.recovered;
   return !isBehind({ store, writes }, known);
@@ -146,18 +150,18 @@ function logDocument({ recovered, manifests, checks }: InspectedLog): LogDocumen
   const counts = countKeys(index, all);
   const list = [...all];
   const segments = list.map((segment, at): SegmentDocument => {
-    const { number, isSealed, end, live, first, hasHint } = segment;
+    const { number, isSealed, end, liveBytes: live, firstSequence, hasHint } = segment;
     const counted = checks?.get(number)?.records;
     // Behind one that could not be read, numbers were left out.
-    const isUnsure = all.isDoubtful(number, 0);
+    const isUncertain = all.isBeforeLoss(number, 0);
     return {
       number,
       state: isSealed ? "sealed" : "active",
       bytes: end,
       liveBytes: live,
-      records: counted ?? (isUnsure ? null : recordsOf(segment, list[at + 1], sequence)),
+      records: counted ?? (isUncertain ? null : countRecords(segment, list[at + 1], sequence)),
       ...(counts.get(number) ?? { keys: 0, damagedKeys: 0 }),
-      first,
+      first: firstSequence,
       hasHint,
     };
   });
@@ -185,13 +189,13 @@ function logDocument({ recovered, manifests, checks }: InspectedLog): LogDocumen
 }
 
 /** Inside a segment no sequence number is left out, so the next one tells how many there were. */
-function recordsOf(
-  { number, first }: Segment,
+function countRecords(
+  { number, firstSequence }: Segment,
   next: Segment | undefined,
   lastSequence: number,
 ): number | null {
-  if (next === undefined) return Math.max(0, lastSequence + 1 - first);
-  return next.number === number + 1 ? next.first - first : null;
+  if (next === undefined) return Math.max(0, lastSequence + 1 - firstSequence);
+  return next.number === number + 1 ? next.firstSequence - firstSequence : null;
 }
 
 function countKeys(
@@ -201,7 +205,7 @@ function countKeys(
   const counts = new Map<number, { keys: number; damagedKeys: number }>();
   for (const { number } of segments) counts.set(number, { keys: 0, damagedKeys: 0 });
   for (let partition = 0; partition < index.keys.partitions; partition++) {
-    for (const number of numbersOf(index, partition)) {
+    for (const number of keyNumbers(index, partition)) {
       const count = counts.get(index.segmentOf(number))!;
       count.keys++;
       if (index.lengthOf(number) === DAMAGED_LENGTH) count.damagedKeys++;
@@ -215,16 +219,16 @@ function checkDocument(checks: readonly CheckDocument[]): CheckDocument {
     bytes: sum(checks.map(({ bytes }) => bytes)),
     records: sum(checks.map(({ records }) => records)),
     damagedRows: sum(checks.map(({ damagedRows }) => damagedRows)),
-    badPlaces: sum(checks.map(({ badPlaces }) => badPlaces)),
+    corruptRegions: sum(checks.map(({ corruptRegions }) => corruptRegions)),
   };
 }
 
-function keysOf({ recovered }: InspectedLog, keysMax: number): readonly KeyDocument[] {
+function listKeys({ recovered }: InspectedLog, keysMax: number): readonly KeyDocument[] {
   const { index, segments } = recovered;
   const { keys } = index;
   const found: KeyDocument[] = [];
   for (let partition = 0; partition < keys.partitions; partition++) {
-    const named = numbersOf(index, partition).map((number) => ({
+    const named = keyNumbers(index, partition).map((number) => ({
       number,
       key: keys.keyOf(number),
     }));
@@ -236,7 +240,7 @@ function keysOf({ recovered }: InspectedLog, keysMax: number): readonly KeyDocum
   return found;
 }
 
-function numbersOf({ keys }: LogIndex, partition: number): number[] {
+function keyNumbers({ keys }: LogIndex, partition: number): number[] {
   const numbers: number[] = [];
   keys.walk(partition, FIRST_POSITION, Infinity, numbers);
   return numbers;
@@ -252,12 +256,12 @@ function keyDocument(
   const segment = index.segmentOf(number);
   const length = index.lengthOf(number);
   const isDamaged = length === DAMAGED_LENGTH;
-  const isDoubtful = segments.isDoubtful(segment, index.offsetOf(number));
+  const isDoubtful = segments.isBeforeLoss(segment, index.offsetOf(number));
   return {
     bucket: bucketOf(key),
     ...userKeyText(key),
     partition,
-    rowBytes: isDamaged ? null : length - RECORD_HEAD_BYTES - key.length,
+    rowBytes: isDamaged ? null : length - RECORD_HEADER_BYTES - key.length,
     segment,
     state: isDamaged ? "damaged" : isDoubtful ? "doubtful" : "good",
   };
@@ -270,7 +274,7 @@ function userKeyText(key: Key): { readonly key: string; readonly encoding: "utf8
   return { key: Buffer.from(binary, "latin1").toString("base64"), encoding: "base64" };
 }
 
-function half(value: number): string {
+function hex32(value: number): string {
   return (value >>> 0).toString(16).padStart(8, "0");
 }
 

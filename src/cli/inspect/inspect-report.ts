@@ -6,10 +6,10 @@ import type {
   SegmentDocument,
   StoreDocument,
 } from "./inspect-document.ts";
-import { paint, print, showBytes, table } from "../shared/output.ts";
+import { colorize, print, formatBytes, formatTable } from "../shared/output.ts";
 
 export function printReport(store: StoreDocument): void {
-  print(`data directory ${paint("bold", store.directory)}`);
+  print(`data directory ${colorize("bold", store.directory)}`);
   printIdentity(store.identity);
   if (store.log !== null) printLog(store.log);
   else if (store.engine === null) print("rows       none were kept yet");
@@ -24,27 +24,33 @@ function printIdentity(identity: IdentityDocument): void {
       print("identity   none: the next start draws one");
       return;
     case "damaged":
-      print(`identity   ${paint("red", "damaged")}: the next start draws a new one`);
+      print(`identity   ${colorize("red", "damaged")}: the next start draws a new one`);
       return;
     case "newer":
       print("identity   written by a later release: this one can neither read nor start it");
       return;
     case "found":
-      print(`identity   node ${paint("bold", nodeId!)} of cluster ${paint("bold", clusterId!)}`);
+      print(
+        `identity   node ${colorize("bold", nodeId!)} of cluster ${colorize("bold", clusterId!)}`,
+      );
       print(`           actor ${actor}, generation ${generation}`);
       print(`           epochs from ${leaseEnd} on were never used, boot floor ${bootFloor}`);
-      print(`           ${stopOf(identity)}`);
-      if (identity.isSettled === false) {
+      print(`           ${describeShutdown(identity)}`);
+      if (identity.isVerified === false) {
         print("           its rows were put back: a start asks other members whether they count");
       }
   }
 }
 
-function stopOf({ isClean, isAtHome, hasItsRows }: IdentityDocument): string {
-  if (isAtHome === false) {
+function describeShutdown({
+  isClean,
+  isOriginalDirectory,
+  hasMatchingRows,
+}: IdentityDocument): string {
+  if (isOriginalDirectory === false) {
     return "written in another place: this is a copy, and the next start draws a new actor";
   }
-  if (hasItsRows === false) {
+  if (hasMatchingRows === false) {
     return "its rows are older than it, or others: the next start draws a new actor";
   }
   if (isClean === true) return "stopped in order: the next start goes on where it ended";
@@ -59,24 +65,26 @@ function printLog(log: LogDocument): void {
   print("");
   const head = ["SEGMENT", "STATE", "BYTES", "LIVE", "RECORDS", "KEYS", "DAMAGED", "FIRST", "HINT"];
   const right = ["SEGMENT", "BYTES", "LIVE", "RECORDS", "KEYS", "DAMAGED", "FIRST"];
-  print(table({ head, right, rows: log.segments.map(rowOf) }));
+  print(formatTable({ head, right, rows: log.segments.map(tableRow) }));
   print("");
   const { keys, keyAndRowBytes, segments, bytes, liveShare } = log.totals;
-  print(`totals     ${keys} keys, ${showBytes(keyAndRowBytes)} of keys and rows`);
-  print(`           ${segments} segments, ${showBytes(bytes)}, ${showShare(liveShare)} of it live`);
+  print(`totals     ${keys} keys, ${formatBytes(keyAndRowBytes)} of keys and rows`);
+  print(
+    `           ${segments} segments, ${formatBytes(bytes)}, ${formatPercent(liveShare)} of it live`,
+  );
   printFindings(log);
 }
 
-function rowOf(segment: SegmentDocument): readonly string[] {
+function tableRow(segment: SegmentDocument): readonly string[] {
   const { number, state, bytes, liveBytes, records, keys, damagedKeys, first, hasHint } = segment;
   return [
     String(number),
     state,
-    showBytes(bytes),
-    showShare(liveBytes / bytes),
+    formatBytes(bytes),
+    formatPercent(liveBytes / bytes),
     records === null ? "-" : String(records),
     String(keys),
-    damagedKeys === 0 ? "0" : paint("red", String(damagedKeys)),
+    damagedKeys === 0 ? "0" : colorize("red", String(damagedKeys)),
     String(first),
     hasHint ? "yes" : "no",
   ];
@@ -89,28 +97,28 @@ function printFindings({ findings, totals, loss, check }: LogDocument): void {
     lines.push(`${torn}: the next start cuts them off`);
   }
   if (totals.damagedKeys > 0) {
-    lines.push(paint("red", `damaged: the rows of ${totals.damagedKeys} keys cannot be read`));
+    lines.push(colorize("red", `damaged: the rows of ${totals.damagedKeys} keys cannot be read`));
     lines.push("a write to such a key, or repair from another owner, mends it");
   }
   if (loss !== null) {
-    const place = `before byte ${loss.offset} of segment ${loss.segment}`;
-    lines.push(paint("red", `lost: records of unknown keys, ${place}`), LOSS_MEANS);
+    const fingerprint = `before byte ${loss.offset} of segment ${loss.segment}`;
+    lines.push(colorize("red", `lost: records of unknown keys, ${fingerprint}`), LOSS_EXPLANATION);
     lines.push("see --accept-losses");
   }
   if (check === null) {
     if (lines.length === 0) lines.push("nothing is wrong that a start would see");
     lines.push("rows behind hint files were not read: --check reads every record");
   } else {
-    const { records, bytes, damagedRows, badPlaces } = check;
-    lines.push(`every record was read: ${records} records, ${showBytes(bytes)}`);
+    const { records, bytes, damagedRows, corruptRegions } = check;
+    lines.push(`every record was read: ${records} records, ${formatBytes(bytes)}`);
     lines.push(`${damagedRows} damaged rows that a start does not see`);
-    if (badPlaces > 0) lines.push(`${badPlaces} places where no record begins`);
+    if (corruptRegions > 0) lines.push(`${corruptRegions} places where no record begins`);
   }
   lines.forEach((line, at) => print(`${(at === 0 ? "findings" : "").padEnd(11)}${line}`));
 }
 
 /** Also told by the help. */
-export const LOSS_MEANS: string =
+export const LOSS_EXPLANATION: string =
   "whatever lies before may be out of date, so it is answered as damaged";
 
 function printKeys(keys: readonly KeyDocument[], total: number): void {
@@ -119,14 +127,14 @@ function printKeys(keys: readonly KeyDocument[], total: number): void {
   const rows = keys.map(({ partition, bucket, key, encoding, rowBytes, segment, state }) => [
     String(partition),
     `${bucket}/${encoding === "utf8" ? JSON.stringify(key) : `base64 ${key}`}`,
-    rowBytes === null ? "-" : showBytes(rowBytes),
+    rowBytes === null ? "-" : formatBytes(rowBytes),
     String(segment),
-    state === "good" ? state : paint("red", state),
+    state === "good" ? state : colorize("red", state),
   ]);
-  print(table({ head, right: ["PARTITION", "ROW", "SEGMENT"], rows }));
+  print(formatTable({ head, right: ["PARTITION", "ROW", "SEGMENT"], rows }));
   if (keys.length < total) print(`… and ${total - keys.length} more: --limit shows them`);
 }
 
-function showShare(share: number): string {
+function formatPercent(share: number): string {
   return `${(share * 100).toFixed(1)} %`;
 }

@@ -6,21 +6,20 @@ import { randomBytes } from "node:crypto";
 import { existsSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { IDENTITY_FILES, type StoredIdentity } from "../../core/cluster/identity/identity-file.ts";
-import { type Disk, UNREADABLE } from "../../core/storage/disk.ts";
+import { type Disk, type FileEntry, UNREADABLE } from "../../core/storage/disk.ts";
 import type { EngineKind } from "../../core/storage/engine.ts";
-import { type LogOptions, USUAL_LOG_SIZES } from "../../core/storage/log/log-options.ts";
+import { type LogOptions, DEFAULT_LOG_SIZES } from "../../core/storage/log/log-options.ts";
 import { type RecoveredLog, recoverLog } from "../../core/storage/log/log-recovery.ts";
 import { MANIFEST_FILES } from "../../core/storage/log/manifest-file.ts";
 import { decodeManifest } from "../../core/storage/log/manifest.ts";
 import { RESERVE_FILE } from "../../core/storage/log/reserve.ts";
-import { type SegmentCheck, checkSegment } from "../../core/storage/log/segment-check.ts";
-import { STORE_BYTES } from "../../core/storage/log/segment.ts";
+import { type SegmentCheck, checkSegment } from "../../core/storage/log/scrub.ts";
+import { LOG_STORE_ID_BYTES } from "../../core/storage/log/segment.ts";
 import { type DataDirectory, openDataDirectory } from "../../server/disk/data-directory.ts";
-import { DirectoryError, DirectoryHeldError } from "../../server/disk/directory-error.ts";
+import { DirectoryError, DirectoryLockedError } from "../../server/disk/directory-error.ts";
 import { FileDisk } from "../../server/disk/file-disk.ts";
-import { PlaceMark } from "../../server/disk/place-mark.ts";
+import { BootMarker } from "../../server/disk/boot-marker.ts";
 import { ENGINE_KINDS } from "../../server/disk/storage-settings.ts";
-import { ReadOnlyDisk } from "./inspect-disk.ts";
 
 export interface InspectedStore {
   readonly path: string;
@@ -28,7 +27,7 @@ export interface InspectedStore {
   readonly engine: EngineKind | undefined;
   readonly stored: StoredIdentity;
   /** Of this directory, as a start would find it. */
-  readonly place: string;
+  readonly fingerprint: string;
   /** Undefined when another engine keeps the rows. */
   readonly log: InspectedLog | undefined;
 }
@@ -60,7 +59,7 @@ export async function withDirectory<Result>(
     const problem = existsSync(path) ? "no node has kept anything in it" : "it is not there";
     throw new DirectoryError(path, problem, "name the directory that a node was given by --dir");
   }
-  const directory = openFree(path);
+  const directory = openUnlocked(path);
   try {
     return await run(directory);
   } finally {
@@ -68,11 +67,11 @@ export async function withDirectory<Result>(
   }
 }
 
-function openFree(path: string): DataDirectory {
+function openUnlocked(path: string): DataDirectory {
   try {
-    return openDataDirectory(path, "look");
+    return openDataDirectory(path, "read-only");
   } catch (error) {
-    if (!(error instanceof DirectoryHeldError)) throw error;
+    if (!(error instanceof DirectoryLockedError)) throw error;
     const problem = `it is in use by the process ${error.pid}`;
     const hint = "stop that node first; a running one tells how it is by gramme status";
     throw new DirectoryError(path, problem, hint, error);
@@ -85,17 +84,17 @@ export async function inspectStore(
   onChecked: OnChecked | undefined,
 ): Promise<InspectedStore> {
   const { path, identityFile } = directory;
-  const { place } = new PlaceMark(directory);
+  const { fingerprint } = new BootMarker(directory);
   const engine = ENGINE_KINDS.find((kind) => existsSync(join(path, kind)));
   const { stored } = identityFile;
-  if (engine !== "log") return { path, engine, stored, place, log: undefined };
+  if (engine !== "log") return { path, engine, stored, fingerprint, log: undefined };
   const log = await withLog(path, async (disk) => {
-    const safe = new ReadOnlyDisk(disk);
-    const recovered = await recover(path, safe);
-    const checks = onChecked === undefined ? undefined : checkAll(safe, recovered, onChecked);
-    return { recovered, manifests: manifestsOn(disk), checks };
+    const dryRun = new DryRunDisk(disk);
+    const recovered = await recover(path, dryRun);
+    const checks = onChecked === undefined ? undefined : checkAll(dryRun, recovered, onChecked);
+    return { recovered, manifests: readManifests(disk), checks };
   });
-  return { path, engine, stored, place, log };
+  return { path, engine, stored, fingerprint, log };
 }
 
 export async function withLog<Result>(
@@ -112,14 +111,14 @@ export async function withLog<Result>(
 
 /** Throws a DirectoryError when a start would refuse the log. */
 export async function recover(path: string, disk: Disk): Promise<RecoveredLog> {
-  const drawn = randomBytes(8);
+  const seed = randomBytes(8);
   const options: LogOptions = {
-    ...USUAL_LOG_SIZES,
+    ...DEFAULT_LOG_SIZES,
     // The reserve that is there, whatever its size, is the right one.
     reserveBytes: disk.list().find(({ name }) => name === RESERVE_FILE)?.bytes ?? 0,
     sync: "always",
-    hashSecret: { high: drawn.readInt32BE(0), low: drawn.readInt32BE(4) },
-    newStore: new Uint8Array(STORE_BYTES),
+    hashSecret: { high: seed.readInt32BE(0), low: seed.readInt32BE(4) },
+    newStoreId: new Uint8Array(LOG_STORE_ID_BYTES),
   };
   const log = await new Promise<RecoveredLog | { readonly problem: string }>((recovered) => {
     recoverLog(disk, options, recovered);
@@ -128,7 +127,7 @@ export async function recover(path: string, disk: Disk): Promise<RecoveredLog> {
   return log;
 }
 
-function manifestsOn(disk: Disk): readonly InspectedManifest[] {
+function readManifests(disk: Disk): readonly InspectedManifest[] {
   const files = new Map(disk.list().map(({ name, bytes }) => [name, bytes]));
   return MANIFEST_FILES.map((file) => {
     const length = files.get(file);
@@ -152,17 +151,60 @@ function checkAll(
   for (const { end } of segments) totalBytes += end;
   for (const segment of segments) {
     const check = checkSegment(disk, segment, index);
-    let told = 0;
+    let reported = 0;
     for (let step = check.next(); ; step = check.next()) {
       if (step.done === true) {
         checks.set(segment.number, step.value);
         break;
       }
-      const bytes = Math.min(step.value, segment.end - told);
-      told += bytes;
+      const bytes = Math.min(step.value, segment.end - reported);
+      reported += bytes;
       onChecked(bytes, totalBytes);
     }
-    onChecked(segment.end - told, totalBytes);
+    onChecked(segment.end - reported, totalBytes);
   }
   return checks;
+}
+
+/**
+ * A disk that is looked at and not changed: whatever would change it is answered as done, and is
+ * not. A recovery on it tells what a start would find, and leaves the directory for that start.
+ *
+ * It need not remember what it has not done: a recovery does not read again what it has cut off or
+ * removed.
+ */
+
+type Done = (callback: "done") => void;
+
+class DryRunDisk implements Disk {
+  readonly #disk: Disk;
+
+  constructor(disk: Disk) {
+    this.#disk = disk;
+  }
+
+  list(): readonly FileEntry[] {
+    return this.#disk.list();
+  }
+
+  read(file: string, offset: number, length: number): Uint8Array | typeof UNREADABLE {
+    return this.#disk.read(file, offset, length);
+  }
+
+  append(_file: string, _pieces: readonly Uint8Array[], callback: Done): void {
+    defer(callback);
+  }
+
+  sync(_file: string, callback: Done): void {
+    defer(callback);
+  }
+
+  remove(_file: string, _from: number, callback: Done): void {
+    defer(callback);
+  }
+}
+
+/** Never from inside the call. */
+function defer(callback: Done): void {
+  setImmediate(callback, "done");
 }

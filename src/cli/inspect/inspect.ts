@@ -4,15 +4,18 @@
  * --yes` writes, and says before what that means.
  */
 import type { Command } from "commander";
+import type { AppendResult } from "../../core/storage/disk.ts";
+import { acceptLosses } from "../../core/storage/log/accept-losses.ts";
+import type { LogPosition } from "../../core/storage/log/segment.ts";
 import type { DataDirectory } from "../../server/disk/data-directory.ts";
+import { DirectoryError } from "../../server/disk/directory-error.ts";
 import { CommandError, EXIT } from "../shared/exit-codes.ts";
-import { examples, integerIn } from "../shared/flags.ts";
-import { documentOf, type StoreDocument } from "./inspect-document.ts";
-import { acceptLossesIn } from "./inspect-losses.ts";
-import { LOSS_MEANS, printReport } from "./inspect-report.ts";
-import { inspectStore, type OnChecked, withDirectory } from "./inspect-store.ts";
-import { print, printJson, remark } from "../shared/output.ts";
+import { addExamples, integerIn } from "../shared/flags.ts";
+import { print, printJson, printStderr } from "../shared/output.ts";
 import { Progress } from "../shared/progress.ts";
+import { storeDocument, type StoreDocument } from "./inspect-document.ts";
+import { LOSS_EXPLANATION, printReport } from "./inspect-report.ts";
+import { recover, withLog, inspectStore, type OnChecked, withDirectory } from "./inspect-store.ts";
 
 interface InspectFlags {
   readonly check?: true;
@@ -27,7 +30,7 @@ const LIMIT_DEFAULT = 100;
 const LIMIT_MAX = 1_000_000_000;
 const MIB = 1024 * 1024;
 
-const MORE_HELP = `
+const EXTRA_HELP = `
 The node must be stopped: a running one has the lock of its directory. Nothing is changed but by
 --accept-losses.
 
@@ -36,18 +39,18 @@ What it tells:
   damaged   the key is known and its row is not: never answered as "not found"
   torn      the end of a write that was under way at a crash
   lost      records that nobody can read, their keys unknown:
-            ${LOSS_MEANS}
+            ${LOSS_EXPLANATION}
 
 Exit codes: 0 nothing is damaged, 5 the directory cannot be used, 6 damage was found.`;
 
-const ACCEPTING = `To accept the losses means:
+const ACCEPT_LOSSES_WARNING = `To accept the losses means:
   what is left is the truth from now on: a key whose newest record was lost reads as it was
   before, or as not found, and a deleted one may be back;
   rows whose keys are known to be damaged stay damaged.
 Where other owners have the rows, give the node an empty directory instead, and let them repair
 it. There is no way back: copy the directory first.`;
 
-export function describeInspect(command: Command): void {
+export function defineInspect(command: Command): void {
   command
     .argument("<dir>", "the data directory of a node, its --dir")
     .option("--check", "read and verify every record")
@@ -56,8 +59,8 @@ export function describeInspect(command: Command): void {
     .option("--accept-losses", "make what is left readable where records are lost; needs --yes")
     .option("--yes", "yes, accept the losses")
     .option("--json", "print one JSON document")
-    .addHelpText("after", MORE_HELP);
-  examples(command, [
+    .addHelpText("after", EXTRA_HELP);
+  addExamples(command, [
     ["gramme inspect data/n1", ""],
     ["gramme inspect data/n1 --check", "before it is relied on, as after a restored backup"],
     ["gramme inspect data/n1 --keys --limit 20", "what is in there"],
@@ -78,29 +81,29 @@ async function inspect(directory: DataDirectory, flags: InspectFlags): Promise<S
     flags.check === true ? (bytes, total) => progress.add(bytes, total) : undefined;
   const found = await inspectStore(directory, onChecked);
   progress.end();
-  const store = documentOf(found, flags.keys === true ? flags.limit : undefined);
+  const store = storeDocument(found, flags.keys === true ? flags.limit : undefined);
   if (flags.json === true) printJson(store);
   else printReport(store);
   return store;
 }
 
 async function accept(directory: DataDirectory, { yes, json }: InspectFlags): Promise<void> {
-  const before = documentOf(await inspectStore(directory, undefined), undefined);
+  const before = storeDocument(await inspectStore(directory, undefined), undefined);
   if (before.log === null || before.log.loss === null) {
-    return remark("nothing is lost in there: there is nothing to accept");
+    return printStderr("nothing is lost in there: there is nothing to accept");
   }
   if (json !== true) {
     printReport(before);
     print("");
-    print(ACCEPTING);
+    print(ACCEPT_LOSSES_WARNING);
     print("");
   }
   if (yes !== true) {
     const message = "--accept-losses changes the directory, and was not confirmed";
     throw new CommandError(EXIT.usage, message, "add --yes to accept the losses");
   }
-  const { segment, offset } = (await acceptLossesIn(directory)) ?? before.log.loss;
-  remark(`accepted: what was lost before byte ${offset} of segment ${segment}`);
+  const { segment, offset } = (await acceptDirectoryLosses(directory)) ?? before.log.loss;
+  printStderr(`accepted: what was lost before byte ${offset} of segment ${segment}`);
 }
 
 /** A bar for people at a terminal, and silence for everybody else. */
@@ -119,4 +122,54 @@ class CheckProgress {
   end(): void {
     this.#progress?.end();
   }
+}
+
+/**
+ * An operator accepts that records are gone. The order makes every crash on the way harmless:
+ *
+ *     identity says "not clean" ─▶ hint files ─▶ manifest without the place of the loss
+ *
+ * The identity comes first: among what was lost may be dots of this node, and when the log calls
+ * itself whole again, nothing else would make the next start raise its boot floor.
+ */
+
+/** Answers what was accepted; undefined when nothing is lost. Throws a DirectoryError. */
+async function acceptDirectoryLosses(directory: DataDirectory): Promise<LogPosition | undefined> {
+  return withLog(directory.path, async (disk) => {
+    const log = await recover(directory.path, disk);
+    const { loss } = log.segments;
+    if (loss === undefined) return undefined;
+    await markUnclean(directory);
+    await writeOrThrow(directory, "its log", (callback) => acceptLosses(disk, log, callback));
+    return loss;
+  });
+}
+
+async function markUnclean(directory: DataDirectory): Promise<void> {
+  const { stored } = directory.identityFile;
+  if (stored.kind === "newer") {
+    const problem = "its identity was written by a later release";
+    throw new DirectoryError(directory.path, problem, "use that release");
+  }
+  // Without an identity the next start draws a new actor, which has handed out nothing.
+  if (stored.kind !== "found") return;
+  const identity = { ...stored.identity, isClean: false };
+  await writeOrThrow(directory, "its identity", (callback) =>
+    directory.identityFile.write(identity, callback),
+  );
+}
+
+async function writeOrThrow(
+  { path }: DataDirectory,
+  subject: string,
+  write: (callback: (callback: AppendResult) => void) => void,
+): Promise<void> {
+  const callback = await new Promise<AppendResult>(write);
+  if (callback === "done") return;
+  const problem = callback === "full" ? "the disk is full" : callback.problem;
+  throw new DirectoryError(
+    path,
+    `${subject} cannot be written: ${problem}`,
+    "the loss is as it was",
+  );
 }

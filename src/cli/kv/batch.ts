@@ -10,13 +10,13 @@
 import type { Command } from "commander";
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
 import { utf8Decode, utf8Encode } from "../../core/base/utf8.ts";
-import { ask, withCluster } from "../shared/cluster.ts";
+import { sendRequest, withCluster } from "../shared/cluster.ts";
 import { CommandError, EXIT, type ExitCode } from "../shared/exit-codes.ts";
 import { errorDocument, exitCodeOfError } from "../shared/failure.ts";
-import { examples } from "../shared/flags.ts";
+import { addExamples } from "../shared/flags.ts";
 import { readInput } from "../shared/input.ts";
-import { print, printJson, remarkError } from "../shared/output.ts";
-import { requestFlags, requestOf, type RequestFlags } from "./request-flags.ts";
+import { print, printJson, printError } from "../shared/output.ts";
+import { requestFlags, buildRequest, type RequestFlags } from "./request-flags.ts";
 
 interface Pair {
   readonly key: string;
@@ -30,21 +30,22 @@ interface PairFailure {
 
 const IN_FLIGHT_MAX = 64;
 /** Failures that are told one by one: a cluster that is gone fails thousands in the same way. */
-const TOLD_MAX = 10;
+const PRINTED_ERRORS_MAX = 10;
 
-export function describeBatch(command: Command): void {
+export function defineBatch(command: Command): void {
   requestFlags(
     command.argument("<key value...>", "pairs; - for one JSON document a line on stdin"),
   );
-  examples(command, [
+  addExamples(command, [
     ["gramme batch a 1 b 2 c 3", ""],
     ["gramme batch - < lines", 'lines like {"key":"a","value":"1"}'],
   ]);
-  command.action(async (words: readonly string[], flags: RequestFlags) => {
-    const pairs = words.length === 1 && words[0] === "-" ? await linesOfInput() : pairsOf(words);
+  command.action(async (args: readonly string[], flags: RequestFlags) => {
+    const pairs =
+      args.length === 1 && args[0] === "-" ? await readPairsFromStdin() : pairsFromArgs(args);
     const requests = pairs.map(({ key, value }) => ({
       key,
-      request: requestOf("put", flags, { key, value: utf8Encode(value) }),
+      request: buildRequest("put", flags, { key, value: utf8Encode(value) }),
     }));
     await withCluster(flags, async (client) => {
       const startedAt = performance.now();
@@ -56,7 +57,7 @@ export function describeBatch(command: Command): void {
 
 async function putAll(
   client: RemoteClient,
-  requests: readonly { readonly key: string; readonly request: ReturnType<typeof requestOf> }[],
+  requests: readonly { readonly key: string; readonly request: ReturnType<typeof buildRequest> }[],
 ): Promise<readonly PairFailure[]> {
   const failures: PairFailure[] = [];
   let next = 0;
@@ -64,7 +65,7 @@ async function putAll(
     while (next < requests.length) {
       const { key, request } = requests[next++]!;
       try {
-        await ask(client, request);
+        await sendRequest(client, request);
       } catch (error) {
         failures.push({ key, error });
       }
@@ -84,56 +85,58 @@ function report(
 ): void {
   const { count, failures, elapsedMs } = batch;
   const stored = count - failures.length;
-  process.exitCode = worst(failures);
+  process.exitCode = worstExitCode(failures);
   if (flags.json) {
     const errors = failures.map(({ key, error }) => ({ key, ...errorDocument(error) }));
     const ms = Math.round(elapsedMs * 1_000) / 1_000;
     return printJson({ stored, failed: failures.length, errors, elapsedMs: ms });
   }
-  for (const { key, error } of failures.slice(0, TOLD_MAX)) {
-    remarkError(`${JSON.stringify(key)}: ${errorDocument(error).message}`);
+  for (const { key, error } of failures.slice(0, PRINTED_ERRORS_MAX)) {
+    printError(`${JSON.stringify(key)}: ${errorDocument(error).message}`);
   }
-  if (failures.length > TOLD_MAX) remarkError(`and ${failures.length - TOLD_MAX} more`);
+  if (failures.length > PRINTED_ERRORS_MAX) {
+    printError(`and ${failures.length - PRINTED_ERRORS_MAX} more`);
+  }
   print(`stored ${stored} of ${count}`);
 }
 
 /**
  * Unknown outweighs unavailable, which outweighs refused: it is what the caller must look after.
  */
-function worst(failures: readonly PairFailure[]): ExitCode {
+function worstExitCode(failures: readonly PairFailure[]): ExitCode {
   const codes = new Set(failures.map(({ error }) => exitCodeOfError(error)));
-  const gravest = [EXIT.bug, EXIT.unknownOutcome, EXIT.unavailable, EXIT.usage];
-  return gravest.find((code) => codes.has(code)) ?? EXIT.ok;
+  const bySeverity = [EXIT.bug, EXIT.unknownOutcome, EXIT.unavailable, EXIT.usage];
+  return bySeverity.find((code) => codes.has(code)) ?? EXIT.ok;
 }
 
-function pairsOf(words: readonly string[]): readonly Pair[] {
-  if (words.length % 2 !== 0) {
-    const last = JSON.stringify(words.at(-1));
+function pairsFromArgs(args: readonly string[]): readonly Pair[] {
+  if (args.length % 2 !== 0) {
+    const last = JSON.stringify(args.at(-1));
     throw new CommandError(EXIT.usage, `keys and values come in pairs, ${last} has no value`);
   }
   const pairs: Pair[] = [];
-  for (let at = 0; at < words.length; at += 2) {
-    pairs.push({ key: words[at]!, value: words[at + 1]! });
+  for (let at = 0; at < args.length; at += 2) {
+    pairs.push({ key: args[at]!, value: args[at + 1]! });
   }
   return pairs;
 }
 
-async function linesOfInput(): Promise<readonly Pair[]> {
+async function readPairsFromStdin(): Promise<readonly Pair[]> {
   const text = utf8Decode(await readInput());
   if (text === undefined) throw new CommandError(EXIT.usage, "the input is not UTF-8");
   return text
     .split("\n")
-    .flatMap((line, index) => (line.trim() === "" ? [] : [pairOf(line, index)]));
+    .flatMap((line, index) => (line.trim() === "" ? [] : [parsePair(line, index)]));
 }
 
-function pairOf(line: string, index: number): Pair {
-  const { key, value } = parsed(line) as { readonly key?: unknown; readonly value?: unknown };
+function parsePair(line: string, index: number): Pair {
+  const { key, value } = tryParseJson(line) as { readonly key?: unknown; readonly value?: unknown };
   if (typeof key === "string" && typeof value === "string") return { key, value };
   const message = `line ${index + 1} is no {"key": text, "value": text}`;
   throw new CommandError(EXIT.usage, `${message}, got ${line.slice(0, 80)}`);
 }
 
-function parsed(line: string): object {
+function tryParseJson(line: string): object {
   try {
     return Object(JSON.parse(line)) as object;
   } catch {

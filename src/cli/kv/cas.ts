@@ -3,45 +3,45 @@
  * version that it has read is still there: of those who expect the same, one wins.
  */
 import type { Command } from "commander";
-import type { Done } from "../../client/request/call.ts";
+import type { SuccessOutcome } from "../../client/request/call.ts";
 import { bytesEqual } from "../../core/base/bytes.ts";
 import { utf8Encode } from "../../core/base/utf8.ts";
 import { GrammeError } from "../../client/request/gramme-error.ts";
-import { contextText } from "./answer.ts";
-import { ask, withCluster } from "../shared/cluster.ts";
-import { type ClusterFlags, clusterFlags, examples } from "../shared/flags.ts";
+import { formatContext } from "./outcome-document.ts";
+import { sendRequest, withCluster } from "../shared/cluster.ts";
+import { type ClusterFlags, clusterFlags, addExamples } from "../shared/flags.ts";
 import { readInput } from "../shared/input.ts";
 import { print, printJson } from "../shared/output.ts";
-import { bucketFlag, requestOf } from "./request-flags.ts";
+import { bucketFlag, buildRequest } from "./request-flags.ts";
 
 interface CasFlags extends ClusterFlags {
   readonly bucket: string;
   readonly expect?: string;
 }
 
-export function describeCas(command: Command): void {
+export function defineCas(command: Command): void {
   bucketFlag(clusterFlags(command.argument("<key>").argument("<value>", "- for stdin")));
   command.option("--expect <value>", "what must be there, else nothing");
-  examples(command, [
+  addExamples(command, [
     ["gramme cas -b locks job:7 alice", "only one of many will have it"],
     ["gramme cas -b locks job:7 bob --expect alice", "ends with 7 when it is not hers"],
     ["gramme get -b locks -m cas job:7", "whose it is"],
   ]);
   command.action(async (key: string, text: string, flags: CasFlags) => {
     const value = text === "-" ? await readInput() : utf8Encode(text);
-    const terms = { ...flags, mode: "cas" } as const;
+    const options = { ...flags, mode: "cas" } as const;
     const stored = await withCluster(flags, async (client) => {
-      const read = await ask(client, requestOf("get", terms, { key }));
-      refuseOther(read, flags.expect);
-      const ifVersion = contextText(read);
-      return ask(client, requestOf("put", { ...terms, ifVersion }, { key, value }));
+      const read = await sendRequest(client, buildRequest("get", options, { key }));
+      assertExpectedValue(read, flags.expect);
+      const ifVersion = formatContext(read);
+      return sendRequest(client, buildRequest("put", { ...options, ifVersion }, { key, value }));
     });
-    if (flags.json) printJson({ key, stored: true, version: contextText(stored) });
+    if (flags.json) printJson({ key, stored: true, version: formatContext(stored) });
     else print("stored");
   });
 }
 
-function refuseOther(read: Done, expected: string | undefined): void {
+function assertExpectedValue(read: SuccessOutcome, expected: string | undefined): void {
   const found = read.kind === "found" ? read.siblings[0]!.value : undefined;
   if (found === undefined && expected === undefined) return;
   if (found !== undefined && expected !== undefined && bytesEqual(found, utf8Encode(expected))) {

@@ -2,54 +2,61 @@
  * `gramme explain KEY`: where a key belongs, what each node has of it, and what a read comes to.
  */
 import { Option, type Command } from "commander";
-import { keyIn } from "../../client/request/user-key.ts";
-import { clientRequest } from "../../core/protocol/requests.ts";
+import type { RemoteClient } from "../../client/remote/remote-client.ts";
+import { toFullKey } from "../../client/request/user-key.ts";
+import { readReplica } from "../../client/scan/read-replica.ts";
+import { RetryingCalls } from "../../client/scan/retrying-calls.ts";
+import { descends } from "../../core/model/causality/context.ts";
+import { decodeRecord } from "../../core/model/causality/record-codec.ts";
+import { EMPTY_RECORD, KEY_TTL, type CausalRecord } from "../../core/model/causality/record.ts";
+import type { Key } from "../../core/model/ring/key.ts";
+import type { NodeId } from "../../core/model/ring/node-id.ts";
 import { slotOf } from "../../core/model/ring/slot.ts";
-import { receiptDocument } from "./answer.ts";
-import { ask, withCluster } from "../shared/cluster.ts";
-import { clusterFlags, examples, type ClusterFlags } from "../shared/flags.ts";
-import { type KeyCopy, keyCopies } from "./key-copies.ts";
-import { paint, print, printJson, table } from "../shared/output.ts";
+import { clientRequest } from "../../core/protocol/requests.ts";
+import { sendRequest, withCluster } from "../shared/cluster.ts";
+import { clusterFlags, addExamples, type ClusterFlags } from "../shared/flags.ts";
+import { colorize, print, printJson, formatTable } from "../shared/output.ts";
+import { receiptDocument } from "./outcome-document.ts";
 import { BUCKET_DEFAULT } from "./request-flags.ts";
 
 interface ExplainFlags extends ClusterFlags {
   readonly bucket: string;
 }
 
-const ANSWERS_WITHIN_MS = 2_000;
+const RESPONSE_TIMEOUT_MS = 2_000;
 
 /** What a person makes of it. */
-const MEANINGS: { readonly [State in KeyCopy["state"]]: string } = {
-  whole: "all there is",
+const STATE_DESCRIPTIONS: { readonly [State in KeyReplicaState["state"]]: string } = {
+  current: "all there is",
   behind: "misses something: a read or anti-entropy mends it, or a hint",
   absent: "nothing",
   damaged: "cannot be read: a read at quorum mends it",
-  silent: "no answer",
+  unresponsive: "no answer",
 };
 
-export function describeExplain(command: Command): void {
+export function defineExplain(command: Command): void {
   clusterFlags(command.argument("<key>")).addOption(
     new Option("-b, --bucket <name>", "the key's bucket")
       .env("GRAMME_BUCKET")
       .default(BUCKET_DEFAULT),
   );
-  examples(command, [
+  addExamples(command, [
     ["gramme explain greeting", ""],
     ["gramme explain -b carts user:7 --json", "for scripts"],
   ]);
   command.action(async (userKey: string, flags: ExplainFlags) => {
-    const key = keyIn(flags.bucket, userKey);
+    const key = toFullKey(flags.bucket, userKey);
     await withCluster(flags, async (client) => {
-      const copies = await keyCopies(client, key, flags.timeout ?? ANSWERS_WITHIN_MS);
-      const request = clientRequest({ operation: "look", key, value: new Uint8Array(2) });
-      const { receipt } = await ask(client, request);
+      const replicas = await fetchKeyReplicas(client, key, flags.timeout ?? RESPONSE_TIMEOUT_MS);
+      const request = clientRequest({ operation: "query", key, value: new Uint8Array(2) });
+      const { receipt } = await sendRequest(client, request);
       const layout = client.layout();
       const partition = layout.partitioner.of(key);
       const read = receiptDocument(receipt, request, layout);
-      const place = { key, slot: slotOf(key), partition, epoch: layout.epochOf(partition) };
-      if (flags.json) return printJson({ ...place, copies, read });
-      print(`${key}: slot ${place.slot}, partition ${partition} since layout ${place.epoch}`);
-      printCopies(copies);
+      const location = { key, slot: slotOf(key), partition, epoch: layout.epochOf(partition) };
+      if (flags.json) return printJson({ ...location, replicas, read });
+      print(`${key}: slot ${location.slot}, partition ${partition} since layout ${location.epoch}`);
+      printReplicas(replicas);
       print(
         `read by ${read.coordinator}: ${read.answered.join(" ")} answered, ${read.needed} needed`,
       );
@@ -57,11 +64,107 @@ export function describeExplain(command: Command): void {
   });
 }
 
-function printCopies(copies: readonly KeyCopy[]): void {
-  const rows = copies.map(({ node, role, state, versions, problem }) => {
-    const meaning = role === "keeper" ? "kept for owners that were away" : MEANINGS[state];
-    const said = problem === "" ? meaning : `${meaning}: ${problem}`;
-    return [node, role, String(versions), state === "whole" ? said : paint("yellow", said)];
+function printReplicas(replicas: readonly KeyReplicaState[]): void {
+  const rows = replicas.map(({ node, role, state, versions, problem }) => {
+    const description =
+      role === "hint holder" ? "kept for owners that were away" : STATE_DESCRIPTIONS[state];
+    const text = problem === "" ? description : `${description}: ${problem}`;
+    return [node, role, String(versions), state === "current" ? text : colorize("yellow", text)];
   });
-  print(table({ head: ["node", "as", "versions", "has"], rows, right: ["versions"] }));
+  print(formatTable({ head: ["node", "as", "versions", "has"], rows, right: ["versions"] }));
+}
+
+/**
+ * What each node has of one key, compared with the others: its copy as an owner, and what it keeps
+ * of it for owners that could not be reached.
+ *
+ *     n0   2 versions     all there is
+ *     n1   1 version      misses a write
+ *     n2   no answer
+ *     n3   keeps a write for others
+ */
+
+interface KeyReplicaState {
+  readonly node: NodeId;
+  readonly role: "coordinator" | "replica" | "pending replica" | "hint holder";
+  readonly state: "current" | "behind" | "absent" | "damaged" | "unresponsive";
+  /** Values, fields and members that are alive in it. */
+  readonly versions: number;
+  /** Why nothing is known of it; else empty. */
+  readonly problem: string;
+}
+
+interface ReplicaRead {
+  /** Undefined when it cannot be read. */
+  readonly record: CausalRecord | undefined;
+  readonly problem: string;
+}
+
+const ATTEMPTS_MAX = 1;
+
+async function fetchKeyReplicas(
+  client: RemoteClient,
+  key: Key,
+  timeoutMs: number,
+): Promise<readonly KeyReplicaState[]> {
+  const layout = client.layout();
+  const calls = new RetryingCalls(client, { timeoutMs, triesMax: ATTEMPTS_MAX });
+  const { owners, all } = layout.holders(layout.partitioner.of(key));
+  const replicas = await Promise.all(all.map((node) => fetchRecord(calls, node, key, false)));
+  const members = layout.nodes.map(({ id }) => id);
+  const hints = await Promise.all(members.map((node) => fetchRecord(calls, node, key, true)));
+  const merged = [...replicas, ...hints].reduce(
+    (joined, { record }) => joined.join(record ?? EMPTY_RECORD),
+    EMPTY_RECORD,
+  );
+  return [
+    ...all.map((node, index): KeyReplicaState => {
+      const position = owners.indexOf(node);
+      const role = position === 0 ? "coordinator" : position > 0 ? "replica" : "pending replica";
+      return { node, role, ...compareReplica(replicas[index]!, merged) };
+    }),
+    ...members.flatMap((node, index): readonly KeyReplicaState[] => {
+      const { record } = hints[index]!;
+      const hasHint = record !== undefined && record !== EMPTY_RECORD;
+      return hasHint
+        ? [{ node, role: "hint holder", ...compareReplica(hints[index]!, merged) }]
+        : [];
+    }),
+  ];
+}
+
+function compareReplica(
+  { record, problem }: ReplicaRead,
+  merged: CausalRecord,
+): Pick<KeyReplicaState, "state" | "versions" | "problem"> {
+  if (problem !== "") return { state: "unresponsive", versions: 0, problem };
+  if (record === undefined) return { state: "damaged", versions: 0, problem };
+  const versions = record.dots.filter(({ kind }) => kind !== KEY_TTL).length;
+  if (record === EMPTY_RECORD && merged !== EMPTY_RECORD) {
+    return { state: "absent", versions, problem };
+  }
+  const isCurrent = descends(record.context, merged.context) && record.join(merged) === record;
+  return { state: isCurrent ? "current" : "behind", versions, problem };
+}
+
+/** Outlines alone travel: however large the values are, this takes little. */
+async function fetchRecord(
+  calls: RetryingCalls,
+  node: NodeId,
+  key: Key,
+  isHint: boolean,
+): Promise<ReplicaRead> {
+  const partition = calls.backend.layout().partitioner.of(key);
+  let record: CausalRecord | undefined = EMPTY_RECORD;
+  const failure = await readReplica(calls, node, {
+    nextRequest: (epoch, position) => {
+      return { kind: "keys-request", epoch, partition, isHinted: isHint, position, prefix: key };
+    },
+    onSlice: ({ records, damaged }) => {
+      const found = records.find((each) => each.key === key);
+      if (found !== undefined) record = decodeRecord(found.record);
+      else if (damaged.includes(key)) record = undefined;
+    },
+  });
+  return { record, problem: failure?.problem ?? "" };
 }

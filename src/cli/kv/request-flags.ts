@@ -4,11 +4,16 @@
  */
 import { InvalidArgumentError, Option, type Command } from "commander";
 import { Context } from "../../client/request/context.ts";
-import { keyIn } from "../../client/request/user-key.ts";
+import { toFullKey } from "../../client/request/user-key.ts";
 import { requestContext } from "../../client/request/version.ts";
-import type { BucketMode, ClientRequest, Level, Operation } from "../../core/protocol/requests.ts";
+import type {
+  BucketMode,
+  ClientRequest,
+  Level,
+  OperationKind,
+} from "../../core/protocol/requests.ts";
 import { clientRequest, TTL_MS_MAX } from "../../core/protocol/requests.ts";
-import { clusterFlags, level, type ClusterFlags } from "../shared/flags.ts";
+import { clusterFlags, parseLevel, type ClusterFlags } from "../shared/flags.ts";
 
 export interface RequestFlags extends ClusterFlags {
   readonly bucket: string;
@@ -38,7 +43,7 @@ export function bucketFlag(command: Command): Command {
 
 export function requestFlags(command: Command): Command {
   const levelFlag = (flags: string, description: string): Option =>
-    new Option(flags, description).argParser(level);
+    new Option(flags, description).argParser(parseLevel);
   return bucketFlag(clusterFlags(command))
     .addOption(
       new Option("-m, --mode <mode>", "what a put does to values it has not seen")
@@ -83,7 +88,7 @@ export function versionFlag(command: Command): Command {
 export function ttlFlag(command: Command): Command {
   return command.addOption(
     new Option("--ttl <time>", "for how long the value lives: 500ms, 90s, 15m, 12h, 7d").argParser(
-      lifetime,
+      parseDuration,
     ),
   );
 }
@@ -96,7 +101,7 @@ const UNIT_MS: Readonly<Record<string, number>> = {
   d: 86_400_000,
 };
 
-export function lifetime(text: string): number {
+export function parseDuration(text: string): number {
   const [, count, unit] = /^(\d+(?:\.\d+)?)(ms|s|m|h|d)$/.exec(text) ?? [];
   const ms = Math.round(Number(count) * (UNIT_MS[unit ?? ""] ?? Number.NaN));
   if (ms >= 1 && ms <= TTL_MS_MAX) return ms;
@@ -104,15 +109,15 @@ export function lifetime(text: string): number {
   throw new InvalidArgumentError(`It is a time from 1ms to ${days}d, as 500ms, 90s, 15m, 12h, 7d.`);
 }
 
-export function requestOf(
-  operation: Operation,
+export function buildRequest(
+  operation: OperationKind,
   flags: RequestFlags,
-  about: { readonly key: string; readonly value?: Uint8Array },
+  target: { readonly key: string; readonly value?: Uint8Array },
 ): ClientRequest {
   const { consistency = "default", r = consistency, w = consistency } = flags;
   return clientRequest({
     operation,
-    key: keyIn(flags.bucket, about.key),
+    key: toFullKey(flags.bucket, target.key),
     mode: flags.mode,
     r,
     w,
@@ -121,7 +126,7 @@ export function requestOf(
     session: flags.session ?? false,
     timeoutMs: flags.timeout ?? 0,
     ttlMs: flags.ttl ?? 0,
-    ...(about.value === undefined ? {} : { value: about.value }),
+    ...(target.value === undefined ? {} : { value: target.value }),
     context: requestContext(flags.mode, operation, {
       context: flags.context === undefined ? undefined : new Context(flags.context),
       ifVersion: flags.ifVersion,

@@ -9,7 +9,7 @@
 import { once } from "node:events";
 import { Option, type Command } from "commander";
 import type { Bucket } from "../../client/api/bucket.ts";
-import type { OwnerCount } from "../../client/request/call-options.ts";
+import type { ConsistencyLevel } from "../../client/request/call-options.ts";
 import { bytes } from "../../client/request/codec.ts";
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
 import { Store } from "../../client/api/store.ts";
@@ -17,7 +17,13 @@ import type { UserKey } from "../../client/request/user-key.ts";
 import { utf8Decode, utf8Encode } from "../../core/base/utf8.ts";
 import type { BucketMode } from "../../core/protocol/requests.ts";
 import { withCluster } from "../shared/cluster.ts";
-import { clusterFlags, examples, integerIn, level, type ClusterFlags } from "../shared/flags.ts";
+import {
+  clusterFlags,
+  addExamples,
+  integerIn,
+  parseLevel,
+  type ClusterFlags,
+} from "../shared/flags.ts";
 import { BUCKET_DEFAULT } from "./request-flags.ts";
 
 interface ScanFlags extends ClusterFlags {
@@ -26,11 +32,11 @@ interface ScanFlags extends ClusterFlags {
   readonly prefix?: string;
   readonly keys?: true;
   readonly limit?: number;
-  readonly r?: OwnerCount;
+  readonly r?: ConsistencyLevel;
 }
 
 /** Bytes as a document says them. */
-interface Told {
+interface EncodedText {
   readonly text: string;
   readonly encoding: "utf8" | "base64";
 }
@@ -38,7 +44,7 @@ interface Told {
 const TAB = Uint8Array.of(0x09);
 const LINE_END = Uint8Array.of(0x0a);
 
-export function describeScan(command: Command): void {
+export function defineScan(command: Command): void {
   clusterFlags(command)
     .addOption(
       new Option("-b, --bucket <name>", "whose keys").env("GRAMME_BUCKET").default(BUCKET_DEFAULT),
@@ -52,13 +58,13 @@ export function describeScan(command: Command): void {
     .option("-k, --keys", "no values")
     .addOption(
       new Option("-r, --r <level>", "owners that are enough, though keys may be missing").argParser(
-        level,
+        parseLevel,
       ),
     )
     .addOption(
       new Option("-l, --limit <count>", "end after so many").argParser(integerIn(1, 2 ** 48)),
     );
-  examples(command, [
+  addExamples(command, [
     ["gramme scan", "all keys and values, in no order"],
     ["gramme scan --keys | wc -l", "how many there are"],
     ["gramme scan -b carts -p user: -l 10", "ten that begin so"],
@@ -66,27 +72,27 @@ export function describeScan(command: Command): void {
   ]);
   command.action(async (flags: ScanFlags) => {
     await withCluster(flags, async (client) => {
-      if (flags.keys) await tellKeys(client, flags);
-      else await tellEntries(client, flags);
+      if (flags.keys) await printKeys(client, flags);
+      else await printEntries(client, flags);
     });
   });
 }
 
-async function tellKeys(client: RemoteClient, flags: ScanFlags): Promise<void> {
+async function printKeys(client: RemoteClient, flags: ScanFlags): Promise<void> {
   const { prefix, limit, r, json } = flags;
   for await (const key of bucketOf(client, flags).keys({ prefix, limit, r })) {
-    const { text, encoding } = toldOf(key);
+    const { text, encoding } = encodeText(key);
     if (json) await write(`${JSON.stringify({ key: text, keyEncoding: encoding })}\n`);
     else await write(lineOf(key));
   }
 }
 
-async function tellEntries(client: RemoteClient, flags: ScanFlags): Promise<void> {
+async function printEntries(client: RemoteClient, flags: ScanFlags): Promise<void> {
   const { prefix, limit, r, json, timeout: timeoutMs } = flags;
   for await (const entry of bucketOf(client, flags).scan({ prefix, limit, r, timeoutMs })) {
     if (json) {
-      const key = toldOf(entry.key);
-      const value = toldOf(entry.value);
+      const key = encodeText(entry.key);
+      const value = encodeText(entry.value);
       const document = { key: key.text, keyEncoding: key.encoding, value: value.text };
       await write(`${JSON.stringify({ ...document, encoding: value.encoding })}\n`);
     } else {
@@ -96,14 +102,14 @@ async function tellEntries(client: RemoteClient, flags: ScanFlags): Promise<void
 }
 
 function bucketOf(client: RemoteClient, { bucket, mode }: ScanFlags): Bucket<Uint8Array> {
-  const store = new Store({ door: client, rows: client, status: async () => [] });
+  const store = new Store({ backend: client, rows: client, status: async () => [] });
   return store.bucket(bucket, bytes, { mode });
 }
 
-function toldOf(said: UserKey): Told {
-  const text = typeof said === "string" ? said : utf8Decode(said);
+function encodeText(input: UserKey): EncodedText {
+  const text = typeof input === "string" ? input : utf8Decode(input);
   if (text !== undefined) return { text, encoding: "utf8" };
-  return { text: Buffer.from(said).toString("base64"), encoding: "base64" };
+  return { text: Buffer.from(input).toString("base64"), encoding: "base64" };
 }
 
 /** Bytes as they are, a tab between them. */

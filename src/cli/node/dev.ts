@@ -7,17 +7,29 @@
  */
 import { join } from "node:path";
 import { Option, type Command } from "commander";
-import { checkSettings } from "../../server/config/cluster-settings.ts";
-import type { DevNode } from "./dev-node.ts";
+import { resolveSettings } from "../../server/config/node-settings.ts";
 import { CommandError, EXIT } from "../shared/exit-codes.ts";
-import { BASE_PORT_DEFAULT, examples, integerIn, NODE_DEFAULT } from "../shared/flags.ts";
-import { httpPortFlag, type HttpPortFlags, httpPortsOf } from "./http.ts";
-import { grpcPortFlag, type GrpcPortFlags, grpcWords } from "./grpc.ts";
-import { LocalCluster, localMembers, type Member } from "./local-cluster.ts";
-import { nodeFlags, sharedSettings, wordsOf, type NodeFlags } from "./node-flags.ts";
-import { paint, print, remark } from "../shared/output.ts";
-import { redisPortFlag, type RedisPortFlags, redisPortsOf } from "./redis.ts";
-import { toldToStop } from "../shared/stop-signal.ts";
+import { BASE_PORT_DEFAULT, addExamples, integerIn, NODE_DEFAULT } from "../shared/flags.ts";
+import { colorize, print, printStderr } from "../shared/output.ts";
+import { waitForStopSignal } from "../shared/stop-signal.ts";
+import {
+  httpPortFlag,
+  type HttpPortFlags,
+  httpPortsOf,
+  grpcPortFlag,
+  type GrpcPortFlags,
+  grpcArgs,
+  redisPortFlag,
+  type RedisPortFlags,
+  redisPortsOf,
+} from "./gateways.ts";
+import {
+  type DevNode,
+  LocalCluster,
+  localMembers,
+  type LocalClusterMember,
+} from "./local-cluster.ts";
+import { nodeFlags, sharedSettings, toArgs, type NodeFlags } from "./node-flags.ts";
 
 interface DevFlags extends NodeFlags, HttpPortFlags, GrpcPortFlags, RedisPortFlags {
   readonly memory?: true;
@@ -27,7 +39,7 @@ const DIR_DEFAULT = ".gramme/dev";
 const NODES_MAX = 32;
 const PORT_MAX = 65_535;
 
-export function describeDev(command: Command): void {
+export function defineDev(command: Command): void {
   command
     .addOption(
       new Option("--nodes <count>", "how many, named n0, n1, n2 …")
@@ -51,7 +63,7 @@ export function describeDev(command: Command): void {
   grpcPortFlag(command);
   redisPortFlag(command);
   nodeFlags(command);
-  examples(command, [
+  addExamples(command, [
     ["gramme dev", "three nodes at 127.0.0.1:7400, 7401 and 7402"],
     ["gramme dev --nodes 5 --base-port 9000 --dir five", "other nodes, another directory"],
     ["gramme dev --memory", "nothing is kept"],
@@ -61,26 +73,26 @@ export function describeDev(command: Command): void {
     const members = membersOf(flags);
     const httpPorts = httpPortsOf(flags);
     const redisPorts = await redisPortsOf(flags);
-    const wordsFor = (member: Member): readonly string[] => {
+    const argsFor = (member: LocalClusterMember): readonly string[] => {
       const index = members.indexOf(member);
       const dir = flags.memory === true ? [] : ["--dir", join(flags.dir!, member.id)];
       const httpPort = httpPorts[index];
       const http = httpPort === undefined ? [] : ["--http", `127.0.0.1:${httpPort}`];
       const redisPort = redisPorts[index];
       const redis = redisPort === undefined ? [] : ["--redis", `127.0.0.1:${redisPort}`];
-      return [...wordsOf(flags), ...dir, ...http, ...grpcWords(flags, index), ...redis];
+      return [...toArgs(flags), ...dir, ...http, ...grpcArgs(flags, index), ...redis];
     };
-    await dev(new LocalCluster(members, wordsFor), keptIn(flags), { httpPorts, redisPorts });
+    await dev(new LocalCluster(members, argsFor), dataDirOf(flags), { httpPorts, redisPorts });
   });
 }
 
 /** Where the rows stay when all has stopped; nothing when they do not. */
-function keptIn({ memory, dir }: DevFlags): string | undefined {
+function dataDirOf({ memory, dir }: DevFlags): string | undefined {
   return memory === true ? undefined : dir;
 }
 
 /** Where its nodes speak other protocols. */
-interface SidePorts {
+interface GatewayPorts {
   readonly httpPorts: readonly number[];
   readonly redisPorts: readonly number[];
 }
@@ -88,15 +100,17 @@ interface SidePorts {
 async function dev(
   cluster: LocalCluster,
   dir: string | undefined,
-  ports: SidePorts,
+  ports: GatewayPorts,
 ): Promise<void> {
   let isReady = false;
-  const onExit = ({ id, commandLine }: DevNode, how: string): void => {
+  const onExit = ({ id, commandLine }: DevNode, status: string): void => {
     if (!isReady) return;
-    remark(`${paint("red", id, process.stderr)} has ended (${how}). Start it again with`);
-    remark(`  ${commandLine}`);
+    printStderr(
+      `${colorize("red", id, process.stderr)} has ended (${status}). Start it again with`,
+    );
+    printStderr(`  ${commandLine}`);
   };
-  const stopped = toldToStop().then(() => "stopped" as const);
+  const stopped = waitForStopSignal().then(() => "stopped" as const);
   cluster.start(onExit);
   try {
     if ((await Promise.race([cluster.ready(), stopped])) === "stopped") return;
@@ -109,7 +123,7 @@ async function dev(
   }
 }
 
-function membersOf(flags: DevFlags): readonly Member[] {
+function membersOf(flags: DevFlags): readonly LocalClusterMember[] {
   const { nodes, basePort } = flags;
   if (basePort + nodes - 1 > PORT_MAX) {
     const message = `--base-port ${basePort} leaves no ports for ${nodes} nodes`;
@@ -119,7 +133,7 @@ function membersOf(flags: DevFlags): readonly Member[] {
   // What the nodes would refuse is refused here, once and before anything runs.
   const { id, address } = members[0]!;
   const settings = sharedSettings(flags.memory === true ? withoutDir(flags) : flags);
-  checkSettings({ ...settings, id, listen: address, peers: members });
+  resolveSettings({ ...settings, id, listen: address, peers: members });
   return members;
 }
 
@@ -130,7 +144,7 @@ function withoutDir({ dir: _dir, ...flags }: DevFlags): NodeFlags {
 function printReady(
   addresses: readonly string[],
   dir: string | undefined,
-  { httpPorts, redisPorts }: SidePorts,
+  { httpPorts, redisPorts }: GatewayPorts,
 ): void {
   print(`ready ${addresses.length} nodes at ${addresses.join(" ")}`);
   const [first = ""] = addresses;
@@ -150,7 +164,9 @@ function printReady(
     }),
     ["Ctrl-C", dir === undefined ? "stops all; nothing is kept" : `stops all; ${dir} stays`],
   ] as const;
-  const wide = Math.max(...hints.map(([line]) => line.length));
+  const columnWidth = Math.max(...hints.map(([line]) => line.length));
   print("");
-  for (const [line, what] of hints) print(`  ${line.padEnd(wide)}   ${paint("dim", what)}`);
+  for (const [line, label] of hints) {
+    print(`  ${line.padEnd(columnWidth)}   ${colorize("dim", label)}`);
+  }
 }

@@ -1,20 +1,20 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Command } from "commander";
-import { nodeFlags, sharedSettings, wordsOf, type NodeFlags } from "./node-flags.ts";
+import { nodeFlags, sharedSettings, toArgs, type NodeFlags } from "./node-flags.ts";
 
-function parsed(words: readonly string[]): NodeFlags {
-  return nodeFlags(new Command()).parse(words, { from: "user" }).opts();
+function parsed(args: readonly string[]): NodeFlags {
+  return nodeFlags(new Command()).parse(args, { from: "user" }).opts();
 }
 
-const WORDS = [
+const ARGS = [
   ...["--cluster", "shop", "--replicas", "2", "--partitions", "64", "--strategy", "ring"],
   ...["--virtual-nodes", "8", "--r", "one", "--w", "2"],
   ...["--set", "config.requestTimeoutMs=500", "--set", "limits.drainMs=7"],
 ];
 
 test("node flags: what is given becomes settings, what is not is not there", () => {
-  assert.deepEqual(sharedSettings(parsed(WORDS)), {
+  assert.deepEqual(sharedSettings(parsed(ARGS)), {
     clusterId: "shop",
     replicas: 2,
     partitions: 64,
@@ -27,13 +27,13 @@ test("node flags: what is given becomes settings, what is not is not there", () 
 });
 
 test("node flags: as words again they mean the same", () => {
-  const again = parsed(wordsOf(parsed(WORDS)));
-  assert.deepEqual(sharedSettings(again), sharedSettings(parsed(WORDS)));
+  const again = parsed(toArgs(parsed(ARGS)));
+  assert.deepEqual(sharedSettings(again), sharedSettings(parsed(ARGS)));
 });
 
 test("node flags: what is said of the directory is handed on to each node", () => {
-  const words = ["--restored", "--keep-rows"];
-  assert.deepEqual(wordsOf(parsed(words)), words);
-  const flags = { ...parsed(words), dir: "d" };
+  const args = ["--restored", "--keep-rows"];
+  assert.deepEqual(toArgs(parsed(args)), args);
+  const flags = { ...parsed(args), dir: "d" };
   assert.deepEqual(sharedSettings(flags).storage, { dir: "d", restored: true, keepRows: true });
 });

@@ -12,30 +12,35 @@
  * finish and end with 0.
  */
 import type { Command } from "commander";
-import type { NodeSettings } from "../../server/config/cluster-settings.ts";
-import { handOverHints } from "../../server/lifecycle/last-hints.ts";
-import type { MemberSettings } from "../../server/config/member-settings.ts";
-import { DiskFailure } from "../../server/runtime/disk-failure.ts";
-import type { HostFact } from "../../server/runtime/host-fact.ts";
-import { StoppedWaiting } from "../../server/lifecycle/settle-rows.ts";
-import { startNode, type RunningNode } from "../../server/lifecycle/start-node.ts";
-import { CommandError, EXIT } from "../shared/exit-codes.ts";
 import { AnnouncedMember } from "../../overlay/announced-member.ts";
+import type { LogLevel } from "../../server/config/log-level.ts";
+import type { MemberSettings } from "../../server/config/member-settings.ts";
+import type { NodeSettings } from "../../server/config/node-settings.ts";
+import { SLOW_MS } from "../../server/config/schema/process-rows.ts";
 import { NODE_SETTINGS } from "../../server/config/schema/table.ts";
-import { examples, NODE_DEFAULT } from "../shared/flags.ts";
-import { listenFailure } from "./listen-failure.ts";
-import { given, nodeFlags, sharedSettings, type NodeFlags } from "./node-flags.ts";
-import { type NodeTlsFlags, nodeTlsOf } from "./node-tls-flags.ts";
-import { print, remark, remarkError } from "../shared/output.ts";
-import { PeerWatch } from "./peer-watch.ts";
-import { settingFlags } from "./setting-flags.ts";
-import { type SideDoorFlags, SideDoors } from "./side-doors.ts";
-import { parentGone, toldToStop } from "../shared/stop-signal.ts";
-import { type ConfigFlag, configFlag, toldBy } from "./told-settings.ts";
-import { type LogFlags, logOf } from "./node-log.ts";
-import { beginStopping } from "./supervisor.ts";
+import { drainHints } from "../../server/lifecycle/drain-hints.ts";
+import { StartupAbortedError } from "../../server/lifecycle/restore-check.ts";
+import { startNode, type RunningNode } from "../../server/lifecycle/start-node.ts";
+import type { NodeEvent } from "../../server/runtime/events.ts";
+import { DiskFailureError } from "../../server/runtime/host.ts";
+import { CommandError, EXIT } from "../shared/exit-codes.ts";
+import { addExamples, NODE_DEFAULT } from "../shared/flags.ts";
+import { redirectStderrTo, print, printStderr, printError } from "../shared/output.ts";
+import { waitForParentExit, waitForStopSignal } from "../shared/stop-signal.ts";
+import { listenFailure, type AllGatewayFlags, Gateways } from "./gateways.ts";
+import {
+  omitUndefined,
+  nodeFlags,
+  sharedSettings,
+  type NodeFlags,
+  settingFlags,
+  type NodeTlsFlags,
+  nodeTlsOf,
+} from "./node-flags.ts";
+import { NodeReporter, beginStopping } from "./node-reporter.ts";
+import { type ConfigFlag, configFlag, resolveConfig } from "./resolved-config.ts";
 
-export interface StartFlags extends NodeFlags, ConfigFlag, SideDoorFlags, NodeTlsFlags, LogFlags {
+export interface StartFlags extends NodeFlags, ConfigFlag, AllGatewayFlags, NodeTlsFlags, LogFlags {
   readonly id: string;
   readonly listen?: string;
   readonly advertise?: string;
@@ -51,13 +56,13 @@ export interface StartFlags extends NodeFlags, ConfigFlag, SideDoorFlags, NodeTl
   readonly overlay?: readonly string[];
 }
 
-const WAITING_REMARK_EVERY_MS = 5_000;
+const WAITING_REPORT_INTERVAL_MS = 5_000;
 
-export function describeStart(command: Command): void {
+export function defineStart(command: Command): void {
   configFlag(command);
   settingFlags(command, NODE_SETTINGS);
   nodeFlags(command);
-  examples(command, [
+  addExamples(command, [
     ["gramme start --id n0 --dir /var/lib/gramme", "a cluster of one that keeps what it stores"],
     ["gramme start --id n0", "the same in memory"],
     ["gramme start --id n0 --listen 0.0.0.0:7400 --open --advertise db0:7400 \\", ""],
@@ -73,24 +78,24 @@ export function describeStart(command: Command): void {
     ["gramme start … --set config.requestTimeoutMs=500", "any other setting"],
     ["gramme start --config gramme.yaml", "or all of them in a file"],
   ]);
-  command.action(async (said: StartFlags) => {
-    const told = await toldBy(command, said);
-    told.check(settingsOf(told.flags));
-    await start(told.flags);
+  command.action(async (cliFlags: StartFlags) => {
+    const resolved = await resolveConfig(command, cliFlags);
+    resolved.check(settingsOf(resolved.flags));
+    await start(resolved.flags);
   });
 }
 
 export function settingsOf(flags: StartFlags): NodeSettings {
   const { id, listen = NODE_DEFAULT, advertise, peers, seeds, join, auto, expect } = flags;
   const { zone, weight } = flags;
-  const places = { peers, seeds, join, auto, expect };
+  const membership = { peers, seeds, join, auto, expect };
   return {
     ...sharedSettings(flags),
-    ...given<NodeSettings>({
+    ...omitUndefined<NodeSettings>({
       id,
       listen,
       advertise,
-      ...places,
+      ...membership,
       zone,
       weight,
       isOpen: flags.open,
@@ -101,15 +106,15 @@ export function settingsOf(flags: StartFlags): NodeSettings {
 
 async function start(flags: StartFlags): Promise<void> {
   const settings = settingsOf(flags);
-  const stop = Promise.race([toldToStop(), parentGone()]);
-  const doors = new SideDoors();
+  const stop = Promise.race([waitForStopSignal(), waitForParentExit()]);
+  const gateways = new Gateways();
   void stop.then(() => beginStopping(settings.id, flags.stopWithin));
-  const log = await logOf(settings.id, flags);
+  const log = await createEventLog(settings.id, flags);
   try {
-    await doors.open(settings.id, flags);
-    await run(settings, flags.overlay, doors, { stop, log });
+    await gateways.open(settings.id, flags);
+    await run(settings, flags.overlay, gateways, { stop, log });
   } finally {
-    await doors.close();
+    await gateways.close();
     // To listen for the end of the channel keeps the process alive.
     if (process.connected) process.disconnect();
   }
@@ -118,63 +123,82 @@ async function start(flags: StartFlags): Promise<void> {
 async function run(
   settings: NodeSettings,
   overlay: readonly string[] | undefined,
-  doors: SideDoors,
-  { stop, log }: { readonly stop: Promise<void>; readonly log: (fact: HostFact) => void },
+  gateways: Gateways,
+  { stop, log }: { readonly stop: Promise<void>; readonly log: (event: NodeEvent) => void },
 ): Promise<void> {
-  const watch = new PeerWatch(settings);
-  const whileStarting = new AbortController();
-  void stop.then(() => whileStarting.abort());
-  const onFact = (fact: HostFact): void => {
-    doors.onFact(fact);
-    watch.onFact(fact);
-    log(fact);
+  const reporter = new NodeReporter(settings);
+  const startup = new AbortController();
+  void stop.then(() => startup.abort());
+  const onEvent = (event: NodeEvent): void => {
+    gateways.onEvent(event);
+    reporter.onEvent(event);
+    log(event);
   };
-  const node = await listening(settings, onFact, whileStarting.signal);
+  const node = await startOrAbort(settings, onEvent, startup.signal);
   if (node === undefined) return print(`stopped ${settings.id}`);
   try {
-    await doors.serve(node);
+    await gateways.serve(node);
   } catch (error) {
     await node.stop();
     throw error;
   }
-  watch.onServing();
+  reporter.onServing();
   const waiting = setInterval(
-    () => watch.remarkWaiting(node.status().peers),
-    WAITING_REMARK_EVERY_MS,
+    () => reporter.reportWaiting(node.status().peers),
+    WAITING_REPORT_INTERVAL_MS,
   );
   node.host.onFatal((error) => {
-    if (error instanceof DiskFailure) {
-      remarkError(`${settings.id} has stopped: ${error.message}`);
+    if (error instanceof DiskFailureError) {
+      printError(`${settings.id} has stopped: ${error.message}`);
       process.exit(EXIT.storage);
     }
-    remarkError(`${settings.id} has stopped, its state is unknown`);
-    remark(error instanceof Error ? (error.stack ?? error.message) : String(error));
+    printError(`${settings.id} has stopped, its state is unknown`);
+    printStderr(error instanceof Error ? (error.stack ?? error.message) : String(error));
     process.exit(EXIT.bug);
   });
   const announced = overlay && (await AnnouncedMember.start(node, { seeds: overlay }));
-  await Promise.race([stop, watch.removed]);
+  await Promise.race([stop, reporter.removed]);
   clearInterval(waiting);
-  await doors.close();
-  watch.isStopping = true;
-  const left = await handOverHints(node.host, node.settings.limits.drainMs);
-  if (left > 0) remark(`${left} writes that it keeps for others are not with them yet`);
+  await gateways.close();
+  reporter.isStopping = true;
+  const undelivered = await drainHints(node.host, node.settings.limits.drainMs);
+  if (undelivered > 0) {
+    printStderr(`${undelivered} writes that it keeps for others are not with them yet`);
+  }
   await (announced?.close() ?? node.stop());
   print(`stopped ${settings.id}`);
 }
 
 /** Nothing when it was told to stop while it waited. */
-async function listening(
+async function startOrAbort(
   settings: NodeSettings,
-  onFact: (fact: HostFact) => void,
+  onEvent: (event: NodeEvent) => void,
   signal: AbortSignal,
 ): Promise<RunningNode | undefined> {
   try {
-    return await startNode(settings, { onFact, signal });
+    return await startNode(settings, { onEvent, signal });
   } catch (error) {
-    if (error instanceof StoppedWaiting) return undefined;
-    if (error instanceof DiskFailure) {
+    if (error instanceof StartupAbortedError) return undefined;
+    if (error instanceof DiskFailureError) {
       throw new CommandError(EXIT.storage, `${settings.id} has stopped: ${error.message}`);
     }
     throw listenFailure(error, settings.listen);
   }
+}
+
+/** The log of `gramme start`. Its library is loaded only for a node that writes one. */
+
+interface LogFlags {
+  readonly log?: LogLevel;
+  readonly logSlow?: number;
+}
+
+/** What hears the facts. Who asks for slow requests has asked for a log. */
+async function createEventLog(id: string, flags: LogFlags): Promise<(event: NodeEvent) => void> {
+  if (flags.log === undefined && flags.logSlow === undefined) return () => {};
+  const { EventLog, stderrLogger } = await import("../../server/telemetry/event-log.ts");
+  const logger = stderrLogger(id, flags.log ?? "info");
+  redirectStderrTo(logger);
+  const events = new EventLog(logger, flags.logSlow ?? SLOW_MS);
+  return (event) => events.onEvent(event);
 }

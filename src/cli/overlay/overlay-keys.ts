@@ -4,16 +4,21 @@ import { GrammeError } from "../../client/request/gramme-error.ts";
 import { bitCount } from "../../core/replication/coordinator/quorum.ts";
 import { utf8Encode } from "../../core/base/utf8.ts";
 import { OVERLAY_RECORD_BYTES_MAX } from "../../core/kademlia/messages.ts";
-import type { BucketMode, Level, Operation } from "../../core/protocol/requests.ts";
-import { contextText } from "../kv/answer.ts";
+import type { BucketMode, Level, OperationKind } from "../../core/protocol/requests.ts";
+import { formatContext } from "../kv/outcome-document.ts";
 import { EXIT } from "../shared/exit-codes.ts";
-import { examples, level } from "../shared/flags.ts";
+import { addExamples, parseLevel } from "../shared/flags.ts";
 import { readInput } from "../shared/input.ts";
-import { getDocument, printValues, type Told } from "../kv/key-verbs.ts";
-import { given } from "../node/node-flags.ts";
-import { print, printJson, remark } from "../shared/output.ts";
-import { type OverlayNodeFlags, overlayNodeFlags, requestOfOverlay } from "./overlay-node.ts";
-import { BUCKET_DEFAULT, contextFlag, requestOf, type RequestFlags } from "../kv/request-flags.ts";
+import { getDocument, printValues, type OperationResult } from "../kv/key-commands.ts";
+import { omitUndefined } from "../node/node-flags.ts";
+import { print, printJson, printStderr } from "../shared/output.ts";
+import { type OverlayNodeFlags, overlayNodeFlags, sendOverlayRequest } from "./overlay-node.ts";
+import {
+  BUCKET_DEFAULT,
+  contextFlag,
+  buildRequest,
+  type RequestFlags,
+} from "../kv/request-flags.ts";
 
 interface KeyFlags extends OverlayNodeFlags {
   readonly bucket: string;
@@ -24,63 +29,63 @@ interface KeyFlags extends OverlayNodeFlags {
   readonly raw?: true;
 }
 
-interface Holders {
+interface OverlayReceiptDocument {
   readonly coordinator: string;
   readonly needed: number;
   readonly answered: number;
-  readonly held: number;
+  readonly stored: number;
 }
 
-export function describeOverlayPut(command: Command): void {
+export function defineOverlayPut(command: Command): void {
   keyFlags(command.argument("<key>").argument("<value>", "- for stdin"));
   contextFlag(command)
-    .addOption(new Option("-w, --w <level>", "nodes that must hold it").argParser(level))
+    .addOption(new Option("-w, --w <level>", "nodes that must hold it").argParser(parseLevel))
     .addOption(
       new Option("-m, --mode <mode>", "what it does to values it has not seen")
         .choices(["overwrite", "siblings"])
         .default("overwrite"),
     );
-  examples(command, [
+  addExamples(command, [
     ["gramme overlay put greeting hello", ""],
     ["gramme overlay put photo - < photo.jpg", "any bytes"],
     ["gramme overlay put cart book,pen --context TOKEN", "replace what a get --json saw"],
   ]);
   command.action(async (key: string, text: string, flags: KeyFlags) => {
     const value = text === "-" ? await readInput() : utf8Encode(text);
-    const { receipt, context, elapsedMs } = await answerTo("put", flags, { key, value });
+    const { receipt, context, elapsedMs } = await runOperation("put", flags, { key, value });
     if (flags.json) printJson({ key, stored: true, context, receipt, elapsedMs });
-    else print(`stored, ${holders(receipt)}`);
+    else print(`stored, ${formatAcks(receipt)}`);
   });
 }
 
-export function describeOverlayGet(command: Command): void {
+export function defineOverlayGet(command: Command): void {
   keyFlags(command.argument("<key>"))
-    .addOption(new Option("-r, --r <level>", "nodes that must answer").argParser(level))
+    .addOption(new Option("-r, --r <level>", "nodes that must answer").argParser(parseLevel))
     .option("--raw", "the newest value's bytes, without a line break");
-  examples(command, [
+  addExamples(command, [
     ["gramme overlay get greeting", ""],
     ["gramme overlay get cart --json", "with siblings, context and receipt"],
   ]);
   command.action(async (key: string, flags: KeyFlags) => {
-    const told = await answerTo("get", flags, { key });
-    const isFound = told.done.kind === "found";
+    const result = await runOperation("get", flags, { key });
+    const isFound = result.done.kind === "found";
     if (!isFound) process.exitCode = EXIT.notFound;
-    if (flags.json) return printJson(getDocument(key, told));
-    if (!isFound) return remark("not found");
-    printValues(told.done, flags.raw === true, "gramme overlay put");
+    if (flags.json) return printJson(getDocument(key, result));
+    if (!isFound) return printStderr("not found");
+    printValues(result.done, flags.raw === true, "gramme overlay put");
   });
 }
 
-export function describeOverlayDelete(command: Command): void {
+export function defineOverlayDelete(command: Command): void {
   contextFlag(keyFlags(command.argument("<key>"))).addOption(
-    new Option("-w, --w <level>", "nodes that must hold the deletion").argParser(level),
+    new Option("-w, --w <level>", "nodes that must hold the deletion").argParser(parseLevel),
   );
-  examples(command, [["gramme overlay delete greeting", ""]]);
+  addExamples(command, [["gramme overlay delete greeting", ""]]);
   command.action(async (key: string, flags: KeyFlags) => {
-    const { done, receipt, context, elapsedMs } = await answerTo("delete", flags, { key });
+    const { done, receipt, context, elapsedMs } = await runOperation("delete", flags, { key });
     const existed = done.kind === "deleted" && done.existed;
     if (flags.json) printJson({ key, deleted: true, existed, context, receipt, elapsedMs });
-    else print(existed ? `deleted, ${holders(receipt)}` : "nothing was there");
+    else print(existed ? `deleted, ${formatAcks(receipt)}` : "nothing was there");
   });
 }
 
@@ -92,30 +97,30 @@ function keyFlags(command: Command): Command {
   );
 }
 
-async function answerTo(
-  operation: Operation,
+async function runOperation(
+  operation: OperationKind,
   flags: KeyFlags,
-  about: { readonly key: string; readonly value?: Uint8Array },
-): Promise<Told<Holders>> {
+  target: { readonly key: string; readonly value?: Uint8Array },
+): Promise<OperationResult<OverlayReceiptDocument>> {
   const { bucket, mode = "overwrite", timeout, r, w, context } = flags;
-  refuseTooLarge(about.value?.length ?? 0);
-  const asked = given<RequestFlags>({ bucket, mode, timeout, r, w, context });
+  assertValueFits(target.value?.length ?? 0);
+  const options = omitUndefined<RequestFlags>({ bucket, mode, timeout, r, w, context });
   const startedAt = performance.now();
-  const done = await requestOfOverlay(flags, requestOf(operation, asked, about));
+  const done = await sendOverlayRequest(flags, buildRequest(operation, options, target));
   const elapsedMs = Math.round((performance.now() - startedAt) * 1_000) / 1_000;
-  const { coordinator, needed, answered, held } = done.receipt;
-  const receipt = { coordinator, needed, answered: bitCount(answered), held: bitCount(held) };
-  return { done, receipt, context: contextText(done), elapsedMs };
+  const { coordinator, needed, answered, stored } = done.receipt;
+  const receipt = { coordinator, needed, answered: bitCount(answered), stored: bitCount(stored) };
+  return { done, receipt, context: formatContext(done), elapsedMs };
 }
 
 /** No node reads such a frame. */
-function refuseTooLarge(bytes: number): void {
+function assertValueFits(bytes: number): void {
   if (bytes <= OVERLAY_RECORD_BYTES_MAX) return;
   const problem = `the value has ${bytes} bytes, and no overlay holds more than`;
   const hint = "Store it in a cluster, or in pieces";
   throw new GrammeError("VALUE_TOO_LARGE", `${problem} ${OVERLAY_RECORD_BYTES_MAX}`, { hint });
 }
 
-function holders({ held, needed }: Holders): string {
-  return `held by ${held} nodes (needed ${needed})`;
+function formatAcks({ stored, needed }: OverlayReceiptDocument): string {
+  return `held by ${stored} nodes (needed ${needed})`;
 }

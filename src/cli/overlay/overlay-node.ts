@@ -6,18 +6,18 @@
  * would have to remember them all.
  */
 import { Option, type Command } from "commander";
-import type { Done } from "../../client/request/call.ts";
-import { errorOf, GrammeError } from "../../client/request/gramme-error.ts";
+import type { SuccessOutcome } from "../../client/request/call.ts";
+import { toGrammeError, GrammeError } from "../../client/request/gramme-error.ts";
 import { failed, type Outcome } from "../../core/protocol/outcomes.ts";
-import { ask } from "../../core/protocol/messages.ts";
+import { forwardRequest } from "../../core/protocol/messages.ts";
 import type { ClientRequest } from "../../core/protocol/requests.ts";
 import { decodeMessage, encodeMessage } from "../../core/wire/message-codec.ts";
-import { NodeQuestion, type Question } from "../../server/transport/node-question.ts";
+import { OneShotRequest, type NodeQuery } from "../../server/transport/one-shot-request.ts";
 import { clusterIdOf, OVERLAY_NAME_DEFAULT } from "../../overlay/overlay-settings.ts";
 import { type Address, parseAddress } from "../../net/tcp/address.ts";
-import { Turn } from "../../net/tcp/turn.ts";
+import { Tick } from "../../net/tcp/tick.ts";
 import { WriterPool } from "../../net/tcp/writer-pool.ts";
-import { integerIn, refuseUnreachable } from "../shared/flags.ts";
+import { integerIn, assertDialable } from "../shared/flags.ts";
 
 export const OVERLAY_NODE_DEFAULT = "127.0.0.1:7500";
 
@@ -37,7 +37,7 @@ export function overlayNodeFlags(command: Command): Command {
       new Option("-n, --node <host:port>", "a node of the overlay")
         .env("GRAMME_OVERLAY_NODE")
         .default(OVERLAY_NODE_DEFAULT)
-        .argParser(reachable),
+        .argParser(parseNodeAddress),
     )
     .addOption(
       new Option("-t, --timeout <ms>", "for the whole request")
@@ -57,45 +57,45 @@ export function nameFlag(command: Command): Command {
 }
 
 /** Rejects with a GrammeError when there is no answer. */
-export async function askOverlayNode<Told>(
+export async function queryOverlayNode<Response>(
   flags: OverlayNodeFlags,
-  question: Question<Told>,
-): Promise<Told> {
+  query: NodeQuery<Response>,
+): Promise<Response> {
   const { node, name, timeout } = flags;
-  const plant = { turn: new Turn(), pool: new WriterPool() };
-  const questioner = { plant, clusterId: clusterIdOf(name), timeoutMs: timeout + GRACE_MS };
-  const { answer } = new NodeQuestion(question, parseAddress(node) as Address, questioner);
-  const said = await answer;
-  if ("told" in said) return said.told;
+  const env = { tick: new Tick(), pool: new WriterPool() };
+  const deps = { socketEnv: env, clusterId: clusterIdOf(name), timeoutMs: timeout + GRACE_MS };
+  const { result: response } = new OneShotRequest(query, parseAddress(node) as Address, deps);
+  const result = await response;
+  if ("response" in result) return result.response;
   const hint = "Check that the node runs (gramme overlay start), or name another with --node";
-  throw new GrammeError("UNAVAILABLE", `${node}: ${said.problem}`, { hint, retryable: true });
+  throw new GrammeError("UNAVAILABLE", `${node}: ${result.problem}`, { hint, retryable: true });
 }
 
 /** Rejects with a GrammeError for every outcome that is a failure. */
-export async function requestOfOverlay(
+export async function sendOverlayRequest(
   flags: OverlayNodeFlags,
   request: ClientRequest,
-): Promise<Done> {
-  let hasLeft = false;
-  const question: Question<Outcome> = {
-    ask: (writer) => {
-      encodeMessage(writer, ask(request));
-      hasLeft = true;
+): Promise<SuccessOutcome> {
+  let wasSent = false;
+  const query: NodeQuery<Outcome> = {
+    encode: (writer) => {
+      encodeMessage(writer, forwardRequest(request));
+      wasSent = true;
     },
-    read: (kind, bytes, start, end) => {
+    decode: (kind, bytes, start, end) => {
       const message = decodeMessage(kind, bytes, start, end);
-      return message?.kind === "answer" ? message.outcome : undefined;
+      return message?.kind === "forward-response" ? message.outcome : undefined;
     },
   };
-  const outcome = await askOverlayNode(flags, question).catch((error: unknown) => {
-    if (!hasLeft || request.operation === "get" || !(error instanceof GrammeError)) throw error;
+  const outcome = await queryOverlayNode(flags, query).catch((error: unknown) => {
+    if (!wasSent || request.operation === "get" || !(error instanceof GrammeError)) throw error;
     return failed("OUTCOME_UNKNOWN", `the write had left for ${flags.node}, which did not answer`);
   });
-  if (outcome.kind === "failed") throw errorOf(outcome, request);
+  if (outcome.kind === "failed") throw toGrammeError(outcome, request);
   return outcome;
 }
 
-function reachable(text: string): string {
-  refuseUnreachable(text);
+function parseNodeAddress(text: string): string {
+  assertDialable(text);
   return text;
 }

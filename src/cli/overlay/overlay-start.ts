@@ -7,20 +7,19 @@
  */
 import { Option, type Command } from "commander";
 import type { OverlayConfig } from "../../core/kademlia/overlay-config.ts";
-import type { GrpcDoor } from "../../gateway/grpc/grpc-door.ts";
-import type { OverlayFact } from "../../overlay/overlay-host.ts";
+import type { GrpcGateway } from "../../gateway/grpc/grpc-gateway.ts";
+import type { OverlayEvent } from "../../overlay/overlay-host.ts";
 import type { OverlaySettings } from "../../overlay/overlay-settings.ts";
 import { startOverlay } from "../../overlay/start-overlay.ts";
-import { addresses, examples, integerIn } from "../shared/flags.ts";
-import { grpcFlags, type GrpcFlags, openGrpc } from "../node/grpc.ts";
-import { listenFailure } from "../node/listen-failure.ts";
-import { given } from "../node/node-flags.ts";
-import { print, remark } from "../shared/output.ts";
+import { parseDuration } from "../kv/request-flags.ts";
+import { omitUndefined } from "../node/node-flags.ts";
+import { listenFailure, grpcFlags, type GrpcFlags, openGrpc } from "../node/gateways.ts";
+import { parseAddresses, addExamples, integerIn } from "../shared/flags.ts";
+import { print, printStderr } from "../shared/output.ts";
+import { waitForParentExit, waitForStopSignal } from "../shared/stop-signal.ts";
 import { nameFlag, OVERLAY_NODE_DEFAULT } from "./overlay-node.ts";
-import { lifetime } from "../kv/request-flags.ts";
-import { parentGone, toldToStop } from "../shared/stop-signal.ts";
 
-interface StartFlags extends GrpcFlags {
+interface OverlayStartFlags extends GrpcFlags {
   readonly name: string;
   readonly listen: string;
   readonly open?: true;
@@ -32,7 +31,7 @@ interface StartFlags extends GrpcFlags {
   readonly lifetime?: number;
 }
 
-export function describeOverlayStart(command: Command): void {
+export function defineOverlayStart(command: Command): void {
   nameFlag(command)
     .addOption(
       new Option("--listen <host:port>", "where to listen for nodes and commands")
@@ -44,21 +43,21 @@ export function describeOverlayStart(command: Command): void {
     .option(
       "--seeds <host:port,...>",
       "nodes that are there already; none for the first",
-      addresses,
+      parseAddresses,
     )
     .option("--dir <path>", "where its id is kept, so that it comes back to its place")
     .option("--replicas <count>", "nodes that hold each record, else 3", integerIn(1, 16))
-    .option("--lifetime <time>", "of a record after its last write, else 24h", lifetime);
+    .option("--lifetime <time>", "of a record after its last write, else 24h", parseDuration);
   grpcFlags(command);
-  examples(command, [
+  addExamples(command, [
     ["gramme overlay start", "the first node"],
     ["gramme overlay start --listen 127.0.0.1:7501 --seeds 127.0.0.1:7500", "another"],
     ["gramme overlay start --open --listen 0.0.0.0:7500 --advertise db1:7500 --seeds db0:7500", ""],
   ]);
-  command.action(async (flags: StartFlags) => {
-    const { name, listen, advertise, seeds, dir, replicas, lifetime: recordLifetimeMs } = flags;
-    const config = given<Partial<OverlayConfig>>({ ownersCount: replicas, recordLifetimeMs });
-    const settings = given<OverlaySettings>({
+  command.action(async (flags: OverlayStartFlags) => {
+    const { name, listen, advertise, seeds, dir, replicas, lifetime: recordTtlMs } = flags;
+    const config = omitUndefined<Partial<OverlayConfig>>({ replicas, recordTtlMs });
+    const settings = omitUndefined<OverlaySettings>({
       name,
       listen,
       isOpen: flags.open,
@@ -72,18 +71,18 @@ export function describeOverlayStart(command: Command): void {
 }
 
 async function run(settings: OverlaySettings, listen: string, flags: GrpcFlags): Promise<void> {
-  const stop = Promise.race([toldToStop(), parentGone()]);
-  let grpc: GrpcDoor | undefined;
+  const stop = Promise.race([waitForStopSignal(), waitForParentExit()]);
+  let grpc: GrpcGateway | undefined;
   try {
     grpc = await openGrpc("overlay", flags);
-    const host = await startOverlay(settings, remarkRefusal).catch((error: unknown) => {
+    const host = await startOverlay(settings, warnOnRejection).catch((error: unknown) => {
       throw listenFailure(error, listen);
     });
     grpc?.serveOverlay(host);
     const { id, address, contacts } = host.status();
     print(`ready ${id} at ${address}, knows ${contacts} nodes`);
     if (contacts === 0 && settings.seeds !== undefined) {
-      remark(`no seed has answered yet: ${settings.seeds.join(" ")}. They are asked again`);
+      printStderr(`no seed has answered yet: ${settings.seeds.join(" ")}. They are asked again`);
     }
     await stop;
     await grpc?.close();
@@ -97,7 +96,7 @@ async function run(settings: OverlaySettings, listen: string, flags: GrpcFlags):
 }
 
 /** What an operator has to mend: the others come and go as they like. */
-function remarkRefusal(fact: OverlayFact): void {
-  if (fact.kind !== "connection-refused" || fact.by !== "them") return;
-  remark(`refused by ${fact.remote}: ${fact.code}: ${fact.message}`);
+function warnOnRejection(event: OverlayEvent): void {
+  if (event.kind !== "connection-rejected" || event.by !== "them") return;
+  printStderr(`refused by ${event.remote}: ${event.code}: ${event.message}`);
 }

@@ -7,18 +7,18 @@ import { readFileSync } from "node:fs";
 import { isIP } from "node:net";
 import { InvalidArgumentError, Option, type Command } from "commander";
 import { checkNodeId } from "../../core/model/ring/node-id.ts";
-import { CLUSTER_ID_DEFAULT } from "../../server/config/cluster-settings.ts";
+import { CLUSTER_ID_DEFAULT } from "../../server/config/node-settings.ts";
 import {
   CertificateStoreError,
   createAuthority,
   createCertificate,
-  type StoredPair,
-  type Wish,
+  type StoredKeyPair,
+  type CertificateRequest,
 } from "../../net/tls/certificate-store.ts";
-import { namesOf } from "../../net/tls/holder.ts";
+import { subjectAltNames } from "../../net/tls/certificate-identity.ts";
 import { CommandError, EXIT } from "../shared/exit-codes.ts";
-import { capitalised, examples, integerIn } from "../shared/flags.ts";
-import { print, printJson, remark } from "../shared/output.ts";
+import { capitalize, addExamples, integerIn } from "../shared/flags.ts";
+import { print, printJson, printStderr } from "../shared/output.ts";
 
 interface IssueFlags {
   readonly days: number;
@@ -32,19 +32,19 @@ const DAY_MS = 24 * 60 * 60 * 1_000;
 const HOSTS_DEFAULT = ["localhost", "127.0.0.1"];
 const HOST = /^(?:\*\.)?[A-Za-z0-9_](?:[A-Za-z0-9._-]{0,251}[A-Za-z0-9_])?$/;
 
-const MORE_HELP = `
+const EXTRA_HELP = `
 A node is believed to be who its certificate says, wherever it is met; docs/security.md says what
 that protects. To renew a certificate, make it again with --replace: nodes use it without a restart.
 
 Exit codes: 0 done, 2 wrong usage, or a file is there already, 5 a file cannot be read or written.`;
 
-export function describeCerts(command: Command): void {
-  describeInit(command.command("init").description("An authority, which signs all others."));
-  describeNode(command.command("node").description("A certificate for one node."));
-  describeClient(command.command("client").description("A certificate for a client."));
-  describeShow(command.command("show").description("Whom a certificate is for, and until when."));
-  command.addHelpText("after", MORE_HELP);
-  examples(command, [
+export function defineCerts(command: Command): void {
+  defineInit(command.command("init").description("An authority, which signs all others."));
+  defineNode(command.command("node").description("A certificate for one node."));
+  defineClient(command.command("client").description("A certificate for a client."));
+  defineShow(command.command("show").description("Whom a certificate is for, and until when."));
+  command.addHelpText("after", EXTRA_HELP);
+  addExamples(command, [
     ["gramme certs init certs", ""],
     ["gramme certs node certs --id n0 --host db0,10.0.0.5", "certs/node-n0.crt and its key"],
     ["gramme certs client certs --name app", "certs/client-app.crt and its key"],
@@ -52,7 +52,7 @@ export function describeCerts(command: Command): void {
   ]);
 }
 
-function describeInit(command: Command): void {
+function defineInit(command: Command): void {
   daysFlag(command, AUTHORITY_DAYS)
     .argument("<dir>", "where to")
     .addOption(
@@ -63,12 +63,12 @@ function describeInit(command: Command): void {
     );
   command.action((dir: string, { cluster, days }: { cluster: string; days: number }) => {
     const pair = orCommandError(() => createAuthority(dir, cluster, days));
-    tell(`the authority of cluster ${cluster}`, pair);
-    remark(`whoever has ${pair.key} can pass for any node: keep it away from all of them`);
+    printIssued(`the authority of cluster ${cluster}`, pair);
+    printStderr(`whoever has ${pair.key} can pass for any node: keep it away from all of them`);
   });
 }
 
-function describeNode(command: Command): void {
+function defineNode(command: Command): void {
   issueFlags(command)
     .addOption(new Option("--id <name>", "the node's id").makeOptionMandatory().argParser(name))
     .addOption(
@@ -81,7 +81,7 @@ function describeNode(command: Command): void {
   });
 }
 
-function describeClient(command: Command): void {
+function defineClient(command: Command): void {
   issueFlags(command).addOption(
     new Option("--name <name>", "what it goes by").makeOptionMandatory().argParser(name),
   );
@@ -90,13 +90,13 @@ function describeClient(command: Command): void {
   });
 }
 
-function describeShow(command: Command): void {
+function defineShow(command: Command): void {
   command.argument("<file>", "a certificate").option("--json", "print one JSON document");
   command.action((file: string, { json }: { json?: true }) => {
     const certificate = orCommandError(() => new X509Certificate(readFileSync(file)));
     const { subject, issuer, validFrom, validTo, ca: isAuthority } = certificate;
     const until = new Date(validTo);
-    const names = namesOf(certificate);
+    const names = subjectAltNames(certificate);
     if (json) {
       const from = new Date(validFrom).toISOString();
       const [of, by] = [oneLine(subject), oneLine(issuer)];
@@ -105,27 +105,27 @@ function describeShow(command: Command): void {
     print(`${isAuthority ? "an authority" : "a certificate"} for ${oneLine(subject)}`);
     for (const each of names) print(`  ${each}`);
     print(`signed by ${oneLine(issuer)}`);
-    print(validity(until));
+    print(formatValidity(until));
   });
 }
 
 function issue(
   dir: string,
   { days, replace }: IssueFlags,
-  whom: Pick<Wish, "role" | "name" | "hosts">,
+  subject: Pick<CertificateRequest, "role" | "name" | "hosts">,
 ): void {
-  const wish = { ...whom, days, isReplaced: replace === true };
-  tell(
-    `${whom.role} ${whom.name}`,
-    orCommandError(() => createCertificate(dir, wish)),
+  const request = { ...subject, days, overwrite: replace === true };
+  printIssued(
+    `${subject.role} ${subject.name}`,
+    orCommandError(() => createCertificate(dir, request)),
   );
 }
 
-function tell(whom: string, { cert, key, until }: StoredPair): void {
-  print(`${cert} and ${key}: ${whom}, ${validity(until)}`);
+function printIssued(subject: string, { cert, key, expiresAt: until }: StoredKeyPair): void {
+  print(`${cert} and ${key}: ${subject}, ${formatValidity(until)}`);
 }
 
-function validity(until: Date): string {
+function formatValidity(until: Date): string {
   const leftMs = until.getTime() - Date.now();
   const day = until.toISOString().slice(0, 10);
   if (leftMs <= 0) return `expired on ${day}`;
@@ -138,10 +138,10 @@ function issueFlags(command: Command): Command {
     .option("--replace", "renew: write over the one that is there");
 }
 
-function daysFlag(command: Command, usual: number): Command {
+function daysFlag(command: Command, defaultDays: number): Command {
   return command.addOption(
     new Option("--days <count>", "until it expires")
-      .default(usual)
+      .default(defaultDays)
       .argParser(integerIn(1, DAYS_MAX)),
   );
 }
@@ -149,12 +149,12 @@ function daysFlag(command: Command, usual: number): Command {
 function name(text: string): string {
   const problem = checkNodeId(text);
   if (problem === undefined) return text;
-  throw new InvalidArgumentError(`${capitalised(problem)}.`);
+  throw new InvalidArgumentError(`${capitalize(problem)}.`);
 }
 
 function hosts(text: string): readonly string[] {
-  return text.split(",").map((part) => {
-    const host = part.trim();
+  return text.split(",").map((item) => {
+    const host = item.trim();
     if (isIP(host) > 0 || HOST.test(host)) return host;
     throw new InvalidArgumentError(`Write names or IP addresses, got ${JSON.stringify(host)}.`);
   });

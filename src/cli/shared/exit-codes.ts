@@ -28,7 +28,7 @@ export const EXIT = {
   simCrash: 10,
   simSafety: 11,
   simLiveness: 12,
-  simHole: 13,
+  simCoverage: 13,
   bug: 70,
 } as const;
 

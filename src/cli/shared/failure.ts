@@ -8,10 +8,10 @@
 import type { ErrorCode } from "../../client/request/gramme-error.ts";
 import { GrammeError } from "../../client/request/gramme-error.ts";
 import { DirectoryError } from "../../server/disk/directory-error.ts";
-import { LibraryMissing } from "../../server/disk/engines/library-engine-missing.ts";
+import { MissingPackageError } from "../../server/disk/engines/optional-package.ts";
 import { SettingsError } from "../../server/config/settings-error.ts";
 import { CommandError, EXIT, exitCodeOf, type ExitCode } from "./exit-codes.ts";
-import { printJson, remark, remarkError } from "./output.ts";
+import { printJson, printStderr, printError } from "./output.ts";
 
 interface Failure {
   readonly exitCode: ExitCode;
@@ -35,9 +35,9 @@ interface ErrorDocument {
 export function reportFailure(error: unknown, json: boolean): ExitCode {
   const { exitCode, message, document } = failureOf(error);
   if (json) printJson({ error: document });
-  else if (error instanceof GrammeError) remarkError(message);
-  else remarkError(message, document.hint);
-  if (exitCode === EXIT.bug) remark((error instanceof Error && error.stack) || String(error));
+  else if (error instanceof GrammeError) printError(message);
+  else printError(message, document.hint);
+  if (exitCode === EXIT.bug) printStderr((error instanceof Error && error.stack) || String(error));
   return exitCode;
 }
 
@@ -51,22 +51,22 @@ export function exitCodeOfError(error: unknown): ExitCode {
 }
 
 function failureOf(error: unknown): Failure {
-  if (error instanceof GrammeError) return ofGrammeError(error);
+  if (error instanceof GrammeError) return fromGrammeError(error);
   if (error instanceof CommandError) {
     const code = error.exitCode === EXIT.unavailable ? "UNAVAILABLE" : "INVALID_ARGUMENT";
-    return failure(error.exitCode, code, error.message, error.hint);
+    return createFailure(error.exitCode, code, error.message, error.hint);
   }
   if (error instanceof SettingsError) {
-    return failure(EXIT.usage, "INVALID_ARGUMENT", error.message, error.hint);
+    return createFailure(EXIT.usage, "INVALID_ARGUMENT", error.message, error.hint);
   }
-  if (error instanceof DirectoryError || error instanceof LibraryMissing) {
+  if (error instanceof DirectoryError || error instanceof MissingPackageError) {
     // What to do stands in the message.
-    return failure(EXIT.storage, "OPEN_FAILED", error.message, "");
+    return createFailure(EXIT.storage, "OPEN_FAILED", error.message, "");
   }
-  return failure(EXIT.bug, "BUG", "this is a bug in gramme", "please report it");
+  return createFailure(EXIT.bug, "BUG", "this is a bug in gramme", "please report it");
 }
 
-function ofGrammeError(error: GrammeError): Failure {
+function fromGrammeError(error: GrammeError): Failure {
   const { message, code, retryable, hint, needed, got, retryAfterMs } = error;
   const document: ErrorDocument = {
     code,
@@ -80,7 +80,7 @@ function ofGrammeError(error: GrammeError): Failure {
   return { exitCode: exitCodeOf(code), message, document };
 }
 
-function failure(
+function createFailure(
   exitCode: ExitCode,
   code: ErrorDocument["code"],
   message: string,

@@ -5,10 +5,11 @@
  * sent: the process ends with exit code 2. Most flags may also come from a GRAMME_… variable of the
  * environment; a flag that is given wins over it.
  */
-import { InvalidArgumentError, Option, type Command } from "commander";
+import { Option, type Command, InvalidArgumentError } from "commander";
 import type { Level } from "../../core/protocol/requests.ts";
 import { parseAddress } from "../../net/tcp/address.ts";
-import { type TlsFlags, tlsFlags } from "./tls-flags.ts";
+import type { TlsFiles } from "../../net/tls/credentials.ts";
+import { CommandError, EXIT } from "./exit-codes.ts";
 
 export const BASE_PORT_DEFAULT = 7400;
 export const NODE_DEFAULT: string = `127.0.0.1:${BASE_PORT_DEFAULT}`;
@@ -31,23 +32,26 @@ export function numberIn(min: number, max: number): (text: string) => number {
 }
 
 /** How many owners: a number, or a word that means one for any number of replicas. */
-export function level(text: string): Exclude<Level, "default"> {
+export function parseLevel(text: string): Exclude<Level, "default"> {
   if (text === "one" || text === "quorum" || text === "all") return text;
   if (/^[0-9]{1,2}$/.test(text) && Number(text) >= 1 && Number(text) <= 16) return Number(text);
   throw new InvalidArgumentError("It is one, quorum, all, or a number from 1 to 16.");
 }
 
 /** A flag that may be repeated, or given once with commas. */
-export function addresses(text: string, before: readonly string[] | undefined): readonly string[] {
+export function parseAddresses(
+  text: string,
+  before: readonly string[] | undefined,
+): readonly string[] {
   const added = text.split(",").map((part) => part.trim());
-  for (const address of added) refuseUnreachable(address);
+  for (const address of added) assertDialable(address);
   return [...(before ?? []), ...added];
 }
 
 /** What nobody can dial, whoever listens. */
-export function refuseUnreachable(address: string): void {
+export function assertDialable(address: string): void {
   const parsed = parseAddress(address);
-  if ("problem" in parsed) throw new InvalidArgumentError(`${capitalised(parsed.problem)}.`);
+  if ("problem" in parsed) throw new InvalidArgumentError(`${capitalize(parsed.problem)}.`);
   if (parsed.port === 0) throw new InvalidArgumentError("Nobody can be reached at port 0.");
 }
 
@@ -63,7 +67,7 @@ export function clusterFlags(command: Command): Command {
     .addOption(
       new Option("-n, --node <host:port>", `who to ask, may be repeated; else ${NODE_DEFAULT}`)
         .env("GRAMME_NODE")
-        .argParser(addresses),
+        .argParser(parseAddresses),
     )
     .addOption(
       new Option("-t, --timeout <ms>", "for the whole request, instead of the node's own limit")
@@ -78,13 +82,50 @@ export function nodesOf(flags: ClusterFlags): readonly string[] {
 }
 
 /** Adds worked examples below the help of a verb. */
-export function examples(command: Command, lines: readonly (readonly [string, string])[]): Command {
-  const wide = Math.max(...lines.map(([example]) => example.length));
-  const text = lines.map(([example, what]) => `  $ ${example.padEnd(wide)}   ${what}`.trimEnd());
+export function addExamples(
+  command: Command,
+  lines: readonly (readonly [string, string])[],
+): Command {
+  const columnWidth = Math.max(...lines.map(([example]) => example.length));
+  const text = lines.map(([example, description]) =>
+    `  $ ${example.padEnd(columnWidth)}   ${description}`.trimEnd(),
+  );
   return command.addHelpText("after", `\nExamples:\n${text.join("\n")}`);
 }
 
 /** The first letter of a sentence that began as a clause. */
-export function capitalised(clause: string): string {
-  return `${clause.slice(0, 1).toUpperCase()}${clause.slice(1)}`;
+export function capitalize(text: string): string {
+  return `${text.slice(0, 1).toUpperCase()}${text.slice(1)}`;
+}
+
+/**
+ * Certificates on the command line: the same three flags for nodes and for whoever talks to them,
+ * or the same three variables of the environment.
+ */
+
+export interface TlsFlags {
+  readonly tlsCert?: string;
+  readonly tlsKey?: string;
+  readonly tlsCa?: string;
+}
+
+function tlsFlags(command: Command): Command {
+  return command
+    .addOption(new Option("--tls-ca <file>", "authorities to believe: TLS").env("GRAMME_TLS_CA"))
+    .addOption(new Option("--tls-cert <file>", "its own certificate").env("GRAMME_TLS_CERT"))
+    .addOption(new Option("--tls-key <file>", "the key of it").env("GRAMME_TLS_KEY"));
+}
+
+/** Nothing for plain TCP. */
+export function tlsOf({ tlsCert, tlsKey, tlsCa }: TlsFlags): TlsFiles | undefined {
+  if (tlsCert === undefined && tlsKey === undefined && tlsCa === undefined) return undefined;
+  if (tlsCa === undefined) {
+    throw new CommandError(EXIT.usage, "nobody is known to believe", "name a file with --tls-ca");
+  }
+  if (tlsCert === undefined && tlsKey === undefined) return { ca: tlsCa };
+  if (tlsCert !== undefined && tlsKey !== undefined) {
+    return { ca: tlsCa, cert: tlsCert, key: tlsKey };
+  }
+  const problem = "a certificate and its key go together";
+  throw new CommandError(EXIT.usage, problem, "name both, with --tls-cert and --tls-key");
 }

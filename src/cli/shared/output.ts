@@ -7,7 +7,7 @@
  */
 import { styleText, stripVTControlCharacters } from "node:util";
 
-export type Style = Parameters<typeof styleText>[0];
+export type TextStyle = Parameters<typeof styleText>[0];
 type Stream = NodeJS.WriteStream;
 
 export function print(line: string): void {
@@ -28,27 +28,27 @@ interface Log {
 
 let log: Log | undefined = undefined;
 
-export function remarkInto(into: Log): void {
-  log = into;
+export function redirectStderrTo(target: Log): void {
+  log = target;
 }
 
-export function remark(line: string): void {
+export function printStderr(line: string): void {
   if (log === undefined) process.stderr.write(`${line}\n`);
   else if (line.startsWith("warning: ")) log.warn(line);
   else log.info(line);
 }
 
-export function remarkError(message: string, hint = ""): void {
+export function printError(message: string, hint = ""): void {
   if (log !== undefined) return log.error({ hint }, message);
-  remark(`${paint("red", "error:", process.stderr)} ${message}`);
-  if (hint !== "") remark(`${paint("cyan", "hint:", process.stderr)}  ${hint}`);
+  printStderr(`${colorize("red", "error:", process.stderr)} ${message}`);
+  if (hint !== "") printStderr(`${colorize("cyan", "hint:", process.stderr)}  ${hint}`);
 }
 
-export function paint(style: Style, text: string, stream: Stream = process.stdout): string {
-  return hasColour(stream) ? styleText(style, text, { validateStream: false }) : text;
+export function colorize(style: TextStyle, text: string, stream: Stream = process.stdout): string {
+  return supportsColor(stream) ? styleText(style, text, { validateStream: false }) : text;
 }
 
-export interface Table {
+export interface TextTable {
   readonly head: readonly string[];
   readonly rows: readonly (readonly string[])[];
   /** Columns of numbers: their last digits stand below each other. */
@@ -56,11 +56,11 @@ export interface Table {
 }
 
 /** Columns as wide as they need, two spaces apart. Cells may be painted. */
-export function table({ head, rows, right = [] }: Table): string {
+export function formatTable({ head, rows, right = [] }: TextTable): string {
   const widths = head.map((title, column) =>
     Math.max(title.length, ...rows.map((row) => width(row[column] ?? ""))),
   );
-  const lineOf = (cells: readonly string[]): string =>
+  const formatLine = (cells: readonly string[]): string =>
     head
       .map((title, column) => {
         const cell = cells[column] ?? "";
@@ -69,11 +69,11 @@ export function table({ head, rows, right = [] }: Table): string {
       })
       .join("  ")
       .trimEnd();
-  return [paint("bold", lineOf(head)), ...rows.map(lineOf)].join("\n");
+  return [colorize("bold", formatLine(head)), ...rows.map(formatLine)].join("\n");
 }
 
 /** A number of bytes, as people say it: 999 B, 1.5 kB, 2.0 GB. */
-export function showBytes(bytes: number): string {
+export function formatBytes(bytes: number): string {
   const units = ["B", "kB", "MB", "GB", "TB"];
   let amount = bytes;
   let unit = 0;
@@ -85,7 +85,7 @@ export function showBytes(bytes: number): string {
 }
 
 /** A stretch of time in its two largest units: 850 ms, 12 s, 3 min 20 s, 2 h 5 min, 4 d 1 h. */
-export function showDuration(ms: number): string {
+export function formatDuration(ms: number): string {
   if (ms < 1_000) return `${Math.round(ms)} ms`;
   const seconds = Math.floor(ms / 1_000);
   if (seconds < 60) return `${seconds} s`;
@@ -99,7 +99,7 @@ function width(cell: string): number {
   return stripVTControlCharacters(cell).length;
 }
 
-function hasColour(stream: Stream): boolean {
+function supportsColor(stream: Stream): boolean {
   const { NO_COLOR, FORCE_COLOR } = process.env;
   if (NO_COLOR !== undefined && NO_COLOR !== "") return false;
   if (FORCE_COLOR !== undefined && FORCE_COLOR !== "0") return true;

@@ -2,11 +2,11 @@
  * How far a long job is: one line that is written over on a terminal, a line every few seconds
  * elsewhere. On stderr, since it is no result.
  */
-import { remark, showDuration } from "./output.ts";
+import { printStderr, formatDuration } from "./output.ts";
 
 const BAR_COLUMNS = 12;
-const REDRAW_EVERY_MS = 100;
-const REMARK_EVERY_MS = 5_000;
+const REDRAW_INTERVAL_MS = 100;
+const LOG_INTERVAL_MS = 5_000;
 
 export class Progress {
   readonly #total: number;
@@ -14,7 +14,7 @@ export class Progress {
   readonly #startedAt: number = performance.now();
   readonly #isTerminal: boolean = process.stderr.isTTY;
   #done = 0;
-  #toldAt = 0;
+  #reportedAt = 0;
 
   constructor(total: number, unit: string) {
     this.#total = total;
@@ -24,26 +24,26 @@ export class Progress {
   /** One more is done. */
   step(extra = ""): void {
     this.#done += 1;
-    this.tell(extra);
+    this.update(extra);
   }
 
   /** Nothing more is done, and there may be other news. */
-  tell(extra = ""): void {
+  update(extra = ""): void {
     const now = performance.now();
-    const everyMs = this.#isTerminal ? REDRAW_EVERY_MS : REMARK_EVERY_MS;
-    if (now - Math.max(this.#toldAt, this.#isTerminal ? 0 : this.#startedAt) < everyMs) return;
-    this.#toldAt = now;
+    const everyMs = this.#isTerminal ? REDRAW_INTERVAL_MS : LOG_INTERVAL_MS;
+    if (now - Math.max(this.#reportedAt, this.#isTerminal ? 0 : this.#startedAt) < everyMs) return;
+    this.#reportedAt = now;
     const line = this.#line(now - this.#startedAt, extra);
-    if (this.#isTerminal) process.stderr.write(`\r\u001b[K${this.#barWith(line)}`);
-    else remark(line);
+    if (this.#isTerminal) process.stderr.write(`\r\u001b[K${this.#renderBar(line)}`);
+    else printStderr(line);
   }
 
   end(): void {
-    if (this.#isTerminal && this.#toldAt > 0) process.stderr.write("\r\u001b[K");
+    if (this.#isTerminal && this.#reportedAt > 0) process.stderr.write("\r\u001b[K");
   }
 
   /** One that is longer than the terminal is wide could not be written over. */
-  #barWith(line: string): string {
+  #renderBar(line: string): string {
     const filled = Math.min(BAR_COLUMNS, Math.floor((BAR_COLUMNS * this.#done) / this.#total));
     const bar = "█".repeat(filled).padEnd(BAR_COLUMNS, "░");
     return `${bar} ${line}`.slice(0, (process.stderr.columns || Infinity) - 1);
@@ -52,7 +52,7 @@ export class Progress {
   #line(elapsedMs: number, extra: string): string {
     const parts = [`${this.#done} of ${this.#total} ${this.#unit}`];
     const leftMs = (elapsedMs / this.#done) * (this.#total - this.#done);
-    if (this.#done > 0) parts.push(`${showDuration(leftMs)} left`);
+    if (this.#done > 0) parts.push(`${formatDuration(leftMs)} left`);
     return [...parts, ...(extra === "" ? [] : [extra])].join(", ");
   }
 }

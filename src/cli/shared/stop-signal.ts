@@ -4,7 +4,7 @@
  */
 const SIGNALS = ["SIGINT", "SIGTERM", "SIGHUP"] as const;
 
-export function toldToStop(): Promise<void> {
+export function waitForStopSignal(): Promise<void> {
   return new Promise((resolve) => {
     const onSignal = (): void => {
       for (const signal of SIGNALS) process.off(signal, onSignal);
@@ -15,7 +15,7 @@ export function toldToStop(): Promise<void> {
 }
 
 /** Whoever started this process with a channel to it is gone. */
-export function parentGone(): Promise<void> {
+export function waitForParentExit(): Promise<void> {
   return new Promise((resolve) => {
     if (process.send === undefined) return;
     if (process.connected) process.once("disconnect", resolve);

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { drawRun } from "../../sim/runner/swarm.ts";
-import { judgedRun, optionsOf, plant, type SimPlan } from "./sim-plan.ts";
+import { checkedRun, optionsOf, injectBug, type SimPlan } from "./sim-plan.ts";
 
 const AS_DRAWN: SimPlan = {
   full: false,
@@ -9,7 +9,7 @@ const AS_DRAWN: SimPlan = {
   cas: false,
   nodes: undefined,
   virtualSeconds: undefined,
-  planted: undefined,
+  injected: undefined,
   twice: false,
 };
 
@@ -24,7 +24,7 @@ test("sim plan: fewer nodes than were drawn never lose more than the draw allowe
     const { replicas = 3 } = drawn.simulation;
     assert.equal(simulation.nodes, 3);
     assert.equal(simulation.replicas, Math.min(replicas, 3));
-    assert.ok(nemesis.forgetful <= (replicas > 3 ? 0 : drawn.nemesis.forgetful));
+    assert.ok(nemesis.dataLossNodes <= (replicas > 3 ? 0 : drawn.nemesis.dataLossNodes));
     if (replicas > 3) assert.equal(nemesis.damage, undefined);
   }
 });
@@ -34,10 +34,10 @@ test("sim plan: as long as it was asked for", () => {
 });
 
 test("sim plan: a bug is planted until it is taken out", () => {
-  const plan = { ...AS_DRAWN, planted: "newest-only", virtualSeconds: 10 };
-  const undo = plant(plan);
-  const verdicts = [1, 2, 3, 4].map((seed) => judgedRun(seed, plan).verdict);
+  const plan = { ...AS_DRAWN, injected: "newest-only", virtualSeconds: 10 };
+  const undo = injectBug(plan);
+  const verdicts = [1, 2, 3, 4].map((seed) => checkedRun(seed, plan).verdict);
   undo();
   assert.ok(verdicts.includes("safety"), verdicts.join());
-  assert.equal(judgedRun(1, plan).verdict, "ok");
+  assert.equal(checkedRun(1, plan).verdict, "ok");
 });

@@ -4,8 +4,8 @@
  * handed to a worker.
  */
 import { differencesBetween } from "../../sim/runner/determinism.ts";
-import { PLANTED_BUGS } from "../../sim/mutations/index.ts";
-import { runSeed, type Finding, type RunExtras, type RunResult } from "../../sim/runner/run.ts";
+import { INJECTED_BUGS } from "../../sim/mutations/index.ts";
+import { runSeed, type Finding, type RunHooks, type RunResult } from "../../sim/runner/run.ts";
 import { withRegisters } from "../../sim/runner/cas-run.ts";
 import { drawElasticRun } from "../../sim/runner/elastic-run.ts";
 import { drawFullRun } from "../../sim/runner/full-run.ts";
@@ -20,25 +20,25 @@ export interface SimPlan {
   readonly cas: boolean;
   readonly nodes: number | undefined;
   readonly virtualSeconds: number | undefined;
-  readonly planted: string | undefined;
+  readonly injected: string | undefined;
   /** Every seed runs twice, and both runs must have the same trace. */
   readonly twice: boolean;
 }
 
 export function optionsOf(
   seed: number,
-  { full, elastic, cas, nodes, virtualSeconds, planted }: SimPlan,
+  { full, elastic, cas, nodes, virtualSeconds, injected }: SimPlan,
 ): RunOptions {
   const draw = elastic ? drawElasticRun : full ? drawFullRun : drawRun;
   const drawn = cas ? withRegisters(draw(seed)) : draw(seed);
-  const trouble = planted === undefined ? undefined : PLANTED_BUGS.get(planted)?.trouble;
-  let options = trouble === undefined ? drawn : trouble(drawn);
+  const faults = injected === undefined ? undefined : INJECTED_BUGS.get(injected)?.provoke;
+  let options = faults === undefined ? drawn : faults(drawn);
   if (nodes !== undefined) options = withNodes(options, nodes);
   if (virtualSeconds === undefined) return options;
   return { ...options, safetyMs: Math.round(virtualSeconds * 1_000) };
 }
 
-export function judgedRun(seed: number, plan: SimPlan, extras: RunExtras = {}): RunResult {
+export function checkedRun(seed: number, plan: SimPlan, extras: RunHooks = {}): RunResult {
   const options = optionsOf(seed, plan);
   const result = runSeed(seed, options, extras);
   if (!plan.twice) return result;
@@ -54,9 +54,9 @@ export function judgedRun(seed: number, plan: SimPlan, extras: RunExtras = {}): 
 }
 
 /** Plants the bug that the plan names, and answers how to take it out again. */
-export function plant({ planted }: SimPlan): () => void {
-  if (planted === undefined) return () => {};
-  return PLANTED_BUGS.get(planted)!.apply();
+export function injectBug({ injected }: SimPlan): () => void {
+  if (injected === undefined) return () => {};
+  return INJECTED_BUGS.get(injected)!.apply();
 }
 
 /**
@@ -67,12 +67,12 @@ function withNodes(options: RunOptions, nodes: number): RunOptions {
   const { replicas = 3 } = simulation;
   const changed = { ...options, simulation: { ...simulation, nodes } };
   if (nodes >= replicas) {
-    const forgetful = Math.min(nemesis.forgetful, nodes - 1);
-    return { ...changed, nemesis: { ...nemesis, forgetful } };
+    const dataLossNodes = Math.min(nemesis.dataLossNodes, nodes - 1);
+    return { ...changed, nemesis: { ...nemesis, dataLossNodes } };
   }
   return {
     ...options,
     simulation: { ...simulation, nodes, replicas: nodes },
-    nemesis: { ...nemesis, forgetful: 0, damage: undefined },
+    nemesis: { ...nemesis, dataLossNodes: 0, damage: undefined },
   };
 }

@@ -6,13 +6,13 @@ import { Worker } from "node:worker_threads";
 import type { RunResult } from "../../sim/runner/run.ts";
 import type { SimPlan } from "./sim-plan.ts";
 
-export interface Seeds {
+export interface SeedRange {
   readonly from: number;
   readonly to: number;
 }
 
 export async function runSeeds(
-  { from, to }: Seeds,
+  { from, to }: SeedRange,
   work: { readonly plan: SimPlan; readonly jobs: number },
   onResult: (result: RunResult) => void,
 ): Promise<void> {
@@ -22,16 +22,16 @@ export async function runSeeds(
       const thread = new Worker(new URL("./sim-worker.js", import.meta.url), {
         workerData: work.plan,
       });
-      const giveNext = (): void => {
+      const sendNext = (): void => {
         if (next <= to) thread.postMessage(next++);
         else void thread.terminate().then(() => resolve(), reject);
       };
       thread.on("message", (result: RunResult) => {
         onResult(result);
-        giveNext();
+        sendNext();
       });
       thread.once("error", reject);
-      giveNext();
+      sendNext();
     });
   const count = Math.min(work.jobs, to - from + 1);
   await Promise.all(Array.from({ length: count }, worker));

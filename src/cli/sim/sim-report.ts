@@ -4,18 +4,18 @@
 import type { Finding, RunResult, Verdict } from "../../sim/runner/run.ts";
 import { describeRun } from "../../sim/runner/swarm.ts";
 import type { SweepSummary } from "../../sim/runner/sweep.ts";
-import { paint, print, showDuration } from "../shared/output.ts";
-import type { Seeds } from "./sim-pool.ts";
+import { colorize, print, formatDuration } from "../shared/output.ts";
+import type { SeedRange } from "./sim-pool.ts";
 
-export interface RunReport {
+export interface SimRunReport {
   readonly result: RunResult;
   /** The smallest run that still fails, if one was looked for. */
   readonly smallest: RunResult | undefined;
   readonly elapsedMs: number;
 }
 
-export interface SweepReport {
-  readonly seeds: Seeds;
+export interface SimSweepReport {
+  readonly seeds: SeedRange;
   readonly summary: SweepSummary;
   /** By seed. */
   readonly failures: readonly RunResult[];
@@ -27,7 +27,7 @@ export interface SweepReport {
 
 const HOUR_MS = 3_600_000;
 const YEAR_MS = 365.25 * 24 * HOUR_MS;
-const FAILURES_TOLD_MAX = 20;
+const FAILURES_PRINTED_MAX = 20;
 const LABEL_WIDTH = 13;
 const COUNTS_WIDTH = 84;
 const VERDICTS: Readonly<Record<Verdict, string>> = {
@@ -37,40 +37,40 @@ const VERDICTS: Readonly<Record<Verdict, string>> = {
   liveness: "LIVENESS: the cluster did not recover",
 };
 
-export function printRun({ result, smallest, elapsedMs }: RunReport): void {
-  print(paint("bold", `seed ${result.seed}`));
-  print(indented(describeRun(result.options)));
+export function printRun({ result, smallest, elapsedMs }: SimRunReport): void {
+  print(colorize("bold", `seed ${result.seed}`));
+  print(indent(describeRun(result.options)));
   print("");
   printOutcome(result);
-  print(`real time    ${showDuration(elapsedMs)}, ${perHour(1, elapsedMs)} seeds an hour`);
+  print(`real time    ${formatDuration(elapsedMs)}, ${perHour(1, elapsedMs)} seeds an hour`);
   if (smallest !== undefined) printSmallest(smallest);
 }
 
-export function printSweep(report: SweepReport): void {
+export function printSweep(report: SimSweepReport): void {
   const { seeds, summary, failures, smallest, elapsedMs, replay } = report;
-  const { runs, verdicts, events, virtualMs, faults, facts, operations, missing } = summary;
-  const { hits, hitsLeast } = summary;
-  print(paint("bold", `seeds ${seeds.from}..${seeds.to}`));
-  print(`verdicts     ${counts(verdicts)}`);
+  const { runs, verdicts, events, virtualMs, faults, eventCounts, operations, missing } = summary;
+  const { hits, fewestHits } = summary;
+  print(colorize("bold", `seeds ${seeds.from}..${seeds.to}`));
+  print(`verdicts     ${formatCounts(verdicts)}`);
   print(`virtual time ${(virtualMs / YEAR_MS).toFixed(4)} years, ${events} events`);
-  print(`operations   ${totalOf(operations)}: ${counts(operations)}`);
-  print(`strikes      ${hits} that hit, ${hitsLeast} in the quietest run`);
-  print(`faults       ${counts(faults)}`);
-  print(`facts        ${counts(facts)}`);
-  print(`purged       ${facts.get("tombstone-purged") ?? 0} tombstones`);
-  print(`real time    ${showDuration(elapsedMs)}, ${perHour(runs, elapsedMs)} seeds an hour`);
-  for (const { seed, findings } of failures.slice(0, FAILURES_TOLD_MAX)) {
-    print(`${paint("red", `seed ${seed}`)}: ${showFinding(findings[0]!)}`);
+  print(`operations   ${totalOf(operations)}: ${formatCounts(operations)}`);
+  print(`strikes      ${hits} that hit, ${fewestHits} in the quietest run`);
+  print(`faults       ${formatCounts(faults)}`);
+  print(`facts        ${formatCounts(eventCounts)}`);
+  print(`purged       ${eventCounts.get("tombstone-collected") ?? 0} tombstones`);
+  print(`real time    ${formatDuration(elapsedMs)}, ${perHour(runs, elapsedMs)} seeds an hour`);
+  for (const { seed, findings } of failures.slice(0, FAILURES_PRINTED_MAX)) {
+    print(`${colorize("red", `seed ${seed}`)}: ${formatFinding(findings[0]!)}`);
   }
-  if (failures.length > FAILURES_TOLD_MAX) {
-    print(`and ${failures.length - FAILURES_TOLD_MAX} more seeds failed`);
+  if (failures.length > FAILURES_PRINTED_MAX) {
+    print(`and ${failures.length - FAILURES_PRINTED_MAX} more seeds failed`);
   }
-  for (const hole of missing) print(`${paint("red", "never happened")}: ${hole}`);
+  for (const gap of missing) print(`${colorize("red", "never happened")}: ${gap}`);
   if (smallest !== undefined) printSmallest(smallest);
   if (failures.length > 0) print(`\nsee it with  ${replay} --seed ${failures[0]!.seed} --trace`);
 }
 
-export function runDocument({ result, smallest, elapsedMs }: RunReport): object {
+export function runDocument({ result, smallest, elapsedMs }: SimRunReport): object {
   return {
     ...resultDocument(result),
     ...(smallest === undefined ? {} : { smallest: resultDocument(smallest) }),
@@ -79,9 +79,9 @@ export function runDocument({ result, smallest, elapsedMs }: RunReport): object 
   };
 }
 
-export function sweepDocument(report: SweepReport): object {
+export function sweepDocument(report: SimSweepReport): object {
   const { seeds, summary, failures, smallest, elapsedMs } = report;
-  const { runs, verdicts, events, virtualMs, operations, faults, facts, checked } = summary;
+  const { runs, verdicts, events, virtualMs, operations, faults, eventCounts, checked } = summary;
   return {
     ...seeds,
     ok: summary.ok,
@@ -93,9 +93,9 @@ export function sweepDocument(report: SweepReport): object {
     virtualMs,
     operations: Object.fromEntries(operations),
     hits: summary.hits,
-    hitsLeast: summary.hitsLeast,
+    fewestHits: summary.fewestHits,
     faults: Object.fromEntries(faults),
-    facts: Object.fromEntries(facts),
+    eventCounts: Object.fromEntries(eventCounts),
     checked: Object.fromEntries(checked),
     ...(smallest === undefined ? {} : { smallest: resultDocument(smallest) }),
     elapsedMs: Math.round(elapsedMs),
@@ -115,39 +115,40 @@ function resultDocument(result: RunResult): object {
     operations,
     hits: result.hits,
     faults: Object.fromEntries(result.faults),
-    facts: Object.fromEntries(result.facts),
+    eventCounts: Object.fromEntries(result.eventCounts),
     checked: Object.fromEntries(result.checked),
     options,
   };
 }
 
 function printOutcome(result: RunResult): void {
-  const { verdict, findings, events, virtualMs, operations, faults, facts, traceHash } = result;
-  print(`virtual time ${showDuration(virtualMs)}, ${events} events`);
-  print(`operations   ${counts(Object.entries(operations))}`);
+  const { verdict, findings, events, virtualMs, operations, faults, eventCounts, traceHash } =
+    result;
+  print(`virtual time ${formatDuration(virtualMs)}, ${events} events`);
+  print(`operations   ${formatCounts(Object.entries(operations))}`);
   print(`strikes      ${result.hits} that hit`);
-  print(`faults       ${counts(faults)}`);
-  print(`facts        ${counts(facts)}`);
-  print(`checked      ${counts(result.checked)}`);
+  print(`faults       ${formatCounts(faults)}`);
+  print(`facts        ${formatCounts(eventCounts)}`);
+  print(`checked      ${formatCounts(result.checked)}`);
   print(`trace        ${traceHash}`);
-  print(`verdict      ${paint(verdict === "ok" ? "green" : "red", VERDICTS[verdict])}`);
-  for (const finding of findings) print(`  ${showFinding(finding)}`);
+  print(`verdict      ${colorize(verdict === "ok" ? "green" : "red", VERDICTS[verdict])}`);
+  for (const finding of findings) print(`  ${formatFinding(finding)}`);
 }
 
 function printSmallest(smallest: RunResult): void {
   print("");
-  print(paint("bold", "the smallest run that fails the same way"));
-  print(indented(describeRun(smallest.options)));
+  print(colorize("bold", "the smallest run that fails the same way"));
+  print(indent(describeRun(smallest.options)));
   print("");
   printOutcome(smallest);
 }
 
-function showFinding({ checker, detail }: Finding): string {
-  return `${paint("red", checker)} ${detail}`;
+function formatFinding({ checker, detail }: Finding): string {
+  return `${colorize("red", checker)} ${detail}`;
 }
 
 /** `name count`, by name, whatever order they came in; as many on a line as fit. */
-function counts(entries: Iterable<readonly [string, number]>): string {
+function formatCounts(entries: Iterable<readonly [string, number]>): string {
   const shown = [...entries].map(([name, count]) => `${name} ${count}`).sort();
   const lines: string[] = [];
   for (const part of shown) {
@@ -168,6 +169,6 @@ function perHour(runs: number, elapsedMs: number): number {
   return Math.round((runs * HOUR_MS) / Math.max(1, elapsedMs));
 }
 
-function indented(text: string): string {
+function indent(text: string): string {
   return text.replace(/^/gm, "  ");
 }

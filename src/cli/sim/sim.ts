@@ -16,22 +16,22 @@
 import { randomInt } from "node:crypto";
 import { availableParallelism } from "node:os";
 import { InvalidArgumentError, Option, type Command } from "commander";
-import { PLANTED_BUGS } from "../../sim/mutations/index.ts";
+import { INJECTED_BUGS } from "../../sim/mutations/index.ts";
 import { runSeed, type RunResult, type Verdict } from "../../sim/runner/run.ts";
 import { shrink } from "../../sim/runner/shrink.ts";
 import { SweepTotals } from "../../sim/runner/sweep.ts";
 import { transcript } from "../../sim/runner/transcript.ts";
 import { EXIT, type ExitCode } from "../shared/exit-codes.ts";
-import { examples, integerIn, numberIn } from "../shared/flags.ts";
-import { print, printJson, remark, table } from "../shared/output.ts";
+import { addExamples, integerIn, numberIn } from "../shared/flags.ts";
+import { print, printJson, printStderr, formatTable } from "../shared/output.ts";
 import { Progress } from "../shared/progress.ts";
-import { judgedRun, optionsOf, plant, type SimPlan } from "./sim-plan.ts";
-import { runSeeds, type Seeds } from "./sim-pool.ts";
+import { checkedRun, optionsOf, injectBug, type SimPlan } from "./sim-plan.ts";
+import { runSeeds, type SeedRange } from "./sim-pool.ts";
 import { printRun, printSweep, runDocument, sweepDocument } from "./sim-report.ts";
 
 interface SimFlags {
   readonly seed?: number;
-  readonly seeds?: Seeds;
+  readonly seeds?: SeedRange;
   readonly jobs: number;
   readonly full?: true;
   readonly elastic?: true;
@@ -55,14 +55,14 @@ const EXIT_BY_VERDICT: Readonly<Record<Verdict, ExitCode>> = {
   liveness: EXIT.simLiveness,
 };
 
-export function describeSim(command: Command): void {
+export function defineSim(command: Command): void {
   command
     .addOption(
       new Option("--seed <number>", "one run; any if left out").argParser(integerIn(0, SEED_MAX)),
     )
     .addOption(
       new Option("--seeds <from..to>", "many runs, both ends included")
-        .argParser(seedRange)
+        .argParser(parseSeedRange)
         .conflicts("seed"),
     )
     .addOption(
@@ -83,7 +83,7 @@ export function describeSim(command: Command): void {
     )
     .addOption(
       new Option("--planted <name>", "with a bug that must be found").choices([
-        ...PLANTED_BUGS.keys(),
+        ...INJECTED_BUGS.keys(),
       ]),
     )
     .option("--list-planted", "the bugs that can be planted")
@@ -93,7 +93,7 @@ export function describeSim(command: Command): void {
       new Option("--trace [about]", "tell one run in lines, or those about a key, node or value"),
     )
     .option("--json", "print one JSON document");
-  examples(command, [
+  addExamples(command, [
     ["gramme sim --seed 7", "one run, told in numbers"],
     ["gramme sim --seed 7 --trace n2", "all that n2 did, line by line"],
     ["gramme sim --seeds 1..200", "many, in two threads"],
@@ -109,14 +109,14 @@ export function describeSim(command: Command): void {
 }
 
 async function simulate(flags: SimFlags): Promise<void> {
-  if (flags.listPlanted) return listPlanted(flags.json === true);
+  if (flags.listPlanted) return listInjected(flags.json === true);
   const plan: SimPlan = {
     full: flags.full === true,
     elastic: flags.elastic === true,
     cas: flags.cas === true,
     nodes: flags.nodes,
     virtualSeconds: flags.virtualSeconds,
-    planted: flags.planted,
+    injected: flags.planted,
     twice: flags.twice === true,
   };
   if (flags.seeds !== undefined) return simulateMany(flags.seeds, plan, flags);
@@ -124,15 +124,16 @@ async function simulate(flags: SimFlags): Promise<void> {
 }
 
 function simulateOne(seed: number, plan: SimPlan, flags: SimFlags): void {
-  const undo = plant(plan);
+  const undo = injectBug(plan);
   try {
     const startedAt = performance.now();
-    const result = judgedRun(seed, plan, flags.shrink ? {} : traced(flags));
+    const result = checkedRun(seed, plan, flags.shrink ? {} : traceOptions(flags));
     const elapsedMs = performance.now() - startedAt;
     process.exitCode = EXIT_BY_VERDICT[result.verdict];
-    const smallest = flags.shrink && result.verdict !== "ok" ? shrunk(result, plan) : undefined;
+    const smallest =
+      flags.shrink && result.verdict !== "ok" ? shrinkFailure(result, plan) : undefined;
     // Of a run that was made small, the small one is the one to be read.
-    if (flags.shrink) runSeed(seed, (smallest ?? result).options, traced(flags));
+    if (flags.shrink) runSeed(seed, (smallest ?? result).options, traceOptions(flags));
     if (flags.json) printJson(runDocument({ result, smallest, elapsedMs }));
     else printRun({ result, smallest, elapsedMs });
   } finally {
@@ -140,7 +141,7 @@ function simulateOne(seed: number, plan: SimPlan, flags: SimFlags): void {
   }
 }
 
-async function simulateMany(seeds: Seeds, plan: SimPlan, flags: SimFlags): Promise<void> {
+async function simulateMany(seeds: SeedRange, plan: SimPlan, flags: SimFlags): Promise<void> {
   const totals = new SweepTotals();
   const failures: RunResult[] = [];
   const startedAt = performance.now();
@@ -157,10 +158,10 @@ async function simulateMany(seeds: Seeds, plan: SimPlan, flags: SimFlags): Promi
   failures.sort((one, other) => one.seed - other.seed);
   process.exitCode = exitCodeOfSweep(failures, summary.missing);
   const [first] = failures;
-  const undo = plant(plan);
-  const smallest = flags.shrink && first !== undefined ? shrunk(first, plan) : undefined;
+  const undo = injectBug(plan);
+  const smallest = flags.shrink && first !== undefined ? shrinkFailure(first, plan) : undefined;
   undo();
-  const replay = commandOf(plan);
+  const replay = replayCommand(plan);
   const report = { seeds, summary, failures, smallest, elapsedMs, replay };
   if (flags.json) printJson(sweepDocument(report));
   else printSweep(report);
@@ -172,51 +173,51 @@ async function simulateMany(seeds: Seeds, plan: SimPlan, flags: SimFlags): Promi
  */
 function exitCodeOfSweep(failures: readonly RunResult[], missing: readonly string[]): ExitCode {
   const verdicts = new Set(failures.map(({ verdict }) => verdict));
-  const gravest = (["crash", "safety", "liveness"] as const).find((each) => verdicts.has(each));
-  if (gravest !== undefined) return EXIT_BY_VERDICT[gravest];
-  return missing.length > 0 ? EXIT.simHole : EXIT.ok;
+  const worst = (["crash", "safety", "liveness"] as const).find((each) => verdicts.has(each));
+  if (worst !== undefined) return EXIT_BY_VERDICT[worst];
+  return missing.length > 0 ? EXIT.simCoverage : EXIT.ok;
 }
 
-function shrunk(failed: RunResult, plan: SimPlan): RunResult | undefined {
+function shrinkFailure(failed: RunResult, plan: SimPlan): RunResult | undefined {
   // That two runs differ cannot be seen in one: there is nothing for a smaller run to show.
   if (failed.findings[0]?.checker === "S19") return undefined;
   const attempts = shrink(failed.seed, { options: optionsOf(failed.seed, plan) });
   for (;;) {
     const { done, value } = attempts.next();
     if (done === true) return value;
-    if (value.kept) remark(`run ${value.runs}: still fails without ${value.reduction}`);
+    if (value.isAccepted) printStderr(`run ${value.runs}: still fails without ${value.reduction}`);
   }
 }
 
-function commandOf({ full, elastic, cas, nodes, virtualSeconds, planted }: SimPlan): string {
-  const words = ["gramme sim"];
-  if (full) words.push("--full");
-  if (elastic) words.push("--elastic");
-  if (cas) words.push("--cas");
-  if (nodes !== undefined) words.push(`--nodes ${nodes}`);
-  if (virtualSeconds !== undefined) words.push(`--virtual-seconds ${virtualSeconds}`);
-  if (planted !== undefined) words.push(`--planted ${planted}`);
-  return words.join(" ");
+function replayCommand({ full, elastic, cas, nodes, virtualSeconds, injected }: SimPlan): string {
+  const args = ["gramme sim"];
+  if (full) args.push("--full");
+  if (elastic) args.push("--elastic");
+  if (cas) args.push("--cas");
+  if (nodes !== undefined) args.push(`--nodes ${nodes}`);
+  if (virtualSeconds !== undefined) args.push(`--virtual-seconds ${virtualSeconds}`);
+  if (injected !== undefined) args.push(`--planted ${injected}`);
+  return args.join(" ");
 }
 
-function traced({ trace, json }: SimFlags): Parameters<typeof judgedRun>[2] {
+function traceOptions({ trace, json }: SimFlags): Parameters<typeof checkedRun>[2] {
   if (trace === undefined) return {};
   // The document stays alone on stdout.
-  const tell = json === true ? remark : print;
-  const about = trace === true ? "" : trace;
-  return { prepare: (sim) => sim.observe(transcript(tell, about)) };
+  const write = json === true ? printStderr : print;
+  const filter = trace === true ? "" : trace;
+  return { prepare: (sim) => sim.observe(transcript(write, filter)) };
 }
 
-function listPlanted(json: boolean): void {
-  const bugs = [...PLANTED_BUGS].map(([name, { description, checker }]) => {
+function listInjected(json: boolean): void {
+  const bugs = [...INJECTED_BUGS].map(([name, { description, checker }]) => {
     return { name, description, checker };
   });
   if (json) return printJson(bugs);
   const rows = bugs.map(({ name, checker, description }) => [name, checker, description]);
-  print(table({ head: ["NAME", "FOUND BY", "WHAT IS WRONG"], rows }));
+  print(formatTable({ head: ["NAME", "FOUND BY", "WHAT IS WRONG"], rows }));
 }
 
-function seedRange(text: string): Seeds {
+function parseSeedRange(text: string): SeedRange {
   const [, from, to] = /^([0-9]{1,10})\.\.([0-9]{1,10})$/.exec(text) ?? [];
   const seeds = { from: Number(from), to: Number(to) };
   if (seeds.from <= seeds.to && seeds.to <= SEED_MAX) return seeds;

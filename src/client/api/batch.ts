@@ -8,8 +8,8 @@ import type { UpdateOptions } from "../request/call-options.ts";
 import { checkOptions } from "../request/call-options.ts";
 import type { Context } from "../request/context.ts";
 import { GrammeError } from "../request/gramme-error.ts";
-import { throughLanes } from "../request/lanes.ts";
-import type { SingleKey, Stored } from "./single-key.ts";
+import { mapConcurrent } from "../request/map-concurrent.ts";
+import type { SingleKeyOps, PutResult } from "./single-key.ts";
 import { TimeBudget } from "../request/time-budget.ts";
 import type { UserKey } from "../request/user-key.ts";
 
@@ -27,21 +27,21 @@ export type BatchItem<V> =
     };
 
 export type BatchResult =
-  | ({ readonly ok: true; readonly type: "put" } & Stored)
+  | ({ readonly ok: true; readonly type: "put" } & PutResult)
   | { readonly ok: true; readonly type: "delete"; readonly existed: boolean }
   | { readonly ok: false; readonly error: GrammeError };
 
 export async function runBatch<V>(
-  bucket: SingleKey<V>,
+  bucket: SingleKeyOps<V>,
   items: readonly BatchItem<V>[],
   options: UpdateOptions | undefined,
 ): Promise<BatchResult[]> {
   const checked: UpdateOptions = checkOptions("update", options);
   checkItems(bucket, items);
   const budget = new TimeBudget(checked.timeoutMs);
-  return throughLanes(items, async (item) => {
+  return mapConcurrent(items, async (item) => {
     try {
-      return await runItem(bucket, item, budget.share(checked));
+      return await runItem(bucket, item, budget.withRemaining(checked));
     } catch (error) {
       if (GrammeError.is(error)) return { ok: false, error };
       throw error;
@@ -50,24 +50,24 @@ export async function runBatch<V>(
 }
 
 async function runItem<V>(
-  bucket: SingleKey<V>,
+  bucket: SingleKeyOps<V>,
   item: BatchItem<V>,
   options: UpdateOptions,
 ): Promise<BatchResult> {
   const { key, context } = item;
   if (item.type === "delete") {
-    const { ttlMs: _, ...deleting } = options;
-    const existed = await bucket.delete(key, { ...deleting, context });
+    const { ttlMs: _, ...deleteOptions } = options;
+    const existed = await bucket.delete(key, { ...deleteOptions, context });
     return { ok: true, type: "delete", existed };
   }
   const { signal, timeoutMs, retries, consistency, session, w, pw, ttlMs } = options;
-  const writing = { signal, timeoutMs, retries, consistency, session, w, pw, ttlMs, context };
-  const stored = await bucket.put(key, item.value, writing);
+  const putOptions = { signal, timeoutMs, retries, consistency, session, w, pw, ttlMs, context };
+  const stored = await bucket.put(key, item.value, putOptions);
   return { ok: true, type: "put", context: stored.context, receipt: stored.receipt };
 }
 
 /** All of them before the first is sent: a batch with a mistake in it changes nothing. */
-function checkItems<V>(bucket: SingleKey<V>, items: readonly BatchItem<V>[]): void {
+function checkItems<V>(bucket: SingleKeyOps<V>, items: readonly BatchItem<V>[]): void {
   const keys = new Set<string>();
   for (const [index, { type, key }] of items.entries()) {
     if (type !== "put" && type !== "delete") {

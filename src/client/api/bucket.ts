@@ -16,14 +16,14 @@
  */
 import { AssertionFailure } from "../../core/base/assert.ts";
 import { EMPTY_BYTES } from "../../core/base/bytes.ts";
-import type { Shape } from "../../core/model/crdt/shape.ts";
-import { hasSeenNothing } from "../../core/model/causality/sealed-context.ts";
-import type { BucketMode, ClientRequest, Operation } from "../../core/protocol/requests.ts";
+import type { DataType } from "../../core/model/crdt/data-type.ts";
+import { isEmptySealedContext } from "../../core/model/causality/sealed-context.ts";
+import type { BucketMode, ClientRequest, OperationKind } from "../../core/protocol/requests.ts";
 import { clientRequest } from "../../core/protocol/requests.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import type { BatchItem, BatchResult } from "./batch.ts";
 import { runBatch } from "./batch.ts";
-import type { Done, Line } from "../request/call.ts";
+import type { SuccessOutcome, CallScope } from "../request/call.ts";
 import { Call, closed } from "../request/call.ts";
 import type {
   AnyOptions,
@@ -39,25 +39,32 @@ import { decodeWith, encodeWith } from "../request/codec.ts";
 import { Counter } from "./collections/counter.ts";
 import { FieldMap } from "./collections/field-map.ts";
 import { MemberSet } from "./collections/member-set.ts";
-import { Parts } from "./collections/parts.ts";
+import { CollectionHandle } from "./collections/collection-handle.ts";
 import { SortedSet } from "./collections/sorted-set.ts";
 import { Context } from "../request/context.ts";
 import { GrammeError } from "../request/gramme-error.ts";
 import type { KeyQueue } from "./key-queue.ts";
-import { throughLanes } from "../request/lanes.ts";
-import { listedValue, type Seen, UNHEARD } from "./listed-value.ts";
+import { mapConcurrent } from "../request/map-concurrent.ts";
+import { readListedValue, type ListedRead, NEVER_SEEN } from "./listed-value.ts";
 import { receiptOf } from "../request/receipt.ts";
 import type { Resolver } from "../request/resolver.ts";
 import { resolveWith } from "../request/resolver.ts";
-import { checkScan, GONE, Scan, type ScanOptions, type ScanPages, userKeyIn } from "./scan.ts";
-import type { Siblings, SingleKey, Stored, Versioned } from "./single-key.ts";
+import {
+  checkScanOptions,
+  GONE,
+  Scan,
+  type ScanOptions,
+  type ScanPages,
+  toUserKey,
+} from "./scan.ts";
+import type { Siblings, SingleKeyOps, PutResult, Versioned } from "./single-key.ts";
 import { TimeBudget } from "../request/time-budget.ts";
-import type { Change } from "./update.ts";
+import type { Updater } from "./update.ts";
 import { runUpdate } from "./update.ts";
 import type { UserKey } from "../request/user-key.ts";
-import { keyIn } from "../request/user-key.ts";
+import { toFullKey } from "../request/user-key.ts";
 import { requestContext, versionOf } from "../request/version.ts";
-import type { NewsSource } from "./news.ts";
+import type { ChangeFeedSource } from "./change-feed.ts";
 import { Watch, type WatchOptions } from "./watch.ts";
 
 /** A resolver means `merge`, and `merge` needs one. */
@@ -69,34 +76,34 @@ export type BucketOptions<V> =
   | { readonly mode?: "merge" | undefined; readonly merge: Resolver<V> };
 
 /** How often an update starts over, by default: of those that meet each other, one wins. */
-const CAS_ROUNDS = 100;
+const CAS_ATTEMPTS_DEFAULT = 100;
 
 /** What a scan hands out. */
-export interface Entry<V> {
+export interface ScanEntry<V> {
   readonly key: UserKey;
   readonly value: V;
 }
 
 /** What the buckets of a store share. */
-export interface StoreLine extends Line {
+export interface StoreScope extends CallScope {
   readonly updates: KeyQueue;
   /** Nothing where nobody can say which keys there are. */
   readonly pages: ScanPages | undefined;
-  readonly news: NewsSource | undefined;
+  readonly changeFeed: ChangeFeedSource | undefined;
   ownersOf(key: Key): readonly string[];
 }
 
-export class Bucket<V> implements SingleKey<V> {
+export class Bucket<V> implements SingleKeyOps<V> {
   readonly name: string;
   readonly mode: BucketMode;
-  readonly #line: StoreLine;
+  readonly #scope: StoreScope;
   readonly #codec: Codec<V>;
   readonly #merge: Resolver<V> | undefined;
 
-  constructor(line: StoreLine, name: string, codec: Codec<V>, options: BucketOptions<V>) {
+  constructor(scope: StoreScope, name: string, codec: Codec<V>, options: BucketOptions<V>) {
     this.name = name;
     this.mode = options.mode ?? (options.merge === undefined ? "overwrite" : "merge");
-    this.#line = line;
+    this.#scope = scope;
     this.#codec = codec;
     this.#merge = options.merge;
   }
@@ -108,9 +115,9 @@ export class Bucket<V> implements SingleKey<V> {
   get(key: UserKey, options?: GetOptions): Promise<V | undefined> {
     return new Promise((resolve, reject) => {
       const checked = checkOptions("get", options);
-      const request = this.#request("get", keyIn(this.name, key), EMPTY_BYTES, checked);
+      const request = this.#request("get", toFullKey(this.name, key), EMPTY_BYTES, checked);
       const caller = { read: this.#readValue, resolve, reject };
-      new Call(this.#line, request, checked, caller).start();
+      new Call(this.#scope, request, checked, caller).start();
     });
   }
 
@@ -121,9 +128,9 @@ export class Bucket<V> implements SingleKey<V> {
   getSiblings(key: UserKey, options?: GetOptions): Promise<Siblings<V>> {
     return new Promise((resolve, reject) => {
       const checked = checkOptions("get", options);
-      const request = this.#request("get", keyIn(this.name, key), EMPTY_BYTES, checked);
+      const request = this.#request("get", toFullKey(this.name, key), EMPTY_BYTES, checked);
       const caller = { read: this.#readSiblings, resolve, reject };
-      new Call(this.#line, request, checked, caller).start();
+      new Call(this.#scope, request, checked, caller).start();
     });
   }
 
@@ -141,12 +148,12 @@ export class Bucket<V> implements SingleKey<V> {
     return { value: values[0], version: context.toString() };
   }
 
-  put(key: UserKey, value: V, options?: PutOptions): Promise<Stored> {
+  put(key: UserKey, value: V, options?: PutOptions): Promise<PutResult> {
     return new Promise((resolve, reject) => {
       const checked = checkOptions("put", options);
-      const at = keyIn(this.name, key);
+      const at = toFullKey(this.name, key);
       const request = this.#request("put", at, encodeWith(this.#codec, value, at), checked);
-      new Call(this.#line, request, checked, { read: readStored, resolve, reject }).start();
+      new Call(this.#scope, request, checked, { read: readStored, resolve, reject }).start();
     });
   }
 
@@ -157,8 +164,8 @@ export class Bucket<V> implements SingleKey<V> {
   delete(key: UserKey, options?: DeleteOptions): Promise<boolean> {
     return new Promise((resolve, reject) => {
       const checked = checkOptions("delete", options);
-      const request = this.#request("delete", keyIn(this.name, key), EMPTY_BYTES, checked);
-      new Call(this.#line, request, checked, { read: readDeleted, resolve, reject }).start();
+      const request = this.#request("delete", toFullKey(this.name, key), EMPTY_BYTES, checked);
+      new Call(this.#scope, request, checked, { read: readDeleted, resolve, reject }).start();
     });
   }
 
@@ -172,11 +179,11 @@ export class Bucket<V> implements SingleKey<V> {
    * value that several processes update belongs into a merge bucket, or `change` looks at all
    * siblings.
    */
-  update(key: UserKey, change: Change<V>, options?: UpdateOptions): Promise<V | undefined> {
-    const { updates } = this.#line;
+  update(key: UserKey, change: Updater<V>, options?: UpdateOptions): Promise<V | undefined> {
+    const { updates } = this.#scope;
     const fold = (siblings: readonly V[]): V | undefined =>
-      this.#fold(siblings, keyIn(this.name, key));
-    const rounds = this.mode === "cas" ? CAS_ROUNDS : RETRIES_DEFAULT;
+      this.#fold(siblings, toFullKey(this.name, key));
+    const rounds = this.mode === "cas" ? CAS_ATTEMPTS_DEFAULT : RETRIES_DEFAULT;
     return runUpdate({ bucket: this, queue: updates, fold, change, rounds }, key, options);
   }
 
@@ -189,8 +196,8 @@ export class Bucket<V> implements SingleKey<V> {
   ): Promise<{ -readonly [Index in keyof Keys]: V | undefined }> {
     const checked = checkOptions("get", options);
     const budget = new TimeBudget(checked.timeoutMs);
-    const values = await throughLanes<UserKey, V | undefined>(keys, async (key) =>
-      this.get(key, budget.share(checked)),
+    const values = await mapConcurrent<UserKey, V | undefined>(keys, async (key) =>
+      this.get(key, budget.withRemaining(checked)),
     );
     return values as { -readonly [Index in keyof Keys]: V | undefined };
   }
@@ -205,22 +212,22 @@ export class Bucket<V> implements SingleKey<V> {
 
   /** A number that many add to. */
   counter(key: UserKey): Counter {
-    return new Counter(this.#parts("text", key));
+    return new Counter(this.#collection("text", key));
   }
 
   /** Texts, each once. */
   set(key: UserKey): MemberSet {
-    return new MemberSet(this.#parts("set", key));
+    return new MemberSet(this.#collection("set", key));
   }
 
   /** Fields, whose values are of the type of this bucket. */
   map(key: UserKey): FieldMap<V> {
-    return new FieldMap(this.#parts("hash", key), this.#codec);
+    return new FieldMap(this.#collection("hash", key), this.#codec);
   }
 
   /** Members in the order of their scores. */
   sortedSet(key: UserKey): SortedSet {
-    return new SortedSet(this.#parts("sorted-set", key));
+    return new SortedSet(this.#collection("sorted-set", key));
   }
 
   /**
@@ -229,13 +236,13 @@ export class Bucket<V> implements SingleKey<V> {
    * what a get does not show, as sets and maps, does not. The options of a get are those of each
    * read; with `r` so many owners are enough to say which keys there are.
    */
-  scan(options: ScanOptions & GetOptions = {}): Scan<Entry<V>> {
-    const { prefix, limit, cursor, ...given } = options;
-    const reading = checkOptions("get", given);
-    const { signal, r = given.consistency } = reading;
+  scan(options: ScanOptions & GetOptions = {}): Scan<ScanEntry<V>> {
+    const { prefix, limit, cursor, ...readOptions } = options;
+    const getOptions = checkOptions("get", readOptions);
+    const { signal, r = readOptions.consistency } = getOptions;
     return this.#scan({ prefix, limit, cursor, signal, r }, async (key) => {
-      const value = await this.#valueOf(key, reading);
-      return value === GONE ? GONE : { key: userKeyIn(key), value };
+      const value = await this.#valueOf(key, getOptions);
+      return value === GONE ? GONE : { key: toUserKey(key), value };
     });
   }
 
@@ -244,7 +251,7 @@ export class Bucket<V> implements SingleKey<V> {
     const { signal } = options;
     return this.#scan(options, async (key) => {
       const isGone = this.mode === "cas" && (await this.#valueOf(key, { signal })) === GONE;
-      return isGone ? GONE : userKeyIn(key);
+      return isGone ? GONE : toUserKey(key);
     });
   }
 
@@ -253,59 +260,73 @@ export class Bucket<V> implements SingleKey<V> {
    * stay.
    */
   async clear(options: UpdateOptions = {}): Promise<number> {
-    const { ttlMs: _, ...deleting } = checkOptions("update", options);
+    const { ttlMs: _, ...deleteOptions } = checkOptions("update", options);
     const { signal } = options;
     let count = 0;
     const cleared = this.#scan({ signal }, async (key) => {
-      return (await this.delete(userKeyIn(key), deleting)) ? key : GONE;
+      return (await this.delete(toUserKey(key), deleteOptions)) ? key : GONE;
     });
     for await (const _key of cleared) count++;
     return count;
   }
 
   /** Tells of keys that are written after it has resolved, through whichever node or door. */
-  async watch({ prefix, ...reading }: WatchOptions = {}): Promise<Watch<V>> {
-    const { news } = this.#line;
-    checkOptions("get", reading);
-    if (news === undefined) throw unlisted();
-    return Watch.start(news, this, { prefix, ...reading });
+  async watch({ prefix, ...getOptions }: WatchOptions = {}): Promise<Watch<V>> {
+    const { changeFeed } = this.#scope;
+    checkOptions("get", getOptions);
+    if (changeFeed === undefined) throw scanUnsupported();
+    return Watch.start(changeFeed, this, { prefix, ...getOptions });
   }
 
   /** How errors and facts call this key: "bucket/key", with its bytes as characters 0 to 255. */
   fullKey(key: UserKey): string {
-    return keyIn(this.name, key);
+    return toFullKey(this.name, key);
   }
 
   /** The names of the nodes that own this key, home first. */
   ownersOf(key: UserKey): readonly string[] {
-    return this.#line.ownersOf(keyIn(this.name, key));
+    return this.#scope.ownersOf(toFullKey(this.name, key));
   }
 
-  #parts(shape: Shape, key: UserKey): Parts {
-    return new Parts({ line: this.#line, mode: this.mode, key: keyIn(this.name, key), shape });
+  #collection(shape: DataType, key: UserKey): CollectionHandle {
+    return new CollectionHandle({
+      scope: this.#scope,
+      mode: this.mode,
+      key: toFullKey(this.name, key),
+      shape,
+    });
   }
 
   #scan<Item>(options: ScanOptions, read: (key: Key) => Promise<Item | typeof GONE>): Scan<Item> {
-    const { pages } = this.#line;
-    checkScan(options);
-    if (pages === undefined) throw unlisted();
-    const refuseClosed = (): void => {
-      if (this.#line.isClosed) throw closed();
+    const { pages } = this.#scope;
+    checkScanOptions(options);
+    if (pages === undefined) throw scanUnsupported();
+    const assertOpen = (): void => {
+      if (this.#scope.isClosed) throw closed();
     };
-    const isOfRegisters = this.mode === "cas";
-    return new Scan({ pages, bucket: this.name, isOfRegisters, read, refuseClosed }, options);
+    const isCas = this.mode === "cas";
+    return new Scan({ pages, bucket: this.name, isCas, read, assertOpen }, options);
   }
 
   #valueOf(key: Key, options: GetOptions): Promise<V | typeof GONE> {
-    return listedValue(options, (reading) => {
-      return new Promise<Seen<V>>((resolve, reject) => {
-        const request = this.#request("get", key, EMPTY_BYTES, reading);
-        new Call(this.#line, request, reading, { read: this.#readSeen, resolve, reject }).start();
+    return readListedValue(options, (getOptions) => {
+      return new Promise<ListedRead<V>>((resolve, reject) => {
+        const request = this.#request("get", key, EMPTY_BYTES, getOptions);
+        new Call(this.#scope, request, getOptions, {
+          read: this.#readListed,
+          resolve,
+          reject,
+        }).start();
       });
     });
   }
 
-  #request(operation: Operation, key: Key, value: Uint8Array, options: AnyOptions): ClientRequest {
+  #request(
+    operation: OperationKind,
+    key: Key,
+    value: Uint8Array,
+    options: AnyOptions,
+  ): ClientRequest {
     return clientRequest({
       operation,
       key,
@@ -323,9 +344,9 @@ export class Bucket<V> implements SingleKey<V> {
   }
 
   /** One function for all calls, made once. */
-  readonly #readValue = (done: Done, { key }: ClientRequest): V | undefined => {
+  readonly #readValue = (done: SuccessOutcome, { key }: ClientRequest): V | undefined => {
     if (done.kind === "not-found") return undefined;
-    if (done.kind !== "found") return strange(done);
+    if (done.kind !== "found") return unexpectedOutcome(done);
     const { siblings } = done;
     if (siblings.length === 1 || this.#merge === undefined) {
       return decodeWith(this.#codec, siblings[0]!.value, key);
@@ -333,13 +354,13 @@ export class Bucket<V> implements SingleKey<V> {
     return this.#fold(this.#decodeAll(done.siblings, key), key);
   };
 
-  readonly #readSeen = (done: Done, request: ClientRequest): Seen<V> => {
+  readonly #readListed = (done: SuccessOutcome, request: ClientRequest): ListedRead<V> => {
     if (done.kind !== "not-found") return this.#readValue(done, request) as V;
-    return this.mode !== "cas" && hasSeenNothing(done.context) ? UNHEARD : GONE;
+    return this.mode !== "cas" && isEmptySealedContext(done.context) ? NEVER_SEEN : GONE;
   };
 
-  readonly #readSiblings = (done: Done, { key }: ClientRequest): Siblings<V> => {
-    if (done.kind !== "found" && done.kind !== "not-found") return strange(done);
+  readonly #readSiblings = (done: SuccessOutcome, { key }: ClientRequest): Siblings<V> => {
+    if (done.kind !== "found" && done.kind !== "not-found") return unexpectedOutcome(done);
     const values = done.kind === "found" ? this.#decodeAll(done.siblings, key) : [];
     return { values, context: new Context(done.context), receipt: receiptOf(done.receipt) };
   };
@@ -354,21 +375,21 @@ export class Bucket<V> implements SingleKey<V> {
   }
 }
 
-function readStored(done: Done, { mode }: ClientRequest): Stored {
-  if (done.kind !== "stored") return strange(done);
+function readStored(done: SuccessOutcome, { mode }: ClientRequest): PutResult {
+  if (done.kind !== "stored") return unexpectedOutcome(done);
   const stored = { context: new Context(done.context), receipt: receiptOf(done.receipt) };
   return mode === "cas" ? { ...stored, version: versionOf(done.context) } : stored;
 }
 
-function readDeleted(done: Done): boolean {
-  return done.kind === "deleted" ? done.existed : strange(done);
+function readDeleted(done: SuccessOutcome): boolean {
+  return done.kind === "deleted" ? done.existed : unexpectedOutcome(done);
 }
 
-function strange(done: Done): never {
+function unexpectedOutcome(done: SuccessOutcome): never {
   throw new AssertionFailure(`${done.kind} is no answer to what was asked`);
 }
 
-function unlisted(): GrammeError {
+function scanUnsupported(): GrammeError {
   const hint = "Open a cluster, a member or a directory: there owners list what they have";
   return new GrammeError("INVALID_ARGUMENT", "nobody here knows all keys", { hint });
 }

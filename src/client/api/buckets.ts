@@ -7,21 +7,21 @@
  * It is the same whether a cluster stands behind it or an overlay: what they differ in is their
  * own.
  */
-import type { ShareBudget } from "../../core/base/share-budget.ts";
+import type { RatioBudget } from "../../core/base/ratio-budget.ts";
 import { retryBudget } from "../../core/retry/retries.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import { KeyPages } from "../scan/key-pages.ts";
-import type { RowDoor } from "../scan/row-door.ts";
-import type { BucketOptions, StoreLine } from "./bucket.ts";
+import type { RowBackend } from "../scan/row-backend.ts";
+import type { BucketOptions, StoreScope } from "./bucket.ts";
 import { Bucket } from "./bucket.ts";
 import { closed } from "../request/call.ts";
 import type { Codec } from "../request/codec.ts";
-import type { RequestDoor } from "../request/door.ts";
+import type { RequestBackend } from "../request/backend.ts";
 import { GrammeError } from "../request/gramme-error.ts";
 import { json } from "../request/json-codec.ts";
 import { KeyQueue } from "./key-queue.ts";
-import { keyIn } from "../request/user-key.ts";
-import { News } from "./news.ts";
+import { toFullKey } from "../request/user-key.ts";
+import { ChangeFeedClient } from "./change-feed.ts";
 
 export const BUCKET_DEFAULT = "default";
 
@@ -34,7 +34,7 @@ const RULES_MAX = 10_000;
 const MODES: ReadonlySet<string> = new Set(["overwrite", "siblings", "lww", "merge", "cas"]);
 
 export class Buckets extends Bucket<unknown> implements AsyncDisposable {
-  readonly #line: OpenLine;
+  readonly #scope: OpenStoreScope;
   /**
    * The rule of each bucket that was opened: two parts of a program must not read one bucket by two
    * rules.
@@ -43,10 +43,14 @@ export class Buckets extends Bucket<unknown> implements AsyncDisposable {
   #closing: Promise<void> | undefined = undefined;
 
   /** Without a way to the rows of each node nobody can say which keys there are. */
-  constructor(door: RequestDoor, ownersOf: (key: Key) => readonly string[], rows?: RowDoor) {
-    const line = new OpenLine(door, ownersOf, rows);
-    super(line, BUCKET_DEFAULT, json(), {});
-    this.#line = line;
+  constructor(
+    backend: RequestBackend,
+    ownersOf: (key: Key) => readonly string[],
+    rows?: RowBackend,
+  ) {
+    const scope = new OpenStoreScope(backend, ownersOf, rows);
+    super(scope, BUCKET_DEFAULT, json(), {});
+    this.#scope = scope;
   }
 
   /**
@@ -57,10 +61,13 @@ export class Buckets extends Bucket<unknown> implements AsyncDisposable {
     codec: Codec<V> = json<V>(),
     options: BucketOptions<V> = {},
   ): Bucket<V> {
-    keyIn(name, "any");
+    toFullKey(name, "any");
     checkBucketOptions(options as BucketOptions<unknown>);
-    const bucket = new Bucket(this.#line, name, codec, options);
-    this.#agree(name, options.merge === undefined ? bucket.mode : `merge by ${options.merge.name}`);
+    const bucket = new Bucket(this.#scope, name, codec, options);
+    this.#registerRule(
+      name,
+      options.merge === undefined ? bucket.mode : `merge by ${options.merge.name}`,
+    );
     return bucket;
   }
 
@@ -69,9 +76,9 @@ export class Buckets extends Bucket<unknown> implements AsyncDisposable {
    * everything: sockets, and the node if it runs in this process. Again is no error.
    */
   close(): Promise<void> {
-    this.#line.isClosed = true;
-    this.#line.news?.close();
-    this.#closing ??= this.#line.door.close();
+    this.#scope.isClosed = true;
+    this.#scope.changeFeed?.close();
+    this.#closing ??= this.#scope.backend.close();
     return this.#closing;
   }
 
@@ -80,11 +87,11 @@ export class Buckets extends Bucket<unknown> implements AsyncDisposable {
   }
 
   /** Throws once it is closed. */
-  protected refuseClosed(): void {
-    if (this.#line.isClosed) throw closed();
+  protected assertOpen(): void {
+    if (this.#scope.isClosed) throw closed();
   }
 
-  #agree(name: string, rule: string): void {
+  #registerRule(name: string, rule: string): void {
     const known = this.#rules.get(name);
     if (known !== undefined && known !== rule) {
       const problem = `bucket ${name} is open as ${known} and cannot be ${rule} too`;
@@ -97,20 +104,24 @@ export class Buckets extends Bucket<unknown> implements AsyncDisposable {
   }
 }
 
-class OpenLine implements StoreLine {
-  readonly door: RequestDoor;
+class OpenStoreScope implements StoreScope {
+  readonly backend: RequestBackend;
   readonly ownersOf: (key: Key) => readonly string[];
-  readonly retryBudget: ShareBudget = retryBudget();
+  readonly retryBudget: RatioBudget = retryBudget();
   readonly updates: KeyQueue = new KeyQueue();
   readonly pages: KeyPages | undefined;
-  readonly news: News | undefined;
+  readonly changeFeed: ChangeFeedClient | undefined;
   isClosed = false;
 
-  constructor(door: RequestDoor, ownersOf: (key: Key) => readonly string[], rows?: RowDoor) {
-    this.door = door;
+  constructor(
+    backend: RequestBackend,
+    ownersOf: (key: Key) => readonly string[],
+    rows?: RowBackend,
+  ) {
+    this.backend = backend;
     this.ownersOf = ownersOf;
     this.pages = rows === undefined ? undefined : new KeyPages(rows);
-    this.news = rows === undefined ? undefined : new News(rows);
+    this.changeFeed = rows === undefined ? undefined : new ChangeFeedClient(rows);
   }
 }
 

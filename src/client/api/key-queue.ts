@@ -23,7 +23,7 @@ export class KeyQueue {
   }
 
   /** Whether somebody is inside. */
-  isTaken(key: string): boolean {
+  isLocked(key: string): boolean {
     return this.#waiters.size > 0 && this.#waiters.has(key);
   }
 
@@ -31,7 +31,7 @@ export class KeyQueue {
    * Undefined when the way is free: then the caller is inside already. `deadlineAt` is an instant,
    * or Infinity.
    */
-  enter(
+  acquire(
     key: string,
     signal: AbortSignal | undefined,
     deadlineAt: number,
@@ -42,16 +42,16 @@ export class KeyQueue {
       return undefined;
     }
     return new Promise((resolve, reject) => {
-      const giveUp = (error: GrammeError): void => {
+      const abandon = (error: GrammeError): void => {
         waiters.splice(waiters.indexOf(waiter), 1);
         stopWaiting();
         reject(error);
       };
-      const onAbort = (): void => giveUp(aborted(signal!));
+      const onAbort = (): void => abandon(aborted(signal!));
       const timer =
         deadlineAt === Infinity
           ? undefined
-          : setTimeout(() => giveUp(timedOut()), Math.max(0, deadlineAt - performance.now()));
+          : setTimeout(() => abandon(timedOut()), Math.max(0, deadlineAt - performance.now()));
       const stopWaiting = (): void => {
         clearTimeout(timer);
         signal?.removeEventListener("abort", onAbort);
@@ -67,7 +67,7 @@ export class KeyQueue {
     });
   }
 
-  leave(key: string): void {
+  release(key: string): void {
     const next = this.#waiters.get(key)?.shift();
     if (next === undefined) this.#waiters.delete(key);
     else next.admit();

@@ -3,9 +3,9 @@
  * it.
  */
 import { balanceOf } from "../../core/model/ring/balance.ts";
-import { MOVED } from "../../core/model/ring/change.ts";
+import { MOVED } from "../../core/model/ring/layout-change.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
-import { strategyTold } from "../../core/model/ring/strategies.ts";
+import { resolveStrategy } from "../../core/model/ring/strategies.ts";
 
 export interface LayoutView {
   readonly clusterId: string;
@@ -51,7 +51,7 @@ export interface NodeView {
   readonly zone: string;
   /** Partitions it owns, and how many of those it is the home of. */
   readonly partitions: number;
-  readonly home: number;
+  readonly preferred: number;
   /** What it owns over what its weight entitles it to. */
   readonly share: number;
 }
@@ -60,14 +60,14 @@ export function layoutView(layout: Layout): LayoutView {
   const { clusterId, epoch, strategy, replicas, partitionCount } = layout;
   const balance = balanceOf(layout);
   const nodes = layout.nodes.map(({ id, address, weight, zone }) => {
-    const { partitions, home, share } = balance.perNode.get(id)!;
-    return { id, address, weight, zone, partitions, home, share };
+    const { partitions, coordinated: preferred, share } = balance.perNode.get(id)!;
+    return { id, address, weight, zone, partitions, preferred, share };
   });
   return {
     clusterId,
     epoch,
     fingerprint: layout.fingerprint(),
-    ...strategyTold(strategy),
+    ...resolveStrategy(strategy),
     replicas,
     partitionCount,
     nodes,
@@ -83,6 +83,6 @@ function changeView(layout: Layout): ChangeView | null {
   const { strategy, replicas, leaving, stages, isPaused } = change;
   const moved = stages.reduce((count, stage) => (stage === MOVED ? count + 1 : count), 0);
   const owners = Array.from({ length: partitions }, (_, each) => [...layout.nextOwners(each)]);
-  const head = { ...strategyTold(strategy), replicas, leaving, owners };
+  const head = { ...resolveStrategy(strategy), replicas, leaving, owners };
   return { ...head, moved, partitions, isPaused };
 }

@@ -2,18 +2,18 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { GetOptions } from "../request/call-options.ts";
 import { GrammeError } from "../request/gramme-error.ts";
-import { listedValue, type Seen, UNHEARD } from "./listed-value.ts";
+import { readListedValue, type ListedRead, NEVER_SEEN } from "./listed-value.ts";
 import { GONE } from "./scan.ts";
 
 const NOT_ENOUGH = new GrammeError("QUORUM_NOT_MET", "an owner is away");
 
 /** Reads find these, one after the other. */
 async function valueFrom(
-  finds: readonly (Seen<string> | GrammeError)[],
+  finds: readonly (ListedRead<string> | GrammeError)[],
   options: GetOptions = {},
 ): Promise<{ readonly value: string | typeof GONE; readonly asked: readonly unknown[] }> {
   const asked: unknown[] = [];
-  const value = await listedValue<string>(options, async ({ r }) => {
+  const value = await readListedValue<string>(options, async ({ r }) => {
     const found = finds[asked.push(r) - 1]!;
     if (found instanceof GrammeError) throw found;
     return found;
@@ -27,10 +27,10 @@ test("a listed value: what is found, or known to be deleted, is not asked for ag
 });
 
 test("a listed value: of what nobody has heard all owners are asked, until all are there", async () => {
-  assert.deepEqual(await valueFrom([UNHEARD, "v"]), { value: "v", asked: [undefined, "all"] });
-  const forgotten = await valueFrom([UNHEARD, UNHEARD]);
+  assert.deepEqual(await valueFrom([NEVER_SEEN, "v"]), { value: "v", asked: [undefined, "all"] });
+  const forgotten = await valueFrom([NEVER_SEEN, NEVER_SEEN]);
   assert.equal(forgotten.value, GONE);
-  const late = await valueFrom([UNHEARD, NOT_ENOUGH, "v"]);
+  const late = await valueFrom([NEVER_SEEN, NOT_ENOUGH, "v"]);
   assert.deepEqual(late, { value: "v", asked: [undefined, "all", undefined] });
-  assert.deepEqual(await valueFrom([UNHEARD], { r: "one" }), { value: GONE, asked: ["one"] });
+  assert.deepEqual(await valueFrom([NEVER_SEEN], { r: "one" }), { value: GONE, asked: ["one"] });
 });

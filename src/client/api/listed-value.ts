@@ -13,32 +13,32 @@ import type { GetOptions } from "../request/call-options.ts";
 import { GrammeError } from "../request/gramme-error.ts";
 import { GONE } from "./scan.ts";
 
-export const UNHEARD: unique symbol = Symbol("unheard");
+export const NEVER_SEEN: unique symbol = Symbol("unheard");
 
 /** What one read has found. */
-export type Seen<V> = V | typeof GONE | typeof UNHEARD;
+export type ListedRead<V> = V | typeof GONE | typeof NEVER_SEEN;
 
 /** What waits for an owner that is back is told it within a few seconds. */
 const TRIES_MAX = 20;
-const AGAIN_MS = 250;
+const RETRY_DELAY_MS = 250;
 
-export async function listedValue<V>(
+export async function readListedValue<V>(
   options: GetOptions,
-  read: (options: GetOptions) => Promise<Seen<V>>,
+  read: (options: GetOptions) => Promise<ListedRead<V>>,
 ): Promise<V | typeof GONE> {
   // Who says how many owners are to be asked wants no more of them.
-  const isContent = options.r !== undefined || options.consistency !== undefined;
+  const hasExplicitLevel = options.r !== undefined || options.consistency !== undefined;
   for (let tries = 1; ; tries++) {
     const seen = await read(options);
-    if (seen !== UNHEARD) return seen;
-    if (isContent) return GONE;
+    if (seen !== NEVER_SEEN) return seen;
+    if (hasExplicitLevel) return GONE;
     try {
-      const seenByAll = await read({ ...options, r: "all" });
-      return seenByAll === UNHEARD ? GONE : seenByAll;
+      const resultFromAll = await read({ ...options, r: "all" });
+      return resultFromAll === NEVER_SEEN ? GONE : resultFromAll;
     } catch (error) {
-      const isAnyAway = GrammeError.is(error, "QUORUM_NOT_MET");
-      if (!isAnyAway || tries === TRIES_MAX) throw error;
+      const isReplicaDown = GrammeError.is(error, "QUORUM_NOT_MET");
+      if (!isReplicaDown || tries === TRIES_MAX) throw error;
     }
-    await sleep(AGAIN_MS);
+    await sleep(RETRY_DELAY_MS);
   }
 }

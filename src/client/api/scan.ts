@@ -16,7 +16,7 @@ import { userKeyOf } from "../../core/model/ring/key.ts";
 import type { KeyPage, KeyPages } from "../scan/key-pages.ts";
 import { ScanFailure } from "../scan/scan-failure.ts";
 import { aborted } from "../request/call.ts";
-import { checkOptions, type OwnerCount } from "../request/call-options.ts";
+import { checkOptions, type ConsistencyLevel } from "../request/call-options.ts";
 import { GrammeError } from "../request/gramme-error.ts";
 import type { UserKey } from "../request/user-key.ts";
 
@@ -32,21 +32,21 @@ export interface ScanOptions {
    * So many owners of each key must tell theirs. By default they must be so many that no key is
    * missing.
    */
-  readonly r?: OwnerCount | undefined;
+  readonly r?: ConsistencyLevel | undefined;
 }
 
 /** Where scans find the keys. */
 export type ScanPages = Pick<KeyPages, "page" | "cursorAt">;
 
-export interface ScanSetup<Item> {
+export interface ScanDeps<Item> {
   readonly pages: ScanPages;
   readonly bucket: string;
   /** Of a `cas` bucket. */
-  readonly isOfRegisters: boolean;
+  readonly isCas: boolean;
   /** What is handed out of a key that is listed; `GONE` when it is not there any more. */
   readonly read: (key: Key) => Promise<Item | typeof GONE>;
   /** Throws once the store is closed. */
-  readonly refuseClosed: () => void;
+  readonly assertOpen: () => void;
 }
 
 export const GONE: unique symbol = Symbol("gone");
@@ -60,59 +60,59 @@ const OPTIONS: ReadonlySet<string> = new Set<keyof ScanOptions>([
 ]);
 const PAGE_KEYS = 512;
 /** Other callers want some of the cluster too, and values are held until they are taken. */
-const READS_AT_ONCE = 16;
+const READ_CONCURRENCY = 16;
 
 /** After this page, or after this key within it. */
-interface Place {
+interface ScanCheckpoint {
   readonly cursor: number;
   readonly after?: Key;
 }
 
 export class Scan<Item> implements AsyncIterable<Item> {
-  readonly #setup: ScanSetup<Item>;
+  readonly #deps: ScanDeps<Item>;
   readonly #prefix: string;
   readonly #signal: AbortSignal | undefined;
   readonly #r: Level;
-  #left: number;
+  #remaining: number;
   /** Nothing at the end. */
-  #place: Place | undefined;
+  #checkpoint: ScanCheckpoint | undefined;
 
-  constructor(setup: ScanSetup<Item>, options: ScanOptions) {
+  constructor(deps: ScanDeps<Item>, options: ScanOptions) {
     const { prefix = "", limit = Number.POSITIVE_INFINITY, cursor, signal, r } = options;
-    this.#setup = setup;
+    this.#deps = deps;
     this.#prefix = typeof prefix === "string" ? toBinary(prefix) : bytesToBinary(prefix);
     this.#signal = signal;
     this.#r = r ?? "default";
-    this.#left = limit;
-    this.#place = cursor === undefined ? { cursor: 0 } : placeIn(cursor, setup.bucket);
+    this.#remaining = limit;
+    this.#checkpoint = cursor === undefined ? { cursor: 0 } : parseCursor(cursor, deps.bucket);
   }
 
   /** Where to go on after what was handed out so far; undefined when that was all. */
   get cursor(): string | undefined {
-    if (this.#place === undefined) return undefined;
-    const { cursor, after } = this.#place;
+    if (this.#checkpoint === undefined) return undefined;
+    const { cursor, after } = this.#checkpoint;
     if (after === undefined) return String(cursor);
     return `${cursor}.${Buffer.from(userKeyOf(after), "latin1").toString("base64url")}`;
   }
 
   /** To iterate again is to go on. */
   async *[Symbol.asyncIterator](): AsyncGenerator<Item, void> {
-    const { pages, read } = this.#setup;
-    while (this.#place !== undefined && this.#left > 0) {
-      const { keys, next } = await this.#page(this.#place);
-      for (let at = 0; at < keys.length; at += READS_AT_ONCE) {
-        const some = keys.slice(at, at + READS_AT_ONCE);
-        const items = await Promise.all(some.map(read));
+    const { pages, read } = this.#deps;
+    while (this.#checkpoint !== undefined && this.#remaining > 0) {
+      const { keys, next } = await this.#fetchPage(this.#checkpoint);
+      for (let at = 0; at < keys.length; at += READ_CONCURRENCY) {
+        const chunk = keys.slice(at, at + READ_CONCURRENCY);
+        const items = await Promise.all(chunk.map(read));
         for (const [index, item] of items.entries()) {
-          if (this.#left === 0) return;
-          const after = some[index]!;
-          this.#place = { cursor: pages.cursorAt(after), after };
+          if (this.#remaining === 0) return;
+          const after = chunk[index]!;
+          this.#checkpoint = { cursor: pages.cursorAt(after), after };
           if (item === GONE) continue;
-          this.#left--;
+          this.#remaining--;
           yield item;
         }
       }
-      this.#place = next === 0 ? undefined : { cursor: next };
+      this.#checkpoint = next === 0 ? undefined : { cursor: next };
     }
   }
 
@@ -122,24 +122,24 @@ export class Scan<Item> implements AsyncIterable<Item> {
     return items;
   }
 
-  async #page({ cursor, after }: Place): Promise<KeyPage> {
-    const { pages, bucket, isOfRegisters, refuseClosed } = this.#setup;
-    refuseClosed();
+  async #fetchPage({ cursor, after }: ScanCheckpoint): Promise<KeyPage> {
+    const { pages, bucket, isCas, assertOpen } = this.#deps;
+    assertOpen();
     if (this.#signal?.aborted === true) throw aborted(this.#signal);
-    const count = Math.min(this.#left, PAGE_KEYS);
-    const about = { bucket, prefix: this.#prefix, r: this.#r, isOfRegisters, cursor, count };
-    const page = await pages.page(about).catch((error: unknown) => {
+    const count = Math.min(this.#remaining, PAGE_KEYS);
+    const request = { bucket, prefix: this.#prefix, r: this.#r, isCas, cursor, count };
+    const fetchPage = await pages.page(request).catch((error: unknown) => {
       throw error instanceof ScanFailure ? scanError(error) : error;
     });
-    if (after === undefined) return page;
+    if (after === undefined) return fetchPage;
     // Keys of one hash are at one place, in the order of their bytes.
-    const isLeft = (key: Key): boolean => key > after || pages.cursorAt(key) !== cursor;
-    return { ...page, keys: page.keys.filter(isLeft) };
+    const isRemaining = (key: Key): boolean => key > after || pages.cursorAt(key) !== cursor;
+    return { ...fetchPage, keys: fetchPage.keys.filter(isRemaining) };
   }
 }
 
 /** Text where it is, else the bytes: in both forms it is good for a get. */
-export function userKeyIn(key: Key): UserKey {
+export function toUserKey(key: Key): UserKey {
   const binary = userKeyOf(key);
   const text = fromBinary(binary);
   return toBinary(text) === binary ? text : binaryToBytes(binary);
@@ -153,7 +153,7 @@ export function scanError({ failure }: ScanFailure): GrammeError {
 }
 
 /** For callers without a compiler. */
-export function checkScan(options: ScanOptions): void {
+export function checkScanOptions(options: ScanOptions): void {
   const unknown = Object.keys(options).find((name) => !OPTIONS.has(name));
   if (unknown !== undefined) {
     const hint = `It knows ${[...OPTIONS].join(", ")}`;
@@ -165,7 +165,7 @@ export function checkScan(options: ScanOptions): void {
   throw new GrammeError("INVALID_ARGUMENT", `limit must be an integer above 0, got ${limit}`);
 }
 
-function placeIn(text: string, bucket: string): Place {
+function parseCursor(text: string, bucket: string): ScanCheckpoint {
   const [, number, after] = /^(\d{1,16})(?:\.([A-Za-z0-9_-]+))?$/.exec(text) ?? [];
   const cursor = Number(number);
   if (!Number.isSafeInteger(cursor)) {

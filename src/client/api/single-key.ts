@@ -15,7 +15,7 @@ export interface Siblings<V> {
 }
 
 /** A put that is held by as many owners as it asked for. */
-export interface Stored {
+export interface PutResult {
   /** Covers the new value and all that it replaced: the context for a next put. */
   readonly context: Context;
   readonly receipt: Receipt;
@@ -29,9 +29,9 @@ export interface Versioned<V> {
   readonly version: string;
 }
 
-export interface SingleKey<V> {
+export interface SingleKeyOps<V> {
   getSiblings(key: UserKey, options?: GetOptions): Promise<Siblings<V>>;
-  put(key: UserKey, value: V, options?: PutOptions): Promise<Stored>;
+  put(key: UserKey, value: V, options?: PutOptions): Promise<PutResult>;
   delete(key: UserKey, options?: DeleteOptions): Promise<boolean>;
   fullKey(key: UserKey): string;
 }

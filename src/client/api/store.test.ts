@@ -2,29 +2,34 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { bytes, text } from "../request/codec.ts";
 import { resolver } from "../request/resolver.ts";
-import { foundTexts, NOT_FOUND, ScriptedDoor, STORED } from "../request/scripted-door.test.ts";
+import {
+  foundTexts,
+  NOT_FOUND,
+  ScriptedBackend,
+  STORED,
+} from "../request/scripted-backend.test.ts";
 import { Store } from "./store.ts";
 
-function storeWith(door: ScriptedDoor): Store {
-  return new Store({ door, rows: new ScriptedDoor(() => NOT_FOUND), status: async () => [] });
+function createStore(backend: ScriptedBackend): Store {
+  return new Store({ backend, rows: new ScriptedBackend(() => NOT_FOUND), status: async () => [] });
 }
 
 test("a store is its default bucket, in JSON", async () => {
-  const door = new ScriptedDoor(() => foundTexts(['{"n":1}']));
-  const store = storeWith(door);
+  const backend = new ScriptedBackend(() => foundTexts(['{"n":1}']));
+  const store = createStore(backend);
   assert.deepEqual(await store.get("k"), { n: 1 });
-  assert.equal(door.requests[0]!.key, "default/k");
+  assert.equal(backend.requests[0]!.key, "default/k");
   assert.equal(store.name, "default");
 });
 
 test("a bucket without a codec is JSON too", async () => {
-  const door = new ScriptedDoor(() => foundTexts(["[1]"]));
-  assert.deepEqual(await storeWith(door).bucket<number[]>("lists").get("k"), [1]);
-  assert.equal(door.requests[0]!.key, "lists/k");
+  const backend = new ScriptedBackend(() => foundTexts(["[1]"]));
+  assert.deepEqual(await createStore(backend).bucket<number[]>("lists").get("k"), [1]);
+  assert.equal(backend.requests[0]!.key, "lists/k");
 });
 
 test("a bucket may be opened again, by any codec and by one rule", () => {
-  const store = storeWith(new ScriptedDoor(() => NOT_FOUND));
+  const store = createStore(new ScriptedBackend(() => NOT_FOUND));
   const merge = resolver<string>("longest", (siblings) => siblings[0]!);
   store.bucket("a", text, { merge });
   store.bucket("a", text, { mode: "merge", merge });
@@ -40,7 +45,7 @@ test("a bucket may be opened again, by any codec and by one rule", () => {
 });
 
 test("a bucket that cannot be is refused by name", () => {
-  const store = storeWith(new ScriptedDoor(() => NOT_FOUND));
+  const store = createStore(new ScriptedBackend(() => NOT_FOUND));
   const merge = resolver<string>("longest", (siblings) => siblings[0]!);
   const open = (name: string, options: object): unknown => store.bucket(name, text, options);
   assert.throws(() => open("a/b", {}), /a bucket name is made of/);
@@ -52,12 +57,12 @@ test("a bucket that cannot be is refused by name", () => {
 });
 
 test("close is idempotent, and what comes after it is refused", async () => {
-  const door = new ScriptedDoor(() => STORED);
-  const store = storeWith(door);
+  const backend = new ScriptedBackend(() => STORED);
+  const store = createStore(backend);
   const bucket = store.bucket("texts", text);
   await Promise.all([store.close(), store.close()]);
   await store[Symbol.asyncDispose]();
-  assert.equal(door.closeCount, 1);
+  assert.equal(backend.closeCount, 1);
   for (const call of [
     store.get("k"),
     bucket.put("k", "v"),
@@ -69,11 +74,11 @@ test("close is idempotent, and what comes after it is refused", async () => {
   }
   const [result] = await store.batch([{ type: "delete", key: "k" }]);
   assert.ok(result !== undefined && !result.ok && result.error.code === "CLOSED");
-  assert.equal(door.requests.length, 0);
+  assert.equal(backend.requests.length, 0);
 });
 
 test("layout is plain data that says who owns what", () => {
-  const view = storeWith(new ScriptedDoor(() => NOT_FOUND)).layout();
+  const view = createStore(new ScriptedBackend(() => NOT_FOUND)).layout();
   assert.deepEqual(JSON.parse(JSON.stringify(view)), view);
   assert.equal(view.owners.length, view.partitionCount);
   assert.deepEqual(

@@ -5,30 +5,30 @@
  * elsewhere: all of the difference is in the `Access` that it is made of.
  */
 import type { NodeStatus } from "../../core/node/status.ts";
-import type { RowDoor } from "../scan/row-door.ts";
+import type { RowBackend } from "../scan/row-backend.ts";
 import { Buckets } from "./buckets.ts";
-import type { Door } from "../request/door.ts";
+import type { Backend } from "../request/backend.ts";
 import type { LayoutView } from "./layout-view.ts";
 import { layoutView } from "./layout-view.ts";
 
 /** The way to the rows of all nodes; closing it again is no error. */
-export interface StoreRows extends RowDoor {
+export interface StoreRows extends RowBackend {
   close(): Promise<void>;
 }
 
 /** What stands behind a store. */
-export interface Access {
-  readonly door: Door;
+export interface StoreAccess {
+  readonly backend: Backend;
   readonly rows: StoreRows;
   /** Of the nodes that can be asked: the own one, or all that are reached. */
   status(): Promise<readonly NodeStatus[]>;
 }
 
 export class Store extends Buckets {
-  readonly #access: Access;
+  readonly #access: StoreAccess;
 
-  constructor(access: Access) {
-    super(access.door, (key) => access.door.layout().ownersOf(key), access.rows);
+  constructor(access: StoreAccess) {
+    super(access.backend, (key) => access.backend.layout().ownersOf(key), access.rows);
     this.#access = access;
   }
 
@@ -38,11 +38,11 @@ export class Store extends Buckets {
 
   /** Who owns what, as this store knows it now. */
   layout(): LayoutView {
-    return layoutView(this.#access.door.layout());
+    return layoutView(this.#access.backend.layout());
   }
 
   async status(): Promise<readonly NodeStatus[]> {
-    this.refuseClosed();
+    this.assertOpen();
     return this.#access.status();
   }
 }

@@ -9,9 +9,9 @@ import type { Key } from "../../core/model/ring/key.ts";
 import { aborted } from "../request/call.ts";
 import type { GetOptions } from "../request/call-options.ts";
 import { GrammeError } from "../request/gramme-error.ts";
-import type { NewsSource } from "./news.ts";
-import { userKeyIn } from "./scan.ts";
-import { keyIn, type UserKey } from "../request/user-key.ts";
+import type { ChangeFeedSource } from "./change-feed.ts";
+import { toUserKey } from "./scan.ts";
+import { toFullKey, type UserKey } from "../request/user-key.ts";
 
 /** Those of a get are for each read; the signal ends the watch. */
 export interface WatchOptions extends GetOptions {
@@ -26,38 +26,38 @@ export type WatchEvent<V> =
   | { readonly type: "gap" };
 
 /** What a watch needs of its bucket. */
-interface Watched<V> {
+interface WatchedBucket<V> {
   readonly name: string;
   get(key: UserKey, options: GetOptions): Promise<V | undefined>;
 }
 
 const GAP = { type: "gap" } as const;
 const CHANGED_MAX = 16_384;
-const READS_AT_ONCE = 8;
+const READ_CONCURRENCY = 8;
 
 export class Watch<V> implements AsyncIterable<WatchEvent<V>>, Disposable {
-  readonly #bucket: Watched<V>;
-  readonly #reading: GetOptions;
+  readonly #bucket: WatchedBucket<V>;
+  readonly #getOptions: GetOptions;
   readonly #changed: Set<Key> = new Set();
   #hasGap = false;
-  #isOver = false;
+  #isDone = false;
   #wake: () => void = () => {};
   #stop: () => void = () => {};
 
   static async start<V>(
-    news: NewsSource,
-    bucket: Watched<V>,
-    { prefix = "", signal, ...reading }: WatchOptions,
+    changeFeed: ChangeFeedSource,
+    bucket: WatchedBucket<V>,
+    { prefix = "", signal, ...getOptions }: WatchOptions,
   ): Promise<Watch<V>> {
-    const watch = new Watch(bucket, reading);
-    const under = prefix.length === 0 ? `${bucket.name}/` : keyIn(bucket.name, prefix);
+    const watch = new Watch(bucket, getOptions);
+    const keyPrefix = prefix.length === 0 ? `${bucket.name}/` : toFullKey(bucket.name, prefix);
     const close = (): void => watch.close();
-    watch.#stop = await news.listen(under, {
+    watch.#stop = await changeFeed.listen(keyPrefix, {
       onItem: ({ topic }) => watch.#onChanged(topic as Key),
       onGap: () => watch.#onGap(),
       onEnd: () => {
         signal?.removeEventListener("abort", close);
-        watch.#isOver = true;
+        watch.#isDone = true;
         watch.#wake();
       },
     });
@@ -67,9 +67,9 @@ export class Watch<V> implements AsyncIterable<WatchEvent<V>>, Disposable {
     throw aborted(signal);
   }
 
-  private constructor(bucket: Watched<V>, reading: GetOptions) {
+  private constructor(bucket: WatchedBucket<V>, getOptions: GetOptions) {
     this.#bucket = bucket;
-    this.#reading = reading;
+    this.#getOptions = getOptions;
   }
 
   /** Ends a loop over it. So do its signal, a `break`, and the closing of the store. */
@@ -83,8 +83,8 @@ export class Watch<V> implements AsyncIterable<WatchEvent<V>>, Disposable {
 
   async *[Symbol.asyncIterator](): AsyncGenerator<WatchEvent<V>, void> {
     try {
-      while (!this.#isOver) {
-        for (const event of await this.#next()) if (!this.#isOver) yield event;
+      while (!this.#isDone) {
+        for (const event of await this.#next()) if (!this.#isDone) yield event;
       }
     } finally {
       this.close();
@@ -102,16 +102,16 @@ export class Watch<V> implements AsyncIterable<WatchEvent<V>>, Disposable {
     const reads: Promise<WatchEvent<V>>[] = [];
     for (const key of this.#changed) {
       this.#changed.delete(key);
-      if (reads.push(this.#read(userKeyIn(key))) === READS_AT_ONCE) break;
+      if (reads.push(this.#read(toUserKey(key))) === READ_CONCURRENCY) break;
     }
     return Promise.all(reads);
   }
 
   async #read(key: UserKey): Promise<WatchEvent<V>> {
     try {
-      return { type: "change", key, value: await this.#bucket.get(key, this.#reading) };
+      return { type: "change", key, value: await this.#bucket.get(key, this.#getOptions) };
     } catch (error) {
-      if (this.#isOver || (GrammeError.is(error) && error.retryable)) return GAP;
+      if (this.#isDone || (GrammeError.is(error) && error.retryable)) return GAP;
       throw error;
     }
   }

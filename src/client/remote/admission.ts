@@ -11,7 +11,7 @@ import type { RemoteOptions } from "./remote-options.ts";
 /** About as long as a full client takes to get some answers. */
 export const OVERLOADED_RETRY_MS = 50;
 
-export class Admission {
+export class ClientAdmission {
   readonly #limits: RemoteOptions;
   #count = 0;
   #bytes = 0;
@@ -25,7 +25,7 @@ export class Admission {
   }
 
   /** Why this one cannot be let in now, or undefined. */
-  refusal(request: ClientRequest): Outcome | undefined {
+  rejection(request: ClientRequest): Outcome | undefined {
     const { inFlightMax, inFlightBytesMax, valueBytesMax } = this.#limits;
     const { length } = request.value;
     if (length > valueBytesMax) {

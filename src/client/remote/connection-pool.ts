@@ -10,19 +10,19 @@ import type { Key } from "../../core/model/ring/key.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { Address } from "../../net/tcp/address.ts";
 import { formatAddress, parseAddress } from "../../net/tcp/address.ts";
-import type { ConnectionOwner } from "./connection.ts";
+import type { ConnectionDelegate } from "./connection.ts";
 import { Connection } from "./connection.ts";
 import type { LayoutCache } from "./layout-cache.ts";
 
-export interface PoolOwner extends ConnectionOwner {
+export interface PoolDelegate extends ConnectionDelegate {
   /** Nobody has told where a node is. */
-  onUnplaced(): void;
+  onAddressUnknown(): void;
   /** It takes much longer than others: from now on it is left alone. */
-  onFoundSlow(connection: Connection): void;
+  onSlow(connection: Connection): void;
 }
 
 export class ConnectionPool {
-  readonly #owner: PoolOwner;
+  readonly #delegate: PoolDelegate;
   readonly #cache: LayoutCache;
   readonly #seeds: ReadonlySet<string>;
   readonly #byAddress: Map<string, Connection> = new Map();
@@ -31,11 +31,11 @@ export class ConnectionPool {
   /** Who really answered, from when it is ready to when it is lost. */
   readonly #byNode: Map<NodeId, Connection> = new Map();
 
-  constructor(seeds: readonly Address[], cache: LayoutCache, owner: PoolOwner) {
-    this.#owner = owner;
+  constructor(seeds: readonly Address[], cache: LayoutCache, delegate: PoolDelegate) {
+    this.#delegate = delegate;
     this.#cache = cache;
     this.#seeds = new Set(seeds.map(formatAddress));
-    for (const seed of seeds) this.#at(seed);
+    for (const seed of seeds) this.#connectionAt(seed);
   }
 
   /**
@@ -47,15 +47,16 @@ export class ConnectionPool {
   pick(key: Key, avoided: Connection | undefined, now: number): Connection | undefined {
     const owners = this.#cache.ownersOf(key);
     let slow: Connection | undefined = undefined;
-    let lonely: Connection | undefined = undefined;
+    let isolated: Connection | undefined = undefined;
     for (const node of owners) {
       const connection = this.#byNode.get(node);
-      if (connection?.isServing !== true || connection === avoided) this.to(node)?.connect();
-      else if (connection.isLonely) lonely ??= connection;
-      else if (this.#isLeftAlone(connection, owners, now)) slow ??= connection;
+      if (connection?.isServing !== true || connection === avoided) {
+        this.connectionTo(node)?.connect();
+      } else if (connection.isIsolated) isolated ??= connection;
+      else if (this.#isAvoided(connection, owners, now)) slow ??= connection;
       else return connection;
     }
-    const second = slow ?? lonely;
+    const second = slow ?? isolated;
     if (second !== undefined) return second;
     let last: Connection | undefined = undefined;
     for (const connection of this.#byNode.values()) {
@@ -67,15 +68,15 @@ export class ConnectionPool {
   }
 
   /** The connection to a node, ready or not; undefined when nobody has told where it is. */
-  to(node: NodeId): Connection | undefined {
+  connectionTo(node: NodeId): Connection | undefined {
     const connection = this.#byNode.get(node) ?? this.#named.get(node);
     if (connection !== undefined) return connection;
     const address = parseAddress(this.#cache.addressOf(node) ?? "");
     if ("problem" in address) {
-      this.#owner.onUnplaced();
+      this.#delegate.onAddressUnknown();
       return undefined;
     }
-    const named = this.#at(address);
+    const named = this.#connectionAt(address);
     this.#named.set(node, named);
     return named;
   }
@@ -87,7 +88,7 @@ export class ConnectionPool {
 
   /** Tries every address there is: some request has nowhere to go. */
   dialAll(): void {
-    for (const { id } of this.#cache.layout?.nodes ?? []) this.to(id)?.connect();
+    for (const { id } of this.#cache.layout?.nodes ?? []) this.connectionTo(id)?.connect();
     for (const connection of this.#byAddress.values()) connection.connect();
   }
 
@@ -125,27 +126,27 @@ export class ConnectionPool {
     return this.#byAddress.values();
   }
 
-  #isLeftAlone(connection: Connection, owners: readonly NodeId[], now: number): boolean {
-    const { promptness } = connection;
-    if (!promptness.isInDoubt(now)) return false;
+  #isAvoided(connection: Connection, owners: readonly NodeId[], now: number): boolean {
+    const { latencyTracker } = connection;
+    if (!latencyTracker.isSuspect(now)) return false;
     let otherMs = Infinity;
     for (const node of owners) {
       const other = this.#byNode.get(node);
       if (other === connection || other?.isServing !== true) continue;
-      if (other.isLonely || other.promptness.isSlow) continue;
-      otherMs = Math.min(otherMs, other.promptness.expectedMs(now));
+      if (other.isIsolated || other.latencyTracker.isSlow) continue;
+      otherMs = Math.min(otherMs, other.latencyTracker.expectedMs(now));
     }
-    const wasSlow = promptness.isSlow;
-    const isLeftAlone = promptness.isLeftAlone(now, otherMs);
-    if (isLeftAlone && !wasSlow) this.#owner.onFoundSlow(connection);
-    return isLeftAlone;
+    const wasSlow = latencyTracker.isSlow;
+    const isAvoided = latencyTracker.isAvoided(now, otherMs);
+    if (isAvoided && !wasSlow) this.#delegate.onSlow(connection);
+    return isAvoided;
   }
 
-  #at(address: Address): Connection {
+  #connectionAt(address: Address): Connection {
     const name = formatAddress(address);
     let connection = this.#byAddress.get(name);
     if (connection === undefined) {
-      connection = new Connection(address, this.#owner);
+      connection = new Connection(address, this.#delegate);
       this.#byAddress.set(name, connection);
     }
     return connection;

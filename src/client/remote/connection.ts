@@ -9,47 +9,109 @@
  * answered with patience (backoff).
  */
 import { utf8Decode } from "../../core/base/utf8.ts";
-import type { LayoutOrder } from "../../core/cluster/rebalance/admin.ts";
-import { LAYOUT_ASK } from "../../core/cluster/rebalance/messages.ts";
-import type { VoteOrder } from "../../core/consensus/cas/admin.ts";
+import type { LayoutCommand } from "../../core/cluster/rebalance/admin.ts";
+import { LAYOUT_REQUEST } from "../../core/cluster/rebalance/messages.ts";
+import type { CasRecoveryCommand } from "../../core/consensus/cas/admin.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { Message } from "../../core/node/messages.ts";
 import type { Outcome } from "../../core/protocol/outcomes.ts";
-import type { RepairOrder } from "../../core/replication/anti-entropy/admin.ts";
-import type { HintOrder } from "../../core/replication/handoff/admin.ts";
-import type { HintsTold } from "../../core/wire/admin-hints.ts";
-import type { ChangeTold } from "../../core/wire/admin-layout.ts";
-import type { RepairTold } from "../../core/wire/admin-repair.ts";
-import type { VotesTold } from "../../core/wire/admin-votes.ts";
-import { decodeStatusTold, encodeStatusAsk } from "../../core/wire/admin.ts";
-import type { CopyAnswer, CopyQuestion } from "../../core/wire/copy-codec.ts";
-import { FRAME_KIND } from "../../core/wire/frame-kind.ts";
-import type { Greeting } from "../../core/wire/greeting.ts";
+import type { RepairCommand } from "../../core/replication/anti-entropy/admin.ts";
+import type { HintCommand } from "../../core/replication/handoff/admin.ts";
+import {
+  type CasRecoveryResponse,
+  decodeCasRecoveryResponse,
+  encodeCasRecoveryRequest,
+} from "../../core/wire/admin-cas-recovery.ts";
+import {
+  type HintsAdminResponse,
+  decodeHintsResponse,
+  encodeHintsRequest,
+} from "../../core/wire/admin-hints.ts";
+import {
+  type LayoutAdminResponse,
+  decodeLayoutAdminResponse,
+  encodeLayoutAdminRequest,
+} from "../../core/wire/admin-layout.ts";
+import {
+  type RepairAdminResponse,
+  decodeRepairResponse,
+  encodeRepairRequest,
+} from "../../core/wire/admin-repair.ts";
+import { decodeStatusResponse, encodeStatusRequest } from "../../core/wire/admin.ts";
+import {
+  type BulkResponse,
+  type BulkRequestBody,
+  decodeBulkResponse,
+  encodeBulk,
+} from "../../core/wire/bulk-codec.ts";
+import { FRAME_KIND } from "../../core/wire/frame.ts";
+import type { HandshakeMessage } from "../../core/wire/handshake.ts";
 import { decodeMessage, encodeMessage } from "../../core/wire/message-codec.ts";
-import { type Refusal, CLOSING, decodeRefusal } from "../../core/wire/refusal.ts";
+import { type ConnectionRejection, CLOSING, decodeRejection } from "../../core/wire/rejection.ts";
 import { type Address, formatAddress } from "../../net/tcp/address.ts";
 import { Backoff } from "../../net/tcp/backoff.ts";
-import { dial } from "../../net/tcp/dial.ts";
-import type { FrameHandler, FrameSocket, Plant } from "../../net/tcp/frame-socket.ts";
-import { type Greeter, type HandshakeFailure, Handshake } from "../../net/tcp/handshake.ts";
-import { COPY_CODEC, HINTS_CODEC, LAYOUT_CODEC, REPAIR_CODEC, VOTES_CODEC } from "./copy-calls.ts";
-import { NumberedCalls } from "./numbered-calls.ts";
-import { Promptness } from "./promptness.ts";
+import type { FrameHandler, FrameSocket, SocketEnv } from "../../net/tcp/frame-socket.ts";
+import {
+  dial,
+  type HandshakeDelegate,
+  type HandshakeFailure,
+  Handshake,
+} from "../../net/tcp/handshake.ts";
+import { type CallCodec, CallTable } from "./call-table.ts";
+import { LatencyTracker } from "./latency-tracker.ts";
+
+/**
+ * What a backup and a restore ask of a node, and what operators ask about its hints, lost votes,
+ * anti-entropy and the layout: how it is written, and the answers read.
+ */
+
+const COPY_CODEC: CallCodec<BulkRequestBody, BulkResponse> = {
+  encode: (writer, id, request) => encodeBulk(writer, { ...request, id }),
+  decode: decodeBulkResponse,
+};
+
+const HINTS_CODEC: CallCodec<HintCommand, HintsAdminResponse> = {
+  encode: (writer, id, command) => encodeHintsRequest(writer, { id, order: command }),
+  decode: (kind, bytes, start, end) =>
+    kind === FRAME_KIND.hintsResponse ? decodeHintsResponse(bytes, start, end) : undefined,
+};
+
+const REPAIR_CODEC: CallCodec<RepairCommand, RepairAdminResponse> = {
+  encode: (writer, id, command) => encodeRepairRequest(writer, { id, order: command }),
+  decode: (kind, bytes, start, end) =>
+    kind === FRAME_KIND.repairResponse ? decodeRepairResponse(bytes, start, end) : undefined,
+};
+
+const VOTES_CODEC: CallCodec<CasRecoveryCommand, CasRecoveryResponse> = {
+  encode: (writer, id, command) => encodeCasRecoveryRequest(writer, { id, order: command }),
+  decode: (kind, bytes, start, end) =>
+    kind === FRAME_KIND.casRecoveryResponse
+      ? decodeCasRecoveryResponse(bytes, start, end)
+      : undefined,
+};
+
+const LAYOUT_CODEC: CallCodec<LayoutCommand, LayoutAdminResponse> = {
+  encode: (writer, id, command) => encodeLayoutAdminRequest(writer, { id, order: command }),
+  decode: (kind, bytes, start, end) =>
+    kind === FRAME_KIND.layoutAdminResponse
+      ? decodeLayoutAdminResponse(bytes, start, end)
+      : undefined,
+};
 
 export interface ConnectionLimits {
-  readonly greetingTimeoutMs: number;
-  readonly redialMsMin: number;
-  readonly redialMsMax: number;
+  readonly handshakeTimeoutMs: number;
+  readonly reconnectDelayMsMin: number;
+  readonly reconnectDelayMsMax: number;
   readonly frameBytesMax: number;
 }
 
-export interface ConnectionOwner {
-  readonly plant: Plant;
+export interface ConnectionDelegate {
+  readonly socketEnv: SocketEnv;
   readonly limits: ConnectionLimits;
-  greeting(): Greeting;
-  onReady(connection: Connection, theirs: Greeting): void;
-  onAnswer(connection: Connection, id: number, outcome: Outcome): void;
+  localHandshake(): HandshakeMessage;
+  onReady(connection: Connection, peerHello: HandshakeMessage): void;
+  onResponse(connection: Connection, id: number, outcome: Outcome): void;
   onLayout(layout: Layout): void;
   /** Once for each end of a dial or of a connection that was ready. */
   onLost(connection: Connection, reason: string): void;
@@ -59,48 +121,51 @@ export interface ConnectionOwner {
 const STUCK_MS = 10_000;
 
 /** A node without its peers is left alone for so long, then tried again, and longer each time. */
-const LONELY_MS_MIN = 500;
-const LONELY_MS_MAX = 8_000;
+const ISOLATED_MS_MIN = 500;
+const ISOLATED_MS_MAX = 8_000;
 
-export class Connection implements FrameHandler, Greeter {
+export class Connection implements FrameHandler, HandshakeDelegate {
   readonly address: Address;
   /** Who answered there last. */
   node: NodeId | undefined = undefined;
   /** Why it ended last. */
   lossReason = "not tried yet";
   /** The name of the refusal, if the last end was one. */
-  refusalCode: string | undefined = undefined;
-  readonly promptness: Promptness = new Promptness();
-  readonly #owner: ConnectionOwner;
+  rejectionCode: string | undefined = undefined;
+  readonly latencyTracker: LatencyTracker = new LatencyTracker();
+  readonly #delegate: ConnectionDelegate;
   readonly #backoff: Backoff;
   readonly #statusWaiters: ((json: string | undefined) => void)[] = [];
-  readonly #copies: NumberedCalls<CopyQuestion, CopyAnswer> = new NumberedCalls(COPY_CODEC);
-  readonly #hints: NumberedCalls<HintOrder, HintsTold> = new NumberedCalls(HINTS_CODEC);
-  readonly #repairs: NumberedCalls<RepairOrder, RepairTold> = new NumberedCalls(REPAIR_CODEC);
-  readonly #votes: NumberedCalls<VoteOrder, VotesTold> = new NumberedCalls(VOTES_CODEC);
-  readonly #layouts: NumberedCalls<LayoutOrder, ChangeTold> = new NumberedCalls(LAYOUT_CODEC);
+  readonly #copies: CallTable<BulkRequestBody, BulkResponse> = new CallTable(COPY_CODEC);
+  readonly #hints: CallTable<HintCommand, HintsAdminResponse> = new CallTable(HINTS_CODEC);
+  readonly #repairs: CallTable<RepairCommand, RepairAdminResponse> = new CallTable(REPAIR_CODEC);
+  readonly #votes: CallTable<CasRecoveryCommand, CasRecoveryResponse> = new CallTable(VOTES_CODEC);
+  readonly #layouts: CallTable<LayoutCommand, LayoutAdminResponse> = new CallTable(LAYOUT_CODEC);
   #frames: FrameSocket | undefined = undefined;
   #isReady = false;
   #isLeaving = false;
-  #isAskingLayout = false;
+  #isLayoutRequested = false;
   #retryAt = 0;
-  #lonelyUntil = 0;
-  #lonelyMs = LONELY_MS_MIN;
+  #isolatedUntil = 0;
+  #isolatedMs = ISOLATED_MS_MIN;
   #suspectBytes = -1;
   #suspectAt = 0;
-  #fellSilent = false;
+  #timedOut = false;
   #hasClosed = false;
 
-  constructor(address: Address, owner: ConnectionOwner) {
+  constructor(address: Address, delegate: ConnectionDelegate) {
     this.address = address;
-    this.#owner = owner;
-    const { redialMsMin, redialMsMax } = owner.limits;
-    this.#backoff = new Backoff({ msMin: redialMsMin, msMax: redialMsMax }, Math.random);
+    this.#delegate = delegate;
+    const { reconnectDelayMsMin, reconnectDelayMsMax } = delegate.limits;
+    this.#backoff = new Backoff(
+      { msMin: reconnectDelayMsMin, msMax: reconnectDelayMsMax },
+      Math.random,
+    );
   }
 
   /** It was given up by this side: its node may be there, and have too much to do. */
-  get fellSilent(): boolean {
-    return this.#fellSilent;
+  get timedOut(): boolean {
+    return this.#timedOut;
   }
 
   /** Its node was closed in order: what it has not answered has changed nothing. */
@@ -109,18 +174,18 @@ export class Connection implements FrameHandler, Greeter {
   }
 
   /** Its node could not reach enough others lately: another owner may. */
-  get isLonely(): boolean {
-    return performance.now() < this.#lonelyUntil;
+  get isIsolated(): boolean {
+    return performance.now() < this.#isolatedUntil;
   }
 
   /** A request was answered: did its node reach enough others? */
-  onReach(isEnough: boolean): void {
+  onQuorumResult(isEnough: boolean): void {
     if (isEnough) {
-      this.#lonelyMs = LONELY_MS_MIN;
-      this.#lonelyUntil = 0;
-    } else if (!this.isLonely) {
-      this.#lonelyUntil = performance.now() + this.#lonelyMs;
-      this.#lonelyMs = Math.min(this.#lonelyMs * 2, LONELY_MS_MAX);
+      this.#isolatedMs = ISOLATED_MS_MIN;
+      this.#isolatedUntil = 0;
+    } else if (!this.isIsolated) {
+      this.#isolatedUntil = performance.now() + this.#isolatedMs;
+      this.#isolatedMs = Math.min(this.#isolatedMs * 2, ISOLATED_MS_MAX);
     }
   }
 
@@ -157,8 +222,8 @@ export class Connection implements FrameHandler, Greeter {
   /** Dials, unless it is there, under way, or failed a moment ago. */
   connect(): void {
     if (this.#frames !== undefined || performance.now() < this.#retryAt) return;
-    this.#frames = dial(this.#owner.plant, this.address);
-    new Handshake(this.#frames, this, this.#owner.limits.greetingTimeoutMs);
+    this.#frames = dial(this.#delegate.socketEnv, this.address);
+    new Handshake(this.#frames, this, this.#delegate.limits.handshakeTimeoutMs);
   }
 
   /** Only when ready. What cannot be encoded throws, and leaves no trace in the buffer. */
@@ -173,49 +238,64 @@ export class Connection implements FrameHandler, Greeter {
     }
   }
 
-  askLayout(): void {
-    if (this.#isAskingLayout || !this.isReady) return;
-    this.#isAskingLayout = true;
-    this.send(LAYOUT_ASK);
+  requestLayout(): void {
+    if (this.#isLayoutRequested || !this.isReady) return;
+    this.#isLayoutRequested = true;
+    this.send(LAYOUT_REQUEST);
   }
 
   /**
    * Connects if need be. Hands over the node's status, or undefined when the connection fails or
    * ends first.
    */
-  askStatus(waiter: (json: string | undefined) => void): void {
+  requestStatus(waiter: (json: string | undefined) => void): void {
     this.connect();
     if (this.#frames === undefined) return waiter(undefined);
     this.#statusWaiters.push(waiter);
-    if (this.isReady) encodeStatusAsk(this.#frames.writer);
+    if (this.isReady) encodeStatusRequest(this.#frames.writer);
   }
 
   /**
    * Connects if need be. Answers how to give the question up; the connection may have ended before
    * it was asked.
    */
-  askCopy(question: CopyQuestion, onAnswer: (answer: CopyAnswer | undefined) => void): () => void {
-    return this.#call(this.#copies, question, onAnswer);
+  requestCopy(
+    request: BulkRequestBody,
+    onResponse: (response: BulkResponse | undefined) => void,
+  ): () => void {
+    return this.#call(this.#copies, request, onResponse);
   }
 
   /** As `askCopy`. */
-  askHints(order: HintOrder, onAnswer: (answer: HintsTold | undefined) => void): () => void {
-    return this.#call(this.#hints, order, onAnswer);
+  requestHints(
+    command: HintCommand,
+    onResponse: (response: HintsAdminResponse | undefined) => void,
+  ): () => void {
+    return this.#call(this.#hints, command, onResponse);
   }
 
   /** As `askCopy`. */
-  askRepair(order: RepairOrder, onAnswer: (answer: RepairTold | undefined) => void): () => void {
-    return this.#call(this.#repairs, order, onAnswer);
+  requestRepair(
+    command: RepairCommand,
+    onResponse: (response: RepairAdminResponse | undefined) => void,
+  ): () => void {
+    return this.#call(this.#repairs, command, onResponse);
   }
 
   /** As `askCopy`. */
-  askVotes(order: VoteOrder, onAnswer: (answer: VotesTold | undefined) => void): () => void {
-    return this.#call(this.#votes, order, onAnswer);
+  requestVotes(
+    command: CasRecoveryCommand,
+    onResponse: (response: CasRecoveryResponse | undefined) => void,
+  ): () => void {
+    return this.#call(this.#votes, command, onResponse);
   }
 
   /** As `askCopy`. */
-  orderLayout(order: LayoutOrder, onAnswer: (answer: ChangeTold | undefined) => void): () => void {
-    return this.#call(this.#layouts, order, onAnswer);
+  sendLayoutCommand(
+    command: LayoutCommand,
+    onResponse: (response: LayoutAdminResponse | undefined) => void,
+  ): () => void {
+    return this.#call(this.#layouts, command, onResponse);
   }
 
   /**
@@ -232,7 +312,7 @@ export class Connection implements FrameHandler, Greeter {
       this.#suspectAt = now;
     }
     if (this.outboundBytes > 0 && now - this.#suspectAt < STUCK_MS) return;
-    this.#fellSilent = true;
+    this.#timedOut = true;
     this.destroy("it fell silent");
   }
 
@@ -248,56 +328,59 @@ export class Connection implements FrameHandler, Greeter {
 
   // The handshake
 
-  greeting(): Greeting {
-    return this.#owner.greeting();
+  localHandshake(): HandshakeMessage {
+    return this.#delegate.localHandshake();
   }
 
-  judge(theirs: Greeting): Refusal | undefined {
-    if (theirs.role === "node") return undefined;
+  validatePeer(peerHello: HandshakeMessage): ConnectionRejection | undefined {
+    if (peerHello.role === "node") return undefined;
     return { code: "WRONG_NODE", message: `${formatAddress(this.address)} is no node` };
   }
 
-  onGreeted(frames: FrameSocket, theirs: Greeting): void {
+  onHandshakeComplete(frames: FrameSocket, peerHello: HandshakeMessage): void {
     frames.handler = this;
-    frames.reader.limit = this.#owner.limits.frameBytesMax;
+    frames.reader.limit = this.#delegate.limits.frameBytesMax;
     this.#isReady = true;
     this.#isLeaving = false;
-    this.#isAskingLayout = false;
+    this.#isLayoutRequested = false;
     this.#suspectBytes = -1;
-    this.#fellSilent = false;
+    this.#timedOut = false;
     this.#hasClosed = false;
     this.#backoff.reset();
-    this.refusalCode = undefined;
-    this.node = theirs.nodeId as NodeId;
-    if (this.#statusWaiters.length > 0) encodeStatusAsk(frames.writer);
+    this.rejectionCode = undefined;
+    this.node = peerHello.nodeId as NodeId;
+    if (this.#statusWaiters.length > 0) encodeStatusRequest(frames.writer);
     this.#copies.sendAll(frames.writer);
     this.#hints.sendAll(frames.writer);
     this.#repairs.sendAll(frames.writer);
     this.#votes.sendAll(frames.writer);
     this.#layouts.sendAll(frames.writer);
-    this.#owner.onReady(this, theirs);
+    this.#delegate.onReady(this, peerHello);
   }
 
   onFailed(_frames: FrameSocket, failure: HandshakeFailure): void {
     if (failure.kind === "ended") return this.#onLost(failure.reason);
-    this.refusalCode = failure.refusal.code;
-    this.#onLost(reasonOf(failure.refusal));
+    this.rejectionCode = failure.rejection.code;
+    this.#onLost(reasonOf(failure.rejection));
   }
 
   // The connection
 
   onFrame(kind: number, bytes: Uint8Array, start: number, end: number): boolean {
-    if (kind === FRAME_KIND.statusTold) return this.#onStatus(bytes, start, end);
+    if (kind === FRAME_KIND.statusResponse) return this.#onStatus(bytes, start, end);
     const message = decodeMessage(kind, bytes, start, end);
-    if (message?.kind === "answer") {
-      this.#owner.onAnswer(this, message.id, message.outcome);
-    } else if (message?.kind === "layout-told") {
-      this.#isAskingLayout = false;
-      this.#owner.onLayout(message.layout);
-    } else if (!this.#isCallAnswer(kind, bytes, start, end)) {
-      const refusal = kind === FRAME_KIND.refusal ? decodeRefusal(bytes, start, end) : undefined;
-      this.#hasClosed = refusal?.code === CLOSING;
-      this.destroy(refusal === undefined ? `a strange frame of kind ${kind}` : reasonOf(refusal));
+    if (message?.kind === "forward-response") {
+      this.#delegate.onResponse(this, message.id, message.outcome);
+    } else if (message?.kind === "layout-response") {
+      this.#isLayoutRequested = false;
+      this.#delegate.onLayout(message.layout);
+    } else if (!this.#isCallResponse(kind, bytes, start, end)) {
+      const rejection =
+        kind === FRAME_KIND.rejection ? decodeRejection(bytes, start, end) : undefined;
+      this.#hasClosed = rejection?.code === CLOSING;
+      this.destroy(
+        rejection === undefined ? `a strange frame of kind ${kind}` : reasonOf(rejection),
+      );
       return false;
     }
     return true;
@@ -309,7 +392,7 @@ export class Connection implements FrameHandler, Greeter {
     this.#onLost(reason);
   }
 
-  #isCallAnswer(kind: number, bytes: Uint8Array, start: number, end: number): boolean {
+  #isCallResponse(kind: number, bytes: Uint8Array, start: number, end: number): boolean {
     return (
       this.#copies.onFrame(kind, bytes, start, end) ||
       this.#hints.onFrame(kind, bytes, start, end) ||
@@ -319,22 +402,22 @@ export class Connection implements FrameHandler, Greeter {
     );
   }
 
-  #call<Question, Answer extends { readonly id: number }>(
-    calls: NumberedCalls<Question, Answer>,
-    question: Question,
-    onAnswer: (answer: Answer | undefined) => void,
+  #call<Request, Response extends { readonly id: number }>(
+    calls: CallTable<Request, Response>,
+    request: Request,
+    onResponse: (response: Response | undefined) => void,
   ): () => void {
     this.connect();
     if (this.#frames === undefined) {
-      onAnswer(undefined);
+      onResponse(undefined);
       return () => {};
     }
-    const id = calls.ask(question, this.isReady ? this.#frames.writer : undefined, onAnswer);
-    return () => calls.giveUp(id);
+    const id = calls.send(request, this.isReady ? this.#frames.writer : undefined, onResponse);
+    return () => calls.abandon(id);
   }
 
   #onStatus(bytes: Uint8Array, start: number, end: number): boolean {
-    const document = decodeStatusTold(bytes, start, end);
+    const document = decodeStatusResponse(bytes, start, end);
     const json = document === undefined ? undefined : utf8Decode(document, 0, document.length);
     // One answer tells all who asked before it.
     for (const waiter of this.#statusWaiters.splice(0)) waiter(json);
@@ -344,7 +427,7 @@ export class Connection implements FrameHandler, Greeter {
   #onLost(reason: string): void {
     this.#frames = undefined;
     this.#isReady = false;
-    this.promptness.onLost();
+    this.latencyTracker.onLost();
     this.lossReason = reason;
     this.#retryAt = performance.now() + this.#backoff.next();
     for (const waiter of this.#statusWaiters.splice(0)) waiter(undefined);
@@ -353,10 +436,10 @@ export class Connection implements FrameHandler, Greeter {
     this.#repairs.onLost();
     this.#votes.onLost();
     this.#layouts.onLost();
-    this.#owner.onLost(this, reason);
+    this.#delegate.onLost(this, reason);
   }
 }
 
-function reasonOf({ code, message }: Refusal): string {
+function reasonOf({ code, message }: ConnectionRejection): string {
   return `${code}: ${message}`;
 }

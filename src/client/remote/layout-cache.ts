@@ -26,7 +26,7 @@ export class LayoutCache {
     const current = this.#layout;
     if (current !== undefined) {
       if (layout.clusterId !== current.clusterId || layout.epoch < current.epoch) return false;
-      if (layout.epoch === current.epoch) return this.#place(current, layout);
+      if (layout.epoch === current.epoch) return this.#adoptAddresses(current, layout);
     }
     this.#layout = layout;
     return true;
@@ -47,12 +47,12 @@ export class LayoutCache {
   }
 
   /** A node that does not know where another one is does not take it from those who do. */
-  #place(current: Layout, told: Layout): boolean {
-    if (current.fingerprint() !== told.fingerprint()) return false;
+  #adoptAddresses(current: Layout, received: Layout): boolean {
+    if (current.fingerprint() !== received.fingerprint()) return false;
     const hasMoved = ({ id, address }: LayoutNode): boolean =>
       address !== "" && address !== current.node(id)?.address;
-    if (!told.nodes.some(hasMoved)) return false;
-    this.#layout = current.placed((id) => told.node(id)?.address ?? "");
+    if (!received.nodes.some(hasMoved)) return false;
+    this.#layout = current.withAddresses((id) => received.node(id)?.address ?? "");
     return true;
   }
 }

@@ -18,100 +18,150 @@
  * bounds are counted here (law 7).
  */
 import { assert } from "../../core/base/assert.ts";
-import { Numbered } from "../../core/base/numbered.ts";
-import type { DoorFailed, DoorOutcome } from "../../core/retry/door-outcome.ts";
-import { ofLoss, unanswered, unavailable } from "../../core/retry/door-outcome.ts";
-import { Throttle } from "../../core/retry/throttle.ts";
-import type { Timed } from "../../core/base/deadlines.ts";
-import { Deadline, DeadlineWheel } from "../../core/base/deadlines.ts";
-import { ask } from "../../core/protocol/messages.ts";
-import type { Outcome } from "../../core/protocol/outcomes.ts";
-import { failed } from "../../core/protocol/outcomes.ts";
-import type { ClientRequest } from "../../core/protocol/requests.ts";
-import { withEnvelope } from "../../core/protocol/requests.ts";
+import { type DeadlineTarget, Deadline, DeadlineWheel } from "../../core/base/deadlines.ts";
+import { IdTable } from "../../core/base/id-table.ts";
+import type { LayoutCommandResult, LayoutCommand } from "../../core/cluster/rebalance/admin.ts";
+import type { CasRecoveryCommand, CasRecoveryReport } from "../../core/consensus/cas/admin.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
-import type { HintOrder, HintReport } from "../../core/replication/handoff/admin.ts";
-import type { LayoutAnswer, LayoutOrder } from "../../core/cluster/rebalance/admin.ts";
-import type { RepairOrder, RepairReport } from "../../core/replication/anti-entropy/admin.ts";
-import type { VoteOrder, VoteReport } from "../../core/consensus/cas/admin.ts";
-import type { ChangeTold } from "../../core/wire/admin-layout.ts";
-import type { CopyAnswer, CopyQuestion } from "../../core/wire/copy-codec.ts";
-import type { Greeting } from "../../core/wire/greeting.ts";
-import { clientGreeting } from "../../core/wire/greeting.ts";
 import type { NodeStatus } from "../../core/node/status.ts";
-import type { Address } from "../../net/tcp/address.ts";
-import { formatAddress, parseAddress } from "../../net/tcp/address.ts";
-import { Alarm } from "../../net/tcp/alarm.ts";
-import type { Plant } from "../../net/tcp/frame-socket.ts";
-import { throwLater } from "../../net/tcp/throw-later.ts";
-import type { TurnTask } from "../../net/tcp/turn.ts";
-import { Turn } from "../../net/tcp/turn.ts";
-import { WriterPool } from "../../net/tcp/writer-pool.ts";
+import { forwardRequest } from "../../core/protocol/messages.ts";
+import { type Outcome, failed } from "../../core/protocol/outcomes.ts";
+import { type ClientRequest, isReadOnly, withEnvelope } from "../../core/protocol/requests.ts";
+import type { RepairCommand, RepairReport } from "../../core/replication/anti-entropy/admin.ts";
+import type { HintCommand, HintReport } from "../../core/replication/handoff/admin.ts";
+import {
+  type CallFailure,
+  unavailable,
+  type CallOutcome,
+  asConnectionLoss,
+  lostResponse,
+} from "../../core/retry/call-outcome.ts";
+import { Throttle } from "../../core/retry/throttle.ts";
+import type { LayoutAdminResponse } from "../../core/wire/admin-layout.ts";
+import type { BulkResponse, BulkRequestBody } from "../../core/wire/bulk-codec.ts";
+import { type HandshakeMessage, clientHandshake } from "../../core/wire/handshake.ts";
+import { formatAddress, type Address, parseAddress } from "../../net/tcp/address.ts";
+import { DeadlineTimer } from "../../net/tcp/deadline-timer.ts";
 import { CallbackQueue } from "../../net/tcp/callback-queue.ts";
 import { Drain } from "../../net/tcp/drain.ts";
-import { Admission, OVERLOADED_RETRY_MS } from "./admission.ts";
-import { clientSecurity } from "./client-security.ts";
+import type { SocketEnv } from "../../net/tcp/frame-socket.ts";
+import type { TransportSecurity } from "../../net/tcp/security.ts";
+import { throwLater } from "../../net/tcp/throw-later.ts";
+import { type TickTask, Tick } from "../../net/tcp/tick.ts";
+import { WriterPool } from "../../net/tcp/writer-pool.ts";
+import type { TlsFiles } from "../../net/tls/credentials.ts";
+import type { OutcomeCallback, Backend } from "../request/backend.ts";
+import { GrammeError } from "../request/gramme-error.ts";
+import { ClientAdmission, OVERLOADED_RETRY_MS } from "./admission.ts";
 import { ConnectError } from "./connect-error.ts";
+import { ConnectionPool, type PoolDelegate } from "./connection-pool.ts";
 import type { Connection } from "./connection.ts";
-import { ConnectionPool, type PoolOwner } from "./connection-pool.ts";
-import type { Door, Settle } from "../request/door.ts";
-import { inTime } from "./in-time.ts";
 import { LayoutCache } from "./layout-cache.ts";
-import { reportOf, untold } from "./report-of.ts";
-import type { PendingOwner } from "./pending-request.ts";
-import { PendingRequest } from "./pending-request.ts";
-import type { RemoteOptions } from "./remote-options.ts";
-import { DEFAULT_REMOTE_OPTIONS } from "./remote-options.ts";
+import { type RemoteOptions, DEFAULT_REMOTE_OPTIONS } from "./remote-options.ts";
+import { withTimeout } from "./with-timeout.ts";
+
+/**
+ * A request of a remote client from `submit` to its outcome: what was asked, who waits, where it
+ * was sent.
+ *
+ * `connection` is where it may have taken effect: set while an answer can come, and unset when it
+ * is known that none was carried out, because it was refused or never left. That decides what a
+ * loss or a deadline means for a write.
+ */
+
+interface PendingDelegate {
+  onExpired(pending: PendingRequest): void;
+}
+
+class PendingRequest implements DeadlineTarget {
+  readonly id: number;
+  readonly request: ClientRequest;
+  readonly settle: OutcomeCallback;
+  readonly deadline: Deadline = new Deadline(this);
+  /** When the node should have answered; the deadline is a little later. */
+  readonly respondBy: number;
+  connection: Connection | undefined = undefined;
+  sendCount = 0;
+  /** The last time. */
+  sentAt = 0;
+  /** Of the connection, when it was sent there: if that stays, nothing at all came back. */
+  receivedBytesBefore = 0;
+  readonly #delegate: PendingDelegate;
+
+  constructor(
+    id: number,
+    request: ClientRequest,
+    settle: OutcomeCallback,
+    delegate: PendingDelegate,
+    respondBy: number,
+  ) {
+    this.id = id;
+    this.request = request;
+    this.settle = settle;
+    this.#delegate = delegate;
+    this.respondBy = respondBy;
+  }
+
+  get isRead(): boolean {
+    return isReadOnly(this.request.operation);
+  }
+
+  onDeadline(): void {
+    this.#delegate.onExpired(this);
+  }
+}
 
 /** A request is sent at most so often: where it failed first, elsewhere, and once more. */
 const SEND_COUNT_MAX = 3;
 /** How much later than the node we give up ourselves. */
 const GRACE_MS = 100;
 /** A node that is down fails again and again, and moves seldom. */
-const PLACES_ASKED_EVERY_MS = 1_000;
+const ADDRESS_REFRESH_INTERVAL_MS = 1_000;
 const REQUEST_ID_END = 2 ** 30;
 const CLOSED = "the client is closed";
 
-export class RemoteClient implements Door, PoolOwner, PendingOwner, Timed, TurnTask {
-  readonly plant: Plant;
+export class RemoteClient
+  implements Backend, PoolDelegate, PendingDelegate, DeadlineTarget, TickTask
+{
+  readonly socketEnv: SocketEnv;
   readonly limits: RemoteOptions;
-  readonly #admission: Admission;
+  readonly #admission: ClientAdmission;
   readonly #throttle: Throttle = new Throttle();
   readonly #cache: LayoutCache = new LayoutCache();
   readonly #pool: ConnectionPool;
   readonly #wheel: DeadlineWheel = new DeadlineWheel();
-  readonly #alarm: Alarm = new Alarm(() => this.#onAlarm());
-  readonly #redial: Deadline = new Deadline(this);
-  readonly #pending: Numbered<PendingRequest> = new Numbered(0, REQUEST_ID_END);
+  readonly #alarm: DeadlineTimer = new DeadlineTimer(() => this.#onAlarm());
+  readonly #reconnectTimer: Deadline = new Deadline(this);
+  readonly #pending: IdTable<PendingRequest> = new IdTable(0, REQUEST_ID_END);
   /** Those of them that no connection could take. */
   readonly #waiting: Set<PendingRequest> = new Set();
-  readonly #answers: CallbackQueue<DoorOutcome> = new CallbackQueue();
-  readonly #foundSlow: Connection[] = [];
+  readonly #callbacks: CallbackQueue<CallOutcome> = new CallbackQueue();
+  readonly #newlySlow: Connection[] = [];
   readonly #drain: Drain = new Drain();
   #onStart: ((problem: ConnectError | undefined) => void) | undefined = undefined;
   #closing: Promise<void> | undefined = undefined;
-  #placesAskedAt = Number.NEGATIVE_INFINITY;
+  #addressesRequestedAt = Number.NEGATIVE_INFINITY;
 
   /** Resolves when a seed has told the layout. Rejects with a ConnectError when none does. */
   static async connect(
     addresses: readonly string[],
     options: Partial<RemoteOptions> = {},
-    ofNode?: Plant["security"],
+    nodeSecurity?: SocketEnv["security"],
   ): Promise<RemoteClient> {
-    const seeds = addresses.map(seedOf);
-    const security = options.tls ? await clientSecurity(options.tls) : ofNode;
-    const plant = { turn: new Turn(), pool: new WriterPool(), ...(security && { security }) };
-    const client = new RemoteClient(seeds, { ...DEFAULT_REMOTE_OPTIONS, ...options }, plant);
+    const seeds = addresses.map(parseSeed);
+    const security = options.tls ? await clientSecurity(options.tls) : nodeSecurity;
+    const socketEnv = { tick: new Tick(), pool: new WriterPool(), ...(security && { security }) };
+    const client = new RemoteClient(seeds, { ...DEFAULT_REMOTE_OPTIONS, ...options }, socketEnv);
     await client.#start();
     return client;
   }
 
-  private constructor(seeds: readonly Address[], options: RemoteOptions, plant: Plant) {
+  private constructor(seeds: readonly Address[], options: RemoteOptions, socketEnv: SocketEnv) {
     this.limits = options;
-    this.plant = plant;
-    this.#admission = new Admission(options);
-    this.plant.turn.first = this;
+    this.socketEnv = socketEnv;
+    this.#admission = new ClientAdmission(options);
+    this.socketEnv.tick.first = this;
     this.#pool = new ConnectionPool(seeds, this.#cache, this);
   }
 
@@ -121,34 +171,34 @@ export class RemoteClient implements Door, PoolOwner, PendingOwner, Timed, TurnT
     return layout;
   }
 
-  submit(request: ClientRequest, settle: Settle): number {
-    const id = this.#pending.next();
+  submit(request: ClientRequest, settle: OutcomeCallback): number {
+    const id = this.#pending.nextId();
     const now = performance.now();
-    const refusal = this.#refusal(request, now);
-    if (refusal !== undefined) {
-      this.#settleLater(id, settle, refusal);
+    const rejection = this.#rejection(request, now);
+    if (rejection !== undefined) {
+      this.#settleLater(id, settle, rejection);
       return id;
     }
-    const answerBy = now + (request.timeoutMs || this.limits.requestTimeoutMs);
-    const pending = new PendingRequest(id, request, settle, this, answerBy);
+    const respondBy = now + (request.timeoutMs || this.limits.requestTimeoutMs);
+    const pending = new PendingRequest(id, request, settle, this, respondBy);
     this.#pending.set(id, pending);
     this.#admission.add(request);
-    this.#wheel.set(pending.deadline, answerBy + GRACE_MS);
+    this.#wheel.set(pending.deadline, respondBy + GRACE_MS);
     this.#dispatch(pending, undefined, now);
-    this.plant.turn.wake();
+    this.socketEnv.tick.schedule();
     return id;
   }
 
   cancel(id: number): void {
     const pending = this.#pending.get(id);
-    pending?.connection?.promptness.onForgotten();
+    pending?.connection?.latencyTracker.onAbandoned();
     if (pending !== undefined) this.#remove(pending);
-    this.#answers.cancel(id);
+    this.#callbacks.cancel(id);
   }
 
   /** How a node is; without an id, any. A node that cannot be asked is an outcome like others. */
-  async status(node?: NodeId): Promise<NodeStatus | DoorFailed> {
-    const connection = node === undefined ? this.#pool.anyReady() : this.#pool.to(node);
+  async status(node?: NodeId): Promise<NodeStatus | CallFailure> {
+    const connection = node === undefined ? this.#pool.anyReady() : this.#pool.connectionTo(node);
     if (connection === undefined) return unavailable(`no way to ${node ?? "any node"} is known`);
     const json = await this.#statusJson(connection);
     if (json !== undefined) return JSON.parse(json) as NodeStatus;
@@ -160,59 +210,70 @@ export class RemoteClient implements Door, PoolOwner, PendingOwner, Timed, TurnT
   /** What a backup reads and a restore writes, from and to one node. */
   async copy(
     node: NodeId,
-    question: CopyQuestion,
+    request: BulkRequestBody,
     timeoutMs: number,
-  ): Promise<CopyAnswer | DoorFailed> {
-    const connection = this.#pool.to(node);
+  ): Promise<BulkResponse | CallFailure> {
+    const connection = this.#pool.connectionTo(node);
     if (connection === undefined) return unavailable(`no way to ${node} is known`);
-    const answer = await inTime<CopyAnswer>(timeoutMs, (settle) =>
-      connection.askCopy(question, settle),
+    const response = await withTimeout<BulkResponse>(timeoutMs, (settle) =>
+      connection.requestCopy(request, settle),
     );
-    if (answer === undefined) return untold(connection, timeoutMs);
-    const isBehind = "epoch" in answer && this.#cache.isBehind(answer.epoch);
-    if (isBehind || (answer.kind === "join-told" && answer.results.includes("stale-epoch"))) {
-      connection.askLayout();
+    if (response === undefined) return noResponse(connection, timeoutMs);
+    const isBehind = "epoch" in response && this.#cache.isBehind(response.epoch);
+    if (
+      isBehind ||
+      (response.kind === "merge-response" && response.results.includes("stale-epoch"))
+    ) {
+      connection.requestLayout();
     }
-    return answer;
+    return response;
   }
 
   /** What one node keeps for others, seen and steered. */
-  hints(node: NodeId, order: HintOrder, timeoutMs: number): Promise<HintReport | DoorFailed> {
-    return reportOf(node, this.#pool.to(node), timeoutMs, (at, settle) =>
-      at.askHints(order, settle),
+  hints(node: NodeId, command: HintCommand, timeoutMs: number): Promise<HintReport | CallFailure> {
+    return fetchReport(node, this.#pool.connectionTo(node), timeoutMs, (at, settle) =>
+      at.requestHints(command, settle),
     );
   }
 
   /** Anti-entropy of one node, seen and hurried. */
-  repair(node: NodeId, order: RepairOrder, timeoutMs: number): Promise<RepairReport | DoorFailed> {
-    return reportOf(node, this.#pool.to(node), timeoutMs, (at, settle) =>
-      at.askRepair(order, settle),
+  repair(
+    node: NodeId,
+    command: RepairCommand,
+    timeoutMs: number,
+  ): Promise<RepairReport | CallFailure> {
+    return fetchReport(node, this.#pool.connectionTo(node), timeoutMs, (at, settle) =>
+      at.requestRepair(command, settle),
     );
   }
 
   /** Votes on registers that one node has lost, seen and given up. */
-  lostVotes(node: NodeId, order: VoteOrder, timeoutMs: number): Promise<VoteReport | DoorFailed> {
-    return reportOf(node, this.#pool.to(node), timeoutMs, (at, settle) =>
-      at.askVotes(order, settle),
+  lostVotes(
+    node: NodeId,
+    command: CasRecoveryCommand,
+    timeoutMs: number,
+  ): Promise<CasRecoveryReport | CallFailure> {
+    return fetchReport(node, this.#pool.connectionTo(node), timeoutMs, (at, settle) =>
+      at.requestVotes(command, settle),
     );
   }
 
   /** The layout of the cluster, seen and changed by way of one node; of any that is connected. */
-  async orderLayout(
+  async sendLayoutCommand(
     node: NodeId | undefined,
-    order: LayoutOrder,
+    command: LayoutCommand,
     timeoutMs: number,
-  ): Promise<LayoutAnswer | DoorFailed> {
-    const connection = node === undefined ? this.#pool.anyReady() : this.#pool.to(node);
+  ): Promise<LayoutCommandResult | CallFailure> {
+    const connection = node === undefined ? this.#pool.anyReady() : this.#pool.connectionTo(node);
     if (connection === undefined) return unavailable(`no way to ${node ?? "any node"} is known`);
-    const told = await inTime<ChangeTold>(timeoutMs, (settle) =>
-      connection.orderLayout(order, settle),
+    const reply = await withTimeout<LayoutAdminResponse>(timeoutMs, (settle) =>
+      connection.sendLayoutCommand(command, settle),
     );
-    if (told === undefined) return untold(connection, timeoutMs);
-    const { answer } = told;
-    const known = answer.kind === "report" ? answer.report : answer;
-    if ("epoch" in known && this.#cache.isBehind(known.epoch)) connection.askLayout();
-    return answer;
+    if (reply === undefined) return noResponse(connection, timeoutMs);
+    const { answer: response } = reply;
+    const known = response.kind === "report" ? response.report : response;
+    if ("epoch" in known && this.#cache.isBehind(known.epoch)) connection.requestLayout();
+    return response;
   }
 
   close(): Promise<void> {
@@ -222,43 +283,47 @@ export class RemoteClient implements Door, PoolOwner, PendingOwner, Timed, TurnT
 
   // What connections report
 
-  greeting(): Greeting {
+  localHandshake(): HandshakeMessage {
     const { layout } = this.#cache;
     // Once it is known, an address that moved to another cluster is refused.
-    const greeting = clientGreeting(layout?.clusterId ?? this.limits.clusterId);
-    if (layout === undefined) return greeting;
-    return { ...greeting, layoutEpoch: layout.epoch, layoutFingerprint: layout.fingerprint() };
+    const localHandshake = clientHandshake(layout?.clusterId ?? this.limits.clusterId);
+    if (layout === undefined) return localHandshake;
+    return {
+      ...localHandshake,
+      layoutEpoch: layout.epoch,
+      layoutFingerprint: layout.fingerprint(),
+    };
   }
 
-  onReady(connection: Connection, theirs: Greeting): void {
+  onReady(connection: Connection, peerHello: HandshakeMessage): void {
     if (this.#closing !== undefined && this.#admission.isEmpty) return connection.end(CLOSED);
     this.#pool.onReady(connection);
-    if (this.#cache.isBehind(theirs.layoutEpoch)) connection.askLayout();
+    if (this.#cache.isBehind(peerHello.layoutEpoch)) connection.requestLayout();
     this.#dispatchWaiting();
   }
 
-  onAnswer(connection: Connection, id: number, outcome: Outcome): void {
+  onResponse(connection: Connection, id: number, outcome: Outcome): void {
     const pending = this.#pending.get(id);
     // What was sent elsewhere since is answered there.
     if (pending?.connection !== connection) return;
-    this.#noteAnswer(connection, pending, outcome);
-    const isRefused = outcome.kind === "failed" && outcome.code === "OVERLOADED";
-    if (isRefused) this.#throttle.onRefused();
+    this.#recordLatency(connection, pending, outcome);
+    const isRejected = outcome.kind === "failed" && outcome.code === "OVERLOADED";
+    if (isRejected) this.#throttle.onRejected();
     else this.#throttle.onAccepted();
-    if (outcome.kind !== "failed" && outcome.receipt.needed > 1) connection.onReach(true);
+    if (outcome.kind !== "failed" && outcome.receipt.needed > 1) connection.onQuorumResult(true);
     if (outcome.kind === "failed") {
       const { code } = outcome;
-      if (code === "QUORUM_NOT_MET" || code === "OUTCOME_UNKNOWN") connection.onReach(false);
+      if (code === "QUORUM_NOT_MET" || code === "OUTCOME_UNKNOWN") connection.onQuorumResult(false);
       if (code === "UNAVAILABLE") {
         connection.onLeaving();
         return this.#dispatch(pending, connection, performance.now());
       }
       if (code === "STALE_EPOCH" || code === "NOT_OWNER") {
-        connection.askLayout();
+        connection.requestLayout();
         if (pending.sendCount < SEND_COUNT_MAX) return this.#wait(pending);
       }
     } else if (this.#cache.isBehind(outcome.receipt.epoch)) {
-      connection.askLayout();
+      connection.requestLayout();
     }
     this.#remove(pending);
     try {
@@ -275,25 +340,25 @@ export class RemoteClient implements Door, PoolOwner, PendingOwner, Timed, TurnT
   }
 
   /** Where a node is that cannot be found, others may know by now. */
-  onUnplaced(): void {
+  onAddressUnknown(): void {
     const now = performance.now();
-    if (now < this.#placesAskedAt + PLACES_ASKED_EVERY_MS) return;
-    this.#placesAskedAt = now;
-    this.#pool.anyReady()?.askLayout();
+    if (now < this.#addressesRequestedAt + ADDRESS_REFRESH_INTERVAL_MS) return;
+    this.#addressesRequestedAt = now;
+    this.#pool.anyReady()?.requestLayout();
   }
 
   /** In the middle of sending: what follows waits until that is done. */
-  onFoundSlow(connection: Connection): void {
-    this.#foundSlow.push(connection);
+  onSlow(connection: Connection): void {
+    this.#newlySlow.push(connection);
   }
 
   onLost(connection: Connection, reason: string): void {
     this.#pool.onLost(connection);
     if (this.#onStart !== undefined) return this.#checkStart();
-    this.onUnplaced();
+    this.onAddressUnknown();
     const now = performance.now();
     const name = connection.node ?? formatAddress(connection.address);
-    for (const id of this.#pending.numbers()) {
+    for (const id of this.#pending.ids()) {
       const pending = this.#pending.get(id);
       if (pending?.connection !== connection) continue;
       const isRepeated = pending.isRead && pending.sendCount < SEND_COUNT_MAX;
@@ -302,8 +367,8 @@ export class RemoteClient implements Door, PoolOwner, PendingOwner, Timed, TurnT
         this.#dispatch(pending, connection, now);
       } else {
         const detail = `the connection to ${name} was lost: ${reason}`;
-        const failure = unanswered(pending.isRead, detail);
-        this.#finish(pending, connection.fellSilent ? failure : ofLoss(failure));
+        const failure = lostResponse(pending.isRead, detail);
+        this.#finish(pending, connection.timedOut ? failure : asConnectionLoss(failure));
       }
     }
     this.#dispatchWaiting();
@@ -319,10 +384,10 @@ export class RemoteClient implements Door, PoolOwner, PendingOwner, Timed, TurnT
       return;
     }
     const now = performance.now();
-    connection.promptness.onSilent(now, now - pending.sentAt);
+    connection.latencyTracker.onTimeout(now, now - pending.sentAt);
     const name = connection.node ?? formatAddress(connection.address);
     const detail = `${name} did not answer within ${waitedMs} ms`;
-    this.#finish(pending, unanswered(pending.isRead, detail));
+    this.#finish(pending, lostResponse(pending.isRead, detail));
     // A node answers in time, if only to say that it could not.
     connection.suspect(receivedBytesBefore);
   }
@@ -332,29 +397,33 @@ export class RemoteClient implements Door, PoolOwner, PendingOwner, Timed, TurnT
     this.#dispatchWaiting();
   }
 
-  endTurn(): void {
-    if (this.#foundSlow.length > 0) this.#askElsewhere(this.#foundSlow.splice(0));
-    this.#answers.run();
-    if (!this.#answers.isEmpty) this.plant.turn.wake();
-    this.#alarm.at(this.#wheel.earliest);
+  onTickEnd(): void {
+    if (this.#newlySlow.length > 0) this.#rerouteReads(this.#newlySlow.splice(0));
+    this.#callbacks.run();
+    if (!this.#callbacks.isEmpty) this.socketEnv.tick.schedule();
+    this.#alarm.schedule(this.#wheel.earliest);
   }
 
   /** One that refuses says itself how long it would take. */
-  #noteAnswer({ promptness }: Connection, { sentAt }: PendingRequest, outcome: Outcome): void {
+  #recordLatency(
+    { latencyTracker }: Connection,
+    { sentAt }: PendingRequest,
+    outcome: Outcome,
+  ): void {
     const now = performance.now();
     const retryAfterMs = outcome.kind === "failed" ? outcome.retryAfterMs : 0;
-    promptness.onAnswered(now, Math.max(now - sentAt, retryAfterMs));
+    latencyTracker.onResponse(now, Math.max(now - sentAt, retryAfterMs));
   }
 
-  #refusal(request: ClientRequest, now: number): DoorOutcome | undefined {
+  #rejection(request: ClientRequest, now: number): CallOutcome | undefined {
     if (this.#closing !== undefined) return unavailable(CLOSED);
-    return this.#admission.refusal(request) ?? this.#throttle.refusal(now, Math.random);
+    return this.#admission.rejection(request) ?? this.#throttle.rejection(now, Math.random);
   }
 
   #start(): Promise<void> {
     return new Promise((resolve, reject) => {
-      const giveUp = (): void => this.#onStart?.(this.#connectError());
-      const timer = setTimeout(giveUp, this.limits.connectTimeoutMs);
+      const abandon = (): void => this.#onStart?.(this.#connectError());
+      const timer = setTimeout(abandon, this.limits.connectTimeoutMs);
       this.#onStart = (problem) => {
         this.#onStart = undefined;
         clearTimeout(timer);
@@ -378,16 +447,18 @@ export class RemoteClient implements Door, PoolOwner, PendingOwner, Timed, TurnT
       const reason = retryAt === undefined ? "no answer in time" : lossReason;
       return { address: formatAddress(address), reason };
     });
-    const refused = [...this.#pool.values()].find(({ refusalCode }) => refusalCode !== undefined);
-    return new ConnectError(refused?.refusalCode ?? "UNAVAILABLE", attempts);
+    const rejected = [...this.#pool.values()].find(
+      ({ rejectionCode }) => rejectionCode !== undefined,
+    );
+    return new ConnectError(rejected?.rejectionCode ?? "UNAVAILABLE", attempts);
   }
 
   async #close(): Promise<void> {
     if (!this.#admission.isEmpty) await this.#drain.wait(this.limits.drainMs);
-    for (const id of this.#pending.numbers()) {
+    for (const id of this.#pending.ids()) {
       const pending = this.#pending.get(id)!;
-      const hasLeft = pending.connection !== undefined;
-      this.#finish(pending, unanswered(pending.isRead || !hasLeft, CLOSED));
+      const wasSent = pending.connection !== undefined;
+      this.#finish(pending, lostResponse(pending.isRead || !wasSent, CLOSED));
     }
     for (const connection of this.#pool.values()) connection.end(CLOSED);
     this.#alarm.stop();
@@ -403,9 +474,11 @@ export class RemoteClient implements Door, PoolOwner, PendingOwner, Timed, TurnT
       const detail = "the node does not take what waits for it";
       return this.#finish(pending, failed("OVERLOADED", detail, numbers));
     }
-    const timeoutMs = Math.max(1, Math.round(pending.answerBy - now));
+    const timeoutMs = Math.max(1, Math.round(pending.respondBy - now));
     try {
-      connection.send(ask(withEnvelope(request, { id, timeoutMs, wallMs: 0, forwarded: false })));
+      connection.send(
+        forwardRequest(withEnvelope(request, { id, timeoutMs, wallMs: 0, forwarded: false })),
+      );
     } catch (error) {
       const detail = error instanceof Error ? error.message : String(error);
       return this.#finish(pending, failed("INVALID_REQUEST", detail));
@@ -413,7 +486,7 @@ export class RemoteClient implements Door, PoolOwner, PendingOwner, Timed, TurnT
     pending.connection = connection;
     pending.sendCount++;
     pending.sentAt = now;
-    connection.promptness.onSent(now);
+    connection.latencyTracker.onSent(now);
     pending.receivedBytesBefore = connection.receivedBytes;
   }
 
@@ -424,17 +497,17 @@ export class RemoteClient implements Door, PoolOwner, PendingOwner, Timed, TurnT
   }
 
   /** Reads that wait for nodes that are slow. */
-  #askElsewhere(slow: readonly Connection[]): void {
+  #rerouteReads(slow: readonly Connection[]): void {
     const now = performance.now();
-    for (const id of this.#pending.numbers()) {
+    for (const id of this.#pending.ids()) {
       const pending = this.#pending.get(id);
       const connection = pending?.connection;
       if (connection === undefined || !slow.includes(connection)) continue;
       if (!pending!.isRead || pending!.sendCount >= SEND_COUNT_MAX) continue;
-      connection.promptness.onForgotten();
+      connection.latencyTracker.onAbandoned();
       this.#dispatch(pending!, connection, now);
     }
-    this.plant.turn.wake();
+    this.socketEnv.tick.schedule();
   }
 
   #dispatchWaiting(): void {
@@ -443,17 +516,17 @@ export class RemoteClient implements Door, PoolOwner, PendingOwner, Timed, TurnT
     this.#waiting.clear();
     const now = performance.now();
     for (const pending of waiting) this.#dispatch(pending, undefined, now);
-    this.plant.turn.wake();
+    this.socketEnv.tick.schedule();
   }
 
   #dialForWaiting(): void {
     this.#pool.dialAll();
     const { retryAt } = this.#pool;
-    if (retryAt !== undefined) this.#wheel.set(this.#redial, retryAt);
-    this.plant.turn.wake();
+    if (retryAt !== undefined) this.#wheel.set(this.#reconnectTimer, retryAt);
+    this.socketEnv.tick.schedule();
   }
 
-  #finish(pending: PendingRequest, outcome: DoorOutcome): void {
+  #finish(pending: PendingRequest, outcome: CallOutcome): void {
     this.#remove(pending);
     this.#settleLater(pending.id, pending.settle, outcome);
   }
@@ -466,20 +539,20 @@ export class RemoteClient implements Door, PoolOwner, PendingOwner, Timed, TurnT
     if (this.#admission.isEmpty) this.#drain.finish();
   }
 
-  #settleLater(id: number, settle: Settle, outcome: DoorOutcome): void {
-    this.#answers.push(id, settle, outcome);
-    this.plant.turn.wake();
+  #settleLater(id: number, settle: OutcomeCallback, outcome: CallOutcome): void {
+    this.#callbacks.push(id, settle, outcome);
+    this.socketEnv.tick.schedule();
   }
 
   #onAlarm(): void {
     this.#wheel.advance(performance.now());
-    this.plant.turn.wake();
+    this.socketEnv.tick.schedule();
   }
 
   #statusJson(connection: Connection): Promise<string | undefined> {
     return new Promise((resolve) => {
       const timer = setTimeout(resolve, this.limits.connectTimeoutMs, undefined);
-      connection.askStatus((json) => {
+      connection.requestStatus((json) => {
         clearTimeout(timer);
         resolve(json);
       });
@@ -487,9 +560,63 @@ export class RemoteClient implements Door, PoolOwner, PendingOwner, Timed, TurnT
   }
 }
 
-function seedOf(text: string): Address {
+function parseSeed(text: string): Address {
   const address = parseAddress(text);
   if (!("problem" in address) && address.port > 0) return address;
   const reason = "problem" in address ? address.problem : "port 0 cannot be dialled";
   throw new ConnectError("INVALID_ADDRESS", [{ address: text, reason }]);
+}
+
+/** What one node says of itself when an operator asks it, or why it has said nothing. */
+
+interface ReportResponse<Report> {
+  readonly report: Report;
+}
+
+/** Asks, and answers how to give the question up. */
+type Request<Report> = (
+  connection: Connection,
+  settle: (reply?: ReportResponse<Report>) => void,
+) => () => void;
+
+/** Without a connection there is no way to the node. */
+async function fetchReport<Report>(
+  node: NodeId,
+  connection: Connection | undefined,
+  timeoutMs: number,
+  request: Request<Report>,
+): Promise<Report | CallFailure> {
+  if (connection === undefined) return unavailable(`no way to ${node} is known`);
+  const reply = await withTimeout<ReportResponse<Report>>(timeoutMs, (settle) =>
+    request(connection, settle),
+  );
+  return reply?.report ?? noResponse(connection, timeoutMs);
+}
+
+function noResponse(connection: Connection, timeoutMs: number): CallFailure {
+  const isOpen = connection.retryAt === undefined;
+  const reason = isOpen ? `no answer within ${timeoutMs} ms` : connection.lossReason;
+  return unavailable(`${formatAddress(connection.address)}: ${reason}`);
+}
+
+/**
+ * TLS for a client, loaded only where it is asked for: a command that lives for a moment should not
+ * wait for what it does not use.
+ */
+
+/** Rejects with INVALID_ARGUMENT for a file that cannot be used. */
+async function clientSecurity(files: TlsFiles): Promise<TransportSecurity> {
+  const { Credentials, CredentialsError } = await import("../../net/tls/credentials.ts");
+  const { TlsSecurity } = await import("../../net/tls/tls-security.ts");
+  try {
+    return new TlsSecurity(new Credentials(files), {});
+  } catch (error) {
+    if (!(error instanceof CredentialsError)) throw error;
+    const hint = "gramme certs client makes one: see docs/security.md";
+    const { message } = error;
+    throw new GrammeError("INVALID_ARGUMENT", `tls.${error.field}: ${message}`, {
+      hint,
+      cause: error,
+    });
+  }
 }

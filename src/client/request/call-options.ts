@@ -11,7 +11,7 @@ import { GrammeError } from "./gramme-error.ts";
 import { isTraceparent } from "../../core/base/trace-context.ts";
 
 /** So many owners, or a word that means a number of them. */
-export type OwnerCount = number | "one" | "quorum" | "all";
+export type ConsistencyLevel = number | "one" | "quorum" | "all";
 
 export interface CallOptions {
   /** Aborts waiting. A write that has left may still be stored. */
@@ -37,17 +37,17 @@ export interface CallOptions {
 
 export interface GetOptions extends CallOptions {
   /** Owners that must answer, and how many of them must be owners proper. */
-  readonly r?: OwnerCount | undefined;
-  readonly pr?: OwnerCount | undefined;
+  readonly r?: ConsistencyLevel | undefined;
+  readonly pr?: ConsistencyLevel | undefined;
 }
 
 interface WriteOptions extends CallOptions {
   /** Owners that must hold the write, and how many of them must be owners proper. */
-  readonly w?: OwnerCount | undefined;
-  readonly pw?: OwnerCount | undefined;
+  readonly w?: ConsistencyLevel | undefined;
+  readonly pw?: ConsistencyLevel | undefined;
 }
 
-interface LifeOptions {
+interface TtlOptions {
   /** For how long the value lives, in milliseconds. Without it, for ever. */
   readonly ttlMs?: number | undefined;
 }
@@ -62,7 +62,7 @@ interface VersionOptions {
   readonly ifVersion?: string | undefined;
 }
 
-export interface PutOptions extends WriteOptions, ContextOptions, VersionOptions, LifeOptions {
+export interface PutOptions extends WriteOptions, ContextOptions, VersionOptions, TtlOptions {
   /** Only if there is no value; else CONFLICT. In a `cas` bucket. */
   readonly ifAbsent?: boolean | undefined;
 }
@@ -71,7 +71,7 @@ export interface PutOptions extends WriteOptions, ContextOptions, VersionOptions
 export interface DeleteOptions extends GetOptions, WriteOptions, ContextOptions, VersionOptions {}
 
 /** `ttlMs` is that of the value which the update puts. */
-export interface UpdateOptions extends GetOptions, WriteOptions, LifeOptions {}
+export interface UpdateOptions extends GetOptions, WriteOptions, TtlOptions {}
 
 /** Of counters, maps and sets. */
 export interface ChangeOptions extends WriteOptions {}
@@ -85,7 +85,7 @@ const TIMEOUT_MS_MAX = 600_000;
 const COUNT_MAX = 16;
 const NONE: AnyOptions = {};
 
-type CallName = "get" | "put" | "delete" | "update" | "change";
+type CallName = "get" | "put" | "delete" | "update" | "mutate";
 type OptionName = keyof AnyOptions;
 
 const CALL: readonly OptionName[] = [
@@ -121,7 +121,7 @@ const KNOWN: { readonly [Name in CallName]: ReadonlySet<string> } = {
   put: PUT,
   delete: DELETE,
   update: UPDATE,
-  change: CHANGE,
+  mutate: CHANGE,
 };
 
 /** The options, checked; no options are none. Throws for the first one that cannot be. */
@@ -144,7 +144,7 @@ export function checkOptions(call: CallName, options: AnyOptions | undefined): A
   if (retries !== undefined && !isIntegerIn(retries, 0, RETRIES_MAX)) {
     throw invalid("retries", `an integer from 0 to ${RETRIES_MAX}`, retries);
   }
-  if (consistency !== undefined && !isWord(consistency)) {
+  if (consistency !== undefined && !isNamedLevel(consistency)) {
     throw invalid("consistency", "one, quorum or all", consistency);
   }
   if (session !== undefined && typeof session !== "boolean") {
@@ -183,12 +183,12 @@ export function requestTimeoutMs(options: AnyOptions): ClientRequest["timeoutMs"
   return options.timeoutMs === undefined ? 0 : Math.ceil(options.timeoutMs);
 }
 
-function checkCount(name: string, count: OwnerCount | undefined): void {
-  if (count === undefined || isWord(count) || isIntegerIn(count, 1, COUNT_MAX)) return;
+function checkCount(name: string, count: ConsistencyLevel | undefined): void {
+  if (count === undefined || isNamedLevel(count) || isIntegerIn(count, 1, COUNT_MAX)) return;
   throw invalid(name, `one, quorum, all or an integer from 1 to ${COUNT_MAX}`, count);
 }
 
-function isWord(value: unknown): boolean {
+function isNamedLevel(value: unknown): boolean {
   return value === "one" || value === "quorum" || value === "all";
 }
 
@@ -200,11 +200,11 @@ function isIntegerIn(value: unknown, min: number, max: number): boolean {
   return Number.isInteger(value) && (value as number) >= min && (value as number) <= max;
 }
 
-function invalid(name: string, wanted: string, got: unknown): GrammeError {
+function invalid(name: string, expected: string, got: unknown): GrammeError {
   const isShown = typeof got === "number" || typeof got === "boolean";
   const shown = typeof got === "string" ? JSON.stringify(got.slice(0, 40)) : kindOf(got);
   return new GrammeError(
     "INVALID_ARGUMENT",
-    `${name} must be ${wanted}, got ${isShown ? got : shown}`,
+    `${name} must be ${expected}, got ${isShown ? got : shown}`,
   );
 }

@@ -10,40 +10,40 @@
  * function for the door. Timers, listeners and clocks are touched only when somebody asked for them
  * or something failed. What a failure means, `core/caller/retries.ts` decides.
  */
-import type { ShareBudget } from "../../core/base/share-budget.ts";
-import type { DoorFailed, DoorOutcome } from "../../core/retry/door-outcome.ts";
+import type { RatioBudget } from "../../core/base/ratio-budget.ts";
+import type { CallFailure, CallOutcome } from "../../core/retry/call-outcome.ts";
 import { Retries } from "../../core/retry/retries.ts";
 import type { ClientRequest } from "../../core/protocol/requests.ts";
 import type { AnyOptions } from "./call-options.ts";
 import { RETRIES_DEFAULT } from "./call-options.ts";
-import type { RequestDoor } from "./door.ts";
-import { errorOf, GrammeError } from "./gramme-error.ts";
+import type { RequestBackend } from "./backend.ts";
+import { toGrammeError, GrammeError } from "./gramme-error.ts";
 import { activeTraceparent } from "../../net/telemetry.ts";
 
 /** How a request ended that did not fail. */
-export type Done = Exclude<DoorOutcome, DoorFailed>;
+export type SuccessOutcome = Exclude<CallOutcome, CallFailure>;
 
 /** What a call needs of its store. */
-export interface Line {
-  readonly door: RequestDoor;
+export interface CallScope {
+  readonly backend: RequestBackend;
   /** What its calls may ask again, all together. */
-  readonly retryBudget: ShareBudget;
+  readonly retryBudget: RatioBudget;
   readonly isClosed: boolean;
 }
 
 /**
  * Who gets the result of a call: what `read` makes of the outcome, or the reason why there is none.
  */
-export interface Caller<T> {
-  readonly read: (done: Done, request: ClientRequest) => T;
+export interface ResultHandler<T> {
+  readonly read: (done: SuccessOutcome, request: ClientRequest) => T;
   readonly resolve: (value: T) => void;
   readonly reject: (reason: unknown) => void;
 }
 
 export class Call<T> {
-  readonly #line: Line;
+  readonly #scope: CallScope;
   readonly #request: ClientRequest;
-  readonly #caller: Caller<T>;
+  readonly #caller: ResultHandler<T>;
   readonly #signal: AbortSignal | undefined;
   readonly #onAbort: (() => void) | undefined;
   readonly #deadlineAt: number;
@@ -51,10 +51,15 @@ export class Call<T> {
   #retries: Retries | undefined = undefined;
   #id = 0;
   #timer: NodeJS.Timeout | undefined = undefined;
-  #isOver = false;
+  #isDone = false;
 
-  constructor(line: Line, request: ClientRequest, options: AnyOptions, caller: Caller<T>) {
-    this.#line = line;
+  constructor(
+    scope: CallScope,
+    request: ClientRequest,
+    options: AnyOptions,
+    caller: ResultHandler<T>,
+  ) {
+    this.#scope = scope;
     const traceparent = options.traceparent ?? activeTraceparent();
     this.#request = traceparent === undefined ? request : { ...request, traceparent };
     this.#caller = caller;
@@ -65,8 +70,8 @@ export class Call<T> {
   }
 
   start(): void {
-    if (this.#line.isClosed) return this.#caller.reject(closed());
-    this.#line.retryBudget.earn();
+    if (this.#scope.isClosed) return this.#caller.reject(closed());
+    this.#scope.retryBudget.deposit();
     if (this.#signal !== undefined) {
       if (this.#signal.aborted) return this.#caller.reject(aborted(this.#signal));
       this.#signal.addEventListener("abort", this.#onAbort!, { once: true });
@@ -75,15 +80,15 @@ export class Call<T> {
   }
 
   #submit(request: ClientRequest): void {
-    this.#id = this.#line.door.submit(request, this.#onOutcome);
+    this.#id = this.#scope.backend.submit(request, this.#onOutcome);
   }
 
   /** The door calls this: nothing that it throws would reach anybody. */
-  readonly #onOutcome = (outcome: DoorOutcome): void => {
+  readonly #onOutcome = (outcome: CallOutcome): void => {
     // Aborted while the outcome was on its way here.
-    if (this.#isOver) return;
+    if (this.#isDone) return;
     if (outcome.kind === "failed") return this.#onFailed(outcome);
-    this.#forget();
+    this.#cleanUp();
     try {
       this.#caller.resolve(this.#caller.read(outcome, this.#request));
     } catch (error) {
@@ -91,38 +96,38 @@ export class Call<T> {
     }
   };
 
-  #onFailed(failure: DoorFailed): void {
+  #onFailed(failure: CallFailure): void {
     const retries = (this.#retries ??= new Retries(
       this.#request,
       this.#retriesMax,
       this.#deadlineAt,
-      this.#line.retryBudget,
+      this.#scope.retryBudget,
     ));
     const waitMs = retries.waitMsAfter(failure, performance.now(), Math.random());
-    if (waitMs === undefined || this.#line.isClosed) return this.#fail(retries);
-    this.#timer = setTimeout(() => this.#repeat(retries), waitMs);
+    if (waitMs === undefined || this.#scope.isClosed) return this.#fail(retries);
+    this.#timer = setTimeout(() => this.#retry(retries), waitMs);
   }
 
-  #repeat(retries: Retries): void {
+  #retry(retries: Retries): void {
     this.#timer = undefined;
     const request = retries.next(performance.now());
-    if (request === undefined || this.#line.isClosed) return this.#fail(retries);
+    if (request === undefined || this.#scope.isClosed) return this.#fail(retries);
     this.#submit(request);
   }
 
   #fail({ failure }: Retries): void {
-    this.#forget();
-    this.#caller.reject(errorOf(failure, this.#request));
+    this.#cleanUp();
+    this.#caller.reject(toGrammeError(failure, this.#request));
   }
 
   #abort(): void {
-    if (this.#timer === undefined) this.#line.door.cancel(this.#id);
-    this.#forget();
+    if (this.#timer === undefined) this.#scope.backend.cancel(this.#id);
+    this.#cleanUp();
     this.#caller.reject(aborted(this.#signal!));
   }
 
-  #forget(): void {
-    this.#isOver = true;
+  #cleanUp(): void {
+    this.#isDone = true;
     if (this.#timer !== undefined) clearTimeout(this.#timer);
     this.#signal?.removeEventListener("abort", this.#onAbort!);
   }

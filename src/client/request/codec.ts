@@ -29,7 +29,7 @@ export const bytes: Codec<Uint8Array> = {
   name: "bytes",
   encode: (value) => {
     if (value instanceof Uint8Array) return value;
-    throw new CodecRefusal(`takes a Uint8Array, not ${kindOf(value)}`);
+    throw new CodecRejection(`takes a Uint8Array, not ${kindOf(value)}`);
   },
   // A slice of a Buffer would be a view.
   decode: (stored) => new Uint8Array(stored),
@@ -39,10 +39,10 @@ export const bytes: Codec<Uint8Array> = {
 export const text: Codec<string> = {
   name: "text",
   encode: (value) => {
-    if (typeof value !== "string") throw new CodecRefusal(`takes a string, not ${kindOf(value)}`);
+    if (typeof value !== "string") throw new CodecRejection(`takes a string, not ${kindOf(value)}`);
     const encoded = ENCODER.encode(value);
     if (encoded.length !== value.length && LONE_SURROGATE.test(value)) {
-      throw new CodecRefusal("cannot write half a surrogate pair as UTF-8");
+      throw new CodecRejection("cannot write half a surrogate pair as UTF-8");
     }
     return encoded;
   },
@@ -50,7 +50,7 @@ export const text: Codec<string> = {
 };
 
 /** What a codec of this package throws: its message says which rule, never which value. */
-export class CodecRefusal extends Error {
+export class CodecRejection extends Error {
   override readonly name = "CodecRefusal";
 }
 
@@ -58,7 +58,7 @@ export function textOf(stored: Uint8Array): string {
   try {
     return DECODER.decode(stored);
   } catch {
-    throw new CodecRefusal(`found ${stored.length} bytes that are not UTF-8`);
+    throw new CodecRejection(`found ${stored.length} bytes that are not UTF-8`);
   }
 }
 
@@ -75,8 +75,8 @@ export function encodeWith<V>(codec: Codec<V>, value: V, key: string): Uint8Arra
     throw codecFailure(codec, "encode", key, error);
   }
   if (encoded instanceof Uint8Array) return plain(encoded);
-  const refusal = new CodecRefusal(`made ${kindOf(encoded)} where bytes belong`);
-  throw codecFailure(codec, "encode", key, refusal);
+  const rejection = new CodecRejection(`made ${kindOf(encoded)} where bytes belong`);
+  throw codecFailure(codec, "encode", key, rejection);
 }
 
 /** The core's bytes are of one shape, and a Buffer's `slice` means something else. */
@@ -101,8 +101,8 @@ function codecFailure<V>(
   cause: unknown,
 ): GrammeError {
   if (cause instanceof GrammeError) return cause;
-  const because = cause instanceof CodecRefusal ? `: it ${cause.message}` : "";
-  const what = attempt === "encode" ? "the value of a put" : "what is stored";
-  const problem = `codec ${codec.name} could not ${attempt} ${what}${because}`;
+  const because = cause instanceof CodecRejection ? `: it ${cause.message}` : "";
+  const subject = attempt === "encode" ? "the value of a put" : "what is stored";
+  const problem = `codec ${codec.name} could not ${attempt} ${subject}${because}`;
   return new GrammeError("CODEC_FAILED", problem, { hint: HINTS[attempt], key, cause });
 }

@@ -1,18 +1,18 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { utf8Encode } from "../../core/base/utf8.ts";
-import { unavailable } from "../../core/retry/door-outcome.ts";
+import { unavailable } from "../../core/retry/call-outcome.ts";
 import { FAILURE_CODES, failed } from "../../core/protocol/outcomes.ts";
 import { clientRequest } from "../../core/protocol/requests.ts";
 import { keyOf } from "../../core/model/ring/key.ts";
-import { errorOf, GrammeError } from "./gramme-error.ts";
+import { toGrammeError, GrammeError } from "./gramme-error.ts";
 
 const KEY = keyOf("users", "ada@example.com");
 
 test("a failure says what happened, with both numbers, and what to do", () => {
   const request = clientRequest({ operation: "put", key: KEY, value: utf8Encode("top secret") });
   const failure = failed("QUORUM_NOT_MET", "too few owners can be reached", { needed: 2, got: 1 });
-  const error = errorOf(failure, request);
+  const error = toGrammeError(failure, request);
   assert.equal(
     error.message,
     "QUORUM_NOT_MET: put failed, needed 2, got 1: too few owners can be reached. " +
@@ -28,7 +28,7 @@ test("a failure says what happened, with both numbers, and what to do", () => {
 test("every code of a node has a hint", () => {
   const request = clientRequest({ operation: "get", key: KEY });
   for (const code of FAILURE_CODES) {
-    const error = errorOf(failed(code, "so it is"), request);
+    const error = toGrammeError(failed(code, "so it is"), request);
     assert.equal(error.message, `${code}: get failed, so it is. ${error.hint}.`);
     assert.ok(error.hint.length > 10);
   }
@@ -42,7 +42,7 @@ test("what there is nothing to say of is absent", () => {
 
 test("an error carries what the node asked for and what it was caused by", () => {
   const request = clientRequest({ operation: "get", key: KEY });
-  assert.equal(errorOf(unavailable("nobody is there", 70), request).retryAfterMs, 70);
+  assert.equal(toGrammeError(unavailable("nobody is there", 70), request).retryAfterMs, 70);
   const cause = new Error("cause");
   assert.equal(new GrammeError("OPEN_FAILED", "no", { cause }).cause, cause);
 });

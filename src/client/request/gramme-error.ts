@@ -6,9 +6,9 @@
  * limits, nodes, buckets and resolvers; it never holds a value, because messages end up in logs.
  * For the same reason the key is a field and not in the message.
  */
-import type { DoorFailed, HeldBack } from "../../core/retry/door-outcome.ts";
+import type { CallFailure, ThrottleReason } from "../../core/retry/call-outcome.ts";
 import type { FailureCode } from "../../core/protocol/outcomes.ts";
-import { isRepeatable } from "../../core/retry/retries.ts";
+import { isRetryable } from "../../core/retry/retries.ts";
 import type { ClientRequest } from "../../core/protocol/requests.ts";
 
 /**
@@ -39,7 +39,7 @@ export interface ErrorDetails {
   readonly needed?: number;
   readonly got?: number;
   readonly retryAfterMs?: number;
-  readonly heldBack?: HeldBack;
+  readonly throttleReason?: ThrottleReason;
   readonly key?: string;
   readonly version?: string;
   readonly cause?: unknown;
@@ -64,7 +64,7 @@ export class GrammeError extends Error {
    * The client kept to its own bounds: `retry-budget`, it has asked a tenth of its requests again
    * and did not ask this one again; `throttle`, it did not send it, because the nodes refuse most.
    */
-  declare readonly heldBack?: HeldBack;
+  declare readonly throttleReason?: ThrottleReason;
   /** Of a conflict: what is there instead. */
   declare readonly version?: string;
   /** Bucket and key, as "bucket/key"; the key's bytes as characters 0 to 255. */
@@ -77,7 +77,7 @@ export class GrammeError extends Error {
       needed,
       got,
       retryAfterMs,
-      heldBack,
+      throttleReason,
       key,
       version,
     } = details;
@@ -90,7 +90,7 @@ export class GrammeError extends Error {
     if (needed !== undefined) this.needed = needed;
     if (got !== undefined) this.got = got;
     if (retryAfterMs !== undefined) this.retryAfterMs = retryAfterMs;
-    if (heldBack !== undefined) this.heldBack = heldBack;
+    if (throttleReason !== undefined) this.throttleReason = throttleReason;
     if (key !== undefined) this.key = key;
     if (version !== undefined) this.version = version;
   }
@@ -131,16 +131,16 @@ const HINTS: { readonly [Code in ErrorCode]: string } = {
 };
 
 /** A failure at the door, as the error that the caller of the API gets. */
-export function errorOf(failure: DoorFailed, request: ClientRequest): GrammeError {
-  const { code, detail, needed, got, retryAfterMs, heldBack } = failure;
+export function toGrammeError(failure: CallFailure, request: ClientRequest): GrammeError {
+  const { code, detail, needed, got, retryAfterMs, throttled: throttleReason } = failure;
   const numbers = needed === 0 && got === 0 ? "" : `needed ${needed}, got ${got}: `;
   const repetition =
-    heldBack === "retry-budget" ? "; not asked again: the retry budget is empty" : "";
+    throttleReason === "retry-budget" ? "; not asked again: the retry budget is empty" : "";
   return new GrammeError(code, `${request.operation} failed, ${numbers}${detail}${repetition}`, {
-    retryable: isRepeatable(code, request),
+    retryable: isRetryable(code, request),
     ...(numbers === "" ? {} : { needed, got }),
     ...(retryAfterMs === 0 ? {} : { retryAfterMs }),
-    ...(heldBack === undefined ? {} : { heldBack }),
+    ...(throttleReason === undefined ? {} : { throttleReason }),
     key: request.key,
     ...(code === "CONFLICT" ? { version: textOf(failure.context) } : {}),
   });

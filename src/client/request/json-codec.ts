@@ -10,7 +10,7 @@
  * not change the type.
  */
 import type { Codec } from "./codec.ts";
-import { CodecRefusal, kindOf, textOf } from "./codec.ts";
+import { CodecRejection, kindOf, textOf } from "./codec.ts";
 import { GrammeError } from "./gramme-error.ts";
 
 /** The part of Standard Schema, version 1, that is used here. */
@@ -61,7 +61,7 @@ const PLAIN: Codec<unknown> = {
   encode: (value) => {
     // undefined, a function and a symbol have no JSON: the typings of stringify leave that out.
     const written = JSON.stringify(value) as string | undefined;
-    if (written === undefined) throw new CodecRefusal(`has no JSON for ${kindOf(value)}`);
+    if (written === undefined) throw new CodecRejection(`has no JSON for ${kindOf(value)}`);
     return ENCODER.encode(written);
   },
   decode: (stored) => {
@@ -70,7 +70,7 @@ const PLAIN: Codec<unknown> = {
       return JSON.parse(written) as unknown;
     } catch {
       // The parser's own message quotes the value.
-      throw new CodecRefusal(`found ${stored.length} bytes that are not JSON`);
+      throw new CodecRejection(`found ${stored.length} bytes that are not JSON`);
     }
   },
 };
@@ -85,11 +85,11 @@ function checked(standard: StandardSchema["~standard"], value: unknown): unknown
     });
   }
   if (result.issues === undefined) return result.value;
-  throw new CodecRefusal(`has a schema that refuses the value${placesOf(result.issues)}`);
+  throw new CodecRejection(`has a schema that refuses the value${formatIssuePaths(result.issues)}`);
 }
 
 /** Where the issues are, without their messages: those may quote the value. */
-function placesOf(issues: readonly SchemaIssue[]): string {
+function formatIssuePaths(issues: readonly SchemaIssue[]): string {
   const paths = issues.map(({ path = [] }) =>
     path.map((step) => String(typeof step === "object" ? step.key : step)).join("."),
   );

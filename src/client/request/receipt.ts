@@ -4,7 +4,7 @@
  *     { coordinator: "n2", epoch: 4, needed: 2, answered: 2, held: 2, hinted: 1, siblings: 1 }
  */
 import { bitCount } from "../../core/replication/coordinator/quorum.ts";
-import type { Receipt as CoreReceipt } from "../../core/protocol/outcomes.ts";
+import type { CoreReceipt } from "../../core/protocol/outcomes.ts";
 
 export interface Receipt {
   /** The node that ran the request. */
@@ -15,20 +15,20 @@ export interface Receipt {
   readonly needed: number;
   readonly answered: number;
   /** Owners that hold the write durably; for a read, owners that hold exactly what was returned. */
-  readonly held: number;
+  readonly stored: number;
   /** Owners that could not be reached, and for which another node holds it until they can. */
   readonly hinted: number;
   readonly siblings: number;
 }
 
 export function receiptOf(receipt: CoreReceipt): Receipt {
-  const { coordinator, epoch, needed, answered, held, hinted, siblings } = receipt;
+  const { coordinator, epoch, needed, answered, stored, hinted, siblings } = receipt;
   return {
     coordinator,
     epoch,
     needed,
     answered: bitCount(answered),
-    held: bitCount(held),
+    stored: bitCount(stored),
     hinted: bitCount(hinted),
     siblings,
   };

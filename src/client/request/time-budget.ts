@@ -13,7 +13,7 @@ export class TimeBudget {
   }
 
   /** The options for the next request. Throws when there is no time for one. */
-  share<Options extends CallOptions>(options: Options): Options {
+  withRemaining<Options extends CallOptions>(options: Options): Options {
     if (this.deadlineAt === Infinity) return options;
     const timeoutMs = this.deadlineAt - performance.now();
     if (timeoutMs <= 0) throw timedOut();

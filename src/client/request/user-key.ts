@@ -13,7 +13,7 @@ export type UserKey = string | Uint8Array;
 const LONE_SURROGATE = /\p{Surrogate}/u;
 
 /** Throws for what cannot be a key. */
-export function keyIn(bucket: string, userKey: UserKey): Key {
+export function toFullKey(bucket: string, userKey: UserKey): Key {
   const binary = binaryOf(userKey);
   const problem = checkKey(bucket, binary);
   // The two halves have just been checked; `keyOf` would check them again, for every call.

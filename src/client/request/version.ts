@@ -4,9 +4,14 @@
  * A version is opaque text that names one value of one key. Every call on such a bucket carries an
  * id of its own as well, the same for all its tries: so it is done once, however often it is sent.
  */
-import type { CasTerms } from "../../core/protocol/cas-terms.ts";
-import { ABSENT, CAS_OPERATIONS, termsBytes, versionIn } from "../../core/protocol/cas-terms.ts";
-import type { BucketMode, Operation } from "../../core/protocol/requests.ts";
+import type { CasOptions } from "../../core/protocol/cas-options.ts";
+import {
+  ABSENT,
+  CAS_OPERATION_ID_LIMIT,
+  encodeCasOptions,
+  decodeVersion,
+} from "../../core/protocol/cas-options.ts";
+import type { BucketMode, OperationKind } from "../../core/protocol/requests.ts";
 import type { AnyOptions } from "./call-options.ts";
 import { Context, contextBytes } from "./context.ts";
 import { GrammeError } from "./gramme-error.ts";
@@ -14,7 +19,7 @@ import { GrammeError } from "./gramme-error.ts";
 /** What a request carries as its context. */
 export function requestContext(
   mode: BucketMode,
-  operation: Operation,
+  operation: OperationKind,
   options: Pick<AnyOptions, "context" | "ifVersion" | "ifAbsent">,
 ): Uint8Array {
   const { context, ifVersion, ifAbsent } = options;
@@ -25,8 +30,8 @@ export function requestContext(
     throw new GrammeError("INVALID_ARGUMENT", problem, { hint });
   }
   if (operation === "get") return contextBytes(context);
-  const expected = ifAbsent === true ? ABSENT : expectedBy(context, ifVersion);
-  return termsBytes({ operation: drawnId(), since: 0, expected });
+  const expected = ifAbsent === true ? ABSENT : expectedVersion(context, ifVersion);
+  return encodeCasOptions({ operation: randomOperationId(), since: 0, expected });
 }
 
 /** The text of a version, from the context of an answer. */
@@ -34,15 +39,15 @@ export function versionOf(context: Uint8Array): string {
   return new Context(context).toString();
 }
 
-function expectedBy(context: Context | undefined, ifVersion: unknown): CasTerms["expected"] {
+function expectedVersion(context: Context | undefined, ifVersion: unknown): CasOptions["expected"] {
   if (context === undefined && ifVersion === undefined) return undefined;
-  const given = ifVersion === undefined ? context : Context.parse(ifVersion as string);
-  const expected = versionIn(contextBytes(given));
+  const source = ifVersion === undefined ? context : Context.parse(ifVersion as string);
+  const expected = decodeVersion(contextBytes(source));
   if (expected !== undefined) return expected;
   const hint = "Pass the version that getVersioned, put or a CONFLICT told";
   throw new GrammeError("INVALID_ARGUMENT", "this is no version", { hint });
 }
 
-function drawnId(): number {
-  return 1 + Math.floor(Math.random() * (CAS_OPERATIONS - 1));
+function randomOperationId(): number {
+  return 1 + Math.floor(Math.random() * (CAS_OPERATION_ID_LIMIT - 1));
 }

@@ -3,10 +3,10 @@ import { test } from "node:test";
 import type { Key } from "../../core/model/ring/key.ts";
 import { KeyPages } from "./key-pages.ts";
 import { HASH_END, hashOf, KeyUnion } from "./key-union.ts";
-import { OWNERS, ToldRows } from "./told-rows.test.ts";
+import { OWNERS, FakeRows } from "./fake-rows.test.ts";
 
-function rowsWith(count: number, bucket = "b"): { readonly rows: ToldRows; readonly keys: Key[] } {
-  const rows = new ToldRows();
+function rowsWith(count: number, bucket = "b"): { readonly rows: FakeRows; readonly keys: Key[] } {
+  const rows = new FakeRows();
   const keys = Array.from({ length: count }, (_, index) => `${bucket}/key ${index}` as Key);
   for (const key of keys) rows.put(key, OWNERS);
   return { rows, keys };
@@ -15,22 +15,22 @@ function rowsWith(count: number, bucket = "b"): { readonly rows: ToldRows; reado
 test("key pages: each key is told once, whoever is asked for the next page", async () => {
   const { rows, keys } = rowsWith(100);
   rows.put("other/key" as Key, OWNERS);
-  for (const isOneDoor of [true, false]) {
+  for (const isOneBackend of [true, false]) {
     const one = new KeyPages(rows);
-    const told: Key[] = [];
+    const returned: Key[] = [];
     let cursor = 0;
     do {
-      const page = await (isOneDoor ? one : new KeyPages(rows)).page({
+      const page = await (isOneBackend ? one : new KeyPages(rows)).page({
         bucket: "b",
         cursor,
         count: 7,
       });
       assert.ok(page.keys.length <= 7);
-      told.push(...page.keys);
+      returned.push(...page.keys);
       cursor = page.next;
       assert.ok(Number.isSafeInteger(cursor));
     } while (cursor !== 0);
-    assert.deepEqual(told.toSorted(), keys.toSorted());
+    assert.deepEqual(returned.toSorted(), keys.toSorted());
   }
 });
 
@@ -38,12 +38,12 @@ test("key pages: what was read beyond a page is not read again", async () => {
   const { rows } = rowsWith(100);
   const pages = new KeyPages(rows);
   const { next } = await pages.page({ bucket: "b", cursor: 0, count: 1 });
-  const before = rows.asked.length;
+  const before = rows.requests.length;
   await pages.page({ bucket: "b", cursor: next, count: 1 });
-  assert.equal(rows.asked.length, before);
+  assert.equal(rows.requests.length, before);
   // It is given once: whoever comes again is told anew.
   await pages.page({ bucket: "b", cursor: next, count: 1 });
-  assert.ok(rows.asked.length > before);
+  assert.ok(rows.requests.length > before);
 });
 
 test("key pages: a prefix leaves the others where they are", async () => {
@@ -64,10 +64,10 @@ test("key pages: keys are counted", async () => {
   const pages = new KeyPages(rows);
   assert.deepEqual(await pages.count({ bucket: "b" }), { count: 50, isExact: true });
   assert.deepEqual(await pages.count({ bucket: "none" }), { count: 0, isExact: true });
-  const isHome = ([first]: readonly string[]): boolean => first === OWNERS[0];
-  assert.deepEqual(await pages.count({ bucket: "b", isHome }), { count: 50, isExact: true });
+  const isCoordinator = ([first]: readonly string[]): boolean => first === OWNERS[0];
+  assert.deepEqual(await pages.count({ bucket: "b", isCoordinator }), { count: 50, isExact: true });
   assert.equal(
-    (await pages.count({ bucket: "b", isHome: ([first]) => first === OWNERS[1] })).count,
+    (await pages.count({ bucket: "b", isCoordinator: ([first]) => first === OWNERS[1] })).count,
     0,
   );
 });

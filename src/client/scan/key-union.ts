@@ -14,10 +14,10 @@
  */
 import { bytesEqual, EMPTY_BYTES } from "../../core/base/bytes.ts";
 import { hash32OfString } from "../../core/base/hash.ts";
-import { decodeRecord, encodeRecord, mayBeOver } from "../../core/model/causality/record-codec.ts";
-import { LIFE } from "../../core/model/causality/record.ts";
+import { decodeRecord, encodeRecord, mayBeDead } from "../../core/model/causality/record-codec.ts";
+import { KEY_TTL } from "../../core/model/causality/record.ts";
 import type { Key } from "../../core/model/ring/key.ts";
-import type { RowsTold } from "../../core/wire/copy-codec.ts";
+import type { BulkRowsResponse } from "../../core/wire/bulk-codec.ts";
 
 const HASH_BITS = 24;
 /** All hashes are below this. */
@@ -27,7 +27,7 @@ const KEYS_MAX = 200_000;
 /** Somebody has it and cannot read it; nobody has told more. */
 const UNREADABLE: Uint8Array = EMPTY_BYTES;
 
-interface PlacedKey {
+interface HashedKey {
   readonly key: Key;
   readonly hash: number;
 }
@@ -35,7 +35,7 @@ interface PlacedKey {
 export class KeyUnion {
   readonly #from: number;
   readonly #keysMax: number;
-  readonly #outlines: Map<Key, Uint8Array> = new Map();
+  readonly #metadataByKey: Map<Key, Uint8Array> = new Map();
   #until = HASH_END;
 
   constructor(from: number, keysMax: number = KEYS_MAX) {
@@ -48,19 +48,21 @@ export class KeyUnion {
     return this.#until;
   }
 
-  add({ records, damaged }: Pick<RowsTold, "records" | "damaged">): void {
+  add({ records, damaged }: Pick<BulkRowsResponse, "records" | "damaged">): void {
     for (const { key, record } of records) if (this.#isWithin(key)) this.#join(key, record);
     for (const key of damaged) {
-      if (this.#isWithin(key) && !this.#outlines.has(key)) this.#outlines.set(key, UNREADABLE);
+      if (this.#isWithin(key) && !this.#metadataByKey.has(key)) {
+        this.#metadataByKey.set(key, UNREADABLE);
+      }
     }
-    if (this.#outlines.size > this.#keysMax) this.#halve();
+    if (this.#metadataByKey.size > this.#keysMax) this.#halve();
   }
 
   /** Those that are there, in their order. */
-  present(): readonly PlacedKey[] {
-    const present: PlacedKey[] = [];
-    for (const [key, outline] of this.#outlines) {
-      if (isPresent(outline)) present.push({ key, hash: hashOf(key) });
+  present(): readonly HashedKey[] {
+    const present: HashedKey[] = [];
+    for (const [key, metadata] of this.#metadataByKey) {
+      if (isPresent(metadata)) present.push({ key, hash: hashOf(key) });
     }
     return present.sort((left, right) => left.hash - right.hash || (left.key < right.key ? -1 : 1));
   }
@@ -71,21 +73,23 @@ export class KeyUnion {
     return hash >= this.#from && hash < this.#until;
   }
 
-  #join(key: Key, outline: Uint8Array): void {
-    const held = this.#outlines.get(key);
-    if (held === undefined || held === UNREADABLE) this.#outlines.set(key, outline);
-    else if (!bytesEqual(held, outline)) this.#outlines.set(key, joined(held, outline));
+  #join(key: Key, metadata: Uint8Array): void {
+    const existing = this.#metadataByKey.get(key);
+    if (existing === undefined || existing === UNREADABLE) this.#metadataByKey.set(key, metadata);
+    else if (!bytesEqual(existing, metadata)) {
+      this.#metadataByKey.set(key, joined(existing, metadata));
+    }
   }
 
   /** Equal hashes stay together: nobody could go on between them. */
   #halve(): void {
-    const hashes = Float64Array.from(this.#outlines.keys(), hashOf).sort();
+    const hashes = Float64Array.from(this.#metadataByKey.keys(), hashOf).sort();
     const middle = hashes[hashes.length >> 1]!;
     const until = middle > hashes[0]! ? middle : hashes.find((hash) => hash > middle);
     if (until === undefined) return;
     this.#until = until;
-    for (const key of this.#outlines.keys()) {
-      if (hashOf(key) >= until) this.#outlines.delete(key);
+    for (const key of this.#metadataByKey.keys()) {
+      if (hashOf(key) >= until) this.#metadataByKey.delete(key);
     }
   }
 }
@@ -95,17 +99,17 @@ export function hashOf(key: Key): number {
 }
 
 /** What is no record says that somebody cannot read it, and the other one counts. */
-function joined(held: Uint8Array, outline: Uint8Array): Uint8Array {
-  const left = decodeRecord(held);
-  const right = decodeRecord(outline);
-  if (left === undefined || right === undefined) return left === undefined ? outline : held;
+function joined(existing: Uint8Array, metadata: Uint8Array): Uint8Array {
+  const left = decodeRecord(existing);
+  const right = decodeRecord(metadata);
+  if (left === undefined || right === undefined) return left === undefined ? metadata : existing;
   return encodeRecord(left.join(right));
 }
 
 /** What nobody can read is there, for all that is known. How long others live is no part itself. */
-function isPresent(outline: Uint8Array): boolean {
+function isPresent(metadata: Uint8Array): boolean {
   // Most are, and nothing is decoded for them.
-  if (!mayBeOver(outline)) return true;
-  const record = decodeRecord(outline);
-  return record === undefined || record.dots.some(({ kind }) => kind !== LIFE);
+  if (!mayBeDead(metadata)) return true;
+  const record = decodeRecord(metadata);
+  return record === undefined || record.dots.some(({ kind }) => kind !== KEY_TTL);
 }

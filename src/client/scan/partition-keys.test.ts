@@ -5,22 +5,22 @@ import type { Level } from "../../core/protocol/requests.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import { PartitionKeys } from "./partition-keys.ts";
-import { PatientCalls } from "./patient-calls.ts";
+import { RetryingCalls } from "./retrying-calls.ts";
 import { ScanFailure } from "./scan-failure.ts";
-import { OTHERS, OWNERS, ToldRows } from "./told-rows.test.ts";
+import { OTHERS, OWNERS, FakeRows } from "./fake-rows.test.ts";
 
 const [A, B, C] = OWNERS as [NodeId, NodeId, NodeId];
 const [D, E] = OTHERS as [NodeId, NodeId];
 const RUNS = 100;
 const KEYS = 12;
 
-function keysOf(rows: ToldRows): PartitionKeys {
-  return new PartitionKeys(new PatientCalls(rows, { timeoutMs: 10, pauseMs: 0, triesMax: 1 }), 0);
+function keysOf(rows: FakeRows): PartitionKeys {
+  return new PartitionKeys(new RetryingCalls(rows, { timeoutMs: 10, pauseMs: 0, triesMax: 1 }), 0);
 }
 
-async function listed(rows: ToldRows, key: Key, r: Level = "default"): Promise<readonly Key[]> {
+async function listed(rows: FakeRows, key: Key, r: Level = "default"): Promise<readonly Key[]> {
   const partition = rows.layout().partitioner.of(key);
-  const union = await keysOf(rows).of({ partition, under: "b/", from: 0, r });
+  const union = await keysOf(rows).list({ partition, keyPrefix: "b/", from: 0, r });
   return union.present().map((placed) => placed.key);
 }
 
@@ -29,28 +29,28 @@ function keyAt(index: number): Key {
 }
 
 test("partition keys: one owner that has it is enough, and one that knows it was deleted", async () => {
-  const rows = new ToldRows();
+  const rows = new FakeRows();
   rows.put(keyAt(1), [C]);
   const deleted = rows.put(keyAt(2), [A, B, C]);
   rows.delete(keyAt(2), deleted, [B], []);
   assert.deepEqual(await listed(rows, keyAt(1)), [keyAt(1)]);
-  assert.ok(rows.asked.every((question) => question.kind === "keys-ask" && !question.isKept));
+  assert.ok(rows.requests.every((request) => request.kind === "keys-request" && !request.isHinted));
 });
 
 test("partition keys: while an owner is away, what others keep for owners counts", async () => {
-  const rows = new ToldRows();
+  const rows = new FakeRows();
   rows.put(keyAt(1), [A], [B]);
   assert.deepEqual(await listed(rows, keyAt(1)), [keyAt(1)]);
-  rows.away.add(A);
+  rows.down.add(A);
   assert.deepEqual(await listed(rows, keyAt(1)), [keyAt(1)]);
-  rows.away.add(D);
+  rows.down.add(D);
   await assert.rejects(listed(rows, keyAt(1)), ScanFailure);
 });
 
 test("partition keys: without most of the owners nothing is said", async () => {
-  const rows = new ToldRows();
+  const rows = new FakeRows();
   rows.put(keyAt(1), [A, B, C]);
-  rows.away.add(A).add(C);
+  rows.down.add(A).add(C);
   await assert.rejects(listed(rows, keyAt(1)), (error: unknown) => {
     assert.ok(error instanceof ScanFailure);
     const { code, needed, got } = error.failure;
@@ -68,7 +68,7 @@ test("partition keys: without most of the owners nothing is said", async () => {
 test("partition keys: with any node away no key is missing, and no deleted one comes back", async () => {
   for (let seed = 0; seed < RUNS; seed++) {
     const random = new Random(`scan ${seed}`);
-    const rows = new ToldRows(random);
+    const rows = new FakeRows(random);
     const present = new Set<Key>();
     const held = (): [NodeId[], NodeId[]] => {
       const order: [NodeId, NodeId, NodeId] = [A, B, C];
@@ -82,7 +82,7 @@ test("partition keys: with any node away no key is missing, and no deleted one c
       if (random.chance(0.3)) rows.delete(keyAt(index), record, ...held());
       else present.add(keyAt(index));
     }
-    if (random.chance(0.8)) rows.away.add(random.pick([...OWNERS, D, E]));
+    if (random.chance(0.8)) rows.down.add(random.pick([...OWNERS, D, E]));
     const found = await listed(rows, keyAt(0));
     assert.deepEqual(found.toSorted(), [...present].toSorted(), `seed ${seed}`);
   }

@@ -18,18 +18,18 @@ import type { Level } from "../../core/protocol/requests.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import { KeyUnion } from "./key-union.ts";
-import { readOwner, type Unread } from "./owner-rows.ts";
-import type { PatientCalls } from "./patient-calls.ts";
+import { readReplica, type ReadFailure } from "./read-replica.ts";
+import type { RetryingCalls } from "./retrying-calls.ts";
 import { ScanFailure } from "./scan-failure.ts";
 
 /** For nodes that are restarting, or that nobody has tried since they are back. */
-const PATIENCE_MS = 3_000;
-const AGAIN_MS = 100;
+const RETRY_WINDOW_MS = 3_000;
+const RETRY_DELAY_MS = 100;
 
 export interface KeyRange {
   readonly partition: number;
   /** A bucket, a slash, and how its keys begin. */
-  readonly under: string;
+  readonly keyPrefix: string;
   /** A hash: those before are passed over. */
   readonly from: number;
   /** So many owners are enough. By default there must be so many that no key is missing. */
@@ -38,41 +38,43 @@ export interface KeyRange {
 
 export interface KeyLister {
   /** Rejects with a ScanFailure when too few nodes can be asked. */
-  of(range: KeyRange): Promise<KeyUnion>;
+  list(range: KeyRange): Promise<KeyUnion>;
 }
 
 export class PartitionKeys implements KeyLister {
-  readonly #calls: PatientCalls;
-  readonly #patienceMs: number;
+  readonly #calls: RetryingCalls;
+  readonly #retryWindowMs: number;
   /** Owners that were silent: while they are, others are asked at once what they keep. */
-  readonly #silent: Set<NodeId> = new Set();
+  readonly #unresponsive: Set<NodeId> = new Set();
 
-  constructor(calls: PatientCalls, patienceMs: number = PATIENCE_MS) {
+  constructor(calls: RetryingCalls, retryWindowMs: number = RETRY_WINDOW_MS) {
     this.#calls = calls;
-    this.#patienceMs = patienceMs;
+    this.#retryWindowMs = retryWindowMs;
   }
 
-  async of(range: KeyRange): Promise<KeyUnion> {
-    const giveUpAt = performance.now() + this.#patienceMs;
+  async list(range: KeyRange): Promise<KeyUnion> {
+    const deadlineAt = performance.now() + this.#retryWindowMs;
     for (;;) {
-      const layout = this.#calls.door.layout();
+      const layout = this.#calls.backend.layout();
       const owners = layout.owners(range.partition);
-      const isAnyAway = owners.some((owner) => this.#silent.has(owner));
+      const isAnyDown = owners.some((owner) => this.#unresponsive.has(owner));
       const union = new KeyUnion(range.from);
-      const unkept = isAnyAway ? await this.#readKept(layout, range, union) : [];
-      const unread = await this.#read(owners, range, union);
-      if (unread.length === 0) return union;
-      if (range.r !== "default" && owners.length - unread.length >= neededOf(range.r, owners)) {
+      const hintFailures = isAnyDown ? await this.#readHints(layout, range, union) : [];
+      const failures = await this.#read(owners, range, union);
+      if (failures.length === 0) return union;
+      if (range.r !== "default" && owners.length - failures.length >= neededOf(range.r, owners)) {
         return union;
       }
-      const isSettled = unread.every(({ isSilent }) => isSilent);
-      const isEnough = unread.length + unkept.length < (owners.length >> 1) + 1;
-      if (isAnyAway && isSettled && isEnough) return union;
+      const allUnresponsive = failures.every(({ isUnresponsive }) => isUnresponsive);
+      const isEnough = failures.length + hintFailures.length < (owners.length >> 1) + 1;
+      if (isAnyDown && allUnresponsive && isEnough) return union;
       // An owner is away since just now: then others are asked as well.
-      if (!isAnyAway && isSettled) continue;
+      if (!isAnyDown && allUnresponsive) continue;
       // Nodes come back, and a partition that has gone to others is found there in a moment.
-      if (performance.now() > giveUpAt) throw tooFew(range, owners, [...unread, ...unkept]);
-      await sleep(AGAIN_MS);
+      if (performance.now() > deadlineAt) {
+        throw quorumFailure(range, owners, [...failures, ...hintFailures]);
+      }
+      await sleep(RETRY_DELAY_MS);
     }
   }
 
@@ -80,35 +82,39 @@ export class PartitionKeys implements KeyLister {
     owners: readonly NodeId[],
     range: KeyRange,
     union: KeyUnion,
-  ): Promise<readonly Unread[]> {
-    const reading = async (owner: NodeId): Promise<Unread | undefined> => {
-      const unread = await this.#readOne(owner, range, union, false);
-      if (unread?.isSilent === true) this.#silent.add(owner);
-      else this.#silent.delete(owner);
-      return unread;
+  ): Promise<readonly ReadFailure[]> {
+    const reading = async (owner: NodeId): Promise<ReadFailure | undefined> => {
+      const failures = await this.#readOne(owner, range, union, false);
+      if (failures?.isUnresponsive === true) this.#unresponsive.add(owner);
+      else this.#unresponsive.delete(owner);
+      return failures;
     };
-    return unreadOf(await Promise.all(owners.map(reading)));
+    return failuresOf(await Promise.all(owners.map(reading)));
   }
 
   /** Owners tell what they have anyway. */
-  async #readKept(layout: Layout, range: KeyRange, union: KeyUnion): Promise<readonly Unread[]> {
+  async #readHints(
+    layout: Layout,
+    range: KeyRange,
+    union: KeyUnion,
+  ): Promise<readonly ReadFailure[]> {
     const owners = layout.owners(range.partition);
     const others = layout.nodes.filter(({ id }) => !owners.includes(id));
     const reading = others.map(({ id }) => this.#readOne(id, range, union, true));
-    return unreadOf(await Promise.all(reading));
+    return failuresOf(await Promise.all(reading));
   }
 
   #readOne(
     node: NodeId,
-    { partition, under }: KeyRange,
+    { partition, keyPrefix }: KeyRange,
     union: KeyUnion,
-    isKept: boolean,
-  ): Promise<Unread | undefined> {
-    return readOwner(this.#calls, node, {
-      ask: (epoch, position) => {
-        return { kind: "keys-ask", epoch, partition, isKept, position, under };
+    isHinted: boolean,
+  ): Promise<ReadFailure | undefined> {
+    return readReplica(this.#calls, node, {
+      nextRequest: (epoch, position) => {
+        return { kind: "keys-request", epoch, partition, isHinted, position, prefix: keyPrefix };
       },
-      take: (told) => union.add(told),
+      onSlice: (slice) => union.add(slice),
     });
   }
 }
@@ -117,19 +123,19 @@ function neededOf(r: Exclude<Level, "default">, owners: readonly NodeId[]): numb
   return levelCount(r, owners.length) ?? owners.length;
 }
 
-function unreadOf(answers: readonly (Unread | undefined)[]): readonly Unread[] {
-  return answers.filter((answer) => answer !== undefined);
+function failuresOf(responses: readonly (ReadFailure | undefined)[]): readonly ReadFailure[] {
+  return responses.filter((response) => response !== undefined);
 }
 
-function tooFew(
+function quorumFailure(
   { partition }: KeyRange,
   owners: readonly NodeId[],
-  unread: readonly Unread[],
+  failures: readonly ReadFailure[],
 ): ScanFailure {
-  const problems = unread.map(({ problem }) => problem).join("; ");
+  const problems = failures.map(({ problem }) => problem).join("; ");
   const detail = `keys of partition ${partition} may be missing: ${problems}`;
   // So many nodes hold a write, so one of them is among all others.
   const needed = owners.length - (owners.length >> 1);
-  const got = Math.max(0, owners.length - unread.length);
+  const got = Math.max(0, owners.length - failures.length);
   return new ScanFailure(failed("QUORUM_NOT_MET", detail, { needed, got }));
 }

@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { keyOf } from "../../core/model/ring/key.ts";
 import { Layout } from "../../core/model/ring/layout.ts";
 import { type NodeId, nodeId } from "../../core/model/ring/node-id.ts";
-import { PatientCalls } from "./patient-calls.ts";
+import { RetryingCalls } from "./retrying-calls.ts";
 import { RegisterKeys } from "./register-keys.ts";
 
 const NODES = ["n1", "n2", "n3", "n4"].map((id) => nodeId(id));
@@ -25,40 +25,40 @@ function layoutOf(epoch: number, first: readonly number[], second: readonly numb
 }
 
 /** These nodes know one register, and the others of none. */
-interface World {
+interface Fixture {
   layout: Layout;
   using: readonly NodeId[];
 }
 
-function keysOf(world: World): RegisterKeys {
-  const door = {
-    layout: () => world.layout,
+function keysOf(fixture: Fixture): RegisterKeys {
+  const backend = {
+    layout: () => fixture.layout,
     copy: (node: NodeId) => {
-      const isUsed = world.using.includes(node);
-      const told = { isNone: !isUsed, isLast: true, isUsed, isWhole: isUsed };
+      const isUsed = fixture.using.includes(node);
+      const listings = { hasNoRegisters: !isUsed, isLast: true, isUsed, isIntact: isUsed };
       const keys = isUsed ? [LOCK] : [];
-      return Promise.resolve({ kind: "register-keys-told", id: 1, ...told, keys } as const);
+      return Promise.resolve({ kind: "register-keys-response", id: 1, ...listings, keys } as const);
     },
   };
-  return new RegisterKeys(new PatientCalls(door, { timeoutMs: 10, pauseMs: 0 }));
+  return new RegisterKeys(new RetryingCalls(backend, { timeoutMs: 10, pauseMs: 0 }));
 }
 
 const NONE = { keys: new Set(), problem: undefined };
 const ONE = { keys: new Set([LOCK]), problem: undefined };
 
 test("register keys: who had none is asked again once there are some", async () => {
-  const world: World = { layout: layoutOf(1, [0, 1, 2], [0, 1, 3]), using: [] };
-  const keys = keysOf(world);
-  assert.deepEqual(await keys.of(0), NONE);
-  world.using = NODES;
-  assert.deepEqual(await keys.of(1), ONE);
+  const fixture: Fixture = { layout: layoutOf(1, [0, 1, 2], [0, 1, 3]), using: [] };
+  const keys = keysOf(fixture);
+  assert.deepEqual(await keys.list(0), NONE);
+  fixture.using = NODES;
+  assert.deepEqual(await keys.list(1), ONE);
 });
 
 test("register keys: who had none may have been given a partition with some", async () => {
-  const world: World = { layout: layoutOf(1, [0], [1]), using: [NODES[1]!] };
-  const keys = keysOf(world);
-  assert.deepEqual(await keys.of(0), NONE);
-  world.layout = layoutOf(3, [0], [0]);
-  world.using = [NODES[0]!];
-  assert.deepEqual(await keys.of(1), ONE);
+  const fixture: Fixture = { layout: layoutOf(1, [0], [1]), using: [NODES[1]!] };
+  const keys = keysOf(fixture);
+  assert.deepEqual(await keys.list(0), NONE);
+  fixture.layout = layoutOf(3, [0], [0]);
+  fixture.using = [NODES[0]!];
+  assert.deepEqual(await keys.list(1), ONE);
 });

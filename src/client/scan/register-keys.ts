@@ -11,14 +11,14 @@
  * any is asked one question a node.
  */
 import { setTimeout as sleep } from "node:timers/promises";
-import { isEnough } from "../../core/consensus/cas/carrier.ts";
-import type { Holders } from "../../core/model/ring/change.ts";
+import { hasEnoughResponses } from "../../core/consensus/cas/register-migration.ts";
+import type { PartitionHolders } from "../../core/model/ring/layout-change.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
-import { LISTS, type RegisterKeysTold } from "../../core/wire/copy-codec.ts";
-import type { PatientCalls } from "./patient-calls.ts";
+import { LIST_ID_LIMIT, type RegisterKeysResponse } from "../../core/wire/bulk-codec.ts";
+import type { RetryingCalls } from "./retrying-calls.ts";
 
-export interface NamedRegisters {
+export interface RegisterListing {
   /** Also of those that were deleted. */
   readonly keys: ReadonlySet<Key>;
   /** Why there may be others; nothing when there are none. */
@@ -26,81 +26,85 @@ export interface NamedRegisters {
 }
 
 /** An owner that has named all that it knows. */
-type Teller = Pick<RegisterKeysTold, "isUsed" | "isWhole">;
+type ReplicaListing = Pick<RegisterKeysResponse, "isUsed" | "isIntact">;
 
 /** Why an owner does not count. */
-interface Lack {
+interface ListingGap {
   readonly problem: string;
   /** It may count in a moment. Silence has been waited for already. */
-  readonly isPassing: boolean;
+  readonly isTransient: boolean;
 }
 
-const AGAIN_MS = 100;
+const RETRY_DELAY_MS = 100;
 const TRIES_MAX = 50;
-const NONE: Teller = { isUsed: false, isWhole: false };
+const NONE: ReplicaListing = { isUsed: false, isIntact: false };
 
 export class RegisterKeys {
-  readonly #calls: PatientCalls;
+  readonly #calls: RetryingCalls;
   /** The epoch in which they said so. */
-  readonly #withNone: Map<NodeId, number> = new Map();
+  readonly #emptyAtEpoch: Map<NodeId, number> = new Map();
 
-  constructor(calls: PatientCalls) {
+  constructor(calls: RetryingCalls) {
     this.#calls = calls;
   }
 
-  async of(partition: number): Promise<NamedRegisters> {
+  async list(partition: number): Promise<RegisterListing> {
     const keys = new Set<Key>();
     for (let tries = 1; ; tries++) {
-      const holders = this.#calls.door.layout().holders(partition);
-      const told = new Map<NodeId, Teller>();
-      const lacks: Lack[] = [];
-      const askOne = async (owner: NodeId): Promise<void> => {
-        const answer = await this.#askOwner(partition, owner, keys);
-        if ("problem" in answer) return void lacks.push(answer);
-        told.set(owner, answer);
+      const holders = this.#calls.backend.layout().holders(partition);
+      const listings = new Map<NodeId, ReplicaListing>();
+      const gaps: ListingGap[] = [];
+      const queryOne = async (owner: NodeId): Promise<void> => {
+        const response = await this.#queryReplica(partition, owner, keys);
+        if ("problem" in response) return void gaps.push(response);
+        listings.set(owner, response);
         const problem = `${owner} may have lost some`;
-        if (!answer.isWhole) lacks.push({ problem, isPassing: true });
+        if (!response.isIntact) gaps.push({ problem, isTransient: true });
       };
-      await Promise.all(holders.all.map(askOne));
-      if (areAllNamed(holders, told, keys)) return { keys, problem: undefined };
-      if (tries === TRIES_MAX || !lacks.some(({ isPassing }) => isPassing)) {
-        return { keys, problem: lacks.map(({ problem }) => problem).join("; ") };
+      await Promise.all(holders.all.map(queryOne));
+      if (isListingComplete(holders, listings, keys)) return { keys, problem: undefined };
+      if (tries === TRIES_MAX || !gaps.some(({ isTransient }) => isTransient)) {
+        return { keys, problem: gaps.map(({ problem }) => problem).join("; ") };
       }
       // Registers may be in use since it was asked.
-      for (const owner of holders.all) this.#withNone.delete(owner);
-      await sleep(AGAIN_MS);
+      for (const owner of holders.all) this.#emptyAtEpoch.delete(owner);
+      await sleep(RETRY_DELAY_MS);
     }
   }
 
-  async #askOwner(partition: number, owner: NodeId, keys: Set<Key>): Promise<Teller | Lack> {
-    if (this.#withNone.get(owner) === this.#calls.door.layout().epoch) return NONE;
-    const list = Math.floor(Math.random() * LISTS);
+  async #queryReplica(
+    partition: number,
+    owner: NodeId,
+    keys: Set<Key>,
+  ): Promise<ReplicaListing | ListingGap> {
+    if (this.#emptyAtEpoch.get(owner) === this.#calls.backend.layout().epoch) return NONE;
+    const list = Math.floor(Math.random() * LIST_ID_LIMIT);
     for (let page = 0; ; page++) {
-      const { epoch } = this.#calls.door.layout();
-      const question = { kind: "register-keys-ask", epoch, partition, list, page } as const;
-      const answer = await this.#calls.ask(owner, question);
-      if (answer.kind === "unanswered") return { problem: answer.problem, isPassing: false };
-      if (answer.kind !== "register-keys-told") {
-        const reason = answer.kind === "copy-refused" ? answer.reason : answer.kind;
-        return { problem: `${owner} refuses: ${reason}`, isPassing: true };
+      const { epoch } = this.#calls.backend.layout();
+      const request = { kind: "register-keys-request", epoch, partition, list, page } as const;
+      const response = await this.#calls.send(owner, request);
+      if (response.kind === "no-response") return { problem: response.problem, isTransient: false };
+      if (response.kind !== "register-keys-response") {
+        const reason = response.kind === "bulk-rejected" ? response.reason : response.kind;
+        return { problem: `${owner} refuses: ${reason}`, isTransient: true };
       }
-      for (const key of answer.keys) keys.add(key);
-      if (answer.isNone) this.#withNone.set(owner, epoch);
-      if (answer.isLast) return answer;
+      for (const key of response.keys) keys.add(key);
+      if (response.hasNoRegisters) this.#emptyAtEpoch.set(owner, epoch);
+      if (response.isLast) return response;
     }
   }
 }
 
-function areAllNamed(
-  { owners, coOwners }: Holders,
-  told: ReadonlyMap<NodeId, Teller>,
+function isListingComplete(
+  { owners, coOwners }: PartitionHolders,
+  listings: ReadonlyMap<NodeId, ReplicaListing>,
   keys: ReadonlySet<Key>,
 ): boolean {
   // As soon as there are registers, the owners hear of it.
-  const isUsed = keys.size > 0 || [...told.values()].some((teller) => teller.isUsed);
-  if (!isUsed && told.size > 0) return true;
+  const isUsed = keys.size > 0 || [...listings.values()].some((listing) => listing.isUsed);
+  if (!isUsed && listings.size > 0) return true;
   // While it moves, what is new may be with a majority of those alone to whom it goes.
   return [owners, coOwners].every((set) => {
-    return isEnough(set, new Map([...told].filter(([owner]) => set.includes(owner))));
+    return hasEnoughResponses(set, new Map([...listings].filter(([owner]) => set.includes(owner))));
   });
 }

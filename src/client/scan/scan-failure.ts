@@ -1,11 +1,11 @@
 /** A scan that cannot go on, in the words of a request that failed. */
-import type { DoorFailed } from "../../core/retry/door-outcome.ts";
+import type { CallFailure } from "../../core/retry/call-outcome.ts";
 
 export class ScanFailure extends Error {
   override readonly name = "ScanFailure";
-  readonly failure: DoorFailed;
+  readonly failure: CallFailure;
 
-  constructor(failure: DoorFailed) {
+  constructor(failure: CallFailure) {
     super(`${failure.code}: ${failure.detail}`);
     this.failure = failure;
   }

@@ -18,14 +18,14 @@ export function assert(
   message: string,
   ...values: readonly unknown[]
 ): asserts condition {
-  if (!condition) throw failureOf(message, ...values);
+  if (!condition) throw createFailure(message, ...values);
 }
 
-function failureOf(message: string, ...values: unknown[]): AssertionFailure {
-  const filled = message.replaceAll("{}", (gap) =>
-    values.length > 0 ? String(values.shift()) : gap,
+function createFailure(message: string, ...values: unknown[]): AssertionFailure {
+  const formatted = message.replaceAll("{}", (placeholder) =>
+    values.length > 0 ? String(values.shift()) : placeholder,
   );
-  return new AssertionFailure(filled);
+  return new AssertionFailure(formatted);
 }
 
 /**

@@ -48,7 +48,7 @@ test("varint: what is not an integer of the range is a bug of the writer", () =>
 });
 
 test("varint: only the shortest form is read, and nothing above 2^53 - 1", () => {
-  const refused = [
+  const rejected = [
     [0x80, 0x00],
     [0xff, 0x80, 0x00],
     [0x80],
@@ -59,7 +59,7 @@ test("varint: only the shortest form is read, and nothing above 2^53 - 1", () =>
     [0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x01],
     [],
   ];
-  for (const bytes of refused) {
+  for (const bytes of rejected) {
     const reader = new ByteReader(Uint8Array.from(bytes));
     assert.equal(reader.varint(), 0, bytes.join());
     assert.ok(reader.failed, bytes.join());
@@ -127,9 +127,9 @@ test("bytes: blobs and binary strings of every length come back, however small t
 });
 
 test("bytes: a length that promises more than there is fails and allocates nothing", () => {
-  for (const promised of [4, 2 ** 31, 2 ** 32, MAX]) {
+  for (const claimed of [4, 2 ** 31, 2 ** 32, MAX]) {
     const writer = new ByteWriter();
-    writer.varint(promised);
+    writer.varint(claimed);
     writer.raw(Uint8Array.of(1, 2, 3));
     for (const read of ["blob", "binary"] as const) {
       const reader = new ByteReader(writer.finish());

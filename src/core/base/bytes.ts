@@ -24,7 +24,7 @@ let slabUsed = 0;
  * Cutting them from a slab costs a fifth of an allocation of their own, but whoever keeps one keeps
  * its slab: what lasts is copied.
  */
-export function momentaryBytes(count: number): Uint8Array {
+export function allocTransient(count: number): Uint8Array {
   if (count > SLAB_BYTES / 8) return new Uint8Array(count);
   if (slabUsed + count > SLAB_BYTES) {
     slab = new ArrayBuffer(SLAB_BYTES);
@@ -59,7 +59,7 @@ export class ByteWriter {
   }
 
   /** The array given at the start, filled to the last byte: a wrong size is a bug, not a copy. */
-  filled(): Uint8Array {
+  finishExact(): Uint8Array {
     assert(
       this.length === this.bytes.length,
       "{} of {} bytes written",
@@ -198,7 +198,7 @@ export class ByteReader {
   }
 
   /** To read something else from here on, without a reader of its own. */
-  restart(bytes: Uint8Array, offset: number): void {
+  reset(bytes: Uint8Array, offset: number): void {
     this.bytes = bytes;
     this.offset = offset;
     this.end = bytes.length;
@@ -316,14 +316,14 @@ export class ByteReader {
       return "";
     }
     this.offset = at + count;
-    return binaryOf(this.bytes, at, at + count);
+    return decodeBinaryString(this.bytes, at, at + count);
   }
 }
 
 /** Longer strings are put together of pieces of this length. */
-const PIECE_LENGTH = 64;
+const CHUNK_LENGTH = 64;
 /** For every length of a piece the list of its characters, used again and again. */
-const PIECES: readonly number[][] = Array.from({ length: PIECE_LENGTH + 1 }, (_, length) =>
+const CHUNK_BUFFERS: readonly number[][] = Array.from({ length: CHUNK_LENGTH + 1 }, (_, length) =>
   new Array<number>(length).fill(0),
 );
 
@@ -331,12 +331,12 @@ const PIECES: readonly number[][] = Array.from({ length: PIECE_LENGTH + 1 }, (_,
  * A binary string of the bytes. Whatever is as short as a key is made in one piece: a string that
  * grows by appending has to be put together before its first look-up, which takes twice as long.
  */
-export function binaryOf(bytes: Uint8Array, start: number, end: number): string {
+export function decodeBinaryString(bytes: Uint8Array, start: number, end: number): string {
   let text = "";
-  for (let at = start; at < end; at += PIECE_LENGTH) {
-    const piece = PIECES[Math.min(end - at, PIECE_LENGTH)]!;
-    for (let i = 0; i < piece.length; i++) piece[i] = bytes[at + i]!;
-    text += String.fromCharCode.apply(null, piece);
+  for (let at = start; at < end; at += CHUNK_LENGTH) {
+    const chunk = CHUNK_BUFFERS[Math.min(end - at, CHUNK_LENGTH)]!;
+    for (let i = 0; i < chunk.length; i++) chunk[i] = bytes[at + i]!;
+    text += String.fromCharCode.apply(null, chunk);
   }
   return text;
 }

@@ -17,9 +17,9 @@ export function crc16OfString(text: string, start: number, end: number): number 
 }
 
 const POLYNOMIAL = 0x1021;
-const TABLE: Uint16Array = remaindersOfBytes();
+const TABLE: Uint16Array = buildTable();
 
-function remaindersOfBytes(): Uint16Array {
+function buildTable(): Uint16Array {
   const table = new Uint16Array(256);
   for (let byte = 0; byte < 256; byte++) {
     let remainder = byte << 8;

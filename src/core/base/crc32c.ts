@@ -18,31 +18,31 @@ export function crc32c(bytes: Uint8Array, start: number, end: number, seed: numb
   for (; at < wholeEnd; at += 8) {
     crc ^= bytes[at]! | (bytes[at + 1]! << 8) | (bytes[at + 2]! << 16) | (bytes[at + 3]! << 24);
     crc =
-      AFTER_7[crc & 0xff]! ^
-      AFTER_6[(crc >>> 8) & 0xff]! ^
-      AFTER_5[(crc >>> 16) & 0xff]! ^
-      AFTER_4[crc >>> 24]! ^
-      AFTER_3[bytes[at + 4]!]! ^
-      AFTER_2[bytes[at + 5]!]! ^
-      AFTER_1[bytes[at + 6]!]! ^
-      AFTER_0[bytes[at + 7]!]!;
+      TABLE_7[crc & 0xff]! ^
+      TABLE_6[(crc >>> 8) & 0xff]! ^
+      TABLE_5[(crc >>> 16) & 0xff]! ^
+      TABLE_4[crc >>> 24]! ^
+      TABLE_3[bytes[at + 4]!]! ^
+      TABLE_2[bytes[at + 5]!]! ^
+      TABLE_1[bytes[at + 6]!]! ^
+      TABLE_0[bytes[at + 7]!]!;
   }
-  for (; at < end; at++) crc = (crc >>> 8) ^ AFTER_0[(crc ^ bytes[at]!) & 0xff]!;
+  for (; at < end; at++) crc = (crc >>> 8) ^ TABLE_0[(crc ^ bytes[at]!) & 0xff]!;
   return ~crc >>> 0;
 }
 
 /** x^32 + x^28 + …: the polynomial 0x1edc6f41, its bits reversed. */
 const POLYNOMIAL = 0x82f63b78;
-const AFTER_0: Int32Array = remaindersOfBytes();
-const AFTER_1: Int32Array = oneZeroMore(AFTER_0);
-const AFTER_2: Int32Array = oneZeroMore(AFTER_1);
-const AFTER_3: Int32Array = oneZeroMore(AFTER_2);
-const AFTER_4: Int32Array = oneZeroMore(AFTER_3);
-const AFTER_5: Int32Array = oneZeroMore(AFTER_4);
-const AFTER_6: Int32Array = oneZeroMore(AFTER_5);
-const AFTER_7: Int32Array = oneZeroMore(AFTER_6);
+const TABLE_0: Int32Array = buildTable();
+const TABLE_1: Int32Array = nextSliceTable(TABLE_0);
+const TABLE_2: Int32Array = nextSliceTable(TABLE_1);
+const TABLE_3: Int32Array = nextSliceTable(TABLE_2);
+const TABLE_4: Int32Array = nextSliceTable(TABLE_3);
+const TABLE_5: Int32Array = nextSliceTable(TABLE_4);
+const TABLE_6: Int32Array = nextSliceTable(TABLE_5);
+const TABLE_7: Int32Array = nextSliceTable(TABLE_6);
 
-function remaindersOfBytes(): Int32Array {
+function buildTable(): Int32Array {
   return Int32Array.from({ length: 256 }, (_, byte) => {
     let remainder = byte;
     for (let bit = 0; bit < 8; bit++) {
@@ -52,6 +52,6 @@ function remaindersOfBytes(): Int32Array {
   });
 }
 
-function oneZeroMore(table: Int32Array): Int32Array {
-  return table.map((remainder) => (remainder >>> 8) ^ AFTER_0[remainder & 0xff]!);
+function nextSliceTable(table: Int32Array): Int32Array {
+  return table.map((remainder) => (remainder >>> 8) ^ TABLE_0[remainder & 0xff]!);
 }

@@ -16,30 +16,30 @@ class Pair {
   readonly wheel = new DeadlineWheel();
   readonly rows: Row[] = [];
   readonly called: number[] = [];
-  onCall: (row: Row, now: number) => void = () => {};
+  onCall: (entry: Row, now: number) => void = () => {};
   #turn = 0;
 
   constructor(count: number) {
     for (let id = 0; id < count; id++) {
-      const row: Row = {
+      const entry: Row = {
         id,
-        deadline: new Deadline({ onDeadline: (now) => this.#called(row, now) }),
+        deadline: new Deadline({ onDeadline: (now) => this.#called(entry, now) }),
         at: undefined,
         turn: 0,
       };
-      this.rows.push(row);
+      this.rows.push(entry);
     }
   }
 
-  set(row: Row, at: number): void {
-    row.at = at;
-    row.turn = ++this.#turn;
-    this.wheel.set(row.deadline, at);
+  set(entry: Row, at: number): void {
+    entry.at = at;
+    entry.turn = ++this.#turn;
+    this.wheel.set(entry.deadline, at);
   }
 
-  cancel(row: Row): void {
-    row.at = undefined;
-    this.wheel.cancel(row.deadline);
+  cancel(entry: Row): void {
+    entry.at = undefined;
+    this.wheel.cancel(entry.deadline);
   }
 
   /** What the list says is called up to `now`: by due millisecond, then in order of setting. */
@@ -54,12 +54,12 @@ class Pair {
     return Math.min(...this.rows.map(({ at }) => at ?? Number.POSITIVE_INFINITY));
   }
 
-  #called(row: Row, now: number): void {
-    assert.ok(row.at !== undefined, `row ${row.id} was called and is not set`);
-    assert.ok(now >= row.at, `row ${row.id} was called at ${now}, before ${row.at}`);
-    row.at = undefined;
-    this.called.push(row.id);
-    this.onCall(row, now);
+  #called(entry: Row, now: number): void {
+    assert.ok(entry.at !== undefined, `row ${entry.id} was called and is not set`);
+    assert.ok(now >= entry.at, `row ${entry.id} was called at ${now}, before ${entry.at}`);
+    entry.at = undefined;
+    this.called.push(entry.id);
+    this.onCall(entry, now);
   }
 }
 
@@ -70,10 +70,10 @@ test("deadlines: agree with a sorted list over thousands of sets, cancels and ad
     let now = random.fraction() * 10_000;
     pair.wheel.advance(now);
     for (let step = 0; step < 6000; step++) {
-      const row = random.pick(pair.rows);
-      const dice = random.fraction();
-      if (dice < 0.55) pair.set(row, now + 1 + random.fraction() * span);
-      else if (dice < 0.7) pair.cancel(row);
+      const entry = random.pick(pair.rows);
+      const roll = random.fraction();
+      if (roll < 0.55) pair.set(entry, now + 1 + random.fraction() * span);
+      else if (roll < 0.7) pair.cancel(entry);
       else now = advance(pair, random, now, span);
       const earliest = pair.earliest();
       if (earliest === Number.POSITIVE_INFINITY) assert.equal(pair.wheel.earliest, undefined);
@@ -97,8 +97,8 @@ test("deadlines: waking at `earliest`, again and again, reaches every deadline i
   const random = new Random("progress");
   for (let round = 0; round < 200; round++) {
     const pair = new Pair(30);
-    for (const row of pair.rows) pair.set(row, 1 + random.fraction() * 5000);
-    for (const row of pair.rows) if (random.chance(0.5)) pair.cancel(row);
+    for (const entry of pair.rows) pair.set(entry, 1 + random.fraction() * 5000);
+    for (const entry of pair.rows) if (random.chance(0.5)) pair.cancel(entry);
     const expected = pair.due(10_000);
     let wakes = 0;
     for (let at = pair.wheel.earliest; at !== undefined; at = pair.wheel.earliest) {
@@ -133,7 +133,7 @@ test("deadlines: a target may set and cancel others, also of the same millisecon
   for (let round = 0; round < 500; round++) {
     const pair = new Pair(12);
     const cancelled = new Set<number>();
-    for (const row of pair.rows) pair.set(row, 1 + random.integer(3) * 1024);
+    for (const entry of pair.rows) pair.set(entry, 1 + random.integer(3) * 1024);
     pair.onCall = (_, now) => {
       const other = random.pick(pair.rows);
       if (random.chance(0.5)) {

@@ -17,20 +17,20 @@ import type { Instant } from "./instant.ts";
 
 const SLOTS = 1024;
 
-export interface Timed {
+export interface DeadlineTarget {
   onDeadline(now: Instant): void;
 }
 
 /** A row of the wheel. Its owner keeps it and sets it again as often as it likes. */
 export class Deadline {
-  readonly target: Timed;
+  readonly target: DeadlineTarget;
   /** Whole milliseconds, rounded up: never early. */
   dueMs = 0;
-  before: Deadline | undefined = undefined;
-  after: Deadline | undefined = undefined;
+  prev: Deadline | undefined = undefined;
+  next: Deadline | undefined = undefined;
   isSet = false;
 
-  constructor(target: Timed) {
+  constructor(target: DeadlineTarget) {
     this.target = target;
   }
 }
@@ -41,7 +41,7 @@ export class DeadlineWheel {
   #count = 0;
   #earliest = Number.POSITIVE_INFINITY;
   /** Every deadline up to here has been called. */
-  #passedMs = 0;
+  #firedUpToMs = 0;
 
   get count(): number {
     return this.#count;
@@ -53,29 +53,29 @@ export class DeadlineWheel {
 
   set(deadline: Deadline, at: Instant): void {
     if (deadline.isSet) this.cancel(deadline);
-    const dueMs = Math.max(Math.ceil(at), this.#passedMs + 1);
+    const dueMs = Math.max(Math.ceil(at), this.#firedUpToMs + 1);
     deadline.dueMs = dueMs;
     deadline.isSet = true;
     const slot = dueMs % SLOTS;
     const last = this.#last[slot];
-    deadline.before = last;
-    deadline.after = undefined;
+    deadline.prev = last;
+    deadline.next = undefined;
     if (last === undefined) this.#first[slot] = deadline;
-    else last.after = deadline;
+    else last.next = deadline;
     this.#last[slot] = deadline;
     if (this.#count++ === 0 || dueMs < this.#earliest) this.#earliest = dueMs;
   }
 
   cancel(deadline: Deadline): void {
     if (!deadline.isSet) return;
-    const { before, after } = deadline;
+    const { prev, next } = deadline;
     const slot = deadline.dueMs % SLOTS;
-    if (before === undefined) this.#first[slot] = after;
-    else before.after = after;
-    if (after === undefined) this.#last[slot] = before;
-    else after.before = before;
-    deadline.before = undefined;
-    deadline.after = undefined;
+    if (prev === undefined) this.#first[slot] = next;
+    else prev.next = next;
+    if (next === undefined) this.#last[slot] = prev;
+    else next.prev = prev;
+    deadline.prev = undefined;
+    deadline.next = undefined;
     deadline.isSet = false;
     this.#count--;
   }
@@ -85,37 +85,37 @@ export class DeadlineWheel {
     const nowMs = Math.floor(now);
     while (this.#count > 0 && this.#earliest <= nowMs) {
       const tick = this.#earliest;
-      this.#passedMs = Math.max(this.#passedMs, tick);
-      this.#callSlot(tick, now);
+      this.#firedUpToMs = Math.max(this.#firedUpToMs, tick);
+      this.#fireSlot(tick, now);
       this.#earliest = this.#nextAfter(tick);
     }
-    this.#passedMs = Math.max(this.#passedMs, nowMs);
+    this.#firedUpToMs = Math.max(this.#firedUpToMs, nowMs);
   }
 
-  #callSlot(tick: number, now: Instant): void {
+  #fireSlot(tick: number, now: Instant): void {
     // A target may set and cancel deadlines, also in this slot: start over from the first after
     // every call.
     for (;;) {
-      let row = this.#first[tick % SLOTS];
-      while (row !== undefined && row.dueMs > tick) row = row.after;
-      if (row === undefined) return;
-      assert(row.dueMs === tick, "deadline {} was passed over before {}", row.dueMs, tick);
-      this.cancel(row);
-      row.target.onDeadline(now);
+      let entry = this.#first[tick % SLOTS];
+      while (entry !== undefined && entry.dueMs > tick) entry = entry.next;
+      if (entry === undefined) return;
+      assert(entry.dueMs === tick, "deadline {} was passed over before {}", entry.dueMs, tick);
+      this.cancel(entry);
+      entry.target.onDeadline(now);
     }
   }
 
   #nextAfter(tick: number): number {
     if (this.#count === 0) return Number.POSITIVE_INFINITY;
     for (let ahead = tick + 1; ahead <= tick + SLOTS; ahead++) {
-      for (let row = this.#first[ahead % SLOTS]; row !== undefined; row = row.after) {
-        if (row.dueMs === ahead) return ahead;
+      for (let entry = this.#first[ahead % SLOTS]; entry !== undefined; entry = entry.next) {
+        if (entry.dueMs === ahead) return ahead;
       }
     }
     let earliest = Number.POSITIVE_INFINITY;
     for (const first of this.#first) {
-      for (let row = first; row !== undefined; row = row.after) {
-        earliest = Math.min(earliest, row.dueMs);
+      for (let entry = first; entry !== undefined; entry = entry.next) {
+        earliest = Math.min(earliest, entry.dueMs);
       }
     }
     return earliest;

@@ -78,14 +78,14 @@ export class Random {
       const bound = max >>> 0;
       for (;;) {
         const draw = this.next();
-        const answer = draw % bound;
-        if (draw - answer <= U32 - bound) return answer;
+        const result = draw % bound;
+        if (draw - result <= U32 - bound) return result;
       }
     }
     for (;;) {
       const draw = this.#next53();
-      const answer = draw % max;
-      if (draw - answer <= U53 - max) return answer;
+      const result = draw % max;
+      if (draw - result <= U53 - max) return result;
     }
   }
 

@@ -11,7 +11,7 @@ const BLOCK_BYTES = 64;
 const TAIL_BYTES = 9;
 
 /** The first 32 bits of the fractions of the cube roots of the first 64 primes. */
-const ROUNDS: Int32Array = Int32Array.of(
+const ROUND_CONSTANTS: Int32Array = Int32Array.of(
   0x428a2f98,
   0x71374491,
   0xb5c0fbcf,
@@ -79,7 +79,7 @@ const ROUNDS: Int32Array = Int32Array.of(
 );
 
 /** The same of the square roots of the first eight. */
-const START: Int32Array = Int32Array.of(
+const INITIAL_STATE: Int32Array = Int32Array.of(
   0x6a09e667,
   0xbb67ae85,
   0x3c6ef372,
@@ -92,7 +92,7 @@ const START: Int32Array = Int32Array.of(
 
 /** The 32 bytes that stand for a binary string. */
 export function sha256(text: string): Uint8Array {
-  const state = START.slice();
+  const state = INITIAL_STATE.slice();
   const words = new Int32Array(BLOCK_BYTES);
   const paddedBytes = Math.ceil((text.length + TAIL_BYTES) / BLOCK_BYTES) * BLOCK_BYTES;
   for (let at = 0; at < paddedBytes; at += BLOCK_BYTES) {
@@ -101,7 +101,7 @@ export function sha256(text: string): Uint8Array {
       words[14] = Math.floor(text.length / 0x2000_0000);
       words[15] = text.length << 3;
     }
-    absorb(state, words);
+    compress(state, words);
   }
   const bytes = new Uint8Array(state.length * 4);
   for (let i = 0; i < bytes.length; i++) bytes[i] = state[i >> 2]! >>> (24 - (i & 3) * 8);
@@ -117,20 +117,20 @@ function wordAt(text: string, at: number): number {
   return word;
 }
 
-function absorb(state: Int32Array, words: Int32Array): void {
+function compress(state: Int32Array, words: Int32Array): void {
   for (let i = 16; i < 64; i++) {
     const early = words[i - 15]!;
     const late = words[i - 2]!;
-    const s0 = turned(early, 7) ^ turned(early, 18) ^ (early >>> 3);
-    const s1 = turned(late, 17) ^ turned(late, 19) ^ (late >>> 10);
+    const s0 = rotateRight(early, 7) ^ rotateRight(early, 18) ^ (early >>> 3);
+    const s1 = rotateRight(late, 17) ^ rotateRight(late, 19) ^ (late >>> 10);
     words[i] = words[i - 16]! + s0 + words[i - 7]! + s1;
   }
-  let [a, b, c, d, e, f, g, h] = state as unknown as Eight;
+  let [a, b, c, d, e, f, g, h] = state as unknown as StateWords;
   for (let i = 0; i < 64; i++) {
-    const s1 = turned(e, 6) ^ turned(e, 11) ^ turned(e, 25);
+    const s1 = rotateRight(e, 6) ^ rotateRight(e, 11) ^ rotateRight(e, 25);
     const choice = (e & f) ^ (~e & g);
-    const first = (h + s1 + choice + ROUNDS[i]! + words[i]!) | 0;
-    const s0 = turned(a, 2) ^ turned(a, 13) ^ turned(a, 22);
+    const first = (h + s1 + choice + ROUND_CONSTANTS[i]! + words[i]!) | 0;
+    const s0 = rotateRight(a, 2) ^ rotateRight(a, 13) ^ rotateRight(a, 22);
     const majority = (a & b) ^ (a & c) ^ (b & c);
     h = g;
     g = f;
@@ -144,8 +144,8 @@ function absorb(state: Int32Array, words: Int32Array): void {
   for (const [i, word] of [a, b, c, d, e, f, g, h].entries()) state[i] = state[i]! + word;
 }
 
-type Eight = [number, number, number, number, number, number, number, number];
+type StateWords = [number, number, number, number, number, number, number, number];
 
-function turned(word: number, by: number): number {
+function rotateRight(word: number, by: number): number {
   return (word >>> by) | (word << (32 - by));
 }

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
-import { sipHash, sipKeyOf } from "./siphash.ts";
+import { sipHash, parseSipKey } from "./siphash.ts";
 
 /**
  * The authors' vectors: key 00..0f, message 00..(n-1) for n = 0..63, the hash as little-endian
@@ -22,7 +22,7 @@ const VECTORS = `
   .trim()
   .split(/\s+/);
 
-const KEY = sipKeyOf(Uint8Array.from({ length: 16 }, (_, index) => index));
+const KEY = parseSipKey(Uint8Array.from({ length: 16 }, (_, index) => index));
 
 test("sipHash: agrees with all 64 vectors of its authors", () => {
   const message = Uint8Array.from({ length: 64 }, (_, index) => index);
@@ -38,14 +38,14 @@ test("sipHash: equals 64-bit arithmetic done with bigint, wherever the range lie
     fc.property(key, fc.uint8Array({ maxLength: 80 }), fc.nat(9), (keyBytes, bytes, margin) => {
       const framed = new Uint8Array(bytes.length + 2 * margin).fill(0xee);
       framed.set(bytes, margin);
-      const { hi, lo } = sipHash(sipKeyOf(keyBytes), framed, margin, margin + bytes.length);
+      const { hi, lo } = sipHash(parseSipKey(keyBytes), framed, margin, margin + bytes.length);
       assert.equal((BigInt(hi) << 32n) | BigInt(lo), sipHashOfBigints(keyBytes, bytes));
     }),
   );
 });
 
 test("sipHash: a key of another length is a bug", () => {
-  assert.throws(() => sipKeyOf(new Uint8Array(15)), /16 bytes, got 15/);
+  assert.throws(() => parseSipKey(new Uint8Array(15)), /16 bytes, got 15/);
 });
 
 function littleEndian({ hi, lo }: { hi: number; lo: number }): string {

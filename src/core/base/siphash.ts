@@ -27,7 +27,7 @@ export interface SipHash {
 
 const KEY_BYTES = 16;
 
-export function sipKeyOf(bytes: Uint8Array): SipKey {
+export function parseSipKey(bytes: Uint8Array): SipKey {
   assert(bytes.length === KEY_BYTES, "a SipHash key has {} bytes, got {}", KEY_BYTES, bytes.length);
   return {
     k0Hi: wordAt(bytes, 4, KEY_BYTES),

@@ -58,7 +58,7 @@ export function utf8Decode(
 ): string | undefined {
   assertRange(bytes, start, end);
   if (isAscii(bytes, start, end)) return bytesToBinary(bytes, start, end);
-  return decode(bytes, start, end, "refuse");
+  return decode(bytes, start, end, "reject");
 }
 
 /** The UTF-8 bytes of a text as a binary string; ASCII text comes back as it is. */
@@ -137,7 +137,7 @@ function decode(
   bytes: Uint8Array,
   start: number,
   end: number,
-  invalid: "refuse" | "replace",
+  invalid: "reject" | "replace",
 ): string | undefined {
   const units = new Uint16Array(end - start);
   let count = 0;
@@ -164,7 +164,7 @@ function decode(
       high = 0xbf;
       at++;
     }
-    if (broken && invalid === "refuse") return undefined;
+    if (broken && invalid === "reject") return undefined;
     if (broken) point = REPLACEMENT;
     if (point > 0xffff) {
       units[count++] = 0xd7c0 + (point >>> 10);

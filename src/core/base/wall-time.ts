@@ -6,7 +6,7 @@ export class WallTime {
   #ms = 0;
 
   /** What a clock says. */
-  see(ms: number): void {
+  observe(ms: number): void {
     if (ms > this.#ms) this.#ms = ms;
   }
 

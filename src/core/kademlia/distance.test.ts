@@ -8,24 +8,24 @@ import {
   OVERLAY_ID_BYTES,
   overlayIdOfBytes,
   randomOverlayId,
-  showOverlayId,
+  formatOverlayId,
 } from "./overlay-id.ts";
-import { compareDistance, randomPlaceBeyond, sharedBits } from "./distance.ts";
+import { compareDistance, randomIdInBucket, sharedBits } from "./distance.ts";
 
 const BITS = 5;
 
 /** Five bits that lie across two bytes. */
-function place(number: number): OverlayId {
+function id(number: number): OverlayId {
   const bytes = Array.from({ length: OVERLAY_ID_BYTES }, () => 0x5a);
   bytes[6] = number >> 2;
   bytes[7] = (number & 3) << 6;
   return overlayIdOfBytes(bytes);
 }
 
-const SPACE: readonly OverlayId[] = Array.from({ length: 1 << BITS }, (_, number) => place(number));
+const SPACE: readonly OverlayId[] = Array.from({ length: 1 << BITS }, (_, number) => id(number));
 
 function distance(left: OverlayId, right: OverlayId): bigint {
-  return BigInt(`0x${showOverlayId(left)}`) ^ BigInt(`0x${showOverlayId(right)}`);
+  return BigInt(`0x${formatOverlayId(left)}`) ^ BigInt(`0x${formatOverlayId(right)}`);
 }
 
 test("XOR distance: comparing says what the numbers say, for every three places", () => {
@@ -70,6 +70,6 @@ test("a random place of a bucket is in that bucket", () => {
   const random = new Random(1);
   const self = randomOverlayId(random);
   for (let bits = 0; bits < OVERLAY_ID_BITS; bits++) {
-    assert.equal(sharedBits(self, randomPlaceBeyond(self, bits, random)), bits);
+    assert.equal(sharedBits(self, randomIdInBucket(self, bits, random)), bits);
   }
 });

@@ -24,8 +24,8 @@ export function compareDistance(target: OverlayId, left: OverlayId, right: Overl
     const one = left.charCodeAt(i);
     const other = right.charCodeAt(i);
     if (one === other) continue;
-    const goal = target.charCodeAt(i);
-    return (one ^ goal) - (other ^ goal);
+    const targetByte = target.charCodeAt(i);
+    return (one ^ targetByte) - (other ^ targetByte);
   }
   return 0;
 }
@@ -40,13 +40,13 @@ export function sharedBits(left: OverlayId, right: OverlayId): number {
 }
 
 /** A random place that shares exactly so many bits with this one: somewhere in that bucket. */
-export function randomPlaceBeyond(self: OverlayId, bits: number, random: Random): OverlayId {
-  const place = Array.from(randomOverlayId(random), (byte) => byte.charCodeAt(0));
-  const whole = bits >> 3;
-  for (let i = 0; i < whole; i++) place[i] = self.charCodeAt(i);
+export function randomIdInBucket(self: OverlayId, bits: number, random: Random): OverlayId {
+  const id = Array.from(randomOverlayId(random), (byte) => byte.charCodeAt(0));
+  const wholeBytes = bits >> 3;
+  for (let i = 0; i < wholeBytes; i++) id[i] = self.charCodeAt(i);
   // The bits up to the one that must differ come from self, the rest from chance.
   const flipped = 0x80 >> (bits & 7);
-  const own = self.charCodeAt(whole) ^ flipped;
-  place[whole] = (own & ~(flipped - 1)) | (place[whole]! & (flipped - 1));
-  return overlayIdOfBytes(place);
+  const own = self.charCodeAt(wholeBytes) ^ flipped;
+  id[wholeBytes] = (own & ~(flipped - 1)) | (id[wholeBytes]! & (flipped - 1));
+  return overlayIdOfBytes(id);
 }

@@ -29,39 +29,39 @@ export interface Contact {
   readonly address: string;
 }
 
-export interface Ping {
+export interface KademliaPing {
   readonly kind: "ping";
 }
 
-export interface FindNode {
+export interface FindNodeRequest {
   readonly kind: "find-node";
   readonly target: OverlayId;
 }
 
-export interface FindValue {
+export interface FindValueRequest {
   readonly kind: "find-value";
   readonly target: OverlayId;
 }
 
-export interface Store {
+export interface StoreRequest {
   readonly kind: "store";
-  readonly place: OverlayId;
+  readonly keyId: OverlayId;
   /** How long the record lives from now on: no clock of another node is needed. */
   readonly remainingMs: number;
   /** Encoded as in `causality/record-codec.ts`. */
   readonly record: Uint8Array;
 }
 
-export interface Pong {
+export interface KademliaPong {
   readonly kind: "pong";
 }
 
-export interface Nodes {
+export interface NodesResponse {
   readonly kind: "nodes";
   readonly contacts: readonly Contact[];
 }
 
-export interface Value {
+export interface ValueResponse {
   readonly kind: "value";
   readonly contacts: readonly Contact[];
   readonly remainingMs: number;
@@ -70,45 +70,45 @@ export interface Value {
 }
 
 /** Order is the wire's: append only. */
-export const STORE_RESULTS = ["held", "full", "malformed"] as const;
+export const STORE_RESULTS = ["ok", "full", "malformed"] as const;
 export type StoreResult = (typeof STORE_RESULTS)[number];
 
-export interface Stored {
+export interface StoreResponse {
   readonly kind: "stored";
   readonly result: StoreResult;
 }
 
 /** Nobody answers it. */
-export interface Farewell {
-  readonly kind: "farewell";
+export interface LeaveNotice {
+  readonly kind: "leave";
 }
 
-export type Question = Ping | FindNode | FindValue | Store;
-export type Reply = Pong | Nodes | Value | Stored;
-export type KademliaBody = Question | Reply | Farewell;
+export type KademliaRequest = KademliaPing | FindNodeRequest | FindValueRequest | StoreRequest;
+export type KademliaReply = KademliaPong | NodesResponse | ValueResponse | StoreResponse;
+export type KademliaBody = KademliaRequest | KademliaReply | LeaveNotice;
 
 export interface KademliaMessage {
   /** A question's number, which its answer repeats. */
   readonly id: number;
-  readonly speaker: Contact;
+  readonly sender: Contact;
   readonly body: KademliaBody;
 }
 
-export const PING: Ping = { kind: "ping" };
-export const PONG: Pong = { kind: "pong" };
-export const FAREWELL: Farewell = { kind: "farewell" };
+export const PING: KademliaPing = { kind: "ping" };
+export const PONG: KademliaPong = { kind: "pong" };
+export const LEAVE_NOTICE: LeaveNotice = { kind: "leave" };
 
-export function isReply(body: KademliaBody): body is Reply {
+export function isReply(body: KademliaBody): body is KademliaReply {
   const { kind } = body;
   return kind === "pong" || kind === "nodes" || kind === "value" || kind === "stored";
 }
 
 /** Length and kind of the frame, kind of the body, number of the question. */
-const HEAD_BYTES = 10;
+const HEADER_BYTES = 10;
 
 /** The frame as it travels; the codec's tests hold this to what is written. */
-export function kademliaMessageBytes({ speaker, body }: KademliaMessage): number {
-  return HEAD_BYTES + contactBytes(speaker) + bodyBytes(body);
+export function kademliaMessageBytes({ sender, body }: KademliaMessage): number {
+  return HEADER_BYTES + contactBytes(sender) + bodyBytes(body);
 }
 
 function contactBytes({ node, address }: Contact): number {
@@ -119,7 +119,7 @@ function bodyBytes(body: KademliaBody): number {
   switch (body.kind) {
     case "ping":
     case "pong":
-    case "farewell":
+    case "leave":
       return 0;
     case "find-node":
     case "find-value":

@@ -11,11 +11,11 @@ export interface OverlayConfig {
   /** Contacts of one subnet in a bucket; as many as there is room for where all are trusted. */
   readonly subnetContactsMax: number;
   /** Questions of one look-up that wait for answers at a time. */
-  readonly parallelAsks: number;
-  readonly answerTimeoutMs: number;
+  readonly lookupConcurrency: number;
+  readonly rpcTimeoutMs: number;
   /** The most that one look-up asks, whatever it is told. */
-  readonly lookUpAsksMax: number;
-  readonly lookUpTimeoutMs: number;
+  readonly lookupQueriesMax: number;
+  readonly lookupTimeoutMs: number;
   /** Look-ups, reads and writes at a time; more are refused. */
   readonly requestsMax: number;
   /** The contact that was silent for longest is pinged so often. */
@@ -23,12 +23,12 @@ export interface OverlayConfig {
   /** A bucket nobody looked into for so long is filled again. */
   readonly refreshIntervalMs: number;
   /** The same for the closest neighbours, who matter most. */
-  readonly neighbourIntervalMs: number;
+  readonly neighborIntervalMs: number;
   /** The closest nodes to a place that hold its record. */
-  readonly ownersCount: number;
+  readonly replicas: number;
   readonly republishIntervalMs: number;
   /** From the write on. Deletions live longer, so that nothing they delete outlives them. */
-  readonly recordLifetimeMs: number;
+  readonly recordTtlMs: number;
   readonly recordsMax: number;
   readonly recordBytesMax: number;
 }
@@ -39,17 +39,17 @@ const HOUR_MS = 3_600_000;
 export const CLUSTER_OVERLAY: OverlayConfig = {
   bucketSize: 20,
   subnetContactsMax: 20,
-  parallelAsks: 3,
-  answerTimeoutMs: 500,
-  lookUpAsksMax: 100,
-  lookUpTimeoutMs: 10_000,
+  lookupConcurrency: 3,
+  rpcTimeoutMs: 500,
+  lookupQueriesMax: 100,
+  lookupTimeoutMs: 10_000,
   requestsMax: 1_024,
   pingIntervalMs: 10_000,
   refreshIntervalMs: HOUR_MS,
-  neighbourIntervalMs: HOUR_MS / 6,
-  ownersCount: 3,
+  neighborIntervalMs: HOUR_MS / 6,
+  replicas: 3,
   republishIntervalMs: HOUR_MS,
-  recordLifetimeMs: 24 * HOUR_MS,
+  recordTtlMs: 24 * HOUR_MS,
   recordsMax: 10_000,
   recordBytesMax: 65_536,
 };
@@ -60,44 +60,44 @@ export const OPEN_OVERLAY: OverlayConfig = { ...CLUSTER_OVERLAY, subnetContactsM
 const BOUNDS: { readonly [Field in keyof OverlayConfig]: readonly [min: number, max: number] } = {
   bucketSize: [1, CONTACTS_MAX],
   subnetContactsMax: [1, CONTACTS_MAX],
-  parallelAsks: [1, 32],
-  answerTimeoutMs: [5, 60_000],
-  lookUpAsksMax: [1, 10_000],
-  lookUpTimeoutMs: [10, HOUR_MS],
+  lookupConcurrency: [1, 32],
+  rpcTimeoutMs: [5, 60_000],
+  lookupQueriesMax: [1, 10_000],
+  lookupTimeoutMs: [10, HOUR_MS],
   requestsMax: [1, 65_536],
   pingIntervalMs: [10, HOUR_MS],
   refreshIntervalMs: [1_000, 24 * HOUR_MS],
-  neighbourIntervalMs: [1_000, 24 * HOUR_MS],
-  ownersCount: [1, CONTACTS_MAX],
+  neighborIntervalMs: [1_000, 24 * HOUR_MS],
+  replicas: [1, CONTACTS_MAX],
   republishIntervalMs: [1_000, 24 * HOUR_MS],
-  recordLifetimeMs: [1_000, 365 * 24 * HOUR_MS],
+  recordTtlMs: [1_000, 365 * 24 * HOUR_MS],
   recordsMax: [0, 10_000_000],
   recordBytesMax: [64, OVERLAY_RECORD_BYTES_MAX],
 };
 
 /** The given fields over the others, or the sentence that says which cannot be. */
 export function overlayConfig(
-  given: Partial<OverlayConfig>,
-  others: OverlayConfig = CLUSTER_OVERLAY,
+  overrides: Partial<OverlayConfig>,
+  defaults: OverlayConfig = CLUSTER_OVERLAY,
 ): OverlayConfig | { readonly problem: string } {
-  for (const field of Object.keys(given)) {
+  for (const field of Object.keys(overrides)) {
     if (!(field in BOUNDS)) return { problem: `overlay.${field} is not a known field` };
   }
-  const config: OverlayConfig = { ...others, ...given };
+  const config: OverlayConfig = { ...defaults, ...overrides };
   for (const field of Object.keys(BOUNDS) as (keyof OverlayConfig)[]) {
     const [min, max] = BOUNDS[field];
     const value = config[field];
     if (Number.isInteger(value) && value >= min && value <= max) continue;
     return { problem: `overlay.${field} must be an integer from ${min} to ${max}, got ${value}` };
   }
-  const { ownersCount, bucketSize, republishIntervalMs, recordLifetimeMs } = config;
-  if (ownersCount > bucketSize) {
-    return { problem: `overlay.ownersCount ${ownersCount} is above bucketSize ${bucketSize}` };
+  const { replicas, bucketSize, republishIntervalMs, recordTtlMs } = config;
+  if (replicas > bucketSize) {
+    return { problem: `overlay.replicas ${replicas} is above bucketSize ${bucketSize}` };
   }
-  if (recordLifetimeMs > republishIntervalMs) return config;
+  if (recordTtlMs > republishIntervalMs) return config;
   return {
     problem:
-      `overlay.recordLifetimeMs ${recordLifetimeMs} must be above ` +
+      `overlay.recordTtlMs ${recordTtlMs} must be above ` +
       `republishIntervalMs ${republishIntervalMs}`,
   };
 }

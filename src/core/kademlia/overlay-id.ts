@@ -26,11 +26,11 @@ export const OVERLAY_ID_BITS: number = OVERLAY_ID_BYTES * 8;
 
 const HEX = /^[0-9a-f]{40}$/;
 
-export function placeOfNode(node: NodeId): OverlayId {
+export function overlayIdOfNode(node: NodeId): OverlayId {
   return overlayIdOfBytes(sha256(`node/${node}`).subarray(0, OVERLAY_ID_BYTES));
 }
 
-export function placeOfKey(key: Key): OverlayId {
+export function overlayIdOfKey(key: Key): OverlayId {
   return overlayIdOfBytes(sha256(`key/${key}`).subarray(0, OVERLAY_ID_BYTES));
 }
 
@@ -45,7 +45,7 @@ export function overlayIdOfBytes(bytes: ArrayLike<number> & Iterable<number>): O
 }
 
 /** 40 hexadecimal digits: for people, files and names. */
-export function showOverlayId(id: OverlayId): string {
+export function formatOverlayId(id: OverlayId): string {
   return Array.from(id, (byte) => byte.charCodeAt(0).toString(16).padStart(2, "0")).join("");
 }
 

@@ -10,41 +10,41 @@
  *     owners      whom the layout has made owners of a partition, as they last said
  *     failed      only OUTCOME_UNKNOWN may have had an effect
  */
-import type { Context } from "../model/causality/context.ts";
+import type { CausalContext } from "../model/causality/context.ts";
 import type { Sibling } from "../model/causality/register.ts";
 import type { Contact } from "./messages.ts";
-import type { OwnersNotice } from "./owners-notice.ts";
+import type { OwnerAnnouncement } from "./owner-announcement.ts";
 
 export type OverlayOutcome =
   | {
       readonly kind: "located";
       readonly closest: readonly Contact[];
       readonly hops: number;
-      readonly asked: number;
+      readonly queries: number;
     }
   | {
       readonly kind: "found";
       readonly siblings: readonly Sibling[];
-      readonly context: Context;
+      readonly context: CausalContext;
       /** Of the N closest, how many answered, and how many of them hold all that was found. */
-      readonly answered: number;
-      readonly held: number;
+      readonly responded: number;
+      readonly stored: number;
     }
   | {
       readonly kind: "not-found";
-      readonly context: Context;
-      readonly answered: number;
-      readonly held: number;
+      readonly context: CausalContext;
+      readonly responded: number;
+      readonly stored: number;
     }
   | {
       readonly kind: "stored";
       /** Covers the write and what it replaced, and no sibling that its writer has not seen. */
-      readonly context: Context;
+      readonly context: CausalContext;
       /** When W was reached; more may follow. */
-      readonly held: number;
+      readonly stored: number;
     }
   | { readonly kind: "superseded" }
-  | { readonly kind: "owners"; readonly notice: OwnersNotice }
+  | { readonly kind: "owners"; readonly announcement: OwnerAnnouncement }
   | {
       readonly kind: "failed";
       readonly code: OverlayFailure;

@@ -22,22 +22,33 @@ import type { Random } from "../base/random.ts";
 import type { ActorId } from "../model/causality/actor.ts";
 import { siblingsOf } from "../model/causality/register.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
-import { ContactKeeper } from "./contact-keeper.ts";
-import { LookUp } from "./look-up.ts";
-import { type Contact, type KademliaMessage, type Question, type Reply, isReply, PONG } from "./messages.ts";
-import { type FindOrder, type StoreOrder, OpenStore } from "./open-store.ts";
+import { ContactManager } from "./contact-maintenance.ts";
+import { Lookup } from "./lookup.ts";
+import {
+  type Contact,
+  type KademliaMessage,
+  type KademliaRequest,
+  type KademliaReply,
+  isReply,
+  PONG,
+} from "./messages.ts";
+import { type OverlayFindParams, type OverlayStoreParams, OpenStore } from "./open-store.ts";
 import type { OverlayConfig } from "./overlay-config.ts";
-import { type OverlayId, placeOfNode } from "./overlay-id.ts";
+import { type OverlayId, overlayIdOfNode } from "./overlay-id.ts";
 import type { OverlayOutcome } from "./overlay-outcomes.ts";
-import { type EpochSource, OwnDots } from "./own-dots.ts";
-import { type OwnersNotice, encodeNotice, newestNotice } from "./owners-notice.ts";
+import { type EpochSource, DotAllocator } from "./dot-allocator.ts";
+import {
+  type OwnerAnnouncement,
+  encodeAnnouncement,
+  newestAnnouncement,
+} from "./owner-announcement.ts";
 import { RecordStore } from "./record-store.ts";
-import { Refresher } from "./refresher.ts";
+import { BucketRefresher } from "./bucket-refresher.ts";
 import { Republisher } from "./republisher.ts";
 import { RoutingTable } from "./routing-table.ts";
-import { type OverlayEffects, type Seat, isClient } from "./seat.ts";
+import { type OverlayEffects, type KademliaEnv, isClient } from "./env.ts";
 
-export interface OverlaySetup {
+export interface OverlayDeps {
   readonly node: NodeId;
   /** Where others reach this node; empty for a client, which asks and is never asked. */
   readonly address: string;
@@ -50,9 +61,9 @@ export interface OverlaySetup {
   readonly effects: OverlayEffects;
 }
 
-export interface LookUpOptions {
+export interface LookupOptions {
   /** How many of the closest; k of them otherwise. */
-  readonly wanted?: number;
+  readonly resultCount?: number;
   /** Ways that have no node in common: more than one where some of the nodes may lie. */
   readonly paths?: number;
 }
@@ -60,28 +71,29 @@ export interface LookUpOptions {
 export class Overlay {
   readonly table: RoutingTable;
   readonly records: RecordStore;
-  readonly #seat: Seat;
-  readonly #keeper: ContactKeeper;
-  readonly #refresher: Refresher;
+  readonly #env: KademliaEnv;
+  readonly #contacts: ContactManager;
+  readonly #refresher: BucketRefresher;
   readonly #republisher: Republisher;
   readonly #store: OpenStore;
   #requests = 0;
   #hasLeft = false;
 
-  constructor(setup: OverlaySetup) {
-    const { node, address, config, random, effects, seeds } = setup;
-    const self: Contact = { id: placeOfNode(node), node, address };
+  constructor(deps: OverlayDeps) {
+    const { node, address, config, random, effects, seeds } = deps;
+    const self: Contact = { id: overlayIdOfNode(node), node, address };
     this.table = new RoutingTable(self.id, config);
     this.records = new RecordStore(config, random);
     const deadlines = new DeadlineWheel();
-    this.#seat = { config, random, effects, deadlines, self, table: this.table };
-    this.#keeper = new ContactKeeper(this.#seat);
-    const { calls } = this.#keeper;
-    this.#refresher = new Refresher(this.#seat, calls, seeds);
-    this.#republisher = new Republisher(this.#seat, calls, this.records);
-    const dots = new OwnDots(setup.identity, setup.epochs);
-    this.#store = new OpenStore(this.#seat, calls, this.records, dots);
-    this.#keeper.onMet = (now, contact) => this.#republisher.onMet(now, contact);
+    this.#env = { config, random, effects, deadlines, self, table: this.table };
+    this.#contacts = new ContactManager(this.#env);
+    const { rpcs } = this.#contacts;
+    this.#refresher = new BucketRefresher(this.#env, rpcs, seeds);
+    this.#republisher = new Republisher(this.#env, rpcs, this.records);
+    const dots = new DotAllocator(deps.identity, deps.epochs);
+    this.#store = new OpenStore(this.#env, rpcs, this.records, dots);
+    this.#contacts.onContactAdded = (now, contact) =>
+      this.#republisher.onContactAdded(now, contact);
   }
 
   /**
@@ -90,7 +102,7 @@ export class Overlay {
    */
   start(now: Instant, known: readonly Contact[] = []): void {
     for (const contact of known) this.table.admit(now, contact);
-    this.#keeper.start(now);
+    this.#contacts.start(now);
     this.#republisher.start(now);
     if (known.length > 0) this.#refresher.postpone(now);
     else this.#refresher.start(now);
@@ -98,60 +110,60 @@ export class Overlay {
 
   /** `from` is who the transport knows it to be. */
   receive(now: Instant, from: NodeId, message: KademliaMessage): void {
-    const { id, speaker, body } = message;
-    if (this.#hasLeft || speaker.node !== from || from === this.#seat.self.node) return;
-    if (isReply(body)) return this.#keeper.calls.onReply(now, message, body);
-    if (body.kind === "farewell") return this.#keeper.onFarewell(speaker.id);
-    if (isClient(this.#seat)) return;
-    const reply = this.#replyTo(now, speaker, body);
-    this.#seat.effects.send(speaker, { id, speaker: this.#seat.self, body: reply });
-    this.#keeper.onQuestion(now, speaker);
+    const { id, sender, body } = message;
+    if (this.#hasLeft || sender.node !== from || from === this.#env.self.node) return;
+    if (isReply(body)) return this.#contacts.rpcs.onReply(now, message, body);
+    if (body.kind === "leave") return this.#contacts.onLeave(sender.id);
+    if (isClient(this.#env)) return;
+    const reply = this.#replyTo(now, sender, body);
+    this.#env.effects.send(sender, { id, sender: this.#env.self, body: reply });
+    this.#contacts.onRequest(now, sender);
   }
 
   /** Nobody is at this address now: whatever was asked there has no answer. */
-  unreached(now: Instant, address: string): void {
-    if (!this.#hasLeft) this.#keeper.calls.onUnreached(now, address);
+  onUnreachable(now: Instant, address: string): void {
+    if (!this.#hasLeft) this.#contacts.rpcs.onUnreachable(now, address);
   }
 
   advance(now: Instant): void {
-    this.#seat.deadlines.advance(now);
+    this.#env.deadlines.advance(now);
   }
 
   /** When to call `advance` next; early is harmless. */
   get nextDeadline(): Instant | undefined {
-    return this.#seat.deadlines.earliest;
+    return this.#env.deadlines.earliest;
   }
 
   /** Gives what it holds to the next ones, waits for nobody, and answers nobody any more. */
   leave(now: Instant): void {
     this.#republisher.leave(now);
-    this.#keeper.leave();
+    this.#contacts.leave();
     this.#refresher.stop();
     this.#hasLeft = true;
   }
 
   /** The closest nodes to a place. */
-  lookUp(now: Instant, request: number, target: OverlayId, options: LookUpOptions = {}): void {
+  lookup(now: Instant, request: number, target: OverlayId, options: LookupOptions = {}): void {
     const reply = this.#admit(request);
     if (reply === undefined) return;
-    const { wanted = this.#seat.config.bucketSize, paths = 1 } = options;
-    const order = { question: { kind: "find-node", target } as const, wanted, paths };
-    new LookUp(this.#seat, this.#keeper.calls, order, (_now, { answered, hops, asked }) => {
-      const closest = answered.slice(0, wanted).map(({ contact }) => contact);
-      reply({ kind: "located", closest, hops, asked });
+    const { resultCount = this.#env.config.bucketSize, paths = 1 } = options;
+    const params = { request: { kind: "find-node", target } as const, resultCount, paths };
+    new Lookup(this.#env, this.#contacts.rpcs, params, (_now, { responders, hops, queries }) => {
+      const closest = responders.slice(0, resultCount).map(({ contact }) => contact);
+      reply({ kind: "located", closest, hops, queries });
     }).start(now);
   }
 
   /** Open mode: what R of the N closest hold. */
-  find(now: Instant, request: number, order: FindOrder): void {
+  find(now: Instant, request: number, params: OverlayFindParams): void {
     const reply = this.#admit(request);
-    if (reply !== undefined) this.#store.find(now, order, reply);
+    if (reply !== undefined) this.#store.find(now, params, reply);
   }
 
   /** Open mode: a value, or a deletion, that W of the N closest hold. */
-  store(now: Instant, request: number, order: StoreOrder): void {
+  store(now: Instant, request: number, params: OverlayStoreParams): void {
     const reply = this.#admit(request);
-    if (reply !== undefined) this.#store.store(now, order, reply);
+    if (reply !== undefined) this.#store.store(now, params, reply);
   }
 
   /**
@@ -161,32 +173,38 @@ export class Overlay {
   announce(
     now: Instant,
     request: number,
-    order: { readonly place: OverlayId; readonly notice: OwnersNotice; readonly wallMs: number },
+    params: {
+      readonly keyId: OverlayId;
+      readonly announcement: OwnerAnnouncement;
+      readonly wallMs: number;
+    },
   ): void {
-    const { place, notice, wallMs } = order;
+    const { keyId, announcement, wallMs } = params;
     this.store(now, request, {
-      place,
+      keyId,
       wallMs,
       needed: 1,
-      value: encodeNotice(notice),
+      value: encodeAnnouncement(announcement),
       context: undefined,
-      isWanted: (held) => (newestNotice(siblingsOf(held, wallMs))?.epoch ?? 0) <= notice.epoch,
+      precondition: (stored) =>
+        (newestAnnouncement(siblingsOf(stored, wallMs))?.epoch ?? 0) <= announcement.epoch,
     });
   }
 
   /** In a cluster: whom to ask for the keys of a partition, at a `placeOfPartition`. */
-  ownersOf(now: Instant, request: number, place: OverlayId, wallMs: number): void {
+  ownersOf(now: Instant, request: number, keyId: OverlayId, wallMs: number): void {
     const reply = this.#admit(request);
     if (reply === undefined) return;
-    this.#store.find(now, { place, needed: 1, wallMs }, (outcome) => {
-      const notice = outcome.kind === "found" ? newestNotice(outcome.siblings) : undefined;
-      reply(notice === undefined ? outcome : { kind: "owners", notice });
+    this.#store.find(now, { keyId, needed: 1, wallMs }, (outcome) => {
+      const announcement =
+        outcome.kind === "found" ? newestAnnouncement(outcome.siblings) : undefined;
+      reply(announcement === undefined ? outcome : { kind: "owners", announcement });
     });
   }
 
   /** The one way to answer a request; undefined when it was refused. */
   #admit(request: number): ((outcome: OverlayOutcome) => void) | undefined {
-    const { config, effects } = this.#seat;
+    const { config, effects } = this.#env;
     const { requestsMax } = config;
     if (this.#requests >= requestsMax) {
       const got = this.#requests;
@@ -200,32 +218,32 @@ export class Overlay {
     };
   }
 
-  #replyTo(now: Instant, speaker: Contact, question: Question): Reply {
-    switch (question.kind) {
+  #replyTo(now: Instant, sender: Contact, request: KademliaRequest): KademliaReply {
+    switch (request.kind) {
       case "ping":
         return PONG;
       case "find-node":
-        return { kind: "nodes", contacts: this.#closest(question.target, speaker) };
+        return { kind: "nodes", contacts: this.#closest(request.target, sender) };
       case "find-value": {
-        const contacts = this.#closest(question.target, speaker);
-        const held = this.records.get(now, question.target);
-        const remainingMs = held === undefined ? 0 : Math.ceil(held.expiresAt - now);
-        return { kind: "value", contacts, remainingMs, record: held?.bytes ?? EMPTY_BYTES };
+        const contacts = this.#closest(request.target, sender);
+        const stored = this.records.get(now, request.target);
+        const remainingMs = stored === undefined ? 0 : Math.ceil(stored.expiresAt - now);
+        return { kind: "value", contacts, remainingMs, record: stored?.bytes ?? EMPTY_BYTES };
       }
       case "store": {
-        const { place, record, remainingMs } = question;
-        const result = this.records.receive(now, place, record, remainingMs);
-        if (result !== "held") {
-          this.#seat.effects.note({ kind: "record-refused", place, from: speaker.node });
+        const { keyId, record, remainingMs } = request;
+        const result = this.records.receive(now, keyId, record, remainingMs);
+        if (result !== "ok") {
+          this.#env.effects.emit({ kind: "record-rejected", keyId, from: sender.node });
         }
         return { kind: "stored", result };
       }
       default:
-        return question satisfies never;
+        return request satisfies never;
     }
   }
 
   #closest(target: OverlayId, without: Contact): readonly Contact[] {
-    return this.table.closest(target, this.#seat.config.bucketSize, without.id);
+    return this.table.closest(target, this.#env.config.bucketSize, without.id);
   }
 }

@@ -9,16 +9,16 @@
 import type { Instant } from "../base/instant.ts";
 import type { Random } from "../base/random.ts";
 import { decodeRecord, encodeRecord } from "../model/causality/record-codec.ts";
-import { type Record, EMPTY_RECORD } from "../model/causality/record.ts";
+import { type CausalRecord, EMPTY_RECORD } from "../model/causality/record.ts";
 import type { StoreResult } from "./messages.ts";
 import type { OverlayConfig } from "./overlay-config.ts";
 import type { OverlayId } from "./overlay-id.ts";
 
 /** A deletion lives so many times as long as a value. */
-export const DELETION_LIVES = 2;
+export const TOMBSTONE_TTL_FACTOR = 2;
 
-export interface HeldRecord {
-  readonly record: Record;
+export interface OverlayRecordEntry {
+  readonly record: CausalRecord;
   readonly bytes: Uint8Array;
   readonly expiresAt: Instant;
   /** When this node will see to it that the closest hold it. */
@@ -28,7 +28,7 @@ export interface HeldRecord {
 export class RecordStore {
   readonly #config: OverlayConfig;
   readonly #random: Random;
-  readonly #held: Map<OverlayId, HeldRecord> = new Map();
+  readonly #records: Map<OverlayId, OverlayRecordEntry> = new Map();
 
   constructor(config: OverlayConfig, random: Random) {
     this.#config = config;
@@ -36,50 +36,50 @@ export class RecordStore {
   }
 
   get size(): number {
-    return this.#held.size;
+    return this.#records.size;
   }
 
-  entries(): IterableIterator<[OverlayId, HeldRecord]> {
-    return this.#held.entries();
+  entries(): IterableIterator<[OverlayId, OverlayRecordEntry]> {
+    return this.#records.entries();
   }
 
-  get(now: Instant, place: OverlayId): HeldRecord | undefined {
-    const held = this.#held.get(place);
-    return held === undefined || held.expiresAt <= now ? undefined : held;
+  get(now: Instant, keyId: OverlayId): OverlayRecordEntry | undefined {
+    const entry = this.#records.get(keyId);
+    return entry === undefined || entry.expiresAt <= now ? undefined : entry;
   }
 
   /** Bytes of a stranger. */
-  receive(now: Instant, place: OverlayId, bytes: Uint8Array, remainingMs: number): StoreResult {
+  receive(now: Instant, keyId: OverlayId, bytes: Uint8Array, remainingMs: number): StoreResult {
     if (bytes.length > this.#config.recordBytesMax) return "full";
     // What is kept must not be a view of a frame.
     const record = decodeRecord(bytes.slice());
     if (record === undefined || record.context.length === 0) return "malformed";
-    return this.join(now, place, record, remainingMs);
+    return this.join(now, keyId, record, remainingMs);
   }
 
   /**
    * Whoever sends a record sends it to all of the closest. So it is somebody else's turn to
    * republish it, until this node has heard nothing for nearly as long as one interval.
    */
-  join(now: Instant, place: OverlayId, record: Record, remainingMs: number): StoreResult {
-    const { recordsMax, recordBytesMax, recordLifetimeMs } = this.#config;
-    const before = this.get(now, place);
-    if (before === undefined && this.#held.size >= recordsMax) return "full";
+  join(now: Instant, keyId: OverlayId, record: CausalRecord, remainingMs: number): StoreResult {
+    const { recordsMax, recordBytesMax, recordTtlMs } = this.#config;
+    const before = this.get(now, keyId);
+    if (before === undefined && this.#records.size >= recordsMax) return "full";
     const joined = (before?.record ?? EMPTY_RECORD).join(record);
     const bytes = before?.record === joined ? before.bytes : encodeRecord(joined).slice();
     if (bytes.length > recordBytesMax) return "full";
-    const livesMs = Math.min(remainingMs, recordLifetimeMs * DELETION_LIVES);
-    const expiresAt = Math.max(before?.expiresAt ?? 0, now + livesMs);
-    const republishAt = now + this.#turnMs();
-    this.#held.set(place, { record: joined, bytes, expiresAt, republishAt });
-    return "held";
+    const ttlMs = Math.min(remainingMs, recordTtlMs * TOMBSTONE_TTL_FACTOR);
+    const expiresAt = Math.max(before?.expiresAt ?? 0, now + ttlMs);
+    const republishAt = now + this.#republishDelayMs();
+    this.#records.set(keyId, { record: joined, bytes, expiresAt, republishAt });
+    return "ok";
   }
 
-  remove(place: OverlayId): void {
-    this.#held.delete(place);
+  remove(keyId: OverlayId): void {
+    this.#records.delete(keyId);
   }
 
-  #turnMs(): number {
+  #republishDelayMs(): number {
     return this.#config.republishIntervalMs * (0.75 + this.#random.fraction() / 4);
   }
 }

@@ -1,48 +1,47 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Random } from "../base/random.ts";
-import type { Contact } from "./messages.ts";
-import { placeOfNode, randomOverlayId } from "./overlay-id.ts";
 import { nodeId } from "../model/ring/node-id.ts";
-import { Bucket, isSilent } from "./bucket.ts";
+import { KBucket, isStale, subnetOf } from "./k-bucket.ts";
 import { compareDistance } from "./distance.ts";
+import type { Contact } from "./messages.ts";
 import { CLUSTER_OVERLAY } from "./overlay-config.ts";
+import { overlayIdOfNode, randomOverlayId } from "./overlay-id.ts";
 import { RoutingTable } from "./routing-table.ts";
-import { subnetOf } from "./subnet.ts";
 
 function contact(number: number, subnet: number = number): Contact {
   const node = nodeId(`n${number}`);
-  return { id: placeOfNode(node), node, address: `10.0.${subnet}.${number & 255}:7400` };
+  return { id: overlayIdOfNode(node), node, address: `10.0.${subnet}.${number & 255}:7400` };
 }
 
 test("a bucket: the old and living stay, whoever comes", () => {
-  const bucket = new Bucket(3, 3);
+  const bucket = new KBucket(3, 3);
   for (let number = 0; number < 3; number++) assert.ok(bucket.admit(number, contact(number)));
   for (let number = 3; number < 50; number++) assert.ok(!bucket.admit(number, contact(number)));
-  const names = bucket.held.map((held) => held.contact.node);
+  const names = bucket.entries.map((entry) => entry.contact.node);
   assert.deepEqual(names, ["n0", "n1", "n2"]);
-  assert.ok(bucket.waiting.length <= 8, "those in waiting are bounded");
-  assert.equal(bucket.takeWaiting()?.node, "n49");
+  assert.ok(bucket.replacements.length <= 8, "those in waiting are bounded");
+  assert.equal(bucket.takeReplacement()?.node, "n49");
 });
 
 test("a bucket: the place of the silent is taken, and not before somebody wants it", () => {
-  const bucket = new Bucket(3, 3);
+  const bucket = new KBucket(3, 3);
   for (let number = 0; number < 3; number++) bucket.admit(0, contact(number));
-  const silent = bucket.held[1]!;
-  silent.failures = 1;
+  const stale = bucket.entries[1]!;
+  stale.failures = 1;
   assert.ok(!bucket.admit(1, contact(3)), "one question may have been lost");
-  silent.failures = 2;
-  assert.ok(isSilent(silent) && bucket.get(silent.contact.id) !== undefined);
+  stale.failures = 2;
+  assert.ok(isStale(stale) && bucket.get(stale.contact.id) !== undefined);
   assert.ok(bucket.admit(2, contact(3)));
-  assert.equal(bucket.get(silent.contact.id), undefined);
-  assert.equal(bucket.held.length, 3);
+  assert.equal(bucket.get(stale.contact.id), undefined);
+  assert.equal(bucket.entries.length, 3);
 });
 
 test("a bucket: one subnet has its share and no more", () => {
-  const bucket = new Bucket(8, 2);
+  const bucket = new KBucket(8, 2);
   for (let number = 0; number < 20; number++) bucket.admit(0, contact(number, 1));
-  assert.equal(bucket.held.length, 2);
-  assert.equal(bucket.waiting.length, 0);
+  assert.equal(bucket.entries.length, 2);
+  assert.equal(bucket.replacements.length, 0);
   assert.ok(bucket.admit(0, contact(20, 2)));
 });
 
@@ -61,7 +60,7 @@ test("a table: the closest are the closest of all that are known", () => {
   const self = contact(0);
   const table = new RoutingTable(self.id, { ...CLUSTER_OVERLAY, bucketSize: 8 });
   for (let number = 1; number < 500; number++) table.admit(0, contact(number));
-  const known = Array.from(table.acquaintances(), (held) => held.contact);
+  const known = Array.from(table.entries(), (entry) => entry.contact);
   assert.ok(known.length < 80, `${known.length} contacts of 500`);
   for (let i = 0; i < 200; i++) {
     const target =

@@ -14,7 +14,7 @@
  * buckets share exactly c bits, and those before it fewer the nearer they are to bucket 0.
  */
 import type { Instant } from "../base/instant.ts";
-import { type Acquaintance, Bucket, isSilent } from "./bucket.ts";
+import { type RoutingEntry, KBucket, isStale } from "./k-bucket.ts";
 import { compareDistance, sharedBits } from "./distance.ts";
 import type { Contact } from "./messages.ts";
 import type { OverlayConfig } from "./overlay-config.ts";
@@ -23,7 +23,7 @@ import { type OverlayId, OVERLAY_ID_BITS } from "./overlay-id.ts";
 export class RoutingTable {
   readonly #self: OverlayId;
   readonly #config: OverlayConfig;
-  readonly #buckets: Bucket[] = [];
+  readonly #buckets: KBucket[] = [];
 
   constructor(self: OverlayId, config: OverlayConfig) {
     this.#self = self;
@@ -33,19 +33,19 @@ export class RoutingTable {
   /** Contacts that are not silent. */
   get size(): number {
     let size = 0;
-    for (const contact of this.acquaintances()) if (!isSilent(contact)) size++;
+    for (const contact of this.entries()) if (!isStale(contact)) size++;
     return size;
   }
 
   get isEmpty(): boolean {
-    return !this.#buckets.some(({ held }) => held.some((contact) => !isSilent(contact)));
+    return !this.#buckets.some(({ entries }) => entries.some((contact) => !isStale(contact)));
   }
 
-  *acquaintances(): IterableIterator<Acquaintance> {
-    for (const bucket of this.#buckets) yield* bucket.held;
+  *entries(): IterableIterator<RoutingEntry> {
+    for (const bucket of this.#buckets) yield* bucket.entries;
   }
 
-  get(id: OverlayId): Acquaintance | undefined {
+  get(id: OverlayId): RoutingEntry | undefined {
     return this.#buckets[sharedBits(this.#self, id)]?.get(id);
   }
 
@@ -55,24 +55,24 @@ export class RoutingTable {
   }
 
   /** Of any place but this node's own. */
-  bucketOf(id: OverlayId): Bucket {
+  bucketOf(id: OverlayId): KBucket {
     const index = Math.min(sharedBits(this.#self, id), OVERLAY_ID_BITS - 1);
     const { bucketSize, subnetContactsMax } = this.#config;
     while (this.#buckets.length <= index) {
-      this.#buckets.push(new Bucket(bucketSize, subnetContactsMax));
+      this.#buckets.push(new KBucket(bucketSize, subnetContactsMax));
     }
     return this.#buckets[index]!;
   }
 
   /** The closest to a target who are not silent, closest first, without one of them. */
-  closest(target: OverlayId, count: number, without?: OverlayId): Contact[] {
+  closest(target: OverlayId, count: number, excluded?: OverlayId): Contact[] {
     const found: Contact[] = [];
-    const centre = sharedBits(this.#self, target);
+    const center = sharedBits(this.#self, target);
     const { length } = this.#buckets;
-    this.#collect(found, target, centre, centre + 1, without);
-    if (found.length < count) this.#collect(found, target, centre + 1, length, without);
-    for (let index = Math.min(centre, length) - 1; index >= 0 && found.length < count; index--) {
-      this.#collect(found, target, index, index + 1, without);
+    this.#collect(found, target, center, center + 1, excluded);
+    if (found.length < count) this.#collect(found, target, center + 1, length, excluded);
+    for (let index = Math.min(center, length) - 1; index >= 0 && found.length < count; index--) {
+      this.#collect(found, target, index, index + 1, excluded);
     }
     if (found.length > count) found.length = count;
     return found;
@@ -84,13 +84,13 @@ export class RoutingTable {
     target: OverlayId,
     from: number,
     end: number,
-    without: OverlayId | undefined,
+    excluded: OverlayId | undefined,
   ): void {
     const group: Contact[] = [];
     for (let index = from; index < Math.min(end, this.#buckets.length); index++) {
-      for (const acquaintance of this.#buckets[index]!.held) {
-        const { contact } = acquaintance;
-        if (!isSilent(acquaintance) && contact.id !== without) group.push(contact);
+      for (const entry of this.#buckets[index]!.entries) {
+        const { contact } = entry;
+        if (!isStale(entry) && contact.id !== excluded) group.push(contact);
       }
     }
     group.sort((left, right) => compareDistance(target, left.id, right.id));

@@ -1,13 +1,13 @@
 /** Every event that the core emits. Logs, metrics, traces and the simulator consume this stream. */
-import type { MembershipFact } from "../cluster/membership/events.ts";
-import type { LayoutFact } from "../cluster/rebalance/events.ts";
-import type { ReplicationFact } from "../protocol/events.ts";
-import type { RepairFact } from "../replication/anti-entropy/events.ts";
-import type { PurgeFact } from "../replication/tombstone-gc/events.ts";
+import type { MembershipEvent } from "../cluster/membership/events.ts";
+import type { LayoutEvent } from "../cluster/rebalance/events.ts";
+import type { ReplicationEvent } from "../protocol/events.ts";
+import type { AntiEntropyEvent } from "../replication/anti-entropy/events.ts";
+import type { GcEvent } from "../replication/tombstone-gc/events.ts";
 
-export type Fact =
-  | MembershipFact
-  | RepairFact
-  | PurgeFact
-  | LayoutFact
-  | ReplicationFact;
+export type CoreEvent =
+  | MembershipEvent
+  | AntiEntropyEvent
+  | GcEvent
+  | LayoutEvent
+  | ReplicationEvent;

@@ -15,141 +15,152 @@ import { DeadlineWheel } from "../base/deadlines.ts";
 import type { Instant } from "../base/instant.ts";
 import { WallTime } from "../base/wall-time.ts";
 import { Membership } from "../cluster/membership/membership.ts";
-import { memberTalk } from "../cluster/membership/messages.ts";
-import { Reach } from "../cluster/membership/reach.ts";
+import { membershipEnvelope } from "../cluster/membership/messages.ts";
+import { Reachability } from "../cluster/membership/reachability.ts";
 import { type ChangeReport, ClusterLayout } from "../cluster/rebalance/cluster-layout.ts";
-import type { Agreement } from "../cluster/rebalance/layout-register.ts";
-import { layoutTold } from "../cluster/rebalance/messages.ts";
-import { LAYOUT_TOKENS_MIN } from "../cluster/rebalance/own-rows.ts";
+import type { LayoutAgreement } from "../cluster/rebalance/layout-register.ts";
+import { layoutResponse } from "../cluster/rebalance/messages.ts";
+import { LAYOUT_TOKENS_MIN } from "../cluster/rebalance/system-rows.ts";
+import { CAS_TOKENS_MIN } from "../consensus/cas/acceptor-store.ts";
 import { Registers } from "../consensus/cas/registers.ts";
-import { CAS_TOKENS_MIN } from "../consensus/cas/vote-rows.ts";
 import type { Layout } from "../model/ring/layout.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
 import type { Effects } from "../protocol/effects.ts";
 import type { DropReason } from "../protocol/events.ts";
-import { type Refusal, pong, refused, written } from "../protocol/messages.ts";
+import { type RejectReason, pong, rejected, writeAck } from "../protocol/messages.ts";
 import type { ClientRequest } from "../protocol/requests.ts";
 import type { BackgroundKind } from "../replication/admission/background-budget.ts";
-import { type LoadReport, Load, watchingDisk } from "../replication/admission/load.ts";
-import type { RepairOrder, RepairReport } from "../replication/anti-entropy/admin.ts";
+import {
+  type LoadReport,
+  LoadMonitor,
+  withDiskMonitoring,
+} from "../replication/admission/load-monitor.ts";
+import type { RepairCommand, RepairReport } from "../replication/anti-entropy/admin.ts";
 import type { MerkleTree } from "../replication/anti-entropy/merkle-tree.ts";
-import type { Repair } from "../replication/anti-entropy/repair.ts";
+import type { AntiEntropy } from "../replication/anti-entropy/anti-entropy.ts";
 import { Coordinator } from "../replication/coordinator/coordinator.ts";
-import type { HintOrder, HintReport } from "../replication/handoff/admin.ts";
+import type { HintCommand, HintReport } from "../replication/handoff/admin.ts";
 import { Handoff } from "../replication/handoff/handoff.ts";
 import { Replica } from "../replication/replica/replica.ts";
-import { mayBeOverRow } from "../replication/replica/row.ts";
-import type { Purge, PurgeReport } from "../replication/tombstone-gc/purge.ts";
-import { PURGE_TOKENS_MIN } from "../replication/tombstone-gc/witness.ts";
-import type { DiskAnswer } from "../storage/engine.ts";
-import { makePurge, makeRepair, type Surroundings } from "./background.ts";
-import { Comings } from "./comings.ts";
-import type { Fact } from "./events.ts";
+import { mayBeDeadRow } from "../replication/replica/row.ts";
+import type { TombstoneGc, TombstoneGcReport } from "../replication/tombstone-gc/tombstone-gc.ts";
+import { GC_TOKENS_MIN } from "../replication/tombstone-gc/participant.ts";
+import type { DiskWriteResult } from "../storage/engine.ts";
+import {
+  createTombstoneGc,
+  createAntiEntropy,
+  type BackgroundDeps,
+  type RowAccess,
+  transferStore,
+} from "./subsystems.ts";
+import { PeerEventDispatcher } from "./peer-events.ts";
+import type { CoreEvent } from "./events.ts";
 import type { Message } from "./messages.ts";
-import type { NodeSetup } from "./node-setup.ts";
-import { type RowKeepers, rowsToMove } from "./row-views.ts";
-import { Service } from "./service.ts";
+import type { NodeDeps } from "./node-deps.ts";
+import { ReplicaHandler } from "./replica-handler.ts";
 
 const NEVER = Number.POSITIVE_INFINITY;
 
 export class Node {
   readonly id: NodeId;
   readonly generation: number;
-  readonly #effects: Effects<Message, Fact>;
+  readonly #effects: Effects<Message, CoreEvent>;
   readonly #deadlines: DeadlineWheel = new DeadlineWheel();
   readonly #membership: Membership;
-  readonly #peers: Reach;
-  readonly #repair: Repair;
-  readonly #purge: Purge;
+  readonly #peers: Reachability;
+  readonly #antiEntropy: AntiEntropy;
+  readonly #tombstoneGc: TombstoneGc;
   readonly #replica: Replica;
   readonly #handoff: Handoff;
   /** Of `cas` buckets. */
   readonly registers: Registers;
-  readonly #service: Service;
+  readonly #handler: ReplicaHandler;
   readonly #coordinator: Coordinator;
-  readonly #load: Load;
-  readonly #comings: Comings;
+  readonly #load: LoadMonitor;
+  readonly #peerEvents: PeerEventDispatcher;
   readonly #wall: WallTime = new WallTime();
   readonly #layouts: ClusterLayout;
-  readonly #keepers: RowKeepers = {
+  readonly #rowAccess: RowAccess = {
     replica: () => this.#replica,
-    service: () => this.#service,
-    keepsHint: (partition, key) => this.#handoff.keeps(partition, key),
+    handler: () => this.#handler,
+    hasHint: (partition, key) => this.#handoff.hasHint(partition, key),
     wallMs: () => this.#wall.ms,
   };
   #isStarted = false;
   /** Of the input that is being run. */
   #now: Instant = 0;
 
-  constructor(setup: NodeSetup) {
-    this.id = setup.id;
-    this.generation = setup.generation;
-    this.#effects = setup.effects;
-    this.#layouts = this.#makeLayouts(setup);
+  constructor(deps: NodeDeps) {
+    this.id = deps.id;
+    this.generation = deps.generation;
+    this.#effects = deps.effects;
+    this.#layouts = this.#createLayouts(deps);
     this.#membership = new Membership({
-      self: setup.id,
-      clusterId: setup.layout.clusterId,
-      generation: setup.generation,
-      address: setup.address,
-      config: setup.membership,
-      random: setup.random.fork("membership"),
+      self: deps.id,
+      clusterId: deps.layout.clusterId,
+      generation: deps.generation,
+      address: deps.address,
+      config: deps.membership,
+      random: deps.random.fork("membership"),
       members: this.layout.nodes,
       removed: this.layout.removed,
-      seeds: setup.seeds,
+      seeds: deps.seeds,
       effects: {
-        send: (to, talk) => setup.effects.send(to, memberTalk(talk)),
-        contact: (address, member) => setup.effects.contact(address, member),
-        note: (fact) => this.#comings.onMemberFact(this.#now, fact),
+        send: (to, payload) => deps.effects.send(to, membershipEnvelope(payload)),
+        contact: (address, member) => deps.effects.contact(address, member),
+        note: (event) => this.#peerEvents.onMemberEvent(this.#now, event),
       },
     });
-    this.#peers = new Reach(this.#membership, (id) => this.#load.disk.isDegraded(this.#now, id));
+    this.#peers = new Reachability(this.#membership, (id) =>
+      this.#load.disk.isDegraded(this.#now, id),
+    );
     this.#replica = new Replica({
-      identity: setup.actor,
-      epochs: setup.epochs,
-      rows: setup.rows,
-      effects: watchingDisk(
-        setup.effects,
+      identity: deps.actor,
+      epochs: deps.epochs,
+      rows: deps.rows,
+      effects: withDiskMonitoring(
+        deps.effects,
         () => this.#now,
         () => this.#load.disk,
       ),
       acknowledger: this,
       onRow: ({ partition, key }, before, row) => {
-        this.#repair.onRow(this.#now, partition, key, before);
-        this.#purge.onChange(key);
-        if (row !== undefined && mayBeOverRow(row)) this.#purge.onRow(partition, key, row);
+        this.#antiEntropy.onRow(this.#now, partition, key, before);
+        this.#tombstoneGc.onChange(key);
+        if (row !== undefined && mayBeDeadRow(row)) this.#tombstoneGc.onRow(partition, key, row);
       },
     });
-    this.#purge = makePurge(setup, this.#surroundings());
-    this.#repair = makeRepair(setup, this.#surroundings());
-    this.registers = this.#makeRegisters(setup);
-    this.#handoff = this.#makeHandoff(setup);
-    this.#service = new Service({
-      self: setup.id,
-      effects: setup.effects,
+    this.#tombstoneGc = createTombstoneGc(deps, this.#backgroundDeps());
+    this.#antiEntropy = createAntiEntropy(deps, this.#backgroundDeps());
+    this.registers = this.#createRegisters(deps);
+    this.#handoff = this.#createHandoff(deps);
+    this.#handler = new ReplicaHandler({
+      self: deps.id,
+      effects: deps.effects,
       replica: this.#replica,
       handoff: this.#handoff,
       layout: () => this.layout,
       now: () => this.#now,
-      onLater: (peer, epoch) => this.#layouts.onPeer(this.#now, peer, epoch),
+      onNewerEpoch: (peer, epoch) => this.#layouts.onPeerEpoch(this.#now, peer, epoch),
       hasExpired: (remainingMs) => this.#load.hasExpired(this.#now, remainingMs),
-      isOver: (from, era) => this.#isOver(from, era),
+      isGcEpochExpired: (from, gcEpoch) => this.#isGcEpochExpired(from, gcEpoch),
     });
-    this.#coordinator = this.#makeCoordinator(setup);
-    this.#load = new Load(this.#coordinator, {
-      self: setup.id,
-      effects: setup.effects,
+    this.#coordinator = this.#createCoordinator(deps);
+    this.#load = new LoadMonitor(this.#coordinator, {
+      self: deps.id,
+      effects: deps.effects,
       deadlines: this.#deadlines,
       members: () => this.layout.nodes.map(({ id }) => id),
-      isLinked: (node) => this.#peers.isLinked(node),
+      isConnected: (node) => this.#peers.isConnected(node),
     });
-    this.#comings = new Comings({
-      effects: setup.effects,
+    this.#peerEvents = new PeerEventDispatcher({
+      effects: deps.effects,
       membership: this.#membership,
       peers: this.#peers,
       coordinator: this.#coordinator,
       handoff: this.#handoff,
-      repair: this.#repair,
-      purge: this.#purge,
+      antiEntropy: this.#antiEntropy,
+      tombstoneGc: this.#tombstoneGc,
       layouts: this.#layouts,
       registers: this.registers,
     });
@@ -160,8 +171,8 @@ export class Node {
     this.#isStarted = true;
     this.#handoff.start(now);
     this.#membership.start(now);
-    this.#repair.onLayout(now);
-    this.#purge.onLayout(now);
+    this.#antiEntropy.onLayout(now);
+    this.#tombstoneGc.onLayout(now);
     this.registers.start(now);
     this.#layouts.start(now);
   }
@@ -170,23 +181,23 @@ export class Node {
    * What `trees` of its last life has left, when its rows are exactly those of that moment. To be
    * called before `start`; bytes that are no trees are passed over.
    */
-  restoreTrees(trees: Uint8Array): void {
+  restoreTrees(snapshotTrees: Uint8Array): void {
     assert(!this.#isStarted, "trees are restored before the first write");
-    this.#repair.restore(trees);
+    this.#antiEntropy.restore(snapshotTrees);
   }
 
   /** Sums of the rows as they are now, to be kept with them over a clean stop. */
-  trees(): Uint8Array | undefined {
-    return this.#repair.snapshot();
+  snapshotTrees(): Uint8Array | undefined {
+    return this.#antiEntropy.snapshot();
   }
 
   tree(partition: number): MerkleTree | undefined {
-    return this.#repair.tree(partition);
+    return this.#antiEntropy.tree(partition);
   }
 
   /** The node is about to stop in order: others need not find out for themselves. */
   leave(now: Instant): void {
-    this.#comings.leave(now);
+    this.#peerEvents.leave(now);
   }
 
   request(now: Instant, request: ClientRequest): void {
@@ -202,76 +213,76 @@ export class Node {
 
   receive(now: Instant, from: NodeId, message: Message): void {
     this.#now = now;
-    if (!this.#comings.mayBeHeard(from, message)) return this.#drop(from, "removed");
+    if (!this.#peerEvents.accepts(from, message)) return this.#drop(from, "removed");
     switch (message.kind) {
       case "write":
-        return this.#service.onWrite(from, message);
-      case "written":
-        return this.#onWritten(now, from, message.id);
+        return this.#handler.onWrite(from, message);
+      case "write-ack":
+        return this.#onWriteAck(now, from, message.id);
       case "read":
-        return this.#service.onRead(from, message);
-      case "same":
-        return this.#coordinator.onSame(now, from, message.id);
-      case "held":
-        return this.#coordinator.onHeld(now, from, message.id, message.record);
-      case "refused":
-        this.#layouts.onPeer(now, from, message.epoch);
+        return this.#handler.onRead(from, message);
+      case "digest-match":
+        return this.#coordinator.onDigestMatch(now, from, message.id);
+      case "read-response":
+        return this.#coordinator.onReadResponse(now, from, message.id, message.record);
+      case "rejected":
+        this.#layouts.onPeerEpoch(now, from, message.epoch);
         // What was asked is asked again by the layout that is on its way.
         if (message.reason === "stale-epoch") return;
-        return this.#onRefused(now, from, message.id, message.reason);
-      case "repair":
-        return this.#service.onRepair(from, message);
+        return this.#onRejected(now, from, message.id, message.reason);
+      case "read-repair":
+        return this.#handler.onReadRepair(from, message);
       case "hint":
-        return this.#service.onHint(now, from, message);
-      case "hinted-ask":
-        return this.#service.onHintedAsk(from, message);
+        return this.#handler.onHint(now, from, message);
+      case "hint-read":
+        return this.#handler.onHintRead(from, message);
       case "ping":
         return this.#effects.send(from, pong(message.id));
       case "pong":
-        this.#comings.onPong(from, message.id);
+        this.#peerEvents.onPong(from, message.id);
         return this.#coordinator.onPong(now, from, message.id);
-      case "ask":
-        return this.#onAsk(now, from, message.request);
-      case "answer":
-        return this.#coordinator.onAnswer(now, from, message.id, message.outcome);
+      case "forward-request":
+        return this.#onForwardRequest(now, from, message.request);
+      case "forward-response":
+        return this.#coordinator.onForwardResponse(now, from, message.id, message.outcome);
       case "hello":
-        if (!this.#comings.onHello(now, from, message)) this.#drop(from, "old-generation");
+        if (!this.#peerEvents.onHello(now, from, message)) this.#drop(from, "old-generation");
         return undefined;
       case "goodbye":
-        return this.#comings.onGoodbye(now, from);
+        return this.#peerEvents.onGoodbye(now, from);
       case "located":
-        return this.#membership.onLocated(from, message.generation, message.address);
-      case "member-talk":
-        return this.#membership.receive(now, from, message.talk);
-      case "repair-talk":
-        return this.#repair.receive(now, from, message.talk);
-      case "purge-talk":
-        return this.#purge.receive(now, from, message.talk);
-      case "condition":
-        return this.#load.disk.onTold(now, from, message);
-      case "cas-talk":
-        return this.registers.receive(now, from, message.talk);
-      case "layout-ask":
-        return this.#effects.send(from, layoutTold(this.layout));
-      case "layout-told":
-        return this.#layouts.onTold(now, message.layout);
-      case "layout-talk":
-        return this.#layouts.receive(now, from, message.talk);
+        return this.#membership.onAddress(from, message.generation, message.address);
+      case "membership":
+        return this.#membership.receive(now, from, message.payload);
+      case "anti-entropy":
+        return this.#antiEntropy.receive(now, from, message.payload);
+      case "tombstone-gc":
+        return this.#tombstoneGc.receive(now, from, message.payload);
+      case "disk-health":
+        return this.#load.disk.onPeerReport(now, from, message);
+      case "cas":
+        return this.registers.receive(now, from, message.payload);
+      case "layout-request":
+        return this.#effects.send(from, layoutResponse(this.layout));
+      case "layout-response":
+        return this.#layouts.onLayoutReceived(now, message.layout);
+      case "rebalance":
+        return this.#layouts.receive(now, from, message.payload);
       default:
         return unreachable(message);
     }
   }
 
-  completed(now: Instant, token: number, answer: DiskAnswer): void {
+  completed(now: Instant, token: number, answer: DiskWriteResult): void {
     this.#now = now;
     // Hints number their writes downwards.
     if (token < 0) this.#handoff.completed(now, token, answer);
     else if (token > CAS_TOKENS_MIN) this.registers.completed(now, token, answer);
     else if (token > LAYOUT_TOKENS_MIN) this.#layouts.completed(now, token, answer);
-    else if (token > PURGE_TOKENS_MIN) this.#purge.completed(now, token, answer);
+    else if (token > GC_TOKENS_MIN) this.#tombstoneGc.completed(now, token, answer);
     else {
       this.#load.disk.onDurable(now, token);
-      if (answer === "full") this.#layouts.onRowRefused(now);
+      if (answer === "full") this.#layouts.onWriteRejected(now);
       this.#replica.completed(now, token, answer);
     }
   }
@@ -279,44 +290,48 @@ export class Node {
   /** `wallMs` is what the clock on the wall says: values expire also where nobody asks. */
   advance(now: Instant, wallMs: number): void {
     this.#now = now;
-    this.#wall.see(wallMs);
-    if (this.#isStarted) this.#load.onLate(now, now - this.#dueAt);
+    this.#wall.observe(wallMs);
+    if (this.#isStarted) this.#load.onEventLoopLag(now, now - this.#dueAt);
     this.#deadlines.advance(now);
     if (!this.#isStarted) return;
     // Its own wheel: what it must notice first is that it comes late itself.
     this.#membership.advance(now);
-    this.#repair.advance(now);
-    this.#purge.advance(now);
+    this.#antiEntropy.advance(now);
+    this.#tombstoneGc.advance(now);
     this.#layouts.advance(now);
   }
 
   /** What is kept for others, for an operator to see and to steer. */
-  hints(now: Instant, order: HintOrder): HintReport {
+  hints(now: Instant, command: HintCommand): HintReport {
     this.#now = now;
-    return this.#handoff.obey(now, order);
+    return this.#handoff.execute(now, command);
   }
 
   /** What begins now bears it. */
-  get era(): number {
-    return this.#purge.era;
+  get gcEpoch(): number {
+    return this.#tombstoneGc.gcEpoch;
   }
 
   /** How far the forgetting of deletions has got. */
-  tombstones(): PurgeReport {
-    return this.#purge.report();
+  tombstones(): TombstoneGcReport {
+    return this.#tombstoneGc.report();
   }
 
   /** Anti-entropy, for an operator to see and to hurry. */
-  repair(now: Instant, order: RepairOrder): RepairReport {
+  repair(now: Instant, command: RepairCommand): RepairReport {
     this.#now = now;
-    return this.#repair.obey(now, this.generation, order);
+    return this.#antiEntropy.execute(now, this.generation, command);
   }
 
   /**
    * Asks the voters for another layout, planned from that of now. Answers when that is agreed on or
    * given up; rows move afterwards, and clients notice nothing.
    */
-  change(now: Instant, next: Layout, done: (now: Instant, agreement: Agreement) => void): void {
+  changeLayout(
+    now: Instant,
+    next: Layout,
+    done: (now: Instant, agreement: LayoutAgreement) => void,
+  ): void {
     this.#now = now;
     this.#layouts.change(now, next, done);
   }
@@ -330,8 +345,8 @@ export class Node {
   get nextDeadline(): Instant | undefined {
     if (!this.#isStarted) return this.#deadlines.earliest;
     const background = Math.min(
-      this.#repair.nextDeadline ?? NEVER,
-      this.#purge.nextDeadline ?? NEVER,
+      this.#antiEntropy.nextDeadline ?? NEVER,
+      this.#tombstoneGc.nextDeadline ?? NEVER,
       this.#layouts.nextDeadline,
     );
     const at = Math.min(this.#dueAt, background);
@@ -359,115 +374,115 @@ export class Node {
 
   /** What still waits for somebody. Zero when the node is at rest. */
   get openRequests(): number {
-    return this.#coordinator.openCount + this.#comings.unawareCount;
+    return this.#coordinator.openCount + this.#peerEvents.leaveUnackedCount;
   }
 
   /** A write of this replica is durable, or found no room: tell whoever waits for it. */
-  onStored(now: Instant, to: NodeId, id: number, answer: DiskAnswer): void {
+  onStored(now: Instant, to: NodeId, id: number, answer: DiskWriteResult): void {
     const isOwn = to === this.id;
     if (answer === "full") {
-      if (isOwn) this.#onRefused(now, this.id, id, "full");
-      else this.#effects.send(to, refused(id, "full", this.layout.epoch));
-    } else if (isOwn) this.#onWritten(now, this.id, id);
-    else this.#effects.send(to, written(id));
+      if (isOwn) this.#onRejected(now, this.id, id, "full");
+      else this.#effects.send(to, rejected(id, "full", this.layout.epoch));
+    } else if (isOwn) this.#onWriteAck(now, this.id, id);
+    else this.#effects.send(to, writeAck(id));
   }
 
-  #makeLayouts(setup: NodeSetup): ClusterLayout {
+  #createLayouts(deps: NodeDeps): ClusterLayout {
     return new ClusterLayout({
-      ...setup,
-      self: setup.id,
-      config: setup.changes,
-      random: setup.random.fork("layout"),
-      rows: rowsToMove(setup, this.#keepers),
-      era: () => this.#purge.era,
-      isOver: (from, era) => this.#isOver(from, era),
-      isUp: (peer) => this.#peers.isLinked(peer),
-      share: (now) => this.#load.background.share(now, "moves"),
-      carry: (now, partition, done) => this.registers.carry(now, partition, done),
-      oldVotes: () => this.registers.leftovers,
-      keptForOthers: () => this.#handoff.keptCount,
+      ...deps,
+      self: deps.id,
+      config: deps.rebalance,
+      random: deps.random.fork("layout"),
+      rows: transferStore(deps, this.#rowAccess),
+      gcEpoch: () => this.#tombstoneGc.gcEpoch,
+      isGcEpochStale: (from, gcEpoch) => this.#isGcEpochExpired(from, gcEpoch),
+      isUp: (peer) => this.#peers.isConnected(peer),
+      rateFactor: (now) => this.#load.background.share(now, "transfers"),
+      migrateRegisters: (now, partition, done) => this.registers.migrate(now, partition, done),
+      staleRegisterPartitions: () => this.registers.stalePartitions,
+      hintCount: () => this.#handoff.hintCount,
       onAdopted: (now, layout) => this.#onLayout(now, layout),
     });
   }
 
-  #makeHandoff(setup: NodeSetup): Handoff {
+  #createHandoff(deps: NodeDeps): Handoff {
     return new Handoff({
-      self: setup.id,
-      config: setup.config,
-      rows: setup.rows,
-      random: setup.random.fork("handoff"),
-      effects: setup.effects,
+      self: deps.id,
+      config: deps.config,
+      rows: deps.rows,
+      random: deps.random.fork("handoff"),
+      effects: deps.effects,
       deadlines: this.#deadlines,
       layout: () => this.layout,
-      era: () => this.#purge.era,
-      isLinked: (node) => this.#peers.isLinked(node),
-      onKept: (key) => this.#purge.onChange(key),
+      gcEpoch: () => this.#tombstoneGc.gcEpoch,
+      isConnected: (node) => this.#peers.isConnected(node),
+      onHintStored: (key) => this.#tombstoneGc.onChange(key),
       share: (now) => this.#load.background.share(now, "hints"),
       onStored: (now, to, id, answer) => this.onStored(now, to, id, answer),
-      storeOwn: (id, key, record) => {
+      storeLocal: (id, key, record) => {
         const partition = this.layout.partitioner.of(key);
-        return this.#replica.receive({ partition, key }, record, { to: setup.id, id });
+        return this.#replica.receive({ partition, key }, record, { to: deps.id, id });
       },
     });
   }
 
-  #surroundings(): Surroundings {
+  #backgroundDeps(): BackgroundDeps {
     return {
-      keepers: this.#keepers,
+      keepers: this.#rowAccess,
       layout: () => this.layout,
-      isUp: (peer) => this.#peers.isLinked(peer),
+      isUp: (peer) => this.#peers.isConnected(peer),
       load: () => this.#load.background,
-      era: () => this.#purge.era,
-      isOver: (from, era) => this.#isOver(from, era),
-      onEra: (now, oldest) => {
-        this.#coordinator.endBefore(now, oldest);
-        this.#repair.endBefore(now, oldest);
+      gcEpoch: () => this.#tombstoneGc.gcEpoch,
+      isGcEpochExpired: (from, gcEpoch) => this.#isGcEpochExpired(from, gcEpoch),
+      onGcEpoch: (now, oldest) => {
+        this.#coordinator.abortBefore(now, oldest);
+        this.#antiEntropy.abortBefore(now, oldest);
       },
     };
   }
 
-  #makeRegisters(setup: NodeSetup): Registers {
+  #createRegisters(deps: NodeDeps): Registers {
     return new Registers({
-      ...setup,
-      ...this.#surroundings(),
+      ...deps,
+      ...this.#backgroundDeps(),
       deadlines: this.#deadlines,
-      random: setup.random.fork("registers"),
+      random: deps.random.fork("registers"),
       layouts: this.#layouts,
       requests: () => this.#coordinator,
     });
   }
 
-  #makeCoordinator(setup: NodeSetup): Coordinator {
+  #createCoordinator(deps: NodeDeps): Coordinator {
     return new Coordinator({
-      self: setup.id,
-      identity: setup.actor,
-      config: setup.config,
-      secret: setup.secret,
-      random: setup.random,
-      effects: setup.effects,
+      self: deps.id,
+      identity: deps.actor,
+      config: deps.config,
+      secret: deps.secret,
+      random: deps.random,
+      effects: deps.effects,
       liveness: this.#peers,
-      replica: this.#replica,
+      localReplica: this.#replica,
       hints: this.#handoff,
       registers: this.registers,
       deadlines: this.#deadlines,
       layout: () => this.layout,
       wall: this.#wall,
-      era: () => this.#purge.era,
+      gcEpoch: () => this.#tombstoneGc.gcEpoch,
       mayRepair: (now) => this.#load.background.mayRepair(now),
       mayBeBehind: (now) => this.#layouts.mayBeBehind(now),
     });
   }
 
-  #onWritten(now: Instant, from: NodeId, id: number): void {
-    if (!this.#handoff.onWritten(now, from, id)) this.#coordinator.onWritten(now, from, id);
+  #onWriteAck(now: Instant, from: NodeId, id: number): void {
+    if (!this.#handoff.onWriteAck(now, from, id)) this.#coordinator.onWriteAck(now, from, id);
   }
 
-  #onRefused(now: Instant, from: NodeId, id: number, reason: Refusal): void {
-    if (this.#handoff.onRefused(now, from, id, reason)) return;
-    this.#coordinator.onRefused(now, from, id, reason);
+  #onRejected(now: Instant, from: NodeId, id: number, reason: RejectReason): void {
+    if (this.#handoff.onRejected(now, from, id, reason)) return;
+    this.#coordinator.onRejected(now, from, id, reason);
   }
 
-  #onAsk(now: Instant, from: NodeId, request: ClientRequest): void {
+  #onForwardRequest(now: Instant, from: NodeId, request: ClientRequest): void {
     const { timeoutMs } = request;
     // None said is the default, not none left.
     const isLate = timeoutMs > 0 && this.#load.hasExpired(this.#now, timeoutMs);
@@ -477,25 +492,25 @@ export class Node {
 
   /** Everything here goes by another layout from now on. */
   #onLayout(now: Instant, layout: Layout): void {
-    this.#membership.follow(now, layout.nodes, layout.removed);
+    this.#membership.onLayout(now, layout.nodes, layout.removed);
     this.#coordinator.onLayout(now);
     this.registers.onLayout(now);
     this.#handoff.onLayout(now);
-    this.#repair.onLayout(now);
-    this.#purge.onLayout(now);
-    for (const { from, message } of this.#service.onLayout()) this.receive(now, from, message);
+    this.#antiEntropy.onLayout(now);
+    this.#tombstoneGc.onLayout(now);
+    for (const { from, message } of this.#handler.onLayout()) this.receive(now, from, message);
   }
 
   /**
    * A member that has not said hello may be in a later era, and what comes from it of an earlier
    * life. Who is none, as the host that restores a backup, has no earlier life.
    */
-  #isOver(from: NodeId, era: number): boolean {
-    if (this.#purge.isOver(this.#now, from, era)) return true;
+  #isGcEpochExpired(from: NodeId, gcEpoch: number): boolean {
+    if (this.#tombstoneGc.isGcEpochExpired(this.#now, from, gcEpoch)) return true;
     return !this.#peers.hasConnection(from) && this.layout.node(from) !== undefined;
   }
 
   #drop(from: NodeId, reason: DropReason): void {
-    this.#effects.note({ kind: "message-dropped", from, reason });
+    this.#effects.emit({ kind: "message-dropped", from, reason });
   }
 }

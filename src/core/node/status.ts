@@ -3,8 +3,8 @@
  * gains fields with releases and loses none.
  */
 import type { BootReason } from "../cluster/identity/boot.ts";
-import type { LoadReport } from "../replication/admission/load.ts";
-import type { PurgeReport } from "../replication/tombstone-gc/purge.ts";
+import type { LoadReport } from "../replication/admission/load-monitor.ts";
+import type { TombstoneGcReport } from "../replication/tombstone-gc/tombstone-gc.ts";
 import type { EngineKind, SyncKind } from "../storage/engine.ts";
 import type { LogActivity } from "../storage/log/log-engine.ts";
 import type { ScrubResult } from "../storage/log/scrub.ts";
@@ -18,22 +18,18 @@ export interface RequestsStatus {
   readonly durations: readonly number[];
 }
 
-
-export interface MovesStatus {
+export interface TransferStatus {
   readonly partitions: number;
   readonly bytes: number;
   /** In which any of them was on its way. */
   readonly elapsedMs: number;
 }
 
-
-export type PeerState = "down" | "dialling" | "linked";
-
+export type PeerState = "down" | "connecting" | "connected";
 
 /** In the order of going out. */
 export const LANES = ["membership", "requests", "read-repair", "hints", "anti-entropy"] as const;
 export type LaneName = (typeof LANES)[number];
-
 
 export interface PeerStatus {
   readonly id: string;
@@ -49,7 +45,7 @@ export interface PeerStatus {
   /** Bytes that wait for it now. */
   readonly outboundBytes: number;
   /** Of those, by class, what waits for its turn since the peer takes less than it is sent. */
-  readonly waiting: Readonly<Partial<Record<LaneName, number>>>;
+  readonly queuedBytes: Readonly<Partial<Record<LaneName, number>>>;
 }
 
 export interface StorageStatus {
@@ -63,16 +59,16 @@ export interface StorageStatus {
   /** What the last look at everything on the disk found; nothing before its end. */
   readonly scrub: ScrubResult | null;
   /** Where rows lie that were put back and were too old; nothing here touches them again. */
-  readonly givenUp: readonly string[];
+  readonly quarantined: readonly string[];
 }
 
 /** Of anti-entropy: a pair is a partition that the node owns and another owner of it. */
-export interface RepairStatus {
+export interface AntiEntropyStatus {
   readonly pairs: number;
   /** Pairs that were proven in sync since the node started. */
-  readonly proven: number;
+  readonly verified: number;
   /** How long ago the oldest of their last proofs was; null when there is none. */
-  readonly oldestProofMs: number | null;
+  readonly oldestVerifiedMs: number | null;
 }
 
 export interface NodeStatus {
@@ -83,7 +79,7 @@ export interface NodeStatus {
   readonly pid: number;
   readonly state: "waiting" | "running" | "stopping" | "stopped";
   /** Why it does not take part yet, in words: its rows were put back. Nothing when it does. */
-  readonly unsettled: string | null;
+  readonly restoreCheck: string | null;
   readonly generation: number;
   readonly layoutEpoch: number;
   readonly peers: readonly PeerStatus[];
@@ -97,19 +93,19 @@ export interface NodeStatus {
   readonly residentBytes: number;
   /** What is kept for owners that could not be reached: one for each key and owner. */
   readonly hints: number;
-  readonly repair: RepairStatus;
+  readonly repair: AntiEntropyStatus;
   /** How busy it is, and what gives way to that. */
   readonly load: LoadReport;
   /** Deletions that are not forgotten yet, of the keys whose home this node is. */
-  readonly tombstones: PurgeReport;
+  readonly tombstones: TombstoneGcReport;
   /** It lost its disk, and does not vote on the registers of `cas` buckets any more. */
-  readonly hasLostVotes: boolean;
+  readonly casRecovering: boolean;
   /** The last partitions that it was brought as a new owner; nothing when there were none. */
-  readonly lastMoves: MovesStatus | null;
+  readonly lastTransfer: TransferStatus | null;
   /** When its certificate expires, as ISO 8601; nothing for a node that speaks plain TCP. */
-  readonly certificateUntil: string | null;
+  readonly certificateExpiresAt: string | null;
   /** Where it serves those who speak other protocols, by the names of these. */
-  readonly doors: Readonly<Record<string, string>>;
+  readonly listeners: Readonly<Record<string, string>>;
   /** Connections of native clients. */
   readonly clients: number;
   /** Nothing with another engine than `log`. */

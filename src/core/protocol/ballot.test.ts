@@ -1,24 +1,24 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Ballot } from "./ballot.ts";
-import { COUNTER_MAX, higherBallot, isAbove, isSameBallot, NO_BALLOT } from "./ballot.ts";
-import { PROPOSERS, readBallot, writeBallot } from "./ballot.ts";
+import { COUNTER_MAX, higherBallot, isHigherBallot, isSameBallot, NO_BALLOT } from "./ballot.ts";
+import { PROPOSER_ID_LIMIT, readBallot, writeBallot } from "./ballot.ts";
 import { ByteReader, ByteWriter } from "../base/bytes.ts";
 
 const ascending: readonly Ballot[] = [
   NO_BALLOT,
   { counter: 1, proposer: 0 },
-  { counter: 1, proposer: PROPOSERS - 1 },
+  { counter: 1, proposer: PROPOSER_ID_LIMIT - 1 },
   { counter: 2, proposer: 7 },
   { counter: COUNTER_MAX, proposer: 0 },
 ];
 
 test("ballots: a total order, the counter first", () => {
-  for (const [place, left] of ascending.entries()) {
+  for (const [index, left] of ascending.entries()) {
     for (const [other, right] of ascending.entries()) {
-      assert.equal(isAbove(left, right), place > other);
-      assert.equal(isSameBallot(left, right), place === other);
-      assert.equal(higherBallot(left, right), ascending[Math.max(place, other)]);
+      assert.equal(isHigherBallot(left, right), index > other);
+      assert.equal(isSameBallot(left, right), index === other);
+      assert.equal(higherBallot(left, right), ascending[Math.max(index, other)]);
     }
   }
 });

@@ -21,9 +21,9 @@ export interface Ballot {
 export const NO_BALLOT: Ballot = { counter: 0, proposer: 0 };
 export const COUNTER_MAX: number = 2 ** 48 - 1;
 /** Proposers are drawn below this. */
-export const PROPOSERS: number = Number.MAX_SAFE_INTEGER;
+export const PROPOSER_ID_LIMIT: number = Number.MAX_SAFE_INTEGER;
 
-export function isAbove(left: Ballot, right: Ballot): boolean {
+export function isHigherBallot(left: Ballot, right: Ballot): boolean {
   if (left.counter !== right.counter) return left.counter > right.counter;
   return left.proposer > right.proposer;
 }
@@ -33,7 +33,7 @@ export function isSameBallot(left: Ballot, right: Ballot): boolean {
 }
 
 export function higherBallot(left: Ballot, right: Ballot): Ballot {
-  return isAbove(left, right) ? left : right;
+  return isHigherBallot(left, right) ? left : right;
 }
 
 export function writeBallot(writer: ByteWriter, { counter, proposer }: Ballot): void {

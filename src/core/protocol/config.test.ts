@@ -9,9 +9,9 @@ const BOUNDS: {
 } = {
   requestTimeoutMs: [1, 600_000],
   requestTimeoutMsMax: [1, 600_000],
-  spareAfterMs: [1, 60_000],
-  hedgeShare: [0, 1],
-  standInAfterMs: [1, 60_000],
+  speculativeReadDelayMs: [1, 60_000],
+  hedgeRatio: [0, 1],
+  fallbackDelayMs: [1, 60_000],
   inFlightMax: [1, 1_000_000],
   inFlightBytesMax: [1_024, 16 * 1024 ** 3],
   valueBytesMax: [1, 64 * 1024 * 1024],
@@ -20,11 +20,11 @@ const BOUNDS: {
   vectorEntriesMax: [1, 65_536],
   hintBytesPerTargetMax: [0, 1024 ** 4],
   hintBytesMax: [0, 1024 ** 4],
-  hintAwayMsMax: [1_000, 30 * 24 * 60 * 60 * 1000],
-  handoffAfterMs: [1, 600_000],
+  hintWindowMs: [1_000, 30 * 24 * 60 * 60 * 1000],
+  hintDeliveryDelayMs: [1, 600_000],
   handoffRowsPerSecond: [1, 1_000_000],
-  purgeEveryMs: [10, 86_400_000],
-  eraMs: [10, 600_000],
+  gcIntervalMs: [10, 86_400_000],
+  gcEpochMs: [10, 600_000],
 };
 
 test("config: nothing given is the defaults, and they are allowed", () => {
@@ -41,7 +41,7 @@ test("config: every numeric field takes its bounds and refuses what is beyond, b
       const config = nodeConfig({ ...wide, [field]: value });
       assert.equal((config as NodeConfig)[field as keyof NodeConfig], value, field);
     }
-    const broken = field === "hedgeShare" ? max + 0.5 : min + 0.5;
+    const broken = field === "hedgeRatio" ? max + 0.5 : min + 0.5;
     for (const value of [min - 1, max + 1, broken, -1, Number.NaN, Infinity, "8", null]) {
       assert.match(problemOf({ ...wide, [field]: value }), new RegExp(`^config\\.${field} must`));
       assert.match(
@@ -67,9 +67,9 @@ test("config: r, w, pr and pw take the words and 1 to 16", () => {
 });
 
 test("config: a field that does not exist is refused by name", () => {
-  for (const given of ['{"quorum":2}', '{"__proto__":1}', '{"constructor":1}']) {
-    const field = Object.keys(JSON.parse(given) as object)[0]!;
-    assert.equal(problemOf(JSON.parse(given)), `config.${field} is not a known field`);
+  for (const overrides of ['{"quorum":2}', '{"__proto__":1}', '{"constructor":1}']) {
+    const field = Object.keys(JSON.parse(overrides) as object)[0]!;
+    assert.equal(problemOf(JSON.parse(overrides)), `config.${field} is not a known field`);
   }
 });
 
@@ -80,7 +80,7 @@ test("config: the default time-out cannot be above the largest", () => {
   );
 });
 
-function problemOf(given: unknown): string {
-  const answer = nodeConfig(given as Partial<NodeConfig>);
-  return "problem" in answer ? answer.problem : "";
+function problemOf(overrides: unknown): string {
+  const result = nodeConfig(overrides as Partial<NodeConfig>);
+  return "problem" in result ? result.problem : "";
 }

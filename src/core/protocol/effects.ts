@@ -7,17 +7,17 @@
  */
 import type { NodeId } from "../model/ring/node-id.ts";
 import type { RowWrite } from "../storage/engine.ts";
-import type { ReplicationFact } from "./events.ts";
+import type { ReplicationEvent } from "./events.ts";
 import type { ReplicationMessage } from "./messages.ts";
 import type { Outcome } from "./outcomes.ts";
 
 /** `M` and `E` are the messages and events that the holder may send and emit. */
-export interface Effects<M = ReplicationMessage, E = ReplicationFact> {
+export interface Effects<M = ReplicationMessage, E = ReplicationEvent> {
   /**
    * Best effort: the message may be lost, doubled, reordered or very late. `isPatient`: no client
    * waits for it, whatever its kind, and what clients wait for may overtake it.
    */
-  send(to: NodeId, message: M, isPatient?: boolean): void;
+  send(to: NodeId, message: M, isLowPriority?: boolean): void;
   /**
    * Visible to reads at once; `Node.completed` is called with the token when all of it is durable.
    */
@@ -30,5 +30,5 @@ export interface Effects<M = ReplicationMessage, E = ReplicationFact> {
    */
   contact(address: string, member: NodeId | undefined): void;
   /** An observation: logs, metrics, the simulator's trace and test assertions derive from it. */
-  note(fact: E): void;
+  emit(event: E): void;
 }

@@ -4,11 +4,11 @@
  *
  * The host may add the time and the node; the core states only what happened.
  */
-import type { Context } from "../model/causality/context.ts";
+import type { CausalContext } from "../model/causality/context.ts";
 import type { Key } from "../model/ring/key.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
 import type { FailureCode } from "./outcomes.ts";
-import type { Operation } from "./requests.ts";
+import type { OperationKind } from "./requests.ts";
 
 /** Why a node took a new epoch for a key; `notes` of the causality room explain each. */
 export type EpochReason = "first" | "context-ahead" | "boot-floor" | "replica-ahead" | "damaged";
@@ -23,8 +23,8 @@ export type DropReason =
   | "old-generation"
   | "removed";
 
-export type ReplicationFact =
-  | { readonly kind: "peer-linked"; readonly peer: NodeId; readonly generation: number }
+export type ReplicationEvent =
+  | { readonly kind: "peer-connected"; readonly peer: NodeId; readonly generation: number }
   | { readonly kind: "peer-lost"; readonly peer: NodeId }
   | {
       readonly kind: "dot-minted";
@@ -35,35 +35,35 @@ export type ReplicationFact =
       readonly n: number;
     }
   | {
-      readonly kind: "epoch-taken";
+      readonly kind: "epoch-allocated";
       readonly key: Key;
       readonly epoch: number;
       readonly reason: EpochReason;
     }
   | {
-      readonly kind: "tombstone-purged";
+      readonly kind: "tombstone-collected";
       readonly key: Key;
       /** What is gone with it. */
-      readonly context: Context;
+      readonly context: CausalContext;
     }
   | { readonly kind: "row-damaged"; readonly key: Key }
-  | { readonly kind: "digest-differed"; readonly key: Key; readonly peer: NodeId }
+  | { readonly kind: "digest-mismatch"; readonly key: Key; readonly peer: NodeId }
   | {
       readonly kind: "read-repaired";
       readonly key: Key;
       readonly target: NodeId;
       readonly late: boolean;
     }
-  | { readonly kind: "hint-kept"; readonly key: Key; readonly target: NodeId }
+  | { readonly kind: "hint-stored"; readonly key: Key; readonly target: NodeId }
   | { readonly kind: "hint-delivered"; readonly key: Key; readonly target: NodeId }
   | {
-      readonly kind: "stand-in-asked";
+      readonly kind: "fallback-requested";
       readonly key: Key;
-      readonly owner: NodeId;
+      readonly replica: NodeId;
       readonly peer: NodeId;
     }
-  | { readonly kind: "spare-asked"; readonly key: Key; readonly peer: NodeId }
-  | { readonly kind: "hedge-asked"; readonly key: Key; readonly peer: NodeId }
+  | { readonly kind: "speculative-read-sent"; readonly key: Key; readonly peer: NodeId }
+  | { readonly kind: "hedge-sent"; readonly key: Key; readonly peer: NodeId }
   | { readonly kind: "hedge-won"; readonly key: Key; readonly peer: NodeId }
   | { readonly kind: "read-written-back"; readonly key: Key; readonly target: NodeId }
   | { readonly kind: "request-forwarded"; readonly key: Key; readonly to: NodeId }
@@ -73,9 +73,9 @@ export type ReplicationFact =
   | { readonly kind: "disk-recovered"; readonly latencyMs: number; readonly medianMs: number }
   /** An owner has answered a read, or holds a write, so long after it was asked to. */
   | {
-      readonly kind: "owner-answered";
+      readonly kind: "replica-responded";
       readonly peer: NodeId;
-      readonly part: "read" | "write";
+      readonly phase: "read" | "write";
       readonly elapsedMs: number;
     }
   | { readonly kind: "siblings-seen"; readonly key: Key; readonly count: number }
@@ -83,15 +83,15 @@ export type ReplicationFact =
 
 export interface RequestFinished {
   readonly kind: "request-finished";
-  readonly operation: Operation;
+  readonly operation: OperationKind;
   readonly key: Key;
-  readonly outcome: "found" | "not-found" | "stored" | "deleted" | "shown" | FailureCode;
+  readonly outcome: "found" | "not-found" | "stored" | "deleted" | "parts" | FailureCode;
   readonly elapsedMs: number;
   /** Owners that had to answer, of so many; 0 of 0 when it was refused before that. */
   readonly needed: number;
-  readonly owners: number;
+  readonly replicaCount: number;
   /** Another node was to coordinate it, and tells of it too. */
-  readonly isSentOn: boolean;
+  readonly isForwarded: boolean;
   /** Empty when it is part of no trace. */
   readonly traceparent: string;
 }

@@ -12,7 +12,7 @@
  * read as empty.
  */
 import type { ByteReader, ByteWriter } from "../base/bytes.ts";
-import { binaryOf, EMPTY_BYTES } from "../base/bytes.ts";
+import { decodeBinaryString, EMPTY_BYTES } from "../base/bytes.ts";
 import { utf8Decode, utf8Encode } from "../base/utf8.ts";
 
 export const NAME_BYTES_MAX = 64;
@@ -37,7 +37,7 @@ export function readName(reader: ByteReader): string {
     return "";
   }
   reader.offset = end;
-  return binaryOf(reader.bytes, start, end);
+  return decodeBinaryString(reader.bytes, start, end);
 }
 
 /** For names that may be missing: a length of zero says so. */

@@ -7,7 +7,7 @@
  * is made, and none is cut into bucket and user key, for bytes that turn out not to be one.
  */
 import type { ByteReader, ByteWriter } from "../base/bytes.ts";
-import { binaryOf } from "../base/bytes.ts";
+import { decodeBinaryString } from "../base/bytes.ts";
 import type { Key } from "../model/ring/key.ts";
 import { BUCKET_LENGTH_MAX, USER_KEY_BYTES_MAX } from "../model/ring/key.ts";
 import { isName } from "./field-codec.ts";
@@ -29,7 +29,7 @@ export function readKey(reader: ByteReader): Key {
     return NO_KEY;
   }
   reader.offset = end;
-  return binaryOf(reader.bytes, start, end) as Key;
+  return decodeBinaryString(reader.bytes, start, end) as Key;
 }
 
 function isKey(bytes: Uint8Array, start: number, end: number): boolean {

@@ -3,8 +3,14 @@ import { test } from "node:test";
 import fc from "fast-check";
 import { ByteReader, ByteWriter } from "../base/bytes.ts";
 import { balancedPlacement } from "../model/ring/balanced-placement.ts";
-import { beginChange, settle, turnBack, withStages, withVoters } from "../model/ring/change-steps.ts";
-import { MOVED, type Stage } from "../model/ring/change.ts";
+import {
+  startChange,
+  completeChange,
+  revertChange,
+  withStages,
+  withVoters,
+} from "../model/ring/change-steps.ts";
+import { MOVED, type MoveStage } from "../model/ring/layout-change.ts";
 import { Layout } from "../model/ring/layout.ts";
 import { nodeId } from "../model/ring/node-id.ts";
 import { planLayout } from "../model/ring/placement.ts";
@@ -37,17 +43,17 @@ function stepped(layout: Layout, step: number, members: readonly string[]): Layo
     return voters === undefined ? layout : withVoters(layout, voters);
   }
   if (change === undefined) {
-    return allowed.length === 0 ? layout : beginChange(layout, planned(allowed, layout));
+    return allowed.length === 0 ? layout : startChange(layout, planned(allowed, layout));
   }
-  if (step === 1) return turnBack(layout);
-  const steps = new Map<number, Stage>();
+  if (step === 1) return revertChange(layout);
+  const steps = new Map<number, MoveStage>();
   for (const [partition, stage] of change.stages.entries()) {
-    if (stage !== MOVED && partition % step === 0) steps.set(partition, (stage + 1) as Stage);
+    if (stage !== MOVED && partition % step === 0) steps.set(partition, (stage + 1) as MoveStage);
   }
   if (steps.size > 0) return withStages(layout, steps);
-  const isOver = change.stages.every((stage) => stage === MOVED);
+  const isDone = change.stages.every((stage) => stage === MOVED);
   const isVoter = change.leaving.some((id) => layout.voters.flat().includes(id));
-  return isOver && !isVoter ? settle(layout) : layout;
+  return isDone && !isVoter ? completeChange(layout) : layout;
 }
 
 test("layout codec: whatever a cluster goes through, every layout comes back as it was sent", () => {

@@ -22,8 +22,8 @@
  * An age is by how many epochs the partition is behind the layout.
  */
 import type { ByteReader, ByteWriter } from "../base/bytes.ts";
-import type { LayoutChange } from "../model/ring/change.ts";
-import type { Layout, LayoutData, LayoutHead, LayoutNode } from "../model/ring/layout.ts";
+import type { LayoutChange } from "../model/ring/layout-change.ts";
+import type { Layout, LayoutData, LayoutHeader, LayoutNode } from "../model/ring/layout.ts";
 import { LAYOUT_NODES_MAX, layoutFrom } from "../model/ring/layout.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
 import { readName, readNameOrNone, readText, writeText } from "./field-codec.ts";
@@ -33,7 +33,7 @@ export const ADDRESS_BYTES_MAX = 255;
 const INDEX_BYTES = 2;
 /** Added to `replicas`, which are 16 at most. */
 const EXTENDED = 0x80;
-const SETTLED = 0;
+const STABLE = 0;
 const CHANGING = 1;
 const PAUSED = 2;
 
@@ -52,7 +52,7 @@ export function writeLayout(writer: ByteWriter, layout: Layout): void {
 
 function hasNeverChanged(layout: Layout): boolean {
   const { epoch, epochs, change, removed } = layout;
-  if (change !== undefined || removed.length > 0 || !layout.hasUsualVoters) return false;
+  if (change !== undefined || removed.length > 0 || !layout.hasDefaultVoters) return false;
   return epochs.every((each) => each === epoch);
 }
 
@@ -64,14 +64,14 @@ function writeHistory(writer: ByteWriter, layout: Layout): void {
   writer.varint(epoch - layout.votersSince);
   writer.u8(layout.voters.length);
   for (const set of layout.voters) writeIds(writer, set);
-  writer.u8(change === undefined ? SETTLED : change.isPaused ? PAUSED : CHANGING);
+  writer.u8(change === undefined ? STABLE : change.isPaused ? PAUSED : CHANGING);
   if (change === undefined) return;
   writer.binary(change.strategy);
   writer.u8(change.replicas);
   writeOwners(writer, change.ownerIndexes, partitionCount);
   for (const stage of change.stages) writer.u8(stage);
   writeIds(writer, change.leaving);
-  writeIds(writer, change.coming);
+  writeIds(writer, change.joining);
 }
 
 function writeOwners(writer: ByteWriter, ownerIndexes: Uint16Array, partitions: number): void {
@@ -89,9 +89,9 @@ export function readLayout(reader: ByteReader): Layout | undefined {
   const epoch = reader.varint();
   const clusterId = readName(reader);
   const strategy = readName(reader);
-  const told = reader.u8();
-  const isPlain = told < EXTENDED;
-  const replicas = isPlain ? told : told - EXTENDED;
+  const replicasByte = reader.u8();
+  const isPlain = replicasByte < EXTENDED;
+  const replicas = isPlain ? replicasByte : replicasByte - EXTENDED;
   const partitionCount = reader.u16();
   const nodes = readNodes(reader);
   if (nodes === undefined) return undefined;
@@ -107,7 +107,7 @@ export function readLayout(reader: ByteReader): Layout | undefined {
   return isPlain || !hasNeverChanged(layout) ? layout : undefined;
 }
 
-type History = Omit<LayoutData, keyof LayoutHead>;
+type History = Omit<LayoutData, keyof LayoutHeader>;
 
 function readHistory(reader: ByteReader, epoch: number, partitions: number): History | undefined {
   const ownerIndexes = readOwners(reader, partitions);
@@ -121,10 +121,10 @@ function readHistory(reader: ByteReader, epoch: number, partitions: number): His
   for (let left = reader.u8(); left > 0 && !reader.failed; left--) voters.push(readIds(reader));
   const state = reader.u8();
   if (state > PAUSED || reader.failed) return undefined;
-  const settled = { ownerIndexes, epochs, removed, voters, votersSince };
-  if (state === SETTLED) return settled;
+  const stable = { ownerIndexes, epochs, removed, voters, votersSince };
+  if (state === STABLE) return stable;
   const change = readChange(reader, partitions, state === PAUSED);
-  return change === undefined ? undefined : { ...settled, change };
+  return change === undefined ? undefined : { ...stable, change };
 }
 
 function readChange(
@@ -139,8 +139,8 @@ function readChange(
   const stages = new Uint8Array(partitions);
   for (let i = 0; i < partitions; i++) stages[i] = reader.u8();
   const leaving = readIds(reader);
-  const coming = readIds(reader);
-  return { strategy, replicas, ownerIndexes, stages, leaving, coming, isPaused };
+  const joining = readIds(reader);
+  return { strategy, replicas, ownerIndexes, stages, leaving, joining, isPaused };
 }
 
 function readOwners(reader: ByteReader, partitions: number): Uint16Array | undefined {

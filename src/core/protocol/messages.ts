@@ -39,7 +39,7 @@ export interface Hello {
   /** Grows with every boot of that node: an older one is a clone or a restored copy. */
   readonly generation: number;
   readonly layoutEpoch: number;
-  readonly era: number;
+  readonly gcEpoch: number;
 }
 
 export interface Goodbye {
@@ -52,24 +52,24 @@ export interface Located {
   readonly address: string;
 }
 
-export interface Write {
+export interface WriteMessage {
   readonly kind: "write";
   readonly id: number;
   readonly epoch: number;
   /** In which its operation began: see `purge/eras.ts`. */
-  readonly era: number;
+  readonly gcEpoch: number;
   readonly remainingMs: number;
   readonly key: Key;
   /** An encoded record: new dots and the context they cover. */
   readonly delta: Uint8Array;
 }
 
-export interface Written {
-  readonly kind: "written";
+export interface WriteAck {
+  readonly kind: "write-ack";
   readonly id: number;
 }
 
-export interface Read {
+export interface ReadMessage {
   readonly kind: "read";
   readonly id: number;
   readonly epoch: number;
@@ -80,20 +80,20 @@ export interface Read {
   readonly digestLow: number;
 }
 
-export interface Same {
-  readonly kind: "same";
+export interface DigestMatch {
+  readonly kind: "digest-match";
   readonly id: number;
 }
 
-export interface Held {
-  readonly kind: "held";
+export interface ReadResponse {
+  readonly kind: "read-response";
   readonly id: number;
   /** An encoded record; no bytes when the owner holds nothing. */
   readonly record: Uint8Array;
 }
 
 /** Order is the wire's: append only. */
-export const REFUSALS = [
+export const REJECT_REASONS = [
   "not-owner",
   "stale-epoch",
   "damaged",
@@ -101,30 +101,30 @@ export const REFUSALS = [
   "epochs-exhausted",
   "late",
 ] as const;
-export type Refusal = (typeof REFUSALS)[number];
+export type RejectReason = (typeof REJECT_REASONS)[number];
 
-export interface Refused {
-  readonly kind: "refused";
+export interface RejectedMessage {
+  readonly kind: "rejected";
   readonly id: number;
-  readonly reason: Refusal;
+  readonly reason: RejectReason;
   /** The layout epoch of the refuser. */
   readonly epoch: number;
 }
 
-export interface Repair {
-  readonly kind: "repair";
+export interface ReadRepairMessage {
+  readonly kind: "read-repair";
   readonly epoch: number;
-  readonly era: number;
+  readonly gcEpoch: number;
   readonly key: Key;
   readonly record: Uint8Array;
 }
 
 /** A write for an owner that cannot be reached. */
-export interface Hint {
+export interface HintMessage {
   readonly kind: "hint";
   readonly id: number;
   readonly epoch: number;
-  readonly era: number;
+  readonly gcEpoch: number;
   readonly remainingMs: number;
   readonly target: NodeId;
   readonly key: Key;
@@ -133,8 +133,8 @@ export interface Hint {
 }
 
 /** What is kept of this key for an owner that cannot be reached. */
-export interface HintedAsk {
-  readonly kind: "hinted-ask";
+export interface HintReadMessage {
+  readonly kind: "hint-read";
   readonly id: number;
   readonly epoch: number;
   readonly remainingMs: number;
@@ -143,40 +143,57 @@ export interface HintedAsk {
 }
 
 /** Whether an owner is there, before it is given what must not be given twice. */
-export interface Ping {
+export interface PingMessage {
   readonly kind: "ping";
   readonly id: number;
 }
 
-export interface Pong {
+export interface PongMessage {
   readonly kind: "pong";
   readonly id: number;
 }
 
-export interface Ask {
-  readonly kind: "ask";
+export interface ForwardRequest {
+  readonly kind: "forward-request";
   readonly request: ClientRequest;
 }
 
-export interface Answer {
-  readonly kind: "answer";
+export interface ForwardResponse {
+  readonly kind: "forward-response";
   readonly id: number;
   readonly outcome: Outcome;
 }
 
 /** How a node is, as far as others should know. */
-export interface Condition {
-  readonly kind: "condition";
+export interface DiskHealthMessage {
+  readonly kind: "disk-health";
   /** Until its disk has made a write durable, in whole milliseconds. */
   readonly latencyMs: number;
   /** It coordinates nothing that others can, and stands in for nobody. */
   readonly isDegraded: boolean;
 }
 
-export type ReplicationMessage = Hello | Goodbye | Located | Write | Written | Read | Same | Held | Refused | Repair | Hint | HintedAsk | Ping | Pong | Ask | Answer | Condition;
+export type ReplicationMessage =
+  | Hello
+  | Goodbye
+  | Located
+  | WriteMessage
+  | WriteAck
+  | ReadMessage
+  | DigestMatch
+  | ReadResponse
+  | RejectedMessage
+  | ReadRepairMessage
+  | HintMessage
+  | HintReadMessage
+  | PingMessage
+  | PongMessage
+  | ForwardRequest
+  | ForwardResponse
+  | DiskHealthMessage;
 
-export function hello(generation: number, layoutEpoch: number, era: number): Hello {
-  return { kind: "hello", generation, layoutEpoch, era };
+export function hello(generation: number, layoutEpoch: number, gcEpoch: number): Hello {
+  return { kind: "hello", generation, layoutEpoch, gcEpoch };
 }
 
 export const GOODBYE: Goodbye = { kind: "goodbye" };
@@ -188,16 +205,16 @@ export function located(generation: number, address: string): Located {
 export function write(
   id: number,
   epoch: number,
-  era: number,
+  gcEpoch: number,
   remainingMs: number,
   key: Key,
   delta: Uint8Array,
-): Write {
-  return { kind: "write", id, epoch, era, remainingMs, key, delta };
+): WriteMessage {
+  return { kind: "write", id, epoch, gcEpoch, remainingMs, key, delta };
 }
 
-export function written(id: number): Written {
-  return { kind: "written", id };
+export function writeAck(id: number): WriteAck {
+  return { kind: "write-ack", id };
 }
 
 export function read(
@@ -206,65 +223,70 @@ export function read(
   remainingMs: number,
   key: Key,
   digest: { readonly high: number; readonly low: number },
-): Read {
+): ReadMessage {
   const { high, low } = digest;
   return { kind: "read", id, epoch, remainingMs, key, digestHigh: high, digestLow: low };
 }
 
-export function same(id: number): Same {
-  return { kind: "same", id };
+export function digestMatch(id: number): DigestMatch {
+  return { kind: "digest-match", id };
 }
 
-export function held(id: number, record: Uint8Array): Held {
-  return { kind: "held", id, record };
+export function readResponse(id: number, record: Uint8Array): ReadResponse {
+  return { kind: "read-response", id, record };
 }
 
-export function refused(id: number, reason: Refusal, epoch: number): Refused {
-  return { kind: "refused", id, reason, epoch };
+export function rejected(id: number, reason: RejectReason, epoch: number): RejectedMessage {
+  return { kind: "rejected", id, reason, epoch };
 }
 
-export function repair(epoch: number, era: number, key: Key, record: Uint8Array): Repair {
-  return { kind: "repair", epoch, era, key, record };
+export function readRepair(
+  epoch: number,
+  gcEpoch: number,
+  key: Key,
+  record: Uint8Array,
+): ReadRepairMessage {
+  return { kind: "read-repair", epoch, gcEpoch, key, record };
 }
 
 export function hint(
   id: number,
   epoch: number,
-  era: number,
+  gcEpoch: number,
   remainingMs: number,
   target: NodeId,
   key: Key,
   delta: Uint8Array,
-): Hint {
-  return { kind: "hint", id, epoch, era, remainingMs, target, key, delta };
+): HintMessage {
+  return { kind: "hint", id, epoch, gcEpoch, remainingMs, target, key, delta };
 }
 
-export function hintedAsk(
+export function hintRead(
   id: number,
   epoch: number,
   remainingMs: number,
   target: NodeId,
   key: Key,
-): HintedAsk {
-  return { kind: "hinted-ask", id, epoch, remainingMs, target, key };
+): HintReadMessage {
+  return { kind: "hint-read", id, epoch, remainingMs, target, key };
 }
 
-export function ping(id: number): Ping {
+export function ping(id: number): PingMessage {
   return { kind: "ping", id };
 }
 
-export function pong(id: number): Pong {
+export function pong(id: number): PongMessage {
   return { kind: "pong", id };
 }
 
-export function ask(request: ClientRequest): Ask {
-  return { kind: "ask", request };
+export function forwardRequest(request: ClientRequest): ForwardRequest {
+  return { kind: "forward-request", request };
 }
 
-export function answer(id: number, outcome: Outcome): Answer {
-  return { kind: "answer", id, outcome };
+export function forwardResponse(id: number, outcome: Outcome): ForwardResponse {
+  return { kind: "forward-response", id, outcome };
 }
 
-export function condition(latencyMs: number, isDegraded: boolean): Condition {
-  return { kind: "condition", latencyMs, isDegraded };
+export function diskHealthMessage(latencyMs: number, isDegraded: boolean): DiskHealthMessage {
+  return { kind: "disk-health", latencyMs, isDegraded };
 }

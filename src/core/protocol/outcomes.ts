@@ -13,7 +13,7 @@ import { EMPTY_BYTES } from "../base/bytes.ts";
 import type { Sibling } from "../model/causality/register.ts";
 
 /** What stands behind an answer. Bit i of a mask is the i-th owner of the key's preference list. */
-export interface Receipt {
+export interface CoreReceipt {
   readonly coordinator: NodeId;
   /** Epoch of the layout that the owners were taken from. */
   readonly epoch: number;
@@ -21,44 +21,44 @@ export interface Receipt {
   /** Owners that answered in time. */
   readonly answered: number;
   /** Owners that hold the write durably; for a read, owners that hold exactly what was returned. */
-  readonly held: number;
+  readonly stored: number;
   /** Owners that could not be reached, and for which another node holds it until they can. */
   readonly hinted: number;
   readonly siblings: number;
 }
 
-export interface Found {
+export interface FoundOutcome {
   readonly kind: "found";
   readonly siblings: readonly Sibling[];
   readonly context: Uint8Array;
-  readonly receipt: Receipt;
+  readonly receipt: CoreReceipt;
 }
 
-export interface NotFound {
+export interface NotFoundOutcome {
   readonly kind: "not-found";
   readonly context: Uint8Array;
-  readonly receipt: Receipt;
+  readonly receipt: CoreReceipt;
 }
 
-export interface Stored {
+export interface StoredOutcome {
   readonly kind: "stored";
   readonly context: Uint8Array;
-  readonly receipt: Receipt;
+  readonly receipt: CoreReceipt;
 }
 
-export interface Deleted {
+export interface DeletedOutcome {
   readonly kind: "deleted";
   readonly existed: boolean;
   readonly context: Uint8Array;
-  readonly receipt: Receipt;
+  readonly receipt: CoreReceipt;
 }
 
-export interface Shown {
-  readonly kind: "shown";
+export interface PartsOutcome {
+  readonly kind: "parts";
   /** An encoded record. */
   readonly parts: Uint8Array;
   readonly context: Uint8Array;
-  readonly receipt: Receipt;
+  readonly receipt: CoreReceipt;
 }
 
 /** Order is the wire's: append only. */
@@ -84,8 +84,8 @@ export type FailureCode = (typeof FAILURE_CODES)[number];
 
 const FAILURES: ReadonlySet<string> = new Set(FAILURE_CODES);
 
-export function isFailureCode(word: string): word is FailureCode {
-  return FAILURES.has(word);
+export function isFailureCode(text: string): text is FailureCode {
+  return FAILURES.has(text);
 }
 
 export interface Failed {
@@ -100,20 +100,26 @@ export interface Failed {
   readonly context: Uint8Array;
 }
 
-export type Outcome = Found | NotFound | Stored | Deleted | Shown | Failed;
+export type Outcome =
+  | FoundOutcome
+  | NotFoundOutcome
+  | StoredOutcome
+  | DeletedOutcome
+  | PartsOutcome
+  | Failed;
 
 export function failed(
   code: FailureCode,
   detail: string,
-  numbers: { needed?: number; got?: number; retryAfterMs?: number; context?: Uint8Array } = {},
+  fields: { needed?: number; got?: number; retryAfterMs?: number; context?: Uint8Array } = {},
 ): Failed {
   return {
     kind: "failed",
     code,
-    needed: numbers.needed ?? 0,
-    got: numbers.got ?? 0,
-    retryAfterMs: numbers.retryAfterMs ?? 0,
+    needed: fields.needed ?? 0,
+    got: fields.got ?? 0,
+    retryAfterMs: fields.retryAfterMs ?? 0,
     detail,
-    context: numbers.context ?? EMPTY_BYTES,
+    context: fields.context ?? EMPTY_BYTES,
   };
 }

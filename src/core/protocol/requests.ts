@@ -12,11 +12,11 @@ import { EMPTY_BYTES } from "../base/bytes.ts";
  * Beside what everybody knows: `look` shows parts of a key as they are kept, `change` changes some
  * of them (`crdt/`). Which parts, and how, says the value.
  */
-export type Operation = "get" | "put" | "delete" | "look" | "change";
+export type OperationKind = "get" | "put" | "delete" | "query" | "mutate";
 
 /** Whatever becomes of it, nothing was changed: anybody may be asked again. */
-export function onlyReads(operation: Operation): boolean {
-  return operation === "get" || operation === "look";
+export function isReadOnly(operation: OperationKind): boolean {
+  return operation === "get" || operation === "query";
 }
 
 /**
@@ -41,7 +41,7 @@ export type BucketMode = "overwrite" | "siblings" | "lww" | "merge" | "cas";
 export interface ClientRequest {
   /** The asker's number for the answer. */
   readonly id: number;
-  readonly operation: Operation;
+  readonly operation: OperationKind;
   readonly key: Key;
   /** The value of a put; empty for the others. An empty value is a value. */
   readonly value: Uint8Array;
@@ -71,26 +71,26 @@ export interface ClientRequest {
 /** A century: what lives longer need not expire. */
 export const TTL_MS_MAX: number = 36_525 * 24 * 60 * 60 * 1000;
 
-type Given = Pick<ClientRequest, "operation" | "key"> & Partial<ClientRequest>;
+type ClientRequestInit = Pick<ClientRequest, "operation" | "key"> & Partial<ClientRequest>;
 
-export function clientRequest(given: Given): ClientRequest {
+export function clientRequest(init: ClientRequestInit): ClientRequest {
   return {
-    id: given.id ?? 0,
-    operation: given.operation,
-    key: given.key,
-    value: given.value ?? EMPTY_BYTES,
-    context: given.context ?? EMPTY_BYTES,
-    mode: given.mode ?? "overwrite",
-    r: given.r ?? "default",
-    w: given.w ?? "default",
-    pr: given.pr ?? "default",
-    pw: given.pw ?? "default",
-    session: given.session ?? false,
-    timeoutMs: given.timeoutMs ?? 0,
-    wallMs: given.wallMs ?? 0,
-    ttlMs: given.ttlMs ?? 0,
-    forwarded: given.forwarded ?? false,
-    traceparent: given.traceparent ?? "",
+    id: init.id ?? 0,
+    operation: init.operation,
+    key: init.key,
+    value: init.value ?? EMPTY_BYTES,
+    context: init.context ?? EMPTY_BYTES,
+    mode: init.mode ?? "overwrite",
+    r: init.r ?? "default",
+    w: init.w ?? "default",
+    pr: init.pr ?? "default",
+    pw: init.pw ?? "default",
+    session: init.session ?? false,
+    timeoutMs: init.timeoutMs ?? 0,
+    wallMs: init.wallMs ?? 0,
+    ttlMs: init.ttlMs ?? 0,
+    forwarded: init.forwarded ?? false,
+    traceparent: init.traceparent ?? "",
   };
 }
 

@@ -16,38 +16,38 @@
  */
 import { assert } from "../base/assert.ts";
 import type { Instant } from "../base/instant.ts";
-import { ShareBudget } from "../base/share-budget.ts";
-import { termsAfter, termsIn } from "../protocol/cas-terms.ts";
+import { RatioBudget } from "../base/ratio-budget.ts";
+import { casOptionsForRetry, decodeCasOptions } from "../protocol/cas-options.ts";
 import type { FailureCode } from "../protocol/outcomes.ts";
 import { type ClientRequest, withEnvelope } from "../protocol/requests.ts";
-import type { DoorFailed } from "./door-outcome.ts";
+import type { CallFailure } from "./call-outcome.ts";
 
-const WAIT_MS_FIRST = 10;
-const WAIT_MS_MAX = 1_000;
+const BACKOFF_MS_INITIAL = 10;
+const BACKOFF_MS_MAX = 1_000;
 /** Of the requests, so many may be asked again; and so many at once, when a node has just gone. */
-const RETRY_SHARE = 0.1;
-const RETRIES_AT_ONCE = 100;
+const RETRY_RATIO = 0.1;
+const RETRY_BURST = 100;
 
 /** What one client may ask again. Every request earns, every repetition takes. */
-export function retryBudget(): ShareBudget {
-  return new ShareBudget(RETRY_SHARE, RETRIES_AT_ONCE);
+export function retryBudget(): RatioBudget {
+  return new RatioBudget(RETRY_RATIO, RETRY_BURST);
 }
 
 export class Retries {
   #request: ClientRequest;
   readonly #deadlineAt: Instant;
-  readonly #budget: ShareBudget;
-  #left: number;
+  readonly #budget: RatioBudget;
+  #retriesLeft: number;
   #wasLost = false;
-  #isHeldBack = false;
-  #waitMsBound = WAIT_MS_FIRST;
-  #told: DoorFailed | undefined = undefined;
+  #isThrottled = false;
+  #backoffMs = BACKOFF_MS_INITIAL;
+  #failure: CallFailure | undefined = undefined;
 
   /** Without a time limit the deadline is Infinity, and every try leaves its time to the node. */
-  constructor(request: ClientRequest, retries: number, deadlineAt: Instant, budget: ShareBudget) {
+  constructor(request: ClientRequest, retries: number, deadlineAt: Instant, budget: RatioBudget) {
     this.#budget = budget;
     this.#request = request;
-    this.#left = retries;
+    this.#retriesLeft = retries;
     this.#deadlineAt = deadlineAt;
   }
 
@@ -55,19 +55,19 @@ export class Retries {
    * How long to wait before the request is sent again; undefined when it is not. `fraction` is
    * drawn evenly from [0, 1).
    */
-  waitMsAfter(failure: DoorFailed, now: Instant, fraction: number): number | undefined {
-    const mayComeAgain = mayBeginLater(failure, this.#request);
-    this.#note(failure);
-    if (mayComeAgain) return undefined;
-    const waitMs = failure.retryAfterMs + fraction * this.#waitMsBound;
+  waitMsAfter(failure: CallFailure, now: Instant, fraction: number): number | undefined {
+    const mayStillRun = mayRunLater(failure, this.#request);
+    this.#recordFailure(failure);
+    if (mayStillRun) return undefined;
+    const waitMs = failure.retryAfterMs + fraction * this.#backoffMs;
     const hasTime = now + waitMs + 1 <= this.#deadlineAt;
-    if (this.#left === 0 || !hasTime || !isRepeatable(failure.code, this.#request)) {
+    if (this.#retriesLeft === 0 || !hasTime || !isRetryable(failure.code, this.#request)) {
       return undefined;
     }
-    this.#isHeldBack = !this.#isFree(failure) && !this.#budget.take();
-    if (this.#isHeldBack) return undefined;
-    this.#left--;
-    this.#waitMsBound = Math.min(WAIT_MS_MAX, 2 * this.#waitMsBound);
+    this.#isThrottled = !this.#isExemptFromBudget(failure) && !this.#budget.take();
+    if (this.#isThrottled) return undefined;
+    this.#retriesLeft--;
+    this.#backoffMs = Math.min(BACKOFF_MS_MAX, 2 * this.#backoffMs);
     return waitMs;
   }
 
@@ -81,13 +81,13 @@ export class Retries {
   }
 
   /** What the caller is told when the request is not sent again. */
-  get failure(): DoorFailed {
-    assert(this.#told !== undefined, "there is nothing to tell before the first failure");
-    return this.#isHeldBack ? { ...this.#told, heldBack: "retry-budget" } : this.#told;
+  get failure(): CallFailure {
+    assert(this.#failure !== undefined, "there is nothing to tell before the first failure");
+    return this.#isThrottled ? { ...this.#failure, throttled: "retry-budget" } : this.#failure;
   }
 
-  #isFree({ isOfLoss }: DoorFailed): boolean {
-    if (isOfLoss !== true || this.#wasLost) return false;
+  #isExemptFromBudget({ isConnectionLoss }: CallFailure): boolean {
+    if (isConnectionLoss !== true || this.#wasLost) return false;
     this.#wasLost = true;
     return true;
   }
@@ -96,13 +96,16 @@ export class Retries {
    * After a try that may have been done, no later failure may say that nothing was; but for a
    * register, which knows what was done.
    */
-  #note(failure: DoorFailed): void {
+  #recordFailure(failure: CallFailure): void {
     const { code, context } = failure;
     const isUnknown = code === "OUTCOME_UNKNOWN";
     const isCertain = isUnknown || code === "CONFLICT";
-    if (isCertain || this.#told?.code !== "OUTCOME_UNKNOWN") this.#told = failure;
+    if (isCertain || this.#failure?.code !== "OUTCOME_UNKNOWN") this.#failure = failure;
     if (!isUnknown || this.#request.mode !== "cas") return;
-    this.#request = { ...this.#request, context: termsAfter(this.#request.context, context) };
+    this.#request = {
+      ...this.#request,
+      context: casOptionsForRetry(this.#request.context, context),
+    };
   }
 }
 
@@ -112,15 +115,15 @@ export class Retries {
  * Were another one done and forgotten meanwhile, it would be done twice. Not so one that names a
  * version: no version comes back.
  */
-function mayBeginLater(failure: DoorFailed, { operation, mode, context }: ClientRequest): boolean {
+function mayRunLater(failure: CallFailure, { operation, mode, context }: ClientRequest): boolean {
   if (mode !== "cas" || operation === "get") return false;
   if (failure.code !== "OUTCOME_UNKNOWN" || failure.context.length > 0) return false;
-  const terms = termsIn(context);
-  return terms?.since === 0 && (terms.expected?.change ?? 0) === 0;
+  const options = decodeCasOptions(context);
+  return options?.since === 0 && (options.expected?.operationId ?? 0) === 0;
 }
 
 /** After these, nothing has been changed, whatever was asked: asking again is always right. */
-const UNTOUCHED: ReadonlySet<FailureCode> = new Set<FailureCode>([
+const NO_EFFECT_CODES: ReadonlySet<FailureCode> = new Set<FailureCode>([
   "QUORUM_NOT_MET",
   "OVERLOADED",
   "NOT_OWNER",
@@ -138,12 +141,14 @@ const UNTOUCHED: ReadonlySet<FailureCode> = new Set<FailureCode>([
  * deleted or merged it, and it would come back. Nor is a change, which may count. A register knows
  * an operation by its id, and does it once.
  */
-export function isRepeatable(code: FailureCode, request: ClientRequest): boolean {
-  if (UNTOUCHED.has(code)) return true;
+export function isRetryable(code: FailureCode, request: ClientRequest): boolean {
+  if (NO_EFFECT_CODES.has(code)) return true;
   if (code !== "OUTCOME_UNKNOWN") return false;
   const { operation, mode, context } = request;
-  if (mode === "cas") return operation === "get" || (termsIn(context)?.operation ?? 0) !== 0;
-  if (operation === "change") return false;
+  if (mode === "cas") {
+    return operation === "get" || (decodeCasOptions(context)?.operation ?? 0) !== 0;
+  }
+  if (operation === "mutate") return false;
   if (operation !== "put") return true;
   return context.length === 0 && (mode === "overwrite" || mode === "lww");
 }

@@ -4,11 +4,11 @@ import { Throttle } from "./throttle.ts";
 
 const always = (): number => 0;
 
-function throttleAfter(accepted: number, refused: number): Throttle {
+function throttleAfter(accepted: number, rejected: number): Throttle {
   const throttle = new Throttle();
-  throttle.refusal(0, always);
+  throttle.rejection(0, always);
   for (let i = 0; i < accepted; i++) throttle.onAccepted();
-  for (let i = 0; i < refused; i++) throttle.onRefused();
+  for (let i = 0; i < rejected; i++) throttle.onRejected();
   return throttle;
 }
 
@@ -21,41 +21,41 @@ test("throttle: p is max(0, (requests - 2 accepted) / (requests + 1))", () => {
     [0, 1, 1 / 2],
     [0, 99, 99 / 100],
   ] as const;
-  for (const [accepted, refused, p] of table) {
-    assert.equal(throttleAfter(accepted, refused).probability, p, `${accepted} ${refused}`);
+  for (const [accepted, rejected, p] of table) {
+    assert.equal(throttleAfter(accepted, rejected).probability, p, `${accepted} ${rejected}`);
   }
 });
 
 test("throttle: a request is kept back when the draw is below p, and nothing is drawn without need", () => {
   const throttle = throttleAfter(100, 300);
   assert.equal(
-    throttle.refusal(1, () => 0.5),
+    throttle.rejection(1, () => 0.5),
     undefined,
   );
-  const refusal = throttle.refusal(1, () => 0.49);
+  const rejection = throttle.rejection(1, () => 0.49);
   assert.deepEqual(
-    [refusal?.code, refusal?.heldBack, refusal?.needed, refusal?.got],
+    [rejection?.code, rejection?.throttled, rejection?.needed, rejection?.got],
     ["OVERLOADED", "throttle", 400, 100],
   );
   const never = (): number => assert.fail("nothing is to be drawn");
-  assert.equal(throttleAfter(1, 1).refusal(1, never), undefined);
+  assert.equal(throttleAfter(1, 1).rejection(1, never), undefined);
 });
 
 test("throttle: what was kept back counts as refused", () => {
   const throttle = throttleAfter(0, 1);
-  throttle.refusal(1, always);
+  throttle.rejection(1, always);
   assert.equal(throttle.requests, 2);
 });
 
 test("throttle: what is older than 24 seconds does not count, slot by slot", () => {
   const throttle = throttleAfter(0, 50);
-  throttle.refusal(13_000, () => 1);
-  for (let i = 0; i < 10; i++) throttle.onRefused();
-  throttle.refusal(23_800, () => 1);
+  throttle.rejection(13_000, () => 1);
+  for (let i = 0; i < 10; i++) throttle.onRejected();
+  throttle.rejection(23_800, () => 1);
   assert.equal(throttle.requests, 60);
-  throttle.refusal(24_200, () => 1);
+  throttle.rejection(24_200, () => 1);
   assert.equal(throttle.requests, 10);
-  throttle.refusal(1_000_000, () => 1);
+  throttle.rejection(1_000_000, () => 1);
   assert.equal(throttle.requests, 0);
 });
 
@@ -68,22 +68,22 @@ class Load {
   run(
     seconds: number,
     msPerRequest: number,
-  ): { readonly wanted: number; readonly sent: number; readonly taken: number } {
+  ): { readonly demand: number; readonly sent: number; readonly taken: number } {
     const end = this.#now + seconds * 1_000;
-    let [wanted, sent, taken, freeAt] = [0, 0, 0, 0];
+    let [demand, sent, taken, freeAt] = [0, 0, 0, 0];
     for (; this.#now < end; this.#now += 5) {
-      wanted++;
-      if (this.throttle.refusal(this.#now, this.#draw) !== undefined) continue;
+      demand++;
+      if (this.throttle.rejection(this.#now, this.#draw) !== undefined) continue;
       sent++;
       if (this.#now < freeAt) {
-        this.throttle.onRefused();
+        this.throttle.onRejected();
       } else {
         this.throttle.onAccepted();
         taken++;
         freeAt = this.#now + msPerRequest;
       }
     }
-    return { wanted, sent, taken };
+    return { demand, sent, taken };
   }
 
   readonly #draw = (): number => {
@@ -95,9 +95,9 @@ class Load {
 test("throttle: nodes are sent about twice what they take", () => {
   const load = new Load();
   load.run(120, 50);
-  const { sent, taken, wanted } = load.run(60, 50);
+  const { sent, taken, demand } = load.run(60, 50);
   assert.ok(sent > 1.7 * taken && sent < 2.4 * taken, `${sent} sent, ${taken} taken`);
-  assert.ok(sent < wanted / 5, `${sent} of ${wanted}`);
+  assert.ok(sent < demand / 5, `${sent} of ${demand}`);
 });
 
 test("throttle: nodes that take a third get all again when they take all, a short time later", () => {
@@ -105,10 +105,10 @@ test("throttle: nodes that take a third get all again when they take all, a shor
   short.run(10, 15);
   short.run(15, 0);
   const soon = short.run(5, 0);
-  assert.ok(soon.sent > 0.95 * soon.wanted, `${soon.sent} of ${soon.wanted}`);
+  assert.ok(soon.sent > 0.95 * soon.demand, `${soon.sent} of ${soon.demand}`);
   const long = new Load();
   long.run(300, 15);
   long.run(30, 0);
   const later = long.run(5, 0);
-  assert.ok(later.sent > 0.95 * later.wanted, `${later.sent} of ${later.wanted}`);
+  assert.ok(later.sent > 0.95 * later.demand, `${later.sent} of ${later.demand}`);
 });

@@ -15,7 +15,7 @@
  * it says, and silence is neither.
  */
 import type { Instant } from "../base/instant.ts";
-import { type DoorFailed, heldBack } from "./door-outcome.ts";
+import { type CallFailure, throttledFailure } from "./call-outcome.ts";
 
 const SLOTS = 12;
 const SLOT_MS = 2_000;
@@ -24,22 +24,22 @@ const RETRY_AFTER_MS = 100;
 export class Throttle {
   /** By slot of two seconds, the current one among them; the sums are of all slots. */
   readonly #acceptedIn: number[] = new Array<number>(SLOTS).fill(0);
-  readonly #refusedIn: number[] = new Array<number>(SLOTS).fill(0);
+  readonly #rejectedIn: number[] = new Array<number>(SLOTS).fill(0);
   #accepted = 0;
-  #refused = 0;
+  #rejected = 0;
   #slot = 0;
   #slotEndsAt: Instant = Number.NEGATIVE_INFINITY;
 
   /** Why this request is not sent, or nothing. `draw` gives a fraction, when one is needed. */
-  refusal(now: Instant, draw: () => number): DoorFailed | undefined {
-    this.#turnTo(now);
-    if (this.#refused <= this.#accepted) return undefined;
+  rejection(now: Instant, draw: () => number): CallFailure | undefined {
+    this.#advanceTo(now);
+    if (this.#rejected <= this.#accepted) return undefined;
     if (draw() >= this.probability) return undefined;
     const { requests } = this;
     const detail = `the nodes took ${this.#accepted} of the last ${requests} requests; not sent`;
-    this.onRefused();
+    this.onRejected();
     const numbers = { needed: requests, got: this.#accepted, retryAfterMs: RETRY_AFTER_MS };
-    return heldBack("throttle", "OVERLOADED", detail, numbers);
+    return throttledFailure("throttle", "OVERLOADED", detail, numbers);
   }
 
   /** A node answered. It counts as of the last request: nobody reads a clock for it. */
@@ -48,31 +48,31 @@ export class Throttle {
     this.#acceptedIn[this.#slot]!++;
   }
 
-  onRefused(): void {
-    this.#refused++;
-    this.#refusedIn[this.#slot]!++;
+  onRejected(): void {
+    this.#rejected++;
+    this.#rejectedIn[this.#slot]!++;
   }
 
   get requests(): number {
-    return this.#accepted + this.#refused;
+    return this.#accepted + this.#rejected;
   }
 
   get probability(): number {
-    return Math.max(0, (this.#refused - this.#accepted) / (this.requests + 1));
+    return Math.max(0, (this.#rejected - this.#accepted) / (this.requests + 1));
   }
 
-  #turnTo(now: Instant): void {
+  #advanceTo(now: Instant): void {
     if (now < this.#slotEndsAt) return;
     const late = Math.floor((now - this.#slotEndsAt) / SLOT_MS);
     // After a long silence, and at the first request, all of it is gone.
-    const turns = Math.min(SLOTS, late + 1);
-    for (let turn = 0; turn < turns; turn++) {
+    const steps = Math.min(SLOTS, late + 1);
+    for (let step = 0; step < steps; step++) {
       this.#slot = (this.#slot + 1) % SLOTS;
       this.#accepted -= this.#acceptedIn[this.#slot]!;
-      this.#refused -= this.#refusedIn[this.#slot]!;
+      this.#rejected -= this.#rejectedIn[this.#slot]!;
       this.#acceptedIn[this.#slot] = 0;
-      this.#refusedIn[this.#slot] = 0;
+      this.#rejectedIn[this.#slot] = 0;
     }
-    this.#slotEndsAt = turns === SLOTS ? now + SLOT_MS : this.#slotEndsAt + turns * SLOT_MS;
+    this.#slotEndsAt = steps === SLOTS ? now + SLOT_MS : this.#slotEndsAt + steps * SLOT_MS;
   }
 }

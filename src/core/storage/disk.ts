@@ -25,14 +25,14 @@ export interface FileEntry {
 export const UNREADABLE = "unreadable";
 
 /** `full`: there was no room, and nothing of it was appended. */
-export type AppendAnswer = "done" | "full" | DiskProblem;
+export type AppendResult = "done" | "full" | DiskError;
 
 /**
  * It did not work, and nothing can be said about what is on the disk now. Nobody may go on as if it
  * had worked later: after a failed sync the system may have forgotten the bytes, and a second sync
  * succeeds without them.
  */
-export interface DiskProblem {
+export interface DiskError {
   readonly problem: string;
 }
 
@@ -47,8 +47,8 @@ export interface Disk {
    * Creates the file when it is not there. The pieces belong to the disk until the answer: nobody
    * changes them.
    */
-  append(file: string, pieces: readonly Uint8Array[], answer: (answer: AppendAnswer) => void): void;
-  sync(file: string, answer: (answer: "done" | DiskProblem) => void): void;
+  append(file: string, pieces: readonly Uint8Array[], onDone: (onDone: AppendResult) => void): void;
+  sync(file: string, onDone: (onDone: "done" | DiskError) => void): void;
   /** Everything from an offset on; from 0 on, the file itself. It need not be there. */
-  remove(file: string, from: number, answer: (answer: "done" | DiskProblem) => void): void;
+  remove(file: string, from: number, onDone: (onDone: "done" | DiskError) => void): void;
 }

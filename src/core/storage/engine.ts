@@ -14,7 +14,6 @@ import type { Key } from "../model/ring/key.ts";
 export type EngineKind = "log" | "lmdb" | "level";
 export type SyncKind = "always" | "interval" | "never";
 
-
 export const DAMAGED = "damaged";
 
 /**
@@ -32,7 +31,7 @@ export interface RowWrite {
    */
   readonly row: Uint8Array | undefined;
   /** Without it the node could not be relieved of anything: it may have of what is kept back. */
-  readonly isVital?: boolean;
+  readonly canUseReserve?: boolean;
 }
 
 export interface RowEntry {
@@ -44,7 +43,7 @@ export interface RowEntry {
  * `durable`: the write survives what the sync policy promises. `full`: nothing was written, there
  * is no room.
  */
-export type DiskAnswer = "durable" | "full";
+export type DiskWriteResult = "durable" | "full";
 
 export interface EngineStats {
   readonly keys: number;
@@ -68,7 +67,7 @@ export interface ScanSlice {
 
 /** What an engine says by itself, later: never from inside a call, but for the memory engine. */
 export interface EngineEvents {
-  completed(token: number, answer: DiskAnswer): void;
+  completed(token: number, result: DiskWriteResult): void;
   /**
    * The disk failed: nothing that is not completed yet will ever be, and the node must stop. The
    * text is for its operator.
@@ -96,5 +95,5 @@ export interface Engine extends RowReader {
   scan(partition: number, from: ScanPosition | undefined, limit: number): ScanSlice;
   stats(): EngineStats;
   /** What was written before is completed first; then nothing is touched any more. */
-  close(closed: () => void): void;
+  close(onClosed: () => void): void;
 }

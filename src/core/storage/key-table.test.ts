@@ -4,33 +4,33 @@ import { Random } from "../base/random.ts";
 import type { Key } from "../model/ring/key.ts";
 import { keyOf } from "../model/ring/key.ts";
 import { KeyArena } from "./key-arena.ts";
-import { FIRST_POSITION, KeyTable, NO_NUMBER, NO_POSITION } from "./key-table.ts";
+import { FIRST_POSITION, KeyTable, NO_KEY_ID, NO_POSITION } from "./key-table.ts";
 
 function keysOf(table: KeyTable, partition: number, limit: number): Key[] {
-  const met: Key[] = [];
+  const visited: Key[] = [];
   let position = FIRST_POSITION;
   while (position !== NO_POSITION) {
-    const numbers: number[] = [];
-    position = table.walk(partition, position, limit, numbers);
-    met.push(...numbers.map((number) => table.keyOf(number)));
+    const keyIds: number[] = [];
+    position = table.walk(partition, position, limit, keyIds);
+    visited.push(...keyIds.map((keyId) => table.keyOf(keyId)));
   }
-  return met;
+  return visited;
 }
 
 test("key table: numbers keys in the order in which they come, and gives free numbers again", () => {
   const table = new KeyTable({ high: 1, low: 2 });
   const key = keyOf("b", "k");
-  assert.equal(table.find(3, key), NO_NUMBER);
-  assert.equal(table.remove(3, key), NO_NUMBER);
+  assert.equal(table.find(3, key), NO_KEY_ID);
+  assert.equal(table.remove(3, key), NO_KEY_ID);
   assert.deepEqual(keysOf(table, 3, 1), []);
   assert.equal(table.add(3, key), 0);
-  assert.equal(table.find(4, key), NO_NUMBER);
+  assert.equal(table.find(4, key), NO_KEY_ID);
   assert.equal(table.add(4, key), 1);
   assert.equal(table.find(3, key), 0);
   assert.equal(table.find(4, key), 1);
   assert.equal(table.keyOf(1), key);
   assert.equal(table.remove(3, key), 0);
-  assert.equal(table.find(3, key), NO_NUMBER);
+  assert.equal(table.find(3, key), NO_KEY_ID);
   assert.equal(table.find(4, key), 1);
   assert.equal(table.count, 1);
   assert.equal(table.add(5, keyOf("b", "other")), 0);
@@ -53,7 +53,7 @@ test("key table: agrees with a map while keys of many lengths come and go", () =
     const key = isShrinking && first !== undefined ? first : keyOf("b", text);
     const id = `${partition} ${key}`;
     const known = model.get(id);
-    assert.equal(table.find(partition, key), known ?? NO_NUMBER);
+    assert.equal(table.find(partition, key), known ?? NO_KEY_ID);
     if (known === undefined) {
       model.set(id, table.add(partition, key));
       keys.add(key);
@@ -85,20 +85,20 @@ test("key table: a walk meets what is there all the time once, while others come
       if (random.chance(0.5)) stay.add(key);
       else others.push(key);
     }
-    const met: Key[] = [];
+    const visited: Key[] = [];
     let position = FIRST_POSITION;
     while (position !== NO_POSITION) {
-      const numbers: number[] = [];
-      position = table.walk(1, position, 1 + random.integer(50), numbers);
-      met.push(...numbers.map((number) => table.keyOf(number)));
+      const keyIds: number[] = [];
+      position = table.walk(1, position, 1 + random.integer(50), keyIds);
+      visited.push(...keyIds.map((keyId) => table.keyOf(keyId)));
       // Its table becomes larger in some runs, and much smaller in others.
       for (let i = 0; i < 60; i++) {
         const other = others.pop();
         if (seed % 2 === 0 && other !== undefined) table.remove(1, other);
-        else table.add(seed % 3, keyOf("b", `new ${met.length} ${i}`));
+        else table.add(seed % 3, keyOf("b", `new ${visited.length} ${i}`));
       }
     }
-    const stayed = met.filter((key) => stay.has(key));
+    const stayed = visited.filter((key) => stay.has(key));
     assert.deepEqual(stayed.sort(), [...stay].sort(), `seed ${seed}`);
   }
 });
@@ -107,15 +107,15 @@ test("key arena: the room of a key that is gone is for the next one of its lengt
   const arena = new KeyArena();
   const lengths = [1, 2, 200, 4000];
   const keys = lengths.map((length) => keyOf("b", "k".repeat(length)));
-  const room = new Set<number>();
+  const capacity = new Set<number>();
   for (let round = 0; round < 500; round++) {
     const starts = [...keys, ...keys].map((key) => arena.add(key));
     for (const [i, start] of starts.entries()) {
-      room.add(start);
+      capacity.add(start);
       assert.ok(arena.isAt(start, keys[i % keys.length]!));
       assert.equal(arena.keyAt(start), keys[i % keys.length]);
     }
     for (const start of starts) arena.remove(start);
   }
-  assert.equal(room.size, 2 * keys.length);
+  assert.equal(capacity.size, 2 * keys.length);
 });

@@ -17,13 +17,13 @@
  * the hashes, and who walks through a partition goes by them: the hash of a key does not change
  * when others come and go and the table grows or shrinks, and each key is met once.
  */
-import { Column } from "../base/column.ts";
+import { PagedUint32Array } from "../base/paged-array.ts";
 import type { HashSecret } from "../base/half-siphash.ts";
 import { halfSipHash } from "../base/half-siphash.ts";
 import type { Key } from "../model/ring/key.ts";
 import { KeyArena } from "./key-arena.ts";
 
-export const NO_NUMBER = -1;
+export const NO_KEY_ID = -1;
 /** Where every walk through a partition begins. */
 export const FIRST_POSITION = 0;
 /** And where it ends. */
@@ -35,7 +35,7 @@ const HASH_BITS = 32;
 /** A table that is less than this part full is cut in halves. */
 const SPARSE_LOG2 = 3;
 /** Of the walk that is going on: none happens inside another. */
-const GATHERED: number[] = [];
+const SLOT_BUFFER: number[] = [];
 
 class PartitionTable {
   /** Pairs of a hash and a number + 1; a zero number is an empty place. */
@@ -45,9 +45,9 @@ class PartitionTable {
   shift: number = HASH_BITS - FIRST_SLOTS_LOG2;
   count = 0;
 
-  add(hash: number, number: number): void {
+  add(hash: number, keyId: number): void {
     if (++this.count * 4 > (this.mask + 1) * 3) this.#resize(this.shift - 1);
-    this.#place(hash, number + 1);
+    this.#insert(hash, keyId + 1);
   }
 
   /** What lies behind, up to the next empty place, closes the gap as far as its hash lets it. */
@@ -55,8 +55,8 @@ class PartitionTable {
     const { slots, mask, shift } = this;
     let gap = removed;
     for (let slot = (gap + 1) & mask; slots[2 * slot + 1] !== 0; slot = (slot + 1) & mask) {
-      const home = slots[2 * slot]! >>> shift;
-      if (((slot - home) & mask) < ((slot - gap) & mask)) continue;
+      const idealSlot = slots[2 * slot]! >>> shift;
+      if (((slot - idealSlot) & mask) < ((slot - gap) & mask)) continue;
       slots[2 * gap] = slots[2 * slot]!;
       slots[2 * gap + 1] = slots[2 * slot + 1]!;
       gap = slot;
@@ -68,17 +68,17 @@ class PartitionTable {
   }
 
   /** See `KeyTable.walk`. */
-  walk(from: number, limit: number, numbers: number[]): number {
+  walk(from: number, limit: number, keyIds: number[]): number {
     const { slots } = this;
     let last = NO_POSITION;
-    for (let home = from >>> this.shift; home <= this.mask; home++) {
-      const count = this.#gather(home, from);
+    for (let idealSlot = from >>> this.shift; idealSlot <= this.mask; idealSlot++) {
+      const count = this.#collectSlots(idealSlot, from);
       for (let i = 0; i < count; i++) {
-        const at = 2 * GATHERED[i]!;
+        const at = 2 * SLOT_BUFFER[i]!;
         const hash = slots[at]! >>> 0;
         // Of equal hashes none is left for the next time: a position could not tell them apart.
-        if (numbers.length >= limit && hash !== last) return hash;
-        numbers.push(slots[at + 1]! - 1);
+        if (keyIds.length >= limit && hash !== last) return hash;
+        keyIds.push(slots[at + 1]! - 1);
         last = hash;
       }
     }
@@ -86,17 +86,17 @@ class PartitionTable {
   }
 
   /** The slots of hashes that begin here and are not before `from`, in the order of the hashes. */
-  #gather(home: number, from: number): number {
+  #collectSlots(idealSlot: number, from: number): number {
     const { slots, mask, shift } = this;
     let count = 0;
-    for (let slot = home; slots[2 * slot + 1] !== 0; slot = (slot + 1) & mask) {
+    for (let slot = idealSlot; slots[2 * slot + 1] !== 0; slot = (slot + 1) & mask) {
       const hash = slots[2 * slot]! >>> 0;
-      if (hash >>> shift !== home || hash < from) continue;
+      if (hash >>> shift !== idealSlot || hash < from) continue;
       let at = count++;
-      for (; at > 0 && slots[2 * GATHERED[at - 1]!]! >>> 0 > hash; at--) {
-        GATHERED[at] = GATHERED[at - 1]!;
+      for (; at > 0 && slots[2 * SLOT_BUFFER[at - 1]!]! >>> 0 > hash; at--) {
+        SLOT_BUFFER[at] = SLOT_BUFFER[at - 1]!;
       }
-      GATHERED[at] = slot;
+      SLOT_BUFFER[at] = slot;
     }
     return count;
   }
@@ -107,11 +107,11 @@ class PartitionTable {
     this.mask = (1 << (HASH_BITS - shift)) - 1;
     this.slots = new Int32Array(2 * (this.mask + 1));
     for (let at = 0; at < slots.length; at += 2) {
-      if (slots[at + 1] !== 0) this.#place(slots[at]!, slots[at + 1]!);
+      if (slots[at + 1] !== 0) this.#insert(slots[at]!, slots[at + 1]!);
     }
   }
 
-  #place(hash: number, entry: number): void {
+  #insert(hash: number, entry: number): void {
     let slot = hash >>> this.shift;
     while (this.slots[2 * slot + 1] !== 0) slot = (slot + 1) & this.mask;
     this.slots[2 * slot] = hash;
@@ -122,12 +122,12 @@ class PartitionTable {
 export class KeyTable {
   readonly #secret: HashSecret;
   readonly #partitions: (PartitionTable | undefined)[] = [];
-  readonly #starts: Column = new Column();
+  readonly #starts: PagedUint32Array = new PagedUint32Array();
   readonly #arena: KeyArena = new KeyArena();
   #count = 0;
   /** All numbers that were ever given are below this one. */
   #end = 0;
-  #firstFree = NO_NUMBER;
+  #firstFree = NO_KEY_ID;
 
   constructor(secret: HashSecret) {
     this.#secret = secret;
@@ -144,60 +144,60 @@ export class KeyTable {
 
   find(partition: number, key: Key): number {
     const table = this.#partitions[partition];
-    if (table === undefined) return NO_NUMBER;
+    if (table === undefined) return NO_KEY_ID;
     const slot = this.#slotOf(table, key);
-    return slot === NO_SLOT ? NO_NUMBER : table.slots[2 * slot + 1]! - 1;
+    return slot === NO_SLOT ? NO_KEY_ID : table.slots[2 * slot + 1]! - 1;
   }
 
   /** A key that is not there yet. */
   add(partition: number, key: Key): number {
     const table = (this.#partitions[partition] ??= new PartitionTable());
-    const number = this.#takeNumber();
-    this.#starts.set(number, this.#arena.add(key));
-    table.add(halfSipHash(this.#secret, key), number);
+    const keyId = this.#allocateId();
+    this.#starts.set(keyId, this.#arena.add(key));
+    table.add(halfSipHash(this.#secret, key), keyId);
     this.#count++;
-    return number;
+    return keyId;
   }
 
   /** Answers the number that the key had. */
   remove(partition: number, key: Key): number {
     const table = this.#partitions[partition];
     const slot = table === undefined ? NO_SLOT : this.#slotOf(table, key);
-    if (table === undefined || slot === NO_SLOT) return NO_NUMBER;
-    const number = table.slots[2 * slot + 1]! - 1;
+    if (table === undefined || slot === NO_SLOT) return NO_KEY_ID;
+    const keyId = table.slots[2 * slot + 1]! - 1;
     table.removeAt(slot);
-    this.#arena.remove(this.#starts.get(number));
-    this.#starts.set(number, this.#firstFree + 1);
-    this.#firstFree = number;
+    this.#arena.remove(this.#starts.get(keyId));
+    this.#starts.set(keyId, this.#firstFree + 1);
+    this.#firstFree = keyId;
     this.#count--;
-    return number;
+    return keyId;
   }
 
-  keyOf(number: number): Key {
-    return this.#arena.keyAt(this.#starts.get(number));
+  keyOf(keyId: number): Key {
+    return this.#arena.keyAt(this.#starts.get(keyId));
   }
 
   /**
    * Puts about `limit` numbers of a partition into the list, and answers where the next ones
    * follow. A key that is there all the time is met exactly once.
    */
-  walk(partition: number, from: number, limit: number, numbers: number[]): number {
-    return this.#partitions[partition]?.walk(from, limit, numbers) ?? NO_POSITION;
+  walk(partition: number, from: number, limit: number, keyIds: number[]): number {
+    return this.#partitions[partition]?.walk(from, limit, keyIds) ?? NO_POSITION;
   }
 
   #slotOf({ slots, mask, shift }: PartitionTable, key: Key): number {
     const hash = halfSipHash(this.#secret, key);
     for (let slot = hash >>> shift; ; slot = (slot + 1) & mask) {
-      const number = slots[2 * slot + 1]! - 1;
-      if (number === NO_NUMBER) return NO_SLOT;
-      if (slots[2 * slot] === hash && this.#arena.isAt(this.#starts.get(number), key)) return slot;
+      const keyId = slots[2 * slot + 1]! - 1;
+      if (keyId === NO_KEY_ID) return NO_SLOT;
+      if (slots[2 * slot] === hash && this.#arena.isAt(this.#starts.get(keyId), key)) return slot;
     }
   }
 
-  #takeNumber(): number {
-    const number = this.#firstFree;
-    if (number === NO_NUMBER) return this.#end++;
-    this.#firstFree = this.#starts.get(number) - 1;
-    return number;
+  #allocateId(): number {
+    const keyId = this.#firstFree;
+    if (keyId === NO_KEY_ID) return this.#end++;
+    this.#firstFree = this.#starts.get(keyId) - 1;
+    return keyId;
   }
 }

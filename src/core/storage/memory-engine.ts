@@ -37,19 +37,19 @@ import type {
 const SLAB_BYTES = 256 * 1024;
 const SLAB_UNITS = 2 ** 15;
 const UNIT_LOG2 = 3;
-const HEAD_BYTES = 8;
+const HEADER_BYTES = 8;
 /** Entries from this size on get a slab of their own, as large as they need. */
 const LARGE_ENTRY_BYTES = 16 * 1024;
 /** Slabs may take so many times the bytes of live entries before any of those is moved. */
-const SPREAD_MAX = 3;
+const SPACE_AMPLIFICATION_MAX = 3;
 /** A slab of which less than this share is live is worth emptying. */
 const SPARSE_SHARE = 1 / 4;
-const NOWHERE = -1;
+const NONE = -1;
 
 interface Partition {
-  readonly numbers: Map<Key, number>;
-  readonly members: (Key | undefined)[];
-  readonly freePlaces: number[];
+  readonly keyIds: Map<Key, number>;
+  readonly scanKeys: (Key | undefined)[];
+  readonly freePositions: number[];
 }
 
 interface Slab {
@@ -67,22 +67,22 @@ export class MemoryEngine implements Engine {
   /** By number; nowhere for one that is free. */
   readonly #locations: number[] = [];
   /** By number. */
-  readonly #places: number[] = [];
-  readonly #freeNumbers: number[] = [];
+  readonly #positions: number[] = [];
+  readonly #freeKeyIds: number[] = [];
   readonly #slabs: (Slab | undefined)[] = [];
   readonly #freeSlabs: number[] = [];
   /** Those worth emptying, the longest sparse first, until they are empty by themselves. */
   readonly #sparse: Set<Slab> = new Set();
   readonly #events: EngineEvents;
   #current: Slab;
-  #isEmptying = false;
+  #isCompacting = false;
   #slabBytes = 0;
   #liveBytes = 0;
   #bytes = 0;
   /** What was looked up last: who writes a key has just read it. */
   #lastKey: Key | undefined = undefined;
-  #lastPartition = NOWHERE;
-  #lastNumber = NOWHERE;
+  #lastPartition = NONE;
+  #lastKeyId = NONE;
 
   /**
    * Completions come inside `write`: whoever hears them must not run the node from there.
@@ -93,8 +93,8 @@ export class MemoryEngine implements Engine {
   }
 
   get(partition: number, key: Key): RowRead {
-    const number = this.#numberOf(partition, key);
-    return number === NOWHERE ? undefined : this.#rowAt(this.#locations[number]!);
+    const number = this.#keyIdOf(partition, key);
+    return number === NONE ? undefined : this.#rowAt(this.#locations[number]!);
   }
 
   write(writes: readonly RowWrite[], token: number): void {
@@ -109,26 +109,26 @@ export class MemoryEngine implements Engine {
   scan(partition: number, from: ScanPosition | undefined, limit: number): ScanSlice {
     assert(limit > 0, "scan limit {}", limit);
     const entries: RowEntry[] = [];
-    const members = this.#partitions[partition]?.members ?? [];
-    let place = Number(from ?? 0);
-    for (; place < members.length && entries.length < limit; place++) {
-      const key = members[place];
+    const scanKeys = this.#partitions[partition]?.scanKeys ?? [];
+    let position = Number(from ?? 0);
+    for (; position < scanKeys.length && entries.length < limit; position++) {
+      const key = scanKeys[position];
       if (key === undefined) continue;
-      const number = this.#numberOf(partition, key);
+      const number = this.#keyIdOf(partition, key);
       entries.push({ key, row: this.#rowAt(this.#locations[number]!) });
     }
-    return { entries, next: place < members.length ? place : undefined };
+    return { entries, next: position < scanKeys.length ? position : undefined };
   }
 
   stats(): EngineStats {
-    return { keys: this.#locations.length - this.#freeNumbers.length, bytes: this.#bytes };
+    return { keys: this.#locations.length - this.#freeKeyIds.length, bytes: this.#bytes };
   }
 
-  close(closed: () => void): void {
+  close(onClosed: () => void): void {
     this.#partitions.length = 0;
     this.#locations.length = 0;
-    this.#places.length = 0;
-    this.#freeNumbers.length = 0;
+    this.#positions.length = 0;
+    this.#freeKeyIds.length = 0;
     this.#slabs.length = 0;
     this.#freeSlabs.length = 0;
     this.#sparse.clear();
@@ -137,25 +137,25 @@ export class MemoryEngine implements Engine {
     this.#liveBytes = 0;
     this.#bytes = 0;
     this.#current = this.#newSlab(SLAB_BYTES);
-    closed();
+    onClosed();
   }
 
-  #numberOf(partition: number, key: Key): number {
+  #keyIdOf(partition: number, key: Key): number {
     if (key !== this.#lastKey || partition !== this.#lastPartition) {
       this.#lastKey = key;
       this.#lastPartition = partition;
-      this.#lastNumber = this.#partitions[partition]?.numbers.get(key) ?? NOWHERE;
+      this.#lastKeyId = this.#partitions[partition]?.keyIds.get(key) ?? NONE;
     }
-    return this.#lastNumber;
+    return this.#lastKeyId;
   }
 
   #put({ partition, key, row }: RowWrite): void {
-    const number = this.#numberOf(partition, key);
+    const number = this.#keyIdOf(partition, key);
     if (row === undefined) {
-      if (number !== NOWHERE) this.#remove(partition, key, number);
+      if (number !== NONE) this.#remove(partition, key, number);
       return;
     }
-    if (number === NOWHERE) return this.#putFirst(partition, key, row);
+    if (number === NONE) return this.#insert(partition, key, row);
     const location = this.#append(number, row);
     // Looked up only now: to make room, the old row may have moved.
     const before = this.#locations[number]!;
@@ -164,59 +164,59 @@ export class MemoryEngine implements Engine {
     this.#release(before);
   }
 
-  #putFirst(partition: number, key: Key, row: Uint8Array): void {
-    const { numbers, members, freePlaces } = (this.#partitions[partition] ??= emptyPartition());
-    const isNewNumber = this.#freeNumbers.length === 0;
-    const number = isNewNumber ? this.#locations.length : this.#freeNumbers.pop()!;
+  #insert(partition: number, key: Key, row: Uint8Array): void {
+    const { keyIds, scanKeys, freePositions } = (this.#partitions[partition] ??= emptyPartition());
+    const isNewNumber = this.#freeKeyIds.length === 0;
+    const number = isNewNumber ? this.#locations.length : this.#freeKeyIds.pop()!;
     // What is moved to make room goes by the locations of all numbers.
-    if (isNewNumber) this.#locations.push(NOWHERE);
+    if (isNewNumber) this.#locations.push(NONE);
     this.#locations[number] = this.#append(number, row);
-    const place = freePlaces.length === 0 ? members.push(key) - 1 : freePlaces.pop()!;
-    members[place] = key;
-    this.#places[number] = place;
-    numbers.set(key, number);
-    this.#lastNumber = number;
+    const position = freePositions.length === 0 ? scanKeys.push(key) - 1 : freePositions.pop()!;
+    scanKeys[position] = key;
+    this.#positions[number] = position;
+    keyIds.set(key, number);
+    this.#lastKeyId = number;
     this.#bytes += key.length + row.length;
   }
 
   #remove(partition: number, key: Key, number: number): void {
-    const { numbers, members, freePlaces } = this.#partitions[partition]!;
-    const place = this.#places[number]!;
+    const { keyIds, scanKeys, freePositions } = this.#partitions[partition]!;
+    const position = this.#positions[number]!;
     const location = this.#locations[number]!;
-    numbers.delete(key);
-    members[place] = undefined;
-    freePlaces.push(place);
-    if (numbers.size === 0) this.#partitions[partition] = undefined;
-    this.#locations[number] = NOWHERE;
-    this.#freeNumbers.push(number);
-    this.#lastNumber = NOWHERE;
+    keyIds.delete(key);
+    scanKeys[position] = undefined;
+    freePositions.push(position);
+    if (keyIds.size === 0) this.#partitions[partition] = undefined;
+    this.#locations[number] = NONE;
+    this.#freeKeyIds.push(number);
+    this.#lastKeyId = NONE;
     this.#bytes -= key.length + this.#rowLengthAt(location);
     this.#release(location);
-    this.#emptySparse();
+    this.#compactSparseSlabs();
   }
 
   /** Copies the row behind the others and answers its location. */
   #append(number: number, row: Uint8Array): number {
     const size = entryBytes(row.length);
-    const slab = size >= LARGE_ENTRY_BYTES ? this.#newSlab(size) : this.#roomFor(size);
+    const slab = size >= LARGE_ENTRY_BYTES ? this.#newSlab(size) : this.#slabFor(size);
     const start = slab.used;
     slab.words[start >> 2] = row.length;
     slab.words[(start >> 2) + 1] = number;
-    slab.bytes.set(row, start + HEAD_BYTES);
+    slab.bytes.set(row, start + HEADER_BYTES);
     slab.used += size;
     slab.live += size;
     this.#liveBytes += size;
     return locationOf(slab.number, start);
   }
 
-  #roomFor(size: number): Slab {
+  #slabFor(size: number): Slab {
     if (this.#current.used + size <= SLAB_BYTES) return this.#current;
     const filled = this.#current;
     this.#current = this.#newSlab(SLAB_BYTES);
     this.#onShrunk(filled);
-    this.#emptySparse();
+    this.#compactSparseSlabs();
     // Moved rows may have filled it again.
-    return this.#roomFor(size);
+    return this.#slabFor(size);
   }
 
   #newSlab(size: number): Slab {
@@ -250,24 +250,24 @@ export class MemoryEngine implements Engine {
   }
 
   /** The longest sparse first: it has had the most time to empty by itself. */
-  #emptySparse(): void {
+  #compactSparseSlabs(): void {
     // What moves may fill a slab, and whoever fills one comes here.
-    if (this.#isEmptying) return;
-    this.#isEmptying = true;
+    if (this.#isCompacting) return;
+    this.#isCompacting = true;
     for (const slab of this.#sparse) {
-      if (this.#slabBytes <= this.#liveBytes * SPREAD_MAX) break;
-      this.#empty(slab);
+      if (this.#slabBytes <= this.#liveBytes * SPACE_AMPLIFICATION_MAX) break;
+      this.#compactSlab(slab);
     }
-    this.#isEmptying = false;
+    this.#isCompacting = false;
   }
 
-  #empty(slab: Slab): void {
+  #compactSlab(slab: Slab): void {
     for (let start = 0; start < slab.used && slab.live > 0;) {
       const rowLength = slab.words[start >> 2]!;
       const number = slab.words[(start >> 2) + 1]!;
       const location = locationOf(slab.number, start);
       if (this.#locations[number] === location) {
-        const rowStart = start + HEAD_BYTES;
+        const rowStart = start + HEADER_BYTES;
         const row = slab.bytes.subarray(rowStart, rowStart + rowLength);
         this.#locations[number] = this.#append(number, row);
         this.#release(location);
@@ -279,7 +279,7 @@ export class MemoryEngine implements Engine {
   #rowAt(location: number): Uint8Array {
     const slab = this.#slabs[slabOf(location)]!;
     const start = startOf(location);
-    const rowStart = start + HEAD_BYTES;
+    const rowStart = start + HEADER_BYTES;
     return slab.bytes.subarray(rowStart, rowStart + slab.words[start >> 2]!);
   }
 
@@ -289,7 +289,7 @@ export class MemoryEngine implements Engine {
 }
 
 function emptyPartition(): Partition {
-  return { numbers: new Map(), members: [], freePlaces: [] };
+  return { keyIds: new Map(), scanKeys: [], freePositions: [] };
 }
 
 /** Arithmetic, not bits: after sixty thousand slabs a location is more than 31 bits can say. */
@@ -308,5 +308,5 @@ function startOf(location: number): number {
 
 /** What an entry takes, up to where the next one may start. */
 function entryBytes(rowLength: number): number {
-  return ((HEAD_BYTES + rowLength + 7) >> UNIT_LOG2) << UNIT_LOG2;
+  return ((HEADER_BYTES + rowLength + 7) >> UNIT_LOG2) << UNIT_LOG2;
 }

@@ -16,7 +16,7 @@ export interface StoreMark {
   readonly writes: number;
 }
 
-export const STORE_NAME_BYTES = 8;
+export const STORE_ID_BYTES = 8;
 
 /** Whether rows with this mark are not those that a node left which knew the other one. */
 export function isBehind(mark: StoreMark | undefined, known: StoreMark | undefined): boolean {

@@ -1,14 +1,14 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ByteWriter } from "../base/bytes.ts";
-import type { HintOrder, HintsFor } from "../replication/handoff/admin.ts";
+import type { HintCommand, TargetHints } from "../replication/handoff/admin.ts";
 import { nodeId } from "../model/ring/node-id.ts";
-import type { HintsTold } from "./admin-hints.ts";
+import type { HintsAdminResponse } from "./admin-hints.ts";
 import {
-  decodeHintsAsk,
-  decodeHintsTold,
-  encodeHintsAsk,
-  encodeHintsTold,
+  decodeHintsRequest,
+  decodeHintsResponse,
+  encodeHintsRequest,
+  encodeHintsResponse,
   HINT_TARGETS_MAX,
 } from "./admin-hints.ts";
 
@@ -20,19 +20,19 @@ function bodyOf(encode: (writer: ByteWriter) => void): Uint8Array {
   return writer.bytes.slice(HEAD_BYTES, writer.length);
 }
 
-function askedAgain(order: HintOrder, change: (body: Uint8Array) => void = () => {}): unknown {
-  const body = bodyOf((writer) => encodeHintsAsk(writer, { id: 7, order }));
+function askedAgain(order: HintCommand, change: (body: Uint8Array) => void = () => {}): unknown {
+  const body = bodyOf((writer) => encodeHintsRequest(writer, { id: 7, order }));
   change(body);
-  return decodeHintsAsk(body, 0, body.length)?.order;
+  return decodeHintsRequest(body, 0, body.length)?.order;
 }
 
-function toldOf(count: number): HintsTold {
-  const targets: HintsFor[] = Array.from({ length: count }, (_, index) => ({
+function responseOf(count: number): HintsAdminResponse {
+  const targets: TargetHints[] = Array.from({ length: count }, (_, index) => ({
     target: nodeId(`n${index}`),
     keys: index,
     bytes: 1_000,
-    state: "resting",
-    awayMs: index === 0 ? undefined : index - 1,
+    state: "backing-off",
+    downMs: index === 0 ? undefined : index - 1,
     rowsPerSecond: 3,
   }));
   return { id: 7, report: { isCounted: true, targets } };
@@ -40,7 +40,7 @@ function toldOf(count: number): HintsTold {
 
 test("hints on the wire: an order names a target where it must, and none where it must not", () => {
   const target = nodeId("n1");
-  const orders: readonly HintOrder[] = [
+  const orders: readonly HintCommand[] = [
     { kind: "list" },
     { kind: "deliver", target: undefined },
     { kind: "deliver", target },
@@ -57,17 +57,17 @@ test("hints on the wire: an order names a target where it must, and none where i
 });
 
 test("hints on the wire: of too many targets those with the most keys are told", () => {
-  const body = bodyOf((writer) => encodeHintsTold(writer, toldOf(HINT_TARGETS_MAX + 10)));
-  const { targets } = decodeHintsTold(body, 0, body.length)!.report;
+  const body = bodyOf((writer) => encodeHintsResponse(writer, responseOf(HINT_TARGETS_MAX + 10)));
+  const { targets } = decodeHintsResponse(body, 0, body.length)!.report;
   assert.equal(targets.length, HINT_TARGETS_MAX);
   assert.equal(targets[0]!.keys, HINT_TARGETS_MAX + 9);
   assert.equal(targets.at(-1)!.keys, 10);
 });
 
 test("hints on the wire: what is told comes as it was, and a count is checked first", () => {
-  const told = toldOf(3);
-  const body = bodyOf((writer) => encodeHintsTold(writer, told));
-  assert.deepEqual(decodeHintsTold(body, 0, body.length), told);
+  const response = responseOf(3);
+  const body = bodyOf((writer) => encodeHintsResponse(writer, response));
+  assert.deepEqual(decodeHintsResponse(body, 0, body.length), response);
   const countAt = 9;
   const counted = 8;
   for (const [at, value] of [
@@ -77,6 +77,6 @@ test("hints on the wire: what is told comes as it was, and a count is checked fi
   ] as const) {
     const wrong = body.slice();
     wrong[at] = value;
-    assert.equal(decodeHintsTold(wrong, 0, wrong.length), undefined);
+    assert.equal(decodeHintsResponse(wrong, 0, wrong.length), undefined);
   }
 });

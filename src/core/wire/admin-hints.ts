@@ -11,21 +11,24 @@
  *
  * An order is always answered with a list, so that one question and one answer are enough.
  */
-import type { ByteWriter } from "../base/bytes.ts";
-import { ByteReader } from "../base/bytes.ts";
-import type { HintOrder, HintReport, HintsFor } from "../replication/handoff/admin.ts";
-import { HINT_ORDERS, HINT_STATES } from "../replication/handoff/admin.ts";
+import { type ByteWriter, ByteReader } from "../base/bytes.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
 import { readName, readNameOrNone } from "../protocol/field-codec.ts";
-import { FRAME_KIND } from "./frame-kind.ts";
-import { beginFrame, endFrame } from "./frame.ts";
+import {
+  type HintCommand,
+  type HintReport,
+  type TargetHints,
+  HINT_COMMANDS,
+  HINT_STATES,
+} from "../replication/handoff/admin.ts";
+import { FRAME_KIND, beginFrame, endFrame } from "./frame.ts";
 
-export interface HintsAsk {
+export interface HintsAdminRequest {
   readonly id: number;
-  readonly order: HintOrder;
+  readonly order: HintCommand;
 }
 
-export interface HintsTold {
+export interface HintsAdminResponse {
   readonly id: number;
   readonly report: HintReport;
 }
@@ -34,22 +37,22 @@ export const HINT_TARGETS_MAX = 4096;
 /** A name of one character, and one byte for everything else. */
 const HINTS_BYTES_MIN = 7;
 
-export function encodeHintsAsk(writer: ByteWriter, { id, order }: HintsAsk): void {
-  const frame = beginFrame(writer, FRAME_KIND.hintsAsk);
+export function encodeHintsRequest(writer: ByteWriter, { id, order }: HintsAdminRequest): void {
+  const frame = beginFrame(writer, FRAME_KIND.hintsRequest);
   writer.u64(id);
-  writer.u8(HINT_ORDERS.indexOf(order.kind));
+  writer.u8(HINT_COMMANDS.indexOf(order.kind));
   writer.binary(order.kind === "list" ? "" : (order.target ?? ""));
   endFrame(writer, frame);
 }
 
-export function decodeHintsAsk(
+export function decodeHintsRequest(
   bytes: Uint8Array,
   start: number,
   end: number,
-): HintsAsk | undefined {
+): HintsAdminRequest | undefined {
   const reader = new ByteReader(bytes, start, end);
   const id = reader.u64();
-  const kind = HINT_ORDERS[reader.u8()];
+  const kind = HINT_COMMANDS[reader.u8()];
   const name = readNameOrNone(reader);
   if (!reader.finished || kind === undefined) return undefined;
   const order = orderOf(kind, name === "" ? undefined : (name as NodeId));
@@ -57,35 +60,35 @@ export function decodeHintsAsk(
 }
 
 /** Of more targets than can be told, those with the fewest keys are left out. */
-export function encodeHintsTold(writer: ByteWriter, { id, report }: HintsTold): void {
-  const frame = beginFrame(writer, FRAME_KIND.hintsTold);
-  const targets = tellable(report.targets);
+export function encodeHintsResponse(writer: ByteWriter, { id, report }: HintsAdminResponse): void {
+  const frame = beginFrame(writer, FRAME_KIND.hintsResponse);
+  const targets = largestTargets(report.targets);
   writer.u64(id);
   writer.u8(report.isCounted ? 1 : 0);
   writer.varint(targets.length);
-  for (const { target, keys, bytes, state, awayMs, rowsPerSecond } of targets) {
+  for (const { target, keys, bytes, state, downMs, rowsPerSecond } of targets) {
     writer.binary(target);
     writer.varint(keys);
     writer.varint(bytes);
     writer.u8(HINT_STATES.indexOf(state));
-    writer.varint(awayMs === undefined ? 0 : awayMs + 1);
+    writer.varint(downMs === undefined ? 0 : downMs + 1);
     writer.varint(rowsPerSecond);
   }
   endFrame(writer, frame);
 }
 
-export function decodeHintsTold(
+export function decodeHintsResponse(
   bytes: Uint8Array,
   start: number,
   end: number,
-): HintsTold | undefined {
+): HintsAdminResponse | undefined {
   const reader = new ByteReader(bytes, start, end);
   const id = reader.u64();
   const counted = reader.u8();
   const count = reader.varint();
   if (counted > 1 || count > HINT_TARGETS_MAX) return undefined;
   if (count * HINTS_BYTES_MIN > reader.remaining) return undefined;
-  const targets: HintsFor[] = [];
+  const targets: TargetHints[] = [];
   for (let i = 0; i < count; i++) {
     const hints = readHintsFor(reader);
     if (hints === undefined) return undefined;
@@ -95,13 +98,13 @@ export function decodeHintsTold(
   return { id, report: { isCounted: counted === 1, targets } };
 }
 
-function orderOf(kind: HintOrder["kind"], target: NodeId | undefined): HintOrder | undefined {
+function orderOf(kind: HintCommand["kind"], target: NodeId | undefined): HintCommand | undefined {
   if (kind === "deliver") return { kind, target };
   if (kind === "list") return target === undefined ? { kind } : undefined;
   return target === undefined ? undefined : { kind, target };
 }
 
-function readHintsFor(reader: ByteReader): HintsFor | undefined {
+function readHintsFor(reader: ByteReader): TargetHints | undefined {
   const target = readName(reader) as NodeId;
   const keys = reader.varint();
   const bytes = reader.varint();
@@ -109,11 +112,11 @@ function readHintsFor(reader: ByteReader): HintsFor | undefined {
   const away = reader.varint();
   const rowsPerSecond = reader.varint();
   if (reader.failed || state === undefined) return undefined;
-  const awayMs = away === 0 ? undefined : away - 1;
-  return { target, keys, bytes, state, awayMs, rowsPerSecond };
+  const downMs = away === 0 ? undefined : away - 1;
+  return { target, keys, bytes, state, downMs, rowsPerSecond };
 }
 
-function tellable(targets: readonly HintsFor[]): readonly HintsFor[] {
+function largestTargets(targets: readonly TargetHints[]): readonly TargetHints[] {
   if (targets.length <= HINT_TARGETS_MAX) return targets;
   return targets.toSorted((one, other) => other.keys - one.keys).slice(0, HINT_TARGETS_MAX);
 }

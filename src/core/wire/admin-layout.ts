@@ -17,27 +17,31 @@
  * in a layout. `replicas` has 0x80 added when the change is forced.
  */
 import { unreachable } from "../base/assert.ts";
-import type { ByteWriter } from "../base/bytes.ts";
-import { ByteReader } from "../base/bytes.ts";
-import type { LayoutAnswer, LayoutFill, LayoutOrder } from "../cluster/rebalance/admin.ts";
-import type { LayoutReport, LayoutWait } from "../cluster/rebalance/admin.ts";
-import { LAYOUT_ORDERS, WAIT_REASONS } from "../cluster/rebalance/admin.ts";
+import { type ByteWriter, ByteReader } from "../base/bytes.ts";
+import {
+  type LayoutCommandResult,
+  type LayoutTransfer,
+  type LayoutCommand,
+  type LayoutReport,
+  type LayoutWait,
+  LAYOUT_COMMANDS,
+  WAIT_REASONS,
+} from "../cluster/rebalance/admin.ts";
+import { VIRTUAL_NODES_MAX } from "../model/ring/desired-layout.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
-import { VIRTUAL_NODES_MAX } from "../model/ring/planned-change.ts";
 import { STRATEGIES } from "../model/ring/strategies.ts";
 import { readName, readNameOrNone, readText, writeText } from "../protocol/field-codec.ts";
-import { FRAME_KIND } from "./frame-kind.ts";
-import { beginFrame, endFrame } from "./frame.ts";
 import { readNodes, writeNodes } from "../protocol/layout-codec.ts";
+import { FRAME_KIND, beginFrame, endFrame } from "./frame.ts";
 
-export interface ChangeAsk {
+export interface LayoutAdminRequest {
   readonly id: number;
-  readonly order: LayoutOrder;
+  readonly order: LayoutCommand;
 }
 
-export interface ChangeTold {
+export interface LayoutAdminResponse {
   readonly id: number;
-  readonly answer: LayoutAnswer;
+  readonly answer: LayoutCommandResult;
 }
 
 const ANSWERS = [
@@ -47,22 +51,25 @@ const ANSWERS = [
   "unavailable",
   "unknown",
   "refused",
-] as const satisfies readonly LayoutAnswer["kind"][];
+] as const satisfies readonly LayoutCommandResult["kind"][];
 const STAGES = 4;
 /** Added to `replicas`, which are 16 at most. */
 const FORCED = 0x80;
 export const PROBLEM_BYTES_MAX = 1_024;
 /** Nodes and reasons; partitions that are filled at one time: more are not told. */
 export const WAITS_MAX = 4_096;
-export const FILLS_MAX = 4_096;
+export const TRANSFERS_MAX = 4_096;
 /** A name of one character, and one byte for everything else. */
 const WAIT_BYTES_MIN = 4;
 const FILL_BYTES_MIN = 4;
 
-export function encodeChangeAsk(writer: ByteWriter, { id, order }: ChangeAsk): void {
-  const frame = beginFrame(writer, FRAME_KIND.changeAsk);
+export function encodeLayoutAdminRequest(
+  writer: ByteWriter,
+  { id, order }: LayoutAdminRequest,
+): void {
+  const frame = beginFrame(writer, FRAME_KIND.layoutAdminRequest);
   writer.u64(id);
-  writer.u8(LAYOUT_ORDERS.indexOf(order.kind));
+  writer.u8(LAYOUT_COMMANDS.indexOf(order.kind));
   if (order.kind === "change") {
     const { replicas, strategy, virtualNodes, nodes, isForced } = order.goal;
     writer.varint(order.baseEpoch);
@@ -74,20 +81,23 @@ export function encodeChangeAsk(writer: ByteWriter, { id, order }: ChangeAsk): v
   endFrame(writer, frame);
 }
 
-export function decodeChangeAsk(
+export function decodeLayoutAdminRequest(
   bytes: Uint8Array,
   start: number,
   end: number,
-): ChangeAsk | undefined {
+): LayoutAdminRequest | undefined {
   const reader = new ByteReader(bytes, start, end);
   const id = reader.u64();
-  const kind = LAYOUT_ORDERS[reader.u8()];
+  const kind = LAYOUT_COMMANDS[reader.u8()];
   const order = kind === "change" ? readChange(reader) : kind && { kind };
   return order === undefined || !reader.finished ? undefined : { id, order };
 }
 
-export function encodeChangeTold(writer: ByteWriter, { id, answer }: ChangeTold): void {
-  const frame = beginFrame(writer, FRAME_KIND.changeTold);
+export function encodeLayoutAdminResponse(
+  writer: ByteWriter,
+  { id, answer }: LayoutAdminResponse,
+): void {
+  const frame = beginFrame(writer, FRAME_KIND.layoutAdminResponse);
   writer.u64(id);
   writer.u8(ANSWERS.indexOf(answer.kind));
   switch (answer.kind) {
@@ -113,11 +123,11 @@ export function encodeChangeTold(writer: ByteWriter, { id, answer }: ChangeTold)
   endFrame(writer, frame);
 }
 
-export function decodeChangeTold(
+export function decodeLayoutAdminResponse(
   bytes: Uint8Array,
   start: number,
   end: number,
-): ChangeTold | undefined {
+): LayoutAdminResponse | undefined {
   const reader = new ByteReader(bytes, start, end);
   const id = reader.u64();
   const kind = ANSWERS[reader.u8()];
@@ -125,11 +135,11 @@ export function decodeChangeTold(
   return answer === undefined || !reader.finished ? undefined : { id, answer };
 }
 
-function readChange(reader: ByteReader): LayoutOrder | undefined {
+function readChange(reader: ByteReader): LayoutCommand | undefined {
   const baseEpoch = reader.varint();
-  const told = reader.u8();
-  const isForced = told >= FORCED;
-  const replicas = isForced ? told - FORCED : told;
+  const flaggedReplicas = reader.u8();
+  const isForced = flaggedReplicas >= FORCED;
+  const replicas = isForced ? flaggedReplicas - FORCED : flaggedReplicas;
   const strategy = STRATEGIES[reader.u8()];
   const points = reader.varint();
   const nodes = readNodes(reader);
@@ -139,7 +149,10 @@ function readChange(reader: ByteReader): LayoutOrder | undefined {
   return { kind: "change", baseEpoch, goal };
 }
 
-function readAnswer(reader: ByteReader, kind: LayoutAnswer["kind"]): LayoutAnswer | undefined {
+function readAnswer(
+  reader: ByteReader,
+  kind: LayoutCommandResult["kind"],
+): LayoutCommandResult | undefined {
   switch (kind) {
     case "report": {
       const report = readReport(reader);
@@ -163,7 +176,7 @@ function readAnswer(reader: ByteReader, kind: LayoutAnswer["kind"]): LayoutAnswe
 
 function writeReport(writer: ByteWriter, report: LayoutReport): void {
   const waits = report.waits.slice(0, WAITS_MAX);
-  const fills = report.fills.slice(0, FILLS_MAX);
+  const fills = report.transfers.slice(0, TRANSFERS_MAX);
   writer.varint(report.epoch);
   writer.u8(report.isChanging ? 1 : 0);
   for (let stage = 0; stage < STAGES; stage++) writer.varint(report.stages[stage] ?? 0);
@@ -187,9 +200,9 @@ function readReport(reader: ByteReader): LayoutReport | undefined {
   const changing = reader.u8();
   const stages = Array.from({ length: STAGES }, () => reader.varint());
   const waits = readList(reader, WAITS_MAX, WAIT_BYTES_MIN, readWait);
-  const fills = waits && readList(reader, FILLS_MAX, FILL_BYTES_MIN, readFill);
+  const fills = waits && readList(reader, TRANSFERS_MAX, FILL_BYTES_MIN, readFill);
   if (waits === undefined || fills === undefined || changing > 1) return undefined;
-  return { epoch, isChanging: changing === 1, stages, waits, fills };
+  return { epoch, isChanging: changing === 1, stages, waits, transfers: fills };
 }
 
 /** A count is checked before anything is made for it. */
@@ -217,7 +230,7 @@ function readWait(reader: ByteReader): LayoutWait | undefined {
   return reader.failed || reason === undefined ? undefined : { node, reason, partitions };
 }
 
-function readFill(reader: ByteReader): LayoutFill | undefined {
+function readFill(reader: ByteReader): LayoutTransfer | undefined {
   const partition = reader.varint();
   const name = readNameOrNone(reader);
   const rows = reader.varint();

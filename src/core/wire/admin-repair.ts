@@ -13,21 +13,26 @@
  * Numbers that may be missing are one more than they say, and 0 when they are. States that nothing
  * is left in are not told; the others ascend.
  */
-import type { ByteWriter } from "../base/bytes.ts";
-import { ByteReader } from "../base/bytes.ts";
-import type { PairState, PairTold, RepairOrder, RepairReport } from "../replication/anti-entropy/admin.ts";
-import { PAIR_STATES, PAIRS_TOLD_MAX, REPAIR_ORDERS } from "../replication/anti-entropy/admin.ts";
+import { type ByteWriter, ByteReader } from "../base/bytes.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
 import { readName } from "../protocol/field-codec.ts";
-import { FRAME_KIND } from "./frame-kind.ts";
-import { beginFrame, endFrame } from "./frame.ts";
+import {
+  type PairState,
+  type PairStatus,
+  type RepairCommand,
+  type RepairReport,
+  PAIR_STATES,
+  PAIRS_PER_PAGE_MAX,
+  REPAIR_COMMANDS,
+} from "../replication/anti-entropy/admin.ts";
+import { FRAME_KIND, beginFrame, endFrame } from "./frame.ts";
 
-export interface RepairAsk {
+export interface RepairAdminRequest {
   readonly id: number;
-  readonly order: RepairOrder;
+  readonly order: RepairCommand;
 }
 
-export interface RepairTold {
+export interface RepairAdminResponse {
   readonly id: number;
   readonly report: RepairReport;
 }
@@ -35,78 +40,81 @@ export interface RepairTold {
 /** A name of one character, and one byte for everything else. */
 const PAIR_BYTES_MIN = 6;
 
-export function encodeRepairAsk(writer: ByteWriter, { id, order }: RepairAsk): void {
-  const frame = beginFrame(writer, FRAME_KIND.repairAsk);
+export function encodeRepairRequest(writer: ByteWriter, { id, order }: RepairAdminRequest): void {
+  const frame = beginFrame(writer, FRAME_KIND.repairRequest);
   writer.u64(id);
-  writer.u8(REPAIR_ORDERS.indexOf(order.kind));
+  writer.u8(REPAIR_COMMANDS.indexOf(order.kind));
   writeMaybe(writer, order.partition);
   writer.varint(order.from);
   endFrame(writer, frame);
 }
 
-export function decodeRepairAsk(
+export function decodeRepairRequest(
   bytes: Uint8Array,
   start: number,
   end: number,
-): RepairAsk | undefined {
+): RepairAdminRequest | undefined {
   const reader = new ByteReader(bytes, start, end);
   const id = reader.u64();
-  const kind = REPAIR_ORDERS[reader.u8()];
+  const kind = REPAIR_COMMANDS[reader.u8()];
   const partition = readMaybe(reader);
   const from = reader.varint();
   if (!reader.finished || kind === undefined) return undefined;
   return { id, order: { kind, partition, from } };
 }
 
-export function encodeRepairTold(writer: ByteWriter, { id, report }: RepairTold): void {
-  const frame = beginFrame(writer, FRAME_KIND.repairTold);
+export function encodeRepairResponse(
+  writer: ByteWriter,
+  { id, report }: RepairAdminResponse,
+): void {
+  const frame = beginFrame(writer, FRAME_KIND.repairResponse);
   writer.u64(id);
   writer.varint(report.generation);
   writer.varint(report.pairs);
-  writer.varint(report.proven);
+  writer.varint(report.verified);
   writeMaybe(writer, report.oldestMs);
   writeMaybe(writer, report.etaMs);
   writer.varint(report.keysMoved);
   writer.varint(report.keysUnchanged);
-  writer.varint(report.left.size);
+  writer.varint(report.pending.size);
   for (const [index, state] of PAIR_STATES.entries()) {
-    const count = report.left.get(state);
+    const count = report.pending.get(state);
     if (count === undefined) continue;
     writer.u8(index);
     writer.varint(count);
   }
-  writer.varint(report.told.length);
-  for (const { partition, peer, state, isLeft, provenMs } of report.told) {
+  writer.varint(report.pairStatuses.length);
+  for (const { partition, peer, state, isPending, verifiedMs } of report.pairStatuses) {
     writer.varint(partition);
     writer.binary(peer);
     writer.u8(PAIR_STATES.indexOf(state));
-    writer.u8(isLeft ? 1 : 0);
-    writeMaybe(writer, provenMs);
+    writer.u8(isPending ? 1 : 0);
+    writeMaybe(writer, verifiedMs);
   }
   writeMaybe(writer, report.next);
   endFrame(writer, frame);
 }
 
-export function decodeRepairTold(
+export function decodeRepairResponse(
   bytes: Uint8Array,
   start: number,
   end: number,
-): RepairTold | undefined {
+): RepairAdminResponse | undefined {
   const reader = new ByteReader(bytes, start, end);
   const id = reader.u64();
   const generation = reader.varint();
   const pairs = reader.varint();
-  const proven = reader.varint();
+  const verified = reader.varint();
   const oldestMs = readMaybe(reader);
   const etaMs = readMaybe(reader);
   const keysMoved = reader.varint();
   const keysUnchanged = reader.varint();
   const left = readLeft(reader);
-  const told = readPairs(reader);
+  const pairStatuses = readPairs(reader);
   const next = readMaybe(reader);
-  if (!reader.finished || left === undefined || told === undefined) return undefined;
-  const numbers = { generation, pairs, proven, oldestMs, etaMs, keysMoved, keysUnchanged };
-  return { id, report: { ...numbers, left, told, next } };
+  if (!reader.finished || left === undefined || pairStatuses === undefined) return undefined;
+  const numbers = { generation, pairs, verified, oldestMs, etaMs, keysMoved, keysUnchanged };
+  return { id, report: { ...numbers, pending: left, pairStatuses, next } };
 }
 
 function readLeft(reader: ByteReader): ReadonlyMap<PairState, number> | undefined {
@@ -123,20 +131,20 @@ function readLeft(reader: ByteReader): ReadonlyMap<PairState, number> | undefine
   return left;
 }
 
-function readPairs(reader: ByteReader): readonly PairTold[] | undefined {
+function readPairs(reader: ByteReader): readonly PairStatus[] | undefined {
   const count = reader.varint();
-  if (count > PAIRS_TOLD_MAX || count * PAIR_BYTES_MIN > reader.remaining) return undefined;
-  const told: PairTold[] = [];
+  if (count > PAIRS_PER_PAGE_MAX || count * PAIR_BYTES_MIN > reader.remaining) return undefined;
+  const pairStatuses: PairStatus[] = [];
   for (let i = 0; i < count; i++) {
     const partition = reader.varint();
     const peer = readName(reader) as NodeId;
     const state = PAIR_STATES[reader.u8()];
     const left = reader.u8();
-    const provenMs = readMaybe(reader);
+    const verifiedMs = readMaybe(reader);
     if (reader.failed || state === undefined || left > 1) return undefined;
-    told.push({ partition, peer, state, isLeft: left === 1, provenMs });
+    pairStatuses.push({ partition, peer, state, isPending: left === 1, verifiedMs });
   }
-  return told;
+  return pairStatuses;
 }
 
 function writeMaybe(writer: ByteWriter, value: number | undefined): void {

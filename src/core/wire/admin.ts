@@ -10,17 +10,16 @@
  * cluster said.
  */
 import type { ByteWriter } from "../base/bytes.ts";
-import { FRAME_KIND } from "./frame-kind.ts";
-import { beginFrame, endFrame } from "./frame.ts";
+import { FRAME_KIND, beginFrame, endFrame } from "./frame.ts";
 
 export const STATUS_BYTES_MAX: number = 1024 * 1024;
 
-export function encodeStatusAsk(writer: ByteWriter): void {
-  endFrame(writer, beginFrame(writer, FRAME_KIND.statusAsk));
+export function encodeStatusRequest(writer: ByteWriter): void {
+  endFrame(writer, beginFrame(writer, FRAME_KIND.statusRequest));
 }
 
 /** True when the body of a frame is that of a status-ask. */
-export function decodeStatusAsk(start: number, end: number): boolean {
+export function decodeStatusRequest(start: number, end: number): boolean {
   return start === end;
 }
 
@@ -28,16 +27,16 @@ export function decodeStatusAsk(start: number, end: number): boolean {
  * False, and nothing written, when the status is longer than may travel: how long it gets is up to
  * the cluster.
  */
-export function encodeStatusTold(writer: ByteWriter, json: Uint8Array): boolean {
+export function encodeStatusResponse(writer: ByteWriter, json: Uint8Array): boolean {
   if (json.length > STATUS_BYTES_MAX) return false;
-  const frame = beginFrame(writer, FRAME_KIND.statusTold);
+  const frame = beginFrame(writer, FRAME_KIND.statusResponse);
   writer.raw(json);
   endFrame(writer, frame);
   return true;
 }
 
 /** The document, a view; undefined when it is longer than a status may be. */
-export function decodeStatusTold(
+export function decodeStatusResponse(
   bytes: Uint8Array,
   start: number,
   end: number,

@@ -15,21 +15,21 @@
 import { unreachable } from "../base/assert.ts";
 import { NO_BALLOT, readBallot, writeBallot } from "../protocol/ballot.ts";
 import type { ByteReader, ByteWriter } from "../base/bytes.ts";
-import type { CasMessage, RegistersTold } from "../consensus/cas/messages.ts";
+import type { CasMessage, ListRegistersResponse } from "../consensus/cas/messages.ts";
 import type { Key } from "../model/ring/key.ts";
 import { readKey, writeKey } from "../protocol/key-codec.ts";
 import { readRegisterOf, writeRegister } from "./register-codec.ts";
 
 const ENROL = 16;
 const ENROLLED = 17;
-const ASK = 18;
-const TOLD = 19;
-const WANTED_ASK = 20;
+const REQUEST = 18;
+const RESPONSE = 19;
+const WANTED_REQUEST = 20;
 const WANTED = 21;
-const ENROL_ASK = 22;
+const ENROL_REQUEST = 22;
 const LAST = 1;
 const USED = 2;
-const WHOLE = 4;
+const INTACT = 4;
 const FLOOR = 8;
 /** A key is its length, a bucket, a slash and a byte at least. */
 const KEY_BYTES_MIN = 4;
@@ -40,35 +40,35 @@ export function writeCas(writer: ByteWriter, message: CasMessage): void {
     case "promised":
     case "accept":
     case "accepted":
-    case "vote-refused":
+    case "vote-rejected":
     case "remove":
       return writeRegister(writer, message);
-    case "enrol":
-    case "enrolled":
-      writer.u8(message.kind === "enrol" ? ENROL : ENROLLED);
+    case "enroll-request":
+    case "enroll-response":
+      writer.u8(message.kind === "enroll-request" ? ENROL : ENROLLED);
       writer.u32(message.high);
       writer.u32(message.low);
-      if (message.kind === "enrolled") writer.u8(message.isKnown ? 1 : 0);
+      if (message.kind === "enroll-response") writer.u8(message.isAccepted ? 1 : 0);
       else if (message.since > 0) writer.varint(message.since);
       return;
-    case "enrol-ask":
-      return writer.u8(ENROL_ASK);
-    case "registers-ask":
-      writer.u8(ASK);
+    case "enroll-solicit":
+      return writer.u8(ENROL_REQUEST);
+    case "list-registers-request":
+      writer.u8(REQUEST);
       writer.varint(message.id);
       writer.varint(message.partition);
       writer.varint(message.epoch);
       return writer.varint(message.page);
-    case "registers-told":
-      return writeTold(writer, message);
-    case "wanted-ask":
-      writer.u8(WANTED_ASK);
+    case "list-registers-response":
+      return writeResponse(writer, message);
+    case "pending-check-request":
+      writer.u8(WANTED_REQUEST);
       writer.u64(message.request);
       return writer.u64(message.id);
-    case "wanted":
+    case "pending-check-response":
       writer.u8(WANTED);
       writer.u64(message.id);
-      return writer.u8(message.isWanted ? 1 : 0);
+      return writer.u8(message.isPending ? 1 : 0);
     default:
       return unreachable(message);
   }
@@ -85,64 +85,68 @@ function readBody(reader: ByteReader, kind: number): CasMessage | undefined {
   switch (kind) {
     case ENROL: {
       const [high, low] = [reader.u32(), reader.u32()];
-      if (reader.remaining === 0) return { kind: "enrol", high, low, since: 0 };
+      if (reader.remaining === 0) return { kind: "enroll-request", high, low, since: 0 };
       const since = reader.varint();
-      return since === 0 ? undefined : { kind: "enrol", high, low, since };
+      return since === 0 ? undefined : { kind: "enroll-request", high, low, since };
     }
     case ENROLLED: {
       const [high, low, known] = [reader.u32(), reader.u32(), reader.u8()];
-      return known > 1 ? undefined : { kind: "enrolled", high, low, isKnown: known === 1 };
+      return known > 1
+        ? undefined
+        : { kind: "enroll-response", high, low, isAccepted: known === 1 };
     }
-    case ENROL_ASK:
-      return { kind: "enrol-ask" };
-    case ASK: {
+    case ENROL_REQUEST:
+      return { kind: "enroll-solicit" };
+    case REQUEST: {
       const [id, partition] = [reader.varint(), reader.varint()];
       return {
-        kind: "registers-ask",
+        kind: "list-registers-request",
         id,
         partition,
         epoch: reader.varint(),
         page: reader.varint(),
       };
     }
-    case TOLD:
-      return readTold(reader);
-    case WANTED_ASK:
-      return { kind: "wanted-ask", request: reader.u64(), id: reader.u64() };
+    case RESPONSE:
+      return readResponse(reader);
+    case WANTED_REQUEST:
+      return { kind: "pending-check-request", request: reader.u64(), id: reader.u64() };
     case WANTED: {
       const [id, isWanted] = [reader.u64(), reader.u8()];
-      return isWanted > 1 ? undefined : { kind: "wanted", id, isWanted: isWanted === 1 };
+      return isWanted > 1
+        ? undefined
+        : { kind: "pending-check-response", id, isPending: isWanted === 1 };
     }
     default:
       return readRegisterOf(reader, kind);
   }
 }
 
-function writeTold(writer: ByteWriter, told: RegistersTold): void {
-  const { id, page, isLast, isUsed, isWhole, floor, keys } = told;
+function writeResponse(writer: ByteWriter, response: ListRegistersResponse): void {
+  const { id, page, isLast, isUsed, isIntact, floor, keys } = response;
   const hasFloor = floor.counter > 0;
-  writer.u8(TOLD);
+  writer.u8(RESPONSE);
   writer.varint(id);
   writer.varint(page);
-  const flags = (isLast ? LAST : 0) | (isUsed ? USED : 0) | (isWhole ? WHOLE : 0);
+  const flags = (isLast ? LAST : 0) | (isUsed ? USED : 0) | (isIntact ? INTACT : 0);
   writer.u8(flags | (hasFloor ? FLOOR : 0));
   if (hasFloor) writeBallot(writer, floor);
   writer.varint(keys.length);
   for (const key of keys) writeKey(writer, key);
 }
 
-function readTold(reader: ByteReader): RegistersTold | undefined {
+function readResponse(reader: ByteReader): ListRegistersResponse | undefined {
   const id = reader.varint();
   const page = reader.varint();
   const flags = reader.u8();
   const hasFloor = (flags & FLOOR) !== 0;
   const floor = hasFloor ? readBallot(reader) : NO_BALLOT;
   const count = reader.varint();
-  if (flags > (LAST | USED | WHOLE | FLOOR) || hasFloor !== floor.counter > 0) return undefined;
+  if (flags > (LAST | USED | INTACT | FLOOR) || hasFloor !== floor.counter > 0) return undefined;
   if (count * KEY_BYTES_MIN > reader.remaining) return undefined;
   const keys: Key[] = [];
   while (keys.length < count && !reader.failed) keys.push(readKey(reader));
-  const [isLast, isUsed, isWhole] = [LAST, USED, WHOLE].map((flag) => (flags & flag) !== 0);
-  const what = { isLast: isLast!, isUsed: isUsed!, isWhole: isWhole! };
-  return { kind: "registers-told", id, page, ...what, floor, keys };
+  const [isLast, isUsed, isIntact] = [LAST, USED, INTACT].map((flag) => (flags & flag) !== 0);
+  const what = { isLast: isLast!, isUsed: isUsed!, isIntact: isIntact! };
+  return { kind: "list-registers-response", id, page, ...what, floor, keys };
 }

@@ -2,15 +2,21 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ByteWriter } from "../base/bytes.ts";
 import { Random } from "../base/random.ts";
-import { FRAME_KIND } from "./frame-kind.ts";
-import type { FrameProblem, OnFrame } from "./frame.ts";
-import { beginFrame, endFrame, FrameReader, GREETING_FRAME_BYTES_MAX } from "./frame.ts";
+import {
+  FRAME_KIND,
+  type FrameError,
+  type OnFrame,
+  beginFrame,
+  endFrame,
+  FrameReader,
+  HANDSHAKE_FRAME_BYTES_MAX,
+} from "./frame.ts";
 
 const MEBIBYTE = 1024 * 1024;
 
 interface Seen {
   readonly frames: string[];
-  readonly problem: FrameProblem | undefined;
+  readonly problem: FrameError | undefined;
 }
 
 /** What a reader hands on when the stream comes in these pieces. */
@@ -21,7 +27,7 @@ function readAll(pieces: Iterable<Uint8Array>, limit: number, stopAfter = Infini
     return frames.length < stopAfter;
   };
   const reader = new FrameReader(limit);
-  let problem: FrameProblem | undefined = undefined;
+  let problem: FrameError | undefined = undefined;
   for (const piece of pieces) problem = reader.push(piece, onFrame);
   return { frames, problem };
 }
@@ -54,7 +60,7 @@ function randomStream(random: Random, frameBytesMax: number): Uint8Array {
 
 test("a frame is its length, its kind, its body", () => {
   const writer = new ByteWriter();
-  const frame = beginFrame(writer, FRAME_KIND.written);
+  const frame = beginFrame(writer, FRAME_KIND.writeAck);
   writer.u64(7);
   endFrame(writer, frame);
   assert.equal(Buffer.from(writer.finish()).toString("hex"), "00000009110000000000000007");
@@ -62,14 +68,14 @@ test("a frame is its length, its kind, its body", () => {
 
 test("frames inside a chunk are places in it, not copies", () => {
   const chunk = Uint8Array.of(0, 0, 0, 3, 9, 1, 2, 0, 0, 0, 1, 8);
-  const places: unknown[] = [];
+  const offsets: unknown[] = [];
   const problem = new FrameReader().push(chunk, (kind, bytes, start, end) => {
     assert.equal(bytes.buffer, chunk.buffer);
-    places.push([kind, start, end]);
+    offsets.push([kind, start, end]);
     return true;
   });
   assert.equal(problem, undefined);
-  assert.deepEqual(places, [
+  assert.deepEqual(offsets, [
     [9, 5, 7],
     [8, 12, 12],
   ]);
@@ -124,7 +130,7 @@ test("an empty and a long frame end the stream, with both numbers", () => {
 });
 
 test("a stranger that speaks something else is refused by its first four bytes", () => {
-  const http = readAll([Buffer.from("GET / HTTP/1.1\r\n")], GREETING_FRAME_BYTES_MAX);
+  const http = readAll([Buffer.from("GET / HTTP/1.1\r\n")], HANDSHAKE_FRAME_BYTES_MAX);
   assert.deepEqual(http.problem, { kind: "frame-too-long", length: 0x4745_5420, limit: 1024 });
 });
 

@@ -17,14 +17,75 @@
  * the other side nothing, and a frame in n pieces costs n, not n².
  */
 import { assert } from "../base/assert.ts";
-import type { ByteWriter } from "../base/bytes.ts";
-import { EMPTY_BYTES } from "../base/bytes.ts";
-import type { FrameKind } from "./frame-kind.ts";
+import { type ByteWriter, EMPTY_BYTES } from "../base/bytes.ts";
+
+/**
+ * What a frame carries, by number. The one table of `docs/wire-format.md`, append only: a number
+ * that was given is never given again, also when nothing sends it any more, because a peer of
+ * another version may.
+ */
+
+export const FRAME_KIND = {
+  handshake: 1,
+  rejection: 2,
+
+  write: 16,
+  writeAck: 17,
+  read: 18,
+  digestMatch: 19,
+  readResponse: 20,
+  rejected: 21,
+  repair: 22,
+  hint: 23,
+  hintReadRequest: 24,
+  writeInGcEpoch: 25,
+  repairInGcEpoch: 26,
+  hintInGcEpoch: 27,
+  ping: 28,
+  pong: 29,
+
+  clientRequest: 32,
+  clientResponse: 33,
+
+  membershipEnvelope: 40,
+  antiEntropyEnvelope: 41,
+  gcEnvelope: 42,
+  condition: 43,
+  rebalanceEnvelope: 44,
+  casEnvelope: 45,
+  overlayMessage: 46,
+
+  layoutRequest: 48,
+  layoutResponse: 49,
+
+  statusRequest: 64,
+  statusResponse: 65,
+  rowsRequest: 66,
+  rowsResponse: 67,
+  mergeRequest: 68,
+  mergeResponse: 69,
+  bulkRejected: 70,
+  hintsRequest: 71,
+  hintsResponse: 72,
+  repairRequest: 73,
+  repairResponse: 74,
+  layoutAdminRequest: 75,
+  layoutAdminResponse: 76,
+  registerKeysRequest: 77,
+  registerKeysResponse: 78,
+  casRecoveryRequest: 79,
+  casRecoveryResponse: 80,
+  keysRequest: 81,
+  changeFeedRequest: 82,
+  changeFeedResponse: 83,
+} as const;
+
+type FrameKind = (typeof FRAME_KIND)[keyof typeof FRAME_KIND];
 
 /**
  * Until the other side has said who it is, a frame is a greeting or a refusal, and those are short.
  */
-export const GREETING_FRAME_BYTES_MAX = 1024;
+export const HANDSHAKE_FRAME_BYTES_MAX = 1024;
 /** What a limit may be at most: the length is a u32, and no engine makes an array much larger. */
 export const FRAME_BYTES_MAX: number = 2 ** 31 - 1;
 /**
@@ -35,7 +96,7 @@ export const FRAME_OVERHEAD_BYTES: number = 2 * 1024 * 1024;
 
 const LENGTH_BYTES = 4;
 /** Before the body of each frame. */
-export const HEAD_BYTES = 5;
+export const FRAME_HEADER_BYTES = 5;
 /** The first piece of memory for a frame in pieces, when so much was announced. */
 const TAIL_BYTES_MIN = 1024;
 
@@ -46,7 +107,7 @@ const TAIL_BYTES_MIN = 1024;
 export type OnFrame = (kind: number, bytes: Uint8Array, start: number, end: number) => boolean;
 
 /** Why the stream cannot go on. What follows such a length is noise: the connection is closed. */
-export interface FrameProblem {
+export interface FrameError {
   readonly kind: "frame-empty" | "frame-too-long";
   /** As announced. */
   readonly length: number;
@@ -56,14 +117,14 @@ export interface FrameProblem {
 export class FrameReader {
   #limit: number;
   #ended = false;
-  #problem: FrameProblem | undefined = undefined;
+  #problem: FrameError | undefined = undefined;
   /** The beginning of a frame whose end has not arrived, with its length in front. */
   #tail: Uint8Array = EMPTY_BYTES;
   #tailLength = 0;
   /** Bytes of tail to wait for: first the length, then the frame. */
   #tailNeeded = LENGTH_BYTES;
 
-  constructor(limit: number = GREETING_FRAME_BYTES_MAX) {
+  constructor(limit: number = HANDSHAKE_FRAME_BYTES_MAX) {
     this.#limit = checkedLimit(limit);
   }
 
@@ -80,7 +141,7 @@ export class FrameReader {
    * Hands on every frame that this chunk completes, in order. After a problem, or a false, it takes
    * nothing more.
    */
-  push(chunk: Uint8Array, onFrame: OnFrame): FrameProblem | undefined {
+  push(chunk: Uint8Array, onFrame: OnFrame): FrameError | undefined {
     if (this.#ended) return this.#problem;
     // A plain view even of a subclass: the `slice` of a Node.js Buffer does not copy, and whoever
     // keeps bytes relies on a copy; and every decoder behind this line meets one kind of array.
@@ -95,7 +156,7 @@ export class FrameReader {
         break;
       }
       const kind = bytes[at + LENGTH_BYTES]!;
-      const start = at + HEAD_BYTES;
+      const start = at + FRAME_HEADER_BYTES;
       at = end;
       if (!onFrame(kind, bytes, start, end)) this.#ended = true;
     }
@@ -121,7 +182,7 @@ export class FrameReader {
     this.#tail = EMPTY_BYTES;
     this.#tailLength = 0;
     this.#tailNeeded = LENGTH_BYTES;
-    if (!onFrame(frame[LENGTH_BYTES]!, frame, HEAD_BYTES, frameEnd)) this.#ended = true;
+    if (!onFrame(frame[LENGTH_BYTES]!, frame, FRAME_HEADER_BYTES, frameEnd)) this.#ended = true;
     return at;
   }
 

@@ -9,30 +9,44 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ByteWriter } from "../base/bytes.ts";
 import { Random } from "../base/random.ts";
-import { decodeHintsAsk, decodeHintsTold, encodeHintsAsk, encodeHintsTold } from "./admin-hints.ts";
-import { decodeVotesAsk, decodeVotesTold, encodeVotesAsk, encodeVotesTold } from "./admin-votes.ts";
 import {
-  decodeChangeAsk,
-  decodeChangeTold,
-  encodeChangeAsk,
-  encodeChangeTold,
+  decodeCasRecoveryRequest,
+  decodeCasRecoveryResponse,
+  encodeCasRecoveryRequest,
+  encodeCasRecoveryResponse,
+} from "./admin-cas-recovery.ts";
+import {
+  decodeHintsRequest,
+  decodeHintsResponse,
+  encodeHintsRequest,
+  encodeHintsResponse,
+} from "./admin-hints.ts";
+import {
+  decodeLayoutAdminRequest,
+  decodeLayoutAdminResponse,
+  encodeLayoutAdminRequest,
+  encodeLayoutAdminResponse,
 } from "./admin-layout.ts";
 import {
-  decodeRepairAsk,
-  decodeRepairTold,
-  encodeRepairAsk,
-  encodeRepairTold,
+  decodeRepairRequest,
+  decodeRepairResponse,
+  encodeRepairRequest,
+  encodeRepairResponse,
 } from "./admin-repair.ts";
-import { decodeStatusAsk, decodeStatusTold, encodeStatusAsk, encodeStatusTold } from "./admin.ts";
-import { decodeCopyAnswer, decodeCopyAsk, encodeCopy } from "./copy-codec.ts";
-import { FRAME_KIND } from "./frame-kind.ts";
-import { FrameReader } from "./frame.ts";
-import { decodeGreeting, encodeGreeting } from "./greeting.ts";
+import {
+  decodeStatusRequest,
+  decodeStatusResponse,
+  encodeStatusRequest,
+  encodeStatusResponse,
+} from "./admin.ts";
+import { decodeBulkResponse, decodeBulkRequest, encodeBulk } from "./bulk-codec.ts";
+import { FRAME_KIND, FrameReader } from "./frame.ts";
+import { decodeHandshake, encodeHandshake } from "./handshake.ts";
 import { decodeKademlia, encodeKademlia } from "./kademlia-codec.ts";
 import { decodeMessage, encodeMessage } from "./message-codec.ts";
-import { decodeRefusal, encodeRefusal } from "./refusal.ts";
-import { readFixtures } from "./talk-codec.test.ts";
 import { INPUTS, MARGIN, Mutator } from "./mutator.test.ts";
+import { readFixtures } from "./payload-codec.test.ts";
+import { decodeRejection, encodeRejection } from "./rejection.ts";
 
 const HEAD_BYTES = 5;
 
@@ -49,9 +63,9 @@ function bodiesByKind(): Map<number, Uint8Array[]> {
 }
 
 /** Decodes; when that gave something, encodes it again. False when there was nothing to encode. */
-type Again = (writer: ByteWriter, bytes: Uint8Array, start: number, end: number) => boolean;
+type Reencode = (writer: ByteWriter, bytes: Uint8Array, start: number, end: number) => boolean;
 
-function messageAgain(kind: number): Again {
+function messageReencoder(kind: number): Reencode {
   return (writer, bytes, start, end) => {
     const message = decodeMessage(kind, bytes, start, end);
     if (message !== undefined) encodeMessage(writer, message);
@@ -59,117 +73,120 @@ function messageAgain(kind: number): Again {
   };
 }
 
-function copyAgain(kind: number, decode: typeof decodeCopyAsk | typeof decodeCopyAnswer): Again {
+function bulkReencoder(
+  kind: number,
+  decode: typeof decodeBulkRequest | typeof decodeBulkResponse,
+): Reencode {
   return (writer, bytes, start, end) => {
     const frame = decode(kind, bytes, start, end);
-    if (frame !== undefined) encodeCopy(writer, frame);
+    if (frame !== undefined) encodeBulk(writer, frame);
     return frame !== undefined;
   };
 }
 
-const AGAIN: Readonly<Record<keyof typeof FRAME_KIND, Again>> = {
-  greeting: (writer, bytes, start, end) => {
-    const greeting = decodeGreeting(bytes, start, end);
-    if (greeting !== undefined) encodeGreeting(writer, greeting);
-    return greeting !== undefined;
+const REENCODERS: Readonly<Record<keyof typeof FRAME_KIND, Reencode>> = {
+  handshake: (writer, bytes, start, end) => {
+    const handshake = decodeHandshake(bytes, start, end);
+    if (handshake !== undefined) encodeHandshake(writer, handshake);
+    return handshake !== undefined;
   },
-  refusal: (writer, bytes, start, end) => {
-    const refusal = decodeRefusal(bytes, start, end);
-    if (refusal !== undefined) encodeRefusal(writer, refusal);
-    return refusal !== undefined;
+  rejection: (writer, bytes, start, end) => {
+    const rejection = decodeRejection(bytes, start, end);
+    if (rejection !== undefined) encodeRejection(writer, rejection);
+    return rejection !== undefined;
   },
-  write: messageAgain(FRAME_KIND.write),
-  written: messageAgain(FRAME_KIND.written),
-  read: messageAgain(FRAME_KIND.read),
-  same: messageAgain(FRAME_KIND.same),
-  held: messageAgain(FRAME_KIND.held),
-  refused: messageAgain(FRAME_KIND.refused),
-  repair: messageAgain(FRAME_KIND.repair),
-  hint: messageAgain(FRAME_KIND.hint),
-  hintedAsk: messageAgain(FRAME_KIND.hintedAsk),
-  writeInEra: messageAgain(FRAME_KIND.writeInEra),
-  repairInEra: messageAgain(FRAME_KIND.repairInEra),
-  hintInEra: messageAgain(FRAME_KIND.hintInEra),
-  ping: messageAgain(FRAME_KIND.ping),
-  pong: messageAgain(FRAME_KIND.pong),
-  ask: messageAgain(FRAME_KIND.ask),
-  answer: messageAgain(FRAME_KIND.answer),
-  memberTalk: messageAgain(FRAME_KIND.memberTalk),
-  repairTalk: messageAgain(FRAME_KIND.repairTalk),
-  purgeTalk: messageAgain(FRAME_KIND.purgeTalk),
-  layoutTalk: messageAgain(FRAME_KIND.layoutTalk),
-  casTalk: messageAgain(FRAME_KIND.casTalk),
-  overlayTalk: (writer, bytes, start, end) => {
+  write: messageReencoder(FRAME_KIND.write),
+  writeAck: messageReencoder(FRAME_KIND.writeAck),
+  read: messageReencoder(FRAME_KIND.read),
+  digestMatch: messageReencoder(FRAME_KIND.digestMatch),
+  readResponse: messageReencoder(FRAME_KIND.readResponse),
+  rejected: messageReencoder(FRAME_KIND.rejected),
+  repair: messageReencoder(FRAME_KIND.repair),
+  hint: messageReencoder(FRAME_KIND.hint),
+  hintReadRequest: messageReencoder(FRAME_KIND.hintReadRequest),
+  writeInGcEpoch: messageReencoder(FRAME_KIND.writeInGcEpoch),
+  repairInGcEpoch: messageReencoder(FRAME_KIND.repairInGcEpoch),
+  hintInGcEpoch: messageReencoder(FRAME_KIND.hintInGcEpoch),
+  ping: messageReencoder(FRAME_KIND.ping),
+  pong: messageReencoder(FRAME_KIND.pong),
+  clientRequest: messageReencoder(FRAME_KIND.clientRequest),
+  clientResponse: messageReencoder(FRAME_KIND.clientResponse),
+  membershipEnvelope: messageReencoder(FRAME_KIND.membershipEnvelope),
+  antiEntropyEnvelope: messageReencoder(FRAME_KIND.antiEntropyEnvelope),
+  gcEnvelope: messageReencoder(FRAME_KIND.gcEnvelope),
+  rebalanceEnvelope: messageReencoder(FRAME_KIND.rebalanceEnvelope),
+  casEnvelope: messageReencoder(FRAME_KIND.casEnvelope),
+  overlayMessage: (writer, bytes, start, end) => {
     const message = decodeKademlia(bytes, start, end);
     if (message !== undefined) encodeKademlia(writer, message);
     return message !== undefined;
   },
-  condition: messageAgain(FRAME_KIND.condition),
-  layoutAsk: messageAgain(FRAME_KIND.layoutAsk),
-  layoutTold: messageAgain(FRAME_KIND.layoutTold),
-  statusAsk: (writer, _bytes, start, end) => {
-    if (!decodeStatusAsk(start, end)) return false;
-    encodeStatusAsk(writer);
+  condition: messageReencoder(FRAME_KIND.condition),
+  layoutRequest: messageReencoder(FRAME_KIND.layoutRequest),
+  layoutResponse: messageReencoder(FRAME_KIND.layoutResponse),
+  statusRequest: (writer, _bytes, start, end) => {
+    if (!decodeStatusRequest(start, end)) return false;
+    encodeStatusRequest(writer);
     return true;
   },
-  statusTold: (writer, bytes, start, end) => {
-    const json = decodeStatusTold(bytes, start, end);
-    return json !== undefined && encodeStatusTold(writer, json);
+  statusResponse: (writer, bytes, start, end) => {
+    const json = decodeStatusResponse(bytes, start, end);
+    return json !== undefined && encodeStatusResponse(writer, json);
   },
-  rowsAsk: copyAgain(FRAME_KIND.rowsAsk, decodeCopyAsk),
-  keysAsk: copyAgain(FRAME_KIND.keysAsk, decodeCopyAsk),
-  newsAsk: copyAgain(FRAME_KIND.newsAsk, decodeCopyAsk),
-  newsTold: copyAgain(FRAME_KIND.newsTold, decodeCopyAnswer),
-  rowsTold: copyAgain(FRAME_KIND.rowsTold, decodeCopyAnswer),
-  joinAsk: copyAgain(FRAME_KIND.joinAsk, decodeCopyAsk),
-  joinTold: copyAgain(FRAME_KIND.joinTold, decodeCopyAnswer),
-  copyRefused: copyAgain(FRAME_KIND.copyRefused, decodeCopyAnswer),
-  registerKeysAsk: copyAgain(FRAME_KIND.registerKeysAsk, decodeCopyAsk),
-  registerKeysTold: copyAgain(FRAME_KIND.registerKeysTold, decodeCopyAnswer),
-  hintsAsk: (writer, bytes, start, end) => {
-    const ask = decodeHintsAsk(bytes, start, end);
-    if (ask !== undefined) encodeHintsAsk(writer, ask);
-    return ask !== undefined;
+  rowsRequest: bulkReencoder(FRAME_KIND.rowsRequest, decodeBulkRequest),
+  keysRequest: bulkReencoder(FRAME_KIND.keysRequest, decodeBulkRequest),
+  changeFeedRequest: bulkReencoder(FRAME_KIND.changeFeedRequest, decodeBulkRequest),
+  changeFeedResponse: bulkReencoder(FRAME_KIND.changeFeedResponse, decodeBulkResponse),
+  rowsResponse: bulkReencoder(FRAME_KIND.rowsResponse, decodeBulkResponse),
+  mergeRequest: bulkReencoder(FRAME_KIND.mergeRequest, decodeBulkRequest),
+  mergeResponse: bulkReencoder(FRAME_KIND.mergeResponse, decodeBulkResponse),
+  bulkRejected: bulkReencoder(FRAME_KIND.bulkRejected, decodeBulkResponse),
+  registerKeysRequest: bulkReencoder(FRAME_KIND.registerKeysRequest, decodeBulkRequest),
+  registerKeysResponse: bulkReencoder(FRAME_KIND.registerKeysResponse, decodeBulkResponse),
+  hintsRequest: (writer, bytes, start, end) => {
+    const request = decodeHintsRequest(bytes, start, end);
+    if (request !== undefined) encodeHintsRequest(writer, request);
+    return request !== undefined;
   },
-  hintsTold: (writer, bytes, start, end) => {
-    const told = decodeHintsTold(bytes, start, end);
-    if (told !== undefined) encodeHintsTold(writer, told);
-    return told !== undefined;
+  hintsResponse: (writer, bytes, start, end) => {
+    const response = decodeHintsResponse(bytes, start, end);
+    if (response !== undefined) encodeHintsResponse(writer, response);
+    return response !== undefined;
   },
-  repairAsk: (writer, bytes, start, end) => {
-    const ask = decodeRepairAsk(bytes, start, end);
-    if (ask !== undefined) encodeRepairAsk(writer, ask);
-    return ask !== undefined;
+  repairRequest: (writer, bytes, start, end) => {
+    const request = decodeRepairRequest(bytes, start, end);
+    if (request !== undefined) encodeRepairRequest(writer, request);
+    return request !== undefined;
   },
-  repairTold: (writer, bytes, start, end) => {
-    const told = decodeRepairTold(bytes, start, end);
-    if (told !== undefined) encodeRepairTold(writer, told);
-    return told !== undefined;
+  repairResponse: (writer, bytes, start, end) => {
+    const response = decodeRepairResponse(bytes, start, end);
+    if (response !== undefined) encodeRepairResponse(writer, response);
+    return response !== undefined;
   },
-  votesAsk: (writer, bytes, start, end) => {
-    const ask = decodeVotesAsk(bytes, start, end);
-    if (ask !== undefined) encodeVotesAsk(writer, ask);
-    return ask !== undefined;
+  casRecoveryRequest: (writer, bytes, start, end) => {
+    const request = decodeCasRecoveryRequest(bytes, start, end);
+    if (request !== undefined) encodeCasRecoveryRequest(writer, request);
+    return request !== undefined;
   },
-  votesTold: (writer, bytes, start, end) => {
-    const told = decodeVotesTold(bytes, start, end);
-    if (told !== undefined) encodeVotesTold(writer, told);
-    return told !== undefined;
+  casRecoveryResponse: (writer, bytes, start, end) => {
+    const response = decodeCasRecoveryResponse(bytes, start, end);
+    if (response !== undefined) encodeCasRecoveryResponse(writer, response);
+    return response !== undefined;
   },
-  changeAsk: (writer, bytes, start, end) => {
-    const ask = decodeChangeAsk(bytes, start, end);
-    if (ask !== undefined) encodeChangeAsk(writer, ask);
-    return ask !== undefined;
+  layoutAdminRequest: (writer, bytes, start, end) => {
+    const request = decodeLayoutAdminRequest(bytes, start, end);
+    if (request !== undefined) encodeLayoutAdminRequest(writer, request);
+    return request !== undefined;
   },
-  changeTold: (writer, bytes, start, end) => {
-    const told = decodeChangeTold(bytes, start, end);
-    if (told !== undefined) encodeChangeTold(writer, told);
-    return told !== undefined;
+  layoutAdminResponse: (writer, bytes, start, end) => {
+    const response = decodeLayoutAdminResponse(bytes, start, end);
+    if (response !== undefined) encodeLayoutAdminResponse(writer, response);
+    return response !== undefined;
   },
 };
 
 /** A greeting and a refusal may be longer than their reader knows. */
-const MAY_BE_LONGER: ReadonlySet<number> = new Set([FRAME_KIND.greeting, FRAME_KIND.refusal]);
+const MAY_BE_LONGER: ReadonlySet<number> = new Set([FRAME_KIND.handshake, FRAME_KIND.rejection]);
 
 for (const name of Object.keys(FRAME_KIND) as (keyof typeof FRAME_KIND)[]) {
   test(`fuzz: ${name}`, { timeout: 60_000 + INPUTS }, () => {
@@ -181,7 +198,7 @@ for (const name of Object.keys(FRAME_KIND) as (keyof typeof FRAME_KIND)[]) {
       mutator.next();
       const { bytes, end } = mutator;
       writer.reset();
-      if (!decodedAgain(AGAIN[name], writer, mutator)) continue;
+      if (!tryReencode(REENCODERS[name], writer, mutator)) continue;
       accepted++;
       const length = MAY_BE_LONGER.has(kind) ? writer.length - HEAD_BYTES : end - MARGIN;
       if (!sameBody(writer, bytes, length)) {
@@ -190,7 +207,7 @@ for (const name of Object.keys(FRAME_KIND) as (keyof typeof FRAME_KIND)[]) {
       }
     }
     // Too few would mean that only the first field was ever tried. Any short bytes are a status.
-    const acceptedMax = name === "statusTold" ? INPUTS : INPUTS - 1;
+    const acceptedMax = name === "statusResponse" ? INPUTS : INPUTS - 1;
     const seen = accepted >= INPUTS / 100 && accepted <= acceptedMax;
     assert.ok(seen, `${accepted} of ${INPUTS} inputs were well formed`);
   });
@@ -219,9 +236,9 @@ test("fuzz: frames", () => {
   }
 });
 
-function decodedAgain(again: Again, writer: ByteWriter, mutator: Mutator): boolean {
+function tryReencode(reencode: Reencode, writer: ByteWriter, mutator: Mutator): boolean {
   try {
-    return again(writer, mutator.bytes, MARGIN, mutator.end);
+    return reencode(writer, mutator.bytes, MARGIN, mutator.end);
   } catch (error) {
     throw new Error(`thrown for ${hexOf(mutator)}`, { cause: error });
   }

@@ -7,13 +7,17 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ByteWriter, EMPTY_BYTES } from "../base/bytes.ts";
 import { utf8Encode } from "../base/utf8.ts";
-import { memberTalk, probeNack } from "../cluster/membership/messages.ts";
-import { noReport } from "../cluster/rebalance/admin.ts";
-import { layoutTalk, LAYOUT_ASK, layoutTold } from "../cluster/rebalance/messages.ts";
-import { NO_VOTES_LOST } from "../consensus/cas/admin.ts";
-import { casTalk } from "../consensus/cas/messages.ts";
+import { membershipEnvelope, probeNack } from "../cluster/membership/messages.ts";
+import { emptyReport } from "../cluster/rebalance/admin.ts";
+import {
+  rebalanceEnvelope,
+  LAYOUT_REQUEST,
+  layoutResponse,
+} from "../cluster/rebalance/messages.ts";
+import { EMPTY_CAS_RECOVERY_REPORT } from "../consensus/cas/admin.ts";
+import { casEnvelope } from "../consensus/cas/messages.ts";
 import { PING } from "../kademlia/messages.ts";
-import { placeOfNode } from "../kademlia/overlay-id.ts";
+import { overlayIdOfNode } from "../kademlia/overlay-id.ts";
 import { withPause } from "../model/ring/change-steps.ts";
 import { keyOf } from "../model/ring/key.ts";
 import { Layout } from "../model/ring/layout.ts";
@@ -21,24 +25,57 @@ import { nodeId } from "../model/ring/node-id.ts";
 import type { Message } from "../node/messages.ts";
 import { NO_BALLOT } from "../protocol/ballot.ts";
 import * as messages from "../protocol/messages.ts";
-import { type Receipt, failed } from "../protocol/outcomes.ts";
+import { type CoreReceipt, failed } from "../protocol/outcomes.ts";
 import { clientRequest } from "../protocol/requests.ts";
-import { nothingTold } from "../replication/anti-entropy/admin.ts";
-import { repairTalk } from "../replication/anti-entropy/messages.ts";
-import { purgeTalk } from "../replication/tombstone-gc/messages.ts";
-import { type HintsAsk, type HintsTold, decodeHintsAsk, decodeHintsTold, encodeHintsAsk, encodeHintsTold } from "./admin-hints.ts";
-import { type ChangeAsk, type ChangeTold, decodeChangeAsk, decodeChangeTold, encodeChangeAsk, encodeChangeTold } from "./admin-layout.ts";
-import { type RepairAsk, type RepairTold, decodeRepairAsk, decodeRepairTold, encodeRepairAsk, encodeRepairTold } from "./admin-repair.ts";
-import { type VotesAsk, type VotesTold, decodeVotesAsk, decodeVotesTold, encodeVotesAsk, encodeVotesTold } from "./admin-votes.ts";
-import { decodeStatusTold, encodeStatusAsk, encodeStatusTold } from "./admin.ts";
-import { type CopyAnswer, type CopyAsk, decodeCopyAnswer, decodeCopyAsk, encodeCopy } from "./copy-codec.ts";
-import { FRAME_KIND } from "./frame-kind.ts";
-import { FrameReader } from "./frame.ts";
-import { type Greeting, decodeGreeting, encodeGreeting } from "./greeting.ts";
+import { emptyRepairReport } from "../replication/anti-entropy/admin.ts";
+import { antiEntropyEnvelope } from "../replication/anti-entropy/messages.ts";
+import { gcEnvelope } from "../replication/tombstone-gc/messages.ts";
+import {
+  type CasRecoveryRequest,
+  type CasRecoveryResponse,
+  decodeCasRecoveryRequest,
+  decodeCasRecoveryResponse,
+  encodeCasRecoveryRequest,
+  encodeCasRecoveryResponse,
+} from "./admin-cas-recovery.ts";
+import {
+  type HintsAdminRequest,
+  type HintsAdminResponse,
+  decodeHintsRequest,
+  decodeHintsResponse,
+  encodeHintsRequest,
+  encodeHintsResponse,
+} from "./admin-hints.ts";
+import {
+  type LayoutAdminRequest,
+  type LayoutAdminResponse,
+  decodeLayoutAdminRequest,
+  decodeLayoutAdminResponse,
+  encodeLayoutAdminRequest,
+  encodeLayoutAdminResponse,
+} from "./admin-layout.ts";
+import {
+  type RepairAdminRequest,
+  type RepairAdminResponse,
+  decodeRepairRequest,
+  decodeRepairResponse,
+  encodeRepairRequest,
+  encodeRepairResponse,
+} from "./admin-repair.ts";
+import { decodeStatusResponse, encodeStatusRequest, encodeStatusResponse } from "./admin.ts";
+import {
+  type BulkResponse,
+  type BulkRequest,
+  decodeBulkResponse,
+  decodeBulkRequest,
+  encodeBulk,
+} from "./bulk-codec.ts";
+import { FRAME_KIND, FrameReader } from "./frame.ts";
+import { type HandshakeMessage, decodeHandshake, encodeHandshake } from "./handshake.ts";
 import { decodeKademlia, encodeKademlia } from "./kademlia-codec.ts";
 import { decodeMessage, encodeMessage } from "./message-codec.ts";
-import { type Refusal, decodeRefusal, encodeRefusal } from "./refusal.ts";
-import { readFixtures } from "./talk-codec.test.ts";
+import { readFixtures } from "./payload-codec.test.ts";
+import { type ConnectionRejection, decodeRejection, encodeRejection } from "./rejection.ts";
 
 const fixtures: ReadonlyMap<string, string> = new Map(
   [...readFixtures("v1.hex")].map(([name, bytes]) => [name, bytes.toString("hex")]),
@@ -48,37 +85,37 @@ const BYTES = Uint8Array.of(0xde, 0xad, 0xbe, 0xef);
 const KEY = keyOf("carts", "user:7\xff\x00");
 const TOMBSTONES = [{ key: KEY, high: 0x8123_4567, low: 0x0000_0001 }];
 const ID = 0x1f_ffff_0000_0007;
-const RECEIPT: Receipt = {
+const RECEIPT: CoreReceipt = {
   coordinator: nodeId("n1"),
   epoch: 300,
   needed: 2,
   answered: 0b111,
-  held: 0b011,
+  stored: 0b011,
   hinted: 0,
   siblings: 2,
 };
 
 const MESSAGES: readonly (readonly [name: string, message: Message])[] = [
   ["write", messages.write(ID, 300, 0, 987, KEY, BYTES)],
-  ["written", messages.written(7)],
+  ["written", messages.writeAck(7)],
   ["read", messages.read(7, 1, 0, KEY, { high: 0x8123_4567, low: 0x0000_0001 })],
-  ["same", messages.same(8)],
-  ["held", messages.held(9, BYTES)],
-  ["held-nothing", messages.held(9, EMPTY_BYTES)],
-  ["refused-not-owner", messages.refused(7, "not-owner", 300)],
-  ["refused-epochs-exhausted", messages.refused(7, "epochs-exhausted", 300)],
-  ["repair", messages.repair(300, 0, KEY, BYTES)],
+  ["same", messages.digestMatch(8)],
+  ["held", messages.readResponse(9, BYTES)],
+  ["held-nothing", messages.readResponse(9, EMPTY_BYTES)],
+  ["refused-not-owner", messages.rejected(7, "not-owner", 300)],
+  ["refused-epochs-exhausted", messages.rejected(7, "epochs-exhausted", 300)],
+  ["repair", messages.readRepair(300, 0, KEY, BYTES)],
   ["hint", messages.hint(ID, 300, 0, 987, nodeId("n1"), KEY, BYTES)],
   ["write-in-era", messages.write(ID, 300, 7, 987, KEY, BYTES)],
-  ["repair-in-era", messages.repair(300, 300, KEY, BYTES)],
+  ["repair-in-era", messages.readRepair(300, 300, KEY, BYTES)],
   ["hint-in-era", messages.hint(ID, 300, 7, 987, nodeId("n1"), KEY, BYTES)],
-  ["hinted-ask", messages.hintedAsk(7, 1, 0, nodeId("n1"), KEY)],
+  ["hinted-ask", messages.hintRead(7, 1, 0, nodeId("n1"), KEY)],
   ["ping", messages.ping(7)],
   ["pong", messages.pong(ID)],
-  ["ask-get", messages.ask(clientRequest({ id: 1, operation: "get", key: KEY }))],
+  ["ask-get", messages.forwardRequest(clientRequest({ id: 1, operation: "get", key: KEY }))],
   [
     "ask-put",
-    messages.ask(
+    messages.forwardRequest(
       clientRequest({
         id: ID,
         operation: "put",
@@ -97,21 +134,23 @@ const MESSAGES: readonly (readonly [name: string, message: Message])[] = [
   ],
   [
     "ask-put-ttl",
-    messages.ask(
+    messages.forwardRequest(
       clientRequest({ id: 1, operation: "put", key: KEY, value: BYTES, ttlMs: 300, timeoutMs: 7 }),
     ),
   ],
   [
     "ask-delete",
-    messages.ask(clientRequest({ id: 2, operation: "delete", key: KEY, mode: "merge", w: 300 })),
+    messages.forwardRequest(
+      clientRequest({ id: 2, operation: "delete", key: KEY, mode: "merge", w: 300 }),
+    ),
   ],
   [
     "ask-session",
-    messages.ask(clientRequest({ id: 3, operation: "get", key: KEY, session: true })),
+    messages.forwardRequest(clientRequest({ id: 3, operation: "get", key: KEY, session: true })),
   ],
   [
     "ask-traced",
-    messages.ask(
+    messages.forwardRequest(
       clientRequest({
         id: 4,
         operation: "get",
@@ -122,13 +161,13 @@ const MESSAGES: readonly (readonly [name: string, message: Message])[] = [
   ],
   [
     "ask-session-on",
-    messages.ask(
+    messages.forwardRequest(
       clientRequest({ id: 4, operation: "get", key: KEY, session: true, forwarded: true }),
     ),
   ],
   [
     "answer-found",
-    messages.answer(7, {
+    messages.forwardResponse(7, {
       kind: "found",
       siblings: [
         { value: BYTES, writtenMs: 1_790_000_000_000 },
@@ -140,15 +179,15 @@ const MESSAGES: readonly (readonly [name: string, message: Message])[] = [
   ],
   [
     "answer-not-found",
-    messages.answer(7, { kind: "not-found", context: EMPTY_BYTES, receipt: RECEIPT }),
+    messages.forwardResponse(7, { kind: "not-found", context: EMPTY_BYTES, receipt: RECEIPT }),
   ],
   [
     "answer-stored",
-    messages.answer(7, { kind: "stored", context: Uint8Array.of(9), receipt: RECEIPT }),
+    messages.forwardResponse(7, { kind: "stored", context: Uint8Array.of(9), receipt: RECEIPT }),
   ],
   [
     "answer-hinted",
-    messages.answer(7, {
+    messages.forwardResponse(7, {
       kind: "stored",
       context: Uint8Array.of(9),
       receipt: { ...RECEIPT, hinted: 0b100 },
@@ -156,11 +195,16 @@ const MESSAGES: readonly (readonly [name: string, message: Message])[] = [
   ],
   [
     "answer-deleted",
-    messages.answer(7, { kind: "deleted", existed: true, context: EMPTY_BYTES, receipt: RECEIPT }),
+    messages.forwardResponse(7, {
+      kind: "deleted",
+      existed: true,
+      context: EMPTY_BYTES,
+      receipt: RECEIPT,
+    }),
   ],
   [
     "answer-failed",
-    messages.answer(
+    messages.forwardResponse(
       7,
       failed("QUORUM_NOT_MET", "2 of 3 owners, n2 was 20 µs late", {
         needed: 2,
@@ -172,94 +216,88 @@ const MESSAGES: readonly (readonly [name: string, message: Message])[] = [
   ],
   [
     "member-talk",
-    memberTalk(
+    membershipEnvelope(
       probeNack({ cluster: 0xc1a5_7e12, generation: 300, boot: 0xb007_0001, incarnation: 2 }, 8),
     ),
   ],
-  ["repair-talk", repairTalk({ kind: "roots-same", id: 7 })],
-  [
-    "purge-talk-watch",
-    purgeTalk({ kind: "purge-watch", id: 7, epoch: 300, tombstones: TOMBSTONES }),
-  ],
+  ["repair-talk", antiEntropyEnvelope({ kind: "root-match", id: 7 })],
+  ["purge-talk-watch", gcEnvelope({ kind: "gc-watch", id: 7, epoch: 300, tombstones: TOMBSTONES })],
   [
     "purge-talk-step",
-    purgeTalk({ kind: "purge-step", id: 7, watch: 0x8000_0001, step: 3, era: 7 }),
+    gcEnvelope({ kind: "gc-step", id: 7, watch: 0x8000_0001, step: 3, gcEpoch: 7 }),
   ],
   [
     "purge-talk-told",
-    purgeTalk({
-      kind: "purge-told",
+    gcEnvelope({
+      kind: "gc-response",
       id: 7,
       watch: 0x8000_0001,
       step: 1,
-      era: 7,
-      unclear: [0, 4_095],
+      gcEpoch: 7,
+      blocked: [0, 4_095],
     }),
   ],
-  ["purge-talk-refused", purgeTalk({ kind: "purge-refused", id: 7 })],
-  [
-    "purge-talk-now",
-    purgeTalk({ kind: "purge-now", id: 7, epoch: 300, tombstones: TOMBSTONES }),
-  ],
-  ["purge-talk-era", purgeTalk({ kind: "era-told", era: 300 })],
-  ["condition", messages.condition(300, true)],
+  ["purge-talk-refused", gcEnvelope({ kind: "gc-rejected", id: 7 })],
+  ["purge-talk-now", gcEnvelope({ kind: "gc-collect", id: 7, epoch: 300, tombstones: TOMBSTONES })],
+  ["purge-talk-era", gcEnvelope({ kind: "gc-epoch-notice", gcEpoch: 300 })],
+  ["condition", messages.diskHealthMessage(300, true)],
   [
     "layout-talk-fence",
-    layoutTalk({ kind: "fence-ask", id: 7, partition: 9, epoch: 300 }),
+    rebalanceEnvelope({ kind: "fence-request", id: 7, partition: 9, epoch: 300 }),
   ],
-  ["layout-talk-fenced", layoutTalk({ kind: "fenced", id: 7 })],
+  ["layout-talk-fenced", rebalanceEnvelope({ kind: "fence-response", id: 7 })],
   [
     "layout-talk-rows-ask",
-    layoutTalk({ kind: "rows-ask", id: 7, partition: 9, epoch: 300, page: 2 }),
+    rebalanceEnvelope({ kind: "rows-request", id: 7, partition: 9, epoch: 300, page: 2 }),
   ],
   [
     "layout-talk-rows",
-    layoutTalk({
-      kind: "rows-told",
+    rebalanceEnvelope({
+      kind: "rows-response",
       id: 7,
       page: 2,
-      era: 7,
+      gcEpoch: 7,
       isLast: true,
       isDamaged: false,
       rows: [{ key: KEY, record: BYTES }],
     }),
   ],
-  ["layout-talk-refused", layoutTalk({ kind: "rows-refused", id: 7 })],
+  ["layout-talk-refused", rebalanceEnvelope({ kind: "rows-rejected", id: 7 })],
   [
     "layout-talk-progress",
-    layoutTalk({
-      kind: "progress-told",
+    rebalanceEnvelope({
+      kind: "progress-report",
       epoch: 300,
-      filled: [9],
-      leftovers: [1, 2],
-      owed: 5,
+      transferred: [9],
+      stalePartitions: [1, 2],
+      pendingHandoffs: 5,
       isVoting: true,
     }),
   ],
   [
     "layout-talk-leftovers",
-    layoutTalk({ kind: "leftovers-told", partition: 9, epoch: 300 }),
+    rebalanceEnvelope({ kind: "stale-rows-offer", partition: 9, epoch: 300 }),
   ],
   [
     "layout-talk-outlines-ask",
-    layoutTalk({ kind: "outlines-ask", id: 7, partition: 9, epoch: 300, page: 2 }),
+    rebalanceEnvelope({ kind: "metadata-request", id: 7, partition: 9, epoch: 300, page: 2 }),
   ],
   [
     "layout-talk-outlines",
-    layoutTalk({
-      kind: "outlines-told",
+    rebalanceEnvelope({
+      kind: "metadata-response",
       id: 7,
       page: 2,
-      era: 3,
+      gcEpoch: 3,
       isLast: true,
       isDamaged: false,
       rows: [],
     }),
   ],
-  ["layout-talk-taken", layoutTalk({ kind: "leftovers-taken", partition: 9, epoch: 300 })],
+  ["layout-talk-taken", rebalanceEnvelope({ kind: "stale-rows-ack", partition: 9, epoch: 300 })],
   [
     "layout-talk-register",
-    layoutTalk({
+    rebalanceEnvelope({
       kind: "accepted",
       id: 7,
       ballot: { counter: 300, proposer: 0x1f_ffff_0000_0007 },
@@ -267,65 +305,65 @@ const MESSAGES: readonly (readonly [name: string, message: Message])[] = [
   ],
   [
     "cas-talk-register",
-    casTalk({
+    casEnvelope({
       kind: "accepted",
       id: 7,
       ballot: { counter: 300, proposer: 0x1f_ffff_0000_0007 },
     }),
   ],
-  ["cas-talk-enrol", casTalk({ kind: "enrol", high: 0x8123_4567, low: 1, since: 0 })],
-  ["cas-talk-enrol-ask", casTalk({ kind: "enrol-ask" })],
+  ["cas-talk-enrol", casEnvelope({ kind: "enroll-request", high: 0x8123_4567, low: 1, since: 0 })],
+  ["cas-talk-enrol-ask", casEnvelope({ kind: "enroll-solicit" })],
   [
     "cas-talk-enrolled",
-    casTalk({ kind: "enrolled", high: 0x8123_4567, low: 1, isKnown: true }),
+    casEnvelope({ kind: "enroll-response", high: 0x8123_4567, low: 1, isAccepted: true }),
   ],
   [
     "cas-talk-ask",
-    casTalk({ kind: "registers-ask", id: 7, partition: 9, epoch: 300, page: 2 }),
+    casEnvelope({ kind: "list-registers-request", id: 7, partition: 9, epoch: 300, page: 2 }),
   ],
   [
     "cas-talk-told",
-    casTalk({
-      kind: "registers-told",
+    casEnvelope({
+      kind: "list-registers-response",
       id: 7,
       page: 2,
       isLast: true,
       isUsed: true,
-      isWhole: false,
+      isIntact: false,
       floor: NO_BALLOT,
       keys: [KEY],
     }),
   ],
   [
     "cas-talk-told-floor",
-    casTalk({
-      kind: "registers-told",
+    casEnvelope({
+      kind: "list-registers-response",
       id: 7,
       page: 2,
       isLast: true,
       isUsed: true,
-      isWhole: true,
+      isIntact: true,
       floor: { counter: 300, proposer: 0x1f_ffff_0000_0007 },
       keys: [KEY],
     }),
   ],
   [
     "cas-talk-enrol-anew",
-    casTalk({ kind: "enrol", high: 0x8123_4567, low: 1, since: 300 }),
+    casEnvelope({ kind: "enroll-request", high: 0x8123_4567, low: 1, since: 300 }),
   ],
-  ["cas-talk-wanted-ask", casTalk({ kind: "wanted-ask", request: 7, id: 8 })],
-  ["cas-talk-wanted", casTalk({ kind: "wanted", id: 8, isWanted: true })],
-  ["layout-ask", LAYOUT_ASK],
-  ["layout-told", layoutTold(smallLayout())],
-  ["layout-told-changing", layoutTold(changingLayout())],
-  ["layout-told-paused", layoutTold(withPause(changingLayout(), true))],
+  ["cas-talk-wanted-ask", casEnvelope({ kind: "pending-check-request", request: 7, id: 8 })],
+  ["cas-talk-wanted", casEnvelope({ kind: "pending-check-response", id: 8, isPending: true })],
+  ["layout-ask", LAYOUT_REQUEST],
+  ["layout-told", layoutResponse(smallLayout())],
+  ["layout-told-changing", layoutResponse(changingLayout())],
+  ["layout-told-paused", layoutResponse(withPause(changingLayout(), true))],
 ];
 
-const COPIES: readonly (readonly [name: string, frame: CopyAsk | CopyAnswer])[] = [
+const BULK_FRAMES: readonly (readonly [name: string, frame: BulkRequest | BulkResponse])[] = [
   [
     "rows-ask",
     {
-      kind: "rows-ask",
+      kind: "rows-request",
       id: ID,
       epoch: 300,
       partition: 0x3fff,
@@ -333,11 +371,11 @@ const COPIES: readonly (readonly [name: string, frame: CopyAsk | CopyAnswer])[] 
       position: Uint8Array.of(1, 2, 3),
     },
   ],
-  ["news-ask", { kind: "news-ask", id: 1, from: 300, under: "a/" }],
+  ["news-ask", { kind: "change-feed-request", id: 1, from: 300, prefix: "a/" }],
   [
     "news-told",
     {
-      kind: "news-told",
+      kind: "change-feed-response",
       id: 1,
       epoch: 2,
       next: 301,
@@ -348,19 +386,19 @@ const COPIES: readonly (readonly [name: string, frame: CopyAsk | CopyAnswer])[] 
   [
     "keys-ask",
     {
-      kind: "keys-ask",
+      kind: "keys-request",
       id: ID,
       epoch: 300,
       partition: 0x3fff,
-      isKept: true,
+      isHinted: true,
       position: Uint8Array.of(1, 2, 3),
-      under: "carts/us",
+      prefix: "carts/us",
     },
   ],
   [
     "rows-told",
     {
-      kind: "rows-told",
+      kind: "rows-response",
       id: 7,
       next: Uint8Array.of(9),
       damaged: [KEY],
@@ -370,58 +408,62 @@ const COPIES: readonly (readonly [name: string, frame: CopyAsk | CopyAnswer])[] 
       ],
     },
   ],
-  ["rows-told-end", { kind: "rows-told", id: 7, next: EMPTY_BYTES, damaged: [], records: [] }],
-  ["join-ask", { kind: "join-ask", id: ID, epoch: 300, records: [{ key: KEY, record: BYTES }] }],
-  ["join-told", { kind: "join-told", id: 7, results: ["held", "damaged", "malformed"] }],
-  ["copy-refused", { kind: "copy-refused", id: 7, reason: "unknown-position", epoch: 300 }],
+  ["rows-told-end", { kind: "rows-response", id: 7, next: EMPTY_BYTES, damaged: [], records: [] }],
+  [
+    "join-ask",
+    { kind: "merge-request", id: ID, epoch: 300, records: [{ key: KEY, record: BYTES }] },
+  ],
+  ["join-told", { kind: "merge-response", id: 7, results: ["held", "damaged", "malformed"] }],
+  ["copy-refused", { kind: "bulk-rejected", id: 7, reason: "unknown-position", epoch: 300 }],
   [
     "register-keys-ask",
-    { kind: "register-keys-ask", id: ID, epoch: 300, partition: 9, list: 2 ** 47, page: 1 },
+    { kind: "register-keys-request", id: ID, epoch: 300, partition: 9, list: 2 ** 47, page: 1 },
   ],
   [
     "register-keys-told",
     {
-      kind: "register-keys-told",
+      kind: "register-keys-response",
       id: 7,
-      isNone: true,
+      hasNoRegisters: true,
       isLast: true,
       isUsed: false,
-      isWhole: true,
+      isIntact: true,
       keys: [KEY, keyOf("b", "k")],
     },
   ],
 ];
 
-const HINTS_ASKED: readonly (readonly [name: string, ask: HintsAsk])[] = [
+const HINTS_REQUESTS: readonly (readonly [name: string, ask: HintsAdminRequest])[] = [
   ["hints-ask-list", { id: 7, order: { kind: "list" } }],
   ["hints-ask-deliver", { id: 7, order: { kind: "deliver", target: undefined } }],
   ["hints-ask-to", { id: 7, order: { kind: "deliver", target: nodeId("n1") } }],
   ["hints-ask-drop", { id: ID, order: { kind: "drop", target: nodeId("n1") } }],
 ];
-const VOTES_ASKED: readonly (readonly [name: string, ask: VotesAsk])[] = [
+const CAS_RECOVERY_REQUESTS: readonly (readonly [name: string, ask: CasRecoveryRequest])[] = [
   ["votes-ask-list", { id: 7, order: "list" }],
-  ["votes-ask-give-up", { id: ID, order: "give-up" }],
+  ["votes-ask-give-up", { id: ID, order: "force" }],
 ];
-const VOTES_TOLD: readonly (readonly [name: string, told: VotesTold])[] = [
+const CAS_RECOVERY_RESPONSES: readonly (readonly [name: string, response: CasRecoveryResponse])[] =
   [
-    "votes-told",
-    {
-      id: ID,
-      report: {
-        hasLost: true,
-        partitions: 300,
-        givenUp: 7,
-        waits: [
-          { node: nodeId("n1"), reason: "away", partitions: 300 },
-          { node: nodeId("n2"), reason: "none", partitions: 9 },
-        ],
+    [
+      "votes-told",
+      {
+        id: ID,
+        report: {
+          isRecovering: true,
+          partitions: 300,
+          forced: 7,
+          waits: [
+            { node: nodeId("n1"), reason: "away", partitions: 300 },
+            { node: nodeId("n2"), reason: "none", partitions: 9 },
+          ],
+        },
       },
-    },
-  ],
-  ["votes-told-none", { id: 7, report: NO_VOTES_LOST }],
-];
+    ],
+    ["votes-told-none", { id: 7, report: EMPTY_CAS_RECOVERY_REPORT }],
+  ];
 
-const HINTS_TOLD: readonly (readonly [name: string, told: HintsTold])[] = [
+const HINTS_RESPONSES: readonly (readonly [name: string, response: HintsAdminResponse])[] = [
   [
     "hints-told",
     {
@@ -434,7 +476,7 @@ const HINTS_TOLD: readonly (readonly [name: string, told: HintsTold])[] = [
             keys: 1_200,
             bytes: 300_000,
             state: "waiting",
-            awayMs: 9_000_000,
+            downMs: 9_000_000,
             rowsPerSecond: 0,
           },
           {
@@ -442,7 +484,7 @@ const HINTS_TOLD: readonly (readonly [name: string, told: HintsTold])[] = [
             keys: 1,
             bytes: 70,
             state: "delivering",
-            awayMs: undefined,
+            downMs: undefined,
             rowsPerSecond: 2_000,
           },
         ],
@@ -452,12 +494,12 @@ const HINTS_TOLD: readonly (readonly [name: string, told: HintsTold])[] = [
   ["hints-told-none", { id: 7, report: { isCounted: false, targets: [] } }],
 ];
 
-const REPAIR_ASKED: readonly (readonly [name: string, ask: RepairAsk])[] = [
-  ["repair-ask-look", { id: 7, order: { kind: "look", partition: undefined, from: 0 } }],
+const REPAIR_REQUESTS: readonly (readonly [name: string, ask: RepairAdminRequest])[] = [
+  ["repair-ask-look", { id: 7, order: { kind: "status", partition: undefined, from: 0 } }],
   ["repair-ask-compare", { id: ID, order: { kind: "compare", partition: 300, from: 0 } }],
   ["repair-ask-list", { id: 7, order: { kind: "list", partition: undefined, from: 4_096 } }],
 ];
-const REPAIR_TOLD: readonly (readonly [name: string, told: RepairTold])[] = [
+const REPAIR_RESPONSES: readonly (readonly [name: string, response: RepairAdminResponse])[] = [
   [
     "repair-told",
     {
@@ -465,34 +507,40 @@ const REPAIR_TOLD: readonly (readonly [name: string, told: RepairTold])[] = [
       report: {
         generation: 1_790_000_000_000,
         pairs: 512,
-        proven: 300,
+        verified: 300,
         oldestMs: 9_000_000,
-        left: new Map([
-          ["away", 200],
+        pending: new Map([
+          ["down", 200],
           ["stuck", 1],
         ]),
         etaMs: 12_000,
         keysMoved: 1_200,
         keysUnchanged: 3,
-        told: [
+        pairStatuses: [
           {
             partition: 7,
             peer: nodeId("n1"),
-            state: "proven",
-            isLeft: false,
-            provenMs: 11_000,
+            state: "verified",
+            isPending: false,
+            verifiedMs: 11_000,
           },
-          { partition: 8, peer: nodeId("n2"), state: "away", isLeft: true, provenMs: undefined },
+          {
+            partition: 8,
+            peer: nodeId("n2"),
+            state: "down",
+            isPending: true,
+            verifiedMs: undefined,
+          },
         ],
         next: 9,
       },
     },
   ],
-  ["repair-told-nothing", { id: 7, report: nothingTold(1) }],
+  ["repair-told-nothing", { id: 7, report: emptyRepairReport(1) }],
 ];
 
-const CHANGE_ASKED: readonly (readonly [name: string, ask: ChangeAsk])[] = [
-  ["change-ask-look", { id: 7, order: { kind: "look" } }],
+const LAYOUT_ADMIN_REQUESTS: readonly (readonly [name: string, ask: LayoutAdminRequest])[] = [
+  ["change-ask-look", { id: 7, order: { kind: "status" } }],
   [
     "change-ask",
     {
@@ -532,39 +580,40 @@ const CHANGE_ASKED: readonly (readonly [name: string, ask: ChangeAsk])[] = [
       },
     },
   ],
-  ["change-ask-back", { id: 7, order: { kind: "back" } }],
+  ["change-ask-back", { id: 7, order: { kind: "revert" } }],
   ["change-ask-pause", { id: 7, order: { kind: "pause" } }],
   ["change-ask-resume", { id: 7, order: { kind: "resume" } }],
 ];
-const CHANGE_TOLD: readonly (readonly [name: string, told: ChangeTold])[] = [
+const LAYOUT_ADMIN_RESPONSES: readonly (readonly [name: string, response: LayoutAdminResponse])[] =
   [
-    "change-told",
-    {
-      id: ID,
-      answer: {
-        kind: "report",
-        report: {
-          epoch: 300,
-          isChanging: true,
-          stages: [200, 16, 8, 32],
-          waits: [{ node: nodeId("n1"), reason: "filling", partitions: 16 }],
-          fills: [
-            { partition: 300, waitsFor: nodeId("n2"), rows: 1_200, bytes: 300_000 },
-            { partition: 7, waitsFor: undefined, rows: 0, bytes: 0 },
-          ],
+    [
+      "change-told",
+      {
+        id: ID,
+        answer: {
+          kind: "report",
+          report: {
+            epoch: 300,
+            isChanging: true,
+            stages: [200, 16, 8, 32],
+            waits: [{ node: nodeId("n1"), reason: "receiving", partitions: 16 }],
+            transfers: [
+              { partition: 300, waitsFor: nodeId("n2"), rows: 1_200, bytes: 300_000 },
+              { partition: 7, waitsFor: undefined, rows: 0, bytes: 0 },
+            ],
+          },
         },
       },
-    },
-  ],
-  ["change-told-none", { id: 7, answer: { kind: "report", report: noReport(1) } }],
-  ["change-told-agreed", { id: 7, answer: { kind: "agreed", epoch: 300 } }],
-  ["change-told-outdated", { id: 7, answer: { kind: "outdated", epoch: 300 } }],
-  ["change-told-unavailable", { id: 7, answer: { kind: "unavailable", needed: 2, got: 1 } }],
-  ["change-told-unknown", { id: 7, answer: { kind: "unknown" } }],
-  ["change-told-refused", { id: 7, answer: { kind: "refused", problem: "n3 was removed" } }],
-];
+    ],
+    ["change-told-none", { id: 7, answer: { kind: "report", report: emptyReport(1) } }],
+    ["change-told-agreed", { id: 7, answer: { kind: "agreed", epoch: 300 } }],
+    ["change-told-outdated", { id: 7, answer: { kind: "outdated", epoch: 300 } }],
+    ["change-told-unavailable", { id: 7, answer: { kind: "unavailable", needed: 2, got: 1 } }],
+    ["change-told-unknown", { id: 7, answer: { kind: "unknown" } }],
+    ["change-told-refused", { id: 7, answer: { kind: "refused", problem: "n3 was removed" } }],
+  ];
 
-const NODE_GREETING: Greeting = {
+const NODE_HANDSHAKE: HandshakeMessage = {
   protocolMin: 1,
   protocolMax: 2,
   role: "node",
@@ -574,9 +623,9 @@ const NODE_GREETING: Greeting = {
   layoutEpoch: 300,
   layoutFingerprint: "0123456789abcdef",
   address: "[2001:db8::1]:7400",
-  era: 300,
+  gcEpoch: 300,
 };
-const CLIENT_GREETING: Greeting = {
+const CLIENT_HANDSHAKE: HandshakeMessage = {
   protocolMin: 1,
   protocolMax: 1,
   role: "client",
@@ -586,10 +635,17 @@ const CLIENT_GREETING: Greeting = {
   layoutEpoch: 0,
   layoutFingerprint: "",
   address: "",
-  era: 0,
+  gcEpoch: 0,
 };
-const REFUSAL: Refusal = { code: "WRONG_CLUSTER", message: "n1 is of cluster a, n2 of b" };
-const OLDER_BOOT: Refusal = { code: "OLDER_BOOT", message: "an older boot of n1", known: 300 };
+const REJECTION: ConnectionRejection = {
+  code: "WRONG_CLUSTER",
+  message: "n1 is of cluster a, n2 of b",
+};
+const OLDER_BOOT: ConnectionRejection = {
+  code: "OLDER_BOOT",
+  message: "an older boot of n1",
+  knownGeneration: 300,
+};
 const STATUS = utf8Encode('{"ok":true}');
 
 function smallLayout(): Layout {
@@ -610,11 +666,11 @@ function smallLayout(): Layout {
 /** The same on its way to one with a third node in place of the second. */
 function changingLayout(): Layout {
   const small = smallLayout();
-  const comer = { id: nodeId("n3"), address: "10.0.0.3:7400", weight: 100, zone: "" };
+  const joiningNode = { id: nodeId("n3"), address: "10.0.0.3:7400", weight: 100, zone: "" };
   return new Layout({
     ...small.data,
     epoch: 302,
-    nodes: [...small.nodes, comer],
+    nodes: [...small.nodes, joiningNode],
     epochs: new Float64Array(16).fill(300).fill(302, 0, 4),
     removed: [nodeId("n0")],
     voters: [[nodeId("n1")], [nodeId("n3")]],
@@ -625,7 +681,7 @@ function changingLayout(): Layout {
       ownerIndexes: Uint16Array.from({ length: 32 }, (_, entry) => (entry % 2) * 2),
       stages: new Uint8Array(16).fill(1, 0, 2).fill(2, 2, 4),
       leaving: [nodeId("n2")],
-      coming: [nodeId("n3")],
+      joining: [nodeId("n3")],
       isPaused: false,
     },
   });
@@ -671,165 +727,169 @@ for (const [name, message] of MESSAGES) {
   });
 }
 
-for (const [name, frame] of COPIES) {
+for (const [name, frame] of BULK_FRAMES) {
   test(`golden bytes: ${name}`, () => {
     assert.equal(
-      hexOf((writer) => encodeCopy(writer, frame)),
+      hexOf((writer) => encodeBulk(writer, frame)),
       fixtures.get(name),
     );
     const { kind, bytes, start, end } = frameOf(name);
-    const ask = decodeCopyAsk(kind, bytes, start, end);
-    assert.deepEqual(ask ?? decodeCopyAnswer(kind, bytes, start, end), frame);
+    const request = decodeBulkRequest(kind, bytes, start, end);
+    assert.deepEqual(request ?? decodeBulkResponse(kind, bytes, start, end), frame);
   });
 }
 
-for (const [name, ask] of HINTS_ASKED) {
+for (const [name, request] of HINTS_REQUESTS) {
   test(`golden bytes: ${name}`, () => {
     assert.equal(
-      hexOf((writer) => encodeHintsAsk(writer, ask)),
+      hexOf((writer) => encodeHintsRequest(writer, request)),
       fixtures.get(name),
     );
     const { kind, bytes, start, end } = frameOf(name);
-    assert.equal(kind, FRAME_KIND.hintsAsk);
-    assert.deepEqual(decodeHintsAsk(bytes, start, end), ask);
+    assert.equal(kind, FRAME_KIND.hintsRequest);
+    assert.deepEqual(decodeHintsRequest(bytes, start, end), request);
   });
 }
 
-for (const [name, told] of HINTS_TOLD) {
+for (const [name, response] of HINTS_RESPONSES) {
   test(`golden bytes: ${name}`, () => {
     assert.equal(
-      hexOf((writer) => encodeHintsTold(writer, told)),
+      hexOf((writer) => encodeHintsResponse(writer, response)),
       fixtures.get(name),
     );
     const { kind, bytes, start, end } = frameOf(name);
-    assert.equal(kind, FRAME_KIND.hintsTold);
-    assert.deepEqual(decodeHintsTold(bytes, start, end), told);
+    assert.equal(kind, FRAME_KIND.hintsResponse);
+    assert.deepEqual(decodeHintsResponse(bytes, start, end), response);
   });
 }
 
-for (const [name, ask] of VOTES_ASKED) {
+for (const [name, request] of CAS_RECOVERY_REQUESTS) {
   test(`golden bytes: ${name}`, () => {
     assert.equal(
-      hexOf((writer) => encodeVotesAsk(writer, ask)),
+      hexOf((writer) => encodeCasRecoveryRequest(writer, request)),
       fixtures.get(name),
     );
     const { kind, bytes, start, end } = frameOf(name);
-    assert.equal(kind, FRAME_KIND.votesAsk);
-    assert.deepEqual(decodeVotesAsk(bytes, start, end), ask);
+    assert.equal(kind, FRAME_KIND.casRecoveryRequest);
+    assert.deepEqual(decodeCasRecoveryRequest(bytes, start, end), request);
   });
 }
 
-for (const [name, told] of VOTES_TOLD) {
+for (const [name, response] of CAS_RECOVERY_RESPONSES) {
   test(`golden bytes: ${name}`, () => {
     assert.equal(
-      hexOf((writer) => encodeVotesTold(writer, told)),
+      hexOf((writer) => encodeCasRecoveryResponse(writer, response)),
       fixtures.get(name),
     );
     const { kind, bytes, start, end } = frameOf(name);
-    assert.equal(kind, FRAME_KIND.votesTold);
-    assert.deepEqual(decodeVotesTold(bytes, start, end), told);
+    assert.equal(kind, FRAME_KIND.casRecoveryResponse);
+    assert.deepEqual(decodeCasRecoveryResponse(bytes, start, end), response);
   });
 }
 
-for (const [name, ask] of REPAIR_ASKED) {
+for (const [name, request] of REPAIR_REQUESTS) {
   test(`golden bytes: ${name}`, () => {
     assert.equal(
-      hexOf((writer) => encodeRepairAsk(writer, ask)),
+      hexOf((writer) => encodeRepairRequest(writer, request)),
       fixtures.get(name),
     );
     const { kind, bytes, start, end } = frameOf(name);
-    assert.equal(kind, FRAME_KIND.repairAsk);
-    assert.deepEqual(decodeRepairAsk(bytes, start, end), ask);
+    assert.equal(kind, FRAME_KIND.repairRequest);
+    assert.deepEqual(decodeRepairRequest(bytes, start, end), request);
   });
 }
 
-for (const [name, told] of REPAIR_TOLD) {
+for (const [name, response] of REPAIR_RESPONSES) {
   test(`golden bytes: ${name}`, () => {
     assert.equal(
-      hexOf((writer) => encodeRepairTold(writer, told)),
+      hexOf((writer) => encodeRepairResponse(writer, response)),
       fixtures.get(name),
     );
     const { kind, bytes, start, end } = frameOf(name);
-    assert.equal(kind, FRAME_KIND.repairTold);
-    assert.deepEqual(decodeRepairTold(bytes, start, end), told);
+    assert.equal(kind, FRAME_KIND.repairResponse);
+    assert.deepEqual(decodeRepairResponse(bytes, start, end), response);
   });
 }
 
-for (const [name, ask] of CHANGE_ASKED) {
+for (const [name, request] of LAYOUT_ADMIN_REQUESTS) {
   test(`golden bytes: ${name}`, () => {
     assert.equal(
-      hexOf((writer) => encodeChangeAsk(writer, ask)),
+      hexOf((writer) => encodeLayoutAdminRequest(writer, request)),
       fixtures.get(name),
     );
     const { kind, bytes, start, end } = frameOf(name);
-    assert.equal(kind, FRAME_KIND.changeAsk);
-    assert.deepEqual(decodeChangeAsk(bytes, start, end), ask);
+    assert.equal(kind, FRAME_KIND.layoutAdminRequest);
+    assert.deepEqual(decodeLayoutAdminRequest(bytes, start, end), request);
   });
 }
 
-for (const [name, told] of CHANGE_TOLD) {
+for (const [name, response] of LAYOUT_ADMIN_RESPONSES) {
   test(`golden bytes: ${name}`, () => {
     assert.equal(
-      hexOf((writer) => encodeChangeTold(writer, told)),
+      hexOf((writer) => encodeLayoutAdminResponse(writer, response)),
       fixtures.get(name),
     );
     const { kind, bytes, start, end } = frameOf(name);
-    assert.equal(kind, FRAME_KIND.changeTold);
-    assert.deepEqual(decodeChangeTold(bytes, start, end), told);
+    assert.equal(kind, FRAME_KIND.layoutAdminResponse);
+    assert.deepEqual(decodeLayoutAdminResponse(bytes, start, end), response);
   });
 }
 
 test("golden bytes: greetings", () => {
-  for (const [name, greeting] of [
-    ["greeting-node", NODE_GREETING],
-    ["greeting-client", CLIENT_GREETING],
+  for (const [name, handshake] of [
+    ["greeting-node", NODE_HANDSHAKE],
+    ["greeting-client", CLIENT_HANDSHAKE],
   ] as const) {
     assert.equal(
-      hexOf((writer) => encodeGreeting(writer, greeting)),
+      hexOf((writer) => encodeHandshake(writer, handshake)),
       fixtures.get(name),
     );
     const { kind, bytes, start, end } = frameOf(name);
-    assert.equal(kind, FRAME_KIND.greeting);
-    assert.deepEqual(decodeGreeting(bytes, start, end), greeting);
+    assert.equal(kind, FRAME_KIND.handshake);
+    assert.deepEqual(decodeHandshake(bytes, start, end), handshake);
   }
 });
 
 test("golden bytes: refusals", () => {
-  for (const [name, refusal] of [
-    ["refusal", REFUSAL],
+  for (const [name, rejection] of [
+    ["refusal", REJECTION],
     ["refusal-older-boot", OLDER_BOOT],
   ] as const) {
     assert.equal(
-      hexOf((writer) => encodeRefusal(writer, refusal)),
+      hexOf((writer) => encodeRejection(writer, rejection)),
       fixtures.get(name),
     );
     const { kind, bytes, start, end } = frameOf(name);
-    assert.equal(kind, FRAME_KIND.refusal);
-    assert.deepEqual(decodeRefusal(bytes, start, end), refusal);
+    assert.equal(kind, FRAME_KIND.rejection);
+    assert.deepEqual(decodeRejection(bytes, start, end), rejection);
   }
 });
 
 test("golden bytes: overlay-talk", () => {
-  const speaker = { id: placeOfNode(nodeId("n1")), node: nodeId("n1"), address: "10.0.0.1:7400" };
-  const message = { id: 0xdead_beef, speaker, body: PING };
+  const sender = {
+    id: overlayIdOfNode(nodeId("n1")),
+    node: nodeId("n1"),
+    address: "10.0.0.1:7400",
+  };
+  const message = { id: 0xdead_beef, sender, body: PING };
   assert.equal(
     hexOf((writer) => encodeKademlia(writer, message)),
     fixtures.get("overlay-talk-ping"),
   );
   const { kind, bytes, start, end } = frameOf("overlay-talk-ping");
-  assert.equal(kind, FRAME_KIND.overlayTalk);
+  assert.equal(kind, FRAME_KIND.overlayMessage);
   assert.deepEqual(decodeKademlia(bytes, start, end), message);
 });
 
 test("golden bytes: status", () => {
-  assert.equal(hexOf(encodeStatusAsk), fixtures.get("status-ask"));
+  assert.equal(hexOf(encodeStatusRequest), fixtures.get("status-ask"));
   assert.equal(
-    hexOf((writer) => encodeStatusTold(writer, STATUS)),
+    hexOf((writer) => encodeStatusResponse(writer, STATUS)),
     fixtures.get("status-told"),
   );
   const { kind, bytes, start, end } = frameOf("status-told");
-  assert.equal(kind, FRAME_KIND.statusTold);
-  assert.deepEqual(decodeStatusTold(bytes, start, end), STATUS);
+  assert.equal(kind, FRAME_KIND.statusResponse);
+  assert.deepEqual(decodeStatusResponse(bytes, start, end), STATUS);
 });
 
 test("every kind of frame has golden bytes", () => {

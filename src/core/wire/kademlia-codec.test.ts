@@ -5,20 +5,26 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ByteReader, EMPTY_BYTES } from "../base/bytes.ts";
 import type { Contact, KademliaBody, KademliaMessage } from "../kademlia/messages.ts";
-import { FAREWELL, kademliaMessageBytes, PING, PONG, STORE_RESULTS } from "../kademlia/messages.ts";
-import { placeOfKey, placeOfNode } from "../kademlia/overlay-id.ts";
+import {
+  LEAVE_NOTICE,
+  kademliaMessageBytes,
+  PING,
+  PONG,
+  STORE_RESULTS,
+} from "../kademlia/messages.ts";
+import { overlayIdOfKey, overlayIdOfNode } from "../kademlia/overlay-id.ts";
 import { keyOf } from "../model/ring/key.ts";
 import { nodeId } from "../model/ring/node-id.ts";
 import { readKademlia, writeKademlia } from "./kademlia-codec.ts";
-import { testTalk, written } from "./talk-codec.test.ts";
+import { testPayloadCodec, written } from "./payload-codec.test.ts";
 
 function contact(name: string, address: string): Contact {
-  return { id: placeOfNode(nodeId(name)), node: nodeId(name), address };
+  return { id: overlayIdOfNode(nodeId(name)), node: nodeId(name), address };
 }
 
-const SPEAKER = contact("n1", "10.0.0.1:7400");
+const SENDER = contact("n1", "10.0.0.1:7400");
 const CLIENT = contact("client", "");
-const target = placeOfKey(keyOf("carts", "alice"));
+const target = overlayIdOfKey(keyOf("carts", "alice"));
 const contacts = [contact("n2", "[2001:db8::1]:7400"), contact("n3", "db3.example.org:7400")];
 const record = Uint8Array.of(1, 2, 0, 0);
 
@@ -26,24 +32,27 @@ const BODIES: readonly (readonly [name: string, body: KademliaBody])[] = [
   ["ping", PING],
   ["find-node", { kind: "find-node", target }],
   ["find-value", { kind: "find-value", target }],
-  ["store", { kind: "store", place: target, remainingMs: 86_400_000, record }],
+  ["store", { kind: "store", keyId: target, remainingMs: 86_400_000, record }],
   ["pong", PONG],
-  ["farewell", FAREWELL],
+  ["farewell", LEAVE_NOTICE],
   ["nodes", { kind: "nodes", contacts }],
   ["value", { kind: "value", contacts, remainingMs: 1, record }],
   ["value-none", { kind: "value", contacts: [], remainingMs: 0, record: EMPTY_BYTES }],
-  ...STORE_RESULTS.map((result) => [`stored-${result}`, { kind: "stored", result }] as const),
+  ...STORE_RESULTS.map(
+    (result) =>
+      [`stored-${result === "ok" ? "held" : result}`, { kind: "stored", result }] as const,
+  ),
 ];
 const MESSAGES: readonly (readonly [name: string, message: KademliaMessage])[] = [
-  ...BODIES.map(([name, body]) => [name, { id: 0xdead_beef, speaker: SPEAKER, body }] as const),
-  ["ping-of-client", { id: 7, speaker: CLIENT, body: PING }],
+  ...BODIES.map(([name, body]) => [name, { id: 0xdead_beef, sender: SENDER, body }] as const),
+  ["ping-of-client", { id: 7, sender: CLIENT, body: PING }],
 ];
 
 function bytesOf(message: KademliaMessage): Uint8Array {
   return written(writeKademlia, message);
 }
 
-testTalk({
+testPayloadCodec({
   fixtures: "kademlia-v1.hex",
   messages: MESSAGES,
   write: writeKademlia,
@@ -61,10 +70,10 @@ test("what nobody of an overlay would write is not read", () => {
   ];
   for (const forgery of forged) {
     const body = { kind: "nodes", contacts: [forgery] } as const;
-    const bytes = bytesOf({ id: 1, speaker: SPEAKER, body });
+    const bytes = bytesOf({ id: 1, sender: SENDER, body });
     assert.equal(readKademlia(new ByteReader(bytes)), undefined, JSON.stringify(forgery));
   }
-  const none = bytesOf({ id: 1, speaker: SPEAKER, body: { kind: "nodes", contacts: [] } });
+  const none = bytesOf({ id: 1, sender: SENDER, body: { kind: "nodes", contacts: [] } });
   none[none.length - 1] = 200;
   assert.equal(readKademlia(new ByteReader(none)), undefined, "a count of what is not there");
 });

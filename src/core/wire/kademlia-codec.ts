@@ -17,23 +17,27 @@
  * checked. A record goes on to the end of the frame and is not looked into here; none is no bytes.
  */
 import { assert, unreachable } from "../base/assert.ts";
-import type { ByteWriter } from "../base/bytes.ts";
-import { ByteReader } from "../base/bytes.ts";
-import type { Contact, KademliaBody, KademliaMessage } from "../kademlia/messages.ts";
+import { type ByteWriter, ByteReader } from "../base/bytes.ts";
 import {
+  type Contact,
+  type KademliaBody,
+  type KademliaMessage,
   CONTACTS_MAX,
-  FAREWELL,
+  LEAVE_NOTICE,
   OVERLAY_RECORD_BYTES_MAX,
   PING,
   PONG,
   STORE_RESULTS,
 } from "../kademlia/messages.ts";
-import type { OverlayId } from "../kademlia/overlay-id.ts";
-import { OVERLAY_ID_BYTES, overlayIdOfBytes, placeOfNode } from "../kademlia/overlay-id.ts";
+import {
+  type OverlayId,
+  OVERLAY_ID_BYTES,
+  overlayIdOfBytes,
+  overlayIdOfNode,
+} from "../kademlia/overlay-id.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
 import { readName, readRest } from "../protocol/field-codec.ts";
-import { FRAME_KIND } from "./frame-kind.ts";
-import { beginFrame, endFrame } from "./frame.ts";
+import { FRAME_KIND, beginFrame, endFrame } from "./frame.ts";
 
 const KINDS = [
   "ping",
@@ -44,7 +48,7 @@ const KINDS = [
   "nodes",
   "value",
   "stored",
-  "farewell",
+  "leave",
 ] as const satisfies readonly KademliaBody["kind"][];
 
 const ADDRESS_BYTES_MAX = 127;
@@ -54,7 +58,7 @@ const NO_CONTACTS: readonly Contact[] = [];
 
 /** As a whole frame. */
 export function encodeKademlia(writer: ByteWriter, message: KademliaMessage): void {
-  const frame = beginFrame(writer, FRAME_KIND.overlayTalk);
+  const frame = beginFrame(writer, FRAME_KIND.overlayMessage);
   writeKademlia(writer, message);
   endFrame(writer, frame);
 }
@@ -68,20 +72,20 @@ export function decodeKademlia(
   return readKademlia(new ByteReader(bytes, start, end));
 }
 
-export function writeKademlia(writer: ByteWriter, { id, speaker, body }: KademliaMessage): void {
+export function writeKademlia(writer: ByteWriter, { id, sender, body }: KademliaMessage): void {
   writer.u8(KINDS.indexOf(body.kind) + 1);
   writer.u32(id);
-  writeContact(writer, speaker);
+  writeContact(writer, sender);
   switch (body.kind) {
     case "ping":
     case "pong":
-    case "farewell":
+    case "leave":
       return;
     case "find-node":
     case "find-value":
-      return writePlace(writer, body.target);
+      return writeOverlayId(writer, body.target);
     case "store":
-      writePlace(writer, body.place);
+      writeOverlayId(writer, body.keyId);
       writer.varint(body.remainingMs);
       return writer.raw(body.record);
     case "nodes":
@@ -101,9 +105,9 @@ export function writeKademlia(writer: ByteWriter, { id, speaker, body }: Kademli
 export function readKademlia(reader: ByteReader): KademliaMessage | undefined {
   const kind = KINDS[reader.u8() - 1];
   const id = reader.u32();
-  const speaker = readContact(reader, true);
+  const sender = readContact(reader, true);
   const body = kind === undefined || reader.failed ? undefined : readBody(reader, kind);
-  return body !== undefined && reader.finished ? { id, speaker, body } : undefined;
+  return body !== undefined && reader.finished ? { id, sender, body } : undefined;
 }
 
 function readBody(reader: ByteReader, kind: KademliaBody["kind"]): KademliaBody | undefined {
@@ -112,15 +116,15 @@ function readBody(reader: ByteReader, kind: KademliaBody["kind"]): KademliaBody 
       return PING;
     case "pong":
       return PONG;
-    case "farewell":
-      return FAREWELL;
+    case "leave":
+      return LEAVE_NOTICE;
     case "find-node":
     case "find-value":
-      return { kind, target: readPlace(reader) };
+      return { kind, target: readOverlayId(reader) };
     case "store": {
-      const place = readPlace(reader);
+      const keyId = readOverlayId(reader);
       const remainingMs = reader.varint();
-      return { kind, place, remainingMs, record: readRecord(reader) };
+      return { kind, keyId, remainingMs, record: readRecord(reader) };
     }
     case "nodes":
       return { kind, contacts: readContacts(reader) };
@@ -138,11 +142,11 @@ function readBody(reader: ByteReader, kind: KademliaBody["kind"]): KademliaBody 
   }
 }
 
-function writePlace(writer: ByteWriter, place: OverlayId): void {
-  for (let i = 0; i < OVERLAY_ID_BYTES; i++) writer.u8(place.charCodeAt(i));
+function writeOverlayId(writer: ByteWriter, keyId: OverlayId): void {
+  for (let i = 0; i < OVERLAY_ID_BYTES; i++) writer.u8(keyId.charCodeAt(i));
 }
 
-function readPlace(reader: ByteReader): OverlayId {
+function readOverlayId(reader: ByteReader): OverlayId {
   const bytes = reader.raw(OVERLAY_ID_BYTES);
   return reader.failed ? ("" as OverlayId) : overlayIdOfBytes(bytes);
 }
@@ -181,7 +185,7 @@ function readContact(reader: ByteReader, mayBeClient: boolean): Contact {
   const address = reader.binary();
   const isGood = address.length <= ADDRESS_BYTES_MAX && ADDRESS.test(address);
   if (!isGood && !(mayBeClient && address === "")) reader.fail();
-  return { id: reader.failed ? ("" as OverlayId) : placeOfNode(node), node, address };
+  return { id: reader.failed ? ("" as OverlayId) : overlayIdOfNode(node), node, address };
 }
 
 /** ASCII without blanks, as in a greeting. */

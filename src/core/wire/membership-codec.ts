@@ -25,19 +25,23 @@
  */
 import { unreachable } from "../base/assert.ts";
 import type { ByteReader, ByteWriter } from "../base/bytes.ts";
-import { binaryOf } from "../base/bytes.ts";
-import type { MembershipMessage, Rumour, Speaker } from "../cluster/membership/messages.ts";
+import { decodeBinaryString } from "../base/bytes.ts";
+import type {
+  MembershipMessage,
+  GossipUpdate,
+  SenderInfo,
+} from "../cluster/membership/messages.ts";
 import {
   gossip,
   MEMBER_STATES,
-  NO_RUMOURS,
+  NO_UPDATES,
   probe,
   probeAck,
-  probeFor,
+  indirectProbeRequest,
   probeNack,
   sync,
-  unwelcome,
-  UNWELCOMES,
+  memberRejection,
+  MEMBER_REJECTION_REASONS,
 } from "../cluster/membership/messages.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
 import { readName, readNameOrNone } from "../protocol/field-codec.ts";
@@ -47,11 +51,11 @@ import { ADDRESS_BYTES_MAX } from "../protocol/layout-codec.ts";
 const KINDS: readonly MembershipMessage["kind"][] = [
   "probe",
   "probe-ack",
-  "probe-for",
+  "indirect-probe",
   "probe-nack",
   "gossip",
   "sync",
-  "unwelcome",
+  "member-rejection",
 ];
 
 /** An id of one character, and the shortest of everything else. */
@@ -64,26 +68,26 @@ const COUNTER_MAX: number = 2 ** 48;
 /** Appends the body of a frame. */
 export function writeMembership(writer: ByteWriter, message: MembershipMessage): void {
   writer.u8(KINDS.indexOf(message.kind));
-  writeSpeaker(writer, message.speaker);
+  writeSpeaker(writer, message.sender);
   switch (message.kind) {
     case "probe":
     case "probe-ack":
       writer.u32(message.sequence);
-      return writeRumours(writer, message.rumours);
-    case "probe-for":
+      return writeRumours(writer, message.updates);
+    case "indirect-probe":
       writer.u32(message.sequence);
       writer.binary(message.target);
-      return writeRumours(writer, message.rumours);
+      return writeRumours(writer, message.updates);
     case "probe-nack":
       return writer.u32(message.sequence);
     case "gossip":
-      return writeRumours(writer, message.rumours);
+      return writeRumours(writer, message.updates);
     case "sync":
-      writer.u8(message.wantsAnswer ? 1 : 0);
-      return writeRumours(writer, message.rumours);
-    case "unwelcome":
+      writer.u8(message.wantsReply ? 1 : 0);
+      return writeRumours(writer, message.updates);
+    case "member-rejection":
       writer.u32(message.boot);
-      return writer.u8(UNWELCOMES.indexOf(message.reason));
+      return writer.u8(MEMBER_REJECTION_REASONS.indexOf(message.reason));
     default:
       return unreachable(message);
   }
@@ -92,53 +96,53 @@ export function writeMembership(writer: ByteWriter, message: MembershipMessage):
 /** Takes the reader to its end. Nothing for malformed bytes. */
 export function readMembership(reader: ByteReader): MembershipMessage | undefined {
   const kind = KINDS[reader.u8()];
-  const speaker = readSpeaker(reader);
-  const message = kind === undefined ? undefined : readRest(reader, kind, speaker);
+  const sender = readSpeaker(reader);
+  const message = kind === undefined ? undefined : readRest(reader, kind, sender);
   return reader.finished ? message : undefined;
 }
 
 function readRest(
   reader: ByteReader,
   kind: MembershipMessage["kind"],
-  speaker: Speaker,
+  sender: SenderInfo,
 ): MembershipMessage | undefined {
   switch (kind) {
     case "probe":
-      return probe(speaker, reader.u32(), readRumours(reader));
+      return probe(sender, reader.u32(), readRumours(reader));
     case "probe-ack":
-      return probeAck(speaker, reader.u32(), readRumours(reader));
-    case "probe-for": {
+      return probeAck(sender, reader.u32(), readRumours(reader));
+    case "indirect-probe": {
       const sequence = reader.u32();
       const target = readName(reader) as NodeId;
-      return probeFor(speaker, sequence, target, readRumours(reader));
+      return indirectProbeRequest(sender, sequence, target, readRumours(reader));
     }
     case "probe-nack":
-      return probeNack(speaker, reader.u32());
+      return probeNack(sender, reader.u32());
     case "gossip":
-      return gossip(speaker, readRumours(reader));
+      return gossip(sender, readRumours(reader));
     case "sync": {
       const asks = reader.u8();
       if (asks > 1) reader.fail();
-      return sync(speaker, asks === 1, readRumours(reader));
+      return sync(sender, asks === 1, readRumours(reader));
     }
-    case "unwelcome": {
+    case "member-rejection": {
       const boot = reader.u32();
-      const reason = UNWELCOMES[reader.u8()];
-      return reason === undefined ? undefined : unwelcome(speaker, boot, reason);
+      const reason = MEMBER_REJECTION_REASONS[reader.u8()];
+      return reason === undefined ? undefined : memberRejection(sender, boot, reason);
     }
     default:
       return unreachable(kind);
   }
 }
 
-function writeSpeaker(writer: ByteWriter, speaker: Speaker): void {
-  writer.u32(speaker.cluster);
-  writer.varint(speaker.generation);
-  writer.u32(speaker.boot);
-  writer.varint(speaker.incarnation);
+function writeSpeaker(writer: ByteWriter, sender: SenderInfo): void {
+  writer.u32(sender.cluster);
+  writer.varint(sender.generation);
+  writer.u32(sender.boot);
+  writer.varint(sender.incarnation);
 }
 
-function readSpeaker(reader: ByteReader): Speaker {
+function readSpeaker(reader: ByteReader): SenderInfo {
   const cluster = reader.u32();
   const generation = readGeneration(reader);
   const boot = reader.u32();
@@ -146,7 +150,7 @@ function readSpeaker(reader: ByteReader): Speaker {
   return { cluster, generation, boot, incarnation };
 }
 
-function writeRumours(writer: ByteWriter, rumours: readonly Rumour[]): void {
+function writeRumours(writer: ByteWriter, rumours: readonly GossipUpdate[]): void {
   writer.varint(rumours.length);
   for (const rumour of rumours) {
     writer.u8(MEMBER_STATES.indexOf(rumour.state));
@@ -159,19 +163,19 @@ function writeRumours(writer: ByteWriter, rumours: readonly Rumour[]): void {
   }
 }
 
-function readRumours(reader: ByteReader): readonly Rumour[] {
+function readRumours(reader: ByteReader): readonly GossipUpdate[] {
   const count = reader.varint();
-  if (count === 0) return NO_RUMOURS;
+  if (count === 0) return NO_UPDATES;
   if (count > RUMOURS_MAX || count * RUMOUR_BYTES_MIN > reader.remaining) {
     reader.fail();
-    return NO_RUMOURS;
+    return NO_UPDATES;
   }
-  const rumours: Rumour[] = [];
+  const rumours: GossipUpdate[] = [];
   for (let i = 0; i < count && !reader.failed; i++) rumours.push(readRumour(reader));
   return rumours;
 }
 
-function readRumour(reader: ByteReader): Rumour {
+function readRumour(reader: ByteReader): GossipUpdate {
   const state = MEMBER_STATES[reader.u8()];
   if (state === undefined) reader.fail();
   const id = readName(reader) as NodeId;
@@ -209,5 +213,5 @@ function readAddress(reader: ByteReader): string {
     return "";
   }
   reader.offset = end;
-  return binaryOf(bytes, start, end);
+  return decodeBinaryString(bytes, start, end);
 }

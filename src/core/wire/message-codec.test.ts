@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
 import { ByteWriter, EMPTY_BYTES } from "../base/bytes.ts";
-import { LAYOUT_ASK, layoutTold } from "../cluster/rebalance/messages.ts";
+import { LAYOUT_REQUEST, layoutResponse } from "../cluster/rebalance/messages.ts";
 import { type Key, keyOf } from "../model/ring/key.ts";
 import { Layout, LAYOUT_NODES_MAX, REPLICAS_MAX, WEIGHT_MAX } from "../model/ring/layout.ts";
 import { type NodeId, nodeId } from "../model/ring/node-id.ts";
@@ -10,8 +10,7 @@ import type { Message } from "../node/messages.ts";
 import * as messages from "../protocol/messages.ts";
 import { FAILURE_CODES, failed, type Outcome } from "../protocol/outcomes.ts";
 import { type Level, clientRequest } from "../protocol/requests.ts";
-import { FRAME_KIND } from "./frame-kind.ts";
-import { FRAME_OVERHEAD_BYTES, FrameReader } from "./frame.ts";
+import { FRAME_KIND, FRAME_OVERHEAD_BYTES, FrameReader } from "./frame.ts";
 import { decodeMessage, encodeMessage } from "./message-codec.ts";
 import { DETAIL_BYTES_MAX, SIBLINGS_MAX } from "./outcome-codec.ts";
 
@@ -56,7 +55,7 @@ const receipt = fc.record(
     epoch: integer,
     needed: integer,
     answered: integer,
-    held: mask,
+    stored: mask,
     hinted: mask,
     siblings: integer,
   },
@@ -139,23 +138,23 @@ const BY_KIND: Readonly<Record<string, fc.Arbitrary<Message>>> = {
   write: fc
     .tuple(integer, integer, integer, integer, key, bytes)
     .map((args) => messages.write(...args)),
-  written: integer.map(messages.written),
+  writeAck: integer.map(messages.writeAck),
   read: fc
     .tuple(integer, integer, integer, key, fc.record({ high: u32, low: u32 }))
     .map((args) => messages.read(...args)),
-  same: integer.map(messages.same),
-  held: fc.tuple(integer, bytes).map((args) => messages.held(...args)),
-  refused: fc
-    .tuple(integer, fc.constantFrom(...messages.REFUSALS), integer)
-    .map((args) => messages.refused(...args)),
-  repair: fc.tuple(integer, integer, key, bytes).map((args) => messages.repair(...args)),
+  digestMatch: integer.map(messages.digestMatch),
+  readResponse: fc.tuple(integer, bytes).map((args) => messages.readResponse(...args)),
+  rejected: fc
+    .tuple(integer, fc.constantFrom(...messages.REJECT_REASONS), integer)
+    .map((args) => messages.rejected(...args)),
+  repair: fc.tuple(integer, integer, key, bytes).map((args) => messages.readRepair(...args)),
   ping: integer.map(messages.ping),
   pong: integer.map(messages.pong),
-  ask: request.map(messages.ask),
-  answer: fc.tuple(integer, outcome).map((args) => messages.answer(...args)),
-  condition: fc.tuple(integer, fc.boolean()).map((args) => messages.condition(...args)),
-  "layout-ask": fc.constant(LAYOUT_ASK),
-  "layout-told": layout.map(layoutTold),
+  clientRequest: request.map(messages.forwardRequest),
+  clientResponse: fc.tuple(integer, outcome).map((args) => messages.forwardResponse(...args)),
+  condition: fc.tuple(integer, fc.boolean()).map((args) => messages.diskHealthMessage(...args)),
+  layoutRequest: fc.constant(LAYOUT_REQUEST),
+  layoutResponse: layout.map(layoutResponse),
 };
 
 /**
@@ -205,22 +204,22 @@ for (const [kind, arbitrary] of Object.entries(BY_KIND)) {
 
 /** The others end in bytes of any length, and are some other message when they are cut. */
 for (const kind of [
-  "written",
+  "writeAck",
   "read",
-  "same",
-  "refused",
+  "digestMatch",
+  "rejected",
   "ping",
   "pong",
-  "answer",
-  "layout-ask",
-  "layout-told",
-]) {
+  "clientResponse",
+  "layoutRequest",
+  "layoutResponse",
+] as const) {
   test(`a byte too many or too few is malformed: ${kind}`, () => {
     fc.assert(
       fc.property(BY_KIND[kind]!, fc.nat(), (message, cut) => {
         const body = bodyOf(message);
         const longer = Uint8Array.from([...body, cut & 0xff]);
-        const wireKind = FRAME_KIND[camelCase(kind)];
+        const wireKind = FRAME_KIND[kind];
         assert.equal(decodeMessage(wireKind, longer, 0, longer.length), undefined);
         if (body.length === 0) return;
         assert.equal(decodeMessage(wireKind, body, 0, cut % body.length), undefined);
@@ -233,8 +232,8 @@ for (const kind of [
 test("a layout that arrives answers as the one that was sent", () => {
   fc.assert(
     fc.property(layout, (sent) => {
-      const received = roundTrip(layoutTold(sent));
-      assert.ok(received.kind === "layout-told");
+      const received = roundTrip(layoutResponse(sent));
+      assert.ok(received.kind === "layout-response");
       assert.equal(received.layout.fingerprint(), sent.fingerprint());
       assert.deepEqual(received.layout.owners(7), sent.owners(7));
     }),
@@ -263,16 +262,18 @@ test("the largest layout fits beside the largest value", () => {
     nodes,
     ownerIndexes,
   });
-  assert.ok(bodyOf(layoutTold(largest)).length < 1024 * 1024);
-  const received = roundTrip(layoutTold(largest));
-  assert.ok(received.kind === "layout-told");
+  assert.ok(bodyOf(layoutResponse(largest)).length < 1024 * 1024);
+  const received = roundTrip(layoutResponse(largest));
+  assert.ok(received.kind === "layout-response");
   assert.equal(received.layout.fingerprint(), largest.fingerprint());
 });
 
 test("durations are rounded up: the last fraction of a millisecond is not the default", () => {
-  const sent = messages.ask(clientRequest({ operation: "get", key: KEY, timeoutMs: 0.2 }));
+  const sent = messages.forwardRequest(
+    clientRequest({ operation: "get", key: KEY, timeoutMs: 0.2 }),
+  );
   const received = roundTrip(sent);
-  assert.ok(received.kind === "ask");
+  assert.ok(received.kind === "forward-request");
   assert.equal(received.request.timeoutMs, 1);
   const write = roundTrip(messages.write(1, 1, 0, 2.5, KEY, EMPTY_BYTES));
   assert.ok(write.kind === "write");
@@ -281,21 +282,27 @@ test("durations are rounded up: the last fraction of a millisecond is not the de
 
 test("wall time stays at home", () => {
   const received = roundTrip(
-    messages.ask(clientRequest({ operation: "get", key: KEY, wallMs: 1_790_000_000_000 })),
+    messages.forwardRequest(
+      clientRequest({ operation: "get", key: KEY, wallMs: 1_790_000_000_000 }),
+    ),
   );
-  assert.ok(received.kind === "ask");
+  assert.ok(received.kind === "forward-request");
   assert.equal(received.request.wallMs, 0);
 });
 
 test("a detail that is too long is cut between two characters", () => {
-  const received = roundTrip(messages.answer(1, failed("OVERLOADED", `a${"é".repeat(2_000)}`)));
-  assert.ok(received.kind === "answer" && received.outcome.kind === "failed");
+  const received = roundTrip(
+    messages.forwardResponse(1, failed("OVERLOADED", `a${"é".repeat(2_000)}`)),
+  );
+  assert.ok(received.kind === "forward-response" && received.outcome.kind === "failed");
   assert.equal(received.outcome.detail, `a${"é".repeat((DETAIL_BYTES_MAX - 2) / 2)}`);
 });
 
 test("a level that no message can say is a bug, not another level", () => {
   for (const wrong of [-1, -4, 1.5, Number.NaN, Infinity]) {
-    const message = messages.ask(clientRequest({ operation: "get", key: KEY, r: wrong }));
+    const message = messages.forwardRequest(
+      clientRequest({ operation: "get", key: KEY, r: wrong }),
+    );
     assert.throws(() => encodeMessage(new ByteWriter(), message), /a level of/);
   }
 });
@@ -307,7 +314,9 @@ test("hello and goodbye are not frames", () => {
 });
 
 test("other kinds of frame are no messages", () => {
-  const known = new Set<number>(Object.keys(BY_KIND).map((kind) => FRAME_KIND[camelCase(kind)]));
+  const known = new Set<number>(
+    Object.keys(BY_KIND).map((kind) => FRAME_KIND[kind as keyof typeof FRAME_KIND]),
+  );
   for (let kind = 0; kind < 256; kind++) {
     if (known.has(kind)) continue;
     assert.equal(decodeMessage(kind, EMPTY_BYTES, 0, 0), undefined);
@@ -328,27 +337,23 @@ test("a count of siblings that cannot be true is malformed", () => {
     epoch: 1,
     needed: 1,
     answered: 1,
-    held: 1,
+    stored: 1,
     hinted: 0,
     siblings: 1,
   };
   const none: Outcome = { kind: "found", siblings: [], context: EMPTY_BYTES, receipt: receiptOf };
-  const head = bodyOf(messages.answer(1, none)).slice(0, -1);
+  const head = bodyOf(messages.forwardResponse(1, none)).slice(0, -1);
   for (const count of [1, 3, SIBLINGS_MAX + 1, 2 ** 31, Number.MAX_SAFE_INTEGER]) {
     const writer = new ByteWriter();
     writer.raw(head);
     writer.varint(count);
     writer.raw(Uint8Array.of(0));
     const body = writer.finish();
-    assert.equal(decodeMessage(FRAME_KIND.answer, body, 0, body.length), undefined);
+    assert.equal(decodeMessage(FRAME_KIND.clientResponse, body, 0, body.length), undefined);
   }
   const writer = new ByteWriter();
   writer.raw(head);
   writer.varint(SIBLINGS_MAX + 1);
   writer.raw(new Uint8Array(2 * (SIBLINGS_MAX + 1)));
-  assert.equal(decodeMessage(FRAME_KIND.answer, writer.bytes, 0, writer.length), undefined);
+  assert.equal(decodeMessage(FRAME_KIND.clientResponse, writer.bytes, 0, writer.length), undefined);
 });
-
-function camelCase(kind: string): keyof typeof FRAME_KIND {
-  return kind.replace("-a", "A").replace("-t", "T") as keyof typeof FRAME_KIND;
-}

@@ -28,71 +28,93 @@
  */
 import { assert, unreachable } from "../base/assert.ts";
 import { type ByteWriter, ByteReader } from "../base/bytes.ts";
-import type { MemberTalk } from "../cluster/membership/messages.ts";
-import { type LayoutTalk, type LayoutTold, LAYOUT_ASK } from "../cluster/rebalance/messages.ts";
-import type { CasTalk } from "../consensus/cas/messages.ts";
+import type { MembershipEnvelope } from "../cluster/membership/messages.ts";
+import {
+  type RebalanceEnvelope,
+  type LayoutResponse,
+  LAYOUT_REQUEST,
+} from "../cluster/rebalance/messages.ts";
+import type { CasEnvelope } from "../consensus/cas/messages.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
 import type { Message } from "../node/messages.ts";
 import { readName, readRest } from "../protocol/field-codec.ts";
 import { readKey, writeKey } from "../protocol/key-codec.ts";
 import { readLayout, writeLayout } from "../protocol/layout-codec.ts";
-import { type Answer, type Ask, type Condition, type Held, type Hint, type HintedAsk, type Ping, type Pong, type Read, type Refused, type Repair, type Same, type Write, type Written, condition, ping, pong, REFUSALS } from "../protocol/messages.ts";
-import type { RepairTalk } from "../replication/anti-entropy/messages.ts";
-import type { PurgeTalk } from "../replication/tombstone-gc/messages.ts";
+import {
+  type ForwardResponse,
+  type ForwardRequest,
+  type DiskHealthMessage,
+  type ReadResponse,
+  type HintMessage,
+  type HintReadMessage,
+  type PingMessage,
+  type PongMessage,
+  type ReadMessage,
+  type RejectedMessage,
+  type ReadRepairMessage,
+  type DigestMatch,
+  type WriteMessage,
+  type WriteAck,
+  diskHealthMessage,
+  ping,
+  pong,
+  REJECT_REASONS,
+} from "../protocol/messages.ts";
+import type { AntiEntropyEnvelope } from "../replication/anti-entropy/messages.ts";
+import type { GcEnvelope } from "../replication/tombstone-gc/messages.ts";
+import { readAntiEntropy, writeAntiEntropy } from "./anti-entropy-codec.ts";
 import { readCas, writeCas } from "./cas-codec.ts";
-import { readChange, writeChange } from "./change-codec.ts";
-import { FRAME_KIND } from "./frame-kind.ts";
-import { beginFrame, endFrame } from "./frame.ts";
+import { FRAME_KIND, beginFrame, endFrame } from "./frame.ts";
 import { readMembership, writeMembership } from "./membership-codec.ts";
 import { readOutcome, writeOutcome } from "./outcome-codec.ts";
-import { readPurge, writePurge } from "./purge-codec.ts";
-import { readExchange, writeExchange } from "./repair-codec.ts";
+import { readRebalance, writeRebalance } from "./rebalance-codec.ts";
 import { readRequest, writeRequest } from "./request-codec.ts";
+import { readTombstoneGc, writeTombstoneGc } from "./tombstone-gc-codec.ts";
 
 export function encodeMessage(writer: ByteWriter, message: Message): void {
   switch (message.kind) {
     case "write":
       return encodeWrite(writer, message);
-    case "written":
-      return encodeId(writer, FRAME_KIND.written, message.id);
+    case "write-ack":
+      return encodeId(writer, FRAME_KIND.writeAck, message.id);
     case "read":
       return encodeRead(writer, message);
-    case "same":
-      return encodeId(writer, FRAME_KIND.same, message.id);
-    case "held":
-      return encodeHeld(writer, message);
-    case "refused":
-      return encodeRefused(writer, message);
-    case "repair":
+    case "digest-match":
+      return encodeId(writer, FRAME_KIND.digestMatch, message.id);
+    case "read-response":
+      return encodeReadResponse(writer, message);
+    case "rejected":
+      return encodeRejected(writer, message);
+    case "read-repair":
       return encodeRepair(writer, message);
     case "hint":
       return encodeHint(writer, message);
-    case "hinted-ask":
-      return encodeHintedAsk(writer, message);
+    case "hint-read":
+      return encodeHintRead(writer, message);
     case "ping":
       return encodeId(writer, FRAME_KIND.ping, message.id);
     case "pong":
       return encodeId(writer, FRAME_KIND.pong, message.id);
-    case "ask":
-      return encodeAsk(writer, message);
-    case "answer":
-      return encodeAnswer(writer, message);
-    case "member-talk":
-      return encodeMemberTalk(writer, message);
-    case "repair-talk":
-      return encodeRepairTalk(writer, message);
-    case "purge-talk":
-      return encodePurgeTalk(writer, message);
-    case "condition":
+    case "forward-request":
+      return encodeClientRequest(writer, message);
+    case "forward-response":
+      return encodeClientResponse(writer, message);
+    case "membership":
+      return encodeMembershipEnvelope(writer, message);
+    case "anti-entropy":
+      return encodeAntiEntropyEnvelope(writer, message);
+    case "tombstone-gc":
+      return encodeGcEnvelope(writer, message);
+    case "disk-health":
       return encodeCondition(writer, message);
-    case "layout-talk":
-      return encodeLayoutTalk(writer, message);
-    case "cas-talk":
-      return encodeCasTalk(writer, message);
-    case "layout-ask":
-      return endFrame(writer, beginFrame(writer, FRAME_KIND.layoutAsk));
-    case "layout-told":
-      return encodeLayoutTold(writer, message);
+    case "rebalance":
+      return encodeRebalanceEnvelope(writer, message);
+    case "cas":
+      return encodeCasEnvelope(writer, message);
+    case "layout-request":
+      return endFrame(writer, beginFrame(writer, FRAME_KIND.layoutRequest));
+    case "layout-response":
+      return encodeLayoutResponse(writer, message);
     case "hello":
     case "goodbye":
     case "located":
@@ -116,72 +138,72 @@ export function decodeMessage(
   switch (kind) {
     case FRAME_KIND.write:
       return decodeWrite(reader, 0);
-    case FRAME_KIND.writeInEra:
-      return decodeWrite(reader, readEra(reader));
-    case FRAME_KIND.written:
-      return decodeWritten(reader);
+    case FRAME_KIND.writeInGcEpoch:
+      return decodeWrite(reader, readGcEpoch(reader));
+    case FRAME_KIND.writeAck:
+      return decodeWriteAck(reader);
     case FRAME_KIND.read:
       return decodeRead(reader);
-    case FRAME_KIND.same:
-      return decodeSame(reader);
-    case FRAME_KIND.held:
-      return decodeHeld(reader);
-    case FRAME_KIND.refused:
-      return decodeRefused(reader);
+    case FRAME_KIND.digestMatch:
+      return decodeDigestMatch(reader);
+    case FRAME_KIND.readResponse:
+      return decodeReadResponse(reader);
+    case FRAME_KIND.rejected:
+      return decodeRejected(reader);
     case FRAME_KIND.repair:
       return decodeRepair(reader, 0);
-    case FRAME_KIND.repairInEra:
-      return decodeRepair(reader, readEra(reader));
+    case FRAME_KIND.repairInGcEpoch:
+      return decodeRepair(reader, readGcEpoch(reader));
     case FRAME_KIND.hint:
       return decodeHint(reader, 0);
-    case FRAME_KIND.hintInEra:
-      return decodeHint(reader, readEra(reader));
-    case FRAME_KIND.hintedAsk:
-      return decodeHintedAsk(reader);
+    case FRAME_KIND.hintInGcEpoch:
+      return decodeHint(reader, readGcEpoch(reader));
+    case FRAME_KIND.hintReadRequest:
+      return decodeHintRead(reader);
     case FRAME_KIND.ping:
       return decodePing(reader);
     case FRAME_KIND.pong:
       return decodePong(reader);
-    case FRAME_KIND.ask:
-      return decodeAsk(reader);
-    case FRAME_KIND.answer:
-      return decodeAnswer(reader);
-    case FRAME_KIND.memberTalk:
-      return decodeMemberTalk(reader);
-    case FRAME_KIND.repairTalk:
-      return decodeRepairTalk(reader);
-    case FRAME_KIND.purgeTalk:
-      return decodePurgeTalk(reader);
+    case FRAME_KIND.clientRequest:
+      return decodeClientRequest(reader);
+    case FRAME_KIND.clientResponse:
+      return decodeClientResponse(reader);
+    case FRAME_KIND.membershipEnvelope:
+      return decodeMembershipEnvelope(reader);
+    case FRAME_KIND.antiEntropyEnvelope:
+      return decodeAntiEntropyEnvelope(reader);
+    case FRAME_KIND.gcEnvelope:
+      return decodeGcEnvelope(reader);
     case FRAME_KIND.condition:
       return decodeCondition(reader);
-    case FRAME_KIND.layoutTalk:
-      return decodeLayoutTalk(reader);
-    case FRAME_KIND.casTalk:
-      return decodeCasTalk(reader);
-    case FRAME_KIND.layoutAsk:
-      return reader.finished ? LAYOUT_ASK : undefined;
-    case FRAME_KIND.layoutTold:
-      return decodeLayoutTold(reader);
+    case FRAME_KIND.rebalanceEnvelope:
+      return decodeRebalanceEnvelope(reader);
+    case FRAME_KIND.casEnvelope:
+      return decodeCasEnvelope(reader);
+    case FRAME_KIND.layoutRequest:
+      return reader.finished ? LAYOUT_REQUEST : undefined;
+    case FRAME_KIND.layoutResponse:
+      return decodeLayoutResponse(reader);
     default:
       return undefined;
   }
 }
 
 /** The first era is said by the kind of the frame: most clusters are in it for long. */
-function writeEra(writer: ByteWriter, era: number): void {
-  if (era !== 0) writer.varint(era);
+function writeGcEpoch(writer: ByteWriter, gcEpoch: number): void {
+  if (gcEpoch !== 0) writer.varint(gcEpoch);
 }
 
-function readEra(reader: ByteReader): number {
-  const era = reader.varint();
-  if (era === 0) reader.fail();
-  return era;
+function readGcEpoch(reader: ByteReader): number {
+  const gcEpoch = reader.varint();
+  if (gcEpoch === 0) reader.fail();
+  return gcEpoch;
 }
 
-function encodeWrite(writer: ByteWriter, message: Write): void {
-  const { write, writeInEra } = FRAME_KIND;
-  const frame = beginFrame(writer, message.era === 0 ? write : writeInEra);
-  writeEra(writer, message.era);
+function encodeWrite(writer: ByteWriter, message: WriteMessage): void {
+  const { write, writeInGcEpoch } = FRAME_KIND;
+  const frame = beginFrame(writer, message.gcEpoch === 0 ? write : writeInGcEpoch);
+  writeGcEpoch(writer, message.gcEpoch);
   writer.u64(message.id);
   writer.varint(message.epoch);
   writer.varint(Math.ceil(message.remainingMs));
@@ -190,19 +212,21 @@ function encodeWrite(writer: ByteWriter, message: Write): void {
   endFrame(writer, frame);
 }
 
-function decodeWrite(reader: ByteReader, era: number): Write | undefined {
+function decodeWrite(reader: ByteReader, gcEpoch: number): WriteMessage | undefined {
   const id = reader.u64();
   const epoch = reader.varint();
   const remainingMs = reader.varint();
   const key = readKey(reader);
   const delta = readRest(reader);
-  return reader.finished ? { kind: "write", id, epoch, era, remainingMs, key, delta } : undefined;
+  return reader.finished
+    ? { kind: "write", id, epoch, gcEpoch, remainingMs, key, delta }
+    : undefined;
 }
 
 /** These are their request's number and nothing else. */
 function encodeId(
   writer: ByteWriter,
-  kind: (typeof FRAME_KIND)["written" | "same" | "ping" | "pong"],
+  kind: (typeof FRAME_KIND)["writeAck" | "digestMatch" | "ping" | "pong"],
   id: number,
 ): void {
   const frame = beginFrame(writer, kind);
@@ -210,27 +234,27 @@ function encodeId(
   endFrame(writer, frame);
 }
 
-function decodeWritten(reader: ByteReader): Written | undefined {
+function decodeWriteAck(reader: ByteReader): WriteAck | undefined {
   const id = reader.u64();
-  return reader.finished ? { kind: "written", id } : undefined;
+  return reader.finished ? { kind: "write-ack", id } : undefined;
 }
 
-function decodeSame(reader: ByteReader): Same | undefined {
+function decodeDigestMatch(reader: ByteReader): DigestMatch | undefined {
   const id = reader.u64();
-  return reader.finished ? { kind: "same", id } : undefined;
+  return reader.finished ? { kind: "digest-match", id } : undefined;
 }
 
-function decodePing(reader: ByteReader): Ping | undefined {
+function decodePing(reader: ByteReader): PingMessage | undefined {
   const id = reader.u64();
   return reader.finished ? ping(id) : undefined;
 }
 
-function decodePong(reader: ByteReader): Pong | undefined {
+function decodePong(reader: ByteReader): PongMessage | undefined {
   const id = reader.u64();
   return reader.finished ? pong(id) : undefined;
 }
 
-function encodeRead(writer: ByteWriter, message: Read): void {
+function encodeRead(writer: ByteWriter, message: ReadMessage): void {
   const frame = beginFrame(writer, FRAME_KIND.read);
   writer.u64(message.id);
   writer.varint(message.epoch);
@@ -241,7 +265,7 @@ function encodeRead(writer: ByteWriter, message: Read): void {
   endFrame(writer, frame);
 }
 
-function decodeRead(reader: ByteReader): Read | undefined {
+function decodeRead(reader: ByteReader): ReadMessage | undefined {
   const id = reader.u64();
   const epoch = reader.varint();
   const remainingMs = reader.varint();
@@ -252,56 +276,56 @@ function decodeRead(reader: ByteReader): Read | undefined {
   return { kind: "read", id, epoch, remainingMs, key, digestHigh, digestLow };
 }
 
-function encodeHeld(writer: ByteWriter, message: Held): void {
-  const frame = beginFrame(writer, FRAME_KIND.held);
+function encodeReadResponse(writer: ByteWriter, message: ReadResponse): void {
+  const frame = beginFrame(writer, FRAME_KIND.readResponse);
   writer.u64(message.id);
   writer.raw(message.record);
   endFrame(writer, frame);
 }
 
-function decodeHeld(reader: ByteReader): Held | undefined {
+function decodeReadResponse(reader: ByteReader): ReadResponse | undefined {
   const id = reader.u64();
   const record = readRest(reader);
-  return reader.finished ? { kind: "held", id, record } : undefined;
+  return reader.finished ? { kind: "read-response", id, record } : undefined;
 }
 
-function encodeRefused(writer: ByteWriter, message: Refused): void {
-  const frame = beginFrame(writer, FRAME_KIND.refused);
+function encodeRejected(writer: ByteWriter, message: RejectedMessage): void {
+  const frame = beginFrame(writer, FRAME_KIND.rejected);
   writer.u64(message.id);
-  writer.u8(REFUSALS.indexOf(message.reason));
+  writer.u8(REJECT_REASONS.indexOf(message.reason));
   writer.varint(message.epoch);
   endFrame(writer, frame);
 }
 
-function decodeRefused(reader: ByteReader): Refused | undefined {
+function decodeRejected(reader: ByteReader): RejectedMessage | undefined {
   const id = reader.u64();
-  const reason = REFUSALS[reader.u8()];
+  const reason = REJECT_REASONS[reader.u8()];
   const epoch = reader.varint();
   if (!reader.finished || reason === undefined) return undefined;
-  return { kind: "refused", id, reason, epoch };
+  return { kind: "rejected", id, reason, epoch };
 }
 
-function encodeRepair(writer: ByteWriter, message: Repair): void {
-  const { repair, repairInEra } = FRAME_KIND;
-  const frame = beginFrame(writer, message.era === 0 ? repair : repairInEra);
-  writeEra(writer, message.era);
+function encodeRepair(writer: ByteWriter, message: ReadRepairMessage): void {
+  const { repair, repairInGcEpoch } = FRAME_KIND;
+  const frame = beginFrame(writer, message.gcEpoch === 0 ? repair : repairInGcEpoch);
+  writeGcEpoch(writer, message.gcEpoch);
   writer.varint(message.epoch);
   writeKey(writer, message.key);
   writer.raw(message.record);
   endFrame(writer, frame);
 }
 
-function decodeRepair(reader: ByteReader, era: number): Repair | undefined {
+function decodeRepair(reader: ByteReader, gcEpoch: number): ReadRepairMessage | undefined {
   const epoch = reader.varint();
   const key = readKey(reader);
   const record = readRest(reader);
-  return reader.finished ? { kind: "repair", epoch, era, key, record } : undefined;
+  return reader.finished ? { kind: "read-repair", epoch, gcEpoch, key, record } : undefined;
 }
 
-function encodeHint(writer: ByteWriter, message: Hint): void {
-  const { hint, hintInEra } = FRAME_KIND;
-  const frame = beginFrame(writer, message.era === 0 ? hint : hintInEra);
-  writeEra(writer, message.era);
+function encodeHint(writer: ByteWriter, message: HintMessage): void {
+  const { hint, hintInGcEpoch } = FRAME_KIND;
+  const frame = beginFrame(writer, message.gcEpoch === 0 ? hint : hintInGcEpoch);
+  writeGcEpoch(writer, message.gcEpoch);
   writer.u64(message.id);
   writer.varint(message.epoch);
   writer.varint(Math.ceil(message.remainingMs));
@@ -311,7 +335,7 @@ function encodeHint(writer: ByteWriter, message: Hint): void {
   endFrame(writer, frame);
 }
 
-function decodeHint(reader: ByteReader, era: number): Hint | undefined {
+function decodeHint(reader: ByteReader, gcEpoch: number): HintMessage | undefined {
   const id = reader.u64();
   const epoch = reader.varint();
   const remainingMs = reader.varint();
@@ -319,11 +343,11 @@ function decodeHint(reader: ByteReader, era: number): Hint | undefined {
   const key = readKey(reader);
   const delta = readRest(reader);
   if (!reader.finished) return undefined;
-  return { kind: "hint", id, epoch, era, remainingMs, target, key, delta };
+  return { kind: "hint", id, epoch, gcEpoch, remainingMs, target, key, delta };
 }
 
-function encodeHintedAsk(writer: ByteWriter, message: HintedAsk): void {
-  const frame = beginFrame(writer, FRAME_KIND.hintedAsk);
+function encodeHintRead(writer: ByteWriter, message: HintReadMessage): void {
+  const frame = beginFrame(writer, FRAME_KIND.hintReadRequest);
   writer.u64(message.id);
   writer.varint(message.epoch);
   writer.varint(Math.ceil(message.remainingMs));
@@ -332,115 +356,121 @@ function encodeHintedAsk(writer: ByteWriter, message: HintedAsk): void {
   endFrame(writer, frame);
 }
 
-function decodeHintedAsk(reader: ByteReader): HintedAsk | undefined {
+function decodeHintRead(reader: ByteReader): HintReadMessage | undefined {
   const id = reader.u64();
   const epoch = reader.varint();
   const remainingMs = reader.varint();
   const target = readName(reader) as NodeId;
   const key = readKey(reader);
   if (!reader.finished) return undefined;
-  return { kind: "hinted-ask", id, epoch, remainingMs, target, key };
+  return { kind: "hint-read", id, epoch, remainingMs, target, key };
 }
 
-function encodeAsk(writer: ByteWriter, message: Ask): void {
-  const frame = beginFrame(writer, FRAME_KIND.ask);
+function encodeClientRequest(writer: ByteWriter, message: ForwardRequest): void {
+  const frame = beginFrame(writer, FRAME_KIND.clientRequest);
   writeRequest(writer, message.request);
   endFrame(writer, frame);
 }
 
-function decodeAsk(reader: ByteReader): Ask | undefined {
+function decodeClientRequest(reader: ByteReader): ForwardRequest | undefined {
   const request = readRequest(reader);
-  return request !== undefined && reader.finished ? { kind: "ask", request } : undefined;
+  return request !== undefined && reader.finished
+    ? { kind: "forward-request", request }
+    : undefined;
 }
 
-function encodeAnswer(writer: ByteWriter, message: Answer): void {
-  const frame = beginFrame(writer, FRAME_KIND.answer);
+function encodeClientResponse(writer: ByteWriter, message: ForwardResponse): void {
+  const frame = beginFrame(writer, FRAME_KIND.clientResponse);
   writer.u64(message.id);
   writeOutcome(writer, message.outcome);
   endFrame(writer, frame);
 }
 
-function decodeAnswer(reader: ByteReader): Answer | undefined {
+function decodeClientResponse(reader: ByteReader): ForwardResponse | undefined {
   const id = reader.u64();
   const outcome = readOutcome(reader);
-  return outcome !== undefined && reader.finished ? { kind: "answer", id, outcome } : undefined;
+  return outcome !== undefined && reader.finished
+    ? { kind: "forward-response", id, outcome }
+    : undefined;
 }
 
-function encodeMemberTalk(writer: ByteWriter, { talk }: MemberTalk): void {
-  const frame = beginFrame(writer, FRAME_KIND.memberTalk);
-  writeMembership(writer, talk);
+function encodeMembershipEnvelope(writer: ByteWriter, { payload }: MembershipEnvelope): void {
+  const frame = beginFrame(writer, FRAME_KIND.membershipEnvelope);
+  writeMembership(writer, payload);
   endFrame(writer, frame);
 }
 
-function decodeMemberTalk(reader: ByteReader): MemberTalk | undefined {
-  const talk = readMembership(reader);
-  return talk !== undefined && reader.finished ? { kind: "member-talk", talk } : undefined;
+function decodeMembershipEnvelope(reader: ByteReader): MembershipEnvelope | undefined {
+  const payload = readMembership(reader);
+  return payload !== undefined && reader.finished ? { kind: "membership", payload } : undefined;
 }
 
-function encodeLayoutTalk(writer: ByteWriter, { talk }: LayoutTalk): void {
-  const frame = beginFrame(writer, FRAME_KIND.layoutTalk);
-  writeChange(writer, talk);
+function encodeRebalanceEnvelope(writer: ByteWriter, { payload }: RebalanceEnvelope): void {
+  const frame = beginFrame(writer, FRAME_KIND.rebalanceEnvelope);
+  writeRebalance(writer, payload);
   endFrame(writer, frame);
 }
 
-function decodeLayoutTalk(reader: ByteReader): LayoutTalk | undefined {
-  const talk = readChange(reader);
-  return talk !== undefined && reader.finished ? { kind: "layout-talk", talk } : undefined;
+function decodeRebalanceEnvelope(reader: ByteReader): RebalanceEnvelope | undefined {
+  const payload = readRebalance(reader);
+  return payload !== undefined && reader.finished ? { kind: "rebalance", payload } : undefined;
 }
 
-function encodeCasTalk(writer: ByteWriter, { talk }: CasTalk): void {
-  const frame = beginFrame(writer, FRAME_KIND.casTalk);
-  writeCas(writer, talk);
+function encodeCasEnvelope(writer: ByteWriter, { payload }: CasEnvelope): void {
+  const frame = beginFrame(writer, FRAME_KIND.casEnvelope);
+  writeCas(writer, payload);
   endFrame(writer, frame);
 }
 
-function decodeCasTalk(reader: ByteReader): CasTalk | undefined {
-  const talk = readCas(reader);
-  return talk !== undefined && reader.finished ? { kind: "cas-talk", talk } : undefined;
+function decodeCasEnvelope(reader: ByteReader): CasEnvelope | undefined {
+  const payload = readCas(reader);
+  return payload !== undefined && reader.finished ? { kind: "cas", payload } : undefined;
 }
 
-function encodeRepairTalk(writer: ByteWriter, { talk }: RepairTalk): void {
-  const frame = beginFrame(writer, FRAME_KIND.repairTalk);
-  writeExchange(writer, talk);
+function encodeAntiEntropyEnvelope(writer: ByteWriter, { payload }: AntiEntropyEnvelope): void {
+  const frame = beginFrame(writer, FRAME_KIND.antiEntropyEnvelope);
+  writeAntiEntropy(writer, payload);
   endFrame(writer, frame);
 }
 
-function decodeRepairTalk(reader: ByteReader): RepairTalk | undefined {
-  const talk = readExchange(reader);
-  return talk !== undefined && reader.finished ? { kind: "repair-talk", talk } : undefined;
+function decodeAntiEntropyEnvelope(reader: ByteReader): AntiEntropyEnvelope | undefined {
+  const payload = readAntiEntropy(reader);
+  return payload !== undefined && reader.finished ? { kind: "anti-entropy", payload } : undefined;
 }
 
-function encodePurgeTalk(writer: ByteWriter, { talk }: PurgeTalk): void {
-  const frame = beginFrame(writer, FRAME_KIND.purgeTalk);
-  writePurge(writer, talk);
+function encodeGcEnvelope(writer: ByteWriter, { payload }: GcEnvelope): void {
+  const frame = beginFrame(writer, FRAME_KIND.gcEnvelope);
+  writeTombstoneGc(writer, payload);
   endFrame(writer, frame);
 }
 
-function decodePurgeTalk(reader: ByteReader): PurgeTalk | undefined {
-  const talk = readPurge(reader);
-  return talk !== undefined && reader.finished ? { kind: "purge-talk", talk } : undefined;
+function decodeGcEnvelope(reader: ByteReader): GcEnvelope | undefined {
+  const payload = readTombstoneGc(reader);
+  return payload !== undefined && reader.finished ? { kind: "tombstone-gc", payload } : undefined;
 }
 
-function encodeCondition(writer: ByteWriter, { latencyMs, isDegraded }: Condition): void {
+function encodeCondition(writer: ByteWriter, { latencyMs, isDegraded }: DiskHealthMessage): void {
   const frame = beginFrame(writer, FRAME_KIND.condition);
   writer.varint(latencyMs);
   writer.u8(isDegraded ? 1 : 0);
   endFrame(writer, frame);
 }
 
-function decodeCondition(reader: ByteReader): Condition | undefined {
+function decodeCondition(reader: ByteReader): DiskHealthMessage | undefined {
   const latencyMs = reader.varint();
   const degraded = reader.u8();
-  return reader.finished && degraded <= 1 ? condition(latencyMs, degraded === 1) : undefined;
+  return reader.finished && degraded <= 1
+    ? diskHealthMessage(latencyMs, degraded === 1)
+    : undefined;
 }
 
-function encodeLayoutTold(writer: ByteWriter, message: LayoutTold): void {
-  const frame = beginFrame(writer, FRAME_KIND.layoutTold);
+function encodeLayoutResponse(writer: ByteWriter, message: LayoutResponse): void {
+  const frame = beginFrame(writer, FRAME_KIND.layoutResponse);
   writeLayout(writer, message.layout);
   endFrame(writer, frame);
 }
 
-function decodeLayoutTold(reader: ByteReader): LayoutTold | undefined {
+function decodeLayoutResponse(reader: ByteReader): LayoutResponse | undefined {
   const layout = readLayout(reader);
-  return layout !== undefined && reader.finished ? { kind: "layout-told", layout } : undefined;
+  return layout !== undefined && reader.finished ? { kind: "layout-response", layout } : undefined;
 }

@@ -7,7 +7,7 @@ export const MARGIN = 64;
 const BODY_BYTES_MAX = 1_024;
 
 /** Lengths and counts that are just not right, as a varint or as an integer. */
-const TELLING: readonly (readonly number[])[] = [
+const INTERESTING_BYTES: readonly (readonly number[])[] = [
   [0x7f],
   [0x80],
   [0xff],
@@ -60,13 +60,13 @@ export class Mutator {
         this.bytes[at] = random.next();
         break;
       case 2:
-        this.bytes.set(random.pick(TELLING), at);
+        this.bytes.set(random.pick(INTERESTING_BYTES), at);
         break;
       case 3:
         this.end = at;
         break;
       case 4:
-        this.#insert(at, random.pick(TELLING));
+        this.#insert(at, random.pick(INTERESTING_BYTES));
         break;
       case 5:
         this.bytes.copyWithin(at, at + random.integer(4), this.end);

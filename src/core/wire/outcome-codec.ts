@@ -21,14 +21,14 @@ import { assert, unreachable } from "../base/assert.ts";
 import type { ByteReader, ByteWriter } from "../base/bytes.ts";
 import type { Sibling } from "../model/causality/register.ts";
 import type {
-  Deleted,
+  DeletedOutcome,
   Failed,
-  Found,
-  NotFound,
+  FoundOutcome,
+  NotFoundOutcome,
   Outcome,
-  Receipt,
-  Shown,
-  Stored,
+  CoreReceipt,
+  PartsOutcome,
+  StoredOutcome,
 } from "../protocol/outcomes.ts";
 import { FAILURE_CODES } from "../protocol/outcomes.ts";
 import { REPLICAS_MAX } from "../model/ring/layout.ts";
@@ -46,7 +46,7 @@ const NOT_FOUND = 1;
 const STORED = 2;
 const DELETED = 3;
 const FAILED = 4;
-const SHOWN = 5;
+const QUERY_RESULT = 5;
 
 /** One more than a mask of owners can be. */
 const MASK_END: number = 1 << REPLICAS_MAX;
@@ -59,19 +59,19 @@ export function writeOutcome(writer: ByteWriter, outcome: Outcome): void {
       return writeFound(writer, outcome);
     case "not-found":
       writer.u8(NOT_FOUND);
-      return writeEvidence(writer, outcome);
+      return writeReceiptAndContext(writer, outcome);
     case "stored":
       writer.u8(STORED);
-      return writeEvidence(writer, outcome);
+      return writeReceiptAndContext(writer, outcome);
     case "deleted":
       writer.u8(DELETED);
       writer.u8(outcome.existed ? 1 : 0);
-      return writeEvidence(writer, outcome);
+      return writeReceiptAndContext(writer, outcome);
     case "failed":
       return writeFailed(writer, outcome);
-    case "shown":
-      writer.u8(SHOWN);
-      writeEvidence(writer, outcome);
+    case "parts":
+      writer.u8(QUERY_RESULT);
+      writeReceiptAndContext(writer, outcome);
       return writer.blob(outcome.parts);
     default:
       unreachable(outcome);
@@ -93,18 +93,18 @@ export function readOutcome(reader: ByteReader): Outcome | undefined {
       return readDeleted(reader);
     case FAILED:
       return readFailed(reader);
-    case SHOWN:
-      return readShown(reader);
+    case QUERY_RESULT:
+      return readQueryResult(reader);
     default:
       return undefined;
   }
 }
 
-function writeFound(writer: ByteWriter, outcome: Found): void {
+function writeFound(writer: ByteWriter, outcome: FoundOutcome): void {
   const { siblings } = outcome;
   assert(siblings.length <= SIBLINGS_MAX, "{} siblings in one answer", siblings.length);
   writer.u8(FOUND);
-  writeEvidence(writer, outcome);
+  writeReceiptAndContext(writer, outcome);
   writer.varint(siblings.length);
   for (const sibling of siblings) {
     writer.varint(sibling.writtenMs);
@@ -112,7 +112,7 @@ function writeFound(writer: ByteWriter, outcome: Found): void {
   }
 }
 
-function readFound(reader: ByteReader): Found | undefined {
+function readFound(reader: ByteReader): FoundOutcome | undefined {
   const receipt = readReceipt(reader);
   const context = readBytes(reader);
   const count = reader.varint();
@@ -127,26 +127,26 @@ function readFound(reader: ByteReader): Found | undefined {
   return { kind: "found", siblings, context, receipt };
 }
 
-function readNotFound(reader: ByteReader): NotFound {
+function readNotFound(reader: ByteReader): NotFoundOutcome {
   const receipt = readReceipt(reader);
   const context = readBytes(reader);
   return { kind: "not-found", context, receipt };
 }
 
-function readStored(reader: ByteReader): Stored {
+function readStored(reader: ByteReader): StoredOutcome {
   const receipt = readReceipt(reader);
   const context = readBytes(reader);
   return { kind: "stored", context, receipt };
 }
 
-function readShown(reader: ByteReader): Shown {
+function readQueryResult(reader: ByteReader): PartsOutcome {
   const receipt = readReceipt(reader);
   const context = readBytes(reader);
   const parts = readBytes(reader);
-  return { kind: "shown", parts, context, receipt };
+  return { kind: "parts", parts, context, receipt };
 }
 
-function readDeleted(reader: ByteReader): Deleted | undefined {
+function readDeleted(reader: ByteReader): DeletedOutcome | undefined {
   const existed = reader.u8();
   const receipt = readReceipt(reader);
   const context = readBytes(reader);
@@ -175,18 +175,18 @@ function readFailed(reader: ByteReader): Failed | undefined {
 }
 
 /** What stands behind an answer, and what a client carries on with. */
-function writeEvidence(writer: ByteWriter, outcome: Exclude<Outcome, Failed>): void {
+function writeReceiptAndContext(writer: ByteWriter, outcome: Exclude<Outcome, Failed>): void {
   const { receipt, context } = outcome;
   writer.binary(receipt.coordinator);
   writer.varint(receipt.epoch);
   writer.varint(receipt.needed);
   writer.varint(receipt.answered);
-  writer.varint(receipt.held + receipt.hinted * MASK_END);
+  writer.varint(receipt.stored + receipt.hinted * MASK_END);
   writer.varint(receipt.siblings);
   writer.blob(context);
 }
 
-function readReceipt(reader: ByteReader): Receipt {
+function readReceipt(reader: ByteReader): CoreReceipt {
   const coordinator = readName(reader) as NodeId;
   const epoch = reader.varint();
   const needed = reader.varint();
@@ -194,6 +194,6 @@ function readReceipt(reader: ByteReader): Receipt {
   const masks = reader.varint();
   const siblings = reader.varint();
   if (masks >= MASK_END * MASK_END) reader.fail();
-  const [held, hinted] = [masks % MASK_END, Math.floor(masks / MASK_END)];
-  return { coordinator, epoch, needed, answered, held, hinted, siblings };
+  const [stored, hinted] = [masks % MASK_END, Math.floor(masks / MASK_END)];
+  return { coordinator, epoch, needed, answered, stored, hinted, siblings };
 }

@@ -4,8 +4,8 @@ import type { Ballot } from "../protocol/ballot.ts";
 import { COUNTER_MAX, NO_BALLOT } from "../protocol/ballot.ts";
 import { ByteReader, ByteWriter, EMPTY_BYTES } from "../base/bytes.ts";
 import { Random } from "../base/random.ts";
-import type { RegisterMessage } from "../consensus/paxos/messages.ts";
-import { VOTE_REFUSALS } from "../consensus/paxos/messages.ts";
+import type { PaxosMessage } from "../consensus/paxos/messages.ts";
+import { VOTE_REJECTION_REASONS } from "../consensus/paxos/messages.ts";
 import { keyOf } from "../model/ring/key.ts";
 import { readRegister, writeRegister } from "./register-codec.ts";
 
@@ -18,7 +18,7 @@ const ballot: Ballot = { counter: 300, proposer: Number.MAX_SAFE_INTEGER - 1 };
 const floor: Ballot = { counter: 7, proposer: 0 };
 const value = Uint8Array.of(1, 0, 0, 0);
 
-const samples: readonly RegisterMessage[] = [
+const samples: readonly PaxosMessage[] = [
   { kind: "prepare", id, epoch: 300, key, ballot },
   { kind: "prepare", id, epoch: 0, key, ballot: NO_BALLOT },
   { kind: "promised", id, ballot, accepted: floor, floor, value },
@@ -26,19 +26,19 @@ const samples: readonly RegisterMessage[] = [
   { kind: "accept", id, epoch: 1, key, ballot, next: 300, value },
   { kind: "accept", id, epoch: 1, key, ballot, next: COUNTER_MAX, value },
   { kind: "accepted", id, ballot },
-  ...VOTE_REFUSALS.map((reason) => {
-    return { kind: "vote-refused", id, ballot, reason, promise: ballot, epoch: 300 } as const;
+  ...VOTE_REJECTION_REASONS.map((reason) => {
+    return { kind: "vote-rejected", id, ballot, reason, promise: ballot, epoch: 300 } as const;
   }),
   { kind: "remove", epoch: 300, key, ballot },
 ];
 
-function encoded(message: RegisterMessage): Uint8Array {
+function encoded(message: PaxosMessage): Uint8Array {
   const writer = new ByteWriter();
   writeRegister(writer, message);
   return writer.finish();
 }
 
-function decoded(bytes: Uint8Array): RegisterMessage | undefined {
+function decoded(bytes: Uint8Array): PaxosMessage | undefined {
   return readRegister(new ByteReader(bytes));
 }
 
@@ -58,7 +58,7 @@ test("register codec: every message comes back, and no part or extension of one 
 });
 
 test("register codec: what no honest node says is malformed", () => {
-  const wrong: readonly RegisterMessage[] = [
+  const wrong: readonly PaxosMessage[] = [
     { kind: "promised", id, ballot, accepted: floor, floor, value: EMPTY_BYTES },
     { kind: "promised", id, ballot, accepted: NO_BALLOT, floor, value },
     { kind: "accept", id, epoch: 1, key, ballot: NO_BALLOT, next: 0, value },

@@ -17,11 +17,11 @@ import { COUNTER_MAX, readBallot, writeBallot } from "../protocol/ballot.ts";
 import type {
   Accept,
   Promised,
-  RegisterMessage,
+  PaxosMessage,
   Remove,
-  VoteRefused,
+  VoteRejected,
 } from "../consensus/paxos/messages.ts";
-import { VOTE_REFUSALS } from "../consensus/paxos/messages.ts";
+import { VOTE_REJECTION_REASONS } from "../consensus/paxos/messages.ts";
 import { readRest } from "../protocol/field-codec.ts";
 import { readKey, writeKey } from "../protocol/key-codec.ts";
 
@@ -30,11 +30,11 @@ const KINDS = [
   "promised",
   "accept",
   "accepted",
-  "vote-refused",
+  "vote-rejected",
   "remove",
-] as const satisfies readonly RegisterMessage["kind"][];
+] as const satisfies readonly PaxosMessage["kind"][];
 
-export function writeRegister(writer: ByteWriter, message: RegisterMessage): void {
+export function writeRegister(writer: ByteWriter, message: PaxosMessage): void {
   writer.u8(KINDS.indexOf(message.kind) + 1);
   if (message.kind !== "remove") writer.u64(message.id);
   if ("key" in message) {
@@ -54,8 +54,8 @@ export function writeRegister(writer: ByteWriter, message: RegisterMessage): voi
     case "accept":
       writer.varint(message.next - message.ballot.counter);
       return writer.raw(message.value);
-    case "vote-refused":
-      writer.u8(VOTE_REFUSALS.indexOf(message.reason));
+    case "vote-rejected":
+      writer.u8(VOTE_REJECTION_REASONS.indexOf(message.reason));
       writeBallot(writer, message.promise);
       return writer.varint(message.epoch);
     default:
@@ -64,18 +64,18 @@ export function writeRegister(writer: ByteWriter, message: RegisterMessage): voi
 }
 
 /** Takes the reader to its end. Nothing for malformed bytes. */
-export function readRegister(reader: ByteReader): RegisterMessage | undefined {
+export function readRegister(reader: ByteReader): PaxosMessage | undefined {
   return readRegisterOf(reader, reader.u8());
 }
 
 /** As `readRegister`, when the first byte was read. */
-export function readRegisterOf(reader: ByteReader, first: number): RegisterMessage | undefined {
+export function readRegisterOf(reader: ByteReader, first: number): PaxosMessage | undefined {
   const kind = KINDS[first - 1];
   const message = kind === undefined ? undefined : readBody(reader, kind);
   return message !== undefined && reader.finished ? message : undefined;
 }
 
-function readBody(reader: ByteReader, kind: RegisterMessage["kind"]): RegisterMessage | undefined {
+function readBody(reader: ByteReader, kind: PaxosMessage["kind"]): PaxosMessage | undefined {
   if (kind === "remove") return readRemove(reader);
   const id = reader.u64();
   switch (kind) {
@@ -92,7 +92,7 @@ function readBody(reader: ByteReader, kind: RegisterMessage["kind"]): RegisterMe
       const ballot = readBallot(reader);
       return ballot.counter === 0 ? undefined : { kind, id, ballot };
     }
-    case "vote-refused":
+    case "vote-rejected":
       return readRefused(reader, id);
     default:
       return unreachable(kind);
@@ -119,14 +119,14 @@ function readAccept(reader: ByteReader, id: number): Accept | undefined {
   return { kind: "accept", id, epoch, key, ballot, next, value };
 }
 
-function readRefused(reader: ByteReader, id: number): VoteRefused | undefined {
+function readRefused(reader: ByteReader, id: number): VoteRejected | undefined {
   const ballot = readBallot(reader);
-  const reason = VOTE_REFUSALS[reader.u8()];
+  const reason = VOTE_REJECTION_REASONS[reader.u8()];
   const promise = readBallot(reader);
   const epoch = reader.varint();
   return reason === undefined
     ? undefined
-    : { kind: "vote-refused", id, ballot, reason, promise, epoch };
+    : { kind: "vote-rejected", id, ballot, reason, promise, epoch };
 }
 
 function readRemove(reader: ByteReader): Remove | undefined {

@@ -17,7 +17,7 @@
  */
 import { assert } from "../base/assert.ts";
 import type { ByteReader, ByteWriter } from "../base/bytes.ts";
-import type { BucketMode, ClientRequest, Level, Operation } from "../protocol/requests.ts";
+import type { BucketMode, ClientRequest, Level, OperationKind } from "../protocol/requests.ts";
 import { readBytes, readRest } from "../protocol/field-codec.ts";
 import { readKey, writeKey } from "../protocol/key-codec.ts";
 import { isTraceparent } from "../base/trace-context.ts";
@@ -27,9 +27,9 @@ const OPERATIONS = [
   "get",
   "put",
   "delete",
-  "look",
-  "change",
-] as const satisfies readonly Operation[];
+  "query",
+  "mutate",
+] as const satisfies readonly OperationKind[];
 const MODES = [
   "overwrite",
   "siblings",
@@ -37,7 +37,7 @@ const MODES = [
   "merge",
   "cas",
 ] as const satisfies readonly BucketMode[];
-const LEVEL_WORDS = ["default", "one", "quorum", "all"] as const satisfies readonly Level[];
+const LEVEL_NAMES = ["default", "one", "quorum", "all"] as const satisfies readonly Level[];
 
 const FORWARDED = 1;
 const SESSION = 2;
@@ -115,13 +115,13 @@ function writeLevel(writer: ByteWriter, level: Level): void {
   if (typeof level === "number") {
     // Unchecked, the word behind -1 would be "all", and 1.5 owners would silently become one.
     assert(Number.isInteger(level) && level >= 0, "a level of {} owners", level);
-    writer.varint(LEVEL_WORDS.length + level);
+    writer.varint(LEVEL_NAMES.length + level);
   } else {
-    writer.u8(LEVEL_WORDS.indexOf(level));
+    writer.u8(LEVEL_NAMES.indexOf(level));
   }
 }
 
 function readLevel(reader: ByteReader): Level {
   const code = reader.varint();
-  return code < LEVEL_WORDS.length ? LEVEL_WORDS[code]! : code - LEVEL_WORDS.length;
+  return code < LEVEL_NAMES.length ? LEVEL_NAMES[code]! : code - LEVEL_NAMES.length;
 }

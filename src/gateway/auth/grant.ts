@@ -11,45 +11,47 @@
  * not allowed is not allowed.
  */
 import { fromBinary, toBinary } from "../../core/base/utf8.ts";
-import type { Operation } from "../../core/protocol/requests.ts";
+import type { OperationKind } from "../../core/protocol/requests.ts";
 
-export const DEEDS = ["read", "write", "admin"] as const;
-export type Deed = (typeof DEEDS)[number];
+export const PERMISSIONS = ["read", "write", "admin"] as const;
+export type Permission = (typeof PERMISSIONS)[number];
 
 export interface Grant {
-  readonly deed: Deed;
+  readonly permission: Permission;
   /** How the keys begin, "bucket/…", as a binary string like them; empty for all. */
-  readonly under: string;
+  readonly prefix: string;
 }
 
-const DEEDS_OF: Readonly<Record<Operation, readonly Deed[]>> = {
+const REQUIRED_PERMISSIONS: Readonly<Record<OperationKind, readonly Permission[]>> = {
   get: ["read"],
-  look: ["read"],
+  query: ["read"],
   put: ["write"],
   delete: ["write"],
-  change: ["read", "write"],
+  mutate: ["read", "write"],
 };
-const LINE = /^(read|write) (?:\*|([A-Za-z0-9._-]{1,64}\/[^*]*)\*)$/;
+const GRANT_PATTERN = /^(read|write) (?:\*|([A-Za-z0-9._-]{1,64}\/[^*]*)\*)$/;
 
 /** Or the sentence that says what is wrong with it. */
-export function parseGrant(line: string): Grant | { readonly problem: string } {
-  if (line === "admin") return { deed: "admin", under: "" };
-  const match = LINE.exec(line);
-  if (match !== null) return { deed: match[1] as Deed, under: toBinary(match[2] ?? "") };
+export function parseGrant(scope: string): Grant | { readonly problem: string } {
+  if (scope === "admin") return { permission: "admin", prefix: "" };
+  const match = GRANT_PATTERN.exec(scope);
+  if (match !== null) {
+    return { permission: match[1] as Permission, prefix: toBinary(match[2] ?? "") };
+  }
   const known = '"read *", "write carts/user:7*" or "admin"';
-  return { problem: `a grant is written as ${known}, got ${JSON.stringify(line)}` };
+  return { problem: `a grant is written as ${known}, got ${JSON.stringify(scope)}` };
 }
 
-export function formatGrant({ deed, under }: Grant): string {
-  return deed === "admin" ? deed : `${deed} ${fromBinary(under)}*`;
+export function formatGrant({ permission, prefix }: Grant): string {
+  return permission === "admin" ? permission : `${permission} ${fromBinary(prefix)}*`;
 }
 
 /** What somebody does who asks for it: all of these he must be allowed. */
-export function deedsOf(operation: Operation): readonly Deed[] {
-  return DEEDS_OF[operation];
+export function requiredPermissions(operation: OperationKind): readonly Permission[] {
+  return REQUIRED_PERMISSIONS[operation];
 }
 
 /** `under`: a key, or how all keys begin that are meant. */
-export function allows(grants: readonly Grant[], deed: Deed, under: string): boolean {
-  return grants.some((grant) => grant.deed === deed && under.startsWith(grant.under));
+export function allows(grants: readonly Grant[], permission: Permission, prefix: string): boolean {
+  return grants.some((grant) => grant.permission === permission && prefix.startsWith(grant.prefix));
 }

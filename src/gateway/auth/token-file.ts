@@ -15,24 +15,24 @@
  */
 import { readFileSync, renameSync, statSync, writeFileSync } from "node:fs";
 import { type Grant, formatGrant, parseGrant } from "./grant.ts";
-import { isToken, isTokenName, type Token, tokenName } from "./token.ts";
-import { Rates } from "./rates.ts";
+import { matchesToken, isTokenName, type Token, tokenName } from "./token.ts";
+import { RateLimiter } from "./rate-limiter.ts";
 
 export class TokenFileError extends Error {
   override readonly name = "TokenFileError";
 }
 
 /** It is looked at again after so long, when somebody comes. */
-const LOOK_AGAIN_MS = 1_000;
+const RELOAD_INTERVAL_MS = 1_000;
 const HASH = /^[0-9a-f]{64}$/;
 
 export class TokenFile {
-  readonly rates: Rates = new Rates();
+  readonly rateLimiter: RateLimiter = new RateLimiter();
   readonly #path: string;
   #tokens: ReadonlyMap<string, Token>;
-  #changedAt: number;
-  #lookedAt: number = performance.now();
-  readonly #onRefused: (problem: string) => void;
+  #modifiedAt: number;
+  #checkedAt: number = performance.now();
+  readonly #onReloadError: (problem: string) => void;
   /** Why the last change of it does not count; undefined when it does. */
   #problem: string | undefined = undefined;
 
@@ -40,50 +40,50 @@ export class TokenFile {
    * Throws a TokenFileError when it is not there, or is none. `onRefused` hears why a later change
    * of it does not count.
    */
-  constructor(path: string, onRefused: (problem: string) => void = () => {}) {
+  constructor(path: string, onReloadError: (problem: string) => void = () => {}) {
     this.#path = path;
-    this.#onRefused = onRefused;
-    this.#changedAt = changeOf(path);
+    this.#onReloadError = onReloadError;
+    this.#modifiedAt = modifiedTime(path);
     this.#tokens = readTokens(path);
   }
 
   /** Whose word this is; undefined for a stranger, and for one whose time is over. */
-  find(word: string): Token | undefined {
-    this.#lookAgain();
-    const token = this.#tokens.get(tokenName(word) ?? "");
-    if (token === undefined || !isToken(token, word)) return undefined;
+  find(secret: string): Token | undefined {
+    this.#reloadIfChanged();
+    const token = this.#tokens.get(tokenName(secret) ?? "");
+    if (token === undefined || !matchesToken(token, secret)) return undefined;
     return (token.expiresMs ?? Infinity) > Date.now() ? token : undefined;
   }
 
   /** Whether the token that somebody came with is still good, with what it allows now. */
-  renewed({ name, hash }: Token): Token | undefined {
-    this.#lookAgain();
+  revalidate({ name, hash }: Token): Token | undefined {
+    this.#reloadIfChanged();
     const token = this.#tokens.get(name);
     const isSame = token?.hash === hash && (token.expiresMs ?? Infinity) > Date.now();
     return isSame ? token : undefined;
   }
 
   /** A file that is half written or wrong shuts nobody out: what was there before still holds. */
-  #lookAgain(): void {
+  #reloadIfChanged(): void {
     const now = performance.now();
-    if (now - this.#lookedAt < LOOK_AGAIN_MS) return;
-    this.#lookedAt = now;
+    if (now - this.#checkedAt < RELOAD_INTERVAL_MS) return;
+    this.#checkedAt = now;
     try {
-      const changedAt = changeOf(this.#path);
-      if (changedAt === this.#changedAt) return;
+      const modifiedAt = modifiedTime(this.#path);
+      if (modifiedAt === this.#modifiedAt) return;
       this.#tokens = readTokens(this.#path);
-      this.#changedAt = changedAt;
+      this.#modifiedAt = modifiedAt;
       this.#problem = undefined;
     } catch (error) {
       if (!(error instanceof TokenFileError)) throw error;
-      if (error.message !== this.#problem) this.#onRefused(error.message);
+      if (error.message !== this.#problem) this.#onReloadError(error.message);
       this.#problem = error.message;
     }
   }
 }
 
 /** Nothing when the file is not there yet. */
-export function tokensIn(path: string): ReadonlyMap<string, Token> {
+export function readTokensIfPresent(path: string): ReadonlyMap<string, Token> {
   try {
     return readTokens(path);
   } catch (error) {
@@ -105,11 +105,11 @@ export function writeTokens(path: string, tokens: Iterable<Token>): void {
   renameSync(next, path);
 }
 
-function changeOf(path: string): number {
+function modifiedTime(path: string): number {
   try {
     return statSync(path).mtimeMs;
   } catch (error) {
-    throw unreadable(path, error);
+    throw unreadableError(path, error);
   }
 }
 
@@ -118,7 +118,7 @@ function readTokens(path: string): ReadonlyMap<string, Token> {
   try {
     text = readFileSync(path, "utf8");
   } catch (error) {
-    throw unreadable(path, error);
+    throw unreadableError(path, error);
   }
   let document: unknown;
   try {
@@ -129,33 +129,33 @@ function readTokens(path: string): ReadonlyMap<string, Token> {
   if (typeof document !== "object" || document === null || Array.isArray(document)) {
     throw new TokenFileError(`${path} must hold an object with a field for each token`);
   }
-  const tokens = Object.entries(document).map(([name, told]) => tokenIn(path, name, told));
+  const tokens = Object.entries(document).map(([name, entry]) => parseToken(path, name, entry));
   return new Map(tokens.map((token) => [token.name, token]));
 }
 
-function tokenIn(path: string, name: string, told: unknown): Token {
-  const wrong = (problem: string): never => {
+function parseToken(path: string, name: string, entry: unknown): Token {
+  const fail = (problem: string): never => {
     throw new TokenFileError(`${path}: ${JSON.stringify(name)} ${problem}`);
   };
-  if (!isTokenName(name)) return wrong("is no name: letters, digits, dots and hyphens, at most 64");
-  if (typeof told !== "object" || told === null) return wrong("must be an object");
-  const { hash, grants, expires, rate, ...others } = told as { readonly [field: string]: unknown };
+  if (!isTokenName(name)) return fail("is no name: letters, digits, dots and hyphens, at most 64");
+  if (typeof entry !== "object" || entry === null) return fail("must be an object");
+  const { hash, grants, expires, rate, ...others } = entry as { readonly [field: string]: unknown };
   const [unknown] = Object.keys(others);
-  if (unknown !== undefined) return wrong(`has a field ${unknown}, which there is not`);
-  if (typeof hash !== "string" || !HASH.test(hash)) return wrong("needs a hash of 64 hex digits");
-  if (!Array.isArray(grants)) return wrong("needs a list of grants");
-  const read = grants.map((line): Grant => {
-    const grant = parseGrant(String(line));
-    return "problem" in grant ? wrong(`has a wrong grant: ${grant.problem}`) : grant;
+  if (unknown !== undefined) return fail(`has a field ${unknown}, which there is not`);
+  if (typeof hash !== "string" || !HASH.test(hash)) return fail("needs a hash of 64 hex digits");
+  if (!Array.isArray(grants)) return fail("needs a list of grants");
+  const read = grants.map((scope): Grant => {
+    const grant = parseGrant(String(scope));
+    return "problem" in grant ? fail(`has a wrong grant: ${grant.problem}`) : grant;
   });
   const expiresMs = expires === undefined ? undefined : Date.parse(`${expires as string}`);
-  if (Number.isNaN(expiresMs)) return wrong("expires at no time that can be read");
+  if (Number.isNaN(expiresMs)) return fail("expires at no time that can be read");
   const token = { name, hash, grants: read, expiresMs };
   if (rate === undefined) return token;
-  return typeof rate === "number" && rate >= 1 ? { ...token, rate } : wrong("has a rate below 1");
+  return typeof rate === "number" && rate >= 1 ? { ...token, rate } : fail("has a rate below 1");
 }
 
-function unreadable(path: string, error: unknown): TokenFileError {
+function unreadableError(path: string, error: unknown): TokenFileError {
   const { code = "", message } = error as NodeJS.ErrnoException;
   return new TokenFileError(`${path} cannot be read: ${message}`, { cause: code });
 }

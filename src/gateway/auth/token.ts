@@ -28,19 +28,19 @@ export function isTokenName(name: string): boolean {
   return NAME.test(name);
 }
 
-export function drawToken(name: string): string {
+export function generateToken(name: string): string {
   return `gramme_${name}_${randomBytes(SECRET_BYTES).toString("base64url")}`;
 }
 
 /** Undefined for what is no token. */
-export function tokenName(word: string): string | undefined {
-  return TOKEN.exec(word)?.[1];
+export function tokenName(secret: string): string | undefined {
+  return TOKEN.exec(secret)?.[1];
 }
 
-export function hashOfToken(word: string): string {
-  return createHash("sha256").update(word).digest("hex");
+export function hashToken(secret: string): string {
+  return createHash("sha256").update(secret).digest("hex");
 }
 
-export function isToken(token: Token, word: string): boolean {
-  return timingSafeEqual(Buffer.from(token.hash, "hex"), Buffer.from(hashOfToken(word), "hex"));
+export function matchesToken(token: Token, secret: string): boolean {
+  return timingSafeEqual(Buffer.from(token.hash, "hex"), Buffer.from(hashToken(secret), "hex"));
 }

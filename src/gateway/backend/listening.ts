@@ -18,9 +18,9 @@ export async function listenAt(server: Server, { host, port }: Address): Promise
 export async function closeWithin(
   server: Server,
   drainMs: number,
-  cutOff: () => void,
+  forceClose: () => void,
 ): Promise<void> {
-  const timer = setTimeout(cutOff, drainMs);
+  const timer = setTimeout(forceClose, drainMs);
   await new Promise((resolve) => server.close(resolve));
   clearTimeout(timer);
 }

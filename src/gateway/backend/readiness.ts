@@ -8,24 +8,24 @@
  * what it can.
  */
 import type { Host } from "../../server/runtime/host.ts";
-import type { HostFact } from "../../server/runtime/host-fact.ts";
+import type { NodeEvent } from "../../server/runtime/events.ts";
 
 export class Readiness {
   #host: Host | undefined = undefined;
   /** Nothing once it runs. */
-  #waits: string | undefined = "the node is starting";
+  #waitReason: string | undefined = "the node is starting";
   readonly #leaving: AbortController = new AbortController();
 
   /** What a node waits for it says before it runs. */
-  onFact(fact: HostFact): void {
-    const isWaiting = fact.kind === "rows-unsettled" || fact.kind === "join-waits";
-    if (isWaiting && this.#waits !== undefined) this.#waits = fact.waits;
+  onEvent(event: NodeEvent): void {
+    const isWaiting = event.kind === "restore-check-waiting" || event.kind === "join-waiting";
+    if (isWaiting && this.#waitReason !== undefined) this.#waitReason = event.reason;
   }
 
   /** The node runs. One of an overlay has no host of a member. */
   serve(host: Host | undefined): void {
     this.#host = host;
-    this.#waits = undefined;
+    this.#waitReason = undefined;
   }
 
   /** From now on clients should go elsewhere; those that come are served for as long as it runs. */
@@ -41,7 +41,7 @@ export class Readiness {
   /** None when it is ready. */
   get reasons(): readonly string[] {
     if (this.leaving.aborted) return ["the node is about to stop"];
-    if (this.#waits !== undefined) return [this.#waits];
+    if (this.#waitReason !== undefined) return [this.#waitReason];
     const host = this.#host;
     if (host === undefined) return [];
     if (host.state !== "running") return [`the node is ${host.state}`];

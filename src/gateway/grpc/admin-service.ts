@@ -2,70 +2,76 @@
 import type { JsonObject, MessageInitShape } from "@bufbuild/protobuf";
 import type { ServiceImpl } from "@connectrpc/connect";
 import { type LayoutView, layoutView } from "../../client/api/layout-view.ts";
-import type { Backstage, ServedNode } from "../backend/backstage.ts";
-import { applyLayout, planLayout, steerLayout } from "../backend/layout-calls.ts";
-import { beginRepair, deliverHints, dropHints } from "../backend/upkeep-calls.ts";
+import {
+  applyLayout,
+  planLayout,
+  steerLayout,
+  startRepair,
+  deliverHints,
+  dropHints,
+} from "../backend/admin-operations.ts";
+import type { GatewayBackend, ServedNode } from "../backend/gateway-backend.ts";
 import {
   type Admin,
   type GetClusterResponseSchema,
   Steering,
 } from "./generated/gramme/v1/admin_pb.ts";
-import { whole } from "./replica-service.ts";
+import { roundToBigInt } from "./replica-service.ts";
 
-const ORDERS: Readonly<Partial<Record<Steering, "back" | "pause" | "resume">>> = {
-  [Steering.BACK]: "back",
+const STEERING_COMMANDS: Readonly<Partial<Record<Steering, "revert" | "pause" | "resume">>> = {
+  [Steering.BACK]: "revert",
   [Steering.PAUSE]: "pause",
   [Steering.RESUME]: "resume",
 };
 
-export function admin(backstage: Backstage): ServiceImpl<typeof Admin> {
+export function admin(backend: GatewayBackend): ServiceImpl<typeof Admin> {
   return {
     getHealth: () => {
-      const { reasons } = backstage.readiness;
-      const { id: node, version, uptimeMs } = backstage.node.status();
+      const { reasons } = backend.readiness;
+      const { id: node, version, uptimeMs } = backend.node.status();
       const isReady = reasons.length === 0;
-      return { isReady, reasons: [...reasons], node, version, uptimeMs: whole(uptimeMs) };
+      return { isReady, reasons: [...reasons], node, version, uptimeMs: roundToBigInt(uptimeMs) };
     },
     getStats: () => {
-      const status = backstage.node.status();
+      const status = backend.node.status();
       const { keys, bytes, openRequests, hints } = status;
       return {
-        keys: whole(keys),
-        bytes: whole(bytes),
-        openRequests,
-        hints: whole(hints),
+        keys: roundToBigInt(keys),
+        bytes: roundToBigInt(bytes),
+        inFlightRequests: openRequests,
+        hints: roundToBigInt(hints),
         status: JSON.parse(JSON.stringify(status)) as JsonObject,
       };
     },
-    getCluster: () => toldCluster(backstage.node),
-    planLayout: ({ goal }) => planLayout(backstage.node, goal),
-    applyLayout: ({ goal, epoch }) => applyLayout(backstage.node, goal, epoch),
-    steerLayout: ({ steering }) => steerLayout(backstage.node, ORDERS[steering]),
-    repair: ({ partition }) => ({ left: beginRepair(backstage.node, partition) }),
+    getCluster: () => toClusterResponse(backend.node),
+    planLayout: ({ desired }) => planLayout(backend.node, desired),
+    applyLayout: ({ desired, epoch }) => applyLayout(backend.node, desired, epoch),
+    steerLayout: ({ steering }) => steerLayout(backend.node, STEERING_COMMANDS[steering]),
+    repair: ({ partition }) => ({ remaining: startRepair(backend.node, partition) }),
     deliverHints: ({ target }) => {
-      deliverHints(backstage.node, target);
+      deliverHints(backend.node, target);
       return {};
     },
     dropHints: ({ target }) => {
-      dropHints(backstage.node, target);
+      dropHints(backend.node, target);
       return {};
     },
   };
 }
 
-function toldCluster(node: ServedNode): MessageInitShape<typeof GetClusterResponseSchema> {
+function toClusterResponse(node: ServedNode): MessageInitShape<typeof GetClusterResponseSchema> {
   const { host } = node;
   const view = layoutView(node.layout());
   const { clusterId, epoch, replicas, partitionCount: partitions, strategy } = view;
   const peers = new Map(node.status().peers.map((peer) => [peer.id, peer]));
-  const members = view.nodes.map(({ id, address, weight, zone, partitions: owned, home }) => {
+  const members = view.nodes.map(({ id, address, weight, zone, partitions: owned, preferred }) => {
     const problem = id === host.id ? "" : (peers.get(id)?.problem ?? "it was not met yet");
-    return { id, address, weight, zone, owned, home, isConnected: problem === "", problem };
+    return { id, address, weight, zone, owned, preferred, isConnected: problem === "", problem };
   });
-  return { clusterId, epoch, replicas, partitions, strategy, members, ...toldChange(view) };
+  return { clusterId, epoch, replicas, partitions, strategy, members, ...toLayoutChange(view) };
 }
 
-function toldChange({ change }: LayoutView): object {
+function toLayoutChange({ change }: LayoutView): object {
   if (change === null) return {};
   const { leaving, replicas, moved, isPaused } = change;
   return { change: { leaving: [...leaving], replicas, moved, isPaused } };

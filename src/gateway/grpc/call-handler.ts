@@ -6,7 +6,6 @@
  *                            ─▶ all else ─────────────────┐               ├─▶ services ─▶ node
  *                ─▶ HTTP/1.1 ─▶ gRPC-Web, Connect ────────┴─▶ connect ────┘
  */
-import { connectNodeAdapter } from "@connectrpc/connect-node";
 import {
   createServer as createHttp,
   type IncomingMessage,
@@ -21,26 +20,26 @@ import {
   type ServerHttp2Session,
 } from "node:http2";
 import type { Socket } from "node:net";
-import type { Gate } from "../auth/gate.ts";
-import type { Backstage } from "../backend/backstage.ts";
+import { connectNodeAdapter } from "@connectrpc/connect-node";
 import { parseAddress } from "../../net/tcp/address.ts";
-import { isThisMachine } from "../../net/tcp/this-machine.ts";
-import { withPass } from "./admission.ts";
-import { withStatus } from "./failure-status.ts";
-import { tellHttp } from "./first-bytes.ts";
+import { isLoopback } from "../../net/tcp/loopback.ts";
+import type { Authenticator } from "../auth/authenticator.ts";
+import type { GatewayBackend } from "../backend/gateway-backend.ts";
+import { authInterceptor } from "./call-auth.ts";
+import { errorInterceptor } from "./error-status.ts";
+import { writeDelete, writeGet, writePut } from "./fast-path-encoder.ts";
+import { FastPath } from "./fast-path.ts";
 import { KV } from "./generated/gramme/v1/kv_pb.ts";
 import type { GrpcLimits } from "./grpc-limits.ts";
-import { writeDelete, writeGet, writePut } from "./hot-answers.ts";
-import { HotCalls } from "./hot-calls.ts";
 import { KvService } from "./kv-service.ts";
 import { registerServices } from "./services.ts";
 
 type Handle = ReturnType<typeof connectNodeAdapter>;
 
-interface CallSetup {
-  readonly backstage: Backstage;
+interface CallDeps {
+  readonly backend: GatewayBackend;
   readonly limits: GrpcLimits;
-  readonly gate: Gate;
+  readonly authenticator: Authenticator;
   /** Nobody but this machine is let in. */
   readonly isLocal: boolean;
   readonly onBug: (error: unknown) => void;
@@ -54,37 +53,42 @@ const SESSION_MEMORY_MB = 128;
 const KEEP_ALIVE_MS = 60_000;
 const IDLE_MS = 120_000;
 /** On the long way a message is read before its token is looked at. */
-const STRANGER_BYTES_MAX = 4_096;
+const UNAUTHENTICATED_BYTES_MAX = 4_096;
 const MISDIRECTED = 421;
 
-export class CallHandler {
-  readonly #setup: CallSetup;
-  readonly #hot: HotCalls;
+export class GrpcCallHandler {
+  readonly #deps: CallDeps;
+  readonly #fastPath: FastPath;
   readonly #handle: Handle;
   readonly #http2: Http2Server;
   readonly #http: HttpServer;
   readonly #sessions: Set<ServerHttp2Session> = new Set();
   /** Connections without a call: they are no reason to stay open. */
-  readonly #quiet: Set<Socket> = new Set();
+  readonly #idleSockets: Set<Socket> = new Set();
 
-  constructor(setup: CallSetup) {
-    const { backstage, gate, limits, onBug } = setup;
+  constructor(deps: CallDeps) {
+    const { backend, authenticator, limits, onBug } = deps;
     const { messageBytesMax, callsMax } = limits;
-    const kv = new KvService(backstage);
-    this.#setup = setup;
-    this.#hot = new HotCalls(setup)
+    const kv = new KvService(backend);
+    this.#deps = deps;
+    this.#fastPath = new FastPath(deps)
       .add(KV.method.get, kv.get, writeGet)
       .add(KV.method.put, kv.put, writePut)
       .add(KV.method.delete, kv.delete, writeDelete);
-    const upTo = (readMaxBytes: number): Handle =>
+    const createHandler = (readMaxBytes: number): Handle =>
       connectNodeAdapter({
-        routes: (router) => registerServices(router, backstage, kv),
-        interceptors: [withStatus(onBug), withPass(gate)],
+        routes: (router) => registerServices(router, backend, kv),
+        interceptors: [errorInterceptor(onBug), authInterceptor(authenticator)],
         readMaxBytes,
       });
-    const [ofKnown, ofStrangers] = [upTo(messageBytesMax), upTo(STRANGER_BYTES_MAX)];
+    const [authenticatedHandler, anonymousHandler] = [
+      createHandler(messageBytesMax),
+      createHandler(UNAUTHENTICATED_BYTES_MAX),
+    ];
     this.#handle = (request, response) => {
-      (gate.isStranger(request.headers.authorization) ? ofStrangers : ofKnown)(request, response);
+      (authenticator.isUnauthenticated(request.headers.authorization)
+        ? anonymousHandler
+        : authenticatedHandler)(request, response);
     };
     this.#http2 = createHttp2({
       maxSessionMemory: SESSION_MEMORY_MB,
@@ -93,7 +97,7 @@ export class CallHandler {
     this.#http2.on("session", (session) => this.#onSession(session));
     this.#http2.on("sessionError", () => {});
     this.#http2.on("stream", (stream, headers) => {
-      if (this.#hot.serve(stream, headers)) return;
+      if (this.#fastPath.serve(stream, headers)) return;
       const request = new Http2ServerRequest(stream, headers, {}, []);
       this.#handle(request, new Http2ServerResponse(stream));
     });
@@ -103,27 +107,27 @@ export class CallHandler {
 
   /** A connection on which nothing was read yet. */
   accept(socket: Socket): void {
-    this.#quiet.add(socket);
-    socket.once("close", () => this.#quiet.delete(socket));
+    this.#idleSockets.add(socket);
+    socket.once("close", () => this.#idleSockets.delete(socket));
     socket.on("error", () => {});
     socket.setKeepAlive(true, KEEP_ALIVE_MS);
-    const giveUp = (): void => void socket.destroy();
-    socket.setTimeout(this.#setup.limits.greetingMs, giveUp);
-    tellHttp(socket, (isHttp2) => {
-      socket.setTimeout(0).off("timeout", giveUp);
+    const onTimeout = (): void => void socket.destroy();
+    socket.setTimeout(this.#deps.limits.handshakeTimeoutMs, onTimeout);
+    detectHttpVersion(socket, (isHttp2) => {
+      socket.setTimeout(0).off("timeout", onTimeout);
       if (!isHttp2) {
         this.#http.emit("connection", socket);
         return socket.resume();
       }
-      this.#quiet.delete(socket);
+      this.#idleSockets.delete(socket);
       return this.#http2.emit("connection", socket);
     });
   }
 
   /** Each connection ends with the last of its calls. */
-  leave(): void {
+  drain(): void {
     for (const session of this.#sessions) session.close();
-    for (const socket of this.#quiet) socket.destroy();
+    for (const socket of this.#idleSockets) socket.destroy();
   }
 
   #onSession(session: ServerHttp2Session): void {
@@ -134,13 +138,13 @@ export class CallHandler {
 
   #onRequest(request: IncomingMessage, response: ServerResponse): void {
     const { socket } = request;
-    const { isLocal, backstage } = this.#setup;
-    this.#quiet.delete(socket);
+    const { isLocal, backend } = this.#deps;
+    this.#idleSockets.delete(socket);
     response.once("close", () => {
-      if (backstage.readiness.leaving.aborted) socket.end();
-      else if (!socket.destroyed) this.#quiet.add(socket);
+      if (backend.readiness.leaving.aborted) socket.end();
+      else if (!socket.destroyed) this.#idleSockets.add(socket);
     });
-    if (!isLocal || isNamedHere(request.headers.host)) return this.#handle(request, response);
+    if (!isLocal || isLocalHostHeader(request.headers.host)) return this.#handle(request, response);
     response.writeHead(MISDIRECTED).end();
   }
 }
@@ -150,7 +154,34 @@ export class CallHandler {
  * let in. Names of this machine it cannot have. Browsers speak HTTP/2 only with TLS, and no
  * certificate of a node is for such a name.
  */
-function isNamedHere(host = "localhost"): boolean {
+function isLocalHostHeader(host = "localhost"): boolean {
   const address = parseAddress(/:[0-9]+$/.test(host) ? host : `${host}:80`);
-  return !("problem" in address) && isThisMachine(address.host);
+  return !("problem" in address) && isLoopback(address.host);
+}
+
+/**
+ * Which HTTP a new connection speaks: gRPC needs HTTP/2, browsers and curl begin with HTTP/1.1, and
+ * without TLS only the first bytes tell.
+ *
+ *     PRI * HTTP/2.0        so HTTP/2 begins, and no request of HTTP/1.1
+ */
+
+const PREFACE = new TextEncoder().encode("PRI ");
+
+/**
+ * Calls back once, never for a connection that ends: it is paused then, as if nothing had been
+ * read.
+ */
+function detectHttpVersion(socket: Socket, onDetected: (isHttp2: boolean) => unknown): void {
+  let first = Buffer.alloc(0);
+  const onData = (chunk: Buffer): void => {
+    first = Buffer.concat([first, chunk]);
+    const length = Math.min(first.length, PREFACE.length);
+    const isSame = first.subarray(0, length).equals(PREFACE.subarray(0, length));
+    if (isSame && length < PREFACE.length) return;
+    socket.off("data", onData).pause();
+    socket.unshift(first);
+    onDetected(isSame);
+  };
+  socket.on("data", onData);
 }

@@ -3,123 +3,161 @@ import type { ServiceImpl } from "@connectrpc/connect";
 import type { Bucket } from "../../client/api/bucket.ts";
 import { GrammeError } from "../../client/request/gramme-error.ts";
 import type { UserKey } from "../../client/request/user-key.ts";
-import type { Backstage } from "../backend/backstage.ts";
-import { bucketFor, type CallScope, optionsIn } from "./call-terms.ts";
-import type { Terms } from "./generated/gramme/v1/call_pb.ts";
+import type { GatewayBackend } from "../backend/gateway-backend.ts";
+import { bucketFor, type GrpcCallContext, toCallOptions } from "./request-options.ts";
+import type { RequestOptions } from "./generated/gramme/v1/call_pb.ts";
 import type {
   Counters,
   Maps,
-  Place,
+  Location,
   Sets,
   SortedSets,
 } from "./generated/gramme/v1/collections_pb.ts";
 
-interface Placed {
-  readonly place?: Place | undefined;
-  readonly terms?: Terms | undefined;
+interface LocatedRequest {
+  readonly location?: Location | undefined;
+  readonly options?: RequestOptions | undefined;
 }
 
 /** The bucket that is meant, and the key in it. */
-function placeIn(
-  backstage: Backstage,
-  { place, terms }: Placed,
-  scope: CallScope,
+function resolveLocation(
+  backend: GatewayBackend,
+  { location, options }: LocatedRequest,
+  scope: GrpcCallContext,
 ): { readonly bucket: Bucket<Uint8Array>; readonly key: UserKey } {
-  if (place === undefined) {
-    throw new GrammeError("INVALID_ARGUMENT", "the call names no place", {
+  if (location === undefined) {
+    throw new GrammeError("INVALID_ARGUMENT", "the call names no location", {
       hint: "Say in which bucket, and under which key",
     });
   }
-  return { bucket: bucketFor(backstage, { bucket: place.bucket, terms }, scope), key: place.key };
+  return {
+    bucket: bucketFor(backend, { bucket: location.bucket, options }, scope),
+    key: location.key,
+  };
 }
 
-export function counters(backstage: Backstage): ServiceImpl<typeof Counters> {
-  const at = (asked: Placed, scope: CallScope): ReturnType<Bucket<Uint8Array>["counter"]> => {
-    const { bucket, key } = placeIn(backstage, asked, scope);
+export function counters(backend: GatewayBackend): ServiceImpl<typeof Counters> {
+  const at = (
+    request: LocatedRequest,
+    scope: GrpcCallContext,
+  ): ReturnType<Bucket<Uint8Array>["counter"]> => {
+    const { bucket, key } = resolveLocation(backend, request, scope);
     return bucket.counter(key);
   };
   return {
-    add: async (asked, scope) => {
-      const { amount = 1, terms } = asked;
-      return { value: await at(asked, scope).add(amount, optionsIn(terms, scope)) };
+    add: async (request, scope) => {
+      const { amount = 1, options } = request;
+      return { value: await at(request, scope).add(amount, toCallOptions(options, scope)) };
     },
-    get: async (asked, scope) => {
-      return { value: await at(asked, scope).value(optionsIn(asked.terms, scope)) };
+    get: async (request, scope) => {
+      return { value: await at(request, scope).value(toCallOptions(request.options, scope)) };
     },
-    reset: async (asked, scope) => {
-      await at(asked, scope).reset(optionsIn(asked.terms, scope));
+    reset: async (request, scope) => {
+      await at(request, scope).reset(toCallOptions(request.options, scope));
       return {};
     },
   };
 }
 
-export function sets(backstage: Backstage): ServiceImpl<typeof Sets> {
-  const at = (asked: Placed, scope: CallScope): ReturnType<Bucket<Uint8Array>["set"]> => {
-    const { bucket, key } = placeIn(backstage, asked, scope);
+export function sets(backend: GatewayBackend): ServiceImpl<typeof Sets> {
+  const at = (
+    request: LocatedRequest,
+    scope: GrpcCallContext,
+  ): ReturnType<Bucket<Uint8Array>["set"]> => {
+    const { bucket, key } = resolveLocation(backend, request, scope);
     return bucket.set(key);
   };
   return {
-    add: async (asked, scope) => {
-      return { added: await at(asked, scope).add(asked.members, optionsIn(asked.terms, scope)) };
-    },
-    remove: async (asked, scope) => {
+    add: async (request, scope) => {
       return {
-        removed: await at(asked, scope).delete(asked.members, optionsIn(asked.terms, scope)),
+        added: await at(request, scope).add(request.members, toCallOptions(request.options, scope)),
       };
     },
-    get: async (asked, scope) => {
-      return { members: [...(await at(asked, scope).members(optionsIn(asked.terms, scope)))] };
+    remove: async (request, scope) => {
+      return {
+        removed: await at(request, scope).delete(
+          request.members,
+          toCallOptions(request.options, scope),
+        ),
+      };
+    },
+    get: async (request, scope) => {
+      return {
+        members: [...(await at(request, scope).members(toCallOptions(request.options, scope)))],
+      };
     },
   };
 }
 
-export function maps(backstage: Backstage): ServiceImpl<typeof Maps> {
-  const at = (asked: Placed, scope: CallScope): ReturnType<Bucket<Uint8Array>["map"]> => {
-    const { bucket, key } = placeIn(backstage, asked, scope);
+export function maps(backend: GatewayBackend): ServiceImpl<typeof Maps> {
+  const at = (
+    request: LocatedRequest,
+    scope: GrpcCallContext,
+  ): ReturnType<Bucket<Uint8Array>["map"]> => {
+    const { bucket, key } = resolveLocation(backend, request, scope);
     return bucket.map(key);
   };
   return {
-    set: async (asked, scope) => {
-      await at(asked, scope).set(asked.field, asked.value, optionsIn(asked.terms, scope));
+    set: async (request, scope) => {
+      await at(request, scope).set(
+        request.field,
+        request.value,
+        toCallOptions(request.options, scope),
+      );
       return {};
     },
-    add: async (asked, scope) => {
-      const { field, amount, terms } = asked;
-      return { value: await at(asked, scope).add(field, amount, optionsIn(terms, scope)) };
+    add: async (request, scope) => {
+      const { field, amount, options } = request;
+      return { value: await at(request, scope).add(field, amount, toCallOptions(options, scope)) };
     },
-    remove: async (asked, scope) => {
-      return { existed: await at(asked, scope).delete(asked.field, optionsIn(asked.terms, scope)) };
+    remove: async (request, scope) => {
+      return {
+        existed: await at(request, scope).delete(
+          request.field,
+          toCallOptions(request.options, scope),
+        ),
+      };
     },
-    get: async (asked, scope) => {
-      const fields = await at(asked, scope).entries(optionsIn(asked.terms, scope));
+    get: async (request, scope) => {
+      const fields = await at(request, scope).entries(toCallOptions(request.options, scope));
       return { fields: Object.fromEntries(fields) };
     },
   };
 }
 
-export function sortedSets(backstage: Backstage): ServiceImpl<typeof SortedSets> {
-  const at = (asked: Placed, scope: CallScope): ReturnType<Bucket<Uint8Array>["sortedSet"]> => {
-    const { bucket, key } = placeIn(backstage, asked, scope);
+export function sortedSets(backend: GatewayBackend): ServiceImpl<typeof SortedSets> {
+  const at = (
+    request: LocatedRequest,
+    scope: GrpcCallContext,
+  ): ReturnType<Bucket<Uint8Array>["sortedSet"]> => {
+    const { bucket, key } = resolveLocation(backend, request, scope);
     return bucket.sortedSet(key);
   };
   return {
-    set: async (asked, scope) => {
-      await at(asked, scope).set(asked.member, asked.score, optionsIn(asked.terms, scope));
+    set: async (request, scope) => {
+      await at(request, scope).set(
+        request.member,
+        request.score,
+        toCallOptions(request.options, scope),
+      );
       return {};
     },
-    add: async (asked, scope) => {
-      const { member, amount, terms } = asked;
-      return { score: await at(asked, scope).add(member, amount, optionsIn(terms, scope)) };
+    add: async (request, scope) => {
+      const { member, amount, options } = request;
+      return { score: await at(request, scope).add(member, amount, toCallOptions(options, scope)) };
     },
-    remove: async (asked, scope) => {
+    remove: async (request, scope) => {
       return {
-        existed: await at(asked, scope).delete(asked.member, optionsIn(asked.terms, scope)),
+        existed: await at(request, scope).delete(
+          request.member,
+          toCallOptions(request.options, scope),
+        ),
       };
     },
-    get: async (asked, scope) => {
-      const { reverse, limit, terms } = asked;
+    get: async (request, scope) => {
+      const { reverse, limit, options } = request;
       const order = { reverse, ...(limit === 0 ? {} : { limit }) };
-      const entries = await at(asked, scope).entries(order, optionsIn(terms, scope));
+      const entries = await at(request, scope).entries(order, toCallOptions(options, scope));
       return { members: entries.map(([member, score]) => ({ member, score })) };
     },
   };

@@ -8,9 +8,9 @@ export interface GrpcLimits {
   /** Of one message, before it is read and before it is sent. */
   readonly messageBytesMax: number;
   /** Of all messages together that are being read by the short way: see `unary-stream.ts`. */
-  readonly heldBytesMax: number;
+  readonly bufferedBytesMax: number;
   /** In which a new connection has to say something. */
-  readonly greetingMs: number;
+  readonly handshakeTimeoutMs: number;
   /** How long a door that closes waits for the answers that are due. */
   readonly drainMs: number;
 }
@@ -22,7 +22,7 @@ export const GRPC_LIMITS: GrpcLimits = {
   callsMax: 256,
   // The longest value, with everything that stands around it.
   messageBytesMax: DEFAULT_CONFIG.valueBytesMax + MIB,
-  heldBytesMax: 256 * MIB,
-  greetingMs: 10_000,
+  bufferedBytesMax: 256 * MIB,
+  handshakeTimeoutMs: 10_000,
   drainMs: 5_000,
 };

@@ -7,11 +7,17 @@ import type { Bucket } from "../../client/api/bucket.ts";
 import { GrammeError } from "../../client/request/gramme-error.ts";
 import type { Scan } from "../../client/api/scan.ts";
 import type { UserKey } from "../../client/request/user-key.ts";
-import type { Backstage } from "../backend/backstage.ts";
-import { bucketFor, type CallScope, contextIn, optionsIn, ttlIn } from "./call-terms.ts";
-import { failureOf } from "./failure-status.ts";
+import type { GatewayBackend } from "../backend/gateway-backend.ts";
+import {
+  bucketFor,
+  type GrpcCallContext,
+  contextOption,
+  toCallOptions,
+  ttlOption,
+} from "./request-options.ts";
+import { toFailure } from "./error-status.ts";
 import type {
-  BatchItem as ToldItem,
+  BatchItem as ProtoBatchItem,
   BatchResultSchema,
   DeleteRequest,
   GetRequest,
@@ -22,9 +28,9 @@ import type {
   WatchRequest,
   WatchResponseSchema,
 } from "./generated/gramme/v1/kv_pb.ts";
-import type { DeleteAnswer, GetAnswer, PutAnswer } from "./hot-answers.ts";
+import type { DeleteReply, GetReply, PutReply } from "./fast-path-encoder.ts";
 
-interface ToldEntry {
+interface ScanEntry {
   readonly key: Uint8Array;
   readonly value?: Uint8Array;
 }
@@ -34,65 +40,68 @@ const PAGE_ENTRIES = 256;
 const PAGE_BYTES = 256 * 1024;
 
 export class KvService {
-  readonly #backstage: Backstage;
+  readonly #backend: GatewayBackend;
 
-  constructor(backstage: Backstage) {
-    this.#backstage = backstage;
+  constructor(backend: GatewayBackend) {
+    this.#backend = backend;
   }
 
   readonly get = async (
-    { bucket, key, terms }: GetRequest,
-    scope: CallScope,
-  ): Promise<GetAnswer> => {
-    const from = bucketFor(this.#backstage, { bucket, terms }, scope);
-    const { values, context, receipt } = await from.getSiblings(key, optionsIn(terms, scope));
+    { bucket, key, options }: GetRequest,
+    scope: GrpcCallContext,
+  ): Promise<GetReply> => {
+    const from = bucketFor(this.#backend, { bucket, options }, scope);
+    const { values, context, receipt } = await from.getSiblings(key, toCallOptions(options, scope));
     return { values: [...values], context: context.bytes, receipt };
   };
 
   readonly put = async (
-    { bucket, key, value, context: seen, ifAbsent, ttlMs, terms }: PutRequest,
-    scope: CallScope,
-  ): Promise<PutAnswer> => {
-    const into = bucketFor(this.#backstage, { bucket, terms }, scope);
-    const options = Object.assign(
-      optionsIn(terms, scope),
-      contextIn(seen),
-      ttlIn(ttlMs),
+    { bucket, key, value, context: seen, ifAbsent, ttlMs, options }: PutRequest,
+    scope: GrpcCallContext,
+  ): Promise<PutReply> => {
+    const into = bucketFor(this.#backend, { bucket, options }, scope);
+    const callOptions = Object.assign(
+      toCallOptions(options, scope),
+      contextOption(seen),
+      ttlOption(ttlMs),
       ifAbsent ? { ifAbsent } : {},
     );
-    const { context, receipt } = await into.put(key, value, options);
+    const { context, receipt } = await into.put(key, value, callOptions);
     return { context: context.bytes, receipt };
   };
 
   readonly delete = async (
-    { bucket, key, context, terms }: DeleteRequest,
-    scope: CallScope,
-  ): Promise<DeleteAnswer> => {
-    const from = bucketFor(this.#backstage, { bucket, terms }, scope);
-    const options = { ...optionsIn(terms, scope), ...contextIn(context) };
-    return { existed: await from.delete(key, options) };
+    { bucket, key, context, options }: DeleteRequest,
+    scope: GrpcCallContext,
+  ): Promise<DeleteReply> => {
+    const from = bucketFor(this.#backend, { bucket, options }, scope);
+    const callOptions = { ...toCallOptions(options, scope), ...contextOption(context) };
+    return { existed: await from.delete(key, callOptions) };
   };
 
   readonly batch: ServiceImpl<typeof KV>["batch"] = async (
-    { bucket, items, ttlMs, terms },
+    { bucket, items, ttlMs, options },
     scope,
   ) => {
-    const into = bucketFor(this.#backstage, { bucket, terms }, scope);
-    const options = { ...optionsIn(terms, forMany(scope)), ...ttlIn(ttlMs) };
-    return { results: (await into.batch(items.map(itemIn), options)).map(toldResult) };
+    const into = bucketFor(this.#backend, { bucket, options }, scope);
+    const callOptions = {
+      ...toCallOptions(options, allowManyListeners(scope)),
+      ...ttlOption(ttlMs),
+    };
+    return { results: (await into.batch(items.map(toBatchItem), callOptions)).map(toBatchResult) };
   };
 
   /** The last message has no cursor, also when there is nothing more to say in it. */
   async *scan(
     request: ScanRequest,
-    scope: CallScope,
+    scope: GrpcCallContext,
   ): AsyncGenerator<MessageInitShape<typeof ScanResponseSchema>> {
-    const from = bucketFor(this.#backstage, request, scope);
-    const scan = scanOf(from, request, forMany(scope));
-    let entries: ToldEntry[] = [];
+    const from = bucketFor(this.#backend, request, scope);
+    const scan = scanOf(from, request, allowManyListeners(scope));
+    let entries: ScanEntry[] = [];
     let bytes = 0;
     for await (const item of scan) {
-      const entry = toldEntry(item);
+      const entry = toEntry(item);
       entries.push(entry);
       bytes += entry.key.length + (entry.value?.length ?? 0);
       if (entries.length < PAGE_ENTRIES && bytes < PAGE_BYTES) continue;
@@ -105,38 +114,42 @@ export class KvService {
 
   async *watch(
     request: WatchRequest,
-    scope: CallScope,
+    scope: GrpcCallContext,
   ): AsyncGenerator<MessageInitShape<typeof WatchResponseSchema>> {
-    const { prefix, terms } = request;
+    const { prefix, options } = request;
     // The deadline ends it by the signal, and is none for each read.
-    const options = optionsIn(terms, { ...scope, timeoutMs: () => undefined });
-    const watch = await bucketFor(this.#backstage, request, scope).watch({ prefix, ...options });
+    const callOptions = toCallOptions(options, { ...scope, timeoutMs: () => undefined });
+    const watch = await bucketFor(this.#backend, request, scope).watch({ prefix, ...callOptions });
     yield {};
     for await (const event of watch) {
       if (event.type === "gap") yield { isGap: true };
-      else yield toldEntry(event.value ? { key: event.key, value: event.value } : event.key);
+      else yield toEntry(event.value ? { key: event.key, value: event.value } : event.key);
     }
   }
 }
 
-type Listed = UserKey | { readonly key: UserKey; readonly value: Uint8Array };
+type ScanItem = UserKey | { readonly key: UserKey; readonly value: Uint8Array };
 
-function scanOf(from: Bucket<Uint8Array>, asked: ScanRequest, scope: CallScope): Scan<Listed> {
-  const places = placesIn(asked);
-  const options = optionsIn(asked.terms, scope);
-  if (!asked.keysOnly) return from.scan({ ...places, ...options });
+function scanOf(
+  from: Bucket<Uint8Array>,
+  request: ScanRequest,
+  scope: GrpcCallContext,
+): Scan<ScanItem> {
+  const range = scanRange(request);
+  const callOptions = toCallOptions(request.options, scope);
+  if (!request.keysOnly) return from.scan({ ...range, ...callOptions });
   // The deadline ends it by the signal; what else a list cannot use is refused.
-  const { timeoutMs: _, traceparent: __, ...listing } = options;
-  return from.keys({ ...places, ...listing });
+  const { timeoutMs: _, traceparent: __, ...listing } = callOptions;
+  return from.keys({ ...range, ...listing });
 }
 
 /** Many requests listen at once for the end of the call, which is no leak. */
-function forMany(scope: CallScope): CallScope {
+function allowManyListeners(scope: GrpcCallContext): GrpcCallContext {
   setMaxListeners(0, scope.signal);
   return scope;
 }
 
-function placesIn({ prefix, limit, cursor }: ScanRequest): Parameters<Bucket<never>["keys"]>[0] {
+function scanRange({ prefix, limit, cursor }: ScanRequest): Parameters<Bucket<never>["keys"]>[0] {
   return {
     prefix,
     ...(limit === 0 ? {} : { limit }),
@@ -144,22 +157,25 @@ function placesIn({ prefix, limit, cursor }: ScanRequest): Parameters<Bucket<nev
   };
 }
 
-function toldEntry(listed: Listed): ToldEntry {
+function toEntry(listed: ScanItem): ScanEntry {
   if (typeof listed === "string") return { key: Buffer.from(listed) };
   if (listed instanceof Uint8Array) return { key: listed };
   const { key, value } = listed;
   return { key: typeof key === "string" ? Buffer.from(key) : key, value };
 }
 
-function itemIn({ key, context, change }: ToldItem, index: number): BatchItem<Uint8Array> {
-  const seen = contextIn(context);
-  if (change.case === "put") return { type: "put", key, value: change.value, ...seen };
-  if (change.case === "delete") return { type: "delete", key, ...seen };
+function toBatchItem(
+  { key, context, operation }: ProtoBatchItem,
+  index: number,
+): BatchItem<Uint8Array> {
+  const seen = contextOption(context);
+  if (operation.case === "put") return { type: "put", key, value: operation.value, ...seen };
+  if (operation.case === "delete") return { type: "delete", key, ...seen };
   throw new GrammeError("INVALID_ARGUMENT", `item ${index} neither puts nor deletes`);
 }
 
-function toldResult(result: BatchResult): MessageInitShape<typeof BatchResultSchema> {
-  if (!result.ok) return { result: { case: "failure", value: failureOf(result.error) } };
+function toBatchResult(result: BatchResult): MessageInitShape<typeof BatchResultSchema> {
+  if (!result.ok) return { result: { case: "failure", value: toFailure(result.error) } };
   if (result.type === "delete") {
     return { result: { case: "delete", value: { existed: result.existed } } };
   }

@@ -7,7 +7,7 @@ import { FileDescriptorProtoSchema } from "@bufbuild/protobuf/wkt";
 import { Code } from "@connectrpc/connect";
 
 /** What `v1` and `v1alpha` have in common, which is all but the names of their messages. */
-interface Asked {
+interface ReflectionRequest {
   readonly host: string;
   readonly messageRequest:
     | {
@@ -22,14 +22,14 @@ interface Asked {
     | { readonly case: undefined };
 }
 
-type Answer =
+type MessageResponse =
   | { case: "listServicesResponse"; value: { service: { name: string }[] } }
   | { case: "fileDescriptorResponse"; value: { fileDescriptorProto: Uint8Array[] } }
   | { case: "errorResponse"; value: { errorCode: number; errorMessage: string } };
 
-interface Told {
+interface ReflectionResponse {
   validHost: string;
-  messageResponse: Answer;
+  messageResponse: MessageResponse;
 }
 
 export class Reflection {
@@ -44,28 +44,31 @@ export class Reflection {
     this.#services = all.flatMap(({ services }) => services.map(({ typeName }) => typeName));
   }
 
-  async *answer(requests: AsyncIterable<Asked>): AsyncGenerator<Told> {
+  async *respond(requests: AsyncIterable<ReflectionRequest>): AsyncGenerator<ReflectionResponse> {
     for await (const { host, messageRequest } of requests) {
-      yield { validHost: host, messageResponse: this.#answerTo(messageRequest) };
+      yield { validHost: host, messageResponse: this.#responseFor(messageRequest) };
     }
   }
 
-  #answerTo(asked: Asked["messageRequest"]): Answer {
-    switch (asked.case) {
+  #responseFor(request: ReflectionRequest["messageRequest"]): MessageResponse {
+    switch (request.case) {
       case "listServices": {
         const service = this.#services.map((name) => ({ name }));
         return { case: "listServicesResponse", value: { service } };
       }
       case "fileByFilename":
-        return toldFile(this.#files.get(asked.value), asked.value);
+        return fileResponse(this.#files.get(request.value), request.value);
       case "fileContainingSymbol":
-        return toldFile(this.#fileOf(asked.value), asked.value);
+        return fileResponse(this.#fileOf(request.value), request.value);
       // There are none.
       case "fileContainingExtension":
       case "allExtensionNumbersOfType":
-        return refusal(Code.NotFound, "there are no extensions");
+        return errorResponse(Code.NotFound, "there are no extensions");
       case undefined:
-        return refusal(Code.InvalidArgument, "the request asks for nothing that is known here");
+        return errorResponse(
+          Code.InvalidArgument,
+          "the request asks for nothing that is known here",
+        );
     }
   }
 
@@ -78,15 +81,15 @@ export class Reflection {
 }
 
 /** With all that it needs, so that nobody has to ask again. */
-function toldFile(file: DescFile | undefined, name: string): Answer {
-  if (file === undefined) return refusal(Code.NotFound, `there is no ${name}`);
+function fileResponse(file: DescFile | undefined, name: string): MessageResponse {
+  if (file === undefined) return errorResponse(Code.NotFound, `there is no ${name}`);
   const fileDescriptorProto = withDependencies([file]).map(({ proto }) =>
     toBinary(FileDescriptorProtoSchema, proto),
   );
   return { case: "fileDescriptorResponse", value: { fileDescriptorProto } };
 }
 
-function refusal(errorCode: Code, errorMessage: string): Answer {
+function errorResponse(errorCode: Code, errorMessage: string): MessageResponse {
   return { case: "errorResponse", value: { errorCode, errorMessage } };
 }
 

@@ -2,64 +2,73 @@
 import type { MessageInitShape } from "@bufbuild/protobuf";
 import type { ServiceImpl } from "@connectrpc/connect";
 import { BUCKET_DEFAULT } from "../../client/api/buckets.ts";
-import { keyIn } from "../../client/request/user-key.ts";
+import { GrammeError } from "../../client/request/gramme-error.ts";
+import { toFullKey } from "../../client/request/user-key.ts";
+import { EMPTY_BYTES } from "../../core/base/bytes.ts";
 import { binaryToBytes } from "../../core/base/utf8.ts";
-import { describeActor } from "../../core/model/causality/actor.ts";
+import { formatActor } from "../../core/model/causality/actor.ts";
 import { encodeRecord } from "../../core/model/causality/record-codec.ts";
+import { bucketOf, type Key, userKeyOf } from "../../core/model/ring/key.ts";
 import { decodeRow } from "../../core/replication/replica/row.ts";
 import { DAMAGED, type RowRead } from "../../core/storage/engine.ts";
-import type { Backstage } from "../backend/backstage.ts";
+import type { BulkResponse, BulkRequest } from "../../core/wire/bulk-codec.ts";
+import type { ServedNode, GatewayBackend } from "../backend/gateway-backend.ts";
 import {
   type Replica,
   type ReplicaGetResponseSchema,
   RowState,
 } from "./generated/gramme/v1/replica_pb.ts";
-import { joinRow, rowsOf, toldTree } from "./raw-rows.ts";
 
-type ToldRow = Omit<MessageInitShape<typeof ReplicaGetResponseSchema>, "$typeName" | "$unknown">;
+type RowDetails = Omit<MessageInitShape<typeof ReplicaGetResponseSchema>, "$typeName" | "$unknown">;
 
-export function replica(backstage: Backstage): ServiceImpl<typeof Replica> {
+export function replica(backend: GatewayBackend): ServiceImpl<typeof Replica> {
   return {
     get: ({ bucket, key: userKey }) => {
-      const { host } = backstage.node;
+      const { host } = backend.node;
       const layout = host.layout();
-      const key = keyIn(bucket || BUCKET_DEFAULT, userKey);
+      const key = toFullKey(bucket || BUCKET_DEFAULT, userKey);
       const partition = layout.partitioner.of(key);
-      return { ...toldRow(host.row(key)), partition, owners: [...layout.owners(partition)] };
+      return { ...toRowDetails(host.row(key)), partition, replicas: [...layout.owners(partition)] };
     },
     put: async ({ row }) => {
-      await joinRow(backstage.node, row);
+      await mergeRow(backend.node, row);
       return {};
     },
-    transfer: ({ partition }) => rowsOf(backstage.node, partition),
-    getTree: ({ partition }) => toldTree(backstage.node, partition),
-    getRepair: ({ partition }) => {
-      const report = backstage.node.host.repair({ kind: "look", partition, from: 0 });
-      const { pairs, proven, oldestMs, left, keysMoved } = report;
+    transfer: ({ partition }) => streamRows(backend.node, partition),
+    getTree: ({ partition }) => treeHashes(backend.node, partition),
+    getRepairStatus: ({ partition }) => {
+      const report = backend.node.host.repair({ kind: "status", partition, from: 0 });
+      const { pairs, verified, oldestMs, pending, keysMoved } = report;
       return {
         pairs,
-        proven,
-        ...(oldestMs === undefined ? {} : { oldestProofMs: whole(oldestMs) }),
-        left: Object.fromEntries(left),
-        keysMoved: whole(keysMoved),
+        verified,
+        ...(oldestMs === undefined ? {} : { oldestVerifiedMs: roundToBigInt(oldestMs) }),
+        remaining: Object.fromEntries(pending),
+        keysMoved: roundToBigInt(keysMoved),
       };
     },
     getHints: () => {
-      const { isCounted, targets } = backstage.node.host.hints({ kind: "list" });
-      const told = targets.map(({ target, keys, bytes, state, awayMs }) => {
-        const away = awayMs === undefined ? {} : { awayMs: whole(awayMs) };
-        return { target, keys: whole(keys), bytes: whole(bytes), state, ...away };
+      const { isCounted, targets } = backend.node.host.hints({ kind: "list" });
+      const hintTargets = targets.map(({ target, keys, bytes, state, downMs }) => {
+        const downtime = downMs === undefined ? {} : { downMs: roundToBigInt(downMs) };
+        return {
+          target,
+          keys: roundToBigInt(keys),
+          bytes: roundToBigInt(bytes),
+          state,
+          ...downtime,
+        };
       });
-      return { isCounted, targets: told };
+      return { isCounted, targets: hintTargets };
     },
   };
 }
 
-export function whole(count: number): bigint {
+export function roundToBigInt(count: number): bigint {
   return BigInt(Math.round(count));
 }
 
-function toldRow(row: RowRead): ToldRow {
+function toRowDetails(row: RowRead): RowDetails {
   if (row === undefined) return { state: RowState.ABSENT };
   const record = row === DAMAGED ? undefined : decodeRow(row)?.record;
   if (record === undefined) return { state: RowState.DAMAGED };
@@ -68,11 +77,90 @@ function toldRow(row: RowRead): ToldRow {
     record: encodeRecord(record),
     dots: record.dots.map((dot) => {
       const { n, path, payload } = dot;
-      return { actor: describeActor(dot), n: whole(n), path: binaryToBytes(path), payload };
+      return { actor: formatActor(dot), n: roundToBigInt(n), path: binaryToBytes(path), payload };
     }),
-    seen: record.context.map((entry) => {
+    context: record.context.map((entry) => {
       const { n, ahead } = entry;
-      return { actor: describeActor(entry), n: whole(n), ahead: ahead.map(whole) };
+      return { actor: formatActor(entry), n: roundToBigInt(n), ahead: ahead.map(roundToBigInt) };
     }),
   };
+}
+
+/** Records into and out of one owner, by the way that backups take, and the sums over them. */
+
+interface RawRow {
+  readonly bucket: string;
+  readonly key: Uint8Array;
+  readonly record: Uint8Array;
+}
+
+const SLICE_BYTES = 256 * 1024;
+
+async function mergeRow(node: ServedNode, row: RawRow | undefined): Promise<void> {
+  if (row === undefined) throw rejection("malformed");
+  const key = toFullKey(row.bucket || BUCKET_DEFAULT, row.key);
+  const records = [{ key, record: new Uint8Array(row.record) }];
+  const response = await sendCopyRequest(node, {
+    kind: "merge-request",
+    id: 0,
+    epoch: node.layout().epoch,
+    records,
+  });
+  const [result] = response.kind === "merge-response" ? response.results : [];
+  if (result !== "held") throw rejection(result ?? response.kind);
+}
+
+async function* streamRows(
+  node: ServedNode,
+  partition: number,
+): AsyncGenerator<{ rows: RawRow[] }> {
+  const { epoch } = node.layout();
+  const request = { kind: "rows-request", id: 0, epoch, partition, bytesMax: SLICE_BYTES } as const;
+  let position = EMPTY_BYTES;
+  do {
+    const response = await sendCopyRequest(node, { ...request, position });
+    if (response.kind !== "rows-response") throw rejection(response.kind);
+    const damaged = response.damaged.map((key) => toRawRow(key, EMPTY_BYTES));
+    yield {
+      rows: [...response.records.map(({ key, record }) => toRawRow(key, record)), ...damaged],
+    };
+    position = response.next;
+  } while (position.length > 0);
+}
+
+function treeHashes({ host }: ServedNode, partition: number): { root: bigint; branches: bigint[] } {
+  const layout = host.layout();
+  if (layout.ownersEach === 1) {
+    throw new GrammeError("INVALID_REQUEST", "where keys have one owner no trees are kept");
+  }
+  const isOwner = partition < layout.partitionCount && layout.isOwner(host.id, partition);
+  const tree = isOwner ? host.tree(partition) : undefined;
+  if (tree === undefined) throw rejection(isOwner ? "the tree is not made yet" : "not-owner");
+  const hashes = tree.branchHashes();
+  const branches = Array.from({ length: hashes.length / 2 }, (_, at) =>
+    toUint64(hashes[2 * at]!, hashes[2 * at + 1]!),
+  );
+  return { root: toUint64(tree.root.hi, tree.root.lo), branches };
+}
+
+function toUint64(high: number, low: number): bigint {
+  return (BigInt(high >>> 0) << 32n) | BigInt(low >>> 0);
+}
+
+function toRawRow(key: Key, record: Uint8Array): RawRow {
+  return { bucket: bucketOf(key), key: binaryToBytes(userKeyOf(key)), record };
+}
+
+async function sendCopyRequest(node: ServedNode, request: BulkRequest): Promise<BulkResponse> {
+  const response = await new Promise<BulkResponse>((resolve) =>
+    node.handleBulkRequest(request, { respond: resolve }),
+  );
+  if (response.kind === "bulk-rejected") throw rejection(response.reason);
+  return response;
+}
+
+function rejection(reason: string): GrammeError {
+  const retryable = reason !== "malformed" && reason !== "not-owner";
+  const code = retryable ? "UNAVAILABLE" : "INVALID_REQUEST";
+  return new GrammeError(code, `this node refuses: ${reason}`, { retryable });
 }

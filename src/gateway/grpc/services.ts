@@ -1,6 +1,10 @@
 /** Everything that can be called here. */
-import type { ConnectRouter } from "@connectrpc/connect";
-import type { Backstage } from "../backend/backstage.ts";
+import { setTimeout as sleep } from "node:timers/promises";
+import type { MessageInitShape } from "@bufbuild/protobuf";
+import { type ServiceImpl, Code, ConnectError, type ConnectRouter } from "@connectrpc/connect";
+import { BUCKET_DEFAULT } from "../../client/api/buckets.ts";
+import { toFullKey } from "../../client/request/user-key.ts";
+import type { GatewayBackend } from "../backend/gateway-backend.ts";
 import { admin } from "./admin-service.ts";
 import { counters, maps, sets, sortedSets } from "./collection-services.ts";
 import { Admin } from "./generated/gramme/v1/admin_pb.ts";
@@ -8,31 +12,106 @@ import { Counters, Maps, Sets, SortedSets } from "./generated/gramme/v1/collecti
 import { Kademlia } from "./generated/gramme/v1/kademlia_pb.ts";
 import { KV } from "./generated/gramme/v1/kv_pb.ts";
 import { Replica } from "./generated/gramme/v1/replica_pb.ts";
-import { Health } from "./generated/grpc/health/v1/health_pb.ts";
+import {
+  Health,
+  type HealthCheckResponseSchema,
+  HealthCheckResponse_ServingStatus as Status,
+} from "./generated/grpc/health/v1/health_pb.ts";
 import { ServerReflection } from "./generated/grpc/reflection/v1/reflection_pb.ts";
-import * as early from "./generated/grpc/reflection/v1alpha/reflection_pb.ts";
-import { health } from "./health-service.ts";
-import { kademlia } from "./kademlia-service.ts";
+import * as v1alpha from "./generated/grpc/reflection/v1alpha/reflection_pb.ts";
 import type { KvService } from "./kv-service.ts";
 import { Reflection } from "./reflection-service.ts";
 import { replica } from "./replica-service.ts";
+import { bucketFor, contextOption, toCallOptions } from "./request-options.ts";
 
 const COLLECTIONS = [Counters, Sets, Maps, SortedSets];
 const SERVICES = [KV, ...COLLECTIONS, Replica, Admin, Kademlia, Health, ServerReflection];
 
-export function registerServices(router: ConnectRouter, backstage: Backstage, kv: KvService): void {
+export function registerServices(
+  router: ConnectRouter,
+  backend: GatewayBackend,
+  kv: KvService,
+): void {
   const names = new Set(SERVICES.map(({ typeName }) => typeName));
-  const reflection = new Reflection([...SERVICES, early.ServerReflection].map(({ file }) => file));
+  const reflection = new Reflection(
+    [...SERVICES, v1alpha.ServerReflection].map(({ file }) => file),
+  );
   router
     .service(KV, kv)
-    .service(Counters, counters(backstage))
-    .service(Sets, sets(backstage))
-    .service(Maps, maps(backstage))
-    .service(SortedSets, sortedSets(backstage))
-    .service(Replica, replica(backstage))
-    .service(Admin, admin(backstage))
-    .service(Kademlia, kademlia(backstage))
-    .service(Health, health(backstage, names))
-    .service(ServerReflection, { serverReflectionInfo: (asked) => reflection.answer(asked) })
-    .service(early.ServerReflection, { serverReflectionInfo: (asked) => reflection.answer(asked) });
+    .service(Counters, counters(backend))
+    .service(Sets, sets(backend))
+    .service(Maps, maps(backend))
+    .service(SortedSets, sortedSets(backend))
+    .service(Replica, replica(backend))
+    .service(Admin, admin(backend))
+    .service(Kademlia, kademlia(backend))
+    .service(Health, health(backend, names))
+    .service(ServerReflection, { serverReflectionInfo: (request) => reflection.respond(request) })
+    .service(v1alpha.ServerReflection, {
+      serverReflectionInfo: (request) => reflection.respond(request),
+    });
+}
+
+/**
+ * Health as balancers and orchestrators ask for it. There is one answer for the whole node: where
+ * one service can be served, all can.
+ */
+
+const POLL_INTERVAL_MS = 1_000;
+
+type HealthResponse = MessageInitShape<typeof HealthCheckResponseSchema>;
+
+/** `names`: of the services that there are. */
+function health(backend: GatewayBackend, names: ReadonlySet<string>): ServiceImpl<typeof Health> {
+  const isKnown = (service: string): boolean => service === "" || names.has(service);
+  const { readiness } = backend;
+  const currentStatus = (): Status =>
+    readiness.reasons.length === 0 ? Status.SERVING : Status.NOT_SERVING;
+  return {
+    check: ({ service }) => {
+      if (isKnown(service)) return { status: currentStatus() };
+      throw new ConnectError(`there is no service ${service}`, Code.NotFound);
+    },
+    watch: async function* ({ service }, { signal }): AsyncGenerator<HealthResponse> {
+      const stopSignal = AbortSignal.any([signal, readiness.leaving]);
+      let lastStatus: Status | undefined;
+      while (!signal.aborted) {
+        const status = isKnown(service) ? currentStatus() : Status.SERVICE_UNKNOWN;
+        if (status !== lastStatus) yield { status };
+        lastStatus = status;
+        if (readiness.leaving.aborted) return;
+        await sleep(POLL_INTERVAL_MS, undefined, { signal: stopSignal }).catch(() => {});
+      }
+    },
+  };
+}
+
+/** An overlay by the words of Kademlia. What is found and stored goes the way of KV. */
+
+function kademlia(backend: GatewayBackend): ServiceImpl<typeof Kademlia> {
+  return {
+    findNode: ({ bucket, key }) => {
+      const { overlay } = backend;
+      const { id: node, address } = overlay.status();
+      const closest = overlay.contactsNear(toFullKey(bucket || BUCKET_DEFAULT, key));
+      return {
+        responder: { node, address },
+        closest: closest.map((contact) => ({ node: contact.node, address: contact.address })),
+      };
+    },
+    findValue: async ({ bucket, key, options }, scope) => {
+      const from = bucketFor(backend, { bucket, options }, scope);
+      const { values, context, receipt } = await from.getSiblings(
+        key,
+        toCallOptions(options, scope),
+      );
+      return { values: [...values], context: context.bytes, receipt };
+    },
+    store: async ({ bucket, key, value, context: seen, options }, scope) => {
+      const into = bucketFor(backend, { bucket, options }, scope);
+      const callOptions = { ...toCallOptions(options, scope), ...contextOption(seen) };
+      const { context, receipt } = await into.put(key, value, callOptions);
+      return { context: context.bytes, receipt };
+    },
+  };
 }

@@ -10,11 +10,11 @@ import { ByteWriter } from "../../core/base/bytes.ts";
 import type { GrpcLimits } from "./grpc-limits.ts";
 
 /** Of all calls together, what was read and is not answered. */
-export interface HeldBytes {
+export interface ByteCounter {
   count: number;
 }
 
-const HEAD_BYTES = 5;
+const FRAME_HEADER_BYTES = 5;
 /** Where an answer is laid, unless it outgrows it. */
 const SCRATCH = new Uint8Array(64 * 1024);
 const HEADERS = { ":status": 200, "content-type": "application/grpc+proto" };
@@ -22,31 +22,31 @@ const HEADERS = { ":status": 200, "content-type": "application/grpc+proto" };
 const WITH_TRAILERS = { waitForTrailers: true, endStream: false, sendDate: false };
 const TRAILERS = { "grpc-status": "0" };
 /** Of calls that are over, to be used again: to make one takes a tenth of the time of a call. */
-const unaborted: AbortController[] = [];
-const UNABORTED_MAX = 1_024;
+const controllerPool: AbortController[] = [];
+const CONTROLLER_POOL_MAX = 1_024;
 
 export class UnaryStream {
   readonly #stream: ServerHttp2Stream;
   readonly #limits: GrpcLimits;
-  readonly #held: HeldBytes;
-  readonly #gone: AbortController = unaborted.pop() ?? lastingController();
+  readonly #buffered: ByteCounter;
+  readonly #abortController: AbortController = controllerPool.pop() ?? createReusableController();
   #bytes = 0;
-  #isOver = false;
+  #isDone = false;
 
-  constructor(stream: ServerHttp2Stream, limits: GrpcLimits, held: HeldBytes) {
+  constructor(stream: ServerHttp2Stream, limits: GrpcLimits, buffered: ByteCounter) {
     this.#stream = stream;
     this.#limits = limits;
-    this.#held = held;
+    this.#buffered = buffered;
     // That a client is gone is told by the end of its stream.
     stream.on("error", () => {});
     stream.on("close", () => {
-      if (!this.#isOver) this.#gone.abort();
+      if (!this.#isDone) this.#abortController.abort();
     });
   }
 
   /** Aborted when the client does not wait any more. */
   get signal(): AbortSignal {
-    return this.#gone.signal;
+    return this.#abortController.signal;
   }
 
   /** Rejects with a ConnectError for what is none, or longer than it may be. */
@@ -57,38 +57,38 @@ export class UnaryStream {
       stream.on("data", (chunk: Buffer) => {
         chunks.push(chunk);
         this.#bytes += chunk.length;
-        this.#held.count += chunk.length;
-        const problem = this.#excess();
+        this.#buffered.count += chunk.length;
+        const problem = this.#checkLimits();
         if (problem === undefined) return;
         stream.removeAllListeners("data").pause();
         reject(new ConnectError(problem, Code.ResourceExhausted));
       });
       stream.on("end", () => {
-        const message = messageIn(chunks.length === 1 ? chunks[0]! : Buffer.concat(chunks));
+        const message = unframeMessage(chunks.length === 1 ? chunks[0]! : Buffer.concat(chunks));
         if (message !== undefined) return resolve(message);
         reject(new ConnectError("the call is not one plain message", Code.InvalidArgument));
       });
       stream.on("close", () => {
-        if (!this.#isOver) reject(new ConnectError("the client is gone", Code.Canceled));
+        if (!this.#isDone) reject(new ConnectError("the client is gone", Code.Canceled));
       });
     });
   }
 
-  answer<Answer>(answer: Answer, write: (writer: ByteWriter, answer: Answer) => void): void {
+  respond<Result>(respond: Result, write: (writer: ByteWriter, respond: Result) => void): void {
     this.#end();
     if (this.#stream.closed) return;
     const frame = new ByteWriter(SCRATCH);
     frame.u8(0);
     frame.u32(0);
-    write(frame, answer);
-    frame.patchU32(1, frame.length - HEAD_BYTES);
+    write(frame, respond);
+    frame.patchU32(1, frame.length - FRAME_HEADER_BYTES);
     this.#stream.respond(HEADERS, WITH_TRAILERS);
     this.#stream.on("wantTrailers", () => this.#stream.sendTrailers(TRAILERS));
     this.#stream.end(Buffer.from(frame.bytes.subarray(0, frame.length)));
   }
 
   /** All of it in the headers. What is still on its way here is not wanted any more. */
-  refuse(error: ConnectError): void {
+  respondWithError(error: ConnectError): void {
     this.#end();
     if (this.#stream.closed) return;
     const headers: OutgoingHttpHeaders = { ...HEADERS };
@@ -99,30 +99,32 @@ export class UnaryStream {
   }
 
   #end(): void {
-    this.#isOver = true;
-    if (!this.signal.aborted && unaborted.length < UNABORTED_MAX) unaborted.push(this.#gone);
-    this.#held.count -= this.#bytes;
+    this.#isDone = true;
+    if (!this.signal.aborted && controllerPool.length < CONTROLLER_POOL_MAX) {
+      controllerPool.push(this.#abortController);
+    }
+    this.#buffered.count -= this.#bytes;
   }
 
-  #excess(): string | undefined {
-    const { messageBytesMax, heldBytesMax } = this.#limits;
-    if (this.#bytes > messageBytesMax + HEAD_BYTES) {
+  #checkLimits(): string | undefined {
+    const { messageBytesMax, bufferedBytesMax } = this.#limits;
+    if (this.#bytes > messageBytesMax + FRAME_HEADER_BYTES) {
       return `a message has at most ${messageBytesMax} bytes`;
     }
-    return this.#held.count > heldBytesMax ? "the node reads too much at once" : undefined;
+    return this.#buffered.count > bufferedBytesMax ? "the node reads too much at once" : undefined;
   }
 }
 
 /** A signal builds its table anew whenever its last listener goes: so one stays. */
-function lastingController(): AbortController {
+function createReusableController(): AbortController {
   const controller = new AbortController();
   controller.signal.addEventListener("abort", () => {});
   return controller;
 }
 
 /** Nothing when it is compressed, cut off, or not the only one. */
-function messageIn(bytes: Buffer): Uint8Array | undefined {
-  if (bytes.length < HEAD_BYTES || bytes[0] !== 0) return undefined;
-  const message = bytes.subarray(HEAD_BYTES);
+function unframeMessage(bytes: Buffer): Uint8Array | undefined {
+  if (bytes.length < FRAME_HEADER_BYTES || bytes[0] !== 0) return undefined;
+  const message = bytes.subarray(FRAME_HEADER_BYTES);
   return message.length === bytes.readUInt32BE(1) ? message : undefined;
 }

@@ -11,15 +11,19 @@
  */
 import type { BatchItem, BatchResult } from "../../client/api/batch.ts";
 import { Context } from "../../client/request/context.ts";
-import { jsonAnswer, type Answer } from "./answer.ts";
-import { CALL, callTerms, READ, TTL, WRITE } from "./call-terms.ts";
-import { errorDocument } from "./problem.ts";
-import type { Ask, Route } from "./route.ts";
-import type { Schema } from "./schema.ts";
-import type { Visit } from "./visit.ts";
-import { fieldsOf, jsonIn, malformed, refuseOthers } from "./json-body.ts";
+import { errorDocument } from "./http-error.ts";
+import { fieldsOf, readJsonBody, malformed, assertNoExtraFields } from "./json-body.ts";
+import {
+  COMMON_PARAMETERS,
+  parseCallOptions,
+  READ_QUORUM,
+  TTL,
+  WRITE_QUORUM,
+} from "./request-options.ts";
+import { jsonResponse, type HttpResponse } from "./response.ts";
+import type { RouteRequest, Route, OpenApiSchema, RouteContext } from "./route.ts";
 
-const BYTES: Schema = {
+const BYTES: OpenApiSchema = {
   oneOf: [
     { type: "string", description: "Text, as UTF-8" },
     {
@@ -30,7 +34,7 @@ const BYTES: Schema = {
     },
   ],
 };
-const ITEM: Schema = {
+const ITEM: OpenApiSchema = {
   type: "object",
   required: ["type", "key"],
   properties: {
@@ -41,7 +45,7 @@ const ITEM: Schema = {
   },
   additionalProperties: false,
 };
-const BATCH: Schema = {
+const BATCH: OpenApiSchema = {
   type: "object",
   required: ["items"],
   properties: {
@@ -50,7 +54,7 @@ const BATCH: Schema = {
   },
   additionalProperties: false,
 };
-const RESULT: Schema = {
+const RESULT: OpenApiSchema = {
   type: "object",
   required: ["ok"],
   properties: {
@@ -66,15 +70,15 @@ const BUCKET_DEFAULT = "default";
 export const BATCH_ROUTE: Route = {
   method: "POST",
   path: "/v1/batch",
-  needs: "token",
+  auth: "token",
   name: "runBatch",
-  meaning: "Puts and deletes many values, each for itself and in no order: no transaction",
-  parameters: [...CALL, ...READ, ...WRITE, TTL],
-  takes: { type: "application/json", meaning: "What to do", schema: BATCH },
-  answers: {
+  description: "Puts and deletes many values, each for itself and in no order: no transaction",
+  parameters: [...COMMON_PARAMETERS, ...READ_QUORUM, ...WRITE_QUORUM, TTL],
+  requestBody: { type: "application/json", description: "What to do", schema: BATCH },
+  responses: {
     200: {
       type: "application/json",
-      meaning: "A result for each item, in their order: some may have failed",
+      description: "A result for each item, in their order: some may have failed",
       schema: {
         type: "object",
         required: ["results"],
@@ -85,11 +89,11 @@ export const BATCH_ROUTE: Route = {
   handle: batch,
 };
 
-async function batch(ask: Ask, visit: Visit): Promise<Answer> {
-  const { mode, options } = callTerms(ask);
-  const { bucket, items } = checkedBatch(await jsonIn(ask));
-  const results = await visit.bucket(bucket, mode).batch(items, options);
-  return jsonAnswer({ results: results.map(resultDocument) });
+async function batch(request: RouteRequest, ctx: RouteContext): Promise<HttpResponse> {
+  const { mode, options } = parseCallOptions(request);
+  const { bucket, items } = parseBatch(await readJsonBody(request));
+  const results = await ctx.bucket(bucket, mode).batch(items, options);
+  return jsonResponse({ results: results.map(resultDocument) });
 }
 
 function resultDocument(result: BatchResult): object {
@@ -98,35 +102,35 @@ function resultDocument(result: BatchResult): object {
   return { ok: true, context: result.context.toString() };
 }
 
-export function checkedBatch(document: unknown): {
+export function parseBatch(document: unknown): {
   bucket: string;
   items: BatchItem<Uint8Array>[];
 } {
   const { bucket = BUCKET_DEFAULT, items, ...others } = fieldsOf("the batch", document);
-  refuseOthers("the batch", others);
+  assertNoExtraFields("the batch", others);
   if (typeof bucket !== "string") throw malformed("bucket is not a text");
   if (!Array.isArray(items)) throw malformed("items is not a list");
-  return { bucket, items: items.map((item, index) => checkedItem(`items[${index}]`, item)) };
+  return { bucket, items: items.map((item, index) => parseItem(`items[${index}]`, item)) };
 }
 
-function checkedItem(at: string, item: unknown): BatchItem<Uint8Array> {
+function parseItem(at: string, item: unknown): BatchItem<Uint8Array> {
   const { type, key, value, context, ...others } = fieldsOf(at, item);
-  refuseOthers(at, others);
+  assertNoExtraFields(at, others);
   if (context !== undefined && typeof context !== "string") {
     throw malformed(`${at}.context is not a text`);
   }
   const seen = context === undefined ? {} : { context: Context.parse(context) };
-  const place = { key: bytesIn(`${at}.key`, key), ...seen };
-  if (type === "put") return { type, ...place, value: bytesIn(`${at}.value`, value) };
+  const target = { key: parseBytes(`${at}.key`, key), ...seen };
+  if (type === "put") return { type, ...target, value: parseBytes(`${at}.value`, value) };
   if (type !== "delete") throw malformed(`${at}.type is neither put nor delete`);
   if (value !== undefined) throw malformed(`${at} deletes, and has a value`);
-  return { type, ...place };
+  return { type, ...target };
 }
 
-function bytesIn(at: string, given: unknown): Uint8Array {
-  if (typeof given === "string") return new TextEncoder().encode(given);
-  const { base64, ...others } = fieldsOf(at, given);
-  refuseOthers(at, others);
+function parseBytes(at: string, input: unknown): Uint8Array {
+  if (typeof input === "string") return new TextEncoder().encode(input);
+  const { base64, ...others } = fieldsOf(at, input);
+  assertNoExtraFields(at, others);
   if (typeof base64 !== "string" || base64.length % 4 !== 0 || !BASE64.test(base64)) {
     throw malformed(`${at} is neither a text nor { "base64": "…" }`);
   }

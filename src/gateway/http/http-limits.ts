@@ -6,10 +6,10 @@ export interface HttpLimits {
   /** Of one request: a value, or a batch of them. */
   readonly bodyBytesMax: number;
   /** Of all requests and answers together that are not over. */
-  readonly heldBytesMax: number;
+  readonly bufferedBytesMax: number;
   /** The first line and all headers: a context may have thousands of entries. */
-  readonly headBytesMax: number;
-  readonly headTimeoutMs: number;
+  readonly headerBytesMax: number;
+  readonly headerTimeoutMs: number;
   /** From the first byte of a request to its last. */
   readonly requestTimeoutMs: number;
   /** In which nothing is sent or taken. */
@@ -18,7 +18,7 @@ export interface HttpLimits {
    * Before a door closes, `/readyz` says no for so long, and all else goes on: whoever sends
    * clients here has the time to notice.
    */
-  readonly leaveMs: number;
+  readonly shutdownDelayMs: number;
   /** How long it then waits for the answers that are due. */
   readonly drainMs: number;
 }
@@ -28,11 +28,11 @@ const MIB = 1024 * 1024;
 export const HTTP_LIMITS: HttpLimits = {
   connectionsMax: 1_024,
   bodyBytesMax: DEFAULT_CONFIG.valueBytesMax,
-  heldBytesMax: 256 * MIB,
-  headBytesMax: 64 * 1024,
-  headTimeoutMs: 10_000,
+  bufferedBytesMax: 256 * MIB,
+  headerBytesMax: 64 * 1024,
+  headerTimeoutMs: 10_000,
   requestTimeoutMs: 60_000,
   idleMs: 120_000,
-  leaveMs: 0,
+  shutdownDelayMs: 0,
   drainMs: 5_000,
 };

@@ -1,24 +1,23 @@
 /** A body that is a JSON document, and what may stand in it. */
-import { Problem } from "./problem.ts";
-import type { Ask } from "./route.ts";
-import type { Schema } from "./schema.ts";
+import { HttpError } from "./http-error.ts";
+import type { RouteRequest, OpenApiSchema } from "./route.ts";
 
 const DEPTH_MAX = 8;
 /** Each takes many times the memory of its two bytes. */
 const CONTAINERS_MAX = 500_000;
 
-export async function jsonIn(ask: Ask): Promise<unknown> {
-  const type = ask.header("content-type") ?? "";
+export async function readJsonBody(request: RouteRequest): Promise<unknown> {
+  const type = request.header("content-type") ?? "";
   if (!/^application\/json *(;|$)/i.test(type)) {
     const hint = "Send it with content-type: application/json";
-    throw new Problem("NOT_JSON", "the body is a JSON document, and says so", hint);
+    throw new HttpError("NOT_JSON", "the body is a JSON document, and says so", hint);
   }
-  return documentIn(await ask.body());
+  return parseJson(await request.body());
 }
 
-export function documentIn({ buffer, byteOffset, length }: Uint8Array): unknown {
+export function parseJson({ buffer, byteOffset, length }: Uint8Array): unknown {
   const text = Buffer.from(buffer, byteOffset, length).toString("utf8");
-  refuseTangled(text);
+  assertJsonLimits(text);
   try {
     return JSON.parse(text) as unknown;
   } catch {
@@ -27,7 +26,7 @@ export function documentIn({ buffer, byteOffset, length }: Uint8Array): unknown 
 }
 
 /** Before it is parsed. */
-function refuseTangled(text: string): void {
+function assertJsonLimits(text: string): void {
   let [depth, containers, isQuoted] = [0, 0, false];
   for (let at = 0; at < text.length; at++) {
     const character = text[at];
@@ -42,38 +41,40 @@ function refuseTangled(text: string): void {
 }
 
 /** Throws unless it is what the OpenAPI document says: objects, lists, texts, flags, counts. */
-export function refuseUnlike(at: string, given: unknown, schema: Schema): void {
+export function assertMatchesSchema(at: string, input: unknown, schema: OpenApiSchema): void {
   const { type, properties, required = [], items } = schema;
   if (properties !== undefined) {
-    const fields = fieldsOf(at, given);
+    const fields = fieldsOf(at, input);
     for (const name of new Set([...required, ...Object.keys(fields)])) {
-      if (!Object.hasOwn(properties, name)) refuseOthers(at, { [name]: true });
-      refuseUnlike(`${at}.${name}`, fields[name], properties[name]!);
+      if (!Object.hasOwn(properties, name)) assertNoExtraFields(at, { [name]: true });
+      assertMatchesSchema(`${at}.${name}`, fields[name], properties[name]!);
     }
-  } else if (items !== undefined && Array.isArray(given)) {
-    for (const [index, item] of given.entries()) refuseUnlike(`${at}[${index}]`, item, items);
-  } else if (type === "integer" ? !isCount(given) : typeof given !== type) {
+  } else if (items !== undefined && Array.isArray(input)) {
+    for (const [index, item] of input.entries()) {
+      assertMatchesSchema(`${at}[${index}]`, item, items);
+    }
+  } else if (type === "integer" ? !isCount(input) : typeof input !== type) {
     throw malformed(`${at} is no ${String(type)}`);
-  } else if (schema.enum?.includes(given as string) === false) {
+  } else if (schema.enum?.includes(input as string) === false) {
     throw malformed(`${at} is none of ${schema.enum.join(", ")}`);
   }
 }
 
-function isCount(given: unknown): boolean {
-  return Number.isSafeInteger(given) && (given as number) >= 0;
+function isCount(input: unknown): boolean {
+  return Number.isSafeInteger(input) && (input as number) >= 0;
 }
 
-export function fieldsOf(at: string, given: unknown): Record<string, unknown> {
-  if (typeof given === "object" && given !== null && !Array.isArray(given)) return { ...given };
-  throw malformed(given === undefined ? `${at} is not there` : `${at} is not an object`);
+export function fieldsOf(at: string, input: unknown): Record<string, unknown> {
+  if (typeof input === "object" && input !== null && !Array.isArray(input)) return { ...input };
+  throw malformed(input === undefined ? `${at} is not there` : `${at} is not an object`);
 }
 
-export function refuseOthers(at: string, others: object): void {
+export function assertNoExtraFields(at: string, others: object): void {
   const [name] = Object.keys(others);
   if (name === undefined) return;
   throw malformed(`${at} has no field ${JSON.stringify(name.slice(0, 40))}`);
 }
 
-export function malformed(problem: string): Problem {
-  return new Problem("MALFORMED", problem, "See /openapi.json");
+export function malformed(problem: string): HttpError {
+  return new HttpError("MALFORMED", problem, "See /openapi.json");
 }

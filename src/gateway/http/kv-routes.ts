@@ -2,44 +2,43 @@
  * One key: bytes in, bytes out. Of several concurrent values a reader is told all, since none of
  * them may be lost; whoever does not care asks for the newest.
  */
-import { base64Of, BYTES_TYPE, jsonAnswer, type Answer } from "./answer.ts";
+import { errorDocument, HttpError } from "./http-error.ts";
 import {
-  ABSENT,
+  IF_NONE_MATCH,
   BUCKET,
-  bucketIn,
-  callTerms,
-  READ,
-  READING,
-  seenTerms,
-  toldTerms,
+  bucketParam,
+  parseCallOptions,
+  READ_QUORUM,
+  READ_PARAMETERS,
+  parsePreconditions,
+  responseHeaders,
   TTL,
-  WRITING,
-} from "./call-terms.ts";
-import { errorDocument, Problem } from "./problem.ts";
-import type { Ask, Body, Parameter, Route } from "./route.ts";
-import type { Visit } from "./visit.ts";
+  WRITE_PARAMETERS,
+} from "./request-options.ts";
+import { base64Of, BYTES_TYPE, jsonResponse, type HttpResponse } from "./response.ts";
+import type { RouteRequest, BodySpec, RouteParameter, Route, RouteContext } from "./route.ts";
 
 const PATH = "/v1/kv/{bucket}/{key}";
-const PLACE: readonly Parameter[] = [
+const KEY_PARAMETERS: readonly RouteParameter[] = [
   BUCKET,
   {
     name: "key",
     in: "path",
-    reading: "text",
-    meaning: "Any bytes, percent-encoded, / as %2F: 1 to 4096 of them",
+    valueType: "text",
+    description: "Any bytes, percent-encoded, / as %2F: 1 to 4096 of them",
   },
 ];
-const SIBLINGS: Parameter = {
+const SIBLINGS: RouteParameter = {
   name: "siblings",
   in: "query",
-  reading: "text",
-  words: ["all", "newest"],
-  meaning: "Of several concurrent values: all of them (the default), or the newest alone",
+  valueType: "text",
+  allowedValues: ["all", "newest"],
+  description: "Of several concurrent values: all of them (the default), or the newest alone",
 };
-const VALUE: Body = { type: BYTES_TYPE, meaning: "The value" };
-const SEVERAL: Body = {
+const VALUE: BodySpec = { type: BYTES_TYPE, description: "The value" };
+const SIBLING_VALUES: BodySpec = {
   type: "application/json",
-  meaning:
+  description:
     "Several concurrent values, newest first: put one with the Gramme-Context of this answer",
   schema: { type: "array", items: { type: "string", contentEncoding: "base64" } },
 };
@@ -48,67 +47,76 @@ export const KV_ROUTES: readonly Route[] = [
   {
     method: "GET",
     path: PATH,
-    needs: "token",
+    auth: "token",
     name: "getValue",
-    meaning: "Reads a value",
-    parameters: [...PLACE, SIBLINGS, ...READING],
-    answers: { 200: VALUE, 300: SEVERAL, 404: "There is no value" },
+    description: "Reads a value",
+    parameters: [...KEY_PARAMETERS, SIBLINGS, ...READ_PARAMETERS],
+    responses: { 200: VALUE, 300: SIBLING_VALUES, 404: "There is no value" },
     handle: get,
   },
   {
     method: "PUT",
     path: PATH,
-    needs: "token",
+    auth: "token",
     name: "putValue",
-    meaning: "Stores a value",
-    parameters: [...PLACE, ...WRITING, ABSENT, TTL],
-    takes: VALUE,
-    answers: { 204: "It is held by as many owners as were asked for" },
+    description: "Stores a value",
+    parameters: [...KEY_PARAMETERS, ...WRITE_PARAMETERS, IF_NONE_MATCH, TTL],
+    requestBody: VALUE,
+    responses: { 204: "It is held by as many owners as were asked for" },
     handle: put,
   },
   {
     method: "DELETE",
     path: PATH,
-    needs: "token",
+    auth: "token",
     name: "deleteValue",
-    meaning: "Deletes a value",
-    parameters: [...PLACE, ...WRITING, ...READ],
-    answers: { 204: "It is gone", 404: "There was nothing to delete" },
+    description: "Deletes a value",
+    parameters: [...KEY_PARAMETERS, ...WRITE_PARAMETERS, ...READ_QUORUM],
+    responses: { 204: "It is gone", 404: "There was nothing to delete" },
     handle: remove,
   },
 ];
 
-async function get(ask: Ask, visit: Visit): Promise<Answer> {
-  const { mode, options } = callTerms(ask);
-  const found = await visit.bucket(bucketIn(ask), mode).getSiblings(ask.parts["key"]!, options);
-  const headers = toldTerms(mode, found);
+async function get(request: RouteRequest, ctx: RouteContext): Promise<HttpResponse> {
+  const { mode, options } = parseCallOptions(request);
+  const found = await ctx
+    .bucket(bucketParam(request), mode)
+    .getSiblings(request.pathParams["key"]!, options);
+  const headers = responseHeaders(mode, found);
   const { values } = found;
   const [newest] = values;
-  if (newest === undefined) return absent(headers);
-  if (values.length === 1 || ask.query["siblings"] === "newest") {
+  if (newest === undefined) return notFound(headers);
+  if (values.length === 1 || request.query["siblings"] === "newest") {
     return { status: 200, type: BYTES_TYPE, headers, body: newest };
   }
-  return { ...jsonAnswer(values.map(base64Of), 300), headers };
+  return { ...jsonResponse(values.map(base64Of), 300), headers };
 }
 
-async function put(ask: Ask, visit: Visit): Promise<Answer> {
-  const { mode, options } = callTerms(ask);
-  const bucket = visit.bucket(bucketIn(ask), mode);
-  const seen = seenTerms(ask);
-  const value = await ask.body();
-  const stored = await bucket.put(ask.parts["key"]!, value, Object.assign(options, seen));
-  return { status: 204, headers: toldTerms(mode, stored) };
+async function put(request: RouteRequest, ctx: RouteContext): Promise<HttpResponse> {
+  const { mode, options } = parseCallOptions(request);
+  const bucket = ctx.bucket(bucketParam(request), mode);
+  const preconditions = parsePreconditions(request);
+  const value = await request.body();
+  const stored = await bucket.put(
+    request.pathParams["key"]!,
+    value,
+    Object.assign(options, preconditions),
+  );
+  return { status: 204, headers: responseHeaders(mode, stored) };
 }
 
-async function remove(ask: Ask, visit: Visit): Promise<Answer> {
-  const { mode, options } = callTerms(ask);
-  const bucket = visit.bucket(bucketIn(ask), mode);
-  const existed = await bucket.delete(ask.parts["key"]!, { ...options, ...seenTerms(ask) });
-  return existed ? { status: 204 } : absent({});
+async function remove(request: RouteRequest, ctx: RouteContext): Promise<HttpResponse> {
+  const { mode, options } = parseCallOptions(request);
+  const bucket = ctx.bucket(bucketParam(request), mode);
+  const existed = await bucket.delete(request.pathParams["key"]!, {
+    ...options,
+    ...parsePreconditions(request),
+  });
+  return existed ? { status: 204 } : notFound({});
 }
 
 /** Also nothing has a context: a put with it leaves what somebody else puts meanwhile. */
-function absent(headers: Record<string, string>): Answer {
-  const problem = new Problem("NOT_FOUND", "there is no value under this key", "Put one");
-  return { ...jsonAnswer({ error: errorDocument(problem) }, 404), headers };
+function notFound(headers: Record<string, string>): HttpResponse {
+  const problem = new HttpError("NOT_FOUND", "there is no value under this key", "Put one");
+  return { ...jsonResponse({ error: errorDocument(problem) }, 404), headers };
 }

@@ -1,73 +1,73 @@
 /** How the node is, for people, probes and Prometheus. */
 import { layoutView } from "../../client/api/layout-view.ts";
 import { METRICS_CONTENT_TYPE } from "../../server/telemetry/registry.ts";
-import { jsonAnswer, JSON_TYPE } from "./answer.ts";
-import type { Body, Route } from "./route.ts";
+import { jsonResponse, JSON_TYPE } from "./response.ts";
+import type { BodySpec, Route } from "./route.ts";
 
-type Looking = Pick<Route, "path" | "needs" | "name" | "meaning" | "answers" | "handle">;
+type GetRouteSpec = Pick<Route, "path" | "auth" | "name" | "description" | "responses" | "handle">;
 
 export const NODE_ROUTES: readonly Route[] = [
-  look({
+  getRoute({
     path: "/v1/status",
-    needs: "admin",
+    auth: "admin",
     name: "getStatus",
-    meaning: "How this node is: the document that gramme status --json has for each",
-    answers: { 200: document("See docs/cli.md for its fields") },
-    handle: (_ask, { node }) => jsonAnswer(node.status()),
+    description: "How this node is: the document that gramme status --json has for each",
+    responses: { 200: document("See docs/cli.md for its fields") },
+    handle: (_ask, { node }) => jsonResponse(node.status()),
   }),
-  look({
+  getRoute({
     path: "/v1/layout",
-    needs: "admin",
+    auth: "admin",
     name: "getLayout",
-    meaning: "Who owns what, as this node knows it",
-    answers: { 200: document("Its nodes, and the owners of each partition, home first") },
-    handle: (_ask, { node }) => jsonAnswer(layoutView(node.layout())),
+    description: "Who owns what, as this node knows it",
+    responses: { 200: document("Its nodes, and the owners of each partition, home first") },
+    handle: (_ask, { node }) => jsonResponse(layoutView(node.layout())),
   }),
-  look({
+  getRoute({
     path: "/v1/hints",
-    needs: "admin",
+    auth: "admin",
     name: "getHints",
-    meaning: "What this node keeps for owners that could not be reached",
-    answers: { 200: document("How much for whom, and what is being done about it") },
-    handle: (_ask, { node }) => jsonAnswer(node.host.hints({ kind: "list" })),
+    description: "What this node keeps for owners that could not be reached",
+    responses: { 200: document("How much for whom, and what is being done about it") },
+    handle: (_ask, { node }) => jsonResponse(node.host.hints({ kind: "list" })),
   }),
-  look({
+  getRoute({
     path: "/healthz",
-    needs: "nothing",
+    auth: "none",
     name: "getHealth",
-    meaning: "Whether the process is worth keeping: no more than that",
-    answers: { 200: document("It is"), 503: document("The node has stopped") },
+    description: "Whether the process is worth keeping: no more than that",
+    responses: { 200: document("It is"), 503: document("The node has stopped") },
     handle: (_ask, { readiness: { isAlive } }) => {
-      return jsonAnswer({ alive: isAlive }, isAlive ? 200 : 503);
+      return jsonResponse({ alive: isAlive }, isAlive ? 200 : 503);
     },
   }),
-  look({
+  getRoute({
     path: "/readyz",
-    needs: "nothing",
+    auth: "none",
     name: "getReadiness",
-    meaning: "Whether clients should be sent to this node",
-    answers: { 200: document("They should"), 503: document("They should not, and why") },
+    description: "Whether clients should be sent to this node",
+    responses: { 200: document("They should"), 503: document("They should not, and why") },
     handle: (_ask, { readiness: { reasons } }) => {
       const isReady = reasons.length === 0;
-      return jsonAnswer({ ready: isReady, reasons }, isReady ? 200 : 503);
+      return jsonResponse({ ready: isReady, reasons }, isReady ? 200 : 503);
     },
   }),
-  look({
+  getRoute({
     path: "/metrics",
-    needs: "admin",
+    auth: "admin",
     name: "getMetrics",
-    meaning: "All metrics, as Prometheus reads them",
-    answers: { 200: { type: "text/plain", meaning: "See docs/metrics.md" } },
-    handle: (_ask, visit) => {
-      return { status: 200, type: METRICS_CONTENT_TYPE, body: visit.metrics() };
+    description: "All metrics, as Prometheus reads them",
+    responses: { 200: { type: "text/plain", description: "See docs/metrics.md" } },
+    handle: (_ask, ctx) => {
+      return { status: 200, type: METRICS_CONTENT_TYPE, body: ctx.metrics() };
     },
   }),
 ];
 
-function look(route: Looking): Route {
+function getRoute(route: GetRouteSpec): Route {
   return { method: "GET", parameters: [], ...route };
 }
 
-function document(meaning: string): Body {
-  return { type: JSON_TYPE, meaning, schema: { type: "object" } };
+function document(description: string): BodySpec {
+  return { type: JSON_TYPE, description, schema: { type: "object" } };
 }

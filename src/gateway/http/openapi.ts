@@ -1,11 +1,10 @@
 /** The route table as an OpenAPI 3.1 document. */
 import { VERSION } from "../../server/version.ts";
-import { JSON_TYPE } from "./answer.ts";
-import { STATUS_OF } from "./problem.ts";
-import type { Body, Parameter, Reading, Route } from "./route.ts";
-import type { Schema } from "./schema.ts";
+import { STATUS_OF } from "./http-error.ts";
+import { JSON_TYPE } from "./response.ts";
+import type { BodySpec, RouteParameter, ParameterType, Route, OpenApiSchema } from "./route.ts";
 
-const READINGS: Readonly<Record<Reading, Schema>> = {
+const PARAMETER_SCHEMAS: Readonly<Record<ParameterType, OpenApiSchema>> = {
   text: { type: "string" },
   number: { type: "integer", minimum: 0 },
   flag: { type: "boolean" },
@@ -16,7 +15,7 @@ const READINGS: Readonly<Record<Reading, Schema>> = {
     ],
   },
 };
-const PROBLEM: Schema = {
+const ERROR_SCHEMA: OpenApiSchema = {
   type: "object",
   required: ["code", "message", "hint", "retryable"],
   properties: {
@@ -64,7 +63,7 @@ export function openApi(routes: readonly Route[]): object {
     security: [{}, { token: [] }],
     paths,
     components: {
-      schemas: { Error: PROBLEM },
+      schemas: { Error: ERROR_SCHEMA },
       responses: { Failed: FAILED },
       securitySchemes: { token: { type: "http", scheme: "bearer" } },
     },
@@ -72,17 +71,19 @@ export function openApi(routes: readonly Route[]): object {
 }
 
 function operationOf(route: Route): object {
-  const { name, meaning, needs, parameters, takes, answers } = route;
-  const responses = Object.entries(answers).map(([status, answer]) => [
+  const { name, description, auth, parameters, requestBody, responses: declared } = route;
+  const responses = Object.entries(declared).map(([status, response]) => [
     status,
-    typeof answer === "string" ? { description: answer } : contentOf(answer),
+    typeof response === "string" ? { description: response } : contentOf(response),
   ]);
   return {
     operationId: name,
-    summary: meaning,
-    ...(needs === "nothing" ? { security: [] } : {}),
+    summary: description,
+    ...(auth === "none" ? { security: [] } : {}),
     parameters: parameters.map(parameterOf),
-    ...(takes === undefined ? {} : { requestBody: { required: true, ...contentOf(takes) } }),
+    ...(requestBody === undefined
+      ? {}
+      : { requestBody: { required: true, ...contentOf(requestBody) } }),
     responses: {
       ...Object.fromEntries(responses),
       default: { $ref: "#/components/responses/Failed" },
@@ -90,11 +91,20 @@ function operationOf(route: Route): object {
   };
 }
 
-function parameterOf({ name, in: place, reading, meaning, words }: Parameter): object {
-  const schema = { ...READINGS[reading], ...(words === undefined ? {} : { enum: words }) };
-  return { name, in: place, required: place === "path", description: meaning, schema };
+function parameterOf({
+  name,
+  in: location,
+  valueType,
+  description,
+  allowedValues,
+}: RouteParameter): object {
+  const schema = {
+    ...PARAMETER_SCHEMAS[valueType],
+    ...(allowedValues === undefined ? {} : { enum: allowedValues }),
+  };
+  return { name, in: location, required: location === "path", description, schema };
 }
 
-function contentOf({ type, meaning, schema = {} }: Body): object {
-  return { description: meaning, content: { [type]: { schema } } };
+function contentOf({ type, description, schema = {} }: BodySpec): object {
+  return { description, content: { [type]: { schema } } };
 }

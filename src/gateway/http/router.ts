@@ -4,15 +4,14 @@
  * A query that the table does not know is refused by name: one that silently does nothing is the
  * dearest kind of mistake.
  */
-import { percentBytes } from "./percent.ts";
-import { Problem } from "./problem.ts";
-import type { Ask, Parameter, Route } from "./route.ts";
+import { HttpError } from "./http-error.ts";
+import type { RouteRequest, RouteParameter, Route } from "./route.ts";
 
-export interface Found extends Pick<Ask, "parts" | "query"> {
+export interface RouteMatch extends Pick<RouteRequest, "pathParams" | "query"> {
   readonly route: Route;
 }
 
-interface Line {
+interface CompiledRoute {
   readonly route: Route;
   readonly pattern: RegExp;
   /** Of the segments that are parameters, as the pattern captures them. */
@@ -22,10 +21,10 @@ interface Line {
 const PARAMETERS = /\{(\w+)\}/g;
 
 export class Router {
-  readonly #lines: readonly Line[];
+  readonly #compiled: readonly CompiledRoute[];
 
   constructor(routes: readonly Route[]) {
-    this.#lines = routes.map((route) => {
+    this.#compiled = routes.map((route) => {
       const source = route.path.replaceAll(".", "\\.").replace(PARAMETERS, "([^/]*)");
       const names = Array.from(route.path.matchAll(PARAMETERS), ([, name]) => name!);
       return { route, pattern: new RegExp(`^${source}$`), names };
@@ -34,32 +33,38 @@ export class Router {
 
   /** The route alone, for who only counts; it throws nothing. */
   routeOf(method: string, url: string): Route | undefined {
-    return this.#lineOf(method, pathOf(url))?.route;
+    return this.#match(method, pathOf(url))?.route;
   }
 
   /** Throws a Problem when there is none, or when it is asked what it does not know. */
-  find(method: string, url: string): Found {
+  find(method: string, url: string): RouteMatch {
     const path = pathOf(url);
-    const line = this.#lineOf(method, path);
-    if (line === undefined) {
-      const lines = this.#lines.filter(({ pattern }) => pattern.test(path));
-      throw lines.length === 0 ? noRoute(path) : noMethod(method, lines);
+    const entry = this.#match(method, path);
+    if (entry === undefined) {
+      const candidates = this.#compiled.filter(({ pattern }) => pattern.test(path));
+      throw candidates.length === 0
+        ? notFoundError(path)
+        : methodNotAllowedError(method, candidates);
     }
-    const given = line.pattern.exec(path)!;
-    const parts: Record<string, Uint8Array> = {};
-    for (const [index, name] of line.names.entries()) {
-      const bytes = percentBytes(given[index + 1]!);
+    const input = entry.pattern.exec(path)!;
+    const pathParams: Record<string, Uint8Array> = {};
+    for (const [index, name] of entry.names.entries()) {
+      const bytes = percentDecode(input[index + 1]!);
       if (bytes === undefined) {
         const hint = "Write a byte as % and two hexadecimal digits, and % itself as %25";
-        throw new Problem("MALFORMED", `the ${name} in the path is not percent-encoded`, hint);
+        throw new HttpError("MALFORMED", `the ${name} in the path is not percent-encoded`, hint);
       }
-      parts[name] = bytes;
+      pathParams[name] = bytes;
     }
-    return { route: line.route, parts, query: queryOf(line.route, url.slice(path.length + 1)) };
+    return {
+      route: entry.route,
+      pathParams,
+      query: parseQuery(entry.route, url.slice(path.length + 1)),
+    };
   }
 
-  #lineOf(method: string, path: string): Line | undefined {
-    return this.#lines.find((line) => isFor(line, method) && line.pattern.test(path));
+  #match(method: string, path: string): CompiledRoute | undefined {
+    return this.#compiled.find((entry) => matchesMethod(entry, method) && entry.pattern.test(path));
   }
 }
 
@@ -69,11 +74,11 @@ function pathOf(url: string): string {
 }
 
 /** Who asks for the head of an answer asks for the answer; Node.js leaves out its body. */
-function isFor({ route }: Line, method: string): boolean {
+function matchesMethod({ route }: CompiledRoute, method: string): boolean {
   return route.method === (method === "HEAD" ? "GET" : method);
 }
 
-function queryOf(route: Route, text: string): Ask["query"] {
+function parseQuery(route: Route, text: string): RouteRequest["query"] {
   const query: Record<string, string | number | boolean> = {};
   if (text === "") return query;
   for (const [name, value] of new URLSearchParams(text)) {
@@ -82,9 +87,9 @@ function queryOf(route: Route, text: string): Ask["query"] {
     if (parameter === undefined) {
       const names = known.map((each) => each.name).join(", ");
       const hint = names === "" ? "It takes no query" : `It knows ${names}`;
-      throw new Problem(
+      throw new HttpError(
         "MALFORMED",
-        `the query has ${shown(name)}, which means nothing here`,
+        `the query has ${quote(name)}, which means nothing here`,
         hint,
       );
     }
@@ -93,40 +98,69 @@ function queryOf(route: Route, text: string): Ask["query"] {
   return query;
 }
 
-function valueOf({ name, reading, words }: Parameter, value: string): string | number | boolean {
-  if (words !== undefined && !words.includes(value)) throw strange(name, words.join(", "), value);
+function valueOf(
+  { name, valueType, allowedValues }: RouteParameter,
+  value: string,
+): string | number | boolean {
+  if (allowedValues !== undefined && !allowedValues.includes(value)) {
+    throw invalidValue(name, allowedValues.join(", "), value);
+  }
   const isNumber = /^[0-9]{1,15}$/.test(value);
-  switch (reading) {
+  switch (valueType) {
     case "text":
       return value;
     case "count":
       return isNumber ? Number(value) : value;
     case "number":
-      if (!isNumber) throw strange(name, "a whole number", value);
+      if (!isNumber) throw invalidValue(name, "a whole number", value);
       return Number(value);
     case "flag":
-      if (value !== "true" && value !== "false") throw strange(name, "true or false", value);
+      if (value !== "true" && value !== "false") throw invalidValue(name, "true or false", value);
       return value === "true";
   }
 }
 
-function strange(name: string, wanted: string, value: string): Problem {
-  return new Problem("MALFORMED", `${name} is ${shown(value)}`, `It may be ${wanted}`);
+function invalidValue(name: string, expected: string, value: string): HttpError {
+  return new HttpError("MALFORMED", `${name} is ${quote(value)}`, `It may be ${expected}`);
 }
 
-function noRoute(path: string): Problem {
+function notFoundError(path: string): HttpError {
   const hint = path.startsWith("/v1/kv/")
     ? "A value is at /v1/kv/BUCKET/KEY; a / inside of a key is written %2F"
     : "See /openapi.json";
-  return new Problem("NO_SUCH_ROUTE", `there is nothing at ${shown(path)}`, hint);
+  return new HttpError("NO_SUCH_ROUTE", `there is nothing at ${quote(path)}`, hint);
 }
 
-function noMethod(method: string, lines: readonly Line[]): Problem {
-  const allow = lines.map(({ route }) => route.method).join(", ");
-  const problem = `this path takes no ${shown(method)}`;
-  return new Problem("METHOD_NOT_ALLOWED", problem, `It takes ${allow}`, { allow });
+function methodNotAllowedError(method: string, candidates: readonly CompiledRoute[]): HttpError {
+  const allow = candidates.map(({ route }) => route.method).join(", ");
+  const problem = `this path takes no ${quote(method)}`;
+  return new HttpError("METHOD_NOT_ALLOWED", problem, `It takes ${allow}`, { allow });
 }
 
-function shown(text: string): string {
+function quote(text: string): string {
   return JSON.stringify(text.slice(0, 40));
+}
+
+/**
+ * Bytes in a path: as they are, or as `%2F`. What comes out need not be text.
+ */
+
+const PERCENT = "%".charCodeAt(0);
+
+/** Nothing when a percent sign has not two hexadecimal digits behind it. */
+function percentDecode(text: string): Uint8Array | undefined {
+  const bytes = new Uint8Array(text.length);
+  let length = 0;
+  for (let at = 0; at < text.length; at++) {
+    const code = text.charCodeAt(at);
+    if (code !== PERCENT) {
+      bytes[length++] = code;
+      continue;
+    }
+    const digits = text.slice(at + 1, at + 3);
+    if (!/^[0-9A-Fa-f]{2}$/.test(digits)) return undefined;
+    bytes[length++] = Number.parseInt(digits, 16);
+    at += 2;
+  }
+  return length === bytes.length ? bytes : bytes.slice(0, length);
 }

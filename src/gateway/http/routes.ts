@@ -1,12 +1,12 @@
 /** All routes: the table that the router, the OpenAPI document and the tests read. */
-import { jsonAnswer, JSON_TYPE } from "./answer.ts";
+import { jsonResponse, JSON_TYPE } from "./response.ts";
 import { BATCH_ROUTE } from "./batch-route.ts";
 import { KV_ROUTES } from "./kv-routes.ts";
 import { NODE_ROUTES } from "./node-routes.ts";
 import { openApi } from "./openapi.ts";
 import type { Route } from "./route.ts";
 import { SCAN_ROUTE } from "./scan-route.ts";
-import { ORDER_ROUTES } from "./order-routes.ts";
+import { ADMIN_ROUTES } from "./admin-routes.ts";
 import { WATCH_ROUTE } from "./watch-route.ts";
 
 export const ROUTES: readonly Route[] = [
@@ -15,17 +15,17 @@ export const ROUTES: readonly Route[] = [
   WATCH_ROUTE,
   BATCH_ROUTE,
   ...NODE_ROUTES,
-  ...ORDER_ROUTES,
+  ...ADMIN_ROUTES,
   {
     method: "GET",
     path: "/openapi.json",
-    needs: "token",
+    auth: "token",
     name: "getOpenApi",
-    meaning: "This table, for programs",
+    description: "This table, for programs",
     parameters: [],
-    answers: {
-      200: { type: JSON_TYPE, meaning: "An OpenAPI 3.1 document", schema: { type: "object" } },
+    responses: {
+      200: { type: JSON_TYPE, description: "An OpenAPI 3.1 document", schema: { type: "object" } },
     },
-    handle: () => jsonAnswer(openApi(ROUTES)),
+    handle: () => jsonResponse(openApi(ROUTES)),
   },
 ];

@@ -8,29 +8,35 @@
  */
 import { GrammeError } from "../../client/request/gramme-error.ts";
 import type { Watch } from "../../client/api/watch.ts";
-import { textOrBytes } from "./answer.ts";
-import { BUCKET, bucketIn, callTerms, PREFIX, READING } from "./call-terms.ts";
-import { errorDocument } from "./problem.ts";
+import { textOrBytes } from "./response.ts";
+import {
+  BUCKET,
+  bucketParam,
+  parseCallOptions,
+  PREFIX,
+  READ_PARAMETERS,
+} from "./request-options.ts";
+import { errorDocument } from "./http-error.ts";
 import type { Route } from "./route.ts";
 
 const EVENTS = "text/event-stream";
 /** Proxies close what is silent for long, and so does this door. */
-const QUIET_MS_MAX = 15_000;
+const KEEP_ALIVE_MS = 15_000;
 
 export const WATCH_ROUTE: Route = {
   method: "GET",
   path: "/v1/watch/{bucket}",
-  needs: "token",
+  auth: "token",
   name: "watchBucket",
-  meaning: "Tells of keys as they are written",
-  parameters: [BUCKET, PREFIX, ...READING],
-  answers: { 200: { type: EVENTS, meaning: "Events: ready, change, gap, failure" } },
-  handle: async (ask, visit) => {
-    const { mode, options } = callTerms(ask);
-    const watch = await visit
-      .bucket(bucketIn(ask), mode)
-      .watch({ ...options, signal: ask.ended() });
-    return { status: 200, type: EVENTS, pieces: keptAlive(events(watch)) };
+  description: "Tells of keys as they are written",
+  parameters: [BUCKET, PREFIX, ...READ_PARAMETERS],
+  responses: { 200: { type: EVENTS, description: "Events: ready, change, gap, failure" } },
+  handle: async (request, ctx) => {
+    const { mode, options } = parseCallOptions(request);
+    const watch = await ctx
+      .bucket(bucketParam(request), mode)
+      .watch({ ...options, signal: request.closeSignal() });
+    return { status: 200, type: EVENTS, chunks: withKeepAlive(events(watch)) };
   },
 };
 
@@ -51,16 +57,16 @@ async function* events(watch: Watch<Uint8Array>): AsyncGenerator<string, void> {
 }
 
 /** With an empty comment whenever there is nothing to say for a while. */
-async function* keptAlive(pieces: AsyncGenerator<string, void>): AsyncGenerator<string, void> {
-  for (let next = pieces.next(); ;) {
+async function* withKeepAlive(chunks: AsyncGenerator<string, void>): AsyncGenerator<string, void> {
+  for (let next = chunks.next(); ;) {
     let timer: NodeJS.Timeout | undefined;
     const quiet = new Promise<undefined>((resolve) => {
-      timer = setTimeout(resolve, QUIET_MS_MAX, undefined);
+      timer = setTimeout(resolve, KEEP_ALIVE_MS, undefined);
     });
-    const piece = await Promise.race([next, quiet]).finally(() => clearTimeout(timer));
-    if (piece?.done === true) return;
-    yield piece?.value ?? ":\n\n";
-    if (piece !== undefined) next = pieces.next();
+    const chunk = await Promise.race([next, quiet]).finally(() => clearTimeout(timer));
+    if (chunk?.done === true) return;
+    yield chunk?.value ?? ":\n\n";
+    if (chunk !== undefined) next = chunks.next();
   }
 }
 

@@ -9,112 +9,153 @@
  * reading: TCP tells the client to wait (law 7).
  */
 import type { Socket } from "node:net";
-import type { HostLimits } from "../../server/config/host-limits.ts";
-import type { Plant } from "../../net/tcp/turn-socket.ts";
-import { type Answer, Ask, type Given } from "./session/command.ts";
-import type { CommandLimits } from "./resp/command-reader.ts";
-import { type CommandHandler, CommandSocket } from "./resp/command-socket.ts";
-import { homeHint } from "./session/home-hint.ts";
-import { failureOf } from "./resp/refusal.ts";
-import { Failure, type Pushes, type Reply, Status } from "./resp/reply.ts";
-import { type Listener, ReplyLine } from "./resp/reply-line.ts";
+import { toFullKey } from "../../client/request/user-key.ts";
+import { slotOf } from "../../core/model/ring/slot.ts";
+import { formatAddress } from "../../net/tcp/address.ts";
+import {
+  type SocketEnv,
+  type SocketHandler,
+  BatchingSocket,
+} from "../../net/tcp/batching-socket.ts";
+import type { ServerLimits } from "../../server/config/server-limits.ts";
+import type { RedisCommand } from "./commands/command.ts";
+import { type ReplySink, ReplyQueue } from "./reply-queue.ts";
+import { toErrorReply } from "./resp/redis-error.ts";
+import { type CommandLimits, CommandReader } from "./resp/command-reader.ts";
 import { writeReply } from "./resp/reply-writer.ts";
-import type { Session } from "./session/session.ts";
-import { TouchedKeys } from "./session/touched-keys.ts";
+import { ErrorReply, type PushReply, type RespReply, StatusReply } from "./resp/reply.ts";
+import {
+  type Invocation,
+  commandKeys,
+  type CommandResult,
+  StoreCall,
+} from "./session/command-spec.ts";
+import { InFlightKeys } from "./session/in-flight-keys.ts";
+import { bucketOf } from "./session/keyspace.ts";
+import type { RedisSession } from "./session/session.ts";
+
+/**
+ * A TCP connection of a Redis client: what arrives is cut into commands, what leaves is gathered
+ * (`socket/turn-socket.ts`).
+ */
+
+interface CommandHandler extends SocketHandler {
+  /** There may be whole commands to be read. */
+  onCommands(): void;
+}
+
+class CommandSocket extends BatchingSocket<CommandHandler> {
+  readonly reader: CommandReader;
+
+  constructor(
+    socket: Socket,
+    handler: CommandHandler,
+    socketEnv: SocketEnv,
+    limits: CommandLimits,
+  ) {
+    super(socket, handler, socketEnv);
+    this.reader = new CommandReader(limits);
+  }
+
+  protected onData(chunk: Uint8Array): void {
+    this.reader.push(chunk);
+    this.handler.onCommands();
+  }
+}
 
 /** Of somebody who has not said who he is. */
-const STRANGER_LIMITS: CommandLimits = {
-  wordsMax: 10,
-  wordBytesMax: 16 * 1024,
+const UNAUTHENTICATED_LIMITS: CommandLimits = {
+  argsMax: 10,
+  argBytesMax: 16 * 1024,
   commandBytesMax: 64 * 1024,
 };
 /** Received and not begun: as much as one read of a socket brings. */
 const WAITING_BYTES_MAX = 64 * 1024;
 /** Unfinished commands of all connections together: a flood of them must not take all memory. */
-const HELD_BYTES_MAX = 512 * 1024 * 1024;
-const TOO_MUCH_HELD = new Failure("OVERLOADED too many large commands arrive at once");
-const QUEUED = new Status("QUEUED");
-const WHILE_LISTENING = /^(?:.*subscribe|ping|quit|reset)$/;
-const ONLY_LISTENS = new Failure(
+const BUFFERED_BYTES_MAX = 512 * 1024 * 1024;
+const BUFFER_FULL = new ErrorReply("OVERLOADED too many large commands arrive at once");
+const QUEUED = new StatusReply("QUEUED");
+const SUBSCRIBE_MODE_COMMANDS = /^(?:.*subscribe|ping|quit|reset)$/;
+const SUBSCRIBE_MODE_ERROR = new ErrorReply(
   "ERR only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context",
 );
-const NOT_TRUSTED = new Failure("NOAUTH Authentication required.");
+const NO_AUTH = new ErrorReply("NOAUTH Authentication required.");
 
-export interface ConnectionSetup {
-  readonly plant: Plant;
-  readonly limits: HostLimits;
+export interface RespConnectionDeps {
+  readonly socketEnv: SocketEnv;
+  readonly limits: ServerLimits;
   readonly commandLimits: CommandLimits;
-  readonly onClosed: (session: Session) => void;
+  readonly onClosed: (session: RedisSession) => void;
 }
 
-export class RespConnection implements CommandHandler, Listener {
-  readonly #session: Session;
-  readonly #setup: ConnectionSetup;
+export class RespConnection implements CommandHandler, ReplySink {
+  readonly #session: RedisSession;
+  readonly #deps: RespConnectionDeps;
   readonly #socket: CommandSocket;
-  readonly #replies: ReplyLine;
-  readonly #touched: TouchedKeys = new TouchedKeys();
+  readonly #replies: ReplyQueue;
+  readonly #inFlightKeys: InFlightKeys = new InFlightKeys();
   /** The command that cannot begin yet. */
-  #waiting: Given | undefined = undefined;
+  #waiting: Invocation<RedisCommand> | undefined = undefined;
   /** With strangers. */
-  readonly #patience: NodeJS.Timeout | undefined = undefined;
-  #heldBytes = 0;
+  readonly #authTimer: NodeJS.Timeout | undefined = undefined;
+  #bufferedBytes = 0;
   #isServing = false;
   #isPaused = false;
 
-  constructor(socket: Socket, session: Session, setup: ConnectionSetup) {
+  constructor(socket: Socket, session: RedisSession, deps: RespConnectionDeps) {
     this.#session = session;
-    this.#setup = setup;
-    this.#socket = new CommandSocket(socket, this, setup.plant, STRANGER_LIMITS);
-    this.#replies = new ReplyLine(session, this);
-    if (session.user === undefined) this.#patience = this.#waitForName();
+    this.#deps = deps;
+    this.#socket = new CommandSocket(socket, this, deps.socketEnv, UNAUTHENTICATED_LIMITS);
+    this.#replies = new ReplyQueue(session, this);
+    if (session.user === undefined) this.#authTimer = this.#startAuthTimer();
     socket.once("end", () => {
-      session.hasSaidAll = true;
+      session.isInputEnded = true;
       this.#endWhenDone();
     });
   }
 
   onCommands(): void {
     this.#serve();
-    this.#noteHeld(this.#socket.reader.heldBytes);
-    const isSmall = this.#heldBytes <= WAITING_BYTES_MAX;
-    if (isSmall || this.#session.server.heldBytes <= HELD_BYTES_MAX) return;
-    this.#settle(TOO_MUCH_HELD);
-    this.leave();
+    this.#trackBufferedBytes(this.#socket.reader.bufferedBytes);
+    const isSmall = this.#bufferedBytes <= WAITING_BYTES_MAX;
+    if (isSmall || this.#session.server.bufferedBytes <= BUFFERED_BYTES_MAX) return;
+    this.#enqueueReply(BUFFER_FULL);
+    this.drain();
   }
 
   onWritten(): void {
-    this.#replies.goOn();
+    this.#replies.flush();
     this.#serve();
   }
 
-  get isTaking(): boolean {
-    return this.#socket.outboundBytes < this.#setup.limits.clientOutboundBytesMax;
+  get isWritable(): boolean {
+    return this.#socket.outboundBytes < this.#deps.limits.clientOutboundBytesMax;
   }
 
-  hear(reply: Reply): void {
+  writeReply(reply: RespReply): void {
     if (this.#socket.isOpen) writeReply(this.#socket.writer, reply, this.#session.protocol);
   }
 
-  onShorter(): void {
+  onDequeued(): void {
     this.#serve();
   }
 
   onClose(): void {
-    clearTimeout(this.#patience);
-    this.#noteHeld(0);
-    this.#session.isLeaving = true;
-    this.#setup.onClosed(this.#session);
+    clearTimeout(this.#authTimer);
+    this.#trackBufferedBytes(0);
+    this.#session.isClosing = true;
+    this.#deps.onClosed(this.#session);
   }
 
   /** What nobody has asked for cannot be held back by reading less: who lags behind is let go. */
-  push(pushes: Pushes): void {
-    if (this.isTaking) this.hear(pushes);
+  push(pushes: PushReply): void {
+    if (this.isWritable) this.writeReply(pushes);
     else this.destroy("it does not take its messages");
   }
 
   /** Takes nothing more, answers what is open, and closes. */
-  leave(): void {
-    this.#session.isLeaving = true;
+  drain(): void {
+    this.#session.isClosing = true;
     this.#endWhenDone();
   }
 
@@ -122,23 +163,23 @@ export class RespConnection implements CommandHandler, Listener {
     this.#socket.destroy(reason);
   }
 
-  #waitForName(): NodeJS.Timeout {
+  #startAuthTimer(): NodeJS.Timeout {
     const tooLate = (): void => {
       if (this.#session.user === undefined) this.destroy("it does not say who it is");
     };
-    return setTimeout(tooLate, this.#setup.limits.greetingTimeoutMs);
+    return setTimeout(tooLate, this.#deps.limits.handshakeTimeoutMs);
   }
 
-  #noteHeld(bytes: number): void {
-    this.#session.server.heldBytes += bytes - this.#heldBytes;
-    this.#heldBytes = bytes;
+  #trackBufferedBytes(bytes: number): void {
+    this.#session.server.bufferedBytes += bytes - this.#bufferedBytes;
+    this.#bufferedBytes = bytes;
   }
 
   #serve(): void {
     // A command that is answered at once ends here again.
     if (this.#isServing) return;
     this.#isServing = true;
-    while (this.#beginNext()) continue;
+    while (this.#startNext()) continue;
     this.#isServing = false;
     this.#endWhenDone();
     const isWaiting = this.#socket.reader.waitingBytes >= WAITING_BYTES_MAX;
@@ -149,104 +190,129 @@ export class RespConnection implements CommandHandler, Listener {
   }
 
   /** False when there is nothing to begin now. */
-  #beginNext(): boolean {
-    if (this.#session.isLeaving || this.#isFull || !this.isTaking) return false;
+  #startNext(): boolean {
+    if (this.#session.isClosing || this.#isFull || !this.isWritable) return false;
     const next = this.#waiting ?? this.#readNext();
     if (next === undefined) return false;
-    if (next instanceof Failure) {
-      this.#settle(next);
+    if (next instanceof ErrorReply) {
+      this.#enqueueReply(next);
       return true;
     }
-    if (!this.#mayBegin(next)) {
+    if (!this.#canStart(next)) {
       this.#waiting = next;
       return false;
     }
     this.#waiting = undefined;
-    this.#begin(next);
+    this.#start(next);
     return true;
   }
 
   get #isFull(): boolean {
     const { length } = this.#replies;
-    const isPaced = length > 0 && this.#session.server.pace.isFull;
-    return isPaced || length >= this.#setup.limits.clientInFlightMax;
+    const isThrottled = length > 0 && this.#session.server.concurrencyLimit.isFull;
+    return isThrottled || length >= this.#deps.limits.clientInFlightMax;
   }
 
   /** A failure in place of what is no command. */
-  #readNext(): Given | Failure | undefined {
+  #readNext(): Invocation<RedisCommand> | ErrorReply | undefined {
     const session = this.#session;
     const { reader } = this.#socket;
-    reader.limits = session.user === undefined ? STRANGER_LIMITS : this.#setup.commandLimits;
-    const words = reader.next();
-    if (words === undefined) {
+    reader.limits = session.user === undefined ? UNAUTHENTICATED_LIMITS : this.#deps.commandLimits;
+    const args = reader.next();
+    if (args === undefined) {
       if (reader.problem === undefined) return undefined;
-      session.isLeaving = true;
-      return new Failure(`ERR Protocol error: ${reader.problem}`);
+      session.isClosing = true;
+      return new ErrorReply(`ERR Protocol error: ${reader.problem}`);
     }
-    const command = session.server.commands.find(words);
-    if (!(command instanceof Failure)) return { command, words };
-    if (session.transaction !== undefined) session.transaction.isBroken = true;
+    const command = session.server.commands.find(args);
+    if (!(command instanceof ErrorReply)) return { command, args };
+    if (session.transaction !== undefined) session.transaction.isAborted = true;
     return command;
   }
 
-  #mayBegin(given: Given): boolean {
-    if (this.#replies.length > 0) return this.#touched.admits(given);
-    this.#touched.start(given);
+  #canStart(invocation: Invocation<RedisCommand>): boolean {
+    if (this.#replies.length > 0) return this.#inFlightKeys.tryAdd(invocation);
+    this.#inFlightKeys.start(invocation);
     return true;
   }
 
-  #begin(given: Given): void {
+  #start(invocation: Invocation<RedisCommand>): void {
     const session = this.#session;
     session.server.commandCount++;
-    session.lastCommand = given.command.name;
+    session.lastCommand = invocation.command.name;
     session.lastCommandAt = performance.now();
     try {
-      this.#settle(this.#run(given), given.command.flags.includes("blocking"));
+      this.#enqueueReply(this.#run(invocation), invocation.command.flags.includes("blocking"));
     } catch (error) {
-      this.#settle(failureOf(error));
+      this.#enqueueReply(toErrorReply(error));
     }
   }
 
-  #run(given: Given): Answer {
+  #run(invocation: Invocation<RedisCommand>): CommandResult {
     const session = this.#session;
-    const { name, flags, run } = given.command;
-    if (session.user === undefined && !flags.includes("no_auth")) return NOT_TRUSTED;
-    if (flags.includes("admin")) session.refuseUnlessAllowed("admin", "");
-    if (session.onlyListens && !WHILE_LISTENING.test(name)) return ONLY_LISTENS;
+    const { name, flags, run } = invocation.command;
+    if (session.user === undefined && !flags.includes("no_auth")) return NO_AUTH;
+    if (flags.includes("admin")) session.assertAllowed("admin", "");
+    if (session.isSubscribeMode && !SUBSCRIBE_MODE_COMMANDS.test(name)) return SUBSCRIBE_MODE_ERROR;
     const { transaction } = session;
     if (transaction === undefined || flags.includes("no_multi")) {
-      return homeHint(session, given) ?? run(session, given.words);
+      return movedRedirect(session, invocation) ?? run(session, invocation.args);
     }
-    transaction.keep(given);
+    transaction.enqueue(invocation);
     return QUEUED;
   }
 
   /** How long a command takes that waits on purpose says nothing of the pace. */
-  #settle(answer: Answer, isBlocking = false): void {
-    const isSilent = !this.#session.takesReply();
-    const isLater = answer instanceof Ask || answer instanceof Promise;
-    if (!isLater) return this.#replies.add(isSilent).resolve(answer);
+  #enqueueReply(result: CommandResult, isBlocking = false): void {
+    const isSuppressed = !this.#session.shouldReply();
+    const isAsync = result instanceof StoreCall || result instanceof Promise;
+    if (!isAsync) return this.#replies.add(isSuppressed).resolve(result);
     const { server, keyspace, lastCommandAt } = this.#session;
-    if (!isBlocking) server.pace.onBegun();
-    if (answer instanceof Ask) {
-      keyspace.start(answer.request, this.#replies.add(isSilent, answer, lastCommandAt));
+    if (!isBlocking) server.concurrencyLimit.onStarted();
+    if (result instanceof StoreCall) {
+      keyspace.start(result.request, this.#replies.add(isSuppressed, result, lastCommandAt));
       return;
     }
-    const place = this.#replies.add(isSilent, undefined, isBlocking ? undefined : lastCommandAt);
-    answer.then(
-      (reply) => place.resolve(reply),
-      (error: unknown) => place.reject(error),
+    const slot = this.#replies.add(isSuppressed, undefined, isBlocking ? undefined : lastCommandAt);
+    result.then(
+      (reply) => slot.resolve(reply),
+      (error: unknown) => slot.reject(error),
     );
   }
 
   #endWhenDone(): void {
     if (this.#replies.length > 0) return;
-    this.#touched.end();
+    this.#inFlightKeys.end();
     // An end gives the other side a second to read the rest.
     if (this.#socket.outboundBytes > 0) return;
     const hasMore = this.#waiting !== undefined || this.#socket.reader.waitingBytes > 0;
-    if (this.#session.isLeaving || (this.#session.hasSaidAll && !hasMore)) {
+    if (this.#session.isClosing || (this.#session.isInputEnded && !hasMore)) {
       this.#socket.end("it has left");
     }
   }
+}
+
+/**
+ * Tells a client that knows slots where a key is at home, now and then.
+ *
+ * Any member serves any key, so nothing has to be refused. But a client whose map is old goes on
+ * taking the longer way, and few ask for a new map by themselves: a `MOVED` makes them. It is told
+ * once in a while, and only when the home has just been heard: nobody is sent to a node that is
+ * gone, or back and forth.
+ */
+
+const REDIRECT_INTERVAL_MS = 1_000;
+
+function movedRedirect(session: RedisSession, invocation: Invocation): ErrorReply | undefined {
+  const { slots } = session.server;
+  if (slots === undefined || performance.now() - session.redirectedAt < REDIRECT_INTERVAL_MS) {
+    return undefined;
+  }
+  const [key] = commandKeys(invocation);
+  if (key === undefined) return undefined;
+  const slot = slotOf(toFullKey(bucketOf(0), key));
+  const home = slots.redirectTarget(slot);
+  if (home === undefined) return undefined;
+  session.redirectedAt = performance.now();
+  return new ErrorReply(`MOVED ${slot} ${formatAddress(home)}`);
 }

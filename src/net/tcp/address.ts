@@ -26,12 +26,12 @@ export function parseAddress(text: string): Address | { readonly problem: string
   if (!PORT.test(port) || Number(port) > 65_535) {
     return { problem: `a port is a number from 0 to 65535, got ${JSON.stringify(port)}` };
   }
-  const written = text.slice(0, colon);
-  const bracketed = written.startsWith("[") && written.endsWith("]");
-  const host = bracketed ? written.slice(1, -1) : written;
-  const known = bracketed ? IPV6.test(host) && host.includes(":") : NAME.test(host);
-  if (!known || host.length > HOST_LENGTH_MAX) {
-    const found = JSON.stringify(written);
+  const hostText = text.slice(0, colon);
+  const bracketed = hostText.startsWith("[") && hostText.endsWith("]");
+  const host = bracketed ? hostText.slice(1, -1) : hostText;
+  const isValid = bracketed ? IPV6.test(host) && host.includes(":") : NAME.test(host);
+  if (!isValid || host.length > HOST_LENGTH_MAX) {
+    const found = JSON.stringify(hostText);
     return { problem: `a host is a name, an IPv4 address or [an IPv6 address], got ${found}` };
   }
   return { host, port: Number(port) };

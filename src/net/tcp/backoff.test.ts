@@ -11,10 +11,10 @@ test("backoff: the range doubles up to the largest, and starts again after a suc
 });
 
 test("backoff: a wait is drawn from the whole range, and is never nothing", () => {
-  let draw = 0;
-  const backoff = new Backoff({ msMin: 100, msMax: 100 }, () => draw);
+  let random = 0;
+  const backoff = new Backoff({ msMin: 100, msMax: 100 }, () => random);
   assert.equal(backoff.next(), 10);
-  draw = 0.5;
+  random = 0.5;
   assert.equal(Math.round(backoff.next()), 55);
 });
 

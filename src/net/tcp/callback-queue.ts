@@ -8,7 +8,7 @@
  */
 import { throwLater } from "./throw-later.ts";
 
-interface Waiting<Outcome> {
+interface QueuedCallback<Outcome> {
   readonly id: number;
   /** None once it is cancelled. */
   callback: ((outcome: Outcome) => void) | undefined;
@@ -17,25 +17,25 @@ interface Waiting<Outcome> {
 
 /** Lists, where a `Map` would carry every request into the old generation (`numbered.ts`). */
 export class CallbackQueue<Outcome> {
-  #waiting: Waiting<Outcome>[] = [];
-  #running: Waiting<Outcome>[] = [];
+  #queued: QueuedCallback<Outcome>[] = [];
+  #running: QueuedCallback<Outcome>[] = [];
 
   push(id: number, callback: (outcome: Outcome) => void, outcome: Outcome): void {
-    this.#waiting.push({ id, callback, outcome });
+    this.#queued.push({ id, callback, outcome });
   }
 
   /** The callback of this number, if it was not called yet, never will be. */
   cancel(id: number): void {
-    const isIt = (waiting: Waiting<Outcome>): boolean => waiting.id === id;
-    const found = this.#waiting.find(isIt) ?? this.#running.find(isIt);
+    const matches = (entry: QueuedCallback<Outcome>): boolean => entry.id === id;
+    const found = this.#queued.find(matches) ?? this.#running.find(matches);
     if (found !== undefined) found.callback = undefined;
   }
 
   /** Calls as many as are here now: what they push may wait, or a caller could keep us for ever. */
   run(): void {
     if (this.isEmpty) return;
-    this.#running = this.#waiting;
-    this.#waiting = [];
+    this.#running = this.#queued;
+    this.#queued = [];
     for (const { callback, outcome } of this.#running) {
       try {
         callback?.(outcome);
@@ -47,6 +47,6 @@ export class CallbackQueue<Outcome> {
   }
 
   get isEmpty(): boolean {
-    return this.#waiting.length === 0;
+    return this.#queued.length === 0;
   }
 }

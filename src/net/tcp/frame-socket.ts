@@ -4,11 +4,11 @@
  */
 import type { Socket } from "node:net";
 import { FrameReader } from "../../core/wire/frame.ts";
-import type { Greeting } from "../../core/wire/greeting.ts";
-import type { Refusal } from "../../core/wire/refusal.ts";
-import { type Plant, type SocketHandler, TurnSocket } from "./turn-socket.ts";
+import type { HandshakeMessage } from "../../core/wire/handshake.ts";
+import type { ConnectionRejection } from "../../core/wire/rejection.ts";
+import { type SocketEnv, type SocketHandler, BatchingSocket } from "./batching-socket.ts";
 
-export type { Plant } from "./turn-socket.ts";
+export type { SocketEnv } from "./batching-socket.ts";
 
 /** How every record of TLS begins that is a greeting of its own, or an alert: kind and version. */
 const TLS_RECORDS = [0x16_03, 0x15_03];
@@ -18,17 +18,17 @@ export interface FrameHandler extends SocketHandler {
   onFrame(kind: number, bytes: Uint8Array, start: number, end: number): boolean;
 }
 
-export class FrameSocket extends TurnSocket<FrameHandler> {
+export class FrameSocket extends BatchingSocket<FrameHandler> {
   readonly reader: FrameReader = new FrameReader();
   /** What speaks against this greeting on this connection. */
-  readonly judge: (theirs: Greeting) => Refusal | undefined;
+  readonly verifyPeer: (remote: HandshakeMessage) => ConnectionRejection | undefined;
 
-  constructor(socket: Socket, handler: FrameHandler, plant: Plant) {
-    super(socket, handler, plant);
-    this.judge = (theirs) => plant.security?.judge(socket, theirs);
+  constructor(socket: Socket, handler: FrameHandler, env: SocketEnv) {
+    super(socket, handler, env);
+    this.verifyPeer = (remote) => env.security?.verifyPeer(socket, remote);
   }
 
-  protected take(chunk: Uint8Array): void {
+  protected onData(chunk: Uint8Array): void {
     const problem = this.reader.push(chunk, this.#onFrame);
     if (problem === undefined) return;
     const isFirst = this.receivedBytes === chunk.length;

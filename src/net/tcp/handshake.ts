@@ -11,51 +11,66 @@
  * a kilobyte, and a time after which it is cut off. One handshake has one end: `onGreeted` or
  * `onFailed`.
  */
-import type { Greeting } from "../../core/wire/greeting.ts";
-import type { Refusal } from "../../core/wire/refusal.ts";
-import type { FrameHandler, FrameSocket } from "./frame-socket.ts";
-import { checkGreeting, decodeGreeting, encodeGreeting } from "../../core/wire/greeting.ts";
-import { decodeRefusal, encodeRefusal } from "../../core/wire/refusal.ts";
-import { FRAME_KIND } from "../../core/wire/frame-kind.ts";
+import { createConnection } from "node:net";
+import { FRAME_KIND } from "../../core/wire/frame.ts";
+import {
+  type HandshakeMessage,
+  checkHandshake,
+  decodeHandshake,
+  encodeHandshake,
+} from "../../core/wire/handshake.ts";
+import {
+  type ConnectionRejection,
+  decodeRejection,
+  encodeRejection,
+} from "../../core/wire/rejection.ts";
+import { FrameSocket, type SocketEnv, type FrameHandler } from "./frame-socket.ts";
+import type { DialTarget } from "./security.ts";
 
 export type HandshakeFailure =
-  | { readonly kind: "refused"; readonly by: "us" | "them"; readonly refusal: Refusal }
+  | {
+      readonly kind: "refused";
+      readonly by: "us" | "them";
+      readonly rejection: ConnectionRejection;
+    }
   | { readonly kind: "ended"; readonly reason: string };
 
-export interface Greeter {
+export interface HandshakeDelegate {
   /** What we say of ourselves, as of now. */
-  greeting(): Greeting;
+  localHandshake(): HandshakeMessage;
   /** What we have against them beyond what `checkGreeting` finds; called at most once. */
-  judge(theirs: Greeting): Refusal | undefined;
+  validatePeer(remote: HandshakeMessage): ConnectionRejection | undefined;
   /** They are good. Gives the frame socket its next handler, and its limit. */
-  onGreeted(frames: FrameSocket, theirs: Greeting): void;
+  onHandshakeComplete(frames: FrameSocket, remote: HandshakeMessage): void;
   onFailed(frames: FrameSocket, failure: HandshakeFailure): void;
 }
 
 export class Handshake implements FrameHandler {
-  readonly #greeter: Greeter;
+  readonly #delegate: HandshakeDelegate;
   readonly #frames: FrameSocket;
   readonly #timer: NodeJS.Timeout;
-  #isOver = false;
+  #isDone = false;
 
   /**
    * Takes over the frame socket and greets. The time counts from here, so for a dial it includes
    * the connecting.
    */
-  constructor(frames: FrameSocket, greeter: Greeter, timeoutMs: number) {
-    this.#greeter = greeter;
+  constructor(frames: FrameSocket, delegate: HandshakeDelegate, timeoutMs: number) {
+    this.#delegate = delegate;
     this.#frames = frames;
     this.#timer = setTimeout(() => frames.destroy(`no greeting within ${timeoutMs} ms`), timeoutMs);
     frames.handler = this;
-    encodeGreeting(frames.writer, greeter.greeting());
+    encodeHandshake(frames.writer, delegate.localHandshake());
   }
 
   onFrame(kind: number, bytes: Uint8Array, start: number, end: number): boolean {
-    if (this.#isOver) return false;
-    if (kind === FRAME_KIND.greeting) return this.#onGreeting(decodeGreeting(bytes, start, end));
-    if (kind === FRAME_KIND.refusal) {
-      const refusal = decodeRefusal(bytes, start, end);
-      if (refusal !== undefined) return this.#onRefused(refusal);
+    if (this.#isDone) return false;
+    if (kind === FRAME_KIND.handshake) {
+      return this.#onPeerHandshake(decodeHandshake(bytes, start, end));
+    }
+    if (kind === FRAME_KIND.rejection) {
+      const rejection = decodeRejection(bytes, start, end);
+      if (rejection !== undefined) return this.#onRejected(rejection);
     }
     this.#frames.destroy(`a first frame of kind ${kind} that is no greeting`);
     return false;
@@ -65,49 +80,58 @@ export class Handshake implements FrameHandler {
 
   onClose(reason: string): void {
     this.#finish();
-    this.#greeter.onFailed(this.#frames, { kind: "ended", reason });
+    this.#delegate.onFailed(this.#frames, { kind: "ended", reason });
   }
 
-  #onGreeting(theirs: Greeting | undefined): boolean {
-    if (theirs === undefined) {
+  #onPeerHandshake(remote: HandshakeMessage | undefined): boolean {
+    if (remote === undefined) {
       this.#frames.destroy("a malformed greeting");
       return false;
     }
-    const refusal =
-      this.#frames.judge(theirs) ??
-      checkGreeting(this.#greeter.greeting(), theirs) ??
-      this.#greeter.judge(theirs);
-    if (refusal !== undefined) {
-      encodeRefusal(this.#frames.writer, refusal);
-      this.#fail({ kind: "refused", by: "us", refusal });
+    const rejection =
+      this.#frames.verifyPeer(remote) ??
+      checkHandshake(this.#delegate.localHandshake(), remote) ??
+      this.#delegate.validatePeer(remote);
+    if (rejection !== undefined) {
+      encodeRejection(this.#frames.writer, rejection);
+      this.#fail({ kind: "refused", by: "us", rejection });
       return false;
     }
     this.#finish();
-    this.#greeter.onGreeted(this.#frames, theirs);
+    this.#delegate.onHandshakeComplete(this.#frames, remote);
     return true;
   }
 
-  #onRefused(refusal: Refusal): boolean {
-    this.#fail({ kind: "refused", by: "them", refusal });
+  #onRejected(rejection: ConnectionRejection): boolean {
+    this.#fail({ kind: "refused", by: "them", rejection });
     return false;
   }
 
   #fail(failure: HandshakeFailure): void {
     this.#finish();
-    this.#frames.handler = DONE;
+    this.#frames.handler = DISCARD_HANDLER;
     this.#frames.end("refused");
-    this.#greeter.onFailed(this.#frames, failure);
+    this.#delegate.onFailed(this.#frames, failure);
   }
 
   #finish(): void {
-    this.#isOver = true;
+    this.#isDone = true;
     clearTimeout(this.#timer);
   }
 }
 
 /** Of a connection that nobody is interested in any more. */
-export const DONE: FrameHandler = {
+export const DISCARD_HANDLER: FrameHandler = {
   onFrame: () => false,
   onWritten: () => {},
   onClose: () => {},
 };
+
+/**
+ * A connection to an address, plain or secure as the process is, that nobody listens to yet.
+ */
+
+export function dial(env: SocketEnv, { host, port, lookup }: DialTarget): FrameSocket {
+  const to = lookup === undefined ? { host, port } : { host, port, lookup };
+  return new FrameSocket(env.security?.dial(to) ?? createConnection(to), DISCARD_HANDLER, env);
+}

@@ -6,39 +6,39 @@
  *     entrance ─▶ certificates are shown ──▶ refuseStranger ──▶ greeting ──▶ judge
  */
 import type { LookupFunction, Socket } from "node:net";
-import type { Greeting } from "../../core/wire/greeting.ts";
-import type { Refusal } from "../../core/wire/refusal.ts";
+import type { HandshakeMessage } from "../../core/wire/handshake.ts";
+import type { ConnectionRejection } from "../../core/wire/rejection.ts";
 
-export interface Destination {
+export interface DialTarget {
   readonly host: string;
   readonly port: number;
   readonly lookup?: LookupFunction;
 }
 
 /** What connections come to when they have shown what they have. */
-export interface Door {
+export interface AcceptHandler {
   onSocket(socket: Socket): void;
   /** It ended before that. */
   onFailure(remote: string, reason: string): void;
 }
 
-export interface Entrance {
-  take(socket: Socket): void;
+export interface SecureAcceptor {
+  accept(socket: Socket): void;
   /** Ends those that have not come to the door. */
   close(): void;
 }
 
-export interface Security {
+export interface TransportSecurity {
   /** When our own certificate expires; nothing for who has none. */
-  readonly until: Date | undefined;
+  readonly expiresAt: Date | undefined;
   /** What is written before the other side has shown its certificate waits for that. */
-  dial(to: Destination): Socket;
+  dial(to: DialTarget): Socket;
   /** Whoever is silent for so long is turned away. */
-  entrance(door: Door, timeoutMs: number): Entrance;
+  createAcceptor(handler: AcceptHandler, timeoutMs: number): SecureAcceptor;
   /** Why somebody who has come to the door is not even greeted. */
-  refuseStranger(socket: Socket): Refusal | undefined;
+  checkClient(socket: Socket): ConnectionRejection | undefined;
   /** What speaks against this greeting on this socket. */
-  judge(socket: Socket, theirs: Greeting): Refusal | undefined;
+  verifyPeer(socket: Socket, remote: HandshakeMessage): ConnectionRejection | undefined;
   /** For a person: what went wrong. */
-  explain(error: Error): string;
+  describeError(error: Error): string;
 }

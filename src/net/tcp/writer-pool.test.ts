@@ -4,26 +4,26 @@ import { WriterPool } from "./writer-pool.ts";
 
 test("writer pool: what was given back is taken again, empty", () => {
   const pool = new WriterPool();
-  const writer = pool.take();
+  const writer = pool.acquire();
   writer.raw(new Uint8Array(100_000));
-  pool.give(writer);
-  const again = pool.take();
+  pool.release(writer);
+  const again = pool.acquire();
   assert.equal(again, writer);
   assert.equal(again.length, 0);
-  assert.notEqual(pool.take(), writer);
+  assert.notEqual(pool.acquire(), writer);
 });
 
 test("writer pool: it keeps a bounded number of bytes", () => {
   const pool = new WriterPool();
-  const writers = Array.from({ length: 100 }, () => pool.take());
+  const writers = Array.from({ length: 100 }, () => pool.acquire());
   for (const writer of writers) {
     writer.raw(new Uint8Array(1024 * 1024));
-    pool.give(writer);
+    pool.release(writer);
   }
-  let keptBytes = 0;
+  let pooledBytes = 0;
   for (let count = 0; count < 100; count++) {
-    const writer = pool.take();
-    if (writers.includes(writer)) keptBytes += writer.bytes.length;
+    const writer = pool.acquire();
+    if (writers.includes(writer)) pooledBytes += writer.bytes.length;
   }
-  assert.ok(keptBytes > 0 && keptBytes <= 32 * 1024 * 1024, `${keptBytes} bytes`);
+  assert.ok(pooledBytes > 0 && pooledBytes <= 32 * 1024 * 1024, `${pooledBytes} bytes`);
 });

@@ -7,25 +7,25 @@
  */
 import { ByteWriter } from "../../core/base/bytes.ts";
 
-const FIRST_BYTES = 16 * 1024;
-const KEPT_BYTES_MAX = 32 * 1024 * 1024;
+const INITIAL_BYTES = 16 * 1024;
+const POOLED_BYTES_MAX = 32 * 1024 * 1024;
 
 export class WriterPool {
   readonly #writers: ByteWriter[] = [];
-  #keptBytes = 0;
+  #pooledBytes = 0;
 
-  take(): ByteWriter {
+  acquire(): ByteWriter {
     const writer = this.#writers.pop();
-    if (writer === undefined) return new ByteWriter(FIRST_BYTES);
-    this.#keptBytes -= writer.bytes.length;
+    if (writer === undefined) return new ByteWriter(INITIAL_BYTES);
+    this.#pooledBytes -= writer.bytes.length;
     return writer;
   }
 
   /** Only when nobody reads the bytes any more: the next to take it writes over them. */
-  give(writer: ByteWriter): void {
-    if (this.#keptBytes + writer.bytes.length > KEPT_BYTES_MAX) return;
+  release(writer: ByteWriter): void {
+    if (this.#pooledBytes + writer.bytes.length > POOLED_BYTES_MAX) return;
     writer.reset();
-    this.#keptBytes += writer.bytes.length;
+    this.#pooledBytes += writer.bytes.length;
     this.#writers.push(writer);
   }
 }

@@ -4,11 +4,15 @@ import { mkdtempSync, readFileSync, rmSync, statSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
-import { createAuthority, createCertificate, type Wish } from "./certificate-store.ts";
-import { holdersOf, namesOf } from "./holder.ts";
+import {
+  createAuthority,
+  createCertificate,
+  type CertificateRequest,
+} from "./certificate-store.ts";
+import { identitiesOf, subjectAltNames } from "./certificate-identity.ts";
 
 const DAY_MS = 24 * 60 * 60 * 1_000;
-const N0: Wish = { role: "node", name: "n0", hosts: [], days: 30, isReplaced: false };
+const N0: CertificateRequest = { role: "node", name: "n0", hosts: [], days: 30, overwrite: false };
 
 function inDirectory(use: (dir: string) => void): void {
   const dir = mkdtempSync(join(tmpdir(), "gramme-certificates-"));
@@ -27,18 +31,18 @@ test("certificate store: what it signs is of its authority, names its holder, an
   inDirectory((dir) => {
     const authority = certificateAt(createAuthority(dir, "shop", 20).cert);
     const hosts = ["db0", "10.0.0.5", "::1", "fe80::1:2"];
-    const { cert, key, until } = createCertificate(dir, { ...N0, hosts });
+    const { cert, key, expiresAt } = createCertificate(dir, { ...N0, hosts });
     const certificate = certificateAt(cert);
     assert.ok(certificate.checkIssued(authority) && certificate.verify(authority.publicKey));
-    assert.deepEqual(holdersOf(certificate), [{ cluster: "shop", role: "node", name: "n0" }]);
-    assert.deepEqual(namesOf(certificate).slice(1), [
+    assert.deepEqual(identitiesOf(certificate), [{ cluster: "shop", role: "node", name: "n0" }]);
+    assert.deepEqual(subjectAltNames(certificate).slice(1), [
       "DNS:db0",
       "IP Address:10.0.0.5",
       "IP Address:0:0:0:0:0:0:0:1",
       "IP Address:FE80:0:0:0:0:0:1:2",
     ]);
-    assert.equal(until.getTime(), new Date(authority.validTo).getTime());
-    assert.ok(until.getTime() < Date.now() + 21 * DAY_MS);
+    assert.equal(expiresAt.getTime(), new Date(authority.validTo).getTime());
+    assert.ok(expiresAt.getTime() < Date.now() + 21 * DAY_MS);
     assert.equal(statSync(key).mode & 0o777, 0o600);
   });
 });
@@ -53,14 +57,14 @@ test("certificate store: nothing is written over unless that is asked for", () =
     const before = readFileSync(cert, "utf8");
     assert.throws(() => createCertificate(dir, N0), /node-n0\.crt is there already/);
     assert.equal(readFileSync(cert, "utf8"), before);
-    createCertificate(dir, { ...N0, isReplaced: true });
+    createCertificate(dir, { ...N0, overwrite: true });
     assert.notEqual(readFileSync(cert, "utf8"), before);
   });
 });
 
 test("holder: a host name that holds a comma does not pass for a holder", () => {
   const subjectAltName = 'DNS:"a, URI:gramme:shop/node/n0, b"';
-  assert.deepEqual(holdersOf({ subjectAltName } as X509Certificate), []);
+  assert.deepEqual(identitiesOf({ subjectAltName } as X509Certificate), []);
   const plain = { subjectAltName: "DNS:a, URI:gramme:shop/node/n0" } as X509Certificate;
-  assert.equal(holdersOf(plain).length, 1);
+  assert.equal(identitiesOf(plain).length, 1);
 });

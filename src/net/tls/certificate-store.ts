@@ -12,21 +12,21 @@
 import { X509Certificate } from "node:crypto";
 import { existsSync, mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { clusterOf, issue, type KeyPair, makeAuthority } from "./certificate.ts";
-import type { HolderRole } from "./holder.ts";
+import { clusterOf, issueCertificate, type KeyPair, generateAuthority } from "./certificate.ts";
+import type { CertificateRole } from "./certificate-identity.ts";
 
-export interface StoredPair {
+export interface StoredKeyPair {
   readonly cert: string;
   readonly key: string;
-  readonly until: Date;
+  readonly expiresAt: Date;
 }
 
-export interface Wish {
-  readonly role: HolderRole;
+export interface CertificateRequest {
+  readonly role: CertificateRole;
   readonly name: string;
   readonly hosts: readonly string[];
   readonly days: number;
-  readonly isReplaced: boolean;
+  readonly overwrite: boolean;
 }
 
 /** What stands in the way; the message says it all. */
@@ -38,20 +38,20 @@ const AUTHORITY = "ca";
 const CERTIFICATE_MODE = 0o644;
 const KEY_MODE = 0o600;
 
-export function createAuthority(dir: string, cluster: string, days: number): StoredPair {
+export function createAuthority(dir: string, cluster: string, days: number): StoredKeyPair {
   mkdirSync(dir, { recursive: true });
-  return store(dir, AUTHORITY, false, () => makeAuthority(cluster, days));
+  return store(dir, AUTHORITY, false, () => generateAuthority(cluster, days));
 }
 
-export function createCertificate(dir: string, wish: Wish): StoredPair {
+export function createCertificate(dir: string, request: CertificateRequest): StoredKeyPair {
   const authority = readAuthority(dir);
   const cluster = clusterOf(new X509Certificate(authority.cert));
   if (cluster === undefined) {
     throw new CertificateStoreError(`${dir}: ca.crt was not made by gramme certs init`);
   }
-  const { role, name, isReplaced } = wish;
-  return store(dir, `${role}-${name}`, isReplaced, () =>
-    issue(authority, { cluster, role, name }, wish),
+  const { role, name, overwrite } = request;
+  return store(dir, `${role}-${name}`, overwrite, () =>
+    issueCertificate(authority, { cluster, role, name }, request),
   );
 }
 
@@ -63,22 +63,27 @@ function readAuthority(dir: string): KeyPair {
   return { cert: readFileSync(cert, "utf8"), key: readFileSync(key, "utf8") };
 }
 
-function store(dir: string, name: string, isReplaced: boolean, make: () => KeyPair): StoredPair {
+function store(
+  dir: string,
+  name: string,
+  overwrite: boolean,
+  create: () => KeyPair,
+): StoredKeyPair {
   const [cert, key] = pathsOf(dir, name);
   const old = [cert, key].find((path) => existsSync(path));
-  if (old !== undefined && !isReplaced) throw new CertificateStoreError(`${old} is there already`);
-  const pair = make();
+  if (old !== undefined && !overwrite) throw new CertificateStoreError(`${old} is there already`);
+  const pair = create();
   replace(key, pair.key, KEY_MODE);
   replace(cert, pair.cert, CERTIFICATE_MODE);
-  return { cert, key, until: new Date(new X509Certificate(pair.cert).validTo) };
+  return { cert, key, expiresAt: new Date(new X509Certificate(pair.cert).validTo) };
 }
 
 function replace(path: string, content: string, mode: number): void {
-  const fresh = `${path}.new`;
+  const tempPath = `${path}.new`;
   // The mode counts for a file that is made, not for one that was left there.
-  rmSync(fresh, { force: true });
-  writeFileSync(fresh, content, { mode, flag: "wx" });
-  renameSync(fresh, path);
+  rmSync(tempPath, { force: true });
+  writeFileSync(tempPath, content, { mode, flag: "wx" });
+  renameSync(tempPath, path);
 }
 
 function pathsOf(dir: string, name: string): readonly [cert: string, key: string] {

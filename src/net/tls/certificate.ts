@@ -17,7 +17,7 @@ import {
 } from "node:crypto";
 import { isIP } from "node:net";
 import { bits, integer, octets, oid, sequence, set, tagged, text, time, TRUE } from "./der.ts";
-import { type Holder, holderUri } from "./holder.ts";
+import { type CertificateIdentity, identityUri } from "./certificate-identity.ts";
 
 /** Both as PEM. */
 export interface KeyPair {
@@ -46,7 +46,7 @@ const VERSION_3 = tagged(0xa0, integer(Buffer.from([2])));
 const EXTENSIONS = 0xa3;
 const KEY_ID = 0x80;
 /** May sign certificates and lists of revoked ones; may sign a handshake. */
-const USAGE = { authority: bits(Buffer.from([0x06]), 1), holder: bits(Buffer.from([0x80]), 7) };
+const USAGE = { authority: bits(Buffer.from([0x06]), 1), leaf: bits(Buffer.from([0x80]), 7) };
 
 const AUTHORITY_NAME = "Gramme authority";
 const DAY_MS = 24 * 60 * 60 * 1_000;
@@ -55,28 +55,28 @@ const BACKDATED_MS = 60 * 60 * 1_000;
 const SERIAL_BYTES = 16;
 const KEY_ID_BYTES = 20;
 
-interface Content {
+interface CertificateFields {
   readonly subject: Buffer;
   readonly publicKey: KeyObject;
-  readonly until: Date;
+  readonly expiresAt: Date;
   readonly extensions: readonly Buffer[];
 }
 
 /** Signs for the nodes and clients of this cluster, and itself. */
-export function makeAuthority(cluster: string, days: number): KeyPair {
+export function generateAuthority(cluster: string, days: number): KeyPair {
   const { publicKey, privateKey } = generateKeyPairSync("ec", { namedCurve: "prime256v1" });
   const subject = nameOf(cluster, AUTHORITY_NAME);
-  const content: Content = {
+  const content: CertificateFields = {
     subject,
     publicKey,
-    until: new Date(Date.now() + days * DAY_MS),
+    expiresAt: new Date(Date.now() + days * DAY_MS),
     extensions: [
       critical(OID.basicConstraints, sequence(TRUE, integer(Buffer.from([0])))),
       critical(OID.keyUsage, USAGE.authority),
       extension(OID.subjectKeyId, octets(keyId(publicKey))),
     ],
   };
-  return { cert: signed(content, subject, privateKey), key: pem(privateKey) };
+  return { cert: signCertificate(content, subject, privateKey), key: pem(privateKey) };
 }
 
 /** Of which cluster an authority is that was made here; nothing for any other certificate. */
@@ -89,39 +89,39 @@ export function clusterOf(authority: X509Certificate): string | undefined {
  * For one node or client. `hosts`: names and IP addresses at which a node is reached. It never
  * outlives its authority.
  */
-export function issue(
+export function issueCertificate(
   authority: KeyPair,
-  holder: Holder,
+  identity: CertificateIdentity,
   { hosts, days }: { readonly hosts: readonly string[]; readonly days: number },
 ): KeyPair {
   const { publicKey, privateKey } = generateKeyPairSync("ec", { namedCurve: "prime256v1" });
   const authorityKey = createPrivateKey(authority.key);
-  const authorityEnd = new Date(new X509Certificate(authority.cert).validTo).getTime();
-  const purposes = holder.role === "node" ? [OID.serverAuth, OID.clientAuth] : [OID.clientAuth];
-  const content: Content = {
-    subject: nameOf(holder.cluster, holder.name),
+  const authorityExpiresAt = new Date(new X509Certificate(authority.cert).validTo).getTime();
+  const purposes = identity.role === "node" ? [OID.serverAuth, OID.clientAuth] : [OID.clientAuth];
+  const content: CertificateFields = {
+    subject: nameOf(identity.cluster, identity.name),
     publicKey,
-    until: new Date(Math.min(Date.now() + days * DAY_MS, authorityEnd)),
+    expiresAt: new Date(Math.min(Date.now() + days * DAY_MS, authorityExpiresAt)),
     extensions: [
-      critical(OID.keyUsage, USAGE.holder),
+      critical(OID.keyUsage, USAGE.leaf),
       extension(OID.extendedKeyUsage, sequence(...purposes.map(oid))),
-      extension(OID.names, sequence(uri(holder), ...hosts.map(hostName))),
+      extension(OID.names, sequence(uri(identity), ...hosts.map(hostName))),
       extension(OID.subjectKeyId, octets(keyId(publicKey))),
       extension(OID.authorityKeyId, sequence(tagged(KEY_ID, keyId(createPublicKey(authorityKey))))),
     ],
   };
-  const issuer = nameOf(holder.cluster, AUTHORITY_NAME);
-  return { cert: signed(content, issuer, authorityKey), key: pem(privateKey) };
+  const issuer = nameOf(identity.cluster, AUTHORITY_NAME);
+  return { cert: signCertificate(content, issuer, authorityKey), key: pem(privateKey) };
 }
 
-function signed(content: Content, by: Buffer, key: KeyObject): string {
-  const { subject, publicKey, until, extensions } = content;
+function signCertificate(content: CertificateFields, issuer: Buffer, key: KeyObject): string {
+  const { subject, publicKey, expiresAt, extensions } = content;
   const body = sequence(
     VERSION_3,
     integer(serialNumber()),
     SIGNATURE,
-    by,
-    sequence(time(new Date(Date.now() - BACKDATED_MS)), time(until)),
+    issuer,
+    sequence(time(new Date(Date.now() - BACKDATED_MS)), time(expiresAt)),
     subject,
     publicKey.export({ type: "spki", format: "der" }),
     tagged(EXTENSIONS, sequence(...extensions)),
@@ -160,8 +160,8 @@ function pem(key: KeyObject): string {
   return key.export({ type: "pkcs8", format: "pem" }).toString();
 }
 
-function uri(holder: Holder): Buffer {
-  return tagged(NAME.uri, Buffer.from(holderUri(holder)));
+function uri(identity: CertificateIdentity): Buffer {
+  return tagged(NAME.uri, Buffer.from(identityUri(identity)));
 }
 
 function hostName(host: string): Buffer {

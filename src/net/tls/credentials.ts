@@ -37,7 +37,7 @@ export class CredentialsError extends Error {
   }
 }
 
-export interface ReadCredentials {
+export interface LoadedCredentials {
   /** For a server or a connection of `node:tls`. */
   readonly options: SecureContextOptions;
   readonly context: SecureContext;
@@ -46,40 +46,40 @@ export interface ReadCredentials {
 }
 
 /** Heard when the files have changed: what is used now, or why that stays as it was. */
-export type OnChange = (change: ReadCredentials | CredentialsError) => void;
+export type CredentialsListener = (change: LoadedCredentials | CredentialsError) => void;
 
 export class Credentials {
   readonly #files: TlsFiles;
-  readonly #onChange: OnChange;
-  #read: ReadCredentials;
-  #stamp: string;
+  readonly #onChange: CredentialsListener;
+  #loaded: LoadedCredentials;
+  #fingerprint: string;
 
   /** Throws a CredentialsError for the first file that cannot be used. */
-  constructor(files: TlsFiles, onChange: OnChange = () => {}) {
+  constructor(files: TlsFiles, onChange: CredentialsListener = () => {}) {
     this.#files = files;
     this.#onChange = onChange;
-    this.#stamp = stampOf(files);
-    this.#read = read(files);
+    this.#fingerprint = fingerprintOf(files);
+    this.#loaded = loadCredentials(files);
   }
 
   /** As the files are now. */
-  get current(): ReadCredentials {
-    const stamp = stampOf(this.#files);
-    if (stamp === this.#stamp) return this.#read;
-    this.#stamp = stamp;
+  get current(): LoadedCredentials {
+    const fingerprint = fingerprintOf(this.#files);
+    if (fingerprint === this.#fingerprint) return this.#loaded;
+    this.#fingerprint = fingerprint;
     try {
-      this.#read = read(this.#files);
-      this.#onChange(this.#read);
+      this.#loaded = loadCredentials(this.#files);
+      this.#onChange(this.#loaded);
     } catch (error) {
       if (!(error instanceof CredentialsError)) throw error;
       this.#onChange(error);
     }
-    return this.#read;
+    return this.#loaded;
   }
 
   /** A server of `node:tls`, `node:https` or `node:http2` goes by them, also when they change. */
-  keepUpToDate(server: Server): void {
-    let used: ReadCredentials | undefined = undefined;
+  attachTo(server: Server): void {
+    let used: LoadedCredentials | undefined = undefined;
     // The server's own listener makes the connection secure, so this one comes before it.
     server.prependListener("connection", () => {
       const { current } = this;
@@ -89,9 +89,9 @@ export class Credentials {
   }
 }
 
-function read(files: TlsFiles): ReadCredentials {
-  const ca = textOf(files, "ca");
-  certificateIn(files, "ca", ca);
+function loadCredentials(files: TlsFiles): LoadedCredentials {
+  const ca = readPem(files, "ca");
+  parseCertificate(files, "ca", ca);
   const options: SecureContextOptions = {
     ca,
     minVersion: "TLSv1.3",
@@ -99,23 +99,23 @@ function read(files: TlsFiles): ReadCredentials {
     secureOptions: constants.SSL_OP_NO_TICKET,
   };
   if (files.cert === undefined) {
-    return { options, context: contextOf(files, "ca", options), certificate: undefined };
+    return { options, context: createContext(files, "ca", options), certificate: undefined };
   }
-  const cert = textOf(files, "cert");
-  const certificate = certificateIn(files, "cert", cert);
+  const cert = readPem(files, "cert");
+  const certificate = parseCertificate(files, "cert", cert);
   if (new Date(certificate.validTo).getTime() <= Date.now()) {
     throw new CredentialsError("cert", files.cert, `it has expired: ${certificate.validTo}`);
   }
-  const key = textOf(files, "key");
-  if (!certificate.checkPrivateKey(privateKeyIn(files, key))) {
+  const key = readPem(files, "key");
+  if (!certificate.checkPrivateKey(parsePrivateKey(files, key))) {
     throw new CredentialsError("key", files.key!, `it does not belong to ${files.cert}`);
   }
   const all = { ...options, cert, key };
-  return { options: all, context: contextOf(files, "cert", all), certificate };
+  return { options: all, context: createContext(files, "cert", all), certificate };
 }
 
 /** OpenSSL has rules of its own, as for the length of keys. */
-function contextOf(
+function createContext(
   files: TlsFiles,
   field: "cert" | "ca",
   options: SecureContextOptions,
@@ -123,50 +123,50 @@ function contextOf(
   try {
     return createSecureContext(options);
   } catch (error) {
-    throw new CredentialsError(field, files[field]!, `it cannot be used: ${reasonOf(error)}`);
+    throw new CredentialsError(field, files[field]!, `it cannot be used: ${errorMessage(error)}`);
   }
 }
 
-function textOf(files: TlsFiles, field: keyof TlsFiles): string {
+function readPem(files: TlsFiles, field: keyof TlsFiles): string {
   const path = files[field] ?? "";
   try {
     return readFileSync(path, "utf8");
   } catch (error) {
-    throw new CredentialsError(field, path, `it cannot be read: ${reasonOf(error)}`);
+    throw new CredentialsError(field, path, `it cannot be read: ${errorMessage(error)}`);
   }
 }
 
-function certificateIn(files: TlsFiles, field: "cert" | "ca", pem: string): X509Certificate {
+function parseCertificate(files: TlsFiles, field: "cert" | "ca", pem: string): X509Certificate {
   const path = files[field]!;
   try {
     return new X509Certificate(pem);
   } catch (error) {
-    throw new CredentialsError(field, path, `it is no certificate: ${reasonOf(error)}`);
+    throw new CredentialsError(field, path, `it is no certificate: ${errorMessage(error)}`);
   }
 }
 
-function privateKeyIn(files: TlsFiles, pem: string): ReturnType<typeof createPrivateKey> {
+function parsePrivateKey(files: TlsFiles, pem: string): ReturnType<typeof createPrivateKey> {
   try {
     return createPrivateKey(pem);
   } catch (error) {
-    throw new CredentialsError("key", files.key!, `it is no private key: ${reasonOf(error)}`);
+    throw new CredentialsError("key", files.key!, `it is no private key: ${errorMessage(error)}`);
   }
 }
 
 /** Another one when a file was written or replaced, also by way of a link. */
-function stampOf({ cert, key, ca }: TlsFiles): string {
-  return [cert, key, ca].map((path) => (path === undefined ? "" : fileStamp(path))).join(" ");
+function fingerprintOf({ cert, key, ca }: TlsFiles): string {
+  return [cert, key, ca].map((path) => (path === undefined ? "" : fileFingerprint(path))).join(" ");
 }
 
-function fileStamp(path: string): string {
+function fileFingerprint(path: string): string {
   try {
     const { ino, mtimeMs, size } = statSync(path);
     return `${ino}/${mtimeMs}/${size}`;
   } catch (error) {
-    return reasonOf(error);
+    return errorMessage(error);
   }
 }
 
-function reasonOf(error: unknown): string {
+function errorMessage(error: unknown): string {
   return error instanceof Error ? error.message : String(error);
 }

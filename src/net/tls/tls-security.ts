@@ -6,20 +6,24 @@
 import type { X509Certificate } from "node:crypto";
 import { createConnection, type Socket } from "node:net";
 import { connect, TLSSocket } from "node:tls";
-import type { Greeting } from "../../core/wire/greeting.ts";
-import type { Refusal } from "../../core/wire/refusal.ts";
-import type { Destination, Door, Entrance, Security } from "../tcp/security.ts";
+import type { HandshakeMessage } from "../../core/wire/handshake.ts";
+import type { ConnectionRejection } from "../../core/wire/rejection.ts";
+import type {
+  DialTarget,
+  AcceptHandler,
+  SecureAcceptor,
+  TransportSecurity,
+} from "../tcp/security.ts";
 import type { Credentials } from "./credentials.ts";
-import { TlsEntrance } from "./entrance.ts";
-import { holdersOf, holderUri } from "./holder.ts";
-import { explain, isPlain } from "./tls-failure.ts";
+import { TlsAcceptor, describeTlsError, isPlaintextPeer } from "./tls-acceptor.ts";
+import { identitiesOf, identityUri } from "./certificate-identity.ts";
 
-export const CLIENT_KINDS = ["certified", "any"] as const;
-export type ClientKind = (typeof CLIENT_KINDS)[number];
+export const CLIENT_AUTH_MODES = ["certified", "any"] as const;
+export type ClientAuthMode = (typeof CLIENT_AUTH_MODES)[number];
 
-export interface TlsRules {
+export interface TlsPolicy {
   /** `certified`, the default: also clients need a certificate. `any`: only nodes do. */
-  readonly clients?: ClientKind;
+  readonly clients?: ClientAuthMode;
   /**
    * While a cluster goes over to TLS: whoever speaks plain TCP is let in and spoken to as before.
    */
@@ -27,30 +31,30 @@ export interface TlsRules {
 }
 
 /** Some certificates have very many names. */
-const HOLDERS_TOLD = 3;
+const REPORTED_IDENTITIES_MAX = 3;
 
-export class TlsSecurity implements Security {
+export class TlsSecurity implements TransportSecurity {
   readonly #credentials: Credentials;
-  readonly #clients: ClientKind;
+  readonly #clients: ClientAuthMode;
   readonly #isOptional: boolean;
   /** Who answered there last did not speak TLS. */
-  readonly #plainPlaces: Set<string> = new Set();
+  readonly #plaintextAddresses: Set<string> = new Set();
 
-  constructor(credentials: Credentials, { clients = "certified", optional = false }: TlsRules) {
+  constructor(credentials: Credentials, { clients = "certified", optional = false }: TlsPolicy) {
     this.#credentials = credentials;
     this.#clients = clients;
     this.#isOptional = optional;
   }
 
-  get until(): Date | undefined {
+  get expiresAt(): Date | undefined {
     const { certificate } = this.#credentials.current;
     return certificate && new Date(certificate.validTo);
   }
 
-  dial(to: Destination): Socket {
-    const place = `${to.host}:${to.port}`;
+  dial(to: DialTarget): Socket {
+    const address = `${to.host}:${to.port}`;
     // Once: the next time it may have gone over.
-    if (this.#plainPlaces.delete(place)) return createConnection(to);
+    if (this.#plaintextAddresses.delete(address)) return createConnection(to);
     const { context } = this.#credentials.current;
     const socket = connect({
       ...to,
@@ -63,16 +67,16 @@ export class TlsSecurity implements Security {
     socket.cork();
     socket.once("secureConnect", () => socket.uncork());
     socket.once("error", (error) => {
-      if (this.#isOptional && isPlain(error)) this.#plainPlaces.add(place);
+      if (this.#isOptional && isPlaintextPeer(error)) this.#plaintextAddresses.add(address);
     });
     return socket;
   }
 
-  entrance(door: Door, timeoutMs: number): Entrance {
-    return new TlsEntrance(this.#credentials, door, timeoutMs);
+  createAcceptor(handler: AcceptHandler, timeoutMs: number): SecureAcceptor {
+    return new TlsAcceptor(this.#credentials, handler, timeoutMs);
   }
 
-  refuseStranger(socket: Socket): Refusal | undefined {
+  checkClient(socket: Socket): ConnectionRejection | undefined {
     if (!(socket instanceof TLSSocket)) {
       if (this.#isOptional) return undefined;
       return { code: "NOT_SECURE", message: "connections are made by TLS here" };
@@ -80,25 +84,29 @@ export class TlsSecurity implements Security {
     if (this.#clients === "any" || certificateOf(socket) !== undefined) return undefined;
     // Typed as an error, it is the code of one.
     const code = socket.getPeerX509Certificate() && String(socket.authorizationError);
-    const reason = code === undefined ? "it has shown none" : explain({ code, message: code });
+    const reason =
+      code === undefined ? "it has shown none" : describeTlsError({ code, message: code });
     return { code: "NO_CERTIFICATE", message: `a certificate is needed here: ${reason}` };
   }
 
   /** A client was let in or not; a node is somebody, and has to prove it. */
-  judge(socket: Socket, { role, clusterId, nodeId }: Greeting): Refusal | undefined {
+  verifyPeer(
+    socket: Socket,
+    { role, clusterId, nodeId }: HandshakeMessage,
+  ): ConnectionRejection | undefined {
     if (role === "client") return undefined;
     if (this.#isOptional && !(socket instanceof TLSSocket)) return undefined;
-    const needed = holderUri({ cluster: clusterId, role: "node", name: nodeId });
+    const expected = identityUri({ cluster: clusterId, role: "node", name: nodeId });
     const certificate = certificateOf(socket);
-    const holders = certificate === undefined ? [] : holdersOf(certificate).map(holderUri);
-    if (holders.includes(needed)) return undefined;
-    const shown = holders.slice(0, HOLDERS_TOLD).join(", ") || "nobody of ours";
-    const message = `${nodeId} needs a certificate for ${needed}, and has shown one for ${shown}`;
+    const identities = certificate === undefined ? [] : identitiesOf(certificate).map(identityUri);
+    if (identities.includes(expected)) return undefined;
+    const presented = identities.slice(0, REPORTED_IDENTITIES_MAX).join(", ") || "nobody of ours";
+    const message = `${nodeId} needs a certificate for ${expected}, and has shown one for ${presented}`;
     return { code: "WRONG_CERTIFICATE", message };
   }
 
-  explain(error: Error): string {
-    return explain(error);
+  describeError(error: Error): string {
+    return describeTlsError(error);
   }
 }
 

@@ -1,16 +1,16 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { refuseExposure } from "./exposure.ts";
+import { rejectInsecureListen } from "./exposure.ts";
 
 test("exposure: plain TCP is refused where others can reach it, and nowhere else", () => {
   const tls = { ca: "ca.crt", cert: "n0.crt", key: "n0.key" };
   for (const listen of ["127.0.0.1:7400", "127.0.1.1:7400", "localhost:7400", "[::1]:7400"]) {
-    refuseExposure({ listen });
+    rejectInsecureListen({ listen });
   }
   for (const listen of ["0.0.0.0:7400", "[::]:7400", "db0:7400", "127.example.com:7400"]) {
-    assert.throws(() => refuseExposure({ listen }), /listen: whoever reaches/, listen);
-    refuseExposure({ listen, tls });
-    refuseExposure({ listen, isOpen: true });
-    assert.throws(() => refuseExposure({ listen, tls: { ...tls, optional: true } }));
+    assert.throws(() => rejectInsecureListen({ listen }), /listen: whoever reaches/, listen);
+    rejectInsecureListen({ listen, tls });
+    rejectInsecureListen({ listen, isOpen: true });
+    assert.throws(() => rejectInsecureListen({ listen, tls: { ...tls, optional: true } }));
   }
 });

@@ -3,21 +3,21 @@
  * begins; elsewhere everybody on the way can read, write, and pass for a node.
  */
 import { parseAddress } from "../../net/tcp/address.ts";
-import { isThisMachine } from "../../net/tcp/this-machine.ts";
+import { isLoopback } from "../../net/tcp/loopback.ts";
 import { SettingsError } from "./settings-error.ts";
 import type { TlsSettings } from "./tls-settings.ts";
 
-interface Exposed {
+interface ExposureSettings {
   readonly listen: string;
   readonly tls?: TlsSettings;
   readonly isOpen?: boolean;
 }
 
 /** Throws a SettingsError, unless somebody has said that it is meant. */
-export function refuseExposure({ listen, tls, isOpen }: Exposed): void {
+export function rejectInsecureListen({ listen, tls, isOpen }: ExposureSettings): void {
   const address = parseAddress(listen);
   const isSecure = tls !== undefined && tls.optional !== true;
-  if (isOpen === true || isSecure || "problem" in address || isThisMachine(address.host)) return;
+  if (isOpen === true || isSecure || "problem" in address || isLoopback(address.host)) return;
   const problem = "whoever reaches it could read and write everything, and nothing is encrypted";
   const hint =
     "use TLS, as docs/security.md says; or --open (isOpen) where only friends can reach it";

@@ -5,7 +5,7 @@
 import { type LayoutNode, WEIGHT_MAX } from "../../core/model/ring/layout.ts";
 import { checkNodeId, type NodeId } from "../../core/model/ring/node-id.ts";
 import { type Address, formatAddress, parseAddress } from "../../net/tcp/address.ts";
-import { refuseUnknown, refuseUnlessInteger, SettingsError } from "./settings-error.ts";
+import { rejectUnknownFields, requireInteger, SettingsError } from "./settings-error.ts";
 
 export interface MemberSettings {
   readonly id: string;
@@ -24,7 +24,7 @@ const MEMBER_FIELDS: ReadonlySet<string> = new Set([
 const ZONE = /^[A-Za-z0-9._-]{0,64}$/;
 const WEIGHT = { min: 1, max: WEIGHT_MAX, hint: "twice the weight, twice the partitions" };
 
-interface Placing {
+interface AddressSettings {
   readonly id: string;
   readonly listen: string;
   readonly advertise?: string;
@@ -33,17 +33,17 @@ interface Placing {
 }
 
 /** Ascending by id, so that the order in which they were named does not matter. */
-export function checkedMembers(
+export function validateMembers(
   self: MemberSettings,
   peers: readonly MemberSettings[],
   seeds: readonly string[],
 ): readonly LayoutNode[] {
-  const members = new Map<string, LayoutNode>([[self.id, checkedMember("", self)]]);
+  const members = new Map<string, LayoutNode>([[self.id, validateMember("", self)]]);
   for (const [index, peer] of peers.entries()) {
     if (peer.id === self.id) continue;
     const path = `peers[${index}].`;
-    refuseUnknown(path, peer, MEMBER_FIELDS);
-    const member = checkedMember(path, peer);
+    rejectUnknownFields(path, peer, MEMBER_FIELDS);
+    const member = validateMember(path, peer);
     if (member.address === "" && seeds.length === 0) {
       const problem = `there are no seeds by which ${member.id} could be found`;
       throw new SettingsError(`${path}address`, "", problem, "give its address, or seeds");
@@ -65,7 +65,13 @@ export function checkedMembers(
  * How others reach this node: what it was told to advertise, else as the list of members has it,
  * else where it listens.
  */
-export function advertisedAddress({ id, listen, advertise, peers, seeds }: Placing): Address {
+export function advertisedAddress({
+  id,
+  listen,
+  advertise,
+  peers,
+  seeds,
+}: AddressSettings): Address {
   const listed = peers.find((peer) => peer.id === id)?.address;
   if (advertise !== undefined && listed !== undefined && advertise !== listed) {
     const problem = `peers name ${listed} as the address of this node`;
@@ -73,11 +79,11 @@ export function advertisedAddress({ id, listen, advertise, peers, seeds }: Placi
   }
   const field = advertise !== undefined ? "advertise" : listed !== undefined ? "peers" : "listen";
   const text = advertise ?? listed ?? listen;
-  const address = checkedAddress(field, text);
+  const address = validateAddress(field, text);
   // A node that is alone can say its port after it has found one; so can one that asks at seeds.
   const isAlone = peers.every((peer) => peer.id === id);
-  const saysLater = field === "listen" && (isAlone || seeds.length > 0);
-  if (address.port === 0 && !saysLater) {
+  const isPortDeferred = field === "listen" && (isAlone || seeds.length > 0);
+  if (address.port === 0 && !isPortDeferred) {
     throw new SettingsError(field, text, "others cannot dial port 0", "choose a port");
   }
   if (address.host === "0.0.0.0" || address.host === "::") {
@@ -87,13 +93,13 @@ export function advertisedAddress({ id, listen, advertise, peers, seeds }: Placi
   return address;
 }
 
-export function checkedId(field: string, id: string): NodeId {
+export function validateId(field: string, id: string): NodeId {
   const problem = typeof id === "string" ? checkNodeId(id) : "a node id is a text";
   if (problem === undefined) return id as NodeId;
   throw new SettingsError(field, id, problem, "name the node like n1 or db-7.example.com");
 }
 
-export function checkedAddress(field: string, text: string): Address {
+export function validateAddress(field: string, text: string): Address {
   const isText = typeof text === "string";
   const address = isText ? parseAddress(text) : { problem: "an address is a text" };
   if (!("problem" in address)) return address;
@@ -101,16 +107,16 @@ export function checkedAddress(field: string, text: string): Address {
   throw new SettingsError(field, text, address.problem, hint);
 }
 
-export function checkedMember(path: string, member: MemberSettings): LayoutNode {
+export function validateMember(path: string, member: MemberSettings): LayoutNode {
   const { weight = 1, zone = "" } = member;
-  const id = checkedId(`${path}id`, member.id);
+  const id = validateId(`${path}id`, member.id);
   const text = member.address;
-  const address = text === undefined ? undefined : checkedAddress(`${path}address`, text);
+  const address = text === undefined ? undefined : validateAddress(`${path}address`, text);
   if (path !== "" && address?.port === 0) {
     const problem = "others cannot dial port 0";
     throw new SettingsError(`${path}address`, text, problem, "choose a port");
   }
-  refuseUnlessInteger(`${path}weight`, weight, WEIGHT);
+  requireInteger(`${path}weight`, weight, WEIGHT);
   if (typeof zone !== "string" || !ZONE.test(zone)) {
     const problem = "a zone has at most 64 characters of A-Z a-z 0-9 . _ -";
     throw new SettingsError(`${path}zone`, zone, problem, "name what fails together, like rack-4");

@@ -8,7 +8,7 @@ export class SettingsError extends Error {
   readonly hint: string;
 
   constructor(field: string, value: unknown, problem: string, hint: string) {
-    super(`${field}: ${problem} (got ${show(value)})`);
+    super(`${field}: ${problem} (got ${formatValue(value)})`);
     this.field = field;
     this.value = value;
     this.hint = hint;
@@ -16,15 +16,15 @@ export class SettingsError extends Error {
 }
 
 /** A setting that silently does nothing is the dearest kind of mistake. */
-export function refuseUnknown(path: string, given: object, known: ReadonlySet<string>): void {
-  for (const [field, value] of Object.entries(given)) {
+export function rejectUnknownFields(path: string, input: object, known: ReadonlySet<string>): void {
+  for (const [field, value] of Object.entries(input)) {
     if (known.has(field)) continue;
     const hint = `known are ${[...known].join(", ")}`;
     throw new SettingsError(`${path}${field}`, value, "there is no such setting", hint);
   }
 }
 
-export function refuseUnlessInteger(
+export function requireInteger(
   field: string,
   value: unknown,
   { min, max, hint }: { readonly min: number; readonly max: number; readonly hint: string },
@@ -33,6 +33,6 @@ export function refuseUnlessInteger(
   throw new SettingsError(field, value, `must be an integer from ${min} to ${max}`, hint);
 }
 
-function show(value: unknown): string {
+function formatValue(value: unknown): string {
   return (JSON.stringify(value) ?? String(value)).slice(0, 200);
 }

@@ -6,9 +6,9 @@ import {
   type StorageSettings,
   SYNC_KINDS,
 } from "../disk/storage-settings.ts";
-import { refuseUnknown, refuseUnlessInteger, SettingsError } from "./settings-error.ts";
+import { rejectUnknownFields, requireInteger, SettingsError } from "./settings-error.ts";
 
-export type GivenStorage = Partial<StorageSettings> & Pick<StorageSettings, "dir">;
+export type StorageOptions = Partial<StorageSettings> & Pick<StorageSettings, "dir">;
 
 const KIB = 1024;
 const GIB = 1024 * 1024 * 1024;
@@ -19,28 +19,28 @@ const FIELDS: ReadonlySet<string> = new Set<keyof StorageSettings>([
   "syncIntervalMs",
   "segmentBytes",
   "reserveBytes",
-  "recentBytes",
+  "tailCacheBytes",
   "restored",
   "keepRows",
   "giveUpRows",
 ]);
-const LOG_FIELDS = ["segmentBytes", "reserveBytes", "recentBytes"] as const;
-type Sized = "syncIntervalMs" | (typeof LOG_FIELDS)[number];
+const LOG_FIELDS = ["segmentBytes", "reserveBytes", "tailCacheBytes"] as const;
+type NumericField = "syncIntervalMs" | (typeof LOG_FIELDS)[number];
 interface Bound {
   readonly min: number;
   readonly max: number;
   readonly hint: string;
 }
-export const STORAGE_BOUNDS: Readonly<Record<Sized, Bound>> = {
+export const STORAGE_BOUNDS: Readonly<Record<NumericField, Bound>> = {
   syncIntervalMs: { min: 1, max: 600_000, hint: "1000 is usual: what a power failure may take" },
   segmentBytes: { min: 64 * KIB, max: GIB, hint: "32 MiB is usual" },
   reserveBytes: { min: 64 * KIB, max: 64 * GIB, hint: "64 MiB is usual: twice a segment" },
-  recentBytes: { min: 64 * KIB, max: 64 * GIB, hint: "32 MiB is usual" },
+  tailCacheBytes: { min: 64 * KIB, max: 64 * GIB, hint: "32 MiB is usual" },
 };
 
-export function checkedStorage(given: GivenStorage): StorageSettings {
-  refuseUnknown("storage.", given, FIELDS);
-  const settings: StorageSettings = { ...STORAGE_DEFAULTS, ...given };
+export function validateStorage(input: StorageOptions): StorageSettings {
+  rejectUnknownFields("storage.", input, FIELDS);
+  const settings: StorageSettings = { ...STORAGE_DEFAULTS, ...input };
   const { dir, engine, sync, restored, keepRows, giveUpRows } = settings;
   if (typeof dir !== "string" || dir === "") {
     throw new SettingsError("storage.dir", dir, "must be a path", "like /var/lib/gramme");
@@ -61,8 +61,8 @@ export function checkedStorage(given: GivenStorage): StorageSettings {
     const hint = "leave one of them out";
     throw new SettingsError("storage.giveUpRows", giveUpRows, "keepRows says the opposite", hint);
   }
-  oneOf("engine", engine, ENGINE_KINDS);
-  oneOf("sync", sync, SYNC_KINDS);
+  requireOneOf("engine", engine, ENGINE_KINDS);
+  requireOneOf("sync", sync, SYNC_KINDS);
   if (engine === "lmdb" && sync !== "always") {
     const hint = "leave it out: without syncs a power failure can make an LMDB file unreadable";
     throw new SettingsError("storage.sync", sync, "the engine lmdb always syncs", hint);
@@ -72,17 +72,17 @@ export function checkedStorage(given: GivenStorage): StorageSettings {
     throw new SettingsError("storage.sync", sync, "the engine level does not sync by time", hint);
   }
   for (const field of LOG_FIELDS) {
-    if (engine === "log" || given[field] === undefined) continue;
+    if (engine === "log" || input[field] === undefined) continue;
     const hint = "leave it out, or choose the engine log";
-    throw new SettingsError(`storage.${field}`, given[field], "is for the engine log only", hint);
+    throw new SettingsError(`storage.${field}`, input[field], "is for the engine log only", hint);
   }
   for (const [field, bound] of Object.entries(STORAGE_BOUNDS)) {
-    refuseUnlessInteger(`storage.${field}`, settings[field as Sized], bound);
+    requireInteger(`storage.${field}`, settings[field as NumericField], bound);
   }
   return { ...settings, dir: resolve(dir) };
 }
 
-function oneOf(field: "engine" | "sync", value: string, known: readonly string[]): void {
+function requireOneOf(field: "engine" | "sync", value: string, known: readonly string[]): void {
   if (known.includes(value)) return;
   const problem = `must be ${known.slice(0, -1).join(", ")} or ${known.at(-1)!}`;
   throw new SettingsError(`storage.${field}`, value, problem, `${known[0]!} is usual`);

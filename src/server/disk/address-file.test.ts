@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
 import { LAYOUT_NODES_MAX } from "../../core/model/ring/layout.ts";
-import type { AppendAnswer, Disk } from "../../core/storage/disk.ts";
+import type { AppendResult, Disk } from "../../core/storage/disk.ts";
 import { AddressFile } from "./address-file.ts";
 import { FileDisk } from "./file-disk.ts";
 
@@ -29,9 +29,9 @@ async function opened<T>(folder: string, use: (file: AddressFile) => T): Promise
   return result;
 }
 
-function remembering(pairs: Readonly<Record<string, string>>): (file: AddressFile) => void {
+function storeAddresses(pairs: Readonly<Record<string, string>>): (file: AddressFile) => void {
   return (file) => {
-    for (const [member, address] of Object.entries(pairs)) file.remember(member, address);
+    for (const [member, address] of Object.entries(pairs)) file.storeAddress(member, address);
   };
 }
 
@@ -41,11 +41,11 @@ const stored = (folder: string): Promise<readonly string[]> =>
 test("address file: what was remembered is there at the next start", async () => {
   await inFolder(async (folder) => {
     assert.deepEqual(await stored(folder), []);
-    await opened(folder, remembering({ n2: "db2:7400" }));
-    await opened(folder, remembering({ n3: "[::1]:7400" }));
-    await opened(folder, remembering({ n2: "db9:7400" }));
+    await opened(folder, storeAddresses({ n2: "db2:7400" }));
+    await opened(folder, storeAddresses({ n3: "[::1]:7400" }));
+    await opened(folder, storeAddresses({ n2: "db9:7400" }));
     assert.deepEqual(await stored(folder), ["[::1]:7400", "db9:7400"]);
-    await opened(folder, remembering({ n2: "db9:7400" }));
+    await opened(folder, storeAddresses({ n2: "db9:7400" }));
     const text = readFileSync(join(folder, "addresses-1"), "utf8");
     assert.match(text, /^gramme addresses 3\nn3 \[::1\]:7400\nn2 db9:7400\nsum [0-9a-f]{8}\n$/);
   });
@@ -53,14 +53,14 @@ test("address file: what was remembered is there at the next start", async () =>
 
 test("address file: of a damaged one the one before is known, of two nothing", async () => {
   await inFolder(async (folder) => {
-    await opened(folder, remembering({ n2: "db2:7400" }));
-    await opened(folder, remembering({ n3: "db3:7400" }));
+    await opened(folder, storeAddresses({ n2: "db2:7400" }));
+    await opened(folder, storeAddresses({ n3: "db3:7400" }));
     const file = join(folder, "addresses-0");
     const bytes = readFileSync(file);
     for (let at = 0; at < bytes.length; at++) {
-      const harmed = Buffer.from(bytes);
-      harmed[at]! ^= 4;
-      writeFileSync(file, harmed);
+      const corrupted = Buffer.from(bytes);
+      corrupted[at]! ^= 4;
+      writeFileSync(file, corrupted);
       assert.deepEqual(await stored(folder), ["db2:7400"], `byte ${at}`);
     }
     for (let length = 0; length < bytes.length; length++) {
@@ -69,7 +69,7 @@ test("address file: of a damaged one the one before is known, of two nothing", a
     }
     writeFileSync(join(folder, "addresses-1"), "");
     assert.deepEqual(await stored(folder), []);
-    await opened(folder, remembering({ n4: "db4:7400" }));
+    await opened(folder, storeAddresses({ n4: "db4:7400" }));
     assert.deepEqual(await stored(folder), ["db4:7400"]);
   });
 });
@@ -77,7 +77,7 @@ test("address file: of a damaged one the one before is known, of two nothing", a
 test("address file: it is bounded, and the oldest goes first", async () => {
   await inFolder(async (folder) => {
     await opened(folder, (file) => {
-      for (let n = 0; n <= LAYOUT_NODES_MAX; n++) file.remember(`n${n}`, `db${n}:7400`);
+      for (let n = 0; n <= LAYOUT_NODES_MAX; n++) file.storeAddress(`n${n}`, `db${n}:7400`);
       assert.equal(file.addresses.length, LAYOUT_NODES_MAX);
       assert.equal(file.addresses[0], "db1:7400");
     });
@@ -85,31 +85,31 @@ test("address file: it is bounded, and the oldest goes first", async () => {
 });
 
 test("address file: one write at a time, and a full disk is no trouble", async () => {
-  const asked: string[] = [];
-  const answers: ((answer: AppendAnswer) => void)[] = [];
-  const later = (what: string, answer: (answer: AppendAnswer) => void): void => {
-    asked.push(what);
-    answers.push(answer);
+  const calls: string[] = [];
+  const answers: ((result: AppendResult) => void)[] = [];
+  const later = (what: string, result: (result: AppendResult) => void): void => {
+    calls.push(what);
+    answers.push(result);
   };
   const disk: Disk = {
     list: () => [],
     read: () => new Uint8Array(0),
-    append: (file, _pieces, answer) => later(`append ${file}`, answer),
-    sync: (file, answer) => later(`sync ${file}`, answer as (answer: AppendAnswer) => void),
-    remove: (file, _from, answer) =>
-      later(`remove ${file}`, answer as (answer: AppendAnswer) => void),
+    append: (file, _pieces, result) => later(`append ${file}`, result),
+    sync: (file, result) => later(`sync ${file}`, result as (result: AppendResult) => void),
+    remove: (file, _from, result) =>
+      later(`remove ${file}`, result as (result: AppendResult) => void),
   };
   const file = new AddressFile(disk);
-  for (const n of [1, 2, 3]) file.remember("n2", `db${n}:7400`);
+  for (const n of [1, 2, 3]) file.storeAddress("n2", `db${n}:7400`);
   answers.shift()!("done");
   answers.shift()!("full");
   answers.shift()!("done");
   answers.shift()!("done");
   const closed = file.close();
-  file.remember("n2", "db4:7400");
+  file.storeAddress("n2", "db4:7400");
   answers.shift()!("done");
   await closed;
-  assert.deepEqual(asked, [
+  assert.deepEqual(calls, [
     "remove addresses-1",
     "append addresses-1",
     "remove addresses-0",

@@ -14,19 +14,18 @@
 import { hash32OfString } from "../../core/base/hash.ts";
 import { utf8Decode, utf8Encode } from "../../core/base/utf8.ts";
 import { LAYOUT_NODES_MAX } from "../../core/model/ring/layout.ts";
-import type { AppendAnswer, Disk } from "../../core/storage/disk.ts";
-import { UNREADABLE } from "../../core/storage/disk.ts";
-import type { DataDirectory } from "./data-directory.ts";
-import { written } from "./written.ts";
+import { type AppendResult, type Disk, UNREADABLE } from "../../core/storage/disk.ts";
+import { type DataDirectory, awaitDiskWrite } from "./data-directory.ts";
 
 const FILES = ["addresses-0", "addresses-1"] as const;
 const BYTES_MAX = 1024 * 1024;
-const SEED = 0x6164_6472;
-const TEXT = /^gramme addresses ([0-9]{1,15})\n((?:[A-Za-z0-9._-]{1,64} [\x21-\x7e]{1,255}\n)*)$/;
-const SUM = /^sum ([0-9a-f]{8})\n$/;
-const SUM_LENGTH = "sum 00000000\n".length;
+const CHECKSUM_SEED = 0x6164_6472;
+const FILE_PATTERN =
+  /^gramme addresses ([0-9]{1,15})\n((?:[A-Za-z0-9._-]{1,64} [\x21-\x7e]{1,255}\n)*)$/;
+const CHECKSUM_LINE = /^sum ([0-9a-f]{8})\n$/;
+const CHECKSUM_LINE_LENGTH = "sum 00000000\n".length;
 
-interface Written {
+interface AddressSnapshot {
   readonly count: number;
   readonly addresses: Map<string, string>;
 }
@@ -36,13 +35,13 @@ export class AddressFile {
   /** Whoever has moved goes to the end. */
   readonly #addresses: Map<string, string>;
   #count: number;
-  #isChanged = false;
+  #isDirty = false;
   #isWriting = false;
-  #isOver = false;
-  #onRest: () => void = () => {};
+  #isClosed = false;
+  #onIdle: () => void = () => {};
 
   constructor(disk: Disk) {
-    const [one, other] = FILES.map((file) => readFrom(disk, file));
+    const [one, other] = FILES.map((file) => readSnapshot(disk, file));
     const last = (one?.count ?? -1) > (other?.count ?? -1) ? one : other;
     this.#disk = disk;
     this.#addresses = last?.addresses ?? new Map();
@@ -53,8 +52,8 @@ export class AddressFile {
     return [...this.#addresses.values()];
   }
 
-  remember(member: string, address: string): void {
-    if (this.#isOver || this.#addresses.get(member) === address) return;
+  storeAddress(member: string, address: string): void {
+    if (this.#isClosed || this.#addresses.get(member) === address) return;
     this.#addresses.delete(member);
     this.#addresses.set(member, address);
     if (this.#addresses.size > LAYOUT_NODES_MAX) {
@@ -63,30 +62,30 @@ export class AddressFile {
         break;
       }
     }
-    this.#isChanged = true;
+    this.#isDirty = true;
     this.#write();
   }
 
   /** Resolves when nothing is being written any more, and nothing will be. */
   close(): Promise<void> {
-    this.#isOver = true;
+    this.#isClosed = true;
     return new Promise((resolve) => {
-      this.#onRest = resolve;
+      this.#onIdle = resolve;
       if (!this.#isWriting) resolve();
     });
   }
 
   /** One write at a time; what changes meanwhile makes the next. */
   #write(): void {
-    if (this.#isWriting || !this.#isChanged) return;
+    if (this.#isWriting || !this.#isDirty) return;
     this.#isWriting = true;
-    this.#isChanged = false;
+    this.#isDirty = false;
     this.#count++;
     const file = FILES[this.#count % FILES.length]!;
-    const bytes = utf8Encode(textOf({ count: this.#count, addresses: this.#addresses }));
+    const bytes = utf8Encode(formatSnapshot({ count: this.#count, addresses: this.#addresses }));
     const finish = (): void => this.#onWritten();
-    const then = (next: () => void) => (answer: AppendAnswer) => {
-      if (answer === "done") next();
+    const then = (next: () => void) => (result: AppendResult) => {
+      if (result === "done") next();
       else finish();
     };
     const sync = (): void => this.#disk.sync(file, finish);
@@ -96,7 +95,7 @@ export class AddressFile {
 
   #onWritten(): void {
     this.#isWriting = false;
-    if (this.#isOver) this.#onRest();
+    if (this.#isClosed) this.#onIdle();
     else this.#write();
   }
 }
@@ -105,33 +104,33 @@ export class AddressFile {
  * What another directory has met is not for this one to look for, nor for its next start. Rejects
  * with a DirectoryError.
  */
-export async function forgetAddresses({ disk, path }: DataDirectory): Promise<void> {
+export async function deleteAddressFiles({ disk, path }: DataDirectory): Promise<void> {
   const names = new Set(disk.list().map(({ name }) => name));
   for (const file of FILES) {
     if (!names.has(file)) continue;
-    await written(path, file, (done) => disk.remove(file, 0, done));
-    await written(path, file, (done) => disk.sync(file, done));
+    await awaitDiskWrite(path, file, (done) => disk.remove(file, 0, done));
+    await awaitDiskWrite(path, file, (done) => disk.sync(file, done));
   }
 }
 
-function textOf({ count, addresses }: Written): string {
+function formatSnapshot({ count, addresses }: AddressSnapshot): string {
   const lines = [...addresses].map(([member, address]) => `${member} ${address}\n`);
   const text = `gramme addresses ${count}\n${lines.join("")}`;
-  return `${text}sum ${sumOf(text)}\n`;
+  return `${text}sum ${checksumOf(text)}\n`;
 }
 
-function readFrom(disk: Disk, file: string): Written | undefined {
+function readSnapshot(disk: Disk, file: string): AddressSnapshot | undefined {
   const bytes = disk.read(file, 0, BYTES_MAX);
   const whole = bytes === UNREADABLE ? "" : (utf8Decode(bytes) ?? "");
-  const text = whole.slice(0, -SUM_LENGTH);
-  const [, count, lines = ""] = TEXT.exec(text) ?? [];
-  const [, sum] = SUM.exec(whole.slice(-SUM_LENGTH)) ?? [];
-  if (count === undefined || sum !== sumOf(text)) return undefined;
+  const text = whole.slice(0, -CHECKSUM_LINE_LENGTH);
+  const [, count, lines = ""] = FILE_PATTERN.exec(text) ?? [];
+  const [, checksum] = CHECKSUM_LINE.exec(whole.slice(-CHECKSUM_LINE_LENGTH)) ?? [];
+  if (count === undefined || checksum !== checksumOf(text)) return undefined;
   const pairs = lines.split("\n").slice(0, -1);
   const addresses = new Map(pairs.map((pair) => pair.split(" ") as [string, string]));
   return { count: Number(count), addresses };
 }
 
-function sumOf(text: string): string {
-  return hash32OfString(text, SEED).toString(16).padStart(8, "0");
+function checksumOf(text: string): string {
+  return hash32OfString(text, CHECKSUM_SEED).toString(16).padStart(8, "0");
 }

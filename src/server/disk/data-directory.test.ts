@@ -2,14 +2,14 @@ import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
-import type { Boot } from "../../core/cluster/identity/boot.ts";
+import type { BootInput } from "../../core/cluster/identity/boot.ts";
 import { decideBoot } from "../../core/cluster/identity/boot.ts";
-import type { Identity } from "../../core/cluster/identity/identity.ts";
+import type { NodeIdentity } from "../../core/cluster/identity/identity.ts";
 import { type DataDirectory, openDataDirectory } from "./data-directory.ts";
-import { DirectoryHeldError } from "./directory-error.ts";
+import { DirectoryLockedError } from "./directory-error.ts";
 import { temporaryDirectory } from "./temporary-directory.test.ts";
 
-const BOOT: Omit<Boot, "place"> = {
+const BOOT: Omit<BootInput, "dirFingerprint"> = {
   clusterId: "c1",
   nodeId: "n1",
   freshActor: { high: 1, low: 2 },
@@ -23,18 +23,22 @@ const BOOT: Omit<Boot, "place"> = {
 
 interface Booted {
   readonly reason: string;
-  readonly identity: Identity;
+  readonly identity: NodeIdentity;
 }
 
 /** Boots, makes the identity durable, and stops, clean or not. */
 async function bootOnce(
   path: string,
-  fields: Partial<Boot> & { clean?: boolean },
+  fields: Partial<BootInput> & { clean?: boolean },
 ): Promise<Booted> {
   const { clean = true, ...boot } = fields;
   const directory = openDataDirectory(path);
-  const { place, identityFile } = directory;
-  const decided = decideBoot(identityFile.stored, { ...BOOT, place, ...boot });
+  const { fingerprint, identityFile } = directory;
+  const decided = decideBoot(identityFile.stored, {
+    ...BOOT,
+    dirFingerprint: fingerprint,
+    ...boot,
+  });
   assert.ok("identity" in decided);
   const { reason, identity } = decided;
   await write(directory, identity);
@@ -43,10 +47,10 @@ async function bootOnce(
   return { reason, identity };
 }
 
-function write({ identityFile }: DataDirectory, identity: Identity): Promise<void> {
+function write({ identityFile }: DataDirectory, identity: NodeIdentity): Promise<void> {
   return new Promise((resolve) => {
-    identityFile.write(identity, (answer) => {
-      assert.equal(answer, "done");
+    identityFile.write(identity, (result) => {
+      assert.equal(result, "done");
       resolve();
     });
   });
@@ -68,8 +72,8 @@ test("an identity comes back with its directory, boot after boot", async (t) => 
     boots.map(({ identity }) => identity.generation),
     [1_000, 1_001, 1_002, 1_003],
   );
-  assert.equal(new Set(boots.map(({ identity }) => identity.place)).size, 1);
-  assert.match(boots[0]!.identity.place, /^\d+(\/\d+(\.\d+)?)?$/);
+  assert.equal(new Set(boots.map(({ identity }) => identity.dirFingerprint)).size, 1);
+  assert.match(boots[0]!.identity.dirFingerprint, /^\d+(\/\d+(\.\d+)?)?$/);
   assert.deepEqual(fs.readdirSync(path).sort(), ["identity-0", "identity-1"]);
 });
 
@@ -102,7 +106,7 @@ test("both copies of the identity gone bad: another actor, and the directory hea
 test("a directory is opened once at a time, and free again after a failed opening", async (t) => {
   const path = temporaryDirectory(t);
   const directory = openDataDirectory(path);
-  assert.throws(() => openDataDirectory(path), DirectoryHeldError);
+  assert.throws(() => openDataDirectory(path), DirectoryLockedError);
   assert.throws(() => openDataDirectory(path), /in use by this process/);
   await close(directory);
   await close(openDataDirectory(path));

@@ -19,11 +19,10 @@
  */
 import * as fs from "node:fs";
 import { join } from "node:path";
-import { DirectoryError, DirectoryHeldError } from "./directory-error.ts";
-import { codeOf } from "./system-error.ts";
+import { DirectoryError, DirectoryLockedError, systemErrorCode } from "./directory-error.ts";
 
 /** What the lock knows of a process; a field that the system does not tell is `UNKNOWN`. */
-interface Owner {
+interface LockOwner {
   readonly pid: number;
   readonly start: string;
   readonly boot: string;
@@ -44,14 +43,16 @@ export class DirectoryLock {
   }
 
   /** Of a directory that is there. Throws a DirectoryHeldError, or another DirectoryError. */
-  static take(directory: string): DirectoryLock {
+  static acquire(directory: string): DirectoryLock {
     const owner = thisProcess();
-    const name = nameOf(owner);
+    const name = lockFileName(owner);
     const path = join(directory, name);
     try {
       fs.closeSync(fs.openSync(path, "wx", 0o600));
     } catch (error) {
-      if (codeOf(error) === "EEXIST") throw new DirectoryHeldError(directory, owner.pid, path);
+      if (systemErrorCode(error) === "EEXIST") {
+        throw new DirectoryLockedError(directory, owner.pid, path);
+      }
       throw DirectoryError.of(directory, "make its lock", error);
     }
     try {
@@ -80,7 +81,7 @@ function waitForOthers(directory: string, own: string): void {
     if (other === undefined) return;
     const path = join(directory, other.name);
     if (other.name < own || waits === WAITS_MAX || isHeld(path)) {
-      throw new DirectoryHeldError(directory, other.owner.pid, path);
+      throw new DirectoryLockedError(directory, other.owner.pid, path);
     }
     Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, WAIT_MS);
   }
@@ -90,33 +91,33 @@ function waitForOthers(directory: string, own: string): void {
 function findOther(
   directory: string,
   own: string,
-): { readonly name: string; readonly owner: Owner } | undefined {
+): { readonly name: string; readonly owner: LockOwner } | undefined {
   const names = fs.readdirSync(directory).filter((name) => name !== own && LOCK_NAME.test(name));
-  const living = names.sort().flatMap((name) => {
-    const owner = ownerOf(name);
+  const live = names.sort().flatMap((name) => {
+    const owner = parseLockFileName(name);
     if (isAlive(owner)) return [{ name, owner }];
     remove(join(directory, name));
     return [];
   });
-  return living.find(({ name }) => isHeld(join(directory, name))) ?? living[0];
+  return live.find(({ name }) => isHeld(join(directory, name))) ?? live[0];
 }
 
 function isHeld(path: string): boolean {
   return (fs.statSync(path, { throwIfNoEntry: false })?.size ?? 0) >= HELD_BYTES;
 }
 
-function isAlive({ pid, start, boot }: Owner): boolean {
-  const here = bootId();
-  if (boot !== UNKNOWN && here !== UNKNOWN && boot !== here) return false;
+function isAlive({ pid, start, boot }: LockOwner): boolean {
+  const currentBoot = bootId();
+  if (boot !== UNKNOWN && currentBoot !== UNKNOWN && boot !== currentBoot) return false;
   try {
     // Signal 0 asks whether there is such a process, and does nothing to it.
     process.kill(pid, 0);
   } catch (error) {
-    if (codeOf(error) === "ESRCH") return false;
+    if (systemErrorCode(error) === "ESRCH") return false;
   }
-  const life = lifeOf(pid);
-  if (life === undefined) return true;
-  return !life.isOver && (start === UNKNOWN || start === life.start);
+  const processStat = readProcessStat(pid);
+  if (processStat === undefined) return true;
+  return !processStat.hasExited && (start === UNKNOWN || start === processStat.start);
 }
 
 /**
@@ -125,33 +126,39 @@ function isAlive({ pid, start, boot }: Owner): boolean {
  *
  *     4711 (node (x) y) S 1 4711 ...
  */
-function lifeOf(pid: number): { readonly start: string; readonly isOver: boolean } | undefined {
-  const stat = textOfFile(`/proc/${pid}/stat`);
+function readProcessStat(
+  pid: number,
+): { readonly start: string; readonly hasExited: boolean } | undefined {
+  const stat = tryReadText(`/proc/${pid}/stat`);
   const fields = stat?.slice(stat.lastIndexOf(")") + 2).split(" ") ?? [];
   const state = fields[0];
   const start = fields[19];
   if (state === undefined || start === undefined) return undefined;
-  return { start, isOver: state === "Z" || state === "X" };
+  return { start, hasExited: state === "Z" || state === "X" };
 }
 
-function thisProcess(): Owner {
-  return { pid: process.pid, start: lifeOf(process.pid)?.start ?? UNKNOWN, boot: bootId() };
+function thisProcess(): LockOwner {
+  return {
+    pid: process.pid,
+    start: readProcessStat(process.pid)?.start ?? UNKNOWN,
+    boot: bootId(),
+  };
 }
 
 function bootId(): string {
-  return textOfFile("/proc/sys/kernel/random/boot_id")?.trim() ?? UNKNOWN;
+  return tryReadText("/proc/sys/kernel/random/boot_id")?.trim() ?? UNKNOWN;
 }
 
-function nameOf({ pid, start, boot }: Owner): string {
+function lockFileName({ pid, start, boot }: LockOwner): string {
   return `.lock-${pid}-${start}-${boot}`;
 }
 
-function ownerOf(name: string): Owner {
+function parseLockFileName(name: string): LockOwner {
   const [, pid, start, boot] = LOCK_NAME.exec(name)!;
   return { pid: Number(pid), start: start!, boot: boot! };
 }
 
-function textOfFile(path: string): string | undefined {
+function tryReadText(path: string): string | undefined {
   try {
     return fs.readFileSync(path, "latin1");
   } catch {

@@ -3,29 +3,28 @@ import { execFileSync } from "node:child_process";
 import * as fs from "node:fs";
 import { join } from "node:path";
 import { test, type TestContext } from "node:test";
-import type { AppendAnswer, DiskProblem } from "../../core/storage/disk.ts";
-import { UNREADABLE } from "../../core/storage/disk.ts";
+import { type AppendResult, type DiskError, UNREADABLE } from "../../core/storage/disk.ts";
 import { DirectoryError } from "./directory-error.ts";
-import type { FileCalls } from "./file-calls.ts";
+import type { FileSyscalls } from "./file-state.ts";
 import { FileDisk, type FileDiskOptions } from "./file-disk.ts";
 import { temporaryDirectory } from "./temporary-directory.test.ts";
 
 /** The calls of the system, some of them replaced. */
-function calls(replaced: Partial<FileCalls>): FileCalls {
-  const real: FileCalls = fs;
+function calls(replaced: Partial<FileSyscalls>): FileSyscalls {
+  const real: FileSyscalls = fs;
   return {
-    open: (path, flags, mode, answer) => real.open(path, flags, mode, answer),
+    open: (path, flags, mode, callback) => real.open(path, flags, mode, callback),
     openSync: (path, flags) => real.openSync(path, flags),
-    close: (descriptor, answer) => real.close(descriptor, answer),
+    close: (descriptor, callback) => real.close(descriptor, callback),
     readSync: (descriptor, bytes, start, count, position) =>
       real.readSync(descriptor, bytes, start, count, position),
-    writev: (descriptor, pieces, position, answer) =>
-      real.writev(descriptor, pieces, position, answer),
-    writevSync: (descriptor, pieces, position) => real.writevSync(descriptor, pieces, position),
-    ftruncate: (descriptor, bytes, answer) => real.ftruncate(descriptor, bytes, answer),
-    fsync: (descriptor, answer) => real.fsync(descriptor, answer),
-    fdatasync: (descriptor, answer) => real.fdatasync(descriptor, answer),
-    unlink: (path, answer) => real.unlink(path, answer),
+    writev: (descriptor, buffers, position, callback) =>
+      real.writev(descriptor, buffers, position, callback),
+    writevSync: (descriptor, buffers, position) => real.writevSync(descriptor, buffers, position),
+    ftruncate: (descriptor, bytes, callback) => real.ftruncate(descriptor, bytes, callback),
+    fsync: (descriptor, callback) => real.fsync(descriptor, callback),
+    fdatasync: (descriptor, callback) => real.fdatasync(descriptor, callback),
+    unlink: (path, callback) => real.unlink(path, callback),
     ...replaced,
   };
 }
@@ -36,27 +35,31 @@ function failure(code: string): NodeJS.ErrnoException {
 
 function open(context: TestContext, options: FileDiskOptions = {}, path?: string): FileDisk {
   // Calls that are watched or replaced are those of a thread, also for a few bytes.
-  const all = options.calls === undefined ? options : { atOnceBytesMax: 0, ...options };
+  const all = options.calls === undefined ? options : { inlineWriteBytesMax: 0, ...options };
   const disk = new FileDisk(path ?? temporaryDirectory(context), all);
   context.after(() => new Promise((resolve) => disk.close(resolve)));
   return disk;
 }
 
 /** The answer of one operation, which must not come from inside the call. */
-function answered<Answer>(ask: (answer: (answer: Answer) => void) => void): Promise<Answer> {
+function answered<DiskResult>(
+  submit: (callback: (callback: DiskResult) => void) => void,
+): Promise<DiskResult> {
   return new Promise((resolve, reject) => {
-    let isAsking = true;
-    ask((answer) => (isAsking ? reject(new Error("answered inside the call")) : resolve(answer)));
-    isAsking = false;
+    let isSubmitting = true;
+    submit((callback) =>
+      isSubmitting ? reject(new Error("answered inside the call")) : resolve(callback),
+    );
+    isSubmitting = false;
   });
 }
 
-const append = (disk: FileDisk, file: string, ...pieces: Uint8Array[]): Promise<AppendAnswer> =>
-  answered((answer) => disk.append(file, pieces, answer));
-const sync = (disk: FileDisk, file: string): Promise<"done" | DiskProblem> =>
-  answered((answer) => disk.sync(file, answer));
-const remove = (disk: FileDisk, file: string, from = 0): Promise<"done" | DiskProblem> =>
-  answered((answer) => disk.remove(file, from, answer));
+const append = (disk: FileDisk, file: string, ...buffers: Uint8Array[]): Promise<AppendResult> =>
+  answered((callback) => disk.append(file, buffers, callback));
+const sync = (disk: FileDisk, file: string): Promise<"done" | DiskError> =>
+  answered((callback) => disk.sync(file, callback));
+const remove = (disk: FileDisk, file: string, from = 0): Promise<"done" | DiskError> =>
+  answered((callback) => disk.remove(file, from, callback));
 
 const bytes = (...values: number[]): Uint8Array => Uint8Array.from(values);
 const numbered = (count: number): Uint8Array => Uint8Array.from({ length: count }, (_, i) => i);
@@ -98,17 +101,17 @@ test("what is appended is read, listed, cut, removed, and found after a reopenin
 
 test("one file answers in the order of asking, and takes everything at once", async (t) => {
   const disk = open(t);
-  const heard: string[] = [];
-  const hear = (what: string) => (): unknown => heard.push(what);
-  disk.append("log", [numbered(100)], hear("append 1"));
-  disk.sync("log", hear("sync 1"));
-  disk.append("log", [numbered(100)], hear("append 2"));
-  disk.remove("log", 150, hear("cut"));
-  disk.remove("log", 0, hear("remove"));
-  disk.append("log", [bytes(9)], hear("append 3"));
+  const results: string[] = [];
+  const record = (label: string) => (): unknown => results.push(label);
+  disk.append("log", [numbered(100)], record("append 1"));
+  disk.sync("log", record("sync 1"));
+  disk.append("log", [numbered(100)], record("append 2"));
+  disk.remove("log", 150, record("cut"));
+  disk.remove("log", 0, record("remove"));
+  disk.append("log", [bytes(9)], record("append 3"));
   assert.deepEqual(disk.read("log", 0, 10), bytes(), "nothing is answered yet");
   assert.equal(await sync(disk, "log"), "done");
-  assert.deepEqual(heard, ["append 1", "sync 1", "append 2", "cut", "remove", "append 3"]);
+  assert.deepEqual(results, ["append 1", "sync 1", "append 2", "cut", "remove", "append 3"]);
   assert.deepEqual(disk.read("log", 0, 10), bytes(9));
 });
 
@@ -116,13 +119,13 @@ test("an append is one call of the system, and a read is one", async (t) => {
   const counts = { writev: 0, readSync: 0 };
   const real = calls({});
   const counting = calls({
-    writev: (...given) => {
+    writev: (...provided) => {
       counts.writev++;
-      real.writev(...given);
+      real.writev(...provided);
     },
-    readSync: (...given) => {
+    readSync: (...provided) => {
       counts.readSync++;
-      return real.readSync(...given);
+      return real.readSync(...provided);
     },
   });
   const disk = open(t, { calls: counting });
@@ -134,19 +137,19 @@ test("an append is one call of the system, and a read is one", async (t) => {
 test("short writes and short reads are carried on until everything is through", async (t) => {
   const real = calls({});
   const sparing = calls({
-    writev: (descriptor, pieces, position, answer) => {
+    writev: (descriptor, buffers, position, callback) => {
       // Five bytes at most, which may end within a piece, at its end, or behind empty ones.
-      const some = Buffer.concat(pieces).subarray(0, 5);
-      real.writev(descriptor, [some], position, answer);
+      const some = Buffer.concat(buffers).subarray(0, 5);
+      real.writev(descriptor, [some], position, callback);
     },
     readSync: (descriptor, into, start, count, position) =>
       real.readSync(descriptor, into, start, Math.min(count, 3), position),
   });
   const disk = open(t, { calls: sparing });
-  const pieces = [1, 0, 4, 5, 0, 0, 11, 2, 7].map((length, i) => numbered(length).fill(i));
+  const buffers = [1, 0, 4, 5, 0, 0, 11, 2, 7].map((length, i) => numbered(length).fill(i));
   assert.equal(await append(disk, "log", bytes(99)), "done");
-  assert.equal(await append(disk, "log", ...pieces), "done");
-  assert.deepEqual(disk.read("log", 1, 99), new Uint8Array(Buffer.concat(pieces)));
+  assert.equal(await append(disk, "log", ...buffers), "done");
+  assert.deepEqual(disk.read("log", 1, 99), new Uint8Array(Buffer.concat(buffers)));
 });
 
 test("a file system without room takes nothing of an append, and more when there is room", (t) => {
@@ -172,34 +175,34 @@ async function fillUp(path: string): Promise<void> {
   assert.equal(await append(disk, "log", numbered(40 * 1024)), "done");
   assert.equal(fs.statSync(join(path, "log")).size, 4 + 40 * 1024);
   assert.equal(disk.problem, undefined);
-  assert.equal(await answered<"done" | DiskProblem>((answer) => disk.close(answer)), "done");
+  assert.equal(await answered<"done" | DiskError>((callback) => disk.close(callback)), "done");
 }
 
 test("an append and a sync in one breath are one durable write, into room taken ahead", async (t) => {
   const made: string[] = [];
   const real = calls({});
   const watched = calls({
-    open: (path, flags, mode, answer) => {
+    open: (path, flags, mode, callback) => {
       made.push((flags & fs.constants.O_DSYNC) === 0 ? "open" : "open durable");
-      real.open(path, flags, mode, answer);
+      real.open(path, flags, mode, callback);
     },
-    writev: (descriptor, pieces, position, answer) => {
-      made.push(`write ${Buffer.concat(pieces).length} at ${position}`);
-      real.writev(descriptor, pieces, position, answer);
+    writev: (descriptor, buffers, position, callback) => {
+      made.push(`write ${Buffer.concat(buffers).length} at ${position}`);
+      real.writev(descriptor, buffers, position, callback);
     },
-    fdatasync: (descriptor, answer) => {
+    fdatasync: (descriptor, callback) => {
       made.push("sync");
-      real.fdatasync(descriptor, answer);
+      real.fdatasync(descriptor, callback);
     },
-    fsync: (descriptor, answer) => {
+    fsync: (descriptor, callback) => {
       made.push("sync names");
-      real.fsync(descriptor, answer);
+      real.fsync(descriptor, callback);
     },
   });
   const directory = temporaryDirectory(t);
-  const disk = new FileDisk(directory, { calls: watched, atOnceBytesMax: 0 });
-  const both = async (...pieces: Uint8Array[]): Promise<void> => {
-    const appended = append(disk, "log", ...pieces);
+  const disk = new FileDisk(directory, { calls: watched, inlineWriteBytesMax: 0 });
+  const both = async (...buffers: Uint8Array[]): Promise<void> => {
+    const appended = append(disk, "log", ...buffers);
     assert.equal(await sync(disk, "log"), "done");
     assert.equal(await appended, "done");
   };
@@ -219,7 +222,7 @@ test("an append and a sync in one breath are one durable write, into room taken 
   assert.equal(await remove(disk, "log", 14), "done");
   assert.equal(fs.statSync(join(directory, "log")).size, 14);
   await both(numbered(2));
-  await answered<"done" | DiskProblem>((answer) => disk.close(answer));
+  await answered<"done" | DiskError>((callback) => disk.close(callback));
   assert.equal(fs.statSync(join(directory, "log")).size, 16, "a stop in order leaves no zeros");
 });
 
@@ -227,12 +230,12 @@ test("a few bytes that are appended at once meet no room, and failures, like any
   let code = "";
   const real = calls({});
   const failing = calls({
-    writevSync: (...given) => {
+    writevSync: (...provided) => {
       if (code !== "") throw failure(code);
-      return real.writevSync(...given);
+      return real.writevSync(...provided);
     },
   });
-  const disk = open(t, { calls: failing, atOnceBytesMax: 10 });
+  const disk = open(t, { calls: failing, inlineWriteBytesMax: 10 });
   assert.equal(await append(disk, "log", bytes(1)), "done");
   code = "ENOSPC";
   assert.equal(await append(disk, "log", bytes(2)), "full");
@@ -240,8 +243,8 @@ test("a few bytes that are appended at once meet no room, and failures, like any
   assert.equal(await append(disk, "log", bytes(3)), "done");
   assert.deepEqual(disk.read("log", 0, 9), bytes(1, 3));
   code = "EIO";
-  assert.match(((await append(disk, "log", bytes(4))) as DiskProblem).problem, /could not write/);
-  assert.match(((await append(disk, "log", bytes(4))) as DiskProblem).problem, /could not write/);
+  assert.match(((await append(disk, "log", bytes(4))) as DiskError).problem, /could not write/);
+  assert.match(((await append(disk, "log", bytes(4))) as DiskError).problem, /could not write/);
 });
 
 test("no room, told at once, in the middle, or when a file is made", async (t) => {
@@ -250,13 +253,15 @@ test("no room, told at once, in the middle, or when a file is made", async (t) =
     let room = 0;
     let mayOpen = false;
     const narrow = calls({
-      open: (path, flags, mode, answer) =>
-        mayOpen ? real.open(path, flags, mode, answer) : setImmediate(answer, failure(code), -1),
-      writev: (descriptor, pieces, position, answer) => {
-        const some = Buffer.concat(pieces).subarray(0, room);
-        if (room === 0) return void setImmediate(answer, failure(code), 0);
+      open: (path, flags, mode, callback) =>
+        mayOpen
+          ? real.open(path, flags, mode, callback)
+          : setImmediate(callback, failure(code), -1),
+      writev: (descriptor, buffers, position, callback) => {
+        const some = Buffer.concat(buffers).subarray(0, room);
+        if (room === 0) return void setImmediate(callback, failure(code), 0);
         room -= some.length;
-        real.writev(descriptor, [some], position, answer);
+        real.writev(descriptor, [some], position, callback);
       },
     });
     const disk = open(t, { calls: narrow });
@@ -276,45 +281,45 @@ test("no room, told at once, in the middle, or when a file is made", async (t) =
 });
 
 test("after the first failure nothing is tried, and all are told the same", async (t) => {
-  const failing: readonly (readonly [Partial<FileCalls>, RegExp])[] = [
+  const failing: readonly (readonly [Partial<FileSyscalls>, RegExp])[] = [
     [
-      { fdatasync: (_, answer) => void setImmediate(answer, failure("EIO")) },
+      { fdatasync: (_, callback) => void setImmediate(callback, failure("EIO")) },
       /sync .*log \(EIO.*device/,
     ],
     [
-      { writev: (_, __, ___, answer) => void setImmediate(answer, failure("EROFS"), 0) },
+      { writev: (_, __, ___, callback) => void setImmediate(callback, failure("EROFS"), 0) },
       /write .*log \(EROFS.*read-only/,
     ],
     [
-      { writev: (_, __, ___, answer) => void setImmediate(answer, null, 0) },
+      { writev: (_, __, ___, callback) => void setImmediate(callback, null, 0) },
       /write .*log \(the system took no bytes/,
     ],
     [
-      { open: (_, __, ___, answer) => void setImmediate(answer, failure("EMFILE"), -1) },
+      { open: (_, __, ___, callback) => void setImmediate(callback, failure("EMFILE"), -1) },
       /open .*log \(EMFILE.*ulimit/,
     ],
     [
       {
-        writev: (_, __, ___, answer) => void setImmediate(answer, failure("ENOSPC"), 0),
-        ftruncate: (_, __, answer) => void setImmediate(answer, failure("EIO")),
+        writev: (_, __, ___, callback) => void setImmediate(callback, failure("ENOSPC"), 0),
+        ftruncate: (_, __, callback) => void setImmediate(callback, failure("EIO")),
       },
       /cut back .*log \(EIO/,
     ],
     // The first sync covers the directory too.
-    [{ fsync: (_, answer) => void setImmediate(answer, failure("EIO")) }, /sync .*gramme-disk/],
+    [{ fsync: (_, callback) => void setImmediate(callback, failure("EIO")) }, /sync .*gramme-disk/],
   ];
   for (const [replaced, expected] of failing) {
     let count = 0;
     const watched = Object.entries(calls(replaced)).map(([name, call]) => {
-      const counted = (...given: unknown[]): unknown => {
+      const counted = (...provided: unknown[]): unknown => {
         if (name !== "close") count++;
-        return (call as (...args: unknown[]) => unknown)(...given);
+        return (call as (...args: unknown[]) => unknown)(...provided);
       };
       return [name, counted];
     });
-    const disk = open(t, { calls: Object.fromEntries(watched) as FileCalls });
+    const disk = open(t, { calls: Object.fromEntries(watched) as FileSyscalls });
     const answers = Promise.all([append(disk, "log", bytes(1)), sync(disk, "log")]);
-    const problem = (await answers)[1] as DiskProblem;
+    const problem = (await answers)[1] as DiskError;
     assert.match(problem.problem, expected);
     assert.equal(disk.problem, problem);
     const before = count;
@@ -330,9 +335,9 @@ test("bytes that cannot be read are not absent", async (t) => {
   let isBroken = false;
   const real = calls({});
   const broken = calls({
-    readSync: (...given) => {
+    readSync: (...provided) => {
       if (isBroken) throw failure("EIO");
-      return real.readSync(...given);
+      return real.readSync(...provided);
     },
   });
   const disk = open(t, { calls: broken });
@@ -351,13 +356,13 @@ test("the directory is synced when a name came or went, and not otherwise", asyn
   const synced: string[] = [];
   const real = calls({});
   const watched = calls({
-    fsync: (descriptor, answer) => {
+    fsync: (descriptor, callback) => {
       synced.push(fs.fstatSync(descriptor).isDirectory() ? "directory" : "file");
-      real.fsync(descriptor, answer);
+      real.fsync(descriptor, callback);
     },
-    fdatasync: (descriptor, answer) => {
+    fdatasync: (descriptor, callback) => {
       synced.push("data");
-      real.fdatasync(descriptor, answer);
+      real.fdatasync(descriptor, callback);
     },
   });
   const disk = open(t, { calls: watched });
@@ -386,22 +391,22 @@ test("descriptors are few, and never taken from a file that is worked on", async
   let openMax = 0;
   const stalled: (() => void)[] = [];
   const real = calls({});
-  const note = (descriptor: number): number => {
+  const record = (descriptor: number): number => {
     opened.add(descriptor);
     openMax = Math.max(openMax, opened.size);
     return descriptor;
   };
   const watched = calls({
-    open: (path, flags, mode, answer) =>
-      real.open(path, flags, mode, (error, descriptor) => answer(error, note(descriptor))),
-    openSync: (path, flags) => note(real.openSync(path, flags)),
-    close: (descriptor, answer) => {
+    open: (path, flags, mode, callback) =>
+      real.open(path, flags, mode, (error, descriptor) => callback(error, record(descriptor))),
+    openSync: (path, flags) => record(real.openSync(path, flags)),
+    close: (descriptor, callback) => {
       opened.delete(descriptor);
-      real.close(descriptor, answer);
+      real.close(descriptor, callback);
     },
-    writev: (descriptor, pieces, position, answer) => {
-      if (pieces[0]![0] !== 255) return real.writev(descriptor, pieces, position, answer);
-      stalled.push(() => real.writev(descriptor, pieces, position, answer));
+    writev: (descriptor, buffers, position, callback) => {
+      if (buffers[0]![0] !== 255) return real.writev(descriptor, buffers, position, callback);
+      stalled.push(() => real.writev(descriptor, buffers, position, callback));
     },
   });
   const disk = open(t, { calls: watched, descriptorsMax: 4 });
@@ -427,17 +432,17 @@ test("a read opens what an append is opening, and no descriptor is lost", async 
   const real = calls({});
   const disk = new FileDisk(path, {
     calls: calls({
-      open: (...given) => {
+      open: (...provided) => {
         openCount++;
-        real.open(...given);
+        real.open(...provided);
       },
-      openSync: (...given) => {
+      openSync: (...provided) => {
         openCount++;
-        return real.openSync(...given);
+        return real.openSync(...provided);
       },
-      close: (descriptor, answer) => {
+      close: (descriptor, callback) => {
         openCount--;
-        real.close(descriptor, answer);
+        real.close(descriptor, callback);
       },
     }),
   });
@@ -446,7 +451,7 @@ test("a read opens what an append is opening, and no descriptor is lost", async 
   assert.equal(await appending, "done");
   assert.deepEqual(disk.read("log", 0, 9), bytes(1, 2, 3));
   assert.equal(openCount, 1);
-  await answered<unknown>((answer) => disk.close(answer));
+  await answered<unknown>((callback) => disk.close(callback));
   assert.equal(openCount, -1, "and the directory, which is opened apart");
 });
 
@@ -454,9 +459,9 @@ test("reads go on while a file is removed, and none is answered with half of it"
   const disk = open(t);
   await append(disk, "log", numbered(100));
   const removing = remove(disk, "log");
-  let isOver = false;
-  void removing.then(() => (isOver = true));
-  while (!isOver) {
+  let isDone = false;
+  void removing.then(() => (isDone = true));
+  while (!isDone) {
     const read = disk.read("log", 0, 200);
     assert.ok(read.length === 100 || read.length === 0);
     await new Promise(setImmediate);
@@ -467,13 +472,13 @@ test("reads go on while a file is removed, and none is answered with half of it"
 
 test("closing waits for what is under way; afterwards nothing may be asked", async (t) => {
   const disk = new FileDisk(temporaryDirectory(t));
-  const heard: string[] = [];
-  disk.append("log", [bytes(1)], () => heard.push("append"));
-  disk.sync("log", () => heard.push("sync"));
-  assert.equal(await answered<"done" | DiskProblem>((answer) => disk.close(answer)), "done");
-  assert.deepEqual(heard, ["append", "sync"]);
+  const results: string[] = [];
+  disk.append("log", [bytes(1)], () => results.push("append"));
+  disk.sync("log", () => results.push("sync"));
+  assert.equal(await answered<"done" | DiskError>((callback) => disk.close(callback)), "done");
+  assert.deepEqual(results, ["append", "sync"]);
   assert.throws(() => disk.read("log", 0, 1), /closed/);
-  const late = (await append(disk, "log", bytes(2))) as DiskProblem;
+  const late = (await append(disk, "log", bytes(2))) as DiskError;
   assert.match(late.problem, /closed before/);
   const inside = new FileDisk(temporaryDirectory(t));
   await new Promise((resolve) => inside.append("log", [], () => inside.close(resolve)));
@@ -489,7 +494,7 @@ test("a read that fails for want of descriptors or rights is no damage, and ends
     const disk = open(t, { calls: failing });
     await append(disk, "log", bytes(1, 2, 3));
     assert.equal(disk.read("log", 0, 3), UNREADABLE);
-    assert.match(((await append(disk, "log", bytes(4))) as DiskProblem).problem, /could not read/);
+    assert.match(((await append(disk, "log", bytes(4))) as DiskError).problem, /could not read/);
   }
 });
 
@@ -497,22 +502,22 @@ test("a callback that throws harms nobody else", async (t) => {
   const thrown: unknown[] = [];
   const real = calls({});
   const catching = calls({
-    writev: (descriptor, pieces, position, answer) =>
-      real.writev(descriptor, pieces, position, (error, written) => {
+    writev: (descriptor, buffers, position, callback) =>
+      real.writev(descriptor, buffers, position, (error, written) => {
         try {
-          answer(error, written);
-        } catch (mistake) {
-          thrown.push(mistake);
+          callback(error, written);
+        } catch (bug) {
+          thrown.push(bug);
         }
       }),
   });
   const disk = open(t, { calls: catching });
-  const mistake = new Error("of the caller");
+  const bug = new Error("of the caller");
   disk.append("log", [bytes(1)], () => {
-    throw mistake;
+    throw bug;
   });
   assert.equal(await append(disk, "log", bytes(2)), "done");
-  assert.deepEqual(thrown, [mistake]);
+  assert.deepEqual(thrown, [bug]);
   assert.deepEqual(disk.read("log", 0, 9), bytes(1, 2));
 });
 
@@ -543,7 +548,7 @@ test("a path that is no directory is refused by name, with what to do", (t) => {
 test("a file system that nobody can write to is read all the same", async (t) => {
   const path = temporaryDirectory(t);
   fs.writeFileSync(join(path, "a"), "text");
-  const openSync: FileCalls["openSync"] = (file, flags) => {
+  const openSync: FileSyscalls["openSync"] = (file, flags) => {
     if (flags !== fs.constants.O_RDONLY) throw failure("EROFS");
     return fs.openSync(file, flags);
   };
@@ -562,7 +567,7 @@ test("a directory of somebody else is refused by name, with what to do", (t) => 
     const { FileDisk } = await import(${JSON.stringify(new URL("file-disk.js", import.meta.url))});
     if (process.getuid() === 0) process.setuid(65534);
     try { new FileDisk(${JSON.stringify(path)}) } catch (error) { console.log(error.message) }`;
-  const said = execFileSync(process.execPath, ["--input-type=module", "-e", program]).toString();
-  assert.ok(said.includes(path));
-  assert.match(said, /EACCES.*give the user of this process the right/);
+  const output = execFileSync(process.execPath, ["--input-type=module", "-e", program]).toString();
+  assert.ok(output.includes(path));
+  assert.match(output, /EACCES.*give the user of this process the right/);
 });

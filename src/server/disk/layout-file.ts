@@ -15,9 +15,8 @@ import { hash } from "node:crypto";
 import { utf8Decode, utf8Encode } from "../../core/base/utf8.ts";
 import type { StoredIdentity } from "../../core/cluster/identity/identity-file.ts";
 import { UNREADABLE } from "../../core/storage/disk.ts";
-import type { DataDirectory } from "./data-directory.ts";
+import { type DataDirectory, awaitDiskWrite } from "./data-directory.ts";
 import { DirectoryError } from "./directory-error.ts";
-import { written } from "./written.ts";
 
 const FILE = "layout";
 const BYTES_MAX = 1024 * 1024;
@@ -28,7 +27,7 @@ export function layoutDigest(line: string): string {
 }
 
 /** Answers what is wrong when this is not the layout of the directory. */
-export async function agreeOnLayout(
+export async function verifyLayoutFile(
   directory: DataDirectory,
   line: string,
 ): Promise<DirectoryError | undefined> {
@@ -37,15 +36,17 @@ export async function agreeOnLayout(
   const text = bytes === UNREADABLE ? undefined : utf8Decode(bytes);
   if (text === `${line}\n`) return undefined;
   const stored = text?.replaceAll("\0", "").trim() ?? "";
-  if (!isAgreed(identityFile.stored, stored, line)) {
-    const told = stored === "" ? "(it cannot be read)" : stored;
-    const problem = `its layout is "${told}", and that of the settings "${line}"`;
+  if (!matchesIdentity(identityFile.stored, stored, line)) {
+    const storedText = stored === "" ? "(it cannot be read)" : stored;
+    const problem = `its layout is "${storedText}", and that of the settings "${line}"`;
     const hint = "go back to those settings, or name another directory";
     return new DirectoryError(path, problem, hint);
   }
-  await written(path, "the layout", (done) => disk.remove(FILE, 0, done));
-  await written(path, "the layout", (done) => disk.append(FILE, [utf8Encode(`${line}\n`)], done));
-  await written(path, "the layout", (done) => disk.sync(FILE, done));
+  await awaitDiskWrite(path, "the layout", (done) => disk.remove(FILE, 0, done));
+  await awaitDiskWrite(path, "the layout", (done) =>
+    disk.append(FILE, [utf8Encode(`${line}\n`)], done),
+  );
+  await awaitDiskWrite(path, "the layout", (done) => disk.sync(FILE, done));
   return undefined;
 }
 
@@ -53,7 +54,7 @@ export async function agreeOnLayout(
  * Where the file does not say this line. Without an identity there may be no file either, or one
  * that a power failure has left without its bytes.
  */
-function isAgreed(identity: StoredIdentity, stored: string, line: string): boolean {
+function matchesIdentity(identity: StoredIdentity, stored: string, line: string): boolean {
   const digest = identity.kind === "found" ? identity.identity.layout : "";
   if (digest !== "") return digest === layoutDigest(line);
   return identity.kind === "nothing" && stored === "";

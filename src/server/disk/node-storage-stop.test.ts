@@ -6,14 +6,14 @@ import { test, type TestContext } from "node:test";
 import { keyOf } from "../../core/model/ring/key.ts";
 import type { Engine, EngineKind } from "../../core/storage/engine.ts";
 import { openDataDirectory } from "./data-directory.ts";
-import { LevelTree } from "./engines/level-tree.ts";
-import { LmdbTree } from "./engines/lmdb-tree.ts";
+import { LevelDatabase } from "./engines/level-database.ts";
+import { LmdbDatabase } from "./engines/lmdb-database.ts";
 import { NodeStorage } from "./node-storage.ts";
 import { ENGINE_KINDS, STORAGE_DEFAULTS } from "./storage-settings.ts";
 import { temporaryDirectory } from "./temporary-directory.test.ts";
 
 const OWNER = { clusterId: "c", nodeId: "n1", layout: "1 replicas on n1" };
-const SIZES = { segmentBytes: 65_536, reserveBytes: 65_536, recentBytes: 65_536 };
+const SIZES = { segmentBytes: 65_536, reserveBytes: 65_536, tailCacheBytes: 65_536 };
 const KEY = keyOf("b", "k");
 
 function open(dir: string, engine: EngineKind): Promise<NodeStorage> {
@@ -32,7 +32,7 @@ async function wasClean(dir: string): Promise<boolean> {
   return stored.kind === "found" && stored.identity.isClean;
 }
 
-type Sync = (descriptor: number, answer: fs.NoParamCallback) => void;
+type Sync = (descriptor: number, result: fs.NoParamCallback) => void;
 
 /** Stands in for the system's sync until the test is over. */
 function replaceSync(context: TestContext, call: (original: Sync) => Sync): void {
@@ -60,21 +60,21 @@ for (const engine of ENGINE_KINDS) {
 }
 
 for (const [engine, tree] of [
-  ["lmdb", LmdbTree],
-  ["level", LevelTree],
+  ["lmdb", LmdbDatabase],
+  ["level", LevelDatabase],
 ] as const) {
   test(`node storage: ${engine}: rows that were lost while the node stopped are no stop in order`, async (t) => {
     const dir = temporaryDirectory(t);
     const storage = await open(dir, engine);
-    const said: string[] = [];
+    const log: string[] = [];
     const made = storage.engine({
       completed: () => assert.fail("completed"),
-      failed: (problem) => said.push(problem),
+      failed: (problem) => log.push(problem),
     });
     t.mock.method(tree.prototype, "commit", () => Promise.reject(new Error("EIO: i/o error")));
     put(made, 10);
     await new Promise<void>((closed) => made.close(closed));
-    assert.match(said[0]!, /could not be written: EIO/);
+    assert.match(log[0]!, /could not be written: EIO/);
     await assert.rejects(storage.close(true), /did not stop in order: .*EIO/);
     assert.equal(await wasClean(dir), false);
   });
@@ -83,18 +83,18 @@ for (const [engine, tree] of [
 test("node storage: log: a sync that fails while the node stops is told, and is no stop in order", async (t) => {
   const dir = temporaryDirectory(t);
   const storage = await open(dir, "log");
-  const said: string[] = [];
+  const log: string[] = [];
   const made = await new Promise<Engine>((written) => {
     const engine = storage.engine({
       completed: () => written(engine),
-      failed: (problem) => said.push(problem),
+      failed: (problem) => log.push(problem),
     });
     put(engine, 10);
   });
   const error = Object.assign(new Error("EIO: i/o error"), { code: "EIO", errno: -5 });
-  replaceSync(t, () => (_, answer) => void setImmediate(answer, error));
+  replaceSync(t, () => (_, result) => void setImmediate(result, error));
   await new Promise<void>((closed) => made.close(closed));
-  assert.match(said[0]!, /could not sync .*manifest/);
+  assert.match(log[0]!, /could not sync .*manifest/);
   await assert.rejects(storage.close(true), /did not stop in order/);
   assert.equal(await wasClean(dir), false);
 });

@@ -19,32 +19,35 @@
 import { randomUUID } from "node:crypto";
 import { existsSync } from "node:fs";
 import { join } from "node:path";
-import { type BootDecision, type BootReason, decideBoot } from "../../core/cluster/identity/boot.ts";
-import type { Identity } from "../../core/cluster/identity/identity.ts";
-import { LeaseKeeper } from "../../core/cluster/identity/lease-keeper.ts";
-import type { EpochLease } from "../../core/model/causality/epochs.ts";
-import type { Layout } from "../../core/model/ring/layout.ts";
-import { AddressFile, forgetAddresses } from "./address-file.ts";
-import type { AppendAnswer, DiskProblem } from "../../core/storage/disk.ts";
-import type { Engine, EngineEvents } from "../../core/storage/engine.ts";
-import { isBehind, type StoreMark } from "../../core/storage/store-mark.ts";
-import type { ScrubResult } from "../../core/storage/log/scrub.ts";
-import { type DataDirectory, openDataDirectory } from "./data-directory.ts";
-import { DirectoryError } from "./directory-error.ts";
-import { drawnActor } from "./drawn-actor.ts";
-import { givenUpIn, moveAside, nextGivenUp } from "./given-up-rows.ts";
-import type { OpenedEngine } from "./opened-engine.ts";
-import { openEngine } from "./opened-engine.ts";
-import { changedLayout } from "./changed-layout.ts";
-import { LateEngine } from "./late-engine.ts";
-import { agreeOnLayout, layoutDigest } from "./layout-file.ts";
-import { PlaceMark } from "./place-mark.ts";
-import { ENGINE_KINDS, type StorageSettings } from "./storage-settings.ts";
-import { forgetTrees, keepTrees, keptTrees } from "./trees-file.ts";
-import { written } from "./written.ts";
+import {
+  type BootDecision,
+  type BootReason,
+  decideBoot,
+} from "../../core/cluster/identity/boot.ts";
+import type { NodeIdentity } from "../../core/cluster/identity/identity.ts";
+import { LeaseRenewer } from "../../core/cluster/identity/lease-renewer.ts";
+import { PersistedLayout } from "../../core/cluster/rebalance/persisted-layout.ts";
+import { SystemRows } from "../../core/cluster/rebalance/system-rows.ts";
+import type { EpochLease } from "../../core/model/causality/epoch-lease.ts";
+import { Layout } from "../../core/model/ring/layout.ts";
+import type { NodeId } from "../../core/model/ring/node-id.ts";
+import type { AppendResult, DiskError } from "../../core/storage/disk.ts";
+import type { Engine, DiskWriteResult, EngineEvents } from "../../core/storage/engine.ts";
 import type { LogActivity } from "../../core/storage/log/log-engine.ts";
+import type { ScrubResult } from "../../core/storage/log/scrub.ts";
+import { isBehind, type StoreMark } from "../../core/storage/store-mark.ts";
+import { AddressFile, deleteAddressFiles } from "./address-file.ts";
+import { type DataDirectory, openDataDirectory, awaitDiskWrite } from "./data-directory.ts";
+import { DirectoryError } from "./directory-error.ts";
+import { randomActorId } from "./random-actor.ts";
+import { listQuarantined, quarantineData, nextQuarantinePath } from "./quarantine.ts";
+import { verifyLayoutFile, layoutDigest } from "./layout-file.ts";
+import { type OpenedEngine, openEngine } from "./open-engine.ts";
+import { BootMarker } from "./boot-marker.ts";
+import { ENGINE_KINDS, type StorageSettings } from "./storage-settings.ts";
+import { deleteTrees, saveTrees, loadTrees } from "./merkle-snapshot-file.ts";
 
-export interface Owner {
+export interface StorageOwner {
   /** Undefined: whatever is stored, else a new one is drawn. */
   readonly clusterId: string | undefined;
   readonly nodeId: string;
@@ -52,18 +55,18 @@ export interface Owner {
   readonly layout: string;
 }
 
-interface Parts {
+interface NodeStorageParts {
   readonly settings: StorageSettings;
   readonly directory: DataDirectory;
   readonly opened: OpenedEngine;
-  readonly engine: LateEngine;
+  readonly engine: LazyEngine;
   readonly findings: string;
   readonly decision: BootDecision;
   readonly trees: Uint8Array | undefined;
 }
 
 /** What the engine found. */
-interface Found {
+interface RecoveryResult {
   readonly rows: StoreMark;
   /** In words; empty when nothing is wrong. */
   readonly findings: string;
@@ -74,27 +77,27 @@ const LEASE_RETRY_MS = 1_000;
 
 export class NodeStorage {
   readonly settings: StorageSettings;
-  readonly identity: Identity;
+  readonly identity: NodeIdentity;
   readonly reason: BootReason;
   readonly epochs: EpochLease;
   /** What the engine found that a clean stop does not leave, in words; empty when nothing. */
   readonly findings: string;
   readonly #directory: DataDirectory;
   readonly #opened: OpenedEngine;
-  readonly #engine: LateEngine;
-  readonly #keeper: LeaseKeeper;
+  readonly #engine: LazyEngine;
+  readonly #leaseRenewer: LeaseRenewer;
   readonly #addresses: AddressFile;
   #trees: Uint8Array | undefined;
   #events: EngineEvents | undefined = undefined;
   #leaseRetryAt = 0;
-  #isSettled: boolean;
+  #isVerified: boolean;
   /** Where the rows go at the end, if they are given up. */
-  #aside: string | undefined = undefined;
+  #quarantinePath: string | undefined = undefined;
   /** After it nothing is written any more. */
   #problem: string | undefined = undefined;
   #closing: Promise<void> | undefined = undefined;
 
-  private constructor(parts: Parts) {
+  private constructor(parts: NodeStorageParts) {
     const { settings, directory, opened, engine, findings, decision, trees } = parts;
     const { identity, reason, lease } = decision;
     this.settings = settings;
@@ -107,35 +110,37 @@ export class NodeStorage {
     this.#engine = engine;
     this.#trees = trees;
     this.#addresses = new AddressFile(directory.disk);
-    this.#isSettled = identity.isSettled;
-    this.#keeper = new LeaseKeeper({
+    this.#isVerified = identity.isVerified;
+    this.#leaseRenewer = new LeaseRenewer({
       identity,
       lease,
       file: directory.identityFile,
-      onTrouble: (trouble) => this.#onTrouble(trouble),
+      onFault: (fault) => this.#onLeaseError(fault),
     });
   }
 
   /** Rejects with a DirectoryError, or with LibraryMissing. */
-  static async open(settings: StorageSettings, owner: Owner): Promise<NodeStorage> {
+  static async open(settings: StorageSettings, owner: StorageOwner): Promise<NodeStorage> {
     const directory = openDataDirectory(settings.dir);
     try {
-      refuseOtherEngines(directory.path, settings);
-      const mark = new PlaceMark(directory);
+      rejectOtherEngines(directory.path, settings);
+      const mark = new BootMarker(directory);
       // Whose it is, is known before anything in it is touched.
-      decide(directory, mark.place, settings, owner, undefined);
-      const otherLayout = await agreeOnLayout(directory, owner.layout);
-      const kept = keptTrees(directory, rowsOf(directory, settings));
-      const opened = await openEngine(rowsOf(directory, settings), settings);
-      const engine = new LateEngine(opened);
+      decideBootOrThrow(directory, mark.fingerprint, settings, owner, undefined);
+      const layoutMismatch = await verifyLayoutFile(directory, owner.layout);
+      const savedTrees = loadTrees(directory, enginePath(directory, settings));
+      const opened = await openEngine(enginePath(directory, settings), settings);
+      const engine = new LazyEngine(opened);
       const { mark: rows } = opened;
-      const findings = [missing(directory, opened), opened.findings].filter(isSaid).join("; ");
+      const findings = [detectDataLoss(directory, opened), opened.findings]
+        .filter(isNonEmpty)
+        .join("; ");
       try {
-        if (otherLayout !== undefined && changedLayout(engine.rows) === undefined) {
-          throw otherLayout;
+        if (layoutMismatch !== undefined && readPersistedLayout(engine.rows) === undefined) {
+          throw layoutMismatch;
         }
         const decision = await boot(directory, mark, { rows, findings }, settings, owner);
-        const trees = decision.reason === "clean" ? kept : undefined;
+        const trees = decision.reason === "clean" ? savedTrees : undefined;
         return new NodeStorage({
           settings,
           directory,
@@ -146,7 +151,7 @@ export class NodeStorage {
           trees,
         });
       } catch (error) {
-        await opened.rest();
+        await opened.close();
         throw error;
       }
     } catch (error) {
@@ -156,30 +161,32 @@ export class NodeStorage {
   }
 
   get #rows(): string {
-    return rowsOf(this.#directory, this.settings);
+    return enginePath(this.#directory, this.settings);
   }
 
   /** Otherwise its rows may have been put back: see `core/identity/settling.ts`. */
-  get isSettled(): boolean {
-    return this.#isSettled;
+  get isVerified(): boolean {
+    return this.#isVerified;
   }
 
   /** The rows may be believed, from now on and durably. Rejects with a DirectoryError. */
-  async settle(): Promise<void> {
+  async markVerified(): Promise<void> {
     const { path } = this.#directory;
-    await written(path, "that its rows are settled", (done) => this.#keeper.settle(done));
-    this.#isSettled = true;
+    await awaitDiskWrite(path, "that its rows are settled", (done) =>
+      this.#leaseRenewer.markVerified(done),
+    );
+    this.#isVerified = true;
   }
 
   /** When this is closed, the rows are moved out of the way: answers where to. */
-  giveUpRows(): string {
-    this.#aside ??= nextGivenUp(this.#directory.path, this.settings.engine);
-    return this.#aside;
+  quarantineOnClose(): string {
+    this.#quarantinePath ??= nextQuarantinePath(this.#directory.path, this.settings.engine);
+    return this.#quarantinePath;
   }
 
   /** Where rows lie that were given up, also by earlier boots. */
-  get givenUp(): readonly string[] {
-    return givenUpIn(this.#directory.path);
+  get quarantined(): readonly string[] {
+    return listQuarantined(this.#directory.path);
   }
 
   get lastScrub(): ScrubResult | undefined {
@@ -191,18 +198,18 @@ export class NodeStorage {
   }
 
   /** That the cluster has gone over to, if it ever has; as this node has heard of it last. */
-  get changedLayout(): Layout | undefined {
-    return changedLayout(this.#engine.rows);
+  get persistedLayout(): Layout | undefined {
+    return readPersistedLayout(this.#engine.rows);
   }
 
   /** Once. See `OpenedEngine.begin`. */
   engine(events: EngineEvents, share?: () => number): Engine {
     this.#events = events;
     const own: EngineEvents = {
-      completed: (token, answer) => events.completed(token, answer),
+      completed: (token, result) => events.completed(token, result),
       failed: (problem) => this.#fail(problem),
     };
-    return this.#engine.begin(own, share);
+    return this.#engine.start(own, share);
   }
 
   /** Where members were when this node met them last: somewhere to ask. */
@@ -210,8 +217,8 @@ export class NodeStorage {
     return this.#addresses.addresses;
   }
 
-  remember(member: string, address: string): void {
-    this.#addresses.remember(member, address);
+  storeAddress(member: string, address: string): void {
+    this.#addresses.storeAddress(member, address);
   }
 
   /** Of exactly the rows that are there, if a clean stop has left them. Once. */
@@ -222,10 +229,10 @@ export class NodeStorage {
   }
 
   /** Called at the end of every turn of the host: it costs a comparison. */
-  tend(): void {
+  renewLease(): void {
     if (this.#problem !== undefined || this.#closing !== undefined) return;
     if (!this.epochs.runsLow || performance.now() < this.#leaseRetryAt) return;
-    this.#keeper.tend();
+    this.#leaseRenewer.extendIfLow();
   }
 
   /**
@@ -233,14 +240,14 @@ export class NodeStorage {
    * directory was set back under the node, or a clock was. It goes on under a new identity at its
    * next start.
    */
-  outlived(known: number | undefined, refused: (answer: AppendAnswer) => void): void {
+  markSuperseded(known: number | undefined, done: (result: AppendResult) => void): void {
     const { identity } = this;
-    const actor = drawnActor();
+    const actor = randomActorId();
     const generation = Math.max(identity.generation, known ?? 0, Date.now()) + 1;
     this.#problem = "peers know a younger boot";
     const fresh = { actor, generation, leaseEnd: 1, bootFloor: 0 };
-    const doubts = { isClean: false, isSettled: false, hasLaterEra: true } as const;
-    this.#directory.identityFile.write({ ...identity, ...fresh, ...doubts }, refused);
+    const unverified = { isClean: false, isVerified: false, hasLaterGcEpoch: true } as const;
+    this.#directory.identityFile.write({ ...identity, ...fresh, ...unverified }, done);
   }
 
   /**
@@ -254,20 +261,24 @@ export class NodeStorage {
   }
 
   async #close(isClean: boolean, trees: Uint8Array | undefined): Promise<void> {
-    const resting = this.#opened.rest();
+    const closingEngine = this.#opened.close();
     await this.#addresses.close();
-    this.#hear(await resting);
+    this.#checkResult(await closingEngine);
     if (isClean && this.#problem === undefined) {
       if (trees !== undefined && isDurableAtRest(this.settings)) {
-        await keepTrees(this.#directory, this.identity.generation, this.#rows, trees);
+        await saveTrees(this.#directory, this.identity.generation, this.#rows, trees);
       }
       const { mark } = this.#opened;
-      this.#hear(await new Promise((heard) => this.#keeper.stopClean(mark, heard)));
+      this.#checkResult(
+        await new Promise((resolve) => this.#leaseRenewer.stopClean(mark, resolve)),
+      );
     }
     try {
       const { path } = this.#directory;
-      const isWell = this.#problem === undefined;
-      if (this.#aside !== undefined && isWell) moveAside(path, this.settings.engine, this.#aside);
+      const isHealthy = this.#problem === undefined;
+      if (this.#quarantinePath !== undefined && isHealthy) {
+        quarantineData(path, this.settings.engine, this.#quarantinePath);
+      }
     } finally {
       await closed((done) => this.#directory.close(() => done()));
     }
@@ -276,59 +287,59 @@ export class NodeStorage {
     throw new DirectoryError(this.#directory.path, problem, "the next start takes it for a crash");
   }
 
-  #hear(answer: AppendAnswer): void {
-    if (answer !== "done" && answer !== "full") this.#fail(answer.problem);
+  #checkResult(result: AppendResult): void {
+    if (result !== "done" && result !== "full") this.#fail(result.problem);
   }
 
-  #onTrouble(trouble: "full" | DiskProblem): void {
-    if (trouble === "full") this.#leaseRetryAt = performance.now() + LEASE_RETRY_MS;
-    else this.#fail(trouble.problem);
+  #onLeaseError(fault: "full" | DiskError): void {
+    if (fault === "full") this.#leaseRetryAt = performance.now() + LEASE_RETRY_MS;
+    else this.#fail(fault.problem);
   }
 
   #fail(problem: string): void {
     if (this.#problem !== undefined) return;
     this.#problem = problem;
-    void this.#opened.rest();
+    void this.#opened.close();
     this.#events?.failed(`${problem} (data directory ${this.#directory.path})`);
   }
 }
 
 async function boot(
   directory: DataDirectory,
-  mark: PlaceMark,
-  found: Found,
+  mark: BootMarker,
+  found: RecoveryResult,
   settings: StorageSettings,
-  owner: Owner,
+  owner: StorageOwner,
 ): Promise<BootDecision> {
-  const decision = decide(directory, mark.place, settings, owner, found);
-  await forgetTrees(directory);
+  const decision = decideBootOrThrow(directory, mark.fingerprint, settings, owner, found);
+  await deleteTrees(directory);
   // A copy that is tried out elsewhere must not go and find the cluster of the original.
   if (decision.reason === "copied" || decision.reason === "restored") {
-    await forgetAddresses(directory);
+    await deleteAddressFiles(directory);
   }
-  await mark.renew();
-  const identity = { ...decision.identity, place: mark.place };
+  await mark.rotate();
+  const identity = { ...decision.identity, dirFingerprint: mark.fingerprint };
   const { identityFile, path } = directory;
-  await written(path, "the identity", (done) => identityFile.write(identity, done));
-  await mark.settle();
+  await awaitDiskWrite(path, "the identity", (done) => identityFile.write(identity, done));
+  await mark.removePrevious();
   return { ...decision, identity };
 }
 
-function decide(
+function decideBootOrThrow(
   { identityFile: { stored }, path }: DataDirectory,
-  place: string,
+  fingerprint: string,
   { restored }: StorageSettings,
-  { clusterId, nodeId, layout }: Owner,
-  found: Found | undefined,
+  { clusterId, nodeId, layout }: StorageOwner,
+  found: RecoveryResult | undefined,
 ): BootDecision {
   const storedCluster = stored.kind === "found" ? stored.identity.clusterId : undefined;
   const decision = decideBoot(stored, {
     clusterId: clusterId ?? storedCluster ?? `solo-${randomUUID()}`,
     nodeId,
-    freshActor: drawnActor(),
+    freshActor: randomActorId(),
     wallMs: Date.now(),
-    place,
-    engineLost: found !== undefined && isSaid(found.findings),
+    dirFingerprint: fingerprint,
+    engineLost: found !== undefined && isNonEmpty(found.findings),
     rows: found?.rows,
     layout: layoutDigest(layout),
     restored,
@@ -343,28 +354,28 @@ function isDurableAtRest({ engine, sync }: StorageSettings): boolean {
   return engine !== "level" || sync === "always";
 }
 
-function rowsOf({ path }: DataDirectory, { engine }: StorageSettings): string {
+function enginePath({ path }: DataDirectory, { engine }: StorageSettings): string {
   return join(path, engine);
 }
 
 /** What the engine cannot find, because it is not there. */
-function missing(
+function detectDataLoss(
   { identityFile: { stored } }: DataDirectory,
   { isEmpty, mark }: OpenedEngine,
 ): string {
   if (stored.kind !== "found") return "";
-  const { rows, isSettled } = stored.identity;
+  const { rows, isVerified } = stored.identity;
   // It gave them up, or somebody had enough of them.
-  if (isEmpty && !isSettled) return "";
+  if (isEmpty && !isVerified) return "";
   if (isEmpty && rows?.writes !== 0) return "all its rows are gone";
   return isBehind(mark, rows) ? "its rows are older than the node: they were set back" : "";
 }
 
-function isSaid(finding: string): boolean {
+function isNonEmpty(finding: string): boolean {
   return finding !== "";
 }
 
-function refuseOtherEngines(path: string, { engine }: StorageSettings): void {
+function rejectOtherEngines(path: string, { engine }: StorageSettings): void {
   const other = ENGINE_KINDS.find((kind) => kind !== engine && existsSync(join(path, kind)));
   if (other === undefined) return;
   const problem = `it was written by the engine ${other}, and the settings name ${engine}`;
@@ -373,4 +384,68 @@ function refuseOtherEngines(path: string, { engine }: StorageSettings): void {
 
 function closed(close: (done: () => void) => void): Promise<void> {
   return new Promise(close);
+}
+
+/**
+ * An opened engine that is begun when somebody wants to read of it, and told later who hears what
+ * it says: what a node has kept may decide whether there will be one.
+ */
+
+class LazyEngine implements EngineEvents {
+  readonly #opened: Pick<OpenedEngine, "start">;
+  #engine: Engine | undefined = undefined;
+  #events: EngineEvents | undefined = undefined;
+  #share: () => number = () => 1;
+  #problem: string | undefined = undefined;
+
+  constructor(opened: Pick<OpenedEngine, "start">) {
+    this.#opened = opened;
+  }
+
+  /** To be read only, until somebody hears it. */
+  get rows(): Engine {
+    this.#engine ??= this.#opened.start(this, () => this.#share());
+    return this.#engine;
+  }
+
+  /** Once. See `OpenedEngine.begin`. */
+  start(events: EngineEvents, share: () => number = () => 1): Engine {
+    const { rows } = this;
+    this.#events = events;
+    this.#share = share;
+    const problem = this.#problem;
+    if (problem !== undefined) setImmediate(() => events.failed(problem));
+    return rows;
+  }
+
+  completed(token: number, result: DiskWriteResult): void {
+    this.#events?.completed(token, result);
+  }
+
+  failed(problem: string): void {
+    if (this.#events === undefined) this.#problem = problem;
+    else this.#events.failed(problem);
+  }
+}
+
+/**
+ * The layout among the rows of a node: there is one once its cluster has gone over to another than
+ * that of its birth. It is what counts then, whatever the settings say of members.
+ */
+
+/** Before every one that was ever agreed on. */
+const PLACEHOLDER_LAYOUT = new Layout({
+  epoch: 1,
+  clusterId: "none",
+  strategy: "none",
+  replicas: 1,
+  partitionCount: 16,
+  nodes: [{ id: "none" as NodeId, address: "", weight: 1, zone: "" }],
+  ownerIndexes: new Uint16Array(16),
+});
+
+function readPersistedLayout(rows: Engine): Layout | undefined {
+  const own = new SystemRows({ get: rows.get.bind(rows), persist: () => {} }, { high: 0, low: 0 });
+  const { current } = new PersistedLayout(PLACEHOLDER_LAYOUT, own, () => {});
+  return current === PLACEHOLDER_LAYOUT ? undefined : current;
 }

@@ -1,7 +1,6 @@
 /** Where and how a node keeps its rows, with nothing left open. */
 import type { EngineKind, SyncKind } from "../../core/storage/engine.ts";
 
-
 export const ENGINE_KINDS: readonly EngineKind[] = ["log", "lmdb", "level"];
 export const SYNC_KINDS: readonly SyncKind[] = ["always", "interval", "never"];
 
@@ -21,7 +20,7 @@ export interface StorageSettings {
   /** `log` only: room that is kept for deletes and compaction on a full disk. */
   readonly reserveBytes: number;
   /** `log` only: what is kept in memory of the end of the log. */
-  readonly recentBytes: number;
+  readonly tailCacheBytes: number;
   /** The directory comes from a backup: the node goes on under a new identity. */
   readonly restored: boolean;
   /** Rows that were put back count, whatever the other members have forgotten since. */
@@ -38,7 +37,7 @@ export const STORAGE_DEFAULTS: Omit<StorageSettings, "dir"> = {
   syncIntervalMs: 1_000,
   segmentBytes: 32 * MIB,
   reserveBytes: 64 * MIB,
-  recentBytes: 32 * MIB,
+  tailCacheBytes: 32 * MIB,
   restored: false,
   keepRows: false,
   giveUpRows: false,

@@ -2,33 +2,33 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { assert as coreAssert } from "../../core/base/assert.ts";
 import { Random } from "../../core/base/random.ts";
-import { sipKeyOf } from "../../core/base/siphash.ts";
+import { parseSipKey } from "../../core/base/siphash.ts";
 import { LAN_MEMBERSHIP } from "../../core/cluster/membership/membership-config.ts";
 import { DEFAULT_LAYOUT_CONFIG } from "../../core/cluster/rebalance/layout-config.ts";
-import { LAYOUT_ASK } from "../../core/cluster/rebalance/messages.ts";
-import { DEFAULT_FORGETTING_CONFIG } from "../../core/consensus/cas/forgetting-config.ts";
+import { LAYOUT_REQUEST } from "../../core/cluster/rebalance/messages.ts";
+import { DEFAULT_REGISTER_GC_CONFIG } from "../../core/consensus/cas/register-gc.ts";
+import { EpochLease } from "../../core/model/causality/epoch-lease.ts";
 import { keyOf } from "../../core/model/ring/key.ts";
 import { nodeId } from "../../core/model/ring/node-id.ts";
 import type { Message } from "../../core/node/messages.ts";
 import { DEFAULT_CONFIG } from "../../core/protocol/config.ts";
-import { answer, ask, GOODBYE, hello } from "../../core/protocol/messages.ts";
+import { forwardResponse, forwardRequest, GOODBYE, hello } from "../../core/protocol/messages.ts";
 import type { Outcome } from "../../core/protocol/outcomes.ts";
 import { clientRequest } from "../../core/protocol/requests.ts";
-import { DEFAULT_REPAIR_CONFIG } from "../../core/replication/anti-entropy/repair-config.ts";
-import { EpochLease } from "../../core/model/causality/epochs.ts";
-import { DEFAULT_PURGE_CONFIG } from "../../core/replication/tombstone-gc/purge-config.ts";
+import { DEFAULT_ANTI_ENTROPY_CONFIG } from "../../core/replication/anti-entropy/config.ts";
+import { DEFAULT_TOMBSTONE_GC_CONFIG } from "../../core/replication/tombstone-gc/config.ts";
 import type { Engine, EngineEvents } from "../../core/storage/engine.ts";
 import { MemoryEngine } from "../../core/storage/memory-engine.ts";
-import { Turn } from "../../net/tcp/turn.ts";
-import { checkSettings, firstLayout } from "../config/cluster-settings.ts";
-import type { HostFact } from "./host-fact.ts";
-import { type Links, Host } from "./host.ts";
+import { Tick } from "../../net/tcp/tick.ts";
+import { resolveSettings, initialLayout } from "../config/node-settings.ts";
+import type { NodeEvent } from "./events.ts";
+import { type Transport, Host } from "./host.ts";
 
 const N2 = nodeId("n2");
 const KEY = keyOf("test", "a");
 const VALUE = new Uint8Array([1, 2, 3]);
 
-class RecordingLinks implements Links {
+class RecordingTransport implements Transport {
   readonly sent: Message[] = [];
   readonly calls: string[] = [];
 
@@ -38,7 +38,7 @@ class RecordingLinks implements Links {
   contact(address: string): void {
     this.calls.push(`contact ${address}`);
   }
-  follow(): void {
+  updateLayout(): void {
     this.calls.push("follow");
   }
   stopAccepting(): void {
@@ -53,14 +53,14 @@ class RecordingLinks implements Links {
   }
 }
 
-type EngineMaker = (events: EngineEvents) => Engine;
+type EngineFactory = (events: EngineEvents) => Engine;
 
 function hostOf(
   members: number,
-  engine: EngineMaker = (events) => new MemoryEngine(events),
-): { readonly host: Host; readonly links: RecordingLinks; readonly facts: HostFact[] } {
+  engine: EngineFactory = (events) => new MemoryEngine(events),
+): { readonly host: Host; readonly transport: RecordingTransport; readonly events: NodeEvent[] } {
   const peers = [{ id: "n2", address: "127.0.0.1:2" }].slice(0, members - 1);
-  const settings = checkSettings({ id: "n1", listen: "127.0.0.1:1", peers });
+  const settings = resolveSettings({ id: "n1", listen: "127.0.0.1:1", peers });
   const host = new Host({
     id: settings.id,
     actor: { high: 1, low: 2 },
@@ -68,25 +68,25 @@ function hostOf(
     generation: 1,
     config: DEFAULT_CONFIG,
     membership: LAN_MEMBERSHIP,
-    repair: DEFAULT_REPAIR_CONFIG,
-    purge: DEFAULT_PURGE_CONFIG,
-    forgetting: DEFAULT_FORGETTING_CONFIG,
-    changes: DEFAULT_LAYOUT_CONFIG,
-    layout: firstLayout(settings),
+    antiEntropy: DEFAULT_ANTI_ENTROPY_CONFIG,
+    tombstoneGc: DEFAULT_TOMBSTONE_GC_CONFIG,
+    registerGc: DEFAULT_REGISTER_GC_CONFIG,
+    rebalance: DEFAULT_LAYOUT_CONFIG,
+    layout: initialLayout(settings),
     seeds: [],
     epochs: EpochLease.forProcess(),
-    secret: sipKeyOf(new Uint8Array(16)),
+    secret: parseSipKey(new Uint8Array(16)),
     random: new Random(1),
     engine,
-    keeper: undefined,
-    turn: new Turn(),
+    identityStore: undefined,
+    tick: new Tick(),
     drainMs: 20,
   });
-  const links = new RecordingLinks();
-  host.attach(links);
-  const facts: HostFact[] = [];
-  host.onFact((fact) => facts.push(fact));
-  return { host, links, facts };
+  const transport = new RecordingTransport();
+  host.attach(transport);
+  const events: NodeEvent[] = [];
+  host.onEvent((event) => events.push(event));
+  return { host, transport, events };
 }
 
 const put = clientRequest({ operation: "put", key: KEY, value: VALUE });
@@ -96,7 +96,7 @@ function settled(host: Host, request: typeof put): Promise<Outcome> {
   return new Promise((resolve) => host.submit(request, resolve));
 }
 
-const endOfTurn = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
+const endOfTick = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 
 test("host: a request settles after the call, in the same turn", async () => {
   const { host } = hostOf(1);
@@ -104,7 +104,7 @@ test("host: a request settles after the call, in the same turn", async () => {
   host.submit(put, (outcome) => outcomes.push(outcome));
   host.submit(get, (outcome) => outcomes.push(outcome));
   assert.deepEqual(outcomes, []);
-  await endOfTurn();
+  await endOfTick();
   assert.deepEqual(new Set(outcomes.map(({ kind }) => kind)), new Set(["found", "stored"]));
   await host.close();
 });
@@ -135,36 +135,38 @@ test("host: the wall time of a request is the host's, and forwarding is not a cl
 
 test("host: an asker gets its own number back, once", async () => {
   const { host } = hostOf(1);
-  const answers: string[] = [];
-  const asker = {
-    settle: (askId: number, { kind }: Outcome) => answers.push(`${askId} ${kind}`),
+  const results: string[] = [];
+  const requester = {
+    onOutcome: (requestId: number, { kind }: Outcome) => results.push(`${requestId} ${kind}`),
   };
-  host.ask(put, asker, 77);
-  host.ask(put, asker, 77);
-  await endOfTurn();
-  assert.deepEqual(answers, ["77 stored", "77 stored"]);
+  host.handleRequest(put, requester, 77);
+  host.handleRequest(put, requester, 77);
+  await endOfTick();
+  assert.deepEqual(results, ["77 stored", "77 stored"]);
   await host.close();
 });
 
 test("host: a peer's request is the node's own to answer", async () => {
-  const { host, links } = hostOf(2);
+  const { host, transport } = hostOf(2);
   host.receive(N2, hello(1, 1, 0));
-  host.receive(N2, ask({ ...get, id: 9, forwarded: true, r: "one" }));
-  await endOfTurn();
-  const answers = links.sent.filter(({ kind }) => kind === "answer");
+  host.receive(N2, forwardRequest({ ...get, id: 9, forwarded: true, r: "one" }));
+  await endOfTick();
+  const results = transport.sent.filter(({ kind }) => kind === "forward-response");
   assert.deepEqual(
-    answers.map((message) => message.kind === "answer" && [message.id, message.outcome.kind]),
+    results.map(
+      (message) => message.kind === "forward-response" && [message.id, message.outcome.kind],
+    ),
     [[9, "not-found"]],
   );
   await host.close();
 });
 
 test("host: the node's deadlines are kept without anybody calling", async () => {
-  const { host, links } = hostOf(2);
+  const { host, transport } = hostOf(2);
   host.receive(N2, hello(1, 1, 0));
   const outcome = await settled(host, { ...put, timeoutMs: 20, w: "all" });
   assert.equal(outcome.kind === "failed" && outcome.code, "OUTCOME_UNKNOWN");
-  assert.ok(links.sent.some(({ kind }) => kind === "write"));
+  assert.ok(transport.sent.some(({ kind }) => kind === "write"));
   await host.close();
 });
 
@@ -178,18 +180,18 @@ test("host: an engine that completes later is waited for, one that completes at 
   });
   const outcomes: Outcome[] = [];
   host.submit(put, (outcome) => outcomes.push(outcome));
-  await endOfTurn();
-  await endOfTurn();
+  await endOfTick();
+  await endOfTick();
   assert.equal(outcomes.length, 0);
   for (const complete of waiting) complete();
   assert.equal(outcomes.length, 0);
-  await endOfTurn();
+  await endOfTick();
   assert.equal(outcomes[0]!.kind, "stored");
   await host.close();
 });
 
 test("host: a throw from inside the node stops everything and says why (law 9)", async () => {
-  const { host, links } = hostOf(1, (events) => {
+  const { host, transport } = hostOf(1, (events) => {
     const engine = new MemoryEngine(events);
     engine.write = () => coreAssert(false, "the disk lied");
     return engine;
@@ -197,25 +199,25 @@ test("host: a throw from inside the node stops everything and says why (law 9)",
   const fatal: unknown[] = [];
   host.onFatal((error) => fatal.push(error));
   const outcomes: string[] = [];
-  const note = (outcome: Outcome): void => {
+  const record = (outcome: Outcome): void => {
     outcomes.push(outcome.kind === "failed" ? `${outcome.code} ${outcome.detail}` : outcome.kind);
   };
-  host.submit(put, note);
-  host.submit(put, note);
-  host.submit(get, note);
-  await endOfTurn();
+  host.submit(put, record);
+  host.submit(put, record);
+  host.submit(get, record);
+  await endOfTick();
   assert.equal(String(fatal), "AssertionFailure: the disk lied");
-  assert.deepEqual(links.calls, ["abort"]);
+  assert.deepEqual(transport.calls, ["abort"]);
   assert.equal(host.state, "stopped");
   assert.equal(outcomes.length, 3);
   assert.match(outcomes[0]!, /^OUTCOME_UNKNOWN the node has stopped: the disk lied/);
   assert.match(outcomes[2]!, /^QUORUM_NOT_MET/);
 
-  const sentBefore = links.sent.length;
-  host.receive(N2, LAYOUT_ASK);
+  const sentBefore = transport.sent.length;
+  host.receive(N2, LAYOUT_REQUEST);
   host.receive(N2, GOODBYE);
-  host.receive(N2, answer(1, { kind: "failed" } as never));
-  assert.equal(links.sent.length, sentBefore);
+  host.receive(N2, forwardResponse(1, { kind: "failed" } as never));
+  assert.equal(transport.sent.length, sentBefore);
   assert.equal(fatal.length, 1);
 });
 
@@ -230,8 +232,8 @@ test("host: a caller's exception reaches the process, and the other callers thei
   });
   const outcome = await settled(host, get);
   assert.equal(outcome.kind, "found");
-  await endOfTurn();
-  await endOfTurn();
+  await endOfTick();
+  await endOfTick();
   process.removeAllListeners("uncaughtException");
   for (const listener of listeners) process.on("uncaughtException", listener);
   assert.equal(String(thrown), "Error: mine");
@@ -256,12 +258,12 @@ test("host: what was cancelled is not settled, also not by closing", async () =>
     }),
   );
   await host.close();
-  await endOfTurn();
+  await endOfTick();
   assert.equal(isSettled, false);
 });
 
 test("host: closing waits a bounded time for what is open, then says what is known of it", async () => {
-  const { host, links } = hostOf(2);
+  const { host, transport } = hostOf(2);
   host.receive(N2, hello(1, 1, 0));
   const write = settled(host, { ...put, w: "all", timeoutMs: 5_000 });
   const read = settled(host, { ...get, r: "all", timeoutMs: 5_000 });
@@ -273,19 +275,19 @@ test("host: closing waits a bounded time for what is open, then says what is kno
   const [written, found] = await Promise.all([write, read]);
   assert.equal(written.kind === "failed" && written.code, "OUTCOME_UNKNOWN");
   assert.equal(found.kind === "failed" && found.code, "QUORUM_NOT_MET");
-  assert.deepEqual(links.calls, ["stopAccepting", "close"]);
+  assert.deepEqual(transport.calls, ["stopAccepting", "close"]);
 });
 
 test("host: facts are heard until the listener has enough", async () => {
-  const { host, facts } = hostOf(1);
-  const heard: string[] = [];
-  const stop = host.onFact(({ kind }) => heard.push(kind));
+  const { host, events } = hostOf(1);
+  const received: string[] = [];
+  const stop = host.onEvent(({ kind }) => received.push(kind));
   await settled(host, put);
-  const count = heard.length;
+  const count = received.length;
   assert.ok(count > 0);
   stop();
   await settled(host, put);
-  assert.equal(heard.length, count);
-  assert.ok(facts.length > count);
+  assert.equal(received.length, count);
+  assert.ok(events.length > count);
   await host.close();
 });

@@ -6,44 +6,50 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import type { HintReport } from "../../core/replication/handoff/admin.ts";
-import { nodeId } from "../../core/model/ring/node-id.ts";
 import { keyOf } from "../../core/model/ring/key.ts";
-import type { HostFact } from "../runtime/host-fact.ts";
+import { nodeId } from "../../core/model/ring/node-id.ts";
 import type { NodeStatus } from "../../core/node/status.ts";
-import { Traffic } from "../runtime/traffic.ts";
-import { HttpMetrics } from "../../gateway/http/http-metrics.ts";
-import type { Described } from "./family.ts";
+import type { HintReport } from "../../core/replication/handoff/admin.ts";
+import { HttpMetrics } from "../../gateway/http/http-gateway.ts";
+import type { NodeEvent } from "../runtime/events.ts";
+import { TrafficStats } from "../runtime/traffic-stats.ts";
+import type { MetricDescriptor } from "./metric-family.ts";
 import { NodeMetrics } from "./node-metrics.ts";
-import type { NodeReport } from "./status-metrics.ts";
+import type { MetricsSnapshot } from "./status-metrics.ts";
 
 const KEY = keyOf("test", "a");
 const N2 = nodeId("n2");
-const EXCHANGE = { keysCompared: 5, keysMoved: 1, keysUnchanged: 1, keysRecent: 1, keysStuck: 1 };
+const ANTI_ENTROPY_ROUND = {
+  keysCompared: 5,
+  keysMoved: 1,
+  keysUnchanged: 1,
+  keysRecent: 1,
+  keysStuck: 1,
+};
 
-const FACTS: readonly HostFact[] = [
+const EVENTS: readonly NodeEvent[] = [
   {
     kind: "request-finished",
     operation: "get",
     outcome: "found",
     elapsedMs: 2,
     needed: 2,
-    owners: 3,
+    replicaCount: 3,
     key: KEY,
-    isSentOn: false,
+    isForwarded: false,
     traceparent: "",
   },
   { kind: "request-forwarded", key: KEY, to: N2 },
-  { kind: "owner-answered", peer: N2, part: "read", elapsedMs: 1 },
+  { kind: "replica-responded", peer: N2, phase: "read", elapsedMs: 1 },
   { kind: "siblings-seen", key: KEY, count: 2 },
-  { kind: "digest-differed", key: KEY, peer: N2 },
+  { kind: "digest-mismatch", key: KEY, peer: N2 },
   { kind: "read-repaired", key: KEY, target: N2, late: false },
   { kind: "read-written-back", key: KEY, target: N2 },
-  { kind: "hedge-asked", key: KEY, peer: N2 },
+  { kind: "hedge-sent", key: KEY, peer: N2 },
   { kind: "hedge-won", key: KEY, peer: N2 },
   { kind: "row-damaged", key: KEY },
-  { kind: "epoch-taken", key: KEY, epoch: 1, reason: "first" },
-  { kind: "hint-kept", key: KEY, target: N2 },
+  { kind: "epoch-allocated", key: KEY, epoch: 1, reason: "first" },
+  { kind: "hint-stored", key: KEY, target: N2 },
   { kind: "hint-delivered", key: KEY, target: N2 },
   {
     kind: "member-changed",
@@ -56,30 +62,30 @@ const FACTS: readonly HostFact[] = [
   },
   { kind: "accusation-refuted", incarnation: 2 },
   { kind: "awareness-changed", score: 1 },
-  { kind: "stall-noticed", lateMs: 2_000 },
+  { kind: "stall-detected", lateMs: 2_000 },
   {
-    kind: "exchange-finished",
+    kind: "anti-entropy-finished",
     partition: 1,
     peer: N2,
     result: "repaired",
     elapsedMs: 3,
-    ...EXCHANGE,
+    ...ANTI_ENTROPY_ROUND,
   },
-  { kind: "exchange-declined", peer: N2, partition: 1, reason: "busy" },
+  { kind: "anti-entropy-declined", peer: N2, partition: 1, reason: "busy" },
   { kind: "tree-built", partition: 1, damaged: 0, passes: 1 },
-  { kind: "tree-differed", partition: 1, leaves: 2 },
-  { kind: "tombstone-purged", key: KEY, context: new Map() as never },
+  { kind: "tree-mismatch", partition: 1, leaves: 2 },
+  { kind: "tombstone-collected", key: KEY, context: new Map() as never },
   {
-    kind: "purge-finished",
-    result: "purged",
-    asked: 1,
-    purged: 1,
+    kind: "gc-round-finished",
+    result: "collected",
+    candidates: 1,
+    collected: 1,
     waitedFor: undefined,
     elapsedMs: 4,
   },
   { kind: "layout-adopted", epoch: 2 },
   {
-    kind: "partition-filled",
+    kind: "partition-received",
     partition: 1,
     from: [N2],
     without: [],
@@ -87,27 +93,33 @@ const FACTS: readonly HostFact[] = [
     bytes: 90,
     elapsedMs: 5,
   },
-  { kind: "leftovers-erased", partition: 1, rows: 3 },
-  { kind: "peer-linked", peer: N2, generation: 1 },
+  { kind: "stale-partition-erased", partition: 1, rows: 3 },
+  { kind: "peer-connected", peer: N2, generation: 1 },
   { kind: "peer-lost", peer: N2 },
-  { kind: "greeting-failed", remote: "127.0.0.1:1", reason: "silent" },
+  { kind: "handshake-failed", remote: "127.0.0.1:1", reason: "silent" },
   { kind: "client-closed", remote: "127.0.0.1:1", reason: "done" },
   { kind: "message-dropped", from: N2, reason: "late" },
 ];
 
 /** All numbers are `n`, and every flag is up when that is odd. */
-function report(n: number): NodeReport {
+function report(n: number): MetricsSnapshot {
   const isUp = n % 2 === 1;
   const load = {
     inFlight: n,
     inFlightLimit: n,
     latencyMs: n,
-    strain: n,
+    pressure: n,
     shares: [{ kind: "hints", share: n }],
-    repairsLeftOut: n,
+    readRepairsSkipped: n,
     disk: { latencyMs: n, isDegraded: isUp, degraded: [] },
   };
-  const peer = { id: "n2", address: "", state: isUp ? "linked" : "down", problem: "", waiting: {} };
+  const peer = {
+    id: "n2",
+    address: "",
+    state: isUp ? "connected" : "down",
+    problem: "",
+    queuedBytes: {},
+  };
   const status = {
     id: `n${n}`,
     version: "1.0.0",
@@ -118,13 +130,13 @@ function report(n: number): NodeReport {
     bytes: n,
     openRequests: n,
     load,
-    repair: { pairs: 3 * n, proven: n, oldestProofMs: n },
-    tombstones: { tombstones: n, waitsFor: Array.from({ length: n }, () => N2) },
-    hasLostVotes: isUp,
+    repair: { pairs: 3 * n, verified: n, oldestVerifiedMs: n },
+    tombstones: { tombstones: n, waitingFor: Array.from({ length: n }, () => N2) },
+    casRecovering: isUp,
     clients: n,
     log: {
       rowsWritten: n,
-      writesRefused: n,
+      writesRejected: n,
       bytesChanged: n,
       memoryReads: n,
       diskReads: n,
@@ -136,19 +148,19 @@ function report(n: number): NodeReport {
     storage: { scrub: { segments: n, bytes: n, damagedRows: n } },
     peers: [{ ...peer, droppedCount: n, expiredCount: n, outboundBytes: n }],
   } as unknown as NodeStatus;
-  const state = isUp ? "resting" : "waiting";
-  const target = { target: N2, keys: n, bytes: n, state, awayMs: n, rowsPerSecond: n } as const;
+  const state = isUp ? "backing-off" : "waiting";
+  const target = { target: N2, keys: n, bytes: n, state, downMs: n, rowsPerSecond: n } as const;
   const hints: HintReport = { isCounted: true, targets: [target] };
-  const traffic = new Traffic();
+  const traffic = new TrafficStats();
   for (let each = 0; each < n; each++) {
     traffic.onSent("write", 10);
-    traffic.onReceived("written", 10);
+    traffic.onReceived("write-ack", 10);
   }
   return { status, hints, traffic };
 }
 
 /** The lines of each metric that have a number. */
-function numbers(text: string, { name }: Described): string {
+function numbers(text: string, { name }: MetricDescriptor): string {
   const own = new RegExp(`^${name}(_bucket|_sum|_count)?[ {].*$`, "gm");
   return (text.match(own) ?? []).join("\n");
 }
@@ -157,14 +169,14 @@ test("metrics: each of them is in the text, and moves", async () => {
   const metrics = new NodeMetrics();
   const http = new HttpMetrics(metrics.registry);
   const before = metrics.text(report(1));
-  for (const fact of FACTS) metrics.onFact(fact);
+  for (const event of EVENTS) metrics.onEvent(event);
   http.onConnection(1);
-  http.onAnswered("/v1/status", "200", 1);
+  http.onResponse("/v1/status", "200", 1);
   // The event loop is looked at by a clock.
   await sleep(150);
   const after = metrics.text(report(2));
   metrics.stop();
-  for (const described of metrics.registry.described) {
+  for (const described of metrics.registry.descriptors) {
     assert.match(after, new RegExp(`^# TYPE ${described.name} ${described.type}$`, "m"));
     assert.notEqual(numbers(before, described), numbers(after, described), described.name);
   }
@@ -172,7 +184,7 @@ test("metrics: each of them is in the text, and moves", async () => {
 
 test("metrics: no label holds a key", () => {
   const metrics = new NodeMetrics();
-  for (const fact of FACTS) metrics.onFact(fact);
+  for (const event of EVENTS) metrics.onEvent(event);
   assert.ok(!metrics.text(report(1)).includes(KEY));
   metrics.stop();
 });
@@ -181,12 +193,12 @@ test("metrics: docs/metrics.md says of each what it is, and names no other", () 
   const metrics = new NodeMetrics();
   metrics.stop();
   new HttpMetrics(metrics.registry);
-  const rows = metrics.registry.described.map(({ name, type, labels, meaning }) => {
-    return `| \`${name}\` | ${type} | ${labels.map((label) => `\`${label}\``).join(", ")} | ${meaning} |`;
+  const rows = metrics.registry.descriptors.map(({ name, type, labels, help }) => {
+    return `| \`${name}\` | ${type} | ${labels.map((label) => `\`${label}\``).join(", ")} | ${help} |`;
   });
   const doc = readFileSync("docs/metrics.md", "utf8");
-  const told = doc.split("\n").filter((line) => line.startsWith("| `gramme_"));
-  assert.deepEqual(told.map(squeezed).sort(), rows.map(squeezed).sort());
+  const documented = doc.split("\n").filter((line) => /^\| `(gramme|process|nodejs)_/.test(line));
+  assert.deepEqual(documented.map(squeezed).sort(), rows.map(squeezed).sort());
 });
 
 /** The formatter makes the columns of a table even. */

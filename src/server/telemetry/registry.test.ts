@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Registry } from "./registry.ts";
+import { MetricRegistry } from "./registry.ts";
 
 test("registry: the text says what each metric is, and escapes what labels may hold", () => {
-  const registry = new Registry();
+  const registry = new MetricRegistry();
   registry.counter("a_total", "Without labels");
   const b = registry.counter("b_total", "With two", "one", "two");
   b.add(2, "x", 'q"\\\n');
@@ -23,7 +23,7 @@ test("registry: the text says what each metric is, and escapes what labels may h
 });
 
 test("registry: the counts of a histogram add up, bound by bound", () => {
-  const registry = new Registry();
+  const registry = new MetricRegistry();
   const durations = registry.histogram("d_seconds", "How long", "of");
   for (const ms of [0.5, 1, 3]) durations.observe(ms, "x");
   const text = registry.text();
@@ -36,7 +36,7 @@ test("registry: the counts of a histogram add up, bound by bound", () => {
 });
 
 test("registry: labels that grow without end are counted together", () => {
-  const registry = new Registry();
+  const registry = new MetricRegistry();
   const counter = registry.counter("a_total", "Of too many", "of");
   for (let each = 0; each < 5_000; each++) counter.add(1, `k${each}`);
   const lines = registry.text().split("\n");

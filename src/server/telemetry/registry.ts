@@ -5,32 +5,37 @@
  * says: a test compares the two.
  */
 import { assert } from "../../core/base/assert.ts";
-import { Counter, type Described, Histogram, Reading } from "./family.ts";
+import {
+  CounterMetric,
+  type MetricDescriptor,
+  HistogramMetric,
+  SampledMetric,
+} from "./metric-family.ts";
 
 /** The version of the text format. */
 export const METRICS_CONTENT_TYPE = "text/plain; version=0.0.4; charset=utf-8";
 
-export class Registry {
-  readonly #families: Map<string, Counter | Reading | Histogram> = new Map();
+export class MetricRegistry {
+  readonly #families: Map<string, CounterMetric | SampledMetric | HistogramMetric> = new Map();
 
-  counter(name: string, meaning: string, ...labels: readonly string[]): Counter {
-    return this.#declare(new Counter(name, meaning, labels));
+  counter(name: string, help: string, ...labels: readonly string[]): CounterMetric {
+    return this.#register(new CounterMetric(name, help, labels));
   }
 
   /** Events that somebody else counts. */
-  total(name: string, meaning: string, ...labels: readonly string[]): Reading {
-    return this.#declare(new Reading("counter", name, meaning, labels));
+  sampledCounter(name: string, help: string, ...labels: readonly string[]): SampledMetric {
+    return this.#register(new SampledMetric("counter", name, help, labels));
   }
 
-  gauge(name: string, meaning: string, ...labels: readonly string[]): Reading {
-    return this.#declare(new Reading("gauge", name, meaning, labels));
+  gauge(name: string, help: string, ...labels: readonly string[]): SampledMetric {
+    return this.#register(new SampledMetric("gauge", name, help, labels));
   }
 
-  histogram(name: string, meaning: string, ...labels: readonly string[]): Histogram {
-    return this.#declare(new Histogram(name, meaning, labels));
+  histogram(name: string, help: string, ...labels: readonly string[]): HistogramMetric {
+    return this.#register(new HistogramMetric(name, help, labels));
   }
 
-  get described(): readonly Described[] {
+  get descriptors(): readonly MetricDescriptor[] {
     return [...this.#families.values()];
   }
 
@@ -42,7 +47,9 @@ export class Registry {
     return text;
   }
 
-  #declare<Family extends Counter | Reading | Histogram>(family: Family): Family {
+  #register<Family extends CounterMetric | SampledMetric | HistogramMetric>(
+    family: Family,
+  ): Family {
     assert(!this.#families.has(family.name), `two metrics are called ${family.name}`);
     assert(family.labels.length <= 2, `${family.name} has more than two labels`);
     this.#families.set(family.name, family);

@@ -4,29 +4,29 @@
  */
 import type { HintReport } from "../../core/replication/handoff/admin.ts";
 import type { NodeStatus } from "../../core/node/status.ts";
-import type { Flow, Traffic } from "../runtime/traffic.ts";
-import type { Reading } from "./family.ts";
-import type { Registry } from "./registry.ts";
+import type { TrafficCounter, TrafficStats } from "../runtime/traffic-stats.ts";
+import type { SampledMetric } from "./metric-family.ts";
+import type { MetricRegistry } from "./registry.ts";
 import type { LogActivity } from "../../core/storage/log/log-engine.ts";
 
 /** What a number is read from. */
-export interface NodeReport {
+export interface MetricsSnapshot {
   readonly status: NodeStatus;
   readonly hints: HintReport;
   /** Nothing for a node without others. */
-  readonly traffic: Traffic | undefined;
+  readonly traffic: TrafficStats | undefined;
 }
 
-type Read = (report: NodeReport) => void;
+type Collector = (report: MetricsSnapshot) => void;
 
 export class StatusMetrics {
-  readonly #reads: readonly Read[];
+  readonly #collectors: readonly Collector[];
 
-  constructor(registry: Registry) {
-    this.#reads = [
+  constructor(registry: MetricRegistry) {
+    this.#collectors = [
       ...node(registry),
       ...load(registry),
-      ...upkeep(registry),
+      ...maintenance(registry),
       ...engine(registry),
       single(
         registry.gauge("gramme_client_connections", "Connections of native clients now"),
@@ -37,21 +37,21 @@ export class StatusMetrics {
     ];
   }
 
-  read(report: NodeReport): void {
-    for (const read of this.#reads) read(report);
+  read(report: MetricsSnapshot): void {
+    for (const read of this.#collectors) read(report);
   }
 }
 
 /** A number without labels. What is not known now is not there. */
-function single(reading: Reading, value: (status: NodeStatus) => number | null): Read {
+function single(metric: SampledMetric, value: (status: NodeStatus) => number | null): Collector {
   return ({ status }) => {
     const now = value(status);
-    reading.clear();
-    if (now !== null) reading.set(now);
+    metric.clear();
+    if (now !== null) metric.set(now);
   };
 }
 
-function node(registry: Registry): readonly Read[] {
+function node(registry: MetricRegistry): readonly Collector[] {
   const info = registry.gauge(
     "gramme_node_info",
     "Always 1; its labels say who this is",
@@ -85,15 +85,15 @@ function node(registry: Registry): readonly Read[] {
   ];
 }
 
-function load(registry: Registry): readonly Read[] {
+function load(registry: MetricRegistry): readonly Collector[] {
   const open = registry.gauge("gramme_open_requests", "Requests for which somebody is waited for");
   const inFlight = registry.gauge("gramme_requests_in_flight", "Requests without an answer yet");
   const limit = registry.gauge(
     "gramme_requests_in_flight_limit",
     "So many the node takes now; one more is refused",
   );
-  const strain = registry.gauge(
-    "gramme_strain_ratio",
+  const pressure = registry.gauge(
+    "gramme_load_pressure_ratio",
     "How hard it is for clients right now, from 0 to 1",
   );
   const shares = registry.gauge(
@@ -101,8 +101,8 @@ function load(registry: Registry): readonly Read[] {
     "Of its usual pace, what each kind of background work has: below 1 it gives way to clients",
     "kind",
   );
-  const leftOut = registry.total(
-    "gramme_read_repairs_left_out_total",
+  const skipped = registry.sampledCounter(
+    "gramme_read_repairs_skipped_total",
     "Read repairs that gave way to clients",
   );
   const latency = registry.gauge(
@@ -117,47 +117,47 @@ function load(registry: Registry): readonly Read[] {
     single(open, ({ openRequests }) => openRequests),
     single(inFlight, (status) => status.load.inFlight),
     single(limit, (status) => status.load.inFlightLimit),
-    single(strain, (status) => status.load.strain),
+    single(pressure, (status) => status.load.pressure),
     ({ status }) => {
       for (const { kind, share } of status.load.shares) shares.set(share, kind);
     },
-    single(leftOut, (status) => status.load.repairsLeftOut),
+    single(skipped, (status) => status.load.readRepairsSkipped),
     single(latency, (status) => status.load.disk.latencyMs / 1_000),
     single(degraded, (status) => (status.load.disk.isDegraded ? 1 : 0)),
   ];
 }
 
-function upkeep(registry: Registry): readonly Read[] {
+function maintenance(registry: MetricRegistry): readonly Collector[] {
   const pending = registry.gauge("gramme_hints_pending", "Writes kept for an owner now", "target");
   const pendingBytes = registry.gauge(
     "gramme_hints_pending_bytes",
     "Bytes of writes kept for an owner now",
     "target",
   );
-  const resting = registry.gauge(
-    "gramme_hints_resting",
+  const backingOff = registry.gauge(
+    "gramme_hints_backing_off",
     "1 while the owner has refused them, or did not answer, and is left in peace",
     "target",
   );
   const pairs = registry.gauge(
-    "gramme_repair_pairs",
+    "gramme_anti_entropy_pairs",
     "Partitions of the node, once for each other owner, by whether they were proven in sync",
     "state",
   );
   const oldest = registry.gauge(
-    "gramme_repair_oldest_proof_seconds",
+    "gramme_anti_entropy_oldest_sync_age_seconds",
     "How long ago the oldest of the last proofs of being in sync was",
   );
   const tombstones = registry.gauge(
     "gramme_tombstones",
     "Deletions that are not forgotten yet, of keys whose home is the node",
   );
-  const waits = registry.gauge(
-    "gramme_tombstones_wait_for",
+  const blockers = registry.gauge(
+    "gramme_tombstone_gc_blocking_members",
     "Members that must come back before deletions can be forgotten",
   );
-  const votes = registry.gauge(
-    "gramme_votes_lost",
+  const casRecovering = registry.gauge(
+    "gramme_cas_recovering",
     "1 while the node has to learn its votes on registers of cas buckets again",
   );
   const scrubbed = registry.gauge(
@@ -166,57 +166,66 @@ function upkeep(registry: Registry): readonly Read[] {
   );
   return [
     ({ hints }) => {
-      for (const reading of [pending, pendingBytes, resting]) reading.clear();
+      for (const metric of [pending, pendingBytes, backingOff]) metric.clear();
       for (const { target, keys, bytes, state } of hints.targets) {
         pending.set(keys, target);
         pendingBytes.set(bytes, target);
-        resting.set(state === "resting" ? 1 : 0, target);
+        backingOff.set(state === "backing-off" ? 1 : 0, target);
       }
     },
     ({ status: { repair } }) => {
-      pairs.set(repair.proven, "proven");
-      pairs.set(repair.pairs - repair.proven, "unproven");
+      pairs.set(repair.verified, "verified");
+      pairs.set(repair.pairs - repair.verified, "unverified");
     },
-    single(oldest, ({ repair: { oldestProofMs } }) => oldestProofMs && oldestProofMs / 1_000),
+    single(
+      oldest,
+      ({ repair: { oldestVerifiedMs } }) => oldestVerifiedMs && oldestVerifiedMs / 1_000,
+    ),
     single(tombstones, (status) => status.tombstones.tombstones),
-    single(waits, (status) => status.tombstones.waitsFor.length),
-    single(votes, ({ hasLostVotes }) => (hasLostVotes ? 1 : 0)),
+    single(blockers, (status) => status.tombstones.waitingFor.length),
+    single(casRecovering, (status) => (status.casRecovering ? 1 : 0)),
     single(scrubbed, ({ storage }) => storage?.scrub?.damagedRows ?? null),
   ];
 }
 
-function engine(registry: Registry): readonly Read[] {
-  const of = (field: keyof LogActivity, reading: Reading): Read =>
-    single(reading, ({ log }) => log && Number(log[field]));
+function engine(registry: MetricRegistry): readonly Collector[] {
+  const of = (field: keyof LogActivity, metric: SampledMetric): Collector =>
+    single(metric, ({ log }) => log && Number(log[field]));
   return [
-    of("rowsWritten", registry.total("gramme_log_rows_written_total", "Rows appended to the log")),
+    of(
+      "rowsWritten",
+      registry.sampledCounter("gramme_log_rows_written_total", "Rows appended to the log"),
+    ),
     of(
       "memoryReads",
-      registry.total(
+      registry.sampledCounter(
         "gramme_log_memory_reads_total",
         "Rows that were read from what was written of late",
       ),
     ),
     of(
       "diskReads",
-      registry.total("gramme_log_disk_reads_total", "Rows that were read from files"),
+      registry.sampledCounter("gramme_log_disk_reads_total", "Rows that were read from files"),
     ),
     of(
       "compactions",
-      registry.total("gramme_log_compactions_total", "Segments that were compacted"),
+      registry.sampledCounter("gramme_log_compactions_total", "Segments that were compacted"),
     ),
     of(
       "compactionsFailed",
-      registry.total("gramme_log_compactions_failed_total", "Compactions that found no room"),
+      registry.sampledCounter(
+        "gramme_log_compactions_failed_total",
+        "Compactions that found no room",
+      ),
     ),
     of("segments", registry.gauge("gramme_log_segments", "Files of the log")),
     of("isFull", registry.gauge("gramme_log_full", "1 while writes are refused for lack of room")),
   ];
 }
 
-function peers(registry: Registry): readonly Read[] {
-  const linked = registry.gauge(
-    "gramme_peer_linked",
+function peers(registry: MetricRegistry): readonly Collector[] {
+  const connected = registry.gauge(
+    "gramme_peer_connected",
     "1 while there is a connection with the peer",
     "peer",
   );
@@ -225,21 +234,21 @@ function peers(registry: Registry): readonly Read[] {
     "Bytes that wait for the peer",
     "peer",
   );
-  const dropped = registry.total(
+  const dropped = registry.sampledCounter(
     "gramme_peer_messages_dropped_total",
     "Messages for the peer that found no connection or no room",
     "peer",
   );
-  const expired = registry.total(
+  const expired = registry.sampledCounter(
     "gramme_peer_messages_expired_total",
     "Requests for the peer that were not sent, since their time passed while they waited",
     "peer",
   );
   return [
     ({ status }) => {
-      for (const reading of [linked, outbound, dropped, expired]) reading.clear();
+      for (const metric of [connected, outbound, dropped, expired]) metric.clear();
       for (const peer of status.peers) {
-        linked.set(peer.state === "linked" ? 1 : 0, peer.id);
+        connected.set(peer.state === "connected" ? 1 : 0, peer.id);
         outbound.set(peer.outboundBytes, peer.id);
         dropped.set(peer.droppedCount, peer.id);
         expired.set(peer.expiredCount, peer.id);
@@ -248,31 +257,35 @@ function peers(registry: Registry): readonly Read[] {
   ];
 }
 
-function messages(registry: Registry): readonly Read[] {
-  const sent = registry.total("gramme_messages_sent_total", "Messages to other nodes", "kind");
-  const sentBytes = registry.total(
+function messages(registry: MetricRegistry): readonly Collector[] {
+  const sent = registry.sampledCounter(
+    "gramme_messages_sent_total",
+    "Messages to other nodes",
+    "kind",
+  );
+  const sentBytes = registry.sampledCounter(
     "gramme_messages_sent_bytes_total",
     "Bytes of messages to other nodes",
     "kind",
   );
-  const received = registry.total(
+  const received = registry.sampledCounter(
     "gramme_messages_received_total",
     "Messages from other nodes",
     "kind",
   );
-  const receivedBytes = registry.total(
+  const receivedBytes = registry.sampledCounter(
     "gramme_messages_received_bytes_total",
     "Bytes of messages from other nodes",
     "kind",
   );
   const copy = (
-    flows: ReadonlyMap<string, Readonly<Flow>> | undefined,
-    counts: Reading,
-    bytes: Reading,
+    counters: ReadonlyMap<string, Readonly<TrafficCounter>> | undefined,
+    counts: SampledMetric,
+    bytes: SampledMetric,
   ): void => {
-    for (const [kind, flow] of flows ?? []) {
-      counts.set(flow.messages, kind);
-      bytes.set(flow.bytes, kind);
+    for (const [kind, counter] of counters ?? []) {
+      counts.set(counter.messages, kind);
+      bytes.set(counter.bytes, kind);
     }
   };
   return [

@@ -6,59 +6,64 @@
  * they have for it, what they may send until then, and the clients that are in.
  */
 import { createServer, type Server, type Socket } from "node:net";
-import type { FrameSocket, Plant } from "../../net/tcp/frame-socket.ts";
-import type { Greeter, HandshakeFailure } from "../../net/tcp/handshake.ts";
+import type { FrameSocket, SocketEnv } from "../../net/tcp/frame-socket.ts";
+import type { HandshakeDelegate, HandshakeFailure } from "../../net/tcp/handshake.ts";
 import type { Address } from "../../net/tcp/address.ts";
-import type { Entrance } from "../../net/tcp/security.ts";
-import type { Greeting } from "../../core/wire/greeting.ts";
-import type { HostFact } from "../runtime/host-fact.ts";
-import type { Refusal } from "../../core/wire/refusal.ts";
-import { DONE, Handshake } from "../../net/tcp/handshake.ts";
+import type { SecureAcceptor } from "../../net/tcp/security.ts";
+import type { HandshakeMessage } from "../../core/wire/handshake.ts";
+import type { NodeEvent } from "../runtime/events.ts";
+import type { ConnectionRejection } from "../../core/wire/rejection.ts";
+import { DISCARD_HANDLER, Handshake } from "../../net/tcp/handshake.ts";
 import { FrameSocket as Frames } from "../../net/tcp/frame-socket.ts";
 import { assert } from "../../core/base/assert.ts";
-import { encodeRefusal } from "../../core/wire/refusal.ts";
-import { noteFailure } from "./peer.ts";
+import { encodeRejection } from "../../core/wire/rejection.ts";
+import { emitHandshakeFailure } from "./peer.ts";
 
 /**
  * Connections in their first seconds. A cluster that restarts has one for each node and client at a
  * time.
  */
-const GREETING_COUNT_MAX = 1_024;
+const PENDING_HANDSHAKES_MAX = 1_024;
 const BACKLOG = 1_024;
 
-export interface ListenerOwner {
-  greeting(): Greeting;
+export interface ListenerDelegate {
+  localHandshake(): HandshakeMessage;
   /** What speaks against this node or client, beyond what every greeting is checked for. */
-  judge(theirs: Greeting): Refusal | undefined;
-  onNode(frames: FrameSocket, theirs: Greeting): void;
+  validatePeer(remote: HandshakeMessage): ConnectionRejection | undefined;
+  onNode(frames: FrameSocket, remote: HandshakeMessage): void;
   /** It knows now who is here, and says where it is itself. */
-  onScout(frames: FrameSocket, theirs: Greeting): void;
+  onProbe(frames: FrameSocket, remote: HandshakeMessage): void;
   onClient(frames: FrameSocket): void;
-  note(fact: HostFact): void;
+  emit(event: NodeEvent): void;
 }
 
-export class Listener implements Greeter {
-  readonly #plant: Plant;
-  readonly #greetingTimeoutMs: number;
+export class NodeListener implements HandshakeDelegate {
+  readonly #socketEnv: SocketEnv;
+  readonly #handshakeTimeoutMs: number;
   readonly #server: Server;
-  readonly #entrance: Entrance | undefined;
-  readonly #greetingNow: Set<FrameSocket> = new Set();
-  #owner: ListenerOwner | undefined = undefined;
+  readonly #tlsAcceptor: SecureAcceptor | undefined;
+  readonly #pendingHandshakes: Set<FrameSocket> = new Set();
+  #delegate: ListenerDelegate | undefined = undefined;
 
-  constructor(plant: Plant, greetingTimeoutMs: number) {
-    this.#plant = plant;
-    this.#greetingTimeoutMs = greetingTimeoutMs;
+  constructor(socketEnv: SocketEnv, handshakeTimeoutMs: number) {
+    this.#socketEnv = socketEnv;
+    this.#handshakeTimeoutMs = handshakeTimeoutMs;
     const onSocket = (socket: Socket): void => this.#onConnection(socket);
     const onFailure = (remote: string, reason: string): void =>
-      this.#owner?.note({ kind: "greeting-failed", remote, reason });
-    const entrance = plant.security?.entrance({ onSocket, onFailure }, greetingTimeoutMs);
-    this.#entrance = entrance;
-    this.#server = createServer(entrance === undefined ? onSocket : (raw) => entrance.take(raw));
+      this.#delegate?.emit({ kind: "handshake-failed", remote, reason });
+    const tlsAcceptor = socketEnv.security?.createAcceptor(
+      { onSocket, onFailure },
+      handshakeTimeoutMs,
+    );
+    this.#tlsAcceptor = tlsAcceptor;
+    this.#server = createServer(
+      tlsAcceptor === undefined ? onSocket : (raw) => tlsAcceptor.accept(raw),
+    );
   }
 
   /** From here on connections are answered; those before are turned away. */
-  serve(owner: ListenerOwner): void {
-    this.#owner = owner;
+  serve(delegate: ListenerDelegate): void {
+    this.#delegate = delegate;
   }
 
   /** Resolves to the address with its true port, or rejects with the system's error. */
@@ -78,64 +83,68 @@ export class Listener implements Greeter {
 
   /** Takes no further connection. Resolves when those that are there have ended. */
   stop(): Promise<void> {
-    this.#entrance?.close();
-    for (const frames of this.#greetingNow) frames.destroy("the node is being closed");
+    this.#tlsAcceptor?.close();
+    for (const frames of this.#pendingHandshakes) frames.destroy("the node is being closed");
     return new Promise((resolve) => {
       this.#server.close(() => resolve());
     });
   }
 
-  greeting(): Greeting {
-    return this.#served.greeting();
+  localHandshake(): HandshakeMessage {
+    return this.#activeDelegate.localHandshake();
   }
 
-  judge(theirs: Greeting): Refusal | undefined {
-    return this.#served.judge(theirs);
+  validatePeer(remote: HandshakeMessage): ConnectionRejection | undefined {
+    return this.#activeDelegate.validatePeer(remote);
   }
 
-  onGreeted(frames: FrameSocket, theirs: Greeting): void {
-    this.#greetingNow.delete(frames);
-    if (theirs.role === "node") this.#served.onNode(frames, theirs);
-    else if (theirs.role === "scout") this.#served.onScout(frames, theirs);
-    else this.#served.onClient(frames);
+  onHandshakeComplete(frames: FrameSocket, remote: HandshakeMessage): void {
+    this.#pendingHandshakes.delete(frames);
+    if (remote.role === "node") this.#activeDelegate.onNode(frames, remote);
+    else if (remote.role === "probe") this.#activeDelegate.onProbe(frames, remote);
+    else this.#activeDelegate.onClient(frames);
   }
 
   onFailed(frames: FrameSocket, failure: HandshakeFailure): void {
-    this.#greetingNow.delete(frames);
-    noteFailure(this.#served, frames.remote, failure);
+    this.#pendingHandshakes.delete(frames);
+    emitHandshakeFailure(this.#activeDelegate, frames.remote, failure);
   }
 
   #onConnection(socket: Socket): void {
-    if (this.#owner === undefined) {
+    if (this.#delegate === undefined) {
       socket.destroy();
       return;
     }
-    if (this.#greetingNow.size >= GREETING_COUNT_MAX) this.#dropOldest();
-    const frames = new Frames(socket, DONE, this.#plant);
-    const refusal = this.#plant.security?.refuseStranger(socket);
-    if (refusal !== undefined) {
-      encodeRefusal(frames.writer, refusal);
+    if (this.#pendingHandshakes.size >= PENDING_HANDSHAKES_MAX) this.#dropOldest();
+    const frames = new Frames(socket, DISCARD_HANDLER, this.#socketEnv);
+    const rejection = this.#socketEnv.security?.checkClient(socket);
+    if (rejection !== undefined) {
+      encodeRejection(frames.writer, rejection);
       frames.end("refused");
-      return noteFailure(this.#owner, frames.remote, { kind: "refused", by: "us", refusal });
+      return emitHandshakeFailure(this.#delegate, frames.remote, {
+        kind: "refused",
+        by: "us",
+        rejection,
+      });
     }
-    this.#greetingNow.add(frames);
-    new Handshake(frames, this, this.#greetingTimeoutMs);
+    this.#pendingHandshakes.add(frames);
+    new Handshake(frames, this, this.#handshakeTimeoutMs);
   }
 
   /** A flood of connections that say nothing must not keep out one that does. */
   #dropOldest(): void {
-    for (const frames of this.#greetingNow) {
-      this.#greetingNow.delete(frames);
+    for (const frames of this.#pendingHandshakes) {
+      this.#pendingHandshakes.delete(frames);
       return frames.destroy("silent, and others are waiting");
     }
   }
 
   #onServerError(error: Error): void {
-    this.#owner?.note({ kind: "greeting-failed", remote: "listener", reason: error.message });
+    this.#delegate?.emit({ kind: "handshake-failed", remote: "listener", reason: error.message });
   }
 
-  get #served(): ListenerOwner {
-    assert(this.#owner !== undefined, "a handshake before serve");
-    return this.#owner;
+  get #activeDelegate(): ListenerDelegate {
+    assert(this.#delegate !== undefined, "a handshake before serve");
+    return this.#delegate;
   }
 }

@@ -14,11 +14,11 @@
  * none waits for ever. Lanes are bounded in bytes and frames; a class with clients behind it takes
  * the room of those without. A request whose time passed while it waited is not sent.
  */
+import { assert } from "../../core/base/assert.ts";
 import type { ByteWriter } from "../../core/base/bytes.ts";
 import type { Message } from "../../core/node/messages.ts";
 import { LANES, type LaneName } from "../../core/node/status.ts";
 import type { WriterPool } from "../../net/tcp/writer-pool.ts";
-import { Lane } from "./lane.ts";
 
 const REQUESTS = 1;
 const READ_REPAIR = 2;
@@ -26,10 +26,10 @@ const HINTS = 3;
 const ANTI_ENTROPY = 4;
 
 /** Of all the bytes that may wait for a peer, with how many a frame of this class is dropped. */
-const ROOM_SHARES: readonly number[] = [1.125, 1, 1 / 2, 3 / 8, 1 / 4];
+const CAPACITY_RATIOS: readonly number[] = [1.125, 1, 1 / 2, 3 / 8, 1 / 4];
 const FRAMES_MAX = 262_144;
 const WRITE_BYTES_MAX: number = 256 * 1024;
-const TURNS = 8;
+const FAIRNESS_INTERVAL = 8;
 
 export class OutboundLanes {
   /** Frames whose time passed while they waited. */
@@ -37,11 +37,11 @@ export class OutboundLanes {
   /** About so much of a write is decided at a time. */
   readonly writeBytes: number;
   readonly #bytesMax: number;
-  readonly #lanes: readonly Lane[];
-  #turn = 0;
+  readonly #lanes: readonly FrameQueue[];
+  #writeCount = 0;
 
   constructor(pool: WriterPool, bytesMax: number) {
-    this.#lanes = LANES.map(() => new Lane(pool));
+    this.#lanes = LANES.map(() => new FrameQueue(pool));
     this.#bytesMax = bytesMax;
     this.writeBytes = Math.min(WRITE_BYTES_MAX, bytesMax / 4);
   }
@@ -59,7 +59,7 @@ export class OutboundLanes {
   }
 
   /** By name, those in which something waits. */
-  waiting(): Readonly<Partial<Record<LaneName, number>>> {
+  queuedBytes(): Readonly<Partial<Record<LaneName, number>>> {
     const waiting: Partial<Record<LaneName, number>> = {};
     for (const [index, name] of LANES.entries()) {
       const { bytes } = this.#lanes[index]!;
@@ -76,30 +76,30 @@ export class OutboundLanes {
     index: number,
     bytesElsewhere: number,
     onDropped: (frames: number) => void,
-  ): Lane | undefined {
+  ): FrameQueue | undefined {
     const lane = this.#lanes[index]!;
     if (lane.frames >= FRAMES_MAX) return undefined;
-    const room = this.#bytesMax * ROOM_SHARES[index]!;
-    if (bytesElsewhere + this.bytes < room) return lane;
+    const capacity = this.#bytesMax * CAPACITY_RATIOS[index]!;
+    if (bytesElsewhere + this.bytes < capacity) return lane;
     if (index > REQUESTS) return undefined;
     for (let last = LANES.length - 1; last > REQUESTS; last--) {
       onDropped(this.#lanes[last]!.clear());
-      if (bytesElsewhere + this.bytes < room) return lane;
+      if (bytesElsewhere + this.bytes < capacity) return lane;
     }
     return undefined;
   }
 
   /** Fills a write with what goes first. */
-  moveInto(now: number, writer: ByteWriter): void {
+  drainInto(now: number, writer: ByteWriter): void {
     if (this.frames === 0) return;
-    if (++this.#turn % TURNS === 0) this.#move(now, writer, this.#last());
+    if (++this.#writeCount % FAIRNESS_INTERVAL === 0) this.#move(now, writer, this.#last());
     for (const lane of this.#lanes) {
       while (lane.frames > 0 && writer.length < this.writeBytes) this.#move(now, writer, lane);
     }
   }
 
   /** The last words: what somebody waits for, however much it is. */
-  moveAllWanted(now: number, writer: ByteWriter): void {
+  flushEssential(now: number, writer: ByteWriter): void {
     for (const lane of this.#lanes.slice(0, READ_REPAIR)) {
       while (lane.frames > 0) this.#move(now, writer, lane);
     }
@@ -112,38 +112,122 @@ export class OutboundLanes {
     return frames;
   }
 
-  #last(): Lane {
+  #last(): FrameQueue {
     return this.#lanes.findLast(({ frames }) => frames > 0)!;
   }
 
-  #move(now: number, writer: ByteWriter, lane: Lane): void {
-    if (!lane.move(now, writer)) this.expiredCount++;
+  #move(now: number, writer: ByteWriter, lane: FrameQueue): void {
+    if (!lane.dequeueInto(now, writer)) this.expiredCount++;
   }
 }
 
 /** `isPatient`: a write that no client waits for, as when a hint is delivered. */
-export function laneOf(message: Message, isPatient: boolean): number {
+export function laneOf(message: Message, isLowPriority: boolean): number {
   switch (message.kind) {
-    case "member-talk":
-    case "condition":
-    case "layout-ask":
-    case "layout-told":
+    case "membership":
+    case "disk-health":
+    case "layout-request":
+    case "layout-response":
       return 0;
-    case "repair":
+    case "read-repair":
       return READ_REPAIR;
-    case "repair-talk":
-    case "purge-talk":
+    case "anti-entropy":
+    case "tombstone-gc":
       return ANTI_ENTROPY;
-    case "layout-talk":
-      return "rows" in message.talk ? ANTI_ENTROPY : 0;
+    case "rebalance":
+      return "rows" in message.payload ? ANTI_ENTROPY : 0;
     default:
-      return isPatient ? HINTS : REQUESTS;
+      return isLowPriority ? HINTS : REQUESTS;
   }
 }
 
 /** When nobody waits for this message any more. */
 export function expiryOf(message: Message, now: number): number {
   if ("remainingMs" in message) return now + message.remainingMs;
-  const isTimed = message.kind === "ask" && message.request.timeoutMs > 0;
+  const isTimed = message.kind === "forward-request" && message.request.timeoutMs > 0;
   return isTimed ? now + message.request.timeoutMs : Number.POSITIVE_INFINITY;
+}
+
+/**
+ * Frames of one kind that wait for room in a socket, first in, first out, each with the instant
+ * from which on nobody wants it any more.
+ *
+ *     bytes    │ taken │ frame │ frame │ frame │      cut by the length that each begins with
+ *     expiry             9000    ∞       9120
+ *              0       head                    length
+ */
+
+const LENGTH_BYTES = 4;
+/** What was taken is moved over when it is so much, and more than what waits. */
+const COMPACT_THRESHOLD_BYTES: number = 256 * 1024;
+
+class FrameQueue {
+  readonly #pool: WriterPool;
+  #writer: ByteWriter | undefined = undefined;
+  #head = 0;
+  #expiries: number[] = [];
+  #first = 0;
+
+  constructor(pool: WriterPool) {
+    this.#pool = pool;
+  }
+
+  get bytes(): number {
+    return this.#writer === undefined ? 0 : this.#writer.length - this.#head;
+  }
+
+  get frames(): number {
+    return this.#expiries.length - this.#first;
+  }
+
+  /** The next frame goes in here, whole, and then `push` says so. */
+  get writer(): ByteWriter {
+    return (this.#writer ??= this.#pool.acquire());
+  }
+
+  push(expiresAt: number): void {
+    this.#expiries.push(expiresAt);
+  }
+
+  /** Hands the first frame to the writer, unless nobody wants it any more: answers whether. */
+  dequeueInto(now: number, to: ByteWriter): boolean {
+    const writer = this.#writer;
+    assert(writer !== undefined && this.frames > 0, "a lane is moved that has nothing");
+    const start = this.#head;
+    const end = start + LENGTH_BYTES + lengthAt(writer.bytes, start);
+    const isLive = this.#expiries[this.#first++]! > now;
+    if (isLive) to.raw(writer.bytes.subarray(start, end));
+    this.#head = end;
+    if (this.frames === 0) this.#releaseWriter(writer);
+    else if (end > COMPACT_THRESHOLD_BYTES && end * 2 > writer.length) this.#compact(writer);
+    return isLive;
+  }
+
+  /** Forgets all of it; answers how many frames. */
+  clear(): number {
+    const { frames } = this;
+    if (this.#writer !== undefined) this.#releaseWriter(this.#writer);
+    return frames;
+  }
+
+  #releaseWriter(writer: ByteWriter): void {
+    this.#pool.release(writer);
+    this.#writer = undefined;
+    this.#head = 0;
+    this.#expiries = [];
+    this.#first = 0;
+  }
+
+  #compact(writer: ByteWriter): void {
+    writer.bytes.copyWithin(0, this.#head, writer.length);
+    writer.length -= this.#head;
+    this.#head = 0;
+    this.#expiries = this.#expiries.slice(this.#first);
+    this.#first = 0;
+  }
+}
+
+function lengthAt(bytes: Uint8Array, at: number): number {
+  const high = (bytes[at]! << 24) | (bytes[at + 1]! << 16);
+  return (high | (bytes[at + 2]! << 8) | bytes[at + 3]!) >>> 0;
 }

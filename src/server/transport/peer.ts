@@ -12,73 +12,84 @@
  */
 import type { LookupFunction } from "node:net";
 import type { ByteWriter } from "../../core/base/bytes.ts";
-import { LAYOUT_ASK } from "../../core/cluster/rebalance/messages.ts";
+import { LAYOUT_REQUEST } from "../../core/cluster/rebalance/messages.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { Message } from "../../core/node/messages.ts";
 import type { PeerState, LaneName } from "../../core/node/status.ts";
-import { ask, GOODBYE, hello } from "../../core/protocol/messages.ts";
+import { forwardRequest, GOODBYE, hello } from "../../core/protocol/messages.ts";
 import { withEnvelope } from "../../core/protocol/requests.ts";
-import { FRAME_KIND } from "../../core/wire/frame-kind.ts";
-import { HEAD_BYTES } from "../../core/wire/frame.ts";
-import type { Greeting } from "../../core/wire/greeting.ts";
+import { FRAME_KIND, FRAME_HEADER_BYTES } from "../../core/wire/frame.ts";
+import type { HandshakeMessage } from "../../core/wire/handshake.ts";
 import { decodeMessage, encodeMessage } from "../../core/wire/message-codec.ts";
-import { type Refusal, decodeRefusal, OLDER_BOOT } from "../../core/wire/refusal.ts";
+import {
+  type ConnectionRejection,
+  decodeRejection,
+  OLDER_BOOT,
+} from "../../core/wire/rejection.ts";
 import { parseAddress } from "../../net/tcp/address.ts";
 import { Backoff } from "../../net/tcp/backoff.ts";
-import { dial } from "../../net/tcp/dial.ts";
-import type { FrameHandler, FrameSocket, Plant } from "../../net/tcp/frame-socket.ts";
-import { type Greeter, type HandshakeFailure, DONE, Handshake } from "../../net/tcp/handshake.ts";
-import type { HostLimits } from "../config/host-limits.ts";
-import type { HostFact } from "../runtime/host-fact.ts";
-import type { Traffic } from "../runtime/traffic.ts";
+import type { FrameHandler, FrameSocket, SocketEnv } from "../../net/tcp/frame-socket.ts";
+import {
+  dial,
+  type HandshakeDelegate,
+  type HandshakeFailure,
+  DISCARD_HANDLER,
+  Handshake,
+} from "../../net/tcp/handshake.ts";
+import type { ServerLimits } from "../config/server-limits.ts";
+import type { NodeEvent } from "../runtime/events.ts";
+import type { TrafficStats } from "../runtime/traffic-stats.ts";
 import { expiryOf, laneOf, OutboundLanes } from "./outbound-lanes.ts";
 
 /** What a peer needs of the node it is connected to. */
-export interface PeerOwner {
+export interface PeerDelegate {
   readonly id: NodeId;
-  readonly limits: HostLimits;
-  readonly plant: Plant;
+  readonly limits: ServerLimits;
+  readonly socketEnv: SocketEnv;
   /** Of a name, all the addresses it has now. */
   readonly lookup: LookupFunction;
-  greeting(): Greeting;
+  localHandshake(): HandshakeMessage;
   /** Who is there, if anybody whom we are connected with. */
-  linkedAt(address: string): NodeId | undefined;
+  connectedAt(address: string): NodeId | undefined;
   /** It said in its greeting where it can be reached. */
-  located(theirs: Greeting): void;
-  readonly traffic: Traffic;
+  onPeerAddress(remote: HandshakeMessage): void;
+  readonly traffic: TrafficStats;
   receive(from: NodeId, message: Message): void;
-  note(fact: HostFact): void;
+  emit(event: NodeEvent): void;
 }
 
-export class Peer implements FrameHandler, Greeter {
+export class Peer implements FrameHandler, HandshakeDelegate {
   readonly id: NodeId;
   /** Empty while nobody has told it. */
   address = "";
   /** Messages that found no connection or no room. */
   droppedCount = 0;
-  readonly #owner: PeerOwner;
+  readonly #delegate: PeerDelegate;
   readonly #backoff: Backoff;
   readonly #lanes: OutboundLanes;
   #state: PeerState = "down";
   #problem = "";
-  #link: FrameSocket | undefined = undefined;
-  #dial: FrameSocket | undefined = undefined;
-  #redial: NodeJS.Timeout | undefined = undefined;
+  #connection: FrameSocket | undefined = undefined;
+  #pendingDial: FrameSocket | undefined = undefined;
+  #reconnectTimer: NodeJS.Timeout | undefined = undefined;
   #isMember = false;
   #isDropping = false;
   /** The youngest boot of this node that we met. */
   #generation = 0;
-  #linkedAt = 0;
-  #heardBytes = 0;
-  #heardAt = 0;
-  #hasSpoken = false;
+  #connectedAt = 0;
+  #lastReceivedBytes = 0;
+  #lastReceivedAt = 0;
+  #hasSent = false;
 
-  constructor(id: NodeId, owner: PeerOwner) {
+  constructor(id: NodeId, delegate: PeerDelegate) {
     this.id = id;
-    this.#owner = owner;
-    const { redialMsMin, redialMsMax, outboundBytesMax } = owner.limits;
-    this.#lanes = new OutboundLanes(owner.plant.pool, outboundBytesMax);
-    this.#backoff = new Backoff({ msMin: redialMsMin, msMax: redialMsMax }, Math.random);
+    this.#delegate = delegate;
+    const { reconnectDelayMsMin, reconnectDelayMsMax, outboundBytesMax } = delegate.limits;
+    this.#lanes = new OutboundLanes(delegate.socketEnv.pool, outboundBytesMax);
+    this.#backoff = new Backoff(
+      { msMin: reconnectDelayMsMin, msMax: reconnectDelayMsMax },
+      Math.random,
+    );
   }
 
   get state(): PeerState {
@@ -87,10 +98,12 @@ export class Peer implements FrameHandler, Greeter {
 
   /** Why there is no link, as far as is known; empty when there is one. */
   get problem(): string {
-    if (this.#state === "linked") return "";
+    if (this.#state === "connected") return "";
     if (this.#problem !== "") return this.#problem;
     if (this.address === "") return "no address is known yet";
-    return this.#owner.id < this.id ? "not dialled yet" : "it is the one to dial, and has not yet";
+    return this.#delegate.id < this.id
+      ? "not dialled yet"
+      : "it is the one to dial, and has not yet";
   }
 
   get isMember(): boolean {
@@ -102,12 +115,12 @@ export class Peer implements FrameHandler, Greeter {
   }
 
   get outboundBytes(): number {
-    return this.#link === undefined ? 0 : this.#link.outboundBytes + this.#lanes.bytes;
+    return this.#connection === undefined ? 0 : this.#connection.outboundBytes + this.#lanes.bytes;
   }
 
   /** Of those, what waits for its turn. */
-  get waiting(): Readonly<Partial<Record<LaneName, number>>> {
-    return this.#lanes.waiting();
+  get queuedBytes(): Readonly<Partial<Record<LaneName, number>>> {
+    return this.#lanes.queuedBytes();
   }
 
   /** Requests that were not sent, since their time passed while they waited. */
@@ -116,69 +129,71 @@ export class Peer implements FrameHandler, Greeter {
   }
 
   /** The layout names this node: keep a connection with it. */
-  follow(address: string): void {
+  addAsMember(address: string): void {
     if (this.address === "") this.address = address;
     this.#isMember = true;
-    if (this.#state === "down" && this.#redial === undefined) this.#connect();
+    if (this.#state === "down" && this.#reconnectTimer === undefined) this.#connect();
   }
 
   /** It is said to be there now: whoever looks for it elsewhere looks there at once. */
-  locate(address: string): void {
+  updateAddress(address: string): void {
     if (this.address === address) return;
     this.address = address;
     this.#problem = "";
-    if (!this.#isMember || this.#state === "linked") return;
-    clearTimeout(this.#redial);
-    this.#redial = undefined;
+    if (!this.#isMember || this.#state === "connected") return;
+    clearTimeout(this.#reconnectTimer);
+    this.#reconnectTimer = undefined;
     this.#backoff.reset();
-    const dialled = this.#dial;
-    this.#dial = undefined;
+    const pending = this.#pendingDial;
+    this.#pendingDial = undefined;
     this.#state = "down";
-    if (dialled !== undefined) {
-      dialled.handler = DONE;
-      dialled.destroy("it has moved");
+    if (pending !== undefined) {
+      pending.handler = DISCARD_HANDLER;
+      pending.destroy("it has moved");
     }
     this.#connect();
   }
 
   /** Somebody else's dial of it, in our name, came to nothing. */
-  onUnreached(problem: string): void {
-    if (this.#state !== "linked") this.#problem = problem;
+  onProbeFailed(problem: string): void {
+    if (this.#state !== "connected") this.#problem = problem;
   }
 
   /** The layout does not name it, or we are closing. Its dial of us may still be answered. */
-  forget(reason: string): void {
+  disconnect(reason: string): void {
     this.#isMember = false;
-    clearTimeout(this.#redial);
-    this.#redial = undefined;
-    this.#dial?.destroy(reason);
-    const link = this.#link;
-    if (link?.isOpen === true) this.#lanes.moveAllWanted(performance.now(), link.writer);
-    link?.end(reason);
+    clearTimeout(this.#reconnectTimer);
+    this.#reconnectTimer = undefined;
+    this.#pendingDial?.destroy(reason);
+    const connection = this.#connection;
+    if (connection?.isOpen === true) {
+      this.#lanes.flushEssential(performance.now(), connection.writer);
+    }
+    connection?.end(reason);
   }
 
   abort(reason: string): void {
-    this.forget(reason);
-    this.#link?.destroy(reason);
+    this.disconnect(reason);
+    this.#connection?.destroy(reason);
   }
 
   /** `isPatient`: no client waits for this write. */
-  send(message: Message, isPatient = false): void {
-    const link = this.#link;
-    if (link === undefined || !link.isOpen) {
+  send(message: Message, isLowPriority = false): void {
+    const connection = this.#connection;
+    if (connection === undefined || !connection.isOpen) {
       this.droppedCount++;
       return;
     }
     // While the connection takes what it is given, and this turn has not said much, nothing waits.
-    const isFree = !link.isWriting && link.fillingBytes < this.#lanes.writeBytes;
-    if (isFree) this.#encode(link.writer, message);
-    else this.#sendLater(link, message, isPatient);
+    const isFree = !connection.isWriting && connection.pendingBytes < this.#lanes.writeBytes;
+    if (isFree) this.#encode(connection.writer, message);
+    else this.#enqueue(connection, message, isLowPriority);
   }
 
-  #sendLater(link: FrameSocket, message: Message, isPatient: boolean): void {
+  #enqueue(connection: FrameSocket, message: Message, isLowPriority: boolean): void {
     const lanes = this.#lanes;
-    const { outboundBytes } = link;
-    const lane = lanes.laneFor(laneOf(message, isPatient), outboundBytes, (frames) => {
+    const { outboundBytes } = connection;
+    const lane = lanes.laneFor(laneOf(message, isLowPriority), outboundBytes, (frames) => {
       this.droppedCount += frames;
     });
     if (lane === undefined) return this.#drop(this.outboundBytes);
@@ -190,10 +205,10 @@ export class Peer implements FrameHandler, Greeter {
   #encode(writer: ByteWriter, message: Message): boolean {
     const start = writer.length;
     encodeMessage(writer, message);
-    this.#hasSpoken = true;
+    this.#hasSent = true;
     const bytes = writer.length - start;
-    if (bytes <= this.#owner.limits.frameBytesMax) {
-      this.#owner.traffic.onSent(message.kind, bytes);
+    if (bytes <= this.#delegate.limits.frameBytesMax) {
+      this.#delegate.traffic.onSent(message.kind, bytes);
       return true;
     }
     // The other side would close the connection over it: it is this one message that cannot travel.
@@ -207,187 +222,193 @@ export class Peer implements FrameHandler, Greeter {
    * that a machine is gone while bytes for it wait. `isStalled`: we were asleep ourselves, so that
    * its silence proves nothing.
    */
-  checkSilence(now: number, isStalled: boolean): void {
-    const link = this.#link;
-    if (link === undefined) return;
-    const heardBytes = link.receivedBytes;
-    if (isStalled || !this.#hasSpoken || heardBytes !== this.#heardBytes) {
-      this.#heardBytes = heardBytes;
-      this.#heardAt = now;
-      this.#hasSpoken = false;
+  checkLiveness(now: number, isStalled: boolean): void {
+    const connection = this.#connection;
+    if (connection === undefined) return;
+    const lastReceivedBytes = connection.receivedBytes;
+    if (isStalled || !this.#hasSent || lastReceivedBytes !== this.#lastReceivedBytes) {
+      this.#lastReceivedBytes = lastReceivedBytes;
+      this.#lastReceivedAt = now;
+      this.#hasSent = false;
       return;
     }
-    const silentMs = now - this.#heardAt;
-    const { peerSilenceMs } = this.#owner.limits;
-    if (silentMs >= 2 * peerSilenceMs) link.destroy(`silent for ${Math.round(silentMs)} ms`);
+    const idleMs = now - this.#lastReceivedAt;
+    const { peerTimeoutMs } = this.#delegate.limits;
+    if (idleMs >= 2 * peerTimeoutMs) connection.destroy(`silent for ${Math.round(idleMs)} ms`);
     // Not all that we say is owed an answer; this is.
-    else if (silentMs >= peerSilenceMs) this.send(LAYOUT_ASK);
+    else if (idleMs >= peerTimeoutMs) this.send(LAYOUT_REQUEST);
   }
 
   // The handshake
 
-  greeting(): Greeting {
-    return this.#owner.greeting();
+  localHandshake(): HandshakeMessage {
+    return this.#delegate.localHandshake();
   }
 
   /**
    * Whoever dialled and whoever was dialled asks the same: is this the node, in its youngest boot?
    */
-  judge(theirs: Greeting): Refusal | undefined {
-    if (theirs.nodeId !== this.id) {
-      const found = theirs.nodeId === "" ? "a client" : theirs.nodeId;
+  validatePeer(remote: HandshakeMessage): ConnectionRejection | undefined {
+    if (remote.nodeId !== this.id) {
+      const found = remote.nodeId === "" ? "a client" : remote.nodeId;
       return {
         code: "WRONG_NODE",
         message: `expected ${this.id} at ${this.address}, found ${found}`,
       };
     }
-    if (theirs.generation < this.#generation) {
-      const boots = `generation ${theirs.generation}, but ${this.#generation} is known`;
+    if (remote.generation < this.#generation) {
+      const boots = `generation ${remote.generation}, but ${this.#generation} is known`;
       const message = `an older boot of ${this.id}: ${boots}`;
-      return { code: OLDER_BOOT, message, known: this.#generation };
+      return { code: OLDER_BOOT, message, knownGeneration: this.#generation };
     }
     return undefined;
   }
 
-  onGreeted(frames: FrameSocket, theirs: Greeting): void {
-    if (this.#dial === frames) this.#dial = undefined;
-    if (this.#link !== undefined) {
-      const old = this.#link;
-      this.#unlink("replaced by a newer connection");
-      old.handler = DONE;
+  onHandshakeComplete(frames: FrameSocket, remote: HandshakeMessage): void {
+    if (this.#pendingDial === frames) this.#pendingDial = undefined;
+    if (this.#connection !== undefined) {
+      const old = this.#connection;
+      this.#onDisconnected("replaced by a newer connection");
+      old.handler = DISCARD_HANDLER;
       old.destroy("replaced by a newer connection");
     }
-    this.#link = frames;
-    this.#state = "linked";
+    this.#connection = frames;
+    this.#state = "connected";
     this.#problem = "";
-    this.#generation = theirs.generation;
-    this.#linkedAt = performance.now();
-    this.#heardAt = this.#linkedAt;
-    this.#heardBytes = frames.receivedBytes;
-    this.#hasSpoken = false;
+    this.#generation = remote.generation;
+    this.#connectedAt = performance.now();
+    this.#lastReceivedAt = this.#connectedAt;
+    this.#lastReceivedBytes = frames.receivedBytes;
+    this.#hasSent = false;
     this.#isDropping = false;
     frames.handler = this;
-    frames.reader.limit = this.#owner.limits.frameBytesMax;
-    this.#owner.located(theirs);
-    this.#owner.receive(this.id, hello(theirs.generation, theirs.layoutEpoch, theirs.era));
+    frames.reader.limit = this.#delegate.limits.frameBytesMax;
+    this.#delegate.onPeerAddress(remote);
+    this.#delegate.receive(this.id, hello(remote.generation, remote.layoutEpoch, remote.gcEpoch));
   }
 
   onFailed(frames: FrameSocket, failure: HandshakeFailure): void {
-    if (this.#dial === frames) this.#dial = undefined;
-    if (this.#state === "dialling") this.#state = "down";
-    this.#problem = problemOf(failure);
-    noteFailure(this.#owner, `${this.id} at ${this.address}`, failure);
-    this.#redialLater();
+    if (this.#pendingDial === frames) this.#pendingDial = undefined;
+    if (this.#state === "connecting") this.#state = "down";
+    this.#problem = formatHandshakeFailure(failure);
+    emitHandshakeFailure(this.#delegate, `${this.id} at ${this.address}`, failure);
+    this.#scheduleReconnect();
   }
 
   // The link
 
   onFrame(kind: number, bytes: Uint8Array, start: number, end: number): boolean {
     const message = decodeMessage(kind, bytes, start, end);
-    if (message === undefined) return this.#onStrangeFrame(kind, bytes, start, end);
-    this.#owner.traffic.onReceived(message.kind, HEAD_BYTES + end - start);
-    if (message.kind === "ask") {
+    if (message === undefined) return this.#onUnexpectedFrame(kind, bytes, start, end);
+    this.#delegate.traffic.onReceived(message.kind, FRAME_HEADER_BYTES + end - start);
+    if (message.kind === "forward-request") {
       const { request } = message;
       const { id, timeoutMs, forwarded } = request;
       const envelope = { id, timeoutMs, wallMs: Date.now(), forwarded };
-      this.#owner.receive(this.id, ask(withEnvelope(request, envelope)));
+      this.#delegate.receive(this.id, forwardRequest(withEnvelope(request, envelope)));
     } else {
-      this.#owner.receive(this.id, message);
+      this.#delegate.receive(this.id, message);
     }
     return true;
   }
 
   onWritten(): void {
-    const link = this.#link;
+    const connection = this.#connection;
     const lanes = this.#lanes;
-    if (link?.isOpen === true && lanes.frames > 0) lanes.moveInto(performance.now(), link.writer);
+    if (connection?.isOpen === true && lanes.frames > 0) {
+      lanes.drainInto(performance.now(), connection.writer);
+    }
     if (this.outboundBytes === 0) this.#isDropping = false;
   }
 
   onClose(reason: string): void {
     // A link that ends as soon as it was made is no success: the other side has refused us in its
     // second word.
-    const { redialMsMax } = this.#owner.limits;
-    if (performance.now() - this.#linkedAt >= redialMsMax) this.#backoff.reset();
-    this.#unlink(reason);
-    this.#redialLater();
+    const { reconnectDelayMsMax } = this.#delegate.limits;
+    if (performance.now() - this.#connectedAt >= reconnectDelayMsMax) this.#backoff.reset();
+    this.#onDisconnected(reason);
+    this.#scheduleReconnect();
   }
 
-  #onStrangeFrame(kind: number, bytes: Uint8Array, start: number, end: number): boolean {
-    const refusal = kind === FRAME_KIND.refusal ? decodeRefusal(bytes, start, end) : undefined;
-    if (refusal === undefined) {
-      this.#link?.destroy(`a malformed frame of kind ${kind}`);
+  #onUnexpectedFrame(kind: number, bytes: Uint8Array, start: number, end: number): boolean {
+    const rejection =
+      kind === FRAME_KIND.rejection ? decodeRejection(bytes, start, end) : undefined;
+    if (rejection === undefined) {
+      this.#connection?.destroy(`a malformed frame of kind ${kind}`);
     } else {
-      noteFailure(this.#owner, this.id, { kind: "refused", by: "them", refusal });
-      this.#link?.end(`refused: ${refusal.code}`);
+      emitHandshakeFailure(this.#delegate, this.id, { kind: "refused", by: "them", rejection });
+      this.#connection?.end(`refused: ${rejection.code}`);
     }
     return false;
   }
 
-  #unlink(reason: string): void {
-    this.#link = undefined;
+  #onDisconnected(reason: string): void {
+    this.#connection = undefined;
     this.#state = "down";
     this.#problem = `lost: ${reason}`;
     this.droppedCount += this.#lanes.clear();
-    this.#owner.note({ kind: "link-closed", peer: this.id, reason });
-    this.#owner.receive(this.id, GOODBYE);
+    this.#delegate.emit({ kind: "peer-connection-closed", peer: this.id, reason });
+    this.#delegate.receive(this.id, GOODBYE);
   }
 
   #drop(outboundBytes: number): void {
     this.droppedCount++;
     if (this.#isDropping) return;
     this.#isDropping = true;
-    this.#owner.note({ kind: "sends-dropped", peer: this.id, outboundBytes });
+    this.#delegate.emit({ kind: "sends-dropped", peer: this.id, outboundBytes });
   }
 
   #connect(): void {
     // Whoever is told the address later connects then.
-    if (!(this.#owner.id < this.id) || this.address === "") return;
+    if (!(this.#delegate.id < this.id) || this.address === "") return;
     const address = parseAddress(this.address);
     if ("problem" in address) {
       // Of a layout that was made elsewhere: what cannot be dialled is only said.
       this.#problem = address.problem;
-      return noteFailure(this.#owner, this.id, { kind: "ended", reason: address.problem });
+      return emitHandshakeFailure(this.#delegate, this.id, {
+        kind: "ended",
+        reason: address.problem,
+      });
     }
-    const other = this.#owner.linkedAt(this.address);
+    const other = this.#delegate.connectedAt(this.address);
     if (other !== undefined) {
       // It would take our greeting for a newer connection, and end the one that it has.
       this.#problem = `${other} is at ${this.address}`;
-      return this.#redialLater();
+      return this.#scheduleReconnect();
     }
-    this.#state = "dialling";
-    const { lookup, plant } = this.#owner;
-    this.#dial = dial(plant, { ...address, lookup });
-    new Handshake(this.#dial, this, this.#owner.limits.greetingTimeoutMs);
+    this.#state = "connecting";
+    const { lookup, socketEnv } = this.#delegate;
+    this.#pendingDial = dial(socketEnv, { ...address, lookup });
+    new Handshake(this.#pendingDial, this, this.#delegate.limits.handshakeTimeoutMs);
   }
 
-  #redialLater(): void {
-    if (!this.#isMember || this.#redial !== undefined || this.#state !== "down") return;
-    this.#redial = setTimeout(() => {
-      this.#redial = undefined;
+  #scheduleReconnect(): void {
+    if (!this.#isMember || this.#reconnectTimer !== undefined || this.#state !== "down") return;
+    this.#reconnectTimer = setTimeout(() => {
+      this.#reconnectTimer = undefined;
       if (this.#state === "down" && this.#isMember) this.#connect();
     }, this.#backoff.next());
   }
 }
 
 /** For a person who wonders why there is no connection. */
-export function problemOf(failure: HandshakeFailure): string {
+export function formatHandshakeFailure(failure: HandshakeFailure): string {
   if (failure.kind === "ended") return failure.reason;
-  const { code, message } = failure.refusal;
+  const { code, message } = failure.rejection;
   return `refused by ${failure.by === "us" ? "this node" : "it"}: ${code}: ${message}`;
 }
 
 /** A handshake that came to nothing, as a fact. */
-export function noteFailure(
-  owner: { note(fact: HostFact): void },
+export function emitHandshakeFailure(
+  delegate: { emit(event: NodeEvent): void },
   remote: string,
   failure: HandshakeFailure,
 ): void {
   if (failure.kind === "ended") {
-    owner.note({ kind: "greeting-failed", remote, reason: failure.reason });
+    delegate.emit({ kind: "handshake-failed", remote, reason: failure.reason });
   } else {
-    const { by, refusal } = failure;
-    if (refusal.code === "SELF") return;
-    owner.note({ kind: "connection-refused", by, remote, ...refusal });
+    const { by, rejection } = failure;
+    if (rejection.code === "SELF") return;
+    delegate.emit({ kind: "connection-rejected", by, remote, ...rejection });
   }
 }

@@ -11,286 +11,296 @@
  * move.
  */
 import type { LookupFunction } from "node:net";
-import type { LayoutAnswer, LayoutOrder } from "../../core/cluster/rebalance/admin.ts";
-import { layoutTold } from "../../core/cluster/rebalance/messages.ts";
-import type { VoteOrder, VoteReport } from "../../core/consensus/cas/admin.ts";
+import type { LayoutCommandResult, LayoutCommand } from "../../core/cluster/rebalance/admin.ts";
+import { layoutResponse } from "../../core/cluster/rebalance/messages.ts";
+import type { CasRecoveryCommand, CasRecoveryReport } from "../../core/consensus/cas/admin.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { Message } from "../../core/node/messages.ts";
 import type { PeerStatus } from "../../core/node/status.ts";
 import type { ClientRequest } from "../../core/protocol/requests.ts";
-import type { RepairOrder, RepairReport } from "../../core/replication/anti-entropy/admin.ts";
-import type { HintOrder, HintReport } from "../../core/replication/handoff/admin.ts";
-import type { CopyAsk } from "../../core/wire/copy-codec.ts";
-import type { Greeting } from "../../core/wire/greeting.ts";
-import type { Refusal } from "../../core/wire/refusal.ts";
-import { type Address, formatAddress } from "../../net/tcp/address.ts";
-import type { FrameSocket, Plant } from "../../net/tcp/frame-socket.ts";
-import { DONE } from "../../net/tcp/handshake.ts";
-import { COPIER, type CopyAsker, CopyDesk } from "../admin/copy-desk.ts";
-import { LayoutDesk } from "../admin/layout-desk.ts";
-import type { NewsBoard } from "../admin/news-board.ts";
-import type { HostLimits } from "../config/host-limits.ts";
-import type { HostFact } from "../runtime/host-fact.ts";
-import type { Host, Links } from "../runtime/host.ts";
-import type { Asker } from "../runtime/open-request.ts";
-import { Traffic } from "../runtime/traffic.ts";
-import { ClientConnection, type ClientServer } from "./client-connection.ts";
-import { LayoutSearch } from "./layout-search.ts";
-import type { Listener, ListenerOwner } from "./listener.ts";
-import { lookupBy, type NameSource } from "./names.ts";
-import { nodeGreeting } from "./node-greeting.ts";
-import { Peer, type PeerOwner } from "./peer.ts";
-import { Search, type SearchOwner } from "./search.ts";
+import type { RepairCommand, RepairReport } from "../../core/replication/anti-entropy/admin.ts";
+import type { HintCommand, HintReport } from "../../core/replication/handoff/admin.ts";
+import type { BulkRequest } from "../../core/wire/bulk-codec.ts";
+import { type HandshakeMessage, PROTOCOL_MAX, PROTOCOL_MIN } from "../../core/wire/handshake.ts";
+import type { ConnectionRejection } from "../../core/wire/rejection.ts";
+import { parseAddress, type Address, formatAddress } from "../../net/tcp/address.ts";
+import type { SocketEnv, FrameSocket } from "../../net/tcp/frame-socket.ts";
+import { DISCARD_HANDLER } from "../../net/tcp/handshake.ts";
+import { BULK_SENDER_ID, type BulkRequester, BulkDataService } from "../admin/bulk-data-service.ts";
+import { LayoutService } from "../admin/layout-service.ts";
+import type { ChangeFeed } from "../admin/change-feed.ts";
+import type { ServerLimits } from "../config/server-limits.ts";
+import type { NodeEvent } from "../runtime/events.ts";
+import type { Host, Transport, Requester } from "../runtime/host.ts";
+import { TrafficStats } from "../runtime/traffic-stats.ts";
+import { ClientConnection, type ClientConnectionDelegate } from "./client-connection.ts";
+import type { NodeListener, ListenerDelegate } from "./listener.ts";
+import { createLookup, type NameResolver } from "./dns-resolver.ts";
+import { LAYOUT_QUERY, OneShotRequest } from "./one-shot-request.ts";
+import { Peer, type PeerDelegate } from "./peer.ts";
+import { SeedDiscovery, type SeedDiscoveryDelegate } from "./seed-discovery.ts";
 
-export interface TcpSetup {
+export interface TcpTransportDeps {
   readonly host: Host;
-  readonly plant: Plant;
-  readonly limits: HostLimits;
+  readonly socketEnv: SocketEnv;
+  readonly limits: ServerLimits;
   /** Listening already, so that its port is known. */
-  readonly listener: Listener;
+  readonly listener: NodeListener;
   /** The longest frame that a client may send. */
-  readonly askBytesMax: number;
+  readonly requestBytesMax: number;
   /** Of a request that does not say how long its client waits. */
   readonly requestTimeoutMs: number;
   /** How others reach this node. */
   readonly advertise: Address;
-  readonly names: NameSource;
+  readonly resolver: NameResolver;
   /** The document for those who ask how the node is. */
   readonly status: (peers: readonly PeerStatus[]) => string;
 }
 
-const CHECKS_PER_SILENCE = 3;
+const CHECKS_PER_TIMEOUT = 3;
 const NOT_MEMBER = "NOT_MEMBER";
 
-export class TcpTransport implements Links, PeerOwner, ListenerOwner, SearchOwner, ClientServer {
+export class TcpTransport
+  implements
+    Transport,
+    PeerDelegate,
+    ListenerDelegate,
+    SeedDiscoveryDelegate,
+    ClientConnectionDelegate
+{
   readonly id: NodeId;
-  readonly limits: HostLimits;
+  readonly limits: ServerLimits;
   readonly requestTimeoutMs: number;
-  readonly plant: Plant;
-  readonly names: NameSource;
+  readonly socketEnv: SocketEnv;
+  readonly resolver: NameResolver;
   readonly lookup: LookupFunction;
-  readonly traffic: Traffic = new Traffic();
-  readonly #setup: TcpSetup;
+  readonly traffic: TrafficStats = new TrafficStats();
+  readonly #deps: TcpTransportDeps;
   readonly #host: Host;
-  readonly #copies: CopyDesk;
-  readonly #layouts: LayoutDesk;
-  readonly #latest: LayoutSearch;
+  readonly #bulkData: BulkDataService;
+  readonly #layouts: LayoutService;
+  readonly #layoutPoller: LayoutPoller;
   readonly #peers: Map<NodeId, Peer> = new Map();
   readonly #clients: Set<ClientConnection> = new Set();
-  readonly #search: Search = new Search(this);
+  readonly #discovery: SeedDiscovery = new SeedDiscovery(this);
   /** As clients are told it; made anew when somebody has moved. */
-  #placedLayout: Layout | undefined = undefined;
-  #silenceTimer: NodeJS.Timeout | undefined = undefined;
+  #layoutWithAddresses: Layout | undefined = undefined;
+  #livenessTimer: NodeJS.Timeout | undefined = undefined;
   #checkedAt = 0;
   #stopped: Promise<void> | undefined = undefined;
 
-  constructor(setup: TcpSetup) {
-    this.#setup = setup;
-    this.id = setup.host.id;
-    this.limits = setup.limits;
-    this.requestTimeoutMs = setup.requestTimeoutMs;
-    this.plant = setup.plant;
-    this.names = setup.names;
-    this.lookup = lookupBy(setup.names);
-    this.#host = setup.host;
-    this.#copies = new CopyDesk(setup.host);
-    this.#layouts = new LayoutDesk(setup.host);
-    this.#latest = new LayoutSearch({
-      plant: setup.plant,
-      timeoutMs: setup.limits.greetingTimeoutMs,
-      layout: () => setup.host.layout(),
-      onFound: (layout) => setup.host.receive(this.id, layoutTold(layout)),
+  constructor(deps: TcpTransportDeps) {
+    this.#deps = deps;
+    this.id = deps.host.id;
+    this.limits = deps.limits;
+    this.requestTimeoutMs = deps.requestTimeoutMs;
+    this.socketEnv = deps.socketEnv;
+    this.resolver = deps.resolver;
+    this.lookup = createLookup(deps.resolver);
+    this.#host = deps.host;
+    this.#bulkData = new BulkDataService(deps.host);
+    this.#layouts = new LayoutService(deps.host);
+    this.#layoutPoller = new LayoutPoller({
+      socketEnv: deps.socketEnv,
+      timeoutMs: deps.limits.handshakeTimeoutMs,
+      layout: () => deps.host.layout(),
+      onFound: (layout) => deps.host.receive(this.id, layoutResponse(layout)),
     });
   }
 
   /** Answers whoever knocks, and dials the members. */
   start(): void {
-    this.#setup.listener.serve(this);
-    this.follow(this.#host.layout());
-    const everyMs = this.limits.peerSilenceMs / CHECKS_PER_SILENCE;
+    this.#deps.listener.serve(this);
+    this.updateLayout(this.#host.layout());
+    const intervalMs = this.limits.peerTimeoutMs / CHECKS_PER_TIMEOUT;
     this.#checkedAt = performance.now();
-    this.#silenceTimer = setInterval(() => this.#checkSilence(everyMs), everyMs);
+    this.#livenessTimer = setInterval(() => this.#checkLiveness(intervalMs), intervalMs);
   }
 
   get clientCount(): number {
     return this.#clients.size;
   }
 
-  get news(): NewsBoard {
-    return this.#copies.news;
+  get changeFeed(): ChangeFeed {
+    return this.#bulkData.changeFeed;
   }
 
   // Links
 
-  send(to: NodeId, message: Message, isPatient?: boolean): void {
-    if (to === COPIER) this.#copies.onReply(message);
-    else this.#peers.get(to)?.send(message, isPatient);
+  send(to: NodeId, message: Message, isLowPriority?: boolean): void {
+    if (to === BULK_SENDER_ID) this.#bulkData.onReply(message);
+    else this.#peers.get(to)?.send(message, isLowPriority);
   }
 
   /** Of two nodes the smaller id dials; the larger one can only say where it is itself. */
   contact(address: string, member: NodeId | undefined): void {
     if (member !== undefined) {
       const peer = this.#peer(member);
-      if (peer.address !== address) this.#placedLayout = undefined;
-      peer.locate(address);
-      if (this.id < member || peer.state === "linked") return;
+      if (peer.address !== address) this.#layoutWithAddresses = undefined;
+      peer.updateAddress(address);
+      if (this.id < member || peer.state === "connected") return;
     }
-    this.#search.at(address, member);
+    this.#discovery.discover(address, member);
   }
 
-  follow(layout: Layout): void {
-    this.#placedLayout = undefined;
-    this.note({ kind: "members-followed", layout });
+  updateLayout(layout: Layout): void {
+    this.#layoutWithAddresses = undefined;
+    this.emit({ kind: "members-updated", layout });
     if (layout.node(this.id) === undefined) {
       const { clusterId, epoch } = layout;
       // A client that did nothing since the change began may know nobody else who stays.
-      for (const client of this.#clients) client.tellLayout();
-      return this.note({ kind: "removed", clusterId, epoch });
+      for (const client of this.#clients) client.sendLayout();
+      return this.emit({ kind: "removed", clusterId, epoch });
     }
-    for (const { id, address } of layout.nodes) if (id !== this.id) this.#peer(id).follow(address);
+    for (const { id, address } of layout.nodes) {
+      if (id !== this.id) this.#peer(id).addAsMember(address);
+    }
     for (const peer of this.#peers.values()) {
       if (layout.node(peer.id) !== undefined) continue;
       // Nobody else will tell it.
-      peer.send(layoutTold(layout));
-      peer.forget("no longer a member");
+      peer.send(layoutResponse(layout));
+      peer.disconnect("no longer a member");
     }
   }
 
   stopAccepting(): void {
-    this.#stopped ??= this.#setup.listener.stop();
+    this.#stopped ??= this.#deps.listener.stop();
   }
 
   async close(): Promise<void> {
     this.stopAccepting();
-    this.#search.stop();
-    this.#latest.stop();
-    clearInterval(this.#silenceTimer);
-    for (const peer of this.#peers.values()) peer.forget("the node is being closed");
+    this.#discovery.stop();
+    this.#layoutPoller.stop();
+    clearInterval(this.#livenessTimer);
+    for (const peer of this.#peers.values()) peer.disconnect("the node is being closed");
     for (const client of this.#clients) client.close("the node is being closed");
     await this.#stopped;
   }
 
   abort(): void {
     this.stopAccepting();
-    this.#search.stop();
-    this.#latest.stop();
-    clearInterval(this.#silenceTimer);
+    this.#discovery.stop();
+    this.#layoutPoller.stop();
+    clearInterval(this.#livenessTimer);
     for (const peer of this.#peers.values()) peer.abort("the node has stopped");
     for (const client of this.#clients) client.frames.destroy("the node has stopped");
   }
 
   // What peers, clients and the listener need
 
-  greeting(): Greeting {
-    return nodeGreeting(this.#host, formatAddress(this.#setup.advertise));
+  localHandshake(): HandshakeMessage {
+    return nodeHandshake(this.#host, formatAddress(this.#deps.advertise));
   }
 
-  judge(theirs: Greeting): Refusal | undefined {
-    if (theirs.nodeId === "") return this.#judgeClient();
+  validatePeer(remote: HandshakeMessage): ConnectionRejection | undefined {
+    if (remote.nodeId === "") return this.#checkClientLimit();
     const layout = this.#host.layout();
     // A layout that we have not seen yet may name it; ours does not.
-    if (layout.node(theirs.nodeId) === undefined && theirs.layoutEpoch <= layout.epoch) {
+    if (layout.node(remote.nodeId) === undefined && remote.layoutEpoch <= layout.epoch) {
       const nodes = `the nodes of layout epoch ${layout.epoch} of ${this.id}`;
-      const message = `${theirs.nodeId} is not among ${nodes}`;
+      const message = `${remote.nodeId} is not among ${nodes}`;
       return { code: NOT_MEMBER, message };
     }
-    return this.#peers.get(theirs.nodeId)?.judge(theirs);
+    return this.#peers.get(remote.nodeId)?.validatePeer(remote);
   }
 
-  onNode(frames: FrameSocket, theirs: Greeting): void {
-    const peer = this.#peer(theirs.nodeId as NodeId);
-    if (!peer.isMember) peer.address = theirs.address;
-    peer.onGreeted(frames, theirs);
+  onNode(frames: FrameSocket, remote: HandshakeMessage): void {
+    const peer = this.#peer(remote.nodeId as NodeId);
+    if (!peer.isMember) peer.address = remote.address;
+    peer.onHandshakeComplete(frames, remote);
   }
 
-  onScout(frames: FrameSocket, theirs: Greeting): void {
-    frames.handler = DONE;
+  onProbe(frames: FrameSocket, remote: HandshakeMessage): void {
+    frames.handler = DISCARD_HANDLER;
     frames.end("met");
-    this.located(theirs);
+    this.onPeerAddress(remote);
   }
 
-  located({ nodeId, generation, address }: Greeting): void {
-    if (nodeId !== "") this.#host.located(nodeId, generation, address);
+  onPeerAddress({ nodeId, generation, address }: HandshakeMessage): void {
+    if (nodeId !== "") this.#host.onPeerAddress(nodeId, generation, address);
   }
 
-  isLinkedWith({ nodeId, generation }: Greeting): boolean {
+  isConnectedWith({ nodeId, generation }: HandshakeMessage): boolean {
     const peer = nodeId === "" ? undefined : this.#peers.get(nodeId);
-    return peer?.state === "linked" && peer.generation === generation;
+    return peer?.state === "connected" && peer.generation === generation;
   }
 
-  linkedAt(address: string): NodeId | undefined {
+  connectedAt(address: string): NodeId | undefined {
     for (const peer of this.#peers.values()) {
-      if (peer.state === "linked" && peer.address === address) return peer.id;
+      if (peer.state === "connected" && peer.address === address) return peer.id;
     }
     return undefined;
   }
 
-  onUnreached(member: NodeId, problem: string): void {
-    this.#peers.get(member)?.onUnreached(problem);
+  onProbeFailed(member: NodeId, problem: string): void {
+    this.#peers.get(member)?.onProbeFailed(problem);
   }
 
   onClient(frames: FrameSocket): void {
-    frames.reader.limit = this.#setup.askBytesMax;
+    frames.reader.limit = this.#deps.requestBytesMax;
     this.#clients.add(new ClientConnection(frames, this));
   }
 
   onClientClosed(connection: ClientConnection, reason: string): void {
     this.#clients.delete(connection);
-    this.#host.forget(connection);
-    this.note({ kind: "client-closed", remote: connection.frames.remote, reason });
+    this.#host.abandonRequests(connection);
+    this.emit({ kind: "client-closed", remote: connection.frames.remote, reason });
   }
 
   receive(from: NodeId, message: Message): void {
     this.#host.receive(from, message);
   }
 
-  note(fact: HostFact): void {
-    this.#host.note(fact);
-    const isRefused = fact.kind === "connection-refused" && fact.by === "them";
-    if (!isRefused || fact.code !== NOT_MEMBER) return;
-    this.#latest.ask([...this.#peers.values()].map(({ address }) => address));
+  emit(event: NodeEvent): void {
+    this.#host.emit(event);
+    const isRejected = event.kind === "connection-rejected" && event.by === "them";
+    if (!isRejected || event.code !== NOT_MEMBER) return;
+    this.#layoutPoller.poll([...this.#peers.values()].map(({ address }) => address));
   }
 
-  ask(request: ClientRequest, asker: Asker, askId: number): void {
-    this.#host.ask(request, asker, askId);
+  handleRequest(request: ClientRequest, requester: Requester, requestId: number): void {
+    this.#host.handleRequest(request, requester, requestId);
   }
 
-  copy(ask: CopyAsk, asker: CopyAsker): void {
-    this.#copies.ask(ask, asker);
+  handleBulkRequest(request: BulkRequest, requester: BulkRequester): void {
+    this.#bulkData.handle(request, requester);
   }
 
-  hints(order: HintOrder): HintReport {
-    return this.#host.hints(order);
+  hints(command: HintCommand): HintReport {
+    return this.#host.hints(command);
   }
 
-  lostVotes(order: VoteOrder): VoteReport {
-    return this.#host.registers.lostVotes(order);
+  casRecovery(command: CasRecoveryCommand): CasRecoveryReport {
+    return this.#host.registers.executeRecoveryCommand(command);
   }
 
-  repair(order: RepairOrder): RepairReport {
-    return this.#host.repair(order);
+  repair(command: RepairCommand): RepairReport {
+    return this.#host.repair(command);
   }
 
-  order(order: LayoutOrder, tell: (answer: LayoutAnswer) => void): void {
-    this.#layouts.obey(order, tell);
+  executeLayoutCommand(
+    command: LayoutCommand,
+    respond: (answer: LayoutCommandResult) => void,
+  ): void {
+    this.#layouts.execute(command, respond);
   }
 
   /** With the addresses as they are now, which clients dial. */
   layout(): Layout {
     const addressOf = (id: NodeId): string => this.#peers.get(id)?.address ?? "";
-    this.#placedLayout ??= this.#host.layout().placed(addressOf);
-    return this.#placedLayout;
+    this.#layoutWithAddresses ??= this.#host.layout().withAddresses(addressOf);
+    return this.#layoutWithAddresses;
   }
 
   status(): string {
-    return this.#setup.status(this.peerStatuses());
+    return this.#deps.status(this.peerStatuses());
   }
 
   /** With every other member of the layout. */
-  get isLinked(): boolean {
+  get isConnected(): boolean {
     for (const { isMember, state } of this.#peers.values()) {
-      if (isMember && state !== "linked") return false;
+      if (isMember && state !== "connected") return false;
     }
     return true;
   }
@@ -299,8 +309,8 @@ export class TcpTransport implements Links, PeerOwner, ListenerOwner, SearchOwne
     const statuses: PeerStatus[] = [];
     for (const peer of this.#peers.values()) {
       const { id, address, state, problem } = peer;
-      const { droppedCount, expiredCount, outboundBytes, waiting } = peer;
-      const counts = { droppedCount, expiredCount, outboundBytes, waiting };
+      const { droppedCount, expiredCount, outboundBytes, queuedBytes } = peer;
+      const counts = { droppedCount, expiredCount, outboundBytes, queuedBytes };
       statuses.push({ id, address, state, problem, ...counts });
     }
     return statuses.sort((one, other) => (one.id < other.id ? -1 : 1));
@@ -315,20 +325,101 @@ export class TcpTransport implements Links, PeerOwner, ListenerOwner, SearchOwne
     return peer;
   }
 
-  #judgeClient(): Refusal | undefined {
+  #checkClientLimit(): ConnectionRejection | undefined {
     const { clientConnectionsMax } = this.limits;
     if (this.#clients.size < clientConnectionsMax) return undefined;
     return { code: "BUSY", message: `${this.id} has its ${clientConnectionsMax} clients` };
   }
 
-  #checkSilence(everyMs: number): void {
+  #checkLiveness(intervalMs: number): void {
     const now = performance.now();
-    const isStalled = now - this.#checkedAt > 2 * everyMs;
+    const isStalled = now - this.#checkedAt > 2 * intervalMs;
     this.#checkedAt = now;
     for (const peer of this.#peers.values()) {
-      peer.checkSilence(now, isStalled);
+      peer.checkLiveness(now, isStalled);
       // Nobody will dial it, and whoever was removed has no reason to come back.
       if (!peer.isMember && peer.state === "down") this.#peers.delete(peer.id);
     }
   }
+}
+
+/**
+ * For a node that others do not take for a member: it may have been removed while it was away, and
+ * nobody tells those who are none. So it asks the members that it knows for their layout, as a
+ * client does.
+ */
+
+interface LayoutPollerDeps {
+  readonly socketEnv: SocketEnv;
+  readonly timeoutMs: number;
+  /** By which it goes itself. */
+  layout(): Layout;
+  onFound(layout: Layout): void;
+}
+
+const POLL_INTERVAL_MS = 1_000;
+
+class LayoutPoller {
+  readonly #deps: LayoutPollerDeps;
+  #inFlight: OneShotRequest<Layout> | undefined = undefined;
+  #isPolling = false;
+  #isStopped = false;
+  #nextPollAt = 0;
+
+  constructor(deps: LayoutPollerDeps) {
+    this.#deps = deps;
+  }
+
+  /** Until one of them knows a later one. */
+  poll(addresses: readonly string[]): void {
+    if (this.#isPolling || this.#isStopped || performance.now() < this.#nextPollAt) return;
+    this.#isPolling = true;
+    void this.#pollAll(addresses).finally(() => {
+      this.#isPolling = false;
+      this.#nextPollAt = performance.now() + POLL_INTERVAL_MS;
+    });
+  }
+
+  stop(): void {
+    this.#isStopped = true;
+    this.#inFlight?.cancel("the node is being closed");
+  }
+
+  async #pollAll(addresses: readonly string[]): Promise<void> {
+    const deps = this.#deps;
+    const { socketEnv, timeoutMs } = deps;
+    const { clusterId, epoch } = deps.layout();
+    for (const text of addresses) {
+      const address = parseAddress(text);
+      if (this.#isStopped || "problem" in address) continue;
+      this.#inFlight = new OneShotRequest(LAYOUT_QUERY, address, {
+        socketEnv,
+        clusterId,
+        timeoutMs,
+      });
+      const answer = await this.#inFlight.result;
+      if ("response" in answer && answer.response.epoch > epoch) {
+        return deps.onFound(answer.response);
+      }
+    }
+  }
+}
+
+/** How a node greets: its peers, its clients, and whoever comes while it waits. */
+
+/** `address`: where others can reach it. */
+export function nodeHandshake(host: Host, address: string): HandshakeMessage {
+  const layout = host.layout();
+  return {
+    protocolMin: PROTOCOL_MIN,
+    protocolMax: PROTOCOL_MAX,
+    role: "node",
+    clusterId: layout.clusterId,
+    nodeId: host.id,
+    generation: host.generation,
+    layoutEpoch: layout.epoch,
+    layoutFingerprint: layout.fingerprint(),
+    address,
+    gcEpoch: host.gcEpoch,
+  };
 }

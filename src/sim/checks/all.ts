@@ -5,57 +5,57 @@
  * `determinism.ts`.
  */
 import type { CheckerFactory } from "../cluster/checker.ts";
-import { ackHonesty } from "./ack-honesty.ts";
-import { bounds } from "./bounds.ts";
-import { chatter } from "./chatter.ts";
-import { comebacks } from "./comebacks.ts";
+import { ackDurability } from "./ack-durability.ts";
+import { requestBounds } from "./request-bounds.ts";
+import { layoutTraffic } from "./layout-traffic.ts";
+import { replayedValues } from "./replayed-values.ts";
 import { convergence } from "./convergence.ts";
 import { dotUniqueness } from "./dot-uniqueness.ts";
 import { expiry } from "./expiry.ts";
-import { extras } from "./extras.ts";
-import { growth } from "./growth.ts";
-import { handedOff } from "./handed-off.ts";
-import { invention } from "./invention.ts";
-import { leaks } from "./leaks.ts";
+import { retryBudgets } from "./retry-budgets.ts";
+import { recordGrowth } from "./record-growth.ts";
+import { hintDurability } from "./hint-durability.ts";
+import { phantomValues } from "./phantom-values.ts";
+import { requestLeaks } from "./request-leaks.ts";
 import { lostWrites } from "./lost-writes.ts";
-import { monotone } from "./monotone.ts";
+import { monotonicIdentity } from "./monotonic-identity.ts";
 import { placement } from "./placement.ts";
-import { oneBoot } from "./one-boot.ts";
+import { fencing } from "./fencing.ts";
 import { registers } from "./registers.ts";
 import { regularReads } from "./regular-reads.ts";
 import { resurrection } from "./resurrection.ts";
 import { sessions } from "./sessions.ts";
-import { storage } from "./storage.ts";
+import { storageDurability } from "./storage-durability.ts";
 
 /** Of a run on `cas` buckets: what is about contexts and siblings has nothing to check there. */
 export const REGISTER_CHECKERS: readonly CheckerFactory[] = [
   registers,
-  oneBoot,
-  monotone,
-  bounds,
-  chatter,
-  leaks,
+  fencing,
+  monotonicIdentity,
+  requestBounds,
+  layoutTraffic,
+  requestLeaks,
 ];
 
 export const ALL_CHECKERS: readonly CheckerFactory[] = [
   lostWrites,
-  invention,
+  phantomValues,
   resurrection,
   dotUniqueness,
   convergence,
-  ackHonesty,
-  handedOff,
+  ackDurability,
+  hintDurability,
   sessions,
   regularReads,
   placement,
-  oneBoot,
-  storage,
-  monotone,
-  comebacks,
+  fencing,
+  storageDurability,
+  monotonicIdentity,
+  replayedValues,
   expiry,
-  growth,
-  bounds,
-  leaks,
-  chatter,
-  extras,
+  recordGrowth,
+  requestBounds,
+  requestLeaks,
+  layoutTraffic,
+  retryBudgets,
 ];

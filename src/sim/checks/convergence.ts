@@ -10,16 +10,16 @@
  */
 import { bytesEqual } from "../../core/base/bytes.ts";
 import { sameContext } from "../../core/model/causality/context.ts";
-import type { Record } from "../../core/model/causality/record.ts";
+import type { CausalRecord } from "../../core/model/causality/record.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import type { Checker, RunView } from "../cluster/checker.ts";
-import { recordOf, sameDot, valueOf } from "./stored.ts";
+import { recordOf, sameDot, valueOf } from "./stored-records.ts";
 
 export function convergence(_run: RunView): Checker {
-  return new Convergence();
+  return new ConvergenceChecker();
 }
 
-class Convergence implements Checker {
+class ConvergenceChecker implements Checker {
   readonly id = "S5";
   readonly rule = "after heal all owners of a key hold the same record";
   #checked = 0;
@@ -29,33 +29,33 @@ class Convergence implements Checker {
   }
 
   finish(run: RunView): readonly string[] {
-    return run.keys.flatMap((key) => this.#compareOwners(run, key));
+    return run.keys.flatMap((key) => this.#compareReplicas(run, key));
   }
 
-  #compareOwners(run: RunView, key: Key): string[] {
-    const [first, ...others] = run.owners(key);
-    const model = recordOf(run.row(first!, key));
-    if (model === undefined) return [`${key}: the row at ${first} is still damaged`];
-    const problems: string[] = [];
+  #compareReplicas(run: RunView, key: Key): string[] {
+    const [first, ...others] = run.replicas(key);
+    const reference = recordOf(run.row(first!, key));
+    if (reference === undefined) return [`${key}: the row at ${first} is still damaged`];
+    const violations: string[] = [];
     for (const other of others) {
       this.#checked++;
       const copy = recordOf(run.row(other, key));
-      const difference = copy === undefined ? "is still damaged" : differenceOf(model, copy);
+      const difference = copy === undefined ? "is still damaged" : differenceOf(reference, copy);
       if (difference === undefined) continue;
-      problems.push(`${key}: the row at ${other} ${difference}, compared with ${first}`);
+      violations.push(`${key}: the row at ${other} ${difference}, compared with ${first}`);
     }
-    return problems;
+    return violations;
   }
 }
 
-function differenceOf(model: Record, copy: Record): string | undefined {
-  if (!sameContext(model.context, copy.context)) return "has seen other writes";
-  const kept = model.dots.map(valueOf).join(", ");
-  if (model.dots.length !== copy.dots.length) {
-    return `has seen the same writes and keeps ${copy.dots.map(valueOf).join(", ")}, not ${kept}`;
+function differenceOf(reference: CausalRecord, copy: CausalRecord): string | undefined {
+  if (!sameContext(reference.context, copy.context)) return "has seen other writes";
+  const referenceValues = reference.dots.map(valueOf).join(", ");
+  if (reference.dots.length !== copy.dots.length) {
+    return `has seen the same writes and keeps ${copy.dots.map(valueOf).join(", ")}, not ${referenceValues}`;
   }
-  for (let i = 0; i < model.dots.length; i++) {
-    const left = model.dots[i]!;
+  for (let i = 0; i < reference.dots.length; i++) {
+    const left = reference.dots[i]!;
     const right = copy.dots[i]!;
     if (!sameDot(left, right)) return `keeps ${valueOf(right)} in place of ${valueOf(left)}`;
     if (!bytesEqual(left.payload, right.payload)) return `has other bytes for ${valueOf(left)}`;

@@ -15,34 +15,34 @@
  * Where it holds: always.
  */
 import { bytesEqual } from "../../core/base/bytes.ts";
-import { describeActor } from "../../core/model/causality/actor.ts";
+import { formatActor } from "../../core/model/causality/actor.ts";
 import type { Dot } from "../../core/model/causality/record.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { Checker, RunView } from "../cluster/checker.ts";
 import type { HistoryEntry } from "../cluster/history.ts";
-import { effectsMax } from "../cluster/history.ts";
+import { executionsMax } from "../cluster/history.ts";
 import type { Observer } from "../cluster/observer.ts";
-import { deltaOf, recordOf, valueOf } from "./stored.ts";
+import { deltaOf, recordOf, valueOf } from "./stored-records.ts";
 
-interface Meaning {
+interface DotBinding {
   readonly key: Key;
   readonly dot: Dot;
 }
 
 export function dotUniqueness(_run: RunView): Checker {
-  return new DotUniqueness();
+  return new DotUniquenessChecker();
 }
 
-class DotUniqueness implements Checker {
+class DotUniquenessChecker implements Checker {
   readonly id = "S4";
   readonly rule = "one dot names one value of one key, for ever and everywhere";
   readonly observer: Observer;
   readonly #minters: Map<string, NodeId> = new Map();
-  readonly #meanings: Map<string, Meaning> = new Map();
+  readonly #bindings: Map<string, DotBinding> = new Map();
   readonly #names: Map<string, string[]> = new Map();
   readonly #puts: Map<string, HistoryEntry> = new Map();
-  readonly #problems: string[] = [];
+  readonly #violations: string[] = [];
   #checked = 0;
 
   constructor() {
@@ -50,12 +50,12 @@ class DotUniqueness implements Checker {
       onInvoke: (entry) => {
         if (entry.value !== undefined) this.#puts.set(entry.value, entry);
       },
-      onFact: (node, fact) => {
-        if (fact.kind !== "dot-minted") return;
-        const name = `${describeActor(fact)}#${fact.n}`;
+      onEvent: (node, event) => {
+        if (event.kind !== "dot-minted") return;
+        const name = `${formatActor(event)}#${event.n}`;
         const minter = this.#minters.get(name);
         if (minter === undefined) this.#minters.set(name, node);
-        else this.#problems.push(`${fact.key}: ${node} minted ${name}, as ${minter} had before`);
+        else this.#violations.push(`${event.key}: ${node} minted ${name}, as ${minter} had before`);
       },
       onSend: (_from, _to, message) => {
         if (message.kind !== "write" && message.kind !== "hint") return;
@@ -74,32 +74,32 @@ class DotUniqueness implements Checker {
         for (const dot of recordOf(row)?.dots ?? []) this.#onDot(key, dot);
       }
     }
-    return this.#problems;
+    return this.#violations;
   }
 
   #onDot(key: Key, dot: Dot): void {
     this.#checked++;
-    const name = `${describeActor(dot)}#${dot.n}`;
-    const before = this.#meanings.get(name);
+    const name = `${formatActor(dot)}#${dot.n}`;
+    const before = this.#bindings.get(name);
     if (before === undefined) {
-      this.#meanings.set(name, { key, dot });
-      this.#onFirstSight(key, name, valueOf(dot));
+      this.#bindings.set(name, { key, dot });
+      this.#onNewDot(key, name, valueOf(dot));
       return;
     }
     if (before.key === key && bytesEqual(before.dot.payload, dot.payload)) return;
-    this.#problems.push(
+    this.#violations.push(
       `${name} names ${valueOf(before.dot)} of ${before.key} and ${valueOf(dot)} of ${key}`,
     );
   }
 
-  #onFirstSight(key: Key, name: string, value: string): void {
+  #onNewDot(key: Key, name: string, value: string): void {
     const names = this.#names.get(value);
     if (names === undefined) return void this.#names.set(value, [name]);
     names.push(name);
     const put = this.#puts.get(value);
-    const most = put === undefined ? 1 : effectsMax(put);
-    if (names.length <= most) return;
-    const times = most === 1 ? "once" : `${most} times`;
-    this.#problems.push(`${key}: ${value} was put ${times} and is ${names.join(" and ")}`);
+    const dotsMax = put === undefined ? 1 : executionsMax(put);
+    if (names.length <= dotsMax) return;
+    const times = dotsMax === 1 ? "once" : `${dotsMax} times`;
+    this.#violations.push(`${key}: ${value} was put ${times} and is ${names.join(" and ")}`);
   }
 }

@@ -2,17 +2,17 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Random } from "../../core/base/random.ts";
 import type { LinearizabilityVerdict, RegisterEvent, RegisterState } from "./linearizability.ts";
-import { judgeRegister } from "./linearizability.ts";
+import { checkLinearizability } from "./linearizability.ts";
 
 const STEPS_MAX = 10_000;
 
-type Times = readonly [calledAt: number, answeredAt?: number];
+type Times = readonly [invokedAt: number, completedAt?: number];
 
-function times([calledAt, answeredAt]: Times): {
-  calledAt: number;
-  answeredAt: number | undefined;
+function times([invokedAt, completedAt]: Times): {
+  invokedAt: number;
+  completedAt: number | undefined;
 } {
-  return { calledAt, answeredAt };
+  return { invokedAt, completedAt };
 }
 
 function read(value: RegisterState, ...at: Times): RegisterEvent {
@@ -80,19 +80,23 @@ test("linearizability: histories whose verdict is known", () => {
     ["touching times overlap", "linearizable", [read("a", 0, 1), write("a", 1, 2)]],
   ];
   for (const [name, verdict, history] of table) {
-    assert.equal(judgeRegister(history, STEPS_MAX), verdict, name);
-    assert.equal(judgeRegister(history.toReversed(), STEPS_MAX), verdict, `${name}, reversed`);
+    assert.equal(checkLinearizability(history, STEPS_MAX), verdict, name);
+    assert.equal(
+      checkLinearizability(history.toReversed(), STEPS_MAX),
+      verdict,
+      `${name}, reversed`,
+    );
   }
 });
 
 /** Every order of every subset, tried one by one. */
-function judgeByTrying(history: readonly RegisterEvent[]): LinearizabilityVerdict {
+function checkByBruteForce(history: readonly RegisterEvent[]): LinearizabilityVerdict {
   const tryFrom = (left: readonly RegisterEvent[], state: RegisterState): boolean => {
-    const due = left.filter((event) => event.answeredAt !== undefined);
+    const due = left.filter((event) => event.completedAt !== undefined);
     if (due.length === 0) return true;
     return left.some((event) => {
       const others = left.filter((other) => other !== event);
-      if (others.some(({ answeredAt }) => answeredAt! < event.calledAt)) return false;
+      if (others.some(({ completedAt }) => completedAt! < event.invokedAt)) return false;
       if (event.kind === "cas") {
         if (event.isDone !== (event.expected === state)) return false;
         return tryFrom(others, event.isDone ? event.value : state);
@@ -123,9 +127,9 @@ test("linearizability: as trying every order, for every history of three operati
       if (second < place) continue;
       for (const third of events.slice(second)) {
         const history = [first, { ...other }, { ...third }];
-        const verdict = judgeRegister(history, STEPS_MAX);
+        const verdict = checkLinearizability(history, STEPS_MAX);
         counts[verdict]++;
-        if (verdict !== judgeByTrying(history)) assert.fail(JSON.stringify(history));
+        if (verdict !== checkByBruteForce(history)) assert.fail(JSON.stringify(history));
       }
     }
   }
@@ -137,8 +141,10 @@ test("linearizability: as trying every order, for drawn histories with many unkn
   const random = new Random(1);
   const counts = { linearizable: 0, violated: 0, undecided: 0 };
   const drawEvent = (values: readonly RegisterState[]): RegisterEvent => {
-    const calledAt = random.integer(12);
-    const at: Times = random.chance(0.5) ? [calledAt] : [calledAt, calledAt + random.between(1, 8)];
+    const invokedAt = random.integer(12);
+    const at: Times = random.chance(0.5)
+      ? [invokedAt]
+      : [invokedAt, invokedAt + random.between(1, 8)];
     const value = random.pick(values);
     if (at.length === 2 && random.chance(0.4)) return read(value, ...at);
     if (random.chance(0.3)) return write(value, ...at);
@@ -147,9 +153,9 @@ test("linearizability: as trying every order, for drawn histories with many unkn
   for (let run = 0; run < 20_000; run++) {
     const values = [undefined, "a", "b", "c", "d"].slice(0, random.between(2, 5));
     const history = Array.from({ length: random.between(4, 6) }, () => drawEvent(values));
-    const verdict = judgeRegister(history, STEPS_MAX);
+    const verdict = checkLinearizability(history, STEPS_MAX);
     counts[verdict]++;
-    if (verdict !== judgeByTrying(history)) assert.fail(JSON.stringify(history));
+    if (verdict !== checkByBruteForce(history)) assert.fail(JSON.stringify(history));
   }
   assert.equal(counts.undecided, 0);
   assert.ok(Math.min(counts.linearizable, counts.violated) > 5_000, JSON.stringify(counts));
@@ -157,17 +163,17 @@ test("linearizability: as trying every order, for drawn histories with many unkn
 
 test("linearizability: many unknown outcomes that nobody has seen", () => {
   const lost = Array.from({ length: 200 }, (_, index) => write(`lost ${index}`, index));
-  const refused = cas("a", "b", false, 300, 301);
-  const history = [...lost, write("a", 250, 251), refused];
-  assert.equal(judgeRegister(history, STEPS_MAX), "linearizable");
-  assert.equal(judgeRegister([...history, read("a", 400, 401)], STEPS_MAX), "violated");
+  const rejected = cas("a", "b", false, 300, 301);
+  const history = [...lost, write("a", 250, 251), rejected];
+  assert.equal(checkLinearizability(history, STEPS_MAX), "linearizable");
+  assert.equal(checkLinearizability([...history, read("a", 400, 401)], STEPS_MAX), "violated");
 });
 
 test("linearizability: a search that was cut off is no pass", () => {
   const writes = Array.from({ length: 12 }, (_, index) => write(`v${index}`, 0, 9));
   const history = [...writes, read("nowhere", 10, 11)];
-  assert.equal(judgeRegister(history, 100), "undecided");
-  assert.equal(judgeRegister(history, 1_000_000), "violated");
+  assert.equal(checkLinearizability(history, 100), "undecided");
+  assert.equal(checkLinearizability(history, 1_000_000), "violated");
 });
 
 test("linearizability: more operations than a word has bits", () => {
@@ -176,6 +182,6 @@ test("linearizability: more operations than a word has bits", () => {
       ? write(`v${index}`, 10 * index, 10 * index + 25)
       : read(`v${index - 1}`, 10 * index + 1, 10 * index + 12),
   );
-  assert.equal(judgeRegister(history, STEPS_MAX), "linearizable");
-  assert.equal(judgeRegister([...history, read("v0", 2_000, 2_001)], STEPS_MAX), "violated");
+  assert.equal(checkLinearizability(history, STEPS_MAX), "linearizable");
+  assert.equal(checkLinearizability([...history, read("v0", 2_000, 2_001)], STEPS_MAX), "violated");
 });

@@ -32,9 +32,9 @@ export type RegisterState = string | undefined;
  * `isDone`; one that is not done has found something else. `read` has found its value.
  */
 export type RegisterEvent = {
-  readonly calledAt: Instant;
+  readonly invokedAt: Instant;
   /** Nothing when the outcome is unknown. */
-  readonly answeredAt: Instant | undefined;
+  readonly completedAt: Instant | undefined;
   readonly value: RegisterState;
 } & (
   | { readonly kind: "read" | "write" }
@@ -45,16 +45,16 @@ export type LinearizabilityVerdict = "linearizable" | "violated" | "undecided";
 
 interface Configuration {
   /** A bit for each event that has happened, 32 a word. */
-  readonly happened: Uint32Array;
+  readonly linearized: Uint32Array;
   readonly state: RegisterState;
 }
 
 /** The register is absent at first. */
-export function judgeRegister(
+export function checkLinearizability(
   history: readonly RegisterEvent[],
   stepsMax: number,
 ): LinearizabilityVerdict {
-  const search = new Search(history);
+  const search = new LinearizabilitySearch(history);
   const seen = new Set<string>();
   const open = [search.start];
   for (let steps = 0; open.length > 0; steps++) {
@@ -63,7 +63,7 @@ export function judgeRegister(
     const next = search.successors(configuration);
     if (next === undefined) return "linearizable";
     for (const successor of next) {
-      const name = `${successor.happened.join()} ${successor.state}`;
+      const name = `${successor.linearized.join()} ${successor.state}`;
       if (seen.has(name)) continue;
       seen.add(name);
       open.push(successor);
@@ -73,97 +73,97 @@ export function judgeRegister(
 }
 
 /** Events go by their place in the order of their calls. */
-class Search {
+class LinearizabilitySearch {
   readonly #events: readonly RegisterEvent[];
   /** By value: who leaves it. */
-  readonly #makers: Map<RegisterState, number[]> = new Map();
+  readonly #writersByValue: Map<RegisterState, number[]> = new Map();
   /** By value: who has to find it, and who helps others when it does. */
-  readonly #finders: Map<RegisterState, number[]> = new Map();
+  readonly #readersByValue: Map<RegisterState, number[]> = new Map();
   /** Of one with an unknown outcome: the last one before it that is alike. */
-  readonly #twins: Map<number, number> = new Map();
+  readonly #previousEquivalent: Map<number, number> = new Map();
 
   constructor(history: readonly RegisterEvent[]) {
-    this.#events = history.toSorted((left, right) => left.calledAt - right.calledAt);
+    this.#events = history.toSorted((left, right) => left.invokedAt - right.invokedAt);
     const last = new Map<string, number>();
     for (const [index, event] of this.#events.entries()) {
-      if (isChange(event)) append(this.#makers, event.value, index);
-      if (event.answeredAt !== undefined) continue;
+      if (isMutation(event)) append(this.#writersByValue, event.value, index);
+      if (event.completedAt !== undefined) continue;
       const { kind, value } = event;
       const name = JSON.stringify([kind, value, kind === "cas" ? event.expected : ""]);
-      const twin = last.get(name);
-      if (twin !== undefined) this.#twins.set(index, twin);
+      const equivalent = last.get(name);
+      if (equivalent !== undefined) this.#previousEquivalent.set(index, equivalent);
       last.set(name, index);
     }
-    for (const [index, { answeredAt }] of this.#events.entries()) {
-      if (answeredAt !== undefined) this.#addFinder(index);
+    for (const [index, { completedAt }] of this.#events.entries()) {
+      if (completedAt !== undefined) this.#addReader(index);
     }
   }
 
   get start(): Configuration {
     const words = Math.ceil(this.#events.length / 32);
-    return { happened: new Uint32Array(words), state: undefined };
+    return { linearized: new Uint32Array(words), state: undefined };
   }
 
   /** Nothing when every answer is accounted for. */
-  successors({ happened, state }: Configuration): readonly Configuration[] | undefined {
-    const answeredAt = this.#earliestAnswer(happened);
-    if (answeredAt === undefined) return undefined;
+  successors({ linearized, state }: Configuration): readonly Configuration[] | undefined {
+    const completedAt = this.#earliestCompletion(linearized);
+    if (completedAt === undefined) return undefined;
     const useful: Configuration[] = [];
     const others: Configuration[] = [];
-    let isInTheWay = false;
+    let blocksFailedCas = false;
     for (const [index, event] of this.#events.entries()) {
-      if (event.calledAt > answeredAt) break;
-      if (hasBit(happened, index)) continue;
+      if (event.invokedAt > completedAt) break;
+      if (hasBit(linearized, index)) continue;
       if (!isPossible(event, state)) {
-        isInTheWay ||= event.kind === "cas" && !event.isDone;
+        blocksFailedCas ||= event.kind === "cas" && !event.isDone;
         continue;
       }
-      const left = isChange(event) ? event.value : state;
-      const successor = { happened: withBit(happened, index), state: left };
+      const left = isMutation(event) ? event.value : state;
+      const successor = { linearized: withBit(linearized, index), state: left };
       // It changes nothing and is possible now: to let it happen later can only be harder.
-      if (!isChange(event)) return [successor];
-      if (left !== state && this.#isMissed(state, successor.happened)) continue;
-      const twin = this.#twins.get(index);
-      if (twin !== undefined && !hasBit(happened, twin)) continue;
-      const isUseful = event.answeredAt !== undefined || this.#isFound(successor);
+      if (!isMutation(event)) return [successor];
+      if (left !== state && this.#strandsReader(state, successor.linearized)) continue;
+      const equivalent = this.#previousEquivalent.get(index);
+      if (equivalent !== undefined && !hasBit(linearized, equivalent)) continue;
+      const isUseful = event.completedAt !== undefined || this.#hasPendingReader(successor);
       (isUseful ? useful : others).push(successor);
     }
-    return isInTheWay ? [...others, ...useful] : useful;
+    return blocksFailedCas ? [...others, ...useful] : useful;
   }
 
   /** An unknown one that leaves what this one finds is of use, and so is whoever it finds. */
-  #addFinder(index: number): void {
+  #addReader(index: number): void {
     const event = this.#events[index]!;
     if (event.kind === "write" || (event.kind === "cas" && !event.isDone)) return;
     const found = event.kind === "cas" ? event.expected : event.value;
-    const isFirst = !this.#finders.has(found);
-    append(this.#finders, found, index);
+    const isFirst = !this.#readersByValue.has(found);
+    append(this.#readersByValue, found, index);
     if (!isFirst) return;
-    for (const maker of this.#makers.get(found) ?? []) {
-      if (this.#events[maker]!.answeredAt === undefined) this.#addFinder(maker);
+    for (const writer of this.#writersByValue.get(found) ?? []) {
+      if (this.#events[writer]!.completedAt === undefined) this.#addReader(writer);
     }
   }
 
   /** Somebody may find this value yet. */
-  #isFound({ happened, state }: Configuration): boolean {
-    return this.#finders.get(state)?.some((index) => !hasBit(happened, index)) ?? false;
+  #hasPendingReader({ linearized, state }: Configuration): boolean {
+    return this.#readersByValue.get(state)?.some((index) => !hasBit(linearized, index)) ?? false;
   }
 
   /** Somebody has to find this value yet, and nobody can bring it back. */
-  #isMissed(value: RegisterState, happened: Uint32Array): boolean {
+  #strandsReader(value: RegisterState, linearized: Uint32Array): boolean {
     const isDue = (index: number): boolean =>
-      !hasBit(happened, index) && this.#events[index]!.answeredAt !== undefined;
-    if (!this.#finders.get(value)?.some(isDue)) return false;
-    return !this.#makers.get(value)?.some((index) => !hasBit(happened, index));
+      !hasBit(linearized, index) && this.#events[index]!.completedAt !== undefined;
+    if (!this.#readersByValue.get(value)?.some(isDue)) return false;
+    return !this.#writersByValue.get(value)?.some((index) => !hasBit(linearized, index));
   }
 
   /** Of those that have not happened. */
-  #earliestAnswer(happened: Uint32Array): Instant | undefined {
+  #earliestCompletion(linearized: Uint32Array): Instant | undefined {
     let earliest: Instant | undefined = undefined;
-    for (const [index, { calledAt, answeredAt }] of this.#events.entries()) {
-      if (earliest !== undefined && calledAt > earliest) break;
-      if (answeredAt === undefined || hasBit(happened, index)) continue;
-      if (earliest === undefined || answeredAt < earliest) earliest = answeredAt;
+    for (const [index, { invokedAt, completedAt }] of this.#events.entries()) {
+      if (earliest !== undefined && invokedAt > earliest) break;
+      if (completedAt === undefined || hasBit(linearized, index)) continue;
+      if (earliest === undefined || completedAt < earliest) earliest = completedAt;
     }
     return earliest;
   }
@@ -174,7 +174,7 @@ function isPossible(event: RegisterEvent, state: RegisterState): boolean {
   return event.kind === "write" || event.value === state;
 }
 
-function isChange(event: RegisterEvent): boolean {
+function isMutation(event: RegisterEvent): boolean {
   return event.kind === "write" || (event.kind === "cas" && event.isDone);
 }
 

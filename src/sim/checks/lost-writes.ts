@@ -17,45 +17,45 @@
  * durable rows, what the others then know of the key is kept, owners and who keeps something for
  * them, and a put which none of them knew is excused, as is a replacement which none had seen.
  */
-import { describeActor } from "../../core/model/causality/actor.ts";
+import { formatActor } from "../../core/model/causality/actor.ts";
 import { contains } from "../../core/model/causality/context.ts";
-import type { Dot, Record } from "../../core/model/causality/record.ts";
+import type { Dot, CausalRecord } from "../../core/model/causality/record.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import type { Checker, RunView } from "../cluster/checker.ts";
 import type { HistoryEntry } from "../cluster/history.ts";
 import type { Observer } from "../cluster/observer.ts";
-import { MemoryLosses } from "./memory-losses.ts";
-import { durableRecord, isGone, ownersRecord, valueOf } from "./stored.ts";
-import type { Minted } from "./write-evidence.ts";
+import { DataLossTracker } from "./data-loss-tracker.ts";
+import { durableRecord, isSuperseded, mergedRecord, valueOf } from "./stored-records.ts";
+import type { MintedDot } from "./write-evidence.ts";
 import { WriteEvidence } from "./write-evidence.ts";
 
 /** What the owners of a key still knew, durably, after one of them forgot. */
 interface Survivors {
   readonly order: number;
   /** Operations that had begun by then. */
-  readonly begun: number;
-  readonly record: Record;
+  readonly invokedCount: number;
+  readonly record: CausalRecord;
 }
 
 export function lostWrites(run: RunView): Checker {
-  return new LostWrites(run);
+  return new LostWritesChecker(run);
 }
 
-class LostWrites implements Checker {
+class LostWritesChecker implements Checker {
   readonly id = "S1";
   readonly rule =
     "an acknowledged put that nothing may replace is there at the end, a replaced one is not";
   readonly observer: Observer;
   readonly #run: RunView;
   readonly #evidence: WriteEvidence;
-  readonly #losses: MemoryLosses;
+  readonly #losses: DataLossTracker;
   readonly #survivors: Map<Key, Survivors[]> = new Map();
   #checked = 0;
 
   constructor(run: RunView) {
     this.#run = run;
     this.#evidence = new WriteEvidence(run);
-    this.#losses = new MemoryLosses(run);
+    this.#losses = new DataLossTracker(run);
     this.observer = {
       ...this.#evidence.observer,
       onRestart: (node, kind) => {
@@ -79,67 +79,74 @@ class LostWrites implements Checker {
     for (const entry of run.history) {
       if (entry.operation !== "get") writes.get(entry.key)!.push(entry);
     }
-    const problems: string[] = [];
-    for (const [key, ofKey] of writes) {
-      const final = ownersRecord(run, key);
-      problems.push(...this.#findLost(key, ofKey, final), ...this.#findReturned(key, ofKey, final));
+    const violations: string[] = [];
+    for (const [key, keyWrites] of writes) {
+      const final = mergedRecord(run, key);
+      violations.push(
+        ...this.#findLost(key, keyWrites, final),
+        ...this.#findResurrected(key, keyWrites, final),
+      );
     }
-    return problems;
+    return violations;
   }
 
   /** Rule (a). */
-  #findLost(key: Key, writes: readonly HistoryEntry[], final: Record): string[] {
+  #findLost(key: Key, writes: readonly HistoryEntry[], final: CausalRecord): string[] {
     const live = new Set(final.dots.map(valueOf));
     const replaceable = this.#evidence.replaceableOf(key, writes);
-    const problems: string[] = [];
+    const violations: string[] = [];
     for (const put of writes) {
       if (put.operation !== "put" || put.status !== "ok" || put.ttlMs > 0) continue;
       this.#checked++;
       const value = put.value!;
       if (live.has(value)) continue;
-      const told = `${key}: put ${put.sequence} of ${value} was acknowledged to ${put.client}`;
+      const prefix = `${key}: put ${put.sequence} of ${value} was acknowledged to ${put.client}`;
       const minted = this.#evidence
         .mintedOf(put)
         .findLast(({ dot }) => contains(put.context!, dot, dot.n));
       if (minted === undefined) {
-        problems.push(`${told} and never stored`);
-      } else if (!replaceable.has(value, minted.dot) && !this.#isForgotten(key, minted)) {
-        problems.push(
-          `${told} as ${describeDot(minted.dot)}, nobody who saw it replaced it, and it is gone`,
+        violations.push(`${prefix} and never stored`);
+      } else if (!replaceable.has(value, minted.dot) && !this.#isExcusedByLoss(key, minted)) {
+        violations.push(
+          `${prefix} as ${describeDot(minted.dot)}, nobody who saw it replaced it, and it is gone`,
         );
       }
     }
-    return problems;
+    return violations;
   }
 
   /** Rule (b). */
-  #findReturned(key: Key, writes: readonly HistoryEntry[], final: Record): string[] {
-    const problems: string[] = [];
+  #findResurrected(key: Key, writes: readonly HistoryEntry[], final: CausalRecord): string[] {
+    const violations: string[] = [];
     for (const dot of final.dots) {
       const value = valueOf(dot);
       const put = writes.find((write) => write.value === value);
       if (put === undefined || put.status === "fail") {
-        problems.push(`${key}: ${value} as ${describeDot(dot)} is stored, and nobody put it there`);
+        violations.push(
+          `${key}: ${value} as ${describeDot(dot)} is stored, and nobody put it there`,
+        );
         continue;
       }
       const replacer = writes.find((write) => this.#replaced(write, put, dot));
       if (replacer === undefined) continue;
-      problems.push(
+      violations.push(
         `${key}: ${value} as ${describeDot(dot)} is stored, though ${replacer.operation}` +
           ` ${replacer.sequence} replaced it and was acknowledged`,
       );
     }
-    return problems;
+    return violations;
   }
 
   #replaced(write: HistoryEntry, put: HistoryEntry, dot: Dot): boolean {
     if (write === put || write.status !== "ok" || write.context === undefined) return false;
     if (!contains(write.context, dot, dot.n)) return false;
     const survivors = this.#survivors.get(write.key) ?? [];
-    return !survivors.some((loss) => loss.begun > write.sequence && !isGone(loss.record, dot));
+    return !survivors.some(
+      (loss) => loss.invokedCount > write.sequence && !isSuperseded(loss.record, dot),
+    );
   }
 
-  #isForgotten(key: Key, { dot, order }: Minted): boolean {
+  #isExcusedByLoss(key: Key, { dot, order }: MintedDot): boolean {
     const survivors = this.#survivors.get(key) ?? [];
     return survivors.some(
       (loss) => loss.order >= order && !contains(loss.record.context, dot, dot.n),
@@ -149,7 +156,7 @@ class LostWrites implements Checker {
   #onLoss(key: Key): void {
     const loss = {
       order: this.#evidence.order,
-      begun: this.#run.history.length,
+      invokedCount: this.#run.history.length,
       record: durableRecord(this.#run, key),
     };
     const survivors = this.#survivors.get(key);
@@ -159,5 +166,5 @@ class LostWrites implements Checker {
 }
 
 function describeDot(dot: Dot): string {
-  return `${describeActor(dot)}#${dot.n}`;
+  return `${formatActor(dot)}#${dot.n}`;
 }

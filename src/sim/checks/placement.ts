@@ -10,10 +10,10 @@
 import type { Checker, RunView } from "../cluster/checker.ts";
 
 export function placement(_run: RunView): Checker {
-  return new Placement();
+  return new PlacementChecker();
 }
 
-class Placement implements Checker {
+class PlacementChecker implements Checker {
   readonly id = "S13";
   readonly rule = "a key is stored at its owners only";
   #checked = 0;
@@ -23,14 +23,14 @@ class Placement implements Checker {
   }
 
   finish(run: RunView): readonly string[] {
-    const problems: string[] = [];
+    const violations: string[] = [];
     for (const node of run.members) {
       for (const { key } of run.contents(node)) {
         this.#checked++;
-        if (run.owners(key).includes(node)) continue;
-        problems.push(`${key}: stored at ${node}, owned by ${run.owners(key).join(", ")}`);
+        if (run.replicas(key).includes(node)) continue;
+        violations.push(`${key}: stored at ${node}, owned by ${run.replicas(key).join(", ")}`);
       }
     }
-    return problems;
+    return violations;
   }
 }

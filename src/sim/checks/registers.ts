@@ -13,15 +13,15 @@
 import type { Key } from "../../core/model/ring/key.ts";
 import type { Checker, RunView } from "../cluster/checker.ts";
 import type { HistoryEntry } from "../cluster/history.ts";
-import { judgeRegister, type RegisterEvent, type RegisterState } from "./linearizability.ts";
+import { checkLinearizability, type RegisterEvent, type RegisterState } from "./linearizability.ts";
 
 const STEPS_MAX = 1_000_000;
 
 export function registers(): Checker {
-  return new Registers();
+  return new RegistersChecker();
 }
 
-class Registers implements Checker {
+class RegistersChecker implements Checker {
   readonly id = "S10";
   readonly rule = "the operations on a key of a cas bucket happen one after the other";
   #checked = 0;
@@ -32,28 +32,28 @@ class Registers implements Checker {
 
   finish({ registerHistory }: RunView): readonly string[] {
     const values = new Map<number, string>();
-    for (const { terms, value } of registerHistory) {
-      if (terms !== undefined && value !== undefined) values.set(terms.operation, value);
+    for (const { casOptions, value } of registerHistory) {
+      if (casOptions !== undefined && value !== undefined) values.set(casOptions.operation, value);
     }
     return [...new Set(registerHistory.map(({ key }) => key))].flatMap((key) => {
       const entries = registerHistory.filter((entry) => entry.key === key);
-      return this.#judge(key, entries, values);
+      return this.#checkKey(key, entries, values);
     });
   }
 
-  #judge(
+  #checkKey(
     key: Key,
     entries: readonly HistoryEntry[],
     values: ReadonlyMap<number, string>,
   ): readonly string[] {
     const events = entries.flatMap((entry) => eventOf(entry, values));
     this.#checked += events.length;
-    const verdict = judgeRegister(events, STEPS_MAX);
+    const verdict = checkLinearizability(events, STEPS_MAX);
     if (verdict === "linearizable") return [];
-    const what = `the ${events.length} operations on ${key}`;
+    const description = `the ${events.length} operations on ${key}`;
     return verdict === "violated"
-      ? [`there is no order in which ${what} can have happened`]
-      : [`the search for an order of ${what} was cut off after ${STEPS_MAX} steps`];
+      ? [`there is no order in which ${description} can have happened`]
+      : [`the search for an order of ${description} was cut off after ${STEPS_MAX} steps`];
   }
 }
 
@@ -61,21 +61,21 @@ function eventOf(
   entry: HistoryEntry,
   values: ReadonlyMap<number, string>,
 ): readonly RegisterEvent[] {
-  const { operation, status, code, invokedAt: calledAt, returned, value, terms } = entry;
+  const { operation, status, code, invokedAt, returned, value, casOptions } = entry;
   const isOpen = status === "open" || status === "info";
-  const answeredAt = isOpen ? undefined : entry.completedAt;
+  const completedAt = isOpen ? undefined : entry.completedAt;
   if (operation === "get") {
-    return status === "ok" ? [{ kind: "read", calledAt, answeredAt, value: returned?.[0] }] : [];
+    return status === "ok" ? [{ kind: "read", invokedAt, completedAt, value: returned?.[0] }] : [];
   }
   if (status === "fail" && code !== "CONFLICT") return [];
-  const expected = terms?.expected;
-  if (expected === undefined) return [{ kind: "write", calledAt, answeredAt, value }];
+  const expected = casOptions?.expected;
+  if (expected === undefined) return [{ kind: "write", invokedAt, completedAt, value }];
   const isDone = code !== "CONFLICT";
   const present = entry.version;
   // An earlier try may have been refused, for what is not there any more when the last is.
-  if (!isDone && present !== undefined && present.change !== expected.change) {
-    return [{ kind: "read", calledAt, answeredAt, value: values.get(present.change) }];
+  if (!isDone && present !== undefined && present.operationId !== expected.operationId) {
+    return [{ kind: "read", invokedAt, completedAt, value: values.get(present.operationId) }];
   }
-  const found: RegisterState = values.get(expected.change);
-  return [{ kind: "cas", calledAt, answeredAt, value, expected: found, isDone }];
+  const found: RegisterState = values.get(expected.operationId);
+  return [{ kind: "cas", invokedAt, completedAt, value, expected: found, isDone }];
 }

@@ -10,47 +10,47 @@
  * Where it holds: while no owner of the key lost durable rows between the beginning of the write
  * and the end of the read. After a loss the rule begins anew with the writes that begin after it.
  */
-import type { Context } from "../../core/model/causality/context.ts";
+import type { CausalContext } from "../../core/model/causality/context.ts";
 import { descends, EMPTY_CONTEXT, joinContexts } from "../../core/model/causality/context.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import type { Checker, RunView } from "../cluster/checker.ts";
 import type { HistoryEntry } from "../cluster/history.ts";
 import type { Observer } from "../cluster/observer.ts";
-import { hintedBy, holdersOf, readersOf } from "./levels.ts";
-import { MemoryLosses } from "./memory-losses.ts";
-import { Purged } from "./purged.ts";
+import { hintedCount, minReplicasWritten, readQuorumOf } from "./quorum-sizes.ts";
+import { DataLossTracker } from "./data-loss-tracker.ts";
+import { CollectedTombstones } from "./collected-tombstones.ts";
 
 /** What was acknowledged of a key since the last loss, joined by the number of its holders. */
 interface Acknowledged {
   readonly lost: number;
-  readonly contexts: Context[];
+  readonly contexts: CausalContext[];
 }
 
 export function regularReads(run: RunView): Checker {
-  return new RegularReads(run);
+  return new RegularReadsChecker(run);
 }
 
-class RegularReads implements Checker {
+class RegularReadsChecker implements Checker {
   readonly id = "S9";
   readonly rule = "when R + W > N, a read knows every write acknowledged before it began";
   readonly observer: Observer;
   readonly #run: RunView;
-  readonly #losses: MemoryLosses;
+  readonly #losses: DataLossTracker;
   readonly #acknowledged: Map<Key, Acknowledged> = new Map();
   /** What a read that is under way has to know. */
-  readonly #expected: Map<HistoryEntry, Context> = new Map();
-  readonly #purged: Purged = new Purged();
-  readonly #problems: string[] = [];
+  readonly #expected: Map<HistoryEntry, CausalContext> = new Map();
+  readonly #collected: CollectedTombstones = new CollectedTombstones();
+  readonly #violations: string[] = [];
   #checked = 0;
 
   constructor(run: RunView) {
     this.#run = run;
-    this.#losses = new MemoryLosses(run);
+    this.#losses = new DataLossTracker(run);
     this.observer = {
       ...this.#losses.observer,
-      onFact: (_node, fact) => {
-        this.#losses.onFact(fact);
-        this.#purged.onFact(fact);
+      onEvent: (_node, event) => {
+        this.#losses.onEvent(event);
+        this.#collected.onEvent(event);
       },
       onInvoke: (entry) => {
         this.#losses.onInvoke(entry);
@@ -60,9 +60,9 @@ class RegularReads implements Checker {
         const expected = this.#expected.get(entry);
         this.#expected.delete(entry);
         if (entry.status !== "ok" || entry.context === undefined) return;
-        if (this.#losses.lostSince(entry)) return;
-        if (entry.operation !== "get") this.#learn(entry);
-        else if (hintedBy(entry) === 0) this.#check(entry, expected!);
+        if (this.#losses.durableLossSince(entry)) return;
+        if (entry.operation !== "get") this.#recordContext(entry);
+        else if (hintedCount(entry) === 0) this.#check(entry, expected!);
       },
     };
   }
@@ -72,40 +72,44 @@ class RegularReads implements Checker {
   }
 
   finish(): readonly string[] {
-    return this.#problems;
+    return this.#violations;
   }
 
-  #check(read: HistoryEntry, expected: Context): void {
+  #check(read: HistoryEntry, expected: CausalContext): void {
     if (expected.length === 0) return;
     this.#checked++;
-    if (descends(this.#purged.with(read.key, read.context!), expected)) return;
-    this.#problems.push(
+    if (descends(this.#collected.with(read.key, read.context!), expected)) return;
+    this.#violations.push(
       `${read.key}: get ${read.sequence} at ${read.node} with r ${read.r} does not know` +
         ` everything that was acknowledged before ${read.invokedAt} ms`,
     );
   }
 
-  #expectedOf(read: HistoryEntry): Context {
+  #expectedOf(read: HistoryEntry): CausalContext {
     const acknowledged = this.#acknowledged.get(read.key);
-    if (acknowledged?.lost !== this.#losses.lost(read.key)) return EMPTY_CONTEXT;
-    const enough = this.#run.owners(read.key).length + 1 - readersOf(this.#run, read);
+    if (acknowledged?.lost !== this.#losses.durableLosses(read.key)) return EMPTY_CONTEXT;
+    const overlapMin = this.#run.replicas(read.key).length + 1 - readQuorumOf(this.#run, read);
     let expected = EMPTY_CONTEXT;
-    for (let held = enough; held < acknowledged.contexts.length; held++) {
-      expected = joinContexts(expected, acknowledged.contexts[held]!);
+    for (
+      let replicaCount = overlapMin;
+      replicaCount < acknowledged.contexts.length;
+      replicaCount++
+    ) {
+      expected = joinContexts(expected, acknowledged.contexts[replicaCount]!);
     }
     return expected;
   }
 
-  #learn(write: HistoryEntry): void {
-    const lost = this.#losses.lost(write.key);
+  #recordContext(write: HistoryEntry): void {
+    const lost = this.#losses.durableLosses(write.key);
     let acknowledged = this.#acknowledged.get(write.key);
     if (acknowledged?.lost !== lost) {
       acknowledged = { lost, contexts: [] };
       this.#acknowledged.set(write.key, acknowledged);
     }
     const { contexts } = acknowledged;
-    const held = holdersOf(this.#run, write);
-    while (contexts.length <= held) contexts.push(EMPTY_CONTEXT);
-    contexts[held] = joinContexts(contexts[held]!, write.context!);
+    const replicaCount = minReplicasWritten(this.#run, write);
+    while (contexts.length <= replicaCount) contexts.push(EMPTY_CONTEXT);
+    contexts[replicaCount] = joinContexts(contexts[replicaCount]!, write.context!);
   }
 }

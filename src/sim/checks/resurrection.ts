@@ -14,41 +14,41 @@
  * may be carried out twice is S20's matter, and who sees its end S21's.)
  */
 import { contains, descends } from "../../core/model/causality/context.ts";
-import { EXPIRING, type Dot, type Record } from "../../core/model/causality/record.ts";
+import { EXPIRING, type Dot, type CausalRecord } from "../../core/model/causality/record.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { Message } from "../../core/node/messages.ts";
 import type { RowWrite } from "../../core/storage/engine.ts";
 import type { Checker, RunView } from "../cluster/checker.ts";
-import { type HistoryEntry, effectsMax } from "../cluster/history.ts";
+import { type HistoryEntry, executionsMax } from "../cluster/history.ts";
 import type { Observer } from "../cluster/observer.ts";
-import { MemoryLosses } from "./memory-losses.ts";
-import { Purged } from "./purged.ts";
-import { type Seen, SeenReads } from "./seen-reads.ts";
-import { deltaOf, isGone, ownersRecord, recordOf, valueOf } from "./stored.ts";
+import { DataLossTracker } from "./data-loss-tracker.ts";
+import { CollectedTombstones } from "./collected-tombstones.ts";
+import { type ObservedRead, ReadHistory } from "./read-history.ts";
+import { deltaOf, isSuperseded, mergedRecord, recordOf, valueOf } from "./stored-records.ts";
 
 export function resurrection(run: RunView): Checker {
-  return new Resurrection(run);
+  return new ResurrectionChecker(run);
 }
 
-class Resurrection implements Checker {
+class ResurrectionChecker implements Checker {
   readonly id = "S3";
   readonly rule = "a value that was seen replaced or deleted is never seen again";
   readonly observer: Observer;
   readonly #run: RunView;
-  readonly #losses: MemoryLosses;
-  readonly #known: Map<NodeId, Map<Key, Record>> = new Map();
+  readonly #losses: DataLossTracker;
+  readonly #known: Map<NodeId, Map<Key, CausalRecord>> = new Map();
   readonly #dots: Map<string, Dot> = new Map();
   readonly #puts: Map<string, HistoryEntry> = new Map();
-  readonly #seen: SeenReads;
-  readonly #problems: string[] = [];
-  readonly #purged: Purged = new Purged();
+  readonly #seen: ReadHistory;
+  readonly #violations: string[] = [];
+  readonly #collected: CollectedTombstones = new CollectedTombstones();
   #checked = 0;
 
   constructor(run: RunView) {
     this.#run = run;
-    this.#losses = new MemoryLosses(run);
-    this.#seen = new SeenReads(run, this.#losses);
+    this.#losses = new DataLossTracker(run);
+    this.#seen = new ReadHistory(run, this.#losses);
     this.observer = {
       onInvoke: (entry) => {
         this.#losses.onInvoke(entry);
@@ -57,9 +57,9 @@ class Resurrection implements Checker {
       onReply: (entry) => {
         if (entry.operation === "get") this.#onRead(entry);
       },
-      onFact: (_node, fact) => {
-        this.#losses.onFact(fact);
-        this.#purged.onFact(fact);
+      onEvent: (_node, event) => {
+        this.#losses.onEvent(event);
+        this.#collected.onEvent(event);
       },
       onSend: (_from, _to, message) => this.#onSend(message),
       onPersist: (node, writes) => this.#onPersist(node, writes),
@@ -83,18 +83,18 @@ class Resurrection implements Checker {
 
   finish(run: RunView): readonly string[] {
     for (const key of run.keys) {
-      const earlier = this.#seen.unforgotten(key);
-      for (const dot of ownersRecord(run, key).dots) {
+      const earlier = this.#seen.sinceLastLoss(key);
+      for (const dot of mergedRecord(run, key).dots) {
         const value = valueOf(dot);
         if (dot.kind === EXPIRING) continue;
-        const seen = earlier.find((each) => sawGone(each, dot, value));
+        const seen = earlier.find((each) => sawRemoved(each, dot, value));
         if (seen === undefined) continue;
-        this.#problems.push(
+        this.#violations.push(
           `${key}: ${value} is stored at the end, though get ${seen.read.sequence} saw it gone`,
         );
       }
     }
-    return this.#problems;
+    return this.#violations;
   }
 
   #onSend(message: Message): void {
@@ -112,16 +112,18 @@ class Resurrection implements Checker {
         continue;
       }
       const after = recordOf(row)!;
-      this.#findForgotten(node, key, after);
+      this.#checkCollected(node, key, after);
       rows.set(key, after);
       if (before === undefined) continue;
       this.#checked++;
       for (const dot of after.dots) {
-        if (!isGone(before, dot)) continue;
-        this.#problems.push(`${key}: ${valueOf(dot)} was gone at ${node} and is live there again`);
+        if (!isSuperseded(before, dot)) continue;
+        this.#violations.push(
+          `${key}: ${valueOf(dot)} was gone at ${node} and is live there again`,
+        );
       }
       if (descends(after.context, before.context)) continue;
-      this.#problems.push(`${key}: ${node} stored a record that knows less than the one before`);
+      this.#violations.push(`${key}: ${node} stored a record that knows less than the one before`);
     }
   }
 
@@ -129,46 +131,46 @@ class Resurrection implements Checker {
    * Nothing but a tombstone is removed, and what it knew of is gone for ever, everywhere; but for
    * rows that are not this node's any more.
    */
-  #onRemoved(node: NodeId, key: Key, before: Record | undefined): void {
+  #onRemoved(node: NodeId, key: Key, before: CausalRecord | undefined): void {
     this.#rowsOf(node).delete(key);
     if (before === undefined || before.isTombstone) return;
     if (!this.#run.holders(key).all.includes(node)) return;
-    this.#problems.push(`${key}: ${node} removed a row that is live`);
+    this.#violations.push(`${key}: ${node} removed a row that is live`);
   }
 
-  #findForgotten(node: NodeId, key: Key, after: Record): void {
-    const purged = this.#purged.of(key);
-    if (purged.length === 0) return;
+  #checkCollected(node: NodeId, key: Key, after: CausalRecord): void {
+    const collected = this.#collected.of(key);
+    if (collected.length === 0) return;
     this.#checked++;
     for (const dot of after.dots) {
-      if (!contains(purged, dot, dot.n)) continue;
-      this.#problems.push(`${key}: ${valueOf(dot)} was purged, and is live at ${node}`);
+      if (!contains(collected, dot, dot.n)) continue;
+      this.#violations.push(`${key}: ${valueOf(dot)} was purged, and is live at ${node}`);
     }
   }
 
   #onRead(read: HistoryEntry): void {
-    const showsAll = read.mode === "overwrite" || read.mode === "siblings";
-    if (!showsAll) return;
+    const returnsAllSiblings = read.mode === "overwrite" || read.mode === "siblings";
+    if (!returnsAllSiblings) return;
     for (const seen of this.#seen.add(read)) {
       this.#checked++;
       this.#compare(seen, read);
     }
   }
 
-  #compare(seen: Seen, read: HistoryEntry): void {
+  #compare(seen: ObservedRead, read: HistoryEntry): void {
     for (const value of read.returned ?? []) {
       const dot = this.#dots.get(value);
-      if (dot === undefined || !sawGone(seen, dot, value)) continue;
+      if (dot === undefined || !sawRemoved(seen, dot, value)) continue;
       const put = this.#puts.get(value)!;
-      if (effectsMax(put) > 1 || put.ttlMs > 0) continue;
-      this.#problems.push(
+      if (executionsMax(put) > 1 || put.ttlMs > 0) continue;
+      this.#violations.push(
         `${read.key}: get ${read.sequence} returned ${value}, which get ${seen.read.sequence}` +
-          ` before it had seen gone at ${seen.held} owners`,
+          ` before it had seen gone at ${seen.replicaCount} owners`,
       );
     }
   }
 
-  #rowsOf(node: NodeId): Map<Key, Record> {
+  #rowsOf(node: NodeId): Map<Key, CausalRecord> {
     let rows = this.#known.get(node);
     if (rows === undefined) {
       rows = new Map();
@@ -185,6 +187,6 @@ class Resurrection implements Checker {
   }
 }
 
-function sawGone(seen: Seen, dot: Dot, value: string): boolean {
+function sawRemoved(seen: ObservedRead, dot: Dot, value: string): boolean {
   return contains(seen.context, dot, dot.n) && !seen.read.returned!.includes(value);
 }

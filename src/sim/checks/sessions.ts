@@ -15,68 +15,68 @@
  * while none crashed either, since a read may return what is not durable yet; and two reads by the
  * same step of a layout, unless they are session reads: others are asked after the next one.
  */
-import type { Context } from "../../core/model/causality/context.ts";
+import type { CausalContext } from "../../core/model/causality/context.ts";
 import { descends, EMPTY_CONTEXT, joinContexts } from "../../core/model/causality/context.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import type { Checker, RunView } from "../cluster/checker.ts";
 import type { HistoryEntry } from "../cluster/history.ts";
 import type { Observer } from "../cluster/observer.ts";
-import { heldBy, hintedBy, holdersOf, readersOf } from "./levels.ts";
-import { MemoryLosses } from "./memory-losses.ts";
-import { Purged } from "./purged.ts";
+import { storedCount, hintedCount, minReplicasWritten, readQuorumOf } from "./quorum-sizes.ts";
+import { DataLossTracker } from "./data-loss-tracker.ts";
+import { CollectedTombstones } from "./collected-tombstones.ts";
 
 /** What one client knows of one key, by the number of owners that hold it for certain. */
-interface Knowledge {
+interface ClientView {
   losses: number;
   /** Of the partition, when it was read. */
   epoch: number;
-  readonly contexts: Context[];
+  readonly contexts: CausalContext[];
 }
 
 interface Expectation {
-  readonly writes: Context;
-  readonly reads: Context;
+  readonly writes: CausalContext;
+  readonly reads: CausalContext;
   readonly readsEpoch: number;
-  readonly sessions: Context;
+  readonly sessions: CausalContext;
 }
 
 /** What session reads of a key returned, joined, since an owner forgot something. */
-interface Shown {
+interface SessionReadState {
   readonly losses: number;
-  readonly context: Context;
+  readonly context: CausalContext;
 }
 
 /** Acknowledged writes are on whoever is asked, whatever the layout. */
 const ANY_EPOCH = 0;
 
 export function sessions(run: RunView): Checker {
-  return new Sessions(run);
+  return new SessionsChecker(run);
 }
 
-class Sessions implements Checker {
+class SessionsChecker implements Checker {
   readonly id = "S8";
   readonly rule =
     "a client's read knows its own acknowledged writes and what it read before;" +
     " a session read, what any had returned";
   readonly observer: Observer;
   readonly #run: RunView;
-  readonly #losses: MemoryLosses;
-  readonly #written: Map<string, Knowledge> = new Map();
-  readonly #read: Map<string, Knowledge> = new Map();
-  readonly #shown: Map<Key, Shown> = new Map();
+  readonly #losses: DataLossTracker;
+  readonly #written: Map<string, ClientView> = new Map();
+  readonly #read: Map<string, ClientView> = new Map();
+  readonly #sessionState: Map<Key, SessionReadState> = new Map();
   readonly #expected: Map<HistoryEntry, Expectation> = new Map();
-  readonly #purged: Purged = new Purged();
-  readonly #problems: string[] = [];
+  readonly #collected: CollectedTombstones = new CollectedTombstones();
+  readonly #violations: string[] = [];
   #checked = 0;
 
   constructor(run: RunView) {
     this.#run = run;
-    this.#losses = new MemoryLosses(run);
+    this.#losses = new DataLossTracker(run);
     this.observer = {
       ...this.#losses.observer,
-      onFact: (_node, fact) => {
-        this.#losses.onFact(fact);
-        this.#purged.onFact(fact);
+      onEvent: (_node, event) => {
+        this.#losses.onEvent(event);
+        this.#collected.onEvent(event);
       },
       onInvoke: (entry) => this.#onInvoke(entry),
       onReply: (entry) => this.#onReply(entry),
@@ -88,20 +88,21 @@ class Sessions implements Checker {
   }
 
   finish(): readonly string[] {
-    return this.#problems;
+    return this.#violations;
   }
 
   #onInvoke(entry: HistoryEntry): void {
     this.#losses.onInvoke(entry);
-    const lost = this.#losses.lost(entry.key);
-    const forgot = this.#losses.forgot(entry.key);
-    const owners = this.#run.owners(entry.key).length;
-    const enough = entry.operation === "get" ? owners + 1 - readersOf(this.#run, entry) : Infinity;
+    const lost = this.#losses.durableLosses(entry.key);
+    const anyLosses = this.#losses.anyLosses(entry.key);
+    const replicas = this.#run.replicas(entry.key).length;
+    const overlapMin =
+      entry.operation === "get" ? replicas + 1 - readQuorumOf(this.#run, entry) : Infinity;
     this.#expected.set(entry, {
-      writes: knownBy(this.#written, entry, lost, enough),
-      reads: knownBy(this.#read, entry, forgot, enough),
+      writes: requiredContext(this.#written, entry, lost, overlapMin),
+      reads: requiredContext(this.#read, entry, anyLosses, overlapMin),
       readsEpoch: this.#read.get(nameOf(entry))?.epoch ?? ANY_EPOCH,
-      sessions: entry.session ? this.#shownOf(entry.key, forgot) : EMPTY_CONTEXT,
+      sessions: entry.session ? this.#sessionContextOf(entry.key, anyLosses) : EMPTY_CONTEXT,
     });
   }
 
@@ -110,78 +111,88 @@ class Sessions implements Checker {
     this.#expected.delete(entry);
     const { context } = entry;
     if (expected === undefined || entry.status !== "ok" || context === undefined) return;
-    const isLost = this.#losses.lostSince(entry);
+    const isLost = this.#losses.durableLossSince(entry);
     if (entry.operation !== "get") {
       if (isLost) return;
-      const losses = this.#losses.lost(entry.key);
-      learn(this.#written, entry, { losses, epoch: ANY_EPOCH }, holdersOf(this.#run, entry));
+      const losses = this.#losses.durableLosses(entry.key);
+      recordContext(
+        this.#written,
+        entry,
+        { losses, epoch: ANY_EPOCH },
+        minReplicasWritten(this.#run, entry),
+      );
       return;
     }
     if (entry.session) this.#onSessionRead(entry, expected.sessions);
-    if (hintedBy(entry) > 0) return;
+    if (hintedCount(entry) > 0) return;
     if (!isLost) this.#expect(entry, expected.writes, "a write of its own");
-    if (this.#losses.forgotSince(entry)) return;
+    if (this.#losses.anyLossSince(entry)) return;
     const { epoch } = entry.receipt!;
-    const held = heldBy(this.#run, entry);
+    const replicaCount = storedCount(this.#run, entry);
     if (epoch === expected.readsEpoch) {
       this.#expect(entry, expected.reads, "what it had read before");
     }
-    learn(this.#read, entry, { losses: this.#losses.forgot(entry.key), epoch }, held);
+    recordContext(
+      this.#read,
+      entry,
+      { losses: this.#losses.anyLosses(entry.key), epoch },
+      replicaCount,
+    );
   }
 
   /** Owners proper have answered it, in the number that it asked for, whoever else did. */
-  #onSessionRead(entry: HistoryEntry, expected: Context): void {
-    if (this.#losses.forgotSince(entry)) return;
+  #onSessionRead(entry: HistoryEntry, expected: CausalContext): void {
+    if (this.#losses.anyLossSince(entry)) return;
     this.#expect(entry, expected, "what another session read had returned");
-    const losses = this.#losses.forgot(entry.key);
-    const context = joinContexts(this.#shownOf(entry.key, losses), entry.context!);
-    this.#shown.set(entry.key, { losses, context });
+    const losses = this.#losses.anyLosses(entry.key);
+    const context = joinContexts(this.#sessionContextOf(entry.key, losses), entry.context!);
+    this.#sessionState.set(entry.key, { losses, context });
   }
 
-  #shownOf(key: Key, losses: number): Context {
-    const shown = this.#shown.get(key);
-    return shown?.losses === losses ? shown.context : EMPTY_CONTEXT;
+  #sessionContextOf(key: Key, losses: number): CausalContext {
+    const sessionState = this.#sessionState.get(key);
+    return sessionState?.losses === losses ? sessionState.context : EMPTY_CONTEXT;
   }
 
-  #expect(read: HistoryEntry, context: Context, what: string): void {
+  #expect(read: HistoryEntry, context: CausalContext, description: string): void {
     if (context.length === 0) return;
     this.#checked++;
-    if (descends(this.#purged.with(read.key, read.context!), context)) return;
-    this.#problems.push(
-      `${read.key}: get ${read.sequence} of ${read.client} at ${read.node} does not know ${what}`,
+    if (descends(this.#collected.with(read.key, read.context!), context)) return;
+    this.#violations.push(
+      `${read.key}: get ${read.sequence} of ${read.client} at ${read.node} does not know ${description}`,
     );
   }
 }
 
 /** What at least `enough` owners hold of what this client knows, and have not lost since. */
-function knownBy(
-  knowledge: ReadonlyMap<string, Knowledge>,
+function requiredContext(
+  views: ReadonlyMap<string, ClientView>,
   entry: HistoryEntry,
   losses: number,
-  enough: number,
-): Context {
-  const known = knowledge.get(nameOf(entry));
+  overlapMin: number,
+): CausalContext {
+  const known = views.get(nameOf(entry));
   if (known === undefined || known.losses !== losses) return EMPTY_CONTEXT;
   let context = EMPTY_CONTEXT;
-  for (let held = enough; held < known.contexts.length; held++) {
-    context = joinContexts(context, known.contexts[held]!);
+  for (let replicaCount = overlapMin; replicaCount < known.contexts.length; replicaCount++) {
+    context = joinContexts(context, known.contexts[replicaCount]!);
   }
   return context;
 }
 
-function learn(
-  knowledge: Map<string, Knowledge>,
+function recordContext(
+  views: Map<string, ClientView>,
   entry: HistoryEntry,
-  since: Pick<Knowledge, "losses" | "epoch">,
-  held: number,
+  since: Pick<ClientView, "losses" | "epoch">,
+  replicaCount: number,
 ): void {
-  let known = knowledge.get(nameOf(entry));
+  let known = views.get(nameOf(entry));
   if (known === undefined || known.losses !== since.losses || known.epoch !== since.epoch) {
     known = { ...since, contexts: [] };
-    knowledge.set(nameOf(entry), known);
+    views.set(nameOf(entry), known);
   }
-  while (known.contexts.length <= held) known.contexts.push(EMPTY_CONTEXT);
-  known.contexts[held] = joinContexts(known.contexts[held]!, entry.context!);
+  while (known.contexts.length <= replicaCount) known.contexts.push(EMPTY_CONTEXT);
+  known.contexts[replicaCount] = joinContexts(known.contexts[replicaCount]!, entry.context!);
 }
 
 function nameOf(entry: HistoryEntry): string {

@@ -22,26 +22,31 @@
  * the coordinator's row says which put it belongs to.
  */
 import type { Instant } from "../../core/base/instant.ts";
-import { describeActor } from "../../core/model/causality/actor.ts";
-import { type Context, contains, EMPTY_CONTEXT, joinContexts } from "../../core/model/causality/context.ts";
-import { type Dot, type Record, EMPTY_RECORD } from "../../core/model/causality/record.ts";
+import { formatActor } from "../../core/model/causality/actor.ts";
+import {
+  type CausalContext,
+  contains,
+  EMPTY_CONTEXT,
+  joinContexts,
+} from "../../core/model/causality/context.ts";
+import { type Dot, type CausalRecord, EMPTY_RECORD } from "../../core/model/causality/record.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
-import type { Fact } from "../../core/node/events.ts";
+import type { CoreEvent } from "../../core/node/events.ts";
 import type { Message } from "../../core/node/messages.ts";
 import type { RowWrite } from "../../core/storage/engine.ts";
 import type { RunView } from "../cluster/checker.ts";
-import { type HistoryEntry, effectsMax } from "../cluster/history.ts";
+import { type HistoryEntry, executionsMax } from "../cluster/history.ts";
 import type { Observer } from "../cluster/observer.ts";
-import { deltaOf, hintOf, isGone, recordOf, sameDot, valueOf } from "./stored.ts";
+import { deltaOf, hintOf, isSuperseded, recordOf, sameDot, valueOf } from "./stored-records.ts";
 
 /** A put as its coordinator made it. */
-export interface Minted {
+export interface MintedDot {
   readonly dot: Dot;
   /** Position among everything that was minted in the run. */
   readonly order: number;
   /** Values in the coordinator's row just before. */
-  readonly beside: readonly string[];
+  readonly priorValues: readonly string[];
 }
 
 /** What the writes of one key were entitled to replace. */
@@ -49,35 +54,35 @@ export interface Replaceable {
   has(value: string, dot: Dot): boolean;
 }
 
-type DotMinted = Extract<Fact, { readonly kind: "dot-minted" }>;
+type DotMinted = Extract<CoreEvent, { readonly kind: "dot-minted" }>;
 
-interface Dropped {
+interface DroppedValues {
   readonly key: Key;
   readonly at: Instant;
   readonly values: readonly string[];
 }
 
-interface Awaited {
-  readonly fact: DotMinted;
-  readonly beside: readonly string[];
+interface PendingDot {
+  readonly event: DotMinted;
+  readonly priorValues: readonly string[];
 }
 
 export class WriteEvidence {
   readonly observer: Observer;
   readonly #run: RunView;
-  readonly #minted: Map<string, Minted[]> = new Map();
+  readonly #minted: Map<string, MintedDot[]> = new Map();
   /** Dots whose value has not been seen yet, by the node that minted them. */
-  readonly #awaited: Map<NodeId, Awaited> = new Map();
+  readonly #pendingDots: Map<NodeId, PendingDot> = new Map();
   /** Values that were alive at some owner when a deletion of the key was carried out. */
   readonly #deleted: Map<Key, Set<string>> = new Map();
-  readonly #rows: Map<NodeId, Map<Key, Record>> = new Map();
+  readonly #rows: Map<NodeId, Map<Key, CausalRecord>> = new Map();
   /** What the last write to the disk of a node left out of a row. */
-  readonly #dropped: Map<NodeId, Dropped> = new Map();
+  readonly #dropped: Map<NodeId, DroppedValues> = new Map();
   /** Blind deletions whose end is not known: they may be carried out at any later time. */
   readonly #undecided: Map<Key, number> = new Map();
   /** What was shown together with a context. */
-  readonly #shown: Map<string, Set<string>> = new Map();
-  readonly #believed: Map<Key, Context> = new Map();
+  readonly #returnedValues: Map<string, Set<string>> = new Map();
+  readonly #trusted: Map<Key, CausalContext> = new Map();
   #order = 0;
 
   constructor(run: RunView) {
@@ -87,8 +92,8 @@ export class WriteEvidence {
         if (isBlindDeletion(entry)) this.#addUndecided(entry.key, 1);
       },
       onReply: (entry) => this.#onReply(entry),
-      onFact: (node, fact) => {
-        if (fact.kind === "dot-minted") this.#onMinted(node, fact);
+      onEvent: (node, event) => {
+        if (event.kind === "dot-minted") this.#onMinted(node, event);
       },
       onPersist: (node, writes, _token, at) => this.#onPersist(node, writes, at),
       onSend: (from, to, message, at) => this.#onSend(from, to, message, at),
@@ -101,56 +106,58 @@ export class WriteEvidence {
   }
 
   /** The dots that a put was given: more than one if it was carried out more than once. */
-  mintedOf(put: HistoryEntry): readonly Minted[] {
+  mintedOf(put: HistoryEntry): readonly MintedDot[] {
     return this.#minted.get(put.value!) ?? [];
   }
 
   replaceableOf(key: Key, writes: readonly HistoryEntry[]): Replaceable {
     const values = new Set(this.#deleted.get(key));
-    let believed = EMPTY_CONTEXT;
+    let trusted = EMPTY_CONTEXT;
     for (const write of writes) {
       if (write.status === "fail") continue;
-      const { given, mode, operation } = write;
-      if (given !== undefined) {
-        for (const value of this.#shown.get(nameOf(key, given)) ?? []) values.add(value);
-        if (mode === "lww") believed = joinContexts(believed, given);
+      const { inputContext, mode, operation } = write;
+      if (inputContext !== undefined) {
+        for (const value of this.#returnedValues.get(nameOf(key, inputContext)) ?? []) {
+          values.add(value);
+        }
+        if (mode === "lww") trusted = joinContexts(trusted, inputContext);
       }
-      const overwrites = mode === "lww" || (mode === "overwrite" && given === undefined);
+      const overwrites = mode === "lww" || (mode === "overwrite" && inputContext === undefined);
       if (operation === "delete" || !overwrites) continue;
-      for (const { beside } of this.mintedOf(write)) {
+      for (const { priorValues } of this.mintedOf(write)) {
         // Carried out twice it replaces itself, which takes its value away from nobody.
-        for (const value of beside) if (value !== write.value) values.add(value);
+        for (const value of priorValues) if (value !== write.value) values.add(value);
       }
     }
-    believed = joinContexts(believed, this.#believed.get(key) ?? EMPTY_CONTEXT);
+    trusted = joinContexts(trusted, this.#trusted.get(key) ?? EMPTY_CONTEXT);
     return {
-      has: (value, dot) => values.has(value) || contains(believed, dot, dot.n),
+      has: (value, dot) => values.has(value) || contains(trusted, dot, dot.n),
     };
   }
 
   #onReply(entry: HistoryEntry): void {
     const { key, context, status } = entry;
-    const isDecided = status === "fail" || (status === "ok" && effectsMax(entry) <= 1);
+    const isDecided = status === "fail" || (status === "ok" && executionsMax(entry) <= 1);
     if (isDecided && isBlindDeletion(entry)) this.#addUndecided(key, -1);
     if (context === undefined) return;
     if (status !== "ok") {
-      this.#believed.set(key, joinContexts(this.#believed.get(key) ?? EMPTY_CONTEXT, context));
+      this.#trusted.set(key, joinContexts(this.#trusted.get(key) ?? EMPTY_CONTEXT, context));
       return;
     }
     const name = nameOf(key, context);
-    let shown = this.#shown.get(name);
-    if (shown === undefined) {
-      shown = new Set();
-      this.#shown.set(name, shown);
+    let returnedValues = this.#returnedValues.get(name);
+    if (returnedValues === undefined) {
+      returnedValues = new Set();
+      this.#returnedValues.set(name, returnedValues);
     }
-    if (entry.value !== undefined) shown.add(entry.value);
-    for (const value of entry.returned ?? []) shown.add(value);
+    if (entry.value !== undefined) returnedValues.add(entry.value);
+    for (const value of entry.returned ?? []) returnedValues.add(value);
   }
 
   /** Noted before the put is stored: the row is still as the coordinator found it. */
-  #onMinted(node: NodeId, fact: DotMinted): void {
-    const row = recordOf(this.#run.row(node, fact.key));
-    this.#awaited.set(node, { fact, beside: row?.dots.map(valueOf) ?? [] });
+  #onMinted(node: NodeId, event: DotMinted): void {
+    const row = recordOf(this.#run.row(node, event.key));
+    this.#pendingDots.set(node, { event, priorValues: row?.dots.map(valueOf) ?? [] });
   }
 
   #onPersist(node: NodeId, writes: readonly RowWrite[], at: Instant): void {
@@ -159,11 +166,11 @@ export class WriteEvidence {
       const record = recordOf(row)!;
       const before = rows.get(key) ?? EMPTY_RECORD;
       rows.set(key, record);
-      const gone = before.dots.filter((dot) => isGone(record, dot));
+      const gone = before.dots.filter((dot) => isSuperseded(record, dot));
       const values = gone.map(valueOf);
       this.#dropped.set(node, { key, at, values });
       if (record.isTombstone && (this.#undecided.get(key) ?? 0) > 0) this.#addDeleted(key, values);
-      if (this.#awaited.get(node)?.fact.key === key) this.#learn(node, record);
+      if (this.#pendingDots.get(node)?.event.key === key) this.#resolvePendingDot(node, record);
     }
   }
 
@@ -172,15 +179,15 @@ export class WriteEvidence {
     const { key } = message;
     const delta = deltaOf(message.delta);
     if (!delta.isTombstone) {
-      if (this.#awaited.get(from)?.fact.key === key) this.#learn(from, delta);
+      if (this.#pendingDots.get(from)?.event.key === key) this.#resolvePendingDot(from, delta);
       return;
     }
     if (isDelivery(this.#run, from, to, message) && !this.#hasDropped(from, message, at)) return;
     // The coordinator's own row is without them already.
     const dropped = this.#dropped.get(from);
     if (dropped?.key === key && dropped.at === at) this.#addDeleted(key, dropped.values);
-    for (const owner of this.#run.holders(key).all) {
-      this.#addDeleted(key, recordOf(this.#run.row(owner, key))?.dots.map(valueOf) ?? []);
+    for (const replica of this.#run.holders(key).all) {
+      this.#addDeleted(key, recordOf(this.#run.row(replica, key))?.dots.map(valueOf) ?? []);
     }
     for (const node of this.#run.nodes) {
       const hint = hintOf(this.#run.hint(node, key));
@@ -202,13 +209,13 @@ export class WriteEvidence {
    * The coordinator's own row comes first, but it drops a dot that it has known before, and its
    * disk may have no room for it.
    */
-  #learn(node: NodeId, record: Record): void {
-    const { fact, beside } = this.#awaited.get(node)!;
-    const dot = record.dots.find((candidate) => sameDot(candidate, fact));
+  #resolvePendingDot(node: NodeId, record: CausalRecord): void {
+    const { event, priorValues } = this.#pendingDots.get(node)!;
+    const dot = record.dots.find((candidate) => sameDot(candidate, event));
     if (dot === undefined) return;
-    this.#awaited.delete(node);
+    this.#pendingDots.delete(node);
     const value = valueOf(dot);
-    const minted = { dot, order: ++this.#order, beside };
+    const minted = { dot, order: ++this.#order, priorValues };
     const before = this.#minted.get(value);
     if (before === undefined) this.#minted.set(value, [minted]);
     else before.push(minted);
@@ -223,7 +230,7 @@ export class WriteEvidence {
     for (const value of values) deleted.add(value);
   }
 
-  #rowsOf(node: NodeId): Map<Key, Record> {
+  #rowsOf(node: NodeId): Map<Key, CausalRecord> {
     let rows = this.#rows.get(node);
     if (rows === undefined) {
       rows = new Map();
@@ -245,13 +252,11 @@ function isDelivery(run: RunView, from: NodeId, to: NodeId, message: Message): b
 }
 
 function isBlindDeletion(entry: HistoryEntry): boolean {
-  return entry.operation === "delete" && entry.given === undefined;
+  return entry.operation === "delete" && entry.inputContext === undefined;
 }
 
 /** A context of a key, as the key of a map. */
-function nameOf(key: Key, context: Context): string {
-  const entries = context.map(
-    (entry) => `${describeActor(entry)}:${entry.n}+${entry.ahead.join()}`,
-  );
+function nameOf(key: Key, context: CausalContext): string {
+  const entries = context.map((entry) => `${formatActor(entry)}:${entry.n}+${entry.ahead.join()}`);
   return `${key}\n${entries.join(" ")}`;
 }

@@ -9,14 +9,14 @@
 import type { Instant } from "../../core/base/instant.ts";
 import type { SipKey } from "../../core/base/siphash.ts";
 import type { StoredIdentity } from "../../core/cluster/identity/identity-file.ts";
-import type { Holders } from "../../core/model/ring/change.ts";
+import type { PartitionHolders } from "../../core/model/ring/layout-change.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
-import type { Fact } from "../../core/node/events.ts";
+import type { CoreEvent } from "../../core/node/events.ts";
 import type { NodeConfig } from "../../core/protocol/config.ts";
 import type { RowEntry, RowRead } from "../../core/storage/engine.ts";
-import type { StorageKind } from "../storage/node-storage.ts";
+import type { StorageKind } from "../storage/simulated-storage.ts";
 import type { FaultKind } from "./faults.ts";
 import type { HistoryEntry } from "./history.ts";
 import type { Observer } from "./observer.ts";
@@ -51,9 +51,9 @@ export interface RunView {
   /** The latest wall time that the node was told in this life: what it goes by. */
   wallMs(node: NodeId): number;
   /** The key's owners, in the order of its preference list. */
-  owners(key: Key): readonly NodeId[];
+  replicas(key: Key): readonly NodeId[];
   /** And who else has to hold what is written. */
-  holders(key: Key): Holders;
+  holders(key: Key): PartitionHolders;
   /** Every row a node holds, as its next read would see them; also of a node that is down. */
   contents(node: NodeId): readonly RowEntry[];
   row(node: NodeId, key: Key): RowRead;
@@ -65,7 +65,7 @@ export interface RunView {
   /** What a crash leaves of who a node is; undefined where that is kept in no file. */
   storedIdentity(node: NodeId): StoredIdentity | undefined;
   /** How often a kind of fact was noted, and a kind of fault injected, so far. */
-  factCount(kind: Fact["kind"]): number;
+  eventCount(kind: CoreEvent["kind"]): number;
   faultCount(kind: FaultKind): number;
 }
 

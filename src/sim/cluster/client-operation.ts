@@ -8,39 +8,44 @@
  * Whether and after which wait it is tried again, the client library's own rule decides. That a
  * node was down, died or kept silent is a failure like others.
  */
-import type { ShareBudget } from "../../core/base/share-budget.ts";
 import { EMPTY_BYTES } from "../../core/base/bytes.ts";
-import type { DoorOutcome } from "../../core/retry/door-outcome.ts";
+import type { RatioBudget } from "../../core/base/ratio-budget.ts";
+import type { ClientRequest } from "../../core/protocol/requests.ts";
+import type { CallOutcome } from "../../core/retry/call-outcome.ts";
 import { Retries } from "../../core/retry/retries.ts";
 import type { Throttle } from "../../core/retry/throttle.ts";
-import type { ClientRequest } from "../../core/protocol/requests.ts";
-import type { RecordedEntry } from "./recorded-entry.ts";
+import type { RecordedEntry } from "./history.ts";
 
 /** Whose operation it is. Once closed, nothing is tried again for it. */
-export interface Asker {
+export interface ClientState {
   readonly name: string;
   readonly isClosed: boolean;
-  readonly retryBudget: ShareBudget;
+  readonly retryBudget: RatioBudget;
   /** Undefined for who asks however often it is refused. */
   readonly throttle: Throttle | undefined;
 }
 
 /** A handle: filled in when the operation ends. */
 export class ClientOperation {
-  readonly asker: Asker;
+  readonly client: ClientState;
   readonly entry: RecordedEntry;
   readonly retries: Retries;
-  outcome: DoorOutcome | undefined = undefined;
+  outcome: CallOutcome | undefined = undefined;
   /** Called once, when the operation ends, maybe from inside a node: it may schedule, not act. */
   onDone: (() => void) | undefined = undefined;
 
-  constructor(asker: Asker, entry: RecordedEntry, request: ClientRequest, retriesMax: number) {
-    this.asker = asker;
+  constructor(
+    client: ClientState,
+    entry: RecordedEntry,
+    request: ClientRequest,
+    retriesMax: number,
+  ) {
+    this.client = client;
     this.entry = entry;
     const { timeoutMs } = request;
     const deadlineAt = timeoutMs === 0 ? Infinity : entry.invokedAt + timeoutMs;
-    this.retries = new Retries(request, retriesMax, deadlineAt, asker.retryBudget);
-    asker.retryBudget.earn();
+    this.retries = new Retries(request, retriesMax, deadlineAt, client.retryBudget);
+    client.retryBudget.deposit();
   }
 
   /** The context for a later write; no bytes when there was none. */

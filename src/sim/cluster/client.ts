@@ -7,29 +7,29 @@
  *
  * Every verb answers a handle at once; time must pass before it is filled in.
  */
-import type { ShareBudget } from "../../core/base/share-budget.ts";
+import type { RatioBudget } from "../../core/base/ratio-budget.ts";
 import { retryBudget } from "../../core/retry/retries.ts";
 import { Throttle } from "../../core/retry/throttle.ts";
-import type { Step } from "../../core/model/crdt/change.ts";
-import { encodeChange } from "../../core/model/crdt/change.ts";
-import type { Operation } from "../../core/protocol/requests.ts";
-import type { Asker, ClientOperation } from "./client-operation.ts";
+import type { MutationStep } from "../../core/model/crdt/mutation.ts";
+import { encodeMutation } from "../../core/model/crdt/mutation.ts";
+import type { OperationKind } from "../../core/protocol/requests.ts";
+import type { ClientState, ClientOperation } from "./client-operation.ts";
 import type { Clients, OperationOptions } from "./clients.ts";
 
-export class Client implements Asker {
+export class Client implements ClientState {
   readonly name: string;
   isClosed = false;
-  readonly retryBudget: ShareBudget = retryBudget();
+  readonly retryBudget: RatioBudget = retryBudget();
   readonly throttle: Throttle | undefined;
   readonly #clients: Clients;
-  readonly #usual: OperationOptions;
+  readonly #defaults: OperationOptions;
 
   /** What `usual` says holds for every operation whose own options do not say another. */
-  constructor(clients: Clients, name: string, usual: OperationOptions) {
+  constructor(clients: Clients, name: string, defaults: OperationOptions) {
     this.#clients = clients;
     this.name = name;
-    this.#usual = usual;
-    this.throttle = usual.persists === true ? undefined : new Throttle();
+    this.#defaults = defaults;
+    this.throttle = defaults.bypassThrottle === true ? undefined : new Throttle();
   }
 
   get(key: string, options?: OperationOptions): ClientOperation {
@@ -46,7 +46,7 @@ export class Client implements Asker {
 
   /** Adds to a counter. */
   add(key: string, amount: number, options?: OperationOptions): ClientOperation {
-    return this.#change(key, { kind: "add", path: "", amount, isWhole: true }, options);
+    return this.#change(key, { kind: "add", path: "", amount, isInteger: true }, options);
   }
 
   /** A counter begins anew. */
@@ -59,18 +59,18 @@ export class Client implements Asker {
     this.isClosed = true;
   }
 
-  #change(key: string, step: Step, options: OperationOptions | undefined): ClientOperation {
-    const change = encodeChange({ shape: "text", steps: [step] });
-    return this.#start("change", key, change, options);
+  #change(key: string, step: MutationStep, options: OperationOptions | undefined): ClientOperation {
+    const change = encodeMutation({ dataType: "text", steps: [step] });
+    return this.#start("mutate", key, change, options);
   }
 
   #start(
-    operation: Operation,
+    operation: OperationKind,
     key: string,
     value: string | Uint8Array | undefined,
     options: OperationOptions | undefined,
   ): ClientOperation {
-    const together = options === undefined ? this.#usual : { ...this.#usual, ...options };
-    return this.#clients.start(this, operation, { key, value, options: together });
+    const merged = options === undefined ? this.#defaults : { ...this.#defaults, ...options };
+    return this.#clients.start(this, operation, { key, value, options: merged });
   }
 }

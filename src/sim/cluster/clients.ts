@@ -18,20 +18,29 @@ import { EMPTY_BYTES } from "../../core/base/bytes.ts";
 import type { Random } from "../../core/base/random.ts";
 import type { SipKey } from "../../core/base/siphash.ts";
 import { toBinary, utf8Decode, utf8Encode } from "../../core/base/utf8.ts";
-import { termsBytes, versionIn } from "../../core/protocol/cas-terms.ts";
-import type { DoorFailed, DoorOutcome } from "../../core/retry/door-outcome.ts";
-import { ofLoss, unanswered, unavailable } from "../../core/retry/door-outcome.ts";
+import { type Key, keyOf } from "../../core/model/ring/key.ts";
+import type { Layout } from "../../core/model/ring/layout.ts";
+import { encodeCasOptions, decodeVersion } from "../../core/protocol/cas-options.ts";
 import type { NodeConfig } from "../../core/protocol/config.ts";
 import type { Outcome } from "../../core/protocol/outcomes.ts";
-import type { BucketMode, ClientRequest, Level, Operation } from "../../core/protocol/requests.ts";
-import { clientRequest, onlyReads, withEnvelope } from "../../core/protocol/requests.ts";
-import type { Key } from "../../core/model/ring/key.ts";
-import { keyOf } from "../../core/model/ring/key.ts";
-import type { Layout } from "../../core/model/ring/layout.ts";
-import type { Asker } from "./client-operation.ts";
-import { ClientOperation } from "./client-operation.ts";
-import type { Status } from "./history.ts";
-import { RecordedEntry } from "./recorded-entry.ts";
+import {
+  type BucketMode,
+  type ClientRequest,
+  type Level,
+  type OperationKind,
+  clientRequest,
+  isReadOnly,
+  withEnvelope,
+} from "../../core/protocol/requests.ts";
+import {
+  type CallFailure,
+  type CallOutcome,
+  asConnectionLoss,
+  lostResponse,
+  unavailable,
+} from "../../core/retry/call-outcome.ts";
+import { type ClientState, ClientOperation } from "./client-operation.ts";
+import { type OperationStatus, RecordedEntry } from "./history.ts";
 import type { Recorder } from "./recorder.ts";
 import type { Scheduler } from "./scheduler.ts";
 import type { SimulatedHost } from "./simulated-host.ts";
@@ -53,10 +62,10 @@ export interface OperationOptions {
   /** How often to try again after a failure where that is right; by default never. */
   readonly retries?: number;
   /** Of a client as a whole: it asks no less of nodes that are overloaded. Judges do so. */
-  readonly persists?: boolean;
+  readonly bypassThrottle?: boolean;
 }
 
-export interface ClientsSetup {
+export interface ClientsDeps {
   readonly scheduler: Scheduler;
   readonly recorder: Recorder;
   readonly random: Random;
@@ -67,10 +76,10 @@ export interface ClientsSetup {
 }
 
 /** A try on its way. When its client has given up, its node still owes the reply. */
-interface Owed {
+interface PendingRequest {
   readonly operation: ClientOperation;
   readonly host: SimulatedHost;
-  isOver: boolean;
+  isDone: boolean;
 }
 
 /** The key of this text in the bucket of this mode. */
@@ -79,142 +88,153 @@ export function keyIn(mode: BucketMode, text: string): Key {
 }
 
 /** A client waits so much longer than its node has time, then gives up. */
-const GIVE_UP_AFTER_MS = 250;
+const TIMEOUT_GRACE_MS = 250;
 
 export class Clients {
   /** In order of first use. */
   readonly keys: Key[] = [];
-  readonly #setup: ClientsSetup;
+  readonly #deps: ClientsDeps;
   readonly #keys: Map<BucketMode, Map<string, Key>> = new Map();
   readonly #hosts: ReadonlyMap<string, SimulatedHost>;
   /** How long each client waits before it tries again. */
-  readonly #waits: Random;
-  readonly #owed: Map<number, Owed> = new Map();
+  readonly #backoffRandom: Random;
+  readonly #pending: Map<number, PendingRequest> = new Map();
   #lastId = 0;
   #lastOperation = 0;
 
-  constructor(setup: ClientsSetup) {
-    this.#setup = setup;
-    this.#waits = setup.random.fork("waits");
-    this.#hosts = new Map(setup.hosts.map((host) => [host.id, host]));
+  constructor(deps: ClientsDeps) {
+    this.#deps = deps;
+    this.#backoffRandom = deps.random.fork("waits");
+    this.#hosts = new Map(deps.hosts.map((host) => [host.id, host]));
   }
 
   start(
-    asker: Asker,
-    operation: Operation,
-    asked: {
+    client: ClientState,
+    operation: OperationKind,
+    input: {
       readonly key: string;
       /** Text, or a change of parts. */
       readonly value: string | Uint8Array | undefined;
       readonly options: OperationOptions;
     },
   ): ClientOperation {
-    const { value } = asked;
-    const options = asked.options.mode === "cas" ? this.#casOptions(asked.options) : asked.options;
+    const { value } = input;
+    const options = input.options.mode === "cas" ? this.#casOptions(input.options) : input.options;
     const { context = EMPTY_BYTES, timeoutMs = 0, retries = 0 } = options;
     const host = this.#hostFor(options.node);
-    const key = this.#key(options.mode ?? "overwrite", asked.key);
+    const key = this.#key(options.mode ?? "overwrite", input.key);
     const bytes = typeof value === "string" ? utf8Encode(value) : (value ?? EMPTY_BYTES);
     const text = typeof value === "string" ? value : undefined;
-    const entry = this.#entry(asker.name, operation, key, { host, value: text, options });
+    const entry = this.#entry(client.name, operation, key, { host, value: text, options });
     const { mode, r, w, session, ttlMs } = entry;
-    const asking = { operation, key, value: bytes, context, mode, r, w, session, ttlMs, timeoutMs };
-    const request = clientRequest(asking);
-    const started = new ClientOperation(asker, entry, request, retries);
-    this.#setup.recorder.invoke(entry);
-    this.#try(started, host, request);
+    const fields = { operation, key, value: bytes, context, mode, r, w, session, ttlMs, timeoutMs };
+    const request = clientRequest(fields);
+    const started = new ClientOperation(client, entry, request, retries);
+    this.#deps.recorder.invoke(entry);
+    this.#attempt(started, host, request);
     return started;
   }
 
   onReply(host: SimulatedHost, id: number, outcome: Outcome): void {
-    const owed = this.#owed.get(id);
+    const pending = this.#pending.get(id);
     assert(
-      owed?.host === host,
+      pending?.host === host,
       "{} replied to request {}, which it does not owe a reply",
       host.id,
       id,
     );
-    this.#owed.delete(id);
-    this.#setup.recorder.trace.outcome(outcome);
-    if (owed.isOver) return;
-    owed.isOver = true;
-    const { throttle } = owed.operation.asker;
-    if (outcome.kind === "failed" && outcome.code === "OVERLOADED") throttle?.onRefused();
+    this.#pending.delete(id);
+    this.#deps.recorder.trace.outcome(outcome);
+    if (pending.isDone) return;
+    pending.isDone = true;
+    const { throttle } = pending.operation.client;
+    if (outcome.kind === "failed" && outcome.code === "OVERLOADED") throttle?.onRejected();
     else throttle?.onAccepted();
-    this.#onOutcome(owed.operation, outcome);
+    this.#onOutcome(pending.operation, outcome);
   }
 
   /** The node is down: nobody will hear from it what became of these. */
   onStopped(host: SimulatedHost): void {
-    for (const [id, owed] of this.#owed) {
-      if (owed.host !== host) continue;
-      this.#owed.delete(id);
-      this.#giveUp(owed, ofLoss(unansweredOf(owed, "the node stopped")));
+    for (const [id, pending] of this.#pending) {
+      if (pending.host !== host) continue;
+      this.#pending.delete(id);
+      this.#abandon(pending, asConnectionLoss(noResponseFailure(pending, "the node stopped")));
     }
   }
 
   /** Operations whose node has not replied, though it may have had time enough. */
-  get owed(): readonly ClientOperation[] {
-    return [...this.#owed.values()].map(({ operation }) => operation);
+  get pending(): readonly ClientOperation[] {
+    return [...this.#pending.values()].map(({ operation }) => operation);
   }
 
-  #try(operation: ClientOperation, host: SimulatedHost | undefined, request: ClientRequest): void {
-    const { recorder, scheduler, config } = this.#setup;
+  #attempt(
+    operation: ClientOperation,
+    host: SimulatedHost | undefined,
+    request: ClientRequest,
+  ): void {
+    const { recorder, scheduler, config } = this.#deps;
     const { entry } = operation;
     const node = host?.id ?? entry.node;
-    entry.tries.push({ node, at: scheduler.now, failure: undefined });
+    entry.attempts.push({ node, at: scheduler.now, failure: undefined });
     recorder.trace.word(entry.sequence);
     if (host === undefined || !host.isUp) {
       return this.#onOutcome(operation, unavailable(`${node} is down`));
     }
-    const { throttle } = operation.asker;
-    const refusal = throttle?.refusal(scheduler.now, () => this.#waits.fraction());
-    if (refusal !== undefined) return this.#onOutcome(operation, refusal);
+    const { throttle } = operation.client;
+    const rejection = throttle?.rejection(scheduler.now, () => this.#backoffRandom.fraction());
+    if (rejection !== undefined) return this.#onOutcome(operation, rejection);
     const id = ++this.#lastId;
-    const owed = { operation, host, isOver: false };
-    this.#owed.set(id, owed);
+    const pending = { operation, host, isDone: false };
+    this.#pending.set(id, pending);
     const { timeoutMs } = request;
     host.request(withEnvelope(request, { id, timeoutMs, wallMs: 0, forwarded: false }));
-    if (owed.isOver) return;
-    const patienceMs = (timeoutMs === 0 ? config.requestTimeoutMs : timeoutMs) + GIVE_UP_AFTER_MS;
-    scheduler.act(patienceMs, () => this.#giveUp(owed, unansweredOf(owed, "no answer in time")));
+    if (pending.isDone) return;
+    const clientTimeoutMs =
+      (timeoutMs === 0 ? config.requestTimeoutMs : timeoutMs) + TIMEOUT_GRACE_MS;
+    scheduler.schedule(clientTimeoutMs, () =>
+      this.#abandon(pending, noResponseFailure(pending, "no answer in time")),
+    );
   }
 
-  #giveUp(owed: Owed, failure: DoorFailed): void {
-    if (owed.isOver) return;
-    owed.isOver = true;
-    this.#onOutcome(owed.operation, failure);
+  #abandon(pending: PendingRequest, failure: CallFailure): void {
+    if (pending.isDone) return;
+    pending.isDone = true;
+    this.#onOutcome(pending.operation, failure);
   }
 
-  #onOutcome(operation: ClientOperation, outcome: DoorOutcome): void {
+  #onOutcome(operation: ClientOperation, outcome: CallOutcome): void {
     if (outcome.kind !== "failed") return this.#finish(operation, outcome);
-    const { asker, entry, retries } = operation;
-    const last = entry.tries.at(-1)!;
+    const { client, entry, retries } = operation;
+    const last = entry.attempts.at(-1)!;
     last.failure = outcome.code;
-    if (outcome.isOfLoss === true) last.wasLost = true;
-    const waitMs = retries.waitMsAfter(outcome, this.#setup.scheduler.now, this.#waits.fraction());
-    if (waitMs === undefined || asker.isClosed) return this.#finish(operation, retries.failure);
-    this.#setup.scheduler.act(waitMs, () => this.#repeat(operation));
+    if (outcome.isConnectionLoss === true) last.wasDisconnected = true;
+    const waitMs = retries.waitMsAfter(
+      outcome,
+      this.#deps.scheduler.now,
+      this.#backoffRandom.fraction(),
+    );
+    if (waitMs === undefined || client.isClosed) return this.#finish(operation, retries.failure);
+    this.#deps.scheduler.schedule(waitMs, () => this.#retry(operation));
   }
 
-  #repeat(operation: ClientOperation): void {
-    const { asker, entry, retries } = operation;
-    const request = retries.next(this.#setup.scheduler.now);
-    if (request === undefined || asker.isClosed) return this.#finish(operation, retries.failure);
-    this.#try(operation, this.#homeOf(entry.key), request);
+  #retry(operation: ClientOperation): void {
+    const { client, entry, retries } = operation;
+    const request = retries.next(this.#deps.scheduler.now);
+    if (request === undefined || client.isClosed) return this.#finish(operation, retries.failure);
+    this.#attempt(operation, this.#preferredCoordinator(entry.key), request);
   }
 
-  #finish(operation: ClientOperation, outcome: DoorOutcome): void {
+  #finish(operation: ClientOperation, outcome: CallOutcome): void {
     const { entry } = operation;
     operation.outcome = outcome;
-    this.#fillIn(entry, outcome);
-    entry.completedAt = this.#setup.scheduler.now;
+    this.#recordOutcome(entry, outcome);
+    entry.completedAt = this.#deps.scheduler.now;
     entry.status = statusOf(outcome);
-    this.#setup.recorder.reply(entry, outcome);
+    this.#deps.recorder.reply(entry, outcome);
     operation.onDone?.();
   }
 
-  #fillIn(entry: RecordedEntry, outcome: DoorOutcome): void {
+  #recordOutcome(entry: RecordedEntry, outcome: CallOutcome): void {
     entry.sealed = outcome.context;
     if (outcome.kind === "failed") {
       entry.code = outcome.code;
@@ -228,16 +248,16 @@ export class Clients {
 
   #entry(
     client: string,
-    operation: Operation,
+    operation: OperationKind,
     key: Key,
-    asked: {
+    input: {
       readonly host: SimulatedHost | undefined;
       readonly value: string | undefined;
       readonly options: OperationOptions;
     },
   ): RecordedEntry {
-    const { recorder, scheduler, hosts, secret } = this.#setup;
-    const { host, value, options } = asked;
+    const { recorder, scheduler, hosts, secret } = this.#deps;
+    const { host, value, options } = input;
     return new RecordedEntry(secret, {
       client,
       sequence: recorder.history.length + recorder.registerHistory.length,
@@ -250,16 +270,16 @@ export class Clients {
       session: options.session ?? false,
       ttlMs: options.ttlMs ?? 0,
       value,
-      given: options.context,
+      inputContext: options.context,
       invokedAt: scheduler.now,
     });
   }
 
   /** What the library makes of the options for such a bucket: its operations have ids. */
   #casOptions({ r: _r, w: _w, context, ...others }: OperationOptions): OperationOptions {
-    const expected = context === undefined ? undefined : versionIn(context);
-    const terms = { operation: ++this.#lastOperation, since: 0, expected };
-    return { ...others, context: termsBytes(terms) };
+    const expected = context === undefined ? undefined : decodeVersion(context);
+    const casOptions = { operation: ++this.#lastOperation, since: 0, expected };
+    return { ...others, context: encodeCasOptions(casOptions) };
   }
 
   /** Made and checked at its first use. */
@@ -279,16 +299,18 @@ export class Clients {
   }
 
   /** Where the library's connections lead: to the first owner that is up, else to anybody. */
-  #homeOf(key: Key): SimulatedHost | undefined {
-    const { hosts, layout } = this.#setup;
-    const home = layout()
+  #preferredCoordinator(key: Key): SimulatedHost | undefined {
+    const { hosts, layout } = this.#deps;
+    const coordinator = layout()
       .ownersOf(key)
       .find((owner) => this.#hosts.get(owner)!.isUp);
-    return home === undefined ? hosts.find(({ isUp }) => isUp) : this.#hosts.get(home);
+    return coordinator === undefined
+      ? hosts.find(({ isUp }) => isUp)
+      : this.#hosts.get(coordinator);
   }
 
   #hostFor(name: string | undefined): SimulatedHost | undefined {
-    const { hosts, random } = this.#setup;
+    const { hosts, random } = this.#deps;
     if (name === undefined) {
       const up = hosts.filter((host) => host.isUp);
       return up.length === 0 ? undefined : random.pick(up);
@@ -299,12 +321,12 @@ export class Clients {
   }
 }
 
-function unansweredOf({ operation }: Owed, detail: string): DoorFailed {
-  return unanswered(onlyReads(operation.entry.operation), detail);
+function noResponseFailure({ operation }: PendingRequest, detail: string): CallFailure {
+  return lostResponse(isReadOnly(operation.entry.operation), detail);
 }
 
 /** Of the failures, only one leaves open whether the write had an effect. */
-function statusOf(outcome: DoorOutcome): Status {
+function statusOf(outcome: CallOutcome): OperationStatus {
   if (outcome.kind !== "failed") return "ok";
   return outcome.code === "OUTCOME_UNKNOWN" ? "info" : "fail";
 }

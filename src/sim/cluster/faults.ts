@@ -7,7 +7,7 @@ import { DISK_FAULTS } from "../storage/disk/disk-faults.ts";
 
 const CLUSTER_FAULTS = [
   "message-lost",
-  "message-doubled",
+  "message-duplicated",
   "message-late",
   "message-delayed",
   "partition-split",
@@ -18,7 +18,7 @@ const CLUSTER_FAULTS = [
   "crash",
   "crash-silent",
   "stop",
-  "restart-kept",
+  "restart-unclean",
   "restart-clean",
   "restart-lost",
   "restart-new-identity",
@@ -28,18 +28,18 @@ const CLUSTER_FAULTS = [
   "disk-stalled",
   "disk-slow",
   "disk-full",
-  "row-refused",
-  "wall-jump",
+  "write-rejected",
+  "clock-jump",
   // Of nodes whose storage is a log on a disk.
-  "machine-died",
+  "power-loss",
   "restart-restored",
   "restart-copied",
   "fail-stop",
   "boot-failed",
-  "outlived",
+  "superseded",
   // Of runs in which members come and go.
   "members-changed",
-  "change-turned-back",
+  "change-reverted",
   "change-paused",
 ] as const;
 

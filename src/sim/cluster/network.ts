@@ -35,7 +35,7 @@ export interface NetworkOptions {
   readonly inOrder: boolean;
 }
 
-export const QUIET_NETWORK: NetworkOptions = {
+export const RELIABLE_NETWORK: NetworkOptions = {
   delayMs: 0.25,
   delayMsMean: 0.25,
   spikeRate: 0,
@@ -67,7 +67,7 @@ export interface Partition {
   heal(): void;
 }
 
-export interface NetworkSetup {
+export interface NetworkDeps {
   readonly scheduler: Scheduler;
   readonly random: Random;
   readonly nodes: readonly NodeId[];
@@ -79,18 +79,18 @@ export interface NetworkSetup {
 
 export class Network {
   options: NetworkOptions;
-  readonly #setup: NetworkSetup;
+  readonly #deps: NetworkDeps;
   readonly #scheduler: Scheduler;
   readonly #links: readonly Link[];
   readonly #partitions = new Set<Partition>();
 
-  constructor(setup: NetworkSetup) {
-    this.#setup = setup;
-    this.#scheduler = setup.scheduler;
-    this.options = setup.options;
-    const count = setup.nodes.length * setup.nodes.length;
+  constructor(deps: NetworkDeps) {
+    this.#deps = deps;
+    this.#scheduler = deps.scheduler;
+    this.options = deps.options;
+    const count = deps.nodes.length * deps.nodes.length;
     this.#links = Array.from({ length: count }, (_, index) => ({
-      random: setup.random.fork(`link ${index}`),
+      random: deps.random.fork(`link ${index}`),
       cuts: 0,
       holds: 0,
       waiting: [],
@@ -104,19 +104,19 @@ export class Network {
     const { lossRate, duplicateRate, lateRate } = this.options;
     const { random } = link;
     if (lossRate > 0 && random.chance(lossRate)) {
-      this.#setup.onFault("message-lost");
+      this.#deps.onFault("message-lost");
     } else {
-      this.#post(link, source, target, message);
+      this.#scheduleDelivery(link, source, target, message);
     }
     // A connection delivers a frame once, and nobody sends an `ask` again: it alone is not
     // idempotent.
-    if (message.kind === "ask") return;
+    if (message.kind === "forward-request") return;
     if (duplicateRate > 0 && random.chance(duplicateRate)) {
-      this.#setup.onFault("message-doubled");
-      this.#post(link, source, target, message);
+      this.#deps.onFault("message-duplicated");
+      this.#scheduleDelivery(link, source, target, message);
     }
     if (lateRate > 0 && random.chance(lateRate)) {
-      this.#setup.onFault("message-late");
+      this.#deps.onFault("message-late");
       const { lateMsMin, lateMsMax } = this.options;
       const lateMs = lateMsMin + random.fraction() * (lateMsMax - lateMsMin);
       this.#scheduler.deliver(lateMs, source, target, message);
@@ -143,7 +143,7 @@ export class Network {
    */
   partition(
     left: readonly string[],
-    right: readonly string[] = this.#setup.nodes.filter((id) => !left.includes(id)),
+    right: readonly string[] = this.#deps.nodes.filter((id) => !left.includes(id)),
     { direction = "both" }: { readonly direction?: Direction } = {},
   ): Partition {
     const cut: Link[] = [];
@@ -162,20 +162,20 @@ export class Network {
         partition.isHealed = true;
         for (const link of cut) link.cuts--;
         this.#partitions.delete(partition);
-        this.#setup.onChange();
+        this.#deps.onChange();
       },
     };
     this.#partitions.add(partition);
-    this.#setup.onChange();
+    this.#deps.onChange();
     return partition;
   }
 
   /** Ends every partition, and lets go what was held. */
   heal(): void {
     for (const partition of [...this.#partitions]) partition.heal();
-    const { nodes } = this.#setup;
+    const { nodes } = this.#deps;
     for (const from of nodes) {
-      for (const to of nodes) if (from !== to) this.#letGo(from, to, true);
+      for (const to of nodes) if (from !== to) this.#releaseLink(from, to, true);
     }
   }
 
@@ -192,19 +192,19 @@ export class Network {
   /** Takes back one `hold`; after the last, what waited arrives at once and in order. */
   release(from: string, to: string): void {
     assert(this.#linkOf(from, to).holds > 0, "the link from {} to {} is not held", from, to);
-    this.#letGo(from, to, false);
+    this.#releaseLink(from, to, false);
   }
 
   /** Holds the link for a while. */
   clog(from: string, to: string, forMs: number): void {
     const link = this.#linkOf(from, to);
     link.holds++;
-    this.#scheduler.act(forMs, () => {
-      if (link.holds > 0) this.#letGo(from, to, false);
+    this.#scheduler.schedule(forMs, () => {
+      if (link.holds > 0) this.#releaseLink(from, to, false);
     });
   }
 
-  #letGo(from: string, to: string, all: boolean): void {
+  #releaseLink(from: string, to: string, all: boolean): void {
     const link = this.#linkOf(from, to);
     link.holds = all ? 0 : link.holds - 1;
     if (link.holds > 0) return;
@@ -213,12 +213,12 @@ export class Network {
     link.waiting.length = 0;
   }
 
-  #post(link: Link, source: number, target: number, message: Message): void {
+  #scheduleDelivery(link: Link, source: number, target: number, message: Message): void {
     const { delayMs, delayMsMean, spikeRate, spikeMsMax, inOrder } = this.options;
     const { random } = link;
     let wait = delayMs + random.exponential(delayMsMean);
     if (spikeRate > 0 && random.chance(spikeRate)) {
-      this.#setup.onFault("message-delayed");
+      this.#deps.onFault("message-delayed");
       wait += random.fraction() * spikeMsMax;
     }
     if (inOrder) {
@@ -230,7 +230,7 @@ export class Network {
   }
 
   #link(source: number, target: number): Link {
-    return this.#links[source * this.#setup.nodes.length + target]!;
+    return this.#links[source * this.#deps.nodes.length + target]!;
   }
 
   #linkOf(from: string, to: string): Link {
@@ -238,7 +238,7 @@ export class Network {
   }
 
   #index(name: string): number {
-    const index = this.#setup.nodes.indexOf(name as NodeId);
+    const index = this.#deps.nodes.indexOf(name as NodeId);
     assert(index >= 0, "there is no node {}", name);
     return index;
   }

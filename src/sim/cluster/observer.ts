@@ -6,14 +6,14 @@
  * is never altered.
  */
 import type { Instant } from "../../core/base/instant.ts";
-import type { Identity } from "../../core/cluster/identity/identity.ts";
+import type { NodeIdentity } from "../../core/cluster/identity/identity.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
-import type { Fact } from "../../core/node/events.ts";
+import type { CoreEvent } from "../../core/node/events.ts";
 import type { Message } from "../../core/node/messages.ts";
-import type { DoorOutcome } from "../../core/retry/door-outcome.ts";
+import type { CallOutcome } from "../../core/retry/call-outcome.ts";
 import type { RowRead, RowWrite } from "../../core/storage/engine.ts";
-import type { RestartKind } from "../storage/identity.ts";
+import type { RestartKind } from "../storage/model-identity.ts";
 import type { FaultKind } from "./faults.ts";
 import type { HistoryEntry } from "./history.ts";
 
@@ -21,11 +21,11 @@ export interface Observer {
   /** A client's operation has begun and is in the history. */
   onInvoke?(entry: HistoryEntry, at: Instant): void;
   /** It has ended, maybe after several tries, and its entry has been filled in. */
-  onReply?(entry: HistoryEntry, outcome: DoorOutcome, at: Instant): void;
-  onFact?(node: NodeId, fact: Fact, at: Instant): void;
+  onReply?(entry: HistoryEntry, outcome: CallOutcome, at: Instant): void;
+  onEvent?(node: NodeId, event: CoreEvent, at: Instant): void;
   /**
    * A node handed rows to its disk: they are visible to it now, and durable at `onDurable`. Rows
-   * that a full disk refused are no such rows: each of them is a fault `row-refused`.
+   * that a full disk refused are no such rows: each of them is a fault `write-rejected`.
    */
   onPersist?(node: NodeId, writes: readonly RowWrite[], token: number, at: Instant): void;
   onDurable?(node: NodeId, token: number, at: Instant): void;
@@ -34,7 +34,7 @@ export interface Observer {
   /** A node has read a row from its disk. Of a storage that cannot be wrong, nobody is told. */
   onRead?(node: NodeId, key: Key, row: RowRead, at: Instant): void;
   /** A node has made durable who it is in this life; of a model nobody is told. */
-  onBoot?(node: NodeId, identity: Identity, at: Instant): void;
+  onBoot?(node: NodeId, identity: NodeIdentity, at: Instant): void;
   /** The disk failed a node, or what it found there: the process ends, and says why. */
   onFailed?(node: NodeId, problem: string, at: Instant): void;
   onSend?(from: NodeId, to: NodeId, message: Message, at: Instant): void;

@@ -5,14 +5,14 @@
  * a hook that nobody has costs an empty loop.
  */
 import type { Instant } from "../../core/base/instant.ts";
-import type { Identity } from "../../core/cluster/identity/identity.ts";
+import type { NodeIdentity } from "../../core/cluster/identity/identity.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
-import type { Fact } from "../../core/node/events.ts";
+import type { CoreEvent } from "../../core/node/events.ts";
 import type { Message } from "../../core/node/messages.ts";
-import type { DoorOutcome } from "../../core/retry/door-outcome.ts";
+import type { CallOutcome } from "../../core/retry/call-outcome.ts";
 import type { RowRead, RowWrite } from "../../core/storage/engine.ts";
-import type { RestartKind } from "../storage/identity.ts";
+import type { RestartKind } from "../storage/model-identity.ts";
 import type { FaultKind } from "./faults.ts";
 import type { HistoryEntry } from "./history.ts";
 import type { Observer } from "./observer.ts";
@@ -26,7 +26,7 @@ export class Recorder {
   /** Of `cas` buckets: they have no contexts and no siblings, and a judge of their own. */
   readonly registerHistory: HistoryEntry[] = [];
   /** By kind, or by kind and detail where there is one that matters. */
-  readonly factDetails: Map<string, number> = new Map();
+  readonly eventDetails: Map<string, number> = new Map();
   readonly faults: Map<FaultKind, number> = new Map();
   /** Of every kind together. */
   faultsInjected = 0;
@@ -34,7 +34,7 @@ export class Recorder {
   readonly #hooks: Hooks = {
     onInvoke: [],
     onReply: [],
-    onFact: [],
+    onEvent: [],
     onPersist: [],
     onDurable: [],
     onHint: [],
@@ -56,7 +56,7 @@ export class Recorder {
     const hooks = this.#hooks;
     if (observer.onInvoke) hooks.onInvoke.push(observer.onInvoke.bind(observer));
     if (observer.onReply) hooks.onReply.push(observer.onReply.bind(observer));
-    if (observer.onFact) hooks.onFact.push(observer.onFact.bind(observer));
+    if (observer.onEvent) hooks.onEvent.push(observer.onEvent.bind(observer));
     if (observer.onPersist) hooks.onPersist.push(observer.onPersist.bind(observer));
     if (observer.onDurable) hooks.onDurable.push(observer.onDurable.bind(observer));
     if (observer.onHint) hooks.onHint.push(observer.onHint.bind(observer));
@@ -72,25 +72,25 @@ export class Recorder {
 
   invoke(entry: HistoryEntry): void {
     if (entry.mode === "cas") return void this.registerHistory.push(entry);
-    if (entry.operation === "change") return;
+    if (entry.operation === "mutate") return;
     this.history.push(entry);
     for (const hook of this.#hooks.onInvoke) hook(entry, this.#clock.now);
   }
 
-  reply(entry: HistoryEntry, outcome: DoorOutcome): void {
-    if (entry.mode === "cas" || entry.operation === "change") return;
+  reply(entry: HistoryEntry, outcome: CallOutcome): void {
+    if (entry.mode === "cas" || entry.operation === "mutate") return;
     for (const hook of this.#hooks.onReply) hook(entry, outcome, this.#clock.now);
   }
 
   /** Something worth counting that no node noted: it stands among the facts. */
   count(name: string): void {
-    this.factDetails.set(name, (this.factDetails.get(name) ?? 0) + 1);
+    this.eventDetails.set(name, (this.eventDetails.get(name) ?? 0) + 1);
   }
 
-  fact(node: NodeId, fact: Fact): void {
-    const detail = detailOf(fact);
-    this.factDetails.set(detail, (this.factDetails.get(detail) ?? 0) + 1);
-    for (const hook of this.#hooks.onFact) hook(node, fact, this.#clock.now);
+  event(node: NodeId, event: CoreEvent): void {
+    const detail = detailOf(event);
+    this.eventDetails.set(detail, (this.eventDetails.get(detail) ?? 0) + 1);
+    for (const hook of this.#hooks.onEvent) hook(node, event, this.#clock.now);
   }
 
   fault(kind: FaultKind, node?: NodeId, key?: Key): void {
@@ -115,7 +115,7 @@ export class Recorder {
     for (const hook of this.#hooks.onRead) hook(node, key, row, this.#clock.now);
   }
 
-  boot(node: NodeId, identity: Identity): void {
+  boot(node: NodeId, identity: NodeIdentity): void {
     for (const hook of this.#hooks.onBoot) hook(node, identity, this.#clock.now);
   }
 
@@ -141,17 +141,17 @@ export class Recorder {
 }
 
 /** The kind of a fact and which of its branches it was, as `epoch-taken/boot-floor`. */
-function detailOf(fact: Fact): string {
-  switch (fact.kind) {
-    case "epoch-taken":
+function detailOf(event: CoreEvent): string {
+  switch (event.kind) {
+    case "epoch-allocated":
     case "message-dropped":
-      return joined(fact.kind, fact.reason);
+      return joined(event.kind, event.reason);
     case "request-finished":
-      return joined(fact.kind, fact.outcome);
+      return joined(event.kind, event.outcome);
     case "read-repaired":
-      return fact.late ? "read-repaired/late" : "read-repaired/in-time";
+      return event.late ? "read-repaired/late" : "read-repaired/in-time";
     default:
-      return fact.kind;
+      return event.kind;
   }
 }
 

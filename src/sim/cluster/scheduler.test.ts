@@ -56,13 +56,13 @@ test("scheduler: nothing is scheduled into the past", () => {
 test("scheduler: what is scheduled while events run takes its place among those that wait", () => {
   const scheduler = new Scheduler();
   const seen: string[] = [];
-  scheduler.act(1, () => {
+  scheduler.schedule(1, () => {
     seen.push("a");
-    scheduler.act(0, () => seen.push("b"));
-    scheduler.act(2, () => seen.push("d"));
+    scheduler.schedule(0, () => seen.push("b"));
+    scheduler.schedule(2, () => seen.push("d"));
   });
-  scheduler.act(1, () => seen.push("a2"));
-  scheduler.act(2, () => seen.push("c"));
+  scheduler.schedule(1, () => seen.push("a2"));
+  scheduler.schedule(2, () => seen.push("c"));
   for (;;) {
     const event = scheduler.next(Infinity);
     if (event === undefined) break;

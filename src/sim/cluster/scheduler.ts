@@ -17,8 +17,13 @@ export const DELIVER = 0;
 export const COMPLETE = 1;
 export const WAKE = 2;
 export const WORK = 3;
-export const ACT = 4;
-export type EventKind = typeof DELIVER | typeof COMPLETE | typeof WAKE | typeof WORK | typeof ACT;
+export const ACTION = 4;
+export type EventKind =
+  | typeof DELIVER
+  | typeof COMPLETE
+  | typeof WAKE
+  | typeof WORK
+  | typeof ACTION;
 
 /** Every event has every field: one hidden class, whatever happens. */
 export interface ScheduledEvent {
@@ -32,7 +37,7 @@ export interface ScheduledEvent {
   readonly source: number;
   /** A disk token, or the life of a node that the event belongs to. */
   readonly token: number;
-  readonly life: number;
+  readonly bootId: number;
   readonly message: Message | undefined;
   readonly action: (() => void) | undefined;
 }
@@ -68,21 +73,21 @@ export class Scheduler {
     this.#push(delayMs, DELIVER, target, source, 0, 0, message, undefined);
   }
 
-  complete(delayMs: number, target: number, life: number, token: number): void {
-    this.#push(delayMs, COMPLETE, target, -1, token, life, undefined, undefined);
+  complete(delayMs: number, target: number, bootId: number, token: number): void {
+    this.#push(delayMs, COMPLETE, target, -1, token, bootId, undefined, undefined);
   }
 
   /** Time for a node to look at its deadlines, or to take the next input off its queue. */
-  wake(delayMs: number, target: number, life: number): void {
-    this.#push(delayMs, WAKE, target, -1, 0, life, undefined, undefined);
+  wake(delayMs: number, target: number, bootId: number): void {
+    this.#push(delayMs, WAKE, target, -1, 0, bootId, undefined, undefined);
   }
 
-  work(delayMs: number, target: number, life: number): void {
-    this.#push(delayMs, WORK, target, -1, 0, life, undefined, undefined);
+  work(delayMs: number, target: number, bootId: number): void {
+    this.#push(delayMs, WORK, target, -1, 0, bootId, undefined, undefined);
   }
 
-  act(delayMs: number, action: () => void): void {
-    this.#push(delayMs, ACT, -1, -1, 0, 0, undefined, action);
+  schedule(delayMs: number, action: () => void): void {
+    this.#push(delayMs, ACTION, -1, -1, 0, 0, undefined, action);
   }
 
   /**
@@ -108,20 +113,20 @@ export class Scheduler {
     target: number,
     source: number,
     token: number,
-    life: number,
+    bootId: number,
     message: Message | undefined,
     action: (() => void) | undefined,
   ): void {
     assert(delayMs >= 0, "an event cannot be scheduled {} ms ago", -delayMs);
     const step = this.#step + Math.ceil(delayMs * STEPS_PER_MS);
     const sequence = this.#sequence++;
-    const event = { step, sequence, kind, target, source, token, life, message, action };
-    this.#rise(event, this.#size++);
+    const event = { step, sequence, kind, target, source, token, bootId, message, action };
+    this.#siftUp(event, this.#size++);
   }
 
   // A heap of four children a knot: half as deep as a binary one, and the comparison stands inline.
 
-  #rise(event: ScheduledEvent, from: number): void {
+  #siftUp(event: ScheduledEvent, from: number): void {
     const heap = this.#heap;
     let index = from;
     while (index > 0) {

@@ -4,32 +4,33 @@
  * trouble.
  */
 import { assert } from "../../core/base/assert.ts";
-import type { ForgettingConfig } from "../../core/consensus/cas/forgetting-config.ts";
-import { DEFAULT_FORGETTING_CONFIG } from "../../core/consensus/cas/forgetting-config.ts";
-import type { NodeConfig } from "../../core/protocol/config.ts";
-import { nodeConfig } from "../../core/protocol/config.ts";
-import type { LayoutConfig } from "../../core/cluster/rebalance/layout-config.ts";
-import { DEFAULT_LAYOUT_CONFIG } from "../../core/cluster/rebalance/layout-config.ts";
-import type { PurgeConfig } from "../../core/replication/tombstone-gc/purge-config.ts";
-import { DEFAULT_PURGE_CONFIG } from "../../core/replication/tombstone-gc/purge-config.ts";
-import { LEASE_BLOCK } from "../../core/model/causality/epochs.ts";
+import {
+  type LayoutConfig,
+  DEFAULT_LAYOUT_CONFIG,
+} from "../../core/cluster/rebalance/layout-config.ts";
+import {
+  type RegisterGcConfig,
+  DEFAULT_REGISTER_GC_CONFIG,
+} from "../../core/consensus/cas/register-gc.ts";
+import { LEASE_BLOCK } from "../../core/model/causality/epoch-lease.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
-import type { NodeId } from "../../core/model/ring/node-id.ts";
-import { nodeId } from "../../core/model/ring/node-id.ts";
+import { type NodeId, nodeId } from "../../core/model/ring/node-id.ts";
 import { planLayout } from "../../core/model/ring/placement.ts";
-import { strategyNamed, type StrategyName } from "../../core/model/ring/strategies.ts";
 import { PARTITION_COUNT_MIN } from "../../core/model/ring/slot.ts";
+import { createStrategy, type StrategyName } from "../../core/model/ring/strategies.ts";
+import { type NodeConfig, nodeConfig } from "../../core/protocol/config.ts";
+import {
+  type TombstoneGcConfig,
+  DEFAULT_TOMBSTONE_GC_CONFIG,
+} from "../../core/replication/tombstone-gc/config.ts";
 import type { LogSizes } from "../../core/storage/log/log-options.ts";
-import type { ConnectionOptions } from "./connections.ts";
-import { USUAL_CONNECTIONS } from "./connections.ts";
-import type { NetworkOptions } from "./network.ts";
-import { QUIET_NETWORK } from "./network.ts";
-import type { StorageKind } from "../storage/node-storage.ts";
-import type { DiskOptions } from "../storage/storage.ts";
-import { QUICK_DISK } from "../storage/storage.ts";
+import { type DiskOptions, FAST_DISK } from "../storage/simulated-engine.ts";
+import type { StorageKind } from "../storage/simulated-storage.ts";
+import { type SimulatedConnectionOptions, DEFAULT_CONNECTIONS } from "./connections.ts";
+import { type NetworkOptions, RELIABLE_NETWORK } from "./network.ts";
 
 /** Each node draws its offset and its drift from these, in both directions. */
-export interface WallOptions {
+export interface ClockSkewOptions {
   readonly offsetMsMax: number;
   readonly driftPpmMax: number;
 }
@@ -45,17 +46,17 @@ export interface SimulationSettings {
   readonly partitions: number;
   readonly placement: StrategyName;
   readonly config: NodeConfig;
-  readonly purge: PurgeConfig;
-  readonly forgetting: ForgettingConfig;
-  readonly changes: LayoutConfig;
+  readonly tombstoneGc: TombstoneGcConfig;
+  readonly registerGc: RegisterGcConfig;
+  readonly rebalance: LayoutConfig;
   readonly network: NetworkOptions;
-  readonly connections: ConnectionOptions;
+  readonly connections: SimulatedConnectionOptions;
   /** What the nodes keep their data in: a model, or the log engine over simulated disks. */
   readonly storage: StorageKind;
   readonly disk: DiskOptions;
   /** How a log uses its disk. */
   readonly log: LogSizes;
-  readonly wall: WallOptions;
+  readonly wall: ClockSkewOptions;
   /** Epochs leased at a time; few make the lease a bottleneck. */
   readonly leaseBlock: number;
   /** Messages pass through the wire codec. */
@@ -68,9 +69,9 @@ export interface SimulationOptions extends Partial<
   Omit<
     SimulationSettings,
     | "config"
-    | "purge"
-    | "forgetting"
-    | "changes"
+    | "tombstoneGc"
+    | "registerGc"
+    | "rebalance"
     | "network"
     | "connections"
     | "disk"
@@ -80,25 +81,25 @@ export interface SimulationOptions extends Partial<
 > {
   readonly seed: number;
   readonly config?: Partial<NodeConfig>;
-  readonly purge?: Partial<PurgeConfig>;
-  readonly forgetting?: Partial<ForgettingConfig>;
-  readonly changes?: Partial<LayoutConfig>;
+  readonly tombstoneGc?: Partial<TombstoneGcConfig>;
+  readonly registerGc?: Partial<RegisterGcConfig>;
+  readonly rebalance?: Partial<LayoutConfig>;
   readonly network?: Partial<NetworkOptions>;
-  readonly connections?: Partial<ConnectionOptions>;
+  readonly connections?: Partial<SimulatedConnectionOptions>;
   readonly disk?: Partial<DiskOptions>;
   readonly log?: Partial<LogSizes>;
-  readonly wall?: Partial<WallOptions>;
+  readonly wall?: Partial<ClockSkewOptions>;
 }
 
 /** So small that a run of seconds meets every border there is. */
 const TINY_LOG: LogSizes = {
   segmentBytes: 4096,
   reserveBytes: 8192,
-  recentBytes: 2048,
+  tailCacheBytes: 2048,
   chunkBytes: 512,
 };
 
-export function settingsOf(options: SimulationOptions): SimulationSettings {
+export function resolveSettings(options: SimulationOptions): SimulationSettings {
   const config = nodeConfig(options.config ?? {});
   assert(!("problem" in config), "problem" in config ? config.problem : "");
   const nodes = options.nodes ?? 5;
@@ -111,13 +112,13 @@ export function settingsOf(options: SimulationOptions): SimulationSettings {
     partitions: options.partitions ?? PARTITION_COUNT_MIN,
     placement: options.placement ?? "balanced",
     config,
-    purge: { ...DEFAULT_PURGE_CONFIG, ...options.purge },
-    forgetting: { ...DEFAULT_FORGETTING_CONFIG, ...options.forgetting },
-    changes: { ...DEFAULT_LAYOUT_CONFIG, ...options.changes },
-    network: { ...QUIET_NETWORK, ...options.network },
-    connections: { ...USUAL_CONNECTIONS, ...options.connections },
+    tombstoneGc: { ...DEFAULT_TOMBSTONE_GC_CONFIG, ...options.tombstoneGc },
+    registerGc: { ...DEFAULT_REGISTER_GC_CONFIG, ...options.registerGc },
+    rebalance: { ...DEFAULT_LAYOUT_CONFIG, ...options.rebalance },
+    network: { ...RELIABLE_NETWORK, ...options.network },
+    connections: { ...DEFAULT_CONNECTIONS, ...options.connections },
     storage: options.storage ?? "model",
-    disk: { ...QUICK_DISK, ...options.disk },
+    disk: { ...FAST_DISK, ...options.disk },
     log: { ...TINY_LOG, ...options.log },
     wall: { offsetMsMax: 0, driftPpmMax: 0, ...options.wall },
     leaseBlock: options.leaseBlock ?? LEASE_BLOCK,
@@ -137,7 +138,7 @@ export function clusterLayout(
   previous?: Layout,
 ): Layout {
   const { placement, partitions, replicas } = settings;
-  const layout = planLayout(strategyNamed(placement), {
+  const layout = planLayout(createStrategy(placement), {
     epoch: (previous?.epoch ?? 0) + 1,
     clusterId: "simulated",
     replicas,

@@ -13,91 +13,155 @@
  * 9): it is reported and the host goes down.
  */
 import type { Instant } from "../../core/base/instant.ts";
-import type { EraAnswer } from "../../core/cluster/identity/settling.ts";
+import type { Random } from "../../core/base/random.ts";
+import type { SipKey } from "../../core/base/siphash.ts";
+import type { GcEpochReport } from "../../core/cluster/identity/restore-check.ts";
 import { LAN_MEMBERSHIP } from "../../core/cluster/membership/membership-config.ts";
 import type { ChangeReport } from "../../core/cluster/rebalance/cluster-layout.ts";
-import type { Agreement } from "../../core/cluster/rebalance/layout-register.ts";
-import type { VoteOrder, VoteReport } from "../../core/consensus/cas/admin.ts";
+import type { LayoutConfig } from "../../core/cluster/rebalance/layout-config.ts";
+import type { LayoutAgreement } from "../../core/cluster/rebalance/layout-register.ts";
+import type { CasRecoveryCommand, CasRecoveryReport } from "../../core/consensus/cas/admin.ts";
+import type { RegisterGcConfig } from "../../core/consensus/cas/register-gc.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
-import type { Fact } from "../../core/node/events.ts";
+import type { CoreEvent } from "../../core/node/events.ts";
 import type { Message } from "../../core/node/messages.ts";
 import { Node } from "../../core/node/node.ts";
+import type { NodeConfig } from "../../core/protocol/config.ts";
 import type { Effects } from "../../core/protocol/effects.ts";
-import { ask, hello, type Hello } from "../../core/protocol/messages.ts";
+import { forwardRequest, hello, type Hello } from "../../core/protocol/messages.ts";
 import type { Outcome } from "../../core/protocol/outcomes.ts";
 import { type ClientRequest, withEnvelope } from "../../core/protocol/requests.ts";
-import { DEFAULT_REPAIR_CONFIG } from "../../core/replication/anti-entropy/repair-config.ts";
-import { HINT_PARTITIONS } from "../../core/replication/handoff/hints.ts";
-import { ERA_PARTITION } from "../../core/replication/tombstone-gc/eras.ts";
-import { PURGE_TOKENS_MIN } from "../../core/replication/tombstone-gc/witness.ts";
-import type { DiskAnswer, RowWrite } from "../../core/storage/engine.ts";
-import type { LogProcess } from "../storage/log-storage.ts";
-import type { Boot, Death, NodeStorage, OpenedStorage } from "../storage/node-storage.ts";
-import type { HostSetup, Surroundings } from "./host-setup.ts";
-import { ANY_LIFE, hostStorage } from "./host-storage.ts";
-import { describeInput, type Input, type InputKind, REFUSE, REQUEST, STORE } from "./input.ts";
-import { PutBack } from "./put-back.ts";
+import { DEFAULT_ANTI_ENTROPY_CONFIG } from "../../core/replication/anti-entropy/config.ts";
+import { HINT_PARTITIONS } from "../../core/replication/handoff/hint-store.ts";
+import { GC_EPOCH_PARTITION } from "../../core/replication/tombstone-gc/gc-epochs.ts";
+import type { TombstoneGcConfig } from "../../core/replication/tombstone-gc/config.ts";
+import { GC_TOKENS_MIN } from "../../core/replication/tombstone-gc/participant.ts";
+import type { DiskWriteResult, RowWrite } from "../../core/storage/engine.ts";
+import type { LogSizes } from "../../core/storage/log/log-options.ts";
+import { type LogProcess, LogStorage } from "../storage/log-storage.ts";
+import { type ModelQueue, ModelStorage } from "../storage/model-storage.ts";
+import type { DiskOptions } from "../storage/simulated-engine.ts";
+import type {
+  StorageKind,
+  SimulatedStorage,
+  BootMode,
+  CrashScope,
+  OpenedStorage,
+} from "../storage/simulated-storage.ts";
 import type { Recorder } from "./recorder.ts";
-import { type ScheduledEvent, type Scheduler, COMPLETE, DELIVER, onGrid, WAKE } from "./scheduler.ts";
+import { SimulatedRestoreCheck } from "./restore-check.ts";
+import {
+  type Scheduler,
+  COMPLETE,
+  type ScheduledEvent,
+  DELIVER,
+  onGrid,
+  WAKE,
+} from "./scheduler.ts";
 import type { WallClock } from "./wall-clock.ts";
-import { frameOf, messageOf, outcomeThroughWire, throughWire } from "./wire.ts";
+import { frameOf, messageOf, roundTripOutcome, roundTrip } from "./wire.ts";
+
+/** What a simulated host is made of, and where the effects of its node go. */
+
+interface SimulatedHostDeps {
+  readonly index: number;
+  readonly nodes: readonly NodeId[];
+  readonly scheduler: Scheduler;
+  readonly recorder: Recorder;
+  readonly random: Random;
+  readonly config: NodeConfig;
+  readonly tombstoneGc: TombstoneGcConfig;
+  readonly registerGc: RegisterGcConfig;
+  readonly rebalance: LayoutConfig;
+  readonly layout: Layout;
+  readonly secret: SipKey;
+  readonly storage: StorageKind;
+  readonly disk: DiskOptions;
+  /** Of a storage that is a log. */
+  readonly log: LogSizes;
+  readonly leaseBlock: number;
+  readonly wall: WallClock;
+  /** Messages and outcomes pass as bytes, which are overwritten once they were read. */
+  readonly wire: boolean;
+  readonly delegate: SimulatedHostDelegate;
+}
+
+/** Where the effects of this node go. */
+interface SimulatedHostDelegate {
+  send(target: number, message: Message): void;
+  reply(request: number, outcome: Outcome): void;
+  /** It has booted, and its peers may meet it. */
+  onUp(): void;
+  /** It goes by another layout from now on. */
+  onLayout(layout: Layout): void;
+  /** It asks the other members for their eras, and hears within a moment who has answered. */
+  pollGcEpochs(): void;
+  /** It waits for somebody to say what its rows are worth, and nobody else can. */
+  onOperatorNeeded(): void;
+  /** This peer's boot is older than one of this generation, which was met before. */
+  onRejected(peer: NodeId, generation: number): void;
+  /** Its disk failed it: it is down. */
+  onFailed(): void;
+  /** The node threw: it is wrong, and now it is down. */
+  onBug(input: string, error: unknown): void;
+}
 
 /** What one input costs a node that runs at full speed; slower ones take a multiple. */
 const INPUT_MS = 0.05;
 /** What a used frame is filled with. */
-const OVERWRITTEN = 0xdb;
+const POISON_BYTE = 0xdb;
 const GRID_STEP_MS = 1 / 1024;
 const ORIGIN_MS_MAX = 1_000_000;
-export class SimulatedHost implements Effects<Message, Fact> {
+export class SimulatedHost implements Effects<Message, CoreEvent> {
   readonly index: number;
   readonly id: NodeId;
-  readonly storage: NodeStorage;
+  readonly storage: SimulatedStorage;
   readonly wall: WallClock;
   /** While it is not known what its rows are worth, there is no node. */
-  readonly putBack: PutBack;
-  readonly #setup: HostSetup;
+  readonly restoreCheck: SimulatedRestoreCheck;
+  readonly #deps: SimulatedHostDeps;
   readonly #scheduler: Scheduler;
   readonly #recorder: Recorder;
-  readonly #surroundings: Surroundings;
+  readonly #delegate: SimulatedHostDelegate;
   readonly #indexes: ReadonlyMap<NodeId, number>;
   #node: Node | undefined = undefined;
   /** The youngest boot of each peer that this life has met. */
   readonly #generations: Map<NodeId, number> = new Map();
   /** Grows with every end: events of an earlier life are void. */
-  #life = 0;
+  #bootId = 0;
   #originMs = 0;
   #wallMs = 0;
   #wakeAt: Instant = Infinity;
   #inbox: Input[] = [];
   #isPaused = false;
-  #slowness = 1;
+  #slowdown = 1;
   #busyUntil: Instant = 0;
   #isWorkDue = false;
   /** What a stop in order has left, for the next life if that one finds it clean. */
   #trees: Uint8Array | undefined = undefined;
   /** The disk had no room for a row in this life. */
-  #wasRefused = false;
+  #hadRejectedWrite = false;
 
-  constructor(setup: HostSetup) {
-    this.#setup = setup;
-    this.index = setup.index;
-    this.id = setup.nodes[setup.index]!;
-    this.wall = setup.wall;
-    this.#scheduler = setup.scheduler;
-    this.#recorder = setup.recorder;
-    this.#surroundings = setup.surroundings;
-    this.#indexes = new Map(setup.nodes.map((id, index) => [id, index]));
-    this.storage = hostStorage(setup, this.#process(), () => this.#life);
-    this.putBack = new PutBack({
+  constructor(deps: SimulatedHostDeps) {
+    this.#deps = deps;
+    this.index = deps.index;
+    this.id = deps.nodes[deps.index]!;
+    this.wall = deps.wall;
+    this.#scheduler = deps.scheduler;
+    this.#recorder = deps.recorder;
+    this.#delegate = deps.delegate;
+    this.#indexes = new Map(deps.nodes.map((id, index) => [id, index]));
+    this.storage = hostStorage(deps, this.#process(), () => this.#bootId);
+    this.restoreCheck = new SimulatedRestoreCheck({
       storage: this.storage,
-      others: setup.nodes.length - 1,
-      later: (delayMs, action) => this.#scheduler.act(delayMs, action),
+      peerCount: deps.nodes.length - 1,
+      later: (delayMs, action) => this.#scheduler.schedule(delayMs, action),
       count: (name) => this.#recorder.count(name),
-      ask: () => this.#surroundings.askEras(),
-      begin: (opened) => this.#begin(opened),
-      giveUp: () => this.#giveUp(),
-      callOperator: () => this.#surroundings.onOperatorNeeded(),
+      poll: () => this.#delegate.pollGcEpochs(),
+      startNode: (opened) => this.#startNode(opened),
+      discardData: () => this.#discardData(),
+      escalate: () => this.#delegate.onOperatorNeeded(),
     });
   }
 
@@ -107,21 +171,21 @@ export class SimulatedHost implements Effects<Message, Fact> {
 
   /** Nothing of it runs, and nothing is about to. */
   get isDown(): boolean {
-    return this.#node === undefined && !this.putBack.isWaiting && !this.storage.isStarting;
+    return this.#node === undefined && !this.restoreCheck.isWaiting && !this.storage.isStarting;
   }
 
   /** Numbers the lives of the process. */
-  get life(): number {
-    return this.#life;
+  get bootId(): number {
+    return this.#bootId;
   }
 
   /** What it says of itself to one that is not settled. */
-  get eraAnswer(): EraAnswer | undefined {
+  get gcEpochAnswer(): GcEpochReport | undefined {
     if (this.#isPaused) return undefined;
     if (this.#node !== undefined) {
-      return { era: this.#node.tombstones().eraAhead, isSettled: true };
+      return { gcEpoch: this.#node.tombstones().gcEpochAhead, isVerified: true };
     }
-    return this.putBack.answer;
+    return this.restoreCheck.response;
   }
 
   get isPaused(): boolean {
@@ -134,18 +198,18 @@ export class SimulatedHost implements Effects<Message, Fact> {
   }
 
   /** It has all the votes that it ever gave, on registers and on layouts. */
-  get hasVotes(): boolean {
+  get hasAcceptorState(): boolean {
     const node = this.#node;
-    return node?.registers.isWhole === true && node.layoutReport().hasVote;
+    return node?.registers.isIntact === true && node.layoutReport().hasVote;
   }
 
-  lostVotes(order: VoteOrder): VoteReport | undefined {
-    return this.#node?.registers.lostVotes(order);
+  casRecovery(command: CasRecoveryCommand): CasRecoveryReport | undefined {
+    return this.#node?.registers.executeRecoveryCommand(command);
   }
 
   /** The one that its node goes by. */
   get layout(): Layout {
-    return this.#node?.layout ?? this.#setup.layout;
+    return this.#node?.layout ?? this.#deps.layout;
   }
 
   get layoutReport(): ChangeReport | undefined {
@@ -153,14 +217,17 @@ export class SimulatedHost implements Effects<Message, Fact> {
   }
 
   /** Plans what follows the layout that its node goes by, and proposes that to the voters. */
-  change(plan: (layout: Layout) => Layout | undefined, done: (agreement: Agreement) => void): void {
-    this.#inputOfStorage(() => {
+  change(
+    plan: (layout: Layout) => Layout | undefined,
+    done: (agreement: LayoutAgreement) => void,
+  ): void {
+    this.#storageInput(() => {
       const node = this.#node;
       if (node === undefined) return;
       const next = plan(node.layout);
       if (next === undefined) return;
       const now = this.#scheduler.now + this.#originMs;
-      node.change(now, next, (_at, agreement) => done(agreement));
+      node.changeLayout(now, next, (_at, agreement) => done(agreement));
       this.#scheduleWake(node);
     });
   }
@@ -175,18 +242,18 @@ export class SimulatedHost implements Effects<Message, Fact> {
 
   get hello(): Hello {
     const { generation } = this.storage;
-    const layout = this.#node?.layout ?? this.#setup.layout;
-    return hello(generation, layout.epoch, this.#node?.era ?? 0);
+    const layout = this.#node?.layout ?? this.#deps.layout;
+    return hello(generation, layout.epoch, this.#node?.gcEpoch ?? 0);
   }
 
-  boot(boot: Boot): void {
+  boot(boot: BootMode): void {
     this.storage.open(boot);
   }
 
   /** The process dies between two inputs, or with its machine. */
-  crash(death: Death = "process"): void {
-    this.storage.crash(death);
-    this.#forget();
+  crash(crashScope: CrashScope = "process"): void {
+    this.storage.crash(crashScope);
+    this.#resetProcessState();
     this.#recorder.crash(this.id);
   }
 
@@ -196,13 +263,13 @@ export class SimulatedHost implements Effects<Message, Fact> {
    * the next life must not go on from the row.
    */
   stop(): void {
-    this.#finishStoring();
+    this.#drainStorageInputs();
     // Its disk may have failed it meanwhile.
     if (!this.isUp) return;
-    const isClean = !this.#wasRefused;
-    this.#trees = isClean ? this.#node!.trees() : undefined;
+    const isClean = !this.#hadRejectedWrite;
+    this.#trees = isClean ? this.#node!.snapshotTrees() : undefined;
     this.#node!.leave(this.#scheduler.now + this.#originMs);
-    this.#forget();
+    this.#resetProcessState();
     this.storage.close(isClean);
   }
 
@@ -218,14 +285,14 @@ export class SimulatedHost implements Effects<Message, Fact> {
 
   /** Every input takes `factor` times as long; 1 is full speed again. */
   slow(factor: number): void {
-    this.#slowness = factor;
+    this.#slowdown = factor;
     this.#scheduleWork();
   }
 
   onEvent(event: ScheduledEvent): void {
-    const { kind, life, token, source, message } = event;
+    const { kind, bootId, token, source, message } = event;
     if (kind === DELIVER) return this.receive(source, message!);
-    if (life !== this.#life && life !== ANY_LIFE) return;
+    if (bootId !== this.#bootId && bootId !== ANY_BOOT) return;
     if (kind === COMPLETE) return this.storage.onDue(token);
     if (kind !== WAKE) return this.#work();
     if (this.#scheduler.now !== this.#wakeAt) return;
@@ -245,64 +312,64 @@ export class SimulatedHost implements Effects<Message, Fact> {
   // Effects: the five doors out of the node.
 
   send(to: NodeId, message: Message): void {
-    const sent = this.#setup.wire ? throughWire(message) : message;
+    const sent = this.#deps.wire ? roundTrip(message) : message;
     this.#recorder.send(this.id, to, sent);
-    this.#surroundings.send(this.#indexes.get(to)!, sent);
+    this.#delegate.send(this.#indexes.get(to)!, sent);
   }
 
   persist(writes: readonly RowWrite[], token: number): void {
     const isStored = this.storage.write(writes, token);
     const first = writes[0]!;
     // Behind them lie the few rows of a node itself, and its votes.
-    if (first.partition >= ERA_PARTITION) return;
+    if (first.partition >= GC_EPOCH_PARTITION) return;
     if (first.partition >= HINT_PARTITIONS) {
       return isStored ? this.#recorder.hint(this.id, first) : undefined;
     }
     if (isStored) return this.#recorder.persist(this.id, writes, token);
-    this.#wasRefused = true;
-    for (const { key } of writes) this.#recorder.fault("row-refused", this.id, key);
+    this.#hadRejectedWrite = true;
+    for (const { key } of writes) this.#recorder.fault("write-rejected", this.id, key);
   }
 
   reply(request: number, outcome: Outcome): void {
-    const kept = this.#setup.wire ? outcomeThroughWire(outcome) : outcome;
-    this.#surroundings.reply(request, kept);
+    const delivered = this.#deps.wire ? roundTripOutcome(outcome) : outcome;
+    this.#delegate.reply(request, delivered);
   }
 
   /** Nobody moves here: the network knows everybody by id. */
   contact(): void {}
 
-  note(fact: Fact): void {
-    this.storage.onFact(fact);
-    this.#recorder.fact(this.id, fact);
-    if (fact.kind === "layout-adopted") this.#surroundings.onLayout(this.layout);
-    if (fact.kind === "peer-linked") this.#generations.set(fact.peer, fact.generation);
+  emit(event: CoreEvent): void {
+    this.storage.onEvent(event);
+    this.#recorder.event(this.id, event);
+    if (event.kind === "layout-adopted") this.#delegate.onLayout(this.layout);
+    if (event.kind === "peer-connected") this.#generations.set(event.peer, event.generation);
     const { generation } = this.storage;
-    const isOutlived = fact.kind === "clone-seen" && fact.member === this.id;
-    if (isOutlived && fact.generation > generation) {
-      return this.#surroundings.onRefused(this.id, fact.generation);
+    const isSuperseded = event.kind === "clone-detected" && event.member === this.id;
+    if (isSuperseded && event.generation > generation) {
+      return this.#delegate.onRejected(this.id, event.generation);
     }
-    if (fact.kind !== "message-dropped" || fact.reason !== "old-generation") return;
-    this.#surroundings.onRefused(fact.from, this.#generations.get(fact.from)!);
+    if (event.kind !== "message-dropped" || event.reason !== "old-generation") return;
+    this.#delegate.onRejected(event.from, this.#generations.get(event.from)!);
   }
 
   #onOpened(opened: OpenedStorage): void {
-    const { restart, isSettled } = opened;
+    const { restart, isVerified } = opened;
     if (restart !== undefined) this.#recorder.fault(`restart-${restart}`, this.id);
-    if (isSettled) return this.#begin(opened);
+    if (isVerified) return this.#startNode(opened);
     if (restart !== undefined) this.#recorder.restart(this.id, restart);
-    this.putBack.start(opened);
+    this.restoreCheck.start(opened);
   }
 
   /** The rows are moved out of the way: the process goes on as one whose disk is gone. */
-  #giveUp(): void {
+  #discardData(): void {
     this.storage.crash("process");
-    this.#forget();
+    this.#resetProcessState();
     this.storage.open("lost");
   }
 
-  #begin({ actor, generation, epochs, restart }: OpenedStorage): void {
-    const { random, config, purge, forgetting, changes, layout, secret } = this.#setup;
-    const given = { config, purge, forgetting, changes, layout, secret };
+  #startNode({ actor, generation, epochs, restart }: OpenedStorage): void {
+    const { random, config, tombstoneGc, registerGc, rebalance, layout, secret } = this.#deps;
+    const shared = { config, tombstoneGc, registerGc, rebalance, layout, secret };
     const bootRandom = random.fork(`boot ${generation}`);
     this.#originMs = bootRandom.integer(ORIGIN_MS_MAX);
     this.#wallMs = 0;
@@ -311,9 +378,9 @@ export class SimulatedHost implements Effects<Message, Fact> {
       address: `${this.id}:1`,
       actor,
       generation,
-      ...given,
+      ...shared,
       membership: LAN_MEMBERSHIP,
-      repair: { ...DEFAULT_REPAIR_CONFIG, settleMs: 2 * config.requestTimeoutMs },
+      antiEntropy: { ...DEFAULT_ANTI_ENTROPY_CONFIG, settleMs: 2 * config.requestTimeoutMs },
       seeds: [],
       epochs,
       random: bootRandom.fork("node"),
@@ -323,23 +390,23 @@ export class SimulatedHost implements Effects<Message, Fact> {
     if (restart !== undefined) this.#recorder.restart(this.id, restart);
     if (restart === "clean" && this.#trees !== undefined) this.#node.restoreTrees(this.#trees);
     this.#trees = undefined;
-    this.#surroundings.onUp();
+    this.#delegate.onUp();
     this.#node.start(this.#scheduler.now + this.#originMs);
     this.#scheduleWake(this.#node);
   }
 
-  #onCompleted(token: number, answer: DiskAnswer): void {
+  #onCompleted(token: number, answer: DiskWriteResult): void {
     const isDurable = answer === "durable";
-    const isOfRow = token >= 0 && token < PURGE_TOKENS_MIN;
-    if (isDurable && isOfRow) this.#recorder.durable(this.id, token);
-    this.#input(isDurable ? COMPLETE : REFUSE, -1, token, undefined, undefined);
+    const isRowWrite = token >= 0 && token < GC_TOKENS_MIN;
+    if (isDurable && isRowWrite) this.#recorder.durable(this.id, token);
+    this.#input(isDurable ? COMPLETE : DISK_FULL, -1, token, undefined, undefined);
   }
 
   #onFailed(problem: string): void {
     this.#recorder.fault(this.isUp ? "fail-stop" : "boot-failed", this.id);
     this.#recorder.failed(this.id, problem);
     this.crash();
-    this.#surroundings.onFailed();
+    this.#delegate.onFailed();
   }
 
   /**
@@ -354,7 +421,7 @@ export class SimulatedHost implements Effects<Message, Fact> {
     request: ClientRequest | undefined,
   ): void {
     if (this.#node === undefined) return;
-    if (!this.#isPaused && this.#slowness === 1 && this.#inbox.length === 0) {
+    if (!this.#isPaused && this.#slowdown === 1 && this.#inbox.length === 0) {
       this.#run(kind, source, token, message, request);
       return;
     }
@@ -363,8 +430,8 @@ export class SimulatedHost implements Effects<Message, Fact> {
   }
 
   /** The same for what the storage does, also while there is no node yet or any more. */
-  #inputOfStorage(store: () => void): void {
-    if (!this.#isPaused && this.#slowness === 1 && this.#inbox.length === 0) {
+  #storageInput(store: () => void): void {
+    if (!this.#isPaused && this.#slowdown === 1 && this.#inbox.length === 0) {
       return this.#runStore(store);
     }
     const nothing = { source: -1, token: 0, message: undefined, request: undefined };
@@ -373,7 +440,7 @@ export class SimulatedHost implements Effects<Message, Fact> {
   }
 
   /** What the disk has answered and nobody has looked at, before the process ends in order. */
-  #finishStoring(): void {
+  #drainStorageInputs(): void {
     const inbox = this.#inbox;
     this.#inbox = [];
     for (const { store } of inbox) if (store !== undefined) this.#runStore(store);
@@ -383,7 +450,7 @@ export class SimulatedHost implements Effects<Message, Fact> {
     if (this.#isWorkDue || this.#isPaused || this.#inbox.length === 0) return;
     this.#isWorkDue = true;
     const waitMs = Math.max(0, this.#busyUntil - this.#scheduler.now);
-    this.#scheduler.work(waitMs, this.index, this.#life);
+    this.#scheduler.work(waitMs, this.index, this.#bootId);
   }
 
   /** Takes the queue up again: all of it at full speed, one input at a time on a slow node. */
@@ -393,8 +460,8 @@ export class SimulatedHost implements Effects<Message, Fact> {
       const { kind, source, token, message, request, store } = this.#inbox.shift()!;
       if (store !== undefined) this.#runStore(store);
       else this.#run(kind, source, token, message, request);
-      if (this.#slowness === 1) continue;
-      this.#busyUntil = this.#scheduler.now + onGrid(INPUT_MS * this.#slowness);
+      if (this.#slowdown === 1) continue;
+      this.#busyUntil = this.#scheduler.now + onGrid(INPUT_MS * this.#slowdown);
       return this.#scheduleWork();
     }
   }
@@ -412,7 +479,7 @@ export class SimulatedHost implements Effects<Message, Fact> {
     try {
       if (kind === DELIVER) this.#deliver(node, now, source, message!);
       else if (kind === COMPLETE) node.completed(now, token, "durable");
-      else if (kind === REFUSE) node.completed(now, token, "full");
+      else if (kind === DISK_FULL) node.completed(now, token, "full");
       else if (kind === REQUEST) node.request(now, this.#stamped(request!));
       else node.advance(now, this.#readWall());
       this.#scheduleWake(node);
@@ -433,19 +500,22 @@ export class SimulatedHost implements Effects<Message, Fact> {
 
   #onBug(input: string, error: unknown): void {
     this.crash();
-    this.#surroundings.onBug(input, error);
+    this.#delegate.onBug(input, error);
   }
 
   #deliver(node: Node, now: Instant, source: number, message: Message): void {
-    const from = this.#setup.nodes[source]!;
+    const from = this.#deps.nodes[source]!;
     this.#recorder.receive(from, this.id, message);
-    const frame = this.#setup.wire ? frameOf(message) : undefined;
+    const frame = this.#deps.wire ? frameOf(message) : undefined;
     const received = frame === undefined ? message : messageOf(frame);
-    const stamped = received.kind === "ask" ? ask(this.#stamped(received.request)) : received;
+    const stamped =
+      received.kind === "forward-request"
+        ? forwardRequest(this.#stamped(received.request))
+        : received;
     node.receive(now, from, stamped);
     // Bytes in a message are views of its frame: whoever kept one instead of a copy finds it
     // changed.
-    frame?.fill(OVERWRITTEN);
+    frame?.fill(POISON_BYTE);
   }
 
   #stamped(request: ClientRequest): ClientRequest {
@@ -467,20 +537,20 @@ export class SimulatedHost implements Effects<Message, Fact> {
     const at = Math.max(onGrid(deadline - this.#originMs), now + GRID_STEP_MS);
     if (at >= this.#wakeAt) return;
     this.#wakeAt = at;
-    this.#scheduler.wake(at - now, this.index, this.#life);
+    this.#scheduler.wake(at - now, this.index, this.#bootId);
   }
 
-  #forget(): void {
+  #resetProcessState(): void {
     this.#node = undefined;
-    this.putBack.forget();
+    this.restoreCheck.cancel();
     this.#generations.clear();
-    this.#life++;
+    this.#bootId++;
     this.#wakeAt = Infinity;
     this.#inbox = [];
     this.#isPaused = false;
     this.#busyUntil = 0;
     this.#isWorkDue = false;
-    this.#wasRefused = false;
+    this.#hadRejectedWrite = false;
   }
 
   #process(): LogProcess {
@@ -491,10 +561,95 @@ export class SimulatedHost implements Effects<Message, Fact> {
       booted: (identity) => this.#recorder.boot(this.id, identity),
       lost: (key) => this.#recorder.fault("row-damaged", this.id, key),
       read: (key, row) => this.#recorder.read(this.id, key, row),
-      input: (run) => this.#inputOfStorage(run),
-      later: (delayMs, action) => this.#scheduler.act(delayMs, action),
+      input: (run) => this.#storageInput(run),
+      later: (delayMs, action) => this.#scheduler.schedule(delayMs, action),
       wallMs: () => this.wall.read(this.#scheduler.now),
       count: (name) => this.#recorder.count(name),
     };
   }
+}
+
+/** What a simulated process is given, in turn: events of the run, and what its own disk says. */
+
+const REQUEST = 5;
+/** The other end of a write: the disk had no room. */
+const DISK_FULL = 6;
+/** The storage does something within the process. */
+const STORE = 7;
+
+type InputKind = ScheduledEvent["kind"] | typeof REQUEST | typeof DISK_FULL | typeof STORE;
+
+interface Input {
+  readonly kind: InputKind;
+  readonly source: number;
+  readonly token: number;
+  readonly message: Message | undefined;
+  readonly request: ClientRequest | undefined;
+  readonly store: (() => void) | undefined;
+}
+
+function describeInput(
+  kind: InputKind,
+  message: Message | undefined,
+  request: ClientRequest | undefined,
+): string {
+  if (message !== undefined) return `message ${message.kind}`;
+  if (request !== undefined) return `request ${request.operation} ${request.key}`;
+  if (kind === DISK_FULL) return "disk refusal";
+  return kind === COMPLETE ? "disk completion" : "deadline";
+}
+
+/** The storage of a simulated host, of either kind, tied to the scheduler. */
+
+/** An append only changes memory: of the time that a sync takes, it takes so much. */
+const APPEND_RATIO = 0.1;
+/** Events of a disk are its own matter, whoever lives. */
+const ANY_BOOT = -1;
+
+/** `life`: that of the process, which grows with every end. */
+function hostStorage(
+  deps: SimulatedHostDeps,
+  process: LogProcess,
+  bootId: () => number,
+): SimulatedStorage {
+  return deps.storage === "model"
+    ? modelStorage(deps, process, bootId)
+    : logStorage(deps, process, deps.nodes[deps.index]!);
+}
+
+function modelStorage(
+  deps: SimulatedHostDeps,
+  events: LogProcess,
+  bootId: () => number,
+): ModelStorage {
+  const { random, disk, leaseBlock, scheduler, recorder, index } = deps;
+  const queue: ModelQueue = {
+    get now(): Instant {
+      return scheduler.now;
+    },
+    complete: (delayMs, write): void => scheduler.complete(delayMs, index, bootId(), write),
+    later: (delayMs, action): void => scheduler.schedule(delayMs, action),
+    onStall: (): void => recorder.fault("disk-stalled", deps.nodes[index]),
+  };
+  return new ModelStorage({ random, disk, leaseBlock, queue, events });
+}
+
+function logStorage(deps: SimulatedHostDeps, process: LogProcess, nodeId: NodeId): LogStorage {
+  const { random, disk, log, leaseBlock, layout, scheduler, recorder, index } = deps;
+  return new LogStorage({
+    clusterId: layout.clusterId,
+    nodeId,
+    random,
+    latency: { ...disk, appendMs: 0.01, appendMsMean: disk.syncMsMean * APPEND_RATIO },
+    sizes: log,
+    leaseBlock,
+    env: {
+      get now(): Instant {
+        return scheduler.now;
+      },
+      complete: (delayMs, ticket): void => scheduler.complete(delayMs, index, ANY_BOOT, ticket),
+      onFault: (fault): void => recorder.fault(fault, nodeId),
+    },
+    process,
+  });
 }

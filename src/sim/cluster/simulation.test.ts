@@ -63,7 +63,7 @@ test("simulation: an observer sees the run and does not change it", () => {
       sim.observe({
         onInvoke: ({ operation }) => void seen.push(`invoke ${operation}`),
         onReply: ({ status }) => void seen.push(`reply ${status}`),
-        onFact: (_node, fact) => void seen.push(fact.kind),
+        onEvent: (_node, event) => void seen.push(event.kind),
         onPersist: () => void seen.push("persist"),
         onDurable: () => void seen.push("durable"),
         onSend: (_from, _to, message) => void seen.push(`send ${message.kind}`),
@@ -81,7 +81,7 @@ test("simulation: an observer sees the run and does not change it", () => {
     return { hash: sim.traceHash, seen: new Set(seen) };
   });
   assert.equal(watched!.hash, alone!.hash);
-  for (const thing of [
+  for (const item of [
     "invoke put",
     "reply ok",
     "dot-minted",
@@ -93,7 +93,7 @@ test("simulation: an observer sees the run and does not change it", () => {
     "restart kept",
     "fault crash",
   ]) {
-    assert.ok(watched!.seen.has(thing), `nobody saw ${thing}`);
+    assert.ok(watched!.seen.has(item), `nobody saw ${item}`);
   }
 });
 
@@ -118,11 +118,11 @@ test("simulation: a client gives up on a node that stays silent, and a late repl
   sim.runFor(1_000);
   assert.equal(put.entry.status, "info");
   assert.equal(get.entry.status, "fail");
-  assert.equal(sim.owed.length, 2);
+  assert.equal(sim.pendingOperations.length, 2);
   sim.node("n1").resume();
   sim.runFor(1_000);
   assert.equal(put.entry.status, "info");
-  assert.equal(sim.owed.length, 0);
+  assert.equal(sim.pendingOperations.length, 0);
 });
 
 test("simulation: a slow node takes its inputs one after the other", () => {
@@ -147,17 +147,17 @@ test("simulation: what becomes of operations when their node dies or is dead", (
   sim.node("n1").crash();
   assert.equal(put.entry.status, "info");
   assert.equal(get.entry.status, "fail");
-  const refused = sim.client("c1").put("k", "w", { node: "n1" });
-  assert.equal(refused.entry.status, "fail");
+  const rejected = sim.client("c1").put("k", "w", { node: "n1" });
+  assert.equal(rejected.entry.status, "fail");
   assert.deepEqual(
-    [put, get, refused].map(({ entry }) => entry.code),
+    [put, get, rejected].map(({ entry }) => entry.code),
     ["OUTCOME_UNKNOWN", "UNAVAILABLE", "UNAVAILABLE"],
   );
 });
 
 test("simulation: what each restart finds", () => {
   for (const [kind, left] of [
-    ["kept", 1],
+    ["unclean", 1],
     ["lost", 0],
     ["new-identity", 0],
   ] as const) {
@@ -193,7 +193,7 @@ test("simulation: an owner whose disk is full reads on and holds no write, until
   assert.equal(put.outcome?.kind, "stored");
   assert.equal(put.entry.receipt?.needed, 2);
   assert.equal(sim.row(n1, key), before, "neither of them");
-  assert.ok(sim.faultCount("row-refused") >= 2);
+  assert.ok(sim.faultCount("write-rejected") >= 2);
   const own = client.get("k", { r: "one" });
   const get = client.get("k");
   sim.runFor(100);
@@ -214,7 +214,7 @@ test("simulation: a stop in order is not clean when the disk refused a row", () 
   sim.node("n1").stop();
   assert.throws(() => sim.node("n1").restart("clean"), /did not stop in order/);
   sim.node("n1").restart();
-  assert.equal(sim.faultCount("restart-kept"), 1);
+  assert.equal(sim.faultCount("restart-unclean"), 1);
   sim.node("n1").stop();
   sim.node("n1").restart();
   assert.equal(sim.faultCount("restart-clean"), 1, "what another life was refused is over");
@@ -232,15 +232,15 @@ test("simulation: a write that is visible and not durable may be gone after a cr
 test("simulation: a node that throws is reported with what it was given, and is down", () => {
   const breakAll = (sim: Simulation): void =>
     sim.observe({
-      onFact: (node, fact) => {
-        if (node === "n2" && fact.kind === "dot-minted") throw new Error("broken");
+      onEvent: (node, event) => {
+        if (node === "n2" && event.kind === "dot-minted") throw new Error("broken");
       },
     });
   const sim = cluster({ onBug: "keep" });
   breakAll(sim);
   sim.client("c1").put("k", "v", { node: "n2" });
   assert.deepEqual(
-    sim.bugs.map(({ node, input, error }) => [node, input, error.message]),
+    sim.exceptions.map(({ node, input, error }) => [node, input, error.message]),
     [["n2", "request put overwrite/k", "broken"]],
   );
   assert.equal(sim.node("n2").isUp, false);
@@ -275,20 +275,20 @@ test("simulation: settings that cannot be are refused by name", () => {
 test("simulation: a client that may asks again, of a node that is up, and it is one operation", () => {
   const sim = cluster();
   sim.node("n1").pause();
-  const usual = { node: "n1", timeoutMs: 100, retries: 2 };
-  const put = sim.client("c1").put("k", "v", usual);
-  const get = sim.client("c1").get("k", { ...usual, timeoutMs: 0 });
+  const baseline = { node: "n1", timeoutMs: 100, retries: 2 };
+  const put = sim.client("c1").put("k", "v", baseline);
+  const get = sim.client("c1").get("k", { ...baseline, timeoutMs: 0 });
   sim.runFor(10);
   sim.node("n1").crash();
   sim.runFor(90);
   assert.deepEqual(sim.history, [put.entry, get.entry]);
   for (const { entry } of [put, get]) {
     assert.equal(entry.status, "ok");
-    assert.equal(entry.tries.length, 2);
-    assert.notEqual(entry.tries[1]!.node, "n1");
+    assert.equal(entry.attempts.length, 2);
+    assert.notEqual(entry.attempts[1]!.node, "n1");
   }
   assert.deepEqual(
-    put.entry.tries.map(({ failure }) => failure),
+    put.entry.attempts.map(({ failure }) => failure),
     ["OUTCOME_UNKNOWN", undefined],
   );
 });
@@ -299,7 +299,7 @@ test("simulation: what may have been done is in doubt, whatever came after it", 
   for (const node of sim.nodes) sim.node(node).crash();
   sim.runFor(100);
   assert.deepEqual(
-    put.entry.tries.map(({ failure }) => failure),
+    put.entry.attempts.map(({ failure }) => failure),
     ["OUTCOME_UNKNOWN", "UNAVAILABLE"],
   );
   assert.equal(put.entry.status, "info");
@@ -315,11 +315,11 @@ test("simulation: a client that is closed asks nothing again", () => {
   client.close();
   sim.node("n1").crash();
   assert.equal(get.entry.status, "fail");
-  assert.equal(get.entry.tries.length, 1);
+  assert.equal(get.entry.attempts.length, 1);
 });
 
 test("simulation: a node on a log is up when it is durable who it is, and keeps what it promised", () => {
-  for (const death of ["process", "machine"] as const) {
+  for (const crashScope of ["process", "machine"] as const) {
     const sim = new Simulation({ seed: 7, nodes: 3, storage: "log" });
     assert.equal(sim.isUp("n1" as NodeId), false);
     sim.runFor(100);
@@ -327,11 +327,11 @@ test("simulation: a node on a log is up when it is durable who it is, and keeps 
     const put = sim.client("c1").put("cart", "book", { w: "all" });
     sim.runFor(100);
     assert.equal(put.outcome?.kind, "stored");
-    for (const name of ["n1", "n2", "n3"]) sim.node(name).crash({ death });
+    for (const name of ["n1", "n2", "n3"]) sim.node(name).crash({ crashScope });
     for (const name of ["n1", "n2", "n3"]) sim.node(name).restart();
     assert.ok(!sim.areAllUp);
     sim.runFor(100);
-    assert.equal(sim.factDetails.get("boot/unclean"), 3);
+    assert.equal(sim.eventDetails.get("boot/unclean"), 3);
     const get = sim.client("c2").get("cart", { r: "all" });
     sim.runFor(100);
     assert.deepEqual(get.entry.returned, ["book"]);
@@ -347,7 +347,7 @@ test("simulation: a restart waits for a stop on a log, which leaves a clean iden
   assert.ok(!sim.node("n1").isDown);
   sim.runFor(100);
   assert.ok(sim.areAllUp);
-  assert.equal(sim.factDetails.get("boot/clean"), 1);
+  assert.equal(sim.eventDetails.get("boot/clean"), 1);
 });
 
 test("simulation: a copied directory is another actor, and peers that know more are believed", () => {
@@ -356,19 +356,19 @@ test("simulation: a copied directory is another actor, and peers that know more 
   sim.node("n1").crash();
   sim.node("n1").restart("copied");
   sim.runFor(100);
-  assert.equal(sim.factDetails.get("boot/copied"), 1);
-  sim.node("n1").jumpWall(-3_600_000);
+  assert.equal(sim.eventDetails.get("boot/copied"), 1);
+  sim.node("n1").jumpClock(-3_600_000);
   sim.node("n1").crash();
   sim.node("n1").restart("new-identity");
   sim.runFor(1_000);
   assert.ok(sim.areAllUp);
-  assert.equal(sim.faultCount("outlived"), 1);
-  assert.equal(sim.factDetails.get("boot/outlived"), 1);
+  assert.equal(sim.faultCount("superseded"), 1);
+  assert.equal(sim.eventDetails.get("boot/superseded"), 1);
 });
 
 test("simulation: a node whose sync fails goes down, and its keeper starts it again", () => {
   const sim = cluster({ storage: "log" });
-  sim.node("n1").harm("sync-failed");
+  sim.node("n1").injectCorruption("sync-failed");
   sim.client("c1").put("cart", "book", { node: "n1" });
   sim.runFor(20);
   assert.equal(sim.faultCount("fail-stop"), 1);

@@ -19,21 +19,29 @@ import type { Instant } from "../../core/base/instant.ts";
 import { Random } from "../../core/base/random.ts";
 import type { SipKey } from "../../core/base/siphash.ts";
 import type { StoredIdentity } from "../../core/cluster/identity/identity-file.ts";
-import type { Agreement } from "../../core/cluster/rebalance/layout-register.ts";
+import type { ChangeReport } from "../../core/cluster/rebalance/cluster-layout.ts";
+import type { LayoutAgreement } from "../../core/cluster/rebalance/layout-register.ts";
+import {
+  decodeAcceptorState,
+  isEmpty,
+  type AcceptorState,
+} from "../../core/consensus/paxos/acceptor-state.ts";
 import { encodeRecord } from "../../core/model/causality/record-codec.ts";
 import { EMPTY_RECORD } from "../../core/model/causality/record.ts";
-import type { Holders } from "../../core/model/ring/change.ts";
+import { startChange, revertChange, withPause } from "../../core/model/ring/change-steps.ts";
+import type { PartitionHolders } from "../../core/model/ring/layout-change.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
-import type { Fact } from "../../core/node/events.ts";
+import type { CoreEvent } from "../../core/node/events.ts";
 import type { Message } from "../../core/node/messages.ts";
+import { isHigherBallot } from "../../core/protocol/ballot.ts";
 import type { NodeConfig } from "../../core/protocol/config.ts";
-import { HINT_PARTITIONS } from "../../core/replication/handoff/hints.ts";
-import { recordBytesOf } from "../../core/replication/replica/row.ts";
+import { HINT_PARTITIONS } from "../../core/replication/handoff/hint-store.ts";
+import { isDeadRow, recordBytesOf } from "../../core/replication/replica/row.ts";
 import { type RowEntry, type RowRead, DAMAGED } from "../../core/storage/engine.ts";
-import type { StorageKind } from "../storage/node-storage.ts";
-import { Caretaker } from "./caretaker.ts";
+import type { StorageKind } from "../storage/simulated-storage.ts";
+import { Supervisor } from "./supervisor.ts";
 import type { Phase, RunView } from "./checker.ts";
 import type { ClientOperation } from "./client-operation.ts";
 import { Client } from "./client.ts";
@@ -41,19 +49,23 @@ import { type OperationOptions, Clients } from "./clients.ts";
 import { Connections } from "./connections.ts";
 import type { FaultKind } from "./faults.ts";
 import type { HistoryEntry } from "./history.ts";
-import { backFrom, changeTo, Layouts, pauseTo, waitsOf } from "./layouts.ts";
-import { Network, QUIET_NETWORK } from "./network.ts";
+import { Network, RELIABLE_NETWORK } from "./network.ts";
 import { NodeHandle } from "./node-handle.ts";
 import type { Observer } from "./observer.ts";
 import { Recorder } from "./recorder.ts";
-import { type ScheduledEvent, ACT, DELIVER, Scheduler } from "./scheduler.ts";
-import { type SimulationOptions, type SimulationSettings, clusterLayout, nodeNames, settingsOf } from "./settings.ts";
+import { type ScheduledEvent, ACTION, DELIVER, Scheduler } from "./scheduler.ts";
+import {
+  clusterLayout,
+  type SimulationSettings,
+  type SimulationOptions,
+  nodeNames,
+  resolveSettings,
+} from "./settings.ts";
 import { SimulatedHost } from "./simulated-host.ts";
-import { type RowOfNode, tombstonesOf } from "./tombstones.ts";
 import { WallClock } from "./wall-clock.ts";
 
 /** A node threw. It is down from then on. */
-export interface Bug {
+export interface NodeException {
   readonly node: NodeId;
   /** What it was given when it threw. */
   readonly input: string;
@@ -62,43 +74,43 @@ export interface Bug {
 }
 
 /** How often `runUntil` looks at its condition, in virtual milliseconds. */
-const LOOK_EVERY_MS = 1;
+const POLL_INTERVAL_MS = 1;
 
 export class Simulation implements RunView {
   readonly settings: SimulationSettings;
   readonly network: Network;
   readonly nodes: readonly NodeId[];
   readonly secret: SipKey;
-  readonly bugs: Bug[] = [];
+  readonly exceptions: NodeException[] = [];
   phase: Phase = "safety";
   readonly #scheduler = new Scheduler();
   readonly #recorder = new Recorder(this.#scheduler);
-  readonly #caretaker: Caretaker;
+  readonly #supervisor: Supervisor;
   readonly #connections: Connections;
   readonly #hosts: readonly SimulatedHost[];
   readonly #handles: readonly NodeHandle[];
   readonly #clients: Clients;
-  readonly #layouts: Layouts;
+  readonly #layouts: LayoutHistory;
   #isBuilt = false;
 
   constructor(options: SimulationOptions) {
-    this.settings = settingsOf(options);
+    this.settings = resolveSettings(options);
     const random = new Random(this.settings.seed);
     this.nodes = nodeNames(this.settings.nodes);
     const members = this.nodes.slice(0, this.settings.members);
-    this.#layouts = new Layouts(clusterLayout(this.settings, members));
-    this.secret = drawnSecret(random.fork("secret"));
-    this.network = this.#makeNetwork(random.fork("network"));
-    this.#caretaker = new Caretaker({
+    this.#layouts = new LayoutHistory(clusterLayout(this.settings, members));
+    this.secret = randomSecret(random.fork("secret"));
+    this.network = this.#createNetwork(random.fork("network"));
+    this.#supervisor = new Supervisor({
       scheduler: this.#scheduler,
       network: this.network,
       hosts: () => this.#hosts,
       node: ({ id }) => this.node(id),
-      goodbyeMs: this.settings.connections.goodbyeMs,
-      onOutlived: () => this.count("outlived"),
+      disconnectMs: this.settings.connections.disconnectMs,
+      onSuperseded: () => this.countFault("superseded"),
     });
-    this.#hosts = this.nodes.map((id, index) => this.#makeHost(index, random.fork(`node ${id}`)));
-    this.#connections = this.#makeConnections();
+    this.#hosts = this.nodes.map((id, index) => this.#createHost(index, random.fork(`node ${id}`)));
+    this.#connections = this.#createConnections();
     this.#clients = new Clients({
       scheduler: this.#scheduler,
       recorder: this.#recorder,
@@ -108,7 +120,7 @@ export class Simulation implements RunView {
       layout: () => this.layout,
       secret: this.secret,
     });
-    this.#handles = this.#hosts.map((host) => this.#makeHandle(host));
+    this.#handles = this.#hosts.map((host) => this.#createHandle(host));
     for (const host of this.#hosts) host.boot("first");
     this.#isBuilt = true;
     this.#connections.refresh();
@@ -116,8 +128,8 @@ export class Simulation implements RunView {
 
   // The verbs.
 
-  client(name: string, usual: OperationOptions = {}): Client {
-    return new Client(this.#clients, name, usual);
+  client(name: string, defaults: OperationOptions = {}): Client {
+    return new Client(this.#clients, name, defaults);
   }
 
   node(name: string): NodeHandle {
@@ -138,22 +150,22 @@ export class Simulation implements RunView {
     const end = this.now + within;
     while (!condition()) {
       if (this.now >= end) return false;
-      this.#runTo(Math.min(end, this.now + LOOK_EVERY_MS));
+      this.#runTo(Math.min(end, this.now + POLL_INTERVAL_MS));
     }
     return true;
   }
 
   /** Calls back after so many virtual milliseconds, between two events. */
   after(ms: number, action: () => void): void {
-    this.#scheduler.act(ms, action);
+    this.#scheduler.schedule(ms, action);
   }
 
   /**
    * From now on network and disks are at their best. What is cut, clogged, paused or down stays so.
    */
-  calm(): void {
-    this.network.options = QUIET_NETWORK;
-    for (const { storage } of this.#hosts) storage.trouble.calm();
+  disableFaults(): void {
+    this.network.options = RELIABLE_NETWORK;
+    for (const { storage } of this.#hosts) storage.faults.disableFaults();
   }
 
   observe(observer: Observer): void {
@@ -161,12 +173,12 @@ export class Simulation implements RunView {
   }
 
   /** A fault that is made of several verbs, counted by its name. */
-  count(kind: FaultKind): void {
+  countFault(kind: FaultKind): void {
     this.#recorder.fault(kind);
   }
 
   /** Something worth counting that no node noted. */
-  note(name: string): void {
+  countEvent(name: string): void {
     this.#recorder.count(name);
   }
 
@@ -174,19 +186,27 @@ export class Simulation implements RunView {
    * The cluster shall have these members: asked of one of them, who proposes it to the voters. The
    * answer says what was agreed on; rows move afterwards.
    */
-  change(members: readonly string[], at: string, done: (agreement: Agreement) => void): void {
+  changeMembers(
+    members: readonly string[],
+    at: string,
+    done: (agreement: LayoutAgreement) => void,
+  ): void {
     const names = this.nodes.filter((node) => members.includes(node));
-    this.#host(at as NodeId).change(changeTo(this.settings, names), done);
+    this.#host(at as NodeId).change(planMembers(this.settings, names), done);
   }
 
   /** The change under way shall go back to where it came from. */
-  turnBack(at: string, done: (agreement: Agreement) => void): void {
-    this.#host(at as NodeId).change(backFrom, done);
+  revertChange(at: string, done: (agreement: LayoutAgreement) => void): void {
+    this.#host(at as NodeId).change(planRevert, done);
   }
 
   /** The change under way shall stay as it is, or go on. */
-  pause(isPaused: boolean, at: string, done: (agreement: Agreement) => void = () => {}): void {
-    this.#host(at as NodeId).change(pauseTo(isPaused), done);
+  pauseChange(
+    isPaused: boolean,
+    at: string,
+    done: (agreement: LayoutAgreement) => void = () => {},
+  ): void {
+    this.#host(at as NodeId).change(planPause(isPaused), done);
   }
 
   // The view.
@@ -201,17 +221,17 @@ export class Simulation implements RunView {
     return this.nodes.filter((node) => this.layout.node(node) !== undefined);
   }
 
-  holders(key: Key): Holders {
+  holders(key: Key): PartitionHolders {
     return this.#layouts.holders(key);
   }
 
   /** Why a change of the layout does not go on, by what the nodes say. */
-  get layoutWaits(): string {
-    return waitsOf(this.#hosts);
+  get layoutBlockers(): string {
+    return describeWaits(this.#hosts);
   }
 
   /** No change is under way, every member knows that, and nobody keeps what is not its own. */
-  get isSettled(): boolean {
+  get isRebalanced(): boolean {
     const { epoch, change } = this.layout;
     if (change !== undefined) return false;
     return this.members.every((node) => {
@@ -249,8 +269,8 @@ export class Simulation implements RunView {
   }
 
   /** Facts by kind and detail, as `epoch-taken/boot-floor`. */
-  get factDetails(): ReadonlyMap<string, number> {
-    return this.#recorder.factDetails;
+  get eventDetails(): ReadonlyMap<string, number> {
+    return this.#recorder.eventDetails;
   }
 
   get faults(): ReadonlyMap<FaultKind, number> {
@@ -258,8 +278,8 @@ export class Simulation implements RunView {
   }
 
   /** Operations that a node still owes a reply for. */
-  get owed(): readonly ClientOperation[] {
-    return this.#clients.owed;
+  get pendingOperations(): readonly ClientOperation[] {
+    return this.#clients.pending;
   }
 
   get areAllUp(): boolean {
@@ -271,8 +291,8 @@ export class Simulation implements RunView {
   }
 
   /** It has rows that were put back, and has not found out yet what they are worth. */
-  isUnsettled(node: NodeId): boolean {
-    return this.#host(node).putBack.isWaiting;
+  isCheckingRestore(node: NodeId): boolean {
+    return this.#host(node).restoreCheck.isWaiting;
   }
 
   openRequests(node: NodeId): number {
@@ -283,7 +303,7 @@ export class Simulation implements RunView {
     return this.#host(node).requestsInFlight;
   }
 
-  owners(key: Key): readonly NodeId[] {
+  replicas(key: Key): readonly NodeId[] {
     return this.layout.ownersOf(key);
   }
 
@@ -314,7 +334,7 @@ export class Simulation implements RunView {
   }
 
   /** Rows that nobody needs any more. */
-  get tombstones(): readonly RowOfNode[] {
+  get tombstones(): readonly NodeKey[] {
     const wallMs = Math.min(...this.nodes.map((node) => this.wallMs(node)));
     return tombstonesOf(
       this.members.map((node) => this.node(node)),
@@ -323,7 +343,7 @@ export class Simulation implements RunView {
   }
 
   /** All that nodes keep for others. */
-  get hints(): readonly RowOfNode[] {
+  get hints(): readonly NodeKey[] {
     return this.members.flatMap((node) => this.node(node).hints.map((key) => ({ node, key })));
   }
 
@@ -335,9 +355,9 @@ export class Simulation implements RunView {
     return this.#host(node).storage.storedIdentity;
   }
 
-  factCount(kind: Fact["kind"]): number {
+  eventCount(kind: CoreEvent["kind"]): number {
     let total = 0;
-    for (const [detail, count] of this.factDetails) {
+    for (const [detail, count] of this.eventDetails) {
       if (detail === kind || detail.startsWith(`${kind}/`)) total += count;
     }
     return total;
@@ -354,11 +374,11 @@ export class Simulation implements RunView {
 
   /** Every owner of every key holds the same record, byte for byte. */
   get converged(): boolean {
-    return this.keys.every((key) => this.agreeOn(key));
+    return this.keys.every((key) => this.isConverged(key));
   }
 
-  agreeOn(key: Key): boolean {
-    const [first, ...others] = this.owners(key).map((owner) => this.row(owner, key));
+  isConverged(key: Key): boolean {
+    const [first, ...others] = this.replicas(key).map((owner) => this.row(owner, key));
     return others.every((row) => sameRecord(first, row));
   }
 
@@ -374,7 +394,7 @@ export class Simulation implements RunView {
     const { kind, source, target, message } = event;
     const { trace } = this.#recorder;
     trace.event(event.step, kind, source, target);
-    if (kind === ACT) return event.action!();
+    if (kind === ACTION) return event.action!();
     if (kind === DELIVER) {
       trace.message(message!);
       if (!this.network.admits(source, target, message!)) return;
@@ -385,7 +405,7 @@ export class Simulation implements RunView {
   #onBug(host: SimulatedHost, input: string, thrown: unknown): void {
     const error = thrown instanceof Error ? thrown : new AssertionFailure(String(thrown));
     this.node(host.id).onDown({ silent: false });
-    this.bugs.push({ node: host.id, input, at: this.now, error });
+    this.exceptions.push({ node: host.id, input, at: this.now, error });
     if (this.settings.onBug === "throw") throw error;
   }
 
@@ -395,7 +415,7 @@ export class Simulation implements RunView {
     return host;
   }
 
-  #makeNetwork(random: Random): Network {
+  #createNetwork(random: Random): Network {
     return new Network({
       scheduler: this.#scheduler,
       random,
@@ -406,9 +426,9 @@ export class Simulation implements RunView {
     });
   }
 
-  #makeConnections(): Connections {
+  #createConnections(): Connections {
     const hosts = this.#hosts;
-    const ends = {
+    const endpoints = {
       count: hosts.length,
       isUp: (node: number) => hosts[node]!.isUp,
       helloOf: (node: number) => hosts[node]!.hello,
@@ -416,13 +436,13 @@ export class Simulation implements RunView {
         hosts[target]!.receive(source, message),
     };
     return new Connections(this.#scheduler, this.network, {
-      ends,
+      endpoints,
       options: this.settings.connections,
     });
   }
 
-  #makeHost(index: number, random: Random): SimulatedHost {
-    const { config, purge, forgetting, changes, storage, disk, log } = this.settings;
+  #createHost(index: number, random: Random): SimulatedHost {
+    const { config, tombstoneGc, registerGc, rebalance, storage, disk, log } = this.settings;
     const { leaseBlock, wire, wall } = this.settings;
     const drawn = random.fork("wall");
     const host: SimulatedHost = new SimulatedHost({
@@ -432,9 +452,9 @@ export class Simulation implements RunView {
       recorder: this.#recorder,
       random,
       config,
-      purge,
-      forgetting,
-      changes,
+      tombstoneGc,
+      registerGc,
+      rebalance,
       layout: this.#layouts.first,
       secret: this.secret,
       storage,
@@ -446,27 +466,27 @@ export class Simulation implements RunView {
         offsetMs: drawn.between(-wall.offsetMsMax, wall.offsetMsMax),
         driftPpm: drawn.between(-wall.driftPpmMax, wall.driftPpmMax),
       }),
-      surroundings: {
+      delegate: {
         send: (target, message) => this.network.send(index, target, message),
         reply: (request, outcome) => this.#clients.onReply(host, request, outcome),
         onLayout: (layout) => this.#layouts.add(layout),
         onUp: () => {
           if (this.#isBuilt) this.#connections.refresh();
         },
-        askEras: () => this.#caretaker.askEras(host),
+        pollGcEpochs: () => this.#supervisor.pollGcEpochs(host),
         onOperatorNeeded: () => {
-          this.note("rows-put-back/emptied");
-          this.#caretaker.onOperatorNeeded(host);
+          this.countEvent("restore-check/emptied");
+          this.#supervisor.onOperatorNeeded(host);
         },
-        onRefused: (peer, generation) => this.#caretaker.onRefused(this.#host(peer), generation),
-        onFailed: () => this.#caretaker.onFailed(host),
+        onRejected: (peer, generation) => this.#supervisor.onRejected(this.#host(peer), generation),
+        onFailed: () => this.#supervisor.onFailed(host),
         onBug: (input, error) => this.#onBug(host, input, error),
       },
     });
     return host;
   }
 
-  #makeHandle(host: SimulatedHost): NodeHandle {
+  #createHandle(host: SimulatedHost): NodeHandle {
     return new NodeHandle({
       host,
       connections: this.#connections,
@@ -480,16 +500,124 @@ export class Simulation implements RunView {
 
 function sameRecord(left: RowRead, right: RowRead): boolean {
   if (left === DAMAGED || right === DAMAGED) return false;
-  return bytesEqual(seenBy(left), seenBy(right));
+  return bytesEqual(recordBytesOrEmpty(left), recordBytesOrEmpty(right));
 }
 
-const NOTHING_SEEN = encodeRecord(EMPTY_RECORD);
+const EMPTY_RECORD_BYTES = encodeRecord(EMPTY_RECORD);
 
 /** A row that has seen nothing says the same as no row. */
-function seenBy(row: Uint8Array | undefined): Uint8Array {
-  return row === undefined ? NOTHING_SEEN : recordBytesOf(row);
+function recordBytesOrEmpty(row: Uint8Array | undefined): Uint8Array {
+  return row === undefined ? EMPTY_RECORD_BYTES : recordBytesOf(row);
 }
 
-function drawnSecret(random: Random): SipKey {
+function randomSecret(random: Random): SipKey {
   return { k0Hi: random.next(), k0Lo: random.next(), k1Hi: random.next(), k1Lo: random.next() };
+}
+
+/**
+ * Rows that are to go in the end: in which nothing is alive for anybody, and what is left of
+ * registers without a value.
+ *
+ *     n1: x under 4    n2: a tombstone under 3    a value: n2 is behind, and may stay so
+ *     n1: x under 4    n2: a tombstone under 6    deleted: both rows are to go
+ */
+
+interface NodeKey {
+  readonly node: NodeId;
+  readonly key: Key;
+}
+
+function tombstonesOf(nodes: readonly NodeHandle[], wallMs: number): readonly NodeKey[] {
+  const rows = nodes.flatMap((node) =>
+    node.rows
+      .filter(({ row }) => isDeadRow(row, wallMs))
+      .map(({ key }) => ({ node: node.id, key })),
+  );
+  return [...rows, ...deletedRegisters(nodes)];
+}
+
+function deletedRegisters(nodes: readonly NodeHandle[]): readonly NodeKey[] {
+  const last = new Map<Key, AcceptorState>();
+  const rows = nodes.flatMap(({ id, acceptorRows }) =>
+    acceptorRows.map(({ key, row }) => ({ id, key, row })),
+  );
+  for (const { key, row } of rows) {
+    const vote = decodeAcceptorState(row)!;
+    const known = last.get(key);
+    if (known === undefined || isHigherBallot(vote.accepted, known.accepted)) last.set(key, vote);
+  }
+  const left = rows.filter(({ key }) => isEmpty(last.get(key)!));
+  return left.map(({ id, key }) => ({ node: id, key }));
+}
+
+/**
+ * The layouts that the nodes of a run have gone by. Two of one epoch that differ would be the end
+ * of everything, so that is looked at here and not left to a checker.
+ */
+
+class LayoutHistory {
+  readonly first: Layout;
+  /** By epoch. */
+  readonly #fingerprints: Map<number, string> = new Map();
+  #latest: Layout;
+
+  constructor(first: Layout) {
+    this.first = first;
+    this.#latest = first;
+    this.add(first);
+  }
+
+  /** The latest that anybody goes by. */
+  get latest(): Layout {
+    return this.#latest;
+  }
+
+  add(layout: Layout): void {
+    const fingerprint = layout.fingerprint();
+    const known = this.#fingerprints.get(layout.epoch) ?? fingerprint;
+    assert(known === fingerprint, "two layouts of epoch {}", layout.epoch);
+    this.#fingerprints.set(layout.epoch, fingerprint);
+    if (layout.epoch > this.#latest.epoch) this.#latest = layout;
+  }
+
+  holders(key: Key): PartitionHolders {
+    return this.#latest.holders(this.#latest.partitioner.of(key));
+  }
+}
+
+type LayoutPlan = (layout: Layout) => Layout | undefined;
+
+/** The cluster shall have these members; not while it is on its way to others. */
+function planMembers(settings: SimulationSettings, members: readonly NodeId[]): LayoutPlan {
+  return (layout) => {
+    if (layout.change !== undefined) return undefined;
+    return startChange(layout, clusterLayout(settings, members, layout));
+  };
+}
+
+/** The change under way shall go back to where it came from. */
+function planRevert(layout: Layout): Layout | undefined {
+  return layout.change === undefined ? undefined : revertChange(layout);
+}
+
+/** The change under way shall stay as it is, or go on. */
+function planPause(isPaused: boolean): LayoutPlan {
+  return (layout) => {
+    const { change } = layout;
+    if (change === undefined || change.isPaused === isPaused) return undefined;
+    return withPause(layout, isPaused);
+  };
+}
+
+/** Why a change does not go on, by what the nodes say. */
+function describeWaits(
+  hosts: readonly { readonly id: NodeId; readonly layoutReport: ChangeReport | undefined }[],
+): string {
+  const reports = hosts.map(({ id, layoutReport }) => {
+    const { epoch, waits = [], transfers = [] } = layoutReport ?? { epoch: 0 };
+    const parts = waits.map(({ node, reason, partitions }) => `${node} ${reason} ${partitions}`);
+    for (const { partition, waitsFor } of transfers) parts.push(`${partition} from ${waitsFor}`);
+    return `${id} at ${epoch}: ${parts.join(", ") || "-"}`;
+  });
+  return reports.join("; ");
 }

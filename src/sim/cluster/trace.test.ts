@@ -2,7 +2,17 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { keyOf } from "../../core/model/ring/key.ts";
 import type { Message } from "../../core/node/messages.ts";
-import { ask, GOODBYE, held, hello, read, repair, same, write, written } from "../../core/protocol/messages.ts";
+import {
+  forwardRequest,
+  GOODBYE,
+  readResponse,
+  hello,
+  read,
+  readRepair,
+  digestMatch,
+  write,
+  writeAck,
+} from "../../core/protocol/messages.ts";
 import { clientRequest } from "../../core/protocol/requests.ts";
 import { DELIVER, WAKE } from "./scheduler.ts";
 import { messageDigest, Trace } from "./trace.ts";
@@ -22,9 +32,9 @@ test("trace: every field of an event counts, and so does the order", () => {
     (trace: Trace) => trace.event(1, WAKE, 0, 1),
     (trace: Trace) => trace.event(1, DELIVER, 1, 1),
     (trace: Trace) => trace.event(1, DELIVER, 0, 2),
-  ].map((tell) => {
+  ].map((record) => {
     const trace = new Trace();
-    tell(trace);
+    record(trace);
     return trace.hash;
   });
   assert.equal(new Set(hashes).size, hashes.length);
@@ -43,23 +53,23 @@ test("trace: messages that say different things have different digests", () => {
     hello(2, 1, 0),
     hello(1, 2, 0),
     GOODBYE,
-    written(1),
-    written(2),
-    written(2 ** 40),
-    same(1),
+    writeAck(1),
+    writeAck(2),
+    writeAck(2 ** 40),
+    digestMatch(1),
     write(1, 1, 0, 10, KEY, bytes(1, 2)),
     write(2, 1, 0, 10, KEY, bytes(1, 2)),
     write(1, 1, 0, 10, OTHER, bytes(1, 2)),
     write(1, 1, 0, 10, KEY, bytes(1, 3)),
-    repair(1, 0, KEY, bytes(1, 2)),
-    held(1, bytes(1, 2)),
-    held(1, bytes()),
+    readRepair(1, 0, KEY, bytes(1, 2)),
+    readResponse(1, bytes(1, 2)),
+    readResponse(1, bytes()),
     read(1, 1, 10, KEY, { high: 1, low: 2 }),
     read(1, 1, 10, KEY, { high: 1, low: 3 }),
-    ask(put),
-    ask({ ...put, operation: "get" }),
-    ask({ ...put, context: bytes(9) }),
-    ask({ ...put, value: bytes(2) }),
+    forwardRequest(put),
+    forwardRequest({ ...put, operation: "get" }),
+    forwardRequest({ ...put, context: bytes(9) }),
+    forwardRequest({ ...put, value: bytes(2) }),
   ];
   const digests = new Set(messages.map(messageDigest));
   assert.equal(digests.size, messages.length);

@@ -10,7 +10,7 @@ import { hash32, hash32OfString } from "../../core/base/hash.ts";
 import type { Message } from "../../core/node/messages.ts";
 import type { Outcome } from "../../core/protocol/outcomes.ts";
 import type { ClientRequest } from "../../core/protocol/requests.ts";
-import type { PurgeMessage } from "../../core/replication/tombstone-gc/messages.ts";
+import type { GcMessage } from "../../core/replication/tombstone-gc/messages.ts";
 import type { EventKind } from "./scheduler.ts";
 
 const BYTES_SEED = 0x5eed;
@@ -54,70 +54,73 @@ export class Trace {
 export function messageDigest(message: Message): number {
   switch (message.kind) {
     case "hello":
-      return mix(mix(mix(1, message.generation), message.layoutEpoch), message.era);
+      return mix(mix(mix(1, message.generation), message.layoutEpoch), message.gcEpoch);
     case "goodbye":
       return 2;
     case "located":
       return mix(textDigest(message.address), message.generation);
     case "write":
       return mix(mix(mix(3, message.id), textDigest(message.key)), bytesDigest(message.delta));
-    case "written":
+    case "write-ack":
       return mix(4, message.id);
     case "read":
       return mix(mix(mix(5, message.id), textDigest(message.key)), message.digestLow);
-    case "same":
+    case "digest-match":
       return mix(6, message.id);
-    case "held":
+    case "read-response":
       return mix(mix(7, message.id), bytesDigest(message.record));
-    case "refused":
+    case "rejected":
       return mix(mix(mix(8, message.id), message.epoch), textDigest(message.reason));
-    case "repair":
+    case "read-repair":
       return mix(mix(mix(9, message.epoch), textDigest(message.key)), bytesDigest(message.record));
     case "hint":
       return mix(mix(mix(14, message.id), textDigest(message.key)), bytesDigest(message.delta));
-    case "hinted-ask":
+    case "hint-read":
       return mix(mix(15, message.id), textDigest(message.key));
     case "ping":
       return mix(20, message.id);
     case "pong":
       return mix(21, message.id);
-    case "ask":
+    case "forward-request":
       return mix(10, requestDigest(message.request));
-    case "answer":
+    case "forward-response":
       return mix(mix(11, message.id), outcomeDigest(message.outcome));
-    case "member-talk":
-      return mix(mix(16, textDigest(message.talk.kind)), message.talk.speaker.incarnation);
-    case "repair-talk":
-      return mix(mix(17, textDigest(message.talk.kind)), message.talk.id);
-    case "purge-talk":
-      return mix(18, purgeDigest(message.talk));
-    case "condition":
+    case "membership":
+      return mix(mix(16, textDigest(message.payload.kind)), message.payload.sender.incarnation);
+    case "anti-entropy":
+      return mix(mix(17, textDigest(message.payload.kind)), message.payload.id);
+    case "tombstone-gc":
+      return mix(18, gcDigest(message.payload));
+    case "disk-health":
       return mix(mix(19, message.latencyMs), message.isDegraded ? 1 : 0);
-    case "layout-talk":
-      return mix(22, textDigest(message.talk.kind));
-    case "cas-talk":
-      return mix(23, textDigest(message.talk.kind));
-    case "layout-ask":
+    case "rebalance":
+      return mix(22, textDigest(message.payload.kind));
+    case "cas":
+      return mix(23, textDigest(message.payload.kind));
+    case "layout-request":
       return 12;
-    case "layout-told":
+    case "layout-response":
       return mix(13, message.layout.epoch);
   }
 }
 
-function purgeDigest(talk: PurgeMessage): number {
-  return mix(textDigest(talk.kind), talk.kind === "era-told" ? talk.era : talk.id);
+function gcDigest(payload: GcMessage): number {
+  return mix(
+    textDigest(payload.kind),
+    payload.kind === "gc-epoch-notice" ? payload.gcEpoch : payload.id,
+  );
 }
 
 function requestDigest(request: ClientRequest): number {
-  const what = mix(request.id, textDigest(request.operation));
+  const header = mix(request.id, textDigest(request.operation));
   const key = mix(textDigest(request.key), bytesDigest(request.value));
-  return mix(mix(what, key), bytesDigest(request.context));
+  return mix(mix(header, key), bytesDigest(request.context));
 }
 
 function outcomeDigest(outcome: Outcome): number {
   let digest = mix(textDigest(outcome.kind), bytesDigest(outcome.context));
   if (outcome.kind === "failed") return mix(mix(digest, textDigest(outcome.code)), outcome.got);
-  digest = mix(mix(digest, outcome.receipt.answered), outcome.receipt.held);
+  digest = mix(mix(digest, outcome.receipt.answered), outcome.receipt.stored);
   if (outcome.kind !== "found") return digest;
   for (const sibling of outcome.siblings) {
     digest = mix(mix(digest, sibling.writtenMs), bytesDigest(sibling.value));

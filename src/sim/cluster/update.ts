@@ -5,12 +5,12 @@
  * write is an operation of its own in the history, which may be tried several times.
  */
 import type { Instant } from "../../core/base/instant.ts";
-import { UpdateRounds, writeOf } from "../../core/retry/update-rounds.ts";
+import { UpdateRetries, writeKindFor } from "../../core/retry/update-retries.ts";
 import type { ClientOperation } from "./client-operation.ts";
 import type { Client } from "./client.ts";
 import type { OperationOptions } from "./clients.ts";
 
-export interface UpdateSetup {
+export interface UpdateDeps {
   readonly client: Client;
   readonly key: string;
   readonly options: OperationOptions;
@@ -27,57 +27,57 @@ export interface UpdateClock {
 }
 
 export class Update {
-  readonly #setup: UpdateSetup;
-  readonly #rounds: UpdateRounds;
+  readonly #deps: UpdateDeps;
+  readonly #rounds: UpdateRetries;
   readonly #deadlineAt: Instant;
   #round = 0;
 
-  constructor(setup: UpdateSetup) {
-    const { options, clock } = setup;
+  constructor(deps: UpdateDeps) {
+    const { options, clock } = deps;
     const { retries = 0, timeoutMs = 0 } = options;
-    this.#setup = setup;
-    this.#rounds = new UpdateRounds(retries);
+    this.#deps = deps;
+    this.#rounds = new UpdateRetries(retries);
     this.#deadlineAt = timeoutMs === 0 ? Infinity : clock.now + timeoutMs;
   }
 
   start(): void {
-    const { client, key } = this.#setup;
+    const { client, key } = this.#deps;
     this.#round++;
     const read = client.get(key, this.#options());
-    this.#then(read, () => this.#onRead(read));
+    this.#whenDone(read, () => this.#onRead(read));
   }
 
   #onRead(read: ClientOperation): void {
-    const { client, key, change } = this.#setup;
-    if (read.entry.status !== "ok" || this.#isOver) return this.#setup.onDone(read);
+    const { client, key, change } = this.#deps;
+    if (read.entry.status !== "ok" || this.#isExpired) return this.#deps.onDone(read);
     const value = change(this.#round);
-    const kind = writeOf(value !== undefined, read.entry.returned!.length);
-    if (kind === "none") return this.#setup.onDone(read);
+    const kind = writeKindFor(value !== undefined, read.entry.returned!.length);
+    if (kind === "none") return this.#deps.onDone(read);
     const options = { ...this.#options(), context: read.context };
     const write = kind === "put" ? client.put(key, value!, options) : client.delete(key, options);
-    this.#then(write, () => this.#onWritten(write));
+    this.#whenDone(write, () => this.#onWritten(write));
   }
 
   #onWritten(write: ClientOperation): void {
     const { status, code } = write.entry;
-    const startsOver = status !== "ok" && this.#rounds.startsOver(code!);
-    if (!startsOver || this.#isOver) return this.#setup.onDone(write);
+    const shouldRestart = status !== "ok" && this.#rounds.shouldRetry(code!);
+    if (!shouldRestart || this.#isExpired) return this.#deps.onDone(write);
     this.start();
   }
 
   /** A closed client asks nothing new, and an update has the time that it was given. */
-  get #isOver(): boolean {
-    return this.#setup.client.isClosed || this.#deadlineAt <= this.#setup.clock.now;
+  get #isExpired(): boolean {
+    return this.#deps.client.isClosed || this.#deadlineAt <= this.#deps.clock.now;
   }
 
   #options(): OperationOptions {
-    const { options, clock } = this.#setup;
+    const { options, clock } = this.#deps;
     if (this.#deadlineAt === Infinity) return options;
     return { ...options, timeoutMs: Math.ceil(this.#deadlineAt - clock.now) };
   }
 
-  #then(operation: ClientOperation, go: () => void): void {
-    if (operation.isDone) go();
-    else operation.onDone = () => this.#setup.clock.after(0, go);
+  #whenDone(operation: ClientOperation, next: () => void): void {
+    if (operation.isDone) next();
+    else operation.onDone = () => this.#deps.clock.after(0, next);
   }
 }

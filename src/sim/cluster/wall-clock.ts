@@ -15,13 +15,13 @@ export interface WallClockOptions {
   readonly driftPpm: number;
 }
 
-export const TRUE_WALL_CLOCK: WallClockOptions = { offsetMs: 0, driftPpm: 0 };
+export const EXACT_WALL_CLOCK: WallClockOptions = { offsetMs: 0, driftPpm: 0 };
 
 export class WallClock {
   #offsetMs: number;
   readonly #driftPpm: number;
 
-  constructor(options: WallClockOptions = TRUE_WALL_CLOCK) {
+  constructor(options: WallClockOptions = EXACT_WALL_CLOCK) {
     this.#offsetMs = options.offsetMs;
     this.#driftPpm = options.driftPpm;
   }

@@ -7,13 +7,13 @@
 import { assert } from "../../core/base/assert.ts";
 import { ByteWriter } from "../../core/base/bytes.ts";
 import type { Message } from "../../core/node/messages.ts";
-import { answer } from "../../core/protocol/messages.ts";
+import { forwardResponse } from "../../core/protocol/messages.ts";
 import type { Outcome } from "../../core/protocol/outcomes.ts";
 import { decodeMessage, encodeMessage } from "../../core/wire/message-codec.ts";
 
 /** A frame begins with four bytes of length and one of kind. */
-const KIND_AT = 4;
-const BODY_AT = 5;
+const KIND_OFFSET = 4;
+const BODY_OFFSET = 5;
 
 /**
  * The frame of a message; undefined for those that are not on the wire but at the ends of a
@@ -28,23 +28,23 @@ export function frameOf(message: Message): Uint8Array | undefined {
 }
 
 export function messageOf(frame: Uint8Array): Message {
-  const message = decodeMessage(frame[KIND_AT]!, frame, BODY_AT, frame.length);
+  const message = decodeMessage(frame[KIND_OFFSET]!, frame, BODY_OFFSET, frame.length);
   assert(
     message !== undefined,
     "a frame of kind {} cannot be read by its own codec",
-    frame[KIND_AT],
+    frame[KIND_OFFSET],
   );
   return message;
 }
 
 /** The same message on bytes of its own. */
-export function throughWire(message: Message): Message {
+export function roundTrip(message: Message): Message {
   const frame = frameOf(message);
   return frame === undefined ? message : messageOf(frame);
 }
 
-export function outcomeThroughWire(outcome: Outcome): Outcome {
-  const through = throughWire(answer(0, outcome));
-  assert(through.kind === "answer", "an answer became a {}", through.kind);
-  return through.outcome;
+export function roundTripOutcome(outcome: Outcome): Outcome {
+  const decoded = roundTrip(forwardResponse(0, outcome));
+  assert(decoded.kind === "forward-response", "an answer became a {}", decoded.kind);
+  return decoded.outcome;
 }

@@ -14,17 +14,17 @@ export interface SteadyLoadOptions {
   readonly keys: number;
   readonly valueBytes: number;
   /** No request is sent to these. */
-  readonly without?: readonly NodeId[];
+  readonly excludedNodes?: readonly NodeId[];
 }
 
 /** What became of the requests of some time. */
-export interface Answered {
+export interface LoadStats {
   /** The 99th of a hundred took so long. */
   readonly p99Ms: number;
   readonly failed: number;
 }
 
-const LAST_ANSWERS_MS = 2_000;
+const DRAIN_MS = 2_000;
 
 export class SteadyLoad {
   readonly #sim: Simulation;
@@ -37,43 +37,45 @@ export class SteadyLoad {
     this.#value = "v".repeat(options.valueBytes);
   }
 
-  during(forMs: number): Answered {
+  during(forMs: number): LoadStats {
     return this.until(() => false, { within: forMs });
   }
 
   /** Asks until something is so, and waits for the last answers. */
-  until(isOver: () => boolean, { within }: { readonly within: number }): Answered {
+  until(isDone: () => boolean, { within }: { readonly within: number }): LoadStats {
     const sim = this.#sim;
     const meanMs = 1_000 / this.#options.perSecond;
-    const asked: ClientOperation[] = [];
-    let isAsking = true;
-    const ask = (): void => {
-      if (!isAsking) return;
-      asked.push(this.#ask());
-      sim.after(this.#options.random.exponential(meanMs), ask);
+    const requests: ClientOperation[] = [];
+    let isRunning = true;
+    const sendRequest = (): void => {
+      if (!isRunning) return;
+      requests.push(this.#sendRequest());
+      sim.after(this.#options.random.exponential(meanMs), sendRequest);
     };
-    ask();
-    sim.runUntil(isOver, { within });
-    isAsking = false;
-    sim.runFor(LAST_ANSWERS_MS);
-    return answeredOf(asked);
+    sendRequest();
+    sim.runUntil(isDone, { within });
+    isRunning = false;
+    sim.runFor(DRAIN_MS);
+    return statsOf(requests);
   }
 
-  #ask(): ClientOperation {
-    const { random, keys, without = [] } = this.#options;
+  #sendRequest(): ClientOperation {
+    const { random, keys, excludedNodes = [] } = this.#options;
     const key = `k${random.integer(keys)}`;
-    const owners = this.#sim.owners(keyIn("overwrite", key));
-    const node = random.pick(owners.filter((owner) => !without.includes(owner)));
+    const owners = this.#sim.replicas(keyIn("overwrite", key));
+    const node = random.pick(owners.filter((owner) => !excludedNodes.includes(owner)));
     const client = this.#sim.client("steady");
     return random.chance(0.5) ? client.get(key, { node }) : client.put(key, this.#value, { node });
   }
 }
 
-function answeredOf(asked: readonly ClientOperation[]): Answered {
-  const tookMs = asked.map(({ entry }) => (entry.completedAt ?? Infinity) - entry.invokedAt);
-  tookMs.sort((left, right) => left - right);
+function statsOf(requests: readonly ClientOperation[]): LoadStats {
+  const latenciesMs = requests.map(
+    ({ entry }) => (entry.completedAt ?? Infinity) - entry.invokedAt,
+  );
+  latenciesMs.sort((left, right) => left - right);
   return {
-    p99Ms: tookMs[Math.floor(tookMs.length * 0.99)]!,
-    failed: asked.filter(({ entry }) => entry.status !== "ok").length,
+    p99Ms: latenciesMs[Math.floor(latenciesMs.length * 0.99)]!,
+    failed: requests.filter(({ entry }) => entry.status !== "ok").length,
   };
 }

@@ -7,7 +7,7 @@ import { nodeId } from "../../core/model/ring/node-id.ts";
 import { SimulatedHost } from "../cluster/simulated-host.ts";
 import type { Undo } from "./patch.ts";
 import { patchMethod, undoAll } from "./patch.ts";
-import type { PlantedBug } from "./planted-bug.ts";
+import type { InjectedBug } from "./injected-bug.ts";
 
 /** Every fourth write goes to one node more, and that node does not ask whether it owns the key. */
 function strayCopies(): Undo {
@@ -27,7 +27,7 @@ function strayCopies(): Undo {
 }
 
 /** Something of one run lives on in the next. */
-function memoryBetweenRuns(): Undo {
+function stateLeaksBetweenRuns(): Undo {
   let calls = 0;
   return patchMethod(
     Peers.prototype,
@@ -40,7 +40,7 @@ function memoryBetweenRuns(): Undo {
   );
 }
 
-export const CLUSTER_BUGS: readonly (readonly [string, PlantedBug])[] = [
+export const CLUSTER_BUGS: readonly (readonly [string, InjectedBug])[] = [
   [
     "stray-copies",
     {
@@ -50,11 +50,11 @@ export const CLUSTER_BUGS: readonly (readonly [string, PlantedBug])[] = [
     },
   ],
   [
-    "memory-between-runs",
+    "state-leaks-between-runs",
     {
       description: "a counter lives on from one run to the next",
       checker: "S19",
-      apply: memoryBetweenRuns,
+      apply: stateLeaksBetweenRuns,
     },
   ],
 ];

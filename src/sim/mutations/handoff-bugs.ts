@@ -2,49 +2,49 @@
  * Planted bugs of hinted hand-off: copies that count and are none, or go too early.
  */
 import { DeleteOperation } from "../../core/replication/coordinator/delete.ts";
-import { Tally } from "../../core/replication/coordinator/quorum.ts";
-import { Hints } from "../../core/replication/handoff/hints.ts";
+import { QuorumTracker } from "../../core/replication/coordinator/quorum.ts";
+import { HintStore } from "../../core/replication/handoff/hint-store.ts";
 import type { RunOptions } from "../runner/swarm.ts";
 import type { Undo } from "./patch.ts";
 import { patchMethod } from "./patch.ts";
-import type { PlantedBug } from "./planted-bug.ts";
+import type { InjectedBug } from "./injected-bug.ts";
 
 /** Who is asked to stand in counts from then on. */
-function standInsTrusted(): Undo {
+function fallbackCountedEarly(): Undo {
   return patchMethod(
-    Tally.prototype,
-    "expect",
+    QuorumTracker.prototype,
+    "expectFallback",
     () =>
-      function (this: Tally, owner) {
-        this.standIn(owner);
+      function (this: QuorumTracker, replica) {
+        this.acceptFallback(replica);
       },
   );
 }
 
 /** What a node keeps already counts for the deletion that is under way. */
-function keptCalledDeleted(): Undo {
+function hintCountedAsDelete(): Undo {
   return patchMethod(
     DeleteOperation.prototype,
-    "onHeldFor",
+    "onHintReadResponse",
     (original) =>
-      function (this: DeleteOperation, now, owner, record) {
-        original.call(this, now, owner, record);
-        this.onHinted(now, owner);
+      function (this: DeleteOperation, now, replica, record) {
+        original.call(this, now, replica, record);
+        this.onHintAck(now, replica);
       },
   );
 }
 
 /** A hint goes when it is sent. */
-function hintsSentOnce(): Undo {
+function hintDroppedOnSend(): Undo {
   return patchMethod(
-    Hints.prototype,
+    HintStore.prototype,
     "slice",
     (original) =>
-      function (this: Hints, partition, from, target) {
+      function (this: HintStore, partition, from, target) {
         const slice = original.call(this, partition, from, target);
         for (const { key } of slice.hints) {
-          const isWhatever = (): boolean => true;
-          this.done(partition, key, target, isWhatever, () => {});
+          const matchesAny = (): boolean => true;
+          this.removeTarget(partition, key, target, matchesAny, () => {});
         }
         return slice;
       },
@@ -52,46 +52,46 @@ function hintsSentOnce(): Undo {
 }
 
 /** More nodes than owners, so that others can stand in, and owners that are often away. */
-export function ownersAway(drawn: RunOptions): RunOptions {
+export function isolatedReplicas(base: RunOptions): RunOptions {
   const partitions = {
-    everyMs: 400,
-    lastsMsMax: 3_000,
+    intervalMsMean: 400,
+    durationMsMax: 3_000,
     kinds: ["isolate"],
     oneWayRate: 0,
   } as const;
   return {
-    ...drawn,
-    simulation: { ...drawn.simulation, nodes: 6, replicas: 3 },
-    nemesis: { ...drawn.nemesis, partitions },
+    ...base,
+    simulation: { ...base.simulation, nodes: 6, replicas: 3 },
+    nemesis: { ...base.nemesis, partitions },
   };
 }
 
-export const HANDOFF_BUGS: readonly (readonly [string, PlantedBug])[] = [
+export const HANDOFF_BUGS: readonly (readonly [string, InjectedBug])[] = [
   [
-    "stand-ins-trusted",
+    "fallback-counted-early",
     {
       description: "a node that is asked to keep a write for an owner counts before it does",
       checker: "S6",
-      apply: standInsTrusted,
-      trouble: ownersAway,
+      apply: fallbackCountedEarly,
+      provoke: isolatedReplicas,
     },
   ],
   [
-    "kept-called-deleted",
+    "hint-counted-as-delete",
     {
       description: "what a node keeps of a key counts for a deletion that it has not heard of",
       checker: "S6",
-      apply: keptCalledDeleted,
-      trouble: ownersAway,
+      apply: hintCountedAsDelete,
+      provoke: isolatedReplicas,
     },
   ],
   [
-    "hints-sent-once",
+    "hint-dropped-on-send",
     {
       description: "what is kept for an owner goes when it is sent, not when it has arrived",
       checker: "S7",
-      apply: hintsSentOnce,
-      trouble: ownersAway,
+      apply: hintDroppedOnSend,
+      provoke: isolatedReplicas,
     },
   ],
 ];

@@ -3,34 +3,43 @@
  * one of the rules of `replica/replica.ts`, so that each of them is shown to be needed.
  */
 import { EMPTY_RECORD } from "../../core/model/causality/record.ts";
-import { Replica } from "../../core/replication/replica/replica.ts";
 import type { Key } from "../../core/model/ring/key.ts";
-import { Identity } from "../storage/identity.ts";
-import type { RunOptions } from "../runner/swarm.ts";
-import { withModel } from "../runner/swarm.ts";
-import { ISOLATION } from "./isolation.ts";
-import type { Undo } from "./patch.ts";
-import { patchMethod } from "./patch.ts";
-import type { PlantedBug } from "./planted-bug.ts";
+import { Replica } from "../../core/replication/replica/replica.ts";
+import { type RunOptions, withModel } from "../runner/swarm.ts";
+import { ModelIdentity } from "../storage/model-identity.ts";
+import { type Undo, patchMethod } from "./patch.ts";
+import { ISOLATION, type InjectedBug } from "./injected-bug.ts";
 
 /** Nodes die all the time, on disks so slow that something is always not durable yet. */
-function crashesOnSlowDisks(drawn: RunOptions): RunOptions {
-  const { simulation, nemesis } = withModel(drawn);
-  const crashes = { everyMs: 300, lastsMsMax: 10, silentRate: 0, stopRate: 0, forgetRate: 0 };
+function crashesOnSlowDisks(base: RunOptions): RunOptions {
+  const { simulation, nemesis } = withModel(base);
+  const crashes = {
+    intervalMsMean: 300,
+    durationMsMax: 10,
+    silentRate: 0,
+    stopRate: 0,
+    dataLossRate: 0,
+  };
   return {
-    ...drawn,
+    ...base,
     simulation: { ...simulation, disk: { ...simulation.disk, syncMsMean: 30 } },
     nemesis: { ...nemesis, crashes },
   };
 }
 
 /** One node forgets all it has, again and again, while others are cut off and fall behind. */
-function oneForgetsOften(drawn: RunOptions): RunOptions {
-  const crashes = { everyMs: 300, lastsMsMax: 10, silentRate: 0, stopRate: 0, forgetRate: 1 };
+function frequentDataLoss(base: RunOptions): RunOptions {
+  const crashes = {
+    intervalMsMean: 300,
+    durationMsMax: 10,
+    silentRate: 0,
+    stopRate: 0,
+    dataLossRate: 1,
+  };
   return {
-    ...drawn,
-    workload: { ...drawn.workload, w: ["quorum"] },
-    nemesis: { ...drawn.nemesis, crashes, partitions: ISOLATION, forgetful: 1 },
+    ...base,
+    workload: { ...base.workload, w: ["quorum"] },
+    nemesis: { ...base.nemesis, crashes, partitions: ISOLATION, dataLossNodes: 1 },
   };
 }
 
@@ -71,11 +80,11 @@ function reservedEpochIgnored(): Undo {
 /** After a kill -9 a node trusts that its rows are as new as everything it ever sent. */
 function bootFloorIgnored(): Undo {
   return patchMethod(
-    Identity.prototype,
+    ModelIdentity.prototype,
     "onRestart",
     (original) =>
-      function (this: Identity, kind) {
-        original.call(this, kind === "kept" ? "clean" : kind);
+      function (this: ModelIdentity, kind) {
+        original.call(this, kind === "unclean" ? "clean" : kind);
       },
   );
 }
@@ -92,14 +101,14 @@ function epochPerPut(): Undo {
   );
 }
 
-export const IDENTITY_BUGS: readonly (readonly [string, PlantedBug])[] = [
+export const IDENTITY_BUGS: readonly (readonly [string, InjectedBug])[] = [
   [
     "epochs-unused",
     {
       description: "a node that forgot a key numbers its dots from 1 again",
       checker: "S1",
       apply: epochsUnused,
-      trouble: oneForgetsOften,
+      provoke: frequentDataLoss,
     },
   ],
   [
@@ -108,7 +117,7 @@ export const IDENTITY_BUGS: readonly (readonly [string, PlantedBug])[] = [
       description: "a node goes on from an old copy of its own past, as a peer brought it",
       checker: "S4",
       apply: reservedEpochIgnored,
-      trouble: oneForgetsOften,
+      provoke: frequentDataLoss,
     },
   ],
   [
@@ -117,7 +126,7 @@ export const IDENTITY_BUGS: readonly (readonly [string, PlantedBug])[] = [
       description: "after an unclean stop a node goes on from rows whose tail is gone",
       checker: "S4",
       apply: bootFloorIgnored,
-      trouble: crashesOnSlowDisks,
+      provoke: crashesOnSlowDisks,
     },
   ],
   [

@@ -2,20 +2,20 @@
  * Planted bugs of liveness and of who is believed: clusters that could serve and do not, and nodes
  * that listen to a boot that is over.
  */
-import { Gather } from "../../core/replication/coordinator/gather.ts";
-import { Tally } from "../../core/replication/coordinator/quorum.ts";
-import { Substitutes } from "../../core/replication/coordinator/substitutes.ts";
+import { QuorumRead } from "../../core/replication/coordinator/quorum-read.ts";
+import { QuorumTracker } from "../../core/replication/coordinator/quorum.ts";
+import { FallbackSelector } from "../../core/replication/coordinator/fallback-selector.ts";
 import { Peers } from "../../core/cluster/membership/peers.ts";
 import type { RunOptions } from "../runner/swarm.ts";
 import type { Undo } from "./patch.ts";
 import { patchMethod, undoAll } from "./patch.ts";
-import type { PlantedBug } from "./planted-bug.ts";
+import type { InjectedBug } from "./injected-bug.ts";
 
 /** Any boot of a peer is as good as any other. */
-function olderBootsBelieved(): Undo {
+function staleGenerationAccepted(): Undo {
   return patchMethod(
     Peers.prototype,
-    "onLinked",
+    "onConnected",
     (original) =>
       function (this: Peers, id, generation) {
         if (original.call(this, id, generation)) return true;
@@ -25,16 +25,16 @@ function olderBootsBelieved(): Undo {
 }
 
 /** Who was asked first is waited for, though it is lost or silent. */
-function sparesNotAsked(): Undo {
+function noSpeculativeReads(): Undo {
   return undoAll([
-    patchMethod(Gather.prototype, "askSpares", () => () => {}),
-    patchMethod(Gather.prototype, "hedge", () => () => {}),
+    patchMethod(QuorumRead.prototype, "speculate", () => () => {}),
+    patchMethod(QuorumRead.prototype, "hedge", () => () => {}),
     patchMethod(
-      Gather.prototype,
+      QuorumRead.prototype,
       "onLost",
       () =>
-        function (this: Gather, _now, owner) {
-          this.tally.reject(owner);
+        function (this: QuorumRead, _now, replica) {
+          this.tracker.reject(replica);
         },
     ),
   ]);
@@ -44,83 +44,91 @@ function sparesNotAsked(): Undo {
  * A stand-in that hears and is not heard holds up every write that it is the first for: nobody is
  * asked in its place, and the next write begins with it again.
  */
-function silentKept(): Undo {
+function unresponsiveFallbackNotReplaced(): Undo {
   return undoAll([
-    patchMethod(Tally.prototype, "isAwaited", () => () => false),
+    patchMethod(QuorumTracker.prototype, "isAwaitingFallback", () => () => false),
     patchMethod(
-      Substitutes.prototype,
+      FallbackSelector.prototype,
       "next",
       () =>
-        function (this: Substitutes, owner) {
-          return this.nextInOrder(owner);
+        function (this: FallbackSelector, replica) {
+          return this.nextInOrder(replica);
         },
     ),
   ]);
 }
 
 /** Two of five nodes stay away when the faults have ended. */
-function someStayAway(drawn: RunOptions): RunOptions {
-  const { simulation } = drawn;
+function twoNodesDown(base: RunOptions): RunOptions {
+  const { simulation } = base;
   const config = { ...simulation.config, requestTimeoutMs: 3_000 };
-  return { ...drawn, outside: 2, simulation: { ...simulation, nodes: 5, replicas: 5, config } };
+  return {
+    ...base,
+    unavailableNodes: 2,
+    simulation: { ...simulation, nodes: 5, replicas: 5, config },
+  };
 }
 
 /** Of the two owners of each key often one alone is left, and others have to stand in. */
-function fewOwnersLeft(drawn: RunOptions): RunOptions {
-  const { simulation, workload, nemesis } = drawn;
+function fewReplicasLeft(base: RunOptions): RunOptions {
+  const { simulation, workload, nemesis } = base;
   return {
-    ...drawn,
-    outside: 2,
+    ...base,
+    unavailableNodes: 2,
     simulation: { ...simulation, nodes: 5, replicas: 2 },
     workload: { ...workload, modes: ["overwrite"], keys: 20, w: ["quorum"] },
-    nemesis: { ...nemesis, forgetful: 0, damage: undefined },
+    nemesis: { ...nemesis, dataLossNodes: 0, damage: undefined },
   };
 }
 
 /** Disks are put back all the time, and clocks too, so that a boot looks older than the last. */
-function disksSetBack(drawn: RunOptions): RunOptions {
-  const { simulation, nemesis, workload } = drawn;
+function frequentRestores(base: RunOptions): RunOptions {
+  const { simulation, nemesis, workload } = base;
   return {
-    ...drawn,
+    ...base,
     simulation: { ...simulation, storage: "log" },
     workload: { ...workload, w: ["quorum"], deletes: 0 },
     nemesis: {
       ...nemesis,
-      forgetful: 1,
-      machineRate: 1,
-      backups: { everyMs: 5_000, lastsMsMax: 0 },
-      diskSwaps: { everyMs: 1_000, lastsMsMax: 100, kinds: ["restored", "copied", "new-identity"] },
-      wallJumps: { everyMs: 1_000, lastsMsMax: 0, jumpMsMax: 3_600_000 },
+      dataLossNodes: 1,
+      powerLossRate: 1,
+      backups: { intervalMsMean: 5_000, durationMsMax: 0 },
+      diskSwaps: {
+        intervalMsMean: 1_000,
+        durationMsMax: 100,
+        kinds: ["restored", "copied", "new-identity"],
+      },
+      wallJumps: { intervalMsMean: 1_000, durationMsMax: 0, jumpMsMax: 3_600_000 },
     },
   };
 }
 
-export const LIVENESS_BUGS: readonly (readonly [string, PlantedBug])[] = [
+export const LIVENESS_BUGS: readonly (readonly [string, InjectedBug])[] = [
   [
-    "older-boots-believed",
+    "stale-generation-accepted",
     {
       description: "a node talks to an older boot of a peer than it has met before",
       checker: "S14",
-      apply: olderBootsBelieved,
-      trouble: disksSetBack,
+      apply: staleGenerationAccepted,
+      provoke: frequentRestores,
     },
   ],
   [
-    "spares-not-asked",
+    "no-speculative-reads",
     {
       description: "a read waits for the owners that it asked first, and asks nobody else",
       checker: "L1",
-      apply: sparesNotAsked,
-      trouble: someStayAway,
+      apply: noSpeculativeReads,
+      provoke: twoNodesDown,
     },
   ],
   [
-    "silent-kept",
+    "unresponsive-fallback-not-replaced",
     {
       description: "who is asked to stand in and is silent makes way for nobody",
       checker: "L2",
-      apply: silentKept,
-      trouble: fewOwnersLeft,
+      apply: unresponsiveFallbackNotReplaced,
+      provoke: fewReplicasLeft,
     },
   ],
 ];

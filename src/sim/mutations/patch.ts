@@ -8,21 +8,21 @@ import { assert } from "../../core/base/assert.ts";
 export type Undo = () => void;
 
 /** Replaces a method by one that is made of it; the method is called with `this` as ever. */
-export function patchMethod<Owner extends object, Name extends keyof Owner>(
-  owner: Owner,
+export function patchMethod<Target extends object, Name extends keyof Target>(
+  target: Target,
   name: Name,
-  make: (original: Owner[Name]) => Owner[Name],
+  wrap: (original: Target[Name]) => Target[Name],
 ): Undo {
-  return redefine(owner, name, (before) => ({ ...before, value: make(owner[name]) }));
+  return redefine(target, name, (before) => ({ ...before, value: wrap(target[name]) }));
 }
 
 /** Replaces a getter. */
-export function patchGetter<Owner extends object, Name extends keyof Owner>(
-  owner: Owner,
+export function patchGetter<Target extends object, Name extends keyof Target>(
+  target: Target,
   name: Name,
-  get: (this: Owner) => Owner[Name],
+  get: (this: Target) => Target[Name],
 ): Undo {
-  return redefine(owner, name, (before) => ({ ...before, get }));
+  return redefine(target, name, (before) => ({ ...before, get }));
 }
 
 export function undoAll(undos: readonly Undo[]): Undo {
@@ -32,12 +32,12 @@ export function undoAll(undos: readonly Undo[]): Undo {
 }
 
 function redefine(
-  owner: object,
+  target: object,
   name: PropertyKey,
-  make: (before: PropertyDescriptor) => PropertyDescriptor,
+  wrap: (before: PropertyDescriptor) => PropertyDescriptor,
 ): Undo {
-  const before = Object.getOwnPropertyDescriptor(owner, name);
+  const before = Object.getOwnPropertyDescriptor(target, name);
   assert(before !== undefined, "there is no {} to replace", String(name));
-  Object.defineProperty(owner, name, make(before));
-  return () => Object.defineProperty(owner, name, before);
+  Object.defineProperty(target, name, wrap(before));
+  return () => Object.defineProperty(target, name, before);
 }

@@ -5,40 +5,42 @@ import type { Instant } from "../../core/base/instant.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { Outcome } from "../../core/protocol/outcomes.ts";
 import { Coordinator } from "../../core/replication/coordinator/coordinator.ts";
-import { Gather } from "../../core/replication/coordinator/gather.ts";
-import { Operation, type Admitted } from "../../core/replication/coordinator/operation.ts";
+import { QuorumRead } from "../../core/replication/coordinator/quorum-read.ts";
+import {
+  CoordinatorOperation,
+  type AdmittedRequest,
+} from "../../core/replication/coordinator/operation.ts";
 import { PutOperation } from "../../core/replication/coordinator/put.ts";
-import { Tally } from "../../core/replication/coordinator/quorum.ts";
-import { SessionGetOperation } from "../../core/replication/coordinator/session-get.ts";
-import { WriteBack } from "../../core/replication/coordinator/write-back.ts";
+import { QuorumTracker } from "../../core/replication/coordinator/quorum.ts";
+import { SessionGetOperation, WriteBack } from "../../core/replication/coordinator/session-get.ts";
 import type { RunOptions } from "../runner/swarm.ts";
+import type { InjectedBug } from "./injected-bug.ts";
 import { type Undo, patchGetter, patchMethod, undoAll } from "./patch.ts";
-import type { PlantedBug } from "./planted-bug.ts";
 
 /** What an operation shows its own subclasses only. */
-interface OpenOperation {
-  readonly admitted: Admitted;
-  readonly desk: { readonly self: NodeId };
-  answerWith(now: Instant, outcome: Outcome): void;
+interface OperationInternals {
+  readonly admitted: AdmittedRequest;
+  readonly env: { readonly self: NodeId };
+  respond(now: Instant, outcome: Outcome): void;
 }
 
-interface OpenSession {
+interface SessionInternals {
   onQuorum(now: Instant): void;
 }
 
 /** An owner whose acknowledgement arrives twice counts for two. */
-export function repliesCounted(): Undo {
-  const counts = new WeakMap<Tally, number>();
+export function duplicateAcksCounted(): Undo {
+  const counts = new WeakMap<QuorumTracker, number>();
   const accept = patchMethod(
-    Tally.prototype,
+    QuorumTracker.prototype,
     "accept",
     (original) =>
-      function (this: Tally, owner) {
+      function (this: QuorumTracker, replica) {
         counts.set(this, (counts.get(this) ?? 0) + 1);
-        original.call(this, owner);
+        original.call(this, replica);
       },
   );
-  const got = patchGetter(Tally.prototype, "got", function () {
+  const got = patchGetter(QuorumTracker.prototype, "got", function () {
     return counts.get(this) ?? 0;
   });
   return undoAll([accept, got]);
@@ -52,44 +54,44 @@ function ackBeforeDurable(): Undo {
     (original) =>
       function (this: PutOperation, now) {
         original.call(this, now);
-        const { admitted, desk } = this as unknown as OpenOperation;
-        if (!this.isClosed) this.onWritten(now, admitted.owners.indexOf(desk.self));
+        const { admitted, env } = this as unknown as OperationInternals;
+        if (!this.isClosed) this.onWriteAck(now, admitted.replicas.indexOf(env.self));
       },
   );
 }
 
 /** Whatever the client asked for, one owner is enough for a read. */
-function readsAskOne(): Undo {
+function readQuorumIgnored(): Undo {
   return patchMethod(
-    Gather.prototype,
+    QuorumRead.prototype,
     "start",
     (original) =>
-      function (this: Gather, now) {
-        Object.assign(this.tally, { needed: 1 });
+      function (this: QuorumRead, now) {
+        Object.assign(this.tracker, { needed: 1 });
         original.call(this, now);
       },
   );
 }
 
 /** An owner that holds something else counts as one that holds the same. */
-function differenceIgnored(): Undo {
+function digestMismatchIgnored(): Undo {
   return patchMethod(
-    Gather.prototype,
-    "onHeld",
+    QuorumRead.prototype,
+    "onReadResponse",
     () =>
-      function (this: Gather, now, owner) {
-        this.onSame(now, owner);
+      function (this: QuorumRead, now, replica) {
+        this.onDigestMatch(now, replica);
       },
   );
 }
 
 /** A put that timed out is reported as one that never was. */
-function unknownCalledFailed(): Undo {
+function unknownReportedAsFailed(): Undo {
   return patchMethod(
-    Operation.prototype as unknown as OpenOperation,
-    "answerWith",
+    CoordinatorOperation.prototype as unknown as OperationInternals,
+    "respond",
     (original) =>
-      function (this: OpenOperation, now, outcome) {
+      function (this: OperationInternals, now, outcome) {
         const isUnknown = outcome.kind === "failed" && outcome.code === "OUTCOME_UNKNOWN";
         original.call(this, now, isUnknown ? { ...outcome, code: "QUORUM_NOT_MET" } : outcome);
       },
@@ -97,7 +99,7 @@ function unknownCalledFailed(): Undo {
 }
 
 /** Now and then an operation that is over is not put away. */
-function operationsKept(): Undo {
+function operationsLeaked(): Undo {
   return patchMethod(
     Coordinator.prototype,
     "close",
@@ -116,19 +118,21 @@ function writeBackNotAwaited(): Undo {
     (original) =>
       function (this: WriteBack, now, held, answered) {
         original.call(this, now, held, answered);
-        for (let owner = 0; owner < this.tally.owners; owner++) this.tally.accept(owner);
+        for (let replica = 0; replica < this.tracker.replicaCount; replica++) {
+          this.tracker.accept(replica);
+        }
       },
   );
 }
 
 /** A session read takes what one owner holds for what a majority holds. */
 function sessionsUnchecked(): Undo {
-  const read = SessionGetOperation.prototype as unknown as OpenSession;
+  const read = SessionGetOperation.prototype as unknown as SessionInternals;
   return patchMethod(
     read,
     "onQuorum",
     () =>
-      function (this: OpenSession, now) {
+      function (this: SessionInternals, now) {
         Object.getPrototypeOf(SessionGetOperation.prototype).onQuorum.call(this, now);
       },
   );
@@ -138,10 +142,10 @@ function sessionsUnchecked(): Undo {
  * Few keys that many read and write in sessions, over a network that loses so much that owners
  * often differ. Nobody crashes: what an owner had not synced then would be an excuse.
  */
-function busySessions(drawn: RunOptions): RunOptions {
-  const { simulation, workload, nemesis } = drawn;
+function busySessions(base: RunOptions): RunOptions {
+  const { simulation, workload, nemesis } = base;
   return {
-    ...drawn,
+    ...base,
     simulation: {
       ...simulation,
       config: { ...simulation.config, inFlightMax: 4_096 },
@@ -160,21 +164,21 @@ function busySessions(drawn: RunOptions): RunOptions {
   };
 }
 
-export const QUORUM_BUGS: readonly (readonly [string, PlantedBug])[] = [
+export const QUORUM_BUGS: readonly (readonly [string, InjectedBug])[] = [
   [
-    "unknown-called-failed",
+    "unknown-reported-as-failed",
     {
       description: "a write with an unknown outcome is reported as failed",
       checker: "S2",
-      apply: unknownCalledFailed,
+      apply: unknownReportedAsFailed,
     },
   ],
   [
-    "replies-counted",
+    "duplicate-acks-counted",
     {
       description: "a quorum counts replies instead of distinct owners",
       checker: "S6",
-      apply: repliesCounted,
+      apply: duplicateAcksCounted,
     },
   ],
   [
@@ -186,11 +190,11 @@ export const QUORUM_BUGS: readonly (readonly [string, PlantedBug])[] = [
     },
   ],
   [
-    "reads-ask-one",
+    "read-quorum-ignored",
     {
       description: "a read is answered by one owner, whatever its level",
       checker: "S8",
-      apply: readsAskOne,
+      apply: readQuorumIgnored,
     },
   ],
   [
@@ -199,7 +203,7 @@ export const QUORUM_BUGS: readonly (readonly [string, PlantedBug])[] = [
       description: "a session read writes back what it found, and answers before that is held",
       checker: "S8",
       apply: writeBackNotAwaited,
-      trouble: busySessions,
+      provoke: busySessions,
     },
   ],
   [
@@ -208,23 +212,23 @@ export const QUORUM_BUGS: readonly (readonly [string, PlantedBug])[] = [
       description: "a session read returns what one owner holds, as any read does",
       checker: "S8",
       apply: sessionsUnchecked,
-      trouble: busySessions,
+      provoke: busySessions,
     },
   ],
   [
-    "difference-ignored",
+    "digest-mismatch-ignored",
     {
       description: "a read counts an owner that differs, and does not look at what it holds",
       checker: "S9",
-      apply: differenceIgnored,
+      apply: digestMismatchIgnored,
     },
   ],
   [
-    "operations-kept",
+    "operations-leaked",
     {
       description: "an operation that is over stays in the table of the open ones",
       checker: "B3",
-      apply: operationsKept,
+      apply: operationsLeaked,
     },
   ],
 ];

@@ -2,25 +2,33 @@
  * Planted bugs of the log engine and of the identity files. Most of them sit in the ports between
  * the two and the disk: what lies there makes an engine that is right behave as a wrong one would.
  */
-import type { Identity } from "../../core/cluster/identity/identity.ts";
 import { IdentityFile } from "../../core/cluster/identity/identity-file.ts";
+import type { NodeIdentity } from "../../core/cluster/identity/identity.ts";
+import { Replica } from "../../core/replication/replica/replica.ts";
 import { LogWriter } from "../../core/storage/log/log-writer.ts";
-import type { Harm } from "../storage/node-storage.ts";
-import { ProcessDisk } from "../storage/process-disk.ts";
 import type { RunOptions } from "../runner/swarm.ts";
-import type { Undo } from "./patch.ts";
-import { patchMethod } from "./patch.ts";
-import type { PlantedBug } from "./planted-bug.ts";
+import { LogStorage } from "../storage/log-storage.ts";
+import { ModelStorage } from "../storage/model-storage.ts";
+import type { SimulatedStorage, Corruption } from "../storage/simulated-storage.ts";
+import { ProcessDisk } from "../storage/process-disk.ts";
+import { type Undo, patchMethod, undoAll } from "./patch.ts";
+import type { InjectedBug } from "./injected-bug.ts";
 
 /** So much of a log is taken away with its torn end. */
 const CUT_BYTES = 300;
 
 /** Machines die all the time, on disks that are well. */
-function machinesDieOften(drawn: RunOptions): RunOptions {
-  const { simulation, nemesis } = drawn;
-  const crashes = { everyMs: 300, lastsMsMax: 10, silentRate: 0, stopRate: 0.2, forgetRate: 0 };
+function frequentPowerLoss(base: RunOptions): RunOptions {
+  const { simulation, nemesis } = base;
+  const crashes = {
+    intervalMsMean: 300,
+    durationMsMax: 10,
+    silentRate: 0,
+    stopRate: 0.2,
+    dataLossRate: 0,
+  };
   return {
-    ...drawn,
+    ...base,
     simulation: {
       ...simulation,
       storage: "log",
@@ -30,7 +38,7 @@ function machinesDieOften(drawn: RunOptions): RunOptions {
     nemesis: {
       ...nemesis,
       crashes,
-      machineRate: 1,
+      powerLossRate: 1,
       damage: undefined,
       harms: undefined,
       backups: undefined,
@@ -39,21 +47,21 @@ function machinesDieOften(drawn: RunOptions): RunOptions {
 }
 
 /** The same, and disks too slow to keep up. */
-function machinesDieOnSlowDisks(drawn: RunOptions): RunOptions {
-  const often = machinesDieOften(drawn);
-  const { simulation } = often;
+function powerLossOnSlowDisks(base: RunOptions): RunOptions {
+  const frequent = frequentPowerLoss(base);
+  const { simulation } = frequent;
   return {
-    ...often,
+    ...frequent,
     simulation: { ...simulation, disk: { ...simulation.disk, syncMsMean: 30 } },
   };
 }
 
 /** The same, and now and then a sync fails. */
-function syncsFail(drawn: RunOptions): RunOptions {
-  const often = machinesDieOften(drawn);
-  const kinds: readonly Harm[] = ["sync-failed"];
-  const harms = { everyMs: 200, lastsMsMax: 0, kinds };
-  return { ...often, nemesis: { ...often.nemesis, harms, forgetful: 1 } };
+function syncsFail(base: RunOptions): RunOptions {
+  const frequent = frequentPowerLoss(base);
+  const kinds: readonly Corruption[] = ["sync-failed"];
+  const harms = { intervalMsMean: 200, durationMsMax: 0, kinds };
+  return { ...frequent, nemesis: { ...frequent.nemesis, harms, dataLossNodes: 1 } };
 }
 
 /** A row is called durable when the system has it. */
@@ -62,36 +70,36 @@ function ackBeforeSync(): Undo {
     ProcessDisk.prototype,
     "sync",
     (original) =>
-      function (this: ProcessDisk, file, answer) {
-        if (!file.endsWith(".log")) return original.call(this, file, answer);
-        this.append(file, [], () => answer("done"));
+      function (this: ProcessDisk, file, callback) {
+        if (!file.endsWith(".log")) return original.call(this, file, callback);
+        this.append(file, [], () => callback("done"));
       },
   );
 }
 
 /** A sync that failed is tried again, and the second time it works. */
-function failedSyncRepeated(): Undo {
+function failedSyncRetried(): Undo {
   return patchMethod(
     ProcessDisk.prototype,
     "sync",
     (original) =>
-      function (this: ProcessDisk, file, answer) {
+      function (this: ProcessDisk, file, callback) {
         original.call(this, file, (first) => {
-          if (first === "done") answer(first);
-          else original.call(this, file, answer);
+          if (first === "done") callback(first);
+          else original.call(this, file, callback);
         });
       },
   );
 }
 
 /** With the torn end of a log something goes that was whole. */
-function cutTooFar(): Undo {
+function recoveryTruncatesTooMuch(): Undo {
   return patchMethod(
     ProcessDisk.prototype,
     "remove",
     (original) =>
-      function (this: ProcessDisk, file, from, answer) {
-        original.call(this, file, from > CUT_BYTES ? from - CUT_BYTES : from, answer);
+      function (this: ProcessDisk, file, from, callback) {
+        original.call(this, file, from > CUT_BYTES ? from - CUT_BYTES : from, callback);
       },
   );
 }
@@ -110,14 +118,14 @@ function barrierIgnored(): Undo {
 }
 
 /** Every life says of itself from the beginning that it stopped in order. */
-function alwaysCalledClean(): Undo {
+function alwaysMarkedClean(): Undo {
   return patchMethod(
     IdentityFile.prototype,
     "write",
     (original) =>
-      function (this: IdentityFile, identity, answer) {
-        const clean: Identity = { ...identity, isClean: true };
-        original.call(this, clean, answer);
+      function (this: IdentityFile, identity, callback) {
+        const clean: NodeIdentity = { ...identity, isClean: true };
+        original.call(this, clean, callback);
       },
   );
 }
@@ -128,39 +136,39 @@ function leaseBeforeDurable(): Undo {
     IdentityFile.prototype,
     "write",
     (original) =>
-      function (this: IdentityFile, identity, answer) {
+      function (this: IdentityFile, identity, callback) {
         original.call(this, identity, () => {});
-        answer("done");
+        callback("done");
       },
   );
 }
 
-export const STORAGE_BUGS: readonly (readonly [string, PlantedBug])[] = [
+export const STORAGE_BUGS: readonly (readonly [string, InjectedBug])[] = [
   [
     "ack-before-sync",
     {
       description: "the log engine calls a row durable before its sync",
       checker: "S15",
       apply: ackBeforeSync,
-      trouble: machinesDieOften,
+      provoke: frequentPowerLoss,
     },
   ],
   [
-    "failed-sync-repeated",
+    "failed-sync-retried",
     {
       description: "a sync that failed is tried again, and believed",
       checker: "S15",
-      apply: failedSyncRepeated,
-      trouble: syncsFail,
+      apply: failedSyncRetried,
+      provoke: syncsFail,
     },
   ],
   [
-    "cut-too-far",
+    "recovery-truncates-too-much",
     {
       description: "a recovery cuts more off the log than its torn end",
       checker: "S15",
-      apply: cutTooFar,
-      trouble: machinesDieOften,
+      apply: recoveryTruncatesTooMuch,
+      provoke: frequentPowerLoss,
     },
   ],
   [
@@ -169,16 +177,16 @@ export const STORAGE_BUGS: readonly (readonly [string, PlantedBug])[] = [
       description: "a hint file leaves out what was replaced by a row that is not durable",
       checker: "S15",
       apply: barrierIgnored,
-      trouble: machinesDieOnSlowDisks,
+      provoke: powerLossOnSlowDisks,
     },
   ],
   [
-    "always-called-clean",
+    "always-marked-clean",
     {
       description: "a node boots as after a stop in order, though it was killed",
       checker: "S4",
-      apply: alwaysCalledClean,
-      trouble: machinesDieOnSlowDisks,
+      apply: alwaysMarkedClean,
+      provoke: powerLossOnSlowDisks,
     },
   ],
   [
@@ -187,7 +195,80 @@ export const STORAGE_BUGS: readonly (readonly [string, PlantedBug])[] = [
       description: "epochs of a block are handed out before its lease is durable",
       checker: "S17",
       apply: leaseBeforeDurable,
-      trouble: machinesDieOften,
+      provoke: frequentPowerLoss,
+    },
+  ],
+];
+
+/**
+ * Planted bugs of the full disk: nothing was written, and somebody goes on as if it had been.
+ */
+
+/** Disks fill up all the time, and are soon emptied. */
+function frequentFullDisks(base: RunOptions): RunOptions {
+  const fullDisks = { intervalMsMean: 300, durationMsMax: 1_000 };
+  return { ...base, nemesis: { ...base.nemesis, fullDisks } };
+}
+
+/** The same, and nodes are stopped in order and started again all the time. */
+function stopsWithFullDisks(base: RunOptions): RunOptions {
+  const { nemesis } = frequentFullDisks(base);
+  const crashes = {
+    intervalMsMean: 300,
+    durationMsMax: 10,
+    silentRate: 0,
+    stopRate: 1,
+    dataLossRate: 0,
+  };
+  return { ...base, nemesis: { ...nemesis, crashes } };
+}
+
+/** A replica hears that there was no room, and acknowledges all the same. */
+function ackOnFullDisk(): Undo {
+  return patchMethod(
+    Replica.prototype,
+    "completed",
+    (original) =>
+      function (this: Replica, now, token, _answer) {
+        original.call(this, now, token, "durable");
+      },
+  );
+}
+
+/**
+ * A stop in order counts as clean, though the disk has no row for the last dots: the next life goes
+ * on from the row.
+ */
+function cleanStopAfterRejectedWrite(): Undo {
+  const trusted = (storage: SimulatedStorage): Undo =>
+    patchMethod(
+      storage,
+      "close",
+      (original) =>
+        function (this: SimulatedStorage) {
+          original.call(this, true);
+        },
+    );
+  return undoAll([trusted(ModelStorage.prototype), trusted(LogStorage.prototype)]);
+}
+
+export const DISK_BUGS: readonly (readonly [string, InjectedBug])[] = [
+  [
+    "clean-stop-after-rejected-write",
+    {
+      description: "after a stop in order a node goes on from rows that a full disk did not take",
+      checker: "S4",
+      apply: cleanStopAfterRejectedWrite,
+      provoke: stopsWithFullDisks,
+    },
+  ],
+  [
+    "ack-on-full-disk",
+    {
+      description: "a write that a full disk refused is acknowledged like any other",
+      checker: "S6",
+      apply: ackOnFullDisk,
+      provoke: frequentFullDisks,
     },
   ],
 ];

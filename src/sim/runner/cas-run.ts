@@ -23,7 +23,7 @@ export function withRegisters(drawn: RunOptions): RunOptions {
   const { workload, nemesis, ...others } = withModel(drawn);
   const { nodes = 5, replicas = 3 } = others.simulation;
   // One of two voters on layouts is all there are.
-  const forgetful = Math.min(nodes, replicas) < 3 || nemesis.forgetful === 0 ? 0 : nodes;
+  const dataLossNodes = Math.min(nodes, replicas) < 3 || nemesis.dataLossNodes === 0 ? 0 : nodes;
   return {
     ...others,
     workload: {
@@ -38,6 +38,6 @@ export function withRegisters(drawn: RunOptions): RunOptions {
       sessionRate: 0,
       expiryRate: 0,
     },
-    nemesis: { ...nemesis, forgetful, isInTurn: true, diskSwaps: undefined },
+    nemesis: { ...nemesis, dataLossNodes, oneLossAtATime: true, diskSwaps: undefined },
   };
 }

@@ -13,22 +13,22 @@ import { STRATEGIES } from "../../core/model/ring/strategies.ts";
 import { drawFullRun, FULL_NODES } from "./full-run.ts";
 import type { RunOptions } from "./swarm.ts";
 
-const COMERS = 3;
+const SPARE_NODES = 3;
 
 export function drawElasticRun(seed: number): RunOptions {
   const drawn = drawFullRun(seed);
   const draws = new Random(seed).fork("elastic");
-  const isPatient = draws.fork("patience").chance(0.7);
+  const waitsForDownNodes = draws.fork("patience").chance(0.7);
   return {
     ...drawn,
     simulation: {
       ...drawn.simulation,
-      nodes: FULL_NODES + COMERS,
+      nodes: FULL_NODES + SPARE_NODES,
       members: FULL_NODES,
       placement: draws.fork("placement").pick(STRATEGIES),
-      changes: {
-        awayMs: isPatient ? 3_600_000 : 3_000,
-        fillsMax: draws.fork("fillsMax").pick([1, 4, 16]),
+      rebalance: {
+        downTimeoutMs: waitsForDownNodes ? 3_600_000 : 3_000,
+        transfersMax: draws.fork("fillsMax").pick([1, 4, 16]),
         pageBytes: draws.fork("pageBytes").pick([64, 1_024, 65_536]),
         trashMs: draws.fork("trashMs").pick([100, 5_000]),
       },
@@ -36,13 +36,13 @@ export function drawElasticRun(seed: number): RunOptions {
     nemesis: {
       ...drawn.nemesis,
       changes: {
-        everyMs: draws.fork("changes").pick([500, 2_000, 5_000]),
-        lastsMsMax: 0,
-        isPatient,
+        intervalMsMean: draws.fork("changes").pick([500, 2_000, 5_000]),
+        durationMsMax: 0,
+        waitsForDownNodes,
       },
       changePauses: {
-        everyMs: draws.fork("changePauses").pick([1_000, 4_000]),
-        lastsMsMax: 3_000,
+        intervalMsMean: draws.fork("changePauses").pick([1_000, 4_000]),
+        durationMsMax: 3_000,
       },
     },
   };

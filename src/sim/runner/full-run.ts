@@ -15,34 +15,34 @@ import { Random } from "../../core/base/random.ts";
 import type { FaultPlan, NemesisOptions } from "./nemesis.ts";
 import { DISK_SWAPS } from "./nemesis.ts";
 import type { RunOptions } from "./swarm.ts";
-import { drawRun, LEVELS, smallestWrite } from "./swarm.ts";
+import { drawRun, LEVELS, minWriteQuorum } from "./swarm.ts";
 
 export const FULL_NODES = 5;
 export const FULL_SAFETY_MS = 30_000;
 export const FULL_HITS_MIN = 40;
 const SKEW_MS_MAX = 600_000;
 /** Expected; some of them hit a node that is down. */
-const STRIKES_AIMED_AT = 70;
+const INJECTIONS_TARGET = 70;
 /** For runs that drew no other trouble. */
-const USUAL_PARTITIONS: NemesisOptions["partitions"] = {
-  everyMs: 1_000,
-  lastsMsMax: 1_000,
+const DEFAULT_PARTITIONS: NemesisOptions["partitions"] = {
+  intervalMsMean: 1_000,
+  durationMsMax: 1_000,
   kinds: ["split", "isolate", "bridge"],
   oneWayRate: 0.3,
 };
 /** Holders that every write has at least. */
-const WRITTEN_TO_MIN = 2;
+const WRITE_QUORUM_MIN = 2;
 
 export function drawFullRun(seed: number): RunOptions {
   const drawn = drawRun(seed);
   const draws = new Random(seed).fork("full");
   const replicas = drawn.simulation.replicas ?? 3;
   const workload = { ...drawn.workload };
-  if (smallestWrite(workload, replicas) < WRITTEN_TO_MIN) {
-    const safe = LEVELS.filter((w) => smallestWrite({ w }, replicas) >= WRITTEN_TO_MIN);
+  if (minWriteQuorum(workload, replicas) < WRITE_QUORUM_MIN) {
+    const safe = LEVELS.filter((w) => minWriteQuorum({ w }, replicas) >= WRITE_QUORUM_MIN);
     workload.w = draws.fork("w").pick(safe);
   }
-  const forgetful = draws.fork("forgetful").between(1, smallestWrite(workload, replicas) - 1);
+  const dataLossNodes = draws.fork("forgetful").between(1, minWriteQuorum(workload, replicas) - 1);
   return {
     simulation: {
       ...drawn.simulation,
@@ -50,42 +50,50 @@ export function drawFullRun(seed: number): RunOptions {
       wall: { ...drawn.simulation.wall, offsetMsMax: SKEW_MS_MAX },
     },
     workload,
-    nemesis: struckOften({ ...drawn.nemesis, ...drawDisks(draws.fork("disks")), forgetful }),
+    nemesis: withMinFaultRate({
+      ...drawn.nemesis,
+      ...drawDisks(draws.fork("disks")),
+      dataLossNodes,
+    }),
     safetyMs: FULL_SAFETY_MS,
     hitsMin: FULL_HITS_MIN,
-    outside: draws.fork("outside").pick([1, 1, 2]),
+    unavailableNodes: draws.fork("outside").pick([1, 1, 2]),
   };
 }
 
 function drawDisks(random: Random): Pick<NemesisOptions, "backups" | "diskSwaps"> {
   return {
-    backups: { everyMs: random.pick([1_000, 5_000]), lastsMsMax: 0 },
+    backups: { intervalMsMean: random.pick([1_000, 5_000]), durationMsMax: 0 },
     diskSwaps: {
-      everyMs: random.pick([2_000, 5_000, 10_000]),
-      lastsMsMax: random.pick([100, 2_000, 10_000]),
+      intervalMsMean: random.pick([2_000, 5_000, 10_000]),
+      durationMsMax: random.pick([100, 2_000, 10_000]),
       kinds: random.chance(0.7) ? DISK_SWAPS : [random.pick(DISK_SWAPS)],
     },
   };
 }
 
 /** What there is strikes as much oftener as it takes. */
-function struckOften(nemesis: NemesisOptions): NemesisOptions {
+function withMinFaultRate(nemesis: NemesisOptions): NemesisOptions {
   const { clogs, crashes, pauses, slowness, slowDisks, fullDisks } = nemesis;
   const others = { clogs, crashes, pauses, slowness, slowDisks, fullDisks };
-  const isCalm = Object.values(others).every((plan) => plan === undefined);
-  const partitions = nemesis.partitions ?? (isCalm ? USUAL_PARTITIONS : undefined);
+  const hasNoFaults = Object.values(others).every((plan) => plan === undefined);
+  const partitions = nemesis.partitions ?? (hasNoFaults ? DEFAULT_PARTITIONS : undefined);
   const plans = Object.entries({ partitions, ...others });
   let expected = 0;
   for (const plan of [partitions, ...Object.values(others), nemesis.diskSwaps, nemesis.wallJumps]) {
-    if (plan !== undefined) expected += FULL_SAFETY_MS / plan.everyMs;
+    if (plan !== undefined) expected += FULL_SAFETY_MS / plan.intervalMsMean;
   }
-  const times = Math.max(1, STRIKES_AIMED_AT / expected);
-  const quickened = plans.map(([name, plan]) => [name, plan && quicker(plan, times)]);
-  return { ...nemesis, ...(Object.fromEntries(quickened) as Partial<NemesisOptions>) };
+  const times = Math.max(1, INJECTIONS_TARGET / expected);
+  const accelerated = plans.map(([name, plan]) => [name, plan && speedUp(plan, times)]);
+  return { ...nemesis, ...(Object.fromEntries(accelerated) as Partial<NemesisOptions>) };
 }
 
 /** More of them, and each the shorter: a cluster that is always cut in two shows little. */
-function quicker(plan: FaultPlan, times: number): FaultPlan {
-  const everyMs = Math.ceil(plan.everyMs / times);
-  return { ...plan, everyMs, lastsMsMax: Math.ceil(plan.lastsMsMax / Math.sqrt(times)) };
+function speedUp(plan: FaultPlan, times: number): FaultPlan {
+  const intervalMsMean = Math.ceil(plan.intervalMsMean / times);
+  return {
+    ...plan,
+    intervalMsMean,
+    durationMsMax: Math.ceil(plan.durationMsMax / Math.sqrt(times)),
+  };
 }

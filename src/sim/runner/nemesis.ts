@@ -15,13 +15,13 @@ import type { Random } from "../../core/base/random.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { Simulation } from "../cluster/simulation.ts";
-import type { RestartKind } from "../storage/identity.ts";
-import type { Harm } from "../storage/node-storage.ts";
+import type { RestartKind } from "../storage/model-identity.ts";
+import type { Corruption } from "../storage/simulated-storage.ts";
 
 /** How often, on average, and for how long at most. */
 export interface FaultPlan {
-  readonly everyMs: number;
-  readonly lastsMsMax: number;
+  readonly intervalMsMean: number;
+  readonly durationMsMax: number;
 }
 
 export type PartitionKind = "split" | "isolate" | "bridge";
@@ -37,7 +37,7 @@ export interface NemesisOptions {
         /** Probability of a stop in order instead. */
         readonly stopRate: number;
         /** Probability that a forgetful node forgets when it crashes. */
-        readonly forgetRate: number;
+        readonly dataLossRate: number;
       })
     | undefined;
   readonly pauses: FaultPlan | undefined;
@@ -46,7 +46,7 @@ export interface NemesisOptions {
   readonly fullDisks: FaultPlan | undefined;
   readonly damage: FaultPlan | undefined;
   /** Of a forgetful node that has a real enough disk. */
-  readonly harms: (FaultPlan & { readonly kinds: readonly Harm[] }) | undefined;
+  readonly harms: (FaultPlan & { readonly kinds: readonly Corruption[] }) | undefined;
   readonly backups: FaultPlan | undefined;
   /** A machine of a forgetful node dies, and comes back with another disk than it had. */
   readonly diskSwaps?: (FaultPlan & { readonly kinds: readonly DiskSwap[] }) | undefined;
@@ -54,16 +54,16 @@ export interface NemesisOptions {
    * The cluster gets other members, or goes back to those before. `isPatient`: who leaves is waited
    * for while it is down, so that it can be anybody; otherwise only those leave that may lose rows.
    */
-  readonly changes?: (FaultPlan & { readonly isPatient: boolean }) | undefined;
+  readonly changes?: (FaultPlan & { readonly waitsForDownNodes: boolean }) | undefined;
   /** The change under way is paused for a while. */
   readonly changePauses?: FaultPlan | undefined;
   readonly wallJumps: (FaultPlan & { readonly jumpMsMax: number }) | undefined;
   /** Probability that a crash is that of the machine. */
-  readonly machineRate: number;
+  readonly powerLossRate: number;
   /** Number of nodes that may lose rows. */
-  readonly forgetful: number;
+  readonly dataLossNodes: number;
   /** None of them does while another one has not got its votes back. */
-  readonly isInTurn?: boolean;
+  readonly oneLossAtATime?: boolean;
   /** Strikes, as `crashes 3`, that are drawn and not done: how a failing run is made smaller. */
   readonly skipped: readonly string[];
 }
@@ -91,14 +91,14 @@ export const DISK_SWAPS = ["lost", "new-identity", "restored", "copied"] as cons
 
 export type DiskSwap = (typeof DISK_SWAPS)[number];
 
-const RESUME_AGAIN_MS = 500;
-const SET_BACK: readonly RestartKind[] = ["restored", "copied"];
+const RESUME_RETRY_MS = 500;
+const RESTORE_KINDS: readonly RestartKind[] = ["restored", "copied"];
 
 export class Nemesis {
   readonly #sim: Simulation;
   readonly #random: Random;
   readonly #options: NemesisOptions;
-  readonly #forgetful: readonly NodeId[];
+  readonly #dataLossNodes: readonly NodeId[];
   readonly #skipped: ReadonlySet<string>;
   readonly #done: string[] = [];
   /** Who had all its votes when it ran last, and has lost nothing since. */
@@ -117,7 +117,7 @@ export class Nemesis {
     this.#skipped = new Set(options.skipped);
     const nodes = [...sim.nodes];
     random.fork("forgetful").shuffle(nodes);
-    this.#forgetful = nodes.slice(0, options.forgetful);
+    this.#dataLossNodes = nodes.slice(0, options.dataLossNodes);
   }
 
   start(): void {
@@ -132,18 +132,18 @@ export class Nemesis {
     this.#plan("slowDisks", slowDisks, (random, plan, ms) => this.#slowDisk(random, plan, ms));
     this.#plan("fullDisks", fullDisks, (random, _plan, ms) => this.#fillDisk(random, ms));
     this.#plan("damage", damage, (random) => this.#damage(random));
-    this.#plan("harms", harms, (random, plan) => this.#harm(random, plan.kinds));
+    this.#plan("harms", harms, (random, plan) => this.#corrupt(random, plan.kinds));
     this.#plan("backups", backups, (random) => this.#backUp(random));
     this.#plan("diskSwaps", diskSwaps, (random, plan, ms) => this.#swapDisk(random, plan, ms));
-    this.#plan("changes", changes, (random, plan) => this.#change(random, plan.isPatient));
+    this.#plan("changes", changes, (random, plan) => this.#change(random, plan.waitsForDownNodes));
     this.#plan("changePauses", changePauses, (random, _plan, ms) => this.#pauseChange(random, ms));
     this.#plan("wallJumps", this.#options.wallJumps, (random, plan) =>
-      this.#jump(random, plan.jumpMsMax),
+      this.#jumpClock(random, plan.jumpMsMax),
     );
   }
 
   /** Every strike that was done, by its name: what `skipped` may name. */
-  get strikesDone(): readonly string[] {
+  get injections(): readonly string[] {
     return this.#done;
   }
 
@@ -162,7 +162,7 @@ export class Nemesis {
       if (node.isDown) node.restart();
       node.resume();
       node.slow(1);
-      node.quickDisk();
+      node.resetDiskSpeed();
       node.freeDisk();
     }
     if (this.#options.changePauses !== undefined) this.#resumeSoon();
@@ -171,21 +171,21 @@ export class Nemesis {
   #plan<Plan extends FaultPlan>(
     name: (typeof PLANS)[number],
     plan: Plan | undefined,
-    strike: (random: Random, plan: Plan, lastsMs: number) => void,
+    inject: (random: Random, plan: Plan, durationMs: number) => void,
   ): void {
     if (plan === undefined) return;
     const random = this.#random.fork(name);
     let count = 0;
     const next = (): void => {
-      this.#sim.after(random.exponential(plan.everyMs), () => {
+      this.#sim.after(random.exponential(plan.intervalMsMean), () => {
         if (this.#isStopped) return;
-        const strikeName = `${name} ${++count}`;
+        const injectionName = `${name} ${++count}`;
         // A generator for each strike: one that is left out leaves the next as they were.
-        const drawn = random.fork(strikeName);
-        if (!this.#skipped.has(strikeName)) {
-          this.#done.push(strikeName);
+        const drawn = random.fork(injectionName);
+        if (!this.#skipped.has(injectionName)) {
+          this.#done.push(injectionName);
           const before = this.#sim.faultsInjected;
-          strike(drawn, plan, drawn.fraction() * plan.lastsMsMax);
+          inject(drawn, plan, drawn.fraction() * plan.durationMsMax);
           if (this.#sim.faultsInjected > before) this.#hits++;
         }
         next();
@@ -197,7 +197,7 @@ export class Nemesis {
   #partition(
     random: Random,
     plan: NonNullable<NemesisOptions["partitions"]>,
-    lastsMs: number,
+    durationMs: number,
   ): void {
     const nodes = [...this.#sim.nodes];
     if (nodes.length < 2) return;
@@ -209,116 +209,125 @@ export class Nemesis {
     // A bridge is a node that both sides reach, though they do not reach each other.
     const right = nodes.slice(kind === "bridge" ? size + 1 : size);
     if (right.length === 0) return;
-    this.#sim.count(`partition-${kind}`);
-    if (oneWay) this.#sim.count("partition-one-way");
+    this.#sim.countFault(`partition-${kind}`);
+    if (oneWay) this.#sim.countFault("partition-one-way");
     const direction = oneWay ? "one-way" : "both";
     const partition = random.chance(0.5)
       ? this.#sim.network.partition(left, right, { direction })
       : this.#sim.network.partition(right, left, { direction });
-    this.#later(lastsMs, () => partition.heal());
+    this.#later(durationMs, () => partition.heal());
   }
 
-  #clog(random: Random, lastsMs: number): void {
+  #clog(random: Random, durationMs: number): void {
     const nodes = [...this.#sim.nodes];
     random.shuffle(nodes);
     const [from, to] = nodes;
     if (from === undefined || to === undefined) return;
-    this.#sim.count("clog");
-    this.#sim.network.clog(from, to, lastsMs);
+    this.#sim.countFault("clog");
+    this.#sim.network.clog(from, to, durationMs);
   }
 
-  #crash(random: Random, plan: NonNullable<NemesisOptions["crashes"]>, lastsMs: number): void {
+  #crash(random: Random, plan: NonNullable<NemesisOptions["crashes"]>, durationMs: number): void {
     const id = random.pick(this.#sim.nodes);
     const stops = random.chance(plan.stopRate);
     const silent = random.chance(plan.silentRate);
-    const isForgetful = random.chance(plan.forgetRate) && this.#forgetful.includes(id);
+    const isLossDrawn = random.chance(plan.dataLossRate) && this.#dataLossNodes.includes(id);
     const newIdentity = random.chance(0.5);
-    const death = random.chance(this.#options.machineRate) ? "machine" : "process";
+    const crashScope = random.chance(this.#options.powerLossRate) ? "machine" : "process";
     const node = this.#sim.node(id);
     if (node.isDown) return;
-    const forgets = isForgetful && this.#mayForget(id);
+    const losesData = isLossDrawn && this.#mayLoseData(id);
     if (stops && node.isUp) node.stop();
-    else node.crash({ silent, death });
-    const usual: RestartKind = newIdentity ? "new-identity" : "lost";
-    const forgotten = this.#backedUp.has(id) ? random.pick([usual, ...SET_BACK]) : usual;
-    const kind = forgets ? forgotten : undefined;
-    this.#later(lastsMs, () => {
-      if (node.isDown) node.restart(kind === undefined ? undefined : this.#possible(id, kind));
+    else node.crash({ silent, crashScope });
+    const emptyKind: RestartKind = newIdentity ? "new-identity" : "lost";
+    const lossKind = this.#backedUp.has(id)
+      ? random.pick([emptyKind, ...RESTORE_KINDS])
+      : emptyKind;
+    const kind = losesData ? lossKind : undefined;
+    this.#later(durationMs, () => {
+      if (node.isDown) {
+        node.restart(kind === undefined ? undefined : this.#feasibleRestart(id, kind));
+      }
     });
   }
 
-  #mayForget(id: NodeId): boolean {
-    if (this.#options.isInTurn !== true) return true;
+  #mayLoseData(id: NodeId): boolean {
+    if (this.#options.oneLossAtATime !== true) return true;
     const { members } = this.#sim;
     for (const each of this.#damaged) {
       if (!this.#sim.node(each.id).isDamaged(each.key)) this.#damaged.delete(each);
     }
     for (const other of members) {
       const node = this.#sim.node(other);
-      if (node.hasVotes) this.#voting.add(other);
+      if (node.hasAcceptorState) this.#voting.add(other);
       else if (node.isUp) this.#voting.delete(other);
     }
-    const isWhole = (other: NodeId): boolean =>
+    const isRecovered = (other: NodeId): boolean =>
       this.#voting.has(other) && [...this.#damaged].every((each) => each.id !== other);
     // Who is no member yet may become one, and would then be a second one without its votes.
-    const isTurn = members.includes(id) && members.every((other) => other === id || isWhole(other));
-    if (isTurn) this.#voting.delete(id);
-    return isTurn;
+    const isAllowed =
+      members.includes(id) && members.every((other) => other === id || isRecovered(other));
+    if (isAllowed) this.#voting.delete(id);
+    return isAllowed;
   }
 
-  #pause(random: Random, lastsMs: number): void {
+  #pause(random: Random, durationMs: number): void {
     const node = this.#sim.node(random.pick(this.#sim.nodes));
     if (!node.isUp || node.isPaused) return;
     node.pause();
-    this.#later(lastsMs, () => node.resume());
+    this.#later(durationMs, () => node.resume());
   }
 
-  #slow(random: Random, factorMax: number, lastsMs: number): void {
+  #slow(random: Random, factorMax: number, durationMs: number): void {
     const node = this.#sim.node(random.pick(this.#sim.nodes));
     node.slow(random.between(2, factorMax));
-    this.#later(lastsMs, () => node.slow(1));
+    this.#later(durationMs, () => node.slow(1));
   }
 
-  #slowDisk(random: Random, { syncMsMax }: { readonly syncMsMax: number }, lastsMs: number): void {
+  #slowDisk(
+    random: Random,
+    { syncMsMax }: { readonly syncMsMax: number },
+    durationMs: number,
+  ): void {
     const node = this.#sim.node(random.pick(this.#sim.nodes));
     node.slowDisk(random.between(1, syncMsMax));
-    this.#later(lastsMs, () => node.quickDisk());
+    this.#later(durationMs, () => node.resetDiskSpeed());
   }
 
-  #fillDisk(random: Random, lastsMs: number): void {
+  #fillDisk(random: Random, durationMs: number): void {
     const node = this.#sim.node(random.pick(this.#sim.nodes));
     node.fillDisk();
-    this.#later(lastsMs, () => node.freeDisk());
+    this.#later(durationMs, () => node.freeDisk());
   }
 
   #damage(random: Random): void {
-    if (this.#forgetful.length === 0 || this.#sim.keys.length === 0) return;
-    const id = random.pick(this.#forgetful);
+    if (this.#dataLossNodes.length === 0 || this.#sim.keys.length === 0) return;
+    const id = random.pick(this.#dataLossNodes);
     const key = random.pick(this.#sim.keys);
-    if (!this.#mayForget(id) || !this.#sim.node(id).damage(key)) return;
+    if (!this.#mayLoseData(id) || !this.#sim.node(id).damage(key)) return;
     this.#damaged.add({ id, key });
   }
 
-  #harm(random: Random, kinds: readonly Harm[]): void {
-    if (this.#forgetful.length === 0) return;
-    this.#sim.node(random.pick(this.#forgetful)).harm(random.pick(kinds));
+  #corrupt(random: Random, kinds: readonly Corruption[]): void {
+    if (this.#dataLossNodes.length === 0) return;
+    this.#sim.node(random.pick(this.#dataLossNodes)).injectCorruption(random.pick(kinds));
   }
 
-  #swapDisk(random: Random, { kinds }: { kinds: readonly DiskSwap[] }, lastsMs: number): void {
-    if (this.#forgetful.length === 0) return;
-    const id = random.pick(this.#forgetful);
+  #swapDisk(random: Random, { kinds }: { kinds: readonly DiskSwap[] }, durationMs: number): void {
+    if (this.#dataLossNodes.length === 0) return;
+    const id = random.pick(this.#dataLossNodes);
     const node = this.#sim.node(id);
     const kind = random.pick(kinds);
     if (node.isDown) return;
-    node.crash({ death: "machine" });
-    this.#later(lastsMs, () => {
-      if (node.isDown) node.restart(this.#possible(id, kind));
+    node.crash({ crashScope: "machine" });
+    this.#later(durationMs, () => {
+      if (node.isDown) node.restart(this.#feasibleRestart(id, kind));
     });
   }
 
   /** Without a copy the disk is an empty one. */
-  #possible(id: NodeId, kind: RestartKind): RestartKind {
-    return SET_BACK.includes(kind) && !this.#backedUp.has(id) ? "new-identity" : kind;
+  #feasibleRestart(id: NodeId, kind: RestartKind): RestartKind {
+    return RESTORE_KINDS.includes(kind) && !this.#backedUp.has(id) ? "new-identity" : kind;
   }
 
   /** The end of something that lasts, unless all of it has ended meanwhile. */
@@ -329,53 +338,59 @@ export class Nemesis {
   }
 
   #backUp(random: Random): void {
-    if (this.#forgetful.length === 0) return;
-    const id = random.pick(this.#forgetful);
+    if (this.#dataLossNodes.length === 0) return;
+    const id = random.pick(this.#dataLossNodes);
     this.#sim.node(id).backUp();
     this.#backedUp.add(id);
   }
 
-  #change(random: Random, isPatient: boolean): void {
+  #change(random: Random, waitsForDownNodes: boolean): void {
     const sim = this.#sim;
     const { layout, members } = sim;
-    const mayLeave = (node: NodeId): boolean => isPatient || this.#forgetful.includes(node);
+    const mayLeave = (node: NodeId): boolean =>
+      waitsForDownNodes || this.#dataLossNodes.includes(node);
     const at = random.pick(members);
-    const isTurn = random.chance(0.3);
-    const comers = sim.nodes.filter((node) => {
+    const shouldRevert = random.chance(0.3);
+    const joinCandidates = sim.nodes.filter((node) => {
       return !members.includes(node) && !layout.removed.includes(node);
     });
-    const comer = random.chance(0.7) && comers.length > 0 ? random.pick(comers) : undefined;
-    const leavers = members.filter(mayLeave);
-    const leaver = random.chance(0.6) && leavers.length > 0 ? random.pick(leavers) : undefined;
+    const joiner =
+      random.chance(0.7) && joinCandidates.length > 0 ? random.pick(joinCandidates) : undefined;
+    const leaveCandidates = members.filter(mayLeave);
+    const leaver =
+      random.chance(0.6) && leaveCandidates.length > 0 ? random.pick(leaveCandidates) : undefined;
     if (!sim.isUp(at)) return;
     if (layout.change !== undefined) {
-      const came = members.filter((node) => !layout.change!.leaving.includes(node));
-      if (isTurn && came.every((node) => mayLeave(node) || !comers.includes(node))) {
-        sim.turnBack(at, (agreement) => {
-          if (agreement.kind === "agreed" && agreement.isOurs) sim.count("change-turned-back");
+      const remaining = members.filter((node) => !layout.change!.leaving.includes(node));
+      if (
+        shouldRevert &&
+        remaining.every((node) => mayLeave(node) || !joinCandidates.includes(node))
+      ) {
+        sim.revertChange(at, (agreement) => {
+          if (agreement.kind === "agreed" && agreement.isOurs) sim.countFault("change-reverted");
         });
       }
       return;
     }
     const next = members.filter((node) => node !== leaver);
-    if (comer !== undefined) next.push(comer);
-    const isSame = comer === undefined && leaver === undefined;
+    if (joiner !== undefined) next.push(joiner);
+    const isSame = joiner === undefined && leaver === undefined;
     if (isSame || next.length < sim.settings.replicas) return;
-    sim.change(next, at, (agreement) => {
-      if (agreement.kind === "agreed" && agreement.isOurs) sim.count("members-changed");
+    sim.changeMembers(next, at, (agreement) => {
+      if (agreement.kind === "agreed" && agreement.isOurs) sim.countFault("members-changed");
     });
   }
 
-  #pauseChange(random: Random, lastsMs: number): void {
+  #pauseChange(random: Random, durationMs: number): void {
     const sim = this.#sim;
     const at = random.pick(sim.members);
     if (this.#isStopped || !sim.isUp(at) || sim.node(at).isPaused) return;
-    sim.pause(true, at, (agreement) => {
+    sim.pauseChange(true, at, (agreement) => {
       if (agreement.kind !== "agreed") return;
       // The next step was agreed on just before.
-      if (!agreement.isOurs) return this.#pauseChange(random, lastsMs);
-      sim.count("change-paused");
-      sim.after(lastsMs, () => this.#resumeChange());
+      if (!agreement.isOurs) return this.#pauseChange(random, durationMs);
+      sim.countFault("change-paused");
+      sim.after(durationMs, () => this.#resumeChange());
     });
   }
 
@@ -388,16 +403,16 @@ export class Nemesis {
     const isPaused = sim.layout.change?.isPaused === true;
     if (!isPaused && !this.#isStopped) return;
     const at = sim.members.find((member) => sim.isUp(member) && !sim.node(member).isPaused);
-    if (isPaused && at !== undefined) sim.pause(false, at);
+    if (isPaused && at !== undefined) sim.pauseChange(false, at);
     this.#resumeSoon();
   }
 
   #resumeSoon(): void {
-    this.#sim.after(RESUME_AGAIN_MS, () => this.#resumeChange());
+    this.#sim.after(RESUME_RETRY_MS, () => this.#resumeChange());
   }
 
-  #jump(random: Random, jumpMsMax: number): void {
+  #jumpClock(random: Random, jumpMsMax: number): void {
     const node = this.#sim.node(random.pick(this.#sim.nodes));
-    node.jumpWall(random.between(-jumpMsMax, jumpMsMax));
+    node.jumpClock(random.between(-jumpMsMax, jumpMsMax));
   }
 }

@@ -3,7 +3,7 @@ import { test } from "node:test";
 import type { CheckerFactory } from "../cluster/checker.ts";
 import { runSeed } from "./run.ts";
 import { shrink } from "./shrink.ts";
-import { SEEDS_ENOUGH, sweep } from "./sweep.ts";
+import { COVERAGE_SEEDS_MIN, sweep } from "./sweep.ts";
 import { drawRun } from "./swarm.ts";
 
 /** Finds a fault in every deletion that was asked of n2. */
@@ -50,8 +50,8 @@ test("run: a node that throws is a crash, whatever else is found", () => {
     checkers: [noDeletionsAtN2],
     prepare: (sim) =>
       sim.observe({
-        onFact: (_node, fact) => {
-          if (fact.kind === "dot-minted") throw new Error("broken");
+        onEvent: (_node, event) => {
+          if (event.kind === "dot-minted") throw new Error("broken");
         },
       }),
   });
@@ -84,7 +84,7 @@ test("sweep: adds up its runs, and one that is too short does not judge what is 
     if (next.done === true) {
       assert.equal(next.value.runs, 5);
       assert.equal(next.value.events, events);
-      assert.ok(next.value.runs < SEEDS_ENOUGH);
+      assert.ok(next.value.runs < COVERAGE_SEEDS_MIN);
       assert.deepEqual(next.value.missing, []);
       break;
     }
@@ -108,7 +108,7 @@ test("shrink: leaves nothing but what the failure needs", () => {
     const smallest = next.value;
     assert.ok(before.steps.length > 20);
     assert.equal(smallest.steps.length, 1, "one deletion through n2 is enough");
-    assert.equal(smallest.strikes.length, 0, "and no fault");
+    assert.equal(smallest.injections.length, 0, "and no fault");
     assert.equal(smallest.options.workload.clients, 1);
     assert.equal(smallest.findings[0]?.checker, "X1");
     assert.ok(attempts < 300, `${attempts} attempts`);
@@ -124,7 +124,7 @@ test("shrink: a seed that does not fail cannot be shrunk", () => {
 function seedWithDeletions(): number {
   for (let seed = 1; ; seed++) {
     const { workload, nemesis } = drawRun(seed);
-    if (workload.deletes < 1 || nemesis.forgetful > 0) continue;
+    if (workload.deletes < 1 || nemesis.dataLossNodes > 0) continue;
     const { findings } = runSeed(seed, drawRun(seed), { checkers: [noDeletionsAtN2] });
     if (findings.some(({ checker }) => checker === "X1")) return seed;
   }

@@ -12,21 +12,21 @@
  * The verdict names the gravest of what was found: a node that threw, a broken promise, a cluster
  * that did not recover.
  */
-import { Attempt } from "./attempt.ts";
+import { LivenessProbe } from "./liveness-probe.ts";
 import { Random } from "../../core/base/random.ts";
 import type { Checker, CheckerFactory } from "../cluster/checker.ts";
 import type { Client } from "../cluster/client.ts";
 import { ALL_CHECKERS, REGISTER_CHECKERS } from "../checks/all.ts";
-import { Core } from "./core.ts";
+import { HealthySubset } from "./healthy-subset.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { FaultKind } from "../cluster/faults.ts";
-import type { Status } from "../cluster/history.ts";
+import type { OperationStatus } from "../cluster/history.ts";
 import { Nemesis } from "./nemesis.ts";
 import { Simulation } from "../cluster/simulation.ts";
 import type { RunOptions } from "./swarm.ts";
-import { drawRun, SAFETY_STRETCH } from "./swarm.ts";
-import type { Place } from "./workload.ts";
-import { Workload } from "./workload.ts";
+import { drawRun, SAFETY_EXTENSION_MAX } from "./swarm.ts";
+import type { WorkloadKey } from "./workload.ts";
+import { RandomWorkload } from "./workload.ts";
 
 export type Verdict = "ok" | "crash" | "safety" | "liveness";
 
@@ -45,21 +45,21 @@ export interface RunResult {
   readonly events: number;
   readonly virtualMs: number;
   /** Of the whole run, by how they ended. */
-  readonly operations: Readonly<Record<Status, number>>;
+  readonly operations: Readonly<Record<OperationStatus, number>>;
   /** What a smaller run could leave out: steps of clients, and strikes of the nemesis. */
   readonly steps: readonly number[];
-  readonly strikes: readonly string[];
+  readonly injections: readonly string[];
   /** How many of the strikes did something. */
   readonly hits: number;
   readonly faults: ReadonlyMap<FaultKind, number>;
   /** By kind, or by kind and detail as `epoch-taken/boot-floor`. */
-  readonly facts: ReadonlyMap<string, number>;
+  readonly eventCounts: ReadonlyMap<string, number>;
   /** How often each checker could apply its rule. */
   readonly checked: ReadonlyMap<string, number>;
   readonly traceHash: string;
 }
 
-export interface RunExtras {
+export interface RunHooks {
   readonly checkers?: readonly CheckerFactory[];
   /** Called with the simulation before it starts: to listen, or to observe. */
   readonly prepare?: (sim: Simulation) => void;
@@ -68,11 +68,11 @@ export interface RunExtras {
 const BOOT_WITHIN_MS = 30_000;
 const SUCCEED_WITHIN_MS = 5_000;
 const CONVERGE_WITHIN_MS = 120_000;
-const SETTLE_WITHIN_MS = 120_000;
-const VOTE_WITHIN_MS = 60_000;
-const FORGET_WITHIN_MS = 120_000;
+const REBALANCE_WITHIN_MS = 120_000;
+const ACCEPTOR_RECOVERY_WITHIN_MS = 60_000;
+const GC_WITHIN_MS = 120_000;
 /** Nobody asks a node for long that is gone. */
-const NOTICED_WITHIN_MS = 8_000;
+const FAILURE_DETECTION_MS = 8_000;
 const ROUND_MS = 500;
 /** A run with more events than this does not come to rest. */
 const EVENTS_MAX = 50_000_000;
@@ -81,9 +81,9 @@ const EVENTS_MAX = 50_000_000;
 export function runSeed(
   seed: number,
   options: RunOptions = drawRun(seed),
-  extras: RunExtras = {},
+  hooks: RunHooks = {},
 ): RunResult {
-  return new Run(seed, options, extras).result();
+  return new Run(seed, options, hooks).result();
 }
 
 class Run {
@@ -94,64 +94,64 @@ class Run {
   readonly #findings: Finding[] = [];
   readonly #reader: Client;
 
-  constructor(seed: number, options: RunOptions, extras: RunExtras) {
+  constructor(seed: number, options: RunOptions, hooks: RunHooks) {
     this.#seed = seed;
     this.#options = options;
     this.#sim = new Simulation({ ...options.simulation, onBug: "keep" });
-    this.#reader = this.#sim.client("convergence", { persists: true });
-    const usual = this.#isOfRegisters ? REGISTER_CHECKERS : ALL_CHECKERS;
-    this.#checkers = (extras.checkers ?? usual).map((make) => make(this.#sim));
+    this.#reader = this.#sim.client("convergence", { bypassThrottle: true });
+    const defaults = this.#isCasRun ? REGISTER_CHECKERS : ALL_CHECKERS;
+    this.#checkers = (hooks.checkers ?? defaults).map((make) => make(this.#sim));
     for (const { observer } of this.#checkers) {
       if (observer !== undefined) this.#sim.observe(observer);
     }
-    extras.prepare?.(this.#sim);
+    hooks.prepare?.(this.#sim);
   }
 
   result(): RunResult {
     const random = new Random(this.#seed);
-    const workload = new Workload(this.#sim, random.fork("workload"), this.#options.workload);
+    const workload = new RandomWorkload(this.#sim, random.fork("workload"), this.#options.workload);
     const nemesis = new Nemesis(this.#sim, random.fork("nemesis"), this.#options.nemesis);
     workload.start();
     nemesis.start();
     const { safetyMs, hitsMin = 0 } = this.#options;
     this.#runFor(safetyMs);
-    const stretchMs = SAFETY_STRETCH * safetyMs - this.#sim.now;
-    this.#until(() => nemesis.hits >= hitsMin, stretchMs);
+    const extensionMs = SAFETY_EXTENSION_MAX * safetyMs - this.#sim.now;
+    this.#until(() => nemesis.hits >= hitsMin, extensionMs);
     workload.stop();
     nemesis.stop();
-    const { outside = 0 } = this.#options;
-    if (this.#isOfRegisters) this.#mustVote();
-    if (outside > 0) this.#mustServeWithout(outside, random.fork("core"));
+    const { unavailableNodes = 0 } = this.#options;
+    if (this.#isCasRun) this.#expectAcceptorRecovery();
+    if (unavailableNodes > 0) this.#expectAvailableWithout(unavailableNodes, random.fork("core"));
     this.#heal();
-    this.#judge();
+    this.#runCheckers();
     return this.#summary(workload, nemesis);
   }
 
-  get #isWell(): boolean {
-    return this.#sim.bugs.length === 0 && this.#sim.events <= EVENTS_MAX;
+  get #isHealthy(): boolean {
+    return this.#sim.exceptions.length === 0 && this.#sim.events <= EVENTS_MAX;
   }
 
   #heal(): void {
     const sim = this.#sim;
     sim.phase = "liveness";
-    sim.calm();
-    if (sim.bugs.length > 0) return;
-    this.#mustBoot();
-    this.#mustSettle();
+    sim.disableFaults();
+    if (sim.exceptions.length > 0) return;
+    this.#expectBoot();
+    this.#expectRebalanced();
     const { epoch } = sim.layout;
-    this.#mustSucceed();
-    if (this.#isOfRegisters) this.#mustVote();
+    this.#expectQuorumOperations();
+    if (this.#isCasRun) this.#expectAcceptorRecovery();
     this.#runFor(this.#drainMs());
-    this.#mustConverge();
+    this.#expectConvergence();
     this.#runFor(this.#drainMs());
-    this.#mustForget();
+    this.#expectTombstoneGc();
     // A change that was asked for in the trouble may have been agreed on only now.
-    const isLate = sim.layout.epoch > epoch && !sim.isSettled;
-    if (isLate && this.#isWell && this.#findings.length === 0) {
-      this.#mustSettle();
-      this.#mustConverge();
+    const isLate = sim.layout.epoch > epoch && !sim.isRebalanced;
+    if (isLate && this.#isHealthy && this.#findings.length === 0) {
+      this.#expectRebalanced();
+      this.#expectConvergence();
     }
-    this.#mustBeAtRest();
+    this.#expectIdle();
   }
 
   /**
@@ -164,27 +164,31 @@ class Run {
     return lateMs + (connections.timeoutMs ?? 0) + 2 * timeoutMs + 1_000;
   }
 
-  get #isOfRegisters(): boolean {
+  get #isCasRun(): boolean {
     return this.#options.workload.modes.includes("cas");
   }
 
   /** Whoever has lost its votes on registers learns them again, and counts like the others. */
-  #mustVote(): void {
+  #expectAcceptorRecovery(): void {
     const sim = this.#sim;
-    sim.calm();
-    const without = (): readonly NodeId[] =>
+    sim.disableFaults();
+    const recovering = (): readonly NodeId[] =>
       sim.members.filter((id) => {
         const node = sim.node(id);
-        return !node.hasVotes || this.#places.some((place) => node.isDamaged(place.id));
+        return !node.hasAcceptorState || this.#targets.some((target) => node.isDamaged(target.id));
       });
     // A damaged row is found by whoever looks for it.
     const read = (): void => {
-      for (const { key, mode } of this.#places) this.#reader.get(key, { mode });
+      for (const { key, mode } of this.#targets) this.#reader.get(key, { mode });
     };
-    this.#until(() => without().length === 0, VOTE_WITHIN_MS, read);
-    if (!this.#isWell) return;
-    for (const node of without()) {
-      this.#found("liveness", "L1", `${node} did not vote again in ${VOTE_WITHIN_MS} ms`);
+    this.#until(() => recovering().length === 0, ACCEPTOR_RECOVERY_WITHIN_MS, read);
+    if (!this.#isHealthy) return;
+    for (const node of recovering()) {
+      this.#report(
+        "liveness",
+        "L1",
+        `${node} did not vote again in ${ACCEPTOR_RECOVERY_WITHIN_MS} ms`,
+      );
     }
   }
 
@@ -192,68 +196,68 @@ class Run {
    * Some nodes stay away. Those that are left must serve whatever they have enough of; what they do
    * not serve, the core must prove to be impossible.
    */
-  #mustServeWithout(outside: number, random: Random): void {
+  #expectAvailableWithout(unavailableNodes: number, random: Random): void {
     const sim = this.#sim;
-    if (sim.bugs.length > 0) return;
-    const core = new Core(sim, random, outside);
-    sim.calm();
-    core.separate();
-    const isReady = (): boolean => core.areUp || sim.bugs.length > 0;
+    if (sim.exceptions.length > 0) return;
+    const subset = new HealthySubset(sim, random, unavailableNodes);
+    sim.disableFaults();
+    subset.isolate();
+    const isReady = (): boolean => subset.areUp || sim.exceptions.length > 0;
     sim.runUntil(isReady, { within: BOOT_WITHIN_MS });
-    this.#runFor(NOTICED_WITHIN_MS);
+    this.#runFor(FAILURE_DETECTION_MS);
     // Not before: that rows were put back a node may learn from a peer that knows a younger boot.
-    core.leaveOutUnsettled();
-    for (const node of core.members) this.#mustServe(core, node);
-    core.reunite();
+    subset.excludeRestoring();
+    for (const node of subset.members) this.#expectAvailable(subset, node);
+    subset.heal();
   }
 
-  #mustServe(core: Core, node: NodeId): void {
+  #expectAvailable(subset: HealthySubset, node: NodeId): void {
     const sim = this.#sim;
-    const attempts: Attempt[] = [];
-    for (const [index, place] of this.#places.entries()) {
-      const aim = core.aimAt(place, index % 2 === 0);
-      if (aim === undefined) sim.note("core/left-alone");
-      else attempts.push(new Attempt(sim, node, place, aim));
+    const probes: LivenessProbe[] = [];
+    for (const [index, target] of this.#targets.entries()) {
+      const goal = subset.goalFor(target, index % 2 === 0);
+      if (goal === undefined) sim.countEvent("subset/skipped");
+      else probes.push(new LivenessProbe(sim, node, target, goal));
     }
     // What is found to be damaged only now may leave too few. And a change of the layout goes on
     // meanwhile: who has left it serves nobody.
-    const isFutile = ({ place, aim }: Attempt): boolean =>
-      !sim.members.includes(node) || core.unattainable(place, aim) !== undefined;
-    this.#untilDone(attempts, isFutile);
-    for (const attempt of attempts) {
-      sim.note(`core/${attempt.aim}`);
-      if (attempt.isDone || isFutile(attempt)) continue;
+    const isInfeasible = ({ target, goal }: LivenessProbe): boolean =>
+      !sim.members.includes(node) || subset.infeasibleReason(target, goal) !== undefined;
+    this.#untilDone(probes, isInfeasible);
+    for (const probe of probes) {
+      sim.countEvent(`subset/${probe.goal}`);
+      if (probe.isDone || isInfeasible(probe)) continue;
       const detail =
-        `${attempt.describe()} did not succeed in ${SUCCEED_WITHIN_MS} ms, ` +
-        `with ${core.members.join(" ")} left`;
-      this.#found("liveness", attempt.aim === "write" ? "L2" : "L1", detail);
+        `${probe.describe()} did not succeed in ${SUCCEED_WITHIN_MS} ms, ` +
+        `with ${subset.members.join(" ")} left`;
+      this.#report("liveness", probe.goal === "write" ? "L2" : "L1", detail);
     }
   }
 
   /** A boot that trouble has slowed down goes on at its pace. */
-  #mustBoot(): void {
+  #expectBoot(): void {
     const sim = this.#sim;
-    const areUp = (): boolean => sim.areAllUp || sim.bugs.length > 0;
+    const areUp = (): boolean => sim.areAllUp || sim.exceptions.length > 0;
     if (sim.runUntil(areUp, { within: BOOT_WITHIN_MS })) return;
     for (const node of sim.nodes.filter((each) => !sim.isUp(each))) {
-      this.#found("liveness", "L1", `${node} did not boot in ${BOOT_WITHIN_MS} ms`);
+      this.#report("liveness", "L1", `${node} did not boot in ${BOOT_WITHIN_MS} ms`);
     }
   }
 
   /** A change of the layout goes on to its end, and everybody has what it owns and nothing else. */
-  #mustSettle(): void {
+  #expectRebalanced(): void {
     const sim = this.#sim;
     // Who leaves brings home what it keeps for others, also to rows that have to be mended first.
     this.#until(
-      () => sim.isSettled,
-      SETTLE_WITHIN_MS,
-      () => this.#readWhatDiffers(),
+      () => sim.isRebalanced,
+      REBALANCE_WITHIN_MS,
+      () => this.#readDivergentKeys(),
     );
-    if (sim.isSettled || !this.#isWell) return;
+    if (sim.isRebalanced || !this.#isHealthy) return;
     const { epoch, change } = sim.layout;
     const stages = change === undefined ? "no change is under way" : change.stages.join("");
-    const detail = `layout ${epoch} did not settle in ${SETTLE_WITHIN_MS} ms: ${stages}`;
-    this.#found("liveness", "L1", `${detail}; ${sim.layoutWaits}`);
+    const detail = `layout ${epoch} did not settle in ${REBALANCE_WITHIN_MS} ms: ${stages}`;
+    this.#report("liveness", "L1", `${detail}; ${sim.layoutBlockers}`);
   }
 
   /**
@@ -261,60 +265,61 @@ class Run {
    * after the other. Every second key is only read, so that what trouble left behind, siblings and
    * deletions, is still there to be judged.
    */
-  #mustSucceed(): void {
+  #expectQuorumOperations(): void {
     const sim = this.#sim;
     for (const node of sim.members) {
-      const attempts = this.#places.map(
-        (place, index) =>
-          new Attempt(sim, node, place, index % 2 === 0 ? "read and write" : "read"),
+      const probes = this.#targets.map(
+        (target, index) =>
+          new LivenessProbe(sim, node, target, index % 2 === 0 ? "read-write" : "read"),
       );
-      this.#untilDone(attempts);
+      this.#untilDone(probes);
       // By a change that was agreed on late.
       if (!sim.members.includes(node)) continue;
-      for (const attempt of attempts.filter(({ isDone }) => !isDone)) {
-        const detail = `${attempt.describe()} did not succeed in ${SUCCEED_WITHIN_MS} ms`;
-        this.#found("liveness", "L1", detail);
+      for (const probe of probes.filter(({ isDone }) => !isDone)) {
+        const detail = `${probe.describe()} did not succeed in ${SUCCEED_WITHIN_MS} ms`;
+        this.#report("liveness", "L1", detail);
       }
     }
   }
 
   #untilDone(
-    attempts: readonly Attempt[],
-    isFutile: (attempt: Attempt) => boolean = () => false,
+    probes: readonly LivenessProbe[],
+    isInfeasible: (probe: LivenessProbe) => boolean = () => false,
   ): void {
     const sim = this.#sim;
     const areDone = (): boolean => {
-      for (const attempt of attempts) attempt.look(sim.now, () => isFutile(attempt));
-      return attempts.every(({ isDone }) => isDone);
+      for (const probe of probes) probe.poll(sim.now, () => isInfeasible(probe));
+      return probes.every(({ isDone }) => isDone);
     };
-    const turns = (): number => attempts.reduce((sum, attempt) => sum + attempt.turns, 0);
+    const feasibilityChanges = (): number =>
+      probes.reduce((sum, probe) => sum + probe.feasibilityChanges, 0);
     // What is found to be futile has held up the others for all of its own time, where a node takes
     // few at a time; what is futile no longer, since a row was mended, begins only now.
     let before: number;
     do {
-      before = turns();
+      before = feasibilityChanges();
       if (sim.runUntil(areDone, { within: SUCCEED_WITHIN_MS })) return;
-    } while (turns() > before && this.#isWell);
+    } while (feasibilityChanges() > before && this.#isHealthy);
   }
 
-  get #places(): readonly Place[] {
-    return Workload.places(this.#options.workload);
+  get #targets(): readonly WorkloadKey[] {
+    return RandomWorkload.targets(this.#options.workload);
   }
 
   /**
    * What was kept for nodes that could not be reached is brought to them. Beside that, reading is
    * all that mends so far: each owner reads all others until they agree.
    */
-  #mustConverge(): void {
+  #expectConvergence(): void {
     const sim = this.#sim;
     const isDone = (): boolean => sim.converged && sim.hints.length === 0;
-    this.#until(isDone, CONVERGE_WITHIN_MS, () => this.#readWhatDiffers());
+    this.#until(isDone, CONVERGE_WITHIN_MS, () => this.#readDivergentKeys());
     for (const { node, key } of sim.hints) {
       const detail = `${node} still keeps a hint of ${key} after ${CONVERGE_WITHIN_MS} ms`;
-      this.#found("liveness", "L1", detail);
+      this.#report("liveness", "L1", detail);
     }
-    for (const key of sim.keys.filter((each) => !sim.agreeOn(each))) {
-      this.#found(
+    for (const key of sim.keys.filter((each) => !sim.isConverged(each))) {
+      this.#report(
         "liveness",
         "L1",
         `the owners of ${key} still differ after ${CONVERGE_WITHIN_MS} ms`,
@@ -322,11 +327,11 @@ class Run {
     }
   }
 
-  #readWhatDiffers(): void {
+  #readDivergentKeys(): void {
     const sim = this.#sim;
-    for (const { key, mode, id } of this.#places) {
-      if (sim.agreeOn(id)) continue;
-      for (const node of sim.owners(id)) {
+    for (const { key, mode, id } of this.#targets) {
+      if (sim.isConverged(id)) continue;
+      for (const node of sim.replicas(id)) {
         this.#reader.get(key, { mode, node, r: "all" });
         // A damaged row fails a read of all; one that needs fewer finds it and mends it.
         this.#reader.get(key, { mode, node, r: "one" });
@@ -335,64 +340,64 @@ class Run {
   }
 
   /** With everybody there, nothing that was deleted needs to be remembered. */
-  #mustForget(): void {
+  #expectTombstoneGc(): void {
     // What is red already need not be waited for as well.
     if (this.#findings.length > 0) return;
     const sim = this.#sim;
-    this.#until(() => sim.tombstones.length === 0, FORGET_WITHIN_MS);
+    this.#until(() => sim.tombstones.length === 0, GC_WITHIN_MS);
     for (const { node, key } of sim.tombstones) {
-      const detail = `${node} still has the tombstone of ${key} after ${FORGET_WITHIN_MS} ms`;
-      this.#found("liveness", "B3", detail);
+      const detail = `${node} still has the tombstone of ${key} after ${GC_WITHIN_MS} ms`;
+      this.#report("liveness", "B3", detail);
     }
   }
 
-  #mustBeAtRest(): void {
-    for (const { entry } of this.#sim.owed) {
+  #expectIdle(): void {
+    for (const { entry } of this.#sim.pendingOperations) {
       const { operation, key, client, sequence } = entry;
-      const what = `${operation} ${key} of ${client} (number ${sequence})`;
-      this.#found("liveness", "L1", `${entry.node} never replied to ${what}`);
+      const description = `${operation} ${key} of ${client} (number ${sequence})`;
+      this.#report("liveness", "L1", `${entry.node} never replied to ${description}`);
     }
   }
 
-  #judge(): void {
+  #runCheckers(): void {
     const sim = this.#sim;
     sim.phase = "done";
-    for (const { node, input, at, error } of sim.bugs) {
+    for (const { node, input, at, error } of sim.exceptions) {
       const where = error.stack ?? error.message;
-      this.#found("crash", "node", `${node} at ${at} ms, given a ${input}: ${where}`);
+      this.#report("crash", "node", `${node} at ${at} ms, given a ${input}: ${where}`);
     }
-    if (sim.bugs.length > 0) return;
+    if (sim.exceptions.length > 0) return;
     for (const checker of this.#checkers) {
-      for (const detail of checker.finish(sim)) this.#found("safety", checker.id, detail);
+      for (const detail of checker.finish(sim)) this.#report("safety", checker.id, detail);
     }
   }
 
-  #summary({ stepsDone }: Workload, { strikesDone, hits }: Nemesis): RunResult {
+  #summary({ stepsDone }: RandomWorkload, { injections, hits }: Nemesis): RunResult {
     const sim = this.#sim;
-    const operations: Record<Status, number> = { open: 0, ok: 0, fail: 0, info: 0 };
+    const operations: Record<OperationStatus, number> = { open: 0, ok: 0, fail: 0, info: 0 };
     for (const { status } of [...sim.history, ...sim.registerHistory]) operations[status]++;
     return {
       seed: this.#seed,
       options: this.#options,
-      verdict: gravest(this.#findings),
+      verdict: worstVerdict(this.#findings),
       findings: this.#findings,
       events: sim.events,
       virtualMs: sim.now,
       operations,
       steps: stepsDone,
-      strikes: strikesDone,
+      injections,
       hits,
       faults: sim.faults,
-      facts: sim.factDetails,
+      eventCounts: sim.eventDetails,
       checked: new Map(this.#checkers.map(({ id, checked }) => [id, checked])),
       traceHash: sim.traceHash,
     };
   }
 
   /** In rounds, while anything can happen: time stands still once a node has thrown. */
-  #until(isSo: () => boolean, withinMs: number, beforeRound: () => void = () => {}): void {
+  #until(condition: () => boolean, withinMs: number, beforeRound: () => void = () => {}): void {
     const end = this.#sim.now + withinMs;
-    while (!isSo() && this.#sim.now < end && this.#isWell) {
+    while (!condition() && this.#sim.now < end && this.#isHealthy) {
       beforeRound();
       this.#runFor(ROUND_MS);
     }
@@ -400,20 +405,20 @@ class Run {
 
   #runFor(ms: number): void {
     const end = this.#sim.now + ms;
-    while (this.#sim.now < end && this.#sim.bugs.length === 0) {
+    while (this.#sim.now < end && this.#sim.exceptions.length === 0) {
       if (this.#sim.events > EVENTS_MAX) {
-        return this.#found("liveness", "L1", `no rest after ${EVENTS_MAX} events`);
+        return this.#report("liveness", "L1", `no rest after ${EVENTS_MAX} events`);
       }
       this.#sim.runFor(Math.min(1_000, end - this.#sim.now));
     }
   }
 
-  #found(verdict: Finding["verdict"], checker: string, detail: string): void {
+  #report(verdict: Finding["verdict"], checker: string, detail: string): void {
     this.#findings.push({ verdict, checker, detail });
   }
 }
 
-function gravest(findings: readonly Finding[]): Verdict {
+function worstVerdict(findings: readonly Finding[]): Verdict {
   for (const verdict of ["crash", "safety", "liveness"] as const) {
     if (findings.some((finding) => finding.verdict === verdict)) return verdict;
   }

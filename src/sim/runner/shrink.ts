@@ -17,9 +17,9 @@
 import { assert } from "../../core/base/assert.ts";
 import type { NemesisOptions } from "./nemesis.ts";
 import { PLANS } from "./nemesis.ts";
-import type { Finding, RunExtras, RunResult } from "./run.ts";
+import type { Finding, RunHooks, RunResult } from "./run.ts";
 import { runSeed } from "./run.ts";
-import { QUICK_DISK } from "../storage/storage.ts";
+import { FAST_DISK } from "../storage/simulated-engine.ts";
 import type { RunOptions } from "./swarm.ts";
 import { drawRun, withModel } from "./swarm.ts";
 
@@ -29,11 +29,11 @@ export interface ShrinkStep {
   /** What was left out. */
   readonly reduction: string;
   /** It still fails: the smaller run is kept. */
-  readonly kept: boolean;
+  readonly isAccepted: boolean;
   readonly smallest: RunResult;
 }
 
-export interface ShrinkOptions extends RunExtras {
+export interface ShrinkOptions extends RunHooks {
   readonly runsMax?: number;
   readonly options?: RunOptions;
 }
@@ -45,43 +45,43 @@ const RUNS_MAX = 500;
 /** Yields every attempt, returns the smallest run that fails as the first did. */
 export function* shrink(
   seed: number,
-  given: ShrinkOptions = {},
+  shrinkOptions: ShrinkOptions = {},
 ): Generator<ShrinkStep, RunResult, undefined> {
-  const search = new Search(seed, given);
-  for (let before = -1; before !== search.kept;) {
-    before = search.kept;
-    yield* search.whole();
-    yield* search.strikes();
+  const search = new Shrinker(seed, shrinkOptions);
+  for (let before = -1; before !== search.acceptedCount;) {
+    before = search.acceptedCount;
+    yield* search.reduceOptions();
+    yield* search.injections();
     yield* search.steps();
   }
   return search.smallest;
 }
 
-class Search {
+class Shrinker {
   smallest: RunResult;
   /** How many reductions were kept. */
-  kept = 0;
+  acceptedCount = 0;
   readonly #seed: number;
-  readonly #given: ShrinkOptions;
+  readonly #shrinkOptions: ShrinkOptions;
   readonly #failure: Finding;
   #runs = 1;
 
-  constructor(seed: number, given: ShrinkOptions) {
+  constructor(seed: number, shrinkOptions: ShrinkOptions) {
     this.#seed = seed;
-    this.#given = given;
-    this.smallest = runSeed(seed, given.options ?? drawRun(seed), given);
+    this.#shrinkOptions = shrinkOptions;
+    this.smallest = runSeed(seed, shrinkOptions.options ?? drawRun(seed), shrinkOptions);
     const failure = this.smallest.findings[0];
     assert(failure !== undefined, "seed {} does not fail: there is nothing to shrink", seed);
     this.#failure = failure;
   }
 
-  *whole(): Shrinking {
+  *reduceOptions(): Shrinking {
     for (const { name, reduce } of REDUCTIONS) {
       // One that helped is tried again at once: halving goes on while it may.
-      for (let helps = true; helps;) {
+      for (let stillFails = true; stillFails;) {
         const options = reduce(this.smallest.options);
         if (options === undefined) break;
-        helps = yield* this.#attempt(name, options);
+        stillFails = yield* this.#attempt(name, options);
       }
     }
   }
@@ -90,19 +90,19 @@ class Search {
     yield* this.#without(
       "steps",
       () => this.smallest.steps,
-      (options, left) => {
-        const skipped = [...options.workload.skipped, ...left];
+      (options, omitted) => {
+        const skipped = [...options.workload.skipped, ...omitted];
         return withWorkload(options, { skipped });
       },
     );
   }
 
-  *strikes(): Shrinking {
+  *injections(): Shrinking {
     yield* this.#without(
       "strikes",
-      () => this.smallest.strikes,
-      (options, left) => {
-        const skipped = [...options.nemesis.skipped, ...left];
+      () => this.smallest.injections,
+      (options, omitted) => {
+        const skipped = [...options.nemesis.skipped, ...omitted];
         return { ...options, nemesis: { ...options.nemesis, skipped } };
       },
     );
@@ -112,37 +112,37 @@ class Search {
   *#without<Item>(
     name: string,
     items: () => readonly Item[],
-    leaveOut: (options: RunOptions, left: readonly Item[]) => RunOptions,
+    omit: (options: RunOptions, omitted: readonly Item[]) => RunOptions,
   ): Shrinking {
     for (let size = Math.ceil(items().length / 2); size >= 1; size = Math.floor(size / 2)) {
       for (let at = 0; at < items().length;) {
-        const left = items().slice(at, at + size);
-        const options = leaveOut(this.smallest.options, left);
-        const helps = yield* this.#attempt(`${left.length} ${name}`, options);
-        if (!helps) at += size;
-        if (this.#isSpent) return;
+        const omitted = items().slice(at, at + size);
+        const options = omit(this.smallest.options, omitted);
+        const stillFails = yield* this.#attempt(`${omitted.length} ${name}`, options);
+        if (!stillFails) at += size;
+        if (this.#isExhausted) return;
       }
     }
   }
 
   *#attempt(reduction: string, options: RunOptions): Generator<ShrinkStep, boolean, undefined> {
-    if (this.#isSpent) return false;
-    const attempt = runSeed(this.#seed, options, this.#given);
+    if (this.#isExhausted) return false;
+    const attempt = runSeed(this.#seed, options, this.#shrinkOptions);
     this.#runs++;
-    const kept = attempt.findings.some(
+    const acceptedCount = attempt.findings.some(
       ({ verdict, checker }) =>
         verdict === this.#failure.verdict && checker === this.#failure.checker,
     );
-    if (kept) {
+    if (acceptedCount) {
       this.smallest = attempt;
-      this.kept++;
+      this.acceptedCount++;
     }
-    yield { runs: this.#runs, reduction, kept, smallest: this.smallest };
-    return kept;
+    yield { runs: this.#runs, reduction, isAccepted: acceptedCount, smallest: this.smallest };
+    return acceptedCount;
   }
 
-  get #isSpent(): boolean {
-    return this.#runs >= (this.#given.runsMax ?? RUNS_MAX);
+  get #isExhausted(): boolean {
+    return this.#runs >= (this.#shrinkOptions.runsMax ?? RUNS_MAX);
   }
 }
 
@@ -165,7 +165,7 @@ const REDUCTIONS: readonly Reduction[] = [
   })),
   { name: "the log", reduce: withoutLog },
   { name: "the wire codec", reduce: withoutWire },
-  { name: "a slow disk", reduce: withQuickDisk },
+  { name: "a slow disk", reduce: withFastDisk },
   { name: "retries", reduce: withoutRetries },
   { name: "updates", reduce: withoutUpdates },
   { name: "one client", reduce: oneClientLess },
@@ -196,9 +196,9 @@ function withoutLog(options: RunOptions): RunOptions | undefined {
   return options.simulation.storage === "log" ? withModel(options) : undefined;
 }
 
-function withQuickDisk(options: RunOptions): RunOptions | undefined {
-  const isQuick = options.simulation.disk === QUICK_DISK;
-  return isQuick ? undefined : withSimulation(options, { disk: QUICK_DISK });
+function withFastDisk(options: RunOptions): RunOptions | undefined {
+  const isQuick = options.simulation.disk === FAST_DISK;
+  return isQuick ? undefined : withSimulation(options, { disk: FAST_DISK });
 }
 
 function withoutRetries(options: RunOptions): RunOptions | undefined {

@@ -9,8 +9,8 @@ const PINNED = [
   "simulation.disk.stallRate 0.018",
   "workload.clients 5",
   "workload.w one quorum all",
-  "nemesis.crashes.everyMs 500",
-  "nemesis.pauses.lastsMsMax 20000",
+  "nemesis.crashes.intervalMsMean 500",
+  "nemesis.pauses.durationMsMax 20000",
 ];
 
 test("swarm: a seed always draws the same options, and seeds differ", () => {
@@ -20,7 +20,7 @@ test("swarm: a seed always draws the same options, and seeds differ", () => {
 });
 
 test("swarm: fewer nodes may forget than the smallest write quorum has members", () => {
-  let forgetfulRuns = 0;
+  let dataLossRuns = 0;
   for (let seed = 0; seed < 1_000; seed++) {
     const { nemesis, workload, simulation } = drawRun(seed);
     const replicas = simulation.replicas!;
@@ -29,11 +29,11 @@ test("swarm: fewer nodes may forget than the smallest write quorum has members",
       if (level === "all") return replicas;
       return typeof level === "number" ? level : Math.floor(replicas / 2) + 1;
     });
-    assert.ok(nemesis.forgetful < Math.min(...counts), `seed ${seed}`);
-    if (nemesis.forgetful > 0) forgetfulRuns++;
-    assert.ok(nemesis.forgetful > 0 || nemesis.damage === undefined, `seed ${seed}`);
+    assert.ok(nemesis.dataLossNodes < Math.min(...counts), `seed ${seed}`);
+    if (nemesis.dataLossNodes > 0) dataLossRuns++;
+    assert.ok(nemesis.dataLossNodes > 0 || nemesis.damage === undefined, `seed ${seed}`);
   }
-  assert.ok(forgetfulRuns > 300, `only ${forgetfulRuns} of 1000 runs lose any memory`);
+  assert.ok(dataLossRuns > 300, `only ${dataLossRuns} of 1000 runs lose any memory`);
 });
 
 test("swarm: a run leaves most faults out, and every fault is in some run", () => {

@@ -10,9 +10,9 @@
  */
 import { Random } from "../../core/base/random.ts";
 import { levelCount } from "../../core/replication/coordinator/quorum.ts";
-import { LEASE_BLOCK } from "../../core/model/causality/epochs.ts";
+import { LEASE_BLOCK } from "../../core/model/causality/epoch-lease.ts";
 import type { BucketMode, Level } from "../../core/protocol/requests.ts";
-import { HARMS } from "../storage/node-storage.ts";
+import { CORRUPTIONS } from "../storage/simulated-storage.ts";
 import type { NemesisOptions, PartitionKind } from "./nemesis.ts";
 import type { NetworkOptions } from "../cluster/network.ts";
 import type { SimulationOptions } from "../cluster/settings.ts";
@@ -27,10 +27,10 @@ export interface RunOptions {
   /** They go on beyond that until so many strikes have hit, at most `SAFETY_STRETCH` as long. */
   readonly hitsMin?: number;
   /** How many nodes stay away for a while when faults have ended, and the others must serve. */
-  readonly outside?: number;
+  readonly unavailableNodes?: number;
 }
 
-export const SAFETY_STRETCH = 8;
+export const SAFETY_EXTENSION_MAX = 8;
 
 const MODES: readonly (readonly BucketMode[])[] = [
   ["overwrite"],
@@ -52,7 +52,7 @@ export const LEVELS: readonly (readonly Level[])[] = [
 ];
 
 /** A log takes several times the time of a model. */
-const LOG_SHARE = 0.25;
+const LOG_RATIO = 0.25;
 
 /** Each name is drawn for itself; calling twice with one name answers the same. */
 class Draws {
@@ -86,13 +86,13 @@ export function drawRun(seed: number): RunOptions {
   const draws = new Draws(seed);
   const workload = drawWorkload(draws);
   const simulation = drawSimulation(seed, draws);
-  const forgetfulMax = smallestWrite(workload, simulation.replicas ?? 3) - 1;
+  const dataLossNodesMax = minWriteQuorum(workload, simulation.replicas ?? 3) - 1;
   return {
     simulation,
     workload,
     nemesis: {
-      ...drawNemesis(draws, Math.min(forgetfulMax, (simulation.nodes ?? 5) - 1)),
-      ...(simulation.storage === "log" ? drawDiskTrouble(draws) : NO_DISK_TROUBLE),
+      ...drawNemesis(draws, Math.min(dataLossNodesMax, (simulation.nodes ?? 5) - 1)),
+      ...(simulation.storage === "log" ? drawDiskFaults(draws) : NO_DISK_FAULT_OPTIONS),
     },
     safetyMs: 30_000,
   };
@@ -104,7 +104,7 @@ export function withModel(options: RunOptions): RunOptions {
   return {
     ...options,
     simulation: { ...simulation, storage: "model" },
-    nemesis: { ...nemesis, ...NO_DISK_TROUBLE },
+    nemesis: { ...nemesis, ...NO_DISK_FAULT_OPTIONS },
   };
 }
 
@@ -116,7 +116,7 @@ export function describeRun(options: RunOptions): string {
 }
 
 /** The smallest number of owners that any write of the run waits for. */
-export function smallestWrite(workload: Pick<WorkloadOptions, "w">, replicas: number): number {
+export function minWriteQuorum(workload: Pick<WorkloadOptions, "w">, replicas: number): number {
   const counts = workload.w.map((level) =>
     levelCount(level === "default" ? "quorum" : level, replicas),
   );
@@ -134,34 +134,34 @@ function drawSimulation(seed: number, draws: Draws): SimulationOptions {
     placement: draws.pick("placement", ["balanced", "ring"]),
     config: {
       requestTimeoutMs: draws.pick("requestTimeoutMs", [1_000, 1_000, 250, 3_000]),
-      spareAfterMs: draws.pick("spareAfterMs", [20, 20, 1, 200]),
-      hedgeShare: draws.pick("hedgeShare", [0.05, 0.05, 0, 1]),
+      speculativeReadDelayMs: draws.pick("spareAfterMs", [20, 20, 1, 200]),
+      hedgeRatio: draws.pick("hedgeShare", [0.05, 0.05, 0, 1]),
       siblingsMax: draws.pick("siblingsMax", [100, 8, 3]),
       inFlightMax: draws.pick("inFlightMax", [4_096, 4_096, 2]),
       pr: draws.pick("pr", ["one", "one", "one", "all"]),
       pw: draws.pick("pw", ["one", "one", "one", "all"]),
     },
-    purge: {
-      everyMs: draws.pick("purgeEveryMs", [300, 1_000, 5_000]),
-      eraMs: draws.pick("eraMs", [1_000, 1_000, 3_000, 100]),
-      roundMs: draws.pick("purgeRoundMs", [2_000, 10_000]),
-      repeatMs: 200,
+    tombstoneGc: {
+      intervalMs: draws.pick("purgeEveryMs", [300, 1_000, 5_000]),
+      gcEpochMs: draws.pick("eraMs", [1_000, 1_000, 3_000, 100]),
+      roundTimeoutMs: draws.pick("purgeRoundMs", [2_000, 10_000]),
+      resendMs: 200,
       keysMax: draws.pick("purgeKeysMax", [4_096, 2]),
-      rememberedMax: draws.pick("purgeRememberedMax", [65_536, 2]),
-      expireMs: draws.pick("purgeExpireMs", [1_000, 5_000]),
+      trackedMax: draws.pick("purgeRememberedMax", [65_536, 2]),
+      expiryScanMs: draws.pick("purgeExpireMs", [1_000, 5_000]),
       sliceRows: draws.pick("purgeSliceRows", [256, 1]),
     },
-    forgetting: {
+    registerGc: {
       // Shorter than is of use: it must be safe at any moment.
-      restMs: draws.pick("forgetRestMs", [0, 100, 3_000]),
-      walkEveryMs: draws.pick("forgetWalkMs", [1_000, 5_000]),
-      restingMax: draws.pick("forgetRestingMax", [16_384, 2]),
+      graceMs: draws.pick("forgetRestMs", [0, 100, 3_000]),
+      scanIntervalMs: draws.pick("forgetWalkMs", [1_000, 5_000]),
+      candidatesMax: draws.pick("forgetRestingMax", [16_384, 2]),
       sliceRows: draws.pick("forgetSliceRows", [64, 1]),
     },
     network: drawNetwork(draws),
     connections: {
       connectMs: draws.pick("connectMs", [1, 10, 100]),
-      goodbyeMs: draws.pick("goodbyeMs", [1, 10, 100]),
+      disconnectMs: draws.pick("goodbyeMs", [1, 10, 100]),
       timeoutMs: draws.maybe("connectionTimeoutMs", 0.5, (random) => random.between(100, 5_000)),
     },
     disk: {
@@ -174,11 +174,11 @@ function drawSimulation(seed: number, draws: Draws): SimulationOptions {
       offsetMsMax: draws.pick("wallOffsetMs", [0, 100, 5_000]),
       driftPpmMax: draws.pick("wallDriftPpm", [0, 200]),
     },
-    storage: draws.of("storage").chance(LOG_SHARE) ? "log" : "model",
+    storage: draws.of("storage").chance(LOG_RATIO) ? "log" : "model",
     log: {
       segmentBytes: draws.pick("segmentBytes", [1_024, 4_096, 16_384]),
       reserveBytes: draws.pick("reserveBytes", [2_048, 8_192]),
-      recentBytes: draws.pick("recentBytes", [1_024, 4_096]),
+      tailCacheBytes: draws.pick("recentBytes", [1_024, 4_096]),
       chunkBytes: 512,
     },
     leaseBlock: draws.pick("leaseBlock", [LEASE_BLOCK, LEASE_BLOCK, 2, 8]),
@@ -217,7 +217,7 @@ function drawWorkload(draws: Draws): WorkloadOptions {
     foreignContextRate: draws.pick("foreignContextRate", [0, 0.1, 0.5]),
     r: draws.pick("r", LEVELS),
     w: draws.pick("w", LEVELS),
-    ownerRate: draws.pick("ownerRate", [0, 0.5, 1]),
+    replicaRate: draws.pick("ownerRate", [0, 0.5, 1]),
     timeoutMs: draws.pick("timeoutMs", [[0], [0, 50], [0, 500, 2_000]]),
     retries: draws.pick("retries", [[0], [0], [1], [0, 1, 5]]),
     updateRate: draws.pick("updateRate", [0, 0, 0.2, 1]),
@@ -228,12 +228,16 @@ function drawWorkload(draws: Draws): WorkloadOptions {
   };
 }
 
-function drawNemesis(draws: Draws, forgetfulMax: number): Omit<NemesisOptions, keyof DiskTrouble> {
-  const forgetful = forgetfulMax <= 0 ? 0 : draws.pick("forgetful", [0, 1, 1, forgetfulMax]);
+function drawNemesis(
+  draws: Draws,
+  dataLossNodesMax: number,
+): Omit<NemesisOptions, keyof DiskFaultOptions> {
+  const dataLossNodes =
+    dataLossNodesMax <= 0 ? 0 : draws.pick("forgetful", [0, 1, 1, dataLossNodesMax]);
   return {
     partitions: draws.maybe("partitions", 0.5, (random) => ({
-      everyMs: random.pick([1_000, 4_000, 10_000]),
-      lastsMsMax: random.pick([500, 3_000, 15_000]),
+      intervalMsMean: random.pick([1_000, 4_000, 10_000]),
+      durationMsMax: random.pick([500, 3_000, 15_000]),
       kinds: random.pick<readonly PartitionKind[]>([
         ["split"],
         ["isolate"],
@@ -243,65 +247,69 @@ function drawNemesis(draws: Draws, forgetfulMax: number): Omit<NemesisOptions, k
       oneWayRate: random.pick([0, 0.3, 1]),
     })),
     clogs: draws.maybe("clogs", 0.3, (random) => ({
-      everyMs: random.pick([300, 2_000]),
-      lastsMsMax: random.pick([200, 2_000, 10_000]),
+      intervalMsMean: random.pick([300, 2_000]),
+      durationMsMax: random.pick([200, 2_000, 10_000]),
     })),
     crashes: draws.maybe("crashes", 0.6, (random) => ({
-      everyMs: random.pick([500, 2_000, 8_000]),
-      lastsMsMax: random.pick([10, 1_000, 10_000]),
+      intervalMsMean: random.pick([500, 2_000, 8_000]),
+      durationMsMax: random.pick([10, 1_000, 10_000]),
       silentRate: random.pick([0, 0.3, 1]),
       stopRate: random.pick([0, 0.3, 0.8]),
-      forgetRate: random.pick([0.2, 0.6, 1]),
+      dataLossRate: random.pick([0.2, 0.6, 1]),
     })),
     pauses: draws.maybe("pauses", 0.3, (random) => ({
-      everyMs: random.pick([1_000, 5_000]),
-      lastsMsMax: random.pick([100, 2_000, 20_000]),
+      intervalMsMean: random.pick([1_000, 5_000]),
+      durationMsMax: random.pick([100, 2_000, 20_000]),
     })),
     slowness: draws.maybe("slowness", 0.3, (random) => ({
-      everyMs: random.pick([1_000, 5_000]),
-      lastsMsMax: random.pick([1_000, 10_000]),
+      intervalMsMean: random.pick([1_000, 5_000]),
+      durationMsMax: random.pick([1_000, 10_000]),
       factorMax: random.pick([10, 100]),
     })),
     slowDisks: draws.maybe("slowDisks", 0.3, (random) => ({
-      everyMs: random.pick([500, 3_000]),
-      lastsMsMax: random.pick([1_000, 10_000]),
+      intervalMsMean: random.pick([500, 3_000]),
+      durationMsMax: random.pick([1_000, 10_000]),
       syncMsMax: random.pick([50, 1_000]),
     })),
     fullDisks: draws.maybe("fullDisks", 0.3, (random) => ({
-      everyMs: random.pick([500, 3_000]),
-      lastsMsMax: random.pick([300, 3_000, 20_000]),
+      intervalMsMean: random.pick([500, 3_000]),
+      durationMsMax: random.pick([300, 3_000, 20_000]),
     })),
-    damage: draws.maybe("damage", forgetful === 0 ? 0 : 0.4, (random) => ({
-      everyMs: random.pick([200, 2_000]),
-      lastsMsMax: 0,
+    damage: draws.maybe("damage", dataLossNodes === 0 ? 0 : 0.4, (random) => ({
+      intervalMsMean: random.pick([200, 2_000]),
+      durationMsMax: 0,
     })),
     wallJumps: draws.maybe("wallJumps", 0.3, (random) => ({
-      everyMs: random.pick([2_000, 10_000]),
-      lastsMsMax: 0,
+      intervalMsMean: random.pick([2_000, 10_000]),
+      durationMsMax: 0,
       jumpMsMax: random.pick([1_000, 3_600_000]),
     })),
-    forgetful,
+    dataLossNodes,
     skipped: [],
   };
 }
 
-type DiskTrouble = Pick<NemesisOptions, "harms" | "backups" | "machineRate">;
+type DiskFaultOptions = Pick<NemesisOptions, "harms" | "backups" | "powerLossRate">;
 
 /** A model has no disk that could have it. */
-const NO_DISK_TROUBLE: DiskTrouble = { harms: undefined, backups: undefined, machineRate: 0 };
+const NO_DISK_FAULT_OPTIONS: DiskFaultOptions = {
+  harms: undefined,
+  backups: undefined,
+  powerLossRate: 0,
+};
 
-function drawDiskTrouble(draws: Draws): DiskTrouble {
+function drawDiskFaults(draws: Draws): DiskFaultOptions {
   return {
     harms: draws.maybe("harms", 0.8, (random) => ({
-      everyMs: random.pick([300, 1_000, 5_000]),
-      lastsMsMax: 0,
-      kinds: random.chance(0.7) ? HARMS : [random.pick(HARMS)],
+      intervalMsMean: random.pick([300, 1_000, 5_000]),
+      durationMsMax: 0,
+      kinds: random.chance(0.7) ? CORRUPTIONS : [random.pick(CORRUPTIONS)],
     })),
     backups: draws.maybe("backups", 0.5, (random) => ({
-      everyMs: random.pick([1_000, 10_000]),
-      lastsMsMax: 0,
+      intervalMsMean: random.pick([1_000, 10_000]),
+      durationMsMax: 0,
     })),
-    machineRate: draws.pick("machineRate", [0.5, 1, 0.1]),
+    powerLossRate: draws.pick("machineRate", [0.5, 1, 0.1]),
   };
 }
 

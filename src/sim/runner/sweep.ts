@@ -8,7 +8,7 @@
 import { DISK_FAULTS } from "../storage/disk/disk-faults.ts";
 import type { FaultKind } from "../cluster/faults.ts";
 import { FAULT_KINDS } from "../cluster/faults.ts";
-import type { RunExtras, RunResult, Verdict } from "./run.ts";
+import type { RunHooks, RunResult, Verdict } from "./run.ts";
 import { runSeed } from "./run.ts";
 import { drawRun } from "./swarm.ts";
 
@@ -22,9 +22,9 @@ export interface SweepSummary {
   readonly operations: ReadonlyMap<string, number>;
   /** Strikes of the nemesis that did something, and the fewest of a run. */
   readonly hits: number;
-  readonly hitsLeast: number;
+  readonly fewestHits: number;
   readonly faults: ReadonlyMap<FaultKind, number>;
-  readonly facts: ReadonlyMap<string, number>;
+  readonly eventCounts: ReadonlyMap<string, number>;
   readonly checked: ReadonlyMap<string, number>;
   /** What should have happened and did not. Empty for a sweep too short to tell. */
   readonly missing: readonly string[];
@@ -32,35 +32,35 @@ export interface SweepSummary {
 }
 
 /** From so many seeds on, everything must have happened. */
-export const SEEDS_ENOUGH = 200;
+export const COVERAGE_SEEDS_MIN = 200;
 
 /** Facts that every sweep must come to, by kind and detail. */
-export const REQUIRED_FACTS: readonly string[] = [
-  "peer-linked",
+export const REQUIRED_EVENTS: readonly string[] = [
+  "peer-connected",
   "peer-lost",
   "dot-minted",
-  "epoch-taken/first",
-  "epoch-taken/boot-floor",
-  "epoch-taken/replica-ahead",
-  "epoch-taken/damaged",
+  "epoch-allocated/first",
+  "epoch-allocated/boot-floor",
+  "epoch-allocated/replica-ahead",
+  "epoch-allocated/damaged",
   "row-damaged",
-  "digest-differed",
+  "digest-mismatch",
   "read-repaired/in-time",
   "read-repaired/late",
-  "spare-asked",
-  "hedge-asked",
+  "speculative-read-sent",
+  "hedge-sent",
   "hedge-won",
   "read-written-back",
   "request-forwarded",
-  "stand-in-asked",
-  "hint-kept",
+  "fallback-requested",
+  "hint-stored",
   "hint-delivered",
   "member-changed",
   "accusation-refuted",
-  "stall-noticed",
+  "stall-detected",
   "tree-built",
-  "exchange-finished",
-  "proven-in-sync",
+  "anti-entropy-finished",
+  "verified-in-sync",
   "message-dropped/unknown-id",
   "siblings-seen",
   "request-finished/found",
@@ -80,26 +80,26 @@ export const REQUIRED_FACTS: readonly string[] = [
 ];
 
 /** From so many seeds on, also what needs several accidents at once. */
-export const SEEDS_MANY = 2_000;
+export const RARE_COVERAGE_SEEDS_MIN = 2_000;
 
-export const RARE_FACTS: readonly string[] = [
-  "epoch-taken/context-ahead",
+export const RARE_EVENTS: readonly string[] = [
+  "epoch-allocated/context-ahead",
   "message-dropped/expired",
   "log-torn",
   "log-rows-damaged",
-  "log-places-lost",
+  "log-regions-lost",
   "boot/copied",
   "boot/restored",
   "boot/damaged",
-  "boot/outlived",
-  "rows-put-back/keep",
-  "rows-put-back/give-up",
+  "boot/superseded",
+  "restore-check/keep",
+  "restore-check/give-up",
 ];
 
 /** Where members come and go. */
 const CHANGE_FAULTS: ReadonlySet<FaultKind> = new Set<FaultKind>([
   "members-changed",
-  "change-turned-back",
+  "change-reverted",
   "change-paused",
 ]);
 
@@ -109,24 +109,24 @@ const RARE_FAULTS: ReadonlySet<FaultKind> = new Set<FaultKind>([
   "restart-restored",
   "restart-copied",
   "boot-failed",
-  "outlived",
+  "superseded",
 ]);
 
 /**
  * A start syncs what it has cut off at once: a crash would have to come within a millisecond of it.
  * What it would do is shown by the tests of the disk.
  */
-const UNSOUGHT_FAULT: FaultKind = "cut-undone";
+const EXEMPT_FAULT: FaultKind = "truncation-undone";
 
 /** Runs the seeds from `from` to `to`, both included. */
 export function* sweep(
   from: number,
   to: number,
-  extras: RunExtras = {},
+  hooks: RunHooks = {},
 ): Generator<RunResult, SweepSummary, undefined> {
   const total = new SweepTotals();
   for (let seed = from; seed <= to; seed++) {
-    const result = runSeed(seed, drawRun(seed), extras);
+    const result = runSeed(seed, drawRun(seed), hooks);
     total.add(result);
     yield result;
   }
@@ -138,41 +138,41 @@ export class SweepTotals {
   readonly #verdicts: Map<Verdict, number> = new Map();
   readonly #operations: Map<string, number> = new Map();
   readonly #faults: Map<FaultKind, number> = new Map();
-  readonly #facts: Map<string, number> = new Map();
+  readonly #eventCounts: Map<string, number> = new Map();
   readonly #checked: Map<string, number> = new Map();
   readonly #failed: number[] = [];
   /** Seeds whose runs had fewer strikes than they should have had. */
-  readonly #tooQuiet: string[] = [];
+  readonly #tooFewFaults: string[] = [];
   /** Runs on registers come to other things, and few of those that others must come to. */
-  #isOfRegisters = false;
+  #isCasRun = false;
   #isElastic = false;
   #hits = 0;
-  #hitsLeast = Infinity;
+  #fewestHits = Infinity;
   #runs = 0;
   #events = 0;
   #virtualMs = 0;
 
   add(result: RunResult): void {
     this.#runs++;
-    if (result.options.workload.modes.includes("cas")) this.#isOfRegisters = true;
+    if (result.options.workload.modes.includes("cas")) this.#isCasRun = true;
     if (result.options.nemesis.changes !== undefined) this.#isElastic = true;
     this.#events += result.events;
     this.#virtualMs += result.virtualMs;
     this.#hits += result.hits;
-    this.#hitsLeast = Math.min(this.#hitsLeast, result.hits);
+    this.#fewestHits = Math.min(this.#fewestHits, result.hits);
     if (result.verdict !== "ok") this.#failed.push(result.seed);
-    else this.#judgeHits(result);
+    else this.#checkHits(result);
     addAll(this.#verdicts, [[result.verdict, 1]]);
     addAll(this.#operations, Object.entries(result.operations));
     addAll(this.#faults, result.faults);
-    addAll(this.#facts, result.facts);
+    addAll(this.#eventCounts, result.eventCounts);
     addAll(this.#checked, result.checked);
   }
 
   summary(): SweepSummary {
-    const isTelling = this.#runs >= SEEDS_ENOUGH && !this.#isOfRegisters;
-    const never = isTelling ? this.#missing() : [];
-    const missing = [...this.#tooQuiet, ...never];
+    const checksCoverage = this.#runs >= COVERAGE_SEEDS_MIN && !this.#isCasRun;
+    const uncovered = checksCoverage ? this.#missing() : [];
+    const missing = [...this.#tooFewFaults, ...uncovered];
     return {
       runs: this.#runs,
       verdicts: this.#verdicts,
@@ -181,33 +181,33 @@ export class SweepTotals {
       virtualMs: this.#virtualMs,
       operations: this.#operations,
       hits: this.#hits,
-      hitsLeast: this.#hitsLeast,
+      fewestHits: this.#fewestHits,
       faults: this.#faults,
-      facts: this.#facts,
+      eventCounts: this.#eventCounts,
       checked: this.#checked,
       missing,
       ok: this.#failed.length === 0 && missing.length === 0,
     };
   }
 
-  #judgeHits({ seed, hits, options: { hitsMin = 0 } }: RunResult): void {
+  #checkHits({ seed, hits, options: { hitsMin = 0 } }: RunResult): void {
     if (hits >= hitsMin) return;
-    this.#tooQuiet.push(`${hitsMin} faults in the run of seed ${seed}, which had ${hits}`);
+    this.#tooFewFaults.push(`${hitsMin} faults in the run of seed ${seed}, which had ${hits}`);
   }
 
   #missing(): readonly string[] {
-    const isLong = this.#runs >= SEEDS_MANY;
+    const isLong = this.#runs >= RARE_COVERAGE_SEEDS_MIN;
     const faults = FAULT_KINDS.filter((kind) => {
-      if (this.#faults.has(kind) || kind === UNSOUGHT_FAULT) return false;
+      if (this.#faults.has(kind) || kind === EXEMPT_FAULT) return false;
       if (!this.#isElastic && CHANGE_FAULTS.has(kind)) return false;
       return isLong || !RARE_FAULTS.has(kind);
     });
-    const required = isLong ? [...REQUIRED_FACTS, ...RARE_FACTS] : REQUIRED_FACTS;
-    const facts = required.filter((fact) => !this.#facts.has(fact));
+    const required = isLong ? [...REQUIRED_EVENTS, ...RARE_EVENTS] : REQUIRED_EVENTS;
+    const eventCounts = required.filter((event) => !this.#eventCounts.has(event));
     const idle = [...this.#checked].filter(([, count]) => count === 0);
     return [
       ...faults.map((kind) => `fault ${kind}`),
-      ...facts.map((fact) => `fact ${fact}`),
+      ...eventCounts.map((event) => `fact ${event}`),
       ...idle.map(([checker]) => `anything for checker ${checker} to check`),
     ];
   }

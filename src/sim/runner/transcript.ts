@@ -9,54 +9,55 @@
  */
 import type { Instant } from "../../core/base/instant.ts";
 import { utf8Decode } from "../../core/base/utf8.ts";
-import type { Identity } from "../../core/cluster/identity/identity.ts";
-import { describeActor } from "../../core/model/causality/actor.ts";
-import type { Context } from "../../core/model/causality/context.ts";
+import type { NodeIdentity } from "../../core/cluster/identity/identity.ts";
+import { formatActor } from "../../core/model/causality/actor.ts";
+import type { CausalContext } from "../../core/model/causality/context.ts";
 import { decodeRecord } from "../../core/model/causality/record-codec.ts";
-import type { Record } from "../../core/model/causality/record.ts";
+import type { CausalRecord } from "../../core/model/causality/record.ts";
 import { registerValue } from "../../core/model/causality/register.ts";
-import type { Fact } from "../../core/node/events.ts";
+import type { CoreEvent } from "../../core/node/events.ts";
 import type { Message } from "../../core/node/messages.ts";
-import type { DoorOutcome } from "../../core/retry/door-outcome.ts";
+import type { CallOutcome } from "../../core/retry/call-outcome.ts";
 import type { HistoryEntry } from "../cluster/history.ts";
 import type { Observer } from "../cluster/observer.ts";
 
 /** Only lines that mention `about` (a key, a node, a value) are told, when it is given. */
 export function transcript(sink: (line: string) => void, about = ""): Observer {
-  const tell = (at: Instant, who: string, what: string): void => {
-    const line = `${at.toFixed(3).padStart(12)} ${who.padEnd(9)} ${what}`;
+  const print = (at: Instant, source: string, text: string): void => {
+    const line = `${at.toFixed(3).padStart(12)} ${source.padEnd(9)} ${text}`;
     if (line.includes(about)) sink(line);
   };
   return {
-    onInvoke: (entry, at) => tell(at, entry.client, `asks ${entry.node}: ${describeAsked(entry)}`),
-    onReply: (entry, outcome, at) => tell(at, entry.client, describeEnd(entry, outcome)),
-    onFact: (node, fact, at) => tell(at, `${node} fact`, describeFact(fact)),
+    onInvoke: (entry, at) =>
+      print(at, entry.client, `asks ${entry.node}: ${describeInvocation(entry)}`),
+    onReply: (entry, outcome, at) => print(at, entry.client, describeCompletion(entry, outcome)),
+    onEvent: (node, event, at) => print(at, `${node} fact`, describeEvent(event)),
     onPersist: (node, writes, token, at) => {
-      for (const { key } of writes) tell(at, `${node} disk`, `${key} written as ${token}`);
+      for (const { key } of writes) print(at, `${node} disk`, `${key} written as ${token}`);
     },
-    onDurable: (node, token, at) => tell(at, `${node} disk`, `${token} durable`),
+    onDurable: (node, token, at) => print(at, `${node} disk`, `${token} durable`),
     onSend: (from, to, message, at) =>
-      tell(at, `${from} → ${to}`, `sends ${describeMessage(message)}`),
-    onReceive: (from, to, message, at) => tell(at, `${to} ← ${from}`, describeMessage(message)),
-    onCrash: (node, at) => tell(at, node, "CRASHED"),
-    onRestart: (node, kind, at) => tell(at, node, `RESTARTED ${kind}`),
-    onBoot: (node, identity, at) => tell(at, node, `BOOTED ${describeIdentity(identity)}`),
-    onFailed: (node, problem, at) => tell(at, node, `FAILED: ${problem}`),
-    onFault: (kind, node, key, at) => tell(at, node ?? "", `fault: ${kind} ${key ?? ""}`),
+      print(at, `${from} → ${to}`, `sends ${describeMessage(message)}`),
+    onReceive: (from, to, message, at) => print(at, `${to} ← ${from}`, describeMessage(message)),
+    onCrash: (node, at) => print(at, node, "CRASHED"),
+    onRestart: (node, kind, at) => print(at, node, `RESTARTED ${kind}`),
+    onBoot: (node, identity, at) => print(at, node, `BOOTED ${describeIdentity(identity)}`),
+    onFailed: (node, problem, at) => print(at, node, `FAILED: ${problem}`),
+    onFault: (kind, node, key, at) => print(at, node ?? "", `fault: ${kind} ${key ?? ""}`),
   };
 }
 
-export function describeRecord(record: Record): string {
+export function describeRecord(record: CausalRecord): string {
   const dots = record.dots.map((dot) => {
     const value = utf8Decode(registerValue(dot)) ?? "(bytes)";
-    return `${describeActor(dot)}#${dot.n} ${value}`;
+    return `${formatActor(dot)}#${dot.n} ${value}`;
   });
   return `{${describeContext(record.context)} | ${dots.join(", ")}}`;
 }
 
-function describeContext(context: Context): string {
+function describeContext(context: CausalContext): string {
   return context
-    .map((entry) => `${describeActor(entry)}≤${[entry.n, ...entry.ahead].join(".")}`)
+    .map((entry) => `${formatActor(entry)}≤${[entry.n, ...entry.ahead].join(".")}`)
     .join(" ");
 }
 
@@ -74,18 +75,18 @@ function describeMessage(message: Message): string {
       return `write ${message.id} ${message.key} ${describeBytes(message.delta)}`;
     case "read":
       return `read ${message.id} ${message.key}`;
-    case "held":
+    case "read-response":
       return `held ${message.id} ${describeBytes(message.record)}`;
-    case "refused":
+    case "rejected":
       return `refused ${message.id} ${message.reason}`;
-    case "repair":
+    case "read-repair":
       return `repair ${message.key} ${describeBytes(message.record)}`;
-    case "ask":
+    case "forward-request":
       return `ask ${message.request.id} ${message.request.operation} ${message.request.key}`;
-    case "answer":
+    case "forward-response":
       return `answer ${message.id} ${describeOutcome(message.outcome)}`;
-    case "written":
-    case "same":
+    case "write-ack":
+    case "digest-match":
     case "ping":
     case "pong":
       return `${message.kind} ${message.id}`;
@@ -94,34 +95,34 @@ function describeMessage(message: Message): string {
   }
 }
 
-function describeFact(fact: Fact): string {
-  const { kind, ...details } = fact;
+function describeEvent(event: CoreEvent): string {
+  const { kind, ...details } = event;
   const parts = Object.entries(details).map(([name, value]) => `${name} ${String(value)}`);
   return [kind, ...parts].join(" ");
 }
 
-function describeIdentity(identity: Identity): string {
+function describeIdentity(identity: NodeIdentity): string {
   const { actor, generation, leaseEnd, bootFloor } = identity;
-  const who = describeActor({ ...actor, epoch: leaseEnd });
-  return `${who}, boot floor ${bootFloor}, generation ${generation}`;
+  const source = formatActor({ ...actor, epoch: leaseEnd });
+  return `${source}, boot floor ${bootFloor}, generation ${generation}`;
 }
 
-function describeAsked(entry: HistoryEntry): string {
-  const { operation, key, value, r, w, given, sequence } = entry;
+function describeInvocation(entry: HistoryEntry): string {
+  const { operation, key, value, r, w, inputContext, sequence } = entry;
   const level = operation === "get" ? `r ${r}` : `w ${w}`;
-  const context = given === undefined ? "" : ` with ${describeContext(given)}`;
+  const context = inputContext === undefined ? "" : ` with ${describeContext(inputContext)}`;
   return `#${sequence} ${operation} ${key} ${value ?? ""} ${level}${context}`;
 }
 
-function describeEnd(entry: HistoryEntry, outcome: DoorOutcome): string {
+function describeCompletion(entry: HistoryEntry, outcome: CallOutcome): string {
   const context = entry.context === undefined ? "" : ` ${describeContext(entry.context)}`;
   const values = entry.returned === undefined ? "" : ` [${entry.returned.join(", ")}]`;
-  const { sequence, operation, key, status, tries } = entry;
-  const what = `${status}${tries.length > 1 ? ` after ${tries.length} tries` : ""}`;
-  return `#${sequence} ${operation} ${key} ${what}: ${describeOutcome(outcome)}${values}${context}`;
+  const { sequence, operation, key, status, attempts } = entry;
+  const result = `${status}${attempts.length > 1 ? ` after ${attempts.length} tries` : ""}`;
+  return `#${sequence} ${operation} ${key} ${result}: ${describeOutcome(outcome)}${values}${context}`;
 }
 
-function describeOutcome(outcome: DoorOutcome): string {
+function describeOutcome(outcome: CallOutcome): string {
   if (outcome.kind !== "failed") return outcome.kind;
   return `${outcome.code} needed ${outcome.needed} got ${outcome.got}`;
 }

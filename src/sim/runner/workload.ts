@@ -8,7 +8,7 @@
  */
 import type { Random } from "../../core/base/random.ts";
 import { EMPTY_BYTES } from "../../core/base/bytes.ts";
-import type { BucketMode, Level, Operation } from "../../core/protocol/requests.ts";
+import type { BucketMode, Level, OperationKind } from "../../core/protocol/requests.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import type { Client } from "../cluster/client.ts";
 import type { ClientOperation } from "../cluster/client-operation.ts";
@@ -37,7 +37,7 @@ export interface WorkloadOptions {
   readonly r: readonly Level[];
   readonly w: readonly Level[];
   /** Probability that a client goes to an owner of the key and not just to any node. */
-  readonly ownerRate: number;
+  readonly replicaRate: number;
   readonly timeoutMs: readonly number[];
   /** How often to try again: drawn for each request. */
   readonly retries: readonly number[];
@@ -53,43 +53,43 @@ export interface WorkloadOptions {
 }
 
 /** A key as a client names it, and as the cluster does. */
-export interface Place {
+export interface WorkloadKey {
   readonly key: string;
   readonly mode: BucketMode;
   readonly id: Key;
 }
 
 /** One client and where it is. Its draws are its own; how it asks is drawn apart. */
-interface Loop {
+interface ClientLoop {
   readonly number: number;
   readonly client: Client;
   readonly random: Random;
-  readonly manners: Random;
-  readonly sessions: Random;
-  readonly lives: Random;
+  readonly retryRandom: Random;
+  readonly sessionRandom: Random;
+  readonly ttlRandom: Random;
   /** By key, latest last. */
   readonly contexts: Map<string, Uint8Array[]>;
   steps: number;
 }
 
 /** How many contexts of a key a client remembers. */
-const CONTEXTS_KEPT = 4;
+const CONTEXTS_MAX = 4;
 
 /** One step of a client's loop, drawn whole: what is skipped draws as much as what is done. */
 interface Step {
-  readonly operation: Operation;
-  readonly place: Place;
+  readonly operation: OperationKind;
+  readonly target: WorkloadKey;
   readonly options: OperationOptions;
   readonly updates: boolean;
   /** Of a put. */
   readonly ttlMs: number;
 }
 
-export class Workload {
+export class RandomWorkload {
   readonly #sim: Simulation;
   readonly #options: WorkloadOptions;
-  readonly #places: readonly Place[];
-  readonly #loops: readonly Loop[];
+  readonly #targets: readonly WorkloadKey[];
+  readonly #loops: readonly ClientLoop[];
   readonly #skipped: ReadonlySet<number>;
   #done = 0;
   #isStopped = false;
@@ -97,15 +97,15 @@ export class Workload {
   constructor(sim: Simulation, random: Random, options: WorkloadOptions) {
     this.#sim = sim;
     this.#options = options;
-    this.#places = Workload.places(options);
+    this.#targets = RandomWorkload.targets(options);
     this.#skipped = new Set(options.skipped);
     this.#loops = Array.from({ length: options.clients }, (_, number) => ({
       number,
       client: sim.client(`c${number + 1}`),
       random: random.fork(`client ${number}`),
-      manners: random.fork(`manners ${number}`),
-      sessions: random.fork(`sessions ${number}`),
-      lives: random.fork(`lives ${number}`),
+      retryRandom: random.fork(`manners ${number}`),
+      sessionRandom: random.fork(`sessions ${number}`),
+      ttlRandom: random.fork(`lives ${number}`),
       contexts: new Map<string, Uint8Array[]>(),
       steps: 0,
     }));
@@ -131,7 +131,7 @@ export class Workload {
   }
 
   /** The keys of the run with their bucket modes, also those that no client came to. */
-  static places({ keys, modes }: WorkloadOptions): readonly Place[] {
+  static targets({ keys, modes }: WorkloadOptions): readonly WorkloadKey[] {
     return Array.from({ length: keys }, (_, index) => {
       const key = `k${index}`;
       const mode = modes[index % modes.length]!;
@@ -139,112 +139,112 @@ export class Workload {
     });
   }
 
-  #think(loop: Loop): void {
+  #think(loop: ClientLoop): void {
     if (this.#isStopped || this.#done >= this.#options.operationsMax) return;
     const waitMs = loop.random.exponential(this.#options.thinkMsMean);
-    this.#sim.after(waitMs, () => this.#act(loop));
+    this.#sim.after(waitMs, () => this.#runStep(loop));
   }
 
-  #act(loop: Loop): void {
+  #runStep(loop: ClientLoop): void {
     if (this.#isStopped || this.#done >= this.#options.operationsMax) return;
     const number = this.#numberOf(loop, loop.steps++);
     const step = this.#drawStep(loop);
     if (this.#skipped.has(number)) return this.#think(loop);
     this.#done++;
     const onDone = (last: ClientOperation): void => {
-      remember(loop, step.place.key, last.context);
+      remember(loop, step.target.key, last.context);
       this.#think(loop);
     };
     if (step.updates) return this.#update(loop, number, step, onDone);
-    const started = this.#ask(loop, number, step);
+    const started = this.#send(loop, number, step);
     // A node that refuses at once has answered before anybody could listen.
     if (started.isDone) onDone(started);
     else started.onDone = () => onDone(started);
   }
 
   /** The same whatever the other clients do, and however long anything takes. */
-  #numberOf(loop: Loop, step: number): number {
+  #numberOf(loop: ClientLoop, step: number): number {
     return step * this.#options.clients + loop.number;
   }
 
-  #ask({ client }: Loop, number: number, step: Step): ClientOperation {
+  #send({ client }: ClientLoop, number: number, step: Step): ClientOperation {
     const { operation, options } = step;
-    const { key } = step.place;
+    const { key } = step.target;
     if (operation === "get") return client.get(key, options);
     if (operation === "delete") return client.delete(key, options);
     return client.put(key, valueOf(client, number), { ...options, ttlMs: step.ttlMs });
   }
 
   #update(
-    { client }: Loop,
+    { client }: ClientLoop,
     number: number,
-    { operation, place, options }: Step,
+    { operation, target, options }: Step,
     onDone: (last: ClientOperation) => void,
   ): void {
     // A round that starts over has stored nothing, and writes a value of its own all the same.
     const change = (round: number): string | undefined =>
       operation === "delete" ? undefined : `${valueOf(client, number)}+${round}`;
-    new Update({ client, key: place.key, options, change, clock: this.#sim, onDone }).start();
+    new Update({ client, key: target.key, options, change, clock: this.#sim, onDone }).start();
   }
 
-  #drawStep(loop: Loop): Step {
-    const { random, manners, sessions } = loop;
+  #drawStep(loop: ClientLoop): Step {
+    const { random, retryRandom, sessionRandom } = loop;
     const { r, w, timeoutMs, retries, updateRate, sessionRate } = this.#options;
-    const place = random.pick(this.#places);
+    const target = random.pick(this.#targets);
     const operation = this.#drawOperation(random);
-    const node = this.#drawNode(random, place);
-    const context = this.#drawContext(loop, place.key);
+    const node = this.#drawNode(random, target);
+    const context = this.#drawContext(loop, target.key);
     const drawn: OperationOptions = {
       node,
-      mode: place.mode,
+      mode: target.mode,
       r: random.pick(r),
       w: random.pick(w),
       timeoutMs: random.pick(timeoutMs),
-      retries: manners.pick(retries),
-      session: sessions.chance(sessionRate),
+      retries: retryRandom.pick(retries),
+      session: sessionRandom.chance(sessionRate),
     };
-    const updates = manners.chance(updateRate) && operation !== "get";
+    const updates = retryRandom.chance(updateRate) && operation !== "get";
     const withContext = operation !== "get" && !updates && context.length > 0;
     const options = withContext ? { ...drawn, context } : drawn;
-    return { operation, place, options, updates, ttlMs: this.#drawLife(loop) };
+    return { operation, target, options, updates, ttlMs: this.#drawTtl(loop) };
   }
 
-  #drawLife({ lives }: Loop): number {
+  #drawTtl({ ttlRandom }: ClientLoop): number {
     const { expiryRate, ttlMsMax } = this.#options;
-    const life = 1 + lives.integer(ttlMsMax);
-    return lives.chance(expiryRate) ? life : 0;
+    const ttlMs = 1 + ttlRandom.integer(ttlMsMax);
+    return ttlRandom.chance(expiryRate) ? ttlMs : 0;
   }
 
-  #drawOperation(random: Random): Operation {
+  #drawOperation(random: Random): OperationKind {
     const { gets, puts, deletes } = this.#options;
     const draw = random.fraction() * (gets + puts + deletes);
     if (draw < gets) return "get";
     return draw < gets + puts ? "put" : "delete";
   }
 
-  #drawNode(random: Random, { id }: Place): string {
+  #drawNode(random: Random, { id }: WorkloadKey): string {
     const { nodes } = this.#sim;
-    const owner = random.pick(this.#sim.owners(id));
+    const replica = random.pick(this.#sim.replicas(id));
     const first = random.integer(nodes.length);
-    if (random.chance(this.#options.ownerRate)) return owner;
+    if (random.chance(this.#options.replicaRate)) return replica;
     // Whoever does not insist on an owner turns to a node that is up, if there is one.
-    for (let turn = 0; turn < nodes.length; turn++) {
-      const node = nodes[(first + turn) % nodes.length]!;
+    for (let offset = 0; offset < nodes.length; offset++) {
+      const node = nodes[(first + offset) % nodes.length]!;
       if (this.#sim.isUp(node)) return node;
     }
     return nodes[first]!;
   }
 
-  #drawContext(loop: Loop, key: string): Uint8Array {
+  #drawContext(loop: ClientLoop, key: string): Uint8Array {
     const { random } = loop;
     const { contextRate, oldContextRate, foreignContextRate } = this.#options;
-    const brings = random.chance(contextRate);
-    const borrows = random.chance(foreignContextRate);
-    const lender = random.pick(this.#loops);
+    const hasContext = random.chance(contextRate);
+    const isForeign = random.chance(foreignContextRate);
+    const otherLoop = random.pick(this.#loops);
     const isOld = random.chance(oldContextRate);
-    const age = random.integer(CONTEXTS_KEPT);
-    const contexts = (borrows ? lender : loop).contexts.get(key);
-    if (!brings || contexts === undefined) return EMPTY_BYTES;
+    const age = random.integer(CONTEXTS_MAX);
+    const contexts = (isForeign ? otherLoop : loop).contexts.get(key);
+    if (!hasContext || contexts === undefined) return EMPTY_BYTES;
     return contexts[isOld ? age % contexts.length : contexts.length - 1]!;
   }
 }
@@ -254,9 +254,9 @@ function valueOf(client: Client, number: number): string {
   return `${client.name}.${number}${"-".repeat(number % 7)}`;
 }
 
-function remember({ contexts }: Loop, key: string, context: Uint8Array): void {
+function remember({ contexts }: ClientLoop, key: string, context: Uint8Array): void {
   if (context.length === 0) return;
   const known = contexts.get(key);
   if (known === undefined) contexts.set(key, [context]);
-  else if (known.push(context) > CONTEXTS_KEPT) known.shift();
+  else if (known.push(context) > CONTEXTS_MAX) known.shift();
 }

@@ -15,29 +15,49 @@
 import { assert } from "../../core/base/assert.ts";
 import type { Instant } from "../../core/base/instant.ts";
 import type { Random } from "../../core/base/random.ts";
-import { type BootDecision, type BootReason, decideBoot } from "../../core/cluster/identity/boot.ts";
-import { IDENTITY_FILES, IdentityFile, type StoredIdentity } from "../../core/cluster/identity/identity-file.ts";
-import type { Identity } from "../../core/cluster/identity/identity.ts";
-import { LeaseKeeper } from "../../core/cluster/identity/lease-keeper.ts";
+import {
+  type BootDecision,
+  type BootReason,
+  decideBoot,
+} from "../../core/cluster/identity/boot.ts";
+import {
+  IDENTITY_FILES,
+  IdentityFile,
+  type StoredIdentity,
+} from "../../core/cluster/identity/identity-file.ts";
+import type { NodeIdentity } from "../../core/cluster/identity/identity.ts";
+import { LeaseRenewer } from "../../core/cluster/identity/lease-renewer.ts";
 import type { ActorId } from "../../core/model/causality/actor.ts";
 import type { Key } from "../../core/model/ring/key.ts";
-import type { Fact } from "../../core/node/events.ts";
-import { HINT_PARTITIONS } from "../../core/replication/handoff/hints.ts";
-import type { EpochLease } from "../../core/model/causality/epochs.ts";
-import { ERA_PARTITION } from "../../core/replication/tombstone-gc/eras.ts";
-import { type DiskAnswer, type RowEntry, type RowRead, type RowWrite, type ScanPosition, type ScanSlice, DAMAGED } from "../../core/storage/engine.ts";
+import type { CoreEvent } from "../../core/node/events.ts";
+import { HINT_PARTITIONS } from "../../core/replication/handoff/hint-store.ts";
+import type { EpochLease } from "../../core/model/causality/epoch-lease.ts";
+import { GC_EPOCH_PARTITION } from "../../core/replication/tombstone-gc/gc-epochs.ts";
+import {
+  type DiskWriteResult,
+  type RowEntry,
+  type RowRead,
+  type RowWrite,
+  type ScanPosition,
+  type ScanSlice,
+  DAMAGED,
+} from "../../core/storage/engine.ts";
 import { LogEngine } from "../../core/storage/log/log-engine.ts";
 import type { LogOptions, LogSizes } from "../../core/storage/log/log-options.ts";
-import { type LogFindings, type RecoveredLog, recoverLog } from "../../core/storage/log/log-recovery.ts";
+import {
+  type RecoveryFindings,
+  type RecoveredLog,
+  recoverLog,
+} from "../../core/storage/log/log-recovery.ts";
 import type { DiskCopy } from "./disk/disk-directory.ts";
-import type { DiskWorld } from "./disk/disk-lanes.ts";
-import type { DiskPace } from "./disk/disk-pace.ts";
+import type { DiskEnv } from "./disk/disk-queues.ts";
+import type { SimulatedDiskLatency } from "./disk/disk-latency.ts";
 import { SimulatedDisk } from "./disk/simulated-disk.ts";
-import type { RestartKind } from "./identity.ts";
-import { LogTrouble } from "./log-trouble.ts";
-import type { Boot, Death, NodeStorage, StorageEvents } from "./node-storage.ts";
+import type { RestartKind } from "./model-identity.ts";
+import { LogStorageFaults } from "./log-storage-faults.ts";
+import type { BootMode, CrashScope, SimulatedStorage, StorageEvents } from "./simulated-storage.ts";
 import { ProcessDisk } from "./process-disk.ts";
-import { RowAccount } from "./row-account.ts";
+import { RowLedger } from "./row-ledger.ts";
 
 /** The process around the storage. */
 export interface LogProcess extends StorageEvents {
@@ -46,33 +66,33 @@ export interface LogProcess extends StorageEvents {
   later(delayMs: number, action: () => void): void;
   wallMs(): number;
   /** Who it is in this life is durable. */
-  booted(identity: Identity): void;
+  booted(identity: NodeIdentity): void;
   /** What a boot found, and what the engine came to, by name. */
   count(name: string): void;
 }
 
-export interface LogStorageSetup {
+export interface LogStorageDeps {
   readonly clusterId: string;
   readonly nodeId: string;
   readonly random: Random;
-  readonly pace: DiskPace;
+  readonly latency: SimulatedDiskLatency;
   readonly sizes: LogSizes;
   /** Epochs that are handed out between two extensions of the lease. */
   readonly leaseBlock: number;
-  readonly world: DiskWorld;
+  readonly env: DiskEnv;
   readonly process: LogProcess;
 }
 
 /** One life of the process, from the moment the log is recovered. */
-interface Life {
+interface OpenState {
   readonly engine: LogEngine;
-  readonly keeper: LeaseKeeper;
+  readonly keeper: LeaseRenewer;
   readonly lease: EpochLease;
 }
 
 interface Completed {
   readonly number: number;
-  readonly answer: DiskAnswer;
+  readonly answer: DiskWriteResult;
 }
 
 const WORK_BYTES = 4096;
@@ -82,32 +102,32 @@ const WORK_IDLE_MS = 50;
 const WORK_FULL_MS = 4;
 const LEASE_RETRY_MS = 100;
 
-export class LogStorage implements NodeStorage {
-  readonly trouble: LogTrouble;
+export class LogStorage implements SimulatedStorage {
+  readonly faults: LogStorageFaults;
   generation = 0;
-  readonly #setup: LogStorageSetup;
+  readonly #deps: LogStorageDeps;
   readonly #process: LogProcess;
   readonly #disk: SimulatedDisk;
-  readonly #account = new RowAccount();
+  readonly #ledger = new RowLedger();
   /** Of what is kept for others. */
-  readonly #hints = new RowAccount();
-  readonly #era = new RowAccount();
-  readonly #accounts: readonly RowAccount[] = [this.#account, this.#hints, this.#era];
+  readonly #hints = new RowLedger();
+  readonly #gcEpoch = new RowLedger();
+  readonly #ledgers: readonly RowLedger[] = [this.#ledger, this.#hints, this.#gcEpoch];
   #state: "closed" | "opening" | "open" | "closing" = "closed";
   /** What is to be opened when the close has ended. */
-  #waiting: Boot | undefined = undefined;
+  #pendingBoot: BootMode | undefined = undefined;
   /** Of a boot that has not come to its end: a crash of it leaves to the next what it was to be. */
-  #asked: Boot = "usual";
+  #requestedBoot: BootMode = "default";
   /** Its rows were put back, which an operator says at every start until one has come so far. */
-  #isSetBack = false;
-  #life: Life | undefined = undefined;
+  #isRestored = false;
+  #current: OpenState | undefined = undefined;
   /** Grows with every end of a process. */
-  #lives = 0;
+  #bootId = 0;
   #boots = 0;
   /** Names the directory: a copy lies in another one. */
-  #place = 1;
+  #location = 1;
   #knownGeneration: number | undefined = undefined;
-  #hasForgotten = false;
+  #hasDroppedDirtyBytes = false;
   #problem: string | undefined = undefined;
   #tokens: Map<number, number> = new Map();
   #lastNumber = 0;
@@ -118,34 +138,34 @@ export class LogStorage implements NodeStorage {
   #leaseRetryAt = 0;
   #wasFull = false;
 
-  constructor(setup: LogStorageSetup) {
-    this.#setup = setup;
-    this.#process = setup.process;
-    this.#disk = new SimulatedDisk(setup.random.fork("log disk"), setup.pace, this.#world());
-    this.trouble = new LogTrouble(this.#disk, setup.pace, setup.random.fork("harm"));
+  constructor(deps: LogStorageDeps) {
+    this.#deps = deps;
+    this.#process = deps.process;
+    this.#disk = new SimulatedDisk(deps.random.fork("log disk"), deps.latency, this.#env());
+    this.faults = new LogStorageFaults(this.#disk, deps.latency, deps.random.fork("harm"));
   }
 
   get isStarting(): boolean {
-    return this.#state === "opening" || this.#waiting !== undefined;
+    return this.#state === "opening" || this.#pendingBoot !== undefined;
   }
 
-  open(boot: Boot): void {
+  open(boot: BootMode): void {
     if (this.#state === "closing") {
-      this.#waiting = boot;
+      this.#pendingBoot = boot;
       return;
     }
     assert(this.#state === "closed", "a storage that is {} is not opened", this.#state);
     this.#state = "opening";
-    if (boot !== "usual") this.#setBack(boot);
-    this.#asked = boot === "usual" ? this.#asked : boot;
+    if (boot !== "default") this.#prepareDisk(boot);
+    this.#requestedBoot = boot === "default" ? this.#requestedBoot : boot;
     const number = ++this.#boots;
-    const random = this.#setup.random.fork(`log boot ${number}`);
+    const random = this.#deps.random.fork(`log boot ${number}`);
     const disk = new ProcessDisk(this.#disk, (run) => this.#input(run));
     const options: LogOptions = {
-      ...this.#setup.sizes,
+      ...this.#deps.sizes,
       sync: "always",
       hashSecret: { high: random.next() | 0, low: random.next() | 0 },
-      newStore: Uint8Array.from({ length: 8 }, () => random.integer(256)),
+      newStoreId: Uint8Array.from({ length: 8 }, () => random.integer(256)),
     };
     const freshActor = { high: random.next() | 0, low: random.next() | 0 };
     const file = new IdentityFile(disk);
@@ -156,27 +176,27 @@ export class LogStorage implements NodeStorage {
       if ("problem" in decision) return this.#fail(decision.problem);
       file.write(decision.identity, (answer) => {
         if (answer !== "done") return this.#fail(answer === "full" ? "no room" : answer.problem);
-        this.#begin({ disk, options, log, file, decision });
+        this.#startEngine({ disk, options, log, file, decision });
       });
     });
     this.endInput();
   }
 
   get(partition: number, key: Key): RowRead {
-    const row = this.#life!.engine.get(partition, key);
-    const account = this.#accountOf(partition);
-    const wasDamaged = account.visible(key) === DAMAGED;
-    if (row !== DAMAGED && wasDamaged) account.find(key, row);
+    const row = this.#current!.engine.get(partition, key);
+    const ledger = this.#ledgerOf(partition);
+    const wasDamaged = ledger.visible(key) === DAMAGED;
+    if (row !== DAMAGED && wasDamaged) ledger.recover(key, row);
     if (row === DAMAGED && !wasDamaged) {
-      account.damage(partition, key);
+      ledger.damage(partition, key);
       this.#process.lost(key);
     }
-    if (account === this.#account) this.#process.read(key, row);
+    if (ledger === this.#ledger) this.#process.read(key, row);
     return row;
   }
 
   write(writes: readonly RowWrite[], token: number): boolean {
-    const { engine } = this.#life!;
+    const { engine } = this.#current!;
     const number = ++this.#lastNumber;
     this.#tokens.set(number, token);
     engine.write(writes, number);
@@ -184,25 +204,25 @@ export class LogStorage implements NodeStorage {
     if (engine.isFull) engine.flush();
     const last = this.#completed.at(-1);
     if (last?.number === number && last.answer === "full") return false;
-    const account = this.#accountOf(writes[0]!.partition);
-    for (const each of this.#accounts) {
-      each.write(each === account ? writes : [], number);
+    const ledger = this.#ledgerOf(writes[0]!.partition);
+    for (const each of this.#ledgers) {
+      each.write(each === ledger ? writes : [], number);
     }
     return true;
   }
 
   scan(partition: number, from: ScanPosition | undefined, limit: number): ScanSlice {
-    return this.#life!.engine.scan(partition, from, limit);
+    return this.#current!.engine.scan(partition, from, limit);
   }
 
   onDue(ticket: number): void {
-    this.#disk.settle(ticket);
+    this.#disk.complete(ticket);
   }
 
   endInput(): void {
-    if (this.#life !== undefined && this.#problem === undefined) {
-      this.#life.engine.flush();
-      this.#tend(this.#life);
+    if (this.#current !== undefined && this.#problem === undefined) {
+      this.#current.engine.flush();
+      this.#maintainLease(this.#current);
     }
     if (this.#isDraining) return;
     this.#isDraining = true;
@@ -217,29 +237,31 @@ export class LogStorage implements NodeStorage {
     else this.#process.failed(problem);
   }
 
-  onFact(fact: Fact): void {
-    if (fact.kind === "epoch-taken") this.#leaseLeft = this.#life!.lease.end - fact.epoch - 1;
+  onEvent(event: CoreEvent): void {
+    if (event.kind === "epoch-allocated") {
+      this.#leaseLeft = this.#current!.lease.end - event.epoch - 1;
+    }
   }
 
-  outlived(generation: number): void {
+  onSuperseded(generation: number): void {
     this.#knownGeneration = generation;
   }
 
-  settle(answered: (isDurable: boolean) => void): void {
-    this.#life!.keeper.settle((answer) => {
+  markVerified(callback: (isDurable: boolean) => void): void {
+    this.#current!.keeper.markVerified((answer) => {
       if (typeof answer === "object") this.#fail(answer.problem);
-      else answered(answer === "done");
+      else callback(answer === "done");
     });
   }
 
-  crash(death: Death): void {
-    this.#waiting = undefined;
-    this.#forget();
-    this.#stopDisk(death);
+  crash(crashScope: CrashScope): void {
+    this.#pendingBoot = undefined;
+    this.#resetProcessState();
+    this.#stopDisk(crashScope);
   }
 
   close(isClean: boolean): void {
-    const { engine, keeper } = this.#life!;
+    const { engine, keeper } = this.#current!;
     this.#state = "closing";
     engine.close(() => {
       if (!isClean || this.#problem !== undefined) return this.#end();
@@ -248,53 +270,53 @@ export class LogStorage implements NodeStorage {
   }
 
   visible(partition: number, key: Key): RowRead {
-    return this.#accountOf(partition).visible(key);
+    return this.#ledgerOf(partition).visible(key);
   }
 
   durable(partition: number, key: Key): RowRead {
-    return this.#accountOf(partition).durable(key);
+    return this.#ledgerOf(partition).durable(key);
   }
 
   rows(): Iterable<RowEntry> {
-    return this.#account.rows();
+    return this.#ledger.rows();
   }
 
   /** What is on the disk for certain: how far epochs may be handed out. */
   get storedIdentity(): StoredIdentity {
-    return new IdentityFile(this.trouble.durableFiles).stored;
+    return new IdentityFile(this.faults.durableFiles).stored;
   }
 
   /** Does to the disk what this restart is to find. */
-  #setBack(boot: Boot): void {
+  #prepareDisk(boot: BootMode): void {
     const disk = this.#disk;
-    if (boot === "new-identity" || boot === "restored") this.#isSetBack = boot === "restored";
+    if (boot === "new-identity" || boot === "restored") this.#isRestored = boot === "restored";
     if (boot === "new-identity") disk.wipe();
     if (boot === "lost") disk.restore(identityOnly(disk.copy()));
-    if (boot === "restored" || boot === "copied") disk.restore(this.trouble.backup);
-    if (boot === "copied") this.#place++;
+    if (boot === "restored" || boot === "copied") disk.restore(this.faults.backup);
+    if (boot === "copied") this.#location++;
   }
 
   #decide(
     stored: StoredIdentity,
     freshActor: ActorId,
-    { findings: { tornBytes, damagedRows, lostPlaces }, store, sequence }: RecoveredLog,
+    { findings: { tornBytes, damagedRows, lostRegions }, store, sequence }: RecoveredLog,
   ): BootDecision | { readonly problem: string } {
-    const { clusterId, nodeId } = this.#setup;
+    const { clusterId, nodeId } = this.#deps;
     return decideBoot(stored, {
       clusterId,
       nodeId,
       freshActor,
       wallMs: this.#process.wallMs(),
-      place: `place ${this.#place}`,
-      engineLost: tornBytes + damagedRows + lostPlaces > 0,
+      dirFingerprint: `place ${this.#location}`,
+      engineLost: tornBytes + damagedRows + lostRegions > 0,
       rows: { store, writes: sequence },
       layout: "",
-      restored: this.#isSetBack,
+      restored: this.#isRestored,
       knownGeneration: this.#knownGeneration,
     });
   }
 
-  #begin(found: {
+  #startEngine(found: {
     readonly disk: ProcessDisk;
     readonly options: LogOptions;
     readonly log: RecoveredLog;
@@ -311,41 +333,41 @@ export class LogStorage implements NodeStorage {
       completed: (number, answer) => void this.#completed.push({ number, answer }),
       failed: (problem) => this.#fail(problem),
     });
-    const keeper = new LeaseKeeper({
+    const keeper = new LeaseRenewer({
       identity,
       lease,
       file,
-      onTrouble: (trouble) => {
+      onFault: (trouble) => {
         if (trouble !== "full") return this.#fail(trouble.problem);
-        this.#process.count("lease-refused");
-        this.#leaseRetryAt = this.#setup.world.now + LEASE_RETRY_MS;
+        this.#process.count("lease-rejected");
+        this.#leaseRetryAt = this.#deps.env.now + LEASE_RETRY_MS;
       },
     });
-    this.#life = { engine, keeper, lease };
+    this.#current = { engine, keeper, lease };
     this.#state = "open";
     this.#spendEpochs(lease);
-    for (const account of this.#accounts) {
-      const lost = account.reload((partition, key) => engine.get(partition, key));
+    for (const ledger of this.#ledgers) {
+      const lost = ledger.reload((partition, key) => engine.get(partition, key));
       // An era or a layout is learned from the others again: nobody has lost anything.
-      if (account === this.#era) continue;
+      if (ledger === this.#gcEpoch) continue;
       for (const key of lost) this.#process.lost(key);
     }
-    const restart = restartOf(this.#asked, reason);
-    this.#asked = "usual";
-    this.#isSetBack = false;
-    const { actor, generation, isSettled } = identity;
-    this.#work(this.#lives, 0);
-    this.#process.opened({ actor, generation, epochs: lease, isSettled, restart });
+    const restart = restartOf(this.#requestedBoot, reason);
+    this.#requestedBoot = "default";
+    this.#isRestored = false;
+    const { actor, generation, isVerified } = identity;
+    this.#work(this.#bootId, 0);
+    this.#process.opened({ actor, generation, epochs: lease, isVerified, restart });
   }
 
-  #accountOf(partition: number): RowAccount {
-    if (partition < HINT_PARTITIONS) return this.#account;
-    return partition >= ERA_PARTITION ? this.#era : this.#hints;
+  #ledgerOf(partition: number): RowLedger {
+    if (partition < HINT_PARTITIONS) return this.#ledger;
+    return partition >= GC_EPOCH_PARTITION ? this.#gcEpoch : this.#hints;
   }
 
   /** So that a lease ends while a run lasts, most of it is handed out to nobody. */
   #spendEpochs(lease: EpochLease): void {
-    const { leaseBlock } = this.#setup;
+    const { leaseBlock } = this.#deps;
     this.#leaseEnd = lease.end;
     const first = lease.take();
     if (first === undefined) return;
@@ -354,33 +376,33 @@ export class LogStorage implements NodeStorage {
     this.#leaseLeft = left;
   }
 
-  #tend({ keeper, lease }: Life): void {
-    const { leaseBlock, world } = this.#setup;
+  #maintainLease({ keeper, lease }: OpenState): void {
+    const { leaseBlock, env } = this.#deps;
     if (this.#state !== "open") return;
     if (lease.end > this.#leaseEnd) this.#spendEpochs(lease);
-    if (this.#leaseLeft > leaseBlock / 2 || world.now < this.#leaseRetryAt) return;
-    keeper.tend();
+    if (this.#leaseLeft > leaseBlock / 2 || env.now < this.#leaseRetryAt) return;
+    keeper.extendIfLow();
   }
 
-  #work(life: number, delayMs: number): void {
+  #work(current: number, delayMs: number): void {
     this.#process.later(delayMs, () => {
-      if (life !== this.#lives) return;
+      if (current !== this.#bootId) return;
       this.#input(() => {
-        const { engine } = this.#life!;
+        const { engine } = this.#current!;
         const hasMore = engine.work(WORK_BYTES);
         if (engine.isFull && !this.#wasFull) this.#process.count("log-full");
         this.#wasFull = engine.isFull;
         const idleMs = engine.isFull ? WORK_FULL_MS : WORK_IDLE_MS;
-        this.#work(life, hasMore ? WORK_BUSY_MS : idleMs);
+        this.#work(current, hasMore ? WORK_BUSY_MS : idleMs);
       });
     });
   }
 
   /** Of a process that has ended meanwhile nothing is left to do it. */
   #input(run: () => void): void {
-    const life = this.#lives;
+    const current = this.#bootId;
     this.#process.input(() => {
-      if (life === this.#lives) run();
+      if (current === this.#bootId) run();
     });
   }
 
@@ -388,7 +410,7 @@ export class LogStorage implements NodeStorage {
     const token = this.#tokens.get(number)!;
     this.#tokens.delete(number);
     if (answer === "durable") {
-      for (const account of this.#accounts) account.complete(number);
+      for (const ledger of this.#ledgers) ledger.complete(number);
     }
     this.#process.completed(token, answer);
   }
@@ -397,50 +419,50 @@ export class LogStorage implements NodeStorage {
     this.#problem ??= problem;
   }
 
-  #countFindings({ tornBytes, damagedRows, lostPlaces }: LogFindings): void {
+  #countFindings({ tornBytes, damagedRows, lostRegions }: RecoveryFindings): void {
     if (tornBytes > 0) this.#process.count("log-torn");
     if (damagedRows > 0) this.#process.count("log-rows-damaged");
-    if (lostPlaces > 0) this.#process.count("log-places-lost");
+    if (lostRegions > 0) this.#process.count("log-regions-lost");
   }
 
   /** The process has ended by itself. */
   #end(): void {
-    this.#forget();
+    this.#resetProcessState();
     this.#stopDisk("process");
-    const waiting = this.#waiting;
-    this.#waiting = undefined;
-    if (waiting !== undefined) this.open(waiting);
+    const pendingBoot = this.#pendingBoot;
+    this.#pendingBoot = undefined;
+    if (pendingBoot !== undefined) this.open(pendingBoot);
   }
 
   /**
    * After a sync that failed the machine is started anew too: what it still shows of the bytes is
    * not on the disk, and never will be.
    */
-  #stopDisk(death: Death): void {
-    const isMachine = death === "machine" || this.#hasForgotten;
-    this.#hasForgotten = false;
+  #stopDisk(crashScope: CrashScope): void {
+    const isMachine = crashScope === "machine" || this.#hasDroppedDirtyBytes;
+    this.#hasDroppedDirtyBytes = false;
     if (isMachine) this.#disk.crash();
     else this.#disk.kill();
   }
 
-  #world(): DiskWorld {
-    const { world } = this.#setup;
+  #env(): DiskEnv {
+    const { env } = this.#deps;
     return {
       get now(): Instant {
-        return world.now;
+        return env.now;
       },
-      complete: (delayMs, ticket) => world.complete(delayMs, ticket),
+      complete: (delayMs, ticket) => env.complete(delayMs, ticket),
       onFault: (fault) => {
-        if (fault === "bytes-forgotten") this.#hasForgotten = true;
-        world.onFault(fault);
+        if (fault === "dirty-bytes-dropped") this.#hasDroppedDirtyBytes = true;
+        env.onFault(fault);
       },
     };
   }
 
-  #forget(): void {
+  #resetProcessState(): void {
     this.#state = "closed";
-    this.#lives++;
-    this.#life = undefined;
+    this.#bootId++;
+    this.#current = undefined;
     this.#problem = undefined;
     this.#completed = [];
     this.#tokens = new Map();
@@ -455,8 +477,8 @@ function identityOnly(copy: DiskCopy): DiskCopy {
 }
 
 /** What a restart is to those who watch: what it was asked to be, or what the boot made of it. */
-function restartOf(boot: Boot, reason: BootReason): RestartKind | undefined {
+function restartOf(boot: BootMode, reason: BootReason): RestartKind | undefined {
   if (boot === "first") return undefined;
-  if (boot !== "usual" && boot !== "kept" && boot !== "clean") return boot;
-  return reason === "clean" ? "clean" : "kept";
+  if (boot !== "default" && boot !== "unclean" && boot !== "clean") return boot;
+  return reason === "clean" ? "clean" : "unclean";
 }

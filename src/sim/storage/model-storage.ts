@@ -2,17 +2,34 @@
 import { assert } from "../../core/base/assert.ts";
 import type { Random } from "../../core/base/random.ts";
 import type { Key } from "../../core/model/ring/key.ts";
-import type { RowEntry, RowRead, RowWrite, ScanPosition, ScanSlice } from "../../core/storage/engine.ts";
-import { Identity, type RestartKind } from "./identity.ts";
-import type { Boot, NodeStorage, StorageEvents, StorageTrouble } from "./node-storage.ts";
-import { type DiskOptions, type DiskQueue, type RowsCopy, QUICK_DISK, SimulatedEngine } from "./storage.ts";
+import type {
+  RowEntry,
+  RowRead,
+  RowWrite,
+  ScanPosition,
+  ScanSlice,
+} from "../../core/storage/engine.ts";
+import { ModelIdentity, type RestartKind } from "./model-identity.ts";
+import type {
+  BootMode,
+  SimulatedStorage,
+  StorageEvents,
+  StorageFaults,
+} from "./simulated-storage.ts";
+import {
+  type DiskOptions,
+  type DiskQueue,
+  type RowsCopy,
+  FAST_DISK,
+  SimulatedEngine,
+} from "./simulated-engine.ts";
 
 /** The queue, and who else can be told to wait. */
 export interface ModelQueue extends DiskQueue {
   later(delayMs: number, action: () => void): void;
 }
 
-export interface ModelStorageSetup {
+export interface ModelStorageDeps {
   readonly random: Random;
   readonly disk: DiskOptions;
   readonly leaseBlock: number;
@@ -20,29 +37,29 @@ export interface ModelStorageSetup {
   readonly events: StorageEvents;
 }
 
-export class ModelStorage implements NodeStorage, StorageTrouble {
+export class ModelStorage implements SimulatedStorage, StorageFaults {
   readonly #engine: SimulatedEngine;
-  readonly #identity: Identity;
+  readonly #identity: ModelIdentity;
   readonly #queue: ModelQueue;
   readonly #events: StorageEvents;
-  #stoppedInOrder = false;
+  #stoppedCleanly = false;
   /** Grows with every life: an extension that a dead process asked for is void. */
-  #life = 0;
+  #bootId = 0;
   #isLeasing = false;
-  #isSettled = true;
+  #isVerified = true;
   /** How the disk was before it became slow. */
-  #usualDisk: DiskOptions | undefined = undefined;
+  #baseDisk: DiskOptions | undefined = undefined;
   /** Empty until there is one. */
   #backup: RowsCopy = new Map();
 
-  constructor({ random, disk, leaseBlock, queue, events }: ModelStorageSetup) {
-    this.#identity = new Identity(random.fork("identity"), leaseBlock);
+  constructor({ random, disk, leaseBlock, queue, events }: ModelStorageDeps) {
+    this.#identity = new ModelIdentity(random.fork("identity"), leaseBlock);
     this.#engine = new SimulatedEngine(random.fork("disk"), disk, queue);
     this.#queue = queue;
     this.#events = events;
   }
 
-  get trouble(): StorageTrouble {
+  get faults(): StorageFaults {
     return this;
   }
 
@@ -58,22 +75,22 @@ export class ModelStorage implements NodeStorage, StorageTrouble {
     return false;
   }
 
-  open(boot: Boot): void {
+  open(boot: BootMode): void {
     const identity = this.#identity;
     const restart = this.#restartOf(boot);
     if (restart !== undefined) identity.onRestart(restart);
     if (restart === "lost" || restart === "new-identity") {
       this.#engine.wipe();
-      this.#isSettled = true;
+      this.#isVerified = true;
     }
     if (restart === "restored" || restart === "copied") {
       this.#engine.restore(this.#backup);
-      this.#isSettled = false;
+      this.#isVerified = false;
     }
     const generation = ++identity.generation;
-    this.#stoppedInOrder = false;
+    this.#stoppedCleanly = false;
     const { actor, lease: epochs } = identity;
-    this.#events.opened({ actor, generation, epochs, isSettled: this.#isSettled, restart });
+    this.#events.opened({ actor, generation, epochs, isVerified: this.#isVerified, restart });
   }
 
   get(partition: number, key: Key): RowRead {
@@ -82,36 +99,36 @@ export class ModelStorage implements NodeStorage, StorageTrouble {
 
   write(writes: readonly RowWrite[], token: number): boolean {
     this.#engine.write(writes, token);
-    return this.#engine.takes(writes);
+    return this.#engine.hasSpaceFor(writes);
   }
 
   onDue(write: number): void {
-    const { token, answer } = this.#engine.settle(write);
+    const { token, answer } = this.#engine.completeWrite(write);
     this.#events.completed(token, answer);
   }
 
   endInput(): void {
-    if (!this.#identity.leaseRunsLow || this.#isLeasing) return;
+    if (!this.#identity.isLeaseLow || this.#isLeasing) return;
     this.#isLeasing = true;
-    const life = this.#life;
+    const bootId = this.#bootId;
     this.#queue.later(this.#engine.syncMs(), () => {
-      if (life !== this.#life) return;
+      if (bootId !== this.#bootId) return;
       this.#isLeasing = false;
       this.#identity.extendLease();
     });
   }
 
-  onFact(): void {
+  onEvent(): void {
     // The lease itself knows how far it has come.
   }
 
-  outlived(): void {
+  onSuperseded(): void {
     // Its generations only grow.
   }
 
-  settle(answered: (isDurable: boolean) => void): void {
-    this.#isSettled = true;
-    answered(true);
+  markVerified(callback: (isDurable: boolean) => void): void {
+    this.#isVerified = true;
+    callback(true);
   }
 
   crash(): void {
@@ -120,7 +137,7 @@ export class ModelStorage implements NodeStorage, StorageTrouble {
   }
 
   close(isClean: boolean): void {
-    this.#engine.settleAll();
+    this.#engine.completeAll();
     this.#end(isClean);
   }
 
@@ -141,14 +158,14 @@ export class ModelStorage implements NodeStorage, StorageTrouble {
   }
 
   slow(syncMs: number): void {
-    this.#usualDisk ??= this.#engine.disk;
-    this.#engine.disk = { ...this.#usualDisk, syncMs };
+    this.#baseDisk ??= this.#engine.disk;
+    this.#engine.disk = { ...this.#baseDisk, syncMs };
   }
 
-  quicken(): void {
-    if (this.#usualDisk === undefined) return;
-    this.#engine.disk = this.#usualDisk;
-    this.#usualDisk = undefined;
+  resetSpeed(): void {
+    if (this.#baseDisk === undefined) return;
+    this.#engine.disk = this.#baseDisk;
+    this.#baseDisk = undefined;
   }
 
   fill(): void {
@@ -163,7 +180,7 @@ export class ModelStorage implements NodeStorage, StorageTrouble {
     return this.#engine.damage(partition, key);
   }
 
-  harm(): boolean {
+  injectCorruption(): boolean {
     return false;
   }
 
@@ -171,19 +188,19 @@ export class ModelStorage implements NodeStorage, StorageTrouble {
     this.#backup = this.#engine.copy();
   }
 
-  calm(): void {
-    this.#engine.disk = QUICK_DISK;
+  disableFaults(): void {
+    this.#engine.disk = FAST_DISK;
   }
 
-  #restartOf(boot: Boot): RestartKind | undefined {
-    assert(boot !== "clean" || this.#stoppedInOrder, "it did not stop in order");
-    if (boot === "usual") return this.#stoppedInOrder ? "clean" : "kept";
+  #restartOf(boot: BootMode): RestartKind | undefined {
+    assert(boot !== "clean" || this.#stoppedCleanly, "it did not stop in order");
+    if (boot === "default") return this.#stoppedCleanly ? "clean" : "unclean";
     return boot === "first" ? undefined : boot;
   }
 
-  #end(inOrder: boolean): void {
-    this.#stoppedInOrder = inOrder;
-    this.#life++;
+  #end(isClean: boolean): void {
+    this.#stoppedCleanly = isClean;
+    this.#bootId++;
     this.#isLeasing = false;
   }
 }

@@ -2,8 +2,8 @@
  * The disk as one process sees it: what the disk answers is an input of the process, and waits
  * behind a pause or a queue like any other, while the disk itself goes on.
  */
-import type { AppendAnswer, Disk, FileEntry, UNREADABLE } from "../../core/storage/disk.ts";
-import type { SyncAnswer } from "./disk/disk-lanes.ts";
+import type { AppendResult, Disk, FileEntry, UNREADABLE } from "../../core/storage/disk.ts";
+import type { SyncResult } from "./disk/disk-queues.ts";
 
 export class ProcessDisk implements Disk {
   readonly #disk: Disk;
@@ -26,16 +26,16 @@ export class ProcessDisk implements Disk {
   append(
     file: string,
     pieces: readonly Uint8Array[],
-    answer: (answer: AppendAnswer) => void,
+    callback: (callback: AppendResult) => void,
   ): void {
-    this.#disk.append(file, pieces, (given) => this.#input(() => answer(given)));
+    this.#disk.append(file, pieces, (result) => this.#input(() => callback(result)));
   }
 
-  sync(file: string, answer: (answer: SyncAnswer) => void): void {
-    this.#disk.sync(file, (given) => this.#input(() => answer(given)));
+  sync(file: string, callback: (callback: SyncResult) => void): void {
+    this.#disk.sync(file, (result) => this.#input(() => callback(result)));
   }
 
-  remove(file: string, from: number, answer: (answer: SyncAnswer) => void): void {
-    this.#disk.remove(file, from, (given) => this.#input(() => answer(given)));
+  remove(file: string, from: number, callback: (callback: SyncResult) => void): void {
+    this.#disk.remove(file, from, (result) => this.#input(() => callback(result)));
   }
 }

@@ -1,21 +1,21 @@
 /** A backup or a restore that cannot go on, in words for its operator. */
-export type BackupProblem = "directory" | "damaged" | "unavailable";
+export type BackupErrorKind = "directory" | "damaged" | "unavailable";
 
 export class BackupError extends Error {
   override readonly name = "BackupError";
-  readonly problem: BackupProblem;
+  readonly problem: BackupErrorKind;
   /** What to do about it; empty when the message says it all. */
   readonly hint: string;
 
-  constructor(problem: BackupProblem, message: string, hint = "") {
+  constructor(problem: BackupErrorKind, message: string, hint = "") {
     super(message);
     this.problem = problem;
     this.hint = hint;
   }
 
   /** Of something that the file system refused; anything else stays what it is. */
-  static ofSystem(path: string, error: unknown): unknown {
-    const code = systemCodeOf(error);
+  static fromSystemError(path: string, error: unknown): unknown {
+    const code = systemErrorCode(error);
     if (code === undefined) return error;
     const isFull = code === "ENOSPC" || code === "EDQUOT";
     const hint = isFull ? "make room there, or name a directory elsewhere; then begin again" : "";
@@ -24,7 +24,7 @@ export class BackupError extends Error {
 }
 
 /** Undefined for an error that no call of the system has given. */
-export function systemCodeOf(error: unknown): string | undefined {
+export function systemErrorCode(error: unknown): string | undefined {
   if (!(error instanceof Error) || !("errno" in error) || !("code" in error)) return undefined;
   return typeof error.code === "string" ? error.code : undefined;
 }

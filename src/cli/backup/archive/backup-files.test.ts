@@ -6,10 +6,10 @@ import { fileURLToPath } from "node:url";
 import { test } from "node:test";
 import { encodeRecord } from "../../../core/model/causality/record-codec.ts";
 import { BackupError } from "./backup-error.ts";
-import { entriesIn } from "./backup-format.ts";
-import { blocksOf } from "./backup-reader.ts";
+import { decodeEntries } from "./backup-format.ts";
+import { readBlocks } from "./backup-reader.ts";
 import { BackupWriter } from "./backup-writer.ts";
-import { checkBackup, type CheckedBackup } from "./check.ts";
+import { verifyBackup, type VerifiedBackup } from "./verify-backup.ts";
 import type { Manifest } from "./manifest.ts";
 import { decodeManifest, encodeManifest } from "./manifest.ts";
 import { PartitionCopy } from "./partition-copy.ts";
@@ -26,19 +26,21 @@ const FIXTURE = fixture("v1");
 const FIXTURE_WITH_REGISTERS = fixture("v2");
 
 function fixture(name: string): string {
-  return fileURLToPath(new URL(`../../../../src/cli/backup/archive/fixtures/${name}`, import.meta.url));
+  return fileURLToPath(
+    new URL(`../../../../src/cli/backup/archive/fixtures/${name}`, import.meta.url),
+  );
 }
 
-function check(dir: string): Promise<CheckedBackup> {
-  return checkBackup(dir, () => {});
+function check(dir: string): Promise<VerifiedBackup> {
+  return verifyBackup(dir, () => {});
 }
 
 async function recordsIn(dir: string, manifest: Manifest): Promise<ReadonlyMap<string, string>> {
   const records = new Map<string, string>();
-  for await (const place of blocksOf(dir, manifest)) {
-    assert.equal(place.kind, "block");
-    if (place.kind !== "block") continue;
-    for (const entry of entriesIn(place.body, place.length)) {
+  for await (const block of readBlocks(dir, manifest)) {
+    assert.equal(block.kind, "block");
+    if (block.kind !== "block") continue;
+    for (const entry of decodeEntries(block.body, block.length)) {
       records.set(entry!.key, Buffer.from(entry!.record).toString("hex"));
     }
   }
@@ -48,7 +50,7 @@ async function recordsIn(dir: string, manifest: Manifest): Promise<ReadonlyMap<s
 /** The places that are found damaged, or that it cannot be read at all. */
 async function damageIn(dir: string): Promise<readonly string[]> {
   try {
-    return (await check(dir)).damage.map(({ file, what }) => `${file}: ${what}`);
+    return (await check(dir)).damage.map(({ file, problem }) => `${file}: ${problem}`);
   } catch (error) {
     assert.ok(error instanceof BackupError, String(error));
     return [error.message];
@@ -87,8 +89,8 @@ test("backup: the fixture is read as what it was made of", async () => {
 });
 
 test("backup: registers are read apart from records, whatever their bytes", async () => {
-  const checked = await check(FIXTURE_WITH_REGISTERS);
-  const { manifest, entries, tombstones, registers, damage } = checked;
+  const verified = await check(FIXTURE_WITH_REGISTERS);
+  const { manifest, entries, tombstones, registers, damage } = verified;
   assert.deepEqual(
     { entries, tombstones, registers, damage },
     { entries: 4, tombstones: 1, registers: 2, damage: [] },
@@ -156,13 +158,13 @@ test("backup: damage is named by its place, and what is behind it is still read"
     file: "data-0001",
     offset: 24,
     partition: null,
-    what: "383 bytes of entries of partition 2 are damaged",
+    problem: "383 bytes of entries of partition 2 are damaged",
   });
   assert.deepEqual(damage[1], {
     file: null,
     offset: null,
     partition: 2,
-    what: "0 entries, it should have 3",
+    problem: "0 entries, it should have 3",
   });
   assert.equal(damage.length, 2);
 });
@@ -205,10 +207,10 @@ test("backup: only a new or an empty directory is written into", async () => {
   const before = filesIn(dir);
   await assert.rejects(BackupWriter.create(dir, SMALL_ID), /it holds a backup/);
   assert.deepEqual(filesIn(dir), before);
-  const half = newDirectory();
-  fs.mkdirSync(half);
-  fs.writeFileSync(join(half, "data-0001.unfinished"), "");
-  await assert.rejects(BackupWriter.create(half, SMALL_ID), /it holds half a backup/);
+  const incomplete = newDirectory();
+  fs.mkdirSync(incomplete);
+  fs.writeFileSync(join(incomplete, "data-0001.unfinished"), "");
+  await assert.rejects(BackupWriter.create(incomplete, SMALL_ID), /it holds half a backup/);
   const other = newDirectory();
   fs.mkdirSync(other);
   fs.writeFileSync(join(other, "notes"), "");
@@ -218,14 +220,14 @@ test("backup: only a new or an empty directory is written into", async () => {
 
 test("backup: of two that begin at once one gets the directory", async () => {
   const dir = newDirectory();
-  const begun = await Promise.allSettled([
+  const started = await Promise.allSettled([
     BackupWriter.create(dir, SMALL_ID),
     BackupWriter.create(dir, SMALL_ID),
   ]);
-  const reasons = begun.flatMap((each) => (each.status === "rejected" ? [each.reason] : []));
+  const reasons = started.flatMap((each) => (each.status === "rejected" ? [each.reason] : []));
   assert.equal(reasons.length, 1);
   assert.match(String(reasons[0]), /it holds half a backup/);
-  for (const each of begun) if (each.status === "fulfilled") await each.value.abandon();
+  for (const each of started) if (each.status === "fulfilled") await each.value.abort();
   assert.deepEqual(filesIn(dir), []);
 });
 
@@ -239,17 +241,17 @@ test("backup: what is given up is removed, and nothing beside it", async () => {
   }
   fs.writeFileSync(join(dir, "notes"), "");
   assert.ok(filesIn(dir).includes("data-0002.unfinished"));
-  await writer.abandon();
+  await writer.abort();
   assert.deepEqual(filesIn(dir), ["notes"]);
 });
 
 test("backup: what the file system says is told; anything else is no problem of a directory", () => {
   const full = Object.assign(new Error("ENOSPC: no space left"), { code: "ENOSPC", errno: -28 });
-  const told = BackupError.ofSystem("/mnt/x", full) as BackupError;
-  assert.equal(told.message, "/mnt/x: ENOSPC: no space left");
-  assert.match(told.hint, /make room there/);
+  const caught = BackupError.fromSystemError("/mnt/x", full) as BackupError;
+  assert.equal(caught.message, "/mnt/x: ENOSPC: no space left");
+  assert.match(caught.hint, /make room there/);
   const bug = new TypeError("x is not a function");
-  assert.equal(BackupError.ofSystem("/mnt/x", bug), bug);
+  assert.equal(BackupError.fromSystemError("/mnt/x", bug), bug);
 });
 
 test("backup: a manifest of a newer version is not damaged, but cannot be used", async () => {
@@ -271,9 +273,9 @@ test("backup: whatever field of a manifest is of another kind is named", () => {
   const row = { node: "n1", partition: 1, bucket: "b", key: "k", encoding: "utf8", isSaved: true };
   const good = JSON.stringify({ ...manifest, damaged: { count: 1, rows: [row] } });
   let seen = 0;
-  const tryAll = (at: object, place: string, root: object): void => {
+  const tryAll = (at: object, block: string, root: object): void => {
     for (const [name, value] of Object.entries(at)) {
-      const here = Array.isArray(at) ? `${place}[${name}]` : `${place}.${name}`;
+      const here = Array.isArray(at) ? `${block}[${name}]` : `${block}.${name}`;
       for (const wrong of [null, undefined, -1, 1e300, {}, "\u001b[31m", { toString: 1 }]) {
         if (typeof wrong === "string" && /findings|key$/.test(name)) continue;
         if (wrong === undefined && name === "registers") continue;

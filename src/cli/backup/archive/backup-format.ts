@@ -24,10 +24,10 @@ import { readKey, writeKey } from "../../../core/protocol/key-codec.ts";
 
 /** Of a file's head and the frames of its blocks; the manifest has the version of the backup. */
 const FILE_VERSION = 1;
-export const FILE_HEAD_BYTES = 24;
-export const BLOCK_HEAD_BYTES = 12;
+export const FILE_HEADER_BYTES = 24;
+export const BLOCK_HEADER_BYTES = 12;
 /** Of a block without its entries. */
-export const BLOCK_FRAME_BYTES: number = BLOCK_HEAD_BYTES + 4;
+export const BLOCK_OVERHEAD_BYTES: number = BLOCK_HEADER_BYTES + 4;
 
 const MAGIC = 0x4752_4d42;
 const ID_BYTES = 8;
@@ -47,7 +47,7 @@ export interface BlockEntry {
   readonly end: number;
 }
 
-export interface BlockHead {
+export interface BlockHeader {
   /** Of the entries. */
   readonly length: number;
   readonly partition: number;
@@ -56,21 +56,21 @@ export interface BlockHead {
   readonly checksum: number;
 }
 
-export function encodeFileHead(id: Uint8Array, number: number): Uint8Array {
+export function encodeFileHeader(id: Uint8Array, number: number): Uint8Array {
   assert(id.length === ID_BYTES, `a backup's id has ${ID_BYTES} bytes, got ${id.length}`);
-  const writer = new ByteWriter(new Uint8Array(FILE_HEAD_BYTES));
+  const writer = new ByteWriter(new Uint8Array(FILE_HEADER_BYTES));
   writer.u32(MAGIC);
   writer.u16(FILE_VERSION);
   writer.u16(0);
   writer.raw(id);
   writer.u32(number);
   writer.u32(crc32c(writer.bytes, 0, writer.length, 0));
-  return writer.filled();
+  return writer.finishExact();
 }
 
 /** What the checksums of the blocks of this file begin with. */
-export function checksumOfFileHead(head: Uint8Array): number {
-  return crc32c(head, 0, FILE_HEAD_BYTES - CHECKSUM_BYTES, 0);
+export function fileHeaderChecksum(header: Uint8Array): number {
+  return crc32c(header, 0, FILE_HEADER_BYTES - CHECKSUM_BYTES, 0);
 }
 
 /** A block that is being filled. */
@@ -87,11 +87,11 @@ export class Block {
 
   clear(): void {
     this.#writer.reset();
-    for (let at = 0; at < BLOCK_HEAD_BYTES; at++) this.#writer.u8(0);
+    for (let at = 0; at < BLOCK_HEADER_BYTES; at++) this.#writer.u8(0);
   }
 
   get length(): number {
-    return this.#writer.length - BLOCK_HEAD_BYTES;
+    return this.#writer.length - BLOCK_HEADER_BYTES;
   }
 
   /** Answers the bytes of the entry: a view that is good until the next one. */
@@ -103,43 +103,43 @@ export class Block {
   }
 
   /** The block as it lies at this offset of a file: a view until the block is cleared. */
-  sealed(fileChecksum: number, offset: number): Uint8Array {
+  seal(fileChecksum: number, offset: number): Uint8Array {
     const writer = this.#writer;
     const { length } = this;
     writer.patchU32(0, length);
     writer.patchU32(4, this.partition * 0x1_0000 + BLOCK_CONTENTS.indexOf(this.#content));
-    const head = headChecksum(writer.bytes, fileChecksum, offset);
-    writer.patchU32(8, head);
-    writer.u32(crc32c(writer.bytes, BLOCK_HEAD_BYTES, BLOCK_HEAD_BYTES + length, head));
+    const header = blockHeaderChecksum(writer.bytes, fileChecksum, offset);
+    writer.patchU32(8, header);
+    writer.u32(crc32c(writer.bytes, BLOCK_HEADER_BYTES, BLOCK_HEADER_BYTES + length, header));
     return writer.bytes.subarray(0, writer.length);
   }
 }
 
 /** Undefined for bytes that are not the head of a block at this place. */
-export function decodeBlockHead(
-  head: Uint8Array,
+export function decodeBlockHeader(
+  header: Uint8Array,
   fileChecksum: number,
   offset: number,
-): BlockHead | undefined {
-  const reader = new ByteReader(head);
+): BlockHeader | undefined {
+  const reader = new ByteReader(header);
   const length = reader.u32();
   const partition = reader.u16();
   const content = BLOCK_CONTENTS[reader.u16()];
   const checksum = reader.u32();
   if (reader.failed || content === undefined || partition >= PARTITION_COUNT_MAX) return undefined;
-  if (checksum !== headChecksum(head, fileChecksum, offset)) return undefined;
+  if (checksum !== blockHeaderChecksum(header, fileChecksum, offset)) return undefined;
   return { length, partition, content, checksum };
 }
 
 /** True when these are the entries, with their checksum behind them, of the block of that head. */
-export function isBodyOf(head: BlockHead, body: Uint8Array): boolean {
-  if (body.length !== head.length + CHECKSUM_BYTES) return false;
-  const reader = new ByteReader(body, head.length);
-  return reader.u32() === crc32c(body, 0, head.length, head.checksum);
+export function isValidBlockBody(header: BlockHeader, body: Uint8Array): boolean {
+  if (body.length !== header.length + CHECKSUM_BYTES) return false;
+  const reader = new ByteReader(body, header.length);
+  return reader.u32() === crc32c(body, 0, header.length, header.checksum);
 }
 
 /** The entries in bytes[0, length); where they are malformed, undefined, and no more. */
-export function* entriesIn(
+export function* decodeEntries(
   body: Uint8Array,
   length: number,
 ): IterableIterator<BlockEntry | undefined> {
@@ -153,9 +153,9 @@ export function* entriesIn(
   }
 }
 
-function headChecksum(head: Uint8Array, fileChecksum: number, offset: number): number {
-  const place = new ByteWriter(new Uint8Array(6));
-  place.u48(offset);
-  const before = crc32c(place.bytes, 0, 6, fileChecksum);
-  return crc32c(head, 0, BLOCK_HEAD_BYTES - CHECKSUM_BYTES, before);
+function blockHeaderChecksum(header: Uint8Array, fileChecksum: number, offset: number): number {
+  const position = new ByteWriter(new Uint8Array(6));
+  position.u48(offset);
+  const before = crc32c(position.bytes, 0, 6, fileChecksum);
+  return crc32c(header, 0, BLOCK_HEADER_BYTES - CHECKSUM_BYTES, before);
 }

@@ -7,15 +7,15 @@
 import type { FileHandle } from "node:fs/promises";
 import { open, readdir, readFile, stat } from "node:fs/promises";
 import { join, resolve } from "node:path";
-import type { BlockContent, BlockHead } from "./backup-format.ts";
+import type { BlockContent, BlockHeader } from "./backup-format.ts";
 import {
-  BLOCK_FRAME_BYTES,
-  BLOCK_HEAD_BYTES,
-  checksumOfFileHead,
-  decodeBlockHead,
-  encodeFileHead,
-  FILE_HEAD_BYTES,
-  isBodyOf,
+  BLOCK_OVERHEAD_BYTES,
+  BLOCK_HEADER_BYTES,
+  fileHeaderChecksum,
+  decodeBlockHeader,
+  encodeFileHeader,
+  FILE_HEADER_BYTES,
+  isValidBlockBody,
 } from "./backup-format.ts";
 import { BackupError } from "./backup-error.ts";
 import type { DataFile, Manifest } from "./manifest.ts";
@@ -34,11 +34,11 @@ export interface ReadBlock {
 }
 
 /** Something is not as it was written. */
-export interface BadPlace {
+export interface CorruptRegion {
   readonly kind: "bad";
   readonly file: string;
   readonly offset: number;
-  readonly what: string;
+  readonly problem: string;
 }
 
 /** Rejects with a BackupError when there is no backup, or none that can be read. */
@@ -56,29 +56,31 @@ export async function readManifest(dir: string): Promise<Manifest> {
     if (!isNewer) throw new BackupError("damaged", `${path}: ${problem}`);
     throw new BackupError("directory", `${path}: ${problem}`, "read it with a newer gramme");
   } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === "ENOENT") throw await noBackup(resolve(dir));
-    throw BackupError.ofSystem(path, error);
+    if ((error as NodeJS.ErrnoException).code === "ENOENT") {
+      throw await missingManifestError(resolve(dir));
+    }
+    throw BackupError.fromSystemError(path, error);
   }
 }
 
 /** Every block of every file in order, and every bad place. */
-export async function* blocksOf(
+export async function* readBlocks(
   dir: string,
   manifest: Manifest,
-): AsyncGenerator<ReadBlock | BadPlace> {
+): AsyncGenerator<ReadBlock | CorruptRegion> {
   for (const [index, file] of manifest.files.entries()) {
-    const head = encodeFileHead(Buffer.from(manifest.id, "hex"), index + 1);
-    yield* blocksOfFile(join(resolve(dir), file.name), file, head);
+    const header = encodeFileHeader(Buffer.from(manifest.id, "hex"), index + 1);
+    yield* readFileBlocks(join(resolve(dir), file.name), file, header);
   }
 }
 
-async function* blocksOfFile(
+async function* readFileBlocks(
   path: string,
   file: DataFile,
-  head: Uint8Array,
-): AsyncGenerator<ReadBlock | BadPlace> {
-  const bad = (offset: number, what: string): BadPlace => {
-    return { kind: "bad", file: file.name, offset, what };
+  header: Uint8Array,
+): AsyncGenerator<ReadBlock | CorruptRegion> {
+  const bad = (offset: number, problem: string): CorruptRegion => {
+    return { kind: "bad", file: file.name, offset, problem };
   };
   let handle: FileHandle;
   try {
@@ -89,11 +91,11 @@ async function* blocksOfFile(
   try {
     const { size } = await handle.stat();
     if (size !== file.bytes) yield bad(size, `${size} bytes, it should have ${file.bytes}`);
-    const found = await bytesAt(handle, 0, FILE_HEAD_BYTES);
-    if (found === undefined || Buffer.compare(found, head) !== 0) {
+    const found = await readBytesAt(handle, 0, FILE_HEADER_BYTES);
+    if (found === undefined || Buffer.compare(found, header) !== 0) {
       return yield bad(0, "it does not begin like this file of this backup");
     }
-    yield* blocksIn(handle, Math.min(size, file.bytes), file, checksumOfFileHead(head));
+    yield* readBlockRange(handle, Math.min(size, file.bytes), file, fileHeaderChecksum(header));
   } catch (error) {
     yield bad(0, `it cannot be read: ${(error as NodeJS.ErrnoException).code ?? String(error)}`);
   } finally {
@@ -101,51 +103,53 @@ async function* blocksOfFile(
   }
 }
 
-async function* blocksIn(
+async function* readBlockRange(
   handle: FileHandle,
   end: number,
   file: DataFile,
   checksum: number,
-): AsyncGenerator<ReadBlock | BadPlace> {
-  let offset = FILE_HEAD_BYTES;
+): AsyncGenerator<ReadBlock | CorruptRegion> {
+  let offset = FILE_HEADER_BYTES;
   let blocks = 0;
   while (offset < end) {
-    const head = await headAt(handle, offset, end, checksum);
-    if (head === undefined) {
-      const what = `no block begins here, and ${end - offset} bytes cannot be read`;
-      return yield { kind: "bad", file: file.name, offset, what };
+    const header = await readHeaderAt(handle, offset, end, checksum);
+    if (header === undefined) {
+      const problem = `no block begins here, and ${end - offset} bytes cannot be read`;
+      return yield { kind: "bad", file: file.name, offset, problem };
     }
-    const { length, partition, content } = head;
-    const body = await bytesAt(handle, offset + BLOCK_HEAD_BYTES, length + 4);
-    if (body !== undefined && isBodyOf(head, body)) {
+    const { length, partition, content } = header;
+    const body = await readBytesAt(handle, offset + BLOCK_HEADER_BYTES, length + 4);
+    if (body !== undefined && isValidBlockBody(header, body)) {
       yield { kind: "block", file: file.name, offset, partition, content, body, length };
     } else {
-      const what = `${length} bytes of entries of partition ${partition} are damaged`;
-      yield { kind: "bad", file: file.name, offset, what };
+      const problem = `${length} bytes of entries of partition ${partition} are damaged`;
+      yield { kind: "bad", file: file.name, offset, problem };
     }
     blocks++;
-    offset += BLOCK_FRAME_BYTES + length;
+    offset += BLOCK_OVERHEAD_BYTES + length;
   }
   if (blocks === file.blocks) return;
-  const what = `${blocks} blocks, it should have ${file.blocks}`;
-  yield { kind: "bad", file: file.name, offset, what };
+  const problem = `${blocks} blocks, it should have ${file.blocks}`;
+  yield { kind: "bad", file: file.name, offset, problem };
 }
 
 /** Undefined also when the block would not fit into what is left. */
-async function headAt(
+async function readHeaderAt(
   handle: FileHandle,
   offset: number,
   end: number,
   checksum: number,
-): Promise<BlockHead | undefined> {
-  if (end - offset < BLOCK_FRAME_BYTES) return undefined;
-  const bytes = await bytesAt(handle, offset, BLOCK_HEAD_BYTES);
-  const head = bytes === undefined ? undefined : decodeBlockHead(bytes, checksum, offset);
-  return head === undefined || head.length > end - offset - BLOCK_FRAME_BYTES ? undefined : head;
+): Promise<BlockHeader | undefined> {
+  if (end - offset < BLOCK_OVERHEAD_BYTES) return undefined;
+  const bytes = await readBytesAt(handle, offset, BLOCK_HEADER_BYTES);
+  const header = bytes === undefined ? undefined : decodeBlockHeader(bytes, checksum, offset);
+  return header === undefined || header.length > end - offset - BLOCK_OVERHEAD_BYTES
+    ? undefined
+    : header;
 }
 
 /** Undefined when the file ends before. */
-async function bytesAt(
+async function readBytesAt(
   handle: FileHandle,
   offset: number,
   count: number,
@@ -159,13 +163,13 @@ async function bytesAt(
   return bytes;
 }
 
-async function noBackup(dir: string): Promise<BackupError> {
+async function missingManifestError(dir: string): Promise<BackupError> {
   const names = await readdir(dir).catch(() => undefined);
   if (names === undefined) return new BackupError("directory", `${dir}: it is not there`);
   if (names.length === 0) return new BackupError("directory", `${dir}: it is empty`);
-  const isHalf = names.some((name) => /^(data-|manifest\.json\.unfinished$)/.test(name));
-  const what = isHalf
+  const isIncomplete = names.some((name) => /^(data-|manifest\.json\.unfinished$)/.test(name));
+  const problem = isIncomplete
     ? "a backup that was interrupted: it has no manifest"
     : "no backup, there is no manifest in it";
-  return new BackupError(isHalf ? "damaged" : "directory", `${dir}: ${what}`);
+  return new BackupError(isIncomplete ? "damaged" : "directory", `${dir}: ${problem}`);
 }

@@ -14,13 +14,13 @@ import type { FileHandle } from "node:fs/promises";
 import { mkdir, open, readdir, rename, rm } from "node:fs/promises";
 import { dirname, join, resolve } from "node:path";
 import type { Block } from "./backup-format.ts";
-import { checksumOfFileHead, encodeFileHead, FILE_HEAD_BYTES } from "./backup-format.ts";
-import { BackupError, systemCodeOf } from "./backup-error.ts";
+import { fileHeaderChecksum, encodeFileHeader, FILE_HEADER_BYTES } from "./backup-format.ts";
+import { BackupError, systemErrorCode } from "./backup-error.ts";
 import type { DataFile, Manifest } from "./manifest.ts";
 import { dataFileName, encodeManifest, MANIFEST_NAME } from "./manifest.ts";
 
 const FILE_BYTES_MAX: number = 1024 * 1024 * 1024;
-const UNFINISHED = ".unfinished";
+const UNFINISHED_SUFFIX = ".unfinished";
 
 interface OpenFile {
   readonly name: string;
@@ -37,7 +37,7 @@ export class BackupWriter {
   readonly #manifest: FileHandle;
   readonly #files: DataFile[] = [];
   #open: OpenFile | undefined = undefined;
-  #isAbandoned = false;
+  #isAborted = false;
   /** What is written now, and all before it. */
   #last: Promise<void> = Promise.resolve();
 
@@ -51,14 +51,14 @@ export class BackupWriter {
     try {
       await mkdir(path, { recursive: true, mode: 0o700 });
       const names = await readdir(path);
-      if (names.length > 0) throw notEmpty(path, names);
-      const claim = MANIFEST_NAME + UNFINISHED;
-      const manifest = await open(join(path, claim), "wx", 0o600).catch((error: unknown) => {
-        throw systemCodeOf(error) === "EEXIST" ? notEmpty(path, [claim]) : error;
+      if (names.length > 0) throw notEmptyError(path, names);
+      const lockFile = MANIFEST_NAME + UNFINISHED_SUFFIX;
+      const manifest = await open(join(path, lockFile), "wx", 0o600).catch((error: unknown) => {
+        throw systemErrorCode(error) === "EEXIST" ? notEmptyError(path, [lockFile]) : error;
       });
       return new BackupWriter(path, id, manifest, fileBytesMax);
     } catch (error) {
-      throw BackupError.ofSystem(path, error);
+      throw BackupError.fromSystemError(path, error);
     }
   }
 
@@ -72,25 +72,25 @@ export class BackupWriter {
   /** Writes the block behind the others; until then it is not to be changed. */
   append(block: Block): Promise<void> {
     const before = this.#last;
-    this.#last = before.then(() => this.#guarded(() => this.#append(block)));
+    this.#last = before.then(() => this.#withSystemErrors(() => this.#append(block)));
     // Whoever waits is told; that it is also the one before the next is nobody's failure.
     this.#last.catch(() => {});
     return this.#last;
   }
 
   /** Makes everything durable; the manifest is made of the files that there are. */
-  async finish(manifestOf: (files: readonly DataFile[]) => Manifest): Promise<Manifest> {
+  async finish(buildManifest: (files: readonly DataFile[]) => Manifest): Promise<Manifest> {
     await this.#last;
-    return this.#guarded(async () => {
+    return this.#withSystemErrors(async () => {
       await this.#closeFile();
-      for (const { name } of this.#files) await this.#nameFinally(name);
+      for (const { name } of this.#files) await this.#renameToFinal(name);
       // The manifest must not be found without the files that it names.
       await syncDirectory(this.#dir);
-      const manifest = manifestOf(this.#files);
+      const manifest = buildManifest(this.#files);
       await writeAll(this.#manifest, encodeManifest(manifest));
       await this.#manifest.sync();
       await this.#manifest.close();
-      await this.#nameFinally(MANIFEST_NAME);
+      await this.#renameToFinal(MANIFEST_NAME);
       await syncDirectory(this.#dir);
       await syncDirectory(dirname(this.#dir));
       return manifest;
@@ -98,22 +98,24 @@ export class BackupWriter {
   }
 
   /** Removes what was written, as far as it can be: the directory is empty again. */
-  async abandon(): Promise<void> {
-    this.#isAbandoned = true;
+  async abort(): Promise<void> {
+    this.#isAborted = true;
     await this.#last.catch(() => {});
     const names = this.#files.map(({ name }) => name);
     if (this.#open !== undefined) names.push(this.#open.name);
     await this.#open?.handle.close().catch(() => {});
     await this.#manifest.close().catch(() => {});
     for (const name of [...names, MANIFEST_NAME]) {
-      for (const each of [name, name + UNFINISHED]) await rm(this.#path(each)).catch(() => {});
+      for (const each of [name, name + UNFINISHED_SUFFIX]) {
+        await rm(this.#path(each)).catch(() => {});
+      }
     }
   }
 
   async #append(block: Block): Promise<void> {
-    if (this.#isAbandoned) throw new BackupError("directory", `${this.#dir}: it was given up`);
+    if (this.#isAborted) throw new BackupError("directory", `${this.#dir}: it was given up`);
     const file = this.#open ?? (await this.#openNext());
-    const bytes = block.sealed(file.checksum, file.bytes);
+    const bytes = block.seal(file.checksum, file.bytes);
     await writeAll(file.handle, bytes);
     file.bytes += bytes.length;
     file.blocks++;
@@ -123,11 +125,11 @@ export class BackupWriter {
   async #openNext(): Promise<OpenFile> {
     const number = this.#files.length + 1;
     const name = dataFileName(number);
-    const handle = await open(this.#path(name + UNFINISHED), "wx", 0o600);
-    const head = encodeFileHead(this.id, number);
-    const checksum = checksumOfFileHead(head);
-    this.#open = { name, handle, checksum, bytes: FILE_HEAD_BYTES, blocks: 0 };
-    await writeAll(handle, head);
+    const handle = await open(this.#path(name + UNFINISHED_SUFFIX), "wx", 0o600);
+    const header = encodeFileHeader(this.id, number);
+    const checksum = fileHeaderChecksum(header);
+    this.#open = { name, handle, checksum, bytes: FILE_HEADER_BYTES, blocks: 0 };
+    await writeAll(handle, header);
     return this.#open;
   }
 
@@ -140,15 +142,15 @@ export class BackupWriter {
     this.#files.push({ name: file.name, bytes: file.bytes, blocks: file.blocks });
   }
 
-  async #nameFinally(name: string): Promise<void> {
-    await rename(this.#path(name + UNFINISHED), this.#path(name));
+  async #renameToFinal(name: string): Promise<void> {
+    await rename(this.#path(name + UNFINISHED_SUFFIX), this.#path(name));
   }
 
-  async #guarded<T>(write: () => Promise<T>): Promise<T> {
+  async #withSystemErrors<T>(write: () => Promise<T>): Promise<T> {
     try {
       return await write();
     } catch (error) {
-      throw BackupError.ofSystem(this.#dir, error);
+      throw BackupError.fromSystemError(this.#dir, error);
     }
   }
 
@@ -174,13 +176,13 @@ async function syncDirectory(path: string): Promise<void> {
   }
 }
 
-function notEmpty(path: string, names: readonly string[]): BackupError {
+function notEmptyError(path: string, names: readonly string[]): BackupError {
   const isBackup = names.includes(MANIFEST_NAME);
-  const isHalf = !isBackup && names.some((name) => name.endsWith(UNFINISHED));
-  const half = isHalf ? "it holds half a backup" : "it is not empty";
-  const what = isBackup ? "it holds a backup" : half;
-  const hint = isHalf
+  const isIncomplete = !isBackup && names.some((name) => name.endsWith(UNFINISHED_SUFFIX));
+  const incomplete = isIncomplete ? "it holds half a backup" : "it is not empty";
+  const problem = isBackup ? "it holds a backup" : incomplete;
+  const hint = isIncomplete
     ? "remove it if nobody is taking a backup there, or name another directory"
     : "name a new or an empty directory";
-  return new BackupError("directory", `${path}: ${what}`, hint);
+  return new BackupError("directory", `${path}: ${problem}`, hint);
 }

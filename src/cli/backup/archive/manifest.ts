@@ -11,15 +11,14 @@ import { crc32c } from "../../../core/base/crc32c.ts";
 import { fromBinary, toBinary, utf8Decode, utf8Encode } from "../../../core/base/utf8.ts";
 import { bucketOf, type Key, userKeyOf } from "../../../core/model/ring/key.ts";
 import { checkPartitionCount } from "../../../core/model/ring/slot.ts";
-import { misshapenField } from "./manifest-shape.ts";
 
 /** Of a backup without registers: programs that know no later one read it. */
-export const VERSION_OF_RECORDS = 1;
-export const VERSION_OF_REGISTERS = 2;
+export const VERSION_RECORDS_ONLY = 1;
+export const VERSION_WITH_REGISTERS = 2;
 export const MANIFEST_NAME = "manifest.json";
 export const MANIFEST_BYTES_MAX: number = 64 * 1024 * 1024;
 /** Of rows that could not be read so many are named. */
-export const DAMAGED_NAMED_MAX = 1_000;
+export const DAMAGED_LISTED_MAX = 1_000;
 
 export interface BackedUpNode {
   readonly id: string;
@@ -92,12 +91,12 @@ export interface Manifest {
   readonly damaged: { readonly count: number; readonly rows: readonly DamagedRow[] };
 }
 
-const BEFORE = '{"backup":';
-const BETWEEN = ',"crc32c":"';
-const BEHIND = '"}\n';
+const ENVELOPE_PREFIX = '{"backup":';
+const CHECKSUM_PREFIX = ',"crc32c":"';
+const ENVELOPE_SUFFIX = '"}\n';
 
 /** Why bytes are not taken for a manifest. */
-export interface ManifestFault {
+export interface ManifestError {
   readonly problem: string;
   /** Nothing is wrong with it: this program is too old. */
   readonly isNewer: boolean;
@@ -109,40 +108,44 @@ export function dataFileName(number: number): string {
 
 export function encodeManifest(manifest: Manifest): Uint8Array {
   const document = JSON.stringify(manifest);
-  return utf8Encode(`${BEFORE}${document}${BETWEEN}${checksumOf(document)}${BEHIND}`);
+  return utf8Encode(
+    `${ENVELOPE_PREFIX}${document}${CHECKSUM_PREFIX}${checksumOf(document)}${ENVELOPE_SUFFIX}`,
+  );
 }
 
 /** The manifest, or what is wrong with these bytes. */
-export function decodeManifest(bytes: Uint8Array): Manifest | ManifestFault {
+export function decodeManifest(bytes: Uint8Array): Manifest | ManifestError {
   const text = utf8Decode(bytes, 0, bytes.length);
-  if (text === undefined || !text.startsWith(BEFORE)) return fault("it is no manifest");
-  const end = text.lastIndexOf(BETWEEN);
-  if (end < 0) return fault("its end is missing");
-  const document = text.slice(BEFORE.length, end);
-  if (text.slice(end) !== `${BETWEEN}${checksumOf(document)}${BEHIND}`) {
-    return fault("its checksum does not match");
+  if (text === undefined || !text.startsWith(ENVELOPE_PREFIX)) {
+    return manifestError("it is no manifest");
   }
-  const manifest = parsed(document);
+  const end = text.lastIndexOf(CHECKSUM_PREFIX);
+  if (end < 0) return manifestError("its end is missing");
+  const document = text.slice(ENVELOPE_PREFIX.length, end);
+  if (text.slice(end) !== `${CHECKSUM_PREFIX}${checksumOf(document)}${ENVELOPE_SUFFIX}`) {
+    return manifestError("its checksum does not match");
+  }
+  const manifest = tryParseJson(document);
   const version = (manifest as Partial<Manifest> | null | undefined)?.version;
-  const isKnown = version === VERSION_OF_RECORDS || version === VERSION_OF_REGISTERS;
+  const isKnown = version === VERSION_RECORDS_ONLY || version === VERSION_WITH_REGISTERS;
   if (typeof version === "number" && !isKnown) {
     const problem = `it has version ${version}, and this program reads versions 1 and 2`;
-    return { problem, isNewer: version > VERSION_OF_REGISTERS };
+    return { problem, isNewer: version > VERSION_WITH_REGISTERS };
   }
-  const field = misshapenField(manifest);
-  if (field !== undefined) return fault(`its field ${field} is not what it must be`);
-  const problem = problemOf(manifest as Manifest);
-  return problem === undefined ? (manifest as Manifest) : fault(problem);
+  const field = findInvalidField(manifest);
+  if (field !== undefined) return manifestError(`its field ${field} is not what it must be`);
+  const problem = checkConsistency(manifest as Manifest);
+  return problem === undefined ? (manifest as Manifest) : manifestError(problem);
 }
 
 /** Partitions of whose registers some may be missing. */
-export function lackingRegisters({ partitions }: Manifest): readonly number[] {
-  const lacking = partitions.filter(({ registers }) => registers?.complete === false);
-  return lacking.map(({ partition }) => partition);
+export function missingRegisters({ partitions }: Manifest): readonly number[] {
+  const incomplete = partitions.filter(({ registers }) => registers?.complete === false);
+  return incomplete.map(({ partition }) => partition);
 }
 
 /** How a key is written for people and scripts: as text where it is UTF-8. */
-export function keyText(key: Key): Pick<DamagedRow, "bucket" | "key" | "encoding"> {
+export function printableKey(key: Key): Pick<DamagedRow, "bucket" | "key" | "encoding"> {
   const bucket = bucketOf(key);
   const binary = userKeyOf(key);
   const text = fromBinary(binary);
@@ -151,7 +154,7 @@ export function keyText(key: Key): Pick<DamagedRow, "bucket" | "key" | "encoding
 }
 
 /** Whether its parts, each of which is well formed, belong together. */
-function problemOf({ cluster, files, partitions }: Manifest): string | undefined {
+function checkConsistency({ cluster, files, partitions }: Manifest): string | undefined {
   const problem = checkPartitionCount(cluster.partitions);
   if (problem !== undefined) return problem;
   if (partitions.length !== cluster.partitions) {
@@ -159,16 +162,16 @@ function problemOf({ cluster, files, partitions }: Manifest): string | undefined
   }
   const misplaced = partitions.findIndex(({ partition }, index) => partition !== index);
   if (misplaced >= 0) return `partition ${misplaced} is not where it should be`;
-  const stranger = files.findIndex(({ name }, index) => name !== dataFileName(index + 1));
-  if (stranger < 0) return undefined;
-  return `its file ${stranger + 1} is named ${files[stranger]!.name}`;
+  const misnamed = files.findIndex(({ name }, index) => name !== dataFileName(index + 1));
+  if (misnamed < 0) return undefined;
+  return `its file ${misnamed + 1} is named ${files[misnamed]!.name}`;
 }
 
-function fault(problem: string): ManifestFault {
+function manifestError(problem: string): ManifestError {
   return { problem, isNewer: false };
 }
 
-function parsed(document: string): unknown {
+function tryParseJson(document: string): unknown {
   try {
     return JSON.parse(document);
   } catch {
@@ -179,4 +182,106 @@ function parsed(document: string): unknown {
 function checksumOf(document: string): string {
   const bytes = utf8Encode(document);
   return crc32c(bytes, 0, bytes.length, 0).toString(16).padStart(8, "0");
+}
+
+/**
+ * What each field of a manifest must be. The checksum finds what changed by accident; it is no
+ * secret, and a manifest that somebody wrote by hand is believed no more than any other stranger.
+ *
+ *     {"files": [{"name": "data-0001", "bytes": "9", …}], …}     ─▶  "backup.files[0].bytes"
+ */
+
+type Validator = (value: unknown, path: string) => string | undefined;
+
+/** The place of the first field that is not what it must be. */
+function findInvalidField(manifest: unknown): string | undefined {
+  return MANIFEST(manifest, "backup");
+}
+
+const COUNT: Validator = satisfying((value) => Number.isSafeInteger(value) && Number(value) >= 0);
+const BOOLEAN: Validator = satisfying((value) => typeof value === "boolean");
+const TEXT: Validator = satisfying((value) => typeof value === "string");
+/** Goes to terminals as it is. */
+const PRINTABLE: Validator = matches(/^[\x20-\x7e]*$/);
+const HEX: Validator = matches(/^[0-9a-f]{16}$/);
+
+const NODE: Validator = record({
+  id: PRINTABLE,
+  address: PRINTABLE,
+  reached: BOOLEAN,
+  findings: TEXT,
+});
+const FILE: Validator = record({ name: PRINTABLE, bytes: COUNT, blocks: COUNT });
+const REGISTERS: Validator = record({ count: COUNT, bytes: COUNT, digest: HEX, complete: BOOLEAN });
+const PARTITION: Validator = record({
+  partition: COUNT,
+  read: list(PRINTABLE),
+  keys: COUNT,
+  entries: COUNT,
+  bytes: COUNT,
+  digest: HEX,
+  registers: optional(REGISTERS),
+});
+const ROW: Validator = record({
+  node: PRINTABLE,
+  partition: COUNT,
+  bucket: PRINTABLE,
+  key: TEXT,
+  encoding: matches(/^(utf8|base64)$/),
+  isSaved: BOOLEAN,
+});
+const MANIFEST: Validator = record({
+  version: COUNT,
+  id: HEX,
+  program: PRINTABLE,
+  startedAt: PRINTABLE,
+  finishedAt: PRINTABLE,
+  cluster: record({
+    id: PRINTABLE,
+    epoch: COUNT,
+    strategy: PRINTABLE,
+    replicas: COUNT,
+    partitions: COUNT,
+    nodes: list(NODE),
+  }),
+  owners: matches(/^(all|one)$/),
+  complete: BOOLEAN,
+  files: list(FILE),
+  partitions: list(PARTITION),
+  damaged: record({ count: COUNT, rows: list(ROW) }),
+});
+
+function satisfying(isValid: (value: unknown) => boolean): Validator {
+  return (value, path) => (isValid(value) ? undefined : path);
+}
+
+function matches(pattern: RegExp): Validator {
+  return satisfying((value) => typeof value === "string" && pattern.test(value));
+}
+
+function optional(check: Validator): Validator {
+  return (value, path) => (value === undefined ? undefined : check(value, path));
+}
+
+function list(element: Validator): Validator {
+  return (value, path) => {
+    if (!Array.isArray(value)) return path;
+    for (const [index, each] of value.entries()) {
+      const bad = element(each, `${path}[${index}]`);
+      if (bad !== undefined) return bad;
+    }
+    return undefined;
+  };
+}
+
+function record(fields: { readonly [name: string]: Validator }): Validator {
+  const checks = Object.entries(fields);
+  return (value, path) => {
+    if (typeof value !== "object" || value === null) return path;
+    for (const [name, check] of checks) {
+      const bad = check((value as { readonly [name: string]: unknown })[name], `${path}.${name}`);
+      if (bad !== undefined) return bad;
+    }
+    return undefined;
+  };
 }

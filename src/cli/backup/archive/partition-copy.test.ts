@@ -2,28 +2,28 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { EMPTY_CONTEXT } from "../../../core/model/causality/context.ts";
 import { decodeRecord, encodeRecord } from "../../../core/model/causality/record-codec.ts";
-import type { Record } from "../../../core/model/causality/record.ts";
+import type { CausalRecord } from "../../../core/model/causality/record.ts";
 import { EMPTY_RECORD, putDelta, REGISTER } from "../../../core/model/causality/record.ts";
 import { keyOf } from "../../../core/model/ring/key.ts";
 import type { Block } from "./backup-format.ts";
-import { BLOCK_HEAD_BYTES, entriesIn } from "./backup-format.ts";
+import { BLOCK_HEADER_BYTES, decodeEntries } from "./backup-format.ts";
 import { PartitionCopy } from "./partition-copy.ts";
 
-const PLACES = 0;
+const KEYS = 0;
 
-function delta(low: number, n = 1, bytes = 1): Record {
+function delta(low: number, n = 1, bytes = 1): CausalRecord {
   const payload = new Uint8Array(bytes).fill(low);
   return putDelta(EMPTY_CONTEXT, { high: 0, low, epoch: 1, n, kind: REGISTER, path: "", payload });
 }
 
 /** Keeps what is written, and joins it by key as a restore would. */
 class Sink {
-  readonly joined: Map<string, Record> = new Map();
+  readonly joined: Map<string, CausalRecord> = new Map();
   entries = 0;
 
   append(block: Block): Promise<void> {
-    const bytes = block.sealed(PLACES, PLACES).slice(BLOCK_HEAD_BYTES);
-    for (const entry of entriesIn(bytes, bytes.length - 4)) {
+    const bytes = block.seal(KEYS, KEYS).slice(BLOCK_HEADER_BYTES);
+    for (const entry of decodeEntries(bytes, bytes.length - 4)) {
       const record = decodeRecord(entry!.record)!;
       this.joined.set(entry!.key, record.join(this.joined.get(entry!.key) ?? EMPTY_RECORD));
       this.entries++;
@@ -32,7 +32,7 @@ class Sink {
   }
 }
 
-function add(copy: PartitionCopy, name: string, record: Record): boolean {
+function add(copy: PartitionCopy, name: string, record: CausalRecord): boolean {
   return copy.add({ key: keyOf("b", name), record: encodeRecord(record) });
 }
 
@@ -43,7 +43,7 @@ test("a partition copy: what owners hold of a key is joined into one entry", asy
   add(copy, "b", delta(1));
   add(copy, "a", delta(2));
   add(copy, "a", delta(1));
-  await copy.room();
+  await copy.flushIfFull();
   await copy.end();
   assert.equal(sink.entries, 2);
   assert.equal(copy.keys, 2);
@@ -66,12 +66,12 @@ test("a partition copy: beyond its bound it writes early, and what differs becom
   const sink = new Sink();
   const copy = new PartitionCopy(0, sink, 100);
   for (const name of ["a", "b", "c"]) add(copy, name, delta(1, 1, 50));
-  await copy.room();
+  await copy.flushIfFull();
   assert.equal(sink.entries, 3);
   for (const name of ["a", "b", "c"]) add(copy, name, delta(1, 1, 50));
   add(copy, "b", delta(2));
   add(copy, "d", delta(1));
-  await copy.room();
+  await copy.flushIfFull();
   await copy.end();
   assert.equal(sink.entries, 5);
   assert.equal(copy.sum.entries, 5);

@@ -10,33 +10,36 @@
  * the digest is kept: a copy that is the same is passed over, one that differs becomes another
  * entry, which the restore joins.
  */
-import type { Digest } from "../../../core/model/causality/record-codec.ts";
-import { decodeRecord, digestOf, encodeRecord } from "../../../core/model/causality/record-codec.ts";
+import {
+  type RecordDigest,
+  decodeRecord,
+  digestOf,
+  encodeRecord,
+} from "../../../core/model/causality/record-codec.ts";
 import type { Key } from "../../../core/model/ring/key.ts";
-import type { KeyRecord } from "../../../core/wire/copy-codec.ts";
-import { type BlockSink, EntryBlocks } from "./entry-blocks.ts";
-import type { PartitionSum } from "./partition-sum.ts";
+import type { KeyRecord } from "../../../core/wire/bulk-codec.ts";
+import { type BlockSink, BlockBuffer, type PartitionDigest } from "./block-buffer.ts";
 
-export const HELD_BYTES_MAX: number = 64 * 1024 * 1024;
+export const BUFFERED_BYTES_MAX: number = 64 * 1024 * 1024;
 
 export class PartitionCopy {
   readonly partition: number;
-  readonly #heldBytesMax: number;
-  readonly #blocks: EntryBlocks;
-  #held: Map<Key, Uint8Array> = new Map();
-  #heldBytes = 0;
+  readonly #bufferedBytesMax: number;
+  readonly #blocks: BlockBuffer;
+  #buffered: Map<Key, Uint8Array> = new Map();
+  #bufferedBytes = 0;
   /** The digests of what was written of a key, when it was written before the end. */
-  readonly #written: Map<Key, Digest[]> = new Map();
+  readonly #written: Map<Key, RecordDigest[]> = new Map();
   #keys = 0;
   #writing: Promise<void> = Promise.resolve();
 
-  constructor(partition: number, sink: BlockSink, heldBytesMax: number = HELD_BYTES_MAX) {
+  constructor(partition: number, sink: BlockSink, bufferedBytesMax: number = BUFFERED_BYTES_MAX) {
     this.partition = partition;
-    this.#heldBytesMax = heldBytesMax;
-    this.#blocks = new EntryBlocks(partition, "records", sink);
+    this.#bufferedBytesMax = bufferedBytesMax;
+    this.#blocks = new BlockBuffer(partition, "records", sink);
   }
 
-  get sum(): PartitionSum {
+  get sum(): PartitionDigest {
     return this.#blocks.sum;
   }
 
@@ -46,25 +49,25 @@ export class PartitionCopy {
   }
 
   has(key: Key): boolean {
-    return this.#held.has(key) || this.#written.has(key);
+    return this.#buffered.has(key) || this.#written.has(key);
   }
 
   /** False for a record that is malformed: nothing of it is taken. */
   add({ key, record }: KeyRecord): boolean {
-    const held = this.#held.get(key);
-    if (held === undefined) return this.#addFirst(key, record);
-    if (sameDigest(digestOf(held), digestOf(record))) return true;
+    const buffered = this.#buffered.get(key);
+    if (buffered === undefined) return this.#addFirst(key, record);
+    if (sameDigest(digestOf(buffered), digestOf(record))) return true;
     const incoming = decodeRecord(record);
     if (incoming === undefined) return false;
-    const joined = encodeRecord(decodeRecord(held)!.join(incoming));
-    this.#heldBytes += joined.length - held.length;
-    this.#held.set(key, joined);
+    const joined = encodeRecord(decodeRecord(buffered)!.join(incoming));
+    this.#bufferedBytes += joined.length - buffered.length;
+    this.#buffered.set(key, joined);
     return true;
   }
 
   /** Resolves when there is room for more. */
-  async room(): Promise<void> {
-    if (this.#heldBytes > this.#heldBytesMax) await this.#write(true);
+  async flushIfFull(): Promise<void> {
+    if (this.#bufferedBytes > this.#bufferedBytesMax) await this.#write(true);
   }
 
   /** Writes what is left. */
@@ -78,37 +81,37 @@ export class PartitionCopy {
     const digest = written === undefined ? undefined : digestOf(record);
     if (digest !== undefined && written!.some((other) => sameDigest(other, digest))) return true;
     if (written === undefined) this.#keys++;
-    this.#held.set(key, record);
-    this.#heldBytes += key.length + record.length;
+    this.#buffered.set(key, record);
+    this.#bufferedBytes += key.length + record.length;
     return true;
   }
 
-  #write(isMoreToCome: boolean): Promise<void> {
-    const held = this.#held;
-    this.#held = new Map();
-    this.#heldBytes = 0;
-    if (isMoreToCome) {
-      for (const [key, record] of held) {
+  #write(hasMore: boolean): Promise<void> {
+    const buffered = this.#buffered;
+    this.#buffered = new Map();
+    this.#bufferedBytes = 0;
+    if (hasMore) {
+      for (const [key, record] of buffered) {
         const digests = this.#written.get(key);
         if (digests === undefined) this.#written.set(key, [digestOf(record)]);
         else digests.push(digestOf(record));
       }
     }
     // The blocks are filled one after the other: whoever writes waits for whoever wrote before.
-    this.#writing = this.#writing.then(() => this.#writeBlocks(held));
+    this.#writing = this.#writing.then(() => this.#writeBlocks(buffered));
     return this.#writing;
   }
 
-  async #writeBlocks(held: ReadonlyMap<Key, Uint8Array>): Promise<void> {
+  async #writeBlocks(buffered: ReadonlyMap<Key, Uint8Array>): Promise<void> {
     const blocks = this.#blocks;
-    for (const [key, record] of held) {
-      if (!blocks.hasRoomFor(record)) await blocks.write();
+    for (const [key, record] of buffered) {
+      if (!blocks.hasCapacityFor(record)) await blocks.write();
       blocks.add(key, record);
     }
     await blocks.write();
   }
 }
 
-function sameDigest(left: Digest, right: Digest): boolean {
+function sameDigest(left: RecordDigest, right: RecordDigest): boolean {
   return left.high === right.high && left.low === right.low;
 }

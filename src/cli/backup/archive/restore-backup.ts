@@ -8,68 +8,74 @@
  * buckets are put by way of the cluster instead: `restore-registers.ts`.
  */
 import { setTimeout as sleep } from "node:timers/promises";
+import type { RetryingCalls, NoResponse } from "../../../client/scan/retrying-calls.ts";
 import type { NodeId } from "../../../core/model/ring/node-id.ts";
+import { DEFAULT_CONFIG } from "../../../core/protocol/config.ts";
+import {
+  type BulkResponse,
+  type BulkMergeResult,
+  type KeyRecord,
+  MERGE_RECORDS_MAX,
+} from "../../../core/wire/bulk-codec.ts";
+import { FRAME_OVERHEAD_BYTES } from "../../../core/wire/frame.ts";
 import { BackupError } from "./backup-error.ts";
-import { entriesIn } from "./backup-format.ts";
-import { blocksOf } from "./backup-reader.ts";
-import type { CheckedBackup } from "./check.ts";
-import { checkBackup } from "./check.ts";
-import type { PatientCalls } from "../../../client/scan/patient-calls.ts";
-import type { CopyDoor } from "./copy-door.ts";
-import { RecordLane, type LaneResult } from "./record-lane.ts";
-import { PIECE_BYTES_MAX, piecesOf } from "./record-pieces.ts";
-import { type RegistersReport, RestoredRegisters } from "./restore-registers.ts";
-import type { KeyRecord } from "../../../core/wire/copy-codec.ts";
+import { decodeEntries } from "./backup-format.ts";
+import { readBlocks } from "./backup-reader.ts";
+import { type VerifiedBackup, verifyBackup } from "./verify-backup.ts";
+import { FRAGMENT_BYTES_MAX, splitRecord } from "./record-fragments.ts";
+import type { BackupBackend } from "./register-client.ts";
+import { type RegisterRestoreReport, RegisterRestore } from "./restore-registers.ts";
 
-export interface RestorePlan {
-  readonly onChecked: (bytes: number, totalBytes: number) => void;
+export interface RestoreOptions {
+  readonly onVerified: (bytes: number, totalBytes: number) => void;
   readonly onSent: (bytes: number, totalBytes: number) => void;
 }
 
 export interface RestoreReport {
-  readonly backup: CheckedBackup;
+  readonly backup: VerifiedBackup;
   /** Records that were sent: one for each key, but for keys of very large partitions. */
   readonly records: number;
   /** At index n: records that n owners hold. */
-  readonly heldBy: readonly number[];
+  readonly byReplicaCount: readonly number[];
   /** Owners that each key has. */
-  readonly owners: number;
+  readonly replicas: number;
   /** Most of them. */
   readonly quorum: number;
   /** Records that fewer owners hold. */
   readonly belowQuorum: number;
   /** Why an owner does not hold a record, and how often. */
-  readonly refusals: ReadonlyMap<Exclude<LaneResult, "held">, number>;
-  readonly silent: ReadonlyMap<NodeId, string>;
-  readonly registers: RegistersReport;
+  readonly rejections: ReadonlyMap<Exclude<RestoreResult, "held">, number>;
+  readonly unresponsive: ReadonlyMap<NodeId, string>;
+  readonly registers: RegisterRestoreReport;
 }
 
 /** Rejects with a BackupError, before anything is sent, when the backup is not good. */
 export async function restoreBackup(
-  calls: PatientCalls<CopyDoor>,
+  calls: RetryingCalls<BackupBackend>,
   dir: string,
-  plan: RestorePlan,
+  options: RestoreOptions,
 ): Promise<RestoreReport> {
-  const backup = await checkBackup(dir, plan.onChecked);
+  const backup = await verifyBackup(dir, options.onVerified);
   const [first] = backup.damage;
   if (first !== undefined) {
-    const place = first.file === null ? `partition ${first.partition}` : first.file;
-    const message = `${dir}: the backup is damaged, nothing was restored: ${place}: ${first.what}`;
+    const block = first.file === null ? `partition ${first.partition}` : first.file;
+    const message = `${dir}: the backup is damaged, nothing was restored: ${block}: ${first.problem}`;
     throw new BackupError("damaged", message, "gramme verify names every damaged place");
   }
   const restore = new Restore(calls);
-  const registers = new RestoredRegisters(calls.door);
+  const registers = new RegisterRestore(calls.backend);
   const totalBytes = backup.manifest.files.reduce((sum, { bytes }) => sum + bytes, 0);
-  for await (const place of blocksOf(dir, backup.manifest)) {
-    const entries = place.kind === "block" ? [...entriesIn(place.body, place.length)] : [undefined];
+  for await (const block of readBlocks(dir, backup.manifest)) {
+    const entries =
+      block.kind === "block" ? [...decodeEntries(block.body, block.length)] : [undefined];
     for (const entry of entries) {
       // It was good a moment ago.
-      if (entry === undefined) throw changed(dir, place.file);
-      const isRegister = place.kind === "block" && place.content === "registers";
+      if (entry === undefined) throw changedError(dir, block.file);
+      const isRegister = block.kind === "block" && block.content === "registers";
       if (isRegister) await registers.add(entry.key, entry.record);
       else await restore.send(entry);
     }
-    if (place.kind === "block") plan.onSent(place.body.length, totalBytes);
+    if (block.kind === "block") options.onSent(block.body.length, totalBytes);
   }
   return { ...(await restore.end()), backup, registers: await registers.end() };
 }
@@ -77,110 +83,215 @@ export async function restoreBackup(
 /** Of partitions that go to other owners meanwhile. */
 interface MovedRecord {
   readonly record: KeyRecord;
-  readonly tries: number;
+  readonly attempts: number;
 }
 
 const MOVED_MAX = 256;
-const MOVED_TRIES_MAX = 20;
-const MOVED_AGAIN_MS = 100;
+const MOVED_ATTEMPTS_MAX = 20;
+const MOVED_RETRY_DELAY_MS = 100;
 
 class Restore {
-  readonly #calls: PatientCalls;
-  readonly #lanes: Map<NodeId, RecordLane> = new Map();
-  readonly #heldBy: number[];
-  readonly #refusals: Map<Exclude<LaneResult, "held">, number> = new Map();
+  readonly #calls: RetryingCalls;
+  readonly #senders: Map<NodeId, RecordSender> = new Map();
+  readonly #byReplicaCount: number[];
+  readonly #rejections: Map<Exclude<RestoreResult, "held">, number> = new Map();
   readonly #moved: MovedRecord[] = [];
   #records = 0;
 
-  constructor(calls: PatientCalls) {
+  constructor(calls: RetryingCalls) {
     this.#calls = calls;
-    this.#heldBy = new Array<number>(calls.door.layout().ownersEach + 1).fill(0);
+    this.#byReplicaCount = new Array<number>(calls.backend.layout().ownersEach + 1).fill(0);
   }
 
   async send(record: KeyRecord): Promise<void> {
     this.#records++;
-    await this.#send({ record, tries: 1 });
+    await this.#send({ record, attempts: 1 });
     if (this.#moved.length >= MOVED_MAX) await this.#sendMoved();
   }
 
   /** To all who hold its key: also to those that it is moving to. */
-  async #send({ record: { key, record }, tries }: MovedRecord): Promise<void> {
-    const layout = this.#calls.door.layout();
+  async #send({ record: { key, record }, attempts }: MovedRecord): Promise<void> {
+    const layout = this.#calls.backend.layout();
     const { owners, all } = layout.holders(layout.partitioner.of(key));
-    const pieces = piecesOf(record, PIECE_BYTES_MAX);
-    const results: LaneResult[] = [];
-    let heldCount = 0;
-    let nodesLeft = all.length;
+    const fragments = splitRecord(record, FRAGMENT_BYTES_MAX);
+    const results: RestoreResult[] = [];
+    let storedCount = 0;
+    let nodesRemaining = all.length;
     const onNode = (): void => {
-      if (--nodesLeft > 0) return;
+      if (--nodesRemaining > 0) return;
       const isMoved = results.some((result) => result === "stale-epoch" || result === "not-owner");
-      if (isMoved && tries < MOVED_TRIES_MAX) {
-        this.#moved.push({ record: { key, record }, tries: tries + 1 });
+      if (isMoved && attempts < MOVED_ATTEMPTS_MAX) {
+        this.#moved.push({ record: { key, record }, attempts: attempts + 1 });
       } else {
-        this.#count(heldCount, results);
+        this.#count(storedCount, results);
       }
     };
     for (const node of all) {
-      let piecesLeft = pieces.length;
-      let isHeld = true;
-      const onPiece = (result: LaneResult): void => {
+      let fragmentsRemaining = fragments.length;
+      let isStored = true;
+      const onFragment = (result: RestoreResult): void => {
         if (result !== "held") {
-          isHeld = false;
+          isStored = false;
           results.push(result);
         }
-        if (--piecesLeft > 0) return;
-        if (isHeld && owners.includes(node)) heldCount++;
+        if (--fragmentsRemaining > 0) return;
+        if (isStored && owners.includes(node)) storedCount++;
         onNode();
       };
-      for (const piece of pieces) await this.#laneTo(node).add({ key, record: piece }, onPiece);
+      for (const fragment of fragments) {
+        await this.#senderFor(node).add({ key, record: fragment }, onFragment);
+      }
     }
   }
 
-  #count(heldCount: number, results: readonly LaneResult[]): void {
-    const last = this.#heldBy.length - 1;
-    this.#heldBy[Math.min(heldCount, last)]!++;
+  #count(storedCount: number, results: readonly RestoreResult[]): void {
+    const last = this.#byReplicaCount.length - 1;
+    this.#byReplicaCount[Math.min(storedCount, last)]!++;
     for (const result of results) {
-      if (result !== "held") this.#refusals.set(result, (this.#refusals.get(result) ?? 0) + 1);
+      if (result !== "held") this.#rejections.set(result, (this.#rejections.get(result) ?? 0) + 1);
     }
   }
 
   /** By then it is known where they belong. To join a record twice is harmless. */
   async #sendMoved(): Promise<void> {
     const moved = this.#moved.splice(0);
-    await sleep(MOVED_AGAIN_MS);
+    await sleep(MOVED_RETRY_DELAY_MS);
     for (const each of moved) await this.#send(each);
   }
 
   async end(): Promise<Omit<RestoreReport, "backup" | "registers">> {
     for (;;) {
-      await Promise.all([...this.#lanes.values()].map((lane) => lane.end()));
+      await Promise.all([...this.#senders.values()].map((sender) => sender.end()));
       if (this.#moved.length === 0) break;
       await this.#sendMoved();
     }
-    const owners = this.#heldBy.length - 1;
+    const owners = this.#byReplicaCount.length - 1;
     const quorum = Math.floor(owners / 2) + 1;
-    const belowQuorum = this.#heldBy.slice(0, quorum).reduce((sum, count) => sum + count, 0);
+    const belowQuorum = this.#byReplicaCount
+      .slice(0, quorum)
+      .reduce((sum, count) => sum + count, 0);
     return {
       records: this.#records,
-      heldBy: this.#heldBy,
-      owners,
+      byReplicaCount: this.#byReplicaCount,
+      replicas: owners,
       quorum,
       belowQuorum,
-      refusals: this.#refusals,
-      silent: this.#calls.problems,
+      rejections: this.#rejections,
+      unresponsive: this.#calls.problems,
     };
   }
 
-  #laneTo(node: NodeId): RecordLane {
-    let lane = this.#lanes.get(node);
-    if (lane === undefined) {
-      lane = new RecordLane(node, this.#calls);
-      this.#lanes.set(node, lane);
+  #senderFor(node: NodeId): RecordSender {
+    let sender = this.#senders.get(node);
+    if (sender === undefined) {
+      sender = new RecordSender(node, this.#calls);
+      this.#senders.set(node, sender);
     }
-    return lane;
+    return sender;
   }
 }
 
-function changed(dir: string, file: string): BackupError {
+function changedError(dir: string, file: string): BackupError {
   return new BackupError("damaged", `${dir}: ${file} has changed since it was checked`);
+}
+
+/**
+ * The way of records to one owner: gathered into questions, a few of them open at a time. Whoever
+ * adds waits for room, so that a slow node slows the reading of the backup and fills no memory.
+ *
+ * A record that is longer than what every node takes goes when nothing else is open: a node that
+ * does not take it hangs up, and what else was on the way would be lost with it.
+ */
+
+/** What an owner made of a record, or that it did not say. */
+type RestoreResult = BulkMergeResult | "no-response";
+type OnRestoreResult = (result: RestoreResult) => void;
+
+const BATCH_BYTES: number = 128 * 1024;
+const IN_FLIGHT_MAX = 4;
+/** Every node takes a value as long as the default, with half of what is granted beside it. */
+const SAFE_FRAME_BYTES: number = DEFAULT_CONFIG.valueBytesMax + FRAME_OVERHEAD_BYTES / 2;
+
+class RecordSender {
+  readonly #node: NodeId;
+  readonly #calls: RetryingCalls;
+  readonly #inFlight: Set<Promise<void>> = new Set();
+  #records: KeyRecord[] = [];
+  #waiting: OnRestoreResult[] = [];
+  #bytes = 0;
+
+  constructor(node: NodeId, calls: RetryingCalls) {
+    this.#node = node;
+    this.#calls = calls;
+  }
+
+  async add(record: KeyRecord, onResult: OnRestoreResult): Promise<void> {
+    const bytes = record.key.length + record.record.length;
+    const isFull = this.#bytes + bytes > BATCH_BYTES || this.#records.length >= MERGE_RECORDS_MAX;
+    if (isFull && this.#records.length > 0) await this.#send();
+    this.#records.push(record);
+    this.#waiting.push(onResult);
+    this.#bytes += bytes;
+  }
+
+  /** Resolves when everything has its result. */
+  async end(): Promise<void> {
+    if (this.#records.length > 0) await this.#send();
+    await Promise.all(this.#inFlight);
+  }
+
+  async #send(): Promise<void> {
+    const records = this.#records;
+    const waiting = this.#waiting;
+    const bytes = this.#bytes;
+    this.#records = [];
+    this.#waiting = [];
+    this.#bytes = 0;
+    if (bytes > SAFE_FRAME_BYTES) return this.#sendAlone(records, waiting, bytes);
+    while (this.#inFlight.size >= IN_FLIGHT_MAX) await Promise.race(this.#inFlight);
+    const inFlight: Promise<void> = this.#sendBatch(records, waiting).then(() => {
+      this.#inFlight.delete(inFlight);
+    });
+    this.#inFlight.add(inFlight);
+  }
+
+  async #sendAlone(
+    records: readonly KeyRecord[],
+    waiting: readonly OnRestoreResult[],
+    bytes: number,
+  ): Promise<void> {
+    await Promise.all(this.#inFlight);
+    const { epoch } = this.#calls.backend.layout();
+    const description = `a record of ${bytes} bytes, and its config.valueBytesMax may be less`;
+    const request = { kind: "merge-request", epoch, records } as const;
+    dispatchResults(waiting, await this.#calls.requestLarge(this.#node, request, description));
+  }
+
+  async #sendBatch(
+    records: readonly KeyRecord[],
+    waiting: readonly OnRestoreResult[],
+  ): Promise<void> {
+    const { epoch } = this.#calls.backend.layout();
+    dispatchResults(
+      waiting,
+      await this.#calls.send(this.#node, { kind: "merge-request", epoch, records }),
+    );
+  }
+}
+
+function dispatchResults(
+  waiting: readonly OnRestoreResult[],
+  response: BulkResponse | NoResponse,
+): void {
+  const hasResults =
+    response.kind === "merge-response" && response.results.length === waiting.length;
+  const rejection =
+    response.kind === "bulk-rejected" ? rejectionOf(response.reason) : "no-response";
+  for (const [index, onResult] of waiting.entries()) {
+    onResult(hasResults ? response.results[index]! : rejection);
+  }
+}
+
+function rejectionOf(reason: string): RestoreResult {
+  return reason === "stale-epoch" || reason === "not-owner" ? reason : "no-response";
 }

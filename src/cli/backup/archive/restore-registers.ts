@@ -11,80 +11,89 @@
  *
  * A deletion that the owners have forgotten looks as if there never was a value.
  */
-import type { Door } from "../../../client/request/door.ts";
+import type { Backend } from "../../../client/request/backend.ts";
 import { type ErrorCode, GrammeError } from "../../../client/request/gramme-error.ts";
 import type { Key } from "../../../core/model/ring/key.ts";
-import { keyText } from "./manifest.ts";
-import { RegisterCalls } from "./register-calls.ts";
+import { printableKey } from "./manifest.ts";
+import { BackupRegisterClient } from "./register-client.ts";
 
 /** What stands in the way of a register. */
-export type RegisterObstacle = "another-value" | "deleted" | "ordinary-value";
+export type RegisterSkipReason = "another-value" | "deleted" | "ordinary-value";
 
 /** A register that was left as it is in the cluster. */
-export interface LeftRegister extends ReturnType<typeof keyText> {
-  readonly found: RegisterObstacle;
+export interface SkippedRegister extends ReturnType<typeof printableKey> {
+  readonly reason: RegisterSkipReason;
 }
 
-export interface RegistersReport {
-  readonly put: number;
+export interface RegisterRestoreReport {
+  readonly created: number;
   /** They had the same value already. */
-  readonly same: number;
-  readonly left: { readonly count: number; readonly rows: readonly LeftRegister[] };
+  readonly unchanged: number;
+  readonly skipped: { readonly count: number; readonly rows: readonly SkippedRegister[] };
   /** Why a register may not be there now, and how often. */
   readonly failures: ReadonlyMap<ErrorCode, number>;
 }
 
 /** Of registers that were left as they are so many are named. */
-const NAMED_MAX = 1_000;
-const OPEN_MAX = 32;
+const LISTED_MAX = 1_000;
+const CONCURRENT_WRITES = 32;
 
-export class RestoredRegisters {
-  readonly #calls: RegisterCalls;
-  readonly #open: Set<Promise<void>> = new Set();
-  readonly #left: LeftRegister[] = [];
+export class RegisterRestore {
+  readonly #calls: BackupRegisterClient;
+  readonly #inFlight: Set<Promise<void>> = new Set();
+  readonly #skipped: SkippedRegister[] = [];
   readonly #failures: Map<ErrorCode, number> = new Map();
-  #put = 0;
-  #same = 0;
-  #leftCount = 0;
+  #created = 0;
+  #unchanged = 0;
+  #skippedCount = 0;
 
-  constructor(door: Door) {
-    this.#calls = new RegisterCalls(door);
+  constructor(backend: Backend) {
+    this.#calls = new BackupRegisterClient(backend);
   }
 
   /** Resolves when there is room for another one. */
   async add(key: Key, value: Uint8Array): Promise<void> {
-    while (this.#open.size >= OPEN_MAX) await Promise.race(this.#open);
-    const open: Promise<void> = this.#restore(key, value).finally(() => this.#open.delete(open));
-    this.#open.add(open);
+    while (this.#inFlight.size >= CONCURRENT_WRITES) await Promise.race(this.#inFlight);
+    const inFlight: Promise<void> = this.#restore(key, value).finally(() =>
+      this.#inFlight.delete(inFlight),
+    );
+    this.#inFlight.add(inFlight);
   }
 
-  async end(): Promise<RegistersReport> {
-    await Promise.all(this.#open);
-    const left = { count: this.#leftCount, rows: this.#left };
-    return { put: this.#put, same: this.#same, left, failures: this.#failures };
+  async end(): Promise<RegisterRestoreReport> {
+    await Promise.all(this.#inFlight);
+    const skipped = { count: this.#skippedCount, rows: this.#skipped };
+    return {
+      created: this.#created,
+      unchanged: this.#unchanged,
+      skipped,
+      failures: this.#failures,
+    };
   }
 
   async #restore(key: Key, value: Uint8Array): Promise<void> {
     try {
       let found = await this.#calls.get(key);
       if (found.value === undefined && !found.isDeleted) {
-        if (await this.#calls.create(key, value)) return void this.#put++;
+        if (await this.#calls.create(key, value)) return void this.#created++;
         // Somebody was faster.
         found = await this.#calls.get(key);
       }
-      if (found.value === undefined) this.#leave(key, "deleted");
-      else if (Buffer.compare(found.value, value) === 0) this.#same++;
-      else this.#leave(key, "another-value");
+      if (found.value === undefined) this.#skip(key, "deleted");
+      else if (Buffer.compare(found.value, value) === 0) this.#unchanged++;
+      else this.#skip(key, "another-value");
     } catch (error) {
       if (!(error instanceof GrammeError)) throw error;
       const { code } = error;
-      if (code === "INVALID_REQUEST") this.#leave(key, "ordinary-value");
+      if (code === "INVALID_REQUEST") this.#skip(key, "ordinary-value");
       else this.#failures.set(code, (this.#failures.get(code) ?? 0) + 1);
     }
   }
 
-  #leave(key: Key, found: RegisterObstacle): void {
-    this.#leftCount++;
-    if (this.#left.length < NAMED_MAX) this.#left.push({ ...keyText(key), found });
+  #skip(key: Key, found: RegisterSkipReason): void {
+    this.#skippedCount++;
+    if (this.#skipped.length < LISTED_MAX) {
+      this.#skipped.push({ ...printableKey(key), reason: found });
+    }
   }
 }

@@ -5,11 +5,16 @@ import { join } from "node:path";
 import { after } from "node:test";
 import { EMPTY_CONTEXT } from "../../../core/model/causality/context.ts";
 import { encodeRecord } from "../../../core/model/causality/record-codec.ts";
-import { deleteDelta, putDelta, REGISTER, type Record } from "../../../core/model/causality/record.ts";
+import {
+  deleteDelta,
+  putDelta,
+  REGISTER,
+  type CausalRecord,
+} from "../../../core/model/causality/record.ts";
 import { keyOf } from "../../../core/model/ring/key.ts";
-import type { KeyRecord } from "../../../core/wire/copy-codec.ts";
+import type { KeyRecord } from "../../../core/wire/bulk-codec.ts";
 import { BackupWriter } from "./backup-writer.ts";
-import { EntryBlocks } from "./entry-blocks.ts";
+import { BlockBuffer } from "./block-buffer.ts";
 import type { DataFile, Manifest } from "./manifest.ts";
 import { PartitionCopy } from "./partition-copy.ts";
 
@@ -30,13 +35,13 @@ export function newDirectory(): string {
 }
 
 /** A record with one value of one actor. */
-export function valueOf(n: number, bytes = 1): Record {
+export function valueOf(n: number, bytes = 1): CausalRecord {
   const actor = { high: 1, low: 2, epoch: 3 };
   const payload = new Uint8Array(bytes).fill(n);
   return putDelta(EMPTY_CONTEXT, { ...actor, n, kind: REGISTER, path: "", payload });
 }
 
-export function keyRecord(name: string, record: Record): KeyRecord {
+export function keyRecord(name: string, record: CausalRecord): KeyRecord {
   return { key: keyOf("b", name), record: encodeRecord(record) };
 }
 
@@ -55,21 +60,24 @@ export async function writeSmall(
   const five = new PartitionCopy(5, writer);
   five.add(keyRecord("two", valueOf(4, 5)));
   await five.end();
-  if (!hasRegisters) return writer.finish((files) => manifestOf([two, five], files));
-  const blocks = new EntryBlocks(5, "registers", writer);
+  if (!hasRegisters) return writer.finish((files) => buildManifest([two, five], files));
+  const blocks = new BlockBuffer(5, "registers", writer);
   blocks.add(keyOf("locks", "one"), Uint8Array.of(1, 2, 3));
   blocks.add(keyOf("locks", "empty"), new Uint8Array(0));
   await blocks.write();
   const { entries: count, bytes } = blocks.sum;
   const registers = { count, bytes, digest: blocks.sum.digest(), complete: true };
   return writer.finish((files) => {
-    const manifest = manifestOf([two, five], files);
+    const manifest = buildManifest([two, five], files);
     const partitions = manifest.partitions.with(5, { ...manifest.partitions[5]!, registers });
     return { ...manifest, version: 2, partitions };
   });
 }
 
-export function manifestOf(copies: readonly PartitionCopy[], files: readonly DataFile[]): Manifest {
+export function buildManifest(
+  copies: readonly PartitionCopy[],
+  files: readonly DataFile[],
+): Manifest {
   const empty = (partition: number): PartitionCopy => {
     return new PartitionCopy(partition, { append: () => Promise.resolve() });
   };

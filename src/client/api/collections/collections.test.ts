@@ -2,15 +2,15 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { EMPTY_BYTES } from "../../../core/base/bytes.ts";
-import { entryOf } from "../../../core/model/causality/context.ts";
-import { lifePayload } from "../../../core/model/causality/life.ts";
+import { createEntry } from "../../../core/model/causality/context.ts";
 import { encodeRecord } from "../../../core/model/causality/record-codec.ts";
-import { LIFE, Record, REGISTER } from "../../../core/model/causality/record.ts";
-import { decodeChange } from "../../../core/model/crdt/change.ts";
-import type { Stored } from "../../../core/protocol/outcomes.ts";
+import { KEY_TTL, CausalRecord, REGISTER } from "../../../core/model/causality/record.ts";
+import { ttlPayload } from "../../../core/model/causality/register.ts";
+import { decodeMutation } from "../../../core/model/crdt/mutation.ts";
+import type { StoredOutcome } from "../../../core/protocol/outcomes.ts";
 import { open } from "../../../open.ts";
 import { GrammeError } from "../../request/gramme-error.ts";
-import { ScriptedDoor, STORED } from "../../request/scripted-door.test.ts";
+import { ScriptedBackend, STORED } from "../../request/scripted-backend.test.ts";
 import { Store } from "../store.ts";
 
 test("counter: all that is added is there, and a plain get shows it", async () => {
@@ -65,15 +65,20 @@ test("set, map, sorted set: parts come and go without the others", async () => {
 test("collections: how long something lives is for the nodes to say, whatever the clock here", async () => {
   const actor = { high: 1, low: 1, epoch: 1 };
   const value = { ...actor, n: 1, kind: REGISTER, path: "ma", payload: new Uint8Array(8) };
-  const life = { ...actor, n: 2, kind: LIFE, path: "!", payload: lifePayload(1) };
-  const parts = encodeRecord(new Record([entryOf(actor, 2)], [value, life]));
-  const receipt = { ...(STORED as Stored).receipt };
-  const door = new ScriptedDoor(() => ({ kind: "shown", parts, context: EMPTY_BYTES, receipt }));
-  const set = new Store({ door, rows: door, status: async () => [] }).set("k");
+  const life = { ...actor, n: 2, kind: KEY_TTL, path: "!", payload: ttlPayload(1) };
+  const parts = encodeRecord(new CausalRecord([createEntry(actor, 2)], [value, life]));
+  const receipt = { ...(STORED as StoredOutcome).receipt };
+  const backend = new ScriptedBackend(() => ({
+    kind: "parts",
+    parts,
+    context: EMPTY_BYTES,
+    receipt,
+  }));
+  const set = new Store({ backend, rows: backend, status: async () => [] }).set("k");
   assert.deepEqual(await set.members(), new Set(["a"]));
   await set.expire(1_000);
-  const { steps } = decodeChange(door.requests[1]!.value)!;
-  assert.deepEqual(steps, [{ kind: "last", ms: 1_000 }]);
+  const { steps } = decodeMutation(backend.requests[1]!.value)!;
+  assert.deepEqual(steps, [{ kind: "expire-after", ms: 1_000 }]);
 });
 
 test("collections: a value that is put beside what expires, does not", async () => {

@@ -7,39 +7,39 @@
  * `add` answers what its coordinator has come to. As long as the home of the key is there that is a
  * number which nobody else gets; while owners cannot reach each other two may get the same one.
  */
-import { numberIn } from "../../../core/model/causality/count.ts";
+import { parseNumber } from "../../../core/model/causality/counter.ts";
 import type { ChangeOptions, GetOptions } from "../../request/call-options.ts";
-import type { Parts } from "./parts.ts";
+import type { CollectionHandle } from "./collection-handle.ts";
 
 export class Counter {
-  readonly #parts: Parts;
+  readonly #collection: CollectionHandle;
 
-  constructor(parts: Parts) {
-    this.#parts = parts;
+  constructor(collection: CollectionHandle) {
+    this.#collection = collection;
   }
 
   /** Also what is below zero, and what is no integer. */
   async add(amount = 1, options?: ChangeOptions): Promise<number> {
-    const step = { kind: "add", path: "", amount, isWhole: false } as const;
-    return shownIn(await this.#parts.change([step], options)) + amount;
+    const step = { kind: "add", path: "", amount, isInteger: false } as const;
+    return counterValue(await this.#collection.mutate([step], options)) + amount;
   }
 
   /** 0 where nobody has counted. */
   async value(options?: GetOptions): Promise<number> {
-    return shownIn(await this.#parts.look(options));
+    return counterValue(await this.#collection.query(options));
   }
 
   /** Back to 0: what others add at the same time stays. */
   async reset(options?: ChangeOptions): Promise<void> {
-    await this.#parts.change([{ kind: "clear" }], options);
+    await this.#collection.mutate([{ kind: "clear" }], options);
   }
 
   expire(ttlMs?: number, options?: ChangeOptions): Promise<void> {
-    return this.#parts.expire(ttlMs, options);
+    return this.#collection.expire(ttlMs, options);
   }
 }
 
-function shownIn(shown: ReadonlyMap<string, Uint8Array>): number {
-  const digits = shown.get("");
-  return digits === undefined ? 0 : (numberIn(digits) ?? Number.NaN);
+function counterValue(visible: ReadonlyMap<string, Uint8Array>): number {
+  const digits = visible.get("");
+  return digits === undefined ? 0 : (parseNumber(digits) ?? Number.NaN);
 }

@@ -6,10 +6,10 @@
  *
  * Of scores that are set at the same time the newest counts; what is added to them is added.
  */
-import { digitsOf, numberIn } from "../../../core/model/causality/count.ts";
+import { encodeNumber, parseNumber } from "../../../core/model/causality/counter.ts";
 import type { ChangeOptions, GetOptions } from "../../request/call-options.ts";
 import { GrammeError } from "../../request/gramme-error.ts";
-import type { Parts } from "./parts.ts";
+import type { CollectionHandle } from "./collection-handle.ts";
 
 export interface OrderOptions {
   /** Highest first. */
@@ -18,38 +18,38 @@ export interface OrderOptions {
 }
 
 export class SortedSet {
-  readonly #parts: Parts;
+  readonly #collection: CollectionHandle;
 
-  constructor(parts: Parts) {
-    this.#parts = parts;
+  constructor(collection: CollectionHandle) {
+    this.#collection = collection;
   }
 
   async set(member: string, score: number, options?: ChangeOptions): Promise<void> {
     if (!Number.isFinite(score)) {
       throw new GrammeError("INVALID_ARGUMENT", `a score must be a finite number, got ${score}`);
     }
-    const path = this.#parts.path(member);
-    const value = digitsOf(score);
-    await this.#parts.change([{ kind: "put", path, value, when: "always" }], options);
+    const path = this.#collection.path(member);
+    const value = encodeNumber(score);
+    await this.#collection.mutate([{ kind: "put", path, value, when: "always" }], options);
   }
 
   /** Answers the score that it has come to, as a counter does. */
   async add(member: string, amount: number, options?: ChangeOptions): Promise<number> {
-    const path = this.#parts.path(member);
-    const step = { kind: "add", path, amount, isWhole: false } as const;
-    const [before] = (await this.#parts.change([step], options)).values();
-    return (before === undefined ? 0 : scoreIn(before)) + amount;
+    const path = this.#collection.path(member);
+    const step = { kind: "add", path, amount, isInteger: false } as const;
+    const [before] = (await this.#collection.mutate([step], options)).values();
+    return (before === undefined ? 0 : decodeScore(before)) + amount;
   }
 
   async score(member: string, options?: GetOptions): Promise<number | undefined> {
-    const [value] = (await this.#parts.look(options, [member])).values();
-    return value === undefined ? undefined : scoreIn(value);
+    const [value] = (await this.#collection.query(options, [member])).values();
+    return value === undefined ? undefined : decodeScore(value);
   }
 
   /** Whether it was there. */
   async delete(member: string, options?: ChangeOptions): Promise<boolean> {
-    const step = { kind: "remove", path: this.#parts.path(member) } as const;
-    return (await this.#parts.change([step], options)).size > 0;
+    const step = { kind: "remove", path: this.#collection.path(member) } as const;
+    return (await this.#collection.mutate([step], options)).size > 0;
   }
 
   /** Lowest first; members with one score in the order of their texts. */
@@ -57,8 +57,11 @@ export class SortedSet {
     { reverse = false, limit }: OrderOptions = {},
     options?: GetOptions,
   ): Promise<[member: string, score: number][]> {
-    const shown = await this.#parts.look(options);
-    const entries = [...shown].map(([member, value]): [string, number] => [member, scoreIn(value)]);
+    const visible = await this.#collection.query(options);
+    const entries = [...visible].map(([member, value]): [string, number] => [
+      member,
+      decodeScore(value),
+    ]);
     entries.sort(([name, score], [other, others]) => {
       return score - others || (name < other ? -1 : 1);
     });
@@ -67,10 +70,10 @@ export class SortedSet {
   }
 
   expire(ttlMs?: number, options?: ChangeOptions): Promise<void> {
-    return this.#parts.expire(ttlMs, options);
+    return this.#collection.expire(ttlMs, options);
   }
 }
 
-function scoreIn(value: Uint8Array): number {
-  return numberIn(value) ?? 0;
+function decodeScore(value: Uint8Array): number {
+  return parseNumber(value) ?? 0;
 }

@@ -40,19 +40,19 @@
 import { assert } from "../../base/assert.ts";
 import type { ActorId } from "../../model/causality/actor.ts";
 import { EPOCH_MAX, sameIdentity } from "../../model/causality/actor.ts";
-import { EpochLease, LEASE_BLOCK } from "../../model/causality/epochs.ts";
+import { EpochLease, LEASE_BLOCK } from "../../model/causality/epoch-lease.ts";
 import { isBehind, type StoreMark } from "../../storage/store-mark.ts";
 import type { StoredIdentity } from "./identity-file.ts";
-import type { Identity } from "./identity.ts";
+import type { NodeIdentity } from "./identity.ts";
 
-export interface Boot {
+export interface BootInput {
   readonly clusterId: string;
   readonly nodeId: string;
   /** Drawn for this boot, used when it may not go on as the stored one. */
   readonly freshActor: ActorId;
   readonly wallMs: number;
   /** Names the directory; undefined when the host cannot tell, which is never a mismatch. */
-  readonly place: string | undefined;
+  readonly dirFingerprint: string | undefined;
   /** The engine found less than was written to it: a torn tail, a damaged row. */
   readonly engineLost: boolean;
   /** How far the rows have come; undefined where nobody has looked yet. */
@@ -71,14 +71,14 @@ export type BootReason =
   | "unclean"
   | "copied"
   | "restored"
-  | "outlived"
+  | "superseded"
   | "damaged"
   | "exhausted";
 
 export interface BootDecision {
   readonly reason: BootReason;
   /** To be made durable before the node says anything. */
-  readonly identity: Identity;
+  readonly identity: NodeIdentity;
   /** The epochs of this run, all below the identity's `leaseEnd`. */
   readonly lease: EpochLease;
 }
@@ -86,93 +86,101 @@ export interface BootDecision {
 /** Or the sentence why this node does not boot on that data. */
 export function decideBoot(
   stored: StoredIdentity,
-  boot: Boot,
+  boot: BootInput,
 ): BootDecision | { readonly problem: string } {
   switch (stored.kind) {
     case "newer":
-      return { problem: newerProblem(stored.version) };
+      return { problem: newerVersionMessage(stored.version) };
     case "nothing":
-      return asNewActor("first", undefined, boot);
+      return withNewActor("first", undefined, boot);
     case "damaged":
-      return asNewActor("damaged", undefined, boot);
+      return withNewActor("damaged", undefined, boot);
     case "found": {
       const { identity } = stored;
-      const problem = ownershipProblem(identity, boot);
+      const problem = checkOwnership(identity, boot);
       if (problem !== undefined) return { problem };
-      const reason = distrust(identity, boot);
-      if (reason !== undefined) return asNewActor(reason, identity, boot);
-      return asBefore(identity, boot);
+      const reason = newActorReason(identity, boot);
+      if (reason !== undefined) return withNewActor(reason, identity, boot);
+      return withStoredActor(identity, boot);
     }
   }
 }
 
 /** Why the stored actor may not go on, if so. */
-function distrust(stored: Identity, boot: Boot): BootReason | undefined {
+function newActorReason(stored: NodeIdentity, boot: BootInput): BootReason | undefined {
   if (boot.restored || isBehind(boot.rows, stored.rows)) return "restored";
-  if (boot.place !== undefined && stored.place !== "" && boot.place !== stored.place) {
+  if (
+    boot.dirFingerprint !== undefined &&
+    stored.dirFingerprint !== "" &&
+    boot.dirFingerprint !== stored.dirFingerprint
+  ) {
     return "copied";
   }
   const known = boot.knownGeneration;
-  if (known !== undefined && known >= stored.generation) return "outlived";
+  if (known !== undefined && known >= stored.generation) return "superseded";
   return stored.leaseEnd + 1 + LEASE_BLOCK > EPOCH_MAX ? "exhausted" : undefined;
 }
 
-function asBefore(stored: Identity, boot: Boot): BootDecision {
+function withStoredActor(stored: NodeIdentity, boot: BootInput): BootDecision {
   const isClean = stored.isClean && !boot.engineLost;
-  return decision(isClean ? "clean" : "unclean", boot, {
+  return createDecision(isClean ? "clean" : "unclean", boot, {
     actor: stored.actor,
     generation: stored.generation + 1,
     // The end of a lease was not handed out, but as a floor it forbids itself too.
     next: isClean ? stored.leaseEnd : stored.leaseEnd + 1,
     bootFloor: isClean ? stored.bootFloor : stored.leaseEnd,
-    place: boot.place ?? stored.place,
+    dirFingerprint: boot.dirFingerprint ?? stored.dirFingerprint,
     rows: boot.rows ?? stored.rows,
-    isSettled: stored.isSettled || !hasRows(boot),
-    ...eraOf(stored),
+    isVerified: stored.isVerified || !hasRows(boot),
+    ...gcEpochOf(stored),
   });
 }
 
-function asNewActor(reason: BootReason, stored: Identity | undefined, boot: Boot): BootDecision {
+function withNewActor(
+  reason: BootReason,
+  stored: NodeIdentity | undefined,
+  boot: BootInput,
+): BootDecision {
   const actor = boot.freshActor;
   assert(stored === undefined || !sameIdentity(actor, stored.actor), "a fresh actor is not stored");
   const known = Math.max(stored?.generation ?? 0, boot.knownGeneration ?? 0) + 1;
-  return decision(reason, boot, {
+  return createDecision(reason, boot, {
     actor,
     generation: Math.max(known, boot.wallMs),
     next: 1,
     bootFloor: 0,
-    place: boot.place ?? "",
+    dirFingerprint: boot.dirFingerprint ?? "",
     rows: boot.rows,
-    isSettled: (reason === "exhausted" && stored?.isSettled === true) || !hasRows(boot),
-    ...eraOf(stored),
+    isVerified: (reason === "exhausted" && stored?.isVerified === true) || !hasRows(boot),
+    ...gcEpochOf(stored),
   });
 }
 
 /** What was doubtful stays so, until the rows are settled. */
-function eraOf(stored: Identity | undefined): Pick<Identity, "hasLaterEra"> {
-  return stored?.hasLaterEra === true && !stored.isSettled ? { hasLaterEra: true } : {};
+function gcEpochOf(stored: NodeIdentity | undefined): Pick<NodeIdentity, "hasLaterGcEpoch"> {
+  return stored?.hasLaterGcEpoch === true && !stored.isVerified ? { hasLaterGcEpoch: true } : {};
 }
 
 /** Where nobody has looked yet, there may be some. */
-function hasRows({ rows }: Boot): boolean {
+function hasRows({ rows }: BootInput): boolean {
   return rows === undefined || rows.writes > 0;
 }
 
-interface Origin {
+interface BootState {
   readonly actor: ActorId;
   readonly generation: number;
   readonly next: number;
   readonly bootFloor: number;
-  readonly place: string;
+  readonly dirFingerprint: string;
   readonly rows: StoreMark | undefined;
-  readonly isSettled: boolean;
-  readonly hasLaterEra?: true;
+  readonly isVerified: boolean;
+  readonly hasLaterGcEpoch?: true;
 }
 
-function decision(
+function createDecision(
   reason: BootReason,
-  { clusterId, nodeId, layout }: Boot,
-  { next, ...origin }: Origin,
+  { clusterId, nodeId, layout }: BootInput,
+  { next, ...origin }: BootState,
 ): BootDecision {
   const leaseEnd = next + LEASE_BLOCK;
   return {
@@ -182,21 +190,23 @@ function decision(
   };
 }
 
-function ownershipProblem(stored: Identity, boot: Boot): string | undefined {
+function checkOwnership(stored: NodeIdentity, boot: BootInput): string | undefined {
   if (stored.clusterId !== boot.clusterId) {
-    return differs("cluster", stored.clusterId, boot.clusterId);
+    return mismatchMessage("cluster", stored.clusterId, boot.clusterId);
   }
-  return stored.nodeId === boot.nodeId ? undefined : differs("node", stored.nodeId, boot.nodeId);
+  return stored.nodeId === boot.nodeId
+    ? undefined
+    : mismatchMessage("node", stored.nodeId, boot.nodeId);
 }
 
-function differs(what: string, stored: string, asked: string): string {
+function mismatchMessage(field: string, stored: string, configured: string): string {
   return (
-    `this data belongs to the ${what} "${stored}", and the configuration names the ${what} ` +
-    `"${asked}": give this ${what} a directory of its own, or correct the name`
+    `this data belongs to the ${field} "${stored}", and the configuration names the ${field} ` +
+    `"${configured}": give this ${field} a directory of its own, or correct the name`
   );
 }
 
-function newerProblem(version: number): string {
+function newerVersionMessage(version: number): string {
   return (
     `the identity stored here has format version ${version}, which a later release wrote: ` +
     "start that release, or give this one a directory of its own"

@@ -6,11 +6,11 @@ import { crc32c } from "../../base/crc32c.ts";
 import { EPOCH_MAX } from "../../model/causality/actor.ts";
 import type { IdentityCopy } from "./identity-codec.ts";
 import { decodeIdentity, encodeIdentity, IDENTITY_BYTES_MAX } from "./identity-codec.ts";
-import type { Identity } from "./identity.ts";
+import type { NodeIdentity } from "./identity.ts";
 
 const FIXTURES = new URL("../../../../src/core/cluster/identity/fixtures/", import.meta.url);
 
-const IDENTITY: Identity = {
+const IDENTITY: NodeIdentity = {
   clusterId: "cluster-é",
   nodeId: "n1",
   actor: { high: 0x1234_5678, low: -2 },
@@ -18,8 +18,8 @@ const IDENTITY: Identity = {
   leaseEnd: 30_001,
   bootFloor: 10_001,
   isClean: true,
-  isSettled: true,
-  place: "131/1700000000000.5",
+  isVerified: true,
+  dirFingerprint: "131/1700000000000.5",
   rows: { store: Uint8Array.of(0x10, 0x21, 0x32, 0x43, 0x54, 0x65, 0x76, 0x87), writes: 70_000 },
   layout: "c0ffee",
 };
@@ -37,7 +37,7 @@ test("the fixture of version 2 is read for ever, and written the same", () => {
 
 test("the fixture of version 3 is read for ever, and written the same: not settled", () => {
   const fixture = fixtureOf("identity-v3.bin");
-  const copy = { copy: 7, identity: { ...IDENTITY, isSettled: false } };
+  const copy = { copy: 7, identity: { ...IDENTITY, isVerified: false } };
   assert.deepEqual(decodeIdentity(fixture), copy);
   assert.deepEqual(encodeIdentity(copy), fixture);
 });
@@ -55,8 +55,8 @@ const copies: fc.Arbitrary<IdentityCopy> = fc.record({
       leaseEnd: fc.integer({ min: 1, max: EPOCH_MAX }),
       floor: fc.double({ min: 0, max: 0.999, noNaN: true }),
       isClean: fc.boolean(),
-      isSettled: fc.boolean(),
-      place: texts,
+      isVerified: fc.boolean(),
+      dirFingerprint: texts,
       rows: fc.option(fc.record({ store, writes: fc.maxSafeNat() }), { nil: undefined }),
       layout: texts,
     })
@@ -93,13 +93,16 @@ test("no wrong bit, no cut and no bytes behind the end go unnoticed", () => {
 });
 
 test("that a copy may know a later era than its rows is kept until it is settled", () => {
-  const doubtful = { ...IDENTITY, isSettled: false, hasLaterEra: true } as const;
-  const kept = { copy: 7, identity: doubtful };
+  const unverifiedIdentity = { ...IDENTITY, isVerified: false, hasLaterGcEpoch: true } as const;
+  const kept = { copy: 7, identity: unverifiedIdentity };
   assert.deepEqual(decodeIdentity(encodeIdentity(kept)), kept);
-  const settled = encodeIdentity({ copy: 7, identity: { ...doubtful, isSettled: true } });
+  const verified = encodeIdentity({
+    copy: 7,
+    identity: { ...unverifiedIdentity, isVerified: true },
+  });
   assert.deepEqual(
-    settled,
-    encodeIdentity({ copy: 7, identity: { ...IDENTITY, isSettled: true } }),
+    verified,
+    encodeIdentity({ copy: 7, identity: { ...IDENTITY, isVerified: true } }),
   );
 });
 
@@ -108,7 +111,7 @@ test("a whole copy of a later version says which, one with impossible fields say
   later[4] = 4;
   assert.equal(decodeIdentity(later), undefined, "the checksum covers the version");
   assert.equal(decodeIdentity(resealed(later)), 4);
-  const impossible: Partial<Identity>[] = [
+  const impossible: Partial<NodeIdentity>[] = [
     { bootFloor: IDENTITY.leaseEnd },
     { leaseEnd: EPOCH_MAX + 1 },
   ];
@@ -117,13 +120,13 @@ test("a whole copy of a later version says which, one with impossible fields say
     assert.equal(decodeIdentity(bytes), undefined, JSON.stringify(fields));
   }
   assert.equal(decodeIdentity(encodeIdentity({ copy: 0, identity: IDENTITY })), undefined);
-  const strange = encodeIdentity({ copy: 7, identity: IDENTITY });
-  strange[5] = 4;
-  assert.equal(decodeIdentity(resealed(strange)), undefined, "a flag that version 2 has not");
-  const unsettled = encodeIdentity({ copy: 7, identity: { ...IDENTITY, isSettled: false } });
+  const invalid = encodeIdentity({ copy: 7, identity: IDENTITY });
+  invalid[5] = 4;
+  assert.equal(decodeIdentity(resealed(invalid)), undefined, "a flag that version 2 has not");
+  const unverified = encodeIdentity({ copy: 7, identity: { ...IDENTITY, isVerified: false } });
   for (const flags of [0, 3, 8, 11, 20]) {
-    unsettled[5] = flags;
-    assert.equal(decodeIdentity(resealed(unsettled)), undefined, `version 3 with flags ${flags}`);
+    unverified[5] = flags;
+    assert.equal(decodeIdentity(resealed(unverified)), undefined, `version 3 with flags ${flags}`);
   }
 });
 

@@ -28,8 +28,8 @@ import { ByteReader, ByteWriter } from "../../base/bytes.ts";
 import { crc32c } from "../../base/crc32c.ts";
 import { utf8Decode, utf8Encode } from "../../base/utf8.ts";
 import { EPOCH_MAX } from "../../model/causality/actor.ts";
-import { STORE_NAME_BYTES, type StoreMark } from "../../storage/store-mark.ts";
-import type { Identity } from "./identity.ts";
+import { STORE_ID_BYTES, type StoreMark } from "../../storage/store-mark.ts";
+import type { NodeIdentity } from "./identity.ts";
 
 export const IDENTITY_VERSION = 3;
 /** More than any copy has: a file that is longer is none. */
@@ -38,29 +38,29 @@ export const IDENTITY_BYTES_MAX: number = 4096;
 const MAGIC = 0x47724964;
 const FLAG_CLEAN = 1;
 const FLAG_ROWS = 2;
-const FLAG_UNSETTLED = 4;
-const FLAG_LATER_ERA = 8;
+const FLAG_UNVERIFIED = 4;
+const FLAG_LATER_GC_EPOCH = 8;
 /** Of all identities that are settled. */
-const SETTLED_VERSION = 2;
-const NO_STORE = new Uint8Array(STORE_NAME_BYTES);
-const HEAD_BYTES = 6;
+const VERIFIED_VERSION = 2;
+const NO_STORE = new Uint8Array(STORE_ID_BYTES);
+const HEADER_BYTES = 6;
 const CRC_BYTES = 4;
 const TEXT_BYTES_MAX = 1024;
 
 /** Copies are numbered as they are written: of two, the higher one is the later. */
 export interface IdentityCopy {
   readonly copy: number;
-  readonly identity: Identity;
+  readonly identity: NodeIdentity;
 }
 
 export function encodeIdentity({ copy, identity }: IdentityCopy): Uint8Array {
   const writer = new ByteWriter();
   writer.u32(MAGIC);
-  const { rows, isClean, isSettled, hasLaterEra } = identity;
-  writer.u8(isSettled ? SETTLED_VERSION : IDENTITY_VERSION);
+  const { rows, isClean, isVerified, hasLaterGcEpoch } = identity;
+  writer.u8(isVerified ? VERIFIED_VERSION : IDENTITY_VERSION);
   const flags = (isClean ? FLAG_CLEAN : 0) | (rows === undefined ? 0 : FLAG_ROWS);
-  const doubts = FLAG_UNSETTLED | (hasLaterEra === true ? FLAG_LATER_ERA : 0);
-  writer.u8(isSettled ? flags : flags | doubts);
+  const unverifiedFlags = FLAG_UNVERIFIED | (hasLaterGcEpoch === true ? FLAG_LATER_GC_EPOCH : 0);
+  writer.u8(isVerified ? flags : flags | unverifiedFlags);
   writer.u64(copy);
   writer.u32(identity.actor.high);
   writer.u32(identity.actor.low);
@@ -69,7 +69,12 @@ export function encodeIdentity({ copy, identity }: IdentityCopy): Uint8Array {
   writer.u64(identity.bootFloor);
   writer.raw(rows?.store ?? NO_STORE);
   writer.u64(rows?.writes ?? 0);
-  for (const text of [identity.clusterId, identity.nodeId, identity.place, identity.layout]) {
+  for (const text of [
+    identity.clusterId,
+    identity.nodeId,
+    identity.dirFingerprint,
+    identity.layout,
+  ]) {
     const bytes = utf8Encode(text);
     assert(bytes.length <= TEXT_BYTES_MAX, "{} bytes of text in an identity", bytes.length);
     writer.blob(bytes);
@@ -80,7 +85,9 @@ export function encodeIdentity({ copy, identity }: IdentityCopy): Uint8Array {
 
 /** Undefined when these bytes are no copy, or no longer one; a number is a later version. */
 export function decodeIdentity(bytes: Uint8Array): IdentityCopy | number | undefined {
-  if (bytes.length < HEAD_BYTES + CRC_BYTES || bytes.length > IDENTITY_BYTES_MAX) return undefined;
+  if (bytes.length < HEADER_BYTES + CRC_BYTES || bytes.length > IDENTITY_BYTES_MAX) {
+    return undefined;
+  }
   const end = bytes.length - CRC_BYTES;
   if (new ByteReader(bytes, end).u32() !== crc32c(bytes, 0, end, 0)) return undefined;
   const reader = new ByteReader(bytes, 0, end);
@@ -97,34 +104,34 @@ function decodeFields(reader: ByteReader, version: number): IdentityCopy | undef
   const generation = reader.u64();
   const leaseEnd = reader.u64();
   const bootFloor = reader.u64();
-  const rows = version === 1 ? undefined : rowsOf(reader, (flags & FLAG_ROWS) !== 0);
-  const clusterId = textOf(reader);
-  const nodeId = textOf(reader);
-  const place = textOf(reader);
-  const layout = version === 1 ? "" : textOf(reader);
-  const isSettled = version <= SETTLED_VERSION;
-  const known = flags & (isSettled ? ~0 : ~(FLAG_UNSETTLED | FLAG_LATER_ERA));
+  const rows = version === 1 ? undefined : readStoreMark(reader, (flags & FLAG_ROWS) !== 0);
+  const clusterId = readText(reader);
+  const nodeId = readText(reader);
+  const dirFingerprint = readText(reader);
+  const layout = version === 1 ? "" : readText(reader);
+  const isVerified = version <= VERIFIED_VERSION;
+  const known = flags & (isVerified ? ~0 : ~(FLAG_UNVERIFIED | FLAG_LATER_GC_EPOCH));
   const flagsMax = version === 1 ? FLAG_CLEAN : FLAG_CLEAN | FLAG_ROWS;
   if (!reader.finished || known > flagsMax || copy === 0) return undefined;
-  if (!isSettled && (flags & FLAG_UNSETTLED) === 0) return undefined;
+  if (!isVerified && (flags & FLAG_UNVERIFIED) === 0) return undefined;
   if (leaseEnd > EPOCH_MAX || bootFloor >= leaseEnd) return undefined;
   if (clusterId === undefined || nodeId === undefined) return undefined;
-  if (place === undefined || layout === undefined) return undefined;
+  if (dirFingerprint === undefined || layout === undefined) return undefined;
   const isClean = (flags & FLAG_CLEAN) !== 0;
   const numbers = { actor, generation, leaseEnd, bootFloor };
-  const state = { isClean, isSettled, place, rows, layout };
+  const state = { isClean, isVerified, dirFingerprint, rows, layout };
   const identity = { clusterId, nodeId, ...numbers, ...state };
-  if ((flags & FLAG_LATER_ERA) === 0) return { copy, identity };
-  return { copy, identity: { ...identity, hasLaterEra: true } };
+  if ((flags & FLAG_LATER_GC_EPOCH) === 0) return { copy, identity };
+  return { copy, identity: { ...identity, hasLaterGcEpoch: true } };
 }
 
-function rowsOf(reader: ByteReader, areKnown: boolean): StoreMark | undefined {
-  const store = reader.raw(STORE_NAME_BYTES).slice();
+function readStoreMark(reader: ByteReader, areKnown: boolean): StoreMark | undefined {
+  const store = reader.raw(STORE_ID_BYTES).slice();
   const writes = reader.u64();
   return areKnown ? { store, writes } : undefined;
 }
 
-function textOf(reader: ByteReader): string | undefined {
+function readText(reader: ByteReader): string | undefined {
   const bytes = reader.blob();
   return bytes.length > TEXT_BYTES_MAX ? undefined : utf8Decode(bytes);
 }

@@ -1,13 +1,13 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { crc32c } from "../../base/crc32c.ts";
-import type { AppendAnswer } from "../../storage/disk.ts";
+import type { AppendResult } from "../../storage/disk.ts";
 import { encodeIdentity } from "./identity-codec.ts";
-import { DOUBTED_EPOCHS, IDENTITY_FILES, IdentityFile } from "./identity-file.ts";
-import type { Identity } from "./identity.ts";
+import { LONE_COPY_EPOCH_SKIP, IDENTITY_FILES, IdentityFile } from "./identity-file.ts";
+import type { NodeIdentity } from "./identity.ts";
 import { ScriptedDisk } from "./scripted-disk.test.ts";
 
-function identity(leaseEnd: number): Identity {
+function identity(leaseEnd: number): NodeIdentity {
   return {
     clusterId: "c1",
     nodeId: "n1",
@@ -16,25 +16,25 @@ function identity(leaseEnd: number): Identity {
     leaseEnd,
     bootFloor: 0,
     isClean: false,
-    isSettled: true,
-    place: "7/1",
+    isVerified: true,
+    dirFingerprint: "7/1",
     rows: undefined,
     layout: "",
   };
 }
 
-function write(disk: ScriptedDisk, file: IdentityFile, leaseEnd: number): AppendAnswer | undefined {
-  let heard: AppendAnswer | undefined;
-  file.write(identity(leaseEnd), (answer) => (heard = answer));
-  assert.equal(heard, undefined, "never from inside the call");
+function write(disk: ScriptedDisk, file: IdentityFile, leaseEnd: number): AppendResult | undefined {
+  let results: AppendResult | undefined;
+  file.write(identity(leaseEnd), (callback) => (results = callback));
+  assert.equal(results, undefined, "never from inside the call");
   disk.run();
-  return heard;
+  return results;
 }
 
 /** As it was written, whether or not it is doubted. */
 function leaseEndOn(disk: ScriptedDisk): number | string {
   const { stored } = new IdentityFile(disk);
-  return stored.kind === "found" ? stored.identity.leaseEnd % DOUBTED_EPOCHS : stored.kind;
+  return stored.kind === "found" ? stored.identity.leaseEnd % LONE_COPY_EPOCH_SKIP : stored.kind;
 }
 
 test("an empty disk holds nothing; what was written is found, on both files", () => {
@@ -102,10 +102,14 @@ test("an earlier copy that is back beside a harmed one leaves no epoch to be tak
   const earlier = disk.files.get("identity-0")!;
   write(disk, new IdentityFile(disk), 900_000);
   disk.files.set("identity-0", earlier).set("identity-1", new Uint8Array(earlier.length));
-  const doubted = { kind: "found", identity: identity(100_000 + DOUBTED_EPOCHS) };
-  assert.deepEqual(new IdentityFile(disk).stored, doubted);
+  const withSkippedEpochs = { kind: "found", identity: identity(100_000 + LONE_COPY_EPOCH_SKIP) };
+  assert.deepEqual(new IdentityFile(disk).stored, withSkippedEpochs);
   disk.files.delete("identity-1");
-  assert.deepEqual(new IdentityFile(disk).stored, doubted, "a boot was killed as it began anew");
+  assert.deepEqual(
+    new IdentityFile(disk).stored,
+    withSkippedEpochs,
+    "a boot was killed as it began anew",
+  );
 });
 
 test("a crash while one copy is rotten never brings the older state back", () => {
@@ -144,12 +148,12 @@ test("a full disk is an answer: what was written stays, and a later write may fi
     const disk = new ScriptedDisk();
     const file = new IdentityFile(disk);
     write(disk, file, 10);
-    let heard: AppendAnswer | undefined;
-    file.write(identity(20), (answer) => (heard = answer));
+    let results: AppendResult | undefined;
+    file.write(identity(20), (callback) => (results = callback));
     if (written === 1) for (let i = 0; i < 3; i++) disk.step();
     disk.faults.set("append", "full");
     disk.run();
-    assert.equal(heard, "full");
+    assert.equal(results, "full");
     assert.equal(leaseEndOn(disk.crash()), written === 0 ? 10 : 20);
     assert.equal(write(disk, file, 30), "done");
     assert.equal(leaseEndOn(disk.crash()), 30);
@@ -161,13 +165,17 @@ test("a problem is told to all who wait, and nothing is written after it", () =>
     const disk = new ScriptedDisk();
     const file = new IdentityFile(disk);
     disk.faults.set(call, { problem: "broken" });
-    const heard: AppendAnswer[] = [];
+    const results: AppendResult[] = [];
     for (const leaseEnd of [10, 20, 30]) {
-      file.write(identity(leaseEnd), (answer) => heard.push(answer));
+      file.write(identity(leaseEnd), (callback) => results.push(callback));
     }
     // The first call was made before the others asked: the fault of a removal strikes at once.
     disk.run();
-    assert.deepEqual(heard, [{ problem: "broken" }, { problem: "broken" }, { problem: "broken" }]);
+    assert.deepEqual(results, [
+      { problem: "broken" },
+      { problem: "broken" },
+      { problem: "broken" },
+    ]);
     const calls = disk.calls.length;
     assert.throws(() => file.write(identity(40), () => {}), /disk that failed/);
     assert.equal(disk.calls.length, calls);
@@ -177,13 +185,13 @@ test("a problem is told to all who wait, and nothing is written after it", () =>
 test("what is asked for meanwhile becomes one write, the last one", () => {
   const disk = new ScriptedDisk();
   const file = new IdentityFile(disk);
-  const heard: string[] = [];
+  const results: string[] = [];
   for (const leaseEnd of [10, 20, 30]) {
-    file.write(identity(leaseEnd), (answer) => heard.push(`${leaseEnd} ${answer as string}`));
+    file.write(identity(leaseEnd), (callback) => results.push(`${leaseEnd} ${callback as string}`));
   }
-  file.write(identity(40), () => file.write(identity(50), () => heard.push("50 done")));
+  file.write(identity(40), () => file.write(identity(50), () => results.push("50 done")));
   disk.run();
-  assert.deepEqual(heard, ["10 done", "20 done", "30 done", "50 done"]);
+  assert.deepEqual(results, ["10 done", "20 done", "30 done", "50 done"]);
   assert.equal(disk.calls.filter((call) => call.startsWith("sync")).length, 6);
   assert.equal(leaseEndOn(disk), 50);
 });

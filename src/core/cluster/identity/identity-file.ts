@@ -18,15 +18,15 @@
  * all who asked hear how it went: every identity says at least what the one before it said.
  */
 import { assert } from "../../base/assert.ts";
-import { LEASE_BLOCK } from "../../model/causality/epochs.ts";
-import type { AppendAnswer, Disk } from "../../storage/disk.ts";
+import { LEASE_BLOCK } from "../../model/causality/epoch-lease.ts";
+import type { AppendResult, Disk } from "../../storage/disk.ts";
 import { UNREADABLE } from "../../storage/disk.ts";
 import type { IdentityCopy } from "./identity-codec.ts";
 import { decodeIdentity, encodeIdentity, IDENTITY_BYTES_MAX } from "./identity-codec.ts";
-import type { Identity } from "./identity.ts";
+import type { NodeIdentity } from "./identity.ts";
 
 export type StoredIdentity =
-  | { readonly kind: "found"; readonly identity: Identity }
+  | { readonly kind: "found"; readonly identity: NodeIdentity }
   | { readonly kind: "nothing" }
   /** Some copy is there, but none that can be believed. */
   | { readonly kind: "damaged" }
@@ -37,9 +37,9 @@ export type StoredIdentity =
 export const IDENTITY_FILES: readonly [string, string] = ["identity-0", "identity-1"];
 
 /** Of 48 bits, so many epochs can be skipped more than two million times. */
-export const DOUBTED_EPOCHS: number = 1_024 * LEASE_BLOCK;
+export const LONE_COPY_EPOCH_SKIP: number = 1_024 * LEASE_BLOCK;
 
-type Answer = (answer: AppendAnswer) => void;
+type WriteCallback = (callback: AppendResult) => void;
 
 export class IdentityFile {
   /** What was found at opening; it does not follow what is written. */
@@ -48,8 +48,8 @@ export class IdentityFile {
   /** Number of the last copy that was written. */
   #copy = 0;
   #isWriting = false;
-  #waiting: Identity | undefined;
-  #answers: Answer[] = [];
+  #waiting: NodeIdentity | undefined;
+  #callbacks: WriteCallback[] = [];
   #hasFailed = false;
 
   constructor(disk: Disk) {
@@ -62,74 +62,77 @@ export class IdentityFile {
    * means that it may be there and that nobody may rely on it. After a problem the node stops:
    * nobody writes again.
    */
-  write(identity: Identity, answer: Answer): void {
+  write(identity: NodeIdentity, callback: WriteCallback): void {
     assert(!this.#hasFailed, "an identity is not written to a disk that failed");
     assert(this.stored.kind !== "newer", "an identity of a later version is not overwritten");
     this.#waiting = identity;
-    this.#answers.push(answer);
+    this.#callbacks.push(callback);
     if (!this.#isWriting) this.#writeWaiting();
   }
 
   #load(): StoredIdentity {
     let found: IdentityCopy | undefined;
     let newer = 0;
-    let isAlone = false;
+    let isLoneCopy = false;
     const present = new Set(this.#disk.list().map(({ name }) => name));
     for (const [index, file] of IDENTITY_FILES.entries()) {
       const bytes = this.#disk.read(file, 0, IDENTITY_BYTES_MAX + 1);
       const copy = bytes === UNREADABLE ? undefined : decodeIdentity(bytes);
       if (typeof copy === "number") newer = Math.max(newer, copy);
-      else if (copy === undefined || copy.copy % 2 !== index) isAlone = true;
+      else if (copy === undefined || copy.copy % 2 !== index) isLoneCopy = true;
       else if (found === undefined || copy.copy > found.copy) found = copy;
     }
     if (newer > 0) return { kind: "newer", version: newer };
     if (found === undefined) {
-      const isThere = IDENTITY_FILES.some((file) => present.has(file));
-      return { kind: isThere ? "damaged" : "nothing" };
+      const anyFileExists = IDENTITY_FILES.some((file) => present.has(file));
+      return { kind: anyFileExists ? "damaged" : "nothing" };
     }
     this.#copy = found.copy;
-    return { kind: "found", identity: isAlone ? doubted(found.identity) : found.identity };
+    return {
+      kind: "found",
+      identity: isLoneCopy ? withSkippedEpochs(found.identity) : found.identity,
+    };
   }
 
   #writeWaiting(): void {
     const identity = this.#waiting;
     if (identity === undefined) return;
-    const answers = this.#answers;
+    const callbacks = this.#callbacks;
     this.#waiting = undefined;
-    this.#answers = [];
+    this.#callbacks = [];
     this.#isWriting = true;
     this.#writeCopy(identity, (first) => {
-      if (first !== "done") this.#finish(answers, first);
-      else this.#writeCopy(identity, (second) => this.#finish(answers, second));
+      if (first !== "done") this.#finish(callbacks, first);
+      else this.#writeCopy(identity, (second) => this.#finish(callbacks, second));
     });
   }
 
-  #finish(answers: readonly Answer[], outcome: AppendAnswer): void {
+  #finish(callbacks: readonly WriteCallback[], outcome: AppendResult): void {
     this.#isWriting = false;
     this.#hasFailed = typeof outcome === "object";
-    const concerned = this.#hasFailed ? [...answers, ...this.#answers] : answers;
+    const notified = this.#hasFailed ? [...callbacks, ...this.#callbacks] : callbacks;
     if (this.#hasFailed) this.#waiting = undefined;
-    for (const answer of concerned) answer(outcome);
+    for (const callback of notified) callback(outcome);
     if (!this.#isWriting) this.#writeWaiting();
   }
 
-  #writeCopy(identity: Identity, answer: Answer): void {
+  #writeCopy(identity: NodeIdentity, callback: WriteCallback): void {
     const copy = this.#copy + 1;
     const file = IDENTITY_FILES[copy % 2 === 0 ? 0 : 1];
     this.#disk.remove(file, 0, (removed) => {
-      if (removed !== "done") return answer(removed);
+      if (removed !== "done") return callback(removed);
       this.#disk.append(file, [encodeIdentity({ copy, identity })], (appended) => {
-        if (appended !== "done") return answer(appended);
+        if (appended !== "done") return callback(appended);
         this.#disk.sync(file, (synced) => {
           // One that was refused leaves its number, and so its file: the whole copy is not touched.
           this.#copy = copy;
-          answer(synced);
+          callback(synced);
         });
       });
     });
   }
 }
 
-function doubted(identity: Identity): Identity {
-  return { ...identity, isClean: false, leaseEnd: identity.leaseEnd + DOUBTED_EPOCHS };
+function withSkippedEpochs(identity: NodeIdentity): NodeIdentity {
+  return { ...identity, isClean: false, leaseEnd: identity.leaseEnd + LONE_COPY_EPOCH_SKIP };
 }

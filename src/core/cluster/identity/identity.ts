@@ -21,7 +21,7 @@
 import type { ActorId } from "../../model/causality/actor.ts";
 import type { StoreMark } from "../../storage/store-mark.ts";
 
-export interface Identity {
+export interface NodeIdentity {
   readonly clusterId: string;
   readonly nodeId: string;
   readonly actor: ActorId;
@@ -29,10 +29,10 @@ export interface Identity {
   readonly leaseEnd: number;
   readonly bootFloor: number;
   readonly isClean: boolean;
-  readonly isSettled: boolean;
+  readonly isVerified: boolean;
   /** Of one that is not settled: it ran before that was noticed, and may have been told an era. */
-  readonly hasLaterEra?: true;
-  readonly place: string;
+  readonly hasLaterGcEpoch?: true;
+  readonly dirFingerprint: string;
   readonly rows: StoreMark | undefined;
   readonly layout: string;
 }

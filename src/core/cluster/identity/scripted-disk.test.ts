@@ -4,7 +4,7 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { AppendAnswer, Disk, DiskProblem, FileEntry } from "../../storage/disk.ts";
+import type { AppendResult, Disk, DiskError, FileEntry } from "../../storage/disk.ts";
 import { UNREADABLE } from "../../storage/disk.ts";
 
 export type Call = "append" | "sync" | "remove";
@@ -17,7 +17,7 @@ export class ScriptedDisk implements Disk {
   /** Every call by name and file, in order. */
   readonly calls: string[] = [];
   /** What the next call of a kind answers instead of doing it. */
-  readonly faults: Map<Call, AppendAnswer> = new Map();
+  readonly faults: Map<Call, AppendResult> = new Map();
   #answers: (() => void)[] = [];
 
   list(): readonly FileEntry[] {
@@ -30,22 +30,22 @@ export class ScriptedDisk implements Disk {
     return (this.files.get(file) ?? new Uint8Array()).slice(offset, offset + length);
   }
 
-  append(file: string, pieces: readonly Uint8Array[], answer: (a: AppendAnswer) => void): void {
+  append(file: string, pieces: readonly Uint8Array[], answer: (a: AppendResult) => void): void {
     this.#later("append", file, answer, () => {
       const before = this.files.get(file) ?? new Uint8Array();
       this.files.set(file, Uint8Array.from([before, ...pieces].flatMap((piece) => [...piece])));
     });
   }
 
-  sync(file: string, answer: (answer: "done" | DiskProblem) => void): void {
-    this.#later("sync", file, answer as (a: AppendAnswer) => void, () => {
+  sync(file: string, answer: (answer: "done" | DiskError) => void): void {
+    this.#later("sync", file, answer as (a: AppendResult) => void, () => {
       const bytes = this.files.get(file);
       if (bytes !== undefined) this.durable.set(file, bytes);
     });
   }
 
-  remove(file: string, from: number, answer: (answer: "done" | DiskProblem) => void): void {
-    this.#later("remove", file, answer as (a: AppendAnswer) => void, () => {
+  remove(file: string, from: number, answer: (answer: "done" | DiskError) => void): void {
+    this.#later("remove", file, answer as (a: AppendResult) => void, () => {
       assert.equal(from, 0);
       this.files.delete(file);
       this.durable.delete(file);
@@ -71,7 +71,7 @@ export class ScriptedDisk implements Disk {
     return after;
   }
 
-  #later(call: Call, file: string, answer: (a: AppendAnswer) => void, effect: () => void): void {
+  #later(call: Call, file: string, answer: (a: AppendResult) => void, effect: () => void): void {
     this.calls.push(`${call} ${file}`);
     const fault = this.faults.get(call);
     this.faults.delete(call);

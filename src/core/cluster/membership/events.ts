@@ -5,10 +5,10 @@
  * Most facts are somebody's fate. Those that name an intruder are alarms, and said once in a while
  * however often the intruder knocks: two processes of one identity would hand out the same dots.
  */
-import type { MemberState, Unwelcome } from "./messages.ts";
+import type { MemberState, MemberRejectionReason } from "./messages.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 
-export type MembershipFact =
+export type MembershipEvent =
   | {
       readonly kind: "member-changed";
       readonly member: NodeId;
@@ -21,24 +21,28 @@ export type MembershipFact =
       readonly by: "self" | "gossip" | "sync";
     }
   /** Dead for so long, and in no layout, that it is not remembered. */
-  | { readonly kind: "member-forgotten"; readonly member: NodeId }
+  | { readonly kind: "member-reaped"; readonly member: NodeId }
   /** No room for another member. */
   | { readonly kind: "member-ignored"; readonly member: NodeId; readonly membersMax: number }
   /** Somebody accused this node, and it said no. */
   | { readonly kind: "accusation-refuted"; readonly incarnation: number }
   /** This node's own timer fired this late: it accuses nobody before it has caught up. */
-  | { readonly kind: "stall-noticed"; readonly lateMs: number }
+  | { readonly kind: "stall-detected"; readonly lateMs: number }
   | { readonly kind: "awareness-changed"; readonly score: number }
   /** A node that is not listened to, and was told why. */
-  | { readonly kind: "member-refused"; readonly from: NodeId; readonly reason: Unwelcome }
+  | {
+      readonly kind: "member-rejected";
+      readonly from: NodeId;
+      readonly reason: MemberRejectionReason;
+    }
   /** A peer does not listen to this node. All reasons but the first mean: stop. */
-  | { readonly kind: "refused-by"; readonly peer: NodeId; readonly reason: Unwelcome }
+  | { readonly kind: "rejected-by"; readonly peer: NodeId; readonly reason: MemberRejectionReason }
   /**
    * Two boots of one id and generation are alive at once, or, of this node's own id, a later one.
    * The one with the lower generation stops; of equal generations both stop.
    */
   | {
-      readonly kind: "clone-seen";
+      readonly kind: "clone-detected";
       readonly member: NodeId;
       readonly generation: number;
       /** The generation that was known before. */

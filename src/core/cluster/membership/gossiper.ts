@@ -4,64 +4,64 @@
  *
  * The dead are told for a while too. Some of them are not dead, and this is how they hear of it.
  */
-import { type Timed, Deadline } from "../../base/deadlines.ts";
+import { type DeadlineTarget, Deadline } from "../../base/deadlines.ts";
 import type { Instant } from "../../base/instant.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
-import { type Member, isUp } from "./members.ts";
-import { type Rumour, gossip, MESSAGE_HEAD_BYTES_MAX, rumourBytes } from "./messages.ts";
-import { Rumours } from "./rumours.ts";
+import { type ClusterMember, isUp } from "./members.ts";
+import { type GossipUpdate, gossip, MESSAGE_HEADER_BYTES_MAX, updateBytes } from "./messages.ts";
+import { BroadcastQueue } from "./broadcast-queue.ts";
 import { retransmitLimit } from "./scale.ts";
-import type { Seat } from "./seat.ts";
+import type { MembershipEnv } from "./membership-env.ts";
 
-export class Gossiper implements Timed {
-  readonly #seat: Seat;
-  readonly #rumours: Rumours = new Rumours();
+export class Gossiper implements DeadlineTarget {
+  readonly #env: MembershipEnv;
+  readonly #queue: BroadcastQueue = new BroadcastQueue();
   readonly #deadline: Deadline = new Deadline(this);
 
-  constructor(seat: Seat) {
-    this.#seat = seat;
+  constructor(env: MembershipEnv) {
+    this.#env = env;
   }
 
   /** Rumours that are still to be told. */
   get pending(): number {
-    return this.#rumours.size;
+    return this.#queue.size;
   }
 
-  tell(now: Instant, rumour: Rumour): void {
-    const { config, random, deadlines } = this.#seat;
-    this.#rumours.add(rumour);
+  broadcast(now: Instant, update: GossipUpdate): void {
+    const { config, random, deadlines } = this.#env;
+    this.#queue.add(update);
     if (this.#deadline.isSet) return;
     deadlines.set(this.#deadline, now + random.fraction() * config.gossipIntervalMs);
   }
 
-  forget(id: NodeId): void {
-    this.#rumours.drop(id);
+  drop(id: NodeId): void {
+    this.#queue.drop(id);
   }
 
   /** What rides along in a packet, after what must be in it. */
-  rumoursWith(first: Rumour | undefined): readonly Rumour[] {
-    const { config, members } = this.#seat;
+  piggyback(first: GossipUpdate | undefined): readonly GossipUpdate[] {
+    const { config, members } = this.#env;
     const limit = retransmitLimit(config.retransmitMult, members.clusterSize);
-    const room = config.packetBytesMax - MESSAGE_HEAD_BYTES_MAX;
-    if (first === undefined) return this.#rumours.take(room, limit);
-    return [first, ...this.#rumours.take(room - rumourBytes(first), limit)];
+    const bytesLeft = config.packetBytesMax - MESSAGE_HEADER_BYTES_MAX;
+    if (first === undefined) return this.#queue.take(bytesLeft, limit);
+    return [first, ...this.#queue.take(bytesLeft - updateBytes(first), limit)];
   }
 
   /** A packet to each of a few members, now. */
-  spread(now: Instant): void {
-    const { config, random, members, effects, self } = this.#seat;
-    const mayHear = (member: Member): boolean =>
+  gossipRound(now: Instant): void {
+    const { config, random, members, effects, self } = this.#env;
+    const isTarget = (member: ClusterMember): boolean =>
       isUp(member) || (member.state === "dead" && now - member.sinceMs < config.gossipToDeadMs);
-    for (const { id } of members.pick(random, config.gossipNodes, mayHear)) {
-      const rumours = this.rumoursWith(undefined);
-      if (rumours.length === 0) return;
-      effects.send(id, gossip(self.speaker, rumours));
+    for (const { id } of members.pick(random, config.gossipNodes, isTarget)) {
+      const queue = this.piggyback(undefined);
+      if (queue.length === 0) return;
+      effects.send(id, gossip(self.sender, queue));
     }
   }
 
   onDeadline(now: Instant): void {
-    this.spread(now);
-    if (this.#rumours.size === 0) return;
-    this.#seat.deadlines.set(this.#deadline, now + this.#seat.config.gossipIntervalMs);
+    this.gossipRound(now);
+    if (this.#queue.size === 0) return;
+    this.#env.deadlines.set(this.#deadline, now + this.#env.config.gossipIntervalMs);
   }
 }

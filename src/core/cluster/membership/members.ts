@@ -15,16 +15,16 @@ import { assert } from "../../base/assert.ts";
 import type { Instant } from "../../base/instant.ts";
 import type { Random } from "../../base/random.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
-import { type MemberState, type Rumour, MEMBER_STATES } from "./messages.ts";
+import { type MemberState, type GossipUpdate, MEMBER_STATES } from "./messages.ts";
 import type { Suspicion } from "./suspicion.ts";
 
 /** A member as somebody else may name it. */
-export interface NamedMember {
+export interface MemberAddress {
   readonly id: NodeId;
   readonly address: string;
 }
 
-export interface Member {
+export interface ClusterMember {
   readonly id: NodeId;
   /** Empty when nobody has said it. Changed by `locate` alone. */
   address: string;
@@ -38,36 +38,36 @@ export interface Member {
   incarnation: number;
   /** When it came into this state. */
   sinceMs: Instant;
-  isRing: boolean;
+  isInLayout: boolean;
   suspicion: Suspicion | undefined;
 }
 
 export class Members {
-  readonly #byId: Map<NodeId, Member> = new Map();
+  readonly #byId: Map<NodeId, ClusterMember> = new Map();
   /** The same members in no order: picking shuffles it. */
-  readonly #bag: Member[] = [];
+  readonly #pool: ClusterMember[] = [];
   #leftCount = 0;
 
   /** This node and all others but those who left: the size of the cluster as timeouts see it. */
   get clusterSize(): number {
-    return 1 + this.#bag.length - this.#leftCount;
+    return 1 + this.#pool.length - this.#leftCount;
   }
 
   get count(): number {
-    return this.#bag.length;
+    return this.#pool.length;
   }
 
-  get(id: NodeId): Member | undefined {
+  get(id: NodeId): ClusterMember | undefined {
     return this.#byId.get(id);
   }
 
-  values(): IterableIterator<Member> {
+  values(): IterableIterator<ClusterMember> {
     return this.#byId.values();
   }
 
-  add(now: Instant, { id, address }: NamedMember, isRing: boolean): Member {
+  add(now: Instant, { id, address }: MemberAddress, isInLayout: boolean): ClusterMember {
     assert(!this.#byId.has(id), "{} is a member already", id);
-    const member: Member = {
+    const member: ClusterMember = {
       id,
       address,
       addressGeneration: 0,
@@ -76,23 +76,23 @@ export class Members {
       boot: 0,
       incarnation: 0,
       sinceMs: now,
-      isRing,
+      isInLayout,
       suspicion: undefined,
     };
     this.#byId.set(id, member);
-    this.#bag.push(member);
+    this.#pool.push(member);
     return member;
   }
 
-  remove(member: Member): void {
+  remove(member: ClusterMember): void {
     member.suspicion?.end();
     member.suspicion = undefined;
     if (member.state === "left") this.#leftCount--;
     this.#byId.delete(member.id);
-    this.#bag.splice(this.#bag.indexOf(member), 1);
+    this.#pool.splice(this.#pool.indexOf(member), 1);
   }
 
-  setState(now: Instant, member: Member, state: MemberState): void {
+  setState(now: Instant, member: ClusterMember, state: MemberState): void {
     if (member.state === state) return;
     if (member.state === "left") this.#leftCount--;
     if (state === "left") this.#leftCount++;
@@ -101,40 +101,44 @@ export class Members {
   }
 
   /** Up to `count` different members that are wanted, every choice equally likely. */
-  pick(random: Random, count: number, isWanted: (member: Member) => boolean): Member[] {
-    const bag = this.#bag;
-    const picked: Member[] = [];
-    for (let at = 0; at < bag.length && picked.length < count; at++) {
-      const drawn = at + random.integer(bag.length - at);
-      const member = bag[drawn]!;
-      bag[drawn] = bag[at]!;
-      bag[at] = member;
-      if (isWanted(member)) picked.push(member);
+  pick(
+    random: Random,
+    count: number,
+    matches: (member: ClusterMember) => boolean,
+  ): ClusterMember[] {
+    const pool = this.#pool;
+    const picked: ClusterMember[] = [];
+    for (let at = 0; at < pool.length && picked.length < count; at++) {
+      const drawn = at + random.integer(pool.length - at);
+      const member = pool[drawn]!;
+      pool[drawn] = pool[at]!;
+      pool[at] = member;
+      if (matches(member)) picked.push(member);
     }
     return picked;
   }
 }
 
-export function isUp(member: Member): boolean {
+export function isUp(member: ClusterMember): boolean {
   return member.state === "alive" || member.state === "suspect";
 }
 
 /** Negative when the rumour is older than what is known, 0 when it is the same, else positive. */
-export function newness(rumour: Rumour, member: Member): number {
-  if (rumour.generation !== member.generation) return rumour.generation - member.generation;
-  if (rumour.incarnation !== member.incarnation) return rumour.incarnation - member.incarnation;
-  return MEMBER_STATES.indexOf(rumour.state) - MEMBER_STATES.indexOf(member.state);
+export function compareUpdate(update: GossipUpdate, member: ClusterMember): number {
+  if (update.generation !== member.generation) return update.generation - member.generation;
+  if (update.incarnation !== member.incarnation) return update.incarnation - member.incarnation;
+  return MEMBER_STATES.indexOf(update.state) - MEMBER_STATES.indexOf(member.state);
 }
 
 /** What this node would tell of a member. Where an earlier boot of it was is no news. */
-export function rumourOf(member: Member): Rumour {
+export function updateOf(member: ClusterMember): GossipUpdate {
   const { id, state, generation, boot, incarnation } = member;
   const address = member.addressGeneration === generation ? member.address : "";
   return { id, state, generation, boot, incarnation, address, accuser: "" };
 }
 
 /** What is held against a member, to be told to itself first; nothing when nothing is. */
-export function accusationOf(member: Member): Rumour | undefined {
+export function accusationOf(member: ClusterMember): GossipUpdate | undefined {
   const isAccused = member.state === "suspect" || member.state === "dead";
-  return isAccused && member.generation > 0 ? rumourOf(member) : undefined;
+  return isAccused && member.generation > 0 ? updateOf(member) : undefined;
 }

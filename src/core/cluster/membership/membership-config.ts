@@ -81,12 +81,12 @@ const BOUNDS: { readonly [Field in keyof MembershipConfig]: Bound } = {
 
 /** The defaults with the given fields over them, or the sentence that says which cannot be. */
 export function membershipConfig(
-  given: Partial<MembershipConfig>,
+  overrides: Partial<MembershipConfig>,
 ): MembershipConfig | { readonly problem: string } {
-  for (const field of Object.keys(given)) {
+  for (const field of Object.keys(overrides)) {
     if (!(field in BOUNDS)) return { problem: `membership.${field} is not a known field` };
   }
-  const config: MembershipConfig = { ...LAN_MEMBERSHIP, ...given };
+  const config: MembershipConfig = { ...LAN_MEMBERSHIP, ...overrides };
   for (const field of Object.keys(BOUNDS) as (keyof MembershipConfig)[]) {
     const { min, max } = BOUNDS[field];
     const value = config[field];

@@ -2,8 +2,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Random } from "../../base/random.ts";
-import type { MembershipFact } from "./events.ts";
-import type { MembershipMessage, MemberState, Rumour, Speaker } from "./messages.ts";
+import type { MembershipEvent } from "./events.ts";
+import type { MembershipMessage, MemberState, GossipUpdate, SenderInfo } from "./messages.ts";
 import * as messages from "./messages.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import { nodeId } from "../../model/ring/node-id.ts";
@@ -14,16 +14,16 @@ const SELF = nodeId("me");
 const PEERS = ["a", "b", "c", "d"].map(nodeId);
 const [A, B, C] = PEERS as [NodeId, NodeId, NodeId];
 
-class Bench {
+class Harness {
   readonly sent: { to: NodeId; message: MembershipMessage }[] = [];
-  readonly facts: MembershipFact[] = [];
+  readonly events: MembershipEvent[] = [];
   readonly contacted: string[] = [];
   readonly membership: Membership;
   now = 0;
 
   constructor(
     peers: readonly NodeId[] = PEERS,
-    given: { seeds?: readonly string[]; isUnplaced?: boolean } = {},
+    overrides: { seeds?: readonly string[]; hasNoAddress?: boolean } = {},
   ) {
     this.membership = new Membership({
       self: SELF,
@@ -32,39 +32,42 @@ class Bench {
       address: "me:1",
       config: LAN_MEMBERSHIP,
       random: new Random(1),
-      members: peers.map((id) => ({ id, address: given.isUnplaced === true ? "" : `${id}:1` })),
+      members: peers.map((id) => ({
+        id,
+        address: overrides.hasNoAddress === true ? "" : `${id}:1`,
+      })),
       removed: [nodeId("gone")],
-      seeds: given.seeds ?? [],
+      seeds: overrides.seeds ?? [],
       effects: {
         send: (to, message) => void this.sent.push({ to, message }),
         contact: (address, member) => {
           this.contacted.push(member === undefined ? address : `${member} at ${address}`);
         },
-        note: (fact) => void this.facts.push(fact),
+        note: (event) => void this.events.push(event),
       },
     });
     this.membership.start(0);
   }
 
-  get self(): Speaker {
-    return this.sent[0]!.message.speaker;
+  get self(): SenderInfo {
+    return this.sent[0]!.message.sender;
   }
 
   /** As a peer of this cluster would say it. */
-  speaker(generation = 1, boot = 7, incarnation = 0): Speaker {
+  sender(generation = 1, boot = 7, incarnation = 0): SenderInfo {
     return { cluster: this.self.cluster, generation, boot, incarnation };
   }
 
-  gossip(from: NodeId, rumours: readonly Rumour[], speaker: Speaker = this.speaker()): void {
-    this.membership.receive(this.now, from, messages.gossip(speaker, rumours));
+  gossip(from: NodeId, updates: readonly GossipUpdate[], sender: SenderInfo = this.sender()): void {
+    this.membership.receive(this.now, from, messages.gossip(sender, updates));
   }
 
-  sync(from: NodeId, rumours: readonly Rumour[]): void {
-    this.membership.receive(this.now, from, messages.sync(this.speaker(), false, rumours));
+  sync(from: NodeId, updates: readonly GossipUpdate[]): void {
+    this.membership.receive(this.now, from, messages.sync(this.sender(), false, updates));
   }
 
   /** Every deadline when it is due, and everybody but these answers every probe. */
-  run(ms: number, silent: readonly NodeId[] = []): void {
+  run(ms: number, unresponsive: readonly NodeId[] = []): void {
     const until = this.now + ms;
     for (;;) {
       const next = this.membership.nextDeadline;
@@ -73,8 +76,8 @@ class Bench {
       const from = this.sent.length;
       this.membership.advance(this.now);
       for (const { to, message } of this.sent.slice(from)) {
-        if (message.kind !== "probe" || silent.includes(to)) continue;
-        const ack = messages.probeAck(this.speaker(), message.sequence, []);
+        if (message.kind !== "probe" || unresponsive.includes(to)) continue;
+        const ack = messages.probeAck(this.sender(), message.sequence, []);
         this.membership.receive(this.now, to, ack);
       }
     }
@@ -90,12 +93,17 @@ class Bench {
   }
 }
 
-function said(id: NodeId, state: MemberState, incarnation = 0, accuser: NodeId | "" = ""): Rumour {
+function stateUpdate(
+  id: NodeId,
+  state: MemberState,
+  incarnation = 0,
+  accuser: NodeId | "" = "",
+): GossipUpdate {
   return { id, state, generation: 1, boot: 7, incarnation, address: "", accuser };
 }
 
 test("what is said of a member has one order", () => {
-  const bench = new Bench();
+  const harness = new Harness();
   const steps: readonly [MemberState, number, MemberState][] = [
     ["alive", 0, "alive"],
     ["suspect", 0, "suspect"],
@@ -111,52 +119,56 @@ test("what is said of a member has one order", () => {
     ["alive", 2, "alive"],
   ];
   for (const [state, incarnation, then] of steps) {
-    bench.gossip(B, [said(A, state, incarnation)]);
-    assert.equal(bench.state(A), then, `${state} ${incarnation}`);
+    harness.gossip(B, [stateUpdate(A, state, incarnation)]);
+    assert.equal(harness.state(A), then, `${state} ${incarnation}`);
   }
-  bench.gossip(B, [{ ...said(A, "alive"), generation: 2, boot: 9 }]);
-  bench.gossip(B, [said(A, "dead", 900)]);
-  assert.equal(bench.state(A), "alive");
+  harness.gossip(B, [{ ...stateUpdate(A, "alive"), generation: 2, boot: 9 }]);
+  harness.gossip(B, [stateUpdate(A, "dead", 900)]);
+  assert.equal(harness.state(A), "alive");
 });
 
 test("a sync never kills: somebody else's dead is a suspect here", () => {
-  const bench = new Bench();
-  bench.sync(B, [said(A, "dead"), said(C, "left")]);
-  assert.equal(bench.state(A), "suspect");
-  assert.equal(bench.state(C), "left");
+  const harness = new Harness();
+  harness.sync(B, [stateUpdate(A, "dead"), stateUpdate(C, "left")]);
+  assert.equal(harness.state(A), "suspect");
+  assert.equal(harness.state(C), "left");
 });
 
 test("an accusation is refuted by a higher incarnation, with the next packet", () => {
-  const bench = new Bench();
-  const accusation = { ...said(SELF, "suspect", 4, B), generation: 5, boot: bench.self.boot };
-  bench.membership.receive(0, B, messages.probe(bench.speaker(), 77, [accusation]));
-  const ack = bench.last("probe-ack");
-  assert.equal(ack?.speaker.incarnation, 5);
+  const harness = new Harness();
+  const accusation = {
+    ...stateUpdate(SELF, "suspect", 4, B),
+    generation: 5,
+    boot: harness.self.boot,
+  };
+  harness.membership.receive(0, B, messages.probe(harness.sender(), 77, [accusation]));
+  const ack = harness.last("probe-ack");
+  assert.equal(ack?.sender.incarnation, 5);
   assert.ok(ack?.kind === "probe-ack" && ack.sequence === 77);
-  assert.ok(bench.facts.some(({ kind }) => kind === "accusation-refuted"));
-  assert.equal(bench.membership.awareness, 1);
+  assert.ok(harness.events.some(({ kind }) => kind === "accusation-refuted"));
+  assert.equal(harness.membership.awareness, 1);
 });
 
 test("an accusation of an earlier boot, or an old one, costs no incarnation", () => {
-  const bench = new Bench();
-  bench.gossip(B, [{ ...said(SELF, "dead", 9), generation: 4 }]);
-  assert.equal(bench.membership.view(SELF)?.incarnation, 0);
-  assert.equal(bench.membership.awareness, 0);
+  const harness = new Harness();
+  harness.gossip(B, [{ ...stateUpdate(SELF, "dead", 9), generation: 4 }]);
+  assert.equal(harness.membership.view(SELF)?.incarnation, 0);
+  assert.equal(harness.membership.awareness, 0);
 });
 
 test("silence: helpers are asked, then suspicion, then death", () => {
-  const bench = new Bench();
-  bench.run(10_000);
-  bench.run(60_000, [A]);
-  const helped = bench.sent.filter(({ message }) => message.kind === "probe-for");
+  const harness = new Harness();
+  harness.run(10_000);
+  harness.run(60_000, [A]);
+  const helped = harness.sent.filter(({ message }) => message.kind === "indirect-probe");
   assert.ok(helped.length >= 3 && helped.every(({ to }) => to !== A));
-  const fates = bench.facts.flatMap((fact) =>
-    fact.kind === "member-changed" && fact.member === A ? [fact.state] : [],
+  const stateChanges = harness.events.flatMap((event) =>
+    event.kind === "member-changed" && event.member === A ? [event.state] : [],
   );
-  assert.deepEqual(fates, ["alive", "suspect", "dead"]);
+  assert.deepEqual(stateChanges, ["alive", "suspect", "dead"]);
   // The helpers sent no nack either.
-  const scores = bench.facts.flatMap((fact) =>
-    fact.kind === "awareness-changed" ? [fact.score] : [],
+  const scores = harness.events.flatMap((event) =>
+    event.kind === "awareness-changed" ? [event.score] : [],
   );
   assert.equal(scores[0], 3);
 });
@@ -166,159 +178,169 @@ test("silence that a late timer noticed is no silence", () => {
     [1_001, "suspect"],
     [1_700, "alive"],
   ] as const) {
-    const bench = new Bench([A]);
-    bench.run(10_000);
-    const from = bench.sent.length;
-    while (!bench.sent.slice(from).some(({ message }) => message.kind === "probe")) {
-      bench.now = bench.membership.nextDeadline!;
-      bench.membership.advance(bench.now);
+    const harness = new Harness([A]);
+    harness.run(10_000);
+    const from = harness.sent.length;
+    while (!harness.sent.slice(from).some(({ message }) => message.kind === "probe")) {
+      harness.now = harness.membership.nextDeadline!;
+      harness.membership.advance(harness.now);
     }
-    bench.membership.advance(bench.now + 501);
-    bench.membership.advance(bench.now + endMs);
-    assert.equal(bench.state(A), state);
+    harness.membership.advance(harness.now + 501);
+    harness.membership.advance(harness.now + endMs);
+    assert.equal(harness.state(A), state);
   }
 });
 
 test("a probe of a suspect brings the suspicion along", () => {
-  const bench = new Bench([A]);
-  bench.gossip(A, []);
-  bench.gossip(B, [said(A, "suspect", 0, C)]);
-  bench.run(2_500, [A]);
-  const probe = bench.sent.findLast(({ to, message }) => to === A && message.kind === "probe");
+  const harness = new Harness([A]);
+  harness.gossip(A, []);
+  harness.gossip(B, [stateUpdate(A, "suspect", 0, C)]);
+  harness.run(2_500, [A]);
+  const probe = harness.sent.findLast(({ to, message }) => to === A && message.kind === "probe");
   assert.ok(probe?.message.kind === "probe");
-  const { rumours } = probe.message;
-  assert.deepEqual([rumours[0]?.id, rumours[0]?.state], [A, "suspect"]);
+  const { updates } = probe.message;
+  assert.deepEqual([updates[0]?.id, updates[0]?.state], [A, "suspect"]);
 });
 
 test("a helper passes the answer on, and says so when there is none", () => {
-  const bench = new Bench();
-  const ask = messages.probeFor(bench.speaker(), 77, A, []);
-  bench.membership.receive(bench.now, B, ask);
-  const probe = bench.last("probe");
+  const harness = new Harness();
+  const request = messages.indirectProbeRequest(harness.sender(), 77, A, []);
+  harness.membership.receive(harness.now, B, request);
+  const probe = harness.last("probe");
   assert.ok(probe?.kind === "probe");
-  const ack = messages.probeAck(bench.speaker(), probe.sequence, []);
-  bench.membership.receive(bench.now, C, ack);
-  assert.equal(bench.last("probe-ack"), undefined);
-  bench.membership.receive(bench.now, A, ack);
-  const passed = bench.sent.at(-1)!;
+  const ack = messages.probeAck(harness.sender(), probe.sequence, []);
+  harness.membership.receive(harness.now, C, ack);
+  assert.equal(harness.last("probe-ack"), undefined);
+  harness.membership.receive(harness.now, A, ack);
+  const passed = harness.sent.at(-1)!;
   assert.deepEqual([passed.to, passed.message.kind], [B, "probe-ack"]);
-  bench.membership.receive(bench.now, B, ask);
-  bench.run(400, PEERS);
-  const nack = bench.sent.findLast(({ message }) => message.kind === "probe-nack");
+  harness.membership.receive(harness.now, B, request);
+  harness.run(400, PEERS);
+  const nack = harness.sent.findLast(({ message }) => message.kind === "probe-nack");
   assert.equal(nack?.to, B);
   assert.ok(nack.message.kind === "probe-nack" && nack.message.sequence === 77);
 });
 
 test("nobody is probed for others who is not a member", () => {
-  const bench = new Bench();
-  const from = bench.sent.length;
+  const harness = new Harness();
+  const from = harness.sent.length;
   for (const target of [SELF, nodeId("stranger"), nodeId("gone")]) {
-    bench.membership.receive(0, B, messages.probeFor(bench.speaker(), 77, target, []));
+    harness.membership.receive(
+      0,
+      B,
+      messages.indirectProbeRequest(harness.sender(), 77, target, []),
+    );
   }
-  assert.equal(bench.sent.length, from);
+  assert.equal(harness.sent.length, from);
 });
 
 test("helpers that nack spare this node the blame", () => {
-  const bench = new Bench();
-  bench.run(10_000);
+  const harness = new Harness();
+  harness.run(10_000);
   for (let step = 0; step < 240; step++) {
-    const from = bench.sent.length;
-    bench.run(50, [A]);
-    for (const { to, message } of bench.sent.slice(from)) {
-      if (message.kind !== "probe-for") continue;
-      const nack = messages.probeNack(bench.speaker(), message.sequence);
-      bench.membership.receive(bench.now, to, nack);
+    const from = harness.sent.length;
+    harness.run(50, [A]);
+    for (const { to, message } of harness.sent.slice(from)) {
+      if (message.kind !== "indirect-probe") continue;
+      const nack = messages.probeNack(harness.sender(), message.sequence);
+      harness.membership.receive(harness.now, to, nack);
     }
   }
-  assert.equal(bench.state(A), "suspect");
-  assert.equal(bench.membership.awareness, 0);
+  assert.equal(harness.state(A), "suspect");
+  assert.equal(harness.membership.awareness, 0);
 });
 
 test("another cluster, a removed id and an older boot are refused by name", () => {
-  const bench = new Bench();
-  bench.gossip(A, [], bench.speaker(3));
+  const harness = new Harness();
+  harness.gossip(A, [], harness.sender(3));
   const cases = [
-    [B, { ...bench.speaker(), cluster: 1 }, "wrong-cluster"],
-    [nodeId("gone"), bench.speaker(), "removed"],
-    [A, bench.speaker(2), "old-generation"],
-    [A, bench.speaker(3, 8), "clone"],
-    [SELF, bench.speaker(5, 8), "clone"],
+    [B, { ...harness.sender(), cluster: 1 }, "wrong-cluster"],
+    [nodeId("gone"), harness.sender(), "removed"],
+    [A, harness.sender(2), "old-generation"],
+    [A, harness.sender(3, 8), "clone"],
+    [SELF, harness.sender(5, 8), "clone"],
   ] as const;
-  for (const [from, speaker, reason] of cases) {
-    bench.gossip(from, [said(C, "dead")], speaker);
-    const told = bench.sent.at(-1)!;
-    assert.deepEqual([told.to, told.message.kind], [from, "unwelcome"]);
-    assert.ok(told.message.kind === "unwelcome" && told.message.reason === reason);
-    assert.equal(told.message.boot, speaker.boot);
-    const fact = bench.facts.findLast(({ kind }) => kind === "member-refused");
-    assert.deepEqual(fact, { kind: "member-refused", from, reason });
+  for (const [from, sender, reason] of cases) {
+    harness.gossip(from, [stateUpdate(C, "dead")], sender);
+    const sentUpdates = harness.sent.at(-1)!;
+    assert.deepEqual([sentUpdates.to, sentUpdates.message.kind], [from, "member-rejection"]);
+    assert.ok(
+      sentUpdates.message.kind === "member-rejection" && sentUpdates.message.reason === reason,
+    );
+    assert.equal(sentUpdates.message.boot, sender.boot);
+    const event = harness.events.findLast(({ kind }) => kind === "member-rejected");
+    assert.deepEqual(event, { kind: "member-rejected", from, reason });
   }
-  assert.equal(bench.state(C), "alive");
-  assert.equal(bench.state(nodeId("gone")), undefined);
+  assert.equal(harness.state(C), "alive");
+  assert.equal(harness.state(nodeId("gone")), undefined);
 });
 
 test("two boots of one id and generation are an alarm, said once", () => {
-  const bench = new Bench();
-  bench.gossip(A, []);
-  for (let time = 0; time < 5; time++) bench.gossip(B, [{ ...said(A, "alive", 3), boot: 8 }]);
-  const alarms = bench.facts.filter(({ kind }) => kind === "clone-seen");
-  assert.deepEqual(alarms, [{ kind: "clone-seen", member: A, generation: 1, known: 1 }]);
+  const harness = new Harness();
+  harness.gossip(A, []);
+  for (let time = 0; time < 5; time++) {
+    harness.gossip(B, [{ ...stateUpdate(A, "alive", 3), boot: 8 }]);
+  }
+  const alarms = harness.events.filter(({ kind }) => kind === "clone-detected");
+  assert.deepEqual(alarms, [{ kind: "clone-detected", member: A, generation: 1, known: 1 }]);
 });
 
 test("a node that hears of another boot of itself says so", () => {
   for (const generation of [5, 6]) {
-    const bench = new Bench();
-    bench.gossip(B, [{ ...said(SELF, "alive"), generation, boot: 8 }]);
-    const alarm = bench.facts.find(({ kind }) => kind === "clone-seen");
-    assert.deepEqual(alarm, { kind: "clone-seen", member: SELF, generation, known: 5 });
-    assert.equal(bench.membership.view(SELF)?.incarnation, 0);
+    const harness = new Harness();
+    harness.gossip(B, [{ ...stateUpdate(SELF, "alive"), generation, boot: 8 }]);
+    const alarm = harness.events.find(({ kind }) => kind === "clone-detected");
+    assert.deepEqual(alarm, { kind: "clone-detected", member: SELF, generation, known: 5 });
+    assert.equal(harness.membership.view(SELF)?.incarnation, 0);
   }
 });
 
 test("a refusal is a fact for the boot it means, and is not answered", () => {
-  const bench = new Bench();
-  const from = bench.sent.length;
-  for (const boot of [bench.self.boot, 1]) {
-    bench.membership.receive(0, A, messages.unwelcome(bench.speaker(), boot, "removed"));
+  const harness = new Harness();
+  const from = harness.sent.length;
+  for (const boot of [harness.self.boot, 1]) {
+    harness.membership.receive(0, A, messages.memberRejection(harness.sender(), boot, "removed"));
   }
-  assert.equal(bench.sent.length, from);
-  const refusals = bench.facts.filter(({ kind }) => kind === "refused-by");
-  assert.deepEqual(refusals, [{ kind: "refused-by", peer: A, reason: "removed" }]);
+  assert.equal(harness.sent.length, from);
+  const rejections = harness.events.filter(({ kind }) => kind === "rejected-by");
+  assert.deepEqual(rejections, [{ kind: "rejected-by", peer: A, reason: "removed" }]);
 });
 
 test("seeds are contacted for ever, until somebody is known to live there", () => {
-  const bench = new Bench([], { seeds: ["a:1", "me:1"] });
-  bench.run(95_000);
-  assert.deepEqual([...new Set(bench.contacted)], ["a:1"]);
-  assert.ok(bench.contacted.length >= 4);
-  bench.membership.onLinked(bench.now, A, 1);
-  bench.run(1_000);
-  assert.ok(bench.sent.some(({ to, message }) => to === A && message.kind === "sync"));
-  bench.gossip(A, [{ ...said(A, "alive"), address: "a:1" }]);
-  const { length } = bench.contacted;
-  bench.run(95_000);
-  assert.equal(bench.contacted.length, length);
+  const harness = new Harness([], { seeds: ["a:1", "me:1"] });
+  harness.run(95_000);
+  assert.deepEqual([...new Set(harness.contacted)], ["a:1"]);
+  assert.ok(harness.contacted.length >= 4);
+  harness.membership.onConnected(harness.now, A, 1);
+  harness.run(1_000);
+  assert.ok(harness.sent.some(({ to, message }) => to === A && message.kind === "sync"));
+  harness.gossip(A, [{ ...stateUpdate(A, "alive"), address: "a:1" }]);
+  const { length } = harness.contacted;
+  harness.run(95_000);
+  assert.equal(harness.contacted.length, length);
 });
 
 /** The seconds in which the seed was asked. */
-function times(bench: Bench, ms: number, silent: readonly NodeId[]): number[] {
+function times(harness: Harness, ms: number, unresponsive: readonly NodeId[]): number[] {
   const at: number[] = [];
-  for (const until = bench.now + ms; bench.now < until;) {
-    const { length } = bench.contacted;
-    bench.run(100, silent);
-    if (bench.contacted.slice(length).includes("seed:1")) at.push(Math.round(bench.now / 1_000));
+  for (const until = harness.now + ms; harness.now < until;) {
+    const { length } = harness.contacted;
+    harness.run(100, unresponsive);
+    if (harness.contacted.slice(length).includes("seed:1")) {
+      at.push(Math.round(harness.now / 1_000));
+    }
   }
   return at;
 }
 
 test("seeds are asked ever more seldom, and by a node that hears nobody never seldom", () => {
-  const alone = new Bench(PEERS, { seeds: ["seed:1"], isUnplaced: true });
+  const alone = new Harness(PEERS, { seeds: ["seed:1"], hasNoAddress: true });
   assert.deepEqual(alone.contacted, ["seed:1"]);
   const waits = times(alone, 600_000, PEERS).map((at, index, all) => at - (all[index - 1] ?? 0));
   assert.ok(waits.length >= 110 && Math.max(...waits) <= 5, waits.join(" "));
-  const inCompany = new Bench(PEERS, { seeds: ["seed:1"], isUnplaced: true });
-  inCompany.gossip(A, []);
-  const seldom = times(inCompany, 600_000, PEERS.slice(1)).map(
+  const withPeers = new Harness(PEERS, { seeds: ["seed:1"], hasNoAddress: true });
+  withPeers.gossip(A, []);
+  const seldom = times(withPeers, 600_000, PEERS.slice(1)).map(
     (at, index, all) => at - (all[index - 1] ?? 0),
   );
   assert.ok(seldom.length >= 20 && seldom.length < 35, seldom.join(" "));
@@ -326,47 +348,49 @@ test("seeds are asked ever more seldom, and by a node that hears nobody never se
 });
 
 test("a ring in which nobody is missing asks at no seed", () => {
-  const bench = new Bench(PEERS, { seeds: ["seed:1"], isUnplaced: true });
-  bench.gossip(
+  const harness = new Harness(PEERS, { seeds: ["seed:1"], hasNoAddress: true });
+  harness.gossip(
     A,
-    [A, B, C, PEERS[3]!].map((id) => said(id, "alive")),
+    [A, B, C, PEERS[3]!].map((id) => stateUpdate(id, "alive")),
   );
-  bench.run(30_000);
-  const { length } = bench.contacted;
-  bench.run(600_000);
-  assert.equal(bench.contacted.length, length);
+  harness.run(30_000);
+  const { length } = harness.contacted;
+  harness.run(600_000);
+  assert.equal(harness.contacted.length, length);
 });
 
 test("an address is one boot's: a later boot's word is followed, an earlier one's is not", () => {
-  const bench = new Bench(PEERS, { isUnplaced: true });
-  const placed = (generation: number, address: string): Rumour => ({
-    ...said(A, "alive"),
+  const harness = new Harness(PEERS, { hasNoAddress: true });
+  const placed = (generation: number, address: string): GossipUpdate => ({
+    ...stateUpdate(A, "alive"),
     generation,
     address,
   });
-  bench.gossip(B, [placed(2, "two:1")]);
-  bench.gossip(B, [placed(1, "one:1")]);
-  assert.equal(bench.membership.view(A)?.address, "two:1");
-  bench.membership.onLocated(A, 3, "three:1");
-  bench.membership.onLocated(A, 3, "three:1");
-  bench.membership.onLocated(A, 3, "clone:1");
-  bench.membership.onLocated(A, 2, "two:1");
-  bench.gossip(B, [placed(2, "two:1")]);
-  assert.equal(bench.membership.view(A)?.address, "three:1");
-  assert.deepEqual(bench.contacted, ["a at two:1", "a at three:1"]);
-  bench.membership.onLocated(nodeId("nobody"), 1, "x:1");
-  bench.membership.onLocated(SELF, 9, "x:1");
-  assert.equal(bench.membership.view(SELF)?.address, "me:1");
+  harness.gossip(B, [placed(2, "two:1")]);
+  harness.gossip(B, [placed(1, "one:1")]);
+  assert.equal(harness.membership.view(A)?.address, "two:1");
+  harness.membership.onAddress(A, 3, "three:1");
+  harness.membership.onAddress(A, 3, "three:1");
+  harness.membership.onAddress(A, 3, "clone:1");
+  harness.membership.onAddress(A, 2, "two:1");
+  harness.gossip(B, [placed(2, "two:1")]);
+  assert.equal(harness.membership.view(A)?.address, "three:1");
+  assert.deepEqual(harness.contacted, ["a at two:1", "a at three:1"]);
+  harness.membership.onAddress(nodeId("nobody"), 1, "x:1");
+  harness.membership.onAddress(SELF, 9, "x:1");
+  assert.equal(harness.membership.view(SELF)?.address, "me:1");
 });
 
 test("where an earlier boot was is not told of a later one", () => {
-  const bench = new Bench();
-  bench.gossip(A, [{ ...said(B, "alive"), address: "b:2" }]);
-  bench.run(1_000);
-  bench.gossip(B, [], bench.speaker(2, 8));
-  bench.run(1_000);
-  const told = bench.sent.flatMap(({ message }) => ("rumours" in message ? message.rumours : []));
-  const ofB = told
+  const harness = new Harness();
+  harness.gossip(A, [{ ...stateUpdate(B, "alive"), address: "b:2" }]);
+  harness.run(1_000);
+  harness.gossip(B, [], harness.sender(2, 8));
+  harness.run(1_000);
+  const sentUpdates = harness.sent.flatMap(({ message }) =>
+    "updates" in message ? message.updates : [],
+  );
+  const ofB = sentUpdates
     .filter(({ id }) => id === B)
     .map(({ generation, address }) => [generation, address]);
   assert.ok(ofB.some(([generation, address]) => generation === 1 && address === "b:2"));
@@ -375,75 +399,75 @@ test("where an earlier boot was is not told of a later one", () => {
 });
 
 test("whoever was heard of and becomes a member is contacted where it is", () => {
-  const bench = new Bench([A]);
-  bench.gossip(A, [{ ...said(B, "alive"), address: "b:2" }]);
-  const { length } = bench.contacted;
+  const harness = new Harness([A]);
+  harness.gossip(A, [{ ...stateUpdate(B, "alive"), address: "b:2" }]);
+  const { length } = harness.contacted;
   const ring = [A, B].map((id) => ({ id, address: "" }));
-  bench.membership.follow(bench.now, ring, []);
-  bench.membership.follow(bench.now, ring, []);
-  assert.deepEqual(bench.contacted.slice(length), ["b at b:2"]);
+  harness.membership.onLayout(harness.now, ring, []);
+  harness.membership.onLayout(harness.now, ring, []);
+  assert.deepEqual(harness.contacted.slice(length), ["b at b:2"]);
 });
 
 test("the dead are contacted where they were last, and at a start some of those written down", () => {
-  const bench = new Bench();
-  assert.equal(bench.contacted.length, 3);
-  bench.contacted.length = 0;
-  bench.gossip(A, [said(B, "alive")]);
-  bench.run(60_000, PEERS);
-  for (const id of PEERS) assert.ok(bench.contacted.includes(`${id} at ${id}:1`), id);
-  assert.ok(bench.contacted.length <= 120, `${bench.contacted.length}`);
+  const harness = new Harness();
+  assert.equal(harness.contacted.length, 3);
+  harness.contacted.length = 0;
+  harness.gossip(A, [stateUpdate(B, "alive")]);
+  harness.run(60_000, PEERS);
+  for (const id of PEERS) assert.ok(harness.contacted.includes(`${id} at ${id}:1`), id);
+  assert.ok(harness.contacted.length <= 120, `${harness.contacted.length}`);
 });
 
 test("after a stall: no verdict of that time, a full exchange, less trust in itself", () => {
-  const bench = new Bench();
-  bench.run(5_000);
-  const from = bench.sent.length;
-  bench.now += 9_000;
-  bench.membership.advance(bench.now);
-  const stall = bench.facts.find(({ kind }) => kind === "stall-noticed");
-  assert.ok(stall?.kind === "stall-noticed" && stall.lateMs > 7_000);
-  assert.equal(bench.membership.awareness, 1);
-  const kinds = bench.sent.slice(from).map(({ message }) => message.kind);
+  const harness = new Harness();
+  harness.run(5_000);
+  const from = harness.sent.length;
+  harness.now += 9_000;
+  harness.membership.advance(harness.now);
+  const stall = harness.events.find(({ kind }) => kind === "stall-detected");
+  assert.ok(stall?.kind === "stall-detected" && stall.lateMs > 7_000);
+  assert.equal(harness.membership.awareness, 1);
+  const kinds = harness.sent.slice(from).map(({ message }) => message.kind);
   assert.equal(kinds.filter((kind) => kind === "sync").length, 3);
-  bench.run(3_500, PEERS);
-  for (const id of PEERS) assert.equal(bench.state(id), "alive");
-  bench.run(60_000, PEERS);
-  assert.ok(PEERS.some((id) => bench.state(id) === "dead"));
+  harness.run(3_500, PEERS);
+  for (const id of PEERS) assert.equal(harness.state(id), "alive");
+  harness.run(60_000, PEERS);
+  assert.ok(PEERS.some((id) => harness.state(id) === "dead"));
 });
 
 test("a message that arrives before the late timer is the end of a stall as well", () => {
-  const bench = new Bench();
-  bench.run(5_000);
-  bench.now += 9_000;
-  bench.gossip(A, []);
-  assert.ok(bench.facts.some(({ kind }) => kind === "stall-noticed"));
+  const harness = new Harness();
+  harness.run(5_000);
+  harness.now += 9_000;
+  harness.gossip(A, []);
+  assert.ok(harness.events.some(({ kind }) => kind === "stall-detected"));
 });
 
 test("a node that leaves judges nobody and refutes nothing", () => {
-  const bench = new Bench();
-  bench.run(2_000);
-  bench.membership.leave(bench.now);
-  bench.gossip(B, [{ ...said(SELF, "dead"), generation: 5, boot: bench.self.boot }]);
-  const from = bench.sent.length;
-  bench.run(120_000, PEERS);
-  assert.ok(bench.sent.slice(from).every(({ message }) => message.kind === "gossip"));
-  assert.equal(bench.membership.pendingRumours, 0);
-  assert.equal(bench.state(SELF), "left");
-  assert.equal(bench.membership.view(SELF)?.incarnation, 0);
+  const harness = new Harness();
+  harness.run(2_000);
+  harness.membership.leave(harness.now);
+  harness.gossip(B, [{ ...stateUpdate(SELF, "dead"), generation: 5, boot: harness.self.boot }]);
+  const from = harness.sent.length;
+  harness.run(120_000, PEERS);
+  assert.ok(harness.sent.slice(from).every(({ message }) => message.kind === "gossip"));
+  assert.equal(harness.membership.pendingUpdates, 0);
+  assert.equal(harness.state(SELF), "left");
+  assert.equal(harness.membership.view(SELF)?.incarnation, 0);
 });
 
 test("the layout decides who is remembered, and who is not spoken of", () => {
-  const bench = new Bench();
-  bench.gossip(B, [said(A, "alive")]);
-  bench.membership.follow(bench.now, [{ id: B, address: "b:2" }], [A]);
-  bench.gossip(B, [said(A, "alive", 1)]);
-  assert.equal(bench.state(A), undefined);
-  assert.equal(bench.state(B), "alive");
-  assert.equal(bench.membership.members().includes(A), false);
+  const harness = new Harness();
+  harness.gossip(B, [stateUpdate(A, "alive")]);
+  harness.membership.onLayout(harness.now, [{ id: B, address: "b:2" }], [A]);
+  harness.gossip(B, [stateUpdate(A, "alive", 1)]);
+  assert.equal(harness.state(A), undefined);
+  assert.equal(harness.state(B), "alive");
+  assert.equal(harness.membership.members().includes(A), false);
 });
 
 test("the table is bounded, and whoever does not fit is named once", () => {
-  const facts: MembershipFact[] = [];
+  const events: MembershipEvent[] = [];
   const config = membershipConfig({ membersMax: 2 });
   assert.ok(!("problem" in config));
   const membership = new Membership({
@@ -456,16 +480,16 @@ test("the table is bounded, and whoever does not fit is named once", () => {
     members: [],
     removed: [],
     seeds: [],
-    effects: { send: () => {}, contact: () => {}, note: (fact) => void facts.push(fact) },
+    effects: { send: () => {}, contact: () => {}, note: (event) => void events.push(event) },
   });
-  const { cluster } = new Bench().self;
+  const { cluster } = new Harness().self;
   for (let time = 0; time < 3; time++) {
-    const rumours = PEERS.map((id) => said(id, "alive"));
-    const speaker = { cluster, generation: 1, boot: 7, incarnation: 0 };
-    membership.receive(0, A, messages.gossip(speaker, rumours));
+    const updates = PEERS.map((id) => stateUpdate(id, "alive"));
+    const sender = { cluster, generation: 1, boot: 7, incarnation: 0 };
+    membership.receive(0, A, messages.gossip(sender, updates));
   }
   assert.equal(membership.members().length, 2);
-  assert.equal(facts.filter(({ kind }) => kind === "member-ignored").length, 2);
+  assert.equal(events.filter(({ kind }) => kind === "member-ignored").length, 2);
 });
 
 test("impossible knobs are refused by name", () => {

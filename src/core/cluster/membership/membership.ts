@@ -20,32 +20,37 @@ import type { Instant } from "../../base/instant.ts";
 import type { Random } from "../../base/random.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import { Awareness } from "./awareness.ts";
-import { Doorkeeper } from "./doorkeeper.ts";
-import { Exchange } from "./exchange.ts";
 import { Gossiper } from "./gossiper.ts";
-import { type NamedMember, accusationOf, isUp, Members } from "./members.ts";
+import { IndirectProbes } from "./indirect-probes.ts";
+import { type LocalMemberIdentity, LocalMember } from "./local-member.ts";
+import { MemberStates, updateAddress } from "./member-states.ts";
+import { type MemberAddress, accusationOf, isUp, Members } from "./members.ts";
 import type { MembershipConfig } from "./membership-config.ts";
-import { type MemberState, type MembershipMessage, type Rumour, gossip, probeAck } from "./messages.ts";
-import { Opinions } from "./opinions.ts";
-import { type OwnIdentity, OwnSelf } from "./own-self.ts";
+import type { MembershipEffects, MembershipEnv } from "./membership-env.ts";
+import {
+  type MemberState,
+  type MembershipMessage,
+  type GossipUpdate,
+  gossip,
+  probeAck,
+} from "./messages.ts";
+import { PeerFilter } from "./peer-filter.ts";
 import { Prober } from "./prober.ts";
+import { PushPull } from "./push-pull.ts";
 import { Rejoin } from "./rejoin.ts";
-import { Relays } from "./relays.ts";
 import { suspicionMsMin } from "./scale.ts";
-import type { MembershipEffects, Seat } from "./seat.ts";
-import { locate } from "./whereabouts.ts";
 
 /** Intervals that a timer may be late before its node distrusts itself. */
 const LATE_INTERVALS_MAX = 2;
 /** Members who are told of a start, and asked after a stall. */
-const FIRST_SYNCS = 3;
+const INITIAL_SYNCS = 3;
 
-export interface MembershipSetup extends OwnIdentity {
+export interface MembershipDeps extends LocalMemberIdentity {
   readonly config: MembershipConfig;
   /** Of this process alone: the number that tells two boots apart is drawn from it. */
   readonly random: Random;
   /** The members of the ring, with or without this node. */
-  readonly members: readonly NamedMember[];
+  readonly members: readonly MemberAddress[];
   /** Ids that will never be members again. */
   readonly removed: readonly NodeId[];
   /** Addresses to try where nobody is known. */
@@ -65,89 +70,89 @@ export interface MemberView {
 }
 
 export class Membership {
-  readonly #seat: Seat;
+  readonly #env: MembershipEnv;
   readonly #gossiper: Gossiper;
-  readonly #doorkeeper: Doorkeeper;
-  readonly #opinions: Opinions;
+  readonly #peerFilter: PeerFilter;
+  readonly #memberStates: MemberStates;
   readonly #prober: Prober;
-  readonly #relays: Relays;
-  readonly #exchange: Exchange;
+  readonly #indirectProbes: IndirectProbes;
+  readonly #pushPull: PushPull;
   readonly #rejoin: Rejoin;
   #startedAt: Instant = 0;
 
-  constructor(setup: MembershipSetup) {
-    const { config, random, effects } = setup;
+  constructor(deps: MembershipDeps) {
+    const { config, random, effects } = deps;
     const awareness = new Awareness(config.awarenessMax, (score) =>
       effects.note({ kind: "awareness-changed", score }),
     );
-    const self = new OwnSelf(setup, random.next());
+    const self = new LocalMember(deps, random.next());
     const deadlines = new DeadlineWheel();
-    const seat = { config, random, effects, deadlines, self, members: new Members(), awareness };
-    const gossiper = new Gossiper(seat);
-    const doorkeeper = new Doorkeeper(seat, new Set(setup.removed));
-    const opinions = new Opinions(seat, gossiper, doorkeeper, (now, id) =>
-      this.#exchange.soon(now, id),
+    const env = { config, random, effects, deadlines, self, members: new Members(), awareness };
+    const gossiper = new Gossiper(env);
+    const peerFilter = new PeerFilter(env, new Set(deps.removed));
+    const memberStates = new MemberStates(env, gossiper, peerFilter, (now, id) =>
+      this.#pushPull.schedule(now, id),
     );
-    this.#seat = seat;
+    this.#env = env;
     this.#gossiper = gossiper;
-    this.#doorkeeper = doorkeeper;
-    this.#opinions = opinions;
-    this.#prober = new Prober(seat, gossiper, opinions);
-    this.#relays = new Relays(seat, gossiper);
-    this.#exchange = new Exchange(seat);
-    this.#rejoin = new Rejoin(seat, setup.seeds, gossiper, doorkeeper);
-    this.follow(0, setup.members, setup.removed);
+    this.#peerFilter = peerFilter;
+    this.#memberStates = memberStates;
+    this.#prober = new Prober(env, gossiper, memberStates);
+    this.#indirectProbes = new IndirectProbes(env, gossiper);
+    this.#pushPull = new PushPull(env);
+    this.#rejoin = new Rejoin(env, deps.seeds, gossiper, peerFilter);
+    this.onLayout(0, deps.members, deps.removed);
   }
 
   start(now: Instant): void {
-    const { members, self } = this.#seat;
+    const { members, self } = this.#env;
     this.#startedAt = now;
     for (const member of members.values()) member.sinceMs = now;
-    this.#gossiper.tell(now, self.rumour);
+    this.#gossiper.broadcast(now, self.update);
     this.#prober.start(now);
-    this.#exchange.start(now);
+    this.#pushPull.start(now);
     this.#rejoin.start(now);
-    this.#exchange.now(FIRST_SYNCS);
+    this.#pushPull.syncNow(INITIAL_SYNCS);
   }
 
   receive(now: Instant, from: NodeId, message: MembershipMessage): void {
-    this.#watch(now);
-    if (message.kind === "unwelcome") return this.#doorkeeper.onRefusedBy(from, message);
-    const { speaker } = message;
-    if (!this.#doorkeeper.admits(from, speaker)) return;
-    this.#opinions.hearSpeaker(now, from, speaker);
+    this.#detectStall(now);
+    if (message.kind === "member-rejection") return this.#peerFilter.onRejectedBy(from, message);
+    const { sender } = message;
+    if (!this.#peerFilter.admits(from, sender)) return;
+    this.#memberStates.applySender(now, from, sender);
     switch (message.kind) {
       case "probe":
-        this.#hearAll(now, from, message.rumours);
-        return this.#answer(from, message.sequence);
+        this.#applyAll(now, from, message.updates);
+        return this.#sendAck(from, message.sequence);
       case "probe-ack":
-        this.#hearAll(now, from, message.rumours);
+        this.#applyAll(now, from, message.updates);
         this.#prober.onAck(message.sequence);
-        return this.#relays.onAck(from, message.sequence);
-      case "probe-for":
-        this.#hearAll(now, from, message.rumours);
-        return this.#relays.onProbeFor(now, from, message.sequence, message.target);
+        return this.#indirectProbes.onAck(from, message.sequence);
+      case "indirect-probe":
+        this.#applyAll(now, from, message.updates);
+        return this.#indirectProbes.onRequest(now, from, message.sequence, message.target);
       case "probe-nack":
         return this.#prober.onNack(from, message.sequence);
       case "gossip":
-        return this.#hearAll(now, from, message.rumours);
+        return this.#applyAll(now, from, message.updates);
       case "sync":
-        this.#opinions.hearAll(now, from, message.rumours, "sync");
+        this.#memberStates.applyAll(now, from, message.updates, "sync");
         this.#prober.unmute();
-        return this.#exchange.onSync(from, message);
+        return this.#pushPull.onSync(from, message);
       default:
         return unreachable(message);
     }
   }
 
   advance(now: Instant): void {
-    this.#watch(now);
-    this.#seat.deadlines.advance(now);
+    this.#detectStall(now);
+    this.#env.deadlines.advance(now);
   }
 
   /** When to call `advance` next; early is harmless. */
   get nextDeadline(): Instant | undefined {
-    return this.#seat.deadlines.earliest;
+    return this.#env.deadlines.earliest;
   }
 
   /**
@@ -155,72 +160,72 @@ export class Membership {
    * telling its news while it is called, and judges nobody any more.
    */
   leave(now: Instant): void {
-    const { self, members, effects } = this.#seat;
+    const { self, members, effects } = this.#env;
     self.leave();
     this.#prober.stop();
-    this.#exchange.stop();
+    this.#pushPull.stop();
     this.#rejoin.stop();
-    this.#gossiper.tell(now, self.rumour);
+    this.#gossiper.broadcast(now, self.update);
     for (const member of members.values()) {
-      if (isUp(member)) effects.send(member.id, gossip(self.speaker, [self.rumour]));
+      if (isUp(member)) effects.send(member.id, gossip(self.sender, [self.update]));
     }
   }
 
   /** The transport has a connection, and knows by its greeting whose. */
-  onLinked(now: Instant, id: NodeId, generation: number): void {
-    const { members, self } = this.#seat;
-    if (id === self.id || self.hasLeft || this.#doorkeeper.isRemoved(id)) return;
+  onConnected(now: Instant, id: NodeId, generation: number): void {
+    const { members, self } = this.#env;
+    if (id === self.id || self.hasLeft || this.#peerFilter.isRemoved(id)) return;
     const member = members.get(id);
     const isKnown = member !== undefined && isUp(member) && member.generation >= generation;
-    if (!isKnown) this.#exchange.soon(now, id);
+    if (!isKnown) this.#pushPull.schedule(now, id);
   }
 
   /** A node said in its greeting where it can be reached. */
-  onLocated(id: NodeId, generation: number, address: string): void {
-    const member = this.#seat.members.get(id);
-    if (member !== undefined) locate(this.#seat, member, generation, address);
+  onAddress(id: NodeId, generation: number, address: string): void {
+    const member = this.#env.members.get(id);
+    if (member !== undefined) updateAddress(this.#env, member, generation, address);
   }
 
   /** A connection ended, which is not death, but a reason to look. */
   onLost(id: NodeId): void {
-    this.#prober.next(id);
+    this.#prober.probeSoon(id);
   }
 
   hasRemoved(id: NodeId): boolean {
-    return this.#doorkeeper.isRemoved(id);
+    return this.#peerFilter.isRemoved(id);
   }
 
   /** The layout has these members now, and has removed those for ever. */
-  follow(now: Instant, ring: readonly NamedMember[], removed: readonly NodeId[]): void {
-    const { members, self, effects } = this.#seat;
-    this.#doorkeeper.removed = new Set(removed);
+  onLayout(now: Instant, ring: readonly MemberAddress[], removed: readonly NodeId[]): void {
+    const { members, self, effects } = this.#env;
+    this.#peerFilter.removed = new Set(removed);
     for (const id of removed) {
       const member = members.get(id);
       if (member !== undefined) members.remove(member);
-      this.#gossiper.forget(id);
+      this.#gossiper.drop(id);
     }
     const former = new Set<NodeId>();
     for (const member of members.values()) {
-      if (member.isRing) former.add(member.id);
-      member.isRing = false;
+      if (member.isInLayout) former.add(member.id);
+      member.isInLayout = false;
     }
     for (const named of ring) {
-      if (named.id === self.id || this.#doorkeeper.isRemoved(named.id)) continue;
+      if (named.id === self.id || this.#peerFilter.isRemoved(named.id)) continue;
       const known = members.get(named.id);
       const member = known ?? members.add(now, named, true);
-      member.isRing = true;
+      member.isInLayout = true;
       // Where it is was heard before it mattered.
-      const isOfInterest = known !== undefined && !former.has(named.id) && known.address !== "";
-      if (isOfInterest) effects.contact(known.address, named.id);
+      const shouldContact = known !== undefined && !former.has(named.id) && known.address !== "";
+      if (shouldContact) effects.contact(known.address, named.id);
       if (member.addressGeneration === 0 && named.address !== "") member.address = named.address;
     }
   }
 
   /** Undefined for nobody that was ever heard of. */
   view(id: NodeId): MemberView | undefined {
-    const { self, members } = this.#seat;
+    const { self, members } = this.#env;
     if (id === self.id) {
-      const { state, generation, incarnation, address } = self.rumour;
+      const { state, generation, incarnation, address } = self.update;
       return { state, generation, incarnation, address, sinceMs: this.#startedAt };
     }
     const member = members.get(id);
@@ -230,40 +235,40 @@ export class Membership {
   }
 
   /** Whether this boot of another node, or a later one, is called dead or gone. */
-  isOver(id: NodeId, generation: number): boolean {
-    const member = this.#seat.members.get(id);
+  isDown(id: NodeId, generation: number): boolean {
+    const member = this.#env.members.get(id);
     return member !== undefined && !isUp(member) && generation <= member.generation;
   }
 
   /** All but this node itself, whatever their state. */
   members(): NodeId[] {
-    return Array.from(this.#seat.members.values(), ({ id }) => id);
+    return Array.from(this.#env.members.values(), ({ id }) => id);
   }
 
   /** 0 is healthy; see `Awareness`. */
   get awareness(): number {
-    return this.#seat.awareness.score;
+    return this.#env.awareness.score;
   }
 
   /** Rumours that are still to be told: none when the cluster is at rest, or a goodbye is out. */
-  get pendingRumours(): number {
+  get pendingUpdates(): number {
     return this.#gossiper.pending;
   }
 
-  #answer(to: NodeId, sequence: number): void {
-    const { effects, self, members } = this.#seat;
-    const asker = members.get(to);
-    const accusation = asker === undefined ? undefined : accusationOf(asker);
-    effects.send(to, probeAck(self.speaker, sequence, this.#gossiper.rumoursWith(accusation)));
+  #sendAck(to: NodeId, sequence: number): void {
+    const { effects, self, members } = this.#env;
+    const requester = members.get(to);
+    const accusation = requester === undefined ? undefined : accusationOf(requester);
+    effects.send(to, probeAck(self.sender, sequence, this.#gossiper.piggyback(accusation)));
   }
 
-  #hearAll(now: Instant, from: NodeId, rumours: readonly Rumour[]): void {
-    this.#opinions.hearAll(now, from, rumours, "gossip");
+  #applyAll(now: Instant, from: NodeId, updates: readonly GossipUpdate[]): void {
+    this.#memberStates.applyAll(now, from, updates, "gossip");
   }
 
   /** Did this node sleep? Looked at before anything else, whoever wakes it. */
-  #watch(now: Instant): void {
-    const { config, deadlines } = this.#seat;
+  #detectStall(now: Instant): void {
+    const { config, deadlines } = this.#env;
     const due = deadlines.earliest;
     if (due === undefined) return;
     const lateMs = now - due;
@@ -271,16 +276,16 @@ export class Membership {
   }
 
   #onStall(now: Instant, lateMs: number): void {
-    const { config, deadlines, members, awareness, effects, self } = this.#seat;
-    effects.note({ kind: "stall-noticed", lateMs });
+    const { config, deadlines, members, awareness, effects, self } = this.#env;
+    effects.note({ kind: "stall-detected", lateMs });
     if (!self.hasLeft) {
       const { suspicionMult, probeIntervalMs } = config;
       awareness.adjust(1);
-      this.#relays.discard();
-      this.#opinions.restartSuspicions(now);
-      const patienceMs = suspicionMsMin(suspicionMult, members.clusterSize, probeIntervalMs);
-      this.#prober.discard(now, now + patienceMs);
-      this.#exchange.now(FIRST_SYNCS);
+      this.#indirectProbes.discard();
+      this.#memberStates.restartSuspicions(now);
+      const graceMs = suspicionMsMin(suspicionMult, members.clusterSize, probeIntervalMs);
+      this.#prober.discard(now, now + graceMs);
+      this.#pushPull.syncNow(INITIAL_SYNCS);
     }
     deadlines.advance(now);
   }

@@ -24,10 +24,15 @@ export const MEMBER_STATES = ["alive", "suspect", "dead", "left"] as const;
 export type MemberState = (typeof MEMBER_STATES)[number];
 
 /** Order is the wire's: append only. */
-export const UNWELCOMES = ["wrong-cluster", "removed", "old-generation", "clone"] as const;
-export type Unwelcome = (typeof UNWELCOMES)[number];
+export const MEMBER_REJECTION_REASONS = [
+  "wrong-cluster",
+  "removed",
+  "old-generation",
+  "clone",
+] as const;
+export type MemberRejectionReason = (typeof MEMBER_REJECTION_REASONS)[number];
 
-export interface Speaker {
+export interface SenderInfo {
   /** A fingerprint of the cluster's id. */
   readonly cluster: number;
   /** Grows with every boot of that node, from 1. */
@@ -38,7 +43,7 @@ export interface Speaker {
   readonly incarnation: number;
 }
 
-export interface Rumour {
+export interface GossipUpdate {
   readonly id: NodeId;
   readonly state: MemberState;
   /** On the wire from 1: nobody tells of a node that nobody has heard of. */
@@ -53,124 +58,140 @@ export interface Rumour {
 
 export interface Probe {
   readonly kind: "probe";
-  readonly speaker: Speaker;
+  readonly sender: SenderInfo;
   readonly sequence: number;
-  readonly rumours: readonly Rumour[];
+  readonly updates: readonly GossipUpdate[];
 }
 
 export interface ProbeAck {
   readonly kind: "probe-ack";
-  readonly speaker: Speaker;
+  readonly sender: SenderInfo;
   readonly sequence: number;
-  readonly rumours: readonly Rumour[];
+  readonly updates: readonly GossipUpdate[];
 }
 
-export interface ProbeFor {
-  readonly kind: "probe-for";
-  readonly speaker: Speaker;
+export interface IndirectProbeRequest {
+  readonly kind: "indirect-probe";
+  readonly sender: SenderInfo;
   readonly sequence: number;
   readonly target: NodeId;
-  readonly rumours: readonly Rumour[];
+  readonly updates: readonly GossipUpdate[];
 }
 
 export interface ProbeNack {
   readonly kind: "probe-nack";
-  readonly speaker: Speaker;
+  readonly sender: SenderInfo;
   readonly sequence: number;
 }
 
 export interface Gossip {
   readonly kind: "gossip";
-  readonly speaker: Speaker;
-  readonly rumours: readonly Rumour[];
+  readonly sender: SenderInfo;
+  readonly updates: readonly GossipUpdate[];
 }
 
 /** A part of what the speaker knows: all of its parts together are everything. */
-export interface Sync {
+export interface PushPullMessage {
   readonly kind: "sync";
-  readonly speaker: Speaker;
-  readonly wantsAnswer: boolean;
-  readonly rumours: readonly Rumour[];
+  readonly sender: SenderInfo;
+  readonly wantsReply: boolean;
+  readonly updates: readonly GossipUpdate[];
 }
 
-export interface UnwelcomeTold {
-  readonly kind: "unwelcome";
-  readonly speaker: Speaker;
+export interface MemberRejection {
+  readonly kind: "member-rejection";
+  readonly sender: SenderInfo;
   /** The boot that is refused: a late message of an earlier one must not end a later one. */
   readonly boot: number;
-  readonly reason: Unwelcome;
+  readonly reason: MemberRejectionReason;
 }
 
 export type MembershipMessage =
   | Probe
   | ProbeAck
-  | ProbeFor
+  | IndirectProbeRequest
   | ProbeNack
   | Gossip
-  | Sync
-  | UnwelcomeTold;
+  | PushPullMessage
+  | MemberRejection;
 
-export const NO_RUMOURS: readonly Rumour[] = [];
+export const NO_UPDATES: readonly GossipUpdate[] = [];
 
 /** A frame's length and kind, and which of these messages it is. */
 const FRAME_BYTES = 6;
 const U32_BYTES = 4;
 /** What a message may take beside its rumours: the speaker, a sequence, a target, a count. */
-export const MESSAGE_HEAD_BYTES_MAX = 120;
+export const MESSAGE_HEADER_BYTES_MAX = 120;
 /** A sync is cut into messages of about this size. */
 export const SYNC_BYTES_MAX: number = 32 * 1024;
 
-export function probe(speaker: Speaker, sequence: number, rumours: readonly Rumour[]): Probe {
-  return { kind: "probe", speaker, sequence, rumours };
+export function probe(
+  sender: SenderInfo,
+  sequence: number,
+  updates: readonly GossipUpdate[],
+): Probe {
+  return { kind: "probe", sender, sequence, updates };
 }
 
-export function probeAck(speaker: Speaker, sequence: number, rumours: readonly Rumour[]): ProbeAck {
-  return { kind: "probe-ack", speaker, sequence, rumours };
+export function probeAck(
+  sender: SenderInfo,
+  sequence: number,
+  updates: readonly GossipUpdate[],
+): ProbeAck {
+  return { kind: "probe-ack", sender, sequence, updates };
 }
 
-export function probeFor(
-  speaker: Speaker,
+export function indirectProbeRequest(
+  sender: SenderInfo,
   sequence: number,
   target: NodeId,
-  rumours: readonly Rumour[],
-): ProbeFor {
-  return { kind: "probe-for", speaker, sequence, target, rumours };
+  updates: readonly GossipUpdate[],
+): IndirectProbeRequest {
+  return { kind: "indirect-probe", sender, sequence, target, updates };
 }
 
-export function probeNack(speaker: Speaker, sequence: number): ProbeNack {
-  return { kind: "probe-nack", speaker, sequence };
+export function probeNack(sender: SenderInfo, sequence: number): ProbeNack {
+  return { kind: "probe-nack", sender, sequence };
 }
 
-export function gossip(speaker: Speaker, rumours: readonly Rumour[]): Gossip {
-  return { kind: "gossip", speaker, rumours };
+export function gossip(sender: SenderInfo, updates: readonly GossipUpdate[]): Gossip {
+  return { kind: "gossip", sender, updates };
 }
 
-export function sync(speaker: Speaker, wantsAnswer: boolean, rumours: readonly Rumour[]): Sync {
-  return { kind: "sync", speaker, wantsAnswer, rumours };
+export function sync(
+  sender: SenderInfo,
+  wantsReply: boolean,
+  updates: readonly GossipUpdate[],
+): PushPullMessage {
+  return { kind: "sync", sender, wantsReply, updates };
 }
 
-export function unwelcome(speaker: Speaker, boot: number, reason: Unwelcome): UnwelcomeTold {
-  return { kind: "unwelcome", speaker, boot, reason };
+export function memberRejection(
+  sender: SenderInfo,
+  boot: number,
+  reason: MemberRejectionReason,
+): MemberRejection {
+  return { kind: "member-rejection", sender, boot, reason };
 }
 
 /** Bytes on the wire. The codec's test holds it to what the codec writes. */
-export function rumourBytes(rumour: Rumour): number {
-  const { id, generation, incarnation, address, accuser } = rumour;
+export function updateBytes(update: GossipUpdate): number {
+  const { id, generation, incarnation, address, accuser } = update;
   const numbers = varintBytes(generation) + U32_BYTES + varintBytes(incarnation);
   return 1 + textBytes(id) + numbers + textBytes(address) + textBytes(accuser);
 }
 
 /** Bytes of the whole frame. */
 export function membershipMessageBytes(message: MembershipMessage): number {
-  const { generation, incarnation } = message.speaker;
-  const speaker = 2 * U32_BYTES + varintBytes(generation) + varintBytes(incarnation);
-  let bytes = FRAME_BYTES + speaker;
-  if ("sequence" in message || message.kind === "unwelcome") bytes += U32_BYTES;
-  if (message.kind === "probe-for") bytes += textBytes(message.target);
-  if (message.kind === "sync" || message.kind === "unwelcome") bytes++;
-  if ("rumours" in message) {
-    bytes += varintBytes(message.rumours.length);
-    for (const rumour of message.rumours) bytes += rumourBytes(rumour);
+  const { generation, incarnation } = message.sender;
+  const sender = 2 * U32_BYTES + varintBytes(generation) + varintBytes(incarnation);
+  let bytes = FRAME_BYTES + sender;
+  if ("sequence" in message || message.kind === "member-rejection") bytes += U32_BYTES;
+  if (message.kind === "indirect-probe") bytes += textBytes(message.target);
+  if (message.kind === "sync" || message.kind === "member-rejection") bytes++;
+  if ("updates" in message) {
+    bytes += varintBytes(message.updates.length);
+    for (const update of message.updates) bytes += updateBytes(update);
   }
   return bytes;
 }
@@ -181,11 +202,11 @@ function textBytes(text: string): number {
 }
 
 /** Who is alive: what members tell each other. */
-export interface MemberTalk {
-  readonly kind: "member-talk";
-  readonly talk: MembershipMessage;
+export interface MembershipEnvelope {
+  readonly kind: "membership";
+  readonly payload: MembershipMessage;
 }
 
-export function memberTalk(talk: MembershipMessage): MemberTalk {
-  return { kind: "member-talk", talk };
+export function membershipEnvelope(payload: MembershipMessage): MembershipEnvelope {
+  return { kind: "membership", payload };
 }

@@ -29,17 +29,17 @@ const LATENCY_MS_MIN = 0.25;
  * not be reached. Of several that were silent the one comes first for which that is longest ago, so
  * that all have their turn.
  */
-const SILENT_COST = 1e9;
+const UNRESPONSIVE_COST = 1e9;
 
 /** 1.21 × 0.99 ^ 19 is 1, nearly: 19 of 20 answers are below. */
-const RISE = 1.21;
-const FALL = 0.99;
+const P95_RISE = 1.21;
+const P95_FALL = 0.99;
 /** From the first answer nobody knows more than this; the next ones bring it down. */
-const FIRST_TIMES = 2;
-const USUAL_MAX_MS_MAX = 60_000;
+const FIRST_SAMPLE_FACTOR = 2;
+const P95_MS_MAX = 60_000;
 
-interface Peer {
-  linked: boolean;
+interface PeerStats {
+  connected: boolean;
   generation: number;
   waiting: number;
   latencyMs: number;
@@ -47,49 +47,49 @@ interface Peer {
    * The numbers of its last silence towards this node, and of the last that it was suspected of, if
    * it has not answered since; 0 if it has.
    */
-  silence: number;
-  suspicion: number;
+  timeoutSeq: number;
+  suspicionSeq: number;
   /** When it was sent what it has answered, of the things that tell whether it is there. */
-  thereAt: Instant;
+  confirmedAt: Instant;
   /** Infinity until the first answer to a read. */
-  usualMaxMs: number;
+  p95Ms: number;
 }
 
 export class Peers {
-  readonly #peers: Map<NodeId, Peer> = new Map();
-  #silences = 0;
+  readonly #peers: Map<NodeId, PeerStats> = new Map();
+  #failureCount = 0;
 
   /**
    * A connection is up. False when that peer's boot is older than one already seen: a clone, or a
    * restored copy.
    */
-  onLinked(id: NodeId, generation: number): boolean {
+  onConnected(id: NodeId, generation: number): boolean {
     const peer = this.#peer(id);
     if (generation < peer.generation) return false;
     if (generation > peer.generation) peer.waiting = 0;
-    peer.linked = true;
+    peer.connected = true;
     peer.generation = generation;
     return true;
   }
 
   onLost(id: NodeId): void {
     const peer = this.#peer(id);
-    peer.linked = false;
+    peer.connected = false;
     peer.waiting = 0;
     peer.latencyMs = LATENCY_MS_MIN;
-    forgetSilence(peer);
-    peer.thereAt = Number.NEGATIVE_INFINITY;
-    peer.usualMaxMs = Infinity;
+    clearFailures(peer);
+    peer.confirmedAt = Number.NEGATIVE_INFINITY;
+    peer.p95Ms = Infinity;
   }
 
   /** Whoever waited for it has been told that it will not answer. */
-  onForsaken(id: NodeId): void {
+  onDeclaredDown(id: NodeId): void {
     this.#peer(id).waiting = 0;
   }
 
   /** Whatever others say of it. */
   hasConnection(id: NodeId): boolean {
-    return this.#peers.get(id)?.linked ?? false;
+    return this.#peers.get(id)?.connected ?? false;
   }
 
   /** The boot that it was linked with last; 0 before the first. */
@@ -97,100 +97,100 @@ export class Peers {
     return this.#peers.get(id)?.generation ?? 0;
   }
 
-  isLinked(id: NodeId): boolean {
+  isConnected(id: NodeId): boolean {
     return this.hasConnection(id);
   }
 
-  isHeard(id: NodeId): boolean {
+  isResponsive(id: NodeId): boolean {
     const peer = this.#peers.get(id);
-    return peer === undefined || lastSilence(peer) === 0;
+    return peer === undefined || lastFailureSeq(peer) === 0;
   }
 
-  onAsked(id: NodeId): void {
+  onRequestSent(id: NodeId): void {
     this.#peer(id).waiting++;
   }
 
-  onAnswered(id: NodeId, elapsedMs: number): void {
+  onResponse(id: NodeId, elapsedMs: number): void {
     const peer = this.#peer(id);
-    forgetSilence(peer);
-    sampled(peer, Math.max(elapsedMs, LATENCY_MS_MIN));
+    clearFailures(peer);
+    recordSample(peer, Math.max(elapsedMs, LATENCY_MS_MIN));
   }
 
   /** It was there at this time, or later: it has answered what it was sent then. */
-  onThere(id: NodeId, at: Instant): void {
+  onConfirmed(id: NodeId, at: Instant): void {
     const peer = this.#peer(id);
-    peer.thereAt = Math.max(peer.thereAt, at);
+    peer.confirmedAt = Math.max(peer.confirmedAt, at);
   }
 
   /** Whether it is known to have been there at this time, or later. */
-  isThereSince(id: NodeId, at: Instant): boolean {
-    return (this.#peers.get(id)?.thereAt ?? Number.NEGATIVE_INFINITY) >= at;
+  isConfirmedSince(id: NodeId, at: Instant): boolean {
+    return (this.#peers.get(id)?.confirmedAt ?? Number.NEGATIVE_INFINITY) >= at;
   }
 
   /** Nobody waits for it any longer: its answer would have taken so long at least. */
-  onGivenUp(id: NodeId, elapsedMs: number): void {
+  onAbandoned(id: NodeId, elapsedMs: number): void {
     const peer = this.#peer(id);
     const sampleMs = Math.max(elapsedMs, LATENCY_MS_MIN);
-    sampled(peer, sampleMs);
-    if (sampleMs > peer.usualMaxMs) moveUsualMax(peer, sampleMs);
+    recordSample(peer, sampleMs);
+    if (sampleMs > peer.p95Ms) updateP95(peer, sampleMs);
   }
 
   /** It has answered after all, too late for anybody. */
-  onSpoke(id: NodeId): void {
+  onLateResponse(id: NodeId): void {
     const peer = this.#peers.get(id);
-    if (peer !== undefined) forgetSilence(peer);
+    if (peer !== undefined) clearFailures(peer);
   }
 
   /** As `onGivenUp`, and it had all the time that there was. */
-  onSilent(id: NodeId, elapsedMs: number): void {
-    this.onUnheard(id);
-    this.onGivenUp(id, elapsedMs);
+  onTimeout(id: NodeId, elapsedMs: number): void {
+    this.onUnresponsive(id);
+    this.onAbandoned(id, elapsedMs);
   }
 
   /** It was asked to stand in, or whether it is there, and nothing was heard of it. */
-  onUnheard(id: NodeId): void {
-    this.#peer(id).silence = ++this.#silences;
+  onUnresponsive(id: NodeId): void {
+    this.#peer(id).timeoutSeq = ++this.#failureCount;
   }
 
   /** Members say that it is silent, or do so no longer. */
   onSuspected(id: NodeId, isSuspect: boolean): void {
-    this.#peer(id).suspicion = isSuspect ? ++this.#silences : 0;
+    this.#peer(id).suspicionSeq = isSuspect ? ++this.#failureCount : 0;
   }
 
   /** An answer to a read. Those to writes wait for a disk, those of a coordinator for others. */
   onRead(id: NodeId, elapsedMs: number): void {
     const peer = this.#peer(id);
     const sampleMs = Math.max(elapsedMs, LATENCY_MS_MIN);
-    this.onAnswered(id, sampleMs);
-    moveUsualMax(peer, sampleMs);
+    this.onResponse(id, sampleMs);
+    updateP95(peer, sampleMs);
   }
 
   /** Within this time 95 of 100 reads are answered; Infinity when nobody knows. */
-  usualMaxMs(id: NodeId): number {
-    return this.#peers.get(id)?.usualMaxMs ?? Infinity;
+  p95Ms(id: NodeId): number {
+    return this.#peers.get(id)?.p95Ms ?? Infinity;
   }
 
   /** Expected wait; only its order means something. */
   cost(id: NodeId): number {
     const peer = this.#peers.get(id);
     if (peer === undefined) return LATENCY_MS_MIN;
-    const silence = lastSilence(peer);
-    if (silence > 0) return SILENT_COST + silence;
+    const failureSeq = lastFailureSeq(peer);
+    if (failureSeq > 0) return UNRESPONSIVE_COST + failureSeq;
     return peer.latencyMs * (peer.waiting + 1);
   }
 
-  #peer(id: NodeId): Peer {
+  #peer(id: NodeId): PeerStats {
     let peer = this.#peers.get(id);
     if (peer === undefined) {
       peer = {
-        linked: false,
+        connected: false,
         generation: 0,
         waiting: 0,
         latencyMs: LATENCY_MS_MIN,
-        silence: 0,
-        suspicion: 0,
-        thereAt: Number.NEGATIVE_INFINITY,
-        usualMaxMs: Infinity,
+        timeoutSeq: 0,
+        suspicionSeq: 0,
+        confirmedAt: Number.NEGATIVE_INFINITY,
+        p95Ms: Infinity,
       };
       this.#peers.set(id, peer);
     }
@@ -198,22 +198,22 @@ export class Peers {
   }
 }
 
-function lastSilence({ silence, suspicion }: Peer): number {
-  return Math.max(silence, suspicion);
+function lastFailureSeq({ timeoutSeq: failureSeq, suspicionSeq }: PeerStats): number {
+  return Math.max(failureSeq, suspicionSeq);
 }
 
-function forgetSilence(peer: Peer): void {
-  peer.silence = 0;
-  peer.suspicion = 0;
+function clearFailures(peer: PeerStats): void {
+  peer.timeoutSeq = 0;
+  peer.suspicionSeq = 0;
 }
 
-function moveUsualMax(peer: Peer, sampleMs: number): void {
-  if (peer.usualMaxMs === Infinity) peer.usualMaxMs = sampleMs * FIRST_TIMES;
-  else peer.usualMaxMs *= sampleMs > peer.usualMaxMs ? RISE : FALL;
-  peer.usualMaxMs = Math.min(Math.max(peer.usualMaxMs, LATENCY_MS_MIN), USUAL_MAX_MS_MAX);
+function updateP95(peer: PeerStats, sampleMs: number): void {
+  if (peer.p95Ms === Infinity) peer.p95Ms = sampleMs * FIRST_SAMPLE_FACTOR;
+  else peer.p95Ms *= sampleMs > peer.p95Ms ? P95_RISE : P95_FALL;
+  peer.p95Ms = Math.min(Math.max(peer.p95Ms, LATENCY_MS_MIN), P95_MS_MAX);
 }
 
-function sampled(peer: Peer, sampleMs: number): void {
+function recordSample(peer: PeerStats, sampleMs: number): void {
   if (peer.waiting > 0) peer.waiting--;
   peer.latencyMs += (sampleMs - peer.latencyMs) * SAMPLE_WEIGHT;
 }

@@ -14,21 +14,21 @@
  * A failed probe is also evidence against this node. Helpers who could not reach the target say so;
  * each that says nothing at all makes it likelier that nobody is heard here.
  */
-import { type Timed, Deadline } from "../../base/deadlines.ts";
+import { type DeadlineTarget, Deadline } from "../../base/deadlines.ts";
 import type { Instant } from "../../base/instant.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import type { Gossiper } from "./gossiper.ts";
-import { type Member, accusationOf, isUp } from "./members.ts";
-import { probe, probeFor } from "./messages.ts";
-import type { Opinions } from "./opinions.ts";
-import type { Seat } from "./seat.ts";
+import { type ClusterMember, accusationOf, isUp } from "./members.ts";
+import { probe, indirectProbeRequest } from "./messages.ts";
+import type { MemberStates } from "./member-states.ts";
+import type { MembershipEnv } from "./membership-env.ts";
 
 /** Hints of the transport that wait for their turn. */
 const URGENT_MAX = 16;
 
-interface OpenProbe {
+interface PendingProbe {
   readonly sequence: number;
-  readonly member: Member;
+  readonly member: ClusterMember;
   /** As known when it was asked: the verdict is about that, not about what was refuted since. */
   readonly generation: number;
   readonly boot: number;
@@ -36,37 +36,37 @@ interface OpenProbe {
   readonly endsAt: Instant;
   /** The first half is over: others were asked, where there are any. */
   isPastTimeout: boolean;
-  isAnswered: boolean;
+  isAcked: boolean;
   helpers: number;
   /** Helpers who have not sent a nack. */
-  readonly silent: Set<NodeId>;
+  readonly pendingHelpers: Set<NodeId>;
 }
 
-export class Prober implements Timed {
-  readonly #seat: Seat;
+export class Prober implements DeadlineTarget {
+  readonly #env: MembershipEnv;
   readonly #gossiper: Gossiper;
-  readonly #opinions: Opinions;
+  readonly #memberStates: MemberStates;
   readonly #deadline: Deadline = new Deadline(this);
   readonly #urgent: Set<NodeId> = new Set();
-  #round: Member[] = [];
-  #turn = 0;
-  #open: OpenProbe | undefined = undefined;
+  #round: ClusterMember[] = [];
+  #roundIndex = 0;
+  #open: PendingProbe | undefined = undefined;
   /** Until then this node has missed too much to accuse anybody. */
   #mutedUntil: Instant = Number.NEGATIVE_INFINITY;
 
-  constructor(seat: Seat, gossiper: Gossiper, opinions: Opinions) {
-    this.#seat = seat;
+  constructor(env: MembershipEnv, gossiper: Gossiper, memberStates: MemberStates) {
+    this.#env = env;
     this.#gossiper = gossiper;
-    this.#opinions = opinions;
+    this.#memberStates = memberStates;
   }
 
   start(now: Instant): void {
-    const { config, random, deadlines } = this.#seat;
+    const { config, random, deadlines } = this.#env;
     deadlines.set(this.#deadline, now + random.fraction() * config.probeIntervalMs);
   }
 
   /** Probed before the others: somebody has reason to doubt it. */
-  next(id: NodeId): void {
+  probeSoon(id: NodeId): void {
     if (this.#urgent.size < URGENT_MAX) this.#urgent.add(id);
   }
 
@@ -74,7 +74,7 @@ export class Prober implements Timed {
   discard(now: Instant, mutedUntil: Instant): void {
     this.#open = undefined;
     this.#mutedUntil = mutedUntil;
-    this.#seat.deadlines.set(this.#deadline, now + this.#seat.config.probeTimeoutMs);
+    this.#env.deadlines.set(this.#deadline, now + this.#env.config.probeTimeoutMs);
   }
 
   /** This node knows again what the others know. */
@@ -84,39 +84,39 @@ export class Prober implements Timed {
 
   stop(): void {
     this.#open = undefined;
-    this.#seat.deadlines.cancel(this.#deadline);
+    this.#env.deadlines.cancel(this.#deadline);
   }
 
   onAck(sequence: number): void {
     const open = this.#open;
-    if (open === undefined || open.sequence !== sequence || open.isAnswered) return;
-    open.isAnswered = true;
-    this.#seat.awareness.adjust(-1);
+    if (open === undefined || open.sequence !== sequence || open.isAcked) return;
+    open.isAcked = true;
+    this.#env.awareness.adjust(-1);
   }
 
   onNack(from: NodeId, sequence: number): void {
-    if (this.#open?.sequence === sequence) this.#open.silent.delete(from);
+    if (this.#open?.sequence === sequence) this.#open.pendingHelpers.delete(from);
   }
 
   /** The timer was late: so, perhaps, is the answer that lies in a socket. */
   isLate(now: Instant, dueAt: Instant): boolean {
-    return now - dueAt > this.#seat.config.probeTimeoutMs;
+    return now - dueAt > this.#env.config.probeTimeoutMs;
   }
 
   onDeadline(now: Instant): void {
     const open = this.#open;
     if (open !== undefined && !open.isPastTimeout) {
       open.isPastTimeout = true;
-      this.#seat.deadlines.set(this.#deadline, open.endsAt);
-      if (!open.isAnswered) this.#askHelpers(open);
+      this.#env.deadlines.set(this.#deadline, open.endsAt);
+      if (!open.isAcked) this.#sendIndirectProbes(open);
       return;
     }
-    if (open !== undefined && !open.isAnswered) this.#onSilence(now, open);
-    this.#begin(now);
+    if (open !== undefined && !open.isAcked) this.#onProbeFailed(now, open);
+    this.#startProbe(now);
   }
 
-  #begin(now: Instant): void {
-    const { config, random, deadlines, awareness, effects, self } = this.#seat;
+  #startProbe(now: Instant): void {
+    const { config, random, deadlines, awareness, effects, self } = this.#env;
     const endsAt = now + awareness.scaled(config.probeIntervalMs);
     const member = this.#nextMember();
     if (member === undefined) {
@@ -133,52 +133,52 @@ export class Prober implements Timed {
       incarnation,
       endsAt,
       isPastTimeout: false,
-      isAnswered: false,
+      isAcked: false,
       helpers: 0,
-      silent: new Set(),
+      pendingHelpers: new Set(),
     };
     deadlines.set(this.#deadline, now + awareness.scaled(config.probeTimeoutMs));
-    const rumours = this.#gossiper.rumoursWith(accusationOf(member));
-    effects.send(member.id, probe(self.speaker, this.#open.sequence, rumours));
+    const updates = this.#gossiper.piggyback(accusationOf(member));
+    effects.send(member.id, probe(self.sender, this.#open.sequence, updates));
   }
 
-  #askHelpers(open: OpenProbe): void {
-    const { member, sequence, silent } = open;
-    const { config, random, members, effects, self } = this.#seat;
-    const mayHelp = (other: Member): boolean => other.state === "alive" && other !== member;
+  #sendIndirectProbes(open: PendingProbe): void {
+    const { member, sequence, pendingHelpers } = open;
+    const { config, random, members, effects, self } = this.#env;
+    const mayHelp = (other: ClusterMember): boolean => other.state === "alive" && other !== member;
     for (const { id } of members.pick(random, config.indirectProbes, mayHelp)) {
       open.helpers++;
-      silent.add(id);
-      const rumours = this.#gossiper.rumoursWith(undefined);
-      effects.send(id, probeFor(self.speaker, sequence, member.id, rumours));
+      pendingHelpers.add(id);
+      const updates = this.#gossiper.piggyback(undefined);
+      effects.send(id, indirectProbeRequest(self.sender, sequence, member.id, updates));
     }
   }
 
-  #onSilence(now: Instant, open: OpenProbe): void {
-    const { self, awareness } = this.#seat;
+  #onProbeFailed(now: Instant, open: PendingProbe): void {
+    const { self, awareness } = this.#env;
     if (this.isLate(now, open.endsAt) || now < this.#mutedUntil) return;
-    awareness.adjust(open.helpers === 0 ? 1 : open.silent.size);
+    awareness.adjust(open.helpers === 0 ? 1 : open.pendingHelpers.size);
     const { member, generation, boot, incarnation } = open;
     const { id } = member;
     const state = "suspect" as const;
     const verdict = { id, state, generation, boot, incarnation, address: "", accuser: self.id };
-    this.#opinions.hear(now, verdict, "self");
+    this.#memberStates.apply(now, verdict, "self");
   }
 
-  #nextMember(): Member | undefined {
-    const { members, random } = this.#seat;
+  #nextMember(): ClusterMember | undefined {
+    const { members, random } = this.#env;
     for (const id of this.#urgent) {
       this.#urgent.delete(id);
       const member = members.get(id);
       if (member !== undefined && isUp(member)) return member;
     }
     for (let round = 0; round < 2; round++) {
-      while (this.#turn < this.#round.length) {
-        const member = this.#round[this.#turn++]!;
+      while (this.#roundIndex < this.#round.length) {
+        const member = this.#round[this.#roundIndex++]!;
         if (members.get(member.id) === member && isUp(member)) return member;
       }
       this.#round = [...members.values()].filter(isUp);
-      this.#turn = 0;
+      this.#roundIndex = 0;
       random.shuffle(this.#round);
     }
     return undefined;

@@ -16,118 +16,126 @@
  * Housekeeping goes along: the dead that no layout names are forgotten in the end, and alarms may
  * be raised again.
  */
-import { type Timed, Deadline } from "../../base/deadlines.ts";
+import { type DeadlineTarget, Deadline } from "../../base/deadlines.ts";
 import type { Instant } from "../../base/instant.ts";
-import type { Doorkeeper } from "./doorkeeper.ts";
+import type { PeerFilter } from "./peer-filter.ts";
 import type { Gossiper } from "./gossiper.ts";
-import { type Member, accusationOf, isUp } from "./members.ts";
-import { NO_RUMOURS, probe } from "./messages.ts";
-import type { Seat } from "./seat.ts";
+import { type ClusterMember, accusationOf, isUp } from "./members.ts";
+import { NO_UPDATES, probe } from "./messages.ts";
+import type { MembershipEnv } from "./membership-env.ts";
 
 /** Of the dead, at every probe interval. */
 const DEAD_CONTACTED = 2;
 /** Members who are told of a start at the address that was written down for them. */
 const FIRST_CONTACTED = 3;
 /** Probe intervals between two looks at the seeds, at most, of a node that hears nobody. */
-const ALONE_INTERVALS = 5;
+const ISOLATED_INTERVALS = 5;
 /** Nodes that started at one moment need not come back at one. */
 const JITTER = 0.25;
 
-export class Rejoin implements Timed {
-  readonly #seat: Seat;
-  readonly #contacting: Deadline = new Deadline({ onDeadline: (now) => this.contactDead(now) });
-  readonly #searching: Deadline = new Deadline({ onDeadline: (now) => this.contactSeeds(now) });
+export class Rejoin implements DeadlineTarget {
+  readonly #env: MembershipEnv;
+  readonly #deadContactTimer: Deadline = new Deadline({
+    onDeadline: (now) => this.contactDead(now),
+  });
+  readonly #seedTimer: Deadline = new Deadline({ onDeadline: (now) => this.contactSeeds(now) });
   readonly #seeds: readonly string[];
   readonly #gossiper: Gossiper;
-  readonly #doorkeeper: Doorkeeper;
+  readonly #peerFilter: PeerFilter;
   readonly #deadline: Deadline = new Deadline(this);
-  #searchMs: number;
+  #seedDelayMs: number;
 
-  constructor(seat: Seat, seeds: readonly string[], gossiper: Gossiper, doorkeeper: Doorkeeper) {
-    this.#seat = seat;
+  constructor(
+    env: MembershipEnv,
+    seeds: readonly string[],
+    gossiper: Gossiper,
+    peerFilter: PeerFilter,
+  ) {
+    this.#env = env;
     this.#seeds = seeds;
     this.#gossiper = gossiper;
-    this.#doorkeeper = doorkeeper;
-    this.#searchMs = seat.config.probeIntervalMs;
+    this.#peerFilter = peerFilter;
+    this.#seedDelayMs = env.config.probeIntervalMs;
   }
 
   start(now: Instant): void {
-    const { config, random, deadlines, members, effects } = this.#seat;
-    const isPlaced = (member: Member): boolean => member.isRing && member.address !== "";
-    for (const { id, address } of members.pick(random, FIRST_CONTACTED, isPlaced)) {
+    const { config, random, deadlines, members, effects } = this.#env;
+    const hasAddress = (member: ClusterMember): boolean =>
+      member.isInLayout && member.address !== "";
+    for (const { id, address } of members.pick(random, FIRST_CONTACTED, hasAddress)) {
       effects.contact(address, id);
     }
     this.contactSeeds(now);
     deadlines.set(this.#deadline, now + random.fraction() * config.rejoinIntervalMs);
-    deadlines.set(this.#contacting, now + random.fraction() * config.probeIntervalMs);
+    deadlines.set(this.#deadContactTimer, now + random.fraction() * config.probeIntervalMs);
   }
 
   stop(): void {
-    this.#seat.deadlines.cancel(this.#deadline);
-    this.#seat.deadlines.cancel(this.#contacting);
-    this.#seat.deadlines.cancel(this.#searching);
+    this.#env.deadlines.cancel(this.#deadline);
+    this.#env.deadlines.cancel(this.#deadContactTimer);
+    this.#env.deadlines.cancel(this.#seedTimer);
   }
 
   onDeadline(now: Instant): void {
-    this.#forget(now);
-    this.#doorkeeper.rearm();
-    this.#seat.deadlines.set(this.#deadline, now + this.#seat.config.rejoinIntervalMs);
+    this.#reapDead(now);
+    this.#peerFilter.resetAlarms();
+    this.#env.deadlines.set(this.#deadline, now + this.#env.config.rejoinIntervalMs);
   }
 
   contactDead(now: Instant): void {
-    const { members, effects, self, random, config, deadlines } = this.#seat;
-    deadlines.set(this.#contacting, now + config.probeIntervalMs);
-    const isDead = (member: Member): boolean => member.state === "dead" && member.isRing;
+    const { members, effects, self, random, config, deadlines } = this.#env;
+    deadlines.set(this.#deadContactTimer, now + config.probeIntervalMs);
+    const isDead = (member: ClusterMember): boolean => member.state === "dead" && member.isInLayout;
     for (const member of members.pick(random, DEAD_CONTACTED, isDead)) {
       const accusation = accusationOf(member);
-      const rumours = accusation === undefined ? NO_RUMOURS : [accusation];
-      effects.send(member.id, probe(self.speaker, random.next(), rumours));
+      const updates = accusation === undefined ? NO_UPDATES : [accusation];
+      effects.send(member.id, probe(self.sender, random.next(), updates));
       if (member.address !== "") effects.contact(member.address, member.id);
     }
   }
 
   contactSeeds(now: Instant): void {
     if (this.#seeds.length === 0) return;
-    const { effects, random, config, deadlines } = this.#seat;
-    const { heard, missing } = this.#company();
-    const waitMs = missing ? this.#searchMs : config.rejoinIntervalMs;
-    deadlines.set(this.#searching, now + waitMs * (1 - JITTER * random.fraction()));
+    const { effects, random, config, deadlines } = this.#env;
+    const { liveAddresses, missing } = this.#liveMembers();
+    const waitMs = missing ? this.#seedDelayMs : config.rejoinIntervalMs;
+    deadlines.set(this.#seedTimer, now + waitMs * (1 - JITTER * random.fraction()));
     if (!missing) {
-      this.#searchMs = config.probeIntervalMs;
+      this.#seedDelayMs = config.probeIntervalMs;
       return;
     }
-    const aloneMs = ALONE_INTERVALS * config.probeIntervalMs;
-    const longestMs = heard.size > 0 ? config.rejoinIntervalMs : aloneMs;
-    this.#searchMs = Math.min(this.#searchMs * 2, longestMs, config.rejoinIntervalMs);
-    const { address } = this.#seat.self;
+    const isolatedMs = ISOLATED_INTERVALS * config.probeIntervalMs;
+    const longestMs = liveAddresses.size > 0 ? config.rejoinIntervalMs : isolatedMs;
+    this.#seedDelayMs = Math.min(this.#seedDelayMs * 2, longestMs, config.rejoinIntervalMs);
+    const { address } = this.#env.self;
     for (const seed of this.#seeds) {
-      if (seed !== address && !heard.has(seed)) effects.contact(seed, undefined);
+      if (seed !== address && !liveAddresses.has(seed)) effects.contact(seed, undefined);
     }
   }
 
   /** Where those are that were heard of and are up, and whether a member of the ring is not. */
-  #company(): { readonly heard: ReadonlySet<string>; readonly missing: boolean } {
-    const heard = new Set<string>();
+  #liveMembers(): { readonly liveAddresses: ReadonlySet<string>; readonly missing: boolean } {
+    const liveAddresses = new Set<string>();
     let ringCount = 0;
-    let heardOfRing = 0;
-    for (const member of this.#seat.members.values()) {
-      const isHeard = isUp(member) && member.generation > 0;
-      if (isHeard) heard.add(member.address);
-      if (!member.isRing) continue;
+    let liveRingCount = 0;
+    for (const member of this.#env.members.values()) {
+      const isResponsive = isUp(member) && member.generation > 0;
+      if (isResponsive) liveAddresses.add(member.address);
+      if (!member.isInLayout) continue;
       ringCount++;
-      if (isHeard) heardOfRing++;
+      if (isResponsive) liveRingCount++;
     }
-    return { heard, missing: ringCount === 0 || heardOfRing < ringCount };
+    return { liveAddresses, missing: ringCount === 0 || liveRingCount < ringCount };
   }
 
-  #forget(now: Instant): void {
-    const { members, effects, config } = this.#seat;
+  #reapDead(now: Instant): void {
+    const { members, effects, config } = this.#env;
     for (const member of [...members.values()]) {
-      if (member.isRing || isUp(member)) continue;
+      if (member.isInLayout || isUp(member)) continue;
       if (now - member.sinceMs < config.forgetAfterMs) continue;
       members.remove(member);
-      this.#gossiper.forget(member.id);
-      effects.note({ kind: "member-forgotten", member: member.id });
+      this.#gossiper.drop(member.id);
+      effects.note({ kind: "member-reaped", member: member.id });
     }
   }
 }

@@ -70,9 +70,9 @@ export function suspicionMs(
   minMs: number,
   maxMs: number,
   confirmations: number,
-  wanted: number,
+  confirmationsNeeded: number,
 ): number {
-  if (wanted < 1) return minMs;
-  const share = log10(confirmations + 1) / log10(wanted + 1);
+  if (confirmationsNeeded < 1) return minMs;
+  const share = log10(confirmations + 1) / log10(confirmationsNeeded + 1);
   return Math.max(minMs, maxMs - (maxMs - minMs) * share);
 }

@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { DeadlineWheel } from "../../base/deadlines.ts";
 import { nodeId } from "../../model/ring/node-id.ts";
 import { LAN_MEMBERSHIP } from "./membership-config.ts";
-import { confirmationsWanted, Suspicion } from "./suspicion.ts";
+import { requiredConfirmations, Suspicion } from "./suspicion.ts";
 
 const [A, B, C, D] = ["a", "b", "c", "d"].map(nodeId);
 
@@ -17,16 +17,16 @@ function begin(clusterSize: number): {
   const suspicion = new Suspicion(0, {
     config: LAN_MEMBERSHIP,
     clusterSize,
-    wanted: confirmationsWanted(LAN_MEMBERSHIP.suspicionMult, clusterSize),
+    confirmationsNeeded: requiredConfirmations(LAN_MEMBERSHIP.suspicionMult, clusterSize),
     deadlines: wheel,
-    onOver: (now) => void over.push(now),
+    onExpired: (now) => void over.push(now),
   });
   return { suspicion, wheel, over };
 }
 
 test("two more accusers make sure, where there are as many", () => {
   assert.deepEqual(
-    [2, 3, 4, 5, 100].map((size) => confirmationsWanted(4, size)),
+    [2, 3, 4, 5, 100].map((size) => requiredConfirmations(4, size)),
     [0, 0, 2, 2, 2],
   );
 });

@@ -11,21 +11,28 @@
  * to follow them is to look again.
  */
 import type { NodeId } from "../../model/ring/node-id.ts";
-import type { LayoutGoal } from "../../model/ring/planned-change.ts";
+import type { TargetLayout } from "../../model/ring/desired-layout.ts";
 
 /** Order is the wire's: append only. */
-export const LAYOUT_ORDERS = ["look", "change", "back", "pause", "resume"] as const;
+export const LAYOUT_COMMANDS = ["status", "change", "revert", "pause", "resume"] as const;
 
-export type LayoutOrder =
-  | { readonly kind: "look" }
+export type LayoutCommand =
+  | { readonly kind: "status" }
   /** `baseEpoch`: of the layout that the wish was made for. With another one nothing is done. */
-  | { readonly kind: "change"; readonly baseEpoch: number; readonly goal: LayoutGoal }
-  | { readonly kind: "back" }
+  | { readonly kind: "change"; readonly baseEpoch: number; readonly goal: TargetLayout }
+  | { readonly kind: "revert" }
   | { readonly kind: "pause" }
   | { readonly kind: "resume" };
 
 /** Why a change does not go on. Order is the wire's: append only. */
-export const WAIT_REASONS = ["away", "behind", "filling", "erasing", "giving", "voting"] as const;
+export const WAIT_REASONS = [
+  "down",
+  "behind",
+  "receiving",
+  "erasing",
+  "handing-off",
+  "voting",
+] as const;
 
 export interface LayoutWait {
   readonly node: NodeId;
@@ -34,7 +41,7 @@ export interface LayoutWait {
 }
 
 /** A partition on its way to the node that tells it. */
-export interface LayoutFill {
+export interface LayoutTransfer {
   readonly partition: number;
   readonly waitsFor: NodeId | undefined;
   readonly rows: number;
@@ -48,10 +55,10 @@ export interface LayoutReport {
   readonly stages: readonly number[];
   /** Of the voter that leads the change; others know none. */
   readonly waits: readonly LayoutWait[];
-  readonly fills: readonly LayoutFill[];
+  readonly transfers: readonly LayoutTransfer[];
 }
 
-export type LayoutAnswer =
+export type LayoutCommandResult =
   | { readonly kind: "report"; readonly report: LayoutReport }
   /** It is so, or on its way to it, from this epoch on. */
   | { readonly kind: "agreed"; readonly epoch: number }
@@ -64,6 +71,6 @@ export type LayoutAnswer =
   | { readonly kind: "refused"; readonly problem: string };
 
 /** Of a node that does not run. */
-export function noReport(epoch: number): LayoutReport {
-  return { epoch, isChanging: false, stages: [0, 0, 0, 0], waits: [], fills: [] };
+export function emptyReport(epoch: number): LayoutReport {
+  return { epoch, isChanging: false, stages: [0, 0, 0, 0], waits: [], transfers: [] };
 }

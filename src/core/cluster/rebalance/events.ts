@@ -1,11 +1,11 @@
 /** What a node observes of the cluster's way from one layout to another. */
 import type { NodeId } from "../../model/ring/node-id.ts";
 
-export type LayoutFact =
+export type LayoutEvent =
   | { readonly kind: "layout-adopted"; readonly epoch: number }
   /** This node has all rows of a partition that it is about to own. */
   | {
-      readonly kind: "partition-filled";
+      readonly kind: "partition-received";
       readonly partition: number;
       readonly from: readonly NodeId[];
       /** Old owners whose rows were needed, and that were away for too long. */
@@ -15,4 +15,4 @@ export type LayoutFact =
       readonly elapsedMs: number;
     }
   /** Rows of a partition that it does not own any more are gone. */
-  | { readonly kind: "leftovers-erased"; readonly partition: number; readonly rows: number };
+  | { readonly kind: "stale-partition-erased"; readonly partition: number; readonly rows: number };

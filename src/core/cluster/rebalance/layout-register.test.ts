@@ -2,15 +2,15 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Random } from "../../base/random.ts";
 import { NO_BALLOT } from "../../protocol/ballot.ts";
-import { encodeVote } from "../../consensus/paxos/vote.ts";
-import type { Accept, RegisterMessage } from "../../consensus/paxos/messages.ts";
+import { encodeAcceptorState } from "../../consensus/paxos/acceptor-state.ts";
+import type { Accept, PaxosMessage } from "../../consensus/paxos/messages.ts";
 import { balancedPlacement } from "../../model/ring/balanced-placement.ts";
 import { keyOf } from "../../model/ring/key.ts";
 import { Layout } from "../../model/ring/layout.ts";
 import { nodeId } from "../../model/ring/node-id.ts";
 import { planLayout } from "../../model/ring/placement.ts";
 import { LayoutRegister } from "./layout-register.ts";
-import { OwnRows } from "./own-rows.ts";
+import { SystemRows } from "./system-rows.ts";
 
 const SELF = nodeId("a");
 
@@ -24,32 +24,36 @@ test("layout register: what a full disk did not take is not said when it is aske
   });
   assert.ok(layout instanceof Layout);
   const tokens: number[] = [];
-  const vote = encodeVote({ promise: NO_BALLOT, accepted: NO_BALLOT, value: new Uint8Array(0) });
+  const vote = encodeAcceptorState({
+    promise: NO_BALLOT,
+    accepted: NO_BALLOT,
+    value: new Uint8Array(0),
+  });
   const signed = Uint8Array.of(0, 0, 0, 0, 0, 0, 0, 1, ...vote);
-  const own = new OwnRows(
+  const systemRows = new SystemRows(
     { get: () => signed, persist: (_, token) => void tokens.push(token) },
     { high: 0, low: 1 },
   );
-  const said: RegisterMessage[] = [];
+  const sent: PaxosMessage[] = [];
   const register = new LayoutRegister({
     self: SELF,
-    own,
+    systemRows,
     random: new Random(1),
     layout: () => layout,
     firstElection: () => 1,
     isUp: () => true,
     onFound: () => {},
     onLost: () => {},
-    send: (_to, message) => said.push(message),
+    send: (_to, message) => sent.push(message),
   });
   const ballot = { counter: 3, proposer: 7 };
   const value = Uint8Array.of(1);
   const key = keyOf("layout", "layout");
   const accept: Accept = { kind: "accept", id: 5, epoch: 1, key, ballot, next: 3, value };
   register.receive(0, nodeId("b"), accept);
-  own.completed(1, tokens.shift()!, "full");
+  systemRows.completed(1, tokens.shift()!, "full");
   register.receive(2, nodeId("b"), accept);
-  assert.deepEqual(said, []);
-  own.completed(3, tokens.shift()!, "durable");
-  assert.deepEqual(said, [{ kind: "accepted", id: 5, ballot }]);
+  assert.deepEqual(sent, []);
+  systemRows.completed(3, tokens.shift()!, "durable");
+  assert.deepEqual(sent, [{ kind: "accepted", id: 5, ballot }]);
 });

@@ -20,25 +20,25 @@
  *
  * Questions are repeated until they are answered, and every one may be answered twice.
  */
-import type { RegisterMessage } from "../../consensus/paxos/messages.ts";
+import type { PaxosMessage } from "../../consensus/paxos/messages.ts";
 import type { Key } from "../../model/ring/key.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 
-export interface FenceAsk {
-  readonly kind: "fence-ask";
+export interface FenceRequest {
+  readonly kind: "fence-request";
   readonly id: number;
   readonly partition: number;
   /** Of the partition. */
   readonly epoch: number;
 }
 
-export interface Fenced {
-  readonly kind: "fenced";
+export interface FenceResponse {
+  readonly kind: "fence-response";
   readonly id: number;
 }
 
-export interface RowsAsk {
-  readonly kind: "rows-ask" | "outlines-ask";
+export interface TransferPageRequest {
+  readonly kind: "rows-request" | "metadata-request";
   readonly id: number;
   readonly partition: number;
   readonly epoch: number;
@@ -46,87 +46,87 @@ export interface RowsAsk {
   readonly page: number;
 }
 
-export interface MovedRow {
+export interface TransferredRow {
   readonly key: Key;
   /** An encoded record, or its outline. */
   readonly record: Uint8Array;
 }
 
-export interface RowsTold {
-  readonly kind: "rows-told" | "outlines-told";
+export interface TransferPageResponse {
+  readonly kind: "rows-response" | "metadata-response";
   readonly id: number;
   readonly page: number;
   /** In which they were read: what is told later than that may have been forgotten since. */
-  readonly era: number;
+  readonly gcEpoch: number;
   readonly isLast: boolean;
   /** Some could not be read, in this page or an earlier one: another owner has them. */
   readonly isDamaged: boolean;
-  readonly rows: readonly MovedRow[];
+  readonly rows: readonly TransferredRow[];
 }
 
-export interface RowsRefused {
-  readonly kind: "rows-refused";
+export interface TransferPageRejection {
+  readonly kind: "rows-rejected";
   readonly id: number;
 }
 
-export interface ProgressTold {
-  readonly kind: "progress-told";
+export interface ProgressMessage {
+  readonly kind: "progress-report";
   /** Of the layout that the member goes by, durably. */
   readonly epoch: number;
   /** Partitions that it has been filled with, of those that are filling at that epoch. */
-  readonly filled: readonly number[];
+  readonly transferred: readonly number[];
   /** Partitions that it has rows of, and does not hold. */
-  readonly leftovers: readonly number[];
+  readonly stalePartitions: readonly number[];
   /** Things that it keeps and others need: it cannot leave yet. */
-  readonly owed: number;
+  readonly pendingHandoffs: number;
   /** False of a voter that has lost its vote. */
   readonly isVoting: boolean;
 }
 
-export interface LeftoversTold {
-  readonly kind: "leftovers-told";
+export interface StaleRowsOffer {
+  readonly kind: "stale-rows-offer";
   readonly partition: number;
   readonly epoch: number;
 }
 
-export interface LeftoversTaken {
-  readonly kind: "leftovers-taken";
+export interface StaleRowsAck {
+  readonly kind: "stale-rows-ack";
   readonly partition: number;
   readonly epoch: number;
 }
 
 export type LayoutMessage =
-  | FenceAsk
-  | Fenced
-  | RowsAsk
-  | RowsTold
-  | RowsRefused
-  | ProgressTold
-  | LeftoversTold
-  | LeftoversTaken
-  | RegisterMessage;
+  | FenceRequest
+  | FenceResponse
+  | TransferPageRequest
+  | TransferPageResponse
+  | TransferPageRejection
+  | ProgressMessage
+  | StaleRowsOffer
+  | StaleRowsAck
+  | PaxosMessage;
 
 /** What members tell each other while the layout changes. */
-export interface LayoutTalk {
-  readonly kind: "layout-talk";
-  readonly talk: LayoutMessage;
+export interface RebalanceEnvelope {
+  readonly kind: "rebalance";
+  readonly payload: LayoutMessage;
 }
 
-export interface LayoutAsk {
-  readonly kind: "layout-ask";
+export interface LayoutRequest {
+  readonly kind: "layout-request";
 }
 
-export interface LayoutTold {
-  readonly kind: "layout-told";
+export interface LayoutResponse {
+  readonly kind: "layout-response";
   readonly layout: Layout;
 }
 
-export function layoutTalk(talk: LayoutMessage): LayoutTalk {
-  return { kind: "layout-talk", talk };
+export function rebalanceEnvelope(payload: LayoutMessage): RebalanceEnvelope {
+  return { kind: "rebalance", payload };
 }
 
-export const LAYOUT_ASK: LayoutAsk = { kind: "layout-ask" };
+export const LAYOUT_REQUEST: LayoutRequest = { kind: "layout-request" };
 
-export function layoutTold(layout: Layout): LayoutTold {
-  return { kind: "layout-told", layout };
+export function layoutResponse(layout: Layout): LayoutResponse {
+  return { kind: "layout-response", layout };
 }

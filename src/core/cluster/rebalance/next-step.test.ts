@@ -1,11 +1,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { balancedPlacement } from "../../model/ring/balanced-placement.ts";
-import { beginChange, turnBack, withPause, withVoters } from "../../model/ring/change-steps.ts";
+import { startChange, revertChange, withPause, withVoters } from "../../model/ring/change-steps.ts";
 import { Layout } from "../../model/ring/layout.ts";
 import { nodeId, type NodeId } from "../../model/ring/node-id.ts";
 import { planLayout } from "../../model/ring/placement.ts";
-import { type Members, nextStep } from "./next-step.ts";
+import { type MemberProgressView, nextStep } from "./next-step.ts";
 
 const [A, B] = ["a", "b"].map(nodeId) as [NodeId, NodeId];
 
@@ -23,26 +23,26 @@ function planned(ids: readonly NodeId[], previous?: Layout): Layout {
 }
 
 /** All can be reached, follow at once, and keep nothing. */
-const READY: Members = {
+const READY: MemberProgressView = {
   progress: () => ({
     epoch: Number.MAX_SAFE_INTEGER,
-    filled: new Set(Array(16).keys()),
-    leftovers: new Set(),
-    owed: 0,
+    transferred: new Set(Array(16).keys()),
+    stalePartitions: new Set(),
+    pendingHandoffs: 0,
   }),
   isUp: () => true,
-  isGone: () => false,
-  fillsMax: 16,
+  isLongDown: () => false,
+  transfersMax: 16,
 };
 
 test("next step: who votes does not leave before others vote in its place", () => {
   const one = planned([A]);
-  const voted = withVoters(beginChange(one, planned([B], one)), [[B]]);
-  const back = turnBack(voted);
-  for (const members of [READY, { ...READY, isGone: () => true }]) {
+  const voted = withVoters(startChange(one, planned([B], one)), [[B]]);
+  const back = revertChange(voted);
+  for (const members of [READY, { ...READY, isLongDown: () => true }]) {
     const { next, waits } = nextStep(back, members);
     assert.equal(next, undefined);
-    assert.deepEqual(waits, [{ node: B, reason: "giving", partitions: 1 }]);
+    assert.deepEqual(waits, [{ node: B, reason: "handing-off", partitions: 1 }]);
   }
   const { next } = nextStep(withVoters(back, [[A]]), READY);
   assert.deepEqual(next?.removed, [B]);
@@ -50,11 +50,11 @@ test("next step: who votes does not leave before others vote in its place", () =
 
 test("next step: a change that is paused takes none, and turned back it goes on", () => {
   const one = planned([A]);
-  const begun = withVoters(beginChange(one, planned([B], one)), [[B]]);
+  const begun = withVoters(startChange(one, planned([B], one)), [[B]]);
   const paused = withPause(begun, true);
   assert.deepEqual(nextStep(paused, READY), { next: undefined, waits: [] });
-  for (const going of [withPause(paused, false), turnBack(withVoters(paused, [[A]]))]) {
-    assert.equal(going.change?.isPaused, false);
-    assert.ok(nextStep(going, READY).next !== undefined);
+  for (const active of [withPause(paused, false), revertChange(withVoters(paused, [[A]]))]) {
+    assert.equal(active.change?.isPaused, false);
+    assert.ok(nextStep(active, READY).next !== undefined);
   }
 });

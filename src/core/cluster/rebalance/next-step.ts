@@ -9,126 +9,130 @@
  *
  * All partitions that can take a step take it together: one epoch, one agreement.
  */
-import type { Stage } from "../../model/ring/change.ts";
-import { FILLING, MOVED, WAITING } from "../../model/ring/change.ts";
-import { settle, withStages } from "../../model/ring/change-steps.ts";
+import type { MoveStage } from "../../model/ring/layout-change.ts";
+import { TRANSFERRING, MOVED, WAITING } from "../../model/ring/layout-change.ts";
+import { completeChange, withStages } from "../../model/ring/change-steps.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
-import { halfOf, sourcesFor } from "./sources.ts";
+import { halfOf, sourcesFor } from "./transfer-sources.ts";
 
 /** What a member has told last. */
-export interface Progress {
+export interface MemberProgress {
   readonly epoch: number;
-  readonly filled: ReadonlySet<number>;
-  readonly leftovers: ReadonlySet<number>;
+  readonly transferred: ReadonlySet<number>;
+  readonly stalePartitions: ReadonlySet<number>;
   /** Things that it keeps and others need. */
-  readonly owed: number;
+  readonly pendingHandoffs: number;
 }
 
 /** Why a change does not go on, for an operator. */
-export interface Wait {
+export interface RebalanceWait {
   readonly node: NodeId;
-  readonly reason: "away" | "behind" | "filling" | "erasing" | "giving" | "voting";
+  readonly reason: "down" | "behind" | "receiving" | "erasing" | "handing-off" | "voting";
   readonly partitions: number;
 }
 
-export interface Judgement {
+export interface StepDecision {
   readonly next: Layout | undefined;
-  readonly waits: readonly Wait[];
+  readonly waits: readonly RebalanceWait[];
 }
 
-export interface Members {
-  readonly progress: (node: NodeId) => Progress | undefined;
+export interface MemberProgressView {
+  readonly progress: (node: NodeId) => MemberProgress | undefined;
   readonly isUp: (node: NodeId) => boolean;
   /** It has been away for so long that nobody waits for it any more. */
-  readonly isGone: (node: NodeId) => boolean;
+  readonly isLongDown: (node: NodeId) => boolean;
   /** Partitions that a node may be filled with at one time. */
-  readonly fillsMax: number;
+  readonly transfersMax: number;
 }
 
-export function nextStep(layout: Layout, members: Members): Judgement {
+export function nextStep(layout: Layout, members: MemberProgressView): StepDecision {
   const { change } = layout;
   if (change === undefined || change.isPaused) return { next: undefined, waits: [] };
-  const judge = new Judge(layout, members);
-  const steps = new Map<number, Stage>();
+  const checker = new StepChecker(layout, members);
+  const steps = new Map<number, MoveStage>();
   for (const [partition, stage] of change.stages.entries()) {
-    if (stage !== MOVED && judge.mayGoOn(partition, stage)) {
-      steps.set(partition, (stage + 1) as Stage);
+    if (stage !== MOVED && checker.canAdvance(partition, stage)) {
+      steps.set(partition, (stage + 1) as MoveStage);
     }
   }
-  if (steps.size > 0) return { next: withStages(layout, steps), waits: judge.waits };
+  if (steps.size > 0) return { next: withStages(layout, steps), waits: checker.waits };
   if (!change.stages.every((stage) => stage === MOVED)) {
-    return { next: undefined, waits: judge.waits };
+    return { next: undefined, waits: checker.waits };
   }
-  const isOver = change.leaving.every((node) => judge.mayLeave(node));
-  return { next: isOver ? settle(layout) : undefined, waits: judge.waits };
+  const isDone = change.leaving.every((node) => checker.canLeave(node));
+  return { next: isDone ? completeChange(layout) : undefined, waits: checker.waits };
 }
 
-class Judge {
+class StepChecker {
   readonly #layout: Layout;
-  readonly #members: Members;
-  readonly #filling: Map<NodeId, number> = new Map();
-  readonly #waits: Map<string, Wait> = new Map();
+  readonly #members: MemberProgressView;
+  readonly #activeTransfers: Map<NodeId, number> = new Map();
+  readonly #waits: Map<string, RebalanceWait> = new Map();
 
-  constructor(layout: Layout, members: Members) {
+  constructor(layout: Layout, members: MemberProgressView) {
     this.#layout = layout;
     this.#members = members;
     for (const [partition, stage] of layout.change!.stages.entries()) {
-      if (stage !== FILLING) continue;
-      for (const node of layout.holders(partition).coOwners) this.#countFill(node);
+      if (stage !== TRANSFERRING) continue;
+      for (const node of layout.holders(partition).coOwners) this.#countTransfer(node);
     }
   }
 
-  get waits(): readonly Wait[] {
+  get waits(): readonly RebalanceWait[] {
     return [...this.#waits.values()];
   }
 
-  mayGoOn(partition: number, stage: number): boolean {
-    if (stage === WAITING) return this.#mayFill(partition);
-    return stage === FILLING ? this.#isFilled(partition) : this.#isDrained(partition);
+  canAdvance(partition: number, stage: number): boolean {
+    if (stage === WAITING) return this.#canStartTransfer(partition);
+    return stage === TRANSFERRING ? this.#isTransferred(partition) : this.#isDrained(partition);
   }
 
-  mayLeave(node: NodeId): boolean {
+  canLeave(node: NodeId): boolean {
     const progress = this.#members.progress(node);
     // The vote goes to others first, also that of one who is gone.
-    if (this.#layout.voters.flat().includes(node)) return this.#wait(node, "giving");
-    if (this.#members.isGone(node)) return true;
-    if (!this.#members.isUp(node)) return this.#wait(node, "away");
-    if (progress !== undefined && progress.epoch >= this.#layout.epoch && progress.owed === 0) {
+    if (this.#layout.voters.flat().includes(node)) return this.#wait(node, "handing-off");
+    if (this.#members.isLongDown(node)) return true;
+    if (!this.#members.isUp(node)) return this.#wait(node, "down");
+    if (
+      progress !== undefined &&
+      progress.epoch >= this.#layout.epoch &&
+      progress.pendingHandoffs === 0
+    ) {
       return true;
     }
-    return this.#wait(node, "giving");
+    return this.#wait(node, "handing-off");
   }
 
-  #mayFill(partition: number): boolean {
+  #canStartTransfer(partition: number): boolean {
     const before = this.#layout.owners(partition);
     const after = this.#layout.nextOwners(partition);
-    const comers = after.filter((node) => !before.includes(node));
-    for (const node of comers) {
+    const newOwners = after.filter((node) => !before.includes(node));
+    for (const node of newOwners) {
       const progress = this.#members.progress(node);
       // Who was away since may not know yet that it was left out, and so what it still has.
-      const knows = progress !== undefined && progress.epoch >= this.#layout.epochOf(partition);
-      if (!knows) return this.#wait(node, "away");
+      const isCurrent = progress !== undefined && progress.epoch >= this.#layout.epochOf(partition);
+      if (!isCurrent) return this.#wait(node, "down");
       // What it still has may know what was forgotten since.
-      if (progress.leftovers.has(partition)) return this.#wait(node, "erasing");
-      if ((this.#filling.get(node) ?? 0) >= this.#members.fillsMax) return false;
+      if (progress.stalePartitions.has(partition)) return this.#wait(node, "erasing");
+      if ((this.#activeTransfers.get(node) ?? 0) >= this.#members.transfersMax) return false;
     }
-    for (const node of comers) this.#countFill(node);
+    for (const node of newOwners) this.#countTransfer(node);
     return true;
   }
 
-  #isFilled(partition: number): boolean {
+  #isTransferred(partition: number): boolean {
     const { owners, coOwners } = this.#layout.holders(partition);
     const epoch = this.#layout.epochOf(partition);
-    let isFilled = true;
+    let isTransferred = true;
     for (const node of coOwners) {
       if (sourcesFor(node, owners, coOwners).all.length === 0) continue;
       const progress = this.#members.progress(node);
-      const knows = progress !== undefined && progress.epoch >= epoch;
-      if (knows && progress.filled.has(partition)) continue;
-      isFilled = this.#wait(node, this.#members.isUp(node) ? "filling" : "away");
+      const isCurrent = progress !== undefined && progress.epoch >= epoch;
+      if (isCurrent && progress.transferred.has(partition)) continue;
+      isTransferred = this.#wait(node, this.#members.isUp(node) ? "receiving" : "down");
     }
-    return isFilled;
+    return isTransferred;
   }
 
   #isDrained(partition: number): boolean {
@@ -141,17 +145,17 @@ class Judge {
       if (side.filter(follows).length >= halfOf(side)) continue;
       return this.#wait(
         side.find((node) => !follows(node))!,
-        "away",
+        "down",
       );
     }
     return true;
   }
 
-  #countFill(node: NodeId): void {
-    this.#filling.set(node, (this.#filling.get(node) ?? 0) + 1);
+  #countTransfer(node: NodeId): void {
+    this.#activeTransfers.set(node, (this.#activeTransfers.get(node) ?? 0) + 1);
   }
 
-  #wait(node: NodeId, reason: Wait["reason"]): false {
+  #wait(node: NodeId, reason: RebalanceWait["reason"]): false {
     const name = `${node} ${reason}`;
     const partitions = (this.#waits.get(name)?.partitions ?? 0) + 1;
     this.#waits.set(name, { node, reason, partitions });

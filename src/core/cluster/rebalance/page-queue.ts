@@ -8,51 +8,51 @@
  */
 import type { Instant } from "../../base/instant.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
-import type { RowsAsk } from "./messages.ts";
+import type { TransferPageRequest } from "./messages.ts";
 
-export interface PageQueueSetup {
+export interface PageQueueDeps {
   readonly pauseMs: number;
   /** Of the usual pace, what there is time for. */
-  readonly share: (now: Instant) => number;
+  readonly rateFactor: (now: Instant) => number;
   /** Answers for how many pages that counts. */
-  readonly give: (to: NodeId, ask: RowsAsk) => number;
+  readonly sendPage: (to: NodeId, request: TransferPageRequest) => number;
 }
 
-interface Asked {
+interface QueuedRequest {
   readonly from: NodeId;
-  readonly ask: RowsAsk;
+  readonly request: TransferPageRequest;
 }
 
 /** Whoever finds no place asks again. */
 const WAITING_MAX = 1_024;
 
 export class PageQueue {
-  readonly #setup: PageQueueSetup;
+  readonly #deps: PageQueueDeps;
   /** By who asked and for what: the same question once, as it was asked last. */
-  readonly #waiting: Map<string, Asked> = new Map();
-  #restsUntil: Instant = Number.NEGATIVE_INFINITY;
+  readonly #waiting: Map<string, QueuedRequest> = new Map();
+  #throttledUntil: Instant = Number.NEGATIVE_INFINITY;
 
-  constructor(setup: PageQueueSetup) {
-    this.#setup = setup;
+  constructor(deps: PageQueueDeps) {
+    this.#deps = deps;
   }
 
   get nextDeadline(): Instant {
-    return this.#waiting.size === 0 ? Number.POSITIVE_INFINITY : this.#restsUntil;
+    return this.#waiting.size === 0 ? Number.POSITIVE_INFINITY : this.#throttledUntil;
   }
 
-  ask(now: Instant, from: NodeId, ask: RowsAsk): void {
-    const name = `${ask.id} ${from}`;
+  enqueue(now: Instant, from: NodeId, enqueue: TransferPageRequest): void {
+    const name = `${enqueue.id} ${from}`;
     if (this.#waiting.size >= WAITING_MAX && !this.#waiting.has(name)) return;
-    this.#waiting.set(name, { from, ask });
+    this.#waiting.set(name, { from, request: enqueue });
     this.advance(now);
   }
 
   advance(now: Instant): void {
-    if (now < this.#restsUntil) return;
-    for (const [name, { from, ask }] of this.#waiting) {
-      const { pauseMs, share, give } = this.#setup;
+    if (now < this.#throttledUntil) return;
+    for (const [name, { from, request: enqueue }] of this.#waiting) {
+      const { pauseMs, rateFactor, sendPage } = this.#deps;
       this.#waiting.delete(name);
-      this.#restsUntil = now + (give(from, ask) * pauseMs) / share(now);
+      this.#throttledUntil = now + (sendPage(from, enqueue) * pauseMs) / rateFactor(now);
       return;
     }
   }

@@ -10,7 +10,7 @@ export interface RowStore extends RowReader {
   /** Joins what another owner holds. False when that cannot be now. */
   merge(partition: number, key: Key, record: Uint8Array): boolean;
   /** Whether the own row can be read, and knows all that a record of this outline does. */
-  absorbs(partition: number, key: Key, outline: Uint8Array): boolean;
+  dominates(partition: number, key: Key, metadata: Uint8Array): boolean;
   /** Forgets a row that others hold. */
   erase(partition: number, key: Key): void;
   persist(write: RowWrite, token: number): void;

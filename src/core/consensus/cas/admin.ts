@@ -10,8 +10,8 @@
 import type { NodeId } from "../../model/ring/node-id.ts";
 
 /** Order is the wire's: append only. */
-export const VOTE_ORDERS = ["list", "give-up"] as const;
-export type VoteOrder = (typeof VOTE_ORDERS)[number];
+export const CAS_RECOVERY_COMMANDS = ["list", "force"] as const;
+export type CasRecoveryCommand = (typeof CAS_RECOVERY_COMMANDS)[number];
 
 /**
  *     away   it has not told yet what it has: it cannot be reached, or not for long
@@ -20,25 +20,30 @@ export type VoteOrder = (typeof VOTE_ORDERS)[number];
  *
  * Order is the wire's: append only.
  */
-export const VOTE_WAITS = ["away", "some", "none"] as const;
+export const CAS_RECOVERY_WAIT_REASONS = ["away", "some", "none"] as const;
 
 /** An owner that keeps partitions from being learned, for one reason. */
-export interface VoteWait {
+export interface CasRecoveryWait {
   readonly node: NodeId;
-  readonly reason: (typeof VOTE_WAITS)[number];
+  readonly reason: (typeof CAS_RECOVERY_WAIT_REASONS)[number];
   readonly partitions: number;
 }
 
-export interface VoteReport {
+export interface CasRecoveryReport {
   /** It has lost votes. Of which partitions it can say when an epoch has begun for it. */
-  readonly hasLost: boolean;
+  readonly isRecovering: boolean;
   /** On whose registers it does not vote before it has learned them. */
   readonly partitions: number;
   /** Of these, for how many an operator has given up what no owner has. */
-  readonly givenUp: number;
+  readonly forced: number;
   /** Ascending by node. */
-  readonly waits: readonly VoteWait[];
+  readonly waits: readonly CasRecoveryWait[];
 }
 
 /** Of a node that does not take part. */
-export const NO_VOTES_LOST: VoteReport = { hasLost: false, partitions: 0, givenUp: 0, waits: [] };
+export const EMPTY_CAS_RECOVERY_REPORT: CasRecoveryReport = {
+  isRecovering: false,
+  partitions: 0,
+  forced: 0,
+  waits: [],
+};

@@ -19,10 +19,10 @@
  */
 import type { Key } from "../../model/ring/key.ts";
 import type { Ballot } from "../../protocol/ballot.ts";
-import type { RegisterMessage } from "../paxos/messages.ts";
+import type { PaxosMessage } from "../paxos/messages.ts";
 
-export interface Enrol {
-  readonly kind: "enrol";
+export interface EnrollRequest {
+  readonly kind: "enroll-request";
   /** What the node is known by as one who votes: 64 bits, each half as u32. */
   readonly high: number;
   readonly low: number;
@@ -30,16 +30,16 @@ export interface Enrol {
   readonly since: number;
 }
 
-export interface Enrolled {
-  readonly kind: "enrolled";
+export interface EnrollResponse {
+  readonly kind: "enroll-response";
   readonly high: number;
   readonly low: number;
   /** False when another identity is known under that name: its votes are lost. */
-  readonly isKnown: boolean;
+  readonly isAccepted: boolean;
 }
 
-export interface RegistersAsk {
-  readonly kind: "registers-ask";
+export interface ListRegistersRequest {
+  readonly kind: "list-registers-request";
   readonly id: number;
   readonly partition: number;
   /** Of the partition. */
@@ -47,50 +47,50 @@ export interface RegistersAsk {
   readonly page: number;
 }
 
-export interface RegistersTold {
-  readonly kind: "registers-told";
+export interface ListRegistersResponse {
+  readonly kind: "list-registers-response";
   readonly id: number;
   readonly page: number;
   readonly isLast: boolean;
   /** It has heard of registers at all. */
   readonly isUsed: boolean;
   /** It has lost no votes, as far as others know: what it does not name, it never held. */
-  readonly isWhole: boolean;
+  readonly isIntact: boolean;
   /** Of the partition: up to here removed tombstones are forgotten. */
   readonly floor: Ballot;
   readonly keys: readonly Key[];
 }
 
-export interface WantedAsk {
-  readonly kind: "wanted-ask";
+export interface PendingCheckRequest {
+  readonly kind: "pending-check-request";
   /** Of the request at the node that has sent it on. */
   readonly request: number;
   /** Of the operation at the node that was asked: comes back. */
   readonly id: number;
 }
 
-export interface Wanted {
-  readonly kind: "wanted";
+export interface PendingCheckResponse {
+  readonly kind: "pending-check-response";
   readonly id: number;
-  readonly isWanted: boolean;
+  readonly isPending: boolean;
 }
 
 export type CasMessage =
-  | RegisterMessage
-  | Enrol
-  | Enrolled
-  | { readonly kind: "enrol-ask" }
-  | RegistersAsk
-  | RegistersTold
-  | WantedAsk
-  | Wanted;
+  | PaxosMessage
+  | EnrollRequest
+  | EnrollResponse
+  | { readonly kind: "enroll-solicit" }
+  | ListRegistersRequest
+  | ListRegistersResponse
+  | PendingCheckRequest
+  | PendingCheckResponse;
 
 /** What owners tell each other about the registers of `cas` buckets. */
-export interface CasTalk {
-  readonly kind: "cas-talk";
-  readonly talk: CasMessage;
+export interface CasEnvelope {
+  readonly kind: "cas";
+  readonly payload: CasMessage;
 }
 
-export function casTalk(talk: CasMessage): CasTalk {
-  return { kind: "cas-talk", talk };
+export function casEnvelope(payload: CasMessage): CasEnvelope {
+  return { kind: "cas", payload };
 }

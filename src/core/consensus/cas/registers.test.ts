@@ -10,19 +10,19 @@ import { planLayout } from "../../model/ring/placement.ts";
 import type { Effects } from "../../protocol/effects.ts";
 import { DAMAGED, type Engine } from "../../storage/engine.ts";
 import { MemoryEngine } from "../../storage/memory-engine.ts";
-import { DEFAULT_FORGETTING_CONFIG } from "./forgetting-config.ts";
-import type { CasTalk } from "./messages.ts";
+import { DEFAULT_REGISTER_GC_CONFIG } from "./register-gc.ts";
+import type { CasEnvelope } from "./messages.ts";
 import { Registers } from "./registers.ts";
 
 const SELF = nodeId("a");
 const KEY = "locks/door" as Key;
 
-function started(
+function startRegisters(
   rows: Pick<Engine, "get" | "scan"> = new MemoryEngine({ completed() {}, failed() {} }),
 ): {
   readonly registers: Registers;
   readonly deadlines: DeadlineWheel;
-  readonly away: Set<string>;
+  readonly downPeers: Set<string>;
 } {
   const layout = planLayout(balancedPlacement, {
     epoch: 1,
@@ -33,8 +33,14 @@ function started(
   });
   assert.ok(layout instanceof Layout);
   const deadlines = new DeadlineWheel();
-  const away = new Set<string>();
-  const effects: Effects<CasTalk> = { send() {}, persist() {}, reply() {}, contact() {}, note() {} };
+  const downPeers = new Set<string>();
+  const effects: Effects<CasEnvelope> = {
+    send() {},
+    persist() {},
+    reply() {},
+    contact() {},
+    emit() {},
+  };
   const registers = new Registers({
     id: SELF,
     actor: { high: 1, low: 1 },
@@ -43,17 +49,17 @@ function started(
     deadlines,
     random: new Random("registers"),
     layout: () => layout,
-    isUp: (peer) => !away.has(peer),
-    layouts: { onPeer: () => {}, onRowRefused: () => {}, fence: (now, done) => done(now) },
-    requests: () => ({ isAskedOf: () => true, onWanted: () => {} }),
-    forgetting: DEFAULT_FORGETTING_CONFIG,
-    load: () => ({ mayCompare: () => true, onCompared: () => {} }),
+    isUp: (peer) => !downPeers.has(peer),
+    layouts: { onPeerEpoch: () => {}, onWriteRejected: () => {}, fence: (now, done) => done(now) },
+    requests: () => ({ isForwardedTo: () => true, onPendingCheck: () => {} }),
+    registerGc: DEFAULT_REGISTER_GC_CONFIG,
+    load: () => ({ mayRunAntiEntropy: () => true, onAntiEntropySlice: () => {} }),
   });
-  return { registers, deadlines, away };
+  return { registers, deadlines, downPeers };
 }
 
 test("registers: a disk that has lost some rows says of no key that it holds a value", () => {
-  const { registers } = started({
+  const { registers } = startRegisters({
     get: () => DAMAGED,
     scan: () => ({ entries: [], next: undefined }),
   });
@@ -61,15 +67,15 @@ test("registers: a disk that has lost some rows says of no key that it holds a v
 });
 
 test("registers: however many wait for a key, all of them end when its owners are lost", () => {
-  const { registers, deadlines, away } = started();
+  const { registers, deadlines, downPeers } = startRegisters();
   let ended = 0;
   const done = (): void => void ended++;
   for (let i = 0; i < 4_096; i++) {
-    registers.ask(0, { partition: 0, key: KEY, deadlineAt: 1_000, operation: undefined, done });
+    registers.submit(0, { partition: 0, key: KEY, deadlineAt: 1_000, operation: undefined, done });
   }
   assert.equal(ended, 0);
   for (const peer of ["b", "c"]) {
-    away.add(peer);
+    downPeers.add(peer);
     registers.onPeerLost(1, nodeId(peer));
   }
   deadlines.advance(500);

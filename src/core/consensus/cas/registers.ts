@@ -16,142 +16,154 @@ import type { ActorId } from "../../model/causality/actor.ts";
 import type { Key } from "../../model/ring/key.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
-import { PROPOSERS } from "../../protocol/ballot.ts";
-import { CAS_OPERATIONS } from "../../protocol/cas-terms.ts";
+import { PROPOSER_ID_LIMIT } from "../../protocol/ballot.ts";
+import { CAS_OPERATION_ID_LIMIT } from "../../protocol/cas-options.ts";
 import type { Effects } from "../../protocol/effects.ts";
-import { type DiskAnswer, type Engine, DAMAGED } from "../../storage/engine.ts";
-import { Acceptor, refusal } from "../paxos/acceptor.ts";
+import { type DiskWriteResult, type Engine, DAMAGED } from "../../storage/engine.ts";
+import { Acceptor, rejection } from "../paxos/acceptor.ts";
 import { decodeEnvelope } from "../paxos/envelope.ts";
-import type { RegisterAnswer, RegisterQuestion, VoteRefusal } from "../paxos/messages.ts";
-import { Proposal } from "../paxos/proposal.ts";
+import type { PaxosResponse, PaxosRequest, VoteRejectionReason } from "../paxos/messages.ts";
+import { Proposal, DEFAULT_REGISTER_CONFIG } from "../paxos/proposal.ts";
 import { Proposer } from "../paxos/proposer.ts";
-import { DEFAULT_REGISTER_CONFIG } from "../paxos/register-config.ts";
-import type { Electorate } from "../paxos/round.ts";
-import { promiseOf } from "../paxos/vote.ts";
-import type { VoteOrder, VoteReport } from "./admin.ts";
-import { Carrier } from "./carrier.ts";
-import { Forgetter, type SpareTime } from "./forgetter.ts";
-import type { ForgettingConfig } from "./forgetting-config.ts";
-import { Lister } from "./lister.ts";
-import { type Fence, Mender } from "./mender.ts";
-import { type CasTalk, casTalk, type CasMessage, type RegistersAsk } from "./messages.ts";
-import { OldVotes } from "./old-votes.ts";
-import { Roll } from "./roll.ts";
-import { Standing } from "./standing.ts";
-import { Sweep } from "./sweep.ts";
-import { type RegisterTask, Task } from "./task.ts";
-import { VoteRows } from "./vote-rows.ts";
+import type { AcceptorSet } from "../paxos/round.ts";
+import { promiseOf } from "../paxos/acceptor-state.ts";
+import type { CasRecoveryCommand, CasRecoveryReport } from "./admin.ts";
+import { RegisterMigration } from "./register-migration.ts";
+import { RegisterGc, type RegisterGcThrottle, type RegisterGcConfig } from "./register-gc.ts";
+import { RegisterLister } from "./register-lister.ts";
+import { type Fence, AcceptorRecovery } from "./acceptor-recovery.ts";
+import {
+  type CasEnvelope,
+  casEnvelope,
+  type CasMessage,
+  type ListRegistersRequest,
+} from "./messages.ts";
+import { AcceptorStateCleanup } from "./acceptor-state-cleanup.ts";
+import { VoterRegistry } from "./voter-registry.ts";
+import { VoterState } from "./voter-state.ts";
+import { RegisterSweep } from "./register-sweep.ts";
+import { type RegisterTask, RunningTask } from "./task.ts";
+import { AcceptorStore } from "./acceptor-store.ts";
 
-export interface RegistersSetup {
+export interface RegistersDeps {
   readonly id: NodeId;
   readonly actor: ActorId;
   readonly rows: Pick<Engine, "get" | "scan">;
-  readonly effects: Effects<CasTalk>;
+  readonly effects: Effects<CasEnvelope>;
   readonly deadlines: DeadlineWheel;
   readonly random: Random;
   readonly layout: () => Layout;
   readonly isUp: (peer: NodeId) => boolean;
-  readonly layouts: Layouts;
-  readonly requests: () => Requests;
-  readonly forgetting: ForgettingConfig;
-  readonly load: () => SpareTime;
+  readonly layouts: CasLayoutDelegate;
+  readonly requests: () => ForwardedRequests;
+  readonly registerGc: RegisterGcConfig;
+  readonly load: () => RegisterGcThrottle;
 }
 
-export interface Layouts {
+export interface CasLayoutDelegate {
   /** This peer goes by a later layout. */
-  onPeer(now: Instant, peer: NodeId, epoch: number): void;
+  onPeerEpoch(now: Instant, peer: NodeId, epoch: number): void;
   /** The disk had no room for what this node may be brought. */
-  onRowRefused(now: Instant): void;
+  onWriteRejected(now: Instant): void;
   readonly fence: Fence;
 }
 
 /** What others do for this node, and this node for others. */
-export interface Requests {
-  isAskedOf(peer: NodeId, request: number): boolean;
-  onWanted(now: Instant, from: NodeId, id: number, isWanted: boolean): void;
+export interface ForwardedRequests {
+  isForwardedTo(peer: NodeId, request: number): boolean;
+  onPendingCheck(now: Instant, from: NodeId, id: number, isPending: boolean): void;
 }
 
 const ID_MAX: number = 2 ** 48;
 /** What proposals may remember of the values that they wrote last. */
-const TURN_BYTES_MAX: number = 4 * 1024 * 1024;
+const PREPARED_BYTES_MAX: number = 4 * 1024 * 1024;
 
 export class Registers {
-  readonly #setup: RegistersSetup;
-  readonly #rows: VoteRows;
-  readonly #roll: Roll;
-  readonly #lister: Lister;
-  readonly #sweep: Sweep;
-  readonly #carrier: Carrier;
-  readonly #mender: Mender;
-  readonly #oldVotes: OldVotes;
-  readonly #forgetter: Forgetter;
+  readonly #deps: RegistersDeps;
+  readonly #rows: AcceptorStore;
+  readonly #registry: VoterRegistry;
+  readonly #lister: RegisterLister;
+  readonly #sweep: RegisterSweep;
+  readonly #migration: RegisterMigration;
+  readonly #recovery: AcceptorRecovery;
+  readonly #cleanup: AcceptorStateCleanup;
+  readonly #gc: RegisterGc;
   readonly #acceptor: Acceptor = new Acceptor();
   readonly #proposer: Proposer;
-  readonly #tasks: Map<number, Task> = new Map();
+  readonly #tasks: Map<number, RunningTask> = new Map();
   /** By key: the one that runs, then those that wait for it. */
-  readonly #queues: Map<Key, Task[]> = new Map();
+  readonly #queues: Map<Key, RunningTask[]> = new Map();
   /** Whose turn has come. They begin one after the other: one may end at once, and so the next. */
-  readonly #ready: Task[] = [];
+  readonly #ready: RunningTask[] = [];
   #lastId: number;
   /** What this node says to itself: heard when the present input is done. */
-  readonly #toSelf: CasMessage[] = [];
-  #isHearing = false;
+  readonly #loopback: CasMessage[] = [];
+  #isDraining = false;
 
-  constructor(setup: RegistersSetup) {
-    const { id: self, actor: identity, random, layout, deadlines } = setup;
-    const isUp = (peer: NodeId): boolean => peer === self || setup.isUp(peer);
+  constructor(deps: RegistersDeps) {
+    const { id: self, actor: identity, random, layout, deadlines } = deps;
+    const isUp = (peer: NodeId): boolean => peer === self || deps.isUp(peer);
     const send = (to: NodeId, message: CasMessage): void => this.#send(to, message);
-    this.#setup = { ...setup, isUp };
-    this.#rows = new VoteRows(setup.rows, (writes, token) => setup.effects.persist(writes, token));
-    this.#proposer = new Proposer(random.integer(PROPOSERS), TURN_BYTES_MAX);
+    this.#deps = { ...deps, isUp };
+    this.#rows = new AcceptorStore(deps.rows, (writes, token) =>
+      deps.effects.persist(writes, token),
+    );
+    this.#proposer = new Proposer(random.integer(PROPOSER_ID_LIMIT), PREPARED_BYTES_MAX);
     this.#lastId = random.integer(ID_MAX);
-    this.#oldVotes = new OldVotes(self, this.#rows, deadlines, layout);
+    this.#cleanup = new AcceptorStateCleanup(self, this.#rows, deadlines, layout);
     const members = (): readonly NodeId[] => layout().nodes.map(({ id }) => id);
     const rows = this.#rows;
-    const standing = new Standing(rows, identity, random);
-    const roll = (this.#roll = new Roll({ self, standing, rows, members, isUp, send }));
+    const voterState = new VoterState(rows, identity, random);
+    const registry = (this.#registry = new VoterRegistry({
+      self,
+      voterState,
+      rows,
+      members,
+      isUp,
+      send,
+    }));
     const nextId = (): number => ++this.#lastId;
-    const sweep = (this.#sweep = new Sweep({ deadlines, layout, isUp, send, nextId }));
-    const ask = (now: Instant, task: RegisterTask): void => this.#enqueue(now, task);
-    this.#carrier = new Carrier({ sweep, rows, layout, ask });
-    const electorateOf = (partition: number): Electorate => this.#electorateOf(partition);
-    const proposing = { proposer: this.#proposer, electorateOf, isUp, send, nextId };
-    const shared = { self, rows, deadlines, layout, ...proposing };
-    const fence: Fence = (now, done) => setup.layouts.fence(now, done);
-    this.#mender = new Mender({ ...shared, roll, standing, sweep, fence });
-    this.#forgetter = new Forgetter({
+    const sweep = (this.#sweep = new RegisterSweep({ deadlines, layout, isUp, send, nextId }));
+    const submit = (now: Instant, task: RegisterTask): void => this.#enqueue(now, task);
+    this.#migration = new RegisterMigration({ sweep, rows, layout, submit });
+    const acceptorSetOf = (partition: number): AcceptorSet => this.#acceptorSetOf(partition);
+    const proposerDeps = { proposer: this.#proposer, acceptorSetOf, isUp, send, nextId };
+    const shared = { self, rows, deadlines, layout, ...proposerDeps };
+    const fence: Fence = (now, done) => deps.layouts.fence(now, done);
+    this.#recovery = new AcceptorRecovery({ ...shared, registry, voterState, sweep, fence });
+    this.#gc = new RegisterGc({
       ...shared,
-      config: setup.forgetting,
-      isWanted: (key) => this.#queues.has(key),
-      spareTime: setup.load,
-      onSent: (now) => this.#hearSelf(now),
+      config: deps.registerGc,
+      hasPendingOperation: (key) => this.#queues.has(key),
+      throttle: deps.load,
+      onSent: (now) => this.#drainLoopback(now),
     });
-    this.#lister = new Lister(rows, layout, roll, this.#mender);
+    this.#lister = new RegisterLister(rows, layout, registry, this.#recovery);
   }
 
   /** It has lost votes, and does not vote where it has not learned them again. */
-  get isMending(): boolean {
-    return this.#mender.isMending;
+  get isRecovering(): boolean {
+    return this.#recovery.isRecovering;
   }
 
   /** All that it ever voted for is there, and everybody would notice if it were not. */
-  get isWhole(): boolean {
-    return !this.isMending && this.#roll.isKnownByAll;
+  get isIntact(): boolean {
+    return !this.isRecovering && this.#registry.isKnownByAll;
   }
 
   /** Votes that it has lost, for an operator to see and to give up. */
-  lostVotes(order: VoteOrder): VoteReport {
-    return this.#mender.obey(order);
+  executeRecoveryCommand(command: CasRecoveryCommand): CasRecoveryReport {
+    return this.#recovery.execute(command);
   }
 
   /** False as long as there is nothing of any register here. */
   get isUsed(): boolean {
-    return this.#rows.isUsed || this.#roll.isUsed;
+    return this.#rows.isUsed || this.#registry.isUsed;
   }
 
   /** Partitions of others of which it may still have votes. */
-  get leftovers(): readonly number[] {
-    return this.#oldVotes.partitions;
+  get stalePartitions(): readonly number[] {
+    return this.#cleanup.partitions;
   }
 
   /**
@@ -159,14 +171,14 @@ export class Registers {
    * layout may be that of the settings, and older than what the node is an owner of.
    */
   start(now: Instant): void {
-    if (this.#setup.layout().change !== undefined) this.#oldVotes.onLayout(now);
-    this.#mender.tend(now);
-    this.#forgetter.start(now);
+    if (this.#deps.layout().change !== undefined) this.#cleanup.onLayout(now);
+    this.#recovery.schedule(now);
+    this.#gc.start(now);
   }
 
   /** For an operation that nobody else has given one. */
-  drawId(): number {
-    return 1 + this.#setup.random.integer(CAS_OPERATIONS - 1);
+  newOperationId(): number {
+    return 1 + this.#deps.random.integer(CAS_OPERATION_ID_LIMIT - 1);
   }
 
   /**
@@ -175,120 +187,120 @@ export class Registers {
    */
   hasValue(partition: number, key: Key): boolean {
     if (!this.#rows.isUsed) return false;
-    const held = this.#rows.held(partition, key);
-    if (held === DAMAGED) return false;
-    if (held.vote === undefined || held.vote.accepted.counter === 0) return false;
-    return decodeEnvelope(held.vote.value)?.value !== undefined;
+    const stored = this.#rows.read(partition, key);
+    if (stored === DAMAGED) return false;
+    if (stored.vote === undefined || stored.vote.accepted.counter === 0) return false;
+    return decodeEnvelope(stored.vote.value)?.value !== undefined;
   }
 
-  ask(now: Instant, task: RegisterTask): void {
+  submit(now: Instant, task: RegisterTask): void {
     this.#enqueue(now, task);
-    this.#hearSelf(now);
+    this.#drainLoopback(now);
   }
 
   receive(now: Instant, from: NodeId, message: CasMessage): void {
-    this.#hear(now, from, message);
-    this.#hearSelf(now);
+    this.#dispatch(now, from, message);
+    this.#drainLoopback(now);
   }
 
-  completed(now: Instant, token: number, answer: DiskAnswer): void {
-    this.#rows.completed(now, token, answer);
-    if (answer === "full") this.#setup.layouts.onRowRefused(now);
-    this.#hearSelf(now);
+  completed(now: Instant, token: number, result: DiskWriteResult): void {
+    this.#rows.completed(now, token, result);
+    if (result === "full") this.#deps.layouts.onWriteRejected(now);
+    this.#drainLoopback(now);
   }
 
   onLayout(now: Instant): void {
     for (const task of [...this.#tasks.values()]) {
-      task.proposal?.onElectorate(now, this.#electorateOf(task.asked.partition));
-      this.#settle(now, task);
+      task.proposal?.onAcceptorSet(now, this.#acceptorSetOf(task.spec.partition));
+      this.#checkOutcome(now, task);
     }
     this.#sweep.onLayout();
-    this.#mender.tend(now);
-    this.#oldVotes.onLayout(now);
-    if (this.#roll.isUsed) this.#roll.onLayout(now);
-    this.#hearSelf(now);
+    this.#recovery.schedule(now);
+    this.#cleanup.onLayout(now);
+    if (this.#registry.isUsed) this.#registry.onLayout(now);
+    this.#drainLoopback(now);
   }
 
-  onPeerLinked(peer: NodeId): void {
-    this.#roll.introduceTo(peer);
+  onPeerConnected(peer: NodeId): void {
+    this.#registry.enrollWith(peer);
   }
 
   onPeerLost(now: Instant, peer: NodeId): void {
     for (const task of [...this.#tasks.values()]) {
-      task.proposal?.onLost(now, peer);
-      this.#settle(now, task);
+      task.proposal?.onDisconnected(now, peer);
+      this.#checkOutcome(now, task);
     }
-    this.#lister.forget(peer);
+    this.#lister.removePeer(peer);
     this.#sweep.onPeerLost(peer);
-    this.#hearSelf(now);
+    this.#drainLoopback(now);
   }
 
   /**
    * Brings all registers of a partition that moves over to its new owners; `done` when a majority
    * of them has each.
    */
-  carry(now: Instant, partition: number, done: (now: Instant) => void): void {
-    this.#carrier.carry(now, partition, done);
-    this.#hearSelf(now);
+  migrate(now: Instant, partition: number, done: (now: Instant) => void): void {
+    this.#migration.migrate(now, partition, done);
+    this.#drainLoopback(now);
   }
 
-  #enqueue(now: Instant, asked: RegisterTask): void {
-    const task = new Task(++this.#lastId, asked, (at, due) => this.#onDue(at, due));
+  #enqueue(now: Instant, spec: RegisterTask): void {
+    const task = new RunningTask(++this.#lastId, spec, (at, due) => this.#onDue(at, due));
     this.#tasks.set(task.id, task);
-    const queue = this.#queues.get(asked.key);
+    const queue = this.#queues.get(spec.key);
     if (queue === undefined) {
-      this.#queues.set(asked.key, [task]);
-      return this.#begin(now, task);
+      this.#queues.set(spec.key, [task]);
+      return this.#startTask(now, task);
     }
     queue.push(task);
-    this.#setup.deadlines.set(task.deadline, asked.deadlineAt);
+    this.#deps.deadlines.set(task.deadline, spec.deadlineAt);
   }
 
-  #begin(now: Instant, task: Task): void {
-    const { random, isUp } = this.#setup;
-    const { partition, key, deadlineAt, operation } = task.asked;
-    const parts = { config: DEFAULT_REGISTER_CONFIG, proposer: this.#proposer, random, isUp };
-    const send = (to: NodeId, question: RegisterQuestion): void => {
-      task.noteSent(question);
-      this.#send(to, question);
+  #startTask(now: Instant, task: RunningTask): void {
+    const { random, isUp } = this.#deps;
+    const { partition, key, deadlineAt, operation } = task.spec;
+    const baseDeps = { config: DEFAULT_REGISTER_CONFIG, proposer: this.#proposer, random, isUp };
+    const send = (to: NodeId, request: PaxosRequest): void => {
+      task.recordRequest(request);
+      this.#send(to, request);
     };
     const proposal = new Proposal(
-      { ...parts, id: task.id, key, deadlineAt, operation, send },
-      this.#electorateOf(partition),
+      { ...baseDeps, id: task.id, key, deadlineAt, operation, send },
+      this.#acceptorSetOf(partition),
     );
     task.proposal = proposal;
     proposal.start(now);
-    this.#settle(now, task);
+    this.#checkOutcome(now, task);
   }
 
-  #onDue(now: Instant, task: Task): void {
-    const { proposal, asked } = task;
+  #onDue(now: Instant, task: RunningTask): void {
+    const { proposal, spec } = task;
     if (proposal !== undefined) {
       proposal.onDeadline(now);
-      this.#settle(now, task);
-    } else if (now >= asked.deadlineAt) {
+      this.#checkOutcome(now, task);
+    } else if (now >= spec.deadlineAt) {
       // Its turn never came: nothing of it was sent.
-      this.#end(task);
-      const since = asked.operation?.since;
+      this.#removeTask(task);
+      const since = spec.operation?.since;
       if (since !== undefined) task.finish(now, { kind: "unknown", since });
       else task.finish(now, { kind: "unavailable", needed: 1, got: 0 });
     }
-    this.#hearSelf(now);
+    this.#drainLoopback(now);
   }
 
-  #settle(now: Instant, task: Task): void {
+  #checkOutcome(now: Instant, task: RunningTask): void {
     const { proposal } = task;
     if (proposal === undefined || !this.#tasks.has(task.id)) return;
     const { outcome } = proposal;
-    if (outcome === undefined) return this.#setup.deadlines.set(task.deadline, proposal.dueAt);
-    this.#end(task);
+    if (outcome === undefined) return this.#deps.deadlines.set(task.deadline, proposal.dueAt);
+    this.#removeTask(task);
     task.finish(now, outcome);
   }
 
-  #end(task: Task): void {
-    const { key } = task.asked;
+  #removeTask(task: RunningTask): void {
+    const { key } = task.spec;
     this.#tasks.delete(task.id);
-    this.#setup.deadlines.cancel(task.deadline);
+    this.#deps.deadlines.cancel(task.deadline);
     const queue = this.#queues.get(key)!;
     const wasFirst = queue[0] === task;
     queue.splice(queue.indexOf(task), 1);
@@ -296,120 +308,122 @@ export class Registers {
     else if (wasFirst) this.#ready.push(queue[0]!);
   }
 
-  #electorateOf(partition: number): Electorate {
-    const layout = this.#setup.layout();
+  #acceptorSetOf(partition: number): AcceptorSet {
+    const layout = this.#deps.layout();
     const { owners, coOwners } = layout.holders(partition);
     const voters = coOwners.length === 0 ? [owners] : [owners, coOwners];
     return { epoch: layout.epochOf(partition), voters };
   }
 
-  #hearSelf(now: Instant): void {
-    if (this.#isHearing) return;
-    this.#isHearing = true;
-    const { id: self } = this.#setup;
-    while (this.#ready.length + this.#toSelf.length > 0) {
+  #drainLoopback(now: Instant): void {
+    if (this.#isDraining) return;
+    this.#isDraining = true;
+    const { id: self } = this.#deps;
+    while (this.#ready.length + this.#loopback.length > 0) {
       const task = this.#ready.shift();
-      if (task !== undefined) this.#begin(now, task);
-      const message = this.#toSelf.shift();
-      if (message !== undefined) this.#hear(now, self, message);
+      if (task !== undefined) this.#startTask(now, task);
+      const message = this.#loopback.shift();
+      if (message !== undefined) this.#dispatch(now, self, message);
     }
-    this.#isHearing = false;
+    this.#isDraining = false;
   }
 
-  #hear(now: Instant, from: NodeId, message: CasMessage): void {
+  #dispatch(now: Instant, from: NodeId, message: CasMessage): void {
     switch (message.kind) {
       case "prepare":
       case "accept":
       case "remove":
-        return this.#judge(now, from, message);
+        return this.#handleRequest(now, from, message);
       case "promised":
       case "accepted":
-      case "vote-refused":
-        return this.#onAnswer(now, from, message);
-      case "enrol":
-        this.#roll.onEnrol(now, from, message);
-        return this.#mender.tend(now);
-      case "enrol-ask":
-        return this.#roll.introduceTo(from);
-      case "enrolled":
-        this.#roll.onEnrolled(from, message);
-        return this.#mender.tend(now);
-      case "registers-ask":
-        this.#setup.layouts.onPeer(now, from, message.epoch);
-        return this.#onAsk(now, from, message);
-      case "registers-told":
-        return this.#sweep.onTold(now, from, message);
-      case "wanted-ask": {
-        const isWanted = this.#setup.requests().isAskedOf(from, message.request);
-        return this.#send(from, { kind: "wanted", id: message.id, isWanted });
+      case "vote-rejected":
+        return this.#onResponse(now, from, message);
+      case "enroll-request":
+        this.#registry.onEnrollRequest(now, from, message);
+        return this.#recovery.schedule(now);
+      case "enroll-solicit":
+        return this.#registry.enrollWith(from);
+      case "enroll-response":
+        this.#registry.onEnrollResponse(from, message);
+        return this.#recovery.schedule(now);
+      case "list-registers-request":
+        this.#deps.layouts.onPeerEpoch(now, from, message.epoch);
+        return this.#onListRequest(now, from, message);
+      case "list-registers-response":
+        return this.#sweep.onListResponse(now, from, message);
+      case "pending-check-request": {
+        const isPending = this.#deps.requests().isForwardedTo(from, message.request);
+        return this.#send(from, { kind: "pending-check-response", id: message.id, isPending });
       }
-      case "wanted":
-        return this.#setup.requests().onWanted(now, from, message.id, message.isWanted);
+      case "pending-check-response":
+        return this.#deps.requests().onPendingCheck(now, from, message.id, message.isPending);
     }
   }
 
-  #onAsk(now: Instant, from: NodeId, question: RegistersAsk): void {
-    const told = this.#lister.answer(now, from, question);
-    if (told !== undefined) this.#send(from, told);
+  #onListRequest(now: Instant, from: NodeId, request: ListRegistersRequest): void {
+    const response = this.#lister.nextPage(now, from, request);
+    if (response !== undefined) this.#send(from, response);
   }
 
-  #onAnswer(now: Instant, from: NodeId, answer: RegisterAnswer): void {
-    if (answer.kind === "vote-refused") this.#setup.layouts.onPeer(now, from, answer.epoch);
-    if (this.#mender.onAnswer(now, from, answer)) return;
-    if (this.#forgetter.onAnswer(now, from, answer)) return;
-    const task = this.#tasks.get(answer.id);
+  #onResponse(now: Instant, from: NodeId, response: PaxosResponse): void {
+    if (response.kind === "vote-rejected") {
+      this.#deps.layouts.onPeerEpoch(now, from, response.epoch);
+    }
+    if (this.#recovery.onResponse(now, from, response)) return;
+    if (this.#gc.onResponse(now, from, response)) return;
+    const task = this.#tasks.get(response.id);
     const proposal = task?.proposal;
     if (task === undefined || proposal === undefined) return;
-    task.note(from, answer);
-    if (answer.kind === "promised") proposal.onPromised(now, from, answer);
-    else if (answer.kind === "accepted") proposal.onAccepted(now, from, answer);
+    task.recordResponse(from, response);
+    if (response.kind === "promised") proposal.onPromised(now, from, response);
+    else if (response.kind === "accepted") proposal.onAccepted(now, from, response);
     else {
       // It may vote in a moment, when others have written it down: to ask again is worth it.
-      const isSoon = answer.reason === "not-voting";
-      proposal.onRefused(now, from, isSoon ? { ...answer, reason: "behind" } : answer);
+      const isTransient = response.reason === "not-voting";
+      proposal.onRejected(now, from, isTransient ? { ...response, reason: "behind" } : response);
     }
-    this.#settle(now, task);
+    this.#checkOutcome(now, task);
   }
 
-  #judge(now: Instant, from: NodeId, question: RegisterQuestion): void {
-    const { layout, layouts, id: self } = this.#setup;
-    const { key, epoch } = question;
+  #handleRequest(now: Instant, from: NodeId, request: PaxosRequest): void {
+    const { layout, layouts, id: self } = this.#deps;
+    const { key, epoch } = request;
     const partition = layout().partitioner.of(key);
-    const electorate = this.#electorateOf(partition);
-    if (epoch !== electorate.epoch) {
-      layouts.onPeer(now, from, epoch);
-      return this.#refuse(from, question, "stale-epoch", electorate.epoch);
+    const acceptorSet = this.#acceptorSetOf(partition);
+    if (epoch !== acceptorSet.epoch) {
+      layouts.onPeerEpoch(now, from, epoch);
+      return this.#reject(from, request, "stale-epoch", acceptorSet.epoch);
     }
     if (!layout().isHolder(self, partition)) {
-      return this.#refuse(from, question, "not-owner");
+      return this.#reject(from, request, "not-owner");
     }
-    const held = this.#rows.held(partition, key);
-    if (held === DAMAGED) this.#mender.onDamaged(now, partition);
-    const isWhole = held !== DAMAGED && !this.#mender.hasLost(partition);
-    if (!this.#roll.mayVote(now, electorate.voters) || !isWhole) {
-      return this.#refuse(from, question, "not-voting");
+    const current = this.#rows.read(partition, key);
+    if (current === DAMAGED) this.#recovery.onDamaged(now, partition);
+    const isIntact = current !== DAMAGED && !this.#recovery.hasLost(partition);
+    if (!this.#registry.canVote(now, acceptorSet.voters) || !isIntact) {
+      return this.#reject(from, request, "not-voting");
     }
-    const { held: next, answer } = this.#acceptor.judge(held, question);
-    if (next === undefined && answer === undefined) return;
-    if (next === undefined && !this.#rows.isStoring(key)) return this.#send(from, answer!);
-    const stored = next ?? held;
+    const { stored: next, response } = this.#acceptor.handle(current, request);
+    if (next === undefined && response === undefined) return;
+    if (next === undefined && !this.#rows.hasPendingWrite(key)) return this.#send(from, response!);
+    const stored = next ?? current;
     this.#lister.onWritten(partition, key);
     this.#rows.store(partition, key, stored, () => {
-      if (answer !== undefined) this.#send(from, answer);
+      if (response !== undefined) this.#send(from, response);
     });
     this.#proposer.onPromised(key, promiseOf(stored));
-    this.#forgetter.onStored(now, partition, key, stored.vote);
+    this.#gc.onStored(now, partition, key, stored.vote);
   }
 
   /** Whoever has a tombstone removed waits for no answer. */
-  #refuse(to: NodeId, question: RegisterQuestion, reason: VoteRefusal, epoch?: number): void {
-    if (question.kind === "remove") return;
-    this.#send(to, refusal(question, reason, epoch === undefined ? {} : { epoch }));
+  #reject(to: NodeId, request: PaxosRequest, reason: VoteRejectionReason, epoch?: number): void {
+    if (request.kind === "remove") return;
+    this.#send(to, rejection(request, reason, epoch === undefined ? {} : { epoch }));
   }
 
   #send(to: NodeId, message: CasMessage): void {
-    const { id: self, effects } = this.#setup;
-    if (to === self) this.#toSelf.push(message);
-    else effects.send(to, casTalk(message));
+    const { id: self, effects } = this.#deps;
+    if (to === self) this.#loopback.push(message);
+    else effects.send(to, casEnvelope(message));
   }
 }

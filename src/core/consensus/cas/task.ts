@@ -3,14 +3,14 @@
  *
  * It knows who said yes last, for whoever wants to know what stands behind the answer.
  */
-import { Deadline, type Timed } from "../../base/deadlines.ts";
+import { Deadline, type DeadlineTarget } from "../../base/deadlines.ts";
 import type { Instant } from "../../base/instant.ts";
 import type { Key } from "../../model/ring/key.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
-import { type Ballot, isAbove, isSameBallot, NO_BALLOT } from "../../protocol/ballot.ts";
-import { decodeEnvelope, type Envelope } from "../paxos/envelope.ts";
-import type { RegisterAnswer, RegisterQuestion } from "../paxos/messages.ts";
-import type { ChangeOperation, RegisterOutcome } from "../paxos/operation.ts";
+import { type Ballot, isHigherBallot, isSameBallot, NO_BALLOT } from "../../protocol/ballot.ts";
+import { decodeEnvelope, type RegisterEnvelope } from "../paxos/envelope.ts";
+import type { PaxosResponse, PaxosRequest } from "../paxos/messages.ts";
+import type { RegisterOperation, RegisterOutcome } from "../paxos/operation.ts";
 import type { Proposal } from "../paxos/proposal.ts";
 
 /** What an operation on a register came to, and what stands behind it. */
@@ -30,25 +30,25 @@ export interface RegisterTask {
   readonly key: Key;
   readonly deadlineAt: Instant;
   /** Nothing for a read. */
-  readonly operation: ChangeOperation | undefined;
+  readonly operation: RegisterOperation | undefined;
   readonly done: (now: Instant, report: RegisterReport) => void;
 }
 
-export class Task implements Timed {
+export class RunningTask implements DeadlineTarget {
   readonly id: number;
-  readonly asked: RegisterTask;
+  readonly spec: RegisterTask;
   readonly deadline: Deadline = new Deadline(this);
   proposal: Proposal | undefined = undefined;
-  readonly #onDue: (now: Instant, task: Task) => void;
+  readonly #onDue: (now: Instant, task: RunningTask) => void;
   #ballot: Ballot = NO_BALLOT;
   /** Under which the envelope was accepted, by somebody at least. */
   #accepted: Ballot = NO_BALLOT;
   #envelope: Uint8Array | undefined = undefined;
   #voters: NodeId[] = [];
 
-  constructor(id: number, asked: RegisterTask, onDue: (now: Instant, task: Task) => void) {
+  constructor(id: number, spec: RegisterTask, onDue: (now: Instant, task: RunningTask) => void) {
     this.id = id;
-    this.asked = asked;
+    this.spec = spec;
     this.#onDue = onDue;
   }
 
@@ -56,32 +56,32 @@ export class Task implements Timed {
     this.#onDue(now, this);
   }
 
-  note(from: NodeId, answer: RegisterAnswer): void {
-    if (answer.kind === "vote-refused") return;
-    const { ballot } = answer;
-    if (answer.kind === "promised" && isAbove(answer.accepted, this.#accepted)) {
-      this.#accepted = answer.accepted;
-      this.#envelope = answer.value.slice();
+  recordResponse(from: NodeId, response: PaxosResponse): void {
+    if (response.kind === "vote-rejected") return;
+    const { ballot } = response;
+    if (response.kind === "promised" && isHigherBallot(response.accepted, this.#accepted)) {
+      this.#accepted = response.accepted;
+      this.#envelope = response.value.slice();
     }
     if (!isSameBallot(ballot, this.#ballot)) this.#voters = [];
     this.#ballot = ballot;
     if (!this.#voters.includes(from)) this.#voters.push(from);
   }
 
-  noteSent(question: RegisterQuestion): void {
-    if (question.kind !== "accept") return;
-    this.#accepted = question.ballot;
-    this.#envelope = question.value;
+  recordRequest(request: PaxosRequest): void {
+    if (request.kind !== "accept") return;
+    this.#accepted = request.ballot;
+    this.#envelope = request.value;
   }
 
   finish(now: Instant, outcome: RegisterOutcome): void {
     const envelope = this.#envelope === undefined ? undefined : decodeEnvelope(this.#envelope);
     const counter = envelope === undefined ? 0 : this.#counterIn(envelope);
-    this.asked.done(now, { outcome, counter, voters: this.#voters });
+    this.spec.done(now, { outcome, counter, voters: this.#voters });
   }
 
-  #counterIn({ operations, forgotten }: Envelope): number {
-    const own = operations.find(({ id }) => id === this.asked.operation?.id);
-    return (own ?? operations[0])?.counter ?? forgotten;
+  #counterIn({ operations, evictedCounter }: RegisterEnvelope): number {
+    const own = operations.find(({ id }) => id === this.spec.operation?.id);
+    return (own ?? operations[0])?.counter ?? evictedCounter;
   }
 }

@@ -15,20 +15,20 @@
 import { unreachable } from "../../base/assert.ts";
 import { EMPTY_BYTES } from "../../base/bytes.ts";
 import type { Ballot } from "../../protocol/ballot.ts";
-import { higherBallot, isAbove, isSameBallot, NO_BALLOT } from "../../protocol/ballot.ts";
-import type { Accept, Prepare, RegisterAnswer, RegisterQuestion } from "./messages.ts";
-import type { VoteRefusal, VoteRefused } from "./messages.ts";
+import { higherBallot, isHigherBallot, isSameBallot, NO_BALLOT } from "../../protocol/ballot.ts";
+import type { Accept, Prepare, PaxosResponse, PaxosRequest } from "./messages.ts";
+import type { VoteRejectionReason, VoteRejected } from "./messages.ts";
 import { isTombstone } from "./envelope.ts";
-import type { Held } from "./vote.ts";
-import { promiseOf } from "./vote.ts";
+import type { StoredRegister } from "./acceptor-state.ts";
+import { promiseOf } from "./acceptor-state.ts";
 
-export interface Ruling {
+export interface AcceptorDecision {
   /** What to hold from now on, if it is anything new; without a vote the row is removed. */
-  readonly held: Held | undefined;
-  readonly answer: RegisterAnswer | undefined;
+  readonly stored: StoredRegister | undefined;
+  readonly response: PaxosResponse | undefined;
 }
 
-const NOTHING: Ruling = { held: undefined, answer: undefined };
+const NO_OP: AcceptorDecision = { stored: undefined, response: undefined };
 
 export class Acceptor {
   /**
@@ -38,65 +38,65 @@ export class Acceptor {
   isVoting = true;
 
   /** The question is of the epoch that the node is in, and the register is one of its own. */
-  judge(held: Held, question: RegisterQuestion): Ruling {
+  handle(stored: StoredRegister, request: PaxosRequest): AcceptorDecision {
     if (!this.isVoting) {
-      if (question.kind === "remove") return NOTHING;
-      return { held: undefined, answer: refusal(question, "not-voting") };
+      if (request.kind === "remove") return NO_OP;
+      return { stored: undefined, response: rejection(request, "not-voting") };
     }
-    switch (question.kind) {
+    switch (request.kind) {
       case "prepare":
-        return this.prepare(held, question);
+        return this.prepare(stored, request);
       case "accept":
-        return this.accept(held, question);
+        return this.accept(stored, request);
       case "remove":
-        return this.remove(held, question.ballot);
+        return this.remove(stored, request.ballot);
       default:
-        return unreachable(question);
+        return unreachable(request);
     }
   }
 
-  prepare({ vote, floor }: Held, question: Prepare): Ruling {
-    const { id, ballot } = question;
+  prepare({ vote, floor }: StoredRegister, request: Prepare): AcceptorDecision {
+    const { id, ballot } = request;
     const accepted = vote?.accepted ?? NO_BALLOT;
     const value = vote?.value ?? EMPTY_BYTES;
-    const answer = { kind: "promised", id, ballot, accepted, floor, value } as const;
-    if (ballot.counter === 0) return { held: undefined, answer };
+    const response = { kind: "promised", id, ballot, accepted, floor, value } as const;
+    if (ballot.counter === 0) return { stored: undefined, response };
     const promise = promiseOf({ vote, floor });
-    if (isAbove(ballot, promise) && isAbove(ballot, accepted)) {
-      return { held: { vote: { promise: ballot, accepted, value }, floor }, answer };
+    if (isHigherBallot(ballot, promise) && isHigherBallot(ballot, accepted)) {
+      return { stored: { vote: { promise: ballot, accepted, value }, floor }, response };
     }
     // The same question again: it has its answer, and this would contradict it.
-    if (isSameBallot(ballot, promise) || isSameBallot(ballot, accepted)) return NOTHING;
-    return { held: undefined, answer: refusal(question, "behind", { promise }) };
+    if (isSameBallot(ballot, promise) || isSameBallot(ballot, accepted)) return NO_OP;
+    return { stored: undefined, response: rejection(request, "behind", { promise }) };
   }
 
-  accept({ vote, floor }: Held, question: Accept): Ruling {
-    const { id, ballot, next, value } = question;
+  accept({ vote, floor }: StoredRegister, request: Accept): AcceptorDecision {
+    const { id, ballot, next, value } = request;
     const promise = promiseOf({ vote, floor });
     const accepted = vote?.accepted ?? NO_BALLOT;
-    const answer = { kind: "accepted", id, ballot } as const;
+    const response = { kind: "accepted", id, ballot } as const;
     // A ballot stands for one value: this one is held already.
-    if (isSameBallot(ballot, accepted)) return { held: undefined, answer };
-    if (isAbove(promise, ballot) || !isAbove(ballot, accepted)) {
-      return { held: undefined, answer: refusal(question, "behind", { promise }) };
+    if (isSameBallot(ballot, accepted)) return { stored: undefined, response };
+    if (isHigherBallot(promise, ballot) || !isHigherBallot(ballot, accepted)) {
+      return { stored: undefined, response: rejection(request, "behind", { promise }) };
     }
     const promised = { counter: next, proposer: ballot.proposer };
-    return { held: { vote: { promise: promised, accepted: ballot, value }, floor }, answer };
+    return { stored: { vote: { promise: promised, accepted: ballot, value }, floor }, response };
   }
 
   /** All acceptors have accepted the tombstone of this ballot. */
-  remove({ vote, floor }: Held, ballot: Ballot): Ruling {
-    if (vote === undefined || !isSameBallot(vote.accepted, ballot)) return NOTHING;
-    if (!isTombstone(vote.value) || isAbove(vote.promise, ballot)) return NOTHING;
-    return { held: { vote: undefined, floor: higherBallot(floor, ballot) }, answer: undefined };
+  remove({ vote, floor }: StoredRegister, ballot: Ballot): AcceptorDecision {
+    if (vote === undefined || !isSameBallot(vote.accepted, ballot)) return NO_OP;
+    if (!isTombstone(vote.value) || isHigherBallot(vote.promise, ballot)) return NO_OP;
+    return { stored: { vote: undefined, floor: higherBallot(floor, ballot) }, response: undefined };
   }
 }
 
 /** Also for the caller, who judges epochs and owners, and tells its own epoch. */
-export function refusal(
+export function rejection(
   { id, epoch, ballot }: Prepare | Accept,
-  reason: VoteRefusal,
-  told: Partial<Pick<VoteRefused, "promise" | "epoch">> = {},
-): VoteRefused {
-  return { kind: "vote-refused", id, ballot, reason, promise: NO_BALLOT, epoch, ...told };
+  reason: VoteRejectionReason,
+  overrides: Partial<Pick<VoteRejected, "promise" | "epoch">> = {},
+): VoteRejected {
+  return { kind: "vote-rejected", id, ballot, reason, promise: NO_BALLOT, epoch, ...overrides };
 }

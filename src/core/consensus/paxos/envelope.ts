@@ -24,76 +24,85 @@ import { ByteReader, ByteWriter } from "../../base/bytes.ts";
 import { COUNTER_MAX } from "../../protocol/ballot.ts";
 
 const VERSION = 1;
-export const REMEMBERED_MAX = 8;
-const HEAD_BYTES = 16;
+export const OPERATION_HISTORY_MAX = 8;
+const HEADER_BYTES = 16;
 const OPERATION_BYTES = 15;
-const IDLE: number = COUNTER_MAX + 1;
+const NO_OP_OFFSET: number = COUNTER_MAX + 1;
 
-export interface DoneOperation {
+export interface AppliedOperation {
   readonly id: number;
   readonly counter: number;
   /** It has changed nothing, and never will. */
-  readonly isIdle?: true;
+  readonly isNoOp?: true;
 }
 
-export interface Envelope {
+export interface RegisterEnvelope {
   readonly value: Uint8Array | undefined;
-  readonly operations: readonly DoneOperation[];
-  readonly forgotten: number;
+  readonly operations: readonly AppliedOperation[];
+  readonly evictedCounter: number;
 }
 
 /** What an operation makes of a register; an idle one leaves the value. */
-export function changedBy(
-  before: Envelope,
-  operation: DoneOperation,
+export function applyOperation(
+  before: RegisterEnvelope,
+  operation: AppliedOperation,
   value: Uint8Array | undefined,
-): Envelope {
+): RegisterEnvelope {
   const operations = [operation, ...before.operations];
-  const dropped = operations.length > REMEMBERED_MAX ? operations.pop()!.counter : 0;
-  return { value, operations, forgotten: Math.max(before.forgotten, dropped) };
+  const dropped = operations.length > OPERATION_HISTORY_MAX ? operations.pop()!.counter : 0;
+  return { value, operations, evictedCounter: Math.max(before.evictedCounter, dropped) };
 }
 
-export function doneIn({ operations }: Envelope, id: number): DoneOperation | undefined {
+export function findOperation(
+  { operations }: RegisterEnvelope,
+  id: number,
+): AppliedOperation | undefined {
   return operations.find((operation) => operation.id === id);
 }
 
-export function encodeEnvelope({ value, operations, forgotten }: Envelope): Uint8Array {
-  assert(operations.length <= REMEMBERED_MAX, "{} operations remembered", operations.length);
+export function encodeEnvelope({
+  value,
+  operations,
+  evictedCounter,
+}: RegisterEnvelope): Uint8Array {
+  assert(operations.length <= OPERATION_HISTORY_MAX, "{} operations remembered", operations.length);
   const valueBytes = value?.length ?? 0;
-  const writer = new ByteWriter(HEAD_BYTES + operations.length * OPERATION_BYTES + valueBytes);
+  const writer = new ByteWriter(HEADER_BYTES + operations.length * OPERATION_BYTES + valueBytes);
   writer.u8(VERSION);
   writer.u8(value === undefined ? 0 : 1);
-  writer.varint(forgotten);
+  writer.varint(evictedCounter);
   writer.u8(operations.length);
-  for (const { id, counter, isIdle } of operations) {
+  for (const { id, counter, isNoOp } of operations) {
     writer.u64(id);
-    writer.varint(isIdle ? counter + IDLE : counter);
+    writer.varint(isNoOp ? counter + NO_OP_OFFSET : counter);
   }
   if (value !== undefined) writer.raw(value);
   return writer.finish();
 }
 
 /** Nothing for malformed bytes. The value is a view of them. */
-export function decodeEnvelope(bytes: Uint8Array): Envelope | undefined {
+export function decodeEnvelope(bytes: Uint8Array): RegisterEnvelope | undefined {
   const reader = new ByteReader(bytes);
   const version = reader.u8();
   const hasValue = reader.u8();
-  const forgotten = reader.varint();
+  const evictedCounter = reader.varint();
   const count = reader.u8();
-  if (version !== VERSION || hasValue > 1 || count > REMEMBERED_MAX) return undefined;
-  const operations: DoneOperation[] = [];
+  if (version !== VERSION || hasValue > 1 || count > OPERATION_HISTORY_MAX) return undefined;
+  const operations: AppliedOperation[] = [];
   while (operations.length < count) {
     const id = reader.u64();
     const counter = reader.varint();
-    if (reader.failed || counter > COUNTER_MAX + IDLE) return undefined;
+    if (reader.failed || counter > COUNTER_MAX + NO_OP_OFFSET) return undefined;
     operations.push(
-      counter < IDLE ? { id, counter } : { id, counter: counter - IDLE, isIdle: true },
+      counter < NO_OP_OFFSET
+        ? { id, counter }
+        : { id, counter: counter - NO_OP_OFFSET, isNoOp: true },
     );
   }
-  if (reader.failed || forgotten > COUNTER_MAX) return undefined;
+  if (reader.failed || evictedCounter > COUNTER_MAX) return undefined;
   if (hasValue === 0 && reader.remaining > 0) return undefined;
   const value = hasValue === 1 ? reader.raw(reader.remaining) : undefined;
-  return { value, operations, forgotten };
+  return { value, operations, evictedCounter };
 }
 
 /** Whether these bytes are an envelope without a value; quickly said. */

@@ -67,15 +67,15 @@ export interface Accepted {
  *     not-voting   what was promised or accepted here is lost, and not yet learned again
  *     not-owner    the register is not of this node
  */
-export const VOTE_REFUSALS = ["behind", "stale-epoch", "not-voting", "not-owner"] as const;
-export type VoteRefusal = (typeof VOTE_REFUSALS)[number];
+export const VOTE_REJECTION_REASONS = ["behind", "stale-epoch", "not-voting", "not-owner"] as const;
+export type VoteRejectionReason = (typeof VOTE_REJECTION_REASONS)[number];
 
-export interface VoteRefused {
-  readonly kind: "vote-refused";
+export interface VoteRejected {
+  readonly kind: "vote-rejected";
   readonly id: number;
   /** Of the question. */
   readonly ballot: Ballot;
-  readonly reason: VoteRefusal;
+  readonly reason: VoteRejectionReason;
   readonly promise: Ballot;
   /** Of the refuser. */
   readonly epoch: number;
@@ -88,6 +88,6 @@ export interface Remove {
   readonly ballot: Ballot;
 }
 
-export type RegisterQuestion = Prepare | Accept | Remove;
-export type RegisterAnswer = Promised | Accepted | VoteRefused;
-export type RegisterMessage = RegisterQuestion | RegisterAnswer;
+export type PaxosRequest = Prepare | Accept | Remove;
+export type PaxosResponse = Promised | Accepted | VoteRejected;
+export type PaxosMessage = PaxosRequest | PaxosResponse;

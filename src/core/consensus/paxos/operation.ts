@@ -4,18 +4,18 @@
  * To change it is to say what to make of its value. The same operation may be tried again, also by
  * another proposer: it is known by its id, and done once.
  */
-import type { Lack } from "./majorities.ts";
+import type { QuorumShortfall } from "./joint-quorum.ts";
 
 /**
  * Without side effects, and the same for the same value: it is called again after every refusal.
  * Nothing is an absent value, and to make it absent is to delete it.
  */
-export type Change = (current: Uint8Array | undefined) => Uint8Array | undefined | "keep";
+export type ChangeFunction = (current: Uint8Array | undefined) => Uint8Array | undefined | "keep";
 
-export interface ChangeOperation {
+export interface RegisterOperation {
   /** Of no other operation, ever, and the same whenever this one is tried again. */
   readonly id: number;
-  readonly change: Change;
+  readonly change: ChangeFunction;
   /** Of the unknown outcome of an earlier try; 0 when that is not known any more. */
   readonly since?: number;
 }
@@ -31,8 +31,8 @@ export type RegisterOutcome =
   | {
       readonly kind: "changed";
       readonly value: Uint8Array | undefined;
-      readonly isRepeated: boolean;
+      readonly isDuplicate: boolean;
     }
   | { readonly kind: "kept"; readonly value: Uint8Array | undefined }
-  | ({ readonly kind: "unavailable" } & Lack)
+  | ({ readonly kind: "unavailable" } & QuorumShortfall)
   | { readonly kind: "unknown"; readonly since: number };

@@ -2,33 +2,37 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { NO_BALLOT } from "../../protocol/ballot.ts";
 import { Random } from "../../base/random.ts";
-import type { RegisterQuestion } from "./messages.ts";
+import type { PaxosRequest } from "./messages.ts";
 import { keyOf } from "../../model/ring/key.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import { nodeId } from "../../model/ring/node-id.ts";
 import { Acceptor } from "./acceptor.ts";
-import type { Voters } from "./majorities.ts";
-import type { Change, ChangeOperation, RegisterOutcome } from "./operation.ts";
+import type { VoterSets } from "./joint-quorum.ts";
+import type { ChangeFunction, RegisterOperation, RegisterOutcome } from "./operation.ts";
 import { Proposal } from "./proposal.ts";
 import { Proposer } from "./proposer.ts";
-import { Removal } from "./removal.ts";
-import type { Held } from "./vote.ts";
+import { RegisterRemoval } from "./removal.ts";
+import type { StoredRegister } from "./acceptor-state.ts";
 
 const [A, B, C, D] = ["a", "b", "c", "d"].map(nodeId) as [NodeId, NodeId, NodeId, NodeId];
 const KEY = keyOf("b", "k");
-const CONFIG = { roundMs: 100, restMs: 10, restMsMax: 40 };
+const CONFIG = { roundTimeoutMs: 100, backoffMs: 10, backoffMsMax: 40 };
 const TIMEOUT_MS = 1_000;
-const EVERYBODY = [A, B, C, D];
+const ALL_ACCEPTORS = [A, B, C, D];
 
 /** Acceptors that hold what they held, and a way to let questions through to some of them. */
-class Table {
-  readonly held: Map<NodeId, Held> = new Map();
-  readonly away: Set<NodeId> = new Set();
-  readonly sent: { readonly to: NodeId; readonly question: RegisterQuestion }[] = [];
+class Harness {
+  readonly stored: Map<NodeId, StoredRegister> = new Map();
+  readonly down: Set<NodeId> = new Set();
+  readonly sent: { readonly to: NodeId; readonly request: PaxosRequest }[] = [];
   now = 0;
   #nextId = 1;
 
-  propose(proposer: Proposer, operation?: ChangeOperation, voters: Voters = [[A, B, C]]): Proposal {
+  propose(
+    proposer: Proposer,
+    operation?: RegisterOperation,
+    voters: VoterSets = [[A, B, C]],
+  ): Proposal {
     const proposal = new Proposal(
       {
         id: this.#nextId++,
@@ -38,8 +42,8 @@ class Table {
         config: CONFIG,
         proposer,
         random: new Random(1),
-        isUp: (acceptor) => !this.away.has(acceptor),
-        send: (to, question) => this.sent.push({ to, question }),
+        isUp: (acceptor) => !this.down.has(acceptor),
+        send: (to, request) => this.sent.push({ to, request }),
       },
       { epoch: 1, voters },
     );
@@ -47,37 +51,39 @@ class Table {
     return proposal;
   }
 
-  removal(proposer: Proposer): Removal {
-    const setup = { id: this.#nextId++, key: KEY, proposer, isUp: () => true };
-    const send = (to: NodeId, question: RegisterQuestion): unknown =>
-      this.sent.push({ to, question });
-    const removal = new Removal({ ...setup, send }, { epoch: 1, voters: [[A, B, C]] });
+  removal(proposer: Proposer): RegisterRemoval {
+    const deps = { id: this.#nextId++, key: KEY, proposer, isUp: () => true };
+    const send = (to: NodeId, request: PaxosRequest): unknown => this.sent.push({ to, request });
+    const removal = new RegisterRemoval({ ...deps, send }, { epoch: 1, voters: [[A, B, C]] });
     removal.start();
     return removal;
   }
 
   /** Everything under way arrives at these and nowhere else; what they say arrives as well. */
-  deliver(target: Proposal | Removal, reached: readonly NodeId[] = EVERYBODY): readonly string[] {
-    const kinds = this.sent.map(({ question }) => question.kind);
-    for (const { to, question } of this.sent.splice(0)) {
+  deliver(
+    target: Proposal | RegisterRemoval,
+    reached: readonly NodeId[] = ALL_ACCEPTORS,
+  ): readonly string[] {
+    const kinds = this.sent.map(({ request }) => request.kind);
+    for (const { to, request } of this.sent.splice(0)) {
       if (!reached.includes(to)) continue;
-      const held = this.held.get(to) ?? { vote: undefined, floor: NO_BALLOT };
-      const ruling = new Acceptor().judge(held, question);
-      if (ruling.held !== undefined) this.held.set(to, ruling.held);
-      const { answer } = ruling;
-      if (answer === undefined) continue;
-      if (target instanceof Removal) {
-        if (answer.kind === "promised") target.onPromised(to, answer);
-        else if (answer.kind === "accepted") target.onAccepted(to, answer);
-        else target.onRefused(to, answer);
-      } else if (answer.kind === "promised") target.onPromised(this.now, to, answer);
-      else if (answer.kind === "accepted") target.onAccepted(this.now, to, answer);
-      else target.onRefused(this.now, to, answer);
+      const stored = this.stored.get(to) ?? { vote: undefined, floor: NO_BALLOT };
+      const decision = new Acceptor().handle(stored, request);
+      if (decision.stored !== undefined) this.stored.set(to, decision.stored);
+      const { response } = decision;
+      if (response === undefined) continue;
+      if (target instanceof RegisterRemoval) {
+        if (response.kind === "promised") target.onPromised(to, response);
+        else if (response.kind === "accepted") target.onAccepted(to, response);
+        else target.onRejected(to, response);
+      } else if (response.kind === "promised") target.onPromised(this.now, to, response);
+      else if (response.kind === "accepted") target.onAccepted(this.now, to, response);
+      else target.onRejected(this.now, to, response);
     }
     return [...new Set(kinds)];
   }
 
-  finish(proposal: Proposal, reached: readonly NodeId[] = EVERYBODY): RegisterOutcome {
+  finish(proposal: Proposal, reached: readonly NodeId[] = ALL_ACCEPTORS): RegisterOutcome {
     while (proposal.outcome === undefined) {
       this.deliver(proposal, reached);
       if (proposal.outcome !== undefined || this.sent.length > 0) continue;
@@ -89,187 +95,196 @@ class Table {
 }
 
 const to =
-  (value: number): Change =>
+  (value: number): ChangeFunction =>
   () =>
     Uint8Array.of(value);
 const from =
-  (expected: number, value: number): Change =>
+  (expected: number, value: number): ChangeFunction =>
   (current) =>
     current?.[0] === expected ? Uint8Array.of(value) : "keep";
-const kept = (value: number): RegisterOutcome => ({ kind: "kept", value: Uint8Array.of(value) });
-const changed = (value: number, isRepeated = false): RegisterOutcome => ({
+const unchanged = (value: number): RegisterOutcome => ({
+  kind: "kept",
+  value: Uint8Array.of(value),
+});
+const changed = (value: number, isDuplicate = false): RegisterOutcome => ({
   kind: "changed",
   value: Uint8Array.of(value),
-  isRepeated,
+  isDuplicate,
 });
 
 test("proposal: a change takes two rounds, and the next of the same proposer one", () => {
-  const table = new Table();
+  const harness = new Harness();
   const proposer = new Proposer(1, 1_000);
-  const first = table.propose(proposer, { id: 1, change: to(1) });
-  assert.deepEqual(table.deliver(first), ["prepare"]);
-  assert.deepEqual(table.deliver(first), ["accept"]);
+  const first = harness.propose(proposer, { id: 1, change: to(1) });
+  assert.deepEqual(harness.deliver(first), ["prepare"]);
+  assert.deepEqual(harness.deliver(first), ["accept"]);
   assert.deepEqual(first.outcome, changed(1));
-  const second = table.propose(proposer, { id: 2, change: from(1, 2) });
-  assert.deepEqual(table.deliver(second), ["accept"]);
+  const second = harness.propose(proposer, { id: 2, change: from(1, 2) });
+  assert.deepEqual(harness.deliver(second), ["accept"]);
   assert.deepEqual(second.outcome, changed(2));
 });
 
 test("proposal: a turn is used once, whatever comes of it", () => {
-  const table = new Table();
+  const harness = new Harness();
   const proposer = new Proposer(1, 1_000);
-  table.finish(table.propose(proposer, { id: 1, change: to(1) }));
-  const second = table.propose(proposer, { id: 2, change: to(2) });
-  assert.deepEqual(table.deliver(second, [A]), ["accept"]);
-  const third = table.propose(proposer, { id: 3, change: to(3) });
-  assert.deepEqual(table.deliver(third), ["prepare"]);
+  harness.finish(harness.propose(proposer, { id: 1, change: to(1) }));
+  const second = harness.propose(proposer, { id: 2, change: to(2) });
+  assert.deepEqual(harness.deliver(second, [A]), ["accept"]);
+  const third = harness.propose(proposer, { id: 3, change: to(3) });
+  assert.deepEqual(harness.deliver(third), ["prepare"]);
 });
 
 test("proposal: a read of what a majority holds takes one round, and stores nothing", () => {
-  const table = new Table();
+  const harness = new Harness();
   const proposer = new Proposer(1, 0);
-  assert.deepEqual(table.finish(table.propose(proposer)), { kind: "kept", value: undefined });
-  assert.equal(table.held.size, 0);
-  table.finish(table.propose(proposer, { id: 1, change: to(1) }));
-  const before = new Map(table.held);
-  const read = table.propose(proposer);
-  assert.deepEqual(table.deliver(read), ["prepare"]);
-  assert.deepEqual(read.outcome, kept(1));
-  assert.deepEqual(table.held, before);
+  assert.deepEqual(harness.finish(harness.propose(proposer)), { kind: "kept", value: undefined });
+  assert.equal(harness.stored.size, 0);
+  harness.finish(harness.propose(proposer, { id: 1, change: to(1) }));
+  const before = new Map(harness.stored);
+  const read = harness.propose(proposer);
+  assert.deepEqual(harness.deliver(read), ["prepare"]);
+  assert.deepEqual(read.outcome, unchanged(1));
+  assert.deepEqual(harness.stored, before);
 });
 
 test("proposal: what few have accepted is accepted by a majority before it is told", () => {
-  const table = new Table();
+  const harness = new Harness();
   const proposer = new Proposer(1, 0);
-  table.finish(table.propose(proposer, { id: 1, change: to(1) }));
-  const lost = table.propose(proposer, { id: 2, change: to(2) });
-  table.deliver(lost);
-  table.deliver(lost, [A]);
+  harness.finish(harness.propose(proposer, { id: 1, change: to(1) }));
+  const lost = harness.propose(proposer, { id: 2, change: to(2) });
+  harness.deliver(lost);
+  harness.deliver(lost, [A]);
   // B and C agree on the first; with A, somebody holds more than they do.
-  assert.deepEqual(table.finish(table.propose(proposer), [B, C]), kept(1));
-  assert.deepEqual(table.finish(table.propose(proposer), [A, B]), kept(2));
-  assert.deepEqual(table.finish(table.propose(proposer), [B, C]), kept(2));
+  assert.deepEqual(harness.finish(harness.propose(proposer), [B, C]), unchanged(1));
+  assert.deepEqual(harness.finish(harness.propose(proposer), [A, B]), unchanged(2));
+  assert.deepEqual(harness.finish(harness.propose(proposer), [B, C]), unchanged(2));
 });
 
 test("proposal: a condition that turns false ends what was accepted before", () => {
-  const table = new Table();
+  const harness = new Harness();
   const [mine, other] = [new Proposer(1, 0), new Proposer(2, 0)];
-  table.finish(table.propose(mine, { id: 1, change: to(1) }));
-  const change = table.propose(mine, { id: 2, change: from(1, 2) });
-  table.deliver(change);
-  table.deliver(change, [A]);
+  harness.finish(harness.propose(mine, { id: 1, change: to(1) }));
+  const change = harness.propose(mine, { id: 2, change: from(1, 2) });
+  harness.deliver(change);
+  harness.deliver(change, [A]);
   assert.deepEqual(
-    table.finish(table.propose(other, { id: 3, change: to(3) }), [B, C]),
+    harness.finish(harness.propose(other, { id: 3, change: to(3) }), [B, C]),
     changed(3),
   );
-  assert.deepEqual(table.finish(change, [B, C]), kept(3));
-  assert.deepEqual(table.finish(table.propose(other), [A, B]), kept(3));
+  assert.deepEqual(harness.finish(change, [B, C]), unchanged(3));
+  assert.deepEqual(harness.finish(harness.propose(other), [A, B]), unchanged(3));
 });
 
 test("proposal: without a majority nothing has happened, or nobody knows", () => {
-  const table = new Table();
+  const harness = new Harness();
   const proposer = new Proposer(1, 0);
-  table.away.add(A).add(B);
+  harness.down.add(A).add(B);
   const needs = { needed: 2, got: 0 };
-  const hopeless = table.propose(proposer, { id: 1, change: to(1) });
-  assert.deepEqual(hopeless.outcome, { kind: "unavailable", ...needs }, "at once");
-  table.away.clear();
-  const silent = table.finish(table.propose(proposer, { id: 2, change: to(2) }), []);
-  assert.deepEqual(silent, { kind: "unavailable", ...needs });
-  assert.equal(table.now, TIMEOUT_MS);
-  const change = table.propose(proposer, { id: 3, change: to(3) });
-  table.deliver(change);
-  const unknown = table.finish(change, [C]);
+  const unreachable = harness.propose(proposer, { id: 1, change: to(1) });
+  assert.deepEqual(unreachable.outcome, { kind: "unavailable", ...needs }, "at once");
+  harness.down.clear();
+  const unresponsive = harness.finish(harness.propose(proposer, { id: 2, change: to(2) }), []);
+  assert.deepEqual(unresponsive, { kind: "unavailable", ...needs });
+  assert.equal(harness.now, TIMEOUT_MS);
+  const change = harness.propose(proposer, { id: 3, change: to(3) });
+  harness.deliver(change);
+  const unknown = harness.finish(change, [C]);
   assert.equal(unknown.kind, "unknown");
 });
 
 test("proposal: a change that is tried again is done once, also by another proposer", () => {
-  const table = new Table();
+  const harness = new Harness();
   const [mine, other] = [new Proposer(1, 0), new Proposer(2, 0)];
-  const change = table.propose(mine, { id: 1, change: to(1) });
-  table.deliver(change);
-  table.deliver(change, [A]);
-  const unknown = table.finish(change, []);
+  const change = harness.propose(mine, { id: 1, change: to(1) });
+  harness.deliver(change);
+  harness.deliver(change, [A]);
+  const unknown = harness.finish(change, []);
   assert.ok(unknown.kind === "unknown");
   const { since } = unknown;
   const again = { id: 1, change: to(1), since };
-  assert.deepEqual(table.finish(table.propose(other, again), [A, B]), changed(1, true));
-  table.finish(table.propose(other, { id: 2, change: to(2) }));
-  assert.deepEqual(table.finish(table.propose(other, again)), changed(2, true));
-  for (let id = 3; id <= 9; id++) table.finish(table.propose(other, { id, change: to(id) }));
-  assert.deepEqual(table.finish(table.propose(other, again)), unknown, "too many came between");
-  assert.deepEqual(table.finish(table.propose(other)), kept(9));
+  assert.deepEqual(harness.finish(harness.propose(other, again), [A, B]), changed(1, true));
+  harness.finish(harness.propose(other, { id: 2, change: to(2) }));
+  assert.deepEqual(harness.finish(harness.propose(other, again)), changed(2, true));
+  for (let id = 3; id <= 9; id++) harness.finish(harness.propose(other, { id, change: to(id) }));
+  assert.deepEqual(harness.finish(harness.propose(other, again)), unknown, "too many came between");
+  assert.deepEqual(harness.finish(harness.propose(other)), unchanged(9));
 });
 
 test("proposal: what had nothing to change when it was tried again is not done by an earlier try", () => {
-  const table = new Table();
-  const create: ChangeOperation = {
+  const harness = new Harness();
+  const create: RegisterOperation = {
     id: 1,
     change: (current) => (current === undefined ? Uint8Array.of(1) : "keep"),
   };
   const [proposer, other] = [new Proposer(1, 0), new Proposer(2, 0)];
-  const early = table.propose(proposer, create);
-  table.finish(table.propose(other, { id: 2, change: to(2) }));
-  assert.deepEqual(table.finish(table.propose(other, { ...create, since: 1 })), kept(2));
-  table.finish(table.propose(other, { id: 3, change: () => undefined }));
-  assert.deepEqual(table.finish(early), { kind: "kept", value: undefined });
+  const early = harness.propose(proposer, create);
+  harness.finish(harness.propose(other, { id: 2, change: to(2) }));
+  assert.deepEqual(harness.finish(harness.propose(other, { ...create, since: 1 })), unchanged(2));
+  harness.finish(harness.propose(other, { id: 3, change: () => undefined }));
+  assert.deepEqual(harness.finish(early), { kind: "kept", value: undefined });
 });
 
 test("proposal: while one set takes over from another, a majority of each is needed", () => {
-  const table = new Table();
+  const harness = new Harness();
   const proposer = new Proposer(1, 0);
   const voters = [
     [A, B, C],
     [B, C, D],
   ];
   const operation = { id: 1, change: to(1) };
-  const alone = table.propose(proposer, operation, voters);
-  assert.equal(table.finish(alone, [A, B]).kind, "unavailable");
-  assert.deepEqual(table.finish(table.propose(proposer, operation, voters), [A, B, D]), changed(1));
+  const alone = harness.propose(proposer, operation, voters);
+  assert.equal(harness.finish(alone, [A, B]).kind, "unavailable");
+  assert.deepEqual(
+    harness.finish(harness.propose(proposer, operation, voters), [A, B, D]),
+    changed(1),
+  );
 });
 
 test("proposal: a read carries the value over to those who take over", () => {
-  const table = new Table();
+  const harness = new Harness();
   const proposer = new Proposer(1, 0);
-  table.finish(table.propose(proposer, { id: 1, change: to(1) }));
-  assert.deepEqual(table.finish(table.propose(proposer, undefined, [[A, B, C], [D]])), kept(1));
-  assert.deepEqual(table.finish(table.propose(proposer, undefined, [[D]])), kept(1));
+  harness.finish(harness.propose(proposer, { id: 1, change: to(1) }));
+  assert.deepEqual(
+    harness.finish(harness.propose(proposer, undefined, [[A, B, C], [D]])),
+    unchanged(1),
+  );
+  assert.deepEqual(harness.finish(harness.propose(proposer, undefined, [[D]])), unchanged(1));
 });
 
 test("proposal: in a new epoch the answers of the one before count no more", () => {
-  const table = new Table();
-  const proposal = table.propose(new Proposer(1, 0), { id: 1, change: to(1) });
-  table.deliver(proposal, [A]);
-  proposal.onElectorate(table.now, { epoch: 2, voters: [[A, B, D]] });
+  const harness = new Harness();
+  const proposal = harness.propose(new Proposer(1, 0), { id: 1, change: to(1) });
+  harness.deliver(proposal, [A]);
+  proposal.onAcceptorSet(harness.now, { epoch: 2, voters: [[A, B, D]] });
   assert.deepEqual(
-    table.sent.map(({ to: target, question }) => [target, question.epoch]),
+    harness.sent.map(({ to: target, request }) => [target, request.epoch]),
     [A, B, D].map((acceptor) => [acceptor, 2]),
   );
-  table.deliver(proposal, [B]);
-  assert.equal(table.sent.length, 0);
-  assert.deepEqual(table.finish(proposal), changed(1));
+  harness.deliver(proposal, [B]);
+  assert.equal(harness.sent.length, 0);
+  assert.deepEqual(harness.finish(proposal), changed(1));
 });
 
 test("removal: a tombstone that all accept is gone, and its ballot is the floor", () => {
-  const table = new Table();
+  const harness = new Harness();
   const proposer = new Proposer(1, 0);
-  table.finish(table.propose(proposer, { id: 1, change: to(1) }));
-  const early = table.removal(proposer);
-  table.deliver(early);
+  harness.finish(harness.propose(proposer, { id: 1, change: to(1) }));
+  const early = harness.removal(proposer);
+  harness.deliver(early);
   assert.equal(early.outcome, "kept");
-  table.finish(table.propose(proposer, { id: 2, change: () => undefined }));
-  const lonely = table.removal(proposer);
-  table.deliver(lonely);
-  table.deliver(lonely, [A, B]);
-  assert.equal(lonely.outcome, undefined, "one has not answered");
-  const removal = table.removal(proposer);
+  harness.finish(harness.propose(proposer, { id: 2, change: () => undefined }));
+  const isolated = harness.removal(proposer);
+  harness.deliver(isolated);
+  harness.deliver(isolated, [A, B]);
+  assert.equal(isolated.outcome, undefined, "one has not answered");
+  const removal = harness.removal(proposer);
   for (const kind of ["prepare", "accept", "remove"]) {
-    assert.deepEqual(table.deliver(removal), [kind]);
+    assert.deepEqual(harness.deliver(removal), [kind]);
   }
   assert.equal(removal.outcome, "removed");
-  for (const { vote, floor } of table.held.values()) {
+  for (const { vote, floor } of harness.stored.values()) {
     assert.equal(vote, undefined);
     assert.ok(floor.counter > 0);
   }
-  assert.deepEqual(table.finish(table.propose(proposer)), { kind: "kept", value: undefined });
+  assert.deepEqual(harness.finish(harness.propose(proposer)), { kind: "kept", value: undefined });
 });

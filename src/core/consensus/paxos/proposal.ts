@@ -19,21 +19,42 @@ import type { Random } from "../../base/random.ts";
 import type { Key } from "../../model/ring/key.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import { type Ballot, isSameBallot, NO_BALLOT } from "../../protocol/ballot.ts";
-import { type Envelope, changedBy, decodeEnvelope, doneIn, encodeEnvelope } from "./envelope.ts";
-import type { Accepted, Promised, VoteRefused } from "./messages.ts";
-import type { ChangeOperation, RegisterOutcome } from "./operation.ts";
+import {
+  type RegisterEnvelope,
+  applyOperation,
+  decodeEnvelope,
+  findOperation,
+  encodeEnvelope,
+} from "./envelope.ts";
+import type { Accepted, Promised, VoteRejected } from "./messages.ts";
+import type { RegisterOperation, RegisterOutcome } from "./operation.ts";
 import type { Proposer } from "./proposer.ts";
-import type { RegisterConfig } from "./register-config.ts";
-import { type Electorate, type Mail, Round } from "./round.ts";
-import { Survey } from "./survey.ts";
+import { type AcceptorSet, type PaxosTransport, PaxosRound } from "./round.ts";
+import { PromiseSet } from "./promise-set.ts";
 
-export interface ProposalSetup extends Mail {
+/** How long the proposals of a register wait for others, and for each other. */
+
+interface RegisterConfig {
+  /** What takes longer is begun anew under a higher ballot, and may then take twice as long. */
+  readonly roundTimeoutMs: number;
+  /** After a refusal a proposal rests up to so long, and up to twice that after the next. */
+  readonly backoffMs: number;
+  readonly backoffMsMax: number;
+}
+
+export const DEFAULT_REGISTER_CONFIG: RegisterConfig = {
+  roundTimeoutMs: 250,
+  backoffMs: 4,
+  backoffMsMax: 500,
+};
+
+export interface ProposalDeps extends PaxosTransport {
   /** Comes back with every answer; of no other proposal of this node. */
   readonly id: number;
   readonly key: Key;
   readonly deadlineAt: Instant;
   /** Nothing for a read. */
-  readonly operation: ChangeOperation | undefined;
+  readonly operation: RegisterOperation | undefined;
   readonly config: RegisterConfig;
   readonly proposer: Proposer;
   readonly random: Random;
@@ -47,34 +68,34 @@ interface Intent {
   readonly next: Ballot | undefined;
 }
 
-type Phase = "looking" | "preparing" | "accepting" | "resting" | "over";
+type Phase = "reading" | "preparing" | "accepting" | "backoff" | "done";
 
 const NEVER = Number.POSITIVE_INFINITY;
 /** When a majority has been heard, a look waits for the others for this part of a round. */
-const LOOKS_A_ROUND = 8;
+const READ_WAIT_DIVISOR = 8;
 
 export class Proposal {
-  readonly #setup: ProposalSetup;
-  #electorate: Electorate;
-  #phase: Phase = "resting";
-  #round: Round;
-  #survey: Survey;
+  readonly #deps: ProposalDeps;
+  #acceptorSet: AcceptorSet;
+  #phase: Phase = "backoff";
+  #round: PaxosRound;
+  #promises: PromiseSet;
   #intent: Intent | undefined = undefined;
   /** Under this counter the change was first sent to be accepted: from then on it may happen. */
   #since: number | undefined;
   #wakeAt: Instant = NEVER;
-  #roundMs: number;
-  #restMs: number;
+  #roundTimeoutMs: number;
+  #backoffMs: number;
   #outcome: RegisterOutcome | undefined = undefined;
 
-  constructor(setup: ProposalSetup, electorate: Electorate) {
-    this.#setup = setup;
-    this.#electorate = electorate;
-    this.#round = new Round(NO_BALLOT, electorate.voters);
-    this.#survey = new Survey(electorate.voters);
-    this.#since = setup.operation?.since;
-    this.#roundMs = setup.config.roundMs;
-    this.#restMs = setup.config.restMs;
+  constructor(deps: ProposalDeps, acceptorSet: AcceptorSet) {
+    this.#deps = deps;
+    this.#acceptorSet = acceptorSet;
+    this.#round = new PaxosRound(NO_BALLOT, acceptorSet.voters);
+    this.#promises = new PromiseSet(acceptorSet.voters);
+    this.#since = deps.operation?.since;
+    this.#roundTimeoutMs = deps.config.roundTimeoutMs;
+    this.#backoffMs = deps.config.backoffMs;
   }
 
   get outcome(): RegisterOutcome | undefined {
@@ -83,93 +104,98 @@ export class Proposal {
 
   /** When `onDeadline` is to be called. */
   get dueAt(): Instant {
-    return this.#phase === "over" ? NEVER : Math.min(this.#wakeAt, this.#setup.deadlineAt);
+    return this.#phase === "done" ? NEVER : Math.min(this.#wakeAt, this.#deps.deadlineAt);
   }
 
   start(now: Instant): void {
-    const { key, operation, proposer } = this.#setup;
-    if (operation === undefined) return this.#ask(now, "looking", NO_BALLOT);
-    const turn = proposer.takeTurn(key, this.#electorate.epoch);
-    const envelope = turn === undefined ? undefined : decodeEnvelope(turn.value);
-    if (turn === undefined || envelope === undefined) return this.#prepare(now);
-    this.#decide(now, turn.ballot, envelope, false);
+    const { key, operation, proposer } = this.#deps;
+    if (operation === undefined) return this.#sendPrepare(now, "reading", NO_BALLOT);
+    const prepared = proposer.takePrepared(key, this.#acceptorSet.epoch);
+    const envelope = prepared === undefined ? undefined : decodeEnvelope(prepared.value);
+    if (prepared === undefined || envelope === undefined) return this.#prepare(now);
+    this.#decide(now, prepared.ballot, envelope, false);
   }
 
   onPromised(now: Instant, from: NodeId, promised: Promised): void {
-    if (this.#phase !== "looking" && this.#phase !== "preparing") return;
+    if (this.#phase !== "reading" && this.#phase !== "preparing") return;
     if (!isSameBallot(promised.ballot, this.#round.ballot)) return;
-    if (this.#survey.add(from, promised)) this.#round.onYes(from);
-    else this.#round.onNo(from);
-    this.#onAnswer(now);
+    if (this.#promises.add(from, promised)) this.#round.onAck(from);
+    else this.#round.onNack(from);
+    this.#onResponse(now);
   }
 
   onAccepted(now: Instant, from: NodeId, accepted: Accepted): void {
     if (this.#phase !== "accepting" || !isSameBallot(accepted.ballot, this.#round.ballot)) return;
-    this.#round.onYes(from);
-    this.#onAnswer(now);
+    this.#round.onAck(from);
+    this.#onResponse(now);
   }
 
   /** When the epoch was refused, and the caller knows a later one, `onElectorate` follows. */
-  onRefused(now: Instant, from: NodeId, refused: VoteRefused): void {
-    this.#setup.proposer.onSeen(refused.promise);
-    if (!this.#isAsking || !isSameBallot(refused.ballot, this.#round.ballot)) return;
-    if (refused.reason === "not-voting") this.#round.onAway(from);
-    else this.#round.onNo(from);
-    this.#onAnswer(now);
+  onRejected(now: Instant, from: NodeId, rejected: VoteRejected): void {
+    this.#deps.proposer.onSeen(rejected.promise);
+    if (!this.#isInRound || !isSameBallot(rejected.ballot, this.#round.ballot)) return;
+    if (rejected.reason === "not-voting") this.#round.onUnavailable(from);
+    else this.#round.onNack(from);
+    this.#onResponse(now);
   }
 
   /** What it was asked may not have arrived, or its answer may not. */
-  onLost(now: Instant, acceptor: NodeId): void {
-    if (!this.#isAsking) return;
-    this.#round.onAway(acceptor);
-    this.#onAnswer(now);
+  onDisconnected(now: Instant, acceptor: NodeId): void {
+    if (!this.#isInRound) return;
+    this.#round.onUnavailable(acceptor);
+    this.#onResponse(now);
   }
 
   /** Others vote from now on. What was answered before counts no more. */
-  onElectorate(now: Instant, electorate: Electorate): void {
-    if (this.#phase === "over" || electorate.epoch <= this.#electorate.epoch) return;
-    this.#electorate = electorate;
+  onAcceptorSet(now: Instant, acceptorSet: AcceptorSet): void {
+    if (this.#phase === "done" || acceptorSet.epoch <= this.#acceptorSet.epoch) return;
+    this.#acceptorSet = acceptorSet;
     this.#prepare(now);
   }
 
   onDeadline(now: Instant): void {
-    if (this.#phase === "over") return;
-    if (now >= this.#setup.deadlineAt) return this.#giveUp();
+    if (this.#phase === "done") return;
+    if (now >= this.#deps.deadlineAt) return this.#fail();
     if (now < this.#wakeAt) return;
-    if (this.#isAsking) this.#roundMs *= 2;
+    if (this.#isInRound) this.#roundTimeoutMs *= 2;
     this.#prepare(now);
   }
 
-  get #isAsking(): boolean {
-    return this.#phase !== "resting" && this.#phase !== "over";
+  get #isInRound(): boolean {
+    return this.#phase !== "backoff" && this.#phase !== "done";
   }
 
-  #onAnswer(now: Instant): void {
+  #onResponse(now: Instant): void {
     const { ballot, isMet, isImpossible, isComplete } = this.#round;
-    const { envelope } = this.#survey;
+    const { envelope } = this.#promises;
     if (isImpossible) return this.#onNoMajority(now);
     if (!isMet) return;
     if (this.#phase === "accepting") return this.#onMajority();
-    const isSettled = this.#survey.isSettled;
-    if (this.#phase === "preparing") this.#decide(now, ballot, envelope, isSettled);
-    else if (isSettled) this.#finish({ kind: "kept", value: envelope.value });
-    else if (isComplete || !this.#survey.maySettle) this.#prepare(now);
+    const isChosen = this.#promises.isChosen;
+    if (this.#phase === "preparing") this.#decide(now, ballot, envelope, isChosen);
+    else if (isChosen) this.#finish({ kind: "kept", value: envelope.value });
+    else if (isComplete || !this.#promises.mayBeChosen) this.#prepare(now);
     // Those who are silent may hold it too, and settle it; or be away.
-    else this.#wakeAt = Math.min(this.#wakeAt, now + this.#setup.config.roundMs / LOOKS_A_ROUND);
+    else {
+      this.#wakeAt = Math.min(
+        this.#wakeAt,
+        now + this.#deps.config.roundTimeoutMs / READ_WAIT_DIVISOR,
+      );
+    }
   }
 
   #prepare(now: Instant): void {
-    const ballot = this.#setup.proposer.next();
-    if (ballot === undefined) return this.#giveUp();
-    this.#ask(now, "preparing", ballot);
+    const ballot = this.#deps.proposer.next();
+    if (ballot === undefined) return this.#fail();
+    this.#sendPrepare(now, "preparing", ballot);
   }
 
-  #ask(now: Instant, phase: "looking" | "preparing", ballot: Ballot): void {
-    const { id, key } = this.#setup;
-    const { epoch, voters } = this.#electorate;
-    this.#survey = new Survey(voters);
-    this.#begin(now, phase, ballot);
-    this.#round.ask(this.#setup, { kind: "prepare", id, epoch, key, ballot });
+  #sendPrepare(now: Instant, phase: "reading" | "preparing", ballot: Ballot): void {
+    const { id, key } = this.#deps;
+    const { epoch, voters } = this.#acceptorSet;
+    this.#promises = new PromiseSet(voters);
+    this.#startRound(now, phase, ballot);
+    this.#round.broadcast(this.#deps, { kind: "prepare", id, epoch, key, ballot });
     if (this.#round.isImpossible) this.#onNoMajority(now);
   }
 
@@ -177,75 +203,83 @@ export class Proposal {
    * A majority has promised the ballot, and this is the last that any of them has accepted.
    * `isSettled`: a majority holds exactly this.
    */
-  #decide(now: Instant, ballot: Ballot, envelope: Envelope, isSettled: boolean): void {
-    const { operation, proposer } = this.#setup;
+  #decide(now: Instant, ballot: Ballot, envelope: RegisterEnvelope, isChosen: boolean): void {
+    const { operation, proposer } = this.#deps;
     const { value } = envelope;
     const { counter } = ballot;
-    const earlier = operation === undefined ? undefined : doneIn(envelope, operation.id);
-    const isRepeated = earlier !== undefined && earlier.isIdle === undefined;
-    if (earlier === undefined && this.#since !== undefined && envelope.forgotten >= this.#since) {
-      return this.#giveUp();
+    const earlier = operation === undefined ? undefined : findOperation(envelope, operation.id);
+    const isDuplicate = earlier !== undefined && earlier.isNoOp === undefined;
+    if (
+      earlier === undefined &&
+      this.#since !== undefined &&
+      envelope.evictedCounter >= this.#since
+    ) {
+      return this.#fail();
     }
-    const isOver = operation === undefined || earlier !== undefined;
-    const changed = isOver ? "keep" : operation.change(value);
+    const isReadOnly = operation === undefined || earlier !== undefined;
+    const changed = isReadOnly ? "keep" : operation.change(value);
     if (changed === "keep") {
-      const outcome = isRepeated
-        ? ({ kind: "changed", value, isRepeated } as const)
+      const outcome = isDuplicate
+        ? ({ kind: "changed", value, isDuplicate } as const)
         : ({ kind: "kept", value } as const);
       // What fewer have accepted of an earlier try would be found later, and be done after all.
-      if (isSettled && (isOver || this.#since === undefined)) return this.#finish(outcome);
-      const isLeft = !isOver && operation.since !== undefined;
-      const kept = isLeft
-        ? changedBy(envelope, { id: operation.id, counter, isIdle: true }, value)
+      if (isChosen && (isReadOnly || this.#since === undefined)) return this.#finish(outcome);
+      const recordsNoOp = !isReadOnly && operation.since !== undefined;
+      const unchanged = recordsNoOp
+        ? applyOperation(envelope, { id: operation.id, counter, isNoOp: true }, value)
         : envelope;
-      return this.#accept(now, ballot, { value: encodeEnvelope(kept), outcome, next: undefined });
+      return this.#accept(now, ballot, {
+        value: encodeEnvelope(unchanged),
+        outcome,
+        next: undefined,
+      });
     }
     this.#since ??= counter;
-    const done = changedBy(envelope, { id: operation!.id, counter }, changed);
-    const outcome = { kind: "changed", value: changed, isRepeated } as const;
-    this.#accept(now, ballot, { value: encodeEnvelope(done), outcome, next: proposer.next() });
+    const updated = applyOperation(envelope, { id: operation!.id, counter }, changed);
+    const outcome = { kind: "changed", value: changed, isDuplicate } as const;
+    this.#accept(now, ballot, { value: encodeEnvelope(updated), outcome, next: proposer.next() });
   }
 
   #accept(now: Instant, ballot: Ballot, intent: Intent): void {
-    const { id, key } = this.#setup;
-    const { epoch } = this.#electorate;
+    const { id, key } = this.#deps;
+    const { epoch } = this.#acceptorSet;
     const next = intent.next?.counter ?? ballot.counter;
     this.#intent = intent;
-    this.#begin(now, "accepting", ballot);
+    this.#startRound(now, "accepting", ballot);
     const { value } = intent;
-    this.#round.ask(this.#setup, { kind: "accept", id, epoch, key, ballot, next, value });
+    this.#round.broadcast(this.#deps, { kind: "accept", id, epoch, key, ballot, next, value });
     if (this.#round.isImpossible) this.#onNoMajority(now);
   }
 
-  #begin(now: Instant, phase: Phase, ballot: Ballot): void {
+  #startRound(now: Instant, phase: Phase, ballot: Ballot): void {
     this.#phase = phase;
-    this.#round = new Round(ballot, this.#electorate.voters);
-    this.#wakeAt = now + this.#roundMs;
+    this.#round = new PaxosRound(ballot, this.#acceptorSet.voters);
+    this.#wakeAt = now + this.#roundTimeoutMs;
   }
 
   #onMajority(): void {
-    const { key, proposer } = this.#setup;
+    const { key, proposer } = this.#deps;
     const { value, outcome, next } = this.#intent!;
-    const { epoch } = this.#electorate;
-    if (next !== undefined) proposer.keepTurn(key, { epoch, ballot: next, value });
+    const { epoch } = this.#acceptorSet;
+    if (next !== undefined) proposer.storePrepared(key, { epoch, ballot: next, value });
     this.#finish(outcome);
   }
 
   #onNoMajority(now: Instant): void {
     // Nothing is in doubt, and no ballot would help: the caller may as well know at once.
-    if (this.#round.isHopeless && this.#since === undefined) return this.#giveUp();
-    this.#phase = "resting";
-    this.#wakeAt = now + this.#setup.random.fraction() * this.#restMs;
-    this.#restMs = Math.min(2 * this.#restMs, this.#setup.config.restMsMax);
+    if (this.#round.isUnavailable && this.#since === undefined) return this.#fail();
+    this.#phase = "backoff";
+    this.#wakeAt = now + this.#deps.random.fraction() * this.#backoffMs;
+    this.#backoffMs = Math.min(2 * this.#backoffMs, this.#deps.config.backoffMsMax);
   }
 
-  #giveUp(): void {
-    if (this.#since === undefined) this.#finish({ kind: "unavailable", ...this.#round.lack });
+  #fail(): void {
+    if (this.#since === undefined) this.#finish({ kind: "unavailable", ...this.#round.shortfall });
     else this.#finish({ kind: "unknown", since: this.#since });
   }
 
   #finish(outcome: RegisterOutcome): void {
-    this.#phase = "over";
+    this.#phase = "done";
     this.#outcome = outcome;
   }
 }

@@ -2,12 +2,12 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { COUNTER_MAX } from "../../protocol/ballot.ts";
 import { keyOf } from "../../model/ring/key.ts";
-import type { Turn } from "./proposer.ts";
+import type { PreparedBallot } from "./proposer.ts";
 import { Proposer } from "./proposer.ts";
 
 const keys = ["x", "y", "z"].map((name) => keyOf("b", name));
 
-function turn(counter: number, bytes = 100): Turn {
+function prepared(counter: number, bytes = 100): PreparedBallot {
   return { epoch: 1, ballot: { counter, proposer: 1 }, value: new Uint8Array(bytes) };
 }
 
@@ -23,21 +23,21 @@ test("proposer: ballots go up, above all that it has seen, until there are none"
 
 test("proposer: a turn is taken once, and only in its epoch", () => {
   const proposer = new Proposer(1, 1_000);
-  proposer.keepTurn(keys[0]!, turn(5));
-  proposer.keepTurn(keys[0]!, turn(4));
-  assert.equal(proposer.takeTurn(keys[0]!, 1)?.ballot.counter, 5);
-  assert.equal(proposer.takeTurn(keys[0]!, 1), undefined);
-  proposer.keepTurn(keys[0]!, turn(6));
-  assert.equal(proposer.takeTurn(keys[0]!, 2), undefined);
-  assert.equal(proposer.takeTurn(keys[0]!, 1), undefined);
+  proposer.storePrepared(keys[0]!, prepared(5));
+  proposer.storePrepared(keys[0]!, prepared(4));
+  assert.equal(proposer.takePrepared(keys[0]!, 1)?.ballot.counter, 5);
+  assert.equal(proposer.takePrepared(keys[0]!, 1), undefined);
+  proposer.storePrepared(keys[0]!, prepared(6));
+  assert.equal(proposer.takePrepared(keys[0]!, 2), undefined);
+  assert.equal(proposer.takePrepared(keys[0]!, 1), undefined);
 });
 
 test("proposer: turns have room for so many bytes, and the oldest make way", () => {
   const proposer = new Proposer(1, 450);
-  for (const [at, key] of keys.entries()) proposer.keepTurn(key, turn(at + 1));
-  proposer.keepTurn(keys[2]!, turn(9, 10_000));
+  for (const [at, key] of keys.entries()) proposer.storePrepared(key, prepared(at + 1));
+  proposer.storePrepared(keys[2]!, prepared(9, 10_000));
   assert.deepEqual(
-    keys.map((key) => proposer.takeTurn(key, 1)?.ballot.counter),
+    keys.map((key) => proposer.takePrepared(key, 1)?.ballot.counter),
     [undefined, 2, undefined],
   );
 });
@@ -45,10 +45,10 @@ test("proposer: turns have room for so many bytes, and the oldest make way", () 
 test("proposer: a turn is over when an acceptor has promised something above it", () => {
   const proposer = new Proposer(1, 1_000);
   const [key] = keys;
-  proposer.keepTurn(key!, turn(5));
+  proposer.storePrepared(key!, prepared(5));
   proposer.onPromised(key!, { counter: 5, proposer: 1 });
-  assert.equal(proposer.takeTurn(key!, 1)?.ballot.counter, 5);
-  proposer.keepTurn(key!, turn(5));
+  assert.equal(proposer.takePrepared(key!, 1)?.ballot.counter, 5);
+  proposer.storePrepared(key!, prepared(5));
   proposer.onPromised(key!, { counter: 5, proposer: 2 });
-  assert.equal(proposer.takeTurn(key!, 1), undefined);
+  assert.equal(proposer.takePrepared(key!, 1), undefined);
 });

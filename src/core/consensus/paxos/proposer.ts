@@ -12,10 +12,10 @@
  */
 import { assert } from "../../base/assert.ts";
 import type { Ballot } from "../../protocol/ballot.ts";
-import { COUNTER_MAX, isAbove, PROPOSERS } from "../../protocol/ballot.ts";
+import { COUNTER_MAX, isHigherBallot, PROPOSER_ID_LIMIT } from "../../protocol/ballot.ts";
 import type { Key } from "../../model/ring/key.ts";
 
-export interface Turn {
+export interface PreparedBallot {
   /** In which the acceptors promised it. */
   readonly epoch: number;
   readonly ballot: Ballot;
@@ -23,20 +23,20 @@ export interface Turn {
   readonly value: Uint8Array;
 }
 
-const TURN_BYTES = 100;
+const PREPARED_OVERHEAD_BYTES = 100;
 
 export class Proposer {
   readonly #id: number;
-  readonly #turnBytesMax: number;
-  readonly #turns: Map<Key, Turn> = new Map();
-  #turnBytes = 0;
+  readonly #preparedBytesMax: number;
+  readonly #prepared: Map<Key, PreparedBallot> = new Map();
+  #preparedBytes = 0;
   #counter = 0;
 
   /** The id is drawn from `PROPOSERS` at every boot. No turns are kept with room for zero bytes. */
-  constructor(id: number, turnBytesMax: number) {
-    assert(id >= 0 && id < PROPOSERS, "proposer {}", id);
+  constructor(id: number, preparedBytesMax: number) {
+    assert(id >= 0 && id < PROPOSER_ID_LIMIT, "proposer {}", id);
     this.#id = id;
-    this.#turnBytesMax = turnBytesMax;
+    this.#preparedBytesMax = preparedBytesMax;
   }
 
   /** A ballot above all that it has seen; nothing when there is none, which takes a forger. */
@@ -49,25 +49,25 @@ export class Proposer {
     this.#counter = Math.max(this.#counter, ballot.counter);
   }
 
-  keepTurn(key: Key, turn: Turn): void {
-    const before = this.#turns.get(key);
-    if (before !== undefined && isAbove(before.ballot, turn.ballot)) return;
+  storePrepared(key: Key, prepared: PreparedBallot): void {
+    const before = this.#prepared.get(key);
+    if (before !== undefined && isHigherBallot(before.ballot, prepared.ballot)) return;
     this.#drop(key);
-    const bytes = bytesOf(key, turn);
-    if (bytes > this.#turnBytesMax) return;
-    this.#turns.set(key, turn);
-    this.#turnBytes += bytes;
+    const bytes = sizeOf(key, prepared);
+    if (bytes > this.#preparedBytesMax) return;
+    this.#prepared.set(key, prepared);
+    this.#preparedBytes += bytes;
     // The oldest go first: the one just kept fits.
-    for (const oldest of this.#turns.keys()) {
-      if (this.#turnBytes <= this.#turnBytesMax) return;
+    for (const oldest of this.#prepared.keys()) {
+      if (this.#preparedBytes <= this.#preparedBytesMax) return;
       this.#drop(oldest);
     }
   }
 
-  takeTurn(key: Key, epoch: number): Turn | undefined {
-    const turn = this.#turns.get(key);
+  takePrepared(key: Key, epoch: number): PreparedBallot | undefined {
+    const prepared = this.#prepared.get(key);
     this.#drop(key);
-    return turn?.epoch === epoch ? turn : undefined;
+    return prepared?.epoch === epoch ? prepared : undefined;
   }
 
   /**
@@ -75,18 +75,18 @@ export class Proposer {
    * would seem to have been tried before whatever is forgotten by now.
    */
   onPromised(key: Key, promise: Ballot): void {
-    const turn = this.#turns.get(key);
-    if (turn !== undefined && isAbove(promise, turn.ballot)) this.#drop(key);
+    const prepared = this.#prepared.get(key);
+    if (prepared !== undefined && isHigherBallot(promise, prepared.ballot)) this.#drop(key);
   }
 
   #drop(key: Key): void {
-    const turn = this.#turns.get(key);
-    if (turn === undefined) return;
-    this.#turns.delete(key);
-    this.#turnBytes -= bytesOf(key, turn);
+    const prepared = this.#prepared.get(key);
+    if (prepared === undefined) return;
+    this.#prepared.delete(key);
+    this.#preparedBytes -= sizeOf(key, prepared);
   }
 }
 
-function bytesOf(key: Key, { value }: Turn): number {
-  return TURN_BYTES + key.length + value.length;
+function sizeOf(key: Key, { value }: PreparedBallot): number {
+  return PREPARED_OVERHEAD_BYTES + key.length + value.length;
 }

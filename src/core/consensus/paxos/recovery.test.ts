@@ -2,17 +2,17 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { NO_BALLOT } from "../../protocol/ballot.ts";
 import { Random } from "../../base/random.ts";
-import type { RegisterAnswer, RegisterQuestion } from "./messages.ts";
+import type { PaxosResponse, PaxosRequest } from "./messages.ts";
 import { keyOf } from "../../model/ring/key.ts";
 import { type NodeId, nodeId } from "../../model/ring/node-id.ts";
-import { Acceptor, refusal } from "./acceptor.ts";
+import { Acceptor, rejection } from "./acceptor.ts";
 import { decodeEnvelope } from "./envelope.ts";
 import type { RegisterOutcome } from "./operation.ts";
 import { Proposal } from "./proposal.ts";
 import { Proposer } from "./proposer.ts";
-import { Recovery } from "./recovery.ts";
-import type { Electorate } from "./round.ts";
-import type { Held } from "./vote.ts";
+import { RegisterRecovery } from "./recovery.ts";
+import type { AcceptorSet } from "./round.ts";
+import type { StoredRegister } from "./acceptor-state.ts";
 
 const [A, B, C, D, E] = ["a", "b", "c", "d", "e"].map(nodeId) as [
   NodeId,
@@ -22,19 +22,19 @@ const [A, B, C, D, E] = ["a", "b", "c", "d", "e"].map(nodeId) as [
   NodeId,
 ];
 const KEY = keyOf("b", "k");
-const NOTHING: Held = { vote: undefined, floor: NO_BALLOT };
+const NOTHING: StoredRegister = { vote: undefined, floor: NO_BALLOT };
 
-interface Letter {
+interface PendingMessage {
   readonly to: NodeId;
-  readonly question: RegisterQuestion;
-  readonly hear: (from: NodeId, answer: RegisterAnswer) => void;
+  readonly request: PaxosRequest;
+  readonly onResponse: (from: NodeId, response: PaxosResponse) => void;
 }
 
-class Table {
+class Harness {
   readonly voters: readonly NodeId[];
-  readonly held: Map<NodeId, Held> = new Map();
+  readonly stored: Map<NodeId, StoredRegister> = new Map();
   readonly epochs: Map<NodeId, number> = new Map();
-  letters: Letter[] = [];
+  messages: PendingMessage[] = [];
 
   constructor(voters: readonly NodeId[]) {
     this.voters = voters;
@@ -44,10 +44,10 @@ class Table {
   claim(id: number, counted: number, value: number, epoch = 1): Proposal {
     const change = (current: Uint8Array | undefined): Uint8Array | "keep" =>
       current === undefined ? Uint8Array.of(value) : "keep";
-    const hear = (from: NodeId, answer: RegisterAnswer): void => {
-      if (answer.kind === "promised") proposal.onPromised(0, from, answer);
-      else if (answer.kind === "accepted") proposal.onAccepted(0, from, answer);
-      else proposal.onRefused(0, from, answer);
+    const onResponse = (from: NodeId, response: PaxosResponse): void => {
+      if (response.kind === "promised") proposal.onPromised(0, from, response);
+      else if (response.kind === "accepted") proposal.onAccepted(0, from, response);
+      else proposal.onRejected(0, from, response);
     };
     const proposal: Proposal = new Proposal(
       {
@@ -55,13 +55,13 @@ class Table {
         key: KEY,
         deadlineAt: 1_000,
         operation: { id, change },
-        config: { roundMs: 100, restMs: 10, restMsMax: 40 },
+        config: { roundTimeoutMs: 100, backoffMs: 10, backoffMsMax: 40 },
         proposer: proposerAfter(id, counted),
         random: new Random(1),
         isUp: () => true,
-        send: (to, question) => this.letters.push({ to, question, hear }),
+        send: (to, request) => this.messages.push({ to, request, onResponse }),
       },
-      this.electorate(epoch),
+      this.acceptorSet(epoch),
     );
     proposal.start(0);
     return proposal;
@@ -72,53 +72,54 @@ class Table {
     counted: number,
     epoch: number,
     proposer = proposerAfter(9, counted),
-  ): Recovery {
-    const hear = (from: NodeId, answer: RegisterAnswer): void => recovery.onAnswer(from, answer);
-    const recovery: Recovery = new Recovery(
+  ): RegisterRecovery {
+    const onResponse = (from: NodeId, response: PaxosResponse): void =>
+      recovery.onResponse(from, response);
+    const recovery: RegisterRecovery = new RegisterRecovery(
       {
         id: 9,
         key: KEY,
         proposer,
         self,
         isUp: () => true,
-        send: (to, question) => this.letters.push({ to, question, hear }),
+        send: (to, request) => this.messages.push({ to, request, onResponse }),
       },
-      this.electorate(epoch),
+      this.acceptorSet(epoch),
     );
     recovery.start();
     return recovery;
   }
 
-  electorate(epoch: number): Electorate {
+  acceptorSet(epoch: number): AcceptorSet {
     return { epoch, voters: [this.voters] };
   }
 
   /** What is under way to these arrives, and so do their answers, until there is no more of it. */
   deliver(...reached: readonly NodeId[]): void {
     for (;;) {
-      const letter = this.letters.find(({ to }) => reached.includes(to));
-      if (letter === undefined) return;
-      this.letters = this.letters.filter((each) => each !== letter);
-      const { to, question, hear } = letter;
-      const answer = this.#judge(to, question);
-      if (answer !== undefined) hear(to, answer);
+      const message = this.messages.find(({ to }) => reached.includes(to));
+      if (message === undefined) return;
+      this.messages = this.messages.filter((each) => each !== message);
+      const { to, request, onResponse } = message;
+      const response = this.#handle(to, request);
+      if (response !== undefined) onResponse(to, response);
     }
   }
 
   /** Keeps what is under way for later. */
-  setAside(): readonly Letter[] {
-    return this.letters.splice(0);
+  deferred(): readonly PendingMessage[] {
+    return this.messages.splice(0);
   }
 
-  #judge(name: NodeId, question: RegisterQuestion): RegisterAnswer | undefined {
+  #handle(name: NodeId, request: PaxosRequest): PaxosResponse | undefined {
     const epoch = this.epochs.get(name) ?? 0;
-    if (question.kind !== "remove" && question.epoch < epoch) {
-      return refusal(question, "stale-epoch", { epoch });
+    if (request.kind !== "remove" && request.epoch < epoch) {
+      return rejection(request, "stale-epoch", { epoch });
     }
-    this.epochs.set(name, question.epoch);
-    const { held, answer } = new Acceptor().judge(this.held.get(name) ?? NOTHING, question);
-    if (held !== undefined) this.held.set(name, held);
-    return answer;
+    this.epochs.set(name, request.epoch);
+    const { stored, response } = new Acceptor().handle(this.stored.get(name) ?? NOTHING, request);
+    if (stored !== undefined) this.stored.set(name, stored);
+    return response;
   }
 }
 
@@ -128,8 +129,8 @@ function proposerAfter(id: number, counted: number): Proposer {
   return proposer;
 }
 
-function valueOf(held: Held): number | undefined {
-  const { vote } = held;
+function valueOf(stored: StoredRegister): number | undefined {
+  const { vote } = stored;
   return vote === undefined ? undefined : decodeEnvelope(vote.value)?.value?.[0];
 }
 
@@ -142,20 +143,20 @@ function isClaimed(outcome: RegisterOutcome | undefined): boolean {
  * one. Then the rest of the slow one arrives, which still counts the promise.
  */
 function claimTwice(epochAfter: number): readonly [slow: boolean, quick: boolean] {
-  const table = new Table([A, B, C]);
-  const slow = table.claim(1, 29, 1);
-  table.deliver(A);
-  const late = table.setAside();
-  table.held.delete(A);
-  const recovery = table.recover(A, 0, epochAfter);
-  table.deliver(B, C);
+  const harness = new Harness([A, B, C]);
+  const slow = harness.claim(1, 29, 1);
+  harness.deliver(A);
+  const late = harness.deferred();
+  harness.stored.delete(A);
+  const recovery = harness.recover(A, 0, epochAfter);
+  harness.deliver(B, C);
   const { outcome } = recovery;
   assert.ok(outcome !== undefined && outcome !== "failed");
-  table.held.set(A, outcome);
-  const quick = table.claim(2, 10, 2, epochAfter);
-  table.deliver(A, C);
-  table.letters = [...late];
-  table.deliver(A, B, C);
+  harness.stored.set(A, outcome);
+  const quick = harness.claim(2, 10, 2, epochAfter);
+  harness.deliver(A, C);
+  harness.messages = [...late];
+  harness.deliver(A, B, C);
   return [isClaimed(slow.outcome), isClaimed(quick.outcome)];
 }
 
@@ -166,54 +167,54 @@ test("recovery: in a new epoch, what was promised before the loss does not count
 });
 
 test("recovery: what a majority with the lost one has accepted is found", () => {
-  const table = new Table([A, B, C, D, E]);
-  const claim = table.claim(1, 0, 7);
-  table.deliver(A, B, C);
+  const harness = new Harness([A, B, C, D, E]);
+  const claim = harness.claim(1, 0, 7);
+  harness.deliver(A, B, C);
   assert.ok(isClaimed(claim.outcome));
-  table.setAside();
-  table.held.delete(A);
-  const recovery = table.recover(A, 5, 2);
-  table.deliver(D, E);
+  harness.deferred();
+  harness.stored.delete(A);
+  const recovery = harness.recover(A, 5, 2);
+  harness.deliver(D, E);
   assert.equal(recovery.outcome, undefined, "two of the four others may both know nothing");
-  table.deliver(C, D, E);
-  const held = recovery.outcome;
-  assert.ok(held !== undefined && held !== "failed");
-  assert.equal(valueOf(held), 7);
+  harness.deliver(C, D, E);
+  const stored = recovery.outcome;
+  assert.ok(stored !== undefined && stored !== "failed");
+  assert.equal(valueOf(stored), 7);
   // What one of them alone had is held by all who were asked.
-  for (const name of [C, D, E]) assert.equal(valueOf(table.held.get(name)!), 7, name);
+  for (const name of [C, D, E]) assert.equal(valueOf(harness.stored.get(name)!), 7, name);
 });
 
 test("recovery: what all others agree on is not accepted anew, and a promise is kept", () => {
-  const table = new Table([A, B, C]);
-  table.claim(1, 0, 7);
-  table.deliver(A, B, C);
-  const before = table.held.get(B)!.vote!.accepted;
-  const recovery = table.recover(A, 5, 2);
-  table.deliver(B, C);
-  const { vote } = recovery.outcome as Held;
+  const harness = new Harness([A, B, C]);
+  harness.claim(1, 0, 7);
+  harness.deliver(A, B, C);
+  const before = harness.stored.get(B)!.vote!.accepted;
+  const recovery = harness.recover(A, 5, 2);
+  harness.deliver(B, C);
+  const { vote } = recovery.outcome as StoredRegister;
   assert.deepEqual(vote!.accepted, before);
   assert.deepEqual(vote!.promise, { counter: 6, proposer: 9 });
 });
 
 test("recovery: fails when somebody refuses, and knows more the next time", () => {
-  const table = new Table([A, B, C]);
-  table.claim(1, 20, 7);
-  table.deliver(A, B, C);
-  const recovery = table.recover(A, 0, 2);
-  table.deliver(B, C);
+  const harness = new Harness([A, B, C]);
+  harness.claim(1, 20, 7);
+  harness.deliver(A, B, C);
+  const recovery = harness.recover(A, 0, 2);
+  harness.deliver(B, C);
   assert.equal(recovery.outcome, "failed");
-  const alone = new Table([A]).recover(A, 0, 2);
+  const alone = new Harness([A]).recover(A, 0, 2);
   assert.equal(alone.outcome, "failed", "nobody else is there to ask");
 });
 
 test("recovery: the next try is not behind again when others have gone on meanwhile", () => {
-  const table = new Table([A, B, C]);
+  const harness = new Harness([A, B, C]);
   const proposer = proposerAfter(9, 0);
   const failures = [20, 5_000].map((counted) => {
-    table.claim(counted, counted, 7, 2);
-    table.deliver(B, C);
-    const recovery = table.recover(A, 0, 2, proposer);
-    table.deliver(B, C);
+    harness.claim(counted, counted, 7, 2);
+    harness.deliver(B, C);
+    const recovery = harness.recover(A, 0, 2, proposer);
+    harness.deliver(B, C);
     return recovery.outcome === "failed";
   });
   assert.deepEqual(failures, [true, false]);

@@ -16,19 +16,19 @@
  * It is tried once. Whoever runs it drops it when it takes too long, and tries again.
  */
 import { EMPTY_BYTES } from "../../base/bytes.ts";
-import { type Ballot, isAbove, isSameBallot, NO_BALLOT } from "../../protocol/ballot.ts";
-import type { Accepted, Promised, RegisterAnswer } from "./messages.ts";
+import { type Ballot, isHigherBallot, isSameBallot, NO_BALLOT } from "../../protocol/ballot.ts";
+import type { Accepted, Promised, PaxosResponse } from "./messages.ts";
 import type { Key } from "../../model/ring/key.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import { encodeEnvelope } from "./envelope.ts";
 import type { Proposer } from "./proposer.ts";
-import { copiesNeeded } from "./rejoining.ts";
-import type { Electorate, Mail } from "./round.ts";
-import { Round } from "./round.ts";
-import { Survey } from "./survey.ts";
-import type { Held } from "./vote.ts";
+import { copiesNeeded } from "./rejoin.ts";
+import type { AcceptorSet, PaxosTransport } from "./round.ts";
+import { PaxosRound } from "./round.ts";
+import { PromiseSet } from "./promise-set.ts";
+import type { StoredRegister } from "./acceptor-state.ts";
 
-export interface RecoverySetup extends Mail {
+export interface RegisterRecoveryDeps extends PaxosTransport {
   /** As of a proposal. */
   readonly id: number;
   readonly key: Key;
@@ -39,30 +39,30 @@ export interface RecoverySetup extends Mail {
    * All who have not lost it, when they are fewer than are needed, and the rest is given up. All of
    * them have to answer.
    */
-  readonly keepers?: ReadonlySet<NodeId> | undefined;
+  readonly survivors?: ReadonlySet<NodeId> | undefined;
 }
 
 /** What to hold from now on, or that somebody is away or has refused. */
-export type RecoveryOutcome = Held | "failed";
+export type RecoveryOutcome = StoredRegister | "failed";
 
 /** More ballots than others use on one key between two tries. */
-const LEAD = 65_536;
+const BALLOT_LEAD = 65_536;
 
-export class Recovery {
-  readonly #setup: RecoverySetup;
-  readonly #electorate: Electorate;
-  readonly #survey: Survey;
-  #phase: "preparing" | "accepting" | "over" = "preparing";
-  #round: Round;
+export class RegisterRecovery {
+  readonly #deps: RegisterRecoveryDeps;
+  readonly #acceptorSet: AcceptorSet;
+  readonly #promises: PromiseSet;
+  #phase: "preparing" | "accepting" | "done" = "preparing";
+  #round: PaxosRound;
   #value: Uint8Array = EMPTY_BYTES;
   #outcome: RecoveryOutcome | undefined = undefined;
 
-  constructor(setup: RecoverySetup, electorate: Electorate) {
-    const { self, isUp } = setup;
-    this.#setup = { ...setup, isUp: (acceptor) => acceptor !== self && isUp(acceptor) };
-    this.#electorate = electorate;
-    this.#survey = new Survey(electorate.voters);
-    this.#round = new Round(NO_BALLOT, electorate.voters);
+  constructor(deps: RegisterRecoveryDeps, acceptorSet: AcceptorSet) {
+    const { self, isUp } = deps;
+    this.#deps = { ...deps, isUp: (acceptor) => acceptor !== self && isUp(acceptor) };
+    this.#acceptorSet = acceptorSet;
+    this.#promises = new PromiseSet(acceptorSet.voters);
+    this.#round = new PaxosRound(NO_BALLOT, acceptorSet.voters);
   }
 
   get outcome(): RecoveryOutcome | undefined {
@@ -71,81 +71,81 @@ export class Recovery {
 
   /** Of a set without the one who has lost the register, a majority. */
   needed(set: readonly NodeId[]): number {
-    const { self, keepers } = this.#setup;
+    const { self, survivors } = this.#deps;
     if (!set.includes(self)) return (set.length >> 1) + 1;
-    if (keepers === undefined) return copiesNeeded(set.length);
-    return set.filter((acceptor) => keepers.has(acceptor)).length;
+    if (survivors === undefined) return copiesNeeded(set.length);
+    return set.filter((acceptor) => survivors.has(acceptor)).length;
   }
 
   start(): void {
-    const { id, key, proposer } = this.#setup;
-    const { epoch, voters } = this.#electorate;
+    const { id, key, proposer } = this.#deps;
+    const { epoch, voters } = this.#acceptorSet;
     const ballot = proposer.next();
     if (ballot === undefined) return this.#finish("failed");
-    this.#round = new Round(ballot, voters, (set) => this.needed(set));
-    this.#round.ask(this.#setup, { kind: "prepare", id, epoch, key, ballot });
-    this.#onAnswer();
+    this.#round = new PaxosRound(ballot, voters, (set) => this.needed(set));
+    this.#round.broadcast(this.#deps, { kind: "prepare", id, epoch, key, ballot });
+    this.#onResponse();
   }
 
-  onAnswer(from: NodeId, answer: RegisterAnswer): void {
-    if (answer.kind === "vote-refused") this.#getAheadOf(answer.promise);
-    if (this.#phase === "over" || !isSameBallot(answer.ballot, this.#round.ballot)) return;
-    if (this.#isYes(from, answer)) this.#round.onYes(from);
-    else if (answer.kind === "vote-refused") this.#round.onNo(from);
-    this.#onAnswer();
+  onResponse(from: NodeId, response: PaxosResponse): void {
+    if (response.kind === "vote-rejected") this.#skipPast(response.promise);
+    if (this.#phase === "done" || !isSameBallot(response.ballot, this.#round.ballot)) return;
+    if (this.#isAck(from, response)) this.#round.onAck(from);
+    else if (response.kind === "vote-rejected") this.#round.onNack(from);
+    this.#onResponse();
   }
 
-  onLost(acceptor: NodeId): void {
-    if (this.#phase === "over") return;
-    this.#round.onNo(acceptor);
-    this.#onAnswer();
+  onDisconnected(acceptor: NodeId): void {
+    if (this.#phase === "done") return;
+    this.#round.onNack(acceptor);
+    this.#onResponse();
   }
 
   /**
    * The next try comes a while later: one ballot higher it would never catch up with a busy key.
    */
-  #getAheadOf(promise: Ballot): void {
-    if (!isAbove(promise, this.#round.ballot)) return;
-    this.#setup.proposer.onSeen({ ...promise, counter: promise.counter + LEAD });
+  #skipPast(promise: Ballot): void {
+    if (!isHigherBallot(promise, this.#round.ballot)) return;
+    this.#deps.proposer.onSeen({ ...promise, counter: promise.counter + BALLOT_LEAD });
   }
 
-  #isYes(from: NodeId, answer: RegisterAnswer): answer is Promised | Accepted {
-    if (answer.kind === "promised") {
-      return this.#phase === "preparing" && this.#survey.add(from, answer);
+  #isAck(from: NodeId, response: PaxosResponse): response is Promised | Accepted {
+    if (response.kind === "promised") {
+      return this.#phase === "preparing" && this.#promises.add(from, response);
     }
-    return answer.kind === "accepted" && this.#phase === "accepting";
+    return response.kind === "accepted" && this.#phase === "accepting";
   }
 
-  #onAnswer(): void {
+  #onResponse(): void {
     if (this.#round.isImpossible) return this.#finish("failed");
     if (!this.#round.isMet) return;
     const { ballot } = this.#round;
-    const { accepted, envelope, isUnanimous } = this.#survey;
-    if (this.#phase === "accepting") return this.#hold(ballot, this.#value);
+    const { accepted, envelope, isUnanimous } = this.#promises;
+    if (this.#phase === "accepting") return this.#finishWith(ballot, this.#value);
     const value = encodeEnvelope(envelope);
     if (!isUnanimous) return this.#accept(value);
-    this.#hold(accepted, accepted.counter > 0 ? value : EMPTY_BYTES);
+    this.#finishWith(accepted, accepted.counter > 0 ? value : EMPTY_BYTES);
   }
 
   #accept(value: Uint8Array): void {
-    const { id, key } = this.#setup;
-    const { epoch, voters } = this.#electorate;
+    const { id, key } = this.#deps;
+    const { epoch, voters } = this.#acceptorSet;
     const { ballot } = this.#round;
     this.#phase = "accepting";
     this.#value = value;
-    this.#round = new Round(ballot, voters, (set) => this.needed(set));
+    this.#round = new PaxosRound(ballot, voters, (set) => this.needed(set));
     const next = ballot.counter;
-    this.#round.ask(this.#setup, { kind: "accept", id, epoch, key, ballot, next, value });
-    this.#onAnswer();
+    this.#round.broadcast(this.#deps, { kind: "accept", id, epoch, key, ballot, next, value });
+    this.#onResponse();
   }
 
-  #hold(accepted: Ballot, value: Uint8Array): void {
+  #finishWith(accepted: Ballot, value: Uint8Array): void {
     const { ballot: promise } = this.#round;
-    this.#finish({ vote: { promise, accepted, value }, floor: this.#survey.floor });
+    this.#finish({ vote: { promise, accepted, value }, floor: this.#promises.floor });
   }
 
   #finish(outcome: RecoveryOutcome): void {
-    this.#phase = "over";
+    this.#phase = "done";
     this.#outcome = outcome;
   }
 }

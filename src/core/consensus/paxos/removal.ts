@@ -13,24 +13,24 @@
  *
  * It is tried once. Whoever runs it drops it when it takes too long.
  */
-import { type Ballot, isAbove, isSameBallot, NO_BALLOT } from "../../protocol/ballot.ts";
-import type { Accepted, Promised, VoteRefused } from "./messages.ts";
+import { type Ballot, isHigherBallot, isSameBallot, NO_BALLOT } from "../../protocol/ballot.ts";
+import type { Accepted, Promised, VoteRejected } from "./messages.ts";
 import type { Key } from "../../model/ring/key.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import { encodeEnvelope } from "./envelope.ts";
-import { everyVoter } from "./majorities.ts";
+import { allVoters } from "./joint-quorum.ts";
 import type { Proposer } from "./proposer.ts";
-import type { Electorate, Mail } from "./round.ts";
-import { Round } from "./round.ts";
-import { Survey } from "./survey.ts";
+import type { AcceptorSet, PaxosTransport } from "./round.ts";
+import { PaxosRound } from "./round.ts";
+import { PromiseSet } from "./promise-set.ts";
 
-export interface RemovalSetup extends Mail {
+export interface RegisterRemovalDeps extends PaxosTransport {
   /** As of a proposal. */
   readonly id: number;
   readonly key: Key;
   readonly proposer: Proposer;
   /** Under which the tombstone was accepted that has rested; any, where none has to. */
-  readonly rested?: Ballot;
+  readonly observedBallot?: Ballot;
 }
 
 /**
@@ -40,19 +40,19 @@ export interface RemovalSetup extends Mail {
  */
 export type RemovalOutcome = "removed" | "renewed" | "kept";
 
-export class Removal {
-  readonly #setup: RemovalSetup;
-  readonly electorate: Electorate;
-  readonly #survey: Survey;
-  #phase: "preparing" | "accepting" | "over" = "preparing";
-  #round: Round;
+export class RegisterRemoval {
+  readonly #deps: RegisterRemovalDeps;
+  readonly acceptorSet: AcceptorSet;
+  readonly #promises: PromiseSet;
+  #phase: "preparing" | "accepting" | "done" = "preparing";
+  #round: PaxosRound;
   #outcome: RemovalOutcome | undefined = undefined;
 
-  constructor(setup: RemovalSetup, electorate: Electorate) {
-    this.#setup = setup;
-    this.electorate = electorate;
-    this.#survey = new Survey(electorate.voters);
-    this.#round = new Round(NO_BALLOT, electorate.voters);
+  constructor(deps: RegisterRemovalDeps, acceptorSet: AcceptorSet) {
+    this.#deps = deps;
+    this.acceptorSet = acceptorSet;
+    this.#promises = new PromiseSet(acceptorSet.voters);
+    this.#round = new PaxosRound(NO_BALLOT, acceptorSet.voters);
   }
 
   get outcome(): RemovalOutcome | undefined {
@@ -60,82 +60,82 @@ export class Removal {
   }
 
   start(): void {
-    const { id, key, proposer } = this.#setup;
-    const { epoch, voters } = this.electorate;
+    const { id, key, proposer } = this.#deps;
+    const { epoch, voters } = this.acceptorSet;
     const ballot = proposer.next();
     if (ballot === undefined) return this.#finish("kept");
-    this.#round = new Round(ballot, voters);
-    this.#round.ask(this.#setup, { kind: "prepare", id, epoch, key, ballot });
-    this.#onAnswer();
+    this.#round = new PaxosRound(ballot, voters);
+    this.#round.broadcast(this.#deps, { kind: "prepare", id, epoch, key, ballot });
+    this.#onResponse();
   }
 
   onPromised(from: NodeId, promised: Promised): void {
-    if (this.#phase !== "preparing" || !this.#isOfRound(promised)) return;
-    if (this.#survey.add(from, promised)) this.#round.onYes(from);
-    else this.#round.onNo(from);
-    this.#onAnswer();
+    if (this.#phase !== "preparing" || !this.#isCurrentRound(promised)) return;
+    if (this.#promises.add(from, promised)) this.#round.onAck(from);
+    else this.#round.onNack(from);
+    this.#onResponse();
   }
 
   onAccepted(from: NodeId, accepted: Accepted): void {
-    if (this.#phase !== "accepting" || !this.#isOfRound(accepted)) return;
-    this.#round.onYes(from);
-    this.#onAnswer();
+    if (this.#phase !== "accepting" || !this.#isCurrentRound(accepted)) return;
+    this.#round.onAck(from);
+    this.#onResponse();
   }
 
-  onRefused(from: NodeId, refused: VoteRefused): void {
-    this.#setup.proposer.onSeen(refused.promise);
-    if (this.#isOfRound(refused)) this.onLost(from);
+  onRejected(from: NodeId, rejected: VoteRejected): void {
+    this.#deps.proposer.onSeen(rejected.promise);
+    if (this.#isCurrentRound(rejected)) this.onDisconnected(from);
   }
 
-  onLost(acceptor: NodeId): void {
-    if (this.#phase === "over") return;
-    this.#round.onNo(acceptor);
-    this.#onAnswer();
+  onDisconnected(acceptor: NodeId): void {
+    if (this.#phase === "done") return;
+    this.#round.onNack(acceptor);
+    this.#onResponse();
   }
 
-  get #hasRested(): boolean {
-    const { rested } = this.#setup;
-    return rested === undefined || !isAbove(this.#survey.accepted, rested);
+  get #isUnchanged(): boolean {
+    const { observedBallot } = this.#deps;
+    return observedBallot === undefined || !isHigherBallot(this.#promises.accepted, observedBallot);
   }
 
-  #isOfRound({ ballot }: Promised | Accepted | VoteRefused): boolean {
+  #isCurrentRound({ ballot }: Promised | Accepted | VoteRejected): boolean {
     return isSameBallot(ballot, this.#round.ballot);
   }
 
-  #onAnswer(): void {
+  #onResponse(): void {
     if (this.#round.isImpossible) return this.#finish("kept");
     if (!this.#round.isMet) return;
     if (this.#phase === "accepting") {
-      return this.#hasRested ? this.#remove() : this.#finish("renewed");
+      return this.#isUnchanged ? this.#remove() : this.#finish("renewed");
     }
-    const { envelope } = this.#survey;
+    const { envelope } = this.#promises;
     if (envelope.value !== undefined) return this.#finish("kept");
     this.#accept(encodeEnvelope(envelope));
   }
 
   #accept(value: Uint8Array): void {
-    const { id, key } = this.#setup;
-    const { epoch, voters } = this.electorate;
+    const { id, key } = this.#deps;
+    const { epoch, voters } = this.acceptorSet;
     const { ballot } = this.#round;
     this.#phase = "accepting";
-    this.#round = new Round(ballot, voters, (set) => set.length);
+    this.#round = new PaxosRound(ballot, voters, (set) => set.length);
     const next = ballot.counter;
-    this.#round.ask(this.#setup, { kind: "accept", id, epoch, key, ballot, next, value });
-    this.#onAnswer();
+    this.#round.broadcast(this.#deps, { kind: "accept", id, epoch, key, ballot, next, value });
+    this.#onResponse();
   }
 
   #remove(): void {
-    const { key, send } = this.#setup;
-    const { epoch, voters } = this.electorate;
+    const { key, send } = this.#deps;
+    const { epoch, voters } = this.acceptorSet;
     const { ballot } = this.#round;
-    for (const acceptor of everyVoter(voters)) {
+    for (const acceptor of allVoters(voters)) {
       send(acceptor, { kind: "remove", epoch, key, ballot });
     }
     this.#finish("removed");
   }
 
   #finish(outcome: RemovalOutcome): void {
-    this.#phase = "over";
+    this.#phase = "done";
     this.#outcome = outcome;
   }
 }

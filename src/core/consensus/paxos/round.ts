@@ -5,75 +5,75 @@
  * that. One that refuses may agree to the next.
  */
 import type { Ballot } from "../../protocol/ballot.ts";
-import type { RegisterQuestion } from "./messages.ts";
+import type { PaxosRequest } from "./messages.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
-import type { Lack, Needed, Voters } from "./majorities.ts";
-import { everyVoter, Majorities } from "./majorities.ts";
+import type { QuorumShortfall, QuorumSize, VoterSets } from "./joint-quorum.ts";
+import { allVoters, JointQuorum } from "./joint-quorum.ts";
 
 /** Who votes on the register. One epoch has one set of voters, or one pair of sets. */
-export interface Electorate {
+export interface AcceptorSet {
   readonly epoch: number;
-  readonly voters: Voters;
+  readonly voters: VoterSets;
 }
 
-export interface Mail {
+export interface PaxosTransport {
   readonly isUp: (acceptor: NodeId) => boolean;
   /** Also to this very node. Takes the message, and answers later. */
-  readonly send: (acceptor: NodeId, question: RegisterQuestion) => void;
+  readonly send: (acceptor: NodeId, request: PaxosRequest) => void;
 }
 
-export class Round {
+export class PaxosRound {
   readonly ballot: Ballot;
-  readonly #voters: Voters;
-  readonly #tally: Majorities;
-  readonly #present: Majorities;
+  readonly #voters: VoterSets;
+  readonly #quorum: JointQuorum;
+  readonly #available: JointQuorum;
 
   /** A majority of each set, when nothing else is needed. */
-  constructor(ballot: Ballot, voters: Voters, needed?: Needed) {
+  constructor(ballot: Ballot, voters: VoterSets, needed?: QuorumSize) {
     this.ballot = ballot;
     this.#voters = voters;
-    this.#tally = new Majorities(voters, needed);
-    this.#present = new Majorities(voters, needed);
+    this.#quorum = new JointQuorum(voters, needed);
+    this.#available = new JointQuorum(voters, needed);
   }
 
-  ask({ isUp, send }: Mail, question: RegisterQuestion): void {
-    for (const acceptor of everyVoter(this.#voters)) {
-      if (isUp(acceptor)) send(acceptor, question);
-      else this.onAway(acceptor);
+  broadcast({ isUp, send }: PaxosTransport, request: PaxosRequest): void {
+    for (const acceptor of allVoters(this.#voters)) {
+      if (isUp(acceptor)) send(acceptor, request);
+      else this.onUnavailable(acceptor);
     }
   }
 
-  onYes(acceptor: NodeId): void {
-    this.#tally.accept(acceptor);
+  onAck(acceptor: NodeId): void {
+    this.#quorum.accept(acceptor);
   }
 
-  onNo(acceptor: NodeId): void {
-    this.#tally.reject(acceptor);
+  onNack(acceptor: NodeId): void {
+    this.#quorum.reject(acceptor);
   }
 
-  onAway(acceptor: NodeId): void {
-    this.#tally.reject(acceptor);
-    this.#present.reject(acceptor);
+  onUnavailable(acceptor: NodeId): void {
+    this.#quorum.reject(acceptor);
+    this.#available.reject(acceptor);
   }
 
   get isMet(): boolean {
-    return this.#tally.isMet;
+    return this.#quorum.isMet;
   }
 
   get isImpossible(): boolean {
-    return this.#tally.isImpossible;
+    return this.#quorum.isImpossible;
   }
 
   get isComplete(): boolean {
-    return this.#tally.isComplete;
+    return this.#quorum.isComplete;
   }
 
   /** Too many are away for any round. */
-  get isHopeless(): boolean {
-    return this.#present.isImpossible;
+  get isUnavailable(): boolean {
+    return this.#available.isImpossible;
   }
 
-  get lack(): Lack {
-    return this.#tally.lack;
+  get shortfall(): QuorumShortfall {
+    return this.#quorum.shortfall;
   }
 }

@@ -4,30 +4,41 @@ import type { Ballot } from "../../protocol/ballot.ts";
 import { COUNTER_MAX, NO_BALLOT } from "../../protocol/ballot.ts";
 import { EMPTY_BYTES } from "../../base/bytes.ts";
 import { Random } from "../../base/random.ts";
-import type { Envelope } from "./envelope.ts";
-import { changedBy, decodeEnvelope, doneIn, encodeEnvelope, isTombstone } from "./envelope.ts";
-import { REMEMBERED_MAX } from "./envelope.ts";
-import type { Vote } from "./vote.ts";
-import { decodeFloor, decodeVote, encodeFloor, encodeVote } from "./vote.ts";
+import type { RegisterEnvelope } from "./envelope.ts";
+import {
+  applyOperation,
+  decodeEnvelope,
+  findOperation,
+  encodeEnvelope,
+  isTombstone,
+} from "./envelope.ts";
+import { OPERATION_HISTORY_MAX } from "./envelope.ts";
+import type { AcceptorState } from "./acceptor-state.ts";
+import {
+  decodeFloor,
+  decodeAcceptorState,
+  encodeFloor,
+  encodeAcceptorState,
+} from "./acceptor-state.ts";
 
 const INPUTS = Number(process.env["GRAMME_FUZZ"] ?? 200_000);
 const MARGIN = 16;
 
 const ballot = (counter: number): Ballot => ({ counter, proposer: 77 });
-const operations = Array.from({ length: REMEMBERED_MAX }, (_, at) => ({
+const operations = Array.from({ length: OPERATION_HISTORY_MAX }, (_, at) => ({
   id: Number.MAX_SAFE_INTEGER - at,
   counter: COUNTER_MAX - at,
 }));
 
-const envelopes: readonly Envelope[] = [
-  { value: undefined, operations: [], forgotten: 0 },
-  { value: EMPTY_BYTES, operations: [], forgotten: 300 },
-  { value: Uint8Array.of(1, 2, 3), operations: [{ id: 1, counter: 9 }], forgotten: 8 },
-  { value: undefined, operations: [{ id: 2, counter: 9, isIdle: true }], forgotten: 8 },
-  { value: undefined, operations, forgotten: COUNTER_MAX },
+const envelopes: readonly RegisterEnvelope[] = [
+  { value: undefined, operations: [], evictedCounter: 0 },
+  { value: EMPTY_BYTES, operations: [], evictedCounter: 300 },
+  { value: Uint8Array.of(1, 2, 3), operations: [{ id: 1, counter: 9 }], evictedCounter: 8 },
+  { value: undefined, operations: [{ id: 2, counter: 9, isNoOp: true }], evictedCounter: 8 },
+  { value: undefined, operations, evictedCounter: COUNTER_MAX },
 ];
 const tombstone = encodeEnvelope(envelopes[0]!);
-const votes: readonly Vote[] = [
+const votes: readonly AcceptorState[] = [
   { promise: ballot(1), accepted: NO_BALLOT, value: EMPTY_BYTES },
   { promise: ballot(5), accepted: ballot(5), value: tombstone },
   { promise: ballot(300), accepted: ballot(5), value: encodeEnvelope(envelopes[2]!) },
@@ -46,40 +57,40 @@ test("envelope: each comes back, and no part of one does but as another", () => 
 });
 
 test("envelope: the last eight operations are remembered, and when the ninth was", () => {
-  let envelope: Envelope = { value: undefined, operations: [], forgotten: 3 };
+  let envelope: RegisterEnvelope = { value: undefined, operations: [], evictedCounter: 3 };
   for (let at = 1; at <= 20; at++) {
-    envelope = changedBy(envelope, { id: at, counter: 10 * at }, Uint8Array.of(at));
-    const first = Math.max(1, at - REMEMBERED_MAX + 1);
+    envelope = applyOperation(envelope, { id: at, counter: 10 * at }, Uint8Array.of(at));
+    const first = Math.max(1, at - OPERATION_HISTORY_MAX + 1);
     for (let id = 1; id <= 21; id++) {
-      assert.equal(doneIn(envelope, id) !== undefined, id >= first && id <= at);
+      assert.equal(findOperation(envelope, id) !== undefined, id >= first && id <= at);
     }
-    assert.equal(envelope.forgotten, first === 1 ? 3 : 10 * (first - 1));
+    assert.equal(envelope.evictedCounter, first === 1 ? 3 : 10 * (first - 1));
     assert.deepEqual(envelope.value, Uint8Array.of(at));
   }
 });
 
 test("vote: each comes back, and no part of one does but as another", () => {
   for (const vote of votes) {
-    const bytes = encodeVote(vote);
-    assert.deepEqual(decodeVote(bytes), vote);
+    const bytes = encodeAcceptorState(vote);
+    assert.deepEqual(decodeAcceptorState(bytes), vote);
     for (let end = 0; end < bytes.length; end++) {
-      const part = decodeVote(bytes.subarray(0, end));
-      if (part !== undefined) assert.deepEqual(encodeVote(part), bytes.slice(0, end));
+      const part = decodeAcceptorState(bytes.subarray(0, end));
+      if (part !== undefined) assert.deepEqual(encodeAcceptorState(part), bytes.slice(0, end));
     }
   }
   // Twenty bytes around the envelope, as long as counters are small.
-  assert.equal(encodeVote(votes[1]!).length, 19 + tombstone.length);
+  assert.equal(encodeAcceptorState(votes[1]!).length, 19 + tombstone.length);
 });
 
 test("vote: what no acceptor holds is malformed", () => {
-  const wrong: readonly Vote[] = [
+  const wrong: readonly AcceptorState[] = [
     { promise: ballot(4), accepted: ballot(5), value: tombstone },
     { promise: ballot(5), accepted: ballot(5), value: EMPTY_BYTES },
     { promise: ballot(5), accepted: NO_BALLOT, value: tombstone },
     { promise: ballot(COUNTER_MAX + 1), accepted: NO_BALLOT, value: EMPTY_BYTES },
   ];
-  for (const vote of wrong) assert.equal(decodeVote(encodeVote(vote)), undefined);
-  assert.equal(decodeVote(encodeVote(votes[0]!).with(0, 2)), undefined);
+  for (const vote of wrong) assert.equal(decodeAcceptorState(encodeAcceptorState(vote)), undefined);
+  assert.equal(decodeAcceptorState(encodeAcceptorState(votes[0]!).with(0, 2)), undefined);
 });
 
 test("floor: each comes back", () => {
@@ -96,8 +107,8 @@ const CODECS: Readonly<Record<string, (bytes: Uint8Array) => Uint8Array | undefi
     return envelope === undefined ? undefined : encodeEnvelope(envelope);
   },
   vote: (bytes) => {
-    const vote = decodeVote(bytes);
-    return vote === undefined ? undefined : encodeVote(vote);
+    const vote = decodeAcceptorState(bytes);
+    return vote === undefined ? undefined : encodeAcceptorState(vote);
   },
   floor: (bytes) => {
     const floor = decodeFloor(bytes);
@@ -106,7 +117,7 @@ const CODECS: Readonly<Record<string, (bytes: Uint8Array) => Uint8Array | undefi
 };
 const ORIGINALS: Readonly<Record<string, readonly Uint8Array[]>> = {
   envelope: envelopes.map(encodeEnvelope),
-  vote: votes.map(encodeVote),
+  vote: votes.map(encodeAcceptorState),
   floor: [encodeFloor(NO_BALLOT), encodeFloor(ballot(300))],
 };
 

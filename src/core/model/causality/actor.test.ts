@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Actor } from "./actor.ts";
-import { compareActors, describeActor, sameIdentity } from "./actor.ts";
+import { compareActors, formatActor, sameIdentity } from "./actor.ts";
 
 const HALVES = [-(2 ** 31), -1, 0, 1, 2 ** 31 - 1];
 
@@ -19,5 +19,5 @@ test("actor: the order is total, by high, low, then epoch", () => {
 });
 
 test("actor: is written as sixteen digits and its epoch", () => {
-  assert.equal(describeActor({ high: -1, low: 0x1f, epoch: 7 }), "ffffffff0000001f/7");
+  assert.equal(formatActor({ high: -1, low: 0x1f, epoch: 7 }), "ffffffff0000001f/7");
 });

@@ -32,7 +32,7 @@ export function sameIdentity(left: ActorId, right: ActorId): boolean {
   return left.high === right.high && left.low === right.low;
 }
 
-export function describeActor(actor: Actor): string {
+export function formatActor(actor: Actor): string {
   const half = (value: number): string => (value >>> 0).toString(16).padStart(8, "0");
   return `${half(actor.high)}${half(actor.low)}/${actor.epoch}`;
 }

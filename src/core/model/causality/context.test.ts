@@ -4,13 +4,13 @@ import fc from "fast-check";
 import { Random } from "../../base/random.ts";
 import type { Actor } from "./actor.ts";
 import { compareActors } from "./actor.ts";
-import type { Context } from "./context.ts";
+import type { CausalContext } from "./context.ts";
 import {
   contains,
   descends,
   EMPTY_CONTEXT,
-  entryOf,
-  highestOwn,
+  createEntry,
+  highestDotOf,
   joinContexts,
   sameContext,
   withDot,
@@ -88,41 +88,45 @@ test("context: any sets, built in any order, agree with sets of dots", () => {
 });
 
 test("context: arguments are never changed", () => {
-  const left = deepFreeze([entryOf(A, 4, [6, 7, 9, 9]), entryOf(B, 1)]);
-  const right = deepFreeze([entryOf(A, 0, [5, 5, 8, 8]), entryOf(A2, 3)]);
-  assert.deepEqual(joinContexts(left, right), [entryOf(A, 9), entryOf(A2, 3), entryOf(B, 1)]);
-  assert.deepEqual(withDot(left, A, 5), [entryOf(A, 7, [9, 9]), entryOf(B, 1)]);
-  assert.deepEqual(withDot(left, B, 2), [entryOf(A, 4, [6, 7, 9, 9]), entryOf(B, 2)]);
+  const left = deepFreeze([createEntry(A, 4, [6, 7, 9, 9]), createEntry(B, 1)]);
+  const right = deepFreeze([createEntry(A, 0, [5, 5, 8, 8]), createEntry(A2, 3)]);
+  assert.deepEqual(joinContexts(left, right), [
+    createEntry(A, 9),
+    createEntry(A2, 3),
+    createEntry(B, 1),
+  ]);
+  assert.deepEqual(withDot(left, A, 5), [createEntry(A, 7, [9, 9]), createEntry(B, 1)]);
+  assert.deepEqual(withDot(left, B, 2), [createEntry(A, 4, [6, 7, 9, 9]), createEntry(B, 2)]);
 });
 
 test("context: a dot that was seen already changes nothing", () => {
-  const context = [entryOf(A, 4, [6, 7])];
+  const context = [createEntry(A, 4, [6, 7])];
   for (const n of [1, 4, 6, 7]) assert.equal(withDot(context, A, n), context);
 });
 
 test("context: a long gap is one range, whatever was written after it", () => {
   let context = withDot(EMPTY_CONTEXT, A, 2);
   for (let n = 3; n <= 5000; n++) context = withDot(context, A, n);
-  assert.deepEqual(context, [entryOf(A, 0, [2, 5000])]);
-  assert.deepEqual(withDot(context, A, 1), [entryOf(A, 5000)]);
+  assert.deepEqual(context, [createEntry(A, 0, [2, 5000])]);
+  assert.deepEqual(withDot(context, A, 1), [createEntry(A, 5000)]);
 });
 
 test("context: numbers go up to 2^53 - 1", () => {
   const top = Number.MAX_SAFE_INTEGER;
   const context = withDot(withDot(EMPTY_CONTEXT, A, top), A, top - 1);
-  assert.deepEqual(context, [entryOf(A, 0, [top - 1, top])]);
+  assert.deepEqual(context, [createEntry(A, 0, [top - 1, top])]);
   assert.ok(contains(context, A, top) && !contains(context, A, top - 2));
 });
 
 test("highestOwn: the latest epoch of an identity and the highest number in it", () => {
-  const context = [entryOf(A, 90), entryOf(A2, 0, [4, 6]), entryOf(B, 5)];
-  assert.deepEqual(highestOwn(context, A), { epoch: 7, n: 6 });
-  assert.deepEqual(highestOwn(context, B), { epoch: 2, n: 5 });
-  assert.equal(highestOwn(context, { high: -5, low: 8 }), undefined);
-  assert.equal(highestOwn(EMPTY_CONTEXT, A), undefined);
+  const context = [createEntry(A, 90), createEntry(A2, 0, [4, 6]), createEntry(B, 5)];
+  assert.deepEqual(highestDotOf(context, A), { epoch: 7, n: 6 });
+  assert.deepEqual(highestDotOf(context, B), { epoch: 2, n: 5 });
+  assert.equal(highestDotOf(context, { high: -5, low: 8 }), undefined);
+  assert.equal(highestDotOf(EMPTY_CONTEXT, A), undefined);
 });
 
-function contextOf(actors: readonly Actor[], dots: Iterable<string>): Context {
+function contextOf(actors: readonly Actor[], dots: Iterable<string>): CausalContext {
   let context = EMPTY_CONTEXT;
   for (const dot of dots) {
     const [actor, n] = dot.split(",").map(Number) as [number, number];
@@ -133,7 +137,7 @@ function contextOf(actors: readonly Actor[], dots: Iterable<string>): Context {
 
 function checkContent(
   actors: readonly Actor[],
-  context: Context,
+  context: CausalContext,
   dots: Dots,
   highest: number,
 ): void {
@@ -151,12 +155,12 @@ function checkContent(
       .sort((one, other) => one.actor.epoch - other.actor.epoch || one.n - other.n)
       .at(-1);
     const expected = own === undefined ? undefined : { epoch: own.actor.epoch, n: own.n };
-    assert.deepEqual(highestOwn(context, identity), expected);
+    assert.deepEqual(highestDotOf(context, identity), expected);
   }
 }
 
 /** Sorted by actor, no empty entry, no range that touches what stands before it. */
-function checkForm(context: Context): void {
+function checkForm(context: CausalContext): void {
   for (const [index, entry] of context.entries()) {
     if (index > 0) assert.equal(compareActors(context[index - 1]!, entry), -1);
     assert.ok(entry.n > 0 || entry.ahead.length > 0, "an empty entry");
@@ -170,7 +174,7 @@ function checkForm(context: Context): void {
   }
 }
 
-function deepFreeze(context: Context): Context {
+function deepFreeze(context: CausalContext): CausalContext {
   for (const entry of context) Object.freeze(entry.ahead);
   return Object.freeze(context.map((entry) => Object.freeze(entry)));
 }

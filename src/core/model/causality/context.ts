@@ -17,7 +17,7 @@
 import type { Actor, ActorId } from "./actor.ts";
 import { compareActors, sameIdentity } from "./actor.ts";
 
-export interface Entry extends Actor {
+export interface ContextEntry extends Actor {
   /** All dots from 1 to n are seen. */
   readonly n: number;
   /**
@@ -27,16 +27,20 @@ export interface Entry extends Actor {
   readonly ahead: readonly number[];
 }
 
-export type Context = readonly Entry[];
+export type CausalContext = readonly ContextEntry[];
 
-export const EMPTY_CONTEXT: Context = [];
-const NOTHING_AHEAD: readonly number[] = [];
+export const EMPTY_CONTEXT: CausalContext = [];
+const NO_RANGES: readonly number[] = [];
 
-export function entryOf(actor: Actor, n: number, ahead: readonly number[] = NOTHING_AHEAD): Entry {
+export function createEntry(
+  actor: Actor,
+  n: number,
+  ahead: readonly number[] = NO_RANGES,
+): ContextEntry {
   return { high: actor.high, low: actor.low, epoch: actor.epoch, n, ahead };
 }
 
-export function contains(context: Context, actor: Actor, n: number): boolean {
+export function contains(context: CausalContext, actor: Actor, n: number): boolean {
   for (let i = 0; i < context.length; i++) {
     const entry = context[i]!;
     if (entry.low === actor.low && entry.epoch === actor.epoch && entry.high === actor.high) {
@@ -47,27 +51,27 @@ export function contains(context: Context, actor: Actor, n: number): boolean {
 }
 
 /** True when everything in `right` is in `left`. */
-export function descends(left: Context, right: Context): boolean {
+export function descends(left: CausalContext, right: CausalContext): boolean {
   let at = 0;
   for (let i = 0; i < right.length; i++) {
-    const wanted = right[i]!;
-    while (at < left.length && compareActors(left[at]!, wanted) < 0) at++;
+    const required = right[i]!;
+    while (at < left.length && compareActors(left[at]!, required) < 0) at++;
     const entry = left[at];
-    if (entry === undefined || compareActors(entry, wanted) !== 0) return false;
-    if (!entryCovers(entry, wanted)) return false;
+    if (entry === undefined || compareActors(entry, required) !== 0) return false;
+    if (!entryCovers(entry, required)) return false;
   }
   return true;
 }
 
-export function sameContext(left: Context, right: Context): boolean {
+export function sameContext(left: CausalContext, right: CausalContext): boolean {
   return left.length === right.length && descends(left, right) && descends(right, left);
 }
 
 /** Everything in either. Answers one of its arguments whenever that says it all. */
-export function joinContexts(left: Context, right: Context): Context {
+export function joinContexts(left: CausalContext, right: CausalContext): CausalContext {
   if (left === right || descends(left, right)) return left;
   if (descends(right, left)) return right;
-  const joined: Entry[] = [];
+  const joined: ContextEntry[] = [];
   let i = 0;
   let j = 0;
   while (i < left.length && j < right.length) {
@@ -82,29 +86,29 @@ export function joinContexts(left: Context, right: Context): Context {
 }
 
 /** The context with one more dot. */
-export function withDot(context: Context, actor: Actor, n: number): Context {
+export function withDot(context: CausalContext, actor: Actor, n: number): CausalContext {
   for (let i = 0; i < context.length; i++) {
     const entry = context[i]!;
     if (compareActors(entry, actor) !== 0) continue;
     if (entry.n !== n - 1 || entry.ahead.length > 0) break;
     // The usual case: the next dot of an actor that was seen without gaps.
     const next = context.slice();
-    next[i] = entryOf(actor, n);
+    next[i] = createEntry(actor, n);
     return next;
   }
-  return joinContexts(context, [n === 1 ? entryOf(actor, 1) : entryOf(actor, 0, [n, n])]);
+  return joinContexts(context, [n === 1 ? createEntry(actor, 1) : createEntry(actor, 0, [n, n])]);
 }
 
 /** Exactly these dots. */
-export function contextOf(dots: readonly (Actor & { readonly n: number })[]): Context {
+export function contextOf(dots: readonly (Actor & { readonly n: number })[]): CausalContext {
   const sorted = [...dots].sort((left, right) => compareActors(left, right) || left.n - right.n);
-  const context: Entry[] = [];
+  const context: ContextEntry[] = [];
   let ranges: number[] = [];
   for (const [index, dot] of sorted.entries()) {
     ranges.push(dot.n, dot.n);
     const next = sorted[index + 1];
     if (next !== undefined && compareActors(dot, next) === 0) continue;
-    context.push(normalised(dot, 0, ranges));
+    context.push(normalizeEntry(dot, 0, ranges));
     ranges = [];
   }
   return context;
@@ -114,8 +118,8 @@ export function contextOf(dots: readonly (Actor & { readonly n: number })[]): Co
  * The highest dot of one identity, as the epoch it belongs to and its number; undefined when there
  * is none.
  */
-export function highestOwn(
-  context: Context,
+export function highestDotOf(
+  context: CausalContext,
   identity: ActorId,
 ): { readonly epoch: number; readonly n: number } | undefined {
   // Sorted by actor: the entries of one identity stand together, the latest epoch last.
@@ -135,15 +139,15 @@ function rangesContain(ranges: readonly number[], n: number): boolean {
   return false;
 }
 
-function entryCovers(entry: Entry, wanted: Entry): boolean {
-  if (wanted.n > entry.n) return false;
-  for (let i = 0; i < wanted.ahead.length; i += 2) {
-    if (!coversRange(entry, wanted.ahead[i]!, wanted.ahead[i + 1]!)) return false;
+function entryCovers(entry: ContextEntry, required: ContextEntry): boolean {
+  if (required.n > entry.n) return false;
+  for (let i = 0; i < required.ahead.length; i += 2) {
+    if (!coversRange(entry, required.ahead[i]!, required.ahead[i + 1]!)) return false;
   }
   return true;
 }
 
-function coversRange(entry: Entry, from: number, to: number): boolean {
+function coversRange(entry: ContextEntry, from: number, to: number): boolean {
   if (to <= entry.n) return true;
   const start = Math.max(from, entry.n + 1);
   for (let i = 0; i < entry.ahead.length; i += 2) {
@@ -152,11 +156,11 @@ function coversRange(entry: Entry, from: number, to: number): boolean {
   return false;
 }
 
-function joinEntries(left: Entry, right: Entry): Entry {
+function joinEntries(left: ContextEntry, right: ContextEntry): ContextEntry {
   if (left.ahead.length === 0 && right.ahead.length === 0) {
     return left.n >= right.n ? left : right;
   }
-  return normalised(left, Math.max(left.n, right.n), mergeRanges(left.ahead, right.ahead));
+  return normalizeEntry(left, Math.max(left.n, right.n), mergeRanges(left.ahead, right.ahead));
 }
 
 /** Two sorted lists of ranges as one sorted list; ranges may still touch or overlap. */
@@ -173,7 +177,7 @@ function mergeRanges(left: readonly number[], right: readonly number[]): number[
 }
 
 /** Ranges that the run reaches are swallowed by it; ranges that touch each other become one. */
-function normalised(actor: Actor, run: number, ranges: readonly number[]): Entry {
+function normalizeEntry(actor: Actor, run: number, ranges: readonly number[]): ContextEntry {
   let n = run;
   const ahead: number[] = [];
   for (let i = 0; i < ranges.length; i += 2) {
@@ -188,5 +192,5 @@ function normalised(actor: Actor, run: number, ranges: readonly number[]): Entry
       ahead.push(from, to);
     }
   }
-  return entryOf(actor, n, ahead.length === 0 ? NOTHING_AHEAD : ahead);
+  return createEntry(actor, n, ahead.length === 0 ? NO_RANGES : ahead);
 }

@@ -2,25 +2,37 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { bytesEqual, ByteReader, ByteWriter } from "../../base/bytes.ts";
 import { Random } from "../../base/random.ts";
-import type { Actor } from "./actor.ts";
-import { EPOCH_MAX } from "./actor.ts";
-import type { Context } from "./context.ts";
-import { EMPTY_CONTEXT, entryOf, joinContexts, withDot } from "./context.ts";
-import { lifePayload } from "./life.ts";
-import type { Dot, Reset } from "./record.ts";
-import { compareDots, compareResets, EMPTY_RECORD, EXPIRING, LIFE } from "./record.ts";
-import { putDelta, Record, REGISTER } from "./record.ts";
-import type { Digest } from "./record-codec.ts";
+import { type Actor, EPOCH_MAX } from "./actor.ts";
 import {
+  type CausalContext,
+  EMPTY_CONTEXT,
+  createEntry,
+  joinContexts,
+  withDot,
+} from "./context.ts";
+import {
+  type RecordDigest,
   ABSENT_DIGEST,
   decodeRecord,
   digestOf,
   encodeRecord,
-  mayBeOver,
+  mayBeDead,
   readContext,
   writeEntries,
 } from "./record-codec.ts";
-import { expiringPayload, isOver, registerPayload } from "./register.ts";
+import {
+  type Dot,
+  type CounterReset,
+  compareDots,
+  compareResets,
+  EMPTY_RECORD,
+  EXPIRING,
+  KEY_TTL,
+  putDelta,
+  CausalRecord,
+  REGISTER,
+} from "./record.ts";
+import { ttlPayload, expiringPayload, isDead, registerPayload } from "./register.ts";
 
 const A: Actor = { high: 1, low: 2, epoch: 3 };
 
@@ -38,7 +50,7 @@ test("record codec: the usual record costs 28 bytes beside its value", () => {
   const dot: Dot = { ...A, n: 1, kind: REGISTER, path: "", payload };
   assert.equal(encodeRecord(putDelta(EMPTY_CONTEXT, dot)).length, 100 + 28);
   // Each further owner that once coordinated adds 11; a gap before the dot adds a range.
-  const known = [entryOf({ ...A, low: 3 }, 1), entryOf({ ...A, low: 4 }, 1)];
+  const known = [createEntry({ ...A, low: 3 }, 1), createEntry({ ...A, low: 4 }, 1)];
   assert.equal(encodeRecord(putDelta(known, dot)).length, 100 + 28 + 2 * 11);
   assert.equal(encodeRecord(putDelta(EMPTY_CONTEXT, { ...dot, n: 200 })).length, 100 + 28 + 4);
 });
@@ -78,8 +90,11 @@ test("digest: two records have one digest exactly when context, dots, kinds and 
       dots.map(({ high, low, epoch, n, kind, path }) => [high, low, epoch, n, kind, path]),
     ]);
     const other = dots.map((dot) => ({ ...dot, payload: Uint8Array.of(round & 0xff) }));
-    const digest = digestText(digestOf(encodeRecord(new Record(context, dots, resets))));
-    assert.equal(digestText(digestOf(encodeRecord(new Record(context, other, resets)))), digest);
+    const digest = digestText(digestOf(encodeRecord(new CausalRecord(context, dots, resets))));
+    assert.equal(
+      digestText(digestOf(encodeRecord(new CausalRecord(context, other, resets)))),
+      digest,
+    );
     assert.equal(seen.get(digest) ?? identity, identity, "two identities with one digest");
     assert.equal(digest === digestText(ABSENT_DIGEST), context.length === 0);
     seen.set(digest, identity);
@@ -88,19 +103,19 @@ test("digest: two records have one digest exactly when context, dots, kinds and 
 
 test("digest: each single thing that a copy can differ in shows", () => {
   const dot: Dot = { ...A, n: 2, kind: REGISTER, path: "", payload: Uint8Array.of(1) };
-  const context = [entryOf(A, 2)];
+  const context = [createEntry(A, 2)];
   const records = [
-    new Record(context, [dot]),
-    new Record(context, []),
-    new Record(context, [{ ...dot, n: 1 }]),
-    new Record(context, [{ ...dot, n: 1 }, dot]),
-    new Record(context, [{ ...dot, kind: 2 }]),
-    new Record(context, [{ ...dot, path: "p" }]),
-    new Record([entryOf(A, 3)], [dot]),
-    new Record([entryOf(A, 0, [2, 2])], [dot]),
-    new Record([entryOf(A, 2, [4, 4])], [dot]),
-    new Record([entryOf({ ...A, epoch: 4 }, 2)], [{ ...dot, epoch: 4 }]),
-    new Record([entryOf({ ...A, low: -2 }, 2)], [{ ...dot, low: -2 }]),
+    new CausalRecord(context, [dot]),
+    new CausalRecord(context, []),
+    new CausalRecord(context, [{ ...dot, n: 1 }]),
+    new CausalRecord(context, [{ ...dot, n: 1 }, dot]),
+    new CausalRecord(context, [{ ...dot, kind: 2 }]),
+    new CausalRecord(context, [{ ...dot, path: "p" }]),
+    new CausalRecord([createEntry(A, 3)], [dot]),
+    new CausalRecord([createEntry(A, 0, [2, 2])], [dot]),
+    new CausalRecord([createEntry(A, 2, [4, 4])], [dot]),
+    new CausalRecord([createEntry({ ...A, epoch: 4 }, 2)], [{ ...dot, epoch: 4 }]),
+    new CausalRecord([createEntry({ ...A, low: -2 }, 2)], [{ ...dot, low: -2 }]),
     EMPTY_RECORD,
   ];
   const digests = records.map((record) => digestText(digestOf(encodeRecord(record))));
@@ -130,7 +145,7 @@ test("record codec: records with flipped, cut, grown and exchanged bytes too", (
 
 test("record codec: what no encoder writes is refused", () => {
   const entry = "01" + "00000001" + "00000002" + "0301";
-  const refused: { readonly [what: string]: string } = {
+  const rejected: { readonly [label: string]: string } = {
     "no bytes": "",
     "another version": "02" + "11" + entry + "00" + "0100010100" + "026869",
     "bytes after the end": "01" + "11" + entry + "00" + "0100010100" + "02686900",
@@ -150,23 +165,23 @@ test("record codec: what no encoder writes is refused", () => {
     "more entries than bytes": "01" + "03" + "ffff7f",
     "more dots than bytes": "01" + "0f" + entry + "00" + "ffff03",
   };
-  for (const [what, text] of Object.entries(refused)) {
-    assert.equal(decodeRecord(Buffer.from(text, "hex")), undefined, what);
+  for (const [label, text] of Object.entries(rejected)) {
+    assert.equal(decodeRecord(Buffer.from(text, "hex")), undefined, label);
   }
 });
 
 test("record codec: numbers reach their limits, and nothing goes beyond", () => {
   const top = Number.MAX_SAFE_INTEGER;
   const edge = { high: -(2 ** 31), low: 2 ** 31 - 1, epoch: EPOCH_MAX };
-  const context = [entryOf(edge, 0, [2, 2, 9, top])];
+  const context = [createEntry(edge, 0, [2, 2, 9, top])];
   const dot = { ...edge, n: top, kind: 255, path: "\x00\xff", payload: new Uint8Array(0) };
-  const record = new Record(context, [dot]);
+  const record = new CausalRecord(context, [dot]);
   assert.deepEqual(decodeRecord(encodeRecord(record)), record);
   for (const beyond of [
-    entryOf({ ...edge, epoch: EPOCH_MAX + 1 }, 1),
-    entryOf(edge, 0, [2, top + 2]),
+    createEntry({ ...edge, epoch: EPOCH_MAX + 1 }, 1),
+    createEntry(edge, 0, [2, top + 2]),
   ]) {
-    assert.equal(decodeRecord(handMade([beyond])), undefined);
+    assert.equal(decodeRecord(encodeByHand([beyond])), undefined);
   }
 });
 
@@ -175,7 +190,7 @@ test("record codec: what concurrent writes leave together is read, however many 
   const dots = Array.from({ length: 70_000 }, (_, index): Dot => {
     return { ...A, n: index + 1, kind: REGISTER, path: "p", payload };
   });
-  const record = new Record([entryOf(A, dots.length)], dots);
+  const record = new CausalRecord([createEntry(A, dots.length)], dots);
   assert.equal(decodeRecord(encodeRecord(record))?.dots.length, dots.length);
 });
 
@@ -183,21 +198,21 @@ test("record codec: whatever will be over at some time may be over", () => {
   const time = { ms: 1, tick: 0 };
   const payload = expiringPayload(time, 2, new Uint8Array(0));
   const value: Dot = { ...A, n: 2, kind: EXPIRING, path: "", payload };
-  const life: Dot = { ...value, kind: LIFE, path: "!", payload: lifePayload(2) };
+  const ttl: Dot = { ...value, kind: KEY_TTL, path: "!", payload: ttlPayload(2) };
   const reset = { ...A, path: "", since: 1, n: 1, sum: 1 };
-  for (const dots of [[value], [life], []]) {
+  for (const dots of [[value], [ttl], []]) {
     for (const resets of [[], [reset]]) {
-      const record = new Record([entryOf(A, 2)], dots, resets);
-      assert.ok(isOver(record, 2));
-      assert.ok(mayBeOver(encodeRecord(record)));
+      const record = new CausalRecord([createEntry(A, 2)], dots, resets);
+      assert.ok(isDead(record, 2));
+      assert.ok(mayBeDead(encodeRecord(record)));
     }
   }
-  const lasting = new Record([entryOf(A, 2)], [{ ...value, kind: REGISTER }], [reset]);
-  assert.ok(!mayBeOver(encodeRecord(lasting)));
+  const lasting = new CausalRecord([createEntry(A, 2)], [{ ...value, kind: REGISTER }], [reset]);
+  assert.ok(!mayBeDead(encodeRecord(lasting)));
 });
 
 test("contexts: come back, and are refused above the allowed number of entries", () => {
-  const context = Array.from({ length: 5 }, (_, low) => entryOf({ ...A, low }, low + 1));
+  const context = Array.from({ length: 5 }, (_, low) => createEntry({ ...A, low }, low + 1));
   const writer = new ByteWriter();
   writeEntries(writer, context);
   assert.deepEqual(readContext(new ByteReader(writer.finish()), 5), context);
@@ -245,14 +260,14 @@ function hostileByte(random: Random): number {
   return random.chance(0.7) ? random.pick([0, 1, 2, 3, 0x7f, 0x80, 0xff]) : random.integer(256);
 }
 
-function randomRecord(random: Random, actors = 4): Record {
-  let context: Context = EMPTY_CONTEXT;
+function randomRecord(random: Random, actors = 4): CausalRecord {
+  let context: CausalContext = EMPTY_CONTEXT;
   const dots: Dot[] = [];
-  const resets: Reset[] = [];
+  const resets: CounterReset[] = [];
   for (let actor = random.integer(actors + 1); actor > 0; actor--) {
     const identity = { high: random.between(-2, 2), low: random.between(-2, 2) };
     const epoch = random.pick([1, 2, 200, EPOCH_MAX]);
-    context = joinContexts(context, [entryOf({ ...identity, epoch }, 1 + random.integer(300))]);
+    context = joinContexts(context, [createEntry({ ...identity, epoch }, 1 + random.integer(300))]);
     for (let gap = random.integer(3); gap > 0; gap--) {
       context = withDot(context, { ...identity, epoch }, 300 + random.integer(9));
     }
@@ -266,7 +281,7 @@ function randomRecord(random: Random, actors = 4): Record {
       }
     }
   }
-  return new Record(context, dots.sort(compareDots), resets.sort(compareResets));
+  return new CausalRecord(context, dots.sort(compareDots), resets.sort(compareResets));
 }
 
 /** A dot always stands for the same thing. */
@@ -277,7 +292,7 @@ function dotOf({ high, low, epoch }: Actor, n: number): Dot {
 }
 
 /** A record of these entries and no dots, as a stranger may write it. */
-function handMade(context: Context): Uint8Array {
+function encodeByHand(context: CausalContext): Uint8Array {
   const identity = new ByteWriter();
   identity.varint(context.length);
   for (const { high, low, epoch, n, ahead } of context) {
@@ -298,7 +313,7 @@ function handMade(context: Context): Uint8Array {
   return writer.finish();
 }
 
-function digestText({ high, low }: Digest): string {
+function digestText({ high, low }: RecordDigest): string {
   return `${high},${low}`;
 }
 

@@ -26,17 +26,24 @@
  * Decoding never trusts: order, ranges, indexes and counts are checked, a malformed record is
  * `undefined`.
  */
-import { ByteReader, ByteWriter, momentaryBytes, varintBytes } from "../../base/bytes.ts";
+import { ByteReader, ByteWriter, allocTransient, varintBytes } from "../../base/bytes.ts";
 import { hash32 } from "../../base/hash.ts";
 import { EPOCH_MAX, compareActors } from "./actor.ts";
-import type { Context, Entry } from "./context.ts";
-import { contains, entryOf } from "./context.ts";
-import type { Dot, Reset } from "./record.ts";
-import { compareDots, compareResets, EXPIRING, LIFE, NO_RESETS, Record } from "./record.ts";
+import type { CausalContext, ContextEntry } from "./context.ts";
+import { contains, createEntry } from "./context.ts";
+import type { Dot, CounterReset } from "./record.ts";
+import {
+  compareDots,
+  compareResets,
+  EXPIRING,
+  KEY_TTL,
+  NO_RESETS,
+  CausalRecord,
+} from "./record.ts";
 
 /** Of a record of plain values, and of one that says more. */
 export const RECORD_VERSION = 1;
-const LONGER_VERSION = 2;
+const EXTENDED_VERSION = 2;
 /** No record of ours comes near; a count above it is not worth an allocation. */
 export const ENTRIES_MAX = 65_536;
 /**
@@ -46,7 +53,7 @@ export const ENTRIES_MAX = 65_536;
 const DOT_BYTES_MIN = 5;
 const RESET_BYTES_MIN = 12;
 
-export interface Digest {
+export interface RecordDigest {
   readonly high: number;
   readonly low: number;
 }
@@ -55,31 +62,31 @@ export interface Digest {
  * The digest of a key that is not held, and of a record that has seen nothing, which is the same.
  * No other record has it but by chance of 2^-64.
  */
-export const ABSENT_DIGEST: Digest = { high: 0, low: 0 };
+export const ABSENT_DIGEST: RecordDigest = { high: 0, low: 0 };
 
 /** No entries, no dots. */
 const EMPTY_IDENTITY_BYTES = 2;
 const DIGEST_SEED_HIGH = 0x6772616d;
 const DIGEST_SEED_LOW = 0x6d652d31;
 
-export function encodeRecord(record: Record): Uint8Array {
-  const writer = new ByteWriter(momentaryBytes(recordBytes(record)));
+export function encodeRecord(record: CausalRecord): Uint8Array {
+  const writer = new ByteWriter(allocTransient(recordBytes(record)));
   writeRecord(writer, record);
-  return writer.filled();
+  return writer.finishExact();
 }
 
-export function writeRecord(writer: ByteWriter, record: Record): void {
-  const isLonger = hasMore(record);
-  writer.u8(isLonger ? LONGER_VERSION : RECORD_VERSION);
+export function writeRecord(writer: ByteWriter, record: CausalRecord): void {
+  const isExtended = needsExtension(record);
+  writer.u8(isExtended ? EXTENDED_VERSION : RECORD_VERSION);
   writer.varint(identitySize(record));
   writeEntries(writer, record.context);
   writeDots(writer, record);
-  if (isLonger) writeMore(writer, record);
+  if (isExtended) writeExtension(writer, record);
   for (const dot of record.dots) writer.blob(dot.payload);
 }
 
 /** The exact size of the encoding: it is allocated once. */
-export function recordBytes(record: Record): number {
+export function recordBytes(record: CausalRecord): number {
   const identity = identitySize(record);
   let bytes = 1 + varintBytes(identity) + identity;
   for (const { payload } of record.dots) bytes += varintBytes(payload.length) + payload.length;
@@ -87,21 +94,21 @@ export function recordBytes(record: Record): number {
 }
 
 /** Whether the plain form does not say it all. */
-function hasMore({ dots, resets }: Record): boolean {
-  return resets.length > 0 || hasLife(dots);
+function needsExtension({ dots, resets }: CausalRecord): boolean {
+  return resets.length > 0 || hasTtl(dots);
 }
 
-function hasLife(dots: readonly Dot[]): boolean {
-  for (let i = 0; i < dots.length; i++) if (dots[i]!.kind === LIFE) return true;
+function hasTtl(dots: readonly Dot[]): boolean {
+  for (let i = 0; i < dots.length; i++) if (dots[i]!.kind === KEY_TTL) return true;
   return false;
 }
 
 /** Whether something in it has an end, so that it may be over without being changed. */
-function hasEnd(dots: readonly Dot[]): boolean {
-  return dots.some(({ kind }) => kind === LIFE || kind === EXPIRING);
+function hasExpiry(dots: readonly Dot[]): boolean {
+  return dots.some(({ kind }) => kind === KEY_TTL || kind === EXPIRING);
 }
 
-function identitySize(record: Record): number {
+function identitySize(record: CausalRecord): number {
   const { context, dots } = record;
   let bytes = entriesBytes(context) + varintBytes(dots.length);
   let index = 0;
@@ -110,10 +117,10 @@ function identitySize(record: Record): number {
     const { path } = dot;
     bytes += varintBytes(index) + varintBytes(dot.n) + 1 + varintBytes(path.length) + path.length;
   }
-  return hasMore(record) ? bytes + moreSize(record) : bytes;
+  return needsExtension(record) ? bytes + extensionSize(record) : bytes;
 }
 
-function moreSize({ context, resets }: Record): number {
+function extensionSize({ context, resets }: CausalRecord): number {
   let bytes = varintBytes(resets.length) + 1;
   let index = 0;
   for (const reset of resets) {
@@ -125,7 +132,7 @@ function moreSize({ context, resets }: Record): number {
   return bytes;
 }
 
-export function entriesBytes(context: Context): number {
+export function entriesBytes(context: CausalContext): number {
   let bytes = varintBytes(context.length);
   for (const { epoch, n, ahead } of context) {
     bytes += 8 + varintBytes(epoch) + varintBytes(n) + varintBytes(ahead.length >> 1);
@@ -142,10 +149,10 @@ export function decodeRecord(
   bytes: Uint8Array,
   start = 0,
   end: number = bytes.length,
-): Record | undefined {
+): CausalRecord | undefined {
   const reader = new ByteReader(bytes, start, end);
   const version = reader.u8();
-  if (version !== RECORD_VERSION && version !== LONGER_VERSION) return undefined;
+  if (version !== RECORD_VERSION && version !== EXTENDED_VERSION) return undefined;
   const identityBytes = reader.varint();
   const identityEnd = reader.offset + identityBytes;
   if (reader.failed || identityEnd > end) return undefined;
@@ -155,17 +162,17 @@ export function decodeRecord(
   const dots = readDots(reader, context, payloads);
   if (dots === undefined) return undefined;
   const isPlain = version === RECORD_VERSION;
-  if (isPlain && hasLife(dots)) return undefined;
-  const resets = isPlain ? NO_RESETS : readMore(reader, context, dots);
+  if (isPlain && hasTtl(dots)) return undefined;
+  const resets = isPlain ? NO_RESETS : readExtension(reader, context, dots);
   if (resets === undefined || reader.offset !== identityEnd) return undefined;
-  return payloads.finished ? new Record(context, dots, resets) : undefined;
+  return payloads.finished ? new CausalRecord(context, dots, resets) : undefined;
 }
 
 /**
  * The digest of an encoded record, read off its identity part. Malformed bytes digest to something,
  * never throw.
  */
-export function digestOf(bytes: Uint8Array, start = 0, end: number = bytes.length): Digest {
+export function digestOf(bytes: Uint8Array, start = 0, end: number = bytes.length): RecordDigest {
   const reader = new ByteReader(bytes, start, end);
   reader.u8();
   const identityBytes = reader.varint();
@@ -184,7 +191,7 @@ export function digestOf(bytes: Uint8Array, start = 0, end: number = bytes.lengt
  * that looks like it: who wants to know decodes it.) Every row that is stored is asked, so no
  * reader is made.
  */
-export function mayBeOver(bytes: Uint8Array, start = 0): boolean {
+export function mayBeDead(bytes: Uint8Array, start = 0): boolean {
   let identityBytes = 0;
   let factor = 1;
   for (let at = start + 1; at < bytes.length && factor < 2 ** 35; factor *= 128) {
@@ -199,7 +206,7 @@ export function mayBeOver(bytes: Uint8Array, start = 0): boolean {
   return false;
 }
 
-export function writeEntries(writer: ByteWriter, context: Context): void {
+export function writeEntries(writer: ByteWriter, context: CausalContext): void {
   writer.varint(context.length);
   for (const entry of context) {
     writer.u32(entry.high);
@@ -222,11 +229,11 @@ export function writeEntries(writer: ByteWriter, context: Context): void {
  * A context at the reader's place; undefined when it is malformed or has more entries than
  * `entriesMax`.
  */
-export function readContext(reader: ByteReader, entriesMax: number): Context | undefined {
+export function readContext(reader: ByteReader, entriesMax: number): CausalContext | undefined {
   const count = reader.varint();
   if (reader.failed || count > entriesMax || count > reader.remaining) return undefined;
   // Of the right length from the start: a list that grows starts with room for seventeen.
-  const context = new Array<Entry>(count);
+  const context = new Array<ContextEntry>(count);
   for (let i = 0; i < count; i++) {
     const entry = readEntry(reader);
     if (entry === undefined) return undefined;
@@ -236,14 +243,14 @@ export function readContext(reader: ByteReader, entriesMax: number): Context | u
   return context;
 }
 
-function readEntry(reader: ByteReader): Entry | undefined {
+function readEntry(reader: ByteReader): ContextEntry | undefined {
   const high = reader.i32();
   const low = reader.i32();
   const epoch = reader.varint();
   const n = reader.varint();
   const ranges = reader.varint();
   if (reader.failed || epoch > EPOCH_MAX || ranges > reader.remaining) return undefined;
-  if (ranges === 0) return n === 0 ? undefined : entryOf({ high, low, epoch }, n);
+  if (ranges === 0) return n === 0 ? undefined : createEntry({ high, low, epoch }, n);
   const ahead: number[] = [];
   let before = n;
   for (let i = 0; i < ranges; i++) {
@@ -254,10 +261,10 @@ function readEntry(reader: ByteReader): Entry | undefined {
     ahead.push(from, to);
     before = to;
   }
-  return entryOf({ high, low, epoch }, n, ahead);
+  return createEntry({ high, low, epoch }, n, ahead);
 }
 
-function writeDots(writer: ByteWriter, record: Record): void {
+function writeDots(writer: ByteWriter, record: CausalRecord): void {
   writer.varint(record.dots.length);
   let index = 0;
   for (const dot of record.dots) {
@@ -269,7 +276,7 @@ function writeDots(writer: ByteWriter, record: Record): void {
   }
 }
 
-function writeMore(writer: ByteWriter, { context, dots, resets }: Record): void {
+function writeExtension(writer: ByteWriter, { context, dots, resets }: CausalRecord): void {
   writer.varint(resets.length);
   let index = 0;
   for (const reset of resets) {
@@ -280,18 +287,18 @@ function writeMore(writer: ByteWriter, { context, dots, resets }: Record): void 
     writer.f64(reset.sum);
     writer.binary(reset.path);
   }
-  writer.u8(hasEnd(dots) ? 1 : 0);
+  writer.u8(hasExpiry(dots) ? 1 : 0);
 }
 
 /** The resets. Undefined when they are malformed, or when the plain form would have said it all. */
-function readMore(
+function readExtension(
   reader: ByteReader,
-  context: Context,
+  context: CausalContext,
   dots: readonly Dot[],
-): readonly Reset[] | undefined {
+): readonly CounterReset[] | undefined {
   const count = reader.varint();
   if (reader.failed || count > reader.remaining / RESET_BYTES_MIN) return undefined;
-  const resets = new Array<Reset>(count);
+  const resets = new Array<CounterReset>(count);
   for (let i = 0; i < count; i++) {
     const entry = context[reader.varint()];
     const since = reader.varint();
@@ -304,15 +311,15 @@ function readMore(
     resets[i] = { high, low, epoch, path, since, n, sum };
     if (i > 0 && compareResets(resets[i - 1]!, resets[i]!) >= 0) return undefined;
   }
-  if (reader.u8() !== (hasEnd(dots) ? 1 : 0)) return undefined;
-  if (count === 0 && !hasLife(dots)) return undefined;
+  if (reader.u8() !== (hasExpiry(dots) ? 1 : 0)) return undefined;
+  if (count === 0 && !hasTtl(dots)) return undefined;
   return count === 0 ? NO_RESETS : resets;
 }
 
 /** Identities and payloads stand apart; two readers walk them side by side. */
 function readDots(
   reader: ByteReader,
-  context: Context,
+  context: CausalContext,
   payloads: ByteReader,
 ): readonly Dot[] | undefined {
   const count = reader.varint();

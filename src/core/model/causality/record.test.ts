@@ -3,10 +3,17 @@ import { test } from "node:test";
 import { Random } from "../../base/random.ts";
 import type { Actor } from "./actor.ts";
 import { compareActors } from "./actor.ts";
-import type { Context } from "./context.ts";
-import { contains, EMPTY_CONTEXT, highestOwn, withDot } from "./context.ts";
-import type { Dot, Reset } from "./record.ts";
-import { compareDots, deleteDelta, EMPTY_RECORD, putDelta, Record, REGISTER } from "./record.ts";
+import type { CausalContext } from "./context.ts";
+import { contains, EMPTY_CONTEXT, highestDotOf, withDot } from "./context.ts";
+import type { Dot, CounterReset } from "./record.ts";
+import {
+  compareDots,
+  deleteDelta,
+  EMPTY_RECORD,
+  putDelta,
+  CausalRecord,
+  REGISTER,
+} from "./record.ts";
 import { encodeRecord } from "./record-codec.ts";
 
 const ACTORS: readonly Actor[] = [
@@ -24,22 +31,22 @@ const ALL_DOTS = ACTORS.flatMap((actor) =>
 interface Event {
   readonly dot: string | undefined;
   readonly covered: ReadonlySet<string>;
-  readonly delta: Record;
+  readonly delta: CausalRecord;
 }
 
 /** A replica, and beside it the events that it has heard of, directly or inside of states. */
 interface Copy {
-  record: Record;
-  heard: Set<Event>;
+  record: CausalRecord;
+  received: Set<Event>;
 }
 
 /** Three replicas whose deltas are lost, doubled, reordered, and overtaken by whole states. */
 class History {
   readonly random: Random;
-  readonly copies: Copy[] = ACTORS.map(() => ({ record: EMPTY_RECORD, heard: new Set() }));
+  readonly copies: Copy[] = ACTORS.map(() => ({ record: EMPTY_RECORD, received: new Set() }));
   readonly events: Event[] = [];
   /** Contexts that clients took from a replica earlier, with the dots that these stand for. */
-  readonly #taken: { context: Context; covered: ReadonlySet<string> }[] = [];
+  readonly #taken: { context: CausalContext; covered: ReadonlySet<string> }[] = [];
 
   constructor(seed: string, steps: number) {
     this.random = new Random(seed);
@@ -48,11 +55,11 @@ class History {
 
   #step(): void {
     const { random } = this;
-    const dice = random.fraction();
+    const roll = random.fraction();
     const at = random.integer(3);
-    if (dice < 0.4) this.#write(at);
-    else if (dice < 0.75 && this.events.length > 0) this.deliver(at, random.pick(this.events));
-    else if (dice < 0.85) this.#sync(at, random.integer(3));
+    if (roll < 0.4) this.#write(at);
+    else if (roll < 0.75 && this.events.length > 0) this.deliver(at, random.pick(this.events));
+    else if (roll < 0.85) this.#sync(at, random.integer(3));
     else this.#take(this.copies[at]!);
   }
 
@@ -69,15 +76,15 @@ class History {
     const stale = this.#taken.length === 0 ? own : random.pick(this.#taken);
     const { context, covered } = [nothing, own, stale][choice]!;
     if (random.chance(0.25)) {
-      return this.#heard(at, { dot: undefined, covered, delta: deleteDelta(context) });
+      return this.#received(at, { dot: undefined, covered, delta: deleteDelta(context) });
     }
     const actor = ACTORS[at]!;
-    const n = (highestOwn(copy.record.context, actor)?.n ?? 0) + 1;
+    const n = (highestDotOf(copy.record.context, actor)?.n ?? 0) + 1;
     const dot = dotOf(actor, n);
-    this.#heard(at, { dot: nameOf(dot), covered, delta: putDelta(context, dot) });
+    this.#received(at, { dot: nameOf(dot), covered, delta: putDelta(context, dot) });
   }
 
-  #heard(at: number, event: Event): void {
+  #received(at: number, event: Event): void {
     this.events.push(event);
     this.deliver(at, event);
   }
@@ -85,13 +92,13 @@ class History {
   deliver(at: number, event: Event): void {
     const copy = this.copies[at]!;
     copy.record = copy.record.join(event.delta);
-    copy.heard.add(event);
+    copy.received.add(event);
   }
 
   #sync(to: number, from: number): void {
     const [target, source] = [this.copies[to]!, this.copies[from]!];
     target.record = target.record.join(source.record);
-    for (const event of source.heard) target.heard.add(event);
+    for (const event of source.received) target.received.add(event);
   }
 }
 
@@ -112,7 +119,12 @@ test("record: the join of reachable states is commutative, associative and idemp
   for (let seed = 0; seed < 3000; seed++) {
     const { copies, events, random } = new History(`laws ${seed}`, 30);
     const states = [...copies.map(({ record }) => record), ...events.map(({ delta }) => delta)];
-    checkLaws(random.pick(states), random.pick(states), random.pick(states), `seed ${seed}`);
+    checkJoinProperties(
+      random.pick(states),
+      random.pick(states),
+      random.pick(states),
+      `seed ${seed}`,
+    );
   }
 });
 
@@ -120,7 +132,7 @@ test("record: the laws hold for well-formed states that no history reaches", () 
   const random = new Random("unreachable");
   for (let round = 0; round < 10_000; round++) {
     const [a, b, c] = [randomRecord(random), randomRecord(random), randomRecord(random)];
-    checkLaws(a, b, c, `round ${round}`);
+    checkJoinProperties(a, b, c, `round ${round}`);
   }
 });
 
@@ -184,7 +196,12 @@ test("record: a blind put does not claim what was not seen of its own actor", ()
   );
 });
 
-function checkLaws(a: Record, b: Record, c: Record, label: string): void {
+function checkJoinProperties(
+  a: CausalRecord,
+  b: CausalRecord,
+  c: CausalRecord,
+  label: string,
+): void {
   assert.equal(formOf(a.join(b)), formOf(b.join(a)), `commutative, ${label}`);
   assert.equal(formOf(a.join(b).join(c)), formOf(a.join(b.join(c))), `associative, ${label}`);
   assert.equal(a.join(a), a, `idempotent, ${label}`);
@@ -196,7 +213,7 @@ function checkLaws(a: Record, b: Record, c: Record, label: string): void {
   checkWellFormed(joined);
 }
 
-function checkWellFormed(record: Record): void {
+function checkWellFormed(record: CausalRecord): void {
   for (const [index, dot] of record.dots.entries()) {
     assert.ok(contains(record.context, dot, dot.n), "a live dot is in the context");
     if (index > 0) assert.ok(compareDots(record.dots[index - 1]!, dot) < 0, "dots are sorted");
@@ -207,26 +224,26 @@ function checkWellFormed(record: Record): void {
 }
 
 /** The oracle: a dot is live when no event that was heard of covers it. */
-function liveBy({ heard }: Copy): Set<string> {
+function liveBy({ received }: Copy): Set<string> {
   const live = new Set<string>();
-  for (const { dot } of heard) if (dot !== undefined) live.add(dot);
-  for (const { covered } of heard) for (const dot of covered) live.delete(dot);
+  for (const { dot } of received) if (dot !== undefined) live.add(dot);
+  for (const { covered } of received) for (const dot of covered) live.delete(dot);
   return live;
 }
 
-function seenBy({ heard }: Copy): Set<string> {
+function seenBy({ received }: Copy): Set<string> {
   const seen = new Set<string>();
-  for (const { dot, covered } of heard) {
+  for (const { dot, covered } of received) {
     if (dot !== undefined) seen.add(dot);
     for (const each of covered) seen.add(each);
   }
   return seen;
 }
 
-function randomRecord(random: Random): Record {
-  let context: Context = EMPTY_CONTEXT;
+function randomRecord(random: Random): CausalRecord {
+  let context: CausalContext = EMPTY_CONTEXT;
   const dots: Dot[] = [];
-  const resets: Reset[] = [];
+  const resets: CounterReset[] = [];
   for (const actor of ACTORS) {
     for (let n = 1; n <= 4; n++) {
       if (random.chance(0.5)) continue;
@@ -238,11 +255,11 @@ function randomRecord(random: Random): Record {
       if (contains(context, actor, n)) resets.push(resetOf(actor, path, n));
     }
   }
-  return new Record(context, dots, resets);
+  return new CausalRecord(context, dots, resets);
 }
 
 /** The later one may be of an earlier chain. */
-function resetOf(actor: Actor, path: string, n: number): Reset {
+function resetOf(actor: Actor, path: string, n: number): CounterReset {
   return { ...actor, path, since: n === 4 ? 1 : n, n, sum: n };
 }
 
@@ -256,6 +273,6 @@ function nameOf(dot: Dot): string {
 }
 
 /** The canonical encoding as text: records are equal exactly when these are. */
-function formOf(record: Record): string {
+function formOf(record: CausalRecord): string {
   return Buffer.from(encodeRecord(record)).toString("latin1");
 }

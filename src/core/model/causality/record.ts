@@ -24,7 +24,7 @@
  */
 import type { Actor } from "./actor.ts";
 import { compareActors } from "./actor.ts";
-import type { Context } from "./context.ts";
+import type { CausalContext } from "./context.ts";
 import { contains, descends, EMPTY_CONTEXT, joinContexts, withDot } from "./context.ts";
 
 /**
@@ -37,7 +37,7 @@ export const EXPIRING = 2;
 /** What one actor has added to a counter: see `count.ts`. */
 export const COUNT = 3;
 /** Until when all that stands beside it lives: see `life.ts`. */
-export const LIFE = 4;
+export const KEY_TTL = 4;
 
 export interface Dot extends Actor {
   readonly n: number;
@@ -53,23 +53,27 @@ export interface Dot extends Actor {
  * knowing of that. Who has begun another chain knew, so of earlier ones nothing is kept: a key that
  * is counted at and deleted for ever stays as short as it is.
  */
-export interface Reset extends Actor {
+export interface CounterReset extends Actor {
   readonly path: string;
   readonly since: number;
   readonly n: number;
   readonly sum: number;
 }
 
-export const NO_RESETS: readonly Reset[] = [];
+export const NO_RESETS: readonly CounterReset[] = [];
 
-export class Record {
-  readonly context: Context;
+export class CausalRecord {
+  readonly context: CausalContext;
   /** Sorted by actor, then number. Every one of them is in the context. */
   readonly dots: readonly Dot[];
   /** Sorted by actor and path, one of each. */
-  readonly resets: readonly Reset[];
+  readonly resets: readonly CounterReset[];
 
-  constructor(context: Context, dots: readonly Dot[], resets: readonly Reset[] = NO_RESETS) {
+  constructor(
+    context: CausalContext,
+    dots: readonly Dot[],
+    resets: readonly CounterReset[] = NO_RESETS,
+  ) {
     this.context = context;
     this.dots = dots;
     this.resets = resets.length === 0 ? NO_RESETS : resets;
@@ -80,7 +84,7 @@ export class Record {
   }
 
   /** Everything that both know; answers one of the two whenever that is the result. */
-  join(other: Record): Record {
+  join(other: CausalRecord): CausalRecord {
     if (this === other || other.context.length === 0) return this;
     if (this.context.length === 0) return other;
     const resets = joinResets(this.resets, other.resets);
@@ -91,39 +95,47 @@ export class Record {
     if (isThis && sameDots(dots, this.dots)) return this;
     // Of two equal contexts the join keeps the first, and the other record may still say it all.
     const isOther = context === other.context || descends(other.context, context);
-    const saysAll = isOther && sameResets(resets, other.resets) && sameDots(dots, other.dots);
-    return saysAll ? other : new Record(context, dots, resets);
+    const isOtherComplete =
+      isOther && sameResets(resets, other.resets) && sameDots(dots, other.dots);
+    return isOtherComplete ? other : new CausalRecord(context, dots, resets);
   }
 
   /** True when joining `other` would change nothing. */
-  absorbs(other: Record): boolean {
+  absorbs(other: CausalRecord): boolean {
     return descends(this.context, other.context) && this.join(other) === this;
   }
 }
 
-export const EMPTY_RECORD: Record = new Record(EMPTY_CONTEXT, []);
+export const EMPTY_RECORD: CausalRecord = new CausalRecord(EMPTY_CONTEXT, []);
 
 /** A write: one new dot, and everything it replaces. */
-export function putDelta(covered: Context, dot: Dot, resets?: readonly Reset[]): Record {
-  return new Record(withDot(covered, dot, dot.n), [dot], resets);
+export function putDelta(
+  covered: CausalContext,
+  dot: Dot,
+  resets?: readonly CounterReset[],
+): CausalRecord {
+  return new CausalRecord(withDot(covered, dot, dot.n), [dot], resets);
 }
 
 /** A deletion: everything it covers, and nothing new. */
-export function deleteDelta(covered: Context, resets?: readonly Reset[]): Record {
-  return new Record(covered, [], resets);
+export function deleteDelta(
+  covered: CausalContext,
+  resets?: readonly CounterReset[],
+): CausalRecord {
+  return new CausalRecord(covered, [], resets);
 }
 
-type Place = Actor & Pick<Reset, "path">;
-type Moment = Pick<Reset, "since" | "n">;
+type ResetKey = Actor & Pick<CounterReset, "path">;
+type ResetVersion = Pick<CounterReset, "since" | "n">;
 
 /** Zero for two about the same counts, of which the later one holds. */
-export function compareResets(left: Place, right: Place): number {
+export function compareResets(left: ResetKey, right: ResetKey): number {
   const order = compareActors(left, right);
   if (order !== 0 || left.path === right.path) return order;
   return left.path < right.path ? -1 : 1;
 }
 
-export function isLaterReset(reset: Moment, other: Moment): boolean {
+export function isLaterReset(reset: ResetVersion, other: ResetVersion): boolean {
   return reset.since !== other.since ? reset.since > other.since : reset.n > other.n;
 }
 
@@ -136,17 +148,20 @@ export function compareDots(left: Dot, right: Dot): number {
  * The usual write, found without joining anything: `later` has seen all that `earlier` has, and
  * each of its dots is new to it.
  */
-function replaces(later: Record, earlier: Record): boolean {
+function replaces(later: CausalRecord, earlier: CausalRecord): boolean {
   if (later.dots.length === 0 || !descends(later.context, earlier.context)) return false;
   for (const dot of later.dots) if (contains(earlier.context, dot, dot.n)) return false;
   return true;
 }
 
 /** Of two about the same the later one. Answers one of its arguments whenever that says it all. */
-function joinResets(left: readonly Reset[], right: readonly Reset[]): readonly Reset[] {
+function joinResets(
+  left: readonly CounterReset[],
+  right: readonly CounterReset[],
+): readonly CounterReset[] {
   if (left === right || right.length === 0) return left;
   if (left.length === 0) return right;
-  const joined: Reset[] = [];
+  const joined: CounterReset[] = [];
   let i = 0;
   let j = 0;
   while (i < left.length || j < right.length) {
@@ -164,7 +179,7 @@ function joinResets(left: readonly Reset[], right: readonly Reset[]): readonly R
   return sameResets(joined, right) ? right : joined;
 }
 
-function sameResets(left: readonly Reset[], right: readonly Reset[]): boolean {
+function sameResets(left: readonly CounterReset[], right: readonly CounterReset[]): boolean {
   if (left === right) return true;
   if (left.length !== right.length) return false;
   return left.every((reset, index) => {
@@ -173,7 +188,7 @@ function sameResets(left: readonly Reset[], right: readonly Reset[]): boolean {
   });
 }
 
-function joinDots(left: Record, right: Record): readonly Dot[] {
+function joinDots(left: CausalRecord, right: CausalRecord): readonly Dot[] {
   const joined: Dot[] = [];
   const a = left.dots;
   const b = right.dots;

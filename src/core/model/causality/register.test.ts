@@ -2,19 +2,19 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
 import type { Actor } from "./actor.ts";
-import { EMPTY_CONTEXT, entryOf, withDot } from "./context.ts";
+import { EMPTY_CONTEXT, createEntry, withDot } from "./context.ts";
 import type { HybridTime } from "./hybrid-time.ts";
 import type { Dot } from "./record.ts";
-import { EMPTY_RECORD, putDelta, Record, EXPIRING, REGISTER } from "./record.ts";
+import { EMPTY_RECORD, putDelta, CausalRecord, EXPIRING, REGISTER } from "./record.ts";
 import {
   nextTime,
   expiringPayload,
   expiryOf,
-  isOver,
+  isDead,
   registerPayload,
   registerTime,
   registerValue,
-  remainder,
+  survivingSiblings,
   siblingsOf,
   withExpired,
 } from "./register.ts";
@@ -59,12 +59,12 @@ test("siblings: newest first, and of the same time always in the same order", ()
     dot(B, 1, { ms: 9, tick: 0 }, "tie of b"),
   ];
   const expected = ["newest", "tie of b", "tie of a", "old"];
-  assert.deepEqual(shown(recordOf(dots)), expected);
+  assert.deepEqual(total(recordOf(dots)), expected);
   // However it was joined together, the winner is the same: an `lww` bucket shows only the first.
   for (const order of [[3, 2, 1, 0] as const, [1, 3, 0, 2] as const]) {
     let record = EMPTY_RECORD;
     for (const index of order) record = record.join(putDelta(EMPTY_CONTEXT, dots[index]!));
-    assert.deepEqual(shown(record), expected);
+    assert.deepEqual(total(record), expected);
   }
   assert.deepEqual(
     siblingsOf(recordOf(dots), 0).map(({ writtenMs }) => writtenMs),
@@ -77,10 +77,10 @@ test("siblings: equal values are shown once, by the newest, and both dots stay i
   const right = putDelta(EMPTY_CONTEXT, dot(B, 1, { ms: 6, tick: 0 }, "same"));
   const joined = left.join(right);
   assert.equal(joined.dots.length, 2);
-  assert.deepEqual(shown(joined), ["same"]);
+  assert.deepEqual(total(joined), ["same"]);
   assert.equal(siblingsOf(joined, 0)[0]!.writtenMs, 6);
   const next = putDelta(joined.context, dot(A, 2, { ms: 7, tick: 0 }, "next"));
-  assert.deepEqual(shown(joined.join(next)), ["next"], "the context covers both");
+  assert.deepEqual(total(joined.join(next)), ["next"], "the context covers both");
 });
 
 test("siblings: an empty value is a value, and other kinds and paths are not values", () => {
@@ -88,9 +88,9 @@ test("siblings: an empty value is a value, and other kinds and paths are not val
   const member = { ...dot(A, 2, { ms: 9, tick: 0 }, "member"), path: "p" };
   const other = { ...dot(A, 3, { ms: 9, tick: 0 }, "other"), kind: 9 };
   const record = recordOf([value, member, other]);
-  assert.deepEqual(shown(record), [""]);
+  assert.deepEqual(total(record), [""]);
   assert.deepEqual(nextTime(record, 0), { ms: 9, tick: 1 }, "all of a key has one time");
-  assert.deepEqual(shown(EMPTY_RECORD), []);
+  assert.deepEqual(total(EMPTY_RECORD), []);
 });
 
 test("register: a write's time is after everything its coordinator sees", () => {
@@ -105,10 +105,10 @@ test("register: a write's time is after everything its coordinator sees", () => 
 
 test("remainder: what would stay beside a write with this context", () => {
   const record = recordOf([dot(A, 2, { ms: 1, tick: 0 }, "x"), dot(B, 1, { ms: 1, tick: 0 }, "y")]);
-  assert.deepEqual(remainder(record, EMPTY_CONTEXT), { count: 2, bytes: 18 });
-  assert.equal(remainder(record, [entryOf(A, 1)]).count, 2);
-  assert.deepEqual(remainder(record, [entryOf(A, 2)]), { count: 1, bytes: 9 });
-  assert.deepEqual(remainder(record, record.context), { count: 0, bytes: 0 });
+  assert.deepEqual(survivingSiblings(record, EMPTY_CONTEXT), { count: 2, bytes: 18 });
+  assert.equal(survivingSiblings(record, [createEntry(A, 1)]).count, 2);
+  assert.deepEqual(survivingSiblings(record, [createEntry(A, 2)]), { count: 1, bytes: 9 });
+  assert.deepEqual(survivingSiblings(record, record.context), { count: 0, bytes: 0 });
 });
 
 test("siblings: what has expired is not shown, and is over when nothing else is there", () => {
@@ -116,13 +116,13 @@ test("siblings: what has expired is not shown, and is over when nothing else is 
   const brief: Dot = { ...A, n: 1, kind: EXPIRING, path: "", payload };
   const stays = dot(B, 1, { ms: 4, tick: 0 }, "stays");
   const both = recordOf([brief, stays]);
-  assert.deepEqual(shown(both, 99), ["for a while", "stays"]);
-  assert.deepEqual(shown(both, 100), ["stays"]);
-  assert.ok(!isOver(both, 100));
+  assert.deepEqual(total(both, 99), ["for a while", "stays"]);
+  assert.deepEqual(total(both, 100), ["stays"]);
+  assert.ok(!isDead(both, 100));
   const alone = recordOf([brief]);
-  assert.ok(!isOver(alone, 99) && isOver(alone, 100));
-  assert.ok(isOver(new Record(alone.context, []), 0), "a deletion");
-  assert.ok(!isOver(EMPTY_RECORD, 0), "nothing is known");
+  assert.ok(!isDead(alone, 99) && isDead(alone, 100));
+  assert.ok(isDead(new CausalRecord(alone.context, []), 0), "a deletion");
+  assert.ok(!isDead(EMPTY_RECORD, 0), "nothing is known");
 });
 
 test("siblings: a write covers what has expired, and nothing else", () => {
@@ -130,7 +130,7 @@ test("siblings: a write covers what has expired, and nothing else", () => {
   const brief: Dot = { ...A, n: 1, kind: EXPIRING, path: "", payload };
   const record = recordOf([brief, dot(B, 1, { ms: 4, tick: 0 }, "stays")]);
   assert.deepEqual(withExpired(EMPTY_CONTEXT, record, 99), EMPTY_CONTEXT);
-  assert.deepEqual(withExpired(EMPTY_CONTEXT, record, 100), [entryOf(A, 1)]);
+  assert.deepEqual(withExpired(EMPTY_CONTEXT, record, 100), [createEntry(A, 1)]);
 });
 
 function dot(actor: Actor, n: number, time: HybridTime, text: string): Dot {
@@ -142,13 +142,13 @@ function dotOf(kind: number, payload: Uint8Array): Dot {
   return { ...A, n: 1, kind, path: "", payload };
 }
 
-function recordOf(dots: readonly Dot[]): Record {
+function recordOf(dots: readonly Dot[]): CausalRecord {
   let context = EMPTY_CONTEXT;
   for (const each of dots) context = withDot(context, each, each.n);
-  return new Record(context, dots);
+  return new CausalRecord(context, dots);
 }
 
-function shown(record: Record, wallMs = 0): string[] {
+function total(record: CausalRecord, wallMs = 0): string[] {
   return siblingsOf(record, wallMs).map(({ value }) => Buffer.from(value).toString());
 }
 

@@ -16,15 +16,19 @@
  * A key that was counted at (`count.ts`) has one value: the newest number there, and on top of it
  * what was added, written with digits.
  */
-import { bytesEqual, momentaryBytes } from "../../base/bytes.ts";
-import type { Context } from "./context.ts";
-import type { HybridTime } from "./hybrid-time.ts";
-import { compareTimes, TIME_ZERO, timeAfter } from "./hybrid-time.ts";
-import { contains, contextOf, joinContexts } from "./context.ts";
-import { countAt, digitsOf, numberIn } from "./count.ts";
-import { lifeEndOf } from "./life.ts";
-import type { Dot, Record } from "./record.ts";
-import { compareDots, COUNT, EXPIRING, LIFE, REGISTER } from "./record.ts";
+import { ByteReader, ByteWriter, bytesEqual, allocTransient } from "../../base/bytes.ts";
+import { type CausalContext, contains, contextOf, joinContexts } from "./context.ts";
+import { counterValueAt, encodeNumber, parseNumber } from "./counter.ts";
+import { type HybridTime, compareTimes, TIME_ZERO, timeAfter } from "./hybrid-time.ts";
+import {
+  type CausalRecord,
+  KEY_TTL,
+  type Dot,
+  compareDots,
+  COUNT,
+  EXPIRING,
+  REGISTER,
+} from "./record.ts";
 
 export interface Sibling {
   readonly value: Uint8Array;
@@ -37,7 +41,7 @@ const EXPIRING_HEAD_BYTES = 14;
 const LOW_32 = 0x1_0000_0000;
 
 export function registerPayload(time: HybridTime, value: Uint8Array): Uint8Array {
-  const payload = momentaryBytes(TIME_BYTES + value.length);
+  const payload = allocTransient(TIME_BYTES + value.length);
   putTime(payload, time);
   payload.set(value, TIME_BYTES);
   return payload;
@@ -48,7 +52,7 @@ export function expiringPayload(
   expiresMs: number,
   value: Uint8Array,
 ): Uint8Array {
-  const payload = momentaryBytes(EXPIRING_HEAD_BYTES + value.length);
+  const payload = allocTransient(EXPIRING_HEAD_BYTES + value.length);
   putTime(payload, time);
   putMilliseconds(payload, TIME_BYTES, expiresMs);
   payload.set(value, EXPIRING_HEAD_BYTES);
@@ -76,26 +80,30 @@ export function isExpired(dot: Dot, wallMs: number): boolean {
 }
 
 /** Whether nothing in it is, or will be, alive. A record that knows nothing is not over. */
-export function isOver(record: Record, wallMs: number): boolean {
+export function isDead(record: CausalRecord, wallMs: number): boolean {
   if (record.context.length === 0) return false;
-  const isEmpty = record.dots.every((dot) => dot.kind === LIFE || isExpired(dot, wallMs));
-  return isEmpty || lifeEndOf(record) <= wallMs;
+  const isEmpty = record.dots.every((dot) => dot.kind === KEY_TTL || isExpired(dot, wallMs));
+  return isEmpty || keyExpiryOf(record) <= wallMs;
 }
 
 /**
  * The context, and whatever has expired in the record. Also how long it was to live: a value that
  * is put beside others says that for itself.
  */
-export function withExpired(context: Context, record: Record, wallMs: number): Context {
-  const isAllOver = isOver(record, wallMs);
-  const ended = record.dots.filter((dot) => {
-    return isAllOver || dot.kind === LIFE || isExpired(dot, wallMs);
+export function withExpired(
+  context: CausalContext,
+  record: CausalRecord,
+  wallMs: number,
+): CausalContext {
+  const isRecordDead = isDead(record, wallMs);
+  const expired = record.dots.filter((dot) => {
+    return isRecordDead || dot.kind === KEY_TTL || isExpired(dot, wallMs);
   });
-  return ended.length === 0 ? context : joinContexts(context, contextOf(ended));
+  return expired.length === 0 ? context : joinContexts(context, contextOf(expired));
 }
 
 /** The time for a write that replaces or joins what this record holds. */
-export function nextTime(record: Record, wallMs: number): HybridTime {
+export function nextTime(record: CausalRecord, wallMs: number): HybridTime {
   let seen = TIME_ZERO;
   for (const dot of record.dots) {
     if (dot.kind !== REGISTER && dot.kind !== EXPIRING) continue;
@@ -106,25 +114,29 @@ export function nextTime(record: Record, wallMs: number): HybridTime {
 }
 
 /** The live values, newest first, equal ones once: of the key itself, or of a part of it. */
-export function siblingsOf(record: Record, wallMs: number, path = ""): readonly Sibling[] {
+export function siblingsOf(record: CausalRecord, wallMs: number, path = ""): readonly Sibling[] {
   const { dots } = record;
-  if (dots.length > 1 && lifeEndOf(record) <= wallMs) return [];
+  if (dots.length > 1 && keyExpiryOf(record) <= wallMs) return [];
   const siblings = valuesAt(record, wallMs, path);
-  return dots.some(({ kind }) => kind === COUNT) ? counted(record, siblings, path) : siblings;
+  return dots.some(({ kind }) => kind === COUNT) ? applyCounter(record, siblings, path) : siblings;
 }
 
 /** What was added at a place belongs to its value, as far as that is a number. */
-function counted(record: Record, siblings: readonly Sibling[], path: string): readonly Sibling[] {
-  const count = countAt(record, path);
+function applyCounter(
+  record: CausalRecord,
+  siblings: readonly Sibling[],
+  path: string,
+): readonly Sibling[] {
+  const count = counterValueAt(record, path);
   if (count === undefined) return siblings;
   const newest = siblings[0];
-  const start = newest === undefined ? 0 : numberIn(newest.value);
+  const start = newest === undefined ? 0 : parseNumber(newest.value);
   if (start === undefined) return siblings;
-  const shown = Math.min(Math.max(start + count, -Number.MAX_VALUE), Number.MAX_VALUE);
-  return [{ value: digitsOf(shown), writtenMs: newest?.writtenMs ?? 0 }];
+  const total = Math.min(Math.max(start + count, -Number.MAX_VALUE), Number.MAX_VALUE);
+  return [{ value: encodeNumber(total), writtenMs: newest?.writtenMs ?? 0 }];
 }
 
-function valuesAt(record: Record, wallMs: number, path: string): readonly Sibling[] {
+function valuesAt(record: CausalRecord, wallMs: number, path: string): readonly Sibling[] {
   const values = record.dots.filter((dot) => isValue(dot, path) && !isExpired(dot, wallMs));
   if (values.length > 1) values.sort(newestFirst);
   const siblings: Sibling[] = [];
@@ -137,9 +149,9 @@ function valuesAt(record: Record, wallMs: number, path: string): readonly Siblin
 }
 
 /** What would stay beside a write that covers this context. */
-export function remainder(
-  record: Record,
-  covered: Context,
+export function survivingSiblings(
+  record: CausalRecord,
+  covered: CausalContext,
 ): { readonly count: number; readonly bytes: number } {
   let count = 0;
   let bytes = 0;
@@ -181,4 +193,32 @@ function millisecondsAt(payload: Uint8Array, at: number): number {
   const high = payload[at]! * 0x100 + payload[at + 1]!;
   const middle = (payload[at + 2]! << 24) | (payload[at + 3]! << 16);
   return high * LOW_32 + ((middle | (payload[at + 4]! << 8) | payload[at + 5]!) >>> 0);
+}
+
+/**
+ * How long all of a key lives together: its text, its fields, its members.
+ *
+ * A plain value that expires says so itself (`EXPIRING`). What has many parts has one dot beside
+ * them that says it for all. Of concurrent ones the longest life counts; who takes the limit away
+ * removes the dots that it sees.
+ *
+ *     payload of a life       until u48, in wall milliseconds
+ */
+
+const TTL_BYTES = 6;
+export const EXPIRY_MS_MAX: number = 2 ** 48 - 1;
+
+export function ttlPayload(expiresMs: number): Uint8Array {
+  const writer = new ByteWriter(TTL_BYTES);
+  writer.u48(expiresMs);
+  return writer.finish();
+}
+
+/** Infinity when nothing is said. */
+export function keyExpiryOf({ dots }: CausalRecord): number {
+  let endMs = Number.NEGATIVE_INFINITY;
+  for (const dot of dots) {
+    if (dot.kind === KEY_TTL) endMs = Math.max(endMs, new ByteReader(dot.payload).u48());
+  }
+  return endMs === Number.NEGATIVE_INFINITY ? Number.POSITIVE_INFINITY : endMs;
 }

@@ -1,20 +1,20 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Random } from "../../base/random.ts";
-import { sipKeyOf } from "../../base/siphash.ts";
-import type { Context } from "./context.ts";
-import { EMPTY_CONTEXT, entryOf } from "./context.ts";
+import { parseSipKey } from "../../base/siphash.ts";
+import type { CausalContext } from "./context.ts";
+import { EMPTY_CONTEXT, createEntry } from "./context.ts";
 import { openContext, sealContext } from "./sealed-context.ts";
 
-const SECRET = sipKeyOf(Uint8Array.from({ length: 16 }, (_, index) => index));
-const OTHER_SECRET = sipKeyOf(Uint8Array.from({ length: 16 }, (_, index) => index + 1));
+const SECRET = parseSipKey(Uint8Array.from({ length: 16 }, (_, index) => index));
+const OTHER_SECRET = parseSipKey(Uint8Array.from({ length: 16 }, (_, index) => index + 1));
 const KEY = "carts/user:7";
 const A = { high: -7, low: 8, epoch: 3 };
 const B = { high: 1, low: 2, epoch: 2 ** 48 - 1 };
-const CONTEXT = [entryOf(A, 5, [7, 9]), entryOf(B, Number.MAX_SAFE_INTEGER)];
+const CONTEXT = [createEntry(A, 5, [7, 9]), createEntry(B, Number.MAX_SAFE_INTEGER)];
 
 test("sealed context: opens with its secret and key, as what was sealed", () => {
-  for (const context of [EMPTY_CONTEXT, CONTEXT, [entryOf(A, 1)], bigContext(256)]) {
+  for (const context of [EMPTY_CONTEXT, CONTEXT, [createEntry(A, 1)], bigContext(256)]) {
     const token = sealContext(SECRET, KEY, context);
     assert.deepEqual(openContext(SECRET, KEY, token, 256), context);
   }
@@ -26,7 +26,7 @@ test("sealed context: the same context gives the same token", () => {
 
 test("sealed context: the usual token is small", () => {
   // 8 of code, 1 of version, 1 of count, 11 of the one entry.
-  assert.equal(sealContext(SECRET, KEY, [entryOf(A, 1)]).length, 21);
+  assert.equal(sealContext(SECRET, KEY, [createEntry(A, 1)]).length, 21);
 });
 
 test("sealed context: another key or another secret does not open it", () => {
@@ -77,8 +77,8 @@ test("sealed context: strangers' bytes are refused and nothing throws", () => {
   }
 });
 
-function bigContext(entries: number): Context {
+function bigContext(entries: number): CausalContext {
   return Array.from({ length: entries }, (_, index) =>
-    entryOf({ high: index - 4, low: 3 - index, epoch: index + 1 }, index + 1),
+    createEntry({ high: index - 4, low: 3 - index, epoch: index + 1 }, index + 1),
   );
 }

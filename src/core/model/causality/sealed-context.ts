@@ -8,18 +8,18 @@
  * everything, and a put would delete values unread; moved to another key it would do the same by
  * accident. So what does not verify is refused.
  */
-import { ByteReader, ByteWriter, momentaryBytes } from "../../base/bytes.ts";
+import { ByteReader, ByteWriter, allocTransient } from "../../base/bytes.ts";
 import type { SipKey } from "../../base/siphash.ts";
 import { sipHash } from "../../base/siphash.ts";
-import type { Context } from "./context.ts";
+import type { CausalContext } from "./context.ts";
 import { entriesBytes, readContext, writeEntries } from "./record-codec.ts";
 
 const VERSION = 1;
 const MAC_BYTES = 8;
 
-export function sealContext(secret: SipKey, key: string, context: Context): Uint8Array {
+export function sealContext(secret: SipKey, key: string, context: CausalContext): Uint8Array {
   const end = MAC_BYTES + 1 + entriesBytes(context);
-  const writer = new ByteWriter(momentaryBytes(end + 2 + key.length));
+  const writer = new ByteWriter(allocTransient(end + 2 + key.length));
   writer.u32(0);
   writer.u32(0);
   writer.u8(VERSION);
@@ -42,9 +42,9 @@ export function openContext(
   key: string,
   token: Uint8Array,
   entriesMax: number,
-): Context | undefined {
+): CausalContext | undefined {
   if (token.length < MAC_BYTES + 2) return undefined;
-  const writer = new ByteWriter(momentaryBytes(token.length + 2 + key.length));
+  const writer = new ByteWriter(allocTransient(token.length + 2 + key.length));
   writer.raw(token);
   writer.binary(key);
   const mac = sipHash(secret, writer.bytes, MAC_BYTES, writer.length);
@@ -58,6 +58,6 @@ export function openContext(
 }
 
 /** Whether it was sealed of a record that has seen nothing. */
-export function hasSeenNothing(token: Uint8Array): boolean {
+export function isEmptySealedContext(token: Uint8Array): boolean {
   return token.length === MAC_BYTES + 2 && token[MAC_BYTES + 1] === 0;
 }

@@ -9,17 +9,16 @@
  *     one of the two                                     as many
  *     neither                                            one more
  */
-import { lowestIn, PartitionSet } from "./partition-set.ts";
-import type { Exchange } from "./settle.ts";
+import type { PartitionMover } from "./balance-counts.ts";
 import type { Zones } from "./zones.ts";
 
-export class Assignment implements Exchange {
+export class Assignment implements PartitionMover {
   readonly counts: Uint32Array;
   readonly #owned: readonly PartitionSet[];
   readonly #before: readonly PartitionSet[];
   readonly #zones: Zones;
   /** Owners of each partition in each zone. */
-  readonly #zoneHeld: Uint8Array;
+  readonly #zoneOwnerCounts: Uint8Array;
   readonly #ownerCounts: Uint16Array;
   /**
    * Where the last search ended. The next starts there, so that moves are taken from all around the
@@ -32,7 +31,7 @@ export class Assignment implements Exchange {
     this.#owned = Array.from({ length: nodeCount }, () => new PartitionSet(partitionCount));
     this.#before = Array.from({ length: nodeCount }, () => new PartitionSet(partitionCount));
     this.#zones = zones;
-    this.#zoneHeld = new Uint8Array(partitionCount * zones.count);
+    this.#zoneOwnerCounts = new Uint8Array(partitionCount * zones.count);
     this.#ownerCounts = new Uint16Array(partitionCount);
   }
 
@@ -48,40 +47,40 @@ export class Assignment implements Exchange {
   /**
    * Notes that the node owned the partition before. It does not own it now, until it is given it.
    */
-  remember(partition: number, node: number): void {
+  markPreviousOwner(partition: number, node: number): void {
     this.#before[node]!.add(partition);
   }
 
-  give(partition: number, node: number): void {
+  assign(partition: number, node: number): void {
     this.#owned[node]!.add(partition);
     this.counts[node]! += 1;
     this.#ownerCounts[partition]! += 1;
-    this.#zoneHeld[this.#zoneSlot(partition, node)]! += 1;
+    this.#zoneOwnerCounts[this.#zoneSlot(partition, node)]! += 1;
   }
 
-  take(partition: number, node: number): void {
+  unassign(partition: number, node: number): void {
     this.#owned[node]!.remove(partition);
     this.counts[node]! -= 1;
     this.#ownerCounts[partition]! -= 1;
-    this.#zoneHeld[this.#zoneSlot(partition, node)]! -= 1;
+    this.#zoneOwnerCounts[this.#zoneSlot(partition, node)]! -= 1;
   }
 
-  mayTake(partition: number, node: number): boolean {
-    return !this.#owned[node]!.has(partition) && this.#zoneHasRoom(partition, node);
+  canAssign(partition: number, node: number): boolean {
+    return !this.#owned[node]!.has(partition) && this.#zoneHasCapacity(partition, node);
   }
 
   /** Whether the node's zone holds more owners of the partition than the zone rule allows. */
   isZoneOverfull(partition: number, node: number): boolean {
-    return this.#zoneHeld[this.#zoneSlot(partition, node)]! > this.#zones.limit;
+    return this.#zoneOwnerCounts[this.#zoneSlot(partition, node)]! > this.#zones.limit;
   }
 
   move(partition: number, from: number, to: number): void {
-    this.take(partition, from);
-    this.give(partition, to);
+    this.unassign(partition, from);
+    this.assign(partition, to);
   }
 
   /** The exchanges without a further fetch. Chains of them are better than one step that is not. */
-  get free(): Exchange {
+  get freeMoves(): PartitionMover {
     return {
       counts: this.counts,
       find: (from, to) => this.#find(from, to, true),
@@ -94,24 +93,24 @@ export class Assignment implements Exchange {
   }
 
   #find(from: number, to: number, isFree: boolean): number {
-    const gives = this.#owned[from]!.words;
-    const has = this.#owned[to]!.words;
-    const gaveBefore = this.#before[from]!.words;
-    const hadBefore = this.#before[to]!.words;
+    const sourceOwned = this.#owned[from]!.words;
+    const targetOwned = this.#owned[to]!.words;
+    const sourceOwnedBefore = this.#before[from]!.words;
+    const targetOwnedBefore = this.#before[to]!.words;
     const sameZone = this.#zones.ofNode[from] === this.#zones.ofNode[to];
-    const wordCount = gives.length;
+    const wordCount = sourceOwned.length;
     let neutral = -1;
     let costly = -1;
     for (let step = 0; step < wordCount; step++) {
       const index = (this.#cursor + step) & (wordCount - 1);
-      for (let rest = gives[index]! & ~has[index]!; rest !== 0; rest &= rest - 1) {
+      for (let rest = sourceOwned[index]! & ~targetOwned[index]!; rest !== 0; rest &= rest - 1) {
         const bit = rest & -rest;
-        const fresh = (gaveBefore[index]! & bit) === 0;
-        const returns = (hadBefore[index]! & bit) !== 0;
+        const fresh = (sourceOwnedBefore[index]! & bit) === 0;
+        const returns = (targetOwnedBefore[index]! & bit) !== 0;
         if (!fresh && !returns && (isFree || costly >= 0)) continue;
         if (fresh !== returns && neutral >= 0) continue;
         const partition = lowestIn(rest, index);
-        if (!sameZone && !this.#zoneHasRoom(partition, to)) continue;
+        if (!sameZone && !this.#zoneHasCapacity(partition, to)) continue;
         if (fresh && returns) return this.#found(partition);
         if (fresh || returns) neutral = partition;
         else costly = partition;
@@ -120,8 +119,8 @@ export class Assignment implements Exchange {
     return this.#found(neutral >= 0 ? neutral : costly);
   }
 
-  #zoneHasRoom(partition: number, node: number): boolean {
-    return this.#zoneHeld[this.#zoneSlot(partition, node)]! < this.#zones.limit;
+  #zoneHasCapacity(partition: number, node: number): boolean {
+    return this.#zoneOwnerCounts[this.#zoneSlot(partition, node)]! < this.#zones.limit;
   }
 
   #found(partition: number): number {
@@ -132,4 +131,44 @@ export class Assignment implements Exchange {
   #zoneSlot(partition: number, node: number): number {
     return partition * this.#zones.count + this.#zones.ofNode[node]!;
   }
+}
+
+/**
+ * A set of partitions, one bit each.
+ *
+ * Balancing asks again and again "is there a partition that this node owns and that one does not":
+ * with 32 partitions to a word the answer takes a few instructions.
+ */
+
+export class PartitionSet {
+  readonly words: Uint32Array;
+
+  /** `partitionCount` is a power of two; the bits beyond it in the last word stay zero. */
+  constructor(partitionCount: number) {
+    this.words = new Uint32Array(Math.ceil(partitionCount / 32));
+  }
+
+  has(partition: number): boolean {
+    return (this.words[partition >>> 5]! & (1 << (partition & 31))) !== 0;
+  }
+
+  add(partition: number): void {
+    this.words[partition >>> 5]! |= 1 << (partition & 31);
+  }
+
+  remove(partition: number): void {
+    this.words[partition >>> 5]! &= ~(1 << (partition & 31));
+  }
+
+  /** Ascending. */
+  *[Symbol.iterator](): Generator<number, void> {
+    for (const [index, word] of this.words.entries()) {
+      for (let rest = word; rest !== 0; rest &= rest - 1) yield lowestIn(rest, index);
+    }
+  }
+}
+
+/** The lowest partition in a non-zero word of a set. */
+export function lowestIn(word: number, wordIndex: number): number {
+  return wordIndex * 32 + (31 - Math.clz32(word & -word));
 }

@@ -5,43 +5,43 @@ import type { NodeId } from "./node-id.ts";
 export interface NodeLoad {
   /** Partitions this node owns, and those of them it is the home of. */
   readonly partitions: number;
-  readonly home: number;
+  readonly coordinated: number;
   /** What it owns over what its weight entitles it to: 1 is exactly fair. */
   readonly share: number;
-  readonly homeShare: number;
+  readonly coordinatorShare: number;
 }
 
-export interface Balance {
+export interface LayoutBalance {
   readonly perNode: ReadonlyMap<NodeId, NodeLoad>;
   /** The largest share: max/mean of the weighted load. */
   readonly maxOverMean: number;
-  readonly homeMaxOverMean: number;
+  readonly coordinatorMaxOverMean: number;
 }
 
-export function balanceOf(layout: Layout): Balance {
+export function balanceOf(layout: Layout): LayoutBalance {
   const { nodes, partitionCount } = layout;
   const partitions = new Map<NodeId, number>(nodes.map(({ id }) => [id, 0]));
-  const homes = new Map(partitions);
+  const coordinatedCounts = new Map(partitions);
   let total = 0;
   for (let partition = 0; partition < partitionCount; partition++) {
     const owners = layout.owners(partition);
     total += owners.length;
-    homes.set(owners[0]!, homes.get(owners[0]!)! + 1);
+    coordinatedCounts.set(owners[0]!, coordinatedCounts.get(owners[0]!)! + 1);
     for (const owner of owners) partitions.set(owner, partitions.get(owner)! + 1);
   }
   const totalWeight = nodes.reduce((sum, node) => sum + node.weight, 0);
   const perNode = new Map<NodeId, NodeLoad>();
   let maxOverMean = 0;
-  let homeMaxOverMean = 0;
+  let coordinatorMaxOverMean = 0;
   for (const { id, weight } of nodes) {
     const part = weight / totalWeight;
     const owned = partitions.get(id)!;
-    const home = homes.get(id)!;
+    const coordinated = coordinatedCounts.get(id)!;
     const share = owned / (total * part);
-    const homeShare = home / (partitionCount * part);
-    perNode.set(id, { partitions: owned, home, share, homeShare });
+    const coordinatorShare = coordinated / (partitionCount * part);
+    perNode.set(id, { partitions: owned, coordinated, share, coordinatorShare });
     maxOverMean = Math.max(maxOverMean, share);
-    homeMaxOverMean = Math.max(homeMaxOverMean, homeShare);
+    coordinatorMaxOverMean = Math.max(coordinatorMaxOverMean, coordinatorShare);
   }
-  return { perNode, maxOverMean, homeMaxOverMean };
+  return { perNode, maxOverMean, coordinatorMaxOverMean };
 }

@@ -10,13 +10,11 @@
  * A node that joins takes its share from all the others and nothing moves between them; when one
  * leaves, only what it owned moves.
  */
-import { Assignment } from "./assignment.ts";
+import { Assignment, lowestIn, PartitionSet } from "./assignment.ts";
 import { fairShares } from "./fair-shares.ts";
-import { chooseHomes } from "./homes.ts";
 import type { PlacementRequest, PlacementStrategy } from "./placement.ts";
-import { settle } from "./settle.ts";
-import { TieOrder } from "./tie-order.ts";
-import { fillVacancies } from "./vacancies.ts";
+import { balanceCounts, type PartitionMover } from "./balance-counts.ts";
+import { TieOrder, fillVacancies } from "./vacancies.ts";
 import { zonesOf } from "./zones.ts";
 
 export const balancedPlacement: PlacementStrategy = { name: "balanced", place };
@@ -26,21 +24,21 @@ function place(request: PlacementRequest): Uint16Array {
   const ownersEach = Math.min(request.replicas, nodes.length);
   const zones = zonesOf(nodes, request.replicas);
   const before = ownersBefore(request);
-  const held = countEach(before, nodes.length);
-  const shares = fairShares({ nodes, partitionCount, ownersEach, zones, held });
+  const ownedCounts = countEach(before, nodes.length);
+  const shares = fairShares({ nodes, partitionCount, ownersEach, zones, owned: ownedCounts });
 
   const order = new TieOrder(nodes);
   const assignment = new Assignment(nodes.length, partitionCount, zones);
-  keep(assignment, before, { ownersEach, shares });
+  retainOwners(assignment, before, { ownersEach, shares });
   fillVacancies(assignment, { partitionCount, ownersEach, shares, order });
-  settle(assignment.free, { low: shares, high: shares });
-  settle(assignment, { low: shares, high: shares });
+  balanceCounts(assignment.freeMoves, { low: shares, high: shares });
+  balanceCounts(assignment, { low: shares, high: shares });
 
-  const rows = ownerRows(assignment, before, order);
-  const homeStays = (partition: number): boolean =>
-    before[partition]!.length > 0 && rows[partition]![0] === before[partition]![0];
-  chooseHomes(rows, homeStays, assignment);
-  return Uint16Array.from(rows.flat());
+  const lists = ownerLists(assignment, before, order);
+  const keepsCoordinator = (partition: number): boolean =>
+    before[partition]!.length > 0 && lists[partition]![0] === before[partition]![0];
+  chooseCoordinators(lists, keepsCoordinator, assignment);
+  return Uint16Array.from(lists.flat());
 }
 
 /**
@@ -55,55 +53,139 @@ function ownersBefore({ nodes, partitionCount, previous }: PlacementRequest): nu
   });
 }
 
-function countEach(rows: readonly (readonly number[])[], nodeCount: number): Uint32Array {
+function countEach(lists: readonly (readonly number[])[], nodeCount: number): Uint32Array {
   const counts = new Uint32Array(nodeCount);
-  for (const owners of rows) for (const node of owners) counts[node]! += 1;
+  for (const owners of lists) for (const node of owners) counts[node]! += 1;
   return counts;
 }
 
 /** Where there are too many owners in a zone, or altogether, those with the most to spare leave. */
-function keep(
+function retainOwners(
   assignment: Assignment,
   before: readonly (readonly number[])[],
   { ownersEach, shares }: { ownersEach: number; shares: Uint32Array },
 ): void {
   for (const [partition, owners] of before.entries()) {
     for (const node of owners) {
-      assignment.remember(partition, node);
-      assignment.give(partition, node);
+      assignment.markPreviousOwner(partition, node);
+      assignment.assign(partition, node);
     }
   }
   const surplus = (node: number): number => assignment.counts[node]! - shares[node]!;
   for (const [partition, owners] of before.entries()) {
     const bySurplus = owners.toSorted((one, other) => surplus(other) - surplus(one) || one - other);
     for (const node of bySurplus) {
-      if (assignment.isZoneOverfull(partition, node)) assignment.take(partition, node);
+      if (assignment.isZoneOverfull(partition, node)) assignment.unassign(partition, node);
     }
     for (const node of bySurplus) {
       if (assignment.ownerCount(partition) <= ownersEach) break;
-      if (assignment.owned(node).has(partition)) assignment.take(partition, node);
+      if (assignment.owned(node).has(partition)) assignment.unassign(partition, node);
     }
   }
 }
 
 /** Owners in their old order, then those that are new. */
-function ownerRows(
+function ownerLists(
   assignment: Assignment,
   before: readonly (readonly number[])[],
   order: TieOrder,
 ): number[][] {
-  const rows = before.map((owners, partition) =>
+  const lists = before.map((owners, partition) =>
     owners.filter((node) => assignment.owned(node).has(partition)),
   );
-  const newcomers: number[][] = rows.map(() => []);
+  const addedOwners: number[][] = lists.map(() => []);
   for (let node = 0; node < assignment.counts.length; node++) {
     for (const partition of assignment.owned(node)) {
-      if (!rows[partition]!.includes(node)) newcomers[partition]!.push(node);
+      if (!lists[partition]!.includes(node)) addedOwners[partition]!.push(node);
     }
   }
-  return rows.map((owners, partition) => {
-    const arrivals = newcomers[partition]!;
-    arrivals.sort((one, other) => order.rank(partition, one) - order.rank(partition, other));
-    return [...owners, ...arrivals];
+  return lists.map((owners, partition) => {
+    const added = addedOwners[partition]!;
+    added.sort((one, other) => order.rank(partition, one) - order.rank(partition, other));
+    return [...owners, ...added];
   });
+}
+
+/**
+ * Choosing the home of every partition among its owners.
+ *
+ * The home coordinates, so homes are what balances work. A node that owns a share of the partitions
+ * is home of the N-th part of them, up to rounding; that is always possible, since every partition
+ * could give each of its N owners an N-th of its home. Changing a home moves no data: the other
+ * owners hold the partition already.
+ */
+
+/**
+ * Puts the home first in each of `rows`, the owners of each partition; `keep` says which first
+ * owner should stay.
+ */
+function chooseCoordinators(
+  rows: readonly number[][],
+  keep: (partition: number) => boolean,
+  assignment: Assignment,
+): void {
+  const { counts: shares } = assignment;
+  const coordinators = new CoordinatorAssignment(assignment, rows.length);
+  for (const [partition, owners] of rows.entries()) {
+    if (keep(partition)) coordinators.assign(partition, owners[0]!);
+  }
+  for (const [partition, owners] of rows.entries()) {
+    if (keep(partition)) continue;
+    // The owner that would still have the fewest homes for its share.
+    const load = (node: number): number => (coordinators.counts[node]! + 1) / shares[node]!;
+    coordinators.assign(
+      partition,
+      owners.reduce((best, node) => (load(node) < load(best) ? node : best)),
+    );
+  }
+  const ownersEach = rows[0]!.length;
+  balanceCounts(coordinators, {
+    low: shares.map((share) => Math.floor(share / ownersEach)),
+    high: shares.map((share) => Math.ceil(share / ownersEach)),
+  });
+  for (const [partition, owners] of rows.entries()) {
+    const position = owners.indexOf(coordinators.of(partition));
+    owners.unshift(...owners.splice(position, 1));
+  }
+}
+
+class CoordinatorAssignment implements PartitionMover {
+  readonly counts: Uint32Array;
+  readonly #assignment: Assignment;
+  readonly #coordinatorOf: Uint16Array;
+  readonly #coordinatedBy: readonly PartitionSet[];
+
+  constructor(assignment: Assignment, partitionCount: number) {
+    const nodeCount = assignment.counts.length;
+    this.counts = new Uint32Array(nodeCount);
+    this.#assignment = assignment;
+    this.#coordinatorOf = new Uint16Array(partitionCount);
+    this.#coordinatedBy = Array.from({ length: nodeCount }, () => new PartitionSet(partitionCount));
+  }
+
+  of(partition: number): number {
+    return this.#coordinatorOf[partition]!;
+  }
+
+  assign(partition: number, node: number): void {
+    this.#coordinatorOf[partition] = node;
+    this.#coordinatedBy[node]!.add(partition);
+    this.counts[node]! += 1;
+  }
+
+  find(from: number, to: number): number {
+    const coordinators = this.#coordinatedBy[from]!.words;
+    const owned = this.#assignment.owned(to).words;
+    for (let index = 0; index < coordinators.length; index++) {
+      const both = coordinators[index]! & owned[index]!;
+      if (both !== 0) return lowestIn(both, index);
+    }
+    return -1;
+  }
+
+  move(partition: number, from: number, to: number): void {
+    this.#coordinatedBy[from]!.remove(partition);
+    this.counts[from]! -= 1;
+    this.assign(partition, to);
+  }
 }

@@ -2,14 +2,14 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { balancedPlacement } from "./balanced-placement.ts";
 import {
-  beginChange,
-  settle,
-  turnBack,
+  startChange,
+  completeChange,
+  revertChange,
   withFence,
   withStages,
   withVoters,
 } from "./change-steps.ts";
-import { DRAINING, FILLING, MOVED, type Stage, WAITING } from "./change.ts";
+import { DRAINING, TRANSFERRING, MOVED, type MoveStage, WAITING } from "./layout-change.ts";
 import { Layout } from "./layout.ts";
 import { nodeId, type NodeId } from "./node-id.ts";
 import { planLayout } from "./placement.ts";
@@ -29,8 +29,8 @@ function planned(names: readonly string[], previous?: Layout): Layout {
   return layout;
 }
 
-function allTo(layout: Layout, stage: Stage): Layout {
-  const steps = new Map<number, Stage>();
+function allTo(layout: Layout, stage: MoveStage): Layout {
+  const steps = new Map<number, MoveStage>();
   for (const [partition, at] of layout.change!.stages.entries()) {
     if (Math.abs(stage - at) === 1) steps.set(partition, stage);
   }
@@ -38,34 +38,34 @@ function allTo(layout: Layout, stage: Stage): Layout {
 }
 
 /** Everything moves. */
-function settled(begun: Layout): Layout {
-  return settle(allTo(allTo(allTo(begun, FILLING), DRAINING), MOVED));
+function stable(started: Layout): Layout {
+  return completeChange(allTo(allTo(allTo(started, TRANSFERRING), DRAINING), MOVED));
 }
 
 test("change: a partition is read where it was, then where it goes, and written in both", () => {
   const from = planned(["a", "b", "c"]);
   const to = planned(["a", "b", "c", "d"], from);
-  const begun = beginChange(from, to);
-  const moving = begun.change!.stages.indexOf(WAITING);
+  const started = startChange(from, to);
+  const moving = started.change!.stages.indexOf(WAITING);
   const before = from.owners(moving);
   const after = to.owners(moving);
   assert.notDeepEqual(before, after);
-  assert.deepEqual(begun.owners(moving), before);
-  assert.deepEqual(begun.holders(moving).coOwners, []);
-  assert.equal(begun.epochOf(moving), from.epoch, "nothing has happened to it yet");
+  assert.deepEqual(started.owners(moving), before);
+  assert.deepEqual(started.holders(moving).coOwners, []);
+  assert.equal(started.epochOf(moving), from.epoch, "nothing has happened to it yet");
 
-  const filling = allTo(begun, FILLING);
-  assert.deepEqual(filling.owners(moving), before);
-  assert.deepEqual(filling.holders(moving).coOwners, after);
-  assert.equal(new Set(filling.holders(moving).all).size, 4);
-  assert.equal(filling.epochOf(moving), filling.epoch);
-  const resting = begun.change!.stages.indexOf(MOVED);
-  if (resting >= 0) assert.equal(filling.epochOf(resting), begun.epochOf(resting));
+  const transferring = allTo(started, TRANSFERRING);
+  assert.deepEqual(transferring.owners(moving), before);
+  assert.deepEqual(transferring.holders(moving).coOwners, after);
+  assert.equal(new Set(transferring.holders(moving).all).size, 4);
+  assert.equal(transferring.epochOf(moving), transferring.epoch);
+  const stationary = started.change!.stages.indexOf(MOVED);
+  if (stationary >= 0) assert.equal(transferring.epochOf(stationary), started.epochOf(stationary));
 
-  const draining = allTo(filling, DRAINING);
+  const draining = allTo(transferring, DRAINING);
   assert.deepEqual(draining.owners(moving), after);
   assert.deepEqual(draining.holders(moving).coOwners, before);
-  const end = settle(allTo(draining, MOVED));
+  const end = completeChange(allTo(draining, MOVED));
   assert.equal(end.change, undefined);
   for (let partition = 0; partition < 16; partition++) {
     assert.deepEqual(end.owners(partition), to.owners(partition));
@@ -74,10 +74,10 @@ test("change: a partition is read where it was, then where it goes, and written 
 
 test("change: who leaves is removed at the end, and no member ever again", () => {
   const from = planned(["a", "b", "c", "d"]);
-  const begun = beginChange(from, planned(["a", "b", "d"], from));
-  assert.deepEqual(begun.change!.leaving, ["c"]);
-  assert.throws(() => settled(begun), /the voter c is no member/);
-  const after = settled(withVoters(begun, [[A, B, D]]));
+  const started = startChange(from, planned(["a", "b", "d"], from));
+  assert.deepEqual(started.change!.leaving, ["c"]);
+  assert.throws(() => stable(started), /the voter c is no member/);
+  const after = stable(withVoters(started, [[A, B, D]]));
   assert.deepEqual(
     after.nodes.map(({ id }) => id),
     ["a", "b", "d"],
@@ -89,17 +89,17 @@ test("change: who leaves is removed at the end, and no member ever again", () =>
 
 test("change: turned back it ends where it began, whatever had moved", () => {
   const from = planned(["a", "b", "c"]);
-  const begun = beginChange(from, planned(["b", "c", "d"], from));
-  for (const stage of [WAITING, FILLING, DRAINING, MOVED]) {
-    let layout = begun;
-    for (let at = FILLING; at <= stage; at++) layout = allTo(layout, at as Stage);
-    const moving = begun.change!.stages.indexOf(WAITING);
+  const started = startChange(from, planned(["b", "c", "d"], from));
+  for (const stage of [WAITING, TRANSFERRING, DRAINING, MOVED]) {
+    let layout = started;
+    for (let at = TRANSFERRING; at <= stage; at++) layout = allTo(layout, at as MoveStage);
+    const moving = started.change!.stages.indexOf(WAITING);
     const owners = layout.owners(moving);
-    layout = turnBack(layout);
+    layout = revertChange(layout);
     assert.deepEqual(layout.owners(moving), owners, "nobody is read who was not before");
     assert.deepEqual(layout.change!.leaving, ["d"]);
-    for (let at = FILLING; at <= MOVED; at++) layout = allTo(layout, at as Stage);
-    layout = settle(layout);
+    for (let at = TRANSFERRING; at <= MOVED; at++) layout = allTo(layout, at as MoveStage);
+    layout = completeChange(layout);
     for (let partition = 0; partition < 16; partition++) {
       assert.deepEqual(layout.owners(partition), from.owners(partition));
     }
@@ -111,28 +111,28 @@ test("change: turned back it sends nobody away who was there before, and owns no
   const from = planned(["a", "b", "c"]);
   const idle = { id: nodeId("z"), address: "", weight: 1, zone: "" };
   const nodes = [...from.nodes, idle];
-  const begun = beginChange(
+  const started = startChange(
     new Layout({ ...from.data, nodes }),
     new Layout({
       ...planned(["a", "b", "c"], from).data,
       nodes: [...from.nodes, { ...idle, id: D }, idle],
     }),
   );
-  assert.deepEqual(turnBack(begun).change!.leaving, ["d"]);
-  assert.deepEqual(turnBack(turnBack(begun)).change!.leaving, []);
+  assert.deepEqual(revertChange(started).change!.leaving, ["d"]);
+  assert.deepEqual(revertChange(revertChange(started)).change!.leaving, []);
 });
 
 test("change: from one node to three, and back to one", () => {
   const one = planned(["a"]);
-  const begun = beginChange(one, planned(["a", "b", "c"], one));
-  assert.equal(begun.ownersEach, 1);
-  const filling = allTo(begun, FILLING);
-  assert.deepEqual(filling.owners(3), ["a"]);
-  assert.deepEqual([...filling.holders(3).all].sort(), ["a", "b", "c"]);
-  const three = settle(allTo(allTo(filling, DRAINING), MOVED));
+  const started = startChange(one, planned(["a", "b", "c"], one));
+  assert.equal(started.ownersEach, 1);
+  const transferring = allTo(started, TRANSFERRING);
+  assert.deepEqual(transferring.owners(3), ["a"]);
+  assert.deepEqual([...transferring.holders(3).all].sort(), ["a", "b", "c"]);
+  const three = completeChange(allTo(allTo(transferring, DRAINING), MOVED));
   assert.equal(three.ownersEach, 3);
-  const back = withVoters(beginChange(three, planned(["b"], three)), [[B]]);
-  assert.deepEqual(settled(back).owners(0), ["b"]);
+  const back = withVoters(startChange(three, planned(["b"], three)), [[B]]);
+  assert.deepEqual(stable(back).owners(0), ["b"]);
 });
 
 test("change steps: a fence begins an epoch for all that a node holds, and changes nothing else", () => {

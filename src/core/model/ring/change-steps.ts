@@ -9,15 +9,15 @@
  * to whoever has heard what the nodes hold.
  */
 import { assert } from "../../base/assert.ts";
-import type { LayoutChange, Stage } from "./change.ts";
-import { FILLING, MOVED, WAITING } from "./change.ts";
+import type { LayoutChange, MoveStage } from "./layout-change.ts";
+import { TRANSFERRING, MOVED, WAITING } from "./layout-change.ts";
 import type { LayoutData, LayoutNode } from "./layout.ts";
 import { Layout } from "./layout.ts";
 import type { NodeId } from "./node-id.ts";
-import type { Voters } from "./voters.ts";
+import type { LayoutVoters } from "./voters.ts";
 
 /** From one settled layout to the next, which was planned as if nothing had to be moved. */
-export function beginChange(from: Layout, to: Layout): Layout {
+export function startChange(from: Layout, to: Layout): Layout {
   return new Layout(changeFrom(from, to));
 }
 
@@ -43,8 +43,8 @@ export function changeFrom(from: Layout, to: Layout): LayoutData {
     replicas: to.replicas,
     ownerIndexes: reindexed(to, indexes),
     stages,
-    leaving: idsBesides(from, to),
-    coming: idsBesides(to, from),
+    leaving: idsNotIn(from, to),
+    joining: idsNotIn(to, from),
     isPaused: false,
   };
   const ownerIndexes = reindexed(from, indexes);
@@ -52,7 +52,7 @@ export function changeFrom(from: Layout, to: Layout): LayoutData {
 }
 
 /** Partitions that go to another stage. */
-export function withStages(layout: Layout, steps: ReadonlyMap<number, Stage>): Layout {
+export function withStages(layout: Layout, steps: ReadonlyMap<number, MoveStage>): Layout {
   const change = changeOf(layout);
   const epoch = layout.epoch + 1;
   const stages = change.stages.slice();
@@ -72,7 +72,7 @@ export function withPause(layout: Layout, isPaused: boolean): Layout {
 }
 
 /** Others agree on layouts from now on, or two sets of them do. */
-export function withVoters(layout: Layout, voters: Voters): Layout {
+export function withVoters(layout: Layout, voters: LayoutVoters): Layout {
   const epoch = layout.epoch + 1;
   return new Layout({ ...layout.data, epoch, voters, votersSince: epoch });
 }
@@ -94,11 +94,11 @@ export function withFence(layout: Layout, node: NodeId): Layout {
  * to come is to leave, and who was to leave stays. What was only being filled is home at once: next
  * owners that nobody has ever read need not be waited for, and may be why it is turned back.
  */
-export function turnBack(layout: Layout): Layout {
+export function revertChange(layout: Layout): Layout {
   const change = changeOf(layout);
   const epoch = layout.epoch + 1;
   const epochs = layout.epochs.map((each, partition) =>
-    change.stages[partition] === FILLING ? epoch : each,
+    change.stages[partition] === TRANSFERRING ? epoch : each,
   );
   const { strategy, replicas, ownerIndexes } = layout;
   return new Layout({
@@ -112,16 +112,16 @@ export function turnBack(layout: Layout): Layout {
       strategy,
       replicas,
       ownerIndexes,
-      stages: change.stages.map((stage) => (stage === FILLING ? MOVED : MOVED - stage)),
-      leaving: change.coming,
-      coming: change.leaving,
+      stages: change.stages.map((stage) => (stage === TRANSFERRING ? MOVED : MOVED - stage)),
+      leaving: change.joining,
+      joining: change.leaving,
       isPaused: false,
     },
   });
 }
 
 /** Everything has moved: the change is over, and who was to leave is no member any more. */
-export function settle(layout: Layout): Layout {
+export function completeChange(layout: Layout): Layout {
   const { strategy, replicas, stages, leaving } = changeOf(layout);
   assert(
     stages.every((stage) => stage === MOVED),
@@ -142,7 +142,7 @@ function changeOf({ change }: Layout): LayoutChange {
 }
 
 /** Nodes of the one that are none of the other. */
-function idsBesides({ nodes }: Layout, other: Layout): readonly NodeId[] {
+function idsNotIn({ nodes }: Layout, other: Layout): readonly NodeId[] {
   return nodes.map(({ id }) => id).filter((id) => other.node(id) === undefined);
 }
 

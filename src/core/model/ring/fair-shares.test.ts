@@ -9,7 +9,7 @@ import { zonesOf } from "./zones.ts";
 interface Member {
   readonly weight: number;
   readonly zone: string;
-  readonly held: number;
+  readonly owned: number;
 }
 
 function shares(members: readonly Member[], partitionCount: number, replicas: number): number[] {
@@ -20,13 +20,13 @@ function shares(members: readonly Member[], partitionCount: number, replicas: nu
     zone,
   }));
   const zones = zonesOf(nodes, replicas);
-  const held = Uint32Array.from(members, (member) => member.held);
+  const owned = Uint32Array.from(members, (member) => member.owned);
   const ownersEach = Math.min(replicas, nodes.length);
-  return [...fairShares({ nodes, partitionCount, ownersEach, zones, held })];
+  return [...fairShares({ nodes, partitionCount, ownersEach, zones, owned })];
 }
 
 function weighing(...weights: readonly number[]): Member[] {
-  return weights.map((weight) => ({ weight, zone: "", held: 0 }));
+  return weights.map((weight) => ({ weight, zone: "", owned: 0 }));
 }
 
 test("fair shares: equal weights, equal shares, and the remainder one each", () => {
@@ -41,11 +41,11 @@ test("fair shares: in proportion to weight, but nobody owns a partition twice", 
 });
 
 test("fair shares: a full zone leaves the rest to the others", () => {
-  const zoned = ["a", "b", "b", "b", "b"].map((zone) => ({ weight: 1, zone, held: 0 }));
+  const zoned = ["a", "b", "b", "b", "b"].map((zone) => ({ weight: 1, zone, owned: 0 }));
   assert.deepEqual(shares(zoned, 256, 2), [256, 64, 64, 64, 64]);
   const heavy = [
-    { weight: 9, zone: "a", held: 0 },
-    { weight: 9, zone: "a", held: 0 },
+    { weight: 9, zone: "a", owned: 0 },
+    { weight: 9, zone: "a", owned: 0 },
   ];
   assert.deepEqual(shares([...heavy, ...zoned.slice(1)], 256, 2), [128, 128, 64, 64, 64, 64]);
 });
@@ -53,7 +53,7 @@ test("fair shares: a full zone leaves the rest to the others", () => {
 test("fair shares: the remainder stays where it is held", () => {
   const members = weighing(1, 1, 1, 1, 1).map((member, index) => ({
     ...member,
-    held: [153, 153, 154, 154, 154][index]!,
+    owned: [153, 153, 154, 154, 154][index]!,
   }));
   assert.deepEqual(shares(members, 256, 3), [153, 153, 154, 154, 154]);
 });
@@ -62,7 +62,7 @@ test("fair shares: exact, within all limits, and no transfer would make them fai
   const member = fc.record({
     weight: fc.oneof(fc.constant(1), fc.integer({ min: 1, max: 20 }), fc.constant(1_000_000)),
     zone: fc.constantFrom("a", "b", "c", "d"),
-    held: fc.nat(64),
+    owned: fc.nat(64),
   });
   const members = fc.array(member, { minLength: 1, maxLength: 12 });
   fc.assert(

@@ -25,13 +25,13 @@ export interface ShareRequest {
   readonly ownersEach: number;
   readonly zones: Zones;
   /** Partitions each node owns now. */
-  readonly held: Uint32Array;
+  readonly owned: Uint32Array;
 }
 
 export function fairShares(request: ShareRequest): Uint32Array {
   const { nodes, partitionCount, zones } = request;
   const shares = new Uint32Array(nodes.length);
-  const zoneRoom = new Float64Array(zones.count).fill(zones.limit * partitionCount);
+  const zoneCapacity = new Float64Array(zones.count).fill(zones.limit * partitionCount);
   let open = nodes.map((_, index) => index);
   let budget = partitionCount * request.ownersEach;
   for (;;) {
@@ -40,12 +40,12 @@ export function fairShares(request: ShareRequest): Uint32Array {
     if (full.size === 0) break;
     for (const zone of full) {
       const members = open.filter((index) => zones.ofNode[index] === zone);
-      apportion(request, members, zoneRoom[zone]!, zoneRoom, shares);
+      apportion(request, members, zoneCapacity[zone]!, zoneCapacity, shares);
       budget -= zones.limit * partitionCount;
     }
     open = open.filter((index) => !full.has(zones.ofNode[index]!));
   }
-  apportion(request, open, budget, zoneRoom, shares);
+  apportion(request, open, budget, zoneCapacity, shares);
   return shares;
 }
 
@@ -94,8 +94,8 @@ function fullZones(
   }
   const full = new Set<number>();
   for (let zone = 0; zone < zones.count; zone++) {
-    const room = (zones.limit - fullNodes[zone]!) * partitionCount;
-    if (level.budget * openWeight[zone]! > room * level.weight) full.add(zone);
+    const capacity = (zones.limit - fullNodes[zone]!) * partitionCount;
+    if (level.budget * openWeight[zone]! > capacity * level.weight) full.add(zone);
   }
   return full;
 }
@@ -107,10 +107,10 @@ function apportion(
   request: ShareRequest,
   members: readonly number[],
   budget: number,
-  zoneRoom: Float64Array,
+  zoneCapacity: Float64Array,
   shares: Uint32Array,
 ): void {
-  const { nodes, partitionCount, zones, held } = request;
+  const { nodes, partitionCount, zones, owned } = request;
   const level = waterLevel(request, members, budget);
   const fractions = new Map<number, number>();
   let left = budget;
@@ -120,19 +120,19 @@ function apportion(
     const share = full ? partitionCount : Math.floor(entitled / level.weight);
     if (!full && entitled % level.weight > 0) fractions.set(index, entitled % level.weight);
     shares[index] = share;
-    zoneRoom[zones.ofNode[index]!]! -= share;
+    zoneCapacity[zones.ofNode[index]!]! -= share;
     left -= share;
   }
-  const keeps = (index: number): number => (held[index]! > shares[index]! ? 1 : 0);
+  const keeps = (index: number): number => (owned[index]! > shares[index]! ? 1 : 0);
   const candidates = [...fractions.keys()].sort(
     (one, other) =>
       keeps(other) - keeps(one) || fractions.get(other)! - fractions.get(one)! || one - other,
   );
   for (const index of candidates) {
     const zone = zones.ofNode[index]!;
-    if (left === 0 || zoneRoom[zone] === 0) continue;
+    if (left === 0 || zoneCapacity[zone] === 0) continue;
     shares[index]! += 1;
-    zoneRoom[zone]! -= 1;
+    zoneCapacity[zone]! -= 1;
     left -= 1;
   }
 }

@@ -28,7 +28,7 @@ test("key: a slash in the user key is part of it", () => {
 
 test("key: refusals name both numbers", () => {
   assert.equal(checkKey("b".repeat(64), "k".repeat(4096)), undefined);
-  const refusals: readonly [string, string, RegExp][] = [
+  const rejections: readonly [string, string, RegExp][] = [
     ["", "k", /1 to 64 characters, got 0/],
     ["b".repeat(65), "k", /at most 64 characters, got 65/],
     ["a/b", "k", /got "a\/b"/],
@@ -38,7 +38,7 @@ test("key: refusals name both numbers", () => {
     ["b", "k".repeat(4097), /at most 4096 bytes, got 4097/],
     ["b", "ab\u0100", /bytes 0 to 255, got 256 at position 2/],
   ];
-  for (const [bucket, userKey, problem] of refusals) {
+  for (const [bucket, userKey, problem] of rejections) {
     assert.match(checkKey(bucket, userKey) ?? "", problem);
     assert.throws(() => keyOf(bucket, userKey), problem);
   }

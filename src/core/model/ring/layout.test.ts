@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
 import { balanceOf } from "./balance.ts";
-import { type LayoutChange, MOVED } from "./change.ts";
+import { type LayoutChange, MOVED } from "./layout-change.ts";
 import { keyOf } from "./key.ts";
 import { Layout, layoutFrom, type LayoutData, type LayoutNode } from "./layout.ts";
 import { nodeId, type NodeId } from "./node-id.ts";
@@ -57,12 +57,22 @@ test("layout: with fewer nodes than replicas every node owns everything", () => 
 });
 
 test("layout: balance is weighed by capacity", () => {
-  const { perNode, maxOverMean, homeMaxOverMean } = balanceOf(new Layout(sample()));
+  const { perNode, maxOverMean, coordinatorMaxOverMean } = balanceOf(new Layout(sample()));
   // 32 entries for a total weight of 4: a and b are entitled to 8, c to 16. Homes: 4, 4 and 8.
-  assert.deepEqual(perNode.get(A), { partitions: 11, home: 6, share: 11 / 8, homeShare: 6 / 4 });
-  assert.deepEqual(perNode.get(C), { partitions: 10, home: 5, share: 10 / 16, homeShare: 5 / 8 });
+  assert.deepEqual(perNode.get(A), {
+    partitions: 11,
+    coordinated: 6,
+    share: 11 / 8,
+    coordinatorShare: 6 / 4,
+  });
+  assert.deepEqual(perNode.get(C), {
+    partitions: 10,
+    coordinated: 5,
+    share: 10 / 16,
+    coordinatorShare: 5 / 8,
+  });
   assert.equal(maxOverMean, 11 / 8);
-  assert.equal(homeMaxOverMean, 6 / 4);
+  assert.equal(coordinatorMaxOverMean, 6 / 4);
 });
 
 test("layout: keeps nothing of the arrays it was made from", () => {
@@ -102,7 +112,7 @@ test("layout: the fingerprint is stable, and every field counts but where nodes 
 
 test("layout: data of strangers is refused by name, with both numbers", () => {
   const [a, b, c] = sample().nodes as [LayoutNode, LayoutNode, LayoutNode];
-  const refusals: readonly [Partial<LayoutData>, RegExp][] = [
+  const rejections: readonly [Partial<LayoutData>, RegExp][] = [
     [{ epoch: 0 }, /epoch is an integer from 1, got 0/],
     [{ epoch: 2 ** 53 }, /epoch/],
     [{ epoch: NaN }, /epoch/],
@@ -129,7 +139,7 @@ test("layout: data of strangers is refused by name, with both numbers", () => {
     [{ ownerIndexes: rowsOf([0, 3]) }, /below 3, got 3 in partition 0/],
     [{ ownerIndexes: rowsOf([1, 1]) }, /partition 0 names node b twice/],
   ];
-  for (const [changes, problem] of refusals) {
+  for (const [changes, problem] of rejections) {
     assert.match(problemOf(sample(changes)), problem);
     assert.throws(() => new Layout(sample(changes)), problem);
   }
@@ -138,21 +148,21 @@ test("layout: data of strangers is refused by name, with both numbers", () => {
 
 test("layout: a change of strangers that could not end is refused", () => {
   const stages = new Uint8Array(16).fill(MOVED);
-  const usual = { strategy: "by-hand", replicas: 2, ownerIndexes: rowsOf([0, 1]), stages };
-  const refusals: readonly [Partial<LayoutChange>, RegExp][] = [
+  const defaults = { strategy: "by-hand", replicas: 2, ownerIndexes: rowsOf([0, 1]), stages };
+  const rejections: readonly [Partial<LayoutChange>, RegExp][] = [
     [{ leaving: [nodeId("x")] }, /x is no member, and can neither come nor leave/],
     [{ leaving: [C, C] }, /c is no member/],
     [{ leaving: [A, B, C] }, /members before and after/],
     [{ leaving: [B] }, /b owns what it cannot/],
-    [{ coming: [C] }, /c owns what it cannot/],
+    [{ joining: [C] }, /c owns what it cannot/],
     [{ ownerIndexes: rowsOf([0]) }, /needs 32 entries, got 16/],
   ];
-  for (const [changes, problem] of refusals) {
-    const change = { ...usual, leaving: [], coming: [], isPaused: false, ...changes };
+  for (const [changes, problem] of rejections) {
+    const change = { ...defaults, leaving: [], joining: [], isPaused: false, ...changes };
     assert.match(problemOf(sample({ change })), problem);
   }
   assert.equal(
-    problemOf(sample({ change: { ...usual, leaving: [C], coming: [], isPaused: false } })),
+    problemOf(sample({ change: { ...defaults, leaving: [C], joining: [], isPaused: false } })),
     "",
   );
 });

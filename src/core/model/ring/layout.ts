@@ -18,9 +18,15 @@
 import { assert } from "../../base/assert.ts";
 import { hash32, hash32OfString } from "../../base/hash.ts";
 import type { Key } from "./key.ts";
-import { type Holders, holdersOf, type LayoutChange, MOVED, WAITING } from "./change.ts";
+import {
+  type PartitionHolders,
+  holdersOf,
+  type LayoutChange,
+  MOVED,
+  WAITING,
+} from "./layout-change.ts";
 import { checkNodeId, type NodeId } from "./node-id.ts";
-import { checkVoters, type Voters, votersAmong } from "./voters.ts";
+import { checkVoters, type LayoutVoters, selectVoters } from "./voters.ts";
 import { checkPartitionCount, Partitioner } from "./slot.ts";
 
 export interface LayoutNode {
@@ -36,7 +42,7 @@ export interface LayoutNode {
 /**
  * What a layout is made of, without its owners. `nodes` ascend by id: equal layouts, equal bytes.
  */
-export interface LayoutHead {
+export interface LayoutHeader {
   readonly epoch: number;
   readonly clusterId: string;
   /** Name of the placement strategy that chose the owners. */
@@ -48,7 +54,7 @@ export interface LayoutHead {
 }
 
 /** All there is to a layout. `Layout` adds the look-ups. */
-export interface LayoutData extends LayoutHead {
+export interface LayoutData extends LayoutHeader {
   /**
    * One row for each partition: indexes into `nodes`, home first, min(replicas, nodes) of them;
    * fewer while a change adds nodes.
@@ -58,7 +64,7 @@ export interface LayoutData extends LayoutHead {
   readonly epochs?: Float64Array | undefined;
   readonly change?: LayoutChange | undefined;
   /** Who agrees on the next layout, and since when. Those who should, when nothing is said. */
-  readonly voters?: Voters | undefined;
+  readonly voters?: LayoutVoters | undefined;
   readonly votersSince?: number | undefined;
   /** Who was a member once and will never be one again, ascending: an id is used once. */
   readonly removed?: readonly NodeId[] | undefined;
@@ -80,14 +86,14 @@ export class Layout implements LayoutData {
   readonly ownerIndexes: Uint16Array;
   readonly epochs: Float64Array;
   readonly change: LayoutChange | undefined;
-  readonly voters: Voters;
+  readonly voters: LayoutVoters;
   readonly votersSince: number;
   readonly removed: readonly NodeId[];
   /** Owners each partition really has, and so the length of a row of `ownerIndexes`. */
   readonly ownersEach: number;
   readonly partitioner: Partitioner;
   /** Made when they are first asked for: many a layout is only passed on, or known already. */
-  #holders: readonly Holders[] | undefined = undefined;
+  #holders: readonly PartitionHolders[] | undefined = undefined;
   readonly #nodeById: ReadonlyMap<NodeId, LayoutNode>;
   #fingerprint: string | undefined = undefined;
 
@@ -104,7 +110,7 @@ export class Layout implements LayoutData {
     this.ownerIndexes = data.ownerIndexes.slice();
     this.epochs = data.epochs?.slice() ?? new Float64Array(data.partitionCount).fill(data.epoch);
     this.change = data.change === undefined ? undefined : copyOf(data.change);
-    this.voters = data.voters ?? [votersAmong(data.nodes.map(({ id }) => id))];
+    this.voters = data.voters ?? [selectVoters(data.nodes.map(({ id }) => id))];
     this.votersSince = data.votersSince ?? data.epoch;
     this.removed = [...(data.removed ?? [])];
     this.ownersEach = widthOf(data.ownerIndexes, data.partitionCount);
@@ -120,7 +126,7 @@ export class Layout implements LayoutData {
   }
 
   /** Owners, and who else must hold what is written while the partition moves. */
-  holders(partition: number): Holders {
+  holders(partition: number): PartitionHolders {
     const holders = (this.#holders ??= holdersByPartition(this))[partition];
     assert(holders !== undefined, "a partition lies within the layout");
     return holders;
@@ -129,7 +135,7 @@ export class Layout implements LayoutData {
   /** Whose the partition will be when the change under way is over. */
   nextOwners(partition: number): readonly NodeId[] {
     if (this.change === undefined) return this.owners(partition);
-    return rowOf(this, this.change.ownerIndexes, partition);
+    return ownerListOf(this, this.change.ownerIndexes, partition);
   }
 
   willOwn(node: NodeId, partition: number): boolean {
@@ -142,11 +148,11 @@ export class Layout implements LayoutData {
   }
 
   /** Those of a layout that was never changed. */
-  get hasUsualVoters(): boolean {
-    const usual = votersAmong(this.nodes.map(({ id }) => id));
+  get hasDefaultVoters(): boolean {
+    const defaults = selectVoters(this.nodes.map(({ id }) => id));
     const [first, second] = this.voters;
     return (
-      second === undefined && first!.join() === usual.join() && this.votersSince === this.epoch
+      second === undefined && first!.join() === defaults.join() && this.votersSince === this.epoch
     );
   }
 
@@ -172,7 +178,7 @@ export class Layout implements LayoutData {
   }
 
   /** The same, with nodes where they are now; an empty answer leaves a node where it was. */
-  placed(addressOf: (node: NodeId) => string): Layout {
+  withAddresses(addressOf: (node: NodeId) => string): Layout {
     const nodes = this.nodes.map((node) => {
       const address = addressOf(node.id);
       return address === "" ? node : { ...node, address };
@@ -184,8 +190,8 @@ export class Layout implements LayoutData {
   get data(): LayoutData {
     const { epoch, clusterId, strategy, replicas, partitionCount, nodes } = this;
     const { ownerIndexes, epochs, change, voters, votersSince, removed } = this;
-    const head = { epoch, clusterId, strategy, replicas, partitionCount, nodes };
-    return { ...head, ownerIndexes, epochs, change, voters, votersSince, removed };
+    const header = { epoch, clusterId, strategy, replicas, partitionCount, nodes };
+    return { ...header, ownerIndexes, epochs, change, voters, votersSince, removed };
   }
 
   /**
@@ -205,16 +211,16 @@ export function layoutFrom(data: LayoutData): Layout | { readonly problem: strin
 }
 
 /** What is wrong with a layout-to-be, before anybody chooses its owners. */
-export function checkLayoutHead(head: LayoutHead): string | undefined {
-  if (!isIntegerIn(head.epoch, 1, Number.MAX_SAFE_INTEGER)) {
-    return `the epoch is an integer from 1, got ${head.epoch}`;
+export function checkLayoutHeader(header: LayoutHeader): string | undefined {
+  if (!isIntegerIn(header.epoch, 1, Number.MAX_SAFE_INTEGER)) {
+    return `the epoch is an integer from 1, got ${header.epoch}`;
   }
-  if (!NAME.test(head.clusterId)) return `bad cluster id ${quote(head.clusterId)}`;
-  if (!NAME.test(head.strategy)) return `bad strategy name ${quote(head.strategy)}`;
-  if (!isIntegerIn(head.replicas, 1, REPLICAS_MAX)) {
-    return `the number of replicas is 1 to ${REPLICAS_MAX}, got ${head.replicas}`;
+  if (!NAME.test(header.clusterId)) return `bad cluster id ${quote(header.clusterId)}`;
+  if (!NAME.test(header.strategy)) return `bad strategy name ${quote(header.strategy)}`;
+  if (!isIntegerIn(header.replicas, 1, REPLICAS_MAX)) {
+    return `the number of replicas is 1 to ${REPLICAS_MAX}, got ${header.replicas}`;
   }
-  return checkPartitionCount(head.partitionCount) ?? checkNodes(head.nodes);
+  return checkPartitionCount(header.partitionCount) ?? checkNodes(header.nodes);
 }
 
 const NAME = /^[A-Za-z0-9._-]{1,64}$/;
@@ -228,16 +234,16 @@ function widthOf(ownerIndexes: Uint16Array, partitionCount: number): number {
 }
 
 function copyOf(change: LayoutChange): LayoutChange {
-  const { ownerIndexes, stages, leaving, coming } = change;
+  const { ownerIndexes, stages, leaving, joining } = change;
   const tables = { ownerIndexes: ownerIndexes.slice(), stages: stages.slice() };
-  return { ...change, ...tables, leaving: [...leaving], coming: [...coming] };
+  return { ...change, ...tables, leaving: [...leaving], joining: [...joining] };
 }
 
 function checkLayout(data: LayoutData): string | undefined {
   const { change } = data;
   return (
-    checkLayoutHead(data) ??
-    checkTable(data, data, change?.coming ?? []) ??
+    checkLayoutHeader(data) ??
+    checkTable(data, data, change?.joining ?? []) ??
     checkEpochs(data) ??
     checkRemoved(data) ??
     (data.voters === undefined
@@ -313,16 +319,18 @@ function checkHolders(data: LayoutData, change: LayoutChange): string | undefine
 function checkTable(
   data: LayoutData,
   { replicas, ownerIndexes }: Pick<LayoutData, "replicas" | "ownerIndexes">,
-  without: readonly NodeId[],
+  excluded: readonly NodeId[],
 ): string | undefined {
   const members = new Set(data.nodes.map(({ id }) => id));
-  const stranger = without.find((id) => !members.delete(id));
-  if (stranger !== undefined) return `${stranger} is no member, and can neither come nor leave`;
+  const nonMember = excluded.find((id) => !members.delete(id));
+  if (nonMember !== undefined) return `${nonMember} is no member, and can neither come nor leave`;
   if (members.size === 0) return "a cluster has members before and after a change";
   const problem = checkOwners(data, ownerIndexes, Math.min(replicas, members.size));
   if (problem !== undefined) return problem;
-  const lost = data.nodes.find(({ id }, index) => !members.has(id) && ownerIndexes.includes(index));
-  return lost === undefined ? undefined : `${lost.id} owns what it cannot`;
+  const invalidOwner = data.nodes.find(
+    ({ id }, index) => !members.has(id) && ownerIndexes.includes(index),
+  );
+  return invalidOwner === undefined ? undefined : `${invalidOwner.id} owns what it cannot`;
 }
 
 function checkNodes(nodes: readonly LayoutNode[]): string | undefined {
@@ -371,25 +379,25 @@ function checkOwners(
 /**
  * Partitions that rest with the same owners share one object: a few dozen in place of thousands.
  */
-function holdersByPartition(layout: Layout): readonly Holders[] {
+function holdersByPartition(layout: Layout): readonly PartitionHolders[] {
   const { ownerIndexes, change, partitionCount } = layout;
-  const resting = new Map<number, Holders>();
+  const shared = new Map<number, PartitionHolders>();
   return Array.from({ length: partitionCount }, (_, partition) => {
     const stage = change?.stages[partition] ?? WAITING;
     const next = change?.ownerIndexes ?? ownerIndexes;
-    const name = numberOfRow(layout, stage === MOVED ? next : ownerIndexes, partition);
+    const name = ownerListKey(layout, stage === MOVED ? next : ownerIndexes, partition);
     const isShared = (stage === WAITING || stage === MOVED) && Number.isSafeInteger(name);
-    const known = isShared ? resting.get(name) : undefined;
+    const known = isShared ? shared.get(name) : undefined;
     if (known !== undefined) return known;
-    const before = rowOf(layout, ownerIndexes, partition);
-    const holders = holdersOf(before, rowOf(layout, next, partition), stage);
-    if (isShared) resting.set(name, holders);
+    const before = ownerListOf(layout, ownerIndexes, partition);
+    const holders = holdersOf(before, ownerListOf(layout, next, partition), stage);
+    if (isShared) shared.set(name, holders);
     return holders;
   });
 }
 
 /** Its indexes as digits, behind a 1 that tells how many they are. */
-function numberOfRow(layout: Layout, ownerIndexes: Uint16Array, partition: number): number {
+function ownerListKey(layout: Layout, ownerIndexes: Uint16Array, partition: number): number {
   const width = widthOf(ownerIndexes, layout.partitionCount);
   let number = 1;
   for (let entry = partition * width; entry < (partition + 1) * width; entry++) {
@@ -398,7 +406,11 @@ function numberOfRow(layout: Layout, ownerIndexes: Uint16Array, partition: numbe
   return number;
 }
 
-function rowOf(layout: Layout, ownerIndexes: Uint16Array, partition: number): readonly NodeId[] {
+function ownerListOf(
+  layout: Layout,
+  ownerIndexes: Uint16Array,
+  partition: number,
+): readonly NodeId[] {
   const width = widthOf(ownerIndexes, layout.partitionCount);
   const row: NodeId[] = [];
   for (let entry = partition * width; entry < (partition + 1) * width; entry++) {
@@ -417,10 +429,10 @@ function fingerprintOf(layout: Layout): string {
   if (change !== undefined) {
     lines.push(change.strategy, `${change.replicas}`, change.stages.join());
     lines.push(change.ownerIndexes.join());
-    lines.push(change.leaving.join(), change.coming.join());
+    lines.push(change.leaving.join(), change.joining.join());
     if (change.isPaused) lines.push("paused");
   }
-  if (!layout.hasUsualVoters) lines.push(layout.voters.join("\n"), `${layout.votersSince}`);
+  if (!layout.hasDefaultVoters) lines.push(layout.voters.join("\n"), `${layout.votersSince}`);
   if (layout.removed.length > 0) lines.push(layout.removed.join());
   const text = lines.join("\n");
   const table = tableBytes(layout.ownerIndexes);

@@ -1,15 +1,14 @@
 import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
 import fc from "fast-check";
-import { balanceOf } from "./balance.ts";
 import { hash32OfString } from "../../base/hash.ts";
+import { balanceOf } from "./balance.ts";
 import { balancedPlacement } from "./balanced-placement.ts";
 import { fairShares } from "./fair-shares.ts";
 import { Layout, type LayoutNode } from "./layout.ts";
 import { nodeId } from "./node-id.ts";
 import { movement, planLayout, type PlacementStrategy } from "./placement.ts";
-import { ringPlacement } from "./ring-placement.ts";
-import { xorPlacement } from "./xor-placement.ts";
+import { ringPlacement, xorPlacement } from "./token-placement.ts";
 import { checkZones, zonesOf } from "./zones.ts";
 
 const BY_TOKENS: readonly PlacementStrategy[] = [ringPlacement(), xorPlacement()];
@@ -59,14 +58,14 @@ function changes(strategy: PlacementStrategy, count: number, shape: Shape): Chan
 
 function report(t: TestContext, { layout, joined, left }: Change): void {
   const { strategy, nodes, partitionCount } = layout;
-  const { maxOverMean, homeMaxOverMean } = balanceOf(layout);
+  const { maxOverMean, coordinatorMaxOverMean } = balanceOf(layout);
   const moves = [joined, left].map((to) => {
     const { moved, minimum } = movement(layout, to);
     return `${moved} (minimum ${minimum})`;
   });
   t.diagnostic(
     `${strategy}, ${nodes.length} nodes, ${partitionCount} partitions: ` +
-      `replicas max/mean ${maxOverMean.toFixed(3)}, homes ${homeMaxOverMean.toFixed(3)}; ` +
+      `replicas max/mean ${maxOverMean.toFixed(3)}, homes ${coordinatorMaxOverMean.toFixed(3)}; ` +
       `moved on join ${moves[0]}, on leave ${moves[1]}`,
   );
 }
@@ -86,9 +85,9 @@ test("placement, balanced: shares are as equal as whole partitions allow, and mo
     }
   }
   const { layout: large } = changes(balancedPlacement, 100, { partitionCount: 4096, replicas: 3 });
-  const { maxOverMean, homeMaxOverMean } = balanceOf(large);
+  const { maxOverMean, coordinatorMaxOverMean } = balanceOf(large);
   assert.ok(maxOverMean <= 1.02);
-  assert.ok(homeMaxOverMean <= 1.02);
+  assert.ok(coordinatorMaxOverMean <= 1.02);
 });
 
 for (const strategy of BY_TOKENS) {
@@ -103,9 +102,9 @@ for (const strategy of BY_TOKENS) {
     ] as const) {
       const change = changes(strategy, count, { partitionCount, replicas: 3 });
       report(t, change);
-      const { maxOverMean, homeMaxOverMean } = balanceOf(change.layout);
+      const { maxOverMean, coordinatorMaxOverMean } = balanceOf(change.layout);
       assert.ok(maxOverMean <= 1.15, `${maxOverMean}`);
-      assert.ok(homeMaxOverMean <= 1.25, `${homeMaxOverMean}`);
+      assert.ok(coordinatorMaxOverMean <= 1.25, `${coordinatorMaxOverMean}`);
       for (const layout of [change.joined, change.left]) {
         assert.equal(movement(change.layout, layout).ratio, 1);
       }
@@ -195,18 +194,18 @@ test("placement: the order in which nodes are named does not matter, nor does th
 });
 
 test("placement: a wish that cannot be granted is refused with both numbers", () => {
-  const head = { epoch: 1, clusterId: "test", replicas: 3, partitionCount: 256 };
-  const previous = plan(balancedPlacement, head, nodesOf(3));
-  const refusals = [
-    [{ ...head, nodes: [] }, /1 to 1024 nodes, got 0/],
-    [{ ...head, nodes: nodesOf(1025) }, /got 1025/],
-    [{ ...head, nodes: [node(1), node(1)] }, /ascend by id/],
-    [{ ...head, nodes: nodesOf(3), replicas: 0 }, /1 to 16, got 0/],
-    [{ ...head, nodes: nodesOf(3), partitionCount: 512, previous }, /stays 256, got 512/],
+  const header = { epoch: 1, clusterId: "test", replicas: 3, partitionCount: 256 };
+  const previous = plan(balancedPlacement, header, nodesOf(3));
+  const rejections = [
+    [{ ...header, nodes: [] }, /1 to 1024 nodes, got 0/],
+    [{ ...header, nodes: nodesOf(1025) }, /got 1025/],
+    [{ ...header, nodes: [node(1), node(1)] }, /ascend by id/],
+    [{ ...header, nodes: nodesOf(3), replicas: 0 }, /1 to 16, got 0/],
+    [{ ...header, nodes: nodesOf(3), partitionCount: 512, previous }, /stays 256, got 512/],
   ] as const;
   for (const strategy of STRATEGIES) {
-    for (const [wish, problem] of refusals) {
-      const outcome = planLayout(strategy, wish);
+    for (const [spec, problem] of rejections) {
+      const outcome = planLayout(strategy, spec);
       assert.match("problem" in outcome ? outcome.problem : "", problem);
     }
   }
@@ -225,10 +224,10 @@ test("placement: rows are distinct and zones respected, whatever the cluster goe
       members,
       replicas,
       fc.constantFrom(...STRATEGIES),
-      (cast, replicasThen, strategy) => {
+      (candidates, replicasThen, strategy) => {
         let layout: Layout | undefined;
         for (let step = 0; step < 4; step++) {
-          const nodes = cast.flatMap(({ weight, zone, present }, index) =>
+          const nodes = candidates.flatMap(({ weight, zone, present }, index) =>
             present[step] === true ? [node(index, weight, zone)] : [],
           );
           if (nodes.length === 0) continue;
@@ -237,7 +236,7 @@ test("placement: rows are distinct and zones respected, whatever the cluster goe
           assert.equal(checkZones(next), undefined);
           if (strategy === balancedPlacement) {
             assertSharesReached(next, layout);
-            assertHomesFollowShares(next);
+            assertCoordinatorsFollowShares(next);
           }
           layout = next;
         }
@@ -248,7 +247,7 @@ test("placement: rows are distinct and zones respected, whatever the cluster goe
 });
 
 /** Where the last of these leave, a tenth more moved than must, when each move was chosen alone. */
-const TANGLED_LIFE = [
+const COMPLEX_HISTORY = [
   { join: true, pick: 0 },
   { join: false, pick: 46 },
   { join: true, pick: 0 },
@@ -277,14 +276,17 @@ test("placement, balanced: stays even and moves little through a long life witho
         layout = after;
       }
     }),
-    { numRuns: 150, examples: [[TANGLED_LIFE]] },
+    { numRuns: 150, examples: [[COMPLEX_HISTORY]] },
   );
 });
 
 /** Equal weights, no zones: nobody owns or is home of more than one partition more than another. */
 function assertEvenSplit(layout: Layout): void {
   const loads = [...balanceOf(layout).perNode.values()];
-  for (const count of [loads.map(({ partitions }) => partitions), loads.map(({ home }) => home)]) {
+  for (const count of [
+    loads.map(({ partitions }) => partitions),
+    loads.map(({ coordinated }) => coordinated),
+  ]) {
     assert.ok(Math.max(...count) - Math.min(...count) <= 1, count.join());
   }
 }
@@ -293,17 +295,17 @@ function assertEvenSplit(layout: Layout): void {
 function assertSharesReached(layout: Layout, previous: Layout | undefined): void {
   const { nodes, partitionCount, ownersEach } = layout;
   const before = previous === undefined ? undefined : balanceOf(previous).perNode;
-  const held = Uint32Array.from(nodes, ({ id }) => before?.get(id)?.partitions ?? 0);
+  const owned = Uint32Array.from(nodes, ({ id }) => before?.get(id)?.partitions ?? 0);
   const zones = zonesOf(nodes, layout.replicas);
-  const shares = fairShares({ nodes, partitionCount, ownersEach, zones, held });
+  const shares = fairShares({ nodes, partitionCount, ownersEach, zones, owned });
   const counts = [...balanceOf(layout).perNode.values()].map(({ partitions }) => partitions);
   assert.deepEqual(counts, [...shares]);
 }
 
 /** A node is home of the N-th part of what it owns, rounded up or down. */
-function assertHomesFollowShares(layout: Layout): void {
-  for (const { partitions, home } of balanceOf(layout).perNode.values()) {
-    assert.ok(home >= Math.floor(partitions / layout.ownersEach));
-    assert.ok(home <= Math.ceil(partitions / layout.ownersEach));
+function assertCoordinatorsFollowShares(layout: Layout): void {
+  for (const { partitions, coordinated } of balanceOf(layout).perNode.values()) {
+    assert.ok(coordinated >= Math.floor(partitions / layout.ownersEach));
+    assert.ok(coordinated <= Math.ceil(partitions / layout.ownersEach));
   }
 }

@@ -9,7 +9,7 @@
  * and respects the zone rule (see zones.ts).
  */
 import { assert } from "../../base/assert.ts";
-import { checkLayoutHead, Layout, type LayoutNode } from "./layout.ts";
+import { checkLayoutHeader, Layout, type LayoutNode } from "./layout.ts";
 import type { NodeId } from "./node-id.ts";
 
 export interface PlacementStrategy {
@@ -28,7 +28,7 @@ export interface PlacementRequest {
 }
 
 /** What the next layout should be made of; the nodes in any order. */
-export interface LayoutWish {
+export interface LayoutSpec {
   readonly epoch: number;
   readonly clusterId: string;
   readonly replicas: number;
@@ -42,22 +42,22 @@ export interface LayoutWish {
  */
 export function planLayout(
   strategy: PlacementStrategy,
-  wish: LayoutWish,
+  spec: LayoutSpec,
 ): Layout | { readonly problem: string } {
-  const { epoch, clusterId, replicas, partitionCount, previous } = wish;
+  const { epoch, clusterId, replicas, partitionCount, previous } = spec;
   if (previous !== undefined && previous.partitionCount !== partitionCount) {
     const { partitionCount: fixed } = previous;
     return { problem: `the partition count of a cluster stays ${fixed}, got ${partitionCount}` };
   }
-  const nodes = wish.nodes.toSorted((one, other) => compareIds(one.id, other.id));
-  const head = { epoch, clusterId, strategy: strategy.name, replicas, partitionCount, nodes };
-  const problem = checkLayoutHead(head);
+  const nodes = spec.nodes.toSorted((one, other) => compareIds(one.id, other.id));
+  const header = { epoch, clusterId, strategy: strategy.name, replicas, partitionCount, nodes };
+  const problem = checkLayoutHeader(header);
   if (problem !== undefined) return { problem };
   const ownerIndexes = strategy.place({ nodes, partitionCount, replicas, previous });
-  return new Layout({ ...head, ownerIndexes });
+  return new Layout({ ...header, ownerIndexes });
 }
 
-export interface Movement {
+export interface LayoutMovement {
   /** Partitions a node must fetch because it did not own them before, summed over the nodes. */
   readonly moved: number;
   /** The least that any layout with the same number of partitions on each node would have moved. */
@@ -66,7 +66,7 @@ export interface Movement {
   readonly ratio: number;
 }
 
-export function movement(from: Layout, to: Layout): Movement {
+export function movement(from: Layout, to: Layout): LayoutMovement {
   assert(
     from.partitionCount === to.partitionCount,
     "layouts of one cluster have equally many partitions",

@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { Layout, type LayoutNode } from "./layout.ts";
 import { nodeId } from "./node-id.ts";
 import { planReport } from "./plan-report.ts";
-import { goalOf, planChange } from "./planned-change.ts";
+import { targetLayoutOf, planChange } from "./desired-layout.ts";
 
 const PARTITIONS = 16;
 
@@ -27,7 +27,7 @@ function layoutOf(text: string, previous?: Layout, replicas = 3): Layout {
     ownerIndexes: new Uint16Array(PARTITIONS),
   });
   const from = previous ?? alone;
-  const layout = planChange(from, { ...goalOf(from), nodes, replicas });
+  const layout = planChange(from, { ...targetLayoutOf(from), nodes, replicas });
   assert.ok(layout instanceof Layout, JSON.stringify(layout));
   return layout;
 }
@@ -36,20 +36,20 @@ test("plan report: a fourth node fetches its share, and the others give it up", 
   const from = layoutOf("a b c");
   const to = layoutOf("a b c d", from);
   const report = planReport(from, to, () => PARTITIONS * 1_000);
-  const comer = report.nodes.find(({ id }) => id === nodeId("d"))!;
-  assert.deepEqual(comer, {
+  const joiningNode = report.nodes.find(({ id }) => id === nodeId("d"))!;
+  assert.deepEqual(joiningNode, {
     id: nodeId("d"),
     before: 0,
     after: 12,
-    comes: 12,
-    goes: 0,
-    comingBytes: 12_000,
+    gained: 12,
+    lost: 0,
+    incomingBytes: 12_000,
   });
   assert.equal(report.moved, 12);
   assert.equal(report.movedMin, 12);
   assert.equal(report.movedBytes, 12_000);
   assert.equal(report.maxOverMeanAfter, 1);
-  const given = report.nodes.reduce((sum, { goes }) => sum + goes, 0);
+  const given = report.nodes.reduce((sum, { lost }) => sum + lost, 0);
   assert.equal(given, 12);
   assert.deepEqual(report.risks, []);
 });
@@ -62,5 +62,5 @@ test("plan report: what a cluster does not bear any more is said", () => {
   assert.match(risks(layoutOf("a", from, 1)), /one owner/);
   assert.match(risks(layoutOf("a@x b@x c@y d@y", from)), /up to 2 are in one zone/);
   assert.equal(risks(layoutOf("a@x b@y c@z d@x", from)), "");
-  assert.equal(planReport(from, layoutOf("a b", from, 2), () => 0).awayMaxAfter, 0);
+  assert.equal(planReport(from, layoutOf("a b", from, 2), () => 0).downMaxAfter, 0);
 });

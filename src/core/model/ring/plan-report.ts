@@ -20,10 +20,10 @@ export interface PlannedNode {
   readonly before: number;
   readonly after: number;
   /** Partitions that it has to fetch, and those that it does not keep. */
-  readonly comes: number;
-  readonly goes: number;
+  readonly gained: number;
+  readonly lost: number;
   /** Of what it has to fetch: about. */
-  readonly comingBytes: number;
+  readonly incomingBytes: number;
 }
 
 export interface PlanReport {
@@ -37,8 +37,8 @@ export interface PlanReport {
   readonly maxOverMeanBefore: number;
   readonly maxOverMeanAfter: number;
   /** How many owners of a key may be away at once, so that its quorum is there: before, after. */
-  readonly awayMaxBefore: number;
-  readonly awayMaxAfter: number;
+  readonly downMaxBefore: number;
+  readonly downMaxAfter: number;
   /** Whom it may lose now, on the way, and then. */
   readonly steps: readonly StepRisk[];
   /** In words, for whoever has to agree to it. */
@@ -49,7 +49,7 @@ export function planReport(
   from: Layout,
   to: Layout,
   bytesOf: (node: NodeId) => number | undefined,
-  away?: ReadonlySet<NodeId>,
+  down?: ReadonlySet<NodeId>,
 ): PlanReport {
   const meanBytes = bytesByPartition(from, bytesOf);
   const ids = new Set([...from.nodes, ...to.nodes].map(({ id }) => id));
@@ -59,12 +59,12 @@ export function planReport(
     nodes,
     moved,
     movedMin: minimum,
-    movedBytes: nodes.reduce((sum, { comingBytes }) => sum + comingBytes, 0),
+    movedBytes: nodes.reduce((sum, { incomingBytes }) => sum + incomingBytes, 0),
     maxOverMeanBefore: balanceOf(from).maxOverMean,
     maxOverMeanAfter: balanceOf(to).maxOverMean,
-    awayMaxBefore: awayMax(from),
-    awayMaxAfter: awayMax(to),
-    steps: stepRisks(from, to, away),
+    downMaxBefore: downMax(from),
+    downMaxAfter: downMax(to),
+    steps: stepRisks(from, to, down),
     risks: risksOf(from, to),
   };
 }
@@ -75,19 +75,19 @@ function plannedNode(
   id: NodeId,
   meanBytes: readonly number[],
 ): PlannedNode {
-  let [before, after, comes, goes, comingBytes] = [0, 0, 0, 0, 0];
+  let [before, after, gained, lost, incomingBytes] = [0, 0, 0, 0, 0];
   for (const [partition, bytes] of meanBytes.entries()) {
     const had = from.isOwner(id, partition);
     const has = to.isOwner(id, partition);
     if (had) before++;
     if (has) after++;
-    if (had && !has) goes++;
+    if (had && !has) lost++;
     if (!had && has) {
-      comes++;
-      comingBytes += bytes;
+      gained++;
+      incomingBytes += bytes;
     }
   }
-  return { id, before, after, comes, goes, comingBytes: Math.round(comingBytes) };
+  return { id, before, after, gained, lost, incomingBytes: Math.round(incomingBytes) };
 }
 
 function bytesByPartition(
@@ -101,13 +101,15 @@ function bytesByPartition(
     if (bytes !== undefined) each.set(id, bytes / Math.max(1, partitions));
   }
   return Array.from({ length: layout.partitionCount }, (_, partition) => {
-    const told = layout.owners(partition).filter((owner) => each.has(owner));
-    return told.reduce((sum, owner) => sum + each.get(owner)!, 0) / Math.max(1, told.length);
+    const reporting = layout.owners(partition).filter((owner) => each.has(owner));
+    return (
+      reporting.reduce((sum, owner) => sum + each.get(owner)!, 0) / Math.max(1, reporting.length)
+    );
   });
 }
 
 /** Most of the owners have to be there. */
-function awayMax({ ownersEach }: Layout): number {
+function downMax({ ownersEach }: Layout): number {
   return ownersEach - (Math.floor(ownersEach / 2) + 1);
 }
 

@@ -25,8 +25,8 @@ function layoutOf(text: string): Layout {
   });
 }
 
-function told(from: Layout, to: Layout, ...away: readonly string[]): readonly string[] {
-  return stepRisks(from, to, new Set(away.map(nodeId))).map((risk) => {
+function summarize(from: Layout, to: Layout, ...down: readonly string[]): readonly string[] {
+  return stepRisks(from, to, new Set(down.map(nodeId))).map((risk) => {
     const { partitions, withoutQuorum, neededNodes, neededZones, inZoneMax } = risk;
     const needed = `${neededNodes.join(" ")}; ${neededZones.join(" ")}`;
     return `${partitions}, ${withoutQuorum} without; ${needed}; ${inZoneMax}`;
@@ -36,7 +36,7 @@ function told(from: Layout, to: Layout, ...away: readonly string[]): readonly st
 test("step risks: three owners bear the loss of any node, and of a zone that has one of them", () => {
   const from = layoutOf("a@x b@y c@z d@x: a b c | b c d");
   const to = layoutOf("a@x b@y c@z d@x: a b c | a b d");
-  assert.deepEqual(told(from, to), [
+  assert.deepEqual(summarize(from, to), [
     "16, 0 without; ; ; 1",
     "8, 0 without; ; x; 2",
     "16, 0 without; ; x; 2",
@@ -46,16 +46,16 @@ test("step risks: three owners bear the loss of any node, and of a zone that has
 test("step risks: while a dead node is replaced none of the others may fail", () => {
   const from = layoutOf("a b c: a b c");
   const to = layoutOf("a b d: a b d");
-  assert.deepEqual(told(from, to, "c"), [
+  assert.deepEqual(summarize(from, to, "c"), [
     "16, 0 without; a b; ; 3",
     "16, 0 without; a b; ; 3",
     "16, 0 without; ; ; 3",
   ]);
-  assert.deepEqual(told(from, to, "b", "c")[1], "16, 16 without; a d; ; 3");
+  assert.deepEqual(summarize(from, to, "b", "c")[1], "16, 16 without; a d; ; 3");
 });
 
 test("step risks: with two owners each of them is needed", () => {
   const pair = layoutOf("a@x b@y: a b");
-  assert.equal(told(pair, pair)[2], "16, 0 without; a b; x y; 1");
-  assert.equal(told(pair, pair)[1], "0, 0 without; ; ; 0");
+  assert.equal(summarize(pair, pair)[2], "16, 0 without; a b; x y; 1");
+  assert.equal(summarize(pair, pair)[1], "0, 0 without; ; ; 0");
 });

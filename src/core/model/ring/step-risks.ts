@@ -29,16 +29,16 @@ export interface StepRisk {
 }
 
 /** Each must hold a write by most of its members. */
-type Sides = readonly (readonly NodeId[])[];
+type QuorumSets = readonly (readonly NodeId[])[];
 
 export function stepRisks(
   from: Layout,
   to: Layout,
-  away: ReadonlySet<NodeId> = new Set(),
+  down: ReadonlySet<NodeId> = new Set(),
 ): readonly StepRisk[] {
-  const before: Sides[] = [];
-  const moving: Sides[] = [];
-  const after: Sides[] = [];
+  const before: QuorumSets[] = [];
+  const moving: QuorumSets[] = [];
+  const after: QuorumSets[] = [];
   for (let partition = 0; partition < from.partitionCount; partition++) {
     const old = from.owners(partition);
     const next = to.owners(partition);
@@ -49,37 +49,37 @@ export function stepRisks(
   }
   const all = [...from.nodes, ...to.nodes];
   return [
-    riskOf("now", before, from.nodes, away),
-    riskOf("moving", moving, all, away),
-    riskOf("then", after, to.nodes, away),
+    riskOf("now", before, from.nodes, down),
+    riskOf("moving", moving, all, down),
+    riskOf("then", after, to.nodes, down),
   ];
 }
 
 function riskOf(
   step: StepRisk["step"],
-  partitions: readonly Sides[],
+  partitions: readonly QuorumSets[],
   nodes: readonly LayoutNode[],
-  away: ReadonlySet<NodeId>,
+  down: ReadonlySet<NodeId>,
 ): StepRisk {
   const zoneOf = new Map(nodes.map(({ id, zone }) => [id, zone]));
-  const all = [...zoneOf.keys()].filter((node) => !away.has(node));
+  const all = [...zoneOf.keys()].filter((node) => !down.has(node));
   const neededNodes = new Set<NodeId>();
   const neededZones = new Set<string>();
   let inZoneMax = 0;
   let withoutQuorum = 0;
-  for (const sides of partitions) {
-    let isWithout = false;
-    for (const side of sides) {
-      const there = side.filter((node) => !away.has(node));
-      const spare = there.length - (Math.floor(side.length / 2) + 1);
-      if (spare < 0) isWithout = true;
-      if (spare <= 0) for (const node of there) neededNodes.add(node);
-      for (const [zone, count] of countEach(there, zoneOf)) {
+  for (const quorumSets of partitions) {
+    let lacksQuorum = false;
+    for (const quorumSet of quorumSets) {
+      const available = quorumSet.filter((node) => !down.has(node));
+      const spare = available.length - (Math.floor(quorumSet.length / 2) + 1);
+      if (spare < 0) lacksQuorum = true;
+      if (spare <= 0) for (const node of available) neededNodes.add(node);
+      for (const [zone, count] of countEach(available, zoneOf)) {
         if (count > spare) neededZones.add(zone);
       }
-      inZoneMax = Math.max(inZoneMax, ...countEach(side, zoneOf).values());
+      inZoneMax = Math.max(inZoneMax, ...countEach(quorumSet, zoneOf).values());
     }
-    if (isWithout) withoutQuorum++;
+    if (lacksQuorum) withoutQuorum++;
   }
   return {
     step,

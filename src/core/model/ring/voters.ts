@@ -10,12 +10,12 @@
 import type { NodeId } from "./node-id.ts";
 
 /** One set of voters, or two while the second takes over from the first. */
-export type Voters = readonly (readonly NodeId[])[];
+export type LayoutVoters = readonly (readonly NodeId[])[];
 
 const VOTERS_MAX = 5;
 
 /** As many as there should be: an odd number, those of before first, then in the order given. */
-export function votersAmong(
+export function selectVoters(
   members: readonly NodeId[],
   before: readonly NodeId[] = [],
 ): readonly NodeId[] {
@@ -33,21 +33,24 @@ export function votersAmong(
  * who are gone take the seats that nobody else can, but never most of them.
  */
 export function nextVoters(
-  voters: Voters,
+  voters: LayoutVoters,
   members: readonly NodeId[],
   ready: readonly NodeId[] = members,
   gone: readonly NodeId[] = [],
-): Voters | undefined {
+): LayoutVoters | undefined {
   const [first, second] = voters;
   if (second !== undefined) return [second];
-  const count = Math.min(first!.length, votersAmong(members).length);
+  const count = Math.min(first!.length, selectVoters(members).length);
   const missing = Math.max(0, count - ready.length);
-  const wanted = votersAmong([...ready, ...gone.slice(0, missing)], first);
-  if (wanted.length < count || missing >= count / 2) return undefined;
-  return wanted.join() === first!.join() ? undefined : [first!, wanted];
+  const desired = selectVoters([...ready, ...gone.slice(0, missing)], first);
+  if (desired.length < count || missing >= count / 2) return undefined;
+  return desired.join() === first!.join() ? undefined : [first!, desired];
 }
 
-export function checkVoters(voters: Voters, members: ReadonlySet<NodeId>): string | undefined {
+export function checkVoters(
+  voters: LayoutVoters,
+  members: ReadonlySet<NodeId>,
+): string | undefined {
   if (voters.length < 1 || voters.length > 2) {
     return `there are one or two sets of voters, got ${voters.length}`;
   }
@@ -56,8 +59,8 @@ export function checkVoters(voters: Voters, members: ReadonlySet<NodeId>): strin
       return `there are 1, 3 or ${VOTERS_MAX} voters, got ${set.length}`;
     }
     if (new Set(set).size < set.length) return `a voter is named twice: ${set.join(" ")}`;
-    const stranger = set.find((voter) => !members.has(voter));
-    if (stranger !== undefined) return `the voter ${stranger} is no member`;
+    const nonMember = set.find((voter) => !members.has(voter));
+    if (nonMember !== undefined) return `the voter ${nonMember} is no member`;
   }
   return undefined;
 }

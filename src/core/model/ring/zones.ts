@@ -27,9 +27,11 @@ export function zonesOf(nodes: readonly LayoutNode[], replicas: number): Zones {
   }
   const sizes = new Uint16Array(numbers.size);
   for (const number of ofNode) sizes[number]! += 1;
-  const wanted = Math.min(replicas, nodes.length);
+  const required = Math.min(replicas, nodes.length);
   let limit = 1;
-  while (sizes.reduce((room, size) => room + Math.min(size, limit), 0) < wanted) limit += 1;
+  while (sizes.reduce((capacity, size) => capacity + Math.min(size, limit), 0) < required) {
+    limit += 1;
+  }
   return { count: sizes.length, ofNode, limit };
 }
 
@@ -37,7 +39,10 @@ export function zonesOf(nodes: readonly LayoutNode[], replicas: number): Zones {
  * Why a zone would hold more owners of a partition than the first rule allows, in words: zones that
  * are too small leave more to the others than those should have.
  */
-export function crowdedZone(nodes: readonly LayoutNode[], replicas: number): string | undefined {
+export function checkZoneCrowding(
+  nodes: readonly LayoutNode[],
+  replicas: number,
+): string | undefined {
   const { count, limit } = zonesOf(nodes, replicas);
   const fair = Math.ceil(replicas / count);
   if (limit <= fair) return undefined;
@@ -55,16 +60,16 @@ export function crowdedZone(nodes: readonly LayoutNode[], replicas: number): str
 export function checkZones(layout: Layout): string | undefined {
   const zones = zonesOf(layout.nodes, layout.replicas);
   const width = layout.ownersEach;
-  const held = new Uint16Array(zones.count);
+  const ownerCounts = new Uint16Array(zones.count);
   for (let partition = 0; partition < layout.partitionCount; partition++) {
-    held.fill(0);
+    ownerCounts.fill(0);
     for (let entry = partition * width; entry < (partition + 1) * width; entry++) {
       const index = layout.ownerIndexes[entry]!;
       const zone = zones.ofNode[index]!;
-      held[zone]! += 1;
-      if (held[zone]! > zones.limit) {
+      ownerCounts[zone]! += 1;
+      if (ownerCounts[zone]! > zones.limit) {
         const where = `zone "${layout.nodes[index]!.zone}"`;
-        return `partition ${partition} has ${held[zone]} owners in ${where}, not ${zones.limit}`;
+        return `partition ${partition} has ${ownerCounts[zone]} owners in ${where}, not ${zones.limit}`;
       }
     }
   }

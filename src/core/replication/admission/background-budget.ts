@@ -24,34 +24,34 @@
  * bounds the work, it does not end it).
  */
 import type { Instant } from "../../base/instant.ts";
-import { type Strain, between } from "./strain.ts";
+import { type LoadPressure, ramp } from "./load-pressure.ts";
 
 export const BACKGROUND_KINDS = [
   "anti-entropy",
   "hints",
   "storage",
   "read-repair",
-  "moves",
+  "transfers",
 ] as const;
 export type BackgroundKind = (typeof BACKGROUND_KINDS)[number];
 
-interface Slope {
+interface ThrottleCurve {
   /** Up to this strain it has all, from that on the floor. */
   readonly from: number;
   readonly to: number;
   readonly floor: number;
 }
 
-const SLOPES: Readonly<Record<BackgroundKind, Slope>> = {
+const THROTTLE_CURVES: Readonly<Record<BackgroundKind, ThrottleCurve>> = {
   "anti-entropy": { from: 0.2, to: 0.5, floor: 1 / 16 },
   hints: { from: 0.4, to: 0.7, floor: 1 / 4 },
   storage: { from: 0.4, to: 0.8, floor: 1 / 4 },
   "read-repair": { from: 0.6, to: 0.9, floor: 1 / 4 },
-  moves: { from: 0.3, to: 0.7, floor: 1 / 8 },
+  transfers: { from: 0.3, to: 0.7, floor: 1 / 8 },
 };
 
 /** They have no more than the floor while clients are served. */
-const QUIET: ReadonlySet<BackgroundKind> = new Set(["hints", "moves"]);
+const MINIMAL_WHILE_SERVING: ReadonlySet<BackgroundKind> = new Set(["hints", "transfers"]);
 
 export interface BackgroundShare {
   readonly kind: BackgroundKind;
@@ -60,62 +60,62 @@ export interface BackgroundShare {
 }
 
 export interface BackgroundReport {
-  readonly strain: number;
+  readonly pressure: number;
   readonly shares: readonly BackgroundShare[];
   /** Read repairs that were left out, to be found by another read or by anti-entropy. */
-  readonly repairsLeftOut: number;
+  readonly readRepairsSkipped: number;
 }
 
 export class BackgroundBudget {
-  readonly #strain: Strain;
+  readonly #pressure: LoadPressure;
   /** Anti-entropy does nothing before. */
-  #restsUntil: Instant = Number.NEGATIVE_INFINITY;
+  #pausedUntil: Instant = Number.NEGATIVE_INFINITY;
   /** Of the next read repair, what has been saved up for it. */
-  #repairSaved = 1;
-  #repairsLeftOut = 0;
+  #repairCredit = 1;
+  #readRepairsSkipped = 0;
 
-  constructor(strain: Strain) {
-    this.#strain = strain;
+  constructor(pressure: LoadPressure) {
+    this.#pressure = pressure;
   }
 
   /** The event loop came to a deadline so late. */
-  onLate(now: Instant, lateMs: number): void {
-    this.#strain.onLate(now, lateMs);
+  onEventLoopLag(now: Instant, lagMs: number): void {
+    this.#pressure.onEventLoopLag(now, lagMs);
   }
 
   share(now: Instant, kind: BackgroundKind): number {
-    const { from, to, floor } = SLOPES[kind];
-    if (QUIET.has(kind) && this.#strain.isServing(now)) return floor;
-    return Math.max(floor, 1 - between(this.#strain.value(now), from, to));
+    const { from, to, floor } = THROTTLE_CURVES[kind];
+    if (MINIMAL_WHILE_SERVING.has(kind) && this.#pressure.isServing(now)) return floor;
+    return Math.max(floor, 1 - ramp(this.#pressure.value(now), from, to));
   }
 
   /** Whether the rest after the last slice of anti-entropy is over. */
-  mayCompare(now: Instant): boolean {
-    return now >= this.#restsUntil;
+  mayRunAntiEntropy(now: Instant): boolean {
+    return now >= this.#pausedUntil;
   }
 
   /** A slice of it was done, which with its usual pause takes so long. */
-  onCompared(now: Instant, usualMs: number): void {
+  onAntiEntropySlice(now: Instant, typicalMs: number): void {
     const share = this.share(now, "anti-entropy");
-    this.#restsUntil = now + usualMs * (1 / share - 1);
+    this.#pausedUntil = now + typicalMs * (1 / share - 1);
   }
 
   /** Whether this read repair is sent; of those that are not there is another chance. */
   mayRepair(now: Instant): boolean {
-    this.#repairSaved = Math.min(1, this.#repairSaved + this.share(now, "read-repair"));
-    if (this.#repairSaved < 1) {
-      this.#repairsLeftOut++;
+    this.#repairCredit = Math.min(1, this.#repairCredit + this.share(now, "read-repair"));
+    if (this.#repairCredit < 1) {
+      this.#readRepairsSkipped++;
       return false;
     }
-    this.#repairSaved = 0;
+    this.#repairCredit = 0;
     return true;
   }
 
   report(now: Instant): BackgroundReport {
     return {
-      strain: this.#strain.value(now),
+      pressure: this.#pressure.value(now),
       shares: BACKGROUND_KINDS.map((kind) => ({ kind, share: this.share(now, kind) })),
-      repairsLeftOut: this.#repairsLeftOut,
+      readRepairsSkipped: this.#readRepairsSkipped,
     };
   }
 }

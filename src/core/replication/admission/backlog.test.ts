@@ -10,7 +10,7 @@ test("backlog: what has no time left has expired, whoever was asleep", () => {
 
 test("backlog: after a sleep what has less left than half of it is not begun, for a moment", () => {
   const backlog = new Backlog();
-  backlog.onLate(10_000, 2_000);
+  backlog.onEventLoopLag(10_000, 2_000);
   assert.equal(backlog.hasExpired(10_000, 1_000), true);
   assert.equal(backlog.hasExpired(10_000, 1_001), false);
   assert.equal(backlog.hasExpired(10_199, 500), true);
@@ -19,13 +19,13 @@ test("backlog: after a sleep what has less left than half of it is not begun, fo
 
 test("backlog: after a long sleep too it listens again in a moment", () => {
   const backlog = new Backlog();
-  backlog.onLate(60_000, 40_000);
+  backlog.onEventLoopLag(60_000, 40_000);
   assert.equal(backlog.hasExpired(60_249, 3_000), true);
   assert.equal(backlog.hasExpired(60_250, 3_000), false);
 });
 
 test("backlog: a timer that is late by a little is no sleep", () => {
   const backlog = new Backlog();
-  backlog.onLate(10_000, 99);
+  backlog.onEventLoopLag(10_000, 99);
   assert.equal(backlog.hasExpired(10_000, 1), false);
 });

@@ -14,29 +14,29 @@
 import type { Instant } from "../../base/instant.ts";
 
 /** A shorter sleep is none. */
-const ASLEEP_MS_MIN = 100;
-const EXPECTED_SHARE = 1 / 2;
+const STALL_MS_MIN = 100;
+const EXPECTED_WAIT_RATIO = 1 / 2;
 /**
  * What was sent meanwhile is read within so much of the time that it came in, and within so long:
  * connections hold only so much, and what comes later is new.
  */
-const READ_SHARE = 1 / 10;
-const READ_MS_MAX = 250;
+const DRAIN_RATIO = 1 / 10;
+const DRAIN_MS_MAX = 250;
 
 export class Backlog {
   #waitedMs = 0;
-  #readUntil: Instant = Number.NEGATIVE_INFINITY;
+  #drainUntil: Instant = Number.NEGATIVE_INFINITY;
 
   /** The event loop came to a deadline so late. */
-  onLate(now: Instant, lateMs: number): void {
-    if (lateMs < ASLEEP_MS_MIN) return;
-    this.#waitedMs = lateMs * EXPECTED_SHARE;
-    this.#readUntil = now + Math.min(lateMs * READ_SHARE, READ_MS_MAX);
+  onEventLoopLag(now: Instant, lagMs: number): void {
+    if (lagMs < STALL_MS_MIN) return;
+    this.#waitedMs = lagMs * EXPECTED_WAIT_RATIO;
+    this.#drainUntil = now + Math.min(lagMs * DRAIN_RATIO, DRAIN_MS_MAX);
   }
 
   /** Whether the time of a message that is read now is over, with so much left when it was sent. */
   hasExpired(now: Instant, remainingMs: number): boolean {
     if (remainingMs === 0) return true;
-    return now < this.#readUntil && remainingMs <= this.#waitedMs;
+    return now < this.#drainUntil && remainingMs <= this.#waitedMs;
   }
 }

@@ -2,11 +2,10 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { DeadlineWheel } from "../../base/deadlines.ts";
 import { nodeId } from "../../model/ring/node-id.ts";
-import type { Fact } from "../../node/events.ts";
+import type { CoreEvent } from "../../node/events.ts";
 import type { Message } from "../../node/messages.ts";
-import { type Condition, condition } from "../../protocol/messages.ts";
-import { DiskHealth } from "./disk-health.ts";
-import { DiskPace } from "./disk-pace.ts";
+import { type DiskHealthMessage, diskHealthMessage } from "../../protocol/messages.ts";
+import { DiskHealth, DiskLatency } from "./disk-health.ts";
 
 const [A, B, C] = ["a", "b", "c"].map(nodeId) as [
   ReturnType<typeof nodeId>,
@@ -15,9 +14,9 @@ const [A, B, C] = ["a", "b", "c"].map(nodeId) as [
 ];
 
 /** Node `a` of three, whose disk takes as long as a test says. */
-class Stand {
+class Fixture {
   readonly deadlines = new DeadlineWheel();
-  readonly facts: Fact[] = [];
+  readonly events: CoreEvent[] = [];
   readonly sent: Message[] = [];
   readonly health: DiskHealth;
   now = 1_000;
@@ -28,10 +27,10 @@ class Stand {
       self: A,
       deadlines: this.deadlines,
       members: () => [A, B, C],
-      isLinked: (node) => node !== C,
+      isConnected: (node) => node !== C,
       effects: {
         send: (_to, message) => this.sent.push(message),
-        note: (fact) => this.facts.push(fact),
+        emit: (event) => this.events.push(event),
         contact: () => assert.fail("it looks for nobody"),
         persist: () => assert.fail("it writes nothing"),
         reply: () => assert.fail("nobody asked"),
@@ -43,7 +42,7 @@ class Stand {
   write(forMs: number, latencyMs: number): void {
     for (const end = this.now + forMs; this.now < end;) {
       const token = ++this.#token;
-      this.health.onGiven(this.now, token);
+      this.health.onSubmitted(this.now, token);
       this.pass(latencyMs);
       this.health.onDurable(this.now, token);
       if (latencyMs < 1) this.pass(1);
@@ -56,70 +55,72 @@ class Stand {
   }
 
   get kinds(): string[] {
-    return this.facts.map(({ kind }) => kind);
+    return this.events.map(({ kind }) => kind);
   }
 }
 
 test("disk health: a quick disk has nothing to say, and nothing to wake for", () => {
-  const stand = new Stand();
-  stand.write(30_000, 2);
-  assert.deepEqual([stand.sent, stand.facts, stand.deadlines.count], [[], [], 0]);
+  const fixture = new Fixture();
+  fixture.write(30_000, 2);
+  assert.deepEqual([fixture.sent, fixture.events, fixture.deadlines.count], [[], [], 0]);
 });
 
 test("disk health: a disk that is slow for ten seconds steps back, and says so to all", () => {
-  const stand = new Stand();
-  stand.write(5_000, 1);
-  stand.write(9_000, 300);
-  assert.deepEqual(stand.facts, [], "not yet");
-  stand.write(5_000, 300);
-  assert.deepEqual(stand.kinds, ["disk-degraded"]);
-  assert.equal(stand.health.isDegraded(stand.now, A), true);
-  const told = stand.sent.at(-1) as Condition;
-  assert.equal(told.isDegraded, true);
-  assert.ok(Math.abs(told.latencyMs - 300) < 20);
-  assert.ok(stand.sent.length < 12, "every two seconds, to the one that is linked");
+  const fixture = new Fixture();
+  fixture.write(5_000, 1);
+  fixture.write(9_000, 300);
+  assert.deepEqual(fixture.events, [], "not yet");
+  fixture.write(5_000, 300);
+  assert.deepEqual(fixture.kinds, ["disk-degraded"]);
+  assert.equal(fixture.health.isDegraded(fixture.now, A), true);
+  const reported = fixture.sent.at(-1) as DiskHealthMessage;
+  assert.equal(reported.isDegraded, true);
+  assert.ok(Math.abs(reported.latencyMs - 300) < 20);
+  assert.ok(fixture.sent.length < 12, "every two seconds, to the one that is linked");
 });
 
 test("disk health: it comes back once it was well for ten seconds, and not on the edge", () => {
-  const stand = new Stand();
-  stand.write(20_000, 300);
-  stand.write(30_000, 40);
-  assert.deepEqual(stand.kinds, ["disk-degraded"], "below the bound, but not by half");
-  stand.write(8_000, 3);
-  assert.deepEqual(stand.kinds, ["disk-degraded"]);
-  stand.write(8_000, 3);
-  assert.deepEqual(stand.kinds, ["disk-degraded", "disk-recovered"]);
-  assert.equal((stand.sent.at(-1) as Condition).isDegraded, false);
-  stand.write(8_000, 3);
-  assert.equal(stand.deadlines.count, 0);
+  const fixture = new Fixture();
+  fixture.write(20_000, 300);
+  fixture.write(30_000, 40);
+  assert.deepEqual(fixture.kinds, ["disk-degraded"], "below the bound, but not by half");
+  fixture.write(8_000, 3);
+  assert.deepEqual(fixture.kinds, ["disk-degraded"]);
+  fixture.write(8_000, 3);
+  assert.deepEqual(fixture.kinds, ["disk-degraded", "disk-recovered"]);
+  assert.equal((fixture.sent.at(-1) as DiskHealthMessage).isDegraded, false);
+  fixture.write(8_000, 3);
+  assert.equal(fixture.deadlines.count, 0);
 });
 
 test("disk health: where all are as slow nobody steps back", () => {
-  const stand = new Stand();
+  const fixture = new Fixture();
   for (let second = 0; second < 30; second++) {
-    for (const peer of [B, C]) stand.health.onTold(stand.now, peer, condition(280, false));
-    stand.write(1_000, 300);
+    for (const peer of [B, C]) {
+      fixture.health.onPeerReport(fixture.now, peer, diskHealthMessage(280, false));
+    }
+    fixture.write(1_000, 300);
   }
-  assert.deepEqual(stand.facts, []);
-  assert.ok(stand.sent.length > 0);
+  assert.deepEqual(fixture.events, []);
+  assert.ok(fixture.sent.length > 0);
 });
 
 test("disk health: what another said holds for ten seconds", () => {
-  const stand = new Stand();
-  stand.health.onTold(stand.now, B, condition(300, true));
-  assert.deepEqual(stand.health.report(stand.now).degraded, [B]);
-  stand.pass(10_001);
-  assert.equal(stand.health.isDegraded(stand.now, B), false);
+  const fixture = new Fixture();
+  fixture.health.onPeerReport(fixture.now, B, diskHealthMessage(300, true));
+  assert.deepEqual(fixture.health.report(fixture.now).degraded, [B]);
+  fixture.pass(10_001);
+  assert.equal(fixture.health.isDegraded(fixture.now, B), false);
 });
 
 test("disk health: a stall counts before it is over; what nobody writes to is not slow", () => {
-  const pace = new DiskPace();
-  pace.onGiven(0, 1);
-  assert.equal(pace.latencyMs(4_000), 500);
-  pace.onGiven(4_000, 2);
-  pace.onDurable(5_000, 2);
-  assert.equal(pace.latencyMs(5_000), 625, "one is watched at a time");
-  pace.onDurable(5_000, 1);
-  assert.equal(pace.latencyMs(5_000), 625);
-  assert.equal(pace.latencyMs(15_001), 0);
+  const latency = new DiskLatency();
+  latency.onSubmitted(0, 1);
+  assert.equal(latency.latencyMs(4_000), 500);
+  latency.onSubmitted(4_000, 2);
+  latency.onDurable(5_000, 2);
+  assert.equal(latency.latencyMs(5_000), 625, "one is watched at a time");
+  latency.onDurable(5_000, 1);
+  assert.equal(latency.latencyMs(5_000), 625);
+  assert.equal(latency.latencyMs(15_001), 0);
 });

@@ -10,20 +10,19 @@
  * have stepped back. Who says nothing is quick: a cluster that is well has nothing to say. A slow
  * disk is not a dead node (law 5): it goes on owning, and holds what it owns.
  */
-import { type Timed, Deadline, type DeadlineWheel } from "../../base/deadlines.ts";
+import { type DeadlineTarget, Deadline, type DeadlineWheel } from "../../base/deadlines.ts";
 import type { Instant } from "../../base/instant.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import type { Effects } from "../../protocol/effects.ts";
-import { type Condition, condition } from "../../protocol/messages.ts";
-import { DiskPace } from "./disk-pace.ts";
+import { type DiskHealthMessage, diskHealthMessage } from "../../protocol/messages.ts";
 
-export interface DiskHealthSetup {
+export interface DiskHealthDeps {
   readonly self: NodeId;
   readonly effects: Effects;
   readonly deadlines: DeadlineWheel;
   /** All nodes, this one among them. */
   readonly members: () => readonly NodeId[];
-  readonly isLinked: (node: NodeId) => boolean;
+  readonly isConnected: (node: NodeId) => boolean;
 }
 
 export interface DiskReport {
@@ -33,96 +32,98 @@ export interface DiskReport {
   readonly degraded: readonly NodeId[];
 }
 
-interface Told {
+interface PeerDiskState {
   readonly latencyMs: number;
   readonly isDegraded: boolean;
   readonly at: Instant;
 }
 
-const SLOW_TIMES = 10;
-const BOUND_MS_MIN = 50;
-const RECOVERED_SHARE = 1 / 2;
-const LASTS_MS = 10_000;
-const LOOK_EVERY_MS = 1_000;
-const TELL_EVERY_MS = 2_000;
+const SLOW_FACTOR = 10;
+const THRESHOLD_MS_MIN = 50;
+const RECOVERY_RATIO = 1 / 2;
+const SUSTAINED_MS = 10_000;
+const CHECK_INTERVAL_MS = 1_000;
+const BROADCAST_INTERVAL_MS = 2_000;
 /** Who takes longer than this tells the others. */
-const TOLD_FROM_MS = 5;
-const FORGOTTEN_AFTER_MS = 10_000;
+const BROADCAST_THRESHOLD_MS = 5;
+const STALE_AFTER_MS = 10_000;
 
-export class DiskHealth implements Timed {
-  readonly #setup: DiskHealthSetup;
-  readonly #pace: DiskPace = new DiskPace();
+export class DiskHealth implements DeadlineTarget {
+  readonly #deps: DiskHealthDeps;
+  readonly #latency: DiskLatency = new DiskLatency();
   readonly #deadline: Deadline = new Deadline(this);
-  readonly #told: Map<NodeId, Told> = new Map();
+  readonly #peerStates: Map<NodeId, PeerDiskState> = new Map();
   #isDegraded = false;
   /** Since when it is on the other side of the bound; Infinity while it is not. */
-  #otherSideSince: Instant = Number.POSITIVE_INFINITY;
-  #tellAt: Instant = Number.NEGATIVE_INFINITY;
+  #crossedAt: Instant = Number.POSITIVE_INFINITY;
+  #broadcastAt: Instant = Number.NEGATIVE_INFINITY;
 
-  constructor(setup: DiskHealthSetup) {
-    this.#setup = setup;
+  constructor(deps: DiskHealthDeps) {
+    this.#deps = deps;
   }
 
-  onGiven(now: Instant, token: number): void {
-    this.#pace.onGiven(now, token);
-    this.#watch(now);
+  onSubmitted(now: Instant, token: number): void {
+    this.#latency.onSubmitted(now, token);
+    this.#scheduleCheck(now);
   }
 
   onDurable(now: Instant, token: number): void {
-    this.#pace.onDurable(now, token);
-    this.#watch(now);
+    this.#latency.onDurable(now, token);
+    this.#scheduleCheck(now);
   }
 
   /** Another node says how its disk is. */
-  onTold(now: Instant, from: NodeId, { latencyMs, isDegraded }: Condition): void {
-    this.#told.set(from, { latencyMs, isDegraded, at: now });
+  onPeerReport(now: Instant, from: NodeId, { latencyMs, isDegraded }: DiskHealthMessage): void {
+    this.#peerStates.set(from, { latencyMs, isDegraded, at: now });
   }
 
   /** It has stepped back, and said so of late; or this node has. */
   isDegraded(now: Instant, node: NodeId): boolean {
-    if (node === this.#setup.self) return this.#isDegraded;
-    return this.#told.size > 0 && this.#fresh(now, node)?.isDegraded === true;
+    if (node === this.#deps.self) return this.#isDegraded;
+    return this.#peerStates.size > 0 && this.#fresh(now, node)?.isDegraded === true;
   }
 
   report(now: Instant): DiskReport {
-    const others = this.#setup.members().filter((node) => node !== this.#setup.self);
+    const others = this.#deps.members().filter((node) => node !== this.#deps.self);
     return {
-      latencyMs: this.#pace.latencyMs(now),
+      latencyMs: this.#latency.latencyMs(now),
       isDegraded: this.#isDegraded,
       degraded: others.filter((node) => this.isDegraded(now, node)),
     };
   }
 
   onDeadline(now: Instant): void {
-    const latencyMs = this.#pace.latencyMs(now);
-    this.#judge(now, latencyMs);
-    const isQuiet = latencyMs < TOLD_FROM_MS && !this.#isDegraded;
-    if (now >= this.#tellAt || isQuiet) this.#tell(now, latencyMs);
-    if (!isQuiet) this.#setup.deadlines.set(this.#deadline, now + LOOK_EVERY_MS);
+    const latencyMs = this.#latency.latencyMs(now);
+    this.#evaluate(now, latencyMs);
+    const isFast = latencyMs < BROADCAST_THRESHOLD_MS && !this.#isDegraded;
+    if (now >= this.#broadcastAt || isFast) this.#broadcast(now, latencyMs);
+    if (!isFast) this.#deps.deadlines.set(this.#deadline, now + CHECK_INTERVAL_MS);
   }
 
   /** Looks at it every second from now on, if there is anything to see. */
-  #watch(now: Instant): void {
-    if (this.#deadline.isSet || this.#pace.latencyMs(now) < TOLD_FROM_MS) return;
-    this.#setup.deadlines.set(this.#deadline, now + LOOK_EVERY_MS);
+  #scheduleCheck(now: Instant): void {
+    if (this.#deadline.isSet || this.#latency.latencyMs(now) < BROADCAST_THRESHOLD_MS) return;
+    this.#deps.deadlines.set(this.#deadline, now + CHECK_INTERVAL_MS);
   }
 
-  #judge(now: Instant, latencyMs: number): void {
+  #evaluate(now: Instant, latencyMs: number): void {
     const medianMs = this.#medianMs(now, latencyMs);
-    const boundMs = Math.max(BOUND_MS_MIN, SLOW_TIMES * medianMs);
-    const isOther = this.#isDegraded ? latencyMs < boundMs * RECOVERED_SHARE : latencyMs > boundMs;
-    if (!isOther) this.#otherSideSince = Number.POSITIVE_INFINITY;
-    else if (this.#otherSideSince === Number.POSITIVE_INFINITY) this.#otherSideSince = now;
-    if (now - this.#otherSideSince < LASTS_MS || !isOther) return;
+    const thresholdMs = Math.max(THRESHOLD_MS_MIN, SLOW_FACTOR * medianMs);
+    const hasCrossed = this.#isDegraded
+      ? latencyMs < thresholdMs * RECOVERY_RATIO
+      : latencyMs > thresholdMs;
+    if (!hasCrossed) this.#crossedAt = Number.POSITIVE_INFINITY;
+    else if (this.#crossedAt === Number.POSITIVE_INFINITY) this.#crossedAt = now;
+    if (now - this.#crossedAt < SUSTAINED_MS || !hasCrossed) return;
     this.#isDegraded = !this.#isDegraded;
-    this.#otherSideSince = Number.POSITIVE_INFINITY;
-    this.#tellAt = now;
+    this.#crossedAt = Number.POSITIVE_INFINITY;
+    this.#broadcastAt = now;
     const kind = this.#isDegraded ? "disk-degraded" : "disk-recovered";
-    this.#setup.effects.note({ kind, latencyMs, medianMs });
+    this.#deps.effects.emit({ kind, latencyMs, medianMs });
   }
 
   #medianMs(now: Instant, ownMs: number): number {
-    const { members, self } = this.#setup;
+    const { members, self } = this.#deps;
     const all = members().map((node) => {
       return node === self ? ownMs : (this.#fresh(now, node)?.latencyMs ?? 0);
     });
@@ -130,15 +131,59 @@ export class DiskHealth implements Timed {
     return all[(all.length - 1) >> 1] ?? 0;
   }
 
-  #tell(now: Instant, latencyMs: number): void {
-    const { members, self, isLinked, effects } = this.#setup;
-    this.#tellAt = now + TELL_EVERY_MS;
-    const message = condition(Math.round(latencyMs), this.#isDegraded);
-    for (const node of members()) if (node !== self && isLinked(node)) effects.send(node, message);
+  #broadcast(now: Instant, latencyMs: number): void {
+    const { members, self, isConnected, effects } = this.#deps;
+    this.#broadcastAt = now + BROADCAST_INTERVAL_MS;
+    const message = diskHealthMessage(Math.round(latencyMs), this.#isDegraded);
+    for (const node of members()) {
+      if (node !== self && isConnected(node)) effects.send(node, message);
+    }
   }
 
-  #fresh(now: Instant, node: NodeId): Told | undefined {
-    const told = this.#told.get(node);
-    return told === undefined || now - told.at > FORGOTTEN_AFTER_MS ? undefined : told;
+  #fresh(now: Instant, node: NodeId): PeerDiskState | undefined {
+    const reported = this.#peerStates.get(node);
+    return reported === undefined || now - reported.at > STALE_AFTER_MS ? undefined : reported;
+  }
+}
+
+/**
+ * How long the own disk takes to make a write durable, of late.
+ *
+ *     given ──────── 3 ms ──────▶ durable      one write at a time is watched: that is enough, and
+ *     given ──────────────── 40 ms and still waiting: it counts already           costs nothing
+ *
+ * An eighth of each sample, so that the last dozen decide. What was not written to for ten seconds
+ * is not known to be slow.
+ */
+
+const SAMPLE_WEIGHT = 0.125;
+const SAMPLE_STALE_AFTER_MS = 10_000;
+const NO_TOKEN = 0;
+
+export class DiskLatency {
+  #latencyMs = 0;
+  #sampledAt: Instant = Number.NEGATIVE_INFINITY;
+  /** Of the write that is watched. */
+  #token = NO_TOKEN;
+  #submittedAt: Instant = 0;
+
+  onSubmitted(now: Instant, token: number): void {
+    if (this.#token !== NO_TOKEN) return;
+    this.#token = token;
+    this.#submittedAt = now;
+  }
+
+  onDurable(now: Instant, token: number): void {
+    if (token !== this.#token || token === NO_TOKEN) return;
+    this.#token = NO_TOKEN;
+    if (now - this.#sampledAt > SAMPLE_STALE_AFTER_MS) this.#latencyMs = 0;
+    this.#latencyMs += (now - this.#submittedAt - this.#latencyMs) * SAMPLE_WEIGHT;
+    this.#sampledAt = now;
+  }
+
+  latencyMs(now: Instant): number {
+    const typicalMs = now - this.#sampledAt > SAMPLE_STALE_AFTER_MS ? 0 : this.#latencyMs;
+    const pendingMs = this.#token === NO_TOKEN ? 0 : now - this.#submittedAt;
+    return Math.max(typicalMs, pendingMs * SAMPLE_WEIGHT);
   }
 }

@@ -9,14 +9,14 @@
  * A pair is a partition that the node owns and another owner of it. Each order is answered at once:
  * to follow a comparison is to look again.
  */
-import type { ExchangeResult } from "./events.ts";
+import type { AntiEntropyResult } from "./events.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 
 /** Order is the wire's: append only. */
-export const REPAIR_ORDERS = ["look", "compare", "list"] as const;
+export const REPAIR_COMMANDS = ["status", "compare", "list"] as const;
 
-export interface RepairOrder {
-  readonly kind: (typeof REPAIR_ORDERS)[number];
+export interface RepairCommand {
+  readonly kind: (typeof REPAIR_COMMANDS)[number];
   /** Only of this one; else of all. */
   readonly partition: number | undefined;
   /** Where a list goes on: pairs of lower partitions are not told. */
@@ -40,26 +40,26 @@ export interface RepairOrder {
 export const PAIR_STATES = [
   "waiting",
   "comparing",
-  "away",
+  "down",
   "building",
   "busy",
-  "unsettled",
+  "unstable",
   "repaired",
   "stuck",
-  "silent",
+  "unresponsive",
   "moved",
-  "proven",
+  "verified",
 ] as const;
 export type PairState = (typeof PAIR_STATES)[number];
 
-export interface PairTold {
+export interface PairStatus {
   readonly partition: number;
   readonly peer: NodeId;
   readonly state: PairState;
   /** A comparison was asked for that has not proven it yet. */
-  readonly isLeft: boolean;
+  readonly isPending: boolean;
   /** How long ago it was last proven in sync; nothing if never in this life of the node. */
-  readonly provenMs: number | undefined;
+  readonly verifiedMs: number | undefined;
 }
 
 export interface RepairReport {
@@ -67,10 +67,10 @@ export interface RepairReport {
   readonly generation: number;
   readonly pairs: number;
   /** Pairs proven in sync in this life, and how long ago the oldest of those proofs was. */
-  readonly proven: number;
+  readonly verified: number;
   readonly oldestMs: number | undefined;
   /** Pairs that somebody asked to compare and that are not proven yet, by state. */
-  readonly left: ReadonlyMap<PairState, number>;
+  readonly pending: ReadonlyMap<PairState, number>;
   /** Undefined while nothing tells. */
   readonly etaMs: number | undefined;
   /** That exchanges of these pairs have moved, in this life: those that this node began. */
@@ -78,44 +78,44 @@ export interface RepairReport {
   /** Of those: moved for nothing. */
   readonly keysUnchanged: number;
   /** Of a list, ascending by partition. */
-  readonly told: readonly PairTold[];
+  readonly pairStatuses: readonly PairStatus[];
   /** The partition to list on from; undefined when all were told. */
   readonly next: number | undefined;
 }
 
 /** Of one answer. */
-export const PAIRS_TOLD_MAX = 4096;
+export const PAIRS_PER_PAGE_MAX = 4096;
 
-export function leftOf({ left }: RepairReport): number {
+export function pendingPairCount({ pending }: RepairReport): number {
   let count = 0;
-  for (const pairs of left.values()) count += pairs;
+  for (const pairs of pending.values()) count += pairs;
   return count;
 }
 
 /** Of a node that does not run. */
-export function nothingTold(generation: number): RepairReport {
+export function emptyRepairReport(generation: number): RepairReport {
   return {
     generation,
     pairs: 0,
-    proven: 0,
+    verified: 0,
     oldestMs: undefined,
-    left: new Map(),
+    pending: new Map(),
     etaMs: undefined,
     keysMoved: 0,
     keysUnchanged: 0,
-    told: [],
+    pairStatuses: [],
     next: undefined,
   };
 }
 
-export function stateOf(result: ExchangeResult): PairState {
+export function pairStateOf(result: AntiEntropyResult): PairState {
   switch (result) {
     case "in-sync":
-      return "proven";
+      return "verified";
     case "no-tree":
       return "building";
     case "late":
-      return "silent";
+      return "unresponsive";
     case "ended":
     case "not-owner":
     case "stale-epoch":

@@ -2,7 +2,7 @@
  * What anti-entropy observes of itself. `keysUnchanged` of an exchange should tend to zero: those
  * are records that travelled and changed nothing.
  */
-import type { ExchangeRefusal } from "./messages.ts";
+import type { RoundRejectReason } from "./messages.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 
 /**
@@ -15,17 +15,17 @@ import type { NodeId } from "../../model/ring/node-id.ts";
  *     silent     the peer did not answer; `late`: it did, but it took too long
  *     moved      the layout, or the peer, or the own tree went away
  */
-export type ExchangeResult =
+export type AntiEntropyResult =
   | "in-sync"
   | "repaired"
-  | "unsettled"
+  | "unstable"
   | "stuck"
-  | "silent"
+  | "unresponsive"
   | "late"
   | "moved"
-  | ExchangeRefusal;
+  | RoundRejectReason;
 
-export type RepairFact =
+export type AntiEntropyEvent =
   /** The last life has left them. */
   | { readonly kind: "trees-restored"; readonly partitions: number }
   | {
@@ -35,12 +35,12 @@ export type RepairFact =
       readonly passes: number;
     }
   /** A rebuilt tree is not what the writes had made of it: rot, or a bug. */
-  | { readonly kind: "tree-differed"; readonly partition: number; readonly leaves: number }
+  | { readonly kind: "tree-mismatch"; readonly partition: number; readonly leaves: number }
   | {
-      readonly kind: "exchange-finished";
+      readonly kind: "anti-entropy-finished";
       readonly partition: number;
       readonly peer: NodeId;
-      readonly result: ExchangeResult;
+      readonly result: AntiEntropyResult;
       readonly keysCompared: number;
       readonly keysMoved: number;
       readonly keysUnchanged: number;
@@ -50,10 +50,10 @@ export type RepairFact =
       readonly keysStuck: number;
       readonly elapsedMs: number;
     }
-  | { readonly kind: "proven-in-sync"; readonly partition: number; readonly peer: NodeId }
+  | { readonly kind: "verified-in-sync"; readonly partition: number; readonly peer: NodeId }
   | {
-      readonly kind: "exchange-declined";
+      readonly kind: "anti-entropy-declined";
       readonly peer: NodeId;
       readonly partition: number;
-      readonly reason: ExchangeRefusal;
+      readonly reason: RoundRejectReason;
     };

@@ -14,13 +14,13 @@
 import type { Instant } from "../../base/instant.ts";
 import type { Key } from "../../model/ring/key.ts";
 import { DAMAGED } from "../../storage/engine.ts";
-import type { ExchangeNode } from "./exchange-node.ts";
+import type { AntiEntropyEnv } from "./env.ts";
 import { LeafListing } from "./leaf-listing.ts";
-import type { KeysTold, KeyState } from "./messages.ts";
-import { type DigestRead, isAbsentDigest, isSameDigest } from "./repair-store.ts";
+import type { LeafKeysResponse, KeyState } from "./messages.ts";
+import { type DigestRead, isAbsentDigest, isSameDigest } from "./store.ts";
 
 /** A peer may tell so many times the keys that it should. */
-const PATIENCE = 4;
+const OVERSIZE_FACTOR = 4;
 
 export class KeyComparison {
   readonly partition: number;
@@ -30,12 +30,12 @@ export class KeyComparison {
   recentCount = 0;
   /** Keys that are unreadable on one side and not to be had from the other. */
   stuckCount = 0;
-  readonly #node: ExchangeNode;
+  readonly #node: AntiEntropyEnv;
   readonly #theirs: Map<Key, KeyState> = new Map();
   #theirCovered = 0;
-  #isToldAll = false;
+  #hasAllPages = false;
 
-  constructor(node: ExchangeNode, partition: number, leaves: readonly number[]) {
+  constructor(node: AntiEntropyEnv, partition: number, leaves: readonly number[]) {
     const { hasher, store, config } = node;
     this.partition = partition;
     this.listing = new LeafListing(partition, leaves, hasher, store, config.listingKeysMax);
@@ -43,56 +43,56 @@ export class KeyComparison {
   }
 
   /** How many keys the peer has told. */
-  get toldCount(): number {
+  get receivedCount(): number {
     return this.#theirs.size;
   }
 
-  get isToldAll(): boolean {
-    return this.#isToldAll;
+  get hasAllPages(): boolean {
+    return this.#hasAllPages;
   }
 
   get isComplete(): boolean {
-    return this.#isToldAll && this.listing.isComplete;
+    return this.#hasAllPages && this.listing.isComplete;
   }
 
   /**
    * Takes a page. `known`: it was told before, or says that the peer still scans. `wrong`: no
    * honest peer tells that, and pages without anything new would have no end.
    */
-  add({ from, covered, isLast, keys }: KeysTold): "added" | "known" | "wrong" {
-    if (this.#isToldAll || from !== this.#theirs.size || covered === 0) return "known";
+  add({ from, covered, isLast, keys }: LeafKeysResponse): "added" | "known" | "wrong" {
+    if (this.#hasAllPages || from !== this.#theirs.size || covered === 0) return "known";
     if (covered > this.listing.leaves.length || (keys.length === 0 && !isLast)) return "wrong";
     for (const { key, state } of keys) this.#theirs.set(key, state);
     if (this.#theirs.size !== from + keys.length) return "wrong";
-    if (this.#theirs.size > this.#node.config.listingKeysMax * PATIENCE) return "wrong";
+    if (this.#theirs.size > this.#node.config.listingKeysMax * OVERSIZE_FACTOR) return "wrong";
     this.#theirCovered = covered;
-    this.#isToldAll = isLast;
+    this.#hasAllPages = isLast;
     return "added";
   }
 
   /** The keys whose records have to move, when it is complete. */
-  moves(now: Instant): readonly Key[] {
+  keysToSync(now: Instant): readonly Key[] {
     const { listing } = this;
     const covered = Math.min(this.#theirCovered, listing.covered);
-    const moves: Key[] = [];
+    const keysToSync: Key[] = [];
     for (const [key, state] of this.#theirs) {
       if (this.#node.partitionOf(key) !== this.partition) continue;
       if (!listing.covers(key, covered)) continue;
       this.comparedCount++;
       const ours = listing.states.get(key);
       if (ours !== undefined && isSameState(ours, state)) continue;
-      if (this.#isToMove(now, key, state)) moves.push(key);
+      if (this.#needsSync(now, key, state)) keysToSync.push(key);
     }
     for (const key of listing.states.keys()) {
       if (this.#theirs.has(key) || !listing.covers(key, covered)) continue;
       this.comparedCount++;
-      if (this.#isToMove(now, key, undefined)) moves.push(key);
+      if (this.#needsSync(now, key, undefined)) keysToSync.push(key);
     }
-    return moves;
+    return keysToSync;
   }
 
   /** `undefined`: the peer holds nothing. */
-  #isToMove(now: Instant, key: Key, theirs: KeyState | undefined): boolean {
+  #needsSync(now: Instant, key: Key, theirs: KeyState | undefined): boolean {
     // Read again: it may have changed since it was listed.
     const ours = this.#node.store.digest(this.partition, key);
     if (isSameState(ours, theirs)) return false;

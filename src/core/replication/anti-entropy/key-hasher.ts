@@ -11,7 +11,7 @@
  */
 import type { SipHash, SipKey } from "../../base/siphash.ts";
 import { sipHash } from "../../base/siphash.ts";
-import type { Digest } from "../../model/causality/record-codec.ts";
+import type { RecordDigest } from "../../model/causality/record-codec.ts";
 import type { Key } from "../../model/ring/key.ts";
 import { BUCKET_LENGTH_MAX, USER_KEY_BYTES_MAX } from "../../model/ring/key.ts";
 
@@ -37,7 +37,7 @@ export class KeyHasher {
     return sipHash(this.#keySecret, bytes, 0, length);
   }
 
-  entry(key: SipHash, { high, low }: Digest): SipHash {
+  entry(key: SipHash, { high, low }: RecordDigest): SipHash {
     const bytes = this.#bytes;
     putWord(bytes, 0, key.hi);
     putWord(bytes, 4, key.lo);

@@ -13,8 +13,8 @@ import type { Key } from "../../model/ring/key.ts";
 import type { ScanPosition, ScanSlice } from "../../storage/engine.ts";
 import { DAMAGED } from "../../storage/engine.ts";
 import type { KeyHasher } from "./key-hasher.ts";
-import type { DigestRead, RowScan } from "./repair-store.ts";
-import { isAbsentDigest } from "./repair-store.ts";
+import type { DigestRead, RowScan } from "./store.ts";
+import { isAbsentDigest } from "./store.ts";
 
 export class LeafListing {
   readonly partition: number;
@@ -24,7 +24,7 @@ export class LeafListing {
   readonly #rows: RowScan;
   readonly #keysMax: number;
   /** The place of each leaf in the list; only those below `covered` are listed. */
-  readonly #places: Map<number, number>;
+  readonly #indexes: Map<number, number>;
   #position: ScanPosition | undefined = undefined;
   #covered: number;
   #isComplete = false;
@@ -41,7 +41,7 @@ export class LeafListing {
     this.#hasher = hasher;
     this.#rows = rows;
     this.#keysMax = keysMax;
-    this.#places = new Map(leaves.map((leaf, place) => [leaf, place]));
+    this.#indexes = new Map(leaves.map((leaf, index) => [leaf, index]));
     this.#covered = leaves.length;
   }
 
@@ -53,9 +53,9 @@ export class LeafListing {
     return this.#isComplete;
   }
 
-  isOf(leaves: readonly number[]): boolean {
+  hasLeaves(leaves: readonly number[]): boolean {
     if (leaves.length !== this.leaves.length) return false;
-    return this.leaves.every((leaf, place) => leaf === leaves[place]);
+    return this.leaves.every((leaf, index) => leaf === leaves[index]);
   }
 
   /** The next slice; nothing when all is scanned. */
@@ -69,8 +69,8 @@ export class LeafListing {
 
   /** Whether the key lies in one of the first `covered` leaves. */
   covers(key: Key, covered: number): boolean {
-    const place = this.#places.get(this.#hasher.leafOf(key));
-    return place !== undefined && place < covered;
+    const index = this.#indexes.get(this.#hasher.leafOf(key));
+    return index !== undefined && index < covered;
   }
 
   #onSlice({ entries, damaged }: ScanSlice): void {
@@ -82,10 +82,10 @@ export class LeafListing {
     for (const key of damaged ?? []) {
       if (this.covers(key, this.#covered)) this.states.set(key, DAMAGED);
     }
-    while (this.states.size > this.#keysMax && this.#covered > 1) this.#giveUpHalf();
+    while (this.states.size > this.#keysMax && this.#covered > 1) this.#dropUpperHalf();
   }
 
-  #giveUpHalf(): void {
+  #dropUpperHalf(): void {
     this.#covered = Math.ceil(this.#covered / 2);
     for (const key of this.states.keys()) {
       if (!this.covers(key, this.#covered)) this.states.delete(key);

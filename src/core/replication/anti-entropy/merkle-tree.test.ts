@@ -1,19 +1,16 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Random } from "../../base/random.ts";
-import { sipKeyOf } from "../../base/siphash.ts";
-import type { Digest } from "../../model/causality/record-codec.ts";
-import { ABSENT_DIGEST } from "../../model/causality/record-codec.ts";
-import { BRANCHES, LEAVES } from "./messages.ts";
-import type { Key } from "../../model/ring/key.ts";
-import { keyOf } from "../../model/ring/key.ts";
+import { parseSipKey } from "../../base/siphash.ts";
+import { type RecordDigest, ABSENT_DIGEST } from "../../model/causality/record-codec.ts";
+import { type Key, keyOf } from "../../model/ring/key.ts";
 import { KeyHasher } from "./key-hasher.ts";
-import { LeafSums } from "./leaf-sums.ts";
-import { MerkleTree } from "./merkle-tree.ts";
+import { LeafHashes, MerkleTree } from "./merkle-tree.ts";
+import { BRANCHES, LEAVES } from "./messages.ts";
 
-const hasher = new KeyHasher(sipKeyOf(new Uint8Array(16).fill(7)));
+const hasher = new KeyHasher(parseSipKey(new Uint8Array(16).fill(7)));
 
-function treeOf(data: Iterable<readonly [Key, Digest]>): MerkleTree {
+function treeOf(data: Iterable<readonly [Key, RecordDigest]>): MerkleTree {
   const tree = new MerkleTree(hasher);
   for (const [k, d] of data) tree.update(k, ABSENT_DIGEST, d);
   return tree;
@@ -23,7 +20,7 @@ function key(n: number): Key {
   return keyOf("b", `key-${n}`);
 }
 
-function digest(random: Random): Digest {
+function digest(random: Random): RecordDigest {
   return { high: random.next(), low: random.next() };
 }
 
@@ -45,7 +42,7 @@ test("tree: the order of writes does not matter, and what is overwritten is gone
 test("tree: after any writes it is the tree of what is held, at every size", () => {
   const random = new Random(2);
   for (const keys of [3, 30, 300, 3000]) {
-    const data = new Map<Key, Digest>();
+    const data = new Map<Key, RecordDigest>();
     const tree = new MerkleTree(hasher);
     for (let write = 0; write < keys * 4; write++) {
       const k = key(random.integer(keys));
@@ -58,7 +55,7 @@ test("tree: after any writes it is the tree of what is held, at every size", () 
     const expected = treeOf(data);
     assert.ok(tree.equals(expected), `${keys} keys`);
     assert.equal(tree.differingLeaves(expected), 0);
-    assert.deepEqual(tree.branchSums(), expected.branchSums());
+    assert.deepEqual(tree.branchHashes(), expected.branchHashes());
     assert.deepEqual(tree.root, expected.root);
   }
 });
@@ -67,20 +64,20 @@ test("tree: branches add up leaves, the root adds up branches", () => {
   const random = new Random(3);
   const tree = treeOf(Array.from({ length: 2000 }, (_, n) => [key(n), digest(random)] as const));
   const all = Array.from({ length: BRANCHES }, (_, branch) => branch);
-  const sums = tree.branchSums();
-  const leaves = tree.leafSums(all);
+  const hashes = tree.branchHashes();
+  const leaves = tree.leafHashes(all);
   let root = 0n;
   for (const branch of all) {
     let sum = 0n;
-    for (let leaf = branch * 64; leaf < branch * 64 + 64; leaf++) sum += sumAt(leaves, leaf);
-    assert.equal(sumAt(sums, branch), BigInt.asUintN(64, sum));
+    for (let leaf = branch * 64; leaf < branch * 64 + 64; leaf++) sum += hashAt(leaves, leaf);
+    assert.equal(hashAt(hashes, branch), BigInt.asUintN(64, sum));
     root += sum;
   }
   assert.equal((BigInt(tree.root.hi) << 32n) | BigInt(tree.root.lo), BigInt.asUintN(64, root));
 });
 
-function sumAt(sums: Uint32Array, at: number): bigint {
-  return (BigInt(sums[at * 2]!) << 32n) | BigInt(sums[at * 2 + 1]!);
+function hashAt(hashes: Uint32Array, at: number): bigint {
+  return (BigInt(hashes[at * 2]!) << 32n) | BigInt(hashes[at * 2 + 1]!);
 }
 
 test("tree: the trees of two halves make the tree of all", () => {
@@ -137,7 +134,7 @@ test("tree: a key counts in its leaf and nowhere else", () => {
 });
 
 test("tree: keys that aim at one leaf of one cluster are spread over those of another", () => {
-  const other = new KeyHasher(sipKeyOf(new Uint8Array(16).fill(8)));
+  const other = new KeyHasher(parseSipKey(new Uint8Array(16).fill(8)));
   const aimed: Key[] = [];
   for (let n = 0; aimed.length < 40; n++) if (hasher.leafOf(key(n)) === 9) aimed.push(key(n));
   const leaves = new Set(aimed.map((k) => other.leafOf(k)));
@@ -177,21 +174,21 @@ test("tree: as bytes and back, and nothing else is a tree", () => {
 });
 
 test("sums: they wrap at 2^64, and memory grows with the leaves in use", () => {
-  const sums = new LeafSums();
-  assert.equal(sums.bytes, 0);
-  sums.add(5, 0xffff_ffff, 0xffff_ffff);
-  sums.add(5, 0, 1);
-  assert.deepEqual([sums.high(5), sums.low(5)], [0, 0]);
-  sums.subtract(5, 0, 1);
-  assert.deepEqual([sums.high(5), sums.low(5)], [0xffff_ffff, 0xffff_ffff]);
-  assert.equal(sums.bytes, 96);
+  const hashes = new LeafHashes();
+  assert.equal(hashes.bytes, 0);
+  hashes.add(5, 0xffff_ffff, 0xffff_ffff);
+  hashes.add(5, 0, 1);
+  assert.deepEqual([hashes.high(5), hashes.low(5)], [0, 0]);
+  hashes.subtract(5, 0, 1);
+  assert.deepEqual([hashes.high(5), hashes.low(5)], [0xffff_ffff, 0xffff_ffff]);
+  assert.equal(hashes.bytes, 96);
   const sizes = new Set<number>();
   for (let leaf = 0; leaf < LEAVES; leaf++) {
-    if (leaf !== 5) sums.add(leaf, leaf, 1);
-    sizes.add(sums.bytes);
+    if (leaf !== 5) hashes.add(leaf, leaf, 1);
+    sizes.add(hashes.bytes);
   }
   assert.deepEqual([...sizes], [96, 192, 384, 768, 1536, 3072, 6144, 12288, 32768]);
   for (let leaf = 0; leaf < LEAVES; leaf++) {
-    if (leaf !== 5) assert.deepEqual([sums.high(leaf), sums.low(leaf)], [leaf, 1]);
+    if (leaf !== 5) assert.deepEqual([hashes.high(leaf), hashes.low(leaf)], [leaf, 1]);
   }
 });

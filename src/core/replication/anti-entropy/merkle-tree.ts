@@ -16,21 +16,20 @@
  *
  *     bytes    version u8 │ count │ count × (leaf u16 │ sum u64)      ascending, none of them zero
  */
+import { assert } from "../../base/assert.ts";
 import { ByteReader, ByteWriter } from "../../base/bytes.ts";
 import type { SipHash } from "../../base/siphash.ts";
-import type { Digest } from "../../model/causality/record-codec.ts";
-import { BRANCHES, LEAVES, LEAVES_PER_BRANCH } from "./messages.ts";
+import type { RecordDigest } from "../../model/causality/record-codec.ts";
 import type { Key } from "../../model/ring/key.ts";
-import type { KeyHasher } from "./key-hasher.ts";
-import { leafOfHash } from "./key-hasher.ts";
-import { LeafSums } from "./leaf-sums.ts";
+import { type KeyHasher, leafOfHash } from "./key-hasher.ts";
+import { LEAVES, BRANCHES, LEAVES_PER_BRANCH } from "./messages.ts";
 
 const TREE_VERSION = 1;
 const LEAF_BYTES = 10;
 
 export class MerkleTree {
   readonly #hasher: KeyHasher;
-  readonly #leaves: LeafSums = new LeafSums();
+  readonly #leaves: LeafHashes = new LeafHashes();
 
   constructor(hasher: KeyHasher) {
     this.#hasher = hasher;
@@ -41,12 +40,12 @@ export class MerkleTree {
     return this.#leaves.bytes;
   }
 
-  update(key: Key, before: Digest, after: Digest): void {
+  update(key: Key, before: RecordDigest, after: RecordDigest): void {
     this.updateHashed(this.#hasher.of(key), before, after);
   }
 
   /** For who has hashed the key already. */
-  updateHashed(key: SipHash, before: Digest, after: Digest): void {
+  updateHashed(key: SipHash, before: RecordDigest, after: RecordDigest): void {
     const leaf = leafOfHash(key);
     if (!isAbsent(before)) {
       const entry = this.#hasher.entry(key, before);
@@ -63,30 +62,30 @@ export class MerkleTree {
   }
 
   /** High and low half of each branch, in turn. */
-  branchSums(): Uint32Array {
-    const sums = new Uint32Array(BRANCHES * 2);
+  branchHashes(): Uint32Array {
+    const hashes = new Uint32Array(BRANCHES * 2);
     for (let branch = 0; branch < BRANCHES; branch++) {
       const sum = { hi: 0, lo: 0 };
       const first = branch * LEAVES_PER_BRANCH;
       for (let leaf = first; leaf < first + LEAVES_PER_BRANCH; leaf++) this.#addLeaf(sum, leaf);
-      sums[branch * 2] = sum.hi;
-      sums[branch * 2 + 1] = sum.lo;
+      hashes[branch * 2] = sum.hi;
+      hashes[branch * 2 + 1] = sum.lo;
     }
-    return sums;
+    return hashes;
   }
 
   /** High and low half of each leaf of these branches, in turn. */
-  leafSums(branches: readonly number[]): Uint32Array {
-    const sums = new Uint32Array(branches.length * LEAVES_PER_BRANCH * 2);
+  leafHashes(branches: readonly number[]): Uint32Array {
+    const hashes = new Uint32Array(branches.length * LEAVES_PER_BRANCH * 2);
     let at = 0;
     for (const branch of branches) {
       const first = branch * LEAVES_PER_BRANCH;
       for (let leaf = first; leaf < first + LEAVES_PER_BRANCH; leaf++) {
-        sums[at++] = this.#leaves.high(leaf);
-        sums[at++] = this.#leaves.low(leaf);
+        hashes[at++] = this.#leaves.high(leaf);
+        hashes[at++] = this.#leaves.low(leaf);
       }
     }
-    return sums;
+    return hashes;
   }
 
   /** Adds what another tree counts: of two trees of different keys it makes the tree of both. */
@@ -104,12 +103,12 @@ export class MerkleTree {
 
   differingLeaves(other: MerkleTree): number {
     let count = 0;
-    for (let leaf = 0; leaf < LEAVES; leaf++) if (!this.#agrees(other, leaf)) count++;
+    for (let leaf = 0; leaf < LEAVES; leaf++) if (!this.#leafEquals(other, leaf)) count++;
     return count;
   }
 
   equals(other: MerkleTree): boolean {
-    for (let leaf = 0; leaf < LEAVES; leaf++) if (!this.#agrees(other, leaf)) return false;
+    for (let leaf = 0; leaf < LEAVES; leaf++) if (!this.#leafEquals(other, leaf)) return false;
     return true;
   }
 
@@ -147,7 +146,7 @@ export class MerkleTree {
     return reader.finished ? tree : undefined;
   }
 
-  #agrees(other: MerkleTree, leaf: number): boolean {
+  #leafEquals(other: MerkleTree, leaf: number): boolean {
     const low = this.#leaves.low(leaf) === other.#leaves.low(leaf);
     return low && this.#leaves.high(leaf) === other.#leaves.high(leaf);
   }
@@ -159,6 +158,126 @@ export class MerkleTree {
   }
 }
 
-function isAbsent({ high, low }: Digest): boolean {
+function isAbsent({ high, low }: RecordDigest): boolean {
   return high === 0 && low === 0;
+}
+
+/**
+ * The sums of the leaves of one tree, modulo 2^64, as halves of 32 bits.
+ *
+ * A node has as many trees as it owns partitions, up to sixteen thousand, and most of a large ring
+ * is nearly empty. So a tree begins as nothing, then is a small table with open addressing, and
+ * only with some eight hundred leaves in use a column of all 4,096:
+ *
+ *     small   [leaf + 1 | high | low] × 8, 16, … 1024     the slot is leaf mod size: leaves are
+ *                                                         hashes already
+ *     full    [high | low] × 4096
+ *
+ * A leaf that was used once keeps its slot, also when its sum comes back to zero.
+ */
+
+const SLOT_WORDS = 3;
+const SLOTS_MIN = 8;
+const SLOTS_MAX = 1024;
+const NO_WORDS: Uint32Array = new Uint32Array(0);
+const NO_SLOT = -1;
+
+export class LeafHashes {
+  #words: Uint32Array = NO_WORDS;
+  /** Of the small form; zero slots when there is nothing, or when it is full. */
+  #slots = 0;
+  #used = 0;
+  #isFull = false;
+  #totalHigh = 0;
+  #totalLow = 0;
+
+  /** The sum of all leaves: nobody adds them up to compare two trees that are the same. */
+  get total(): SipHash {
+    return { hi: this.#totalHigh, lo: this.#totalLow };
+  }
+
+  get bytes(): number {
+    return this.#words.byteLength;
+  }
+
+  high(leaf: number): number {
+    const at = this.#find(leaf);
+    return at === NO_SLOT ? 0 : this.#words[at]!;
+  }
+
+  low(leaf: number): number {
+    const at = this.#find(leaf);
+    return at === NO_SLOT ? 0 : this.#words[at + 1]!;
+  }
+
+  add(leaf: number, high: number, low: number): void {
+    const at = this.#index(leaf);
+    const sum = (this.#words[at + 1]! + low) >>> 0;
+    const carry = sum < low >>> 0 ? 1 : 0;
+    this.#words[at] = this.#words[at]! + high + carry;
+    this.#words[at + 1] = sum;
+    this.#totalLow = (this.#totalLow + low) >>> 0;
+    const totalCarry = this.#totalLow < low >>> 0 ? 1 : 0;
+    this.#totalHigh = (this.#totalHigh + high + totalCarry) >>> 0;
+  }
+
+  subtract(leaf: number, high: number, low: number): void {
+    const at = this.#index(leaf);
+    const borrow = this.#words[at + 1]! < low >>> 0 ? 1 : 0;
+    this.#words[at] = this.#words[at]! - high - borrow;
+    this.#words[at + 1] = this.#words[at + 1]! - low;
+    const totalBorrow = this.#totalLow < low >>> 0 ? 1 : 0;
+    this.#totalHigh = (this.#totalHigh - high - totalBorrow) >>> 0;
+    this.#totalLow = (this.#totalLow - low) >>> 0;
+  }
+
+  clear(leaf: number): void {
+    if (this.#find(leaf) === NO_SLOT) return;
+    this.subtract(leaf, this.high(leaf), this.low(leaf));
+  }
+
+  /** Where the sum of a leaf stands, if it has a place. */
+  #find(leaf: number): number {
+    if (this.#isFull) return leaf * 2;
+    if (this.#slots === 0) return NO_SLOT;
+    const slot = this.#probe(leaf);
+    return this.#words[slot] === 0 ? NO_SLOT : slot + 1;
+  }
+
+  #index(leaf: number): number {
+    assert(leaf >= 0 && leaf < LEAVES, "leaf {} of {}", leaf, LEAVES);
+    const found = this.#find(leaf);
+    if (found !== NO_SLOT) return found;
+    if (this.#used >= this.#slots * (3 / 4)) this.#grow();
+    if (this.#isFull) return leaf * 2;
+    const slot = this.#probe(leaf);
+    this.#words[slot] = leaf + 1;
+    this.#used++;
+    return slot + 1;
+  }
+
+  /** The slot of a leaf, or the free one where it would go. */
+  #probe(leaf: number): number {
+    const mask = this.#slots - 1;
+    for (let slot = leaf & mask; ; slot = (slot + 1) & mask) {
+      const name = this.#words[slot * SLOT_WORDS]!;
+      if (name === leaf + 1 || name === 0) return slot * SLOT_WORDS;
+    }
+  }
+
+  #grow(): void {
+    const before = this.#words;
+    this.#isFull = this.#slots === SLOTS_MAX;
+    this.#slots = this.#isFull ? 0 : Math.max(SLOTS_MIN, this.#slots * 2);
+    this.#words = new Uint32Array(this.#isFull ? LEAVES * 2 : this.#slots * SLOT_WORDS);
+    for (let old = 0; old < before.length; old += SLOT_WORDS) {
+      const name = before[old]!;
+      if (name === 0) continue;
+      const slot = this.#isFull ? (name - 1) * 2 : this.#probe(name - 1);
+      if (!this.#isFull) this.#words[slot] = name;
+      const at = this.#isFull ? slot : slot + 1;
+      this.#words[at] = before[old + 1]!;
+      this.#words[at + 1] = before[old + 2]!;
+    }
+  }
 }

@@ -19,61 +19,61 @@
  * Every message names its exchange. The initiator repeats a question until it is answered, and
  * every question may be answered twice: messages may be lost, doubled, reordered and very late.
  */
-import type { Digest } from "../../model/causality/record-codec.ts";
+import type { RecordDigest } from "../../model/causality/record-codec.ts";
 import type { Key } from "../../model/ring/key.ts";
 
 export const BRANCHES = 64;
 export const LEAVES_PER_BRANCH = 64;
 export const LEAVES: number = BRANCHES * LEAVES_PER_BRANCH;
 /** Differing leaves that one exchange looks into. */
-export const EXCHANGE_LEAVES_MAX = 256;
-export const KEYS_TOLD_MAX = 1024;
-export const TRADE_KEYS_MAX = 128;
+export const ROUND_LEAVES_MAX = 256;
+export const PAGE_KEYS_MAX = 1024;
+export const SYNC_KEYS_MAX = 128;
 
-export interface RootsAsk {
-  readonly kind: "roots-ask";
+export interface RootRequest {
+  readonly kind: "root-request";
   /** Never used twice by a node: a random beginning at every boot, then one more each time. */
   readonly id: number;
   readonly epoch: number;
   /** In which the exchange began. */
-  readonly era: number;
+  readonly gcEpoch: number;
   readonly partition: number;
   readonly rootHigh: number;
   readonly rootLow: number;
 }
 
-export interface RootsSame {
-  readonly kind: "roots-same";
+export interface RootMatch {
+  readonly kind: "root-match";
   readonly id: number;
 }
 
-export interface BranchesTold {
-  readonly kind: "branches-told";
+export interface BranchesResponse {
+  readonly kind: "branches-response";
   readonly id: number;
   /** High and low half of each branch, in turn. */
-  readonly sums: Uint32Array;
+  readonly hashes: Uint32Array;
 }
 
-export interface LeavesAsk {
-  readonly kind: "leaves-ask";
+export interface LeavesRequest {
+  readonly kind: "leaves-request";
   readonly id: number;
   /** Which of the two comparisons this is: 1 or 2. */
-  readonly round: number;
+  readonly pass: number;
   /** Ascending. */
   readonly branches: readonly number[];
 }
 
-export interface LeavesTold {
-  readonly kind: "leaves-told";
+export interface LeavesResponse {
+  readonly kind: "leaves-response";
   readonly id: number;
-  readonly round: number;
+  readonly pass: number;
   readonly branches: readonly number[];
   /** High and low half of each leaf of each branch, in turn. */
-  readonly sums: Uint32Array;
+  readonly hashes: Uint32Array;
 }
 
-export interface KeysAsk {
-  readonly kind: "keys-ask";
+export interface LeafKeysRequest {
+  readonly kind: "leaf-keys-request";
   readonly id: number;
   /** How many keys were told before. */
   readonly from: number;
@@ -82,15 +82,15 @@ export interface KeysAsk {
 }
 
 /** A key whose record is still on its way to other owners, or one whose row cannot be read. */
-export type KeyState = Digest | "recent" | "damaged";
+export type KeyState = RecordDigest | "recent" | "damaged";
 
 export interface ListedKey {
   readonly key: Key;
   readonly state: KeyState;
 }
 
-export interface KeysTold {
-  readonly kind: "keys-told";
+export interface LeafKeysResponse {
+  readonly kind: "leaf-keys-response";
   readonly id: number;
   readonly from: number;
   /** So many of the leaves asked for are told of in full; zero while the responder still scans. */
@@ -99,70 +99,76 @@ export interface KeysTold {
   readonly keys: readonly ListedKey[];
 }
 
-export interface Offer {
+export interface SyncOffer {
   readonly key: Key;
   /** No bytes: nothing is held here, or it cannot be read. */
   readonly record: Uint8Array;
 }
 
-export interface Trade {
-  readonly kind: "trade";
+export interface SyncRequest {
+  readonly kind: "sync-request";
   readonly id: number;
   /** In which the exchange began. */
-  readonly era: number;
+  readonly gcEpoch: number;
   /** 1 for the first trade of an exchange. */
   readonly step: number;
-  readonly offers: readonly Offer[];
+  readonly offers: readonly SyncOffer[];
 }
 
-export interface Taken {
+export interface SyncOfferResult {
   /** Whether the offer changed anything. */
   readonly changed: boolean;
   /** What the responder holds now, where it is not what was offered. */
   readonly record: Uint8Array;
 }
 
-export interface Traded {
-  readonly kind: "traded";
+export interface SyncResponse {
+  readonly kind: "sync-response";
   readonly id: number;
   readonly step: number;
   /** For the first of the offers, at least one of them, in their order. */
-  readonly taken: readonly Taken[];
+  readonly results: readonly SyncOfferResult[];
 }
 
 /** Order is the wire's: append only. `no-tree`: it is being built. `ended`: no such exchange. */
-export const EXCHANGE_REFUSALS = ["busy", "not-owner", "stale-epoch", "no-tree", "ended"] as const;
-export type ExchangeRefusal = (typeof EXCHANGE_REFUSALS)[number];
+export const ROUND_REJECT_REASONS = [
+  "busy",
+  "not-owner",
+  "stale-epoch",
+  "no-tree",
+  "ended",
+] as const;
+export type RoundRejectReason = (typeof ROUND_REJECT_REASONS)[number];
 
-export interface ExchangeRefused {
-  readonly kind: "exchange-refused";
+export interface RoundRejected {
+  readonly kind: "round-rejected";
   readonly id: number;
-  readonly reason: ExchangeRefusal;
+  readonly reason: RoundRejectReason;
   /** The layout epoch of the refuser. */
   readonly epoch: number;
 }
 
-export interface ExchangeDone {
-  readonly kind: "exchange-done";
+export interface RoundDone {
+  readonly kind: "round-done";
   readonly id: number;
 }
 
-export type ExchangeQuestion = RootsAsk | LeavesAsk | KeysAsk | Trade;
-export type ExchangeAnswer =
-  | RootsSame
-  | BranchesTold
-  | LeavesTold
-  | KeysTold
-  | Traded
-  | ExchangeRefused;
-export type ExchangeMessage = ExchangeQuestion | ExchangeAnswer | ExchangeDone;
+export type AntiEntropyRequest = RootRequest | LeavesRequest | LeafKeysRequest | SyncRequest;
+export type AntiEntropyResponse =
+  | RootMatch
+  | BranchesResponse
+  | LeavesResponse
+  | LeafKeysResponse
+  | SyncResponse
+  | RoundRejected;
+export type AntiEntropyMessage = AntiEntropyRequest | AntiEntropyResponse | RoundDone;
 
 /** What owners differ in: what they tell each other to find out. */
-export interface RepairTalk {
-  readonly kind: "repair-talk";
-  readonly talk: ExchangeMessage;
+export interface AntiEntropyEnvelope {
+  readonly kind: "anti-entropy";
+  readonly payload: AntiEntropyMessage;
 }
 
-export function repairTalk(talk: ExchangeMessage): RepairTalk {
-  return { kind: "repair-talk", talk };
+export function antiEntropyEnvelope(payload: AntiEntropyMessage): AntiEntropyEnvelope {
+  return { kind: "anti-entropy", payload };
 }

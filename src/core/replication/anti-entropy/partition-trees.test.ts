@@ -1,10 +1,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Random } from "../../base/random.ts";
-import { sipKeyOf } from "../../base/siphash.ts";
-import type { Digest } from "../../model/causality/record-codec.ts";
+import { parseSipKey } from "../../base/siphash.ts";
+import type { RecordDigest } from "../../model/causality/record-codec.ts";
 import { ABSENT_DIGEST } from "../../model/causality/record-codec.ts";
-import type { RepairFact } from "./events.ts";
+import type { AntiEntropyEvent } from "./events.ts";
 import type { Key } from "../../model/ring/key.ts";
 import { keyOf } from "../../model/ring/key.ts";
 import type { RowEntry, ScanPosition, ScanSlice } from "../../storage/engine.ts";
@@ -12,9 +12,9 @@ import { DAMAGED } from "../../storage/engine.ts";
 import { KeyHasher } from "./key-hasher.ts";
 import { MerkleTree } from "./merkle-tree.ts";
 import { PartitionTrees } from "./partition-trees.ts";
-import type { DigestRead, RowScan } from "./repair-store.ts";
+import type { DigestRead, RowScan } from "./store.ts";
 
-const secret = sipKeyOf(new Uint8Array(16).fill(3));
+const secret = parseSipKey(new Uint8Array(16).fill(3));
 const hasher = new KeyHasher(secret);
 const PARTITION = 5;
 const KEYS = 40;
@@ -23,7 +23,7 @@ function key(n: number): Key {
   return keyOf("b", `k${n}`);
 }
 
-function rowOf({ high, low }: Digest): Uint8Array {
+function rowOf({ high, low }: RecordDigest): Uint8Array {
   const row = new Uint8Array(8);
   const view = new DataView(row.buffer);
   view.setUint32(0, high);
@@ -35,10 +35,10 @@ function rowOf({ high, low }: Digest): Uint8Array {
  * Rows whose scan keeps the promise of the port and nothing more: those that are written or removed
  * after it began come never, once or twice, as they are or as they once were.
  */
-class UnhelpfulRows implements RowScan {
+class AdversarialRows implements RowScan {
   readonly data: Map<Key, DigestRead> = new Map();
   readonly #random: Random;
-  readonly #old: Map<Key, Digest> = new Map();
+  readonly #old: Map<Key, RecordDigest> = new Map();
   #waiting: Key[] = [];
   readonly #written: Set<Key> = new Set();
 
@@ -55,7 +55,7 @@ class UnhelpfulRows implements RowScan {
     return before;
   }
 
-  rowDigest(row: Uint8Array): Digest {
+  rowDigest(row: Uint8Array): RecordDigest {
     const view = new DataView(row.buffer, row.byteOffset);
     return { high: view.getUint32(0), low: view.getUint32(4) };
   }
@@ -91,31 +91,31 @@ class UnhelpfulRows implements RowScan {
   }
 }
 
-interface Bench {
+interface Fixture {
   readonly random: Random;
-  readonly rows: UnhelpfulRows;
+  readonly rows: AdversarialRows;
   readonly trees: PartitionTrees;
-  readonly facts: RepairFact[];
+  readonly events: AntiEntropyEvent[];
 }
 
-function bench(seed: number | string, seenMax = 1000, sliceRows = 7): Bench {
+function bench(seed: number | string, seenMax = 1000, sliceRows = 7): Fixture {
   const random = new Random(seed);
-  const rows = new UnhelpfulRows(random);
-  const facts: RepairFact[] = [];
+  const rows = new AdversarialRows(random);
+  const events: AntiEntropyEvent[] = [];
   const trees = new PartitionTrees({
     hasher,
     rows,
     random,
     limits: { sliceRows, seenMax },
     rebuildMs: 1000,
-    doubtMs: 50,
+    suspectRebuildMs: 50,
     recentMs: 100,
-    note: (fact) => facts.push(fact),
+    emit: (event) => events.push(event),
   });
-  return { random, rows, trees, facts };
+  return { random, rows, trees, events };
 }
 
-function write({ random, rows, trees }: Bench, now: number, n: number): void {
+function write({ random, rows, trees }: Fixture, now: number, n: number): void {
   const held = rows.data.get(key(n)) ?? ABSENT_DIGEST;
   const draw = random.integer(10);
   const changed = draw === 1 ? ABSENT_DIGEST : { high: random.next(), low: random.next() };
@@ -133,7 +133,7 @@ test("trees: rebuilt while rows are written, a tree is exactly that of the rows"
       const state = { high: random.next(), low: random.next() };
       rows.data.set(key(random.integer(KEYS)), random.integer(20) === 0 ? DAMAGED : state);
     }
-    trees.own(0, [PARTITION]);
+    trees.setPartitions(0, [PARTITION]);
     const writes = random.integer(6);
     let slices = 0;
     while (trees.get(PARTITION) === undefined) {
@@ -146,17 +146,17 @@ test("trees: rebuilt while rows are written, a tree is exactly that of the rows"
     assert.equal(trees.get(PARTITION)!.differingLeaves(rows.tree()), 0, `seed ${seed}`);
     for (let left = 10; left > 0; left--) write(b, 0, random.integer(KEYS));
     assert.equal(trees.get(PARTITION)!.differingLeaves(rows.tree()), 0, `seed ${seed}`);
-    for (const fact of b.facts) {
-      if (fact.kind === "tree-built") passesMax = Math.max(passesMax, fact.passes);
-      assert.notEqual(fact.kind, "tree-differed", `seed ${seed}`);
+    for (const event of b.events) {
+      if (event.kind === "tree-built") passesMax = Math.max(passesMax, event.passes);
+      assert.notEqual(event.kind, "tree-mismatch", `seed ${seed}`);
     }
     // Built again beside the one in use, while writes go on: the two agree.
-    trees.check(1, PARTITION);
+    trees.rebuild(1, PARTITION);
     for (let slice = 0; slice < 2000 && trees.nextDue <= 1; slice++) {
       if (random.integer(3) === 0) write(b, 1, random.integer(KEYS));
       trees.work(1);
     }
-    assert.equal(b.facts.at(-1)?.kind, "tree-built", `seed ${seed}`);
+    assert.equal(b.events.at(-1)?.kind, "tree-built", `seed ${seed}`);
     assert.equal(trees.get(PARTITION)!.differingLeaves(rows.tree()), 0, `seed ${seed}`);
   }
   assert.ok(passesMax > 10, `${passesMax} passes`);
@@ -169,7 +169,7 @@ test("trees: believing every row of a scan is found by the same check", () => {
   for (let seed = 0; seed < 50; seed++) {
     const b = bench(seed);
     for (let n = 0; n < KEYS; n++) b.rows.data.set(key(n), { high: n, low: 1 });
-    b.trees.own(0, [PARTITION]);
+    b.trees.setPartitions(0, [PARTITION]);
     while (b.trees.get(PARTITION) === undefined) {
       b.trees.work(0);
       b.rows.write(key(b.random.integer(KEYS)), { high: b.random.next(), low: 2 });
@@ -182,54 +182,54 @@ test("trees: believing every row of a scan is found by the same check", () => {
 test("trees: a partition that is not owned any more has none, also when it is being built", () => {
   const b = bench("lost");
   for (let n = 0; n < KEYS; n++) b.rows.data.set(key(n), { high: n, low: 1 });
-  b.trees.own(0, [PARTITION]);
+  b.trees.setPartitions(0, [PARTITION]);
   b.trees.work(0);
-  b.trees.own(0, []);
+  b.trees.setPartitions(0, []);
   assert.equal(b.trees.nextDue, Infinity);
-  b.trees.own(0, [PARTITION]);
+  b.trees.setPartitions(0, [PARTITION]);
   while (b.trees.nextDue <= 0) b.trees.work(0);
   assert.ok(b.trees.get(PARTITION)!.equals(b.rows.tree()));
-  b.trees.own(0, []);
+  b.trees.setPartitions(0, []);
   assert.equal(b.trees.get(PARTITION), undefined);
 });
 
 test("trees: rot is found by building again, named, and not counted", () => {
   const b = bench("rot");
   for (let n = 0; n < KEYS; n++) b.rows.data.set(key(n), { high: n, low: 1 });
-  b.trees.own(0, [PARTITION]);
+  b.trees.setPartitions(0, [PARTITION]);
   while (b.trees.nextDue <= 0) b.trees.work(0);
-  assert.ok(b.trees.isWhole(PARTITION));
+  assert.ok(b.trees.isFullyReadable(PARTITION));
   b.rows.data.set(key(4), DAMAGED);
   b.rows.data.set(key(9), { high: 99, low: 99 });
   const due = b.trees.nextDue;
   assert.ok(due >= 500 && due <= 1000, `${due}`);
   while (b.trees.nextDue <= due) b.trees.work(due);
-  assert.deepEqual(b.facts, [
+  assert.deepEqual(b.events, [
     { kind: "tree-built", partition: PARTITION, damaged: 0, passes: 1 },
     { kind: "tree-built", partition: PARTITION, damaged: 1, passes: 1 },
-    { kind: "tree-differed", partition: PARTITION, leaves: 2 },
+    { kind: "tree-mismatch", partition: PARTITION, leaves: 2 },
   ]);
-  assert.ok(!b.trees.isWhole(PARTITION));
+  assert.ok(!b.trees.isFullyReadable(PARTITION));
   // Replaced by a peer's copy: counted again.
   const before = b.rows.write(key(4), { high: 4, low: 1 });
   b.trees.onWrite(due, PARTITION, key(4), before, { high: 4, low: 1 });
   assert.ok(b.trees.get(PARTITION)!.equals(b.rows.tree()));
-  assert.ok(b.trees.isWhole(PARTITION));
+  assert.ok(b.trees.isFullyReadable(PARTITION));
 });
 
 test("trees: a row that rotted unnoticed and is replaced leaves a doubt, and a new tree", () => {
   const b = bench("doubt");
   for (let n = 0; n < KEYS; n++) b.rows.data.set(key(n), { high: n, low: 1 });
-  b.trees.own(0, [PARTITION]);
+  b.trees.setPartitions(0, [PARTITION]);
   while (b.trees.nextDue <= 0) b.trees.work(0);
   b.rows.data.set(key(4), DAMAGED);
   const before = b.rows.write(key(4), { high: 5, low: 5 });
   b.trees.onWrite(10, PARTITION, key(4), before, { high: 5, low: 5 });
-  assert.ok(!b.trees.isWhole(PARTITION));
+  assert.ok(!b.trees.isFullyReadable(PARTITION));
   assert.equal(b.trees.get(PARTITION)!.differingLeaves(b.rows.tree()), 1);
   assert.equal(b.trees.nextDue, 60);
   while (b.trees.nextDue <= 60) b.trees.work(60);
-  assert.ok(b.trees.isWhole(PARTITION));
+  assert.ok(b.trees.isFullyReadable(PARTITION));
   assert.ok(b.trees.get(PARTITION)!.equals(b.rows.tree()));
 });
 
@@ -237,24 +237,24 @@ test("trees: a row that could not be read for a while is counted right when it i
   const b = bench("for a while");
   for (let n = 0; n < KEYS; n++) b.rows.data.set(key(n), { high: n, low: 1 });
   b.rows.data.set(key(4), DAMAGED);
-  b.trees.own(0, [PARTITION]);
+  b.trees.setPartitions(0, [PARTITION]);
   while (b.trees.nextDue <= 0) b.trees.work(0);
   b.rows.data.set(key(4), { high: 4, low: 1 });
   const before = b.rows.write(key(4), { high: 5, low: 5 });
   b.trees.onWrite(10, PARTITION, key(4), before, { high: 5, low: 5 });
   assert.ok(b.trees.get(PARTITION)!.equals(b.rows.tree()));
-  assert.ok(b.trees.isWhole(PARTITION));
+  assert.ok(b.trees.isFullyReadable(PARTITION));
 });
 
 test("trees: kept over a clean stop, and nothing else is believed", () => {
   const b = bench("kept");
   for (let n = 0; n < KEYS; n++) b.rows.data.set(key(n), { high: n, low: 1 });
-  b.trees.own(0, [PARTITION, 6, 7]);
+  b.trees.setPartitions(0, [PARTITION, 6, 7]);
   while (b.trees.nextDue <= 0) b.trees.work(0);
   const snapshot = b.trees.snapshot()!;
   const next = bench("next");
   assert.ok(next.trees.restore(snapshot));
-  next.trees.own(0, [PARTITION, 6]);
+  next.trees.setPartitions(0, [PARTITION, 6]);
   assert.ok(next.trees.get(PARTITION)!.equals(b.trees.get(PARTITION)!));
   assert.equal(next.trees.get(7), undefined, "not owned any more");
   const { nextDue } = next.trees;
@@ -264,23 +264,23 @@ test("trees: kept over a clean stop, and nothing else is believed", () => {
     assert.ok(!bench("x").trees.restore(damaged), `byte ${at}`);
     assert.ok(!bench("x").trees.restore(snapshot.subarray(0, at)), `cut at ${at}`);
   }
-  const stranger = new PartitionTrees({
-    hasher: new KeyHasher(sipKeyOf(new Uint8Array(16))),
+  const otherCluster = new PartitionTrees({
+    hasher: new KeyHasher(parseSipKey(new Uint8Array(16))),
     rows: b.rows,
     random: b.random,
     limits: { sliceRows: 1, seenMax: 1 },
     rebuildMs: 1,
-    doubtMs: 1,
+    suspectRebuildMs: 1,
     recentMs: 1,
-    note: () => {},
+    emit: () => {},
   });
-  assert.ok(!stranger.restore(snapshot), "of another secret");
+  assert.ok(!otherCluster.restore(snapshot), "of another secret");
 });
 
 test("trees: a tree with unreadable rows is not kept over a stop", () => {
   const b = bench("damaged");
   b.rows.data.set(key(1), DAMAGED);
-  b.trees.own(0, [PARTITION]);
+  b.trees.setPartitions(0, [PARTITION]);
   while (b.trees.nextDue <= 0) b.trees.work(0);
   assert.notEqual(b.trees.get(PARTITION), undefined);
   assert.equal(b.trees.snapshot(), undefined);

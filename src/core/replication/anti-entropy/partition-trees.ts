@@ -15,16 +15,15 @@ import { crc32c } from "../../base/crc32c.ts";
 import { Heap } from "../../base/heap.ts";
 import type { Instant } from "../../base/instant.ts";
 import type { Random } from "../../base/random.ts";
+import type { SipHash } from "../../base/siphash.ts";
 import type { Key } from "../../model/ring/key.ts";
-import { CountedTree } from "./counted-tree.ts";
-import type { RepairFact } from "./events.ts";
+import type { AntiEntropyEvent } from "./events.ts";
 import type { KeyHasher } from "./key-hasher.ts";
 import { MerkleTree } from "./merkle-tree.ts";
-import { RecentWrites } from "./recent-writes.ts";
-import { type DigestRead, type RowScan, isSameDigest } from "./repair-store.ts";
-import { type BuildLimits, TreeBuild } from "./tree-build.ts";
+import { type DigestRead, type RowScan, isSameDigest } from "./store.ts";
+import { CountedTree, type BuildLimits, TreeBuild } from "./tree-build.ts";
 
-export interface TreesSetup {
+export interface PartitionTreesDeps {
   readonly hasher: KeyHasher;
   readonly rows: RowScan;
   readonly random: Random;
@@ -32,13 +31,13 @@ export interface TreesSetup {
   /** A tree is built again after so long, or half of it. */
   readonly rebuildMs: number;
   /** A tree in doubt is built again after so long. */
-  readonly doubtMs: number;
+  readonly suspectRebuildMs: number;
   /** A write counts as recent for so long, or twice as long. */
   readonly recentMs: number;
-  readonly note: (fact: RepairFact) => void;
+  readonly emit: (event: AntiEntropyEvent) => void;
 }
 
-interface Due {
+interface DueEntry {
   readonly partition: number;
   readonly at: Instant;
 }
@@ -54,18 +53,18 @@ const CHECKSUM_BYTES = 4;
 const SNAPSHOT_BYTES_MAX: number = 64 * 1024 * 1024;
 
 export class PartitionTrees {
-  readonly #setup: TreesSetup;
+  readonly #deps: PartitionTreesDeps;
   readonly #recent: RecentWrites;
   readonly #known: Map<number, CountedTree> = new Map();
   /** When each owned partition is built next; others are in no hurry. */
   readonly #dueAt: Map<number, Instant> = new Map();
   /** Entries that no longer say what `dueAt` says are passed over. */
-  readonly #queue: Heap<Due> = new Heap(isBefore);
+  readonly #queue: Heap<DueEntry> = new Heap(isBefore);
   #building: Building | undefined = undefined;
 
-  constructor(setup: TreesSetup) {
-    this.#setup = setup;
-    this.#recent = new RecentWrites(setup.recentMs);
+  constructor(deps: PartitionTreesDeps) {
+    this.#deps = deps;
+    this.#recent = new RecentWrites(deps.recentMs);
   }
 
   /** The tree of a partition, when there is one that can be believed. */
@@ -74,13 +73,13 @@ export class PartitionTrees {
   }
 
   /** Whether every row that the tree stands for could be read. */
-  isWhole(partition: number): boolean {
+  isFullyReadable(partition: number): boolean {
     const counted = this.#known.get(partition);
-    return counted !== undefined && counted.damaged.size === 0 && !counted.isDoubtful;
+    return counted !== undefined && counted.damaged.size === 0 && !counted.isSuspect;
   }
 
   isRecent(now: Instant, key: Key): boolean {
-    return this.#recent.has(now, this.#setup.hasher.of(key));
+    return this.#recent.has(now, this.#deps.hasher.of(key));
   }
 
   /**
@@ -89,20 +88,20 @@ export class PartitionTrees {
    * the absent digest.
    */
   onWrite(now: Instant, partition: number, key: Key, before: DigestRead, after: DigestRead): void {
-    const hash = this.#setup.hasher.of(key);
+    const hash = this.#deps.hasher.of(key);
     const building = this.#building?.build;
     if (building?.partition === partition) building.onWrite(key, hash, before, after);
     if (isSameDigest(before, after)) return;
     this.#recent.onWrite(now, hash);
     const known = this.#known.get(partition);
     if (known === undefined) return;
-    const wasDoubtful = known.isDoubtful;
+    const wasSuspect = known.isSuspect;
     known.recount(key, hash, before, after);
-    if (known.isDoubtful && !wasDoubtful) this.#setDue(partition, now + this.#setup.doubtMs);
+    if (known.isSuspect && !wasSuspect) this.#setDue(partition, now + this.#deps.suspectRebuildMs);
   }
 
   /** Which partitions need a tree from now on: the owned ones that somebody else owns too. */
-  own(now: Instant, partitions: readonly number[]): void {
+  setPartitions(now: Instant, partitions: readonly number[]): void {
     const owned = new Set(partitions);
     for (const partition of [...this.#dueAt.keys()]) {
       if (owned.has(partition)) continue;
@@ -113,7 +112,7 @@ export class PartitionTrees {
     if (building !== undefined && !owned.has(building)) this.#building = undefined;
     for (const partition of partitions) {
       if (this.#dueAt.has(partition)) continue;
-      this.#setDue(partition, this.#known.has(partition) ? this.#anyTime(now) : now);
+      this.#setDue(partition, this.#known.has(partition) ? this.#randomRebuildAt(now) : now);
     }
     for (const partition of this.#known.keys()) {
       if (!owned.has(partition)) this.#known.delete(partition);
@@ -121,7 +120,7 @@ export class PartitionTrees {
   }
 
   /** To be built again now, whatever its age. */
-  check(now: Instant, partition: number): void {
+  rebuild(now: Instant, partition: number): void {
     if (this.#dueAt.has(partition)) this.#setDue(partition, now);
   }
 
@@ -138,7 +137,7 @@ export class PartitionTrees {
   /** One slice of a build, if one is due. Answers the partition whose tree is done with it. */
   work(now: Instant): number | undefined {
     if (this.nextDue > now) return undefined;
-    this.#building ??= this.#begin(this.#queue.pop()!.partition);
+    this.#building ??= this.#startBuild(this.#queue.pop()!.partition);
     const { build, job } = this.#building;
     if (job.next().done !== true) return undefined;
     this.#building = undefined;
@@ -154,7 +153,7 @@ export class PartitionTrees {
     const trees: (readonly [partition: number, tree: Uint8Array])[] = [];
     let left = SNAPSHOT_BYTES_MAX;
     for (const [partition, { tree }] of this.#known) {
-      if (!this.isWhole(partition)) continue;
+      if (!this.isFullyReadable(partition)) continue;
       const bytes = tree.encode();
       left -= bytes.length;
       if (left < 0) break;
@@ -163,7 +162,7 @@ export class PartitionTrees {
     if (trees.length === 0) return undefined;
     const writer = new ByteWriter();
     writer.u8(SNAPSHOT_VERSION);
-    writer.u32(this.#setup.hasher.fingerprint);
+    writer.u32(this.#deps.hasher.fingerprint);
     writer.varint(trees.length);
     for (const [partition, tree] of trees) {
       writer.varint(partition);
@@ -182,9 +181,9 @@ export class PartitionTrees {
     const trees = this.#decode(bytes);
     if (trees === undefined) return false;
     for (const [partition, tree] of trees) {
-      this.#known.set(partition, new CountedTree(this.#setup.hasher, tree));
+      this.#known.set(partition, new CountedTree(this.#deps.hasher, tree));
     }
-    this.#setup.note({ kind: "trees-restored", partitions: trees.size });
+    this.#deps.emit({ kind: "trees-restored", partitions: trees.size });
     return true;
   }
 
@@ -192,7 +191,7 @@ export class PartitionTrees {
     const end = bytes.length - CHECKSUM_BYTES;
     if (end < 0) return undefined;
     if (new ByteReader(bytes, end).u32() !== crc32c(bytes, 0, end, 0)) return undefined;
-    const { hasher } = this.#setup;
+    const { hasher } = this.#deps;
     const reader = new ByteReader(bytes, 0, end);
     if (reader.u8() !== SNAPSHOT_VERSION || reader.u32() !== hasher.fingerprint) return undefined;
     const trees = new Map<number, MerkleTree>();
@@ -205,8 +204,8 @@ export class PartitionTrees {
     return reader.finished ? trees : undefined;
   }
 
-  #begin(partition: number): Building {
-    const { hasher, rows, limits } = this.#setup;
+  #startBuild(partition: number): Building {
+    const { hasher, rows, limits } = this.#deps;
     const build = new TreeBuild(partition, hasher, rows, limits);
     return { build, job: build.run() };
   }
@@ -214,23 +213,23 @@ export class PartitionTrees {
   #onBuilt(now: Instant, build: TreeBuild): void {
     const { partition, counted, passes } = build;
     const known = this.#known.get(partition);
-    const isTrusted = known !== undefined && !known.isDoubtful;
+    const isTrusted = known !== undefined && !known.isSuspect;
     const differing = isTrusted ? known.tree.differingLeaves(counted.tree) : 0;
     this.#known.set(partition, counted);
-    const { note, doubtMs } = this.#setup;
-    note({ kind: "tree-built", partition, damaged: counted.damaged.size, passes });
-    if (differing > 0) note({ kind: "tree-differed", partition, leaves: differing });
-    this.#setDue(partition, counted.isDoubtful ? now + doubtMs : this.#later(now));
+    const { emit, suspectRebuildMs } = this.#deps;
+    emit({ kind: "tree-built", partition, damaged: counted.damaged.size, passes });
+    if (differing > 0) emit({ kind: "tree-mismatch", partition, leaves: differing });
+    this.#setDue(partition, counted.isSuspect ? now + suspectRebuildMs : this.#nextRebuildAt(now));
   }
 
-  #later(now: Instant): Instant {
-    const half = Math.floor(this.#setup.rebuildMs / 2);
-    return now + half + this.#setup.random.integer(half + 1);
+  #nextRebuildAt(now: Instant): Instant {
+    const half = Math.floor(this.#deps.rebuildMs / 2);
+    return now + half + this.#deps.random.integer(half + 1);
   }
 
   /** For a tree that a clean stop has left: it may be of any age. */
-  #anyTime(now: Instant): Instant {
-    const { random, rebuildMs } = this.#setup;
+  #randomRebuildAt(now: Instant): Instant {
+    const { random, rebuildMs } = this.#deps;
     return now + random.integer(rebuildMs + 1);
   }
 
@@ -240,6 +239,55 @@ export class PartitionTrees {
   }
 }
 
-function isBefore(left: Due, right: Due): boolean {
+function isBefore(left: DueEntry, right: DueEntry): boolean {
   return left.at !== right.at ? left.at < right.at : left.partition < right.partition;
+}
+
+/**
+ * Which keys were written in the last few seconds. Their records are probably still on their way to
+ * the other owners, so a difference there is not one to repair.
+ *
+ * Two bitmaps over a hash of the key: one is filled, the other is what was filled before, and every
+ * `windowMs` they change places. A key counts as recent for one to two windows. Now and then one
+ * counts that was not written; it is looked at another time. 128 KiB each, whatever the load.
+ */
+
+const BITS_LOG2 = 20;
+const WORDS: number = 1 << (BITS_LOG2 - 5);
+
+class RecentWrites {
+  readonly #windowMs: number;
+  #filling: Uint32Array = new Uint32Array(WORDS);
+  #before: Uint32Array = new Uint32Array(WORDS);
+  #startedAt = Number.NEGATIVE_INFINITY;
+
+  constructor(windowMs: number) {
+    this.#windowMs = windowMs;
+  }
+
+  onWrite(now: Instant, key: SipHash): void {
+    this.#rotate(now);
+    const bit = bitOf(key);
+    this.#filling[bit >>> 5]! |= 1 << (bit & 31);
+  }
+
+  has(now: Instant, key: SipHash): boolean {
+    this.#rotate(now);
+    const bit = bitOf(key);
+    return (((this.#filling[bit >>> 5]! | this.#before[bit >>> 5]!) >>> (bit & 31)) & 1) === 1;
+  }
+
+  #rotate(now: Instant): void {
+    const elapsedMs = now - this.#startedAt;
+    if (elapsedMs < this.#windowMs) return;
+    const filled = this.#filling;
+    this.#filling = this.#before.fill(0);
+    this.#before = elapsedMs < this.#windowMs * 2 ? filled : filled.fill(0);
+    this.#startedAt = now;
+  }
+}
+
+/** The low half: the leaf is made of the high one. */
+function bitOf({ lo }: SipHash): number {
+  return lo & ((1 << BITS_LOG2) - 1);
 }

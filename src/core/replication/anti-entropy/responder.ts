@@ -14,39 +14,50 @@ import { digestOf } from "../../model/causality/record-codec.ts";
 import type { Key } from "../../model/ring/key.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import { DAMAGED } from "../../storage/engine.ts";
-import type { RepairFact } from "./events.ts";
-import type { ExchangeNode } from "./exchange-node.ts";
+import type { AntiEntropyEvent } from "./events.ts";
+import type { AntiEntropyEnv } from "./env.ts";
 import { LeafListing } from "./leaf-listing.ts";
-import { type ExchangeAnswer, type ExchangeQuestion, type ExchangeRefusal, type KeysAsk, type KeyState, type ListedKey, type RootsAsk, type Taken, type Trade, KEYS_TOLD_MAX } from "./messages.ts";
-import { isSameDigest, mergeInto } from "./repair-store.ts";
+import {
+  type AntiEntropyResponse,
+  type AntiEntropyRequest,
+  type RoundRejectReason,
+  type LeafKeysRequest,
+  type KeyState,
+  type ListedKey,
+  type RootRequest,
+  type SyncOfferResult,
+  type SyncRequest,
+  PAGE_KEYS_MAX,
+} from "./messages.ts";
+import { isSameDigest, mergeInto } from "./store.ts";
 
-export interface ResponderSetup extends ExchangeNode {
+export interface ResponderDeps extends AntiEntropyEnv {
   /** Of the layout in force, and of one of its partitions. */
   epoch(): number;
   epochOf(partition: number): number;
   /** Whether nobody listens any more to what bears this era; who sent it learns why. */
-  isOver(from: NodeId, era: number): boolean;
+  isGcEpochExpired(from: NodeId, gcEpoch: number): boolean;
   /** Whether both this node and the peer own the partition. */
-  areOwners(partition: number, peer: NodeId): boolean;
+  areReplicas(partition: number, peer: NodeId): boolean;
   /** Whether this node is asking the peer about the same partition, and goes first. */
-  isOursToAsk(partition: number, peer: NodeId): boolean;
-  send(to: NodeId, answer: ExchangeAnswer): void;
-  note(fact: RepairFact): void;
+  hasPriority(partition: number, peer: NodeId): boolean;
+  send(to: NodeId, response: AntiEntropyResponse): void;
+  emit(event: AntiEntropyEvent): void;
   /** The sums of the whole partition are those of the peer. */
   onInSync(now: Instant, partition: number, peer: NodeId): void;
 }
 
-interface Session {
+interface ResponderSession {
   readonly peer: NodeId;
   readonly id: number;
   readonly epoch: number;
   /** In which it began. */
-  readonly era: number;
+  readonly gcEpoch: number;
   readonly partition: number;
-  askedAt: Instant;
+  lastRequestAt: Instant;
   listing: LeafListing | undefined;
   /** To be answered when the listing is complete. */
-  waiting: KeysAsk | undefined;
+  waiting: LeafKeysRequest | undefined;
   /** Keys in the order of the scan, when it is complete. */
   keys: readonly Key[];
   step: number;
@@ -59,12 +70,12 @@ const KEY_OVERHEAD_BYTES = 11;
 
 const NO_LISTINGS: readonly LeafListing[] = [];
 
-export class Responder {
-  readonly #setup: ResponderSetup;
-  readonly #sessions: Map<NodeId, Session> = new Map();
+export class AntiEntropyResponder {
+  readonly #deps: ResponderDeps;
+  readonly #sessions: Map<NodeId, ResponderSession> = new Map();
 
-  constructor(setup: ResponderSetup) {
-    this.#setup = setup;
+  constructor(deps: ResponderDeps) {
+    this.#deps = deps;
   }
 
   get openCount(): number {
@@ -83,37 +94,39 @@ export class Responder {
 
   get nextDeadline(): Instant {
     let earliest = Number.POSITIVE_INFINITY;
-    for (const { askedAt } of this.#sessions.values()) earliest = Math.min(earliest, askedAt);
+    for (const { lastRequestAt } of this.#sessions.values()) {
+      earliest = Math.min(earliest, lastRequestAt);
+    }
     return earliest + this.#idleMs;
   }
 
-  onQuestion(now: Instant, from: NodeId, question: ExchangeQuestion): void {
+  onRequest(now: Instant, from: NodeId, request: AntiEntropyRequest): void {
     // What it offers, or what its answer would ask for, may have been forgotten meanwhile.
-    const isTimed = question.kind === "roots-ask" || question.kind === "trade";
-    if (isTimed && this.#setup.isOver(from, question.era)) {
-      return this.#refuse(from, question.id, "ended");
+    const hasGcEpoch = request.kind === "root-request" || request.kind === "sync-request";
+    if (hasGcEpoch && this.#deps.isGcEpochExpired(from, request.gcEpoch)) {
+      return this.#reject(from, request.id, "ended");
     }
-    if (question.kind === "roots-ask") return this.#onRoots(now, from, question);
+    if (request.kind === "root-request") return this.#onRoots(now, from, request);
     const session = this.#sessions.get(from);
-    if (session?.id !== question.id) return this.#refuse(from, question.id, "ended");
-    if (session.epoch !== this.#setup.epochOf(session.partition)) {
+    if (session?.id !== request.id) return this.#reject(from, request.id, "ended");
+    if (session.epoch !== this.#deps.epochOf(session.partition)) {
       this.#sessions.delete(from);
-      return this.#refuse(from, question.id, "stale-epoch");
+      return this.#reject(from, request.id, "stale-epoch");
     }
-    session.askedAt = now;
-    switch (question.kind) {
-      case "leaves-ask": {
-        const { id, round, branches } = question;
-        const sums = this.#setup.tree(session.partition)?.leafSums(branches);
-        if (sums === undefined) return this.#refuse(from, id, "no-tree");
-        return this.#setup.send(from, { kind: "leaves-told", id, round, branches, sums });
+    session.lastRequestAt = now;
+    switch (request.kind) {
+      case "leaves-request": {
+        const { id, pass, branches } = request;
+        const hashes = this.#deps.tree(session.partition)?.leafHashes(branches);
+        if (hashes === undefined) return this.#reject(from, id, "no-tree");
+        return this.#deps.send(from, { kind: "leaves-response", id, pass, branches, hashes });
       }
-      case "keys-ask":
-        return this.#onKeys(now, session, question);
-      case "trade":
-        return this.#onTrade(session, question);
+      case "leaf-keys-request":
+        return this.#onKeys(now, session, request);
+      case "sync-request":
+        return this.#onSyncRequest(session, request);
       default:
-        return unreachable(question);
+        return unreachable(request);
     }
   }
 
@@ -131,9 +144,9 @@ export class Responder {
     if (this.#sessions.get(from)?.id === id) this.#sessions.delete(from);
   }
 
-  endBefore(era: number): void {
+  abortBefore(gcEpoch: number): void {
     for (const session of this.#sessions.values()) {
-      if (session.era < era) this.#sessions.delete(session.peer);
+      if (session.gcEpoch < gcEpoch) this.#sessions.delete(session.peer);
     }
   }
 
@@ -142,64 +155,64 @@ export class Responder {
   }
 
   advance(now: Instant): void {
-    for (const { peer, askedAt } of this.#sessions.values()) {
-      if (now >= askedAt + this.#idleMs) this.#sessions.delete(peer);
+    for (const { peer, lastRequestAt } of this.#sessions.values()) {
+      if (now >= lastRequestAt + this.#idleMs) this.#sessions.delete(peer);
     }
   }
 
   /** Longer than an initiator is silent: between its questions it waits for writes to settle. */
   get #idleMs(): number {
-    const { settleMs, silenceMs } = this.#setup.config;
-    return settleMs + silenceMs;
+    const { settleMs, responseTimeoutMs } = this.#deps.config;
+    return settleMs + responseTimeoutMs;
   }
 
-  #onRoots(now: Instant, from: NodeId, ask: RootsAsk): void {
-    const { id, epoch, partition, rootHigh, rootLow } = ask;
-    const tree = this.#setup.tree(partition);
-    const problem = this.#problem(from, epoch, partition);
+  #onRoots(now: Instant, from: NodeId, request: RootRequest): void {
+    const { id, epoch, partition, rootHigh, rootLow } = request;
+    const tree = this.#deps.tree(partition);
+    const problem = this.#rejectReason(from, epoch, partition);
     if (problem !== undefined || tree === undefined) {
-      return this.#decline(from, ask, problem ?? "no-tree");
+      return this.#decline(from, request, problem ?? "no-tree");
     }
     const { hi, lo } = tree.root;
     if (hi === rootHigh && lo === rootLow) {
-      this.#setup.send(from, { kind: "roots-same", id });
-      return this.#setup.onInSync(now, partition, from);
+      this.#deps.send(from, { kind: "root-match", id });
+      return this.#deps.onInSync(now, partition, from);
     }
     const open = this.#sessions.get(from);
     // Numbers of a peer ascend: this question is older than the exchange that is open.
     if (open !== undefined && open.id > id) return;
-    if (this.#setup.isOursToAsk(partition, from)) return this.#decline(from, ask, "busy");
-    const isFull = this.#sessions.size >= this.#setup.config.respondersMax;
-    if (open === undefined && isFull) return this.#decline(from, ask, "busy");
-    if (open?.id !== id) this.#sessions.set(from, newSession(now, from, ask));
-    this.#setup.send(from, { kind: "branches-told", id, sums: tree.branchSums() });
+    if (this.#deps.hasPriority(partition, from)) return this.#decline(from, request, "busy");
+    const isFull = this.#sessions.size >= this.#deps.config.respondersMax;
+    if (open === undefined && isFull) return this.#decline(from, request, "busy");
+    if (open?.id !== id) this.#sessions.set(from, newSession(now, from, request));
+    this.#deps.send(from, { kind: "branches-response", id, hashes: tree.branchHashes() });
   }
 
-  #problem(peer: NodeId, epoch: number, partition: number): ExchangeRefusal | undefined {
-    if (!this.#setup.areOwners(partition, peer)) return "not-owner";
-    return epoch === this.#setup.epochOf(partition) ? undefined : "stale-epoch";
+  #rejectReason(peer: NodeId, epoch: number, partition: number): RoundRejectReason | undefined {
+    if (!this.#deps.areReplicas(partition, peer)) return "not-owner";
+    return epoch === this.#deps.epochOf(partition) ? undefined : "stale-epoch";
   }
 
-  #onKeys(now: Instant, session: Session, ask: KeysAsk): void {
-    const { id, from, leaves } = ask;
-    const { hasher, store, config } = this.#setup;
-    if (session.listing?.isOf(leaves) !== true) {
+  #onKeys(now: Instant, session: ResponderSession, request: LeafKeysRequest): void {
+    const { id, from, leaves } = request;
+    const { hasher, store, config } = this.#deps;
+    if (session.listing?.hasLeaves(leaves) !== true) {
       const max = config.listingKeysMax;
       session.listing = new LeafListing(session.partition, leaves, hasher, store, max);
       session.keys = [];
     }
     const { peer, listing } = session;
-    session.waiting = listing.isComplete ? undefined : ask;
+    session.waiting = listing.isComplete ? undefined : request;
     if (!listing.isComplete) {
       const keys: readonly ListedKey[] = [];
       const none = { from, covered: 0, isLast: false, keys };
-      return this.#setup.send(peer, { kind: "keys-told", id, ...none });
+      return this.#deps.send(peer, { kind: "leaf-keys-response", id, ...none });
     }
     if (session.keys.length === 0) session.keys = [...listing.states.keys()];
     const keys = this.#page(now, session.keys, from, listing);
     const isLast = from + keys.length >= session.keys.length;
     const { covered } = listing;
-    this.#setup.send(peer, { kind: "keys-told", id, from, covered, isLast, keys });
+    this.#deps.send(peer, { kind: "leaf-keys-response", id, from, covered, isLast, keys });
   }
 
   #page(
@@ -210,67 +223,67 @@ export class Responder {
   ): readonly ListedKey[] {
     const page: ListedKey[] = [];
     let bytes = 0;
-    for (let at = from; at < all.length && page.length < KEYS_TOLD_MAX; at++) {
+    for (let at = from; at < all.length && page.length < PAGE_KEYS_MAX; at++) {
       const key = all[at]!;
       bytes += key.length + KEY_OVERHEAD_BYTES;
-      if (page.length > 0 && bytes > this.#setup.config.messageBytesMax) break;
-      const isRecent = this.#setup.isRecent(now, key);
+      if (page.length > 0 && bytes > this.#deps.config.messageBytesMax) break;
+      const isRecent = this.#deps.isRecent(now, key);
       const state: KeyState = isRecent ? "recent" : listing.states.get(key)!;
       page.push({ key, state });
     }
     return page;
   }
 
-  #onTrade(session: Session, { id, step, offers }: Trade): void {
+  #onSyncRequest(session: ResponderSession, { id, step, offers }: SyncRequest): void {
     // An older trade was answered already, or nobody would have made this one.
     if (step < session.step) return;
     const before = step === session.step ? session.changed : [];
-    const taken: Taken[] = [];
+    const results: SyncOfferResult[] = [];
     let bytes = 0;
     for (const [index, { key, record }] of offers.entries()) {
-      if (this.#setup.partitionOf(key) !== session.partition) break;
-      const isMerged = mergeInto(this.#setup.store, session.partition, key, record);
+      if (this.#deps.partitionOf(key) !== session.partition) break;
+      const isMerged = mergeInto(this.#deps.store, session.partition, key, record);
       const changed = isMerged || before[index] === true;
-      const answer = this.#answerTo(session.partition, key, record);
-      bytes += answer.length;
-      taken.push({ changed, record: answer });
-      if (bytes > this.#setup.config.messageBytesMax) break;
+      const response = this.#recordToReturn(session.partition, key, record);
+      bytes += response.length;
+      results.push({ changed, record: response });
+      if (bytes > this.#deps.config.messageBytesMax) break;
     }
     session.step = step;
-    session.changed = taken.map(({ changed }) => changed);
-    if (taken.length === 0) return this.#refuse(session.peer, id, "ended");
-    this.#setup.send(session.peer, { kind: "traded", id, step, taken });
+    session.changed = results.map(({ changed }) => changed);
+    if (results.length === 0) return this.#reject(session.peer, id, "ended");
+    this.#deps.send(session.peer, { kind: "sync-response", id, step, results });
   }
 
   /** What is held here, where it is not what was offered. */
-  #answerTo(partition: number, key: Key, offered: Uint8Array): Uint8Array {
-    const { store } = this.#setup;
+  #recordToReturn(partition: number, key: Key, offered: Uint8Array): Uint8Array {
+    const { store } = this.#deps;
     const digest = store.digest(partition, key);
     if (offered.length > 0 && isSameDigest(digest, digestOf(offered))) return EMPTY_BYTES;
     const record = store.record(partition, key);
     return record === undefined || record === DAMAGED ? EMPTY_BYTES : record;
   }
 
-  #decline(to: NodeId, { id, partition }: RootsAsk, reason: ExchangeRefusal): void {
-    this.#setup.note({ kind: "exchange-declined", peer: to, partition, reason });
-    this.#refuse(to, id, reason);
+  #decline(to: NodeId, { id, partition }: RootRequest, reason: RoundRejectReason): void {
+    this.#deps.emit({ kind: "anti-entropy-declined", peer: to, partition, reason });
+    this.#reject(to, id, reason);
   }
 
-  #refuse(to: NodeId, id: number, reason: ExchangeRefusal): void {
-    const epoch = this.#setup.epoch();
-    this.#setup.send(to, { kind: "exchange-refused", id, reason, epoch });
+  #reject(to: NodeId, id: number, reason: RoundRejectReason): void {
+    const epoch = this.#deps.epoch();
+    this.#deps.send(to, { kind: "round-rejected", id, reason, epoch });
   }
 }
 
-function newSession(now: Instant, peer: NodeId, ask: RootsAsk): Session {
-  const { id, epoch, era, partition } = ask;
+function newSession(now: Instant, peer: NodeId, request: RootRequest): ResponderSession {
+  const { id, epoch, gcEpoch, partition } = request;
   return {
     peer,
     id,
     epoch,
-    era,
+    gcEpoch,
     partition,
-    askedAt: now,
+    lastRequestAt: now,
     listing: undefined,
     waiting: undefined,
     keys: [],

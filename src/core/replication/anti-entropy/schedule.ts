@@ -20,10 +20,16 @@ import { Heap } from "../../base/heap.ts";
 import type { Instant } from "../../base/instant.ts";
 import type { Random } from "../../base/random.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
-import type { RepairOrder, RepairReport } from "./admin.ts";
-import type { ExchangeResult } from "./events.ts";
-import { type KnownPair, reportOf } from "./pair-view.ts";
-import type { RepairConfig } from "./repair-config.ts";
+import {
+  type PairState,
+  type PairStatus,
+  type RepairCommand,
+  type RepairReport,
+  PAIRS_PER_PAGE_MAX,
+  pairStateOf,
+} from "./admin.ts";
+import type { AntiEntropyResult } from "./events.ts";
+import type { AntiEntropyConfig } from "./config.ts";
 
 export interface Pair {
   readonly partition: number;
@@ -40,51 +46,51 @@ export interface RepairProgress {
   readonly etaMs: number | undefined;
 }
 
-interface PairState extends KnownPair {
+interface ScheduledPair extends TrackedPair {
   /** Breaks ties: the order in which pairs came to be. */
-  readonly number: number;
+  readonly sequence: number;
   dueAt: Instant;
   /** How often in a row it was in sync, or was not. */
   cleanCount: number;
   failedCount: number;
-  provenAt: Instant | undefined;
+  verifiedAt: Instant | undefined;
   /** When somebody last asked to compare it. */
-  askedAt: Instant;
-  result: ExchangeResult | undefined;
+  requestedAt: Instant;
+  result: AntiEntropyResult | undefined;
   keysMoved: number;
   keysUnchanged: number;
 }
 
-interface Due {
+interface DueEntry {
   readonly at: Instant;
-  readonly pair: PairState;
+  readonly pair: ScheduledPair;
 }
 
 /** Failed pairs are tried again after retryMs × 2^3 at the latest, if that is within a round. */
 const DOUBLINGS_MAX = 3;
 
-export class Schedule {
-  readonly #config: RepairConfig;
+export class RepairSchedule {
+  readonly #config: AntiEntropyConfig;
   readonly #random: Random;
   readonly #isUp: (peer: NodeId) => boolean;
-  readonly #pairs: Map<NodeId, Map<number, PairState>> = new Map();
+  readonly #pairs: Map<NodeId, Map<number, ScheduledPair>> = new Map();
   /** Entries that no longer say what their pair says are passed over. */
-  readonly #queue: Heap<Due> = new Heap(isBefore);
-  #madeCount = 0;
+  readonly #queue: Heap<DueEntry> = new Heap(isBefore);
+  #nextSequence = 0;
   /** The pair that is being compared. */
-  #taken: PairState | undefined = undefined;
-  #asked: Set<PairState> = new Set();
-  #askedTotal = 0;
-  #askedAt: Instant = 0;
+  #current: ScheduledPair | undefined = undefined;
+  #requested: Set<ScheduledPair> = new Set();
+  #requestedTotal = 0;
+  #requestedAt: Instant = 0;
 
-  constructor(config: RepairConfig, random: Random, isUp: (peer: NodeId) => boolean) {
+  constructor(config: AntiEntropyConfig, random: Random, isUp: (peer: NodeId) => boolean) {
     this.#config = config;
     this.#random = random;
     this.#isUp = isUp;
   }
 
   /** All pairs there are from now on. Those that there were stay as they are. */
-  own(now: Instant, pairs: readonly Pair[]): void {
+  setPairs(now: Instant, pairs: readonly Pair[]): void {
     const before = new Map(this.#pairs);
     this.#pairs.clear();
     // Each node in an order of its own, or two would always ask each other at one time.
@@ -93,15 +99,15 @@ export class Schedule {
     for (const { partition, peer } of shuffled) {
       const known = before.get(peer)?.get(partition);
       const pair = known ?? this.#newPair(partition, peer);
-      let ofPeer = this.#pairs.get(peer);
-      if (ofPeer === undefined) this.#pairs.set(peer, (ofPeer = new Map()));
-      ofPeer.set(partition, pair);
+      let byPartition = this.#pairs.get(peer);
+      if (byPartition === undefined) this.#pairs.set(peer, (byPartition = new Map()));
+      byPartition.set(partition, pair);
       if (known === undefined) this.#setDue(pair, now);
     }
-    for (const pair of this.#asked) {
+    for (const pair of this.#requested) {
       if (this.#find(pair.partition, pair.peer) === pair) continue;
-      this.#asked.delete(pair);
-      this.#askedTotal--;
+      this.#requested.delete(pair);
+      this.#requestedTotal--;
     }
   }
 
@@ -115,9 +121,9 @@ export class Schedule {
 
   /** The partition has a tree now, so it can be compared. */
   onTree(now: Instant, partition: number): void {
-    for (const ofPeer of this.#pairs.values()) {
-      const pair = ofPeer.get(partition);
-      if (pair !== undefined && pair.provenAt === undefined) this.#setDue(pair, now);
+    for (const byPartition of this.#pairs.values()) {
+      const pair = byPartition.get(partition);
+      if (pair !== undefined && pair.verifiedAt === undefined) this.#setDue(pair, now);
     }
   }
 
@@ -127,7 +133,7 @@ export class Schedule {
     if (due === undefined || due.at > now) return undefined;
     this.#queue.pop();
     due.pair.dueAt = Number.POSITIVE_INFINITY;
-    this.#taken = due.pair;
+    this.#current = due.pair;
     return due.pair;
   }
 
@@ -135,36 +141,36 @@ export class Schedule {
     return this.#peek()?.at ?? Number.POSITIVE_INFINITY;
   }
 
-  onResult(now: Instant, { partition, peer }: Pair, result: ExchangeResult): void {
+  onResult(now: Instant, { partition, peer }: Pair, result: AntiEntropyResult): void {
     const pair = this.#find(partition, peer);
     if (pair === undefined) return;
-    if (this.#taken === pair) this.#taken = undefined;
+    if (this.#current === pair) this.#current = undefined;
     pair.result = result;
     pair.cleanCount = 0;
     if (result === "repaired") {
       pair.failedCount = 0;
-      return this.#setDue(pair, now + this.#spread(this.#config.settleMs));
+      return this.#setDue(pair, now + this.#jitter(this.#config.settleMs));
     }
-    const { retryMs, roundMs } = this.#config;
-    const isPassing = result === "unsettled" || result === "busy";
-    const doublings = isPassing ? 0 : Math.min(pair.failedCount++, DOUBLINGS_MAX);
-    this.#setDue(pair, now + this.#spread(Math.min(retryMs * (1 << doublings), roundMs)));
+    const { retryMs, intervalMs } = this.#config;
+    const isTransient = result === "unstable" || result === "busy";
+    const doublings = isTransient ? 0 : Math.min(pair.failedCount++, DOUBLINGS_MAX);
+    this.#setDue(pair, now + this.#jitter(Math.min(retryMs * (1 << doublings), intervalMs)));
   }
 
   /** `at`: of when the sums were that were equal. */
   onInSync(now: Instant, { partition, peer }: Pair, at: Instant): void {
     const pair = this.#find(partition, peer);
     if (pair === undefined) return;
-    const { roundMs, roundsMax } = this.#config;
-    const rounds = Math.min(1 << Math.min(pair.cleanCount++, 20), roundsMax);
+    const { intervalMs, intervalsMax } = this.#config;
+    const rounds = Math.min(1 << Math.min(pair.cleanCount++, 20), intervalsMax);
     pair.failedCount = 0;
-    pair.provenAt = at;
+    pair.verifiedAt = at;
     pair.result = "in-sync";
-    if (this.#taken === pair) this.#taken = undefined;
-    if (at >= pair.askedAt) this.#asked.delete(pair);
+    if (this.#current === pair) this.#current = undefined;
+    if (at >= pair.requestedAt) this.#requested.delete(pair);
     // A proof from before somebody asked is not what was asked for.
-    const isStillAsked = this.#asked.has(pair);
-    this.#setDue(pair, isStillAsked ? now : now + this.#spread(roundMs * rounds));
+    const isStillRequested = this.#requested.has(pair);
+    this.#setDue(pair, isStillRequested ? now : now + this.#jitter(intervalMs * rounds));
   }
 
   /** An exchange that this node began has moved so many keys, some of them for nothing. */
@@ -176,54 +182,54 @@ export class Schedule {
   }
 
   /** When the partition was last proven to be the same here and there. */
-  provenAt(partition: number, peer: NodeId): Instant | undefined {
-    return this.#find(partition, peer)?.provenAt;
+  verifiedAt(partition: number, peer: NodeId): Instant | undefined {
+    return this.#find(partition, peer)?.verifiedAt;
   }
 
   /** Compares one partition, or all of them, now. Answers how many pairs that are. */
-  ask(now: Instant, partition: number | undefined): number {
-    if (this.#asked.size === 0) {
-      this.#askedTotal = 0;
-      this.#askedAt = now;
+  request(now: Instant, partition: number | undefined): number {
+    if (this.#requested.size === 0) {
+      this.#requestedTotal = 0;
+      this.#requestedAt = now;
     }
     let count = 0;
     for (const pair of this.#all()) {
       if (partition !== undefined && pair.partition !== partition) continue;
       count++;
-      if (!this.#asked.has(pair)) this.#askedTotal++;
-      this.#asked.add(pair);
-      pair.askedAt = now;
+      if (!this.#requested.has(pair)) this.#requestedTotal++;
+      this.#requested.add(pair);
+      pair.requestedAt = now;
       pair.result = undefined;
       pair.failedCount = 0;
-      if (pair !== this.#taken) this.#setDue(pair, now);
+      if (pair !== this.#current) this.#setDue(pair, now);
     }
     return count;
   }
 
   progress(now: Instant): RepairProgress {
-    const total = this.#askedTotal;
-    const left = this.#asked.size;
+    const total = this.#requestedTotal;
+    const left = this.#requested.size;
     const done = total - left;
     let waiting = 0;
-    for (const { peer } of this.#asked) if (!this.#isUp(peer)) waiting++;
-    const elapsedMs = now - this.#askedAt;
+    for (const { peer } of this.#requested) if (!this.#isUp(peer)) waiting++;
+    const elapsedMs = now - this.#requestedAt;
     const etaMs = left === 0 ? 0 : done === 0 ? undefined : Math.round((elapsedMs / done) * left);
     return { done, total, waiting, etaMs };
   }
 
-  report(now: Instant, generation: number, order: RepairOrder): RepairReport {
+  report(now: Instant, generation: number, command: RepairCommand): RepairReport {
     const { etaMs } = this.progress(now);
-    return reportOf(now, generation, order, {
+    return buildRepairReport(now, generation, command, {
       pairs: this.#all(),
       isUp: this.#isUp,
-      isLeft: (pair) => this.#asked.has(pair as PairState),
-      taken: this.#taken,
+      isPending: (pair) => this.#requested.has(pair as ScheduledPair),
+      current: this.#current,
       etaMs,
     });
   }
 
   /** The first entry that is still true, of a peer that is up. Those of others rest till it is. */
-  #peek(): Due | undefined {
+  #peek(): DueEntry | undefined {
     for (let due = this.#queue.peek(); due !== undefined; due = this.#queue.peek()) {
       const { at, pair } = due;
       const isKnown = this.#find(pair.partition, pair.peer) === pair;
@@ -234,42 +240,134 @@ export class Schedule {
     return undefined;
   }
 
-  #newPair(partition: number, peer: NodeId): PairState {
+  #newPair(partition: number, peer: NodeId): ScheduledPair {
     return {
       partition,
       peer,
-      number: this.#madeCount++,
+      sequence: this.#nextSequence++,
       dueAt: Number.POSITIVE_INFINITY,
       cleanCount: 0,
       failedCount: 0,
-      provenAt: undefined,
-      askedAt: Number.NEGATIVE_INFINITY,
+      verifiedAt: undefined,
+      requestedAt: Number.NEGATIVE_INFINITY,
       result: undefined,
       keysMoved: 0,
       keysUnchanged: 0,
     };
   }
 
-  #setDue(pair: PairState, at: Instant): void {
+  #setDue(pair: ScheduledPair, at: Instant): void {
     pair.dueAt = at;
     this.#queue.push({ at, pair });
   }
 
   /** Three quarters to all of it, so that pairs that became due together do not stay together. */
-  #spread(intervalMs: number): number {
+  #jitter(intervalMs: number): number {
     const quarter = Math.floor(intervalMs / 4);
     return intervalMs - this.#random.integer(quarter + 1);
   }
 
-  #find(partition: number, peer: NodeId): PairState | undefined {
+  #find(partition: number, peer: NodeId): ScheduledPair | undefined {
     return this.#pairs.get(peer)?.get(partition);
   }
 
-  *#all(): IterableIterator<PairState> {
-    for (const ofPeer of this.#pairs.values()) yield* ofPeer.values();
+  *#all(): IterableIterator<ScheduledPair> {
+    for (const byPartition of this.#pairs.values()) yield* byPartition.values();
   }
 }
 
-function isBefore(left: Due, right: Due): boolean {
-  return left.at !== right.at ? left.at < right.at : left.pair.number < right.pair.number;
+function isBefore(left: DueEntry, right: DueEntry): boolean {
+  return left.at !== right.at ? left.at < right.at : left.pair.sequence < right.pair.sequence;
+}
+
+/**
+ * What is told of pairs: numbers of all that are asked about, and some of them one by one.
+ */
+
+/** What a schedule knows of a pair. */
+interface TrackedPair {
+  readonly partition: number;
+  readonly peer: NodeId;
+  readonly verifiedAt: Instant | undefined;
+  /** Of the last exchange, since somebody asked if somebody did. */
+  readonly result: AntiEntropyResult | undefined;
+  readonly keysMoved: number;
+  readonly keysUnchanged: number;
+}
+
+interface PairsView {
+  readonly pairs: Iterable<TrackedPair>;
+  readonly isUp: (peer: NodeId) => boolean;
+  readonly isPending: (pair: TrackedPair) => boolean;
+  /** The pair that is being compared. */
+  readonly current: TrackedPair | undefined;
+  readonly etaMs: number | undefined;
+}
+
+function buildRepairReport(
+  now: Instant,
+  generation: number,
+  command: RepairCommand,
+  view: PairsView,
+): RepairReport {
+  const pending = new Map<PairState, number>();
+  const statuses: PairStatus[] = [];
+  let pairs = 0;
+  let verified = 0;
+  let oldestAt = now;
+  let keysMoved = 0;
+  let keysUnchanged = 0;
+  for (const pair of view.pairs) {
+    if (command.partition !== undefined && pair.partition !== command.partition) continue;
+    pairs++;
+    keysMoved += pair.keysMoved;
+    keysUnchanged += pair.keysUnchanged;
+    if (pair.verifiedAt !== undefined) {
+      verified++;
+      oldestAt = Math.min(oldestAt, pair.verifiedAt);
+    }
+    const isPending = view.isPending(pair);
+    const isListed = command.kind === "list" && pair.partition >= command.from;
+    if (!isPending && !isListed) continue;
+    const state = pairStateIn(view, pair);
+    if (isPending) pending.set(state, (pending.get(state) ?? 0) + 1);
+    if (isListed) statuses.push(pairStatus(now, pair, state, isPending));
+  }
+  const oldestMs = verified === 0 ? undefined : wholeMs(now - oldestAt);
+  const numbers = { generation, pairs, verified, oldestMs, pending, etaMs: view.etaMs };
+  return { ...numbers, keysMoved, keysUnchanged, ...firstPage(statuses) };
+}
+
+function pairStatus(
+  now: Instant,
+  pair: TrackedPair,
+  state: PairState,
+  isPending: boolean,
+): PairStatus {
+  const { partition, peer, verifiedAt } = pair;
+  const verifiedMs = verifiedAt === undefined ? undefined : wholeMs(now - verifiedAt);
+  return { partition, peer, state, isPending, verifiedMs };
+}
+
+function pairStateIn({ current, isUp }: PairsView, pair: TrackedPair): PairState {
+  if (current === pair) return "comparing";
+  if (!isUp(pair.peer)) return "down";
+  return pair.result === undefined ? "waiting" : pairStateOf(pair.result);
+}
+
+/** Whole partitions, as many as may be told at once. */
+function firstPage(statuses: PairStatus[]): Pick<RepairReport, "pairStatuses" | "next"> {
+  statuses.sort(comparePairs);
+  const next = statuses[PAIRS_PER_PAGE_MAX]?.partition;
+  if (next === undefined) return { pairStatuses: statuses, next };
+  return { pairStatuses: statuses.filter(({ partition }) => partition < next), next };
+}
+
+function comparePairs(one: PairStatus, other: PairStatus): number {
+  return one.partition - other.partition || (one.peer < other.peer ? -1 : 1);
+}
+
+/** A proof may be of a moment that a coarser reading of the time has not come to yet. */
+function wholeMs(ms: number): number {
+  return Math.max(0, Math.round(ms));
 }

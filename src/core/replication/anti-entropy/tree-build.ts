@@ -23,14 +23,13 @@
  * takes one to two times n / seenMax scans. Only a single leaf may have more than `seenMax` keys.
  */
 import type { SipHash } from "../../base/siphash.ts";
-import { LEAVES } from "./messages.ts";
+import { ABSENT_DIGEST } from "../../model/causality/record-codec.ts";
 import type { Key } from "../../model/ring/key.ts";
-import type { ScanPosition, ScanSlice } from "../../storage/engine.ts";
-import { DAMAGED } from "../../storage/engine.ts";
-import { CountedTree } from "./counted-tree.ts";
-import type { KeyHasher } from "./key-hasher.ts";
-import { leafOfHash } from "./key-hasher.ts";
-import type { DigestRead, RowScan } from "./repair-store.ts";
+import { DAMAGED, type ScanPosition, type ScanSlice } from "../../storage/engine.ts";
+import { type KeyHasher, leafOfHash } from "./key-hasher.ts";
+import { MerkleTree } from "./merkle-tree.ts";
+import { LEAVES } from "./messages.ts";
+import type { DigestRead, RowScan } from "./store.ts";
 
 export interface BuildLimits {
   /** Rows of a slice. */
@@ -108,15 +107,62 @@ export class TreeBuild {
   #see(key: Key, hash: SipHash, state: DigestRead): void {
     this.#seen.add(key);
     this.counted.count(key, hash, state);
-    while (this.#seen.size > this.#limits.seenMax && this.#to - this.#from > 1) this.#giveUpHalf();
+    while (this.#seen.size > this.#limits.seenMax && this.#to - this.#from > 1) {
+      this.#dropUpperHalf();
+    }
   }
 
-  #giveUpHalf(): void {
+  #dropUpperHalf(): void {
     const width = Math.ceil((this.#to - this.#from) / 2);
     const { tree, damaged } = this.counted;
     for (let leaf = this.#from + width; leaf < this.#to; leaf++) tree.clear(leaf);
     this.#to = this.#from + width;
     for (const key of this.#seen) if (this.#hasher.leafOf(key) >= this.#to) this.#seen.delete(key);
     for (const key of damaged) if (this.#hasher.leafOf(key) >= this.#to) damaged.delete(key);
+  }
+}
+
+/**
+ * A tree, and which of its keys are counted as nothing because their rows could not be read.
+ *
+ * To subtract what a key has added, one must know what that was. The row that is replaced says it,
+ * unless it cannot be read:
+ *
+ *     was unreadable when it was counted       added nothing; its key is remembered
+ *     was read then, and has rotted since      added something that nobody knows any more
+ *
+ * After the second the tree is in doubt: at worst one leaf differs from the other owners' for no
+ * reason, which makes them compare the keys of that leaf and find nothing. It is built again.
+ */
+
+const DAMAGED_KEYS_MAX = 4096;
+
+export class CountedTree {
+  readonly tree: MerkleTree;
+  readonly damaged: Set<Key> = new Set();
+  isSuspect = false;
+
+  constructor(hasher: KeyHasher, tree: MerkleTree = new MerkleTree(hasher)) {
+    this.tree = tree;
+  }
+
+  /** A key that was not counted before. */
+  count(key: Key, hash: SipHash, state: DigestRead): void {
+    if (state === DAMAGED) this.#remember(key);
+    else this.tree.updateHashed(hash, ABSENT_DIGEST, state);
+  }
+
+  /** A key that was counted as `before`. */
+  recount(key: Key, hash: SipHash, before: DigestRead, after: DigestRead): void {
+    const wasDamaged = this.damaged.delete(key);
+    if (before === DAMAGED && !wasDamaged) this.isSuspect = true;
+    const counted = before === DAMAGED || wasDamaged ? ABSENT_DIGEST : before;
+    if (after === DAMAGED) this.#remember(key);
+    this.tree.updateHashed(hash, counted, after === DAMAGED ? ABSENT_DIGEST : after);
+  }
+
+  #remember(key: Key): void {
+    if (this.damaged.size < DAMAGED_KEYS_MAX) this.damaged.add(key);
+    else this.isSuspect = true;
   }
 }

@@ -17,58 +17,72 @@
  */
 import { ByteReader, ByteWriter, EMPTY_BYTES } from "../../base/bytes.ts";
 import type { Instant } from "../../base/instant.ts";
-import { casTalk } from "../../consensus/cas/messages.ts";
-import { type CasTerms, ABSENT, sinceBytes, termsIn, type Version, versionBytes, versionText } from "../../protocol/cas-terms.ts";
-import { type Failed, type Outcome, type Receipt, failed } from "../../protocol/outcomes.ts";
+import { casEnvelope } from "../../consensus/cas/messages.ts";
+import {
+  type CasOptions,
+  ABSENT,
+  encodeSince,
+  decodeCasOptions,
+  type Version,
+  encodeVersion,
+  formatVersion,
+} from "../../protocol/cas-options.ts";
+import { type Failed, type Outcome, type CoreReceipt, failed } from "../../protocol/outcomes.ts";
 import type { ClientRequest } from "../../protocol/requests.ts";
 import { DAMAGED } from "../../storage/engine.ts";
-import type { RegisterResult } from "./desk.ts";
-import { Operation } from "./operation.ts";
+import type { RegisterTaskResult } from "./env.ts";
+import { CoordinatorOperation } from "./operation.ts";
 
-interface Stored {
-  readonly change: number;
+interface CasValue {
+  readonly operationId: number;
   readonly value: Uint8Array;
 }
 
-const HEAD_BYTES = 8;
+const HEADER_BYTES = 8;
 
-export class CasOperation extends Operation {
-  #terms: CasTerms = { operation: 0, since: 0, expected: undefined };
+export class CasOperation extends CoordinatorOperation {
+  #options: CasOptions = { operation: 0, since: 0, expected: undefined };
   /** What came in a frame is gone when others have answered. */
   #value: Uint8Array = EMPTY_BYTES;
-  #isBegun = false;
+  #isStarted = false;
   #isAbandoned = false;
 
   start(now: Instant): void {
-    const { id: own, asker, request, deadlineAt } = this.admitted;
-    const terms = termsIn(request.context)!;
-    const { registers } = this.desk;
-    if (this.#isOrdinary()) return this.#finish(now, mixed(request, "a value of another mode"));
-    this.#terms = terms.operation === 0 ? { ...terms, operation: registers.drawId() } : terms;
+    const { id: own, forwarder, request, deadlineAt } = this.admitted;
+    const options = decodeCasOptions(request.context)!;
+    const { registers } = this.env;
+    if (this.#hasNonCasValue()) {
+      return this.#finish(now, modeMismatch(request, "a value of another mode"));
+    }
+    this.#options =
+      options.operation === 0 ? { ...options, operation: registers.newOperationId() } : options;
     this.#value = request.value.slice();
     const isRead = request.operation === "get";
-    if (asker === undefined || isRead || terms.since > 0) return this.#begin(now);
-    this.desk.effects.send(asker, casTalk({ kind: "wanted-ask", request: request.id, id: own }));
-    this.desk.deadlines.set(this.deadline, deadlineAt);
+    if (forwarder === undefined || isRead || options.since > 0) return this.#propose(now);
+    this.env.effects.send(
+      forwarder,
+      casEnvelope({ kind: "pending-check-request", request: request.id, id: own }),
+    );
+    this.env.deadlines.set(this.deadline, deadlineAt);
   }
 
-  override onWanted(now: Instant, isWanted: boolean): void {
-    if (this.#isBegun) return;
-    if (isWanted) this.#begin(now);
+  override onPendingCheck(now: Instant, isWanted: boolean): void {
+    if (this.#isStarted) return;
+    if (isWanted) this.#propose(now);
     else this.onDeadline(now);
   }
 
-  #begin(now: Instant): void {
-    const { request, place, deadlineAt } = this.admitted;
-    const { registers, deadlines } = this.desk;
-    this.#isBegun = true;
+  #propose(now: Instant): void {
+    const { request, rowId, deadlineAt } = this.admitted;
+    const { registers, deadlines } = this.env;
+    this.#isStarted = true;
     deadlines.cancel(this.deadline);
-    const { operation: id, since } = this.#terms;
-    const change = (current: Uint8Array | undefined): Uint8Array | undefined | "keep" =>
+    const { operation: id, since } = this.#options;
+    const operationId = (current: Uint8Array | undefined): Uint8Array | undefined | "keep" =>
       this.#change(current);
-    const operation = { id, change, ...(since === 0 ? {} : { since }) };
-    registers.ask(now, {
-      ...place,
+    const operation = { id, change: operationId, ...(since === 0 ? {} : { since }) };
+    registers.submit(now, {
+      ...rowId,
       deadlineAt,
       operation: request.operation === "get" ? undefined : operation,
       done: (at, result) => this.#finish(at, this.#outcomeOf(result)),
@@ -82,45 +96,45 @@ export class CasOperation extends Operation {
 
   /** Until it has begun; then its register ends it. */
   onDeadline(now: Instant): void {
-    if (this.#isBegun) return;
+    if (this.#isStarted) return;
     const detail = "the node that sent it on does not say that it is still wanted";
     this.#finish(now, failed("QUORUM_NOT_MET", detail, { needed: 1, got: 0 }));
   }
 
   /** One that is tried again knows since when: what is forgotten cannot mislead it. */
   override abandon(_now: Instant): void {
-    this.#isAbandoned = this.#terms.since === 0;
+    this.#isAbandoned = this.#options.since === 0;
   }
 
   expire(_now: Instant): void {}
   onLost(_now: Instant, _owner: number): void {}
-  protected giveUpOnSilent(_now: Instant): void {}
+  protected abandonPending(_now: Instant): void {}
 
   /** As far as this node can read: as `Registers.hasValue`, the other way round. */
-  #isOrdinary(): boolean {
-    const { partition, key } = this.admitted.place;
-    const bytes = this.desk.replica.recordBytes(partition, key);
+  #hasNonCasValue(): boolean {
+    const { partition, key } = this.admitted.rowId;
+    const bytes = this.env.localReplica.recordBytes(partition, key);
     if (bytes === undefined) return false;
-    const row = this.desk.replica.load(partition, key);
+    const row = this.env.localReplica.load(partition, key);
     return row !== DAMAGED && row.record.dots.length > 0;
   }
 
   #change(current: Uint8Array | undefined): Uint8Array | undefined | "keep" {
     if (this.#isAbandoned) return "keep";
-    const { expected, operation } = this.#terms;
-    const { change } = storedIn(current);
-    if (expected !== undefined && expected.change !== change) return "keep";
+    const { expected, operation } = this.#options;
+    const { operationId } = decodeCasValue(current);
+    if (expected !== undefined && expected.operationId !== operationId) return "keep";
     if (this.admitted.request.operation === "delete") {
       return current === undefined ? "keep" : undefined;
     }
     const value = this.#value;
-    const writer = new ByteWriter(HEAD_BYTES + value.length);
+    const writer = new ByteWriter(HEADER_BYTES + value.length);
     writer.u64(operation);
     writer.raw(value);
     return writer.finish();
   }
 
-  #outcomeOf(result: RegisterResult): Outcome {
+  #outcomeOf(result: RegisterTaskResult): Outcome {
     const { outcome, counter } = result;
     const { operation } = this.admitted.request;
     if (outcome.kind === "unavailable") {
@@ -130,7 +144,7 @@ export class CasOperation extends Operation {
     }
     if (outcome.kind === "unknown") {
       const detail = "the change was sent, and no majority has confirmed it";
-      return failed("OUTCOME_UNKNOWN", detail, { context: sinceBytes(outcome.since) });
+      return failed("OUTCOME_UNKNOWN", detail, { context: encodeSince(outcome.since) });
     }
     if (this.#isAbandoned && outcome.kind === "kept") {
       return failed("QUORUM_NOT_MET", "its client is gone", { needed: 1, got: 0 });
@@ -138,16 +152,16 @@ export class CasOperation extends Operation {
     const receipt = this.#receipt(result);
     if (outcome.kind === "changed") {
       const isPut = operation === "put";
-      const change = isPut ? this.#terms.operation : 0;
-      const context = versionBytes({ change, counter });
+      const operationId = isPut ? this.#options.operation : 0;
+      const context = encodeVersion({ operationId, counter });
       if (isPut) return { kind: "stored", context, receipt };
       return { kind: "deleted", existed: true, context, receipt };
     }
-    const { change, value } = storedIn(outcome.value);
-    const present = { change, counter };
-    const context = versionBytes(present);
-    const { expected = ABSENT } = this.#terms;
-    const isMet = this.#terms.expected === undefined || expected.change === change;
+    const { operationId, value } = decodeCasValue(outcome.value);
+    const present = { operationId, counter };
+    const context = encodeVersion(present);
+    const { expected = ABSENT } = this.#options;
+    const isMet = this.#options.expected === undefined || expected.operationId === operationId;
     // An earlier try of a put may have been refused for what is not there any more.
     if (operation === "put" || (operation === "delete" && !isMet)) {
       return conflict(expected, present);
@@ -157,51 +171,54 @@ export class CasOperation extends Operation {
     return { kind: "found", siblings: [{ value, writtenMs: 0 }], context, receipt };
   }
 
-  #receipt({ outcome, voters }: RegisterResult): Receipt {
-    const { holders, owners, epoch } = this.admitted;
-    let held = 0;
-    for (const [index, holder] of holders.entries()) {
-      if (voters.includes(holder)) held |= 1 << index;
+  #receipt({ outcome, voters }: RegisterTaskResult): CoreReceipt {
+    const { writeReplicas, replicas, epoch } = this.admitted;
+    let stored = 0;
+    for (const [index, holder] of writeReplicas.entries()) {
+      if (voters.includes(holder)) stored |= 1 << index;
     }
-    const isThere = outcome.kind !== "unavailable" && outcome.kind !== "unknown";
-    const siblings = isThere && outcome.value !== undefined ? 1 : 0;
-    const needed = (owners.length >> 1) + 1;
-    const counts = { needed, answered: held, held, hinted: 0, siblings };
-    return { coordinator: this.desk.self, epoch, ...counts };
+    const isDecided = outcome.kind !== "unavailable" && outcome.kind !== "unknown";
+    const siblings = isDecided && outcome.value !== undefined ? 1 : 0;
+    const needed = (replicas.length >> 1) + 1;
+    const counts = { needed, answered: stored, stored, hinted: 0, siblings };
+    return { coordinator: this.env.self, epoch, ...counts };
   }
 
   #finish(now: Instant, outcome: Outcome): void {
-    this.answerWith(now, outcome);
+    this.respond(now, outcome);
     this.close(now);
   }
 }
 
 /** What a request to such a bucket cannot ask for: a majority of the owners it is, always. */
-export function casBroken(request: ClientRequest): Failed | undefined {
+export function checkCasRequest(request: ClientRequest): Failed | undefined {
   const { r, w, pr, pw, session, ttlMs } = request;
   const hasLevel = [r, w, pr, pw].some((level) => level !== "default");
   if (hasLevel || session || ttlMs !== 0) {
     return failed("INVALID_REQUEST", "a cas bucket takes no r, w, pr, pw, session or ttlMs");
   }
-  if (request.operation === "look" || request.operation === "change") {
+  if (request.operation === "query" || request.operation === "mutate") {
     return failed("INVALID_REQUEST", "a cas bucket holds values alone, which have no parts");
   }
-  if (termsIn(request.context) !== undefined) return undefined;
+  if (decodeCasOptions(request.context) !== undefined) return undefined;
   return failed("CONTEXT_INVALID", "this is no version of a value in a cas bucket");
 }
 
 /** One key is used in one way: what the other way has stored would be neither seen nor replaced. */
-export function mixed({ mode }: ClientRequest, what: string): Failed {
-  return failed("INVALID_REQUEST", `the key holds ${what}, and cannot be used as ${mode} too`);
+export function modeMismatch({ mode }: ClientRequest, description: string): Failed {
+  return failed(
+    "INVALID_REQUEST",
+    `the key holds ${description}, and cannot be used as ${mode} too`,
+  );
 }
 
 function conflict(expected: Version, present: Version): Failed {
-  const detail = `expected ${versionText(expected)}, found ${versionText(present)}`;
-  return failed("CONFLICT", detail, { context: versionBytes(present) });
+  const detail = `expected ${formatVersion(expected)}, found ${formatVersion(present)}`;
+  return failed("CONFLICT", detail, { context: encodeVersion(present) });
 }
 
-function storedIn(current: Uint8Array | undefined): Stored {
-  if (current === undefined) return { change: 0, value: EMPTY_BYTES };
+function decodeCasValue(current: Uint8Array | undefined): CasValue {
+  if (current === undefined) return { operationId: 0, value: EMPTY_BYTES };
   const reader = new ByteReader(current);
-  return { change: reader.u64(), value: reader.raw(reader.remaining) };
+  return { operationId: reader.u64(), value: reader.raw(reader.remaining) };
 }

@@ -7,68 +7,85 @@
  */
 import { assert } from "../../base/assert.ts";
 import type { DeadlineWheel } from "../../base/deadlines.ts";
+import { IdTable } from "../../base/id-table.ts";
 import type { Instant } from "../../base/instant.ts";
-import { Numbered } from "../../base/numbered.ts";
 import type { Random } from "../../base/random.ts";
-import { ShareBudget } from "../../base/share-budget.ts";
+import { RatioBudget } from "../../base/ratio-budget.ts";
 import type { SipKey } from "../../base/siphash.ts";
 import type { WallTime } from "../../base/wall-time.ts";
-import type { CasTalk } from "../../consensus/cas/messages.ts";
-import type { Context } from "../../model/causality/context.ts";
+import type { CasEnvelope } from "../../consensus/cas/messages.ts";
+import type { CausalContext } from "../../model/causality/context.ts";
 import { openContext } from "../../model/causality/sealed-context.ts";
+import { Fallbacks } from "../../model/ring/fallbacks.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
-import { StandIns } from "../../model/ring/stand-ins.ts";
 import type { NodeConfig } from "../../protocol/config.ts";
 import type { Effects } from "../../protocol/effects.ts";
-import { type ReplicationMessage, type Refusal, answer } from "../../protocol/messages.ts";
+import {
+  type ReplicationMessage,
+  type RejectReason,
+  forwardResponse,
+} from "../../protocol/messages.ts";
 import { type Failed, type Outcome, failed } from "../../protocol/outcomes.ts";
 import { type ClientRequest, TTL_MS_MAX } from "../../protocol/requests.ts";
-import { CasOperation, casBroken, mixed } from "./cas.ts";
-import { ChangeRead } from "./change-read.ts";
-import { ChangeOperation } from "./change.ts";
+import { CasOperation, checkCasRequest, modeMismatch } from "./cas.ts";
+import { MutationRead, MutateOperation } from "./mutate.ts";
 import { DeleteOperation } from "./delete.ts";
-import type { Begun, Desk, Liveness, OwnHints, OwnRegisters, OwnReplica } from "./desk.ts";
-import { EarlyRead } from "./early-read.ts";
+import type {
+  RequestSpan,
+  CoordinatorEnv,
+  Liveness,
+  LocalHints,
+  LocalRegisters,
+  LocalReplica,
+} from "./env.ts";
+import { DeferredRead } from "./deferred-read.ts";
 import { ForwardOperation } from "./forward.ts";
 import { GetOperation } from "./get.ts";
 import { InFlightLimit } from "./in-flight-limit.ts";
-import type { Admitted, Operation } from "./operation.ts";
-import { placeRequest } from "./placed.ts";
+import type { AdmittedRequest, CoordinatorOperation } from "./operation.ts";
+import { resolveReplicaSet } from "./replica-set.ts";
 import { PutOperation } from "./put.ts";
 import { SessionGetOperation } from "./session-get.ts";
 
 /** All that a desk has but what the coordinator itself is. */
-export interface CoordinatorSetup extends Omit<
-  Desk,
-  "standIns" | "hedges" | "isBusy" | "isCrowded" | "takeBack" | "close" | "answered" | "beginAnew"
+export interface CoordinatorDeps extends Omit<
+  CoordinatorEnv,
+  | "fallbacks"
+  | "hedges"
+  | "isBusy"
+  | "hasTooManyOpen"
+  | "runLocally"
+  | "close"
+  | "onResponded"
+  | "restart"
 > {
   readonly random: Random;
-  readonly era: () => number;
+  readonly gcEpoch: () => number;
 }
 
 /** Hedges that a node has saved up when an owner begins to stall. */
 const HEDGES_MAX = 20;
 
-export class Coordinator implements Desk {
+export class Coordinator implements CoordinatorEnv {
   readonly self: NodeId;
   readonly identity: { readonly high: number; readonly low: number };
   readonly config: NodeConfig;
   readonly secret: SipKey;
-  readonly effects: Effects<ReplicationMessage | CasTalk>;
+  readonly effects: Effects<ReplicationMessage | CasEnvelope>;
   readonly liveness: Liveness;
-  readonly replica: OwnReplica;
-  readonly hints: OwnHints;
-  readonly registers: OwnRegisters;
-  readonly standIns: StandIns = new StandIns();
+  readonly localReplica: LocalReplica;
+  readonly hints: LocalHints;
+  readonly registers: LocalRegisters;
+  readonly fallbacks: Fallbacks = new Fallbacks();
   readonly deadlines: DeadlineWheel;
-  readonly hedges: ShareBudget;
+  readonly hedges: RatioBudget;
   readonly layout: () => Layout;
   readonly wall: WallTime;
-  readonly #era: () => number;
+  readonly #gcEpoch: () => number;
   readonly mayRepair: (now: Instant) => boolean;
   readonly mayBeBehind: (now: Instant) => boolean;
-  readonly #operations: Numbered<Operation>;
+  readonly #operations: IdTable<CoordinatorOperation>;
   readonly #limit: InFlightLimit;
   #inFlight = 0;
   #requestedAt: Instant = Number.NEGATIVE_INFINITY;
@@ -76,29 +93,27 @@ export class Coordinator implements Desk {
   /** Bytes of all operations, also of those that are answered and wait for late owners. */
   #openBytes = 0;
 
-  constructor(setup: CoordinatorSetup) {
-    this.self = setup.self;
-    this.identity = setup.identity;
-    this.config = setup.config;
-    this.secret = setup.secret;
-    this.effects = setup.effects;
-    this.liveness = setup.liveness;
-    this.replica = setup.replica;
-    this.hints = setup.hints;
-    this.registers = setup.registers;
-    this.deadlines = setup.deadlines;
-    this.hedges = new ShareBudget(setup.config.hedgeShare, HEDGES_MAX);
-    this.layout = setup.layout;
-    this.wall = setup.wall;
-    this.#era = setup.era;
-    this.mayRepair = setup.mayRepair;
-    this.mayBeBehind = setup.mayBeBehind;
-    this.#limit = new InFlightLimit(setup.config.inFlightMax);
+  constructor(deps: CoordinatorDeps) {
+    this.self = deps.self;
+    this.identity = deps.identity;
+    this.config = deps.config;
+    this.secret = deps.secret;
+    this.effects = deps.effects;
+    this.liveness = deps.liveness;
+    this.localReplica = deps.localReplica;
+    this.hints = deps.hints;
+    this.registers = deps.registers;
+    this.deadlines = deps.deadlines;
+    this.hedges = new RatioBudget(deps.config.hedgeRatio, HEDGES_MAX);
+    this.layout = deps.layout;
+    this.wall = deps.wall;
+    this.#gcEpoch = deps.gcEpoch;
+    this.mayRepair = deps.mayRepair;
+    this.mayBeBehind = deps.mayBeBehind;
+    this.#limit = new InFlightLimit(deps.config.inFlightMax);
     // Replies may arrive after a restart. A random start of 48 bits keeps the numbers of two lives
     // apart.
-    this.#operations = new Numbered(
-      setup.random.next() * 0x1_0000 + setup.random.integer(0x1_0000),
-    );
+    this.#operations = new IdTable(deps.random.next() * 0x1_0000 + deps.random.integer(0x1_0000));
   }
 
   /** Requests without an answer yet. */
@@ -135,18 +150,18 @@ export class Coordinator implements Desk {
     return this.#inFlight * 2 > this.#limit.value || this.#inFlightBytes * 2 > inFlightBytesMax;
   }
 
-  get isCrowded(): boolean {
+  get hasTooManyOpen(): boolean {
     const { inFlightMax, inFlightBytesMax } = this.config;
     return this.#operations.size > inFlightMax * 2 || this.#openBytes > inFlightBytesMax;
   }
 
-  request(now: Instant, request: ClientRequest, asker: NodeId | undefined): void {
+  request(now: Instant, request: ClientRequest, forwarder: NodeId | undefined): void {
     this.#requestedAt = now;
-    const admitted = this.#admit(now, request, asker);
-    if ("kind" in admitted) return this.#refuse(request, asker, admitted);
+    const admitted = this.#admit(now, request, forwarder);
+    if ("kind" in admitted) return this.#reject(request, forwarder, admitted);
     const operation = this.#operationFor(now, admitted);
     if (operation === undefined) {
-      return this.#refuse(request, asker, this.#notOwner(admitted.epoch));
+      return this.#reject(request, forwarder, this.#notOwner(admitted.epoch));
     }
     this.#limit.onAdmitted(++this.#inFlight);
     this.#inFlightBytes += admitted.bytes;
@@ -157,77 +172,77 @@ export class Coordinator implements Desk {
 
   /** The clients of these requests are gone. Whoever forwarded one still waits for it. */
   abandon(now: Instant, requests: ReadonlySet<number>): void {
-    for (const id of this.#operations.numbers()) {
+    for (const id of this.#operations.ids()) {
       const operation = this.#operations.get(id);
-      if (operation === undefined || operation.isAnswered) continue;
-      const { asker, request } = operation.admitted;
-      if (asker === undefined && requests.has(request.id)) operation.abandon(now);
+      if (operation === undefined || operation.hasResponded) continue;
+      const { forwarder, request } = operation.admitted;
+      if (forwarder === undefined && requests.has(request.id)) operation.abandon(now);
     }
   }
 
-  onWritten(now: Instant, from: NodeId, id: number): void {
+  onWriteAck(now: Instant, from: NodeId, id: number): void {
     const operation = this.#operationOf(from, id);
     if (operation === undefined) return;
-    const owner = operation.admitted.holders.indexOf(from);
-    if (owner >= 0) operation.onWritten(now, owner);
-    else operation.onHinted(now, from);
+    const replica = operation.admitted.writeReplicas.indexOf(from);
+    if (replica >= 0) operation.onWriteAck(now, replica);
+    else operation.onHintAck(now, from);
   }
 
-  onSame(now: Instant, from: NodeId, id: number): void {
+  onDigestMatch(now: Instant, from: NodeId, id: number): void {
     const operation = this.#operationOf(from, id);
-    const owner = operation?.admitted.owners.indexOf(from) ?? -1;
-    if (owner >= 0) operation?.onSame(now, owner);
+    const replica = operation?.admitted.replicas.indexOf(from) ?? -1;
+    if (replica >= 0) operation?.onDigestMatch(now, replica);
   }
 
-  onHeld(now: Instant, from: NodeId, id: number, record: Uint8Array): void {
-    const operation = this.#operationOf(from, id);
-    if (operation === undefined) return;
-    const owner = operation.admitted.owners.indexOf(from);
-    if (owner >= 0) operation.onHeld(now, owner, record);
-    else operation.onHeldFor(now, from, record);
-  }
-
-  onRefused(now: Instant, from: NodeId, id: number, reason: Refusal): void {
+  onReadResponse(now: Instant, from: NodeId, id: number, record: Uint8Array): void {
     const operation = this.#operationOf(from, id);
     if (operation === undefined) return;
-    const owner = operation.admitted.holders.indexOf(from);
-    if (owner >= 0) operation.onRefused(now, owner, reason);
-    else operation.onStandInRefused(now, from, reason);
+    const replica = operation.admitted.replicas.indexOf(from);
+    if (replica >= 0) operation.onReadResponse(now, replica, record);
+    else operation.onHintReadResponse(now, from, record);
+  }
+
+  onRejected(now: Instant, from: NodeId, id: number, reason: RejectReason): void {
+    const operation = this.#operationOf(from, id);
+    if (operation === undefined) return;
+    const replica = operation.admitted.writeReplicas.indexOf(from);
+    if (replica >= 0) operation.onRejected(now, replica, reason);
+    else operation.onFallbackRejected(now, from, reason);
   }
 
   onPong(now: Instant, from: NodeId, id: number): void {
     const operation = this.#operationOf(from, id);
-    const owner = operation?.admitted.owners.indexOf(from) ?? -1;
-    if (owner >= 0) operation?.onPong(now, owner);
+    const replica = operation?.admitted.replicas.indexOf(from) ?? -1;
+    if (replica >= 0) operation?.onPong(now, replica);
   }
 
-  onAnswer(now: Instant, from: NodeId, id: number, outcome: Outcome): void {
+  onForwardResponse(now: Instant, from: NodeId, id: number, outcome: Outcome): void {
     const operation = this.#operations.get(id);
-    if (operation === undefined) return this.#dropped(from);
-    operation.onAnswer(now, from, outcome);
+    if (operation === undefined) return this.#dropLateReply(from);
+    operation.onForwardResponse(now, from, outcome);
   }
 
   /** This peer does a request for this node: whether anybody waits for that. */
-  isAskedOf(peer: NodeId, id: number): boolean {
-    return this.#operations.get(id)?.isAskedOf(peer) ?? false;
+  isForwardedTo(peer: NodeId, id: number): boolean {
+    return this.#operations.get(id)?.isForwardedTo(peer) ?? false;
   }
 
-  onWanted(now: Instant, from: NodeId, id: number, isWanted: boolean): void {
+  onPendingCheck(now: Instant, from: NodeId, id: number, isWanted: boolean): void {
     const operation = this.#operations.get(id);
-    if (operation?.admitted.asker === from) operation.onWanted(now, isWanted);
+    if (operation?.admitted.forwarder === from) operation.onPendingCheck(now, isWanted);
   }
 
   /** Everybody who waits for this peer learns that it will not answer. */
   onPeerLost(now: Instant, peer: NodeId): void {
     // What one of them does may close another.
-    for (const id of this.#operations.numbers()) this.#operations.get(id)?.onPeerLost(now, peer);
+    for (const id of this.#operations.ids()) this.#operations.get(id)?.onPeerLost(now, peer);
   }
 
   /** What began in an earlier era knows what others may have forgotten since: it is over. */
-  endBefore(now: Instant, era: number): void {
-    for (const id of this.#operations.numbers()) {
+  abortBefore(now: Instant, gcEpoch: number): void {
+    for (const id of this.#operations.ids()) {
       const operation = this.#operations.get(id);
-      if (operation !== undefined && operation.admitted.era < era) operation.expire(now);
+      if (operation !== undefined && operation.admitted.gcEpoch < gcEpoch) operation.expire(now);
     }
   }
 
@@ -237,23 +252,23 @@ export class Coordinator implements Desk {
    */
   onLayout(now: Instant): void {
     const layout = this.layout();
-    for (const id of this.#operations.numbers()) {
+    for (const id of this.#operations.ids()) {
       const operation = this.#operations.get(id);
       if (operation === undefined) continue;
-      const { place, epoch } = operation.admitted;
-      if (epoch === layout.epochOf(place.partition)) continue;
-      if (operation.isAnswered) operation.dismiss(now);
-      else if (operation.isOutdated) this.#goOn(now, operation);
+      const { rowId, epoch } = operation.admitted;
+      if (epoch === layout.epochOf(rowId.partition)) continue;
+      if (operation.hasResponded) operation.stopWaiting(now);
+      else if (operation.isOutdated) this.#reroute(now, operation);
     }
   }
 
-  beginAnew(now: Instant, id: number): void {
-    this.#goOn(now, this.#operations.get(id)!);
+  restart(now: Instant, id: number): void {
+    this.#reroute(now, this.#operations.get(id)!);
   }
 
-  takeBack(now: Instant, id: number): void {
+  runLocally(now: Instant, id: number): void {
     const { admitted } = this.#operations.take(id)!;
-    const operation = this.#ownOperationFor(now, admitted);
+    const operation = this.#localOperationFor(now, admitted);
     this.#operations.set(id, operation);
     operation.start(now);
   }
@@ -264,54 +279,54 @@ export class Coordinator implements Desk {
     this.#openBytes -= operation.admitted.bytes;
   }
 
-  answered(now: Instant, { startedAt, deadlineAt, bytes }: Begun): void {
+  onResponded(now: Instant, { startedAt, deadlineAt, bytes }: RequestSpan): void {
     this.#inFlight--;
     this.#inFlightBytes -= bytes;
     // What is refused at once says nothing of how long anything takes.
-    if (now > startedAt) this.#limit.onAnswered(now, now - startedAt, deadlineAt - startedAt);
+    if (now > startedAt) this.#limit.onCompleted(now, now - startedAt, deadlineAt - startedAt);
     assert(this.#inFlight >= 0 && this.#inFlightBytes >= 0, "more answers than requests");
   }
 
-  #goOn(now: Instant, before: Operation): void {
-    const { request, bytes, place } = before.admitted;
-    const placed = placeRequest(this.layout(), place.partition, request, this.config);
+  #reroute(now: Instant, before: CoordinatorOperation): void {
+    const { request, bytes, rowId } = before.admitted;
+    const replicaSet = resolveReplicaSet(this.layout(), rowId.partition, request, this.config);
     before.retire(now);
-    if ("kind" in placed) return this.#giveUp(now, before.admitted, placed);
-    const admitted = { ...before.admitted, ...placed, id: this.#operations.next() };
+    if ("kind" in replicaSet) return this.#fail(now, before.admitted, replicaSet);
+    const admitted = { ...before.admitted, ...replicaSet, id: this.#operations.nextId() };
     const operation = before.successor(admitted) ?? this.#operationFor(now, admitted);
     if (operation === undefined) {
-      return this.#giveUp(now, admitted, this.#notOwner(admitted.epoch));
+      return this.#fail(now, admitted, this.#notOwner(admitted.epoch));
     }
     this.#openBytes += bytes;
     this.#operations.set(admitted.id, operation);
     operation.start(now);
   }
 
-  #giveUp(now: Instant, admitted: Admitted, outcome: Failed): void {
-    this.answered(now, admitted);
-    this.#refuse(admitted.request, admitted.asker, outcome);
+  #fail(now: Instant, admitted: AdmittedRequest, outcome: Failed): void {
+    this.onResponded(now, admitted);
+    this.#reject(admitted.request, admitted.forwarder, outcome);
   }
 
   #notOwner(epoch: number): Failed {
     return failed("NOT_OWNER", `${this.self} does not own this key at layout epoch ${epoch}`);
   }
 
-  #operationFor(now: Instant, admitted: Admitted): Operation | undefined {
-    if (!admitted.owners.includes(this.self)) {
+  #operationFor(now: Instant, admitted: AdmittedRequest): CoordinatorOperation | undefined {
+    if (!admitted.replicas.includes(this.self)) {
       return admitted.request.forwarded ? undefined : new ForwardOperation(this, admitted);
     }
-    if (this.#stepsBack(admitted)) return new ForwardOperation(this, admitted);
-    return this.#ownOperationFor(now, admitted);
+    if (this.#shouldForward(admitted)) return new ForwardOperation(this, admitted);
+    return this.#localOperationFor(now, admitted);
   }
 
-  #ownOperationFor(now: Instant, admitted: Admitted): Operation {
+  #localOperationFor(now: Instant, admitted: AdmittedRequest): CoordinatorOperation {
     const { request } = admitted;
     if (request.mode === "cas") return new CasOperation(this, admitted);
     switch (request.operation) {
       case "get":
-      case "look":
+      case "query":
         if (admitted.readNeeded === 1 && this.mayBeBehind(now)) {
-          return new EarlyRead(this, admitted);
+          return new DeferredRead(this, admitted);
         }
         return request.session
           ? new SessionGetOperation(this, admitted)
@@ -320,70 +335,76 @@ export class Coordinator implements Desk {
         return new PutOperation(this, admitted);
       case "delete":
         return new DeleteOperation(this, admitted);
-      case "change":
-        return ChangeRead.isNeeded(admitted)
-          ? new ChangeRead(this, admitted)
-          : new ChangeOperation(this, admitted);
+      case "mutate":
+        return MutationRead.isNeeded(admitted)
+          ? new MutationRead(this, admitted)
+          : new MutateOperation(this, admitted);
     }
   }
 
   /** With a slow disk it leaves what it owns to an owner that is well, unless one has asked it. */
-  #stepsBack({ owners, request }: Admitted): boolean {
+  #shouldForward({ replicas, request }: AdmittedRequest): boolean {
     const { liveness, self } = this;
     if (request.forwarded) return false;
     // One node after the other is quicker than several that meet each other, and knows the others.
-    if (request.mode === "cas" || request.operation === "change") {
-      return owners.find((owner) => owner === self || liveness.isHeard(owner)) !== self;
+    if (request.mode === "cas" || request.operation === "mutate") {
+      return (
+        replicas.find((replica) => replica === self || liveness.isResponsive(replica)) !== self
+      );
     }
     if (!liveness.isDegraded(self)) return false;
-    return owners.some((owner) => {
-      return owner !== self && liveness.isLinked(owner) && liveness.isWell(owner);
+    return replicas.some((replica) => {
+      return replica !== self && liveness.isConnected(replica) && liveness.isHealthy(replica);
     });
   }
 
-  #admit(now: Instant, request: ClientRequest, asker: NodeId | undefined): Admitted | Failed {
+  #admit(
+    now: Instant,
+    request: ClientRequest,
+    forwarder: NodeId | undefined,
+  ): AdmittedRequest | Failed {
     const { key } = request;
-    this.wall.see(request.wallMs);
+    this.wall.observe(request.wallMs);
     const partition = this.layout().partitioner.of(key);
     const bytes = key.length + request.value.length + request.context.length;
-    const problem = this.#overload(bytes) ?? this.#limitBroken(request);
+    const problem = this.#checkOverload(bytes) ?? this.#checkLimits(request);
     if (problem !== undefined) return problem;
-    const placed = placeRequest(this.layout(), partition, request, this.config);
-    if ("kind" in placed) return placed;
+    const replicaSet = resolveReplicaSet(this.layout(), partition, request, this.config);
+    if ("kind" in replicaSet) return replicaSet;
     if (request.mode !== "cas" && this.registers.hasValue(partition, key)) {
-      return mixed(request, "a value of a cas bucket");
+      return modeMismatch(request, "a value of a cas bucket");
     }
     const context = this.#openContext(request);
     if (context !== undefined && "kind" in context) return context;
     const timeoutMs = request.timeoutMs === 0 ? this.config.requestTimeoutMs : request.timeoutMs;
     return {
-      id: this.#operations.next(),
+      id: this.#operations.nextId(),
       request,
-      place: { partition, key },
+      rowId: { partition, key },
       // Field by field: behind a spread every field is added to an object that grows.
-      owners: placed.owners,
-      holders: placed.holders,
-      sides: placed.sides,
-      epoch: placed.epoch,
-      readNeeded: placed.readNeeded,
-      writeNeeded: placed.writeNeeded,
-      readProper: placed.readProper,
-      writeProper: placed.writeProper,
-      era: this.#era(),
+      replicas: replicaSet.replicas,
+      writeReplicas: replicaSet.writeReplicas,
+      quorumSets: replicaSet.quorumSets,
+      epoch: replicaSet.epoch,
+      readNeeded: replicaSet.readNeeded,
+      writeNeeded: replicaSet.writeNeeded,
+      readPrimaries: replicaSet.readPrimaries,
+      writePrimaries: replicaSet.writePrimaries,
+      gcEpoch: this.#gcEpoch(),
       context,
-      asker,
+      forwarder,
       startedAt: now,
       deadlineAt: now + timeoutMs,
       bytes,
     };
   }
 
-  #overload(bytes: number): Failed | undefined {
+  #checkOverload(bytes: number): Failed | undefined {
     const { inFlightMax, inFlightBytesMax } = this.config;
     const { value } = this.#limit;
     if (this.#inFlight >= value) {
-      const most = value === inFlightMax ? `${value}` : `${value} of ${inFlightMax} for now`;
-      const detail = `${this.#inFlight} requests in flight, at most ${most}`;
+      const limitText = value === inFlightMax ? `${value}` : `${value} of ${inFlightMax} for now`;
+      const detail = `${this.#inFlight} requests in flight, at most ${limitText}`;
       return this.#overloaded(detail, value, this.#inFlight);
     }
     const after = this.#inFlightBytes + bytes;
@@ -393,11 +414,11 @@ export class Coordinator implements Desk {
   }
 
   #overloaded(detail: string, needed: number, got: number): Failed {
-    this.#limit.onRefused();
+    this.#limit.onRejected();
     return failed("OVERLOADED", detail, { needed, got, retryAfterMs: this.#limit.retryAfterMs });
   }
 
-  #limitBroken(request: ClientRequest): Failed | undefined {
+  #checkLimits(request: ClientRequest): Failed | undefined {
     const { valueBytesMax, requestTimeoutMsMax } = this.config;
     const { value, timeoutMs } = request;
     if (value.length > valueBytesMax) {
@@ -409,11 +430,11 @@ export class Coordinator implements Desk {
       return failed("INVALID_REQUEST", detail, { needed: requestTimeoutMsMax, got: timeoutMs });
     }
     return request.mode === "cas"
-      ? casBroken(request)
-      : (lifeBroken(request) ?? levelBroken(request));
+      ? checkCasRequest(request)
+      : (checkTtl(request) ?? checkLevels(request));
   }
 
-  #openContext(request: ClientRequest): Context | Failed | undefined {
+  #openContext(request: ClientRequest): CausalContext | Failed | undefined {
     if (request.context.length === 0 || request.mode === "cas") return undefined;
     const { vectorEntriesMax } = this.config;
     const context = openContext(this.secret, request.key, request.context, vectorEntriesMax);
@@ -424,44 +445,44 @@ export class Coordinator implements Desk {
     return failed("CONTEXT_INVALID", detail);
   }
 
-  #refuse(request: ClientRequest, asker: NodeId | undefined, outcome: Failed): void {
+  #reject(request: ClientRequest, forwarder: NodeId | undefined, outcome: Failed): void {
     const { operation, key, traceparent } = request;
-    this.effects.note({
+    this.effects.emit({
       kind: "request-finished",
       operation,
       key,
       outcome: outcome.code,
       elapsedMs: 0,
       needed: 0,
-      owners: 0,
-      isSentOn: false,
+      replicaCount: 0,
+      isForwarded: false,
       traceparent,
     });
-    if (asker === undefined) this.effects.reply(request.id, outcome);
-    else this.effects.send(asker, answer(request.id, outcome));
+    if (forwarder === undefined) this.effects.reply(request.id, outcome);
+    else this.effects.send(forwarder, forwardResponse(request.id, outcome));
   }
 
   /**
    * The operation that an owner's reply belongs to; a reply to nothing, or of nobody, is dropped.
    */
-  #operationOf(from: NodeId, id: number): Operation | undefined {
+  #operationOf(from: NodeId, id: number): CoordinatorOperation | undefined {
     const operation = this.#operations.get(id);
     if (operation !== undefined) {
-      const { holders } = operation.admitted;
-      if (holders.includes(from) || operation.hasStandIn(from)) return operation;
+      const { writeReplicas } = operation.admitted;
+      if (writeReplicas.includes(from) || operation.hasFallback(from)) return operation;
     }
-    this.#dropped(from);
+    this.#dropLateReply(from);
     return undefined;
   }
 
   /** Too late for its operation, but it has spoken. */
-  #dropped(from: NodeId): void {
-    this.liveness.onSpoke(from);
-    this.effects.note({ kind: "message-dropped", from, reason: "unknown-id" });
+  #dropLateReply(from: NodeId): void {
+    this.liveness.onLateResponse(from);
+    this.effects.emit({ kind: "message-dropped", from, reason: "unknown-id" });
   }
 }
 
-function lifeBroken({ operation, ttlMs }: ClientRequest): Failed | undefined {
+function checkTtl({ operation, ttlMs }: ClientRequest): Failed | undefined {
   if (ttlMs === 0) return undefined;
   if (operation !== "put") {
     return failed("INVALID_REQUEST", `ttlMs ${ttlMs} with a ${operation}: only a value expires`);
@@ -472,7 +493,7 @@ function lifeBroken({ operation, ttlMs }: ClientRequest): Failed | undefined {
 }
 
 /** All four, also those that this operation does not look at: a forwarded request carries them. */
-function levelBroken(request: ClientRequest): Failed | undefined {
+function checkLevels(request: ClientRequest): Failed | undefined {
   for (const name of ["r", "w", "pr", "pw"] as const) {
     const level = request[name];
     if (typeof level === "string" || (Number.isInteger(level) && level >= 1)) continue;

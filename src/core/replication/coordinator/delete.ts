@@ -9,219 +9,224 @@
  * the own row alone would leave standing what this node happened to miss.
  */
 import type { Instant } from "../../base/instant.ts";
-import { type Context, contains } from "../../model/causality/context.ts";
-import { resetsBy } from "../../model/causality/count.ts";
+import { type CausalContext, contains } from "../../model/causality/context.ts";
+import { resetsFor } from "../../model/causality/counter.ts";
 import { encodeRecord } from "../../model/causality/record-codec.ts";
-import { deleteDelta, EMPTY_RECORD, Record } from "../../model/causality/record.ts";
-import { isOver } from "../../model/causality/register.ts";
+import { deleteDelta, EMPTY_RECORD, CausalRecord } from "../../model/causality/record.ts";
+import { isDead } from "../../model/causality/register.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
-import type { Refusal } from "../../protocol/messages.ts";
+import type { RejectReason } from "../../protocol/messages.ts";
 import { type Outcome, failed } from "../../protocol/outcomes.ts";
 import { DAMAGED } from "../../storage/engine.ts";
-import type { Desk } from "./desk.ts";
-import { Gather } from "./gather.ts";
-import { Operation, type Admitted } from "./operation.ts";
-import { Spread } from "./spread.ts";
+import type { CoordinatorEnv } from "./env.ts";
+import { QuorumRead } from "./quorum-read.ts";
+import { CoordinatorOperation, type AdmittedRequest } from "./operation.ts";
+import { QuorumWrite } from "./quorum-write.ts";
 
-export class DeleteOperation extends Operation {
-  readonly #gather: Gather;
-  readonly #spread: Spread;
-  #isSpreading = false;
+export class DeleteOperation extends CoordinatorOperation {
+  readonly #quorumRead: QuorumRead;
+  readonly #quorumWrite: QuorumWrite;
+  #isWriting = false;
   #existed = false;
-  #delta: Record = EMPTY_RECORD;
+  #delta: CausalRecord = EMPTY_RECORD;
   /** It began when others owned the key. */
-  readonly #isGoingOn: boolean;
+  readonly #isResumed: boolean;
 
-  constructor(desk: Desk, admitted: Admitted, before?: DeleteOperation) {
-    super(desk, admitted);
-    this.#gather = new Gather(desk, admitted);
-    this.#spread = new Spread(desk, admitted);
-    this.#isGoingOn = before !== undefined;
+  constructor(env: CoordinatorEnv, admitted: AdmittedRequest, before?: DeleteOperation) {
+    super(env, admitted);
+    this.#quorumRead = new QuorumRead(env, admitted);
+    this.#quorumWrite = new QuorumWrite(env, admitted);
+    this.#isResumed = before !== undefined;
     if (before === undefined) return;
     this.#delta = before.#delta;
     this.#existed = before.#existed;
   }
 
   start(now: Instant): void {
-    const { admitted, desk } = this;
-    const reachable = Spread.reachable(desk, admitted);
-    if (reachable < admitted.writeNeeded && !this.#isGoingOn) {
-      const numbers = { needed: admitted.writeNeeded, got: reachable };
+    const { admitted, env } = this;
+    const reachable = QuorumWrite.reachable(env, admitted);
+    if (reachable < admitted.writeNeeded && !this.#isResumed) {
+      const counts = { needed: admitted.writeNeeded, got: reachable };
       const detail = "too few nodes can be reached; nothing was deleted";
-      this.answerWith(now, failed("QUORUM_NOT_MET", detail, numbers));
+      this.respond(now, failed("QUORUM_NOT_MET", detail, counts));
       return this.close(now);
     }
-    if (this.#isGoingOn || admitted.context !== undefined) {
-      const standInAt = now + desk.config.standInAfterMs;
-      desk.deadlines.set(this.deadline, Math.min(standInAt, admitted.deadlineAt));
-      return this.#spreadOver(now, admitted.context ?? this.#delta.context);
+    if (this.#isResumed || admitted.context !== undefined) {
+      const fallbackAt = now + env.config.fallbackDelayMs;
+      env.deadlines.set(this.deadline, Math.min(fallbackAt, admitted.deadlineAt));
+      return this.#writeTombstone(now, admitted.context ?? this.#delta.context);
     }
-    desk.deadlines.set(
+    env.deadlines.set(
       this.deadline,
-      Math.min(now + desk.config.spareAfterMs, admitted.deadlineAt),
+      Math.min(now + env.config.speculativeReadDelayMs, admitted.deadlineAt),
     );
-    this.#gather.start(now);
+    this.#quorumRead.start(now);
     this.#proceed(now);
   }
 
-  override successor(admitted: Admitted): Operation | undefined {
-    return this.#isSpreading ? new DeleteOperation(this.desk, admitted, this) : undefined;
+  override successor(admitted: AdmittedRequest): CoordinatorOperation | undefined {
+    return this.#isWriting ? new DeleteOperation(this.env, admitted, this) : undefined;
   }
 
-  override onWritten(now: Instant, owner: number): void {
-    this.#spread.onWritten(now, owner);
+  override onWriteAck(now: Instant, replica: number): void {
+    this.#quorumWrite.onWriteAck(now, replica);
     this.#proceed(now);
   }
 
-  override onSame(now: Instant, owner: number): void {
-    this.#gather.onSame(now, owner);
+  override onDigestMatch(now: Instant, replica: number): void {
+    this.#quorumRead.onDigestMatch(now, replica);
     this.#proceed(now);
   }
 
-  override onHeld(now: Instant, owner: number, record: Uint8Array): void {
-    this.#gather.onHeld(now, owner, record);
+  override onReadResponse(now: Instant, replica: number, record: Uint8Array): void {
+    this.#quorumRead.onReadResponse(now, replica, record);
     this.#proceed(now);
   }
 
-  override onRefused(now: Instant, owner: number, reason: Refusal): void {
-    if (this.#isSpreading) this.#spread.onRefused(now, owner);
-    else this.#gather.onRefused(now, owner, reason);
+  override onRejected(now: Instant, replica: number, reason: RejectReason): void {
+    if (this.#isWriting) this.#quorumWrite.onRejected(now, replica);
+    else this.#quorumRead.onRejected(now, replica, reason);
     this.#proceed(now);
   }
 
-  onLost(now: Instant, owner: number): void {
-    if (this.#isSpreading) this.#spread.onLost(now, owner);
-    else this.#gather.onLost(now, owner);
+  onLost(now: Instant, replica: number): void {
+    if (this.#isWriting) this.#quorumWrite.onLost(now, replica);
+    else this.#quorumRead.onLost(now, replica);
     this.#proceed(now);
   }
 
-  override hasStandIn(node: NodeId): boolean {
-    return this.#isSpreading ? this.#spread.hasStandIn(node) : this.#gather.hasStandIn(node);
+  override hasFallback(node: NodeId): boolean {
+    return this.#isWriting
+      ? this.#quorumWrite.hasFallback(node)
+      : this.#quorumRead.hasFallback(node);
   }
 
-  override onHinted(now: Instant, node: NodeId): void {
-    if (this.#isSpreading) this.#spread.onHinted(node);
+  override onHintAck(now: Instant, node: NodeId): void {
+    if (this.#isWriting) this.#quorumWrite.onHintAck(node);
     this.#proceed(now);
   }
 
   /** Also when it comes late: that something is kept does not say that the deletion is. */
-  override onHeldFor(now: Instant, node: NodeId, record: Uint8Array): void {
-    if (!this.#isSpreading) this.#gather.onHeldFor(now, node, record);
+  override onHintReadResponse(now: Instant, node: NodeId, record: Uint8Array): void {
+    if (!this.#isWriting) this.#quorumRead.onHintReadResponse(now, node, record);
     this.#proceed(now);
   }
 
   /** That nothing is kept is an answer to the reading, which may be over. */
-  override onStandInRefused(now: Instant, node: NodeId, reason: Refusal): void {
-    if (this.#isSpreading && reason === "not-owner") return;
-    super.onStandInRefused(now, node, reason);
+  override onFallbackRejected(now: Instant, node: NodeId, reason: RejectReason): void {
+    if (this.#isWriting && reason === "not-owner") return;
+    super.onFallbackRejected(now, node, reason);
   }
 
-  override onStandInLost(now: Instant, node: NodeId): void {
-    if (this.#isSpreading) this.#spread.onStandInLost(now, node);
-    else this.#gather.onStandInLost(now, node);
+  override onFallbackLost(now: Instant, node: NodeId): void {
+    if (this.#isWriting) this.#quorumWrite.onFallbackLost(now, node);
+    else this.#quorumRead.onFallbackLost(now, node);
     this.#proceed(now);
   }
 
   onDeadline(now: Instant): void {
     const { deadlineAt, startedAt } = this.admitted;
     if (now < deadlineAt) {
-      const standInAt = startedAt + this.desk.config.standInAfterMs;
-      const isTimeForStandIns = now >= standInAt;
-      const againAt = isTimeForStandIns ? now + this.desk.config.standInAfterMs : standInAt;
-      const nextAt = this.isAnswered ? deadlineAt : Math.min(againAt, deadlineAt);
-      this.desk.deadlines.set(this.deadline, nextAt);
-      if (this.isAnswered) return;
-      if (!this.#isSpreading) this.#gather.askSpares(now);
-      else if (isTimeForStandIns) this.#spread.replaceSilent(now);
+      const fallbackAt = startedAt + this.env.config.fallbackDelayMs;
+      const isTimeForFallbacks = now >= fallbackAt;
+      const retryAt = isTimeForFallbacks ? now + this.env.config.fallbackDelayMs : fallbackAt;
+      const nextAt = this.hasResponded ? deadlineAt : Math.min(retryAt, deadlineAt);
+      this.env.deadlines.set(this.deadline, nextAt);
+      if (this.hasResponded) return;
+      if (!this.#isWriting) this.#quorumRead.speculate(now);
+      else if (isTimeForFallbacks) this.#quorumWrite.replaceUnresponsive(now);
       return this.#proceed(now);
     }
     this.expire(now);
   }
 
   expire(now: Instant): void {
-    if (!this.isAnswered) this.answerWith(now, this.#failure("owners did not answer in time"));
+    if (!this.hasResponded) this.respond(now, this.#failure("owners did not answer in time"));
     this.close(now);
   }
 
   override abandon(now: Instant): void {
-    if (this.#isSpreading) return;
-    this.answerWith(now, this.#failure("its client is gone"));
+    if (this.#isWriting) return;
+    this.respond(now, this.#failure("its client is gone"));
     this.#proceed(now);
   }
 
-  protected override giveUpOnSilent(now: Instant): void {
-    this.#gather.giveUpOnSilent(now);
-    this.#spread.giveUpOnSilent(now);
+  protected override abandonPending(now: Instant): void {
+    this.#quorumRead.abandonPending(now);
+    this.#quorumWrite.abandonPending(now);
   }
 
   #proceed(now: Instant): void {
     if (this.isClosed) return;
-    if (!this.isAnswered && !this.#isSpreading) this.#proceedGathering(now);
-    if (!this.isAnswered && this.#isSpreading) this.#proceedSpreading(now);
-    if (!this.isAnswered || this.isClosed) return;
-    if (this.#isSpreading) return this.linger(now, this.#spread.tally.isComplete);
-    if (this.#gather.tally.isImpossible && this.#gather.isComplete) this.#gather.settleUnmet();
-    this.linger(now, this.#gather.isComplete);
+    if (!this.hasResponded && !this.#isWriting) this.#proceedReading(now);
+    if (!this.hasResponded && this.#isWriting) this.#proceedWriting(now);
+    if (!this.hasResponded || this.isClosed) return;
+    if (this.#isWriting) return this.linger(now, this.#quorumWrite.tracker.isComplete);
+    if (this.#quorumRead.tracker.isImpossible && this.#quorumRead.isComplete) {
+      this.#quorumRead.repairWithoutQuorum();
+    }
+    this.linger(now, this.#quorumRead.isComplete);
   }
 
-  #proceedGathering(now: Instant): void {
-    const { tally } = this.#gather;
-    if (tally.isMet) {
-      const merged = this.#gather.merged();
+  #proceedReading(now: Instant): void {
+    const { tracker } = this.#quorumRead;
+    if (tracker.isMet) {
+      const merged = this.#quorumRead.merged();
       // Also over a tombstone: that a deletion was seen somewhere does not mean that W owners hold
       // it.
-      if (merged.context.length > 0) return this.#spreadOver(now, merged.context);
-      this.answerWith(now, this.#deleted(this.#gather.heldMask()));
-    } else if (tally.isImpossible) {
-      this.answerWith(now, this.#failure("too few owners can be reached"));
+      if (merged.context.length > 0) return this.#writeTombstone(now, merged.context);
+      this.respond(now, this.#deleted(this.#quorumRead.upToDateMask()));
+    } else if (tracker.isImpossible) {
+      this.respond(now, this.#failure("too few owners can be reached"));
     }
   }
 
-  #spreadOver(now: Instant, covered: Context): void {
-    this.#isSpreading = true;
-    if (!this.#isGoingOn) this.#find(covered);
+  #writeTombstone(now: Instant, covered: CausalContext): void {
+    this.#isWriting = true;
+    if (!this.#isResumed) this.#buildDelta(covered);
     const bytes = encodeRecord(this.#delta);
-    this.#spread.storeOwn({ record: this.#delta, bytes });
-    this.#spread.start(now, bytes);
+    this.#quorumWrite.storeLocal({ record: this.#delta, bytes });
+    this.#quorumWrite.start(now, bytes);
     this.#proceed(now);
   }
 
   /** What there is to delete. */
-  #find(covered: Context): void {
-    const deleted = this.#seen().dots.filter((dot) => contains(covered, dot, dot.n));
-    this.#existed = deleted.length > 0 && !isOver(new Record(covered, deleted), this.desk.wall.ms);
-    this.#delta = deleteDelta(covered, resetsBy(deleted));
+  #buildDelta(covered: CausalContext): void {
+    const deleted = this.#observed().dots.filter((dot) => contains(covered, dot, dot.n));
+    this.#existed =
+      deleted.length > 0 && !isDead(new CausalRecord(covered, deleted), this.env.wall.ms);
+    this.#delta = deleteDelta(covered, resetsFor(deleted));
   }
 
   /** What the deletion may have found: the joined answers, or with a context just the own row. */
-  #seen(): Record {
-    if (this.admitted.context === undefined) return this.#gather.merged();
-    const { partition, key } = this.admitted.place;
-    const row = this.desk.replica.load(partition, key);
+  #observed(): CausalRecord {
+    if (this.admitted.context === undefined) return this.#quorumRead.merged();
+    const { partition, key } = this.admitted.rowId;
+    const row = this.env.localReplica.load(partition, key);
     return row === DAMAGED ? EMPTY_RECORD : row.record;
   }
 
-  #proceedSpreading(now: Instant): void {
-    const { tally } = this.#spread;
-    if (tally.isMet) this.answerWith(now, this.#deleted(tally.yes));
-    else if (tally.isImpossible) {
-      this.answerWith(
+  #proceedWriting(now: Instant): void {
+    const { tracker } = this.#quorumWrite;
+    if (tracker.isMet) this.respond(now, this.#deleted(tracker.acked));
+    else if (tracker.isImpossible) {
+      this.respond(
         now,
         this.#failure("too few owners stored it: others were lost meanwhile, or have no room"),
       );
     }
   }
 
-  #deleted(held: number): Outcome {
-    const tally = this.#isSpreading ? this.#spread.tally : this.#gather.tally;
+  #deleted(stored: number): Outcome {
+    const tracker = this.#isWriting ? this.#quorumWrite.tracker : this.#quorumRead.tracker;
     const context = this.seal(this.#delta.context);
-    const receipt = this.receipt(tally, held, 0);
+    const receipt = this.receipt(tracker, stored, 0);
     return { kind: "deleted", existed: this.#existed, context, receipt };
   }
 
   #failure(detail: string): Outcome {
-    const { needed, got } = this.#isSpreading ? this.#spread.tally : this.#gather.tally;
-    return failed(this.#isSpreading ? "OUTCOME_UNKNOWN" : "QUORUM_NOT_MET", detail, {
+    const { needed, got } = this.#isWriting ? this.#quorumWrite.tracker : this.#quorumRead.tracker;
+    return failed(this.#isWriting ? "OUTCOME_UNKNOWN" : "QUORUM_NOT_MET", detail, {
       needed,
       got,
     });

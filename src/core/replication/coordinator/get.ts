@@ -14,84 +14,84 @@
  */
 import type { Instant } from "../../base/instant.ts";
 import { encodeRecord } from "../../model/causality/record-codec.ts";
-import type { Record } from "../../model/causality/record.ts";
+import type { CausalRecord } from "../../model/causality/record.ts";
 import { siblingsOf } from "../../model/causality/register.ts";
-import { decodeLook, partsOf } from "../../model/crdt/look.ts";
-import { wrongShape } from "../../model/crdt/shape.ts";
+import { decodeQuery, selectParts } from "../../model/crdt/query.ts";
+import { checkDataType } from "../../model/crdt/data-type.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
-import type { Refusal } from "../../protocol/messages.ts";
+import type { RejectReason } from "../../protocol/messages.ts";
 import { type Outcome, failed } from "../../protocol/outcomes.ts";
-import type { Desk } from "./desk.ts";
-import { Gather } from "./gather.ts";
-import { Operation, type Admitted } from "./operation.ts";
+import type { CoordinatorEnv } from "./env.ts";
+import { QuorumRead } from "./quorum-read.ts";
+import { CoordinatorOperation, type AdmittedRequest } from "./operation.ts";
 
 /** However quick the owners are, so long is no reason to ask another. */
-const HEDGE_AFTER_MS_MIN = 1;
+const HEDGE_DELAY_MS_MIN = 1;
 
-export class GetOperation extends Operation {
-  protected readonly gather: Gather;
+export class GetOperation extends CoordinatorOperation {
+  protected readonly quorumRead: QuorumRead;
 
-  constructor(desk: Desk, admitted: Admitted) {
-    super(desk, admitted);
-    this.gather = new Gather(desk, admitted);
+  constructor(env: CoordinatorEnv, admitted: AdmittedRequest) {
+    super(env, admitted);
+    this.quorumRead = new QuorumRead(env, admitted);
   }
 
   start(now: Instant): void {
-    const { desk, admitted } = this;
-    desk.hedges.earn();
-    this.gather.start(now);
-    desk.deadlines.set(
+    const { env, admitted } = this;
+    env.hedges.deposit();
+    this.quorumRead.start(now);
+    env.deadlines.set(
       this.deadline,
-      Math.min(now + this.#firstWaveAfterMs(), admitted.deadlineAt),
+      Math.min(now + this.#firstSpeculationMs(), admitted.deadlineAt),
     );
     this.proceed(now);
   }
 
-  override onSame(now: Instant, owner: number): void {
-    this.gather.onSame(now, owner);
+  override onDigestMatch(now: Instant, replica: number): void {
+    this.quorumRead.onDigestMatch(now, replica);
     this.proceed(now);
   }
 
-  override onHeld(now: Instant, owner: number, record: Uint8Array): void {
-    this.gather.onHeld(now, owner, record);
+  override onReadResponse(now: Instant, replica: number, record: Uint8Array): void {
+    this.quorumRead.onReadResponse(now, replica, record);
     this.proceed(now);
   }
 
-  override onRefused(now: Instant, owner: number, reason: Refusal): void {
-    this.gather.onRefused(now, owner, reason);
+  override onRejected(now: Instant, replica: number, reason: RejectReason): void {
+    this.quorumRead.onRejected(now, replica, reason);
     this.proceed(now);
   }
 
-  onLost(now: Instant, owner: number): void {
-    this.gather.onLost(now, owner);
+  onLost(now: Instant, replica: number): void {
+    this.quorumRead.onLost(now, replica);
     this.proceed(now);
   }
 
-  override hasStandIn(node: NodeId): boolean {
-    return this.gather.hasStandIn(node);
+  override hasFallback(node: NodeId): boolean {
+    return this.quorumRead.hasFallback(node);
   }
 
-  override onHeldFor(now: Instant, node: NodeId, record: Uint8Array): void {
-    this.gather.onHeldFor(now, node, record);
+  override onHintReadResponse(now: Instant, node: NodeId, record: Uint8Array): void {
+    this.quorumRead.onHintReadResponse(now, node, record);
     this.proceed(now);
   }
 
-  override onStandInLost(now: Instant, node: NodeId): void {
-    this.gather.onStandInLost(now, node);
+  override onFallbackLost(now: Instant, node: NodeId): void {
+    this.quorumRead.onFallbackLost(now, node);
     this.proceed(now);
   }
 
   onDeadline(now: Instant): void {
     const { deadlineAt } = this.admitted;
-    if (now < deadlineAt && this.isAnswered) {
-      return this.desk.deadlines.set(this.deadline, deadlineAt);
+    if (now < deadlineAt && this.hasResponded) {
+      return this.env.deadlines.set(this.deadline, deadlineAt);
     }
-    if (now < deadlineAt) return this.onWave(now);
+    if (now < deadlineAt) return this.onSpeculationDue(now);
     this.expire(now);
   }
 
   expire(now: Instant): void {
-    if (!this.isAnswered) this.fail(now, "owners did not answer in time");
+    if (!this.hasResponded) this.fail(now, "owners did not answer in time");
     this.close(now);
   }
 
@@ -100,68 +100,71 @@ export class GetOperation extends Operation {
     this.proceed(now);
   }
 
-  protected override giveUpOnSilent(now: Instant): void {
-    this.gather.giveUpOnSilent(now);
+  protected override abandonPending(now: Instant): void {
+    this.quorumRead.abandonPending(now);
   }
 
   /** The asked owners are silent: one more is asked, and later everybody. */
-  protected onWave(now: Instant): void {
-    const { desk, admitted } = this;
-    const spareAt = admitted.startedAt + desk.config.spareAfterMs;
-    const isTimeForAll = now >= spareAt;
-    const nextAt = isTimeForAll ? admitted.deadlineAt : Math.min(spareAt, admitted.deadlineAt);
-    desk.deadlines.set(this.deadline, nextAt);
-    if (isTimeForAll) this.gather.askSpares(now);
-    else if (!desk.isBusy) this.gather.hedge(now);
+  protected onSpeculationDue(now: Instant): void {
+    const { env, admitted } = this;
+    const speculateAt = admitted.startedAt + env.config.speculativeReadDelayMs;
+    const isTimeForAll = now >= speculateAt;
+    const nextAt = isTimeForAll ? admitted.deadlineAt : Math.min(speculateAt, admitted.deadlineAt);
+    env.deadlines.set(this.deadline, nextAt);
+    if (isTimeForAll) this.quorumRead.speculate(now);
+    else if (!env.isBusy) this.quorumRead.hedge(now);
   }
 
   protected proceed(now: Instant): void {
-    const { tally } = this.gather;
-    if (!this.isAnswered) {
-      if (tally.isMet) this.onQuorum(now);
-      else if (tally.isImpossible) this.fail(now, "too few owners can be reached");
+    const { tracker } = this.quorumRead;
+    if (!this.hasResponded) {
+      if (tracker.isMet) this.onQuorum(now);
+      else if (tracker.isImpossible) this.fail(now, "too few owners can be reached");
     }
-    if (!this.isAnswered) return;
-    if (tally.isImpossible && this.gather.isComplete) this.gather.settleUnmet();
+    if (!this.hasResponded) return;
+    if (tracker.isImpossible && this.quorumRead.isComplete) this.quorumRead.repairWithoutQuorum();
     this.linger(now, this.isComplete);
   }
 
   /** Enough owners have answered. */
   protected onQuorum(now: Instant): void {
-    this.succeed(now, this.gather.merged(), this.gather.heldMask());
+    this.succeed(now, this.quorumRead.merged(), this.quorumRead.upToDateMask());
   }
 
   protected get isComplete(): boolean {
-    return this.gather.isComplete;
+    return this.quorumRead.isComplete;
   }
 
   /** `held` are the owners that hold exactly this record, as bits. */
-  protected succeed(now: Instant, record: Record, held: number): void {
-    const isLook = this.admitted.request.operation === "look";
-    this.answerWith(now, isLook ? this.#shown(record, held) : this.#found(record, held));
-    this.gather.settle(now, 0);
+  protected succeed(now: Instant, record: CausalRecord, stored: number): void {
+    const isQuery = this.admitted.request.operation === "query";
+    this.respond(
+      now,
+      isQuery ? this.#partsOutcome(record, stored) : this.#valueOutcome(record, stored),
+    );
+    this.quorumRead.startReadRepair(now, 0);
   }
 
   /** The parts that were asked for, as they are kept: who asked makes of them what they show. */
-  #shown(record: Record, held: number): Outcome {
-    const look = decodeLook(this.admitted.request.value);
-    if (look === undefined) return failed("INVALID_REQUEST", "the value names no parts");
-    const wallMs = this.desk.wall.ms;
-    const problem = wrongShape(record, look.shape, wallMs);
+  #partsOutcome(record: CausalRecord, stored: number): Outcome {
+    const query = decodeQuery(this.admitted.request.value);
+    if (query === undefined) return failed("INVALID_REQUEST", "the value names no parts");
+    const wallMs = this.env.wall.ms;
+    const problem = checkDataType(record, query.dataType, wallMs);
     if (problem !== undefined) return failed("WRONG_TYPE", problem);
-    const receipt = this.receipt(this.gather.tally, held, 0);
-    const parts = encodeRecord(partsOf(record, look.paths, wallMs));
-    return { kind: "shown", parts, context: this.seal(record.context), receipt };
+    const receipt = this.receipt(this.quorumRead.tracker, stored, 0);
+    const parts = encodeRecord(selectParts(record, query.paths, wallMs));
+    return { kind: "parts", parts, context: this.seal(record.context), receipt };
   }
 
-  #found(record: Record, held: number): Outcome {
-    const all = siblingsOf(record, this.desk.wall.ms);
+  #valueOutcome(record: CausalRecord, stored: number): Outcome {
+    const all = siblingsOf(record, this.env.wall.ms);
     const siblings = this.admitted.request.mode === "lww" ? all.slice(0, 1) : all;
     const context = this.seal(record.context);
-    const receipt = this.receipt(this.gather.tally, held, siblings.length);
+    const receipt = this.receipt(this.quorumRead.tracker, stored, siblings.length);
     if (siblings.length > 1) {
-      const { key } = this.admitted.place;
-      this.desk.effects.note({ kind: "siblings-seen", key, count: siblings.length });
+      const { key } = this.admitted.rowId;
+      this.env.effects.emit({ kind: "siblings-seen", key, count: siblings.length });
     }
     return siblings.length === 0
       ? { kind: "not-found", context, receipt }
@@ -169,15 +172,18 @@ export class GetOperation extends Operation {
   }
 
   protected fail(now: Instant, detail: string): void {
-    const { needed, got } = this.gather.tally;
-    this.answerWith(now, failed("QUORUM_NOT_MET", detail, { needed, got }));
+    const { needed, got } = this.quorumRead.tracker;
+    this.respond(now, failed("QUORUM_NOT_MET", detail, { needed, got }));
   }
 
   /** When to look whether somebody else should be asked. */
-  #firstWaveAfterMs(): number {
-    const { desk } = this;
-    const { spareAfterMs } = desk.config;
-    if (desk.hedges.isOff) return spareAfterMs;
-    return Math.min(Math.max(this.gather.usualMaxMs(), HEDGE_AFTER_MS_MIN), spareAfterMs);
+  #firstSpeculationMs(): number {
+    const { env } = this;
+    const { speculativeReadDelayMs } = env.config;
+    if (env.hedges.isDisabled) return speculativeReadDelayMs;
+    return Math.min(
+      Math.max(this.quorumRead.usualMaxMs(), HEDGE_DELAY_MS_MIN),
+      speculativeReadDelayMs,
+    );
   }
 }

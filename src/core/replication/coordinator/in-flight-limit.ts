@@ -20,16 +20,16 @@ import type { Instant } from "../../base/instant.ts";
 const WINDOW_MS = 100;
 const BEST_PERIOD_MS = 10_000;
 /** Fewer answers than this say nothing of what is usual. */
-const ANSWERS_MIN = 8;
-const LATE_TIMES = 4;
-const LATE_SHARE = 1 / 2;
-const LESS = 0.75;
-const MORE_SHARE = 1 / 8;
+const SAMPLES_MIN = 8;
+const SLOW_FACTOR = 4;
+const SLOW_TIMEOUT_RATIO = 1 / 2;
+const DECREASE_FACTOR = 0.75;
+const INCREASE_RATIO = 1 / 8;
 const FLOOR = 32;
 const RETRY_MS_MIN = 5;
 const RETRY_MS_MAX = 1_000;
 /** What a client is told before anything was answered. */
-const LATENCY_MS_FIRST = 20;
+const LATENCY_MS_INITIAL = 20;
 
 export class InFlightLimit {
   /** Whole requests. */
@@ -37,13 +37,13 @@ export class InFlightLimit {
   readonly #max: number;
   readonly #floor: number;
   #windowEndsAt: Instant = 0;
-  #answers = 0;
+  #samples = 0;
   #sumMs = 0;
   /** Of the time that each had, what it took. */
-  #sumShares = 0;
+  #sumRatios = 0;
   #peak = 0;
-  #refused = 0;
-  #meanMs = LATENCY_MS_FIRST;
+  #rejected = 0;
+  #meanMs = LATENCY_MS_INITIAL;
   #bestMs = Infinity;
   #bestMsBefore = Infinity;
   #periodEndsAt: Instant = 0;
@@ -60,15 +60,15 @@ export class InFlightLimit {
   }
 
   /** After so long, of so long that the request had. */
-  onAnswered(now: Instant, elapsedMs: number, limitMs: number): void {
-    if (now >= this.#windowEndsAt) this.#turn(now);
-    this.#answers++;
+  onCompleted(now: Instant, elapsedMs: number, limitMs: number): void {
+    if (now >= this.#windowEndsAt) this.#closeWindow(now);
+    this.#samples++;
     this.#sumMs += elapsedMs;
-    this.#sumShares += elapsedMs / limitMs;
+    this.#sumRatios += elapsedMs / limitMs;
   }
 
-  onRefused(): void {
-    this.#refused++;
+  onRejected(): void {
+    this.#rejected++;
   }
 
   /**
@@ -76,7 +76,7 @@ export class InFlightLimit {
    * was refused before in this window comes first.
    */
   get retryAfterMs(): number {
-    const ms = Math.ceil(this.#meanMs * (1 + this.#refused / this.value));
+    const ms = Math.ceil(this.#meanMs * (1 + this.#rejected / this.value));
     return Math.min(Math.max(ms, RETRY_MS_MIN), RETRY_MS_MAX);
   }
 
@@ -90,15 +90,15 @@ export class InFlightLimit {
     return Math.min(this.#bestMs, this.#bestMsBefore);
   }
 
-  #turn(now: Instant): void {
-    const answers = this.#answers;
-    if (answers > 0) this.#judge(this.#sumMs / answers, this.#sumShares / answers);
+  #closeWindow(now: Instant): void {
+    const samples = this.#samples;
+    if (samples > 0) this.#adjust(this.#sumMs / samples, this.#sumRatios / samples);
     this.#windowEndsAt = now + WINDOW_MS;
-    this.#answers = 0;
+    this.#samples = 0;
     this.#sumMs = 0;
-    this.#sumShares = 0;
+    this.#sumRatios = 0;
     this.#peak = 0;
-    this.#refused = 0;
+    this.#rejected = 0;
     if (now < this.#periodEndsAt) return;
     const isLong = now >= this.#periodEndsAt + BEST_PERIOD_MS;
     this.#bestMsBefore = isLong ? Infinity : this.#bestMs;
@@ -106,15 +106,15 @@ export class InFlightLimit {
     this.#periodEndsAt = now + BEST_PERIOD_MS;
   }
 
-  #judge(meanMs: number, meanShare: number): void {
+  #adjust(meanMs: number, meanRatio: number): void {
     this.#meanMs = meanMs;
-    const isLate = meanShare > LATE_SHARE && meanMs > LATE_TIMES * this.bestMs;
-    if (this.#answers >= ANSWERS_MIN) this.#bestMs = Math.min(this.#bestMs, meanMs);
-    if (isLate) {
+    const isSlow = meanRatio > SLOW_TIMEOUT_RATIO && meanMs > SLOW_FACTOR * this.bestMs;
+    if (this.#samples >= SAMPLES_MIN) this.#bestMs = Math.min(this.#bestMs, meanMs);
+    if (isSlow) {
       const used = Math.min(this.value, Math.max(this.#peak, this.#floor));
-      this.value = Math.max(this.#floor, Math.floor(used * LESS));
+      this.value = Math.max(this.#floor, Math.floor(used * DECREASE_FACTOR));
     } else if (this.#peak * 2 > this.value) {
-      this.value = Math.min(this.#max, this.value + Math.ceil(this.value * MORE_SHARE));
+      this.value = Math.min(this.#max, this.value + Math.ceil(this.value * INCREASE_RATIO));
     }
   }
 }

@@ -7,70 +7,75 @@
  * feeds read repair and still tells how fast they are. The answer is given exactly once.
  */
 import { assert } from "../../base/assert.ts";
-import { Deadline, type Timed } from "../../base/deadlines.ts";
+import { Deadline, type DeadlineTarget } from "../../base/deadlines.ts";
 import type { Instant } from "../../base/instant.ts";
-import type { Context } from "../../model/causality/context.ts";
+import type { CausalContext } from "../../model/causality/context.ts";
 import { sealContext } from "../../model/causality/sealed-context.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
-import { type Refusal, answer } from "../../protocol/messages.ts";
-import type { Outcome, Receipt } from "../../protocol/outcomes.ts";
-import { type ClientRequest, onlyReads } from "../../protocol/requests.ts";
-import type { Desk, Place } from "./desk.ts";
-import { type Side, Tally } from "./quorum.ts";
+import { type RejectReason, forwardResponse } from "../../protocol/messages.ts";
+import type { Outcome, CoreReceipt } from "../../protocol/outcomes.ts";
+import { type ClientRequest, isReadOnly } from "../../protocol/requests.ts";
+import type { CoordinatorEnv, RowId } from "./env.ts";
+import { type QuorumSet, QuorumTracker } from "./quorum.ts";
 
 /** A request as admitted: validated numbers in place of words, and who wants the answer. */
-export interface Admitted {
+export interface AdmittedRequest {
   readonly id: number;
   readonly request: ClientRequest;
-  readonly place: Place;
+  readonly rowId: RowId;
   /** They are asked, and coordinate. */
-  readonly owners: readonly NodeId[];
+  readonly replicas: readonly NodeId[];
   /** The owners, and behind them who else must hold what is written while the partition moves. */
-  readonly holders: readonly NodeId[];
+  readonly writeReplicas: readonly NodeId[];
   /** Of a partition on the move: the two sets that must each hold it. */
-  readonly sides: readonly Side[] | undefined;
+  readonly quorumSets: readonly QuorumSet[] | undefined;
   /** Epoch of the partition that they are of. */
   readonly epoch: number;
   /** In which it began: what it sends bears that one. */
-  readonly era: number;
+  readonly gcEpoch: number;
   /** Owners that must answer the reading part and hold the writing part. */
   readonly readNeeded: number;
   readonly writeNeeded: number;
-  /** Of those, owners proper: nobody may stand in for them. */
-  readonly readProper: number;
-  readonly writeProper: number;
-  readonly context: Context | undefined;
+  /** Of those, owners primaries: nobody may stand in for them. */
+  readonly readPrimaries: number;
+  readonly writePrimaries: number;
+  readonly context: CausalContext | undefined;
   /** The peer that forwarded the request; undefined when it came through this node's own door. */
-  readonly asker: NodeId | undefined;
+  readonly forwarder: NodeId | undefined;
   readonly startedAt: Instant;
   readonly deadlineAt: Instant;
   readonly bytes: number;
 }
 
 /** Who of the holders has the write. */
-export function writeTally({ holders, writeNeeded, writeProper, sides }: Admitted): Tally {
-  return new Tally(holders.length, writeNeeded, writeProper, sides);
+export function writeTracker({
+  writeReplicas,
+  writeNeeded,
+  writePrimaries,
+  quorumSets,
+}: AdmittedRequest): QuorumTracker {
+  return new QuorumTracker(writeReplicas.length, writeNeeded, writePrimaries, quorumSets);
 }
 
 /** Owners without whom it cannot be answered: to read, or to hold what it writes. */
-export function neededBy({ request, readNeeded, writeNeeded }: Admitted): number {
-  return onlyReads(request.operation) ? readNeeded : writeNeeded;
+export function requiredReplicas({ request, readNeeded, writeNeeded }: AdmittedRequest): number {
+  return isReadOnly(request.operation) ? readNeeded : writeNeeded;
 }
 
 /** What is left of its time, in whole milliseconds, as messages carry it. */
-export function remainingMs({ deadlineAt }: Admitted, now: Instant): number {
+export function remainingMs({ deadlineAt }: AdmittedRequest, now: Instant): number {
   return Math.max(0, Math.ceil(deadlineAt - now));
 }
 
-export abstract class Operation implements Timed {
-  readonly admitted: Admitted;
-  protected readonly desk: Desk;
+export abstract class CoordinatorOperation implements DeadlineTarget {
+  readonly admitted: AdmittedRequest;
+  protected readonly env: CoordinatorEnv;
   protected readonly deadline: Deadline;
-  #isAnswered = false;
+  #hasResponded = false;
   #isClosed = false;
 
-  constructor(desk: Desk, admitted: Admitted) {
-    this.desk = desk;
+  constructor(env: CoordinatorEnv, admitted: AdmittedRequest) {
+    this.env = env;
     this.admitted = admitted;
     this.deadline = new Deadline(this);
   }
@@ -80,9 +85,9 @@ export abstract class Operation implements Timed {
   /** Its time is over: it is answered, if it is not yet, and nobody is waited for any longer. */
   abstract expire(now: Instant): void;
   /** Nobody is waited for any longer: a silence so far counts as an answer that took this long. */
-  protected abstract giveUpOnSilent(now: Instant): void;
+  protected abstract abandonPending(now: Instant): void;
   /** The connection to an owner ended, or its answer will not come. */
-  abstract onLost(now: Instant, owner: number): void;
+  abstract onLost(now: Instant, replica: number): void;
 
   /**
    * Nobody waits for the answer any more. A write that was sent goes on, since owners may hold it;
@@ -90,48 +95,48 @@ export abstract class Operation implements Timed {
    */
   abandon(_now: Instant): void {}
 
-  onWritten(_now: Instant, _owner: number): void {}
-  onSame(_now: Instant, _owner: number): void {}
-  onHeld(_now: Instant, _owner: number, _record: Uint8Array): void {}
-  onRefused(now: Instant, owner: number, _reason: Refusal): void {
-    this.onLost(now, owner);
+  onWriteAck(_now: Instant, _owner: number): void {}
+  onDigestMatch(_now: Instant, _owner: number): void {}
+  onReadResponse(_now: Instant, _owner: number, _record: Uint8Array): void {}
+  onRejected(now: Instant, replica: number, _reason: RejectReason): void {
+    this.onLost(now, replica);
   }
   onPong(_now: Instant, _owner: number): void {}
-  onAnswer(_now: Instant, _from: NodeId, _outcome: Outcome): void {}
+  onForwardResponse(_now: Instant, _from: NodeId, _outcome: Outcome): void {}
 
   /** It was sent on to this node, and somebody waits for its answer still. */
-  isAskedOf(_node: NodeId): boolean {
+  isForwardedTo(_node: NodeId): boolean {
     return false;
   }
   /** Whether somebody waits for what this node does for another one. */
-  onWanted(_now: Instant, _isWanted: boolean): void {}
+  onPendingCheck(_now: Instant, _isWanted: boolean): void {}
 
   /** This node was asked to stand in for an owner, and has not said anything yet. */
-  hasStandIn(_node: NodeId): boolean {
+  hasFallback(_node: NodeId): boolean {
     return false;
   }
   /** It keeps the write for that owner. */
-  onHinted(_now: Instant, _node: NodeId): void {}
+  onHintAck(_now: Instant, _node: NodeId): void {}
   /** What it keeps for that owner. */
-  onHeldFor(_now: Instant, _node: NodeId, _record: Uint8Array): void {}
-  onStandInRefused(now: Instant, node: NodeId, _reason: Refusal): void {
-    this.desk.liveness.onSpoke(node);
-    this.onStandInLost(now, node);
+  onHintReadResponse(_now: Instant, _node: NodeId, _record: Uint8Array): void {}
+  onFallbackRejected(now: Instant, node: NodeId, _reason: RejectReason): void {
+    this.env.liveness.onLateResponse(node);
+    this.onFallbackLost(now, node);
   }
   /** It keeps nothing, or will not say. */
-  onStandInLost(_now: Instant, _node: NodeId): void {}
+  onFallbackLost(_now: Instant, _node: NodeId): void {}
 
   onPeerLost(now: Instant, peer: NodeId): void {
-    const owner = this.admitted.holders.indexOf(peer);
-    if (owner >= 0) return this.onLost(now, owner);
-    if (this.hasStandIn(peer)) this.onStandInLost(now, peer);
+    const replica = this.admitted.writeReplicas.indexOf(peer);
+    if (replica >= 0) return this.onLost(now, replica);
+    if (this.hasFallback(peer)) this.onFallbackLost(now, peer);
   }
 
-  get isAnswered(): boolean {
-    return this.#isAnswered;
+  get hasResponded(): boolean {
+    return this.#hasResponded;
   }
 
-  protected get isSentOn(): boolean {
+  protected get isForwarded(): boolean {
     return false;
   }
 
@@ -143,25 +148,25 @@ export abstract class Operation implements Timed {
     return remainingMs(this.admitted, now);
   }
 
-  protected answerWith(now: Instant, outcome: Outcome): void {
-    assert(!this.#isAnswered, "request {} answered twice", this.admitted.id);
-    this.#isAnswered = true;
-    const { asker, request, startedAt, owners } = this.admitted;
-    const { effects } = this.desk;
-    this.desk.answered(now, this.admitted);
-    effects.note({
+  protected respond(now: Instant, outcome: Outcome): void {
+    assert(!this.#hasResponded, "request {} answered twice", this.admitted.id);
+    this.#hasResponded = true;
+    const { forwarder, request, startedAt, replicas } = this.admitted;
+    const { effects } = this.env;
+    this.env.onResponded(now, this.admitted);
+    effects.emit({
       kind: "request-finished",
       operation: request.operation,
       key: request.key,
       outcome: outcome.kind === "failed" ? outcome.code : outcome.kind,
       elapsedMs: now - startedAt,
-      needed: neededBy(this.admitted),
-      owners: owners.length,
-      isSentOn: this.isSentOn,
+      needed: requiredReplicas(this.admitted),
+      replicaCount: replicas.length,
+      isForwarded: this.isForwarded,
       traceparent: request.traceparent,
     });
-    if (asker === undefined) effects.reply(request.id, outcome);
-    else effects.send(asker, answer(request.id, outcome));
+    if (forwarder === undefined) effects.reply(request.id, outcome);
+    else effects.send(forwarder, forwardResponse(request.id, outcome));
   }
 
   /** Whoever was asked does not listen to it any more, once the layout is another one. */
@@ -173,50 +178,50 @@ export abstract class Operation implements Timed {
    * The partition has come to other owners or another stage, and this is not answered yet: what is
    * to go on there in its place. Nothing, when it may begin anew as it came.
    */
-  successor(_admitted: Admitted): Operation | undefined {
+  successor(_admitted: AdmittedRequest): CoordinatorOperation | undefined {
     return undefined;
   }
 
   /** Another one goes on in its place, and will answer. */
   retire(now: Instant): void {
-    assert(!this.#isAnswered, "request {} was answered and needs no successor", this.admitted.id);
-    this.#isAnswered = true;
+    assert(!this.#hasResponded, "request {} was answered and needs no successor", this.admitted.id);
+    this.#hasResponded = true;
     this.close(now);
   }
 
   /** Answered: nobody is waited for any longer. */
-  dismiss(now: Instant): void {
+  stopWaiting(now: Instant): void {
     this.close(now);
   }
 
   protected close(now: Instant): void {
     if (this.#isClosed) return;
-    assert(this.#isAnswered, "request {} closed without an answer", this.admitted.id);
+    assert(this.#hasResponded, "request {} closed without an answer", this.admitted.id);
     this.#isClosed = true;
-    this.giveUpOnSilent(now);
-    this.desk.deadlines.cancel(this.deadline);
-    this.desk.close(this.admitted.id);
+    this.abandonPending(now);
+    this.env.deadlines.cancel(this.deadline);
+    this.env.close(this.admitted.id);
   }
 
   /**
    * Answered: stay for the late ones, unless everybody has spoken or the desk is full of waiting.
    */
   protected linger(now: Instant, isComplete: boolean): void {
-    if (isComplete || this.desk.isCrowded) this.close(now);
+    if (isComplete || this.env.hasTooManyOpen) this.close(now);
   }
 
-  protected seal(context: Context): Uint8Array {
-    return sealContext(this.desk.secret, this.admitted.place.key, context);
+  protected seal(context: CausalContext): Uint8Array {
+    return sealContext(this.env.secret, this.admitted.rowId.key, context);
   }
 
-  protected receipt(tally: Tally, held: number, siblings: number): Receipt {
+  protected receipt(tracker: QuorumTracker, stored: number, siblings: number): CoreReceipt {
     return {
-      coordinator: this.desk.self,
+      coordinator: this.env.self,
       epoch: this.admitted.epoch,
-      needed: tally.needed,
-      answered: tally.yes,
-      held,
-      hinted: tally.stoodIn,
+      needed: tracker.needed,
+      answered: tracker.acked,
+      stored,
+      hinted: tracker.hinted,
       siblings,
     };
   }

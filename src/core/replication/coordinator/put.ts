@@ -13,146 +13,163 @@
 import { unreachable } from "../../base/assert.ts";
 import type { Instant } from "../../base/instant.ts";
 import type { Actor } from "../../model/causality/actor.ts";
-import { type Context, contains, EMPTY_CONTEXT, joinContexts } from "../../model/causality/context.ts";
-import { resetsOfOthers } from "../../model/causality/count.ts";
-import { type Dot, type Record, EXPIRING, putDelta, REGISTER } from "../../model/causality/record.ts";
-import { expiringPayload, nextTime, registerPayload, remainder, withExpired } from "../../model/causality/register.ts";
+import {
+  type CausalContext,
+  contains,
+  EMPTY_CONTEXT,
+  joinContexts,
+} from "../../model/causality/context.ts";
+import { resetsForOtherActors } from "../../model/causality/counter.ts";
+import {
+  type Dot,
+  type CausalRecord,
+  EXPIRING,
+  putDelta,
+  REGISTER,
+} from "../../model/causality/record.ts";
+import {
+  expiringPayload,
+  nextTime,
+  registerPayload,
+  survivingSiblings,
+  withExpired,
+} from "../../model/causality/register.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
-import type { Refusal } from "../../protocol/messages.ts";
-import { type Failed, type Outcome, type Receipt, failed } from "../../protocol/outcomes.ts";
+import type { RejectReason } from "../../protocol/messages.ts";
+import { type Failed, type Outcome, type CoreReceipt, failed } from "../../protocol/outcomes.ts";
 import type { BucketMode } from "../../protocol/requests.ts";
 import { DAMAGED } from "../../storage/engine.ts";
-import type { Desk, EncodedRecord, OwnRow } from "./desk.ts";
-import { Operation, type Admitted } from "./operation.ts";
-import { Spread } from "./spread.ts";
+import type { CoordinatorEnv, EncodedRecord, LocalRow } from "./env.ts";
+import { CoordinatorOperation, type AdmittedRequest } from "./operation.ts";
+import { QuorumWrite } from "./quorum-write.ts";
 
-export class PutOperation extends Operation {
-  readonly #spread: Spread;
+export class PutOperation extends CoordinatorOperation {
+  readonly #quorumWrite: QuorumWrite;
   /** The dot with what it covers, once it is minted. */
   #delta: EncodedRecord | undefined;
 
   /** `delta`: of a put that began when others owned the key. */
-  constructor(desk: Desk, admitted: Admitted, delta?: EncodedRecord) {
-    super(desk, admitted);
-    this.#spread = new Spread(desk, admitted);
+  constructor(env: CoordinatorEnv, admitted: AdmittedRequest, delta?: EncodedRecord) {
+    super(env, admitted);
+    this.#quorumWrite = new QuorumWrite(env, admitted);
     this.#delta = delta;
   }
 
   start(now: Instant): void {
-    const refusal =
-      this.#delta === undefined ? this.#mintAndSpread(now) : this.#spreadOn(now, this.#delta);
-    if (refusal !== undefined) {
-      this.answerWith(now, refusal);
+    const rejection =
+      this.#delta === undefined ? this.#mintAndReplicate(now) : this.#resumeWrite(now, this.#delta);
+    if (rejection !== undefined) {
+      this.respond(now, rejection);
       return this.close(now);
     }
     const { deadlineAt } = this.admitted;
-    const standInAt = now + this.desk.config.standInAfterMs;
-    this.desk.deadlines.set(this.deadline, Math.min(standInAt, deadlineAt));
+    const fallbackAt = now + this.env.config.fallbackDelayMs;
+    this.env.deadlines.set(this.deadline, Math.min(fallbackAt, deadlineAt));
     this.#proceed(now);
   }
 
-  override successor(admitted: Admitted): Operation | undefined {
+  override successor(admitted: AdmittedRequest): CoordinatorOperation | undefined {
     const delta = this.#delta;
-    return delta === undefined ? undefined : this.goingOn(admitted, delta);
+    return delta === undefined ? undefined : this.resumeWith(admitted, delta);
   }
 
-  protected goingOn(admitted: Admitted, delta: EncodedRecord): Operation {
-    return new PutOperation(this.desk, admitted, delta);
+  protected resumeWith(admitted: AdmittedRequest, delta: EncodedRecord): CoordinatorOperation {
+    return new PutOperation(this.env, admitted, delta);
   }
 
-  override onWritten(now: Instant, owner: number): void {
-    this.#spread.onWritten(now, owner);
+  override onWriteAck(now: Instant, replica: number): void {
+    this.#quorumWrite.onWriteAck(now, replica);
     this.#proceed(now);
   }
 
-  override onRefused(now: Instant, owner: number, _reason: Refusal): void {
-    this.#spread.onRefused(now, owner);
+  override onRejected(now: Instant, replica: number, _reason: RejectReason): void {
+    this.#quorumWrite.onRejected(now, replica);
     this.#proceed(now);
   }
 
-  onLost(now: Instant, owner: number): void {
-    this.#spread.onLost(now, owner);
+  onLost(now: Instant, replica: number): void {
+    this.#quorumWrite.onLost(now, replica);
     this.#proceed(now);
   }
 
-  override hasStandIn(node: NodeId): boolean {
-    return this.#spread.hasStandIn(node);
+  override hasFallback(node: NodeId): boolean {
+    return this.#quorumWrite.hasFallback(node);
   }
 
-  override onHinted(now: Instant, node: NodeId): void {
-    this.#spread.onHinted(node);
+  override onHintAck(now: Instant, node: NodeId): void {
+    this.#quorumWrite.onHintAck(node);
     this.#proceed(now);
   }
 
-  override onStandInLost(now: Instant, node: NodeId): void {
-    this.#spread.onStandInLost(now, node);
+  override onFallbackLost(now: Instant, node: NodeId): void {
+    this.#quorumWrite.onFallbackLost(now, node);
     this.#proceed(now);
   }
 
   onDeadline(now: Instant): void {
     const { deadlineAt } = this.admitted;
     if (now < deadlineAt) {
-      const againAt = this.isAnswered ? deadlineAt : now + this.desk.config.standInAfterMs;
-      this.desk.deadlines.set(this.deadline, Math.min(againAt, deadlineAt));
-      if (!this.isAnswered) this.#spread.replaceSilent(now);
+      const retryAt = this.hasResponded ? deadlineAt : now + this.env.config.fallbackDelayMs;
+      this.env.deadlines.set(this.deadline, Math.min(retryAt, deadlineAt));
+      if (!this.hasResponded) this.#quorumWrite.replaceUnresponsive(now);
       return this.#proceed(now);
     }
     this.expire(now);
   }
 
   expire(now: Instant): void {
-    if (!this.isAnswered) this.#unknown(now, "owners did not confirm in time");
+    if (!this.hasResponded) this.#unknown(now, "owners did not confirm in time");
     this.close(now);
   }
 
-  protected override giveUpOnSilent(now: Instant): void {
-    this.#spread.giveUpOnSilent(now);
+  protected override abandonPending(now: Instant): void {
+    this.#quorumWrite.abandonPending(now);
   }
 
-  #mintAndSpread(now: Instant): Outcome | undefined {
-    const { desk, admitted } = this;
-    const { place, writeNeeded } = admitted;
-    const reachable = Spread.reachable(desk, admitted);
+  #mintAndReplicate(now: Instant): Outcome | undefined {
+    const { env, admitted } = this;
+    const { rowId, writeNeeded } = admitted;
+    const reachable = QuorumWrite.reachable(env, admitted);
     if (reachable < writeNeeded) {
-      const numbers = { needed: writeNeeded, got: reachable };
-      return failed("QUORUM_NOT_MET", "too few nodes can be reached; nothing was written", numbers);
+      const counts = { needed: writeNeeded, got: reachable };
+      return failed("QUORUM_NOT_MET", "too few nodes can be reached; nothing was written", counts);
     }
-    const row = desk.replica.load(place.partition, place.key);
+    const row = env.localReplica.load(rowId.partition, rowId.key);
     if (row === DAMAGED) {
-      return failed("DAMAGED", `the row of this key at ${desk.self} is unreadable`);
+      return failed("DAMAGED", `the row of this key at ${env.self} is unreadable`);
     }
-    const delta = this.deltaOver(row);
+    const delta = this.buildDelta(row);
     if ("kind" in delta) return delta;
     for (const { high, low, epoch, n } of delta.dots) {
-      desk.effects.note({ kind: "dot-minted", key: place.key, high, low, epoch, n });
+      env.effects.emit({ kind: "dot-minted", key: rowId.key, high, low, epoch, n });
     }
-    const waiting = { to: desk.self, id: admitted.id };
-    const bytes = desk.replica.storeOwn(place, row, delta, waiting);
+    const waiter = { to: env.self, id: admitted.id };
+    const bytes = env.localReplica.storeLocal(rowId, row, delta, waiter);
     this.#delta = { record: delta, bytes };
-    this.#spread.start(now, bytes);
+    this.#quorumWrite.start(now, bytes);
     return undefined;
   }
 
   /** What is written over the own row, with a dot of its own; or the answer, when nothing is. */
-  deltaOver(row: OwnRow): Record | Outcome {
+  buildDelta(row: LocalRow): CausalRecord | Outcome {
     const { request, context } = this.admitted;
     const covered = withExpired(
       coveredBy(request.mode, row.record, context),
       row.record,
       this.wallMs,
     );
-    const refusal = this.#tooMuch(row.record, covered);
-    if (refusal !== undefined) return refusal;
+    const rejection = this.#checkSiblingLimits(row.record, covered);
+    if (rejection !== undefined) return rejection;
     const next = this.nextDot(row);
     if ("kind" in next) return next;
     const replaced = row.record.dots.filter((dot) => contains(covered, dot, dot.n));
     // Field by field: to spread them took a tenth of a coordinator's time.
     const { high, low, epoch, n } = next;
-    const { kind, payload } = this.#valueAfter(row);
+    const { kind, payload } = this.#dotPayload(row);
     return putDelta(
       covered,
       { high, low, epoch, n, kind, path: "", payload },
-      resetsOfOthers(row.record, replaced, next),
+      resetsForOtherActors(row.record, replaced, next),
     );
   }
 
@@ -161,29 +178,29 @@ export class PutOperation extends Operation {
    * expired, may be.
    */
   protected get wallMs(): number {
-    return Math.min(this.desk.wall.ms, this.admitted.request.wallMs);
+    return Math.min(this.env.wall.ms, this.admitted.request.wallMs);
   }
 
-  protected nextDot(row: OwnRow): (Actor & { readonly n: number }) | Failed {
-    const { desk, admitted } = this;
-    const next = desk.replica.nextDot(admitted.place.key, row, admitted.context);
-    const { high, low } = desk.identity;
+  protected nextDot(row: LocalRow): (Actor & { readonly n: number }) | Failed {
+    const { env, admitted } = this;
+    const next = env.localReplica.nextDot(admitted.rowId.key, row, admitted.context);
+    const { high, low } = env.identity;
     if (next !== undefined) return { high, low, epoch: next.epoch, n: next.n };
-    const detail = `${desk.self} can hand out no dot: no epoch is leased, or its disk is full`;
+    const detail = `${env.self} can hand out no dot: no epoch is leased, or its disk is full`;
     return failed("OVERLOADED", detail, { retryAfterMs: 50 });
   }
 
-  protected answerStored(now: Instant, context: Uint8Array, receipt: Receipt): void {
-    this.answerWith(now, { kind: "stored", context, receipt });
+  protected respondStored(now: Instant, context: Uint8Array, receipt: CoreReceipt): void {
+    this.respond(now, { kind: "stored", context, receipt });
   }
 
   /** The dot is out already: nothing of it may be refused any more. */
-  #spreadOn(now: Instant, delta: EncodedRecord): undefined {
-    this.#spread.storeOwn(delta);
-    this.#spread.start(now, delta.bytes);
+  #resumeWrite(now: Instant, delta: EncodedRecord): undefined {
+    this.#quorumWrite.storeLocal(delta);
+    this.#quorumWrite.start(now, delta.bytes);
   }
 
-  #valueAfter({ record }: OwnRow): Pick<Dot, "kind" | "payload"> {
+  #dotPayload({ record }: LocalRow): Pick<Dot, "kind" | "payload"> {
     const { value, ttlMs, wallMs } = this.admitted.request;
     const time = nextTime(record, wallMs);
     if (ttlMs === 0) return { kind: REGISTER, payload: registerPayload(time, value) };
@@ -194,9 +211,9 @@ export class PutOperation extends Operation {
    * The siblings that the put would leave together; replication is never refused, so it is refused
    * here.
    */
-  #tooMuch(current: Record, covered: Context): Outcome | undefined {
-    const { siblingsMax, recordBytesMax } = this.desk.config;
-    const left = remainder(current, covered);
+  #checkSiblingLimits(current: CausalRecord, covered: CausalContext): Outcome | undefined {
+    const { siblingsMax, recordBytesMax } = this.env.config;
+    const left = survivingSiblings(current, covered);
     const count = left.count + 1;
     const bytes = left.bytes + this.admitted.request.value.length;
     if (count <= siblingsMax && bytes <= recordBytesMax) return undefined;
@@ -213,33 +230,33 @@ export class PutOperation extends Operation {
   }
 
   #proceed(now: Instant): void {
-    const { tally } = this.#spread;
-    if (!this.isAnswered) {
+    const { tracker } = this.#quorumWrite;
+    if (!this.hasResponded) {
       const lost = "too few owners stored it: others were lost meanwhile, or have no room";
-      if (tally.isMet) this.#succeed(now);
-      else if (tally.isImpossible) this.#unknown(now, lost);
+      if (tracker.isMet) this.#succeed(now);
+      else if (tracker.isImpossible) this.#unknown(now, lost);
     }
-    if (this.isAnswered) this.linger(now, tally.isComplete);
+    if (this.hasResponded) this.linger(now, tracker.isComplete);
   }
 
   #succeed(now: Instant): void {
-    const { tally } = this.#spread;
+    const { tracker } = this.#quorumWrite;
     const context = this.seal(this.#delta!.record.context);
-    this.answerStored(now, context, this.receipt(tally, tally.yes, 1));
+    this.respondStored(now, context, this.receipt(tracker, tracker.acked, 1));
   }
 
   #unknown(now: Instant, detail: string): void {
-    const { needed, got } = this.#spread.tally;
-    this.answerWith(now, failed("OUTCOME_UNKNOWN", detail, { needed, got }));
+    const { needed, got } = this.#quorumWrite.tracker;
+    this.respond(now, failed("OUTCOME_UNKNOWN", detail, { needed, got }));
   }
 }
 
 /** What a put replaces of `current`, and of what others may hold. */
 export function coveredBy(
   mode: BucketMode,
-  current: Record,
-  context: Context | undefined,
-): Context {
+  current: CausalRecord,
+  context: CausalContext | undefined,
+): CausalContext {
   switch (mode) {
     case "overwrite":
       return context ?? current.context;

@@ -22,111 +22,118 @@ import { assert } from "../../base/assert.ts";
 import type { Level } from "../../protocol/requests.ts";
 
 /** A set of owners as bits, and how many of it are needed. */
-export interface Side {
+export interface QuorumSet {
   readonly mask: number;
   readonly needed: number;
-  readonly proper: number;
+  readonly primaries: number;
 }
 
-export class Tally {
-  readonly owners: number;
+export class QuorumTracker {
+  readonly replicaCount: number;
   readonly needed: number;
   /** Of those, owners proper. */
-  readonly proper: number;
+  readonly primaries: number;
   /** Bit i is the i-th owner of the preference list. */
-  yes = 0;
-  no = 0;
+  acked = 0;
+  failed = 0;
   /** Owners for whom another node said yes, and for whom one has been asked. */
-  stoodIn = 0;
-  awaited = 0;
+  hinted = 0;
+  awaitingFallback = 0;
   /** Of a partition on the move: the owners proper, and those of the other set. */
-  readonly #sides: readonly Side[] | undefined;
+  readonly #quorumSets: readonly QuorumSet[] | undefined;
 
-  constructor(owners: number, needed: number, proper = 1, sides?: readonly Side[]) {
-    assert(owners >= 1 && owners <= 31, "{} owners do not fit a tally", owners);
-    assert(needed >= 1 && needed <= owners, "needed {} of {} owners", needed, owners);
-    assert(proper <= needed, "{} owners proper of {}", proper, needed);
-    this.owners = owners;
+  constructor(
+    replicaCount: number,
+    needed: number,
+    primaries = 1,
+    quorumSets?: readonly QuorumSet[],
+  ) {
+    assert(replicaCount >= 1 && replicaCount <= 31, "{} owners do not fit a tally", replicaCount);
+    assert(needed >= 1 && needed <= replicaCount, "needed {} of {} owners", needed, replicaCount);
+    assert(primaries <= needed, "{} owners proper of {}", primaries, needed);
+    this.replicaCount = replicaCount;
     this.needed = needed;
-    this.proper = proper;
-    this.#sides = sides;
+    this.primaries = primaries;
+    this.#quorumSets = quorumSets;
   }
 
-  accept(owner: number): void {
-    this.yes |= 1 << owner;
-    this.no &= ~(1 << owner);
+  accept(replica: number): void {
+    this.acked |= 1 << replica;
+    this.failed &= ~(1 << replica);
   }
 
-  reject(owner: number): void {
-    if ((this.yes & (1 << owner)) === 0) this.no |= 1 << owner;
+  reject(replica: number): void {
+    if ((this.acked & (1 << replica)) === 0) this.failed |= 1 << replica;
   }
 
   /** Somebody was asked in place of this owner. */
-  expect(owner: number): void {
-    this.awaited |= 1 << owner;
+  expectFallback(replica: number): void {
+    this.awaitingFallback |= 1 << replica;
   }
 
-  standIn(owner: number): void {
-    this.awaited &= ~(1 << owner);
-    this.stoodIn |= 1 << owner;
+  acceptFallback(replica: number): void {
+    this.awaitingFallback &= ~(1 << replica);
+    this.hinted |= 1 << replica;
   }
 
   /** Nobody stands in for this owner any more. */
-  forsake(owner: number): void {
-    this.awaited &= ~(1 << owner);
+  cancelFallback(replica: number): void {
+    this.awaitingFallback &= ~(1 << replica);
   }
 
   /** On the move: of the set that lacks most. */
   get got(): number {
-    const held = this.yes | this.stoodIn;
-    if (this.#sides === undefined) return bitCount(held);
-    const lacking = this.#sides.map(({ mask, needed }) => needed - bitCount(held & mask));
+    const counted = this.acked | this.hinted;
+    if (this.#quorumSets === undefined) return bitCount(counted);
+    const lacking = this.#quorumSets.map(({ mask, needed }) => needed - bitCount(counted & mask));
     return this.needed - Math.max(...lacking);
   }
 
   get isMet(): boolean {
-    if (this.#sides !== undefined) return this.#sides.every((side) => this.#isSideMet(side));
+    if (this.#quorumSets !== undefined) {
+      return this.#quorumSets.every((quorumSet) => this.#isSetMet(quorumSet));
+    }
     if (this.got < this.needed) return false;
-    return this.stoodIn === 0 || bitCount(this.yes) >= this.proper;
+    return this.hinted === 0 || bitCount(this.acked) >= this.primaries;
   }
 
   get isImpossible(): boolean {
-    const lost = this.no & ~(this.stoodIn | this.awaited);
-    if (this.#sides !== undefined) {
-      return this.#sides.some(({ mask, needed, proper }) => {
-        return bitCount(mask & ~lost) < needed || bitCount(mask & ~this.no) < proper;
+    const lost = this.failed & ~(this.hinted | this.awaitingFallback);
+    if (this.#quorumSets !== undefined) {
+      return this.#quorumSets.some(({ mask, needed, primaries }) => {
+        return bitCount(mask & ~lost) < needed || bitCount(mask & ~this.failed) < primaries;
       });
     }
-    if (this.owners - bitCount(lost) < this.needed) return true;
-    return this.owners - bitCount(this.no) < this.proper;
+    if (this.replicaCount - bitCount(lost) < this.needed) return true;
+    return this.replicaCount - bitCount(this.failed) < this.primaries;
   }
 
   /** Every owner has said something, and so has everybody who stands in. */
   get isComplete(): boolean {
-    return this.awaited === 0 && bitCount(this.yes | this.no) === this.owners;
+    return this.awaitingFallback === 0 && bitCount(this.acked | this.failed) === this.replicaCount;
   }
 
   /** Somebody was asked to stand in for this owner, and neither of them has said anything. */
-  isAwaited(owner: number): boolean {
-    return (this.awaited & ~this.yes & (1 << owner)) !== 0;
+  isAwaitingFallback(replica: number): boolean {
+    return (this.awaitingFallback & ~this.acked & (1 << replica)) !== 0;
   }
 
-  isSilent(owner: number): boolean {
-    return ((this.yes | this.no) & (1 << owner)) === 0;
+  isPending(replica: number): boolean {
+    return ((this.acked | this.failed) & (1 << replica)) === 0;
   }
 
-  #isSideMet({ mask, needed, proper }: Side): boolean {
-    if (bitCount((this.yes | this.stoodIn) & mask) < needed) return false;
-    return (this.stoodIn & mask) === 0 || bitCount(this.yes & mask) >= proper;
+  #isSetMet({ mask, needed, primaries }: QuorumSet): boolean {
+    if (bitCount((this.acked | this.hinted) & mask) < needed) return false;
+    return (this.hinted & mask) === 0 || bitCount(this.acked & mask) >= primaries;
   }
 }
 
 /** How many owners a level means, or undefined when there are not that many. */
-export function levelCount(level: Exclude<Level, "default">, owners: number): number | undefined {
+export function levelCount(level: Exclude<Level, "default">, replicas: number): number | undefined {
   if (level === "one") return 1;
-  if (level === "quorum") return (owners >> 1) + 1;
-  if (level === "all") return owners;
-  return Number.isInteger(level) && level >= 1 && level <= owners ? level : undefined;
+  if (level === "quorum") return (replicas >> 1) + 1;
+  if (level === "all") return replicas;
+  return Number.isInteger(level) && level >= 1 && level <= replicas ? level : undefined;
 }
 
 export function bitCount(mask: number): number {

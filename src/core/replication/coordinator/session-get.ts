@@ -14,58 +14,61 @@
  * stands as long as no owner stops; what is written back is durable.
  */
 import type { Instant } from "../../base/instant.ts";
-import type { Refusal } from "../../protocol/messages.ts";
+import { encodeRecord } from "../../model/causality/record-codec.ts";
+import type { CausalRecord } from "../../model/causality/record.ts";
+import { write, type RejectReason } from "../../protocol/messages.ts";
 import { failed } from "../../protocol/outcomes.ts";
+import type { CoordinatorEnv, EncodedRecord } from "./env.ts";
 import { GetOperation } from "./get.ts";
-import { bitCount } from "./quorum.ts";
-import { WriteBack } from "./write-back.ts";
+import { type AdmittedRequest, remainingMs, writeTracker } from "./operation.ts";
+import { type QuorumTracker, bitCount } from "./quorum.ts";
 
 export class SessionGetOperation extends GetOperation {
   #writeBack: WriteBack | undefined = undefined;
 
-  override onWritten(now: Instant, owner: number): void {
-    this.#writeBack?.onWritten(now, owner);
+  override onWriteAck(now: Instant, replica: number): void {
+    this.#writeBack?.onWriteAck(now, replica);
     this.proceed(now);
   }
 
   /** One number stands for both questions: what is asked last is answered last. */
-  override onRefused(now: Instant, owner: number, reason: Refusal): void {
-    if (this.#writeBack === undefined || this.gather.isAwaited(owner)) {
-      return super.onRefused(now, owner, reason);
+  override onRejected(now: Instant, replica: number, reason: RejectReason): void {
+    if (this.#writeBack === undefined || this.quorumRead.isAwaited(replica)) {
+      return super.onRejected(now, replica, reason);
     }
-    this.#writeBack.onRefused(now, owner);
+    this.#writeBack.onRejected(now, replica);
     this.proceed(now);
   }
 
-  override onLost(now: Instant, owner: number): void {
-    this.#writeBack?.onLost(now, owner);
-    super.onLost(now, owner);
+  override onLost(now: Instant, replica: number): void {
+    this.#writeBack?.onLost(now, replica);
+    super.onLost(now, replica);
   }
 
-  protected override giveUpOnSilent(now: Instant): void {
-    this.#writeBack?.giveUpOnSilent(now);
-    super.giveUpOnSilent(now);
+  protected override abandonPending(now: Instant): void {
+    this.#writeBack?.abandonPending(now);
+    super.abandonPending(now);
   }
 
-  protected override onWave(now: Instant): void {
-    if (this.#writeBack === undefined) return super.onWave(now);
-    this.desk.deadlines.set(this.deadline, this.admitted.deadlineAt);
-    this.#writeBack.tellOthers(now);
+  protected override onSpeculationDue(now: Instant): void {
+    if (this.#writeBack === undefined) return super.onSpeculationDue(now);
+    this.env.deadlines.set(this.deadline, this.admitted.deadlineAt);
+    this.#writeBack.sendToOthers(now);
     this.proceed(now);
   }
 
   protected override onQuorum(now: Instant): void {
-    const writeBack = (this.#writeBack ??= this.#begin(now));
-    if (writeBack === undefined || this.isAnswered) return;
-    const { tally, record } = writeBack;
-    if (tally.isMet) this.succeed(now, record, tally.yes);
-    else if (tally.isImpossible) this.fail(now, "too few owners can hold what was read");
+    const writeBack = (this.#writeBack ??= this.#startWriteBack(now));
+    if (writeBack === undefined || this.hasResponded) return;
+    const { tracker, record } = writeBack;
+    if (tracker.isMet) this.succeed(now, record, tracker.acked);
+    else if (tracker.isImpossible) this.fail(now, "too few owners can hold what was read");
   }
 
   protected override fail(now: Instant, detail: string): void {
     if (this.#writeBack === undefined) return super.fail(now, detail);
-    const { needed, got } = this.#writeBack.tally;
-    this.answerWith(now, failed("QUORUM_NOT_MET", detail, { needed, got }));
+    const { needed, got } = this.#writeBack.tracker;
+    this.respond(now, failed("QUORUM_NOT_MET", detail, { needed, got }));
   }
 
   protected override get isComplete(): boolean {
@@ -73,22 +76,136 @@ export class SessionGetOperation extends GetOperation {
   }
 
   /** Answers at once when there is nothing to write back. */
-  #begin(now: Instant): WriteBack | undefined {
-    const { gather, desk, admitted } = this;
-    const merged = gather.merged();
-    const held = gather.heldMask();
-    if (admitted.sides === undefined && bitCount(held) >= admitted.writeNeeded) {
-      this.succeed(now, merged, held);
+  #startWriteBack(now: Instant): WriteBack | undefined {
+    const { quorumRead, env, admitted } = this;
+    const merged = quorumRead.merged();
+    const stored = quorumRead.upToDateMask();
+    if (admitted.quorumSets === undefined && bitCount(stored) >= admitted.writeNeeded) {
+      this.succeed(now, merged, stored);
       return undefined;
     }
-    const writeBack = new WriteBack(desk, admitted, merged, now);
-    const { standInAfterMs } = desk.config;
-    desk.deadlines.set(this.deadline, Math.min(now + standInAfterMs, admitted.deadlineAt));
-    writeBack.start(now, held, gather.tally.yes);
+    const writeBack = new WriteBack(env, admitted, merged, now);
+    const { fallbackDelayMs } = env.config;
+    env.deadlines.set(this.deadline, Math.min(now + fallbackDelayMs, admitted.deadlineAt));
+    writeBack.start(now, stored, quorumRead.tracker.acked);
     // Who is to own it has not been asked, and must hold it too.
-    if (admitted.sides !== undefined) writeBack.tellOthers(now);
+    if (admitted.quorumSets !== undefined) writeBack.sendToOthers(now);
     // Those are sent the record already; late answers are compared from now on.
-    gather.settle(now, gather.tally.yes);
+    quorumRead.startReadRepair(now, quorumRead.tracker.acked);
     return writeBack;
+  }
+}
+
+/**
+ * The writing part of a session read: what it is about to return is brought to owners that lack it,
+ * until enough hold it durably.
+ *
+ *     holds exactly that ──▶ counts
+ *     has answered and lacks some ──write──▶ counts when it has written it
+ *     all others ──write──▶ the same, once one of those is lost, refuses, or is slow
+ *
+ * It carries joined state and never a new dot, so it may arrive late, twice, or in vain. Nobody
+ * stands in for an owner here: the next session read asks owners alone.
+ */
+
+export class WriteBack {
+  readonly tracker: QuorumTracker;
+  /** What the read returns: answers that come meanwhile add nothing to it. */
+  readonly record: CausalRecord;
+  readonly #env: CoordinatorEnv;
+  readonly #admitted: AdmittedRequest;
+  readonly #encoded: EncodedRecord;
+  readonly #startedAt: Instant;
+  /** Owners that were sent it, as bits. */
+  #sent = 0;
+
+  constructor(env: CoordinatorEnv, admitted: AdmittedRequest, record: CausalRecord, now: Instant) {
+    // As many owners proper as owners: nobody stands in.
+    const quorumSets = admitted.quorumSets?.map((quorumSet) => ({
+      ...quorumSet,
+      primaries: quorumSet.needed,
+    }));
+    this.tracker = writeTracker({ ...admitted, quorumSets, writePrimaries: admitted.writeNeeded });
+    this.record = record;
+    this.#env = env;
+    this.#admitted = admitted;
+    this.#encoded = { record, bytes: encodeRecord(record) };
+    this.#startedAt = now;
+  }
+
+  /** Masks of owners: those that hold exactly the record, and all that have answered the read. */
+  start(now: Instant, stored: number, answered: number): void {
+    for (let replica = 0; replica < this.tracker.replicaCount; replica++) {
+      const bit = 1 << replica;
+      if ((stored & bit) !== 0) this.tracker.accept(replica);
+      else if ((answered & bit) !== 0) this.#send(now, replica);
+    }
+  }
+
+  /** Somebody who was told is lost, or slow: everybody is told. */
+  sendToOthers(now: Instant): void {
+    for (let replica = 0; replica < this.tracker.replicaCount; replica++) {
+      if ((this.#sent & (1 << replica)) === 0 && this.tracker.isPending(replica)) {
+        this.#send(now, replica);
+      }
+    }
+  }
+
+  onWriteAck(now: Instant, replica: number): void {
+    this.#onReply(now, replica);
+    this.tracker.accept(replica);
+  }
+
+  onRejected(now: Instant, replica: number): void {
+    this.#onReply(now, replica);
+    this.onLost(now, replica);
+  }
+
+  onLost(now: Instant, replica: number): void {
+    this.tracker.reject(replica);
+    if (!this.tracker.isMet) this.sendToOthers(now);
+  }
+
+  abandonPending(now: Instant): void {
+    for (let replica = 0; replica < this.tracker.replicaCount; replica++) {
+      if (!this.#isAwaited(replica)) continue;
+      this.#env.liveness.onAbandoned(this.#admitted.writeReplicas[replica]!, now - this.#startedAt);
+    }
+  }
+
+  /** Nobody who was told is still silent. */
+  get isComplete(): boolean {
+    return (this.#sent & ~(this.tracker.acked | this.tracker.failed)) === 0;
+  }
+
+  #send(now: Instant, replica: number): void {
+    const { id, epoch, gcEpoch, rowId, writeReplicas } = this.#admitted;
+    const { self, effects, liveness, localReplica } = this.#env;
+    const target = writeReplicas[replica]!;
+    if (target !== self && !liveness.isConnected(target)) return this.onLost(now, replica);
+    this.#sent |= 1 << replica;
+    effects.emit({ kind: "read-written-back", key: rowId.key, target });
+    if (target === self) {
+      const rejection = localReplica.apply(rowId, this.#encoded, { to: self, id });
+      if (rejection !== undefined) this.onLost(now, replica);
+      return;
+    }
+    liveness.onRequestSent(target);
+    const left = remainingMs(this.#admitted, now);
+    effects.send(target, write(id, epoch, gcEpoch, left, rowId.key, this.#encoded.bytes));
+  }
+
+  #onReply(now: Instant, replica: number): void {
+    if (!this.#isAwaited(replica)) return;
+    this.#env.liveness.onResponse(this.#admitted.writeReplicas[replica]!, now - this.#startedAt);
+  }
+
+  #isAwaited(replica: number): boolean {
+    const isSent = (this.#sent & (1 << replica)) !== 0;
+    return isSent && this.tracker.isPending(replica) && !this.#isSelf(replica);
+  }
+
+  #isSelf(replica: number): boolean {
+    return this.#admitted.writeReplicas[replica] === this.#env.self;
   }
 }

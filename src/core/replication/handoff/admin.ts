@@ -10,9 +10,9 @@
 import type { NodeId } from "../../model/ring/node-id.ts";
 
 /** Order is the wire's: append only. */
-export const HINT_ORDERS = ["list", "deliver", "drop"] as const;
+export const HINT_COMMANDS = ["list", "deliver", "drop"] as const;
 
-export type HintOrder =
+export type HintCommand =
   | { readonly kind: "list" }
   /** Without a target for all of them. */
   | { readonly kind: "deliver"; readonly target: NodeId | undefined }
@@ -22,18 +22,18 @@ export type HintOrder =
  * `waiting`: for the target, or until it has been left in peace. `resting`: the target has refused,
  * or did not answer. Order is the wire's: append only.
  */
-export const HINT_STATES = ["waiting", "delivering", "resting", "dropping"] as const;
+export const HINT_STATES = ["waiting", "delivering", "backing-off", "dropping"] as const;
 export type HintState = (typeof HINT_STATES)[number];
 
 /** What is kept for one target. */
-export interface HintsFor {
+export interface TargetHints {
   readonly target: NodeId;
   readonly keys: number;
   /** Of keys and records. */
   readonly bytes: number;
   readonly state: HintState;
   /** How long it could not be reached, in this life of the node that says so; nothing if it can. */
-  readonly awayMs: number | undefined;
+  readonly downMs: number | undefined;
   /** Hints that the target has acknowledged, in about the last second. */
   readonly rowsPerSecond: number;
 }
@@ -42,5 +42,5 @@ export interface HintReport {
   /** What a start has found is counted; before, there may be more than it says. */
   readonly isCounted: boolean;
   /** Ascending by id. */
-  readonly targets: readonly HintsFor[];
+  readonly targets: readonly TargetHints[];
 }

@@ -17,99 +17,98 @@
  * has may have come too late to be brought to the next owners.
  */
 import { bytesEqual } from "../../base/bytes.ts";
-import { Deadline, type DeadlineWheel, type Timed } from "../../base/deadlines.ts";
+import { Deadline, type DeadlineWheel, type DeadlineTarget } from "../../base/deadlines.ts";
+import type { IdTable } from "../../base/id-table.ts";
 import type { Instant } from "../../base/instant.ts";
-import type { Numbered } from "../../base/numbered.ts";
 import type { Key } from "../../model/ring/key.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import type { Effects } from "../../protocol/effects.ts";
-import { type Refusal, write } from "../../protocol/messages.ts";
-import type { DiskAnswer, ScanPosition } from "../../storage/engine.ts";
+import { type RejectReason, write } from "../../protocol/messages.ts";
+import type { DiskWriteResult, ScanPosition } from "../../storage/engine.ts";
 import type { HintState } from "./admin.ts";
-import type { Hints } from "./hints.ts";
-import { Rate } from "./rate.ts";
+import type { HintStore } from "./hint-store.ts";
 
-export interface DeliverySetup {
+export interface HintDeliveryDeps {
   readonly self: NodeId;
-  readonly hints: Hints;
+  readonly hints: HintStore;
   readonly effects: Effects;
   readonly deadlines: DeadlineWheel;
   /** Numbers of writes: the replies name them. */
-  readonly numbers: Numbered<Handed>;
-  readonly pace: DeliveryPace;
+  readonly inFlightById: IdTable<InFlightHint>;
+  readonly config: DeliveryConfig;
   layout(): Layout;
-  era(): number;
-  isLinked(node: NodeId): boolean;
+  gcEpoch(): number;
+  isConnected(node: NodeId): boolean;
   /** Of the pace, what there is time for: above 0, at most 1. */
   share(now: Instant): number;
   /** Joins a record into the own row: answers why not, or says so later, as a peer would. */
-  storeOwn(id: number, key: Key, record: Uint8Array): Refusal | "malformed" | undefined;
+  storeLocal(id: number, key: Key, record: Uint8Array): RejectReason | "malformed" | undefined;
 }
 
-export interface DeliveryPace {
+export interface DeliveryConfig {
   /** A target that is back is left in peace for so long. */
-  readonly handoffAfterMs: number;
+  readonly hintDeliveryDelayMs: number;
   readonly handoffRowsPerSecond: number;
 }
 
 /** A hint that was sent. */
-export interface Handed {
-  readonly delivery: Delivery;
+export interface InFlightHint {
+  readonly delivery: HintDelivery;
   readonly partition: number;
   readonly key: Key;
   readonly record: Uint8Array;
   readonly sentAt: Instant;
   /** Who may still say yes; when `needed` of them have, the hint is done. */
-  readonly open: Set<NodeId>;
+  readonly awaiting: Set<NodeId>;
   needed: number;
 }
 
 /** A hint that was met and not sent yet. */
-interface Met {
+interface QueuedHint {
   readonly partition: number;
   readonly key: Key;
 }
 
 const WINDOW_ROWS = 32;
 /** A target that takes so many times as long as at its best, and so long, has enough to do. */
-const SLOW_TIMES = 4;
-const SLOW_ANSWER_MS = 10;
+const SLOW_FACTOR = 4;
+const SLOW_ACK_MS = 10;
 /** Under way, but for a record that is longer by itself: what peers take is bounded too. */
 const WINDOW_BYTES: number = 4 * 1024 * 1024;
 const TICK_MS = 20;
-const ANSWER_MS = 5_000;
-const REST_MS = 10_000;
+const ACK_TIMEOUT_MS = 5_000;
+const BACKOFF_MS = 10_000;
 /** Partitions that are looked into in one tick. */
-const PARTITIONS_A_TICK = 64;
+const PARTITIONS_PER_TICK = 64;
 const BURST_ROWS = 32;
 
-export class Delivery implements Timed {
+export class HintDelivery implements DeadlineTarget {
   readonly target: NodeId;
-  readonly #setup: DeliverySetup;
+  readonly #deps: HintDeliveryDeps;
   readonly #deadline: Deadline = new Deadline(this);
-  readonly #underWay: Map<number, Handed> = new Map();
-  readonly #rate: Rate = new Rate();
-  #underWayBytes = 0;
+  readonly #inFlight: Map<number, InFlightHint> = new Map();
+  readonly #rate: RateMeter = new RateMeter();
+  #inFlightBytes = 0;
   /** So many may be under way: one more with every quick answer, half as many with a slow one. */
   #windowRows = WINDOW_ROWS;
-  #quickestMs = Number.POSITIVE_INFINITY;
+  #fastestMs = Number.POSITIVE_INFINITY;
   #state: Exclude<HintState, "dropping"> = "waiting";
-  #queue: Met[] = [];
+  #queue: QueuedHint[] = [];
   #partition = 0;
   #from: ScanPosition | undefined = undefined;
   /** What this walk has met, or what was kept while it went: another walk has to follow. */
-  #metCount = 0;
+  #foundCount = 0;
   /** Something could not be told now, and is tried again after a rest. */
-  #isLeft = false;
+  #hasDeferred = false;
   /** Partitions were passed over in which the target is waited for. */
-  #hasPassed = false;
+  #hasSkipped = false;
   #tokens = BURST_ROWS;
   #tickedAt: Instant = 0;
 
-  constructor(target: NodeId, setup: DeliverySetup) {
+  constructor(target: NodeId, deps: HintDeliveryDeps) {
     this.target = target;
-    this.#setup = setup;
+    this.#deps = deps;
   }
 
   get isActive(): boolean {
@@ -125,207 +124,253 @@ export class Delivery implements Timed {
   }
 
   /** The target is back, or somebody asks for it now. */
-  begin(now: Instant, afterMs: number): void {
+  start(now: Instant, afterMs: number): void {
     this.#wait(now + afterMs, "waiting");
   }
 
   /** What is under way may have arrived: it will be told again. */
   stop(): void {
-    this.#setup.deadlines.cancel(this.#deadline);
-    this.#forgetUnderWay();
+    this.#deps.deadlines.cancel(this.#deadline);
+    this.#clearInFlight();
     this.#restart();
   }
 
   /** The walk may have passed it already. */
-  onKept(): void {
-    this.#metCount++;
+  onHintStored(): void {
+    this.#foundCount++;
   }
 
   onDeadline(now: Instant): void {
-    const { pace, deadlines } = this.#setup;
-    if (this.#isLate(now)) return this.#rest(now);
+    const { config, deadlines } = this.#deps;
+    if (this.#hasTimedOut(now)) return this.#backOff(now);
     this.#state = "delivering";
-    const perSecond = pace.handoffRowsPerSecond * this.#setup.share(now);
+    const perSecond = config.handoffRowsPerSecond * this.#deps.share(now);
     const earned = ((now - this.#tickedAt) * perSecond) / 1000;
     this.#tokens = Math.min(this.#tokens + Math.max(0, earned), BURST_ROWS);
     this.#tickedAt = now;
-    if (this.#handOn(now) && !this.#deadline.isSet) deadlines.set(this.#deadline, now + TICK_MS);
+    if (this.#pump(now) && !this.#deadline.isSet) deadlines.set(this.#deadline, now + TICK_MS);
   }
 
-  onWritten(now: Instant, from: NodeId, id: number, handed: Handed): void {
-    if (!handed.open.delete(from) || --handed.needed > 0) return;
-    this.#turnWindow(now - handed.sentAt);
-    this.#forget(id, handed);
+  onWriteAck(now: Instant, from: NodeId, id: number, inFlight: InFlightHint): void {
+    if (!inFlight.awaiting.delete(from) || --inFlight.needed > 0) return;
+    this.#adjustWindow(now - inFlight.sentAt);
+    this.#untrack(id, inFlight);
     this.#rate.add(now);
-    const { partition, key, record } = handed;
+    const { partition, key, record } = inFlight;
     // More may have been joined to it meanwhile: then it is told once more.
-    const isSame = (kept: Uint8Array): boolean => bytesEqual(kept, record);
-    const { hints, effects, deadlines } = this.#setup;
-    hints.done(partition, key, this.target, isSame, (at, answer) => this.#onDone(at, answer));
-    effects.note({ kind: "hint-delivered", key, target: this.target });
+    const isSame = (hinted: Uint8Array): boolean => bytesEqual(hinted, record);
+    const { hints, effects, deadlines } = this.#deps;
+    hints.removeTarget(partition, key, this.target, isSame, (at, answer) =>
+      this.#onDone(at, answer),
+    );
+    effects.emit({ kind: "hint-delivered", key, target: this.target });
     if (this.#deadline.isSet) deadlines.set(this.#deadline, now);
   }
 
-  onRefused(now: Instant, from: NodeId, id: number, reason: Refusal, handed: Handed): void {
-    handed.open.delete(from);
-    if (handed.open.size >= handed.needed) return;
-    this.#forget(id, handed);
+  onRejected(
+    now: Instant,
+    from: NodeId,
+    id: number,
+    reason: RejectReason,
+    inFlight: InFlightHint,
+  ): void {
+    inFlight.awaiting.delete(from);
+    if (inFlight.awaiting.size >= inFlight.needed) return;
+    this.#untrack(id, inFlight);
     // Of a damaged row others have to mend first what was in it; the other rows go on.
-    if (reason === "damaged") this.#isLeft = true;
-    else this.#rest(now);
+    if (reason === "damaged") this.#hasDeferred = true;
+    else this.#backOff(now);
   }
 
   /** Answers whether there is more to do. */
-  #handOn(now: Instant): boolean {
-    let partitions = PARTITIONS_A_TICK;
-    while (this.#hasRoom()) {
+  #pump(now: Instant): boolean {
+    let partitions = PARTITIONS_PER_TICK;
+    while (this.#hasCapacity()) {
       const next = this.#queue.pop();
       if (next !== undefined) {
-        this.#hand(now, next);
-      } else if (this.#partition < this.#setup.layout().partitionCount) {
+        this.#sendHint(now, next);
+      } else if (this.#partition < this.#deps.layout().partitionCount) {
         if (partitions-- === 0) return true;
-        this.#look();
+        this.#scanNext();
       } else {
         // Those under way may have to be told again.
-        return this.#underWay.size > 0 || this.#walkAgain(now);
+        return this.#inFlight.size > 0 || this.#finishPass(now);
       }
     }
     return true;
   }
 
-  #hasRoom(): boolean {
-    const { size } = this.#underWay;
-    return size < this.#windowRows && this.#underWayBytes < WINDOW_BYTES && this.#tokens >= 1;
+  #hasCapacity(): boolean {
+    const { size } = this.#inFlight;
+    return size < this.#windowRows && this.#inFlightBytes < WINDOW_BYTES && this.#tokens >= 1;
   }
 
   /** A walk is over. What is kept for the target was met, or waits for it. */
-  #walkAgain(now: Instant): boolean {
-    if (this.#isLeft) {
-      this.#rest(now);
+  #finishPass(now: Instant): boolean {
+    if (this.#hasDeferred) {
+      this.#backOff(now);
       return true;
     }
-    const isOver = this.#metCount === 0;
-    if (isOver && !this.#hasPassed) this.#setup.hints.noneFor(this.target);
+    const isDone = this.#foundCount === 0;
+    if (isDone && !this.#hasSkipped) this.#deps.hints.resetCount(this.target);
     this.#restart();
-    return !isOver;
+    return !isDone;
   }
 
-  #look(): void {
-    const setup = this.#setup;
+  #scanNext(): void {
+    const deps = this.#deps;
     const partition = this.#partition;
-    const owners = setup.layout().holders(partition).all;
-    if (owners.includes(this.target) && !setup.isLinked(this.target)) {
-      this.#hasPassed = true;
+    const owners = deps.layout().holders(partition).all;
+    if (owners.includes(this.target) && !deps.isConnected(this.target)) {
+      this.#hasSkipped = true;
       this.#partition++;
       return;
     }
-    const { hints: found, next } = setup.hints.slice(partition, this.#from, this.target);
-    this.#metCount += found.length;
+    const { hints: found, next } = deps.hints.slice(partition, this.#from, this.target);
+    this.#foundCount += found.length;
     // To begin what cannot be finished would hold up all that can.
-    const isForLater = found.length > 0 && !this.#canTell(partition);
-    if (isForLater) this.#isLeft = true;
+    const isDeferred = found.length > 0 && !this.#canDeliver(partition);
+    if (isDeferred) this.#hasDeferred = true;
     else for (const { key } of found) this.#queue.push({ partition, key });
-    this.#from = isForLater ? undefined : next;
+    this.#from = isDeferred ? undefined : next;
     if (this.#from === undefined) this.#partition++;
   }
 
-  #canTell(partition: number): boolean {
-    const setup = this.#setup;
-    const { told, needed } = this.#audience(partition);
-    const there = told.filter((owner) => owner === setup.self || setup.isLinked(owner));
-    return there.length >= needed;
+  #canDeliver(partition: number): boolean {
+    const deps = this.#deps;
+    const { recipients, needed } = this.#recipients(partition);
+    const reachable = recipients.filter((owner) => owner === deps.self || deps.isConnected(owner));
+    return reachable.length >= needed;
   }
 
   /** Who is told what is kept for the target, and how many must have it. */
-  #audience(partition: number): { readonly told: readonly NodeId[]; readonly needed: number } {
-    const { owners, coOwners, all } = this.#setup.layout().holders(partition);
-    if (coOwners.length > 0) return { told: all, needed: all.length };
-    if (owners.includes(this.target)) return { told: [this.target], needed: 1 };
-    return { told: owners, needed: majorityOf(owners) };
+  #recipients(partition: number): {
+    readonly recipients: readonly NodeId[];
+    readonly needed: number;
+  } {
+    const { owners, coOwners, all } = this.#deps.layout().holders(partition);
+    if (coOwners.length > 0) return { recipients: all, needed: all.length };
+    if (owners.includes(this.target)) return { recipients: [this.target], needed: 1 };
+    return { recipients: owners, needed: majorityOf(owners) };
   }
 
-  #hand(now: Instant, { partition, key }: Met): void {
-    const { numbers, effects, self, hints } = this.#setup;
+  #sendHint(now: Instant, { partition, key }: QueuedHint): void {
+    const { inFlightById, effects, self, hints } = this.#deps;
     // As it is now: what nobody keeps any more must not be told either.
-    const kept = hints.heldFor(partition, key, this.target);
-    if (kept === undefined) return;
-    const { told, needed } = this.#audience(partition);
-    const record = kept.slice();
-    const id = numbers.next();
-    const handed: Handed = {
+    const hinted = hints.recordFor(partition, key, this.target);
+    if (hinted === undefined) return;
+    const { recipients, needed } = this.#recipients(partition);
+    const record = hinted.slice();
+    const id = inFlightById.nextId();
+    const inFlight: InFlightHint = {
       delivery: this,
       partition,
       key,
       record,
       sentAt: now,
-      open: new Set(told),
+      awaiting: new Set(recipients),
       needed,
     };
-    numbers.set(id, handed);
-    this.#underWay.set(id, handed);
-    this.#underWayBytes += record.length;
+    inFlightById.set(id, inFlight);
+    this.#inFlight.set(id, inFlight);
+    this.#inFlightBytes += record.length;
     this.#tokens--;
-    const epoch = this.#setup.layout().epochOf(partition);
-    const message = write(id, epoch, this.#setup.era(), ANSWER_MS, key, record);
-    for (const owner of told) if (owner !== self) effects.send(owner, message, true);
-    if (!told.includes(self) || this.#setup.storeOwn(id, key, record) === undefined) return;
-    handed.open.delete(self);
-    if (handed.open.size >= handed.needed) return;
-    this.#forget(id, handed);
-    this.#isLeft = true;
+    const epoch = this.#deps.layout().epochOf(partition);
+    const message = write(id, epoch, this.#deps.gcEpoch(), ACK_TIMEOUT_MS, key, record);
+    for (const owner of recipients) if (owner !== self) effects.send(owner, message, true);
+    if (!recipients.includes(self) || this.#deps.storeLocal(id, key, record) === undefined) return;
+    inFlight.awaiting.delete(self);
+    if (inFlight.awaiting.size >= inFlight.needed) return;
+    this.#untrack(id, inFlight);
+    this.#hasDeferred = true;
   }
 
-  #turnWindow(tookMs: number): void {
-    this.#quickestMs = Math.min(this.#quickestMs, tookMs);
-    const isSlow = tookMs > SLOW_ANSWER_MS && tookMs > SLOW_TIMES * this.#quickestMs;
-    if (isSlow) this.#windowRows = Math.max(1, this.#underWay.size >> 1);
+  #adjustWindow(elapsedMs: number): void {
+    this.#fastestMs = Math.min(this.#fastestMs, elapsedMs);
+    const isSlow = elapsedMs > SLOW_ACK_MS && elapsedMs > SLOW_FACTOR * this.#fastestMs;
+    if (isSlow) this.#windowRows = Math.max(1, this.#inFlight.size >> 1);
     else this.#windowRows = Math.min(this.#windowRows + 1, WINDOW_ROWS);
   }
 
   /** Without room to take it off it would be told again at once, for ever. */
-  #onDone(now: Instant, answer: DiskAnswer): void {
-    if (answer === "full") this.#rest(now);
+  #onDone(now: Instant, answer: DiskWriteResult): void {
+    if (answer === "full") this.#backOff(now);
   }
 
-  #isLate(now: Instant): boolean {
-    for (const { sentAt } of this.#underWay.values()) return now - sentAt > ANSWER_MS;
+  #hasTimedOut(now: Instant): boolean {
+    for (const { sentAt } of this.#inFlight.values()) return now - sentAt > ACK_TIMEOUT_MS;
     return false;
   }
 
-  #rest(now: Instant): void {
-    this.#wait(now + REST_MS, "resting");
+  #backOff(now: Instant): void {
+    this.#wait(now + BACKOFF_MS, "backing-off");
   }
 
-  #wait(until: Instant, state: "waiting" | "resting"): void {
-    this.#forgetUnderWay();
+  #wait(until: Instant, state: "waiting" | "backing-off"): void {
+    this.#clearInFlight();
     this.#restart();
     this.#state = state;
     this.#tickedAt = until;
-    this.#setup.deadlines.set(this.#deadline, until);
+    this.#deps.deadlines.set(this.#deadline, until);
   }
 
   #restart(): void {
     this.#queue = [];
     this.#partition = 0;
     this.#from = undefined;
-    this.#metCount = 0;
-    this.#isLeft = false;
-    this.#hasPassed = false;
+    this.#foundCount = 0;
+    this.#hasDeferred = false;
+    this.#hasSkipped = false;
   }
 
-  #forget(id: number, { record }: Handed): void {
-    if (!this.#underWay.delete(id)) return;
-    this.#underWayBytes -= record.length;
-    this.#setup.numbers.take(id);
+  #untrack(id: number, { record }: InFlightHint): void {
+    if (!this.#inFlight.delete(id)) return;
+    this.#inFlightBytes -= record.length;
+    this.#deps.inFlightById.take(id);
   }
 
-  #forgetUnderWay(): void {
-    for (const id of this.#underWay.keys()) this.#setup.numbers.take(id);
-    this.#underWay.clear();
-    this.#underWayBytes = 0;
+  #clearInFlight(): void {
+    for (const id of this.#inFlight.keys()) this.#deps.inFlightById.take(id);
+    this.#inFlight.clear();
+    this.#inFlightBytes = 0;
   }
 }
 
 function majorityOf(owners: readonly NodeId[]): number {
   return (owners.length >> 1) + 1;
+}
+
+/**
+ * How many in about the last second: all of this one, and of the one before what is not a second
+ * ago, as if they had come evenly.
+ *
+ *     ├─ 40 in the second before ─┼─ 10 so far ─┤
+ *                      └──── a second ──────────┘      half of 40, and 10: 30 a second
+ */
+
+const SECOND_MS = 1_000;
+
+export class RateMeter {
+  #second = 0;
+  #count = 0;
+  #countBefore = 0;
+
+  add(now: Instant): void {
+    this.#advance(now);
+    this.#count++;
+  }
+
+  perSecond(now: Instant): number {
+    this.#advance(now);
+    const passed = now / SECOND_MS - this.#second;
+    return Math.round(this.#countBefore * (1 - passed) + this.#count);
+  }
+
+  #advance(now: Instant): void {
+    const second = Math.floor(now / SECOND_MS);
+    if (second === this.#second) return;
+    this.#countBefore = second === this.#second + 1 ? this.#count : 0;
+    this.#count = 0;
+    this.#second = second;
+  }
 }

@@ -9,7 +9,7 @@
  * key, so each may have the join of what any of them missed. Order does not matter then, nor how
  * often it is delivered, and a million writes to one key take no more room than one.
  */
-import { ByteReader, ByteWriter, momentaryBytes } from "../../base/bytes.ts";
+import { ByteReader, ByteWriter, allocTransient } from "../../base/bytes.ts";
 import { REPLICAS_MAX } from "../../model/ring/layout.ts";
 import { type NodeId, checkNodeId } from "../../model/ring/node-id.ts";
 
@@ -25,11 +25,11 @@ export const TARGETS_MAX: number = 4 * REPLICAS_MAX;
 export function encodeHintRow({ targets, record }: HintRow): Uint8Array {
   let size = 1 + record.length;
   for (const target of targets) size += 1 + target.length;
-  const writer = new ByteWriter(momentaryBytes(size));
+  const writer = new ByteWriter(allocTransient(size));
   writer.u8(targets.length);
   for (const target of targets) writer.binary(target);
   writer.raw(record);
-  return writer.filled();
+  return writer.finishExact();
 }
 
 /** Undefined when it is none. The record is a view. */

@@ -8,26 +8,26 @@ import { test } from "node:test";
 import { Random } from "../../base/random.ts";
 import { encodeRecord } from "../../model/causality/record-codec.ts";
 import { deleteDelta, EMPTY_RECORD, putDelta, REGISTER } from "../../model/causality/record.ts";
-import type { Dot, Record } from "../../model/causality/record.ts";
+import type { Dot, CausalRecord } from "../../model/causality/record.ts";
 import type { EpochReason } from "../../protocol/events.ts";
 import { keyOf } from "../../model/ring/key.ts";
 import { nodeId } from "../../model/ring/node-id.ts";
 import type { RowRead } from "../../storage/engine.ts";
 import { DAMAGED } from "../../storage/engine.ts";
-import { EpochLease } from "../../model/causality/epochs.ts";
+import { EpochLease } from "../../model/causality/epoch-lease.ts";
 import { Replica } from "./replica.ts";
 import { decodeRow, encodeRow } from "./row.ts";
 
-const PLACE = { partition: 0, key: keyOf("b", "k") };
-const NOBODY = { to: nodeId("nobody"), id: 0 };
+const ROW_ID = { partition: 0, key: keyOf("b", "k") };
+const NO_TOKEN = { to: nodeId("nobody"), id: 0 };
 const LEASE = 4;
 const STEPS = 22;
 
-type Fault = "forget" | "damage" | "roll-back-and-restart" | "roll-back-silently" | "restart";
+type FaultKind = "forget" | "damage" | "roll-back-and-restart" | "roll-back-silently" | "restart";
 
 /** What happens to the replicas, how their clients behave, and which rules are switched off. */
 interface World {
-  readonly faults: readonly Fault[];
+  readonly faults: readonly FaultKind[];
   /** Every put reads all three replicas first, and no message is late. */
   readonly isCareful?: boolean;
   readonly without?: EpochReason;
@@ -84,12 +84,12 @@ class Site {
         send: () => {},
         reply: () => {},
         contact: () => {},
-        note: (fact) => {
-          if (fact.kind === "epoch-taken") this.#lastReason = fact.reason;
+        emit: (event) => {
+          if (event.kind === "epoch-allocated") this.#lastReason = event.reason;
           if (lease.end === this.#leaseEnd) lease.extend((this.#leaseEnd += LEASE));
         },
         persist: ([write], token) => {
-          this.#keep(write!.row!);
+          this.#store(write!.row!);
           this.#lastToken = token;
         },
       },
@@ -101,12 +101,12 @@ class Site {
     this.replica.completed(0, this.#lastToken, "durable");
   }
 
-  record(): Record | undefined {
+  record(): CausalRecord | undefined {
     if (this.row === DAMAGED) return undefined;
     return this.row === undefined ? EMPTY_RECORD : decodeRow(this.row)!.record;
   }
 
-  #keep(row: Uint8Array): void {
+  #store(row: Uint8Array): void {
     const { without } = this.#world;
     const isSwitchedOff = without !== undefined && this.#lastReason === without;
     this.#lastReason = undefined;
@@ -123,7 +123,7 @@ interface Put {
 
 interface Sent {
   readonly to: Site;
-  readonly delta: Record;
+  readonly delta: CausalRecord;
   readonly put: Put | undefined;
 }
 
@@ -136,7 +136,7 @@ class Model {
   /** Values that some write has seen and replaced, so that nobody needs to find them again. */
   readonly #replaced = new Set<number>();
   readonly #dots = new Map<string, number>();
-  #clientKnows: Record = EMPTY_RECORD;
+  #clientKnows: CausalRecord = EMPTY_RECORD;
   repeatedDots = 0;
 
   constructor(seed: number, world: World) {
@@ -166,12 +166,12 @@ class Model {
   }
 
   #put(site: Site): void {
-    const row = site.replica.load(PLACE.partition, PLACE.key);
+    const row = site.replica.load(ROW_ID.partition, ROW_ID.key);
     if (row === DAMAGED) return;
     const seen = this.#seenBy(row.record);
-    const asked = "without" in seen ? undefined : seen.record.context;
-    const believed = this.#world.without === "context-ahead" ? undefined : asked;
-    const next = site.replica.nextDot(PLACE.key, row, believed);
+    const contacted = "without" in seen ? undefined : seen.record.context;
+    const assumed = this.#world.without === "context-ahead" ? undefined : contacted;
+    const next = site.replica.nextDot(ROW_ID.key, row, assumed);
     if (next === undefined) return;
     const put: Put = { value: this.#puts.length, holders: new Set([site.index]) };
     this.#puts.push(put);
@@ -180,13 +180,13 @@ class Model {
     const dot: Dot = { ...site.identity, ...next, kind: REGISTER, path: "", payload };
     this.#checkDot(dot, put.value);
     const delta = putDelta(seen.record.context, dot);
-    site.replica.storeOwn(PLACE, row, delta, NOBODY);
+    site.replica.storeLocal(ROW_ID, row, delta, NO_TOKEN);
     site.complete();
-    this.#spread(site, delta, put);
+    this.#replicate(site, delta, put);
   }
 
   /** What a put replaces: all, what its client knows, what its coordinator holds, or nothing. */
-  #seenBy(own: Record): { record: Record; without?: true } {
+  #seenBy(own: CausalRecord): { record: CausalRecord; without?: true } {
     if (this.#world.isCareful === true) return { record: this.#joined(this.#sites) };
     const dice = this.#random.fraction();
     if (dice < 0.5) return { record: this.#clientKnows };
@@ -196,11 +196,11 @@ class Model {
   #delete(site: Site): void {
     const delta = deleteDelta(this.#clientKnows.context);
     this.#replace(this.#clientKnows);
-    site.replica.apply(PLACE, { record: delta, bytes: encodeRecord(delta) }, NOBODY);
-    this.#spread(site, delta, undefined);
+    site.replica.apply(ROW_ID, { record: delta, bytes: encodeRecord(delta) }, NO_TOKEN);
+    this.#replicate(site, delta, undefined);
   }
 
-  #spread(from: Site, delta: Record, put: Put | undefined): void {
+  #replicate(from: Site, delta: CausalRecord, put: Put | undefined): void {
     for (const to of this.#sites) {
       if (to === from) continue;
       this.#sent.push({ to, delta, put });
@@ -215,16 +215,16 @@ class Model {
     const isDoubled = this.#world.isCareful !== true && this.#random.chance(0.1);
     if (!isDoubled) this.#sent.splice(index, 1);
     const incoming = { record: delta, bytes: encodeRecord(delta) };
-    if (to.replica.apply(PLACE, incoming, NOBODY) === undefined) put?.holders.add(to.index);
+    if (to.replica.apply(ROW_ID, incoming, NO_TOKEN) === undefined) put?.holders.add(to.index);
   }
 
   #repair(target: Site, source: Site): void {
     const record = source.record();
     if (record === undefined || target === source) return;
-    target.replica.repair(PLACE, { record, bytes: encodeRecord(record) });
+    target.replica.repair(ROW_ID, { record, bytes: encodeRecord(record) });
   }
 
-  #fault(site: Site, fault: Fault): void {
+  #fault(site: Site, fault: FaultKind): void {
     if (fault === "restart") return site.restart();
     // The last copy of an acknowledged value is never taken away: no rule could bring it back.
     const others = valuesOf(this.#joined(this.#sites.filter((other) => other !== site)));
@@ -241,11 +241,11 @@ class Model {
       .map(({ value }) => value);
   }
 
-  #joined(sites: readonly Site[]): Record {
+  #joined(sites: readonly Site[]): CausalRecord {
     return sites.reduce((joined, site) => joined.join(site.record() ?? EMPTY_RECORD), EMPTY_RECORD);
   }
 
-  #replace(record: Record): void {
+  #replace(record: CausalRecord): void {
     for (const value of valuesOf(record)) this.#replaced.add(value);
   }
 
@@ -306,6 +306,6 @@ function broken(world: World, seeds: number, enough: number): number {
   return count;
 }
 
-function valuesOf(record: Record): Set<number> {
+function valuesOf(record: CausalRecord): Set<number> {
   return new Set(record.dots.map(({ payload }) => payload[0]!));
 }

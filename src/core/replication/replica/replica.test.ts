@@ -1,33 +1,40 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type Context, EMPTY_CONTEXT, entryOf } from "../../model/causality/context.ts";
+import { type CausalContext, EMPTY_CONTEXT, createEntry } from "../../model/causality/context.ts";
 import { digestOf, encodeRecord } from "../../model/causality/record-codec.ts";
-import { type Dot, type Record, deleteDelta, EMPTY_RECORD, putDelta, REGISTER } from "../../model/causality/record.ts";
+import {
+  type Dot,
+  type CausalRecord,
+  deleteDelta,
+  EMPTY_RECORD,
+  putDelta,
+  REGISTER,
+} from "../../model/causality/record.ts";
 import { type Key, keyOf } from "../../model/ring/key.ts";
 import { nodeId } from "../../model/ring/node-id.ts";
-import type { Fact } from "../../node/events.ts";
+import type { CoreEvent } from "../../node/events.ts";
 import type { Effects } from "../../protocol/effects.ts";
-import { type DiskAnswer, type RowRead, DAMAGED } from "../../storage/engine.ts";
-import { EpochLease } from "../../model/causality/epochs.ts";
+import { type DiskWriteResult, type RowRead, DAMAGED } from "../../storage/engine.ts";
+import { EpochLease } from "../../model/causality/epoch-lease.ts";
 import { Replica } from "./replica.ts";
 import { type Row, decodeRow, encodeRow } from "./row.ts";
-import { UNSTORED_MAX } from "./unstored-dots.ts";
+import { UNPERSISTED_MAX } from "./unpersisted-dots.ts";
 
 const SELF = { high: -9, low: 4 };
 const PEER = { high: 1, low: 1, epoch: 1 };
 const KEY = keyOf("b", "k");
-const PLACE = { partition: 3, key: KEY };
+const ROW_ID = { partition: 3, key: KEY };
 const EMPTY_ROW: Row = { reservedEpoch: 0, record: EMPTY_RECORD };
-const ASKER = { to: nodeId("asker"), id: 77 };
+const WAITER = { to: nodeId("asker"), id: 77 };
 
 /** One replica of one key over a row that the test may change behind its back. */
-class Stand {
+class Fixture {
   row: RowRead = undefined;
   lease: EpochLease;
   replica!: Replica;
-  readonly facts: Fact[] = [];
+  readonly events: CoreEvent[] = [];
   readonly tokens: number[] = [];
-  readonly told: [to: string, id: number, answer: DiskAnswer][] = [];
+  readonly acks: [to: string, id: number, answer: DiskWriteResult][] = [];
 
   constructor(lease = new EpochLease({ next: 1, end: 100, bootFloor: 0 })) {
     this.lease = lease;
@@ -39,11 +46,11 @@ class Stand {
     const effects: Effects = {
       send: () => assert.fail("a replica sends nothing itself"),
       reply: () => assert.fail("a replica answers no client"),
-      note: (fact) => void this.facts.push(fact),
+      emit: (event) => void this.events.push(event),
       contact: () => assert.fail("a replica looks for nobody"),
       persist: (writes, token) => {
         assert.equal(writes.length, 1);
-        assert.equal(writes[0]!.partition, PLACE.partition);
+        assert.equal(writes[0]!.partition, ROW_ID.partition);
         this.row = writes[0]!.row;
         this.tokens.push(token);
       },
@@ -54,17 +61,17 @@ class Stand {
       rows: { get: () => this.row },
       effects,
       onRow: () => {},
-      acknowledger: { onStored: (_now, to, id, answer) => void this.told.push([to, id, answer]) },
+      acknowledger: { onStored: (_now, to, id, answer) => void this.acks.push([to, id, answer]) },
     });
   }
 
   /** A put that this node coordinates, covering what it sees. Answers its dot. */
-  put(context?: Context): { epoch: number; n: number } {
+  put(context?: CausalContext): { epoch: number; n: number } {
     const row = this.loaded();
     const next = this.replica.nextDot(KEY, row, context);
     assert.ok(next !== undefined);
     const delta = putDelta(context ?? row.record.context, ownDot(next.epoch, next.n));
-    assert.deepEqual(this.replica.storeOwn(PLACE, row, delta, ASKER), encodeRecord(delta));
+    assert.deepEqual(this.replica.storeLocal(ROW_ID, row, delta, WAITER), encodeRecord(delta));
     return next;
   }
 
@@ -72,11 +79,11 @@ class Stand {
     const next = this.replica.nextDot(key, EMPTY_ROW, undefined);
     assert.ok(next !== undefined);
     const delta = putDelta(EMPTY_CONTEXT, ownDot(next.epoch, next.n));
-    this.replica.storeOwn({ ...PLACE, key }, EMPTY_ROW, delta, ASKER);
+    this.replica.storeLocal({ ...ROW_ID, key }, EMPTY_ROW, delta, WAITER);
   }
 
   loaded(): Row {
-    const row = this.replica.load(PLACE.partition, KEY);
+    const row = this.replica.load(ROW_ID.partition, KEY);
     assert.ok(row !== DAMAGED);
     return row;
   }
@@ -87,223 +94,230 @@ class Stand {
   }
 
   get reasons(): string[] {
-    return this.facts.flatMap((fact) => (fact.kind === "epoch-taken" ? [fact.reason] : []));
+    return this.events.flatMap((event) => (event.kind === "epoch-allocated" ? [event.reason] : []));
   }
 }
 
 test("replica: the first put of a key takes an epoch, the next go on in it", () => {
-  const stand = new Stand();
-  assert.deepEqual([stand.put(), stand.put(), stand.put()], [dot(1, 1), dot(1, 2), dot(1, 3)]);
-  assert.deepEqual(stand.reasons, ["first"]);
-  assert.deepEqual(stand.stored.record.context, [entryOf({ ...SELF, epoch: 1 }, 3)]);
+  const fixture = new Fixture();
+  assert.deepEqual(
+    [fixture.put(), fixture.put(), fixture.put()],
+    [dot(1, 1), dot(1, 2), dot(1, 3)],
+  );
+  assert.deepEqual(fixture.reasons, ["first"]);
+  assert.deepEqual(fixture.stored.record.context, [createEntry({ ...SELF, epoch: 1 }, 3)]);
 });
 
 test("replica: a row of only other nodes' dots is a first put too", () => {
-  const stand = new Stand();
-  stand.replica.apply(PLACE, encoded(peerDelta(1)), ASKER);
-  assert.equal(stand.stored.reservedEpoch, 0);
-  assert.deepEqual(stand.put(), dot(1, 1));
-  assert.deepEqual(stand.reasons, ["first"]);
+  const fixture = new Fixture();
+  fixture.replica.apply(ROW_ID, encoded(peerDelta(1)), WAITER);
+  assert.equal(fixture.stored.reservedEpoch, 0);
+  assert.deepEqual(fixture.put(), dot(1, 1));
+  assert.deepEqual(fixture.reasons, ["first"]);
 });
 
 test("replica: a client that has seen more of this node than its row means a new epoch", () => {
-  const cases: readonly [seen: Context, expected: { epoch: number; n: number }][] = [
-    [[entryOf({ ...SELF, epoch: 1 }, 2)], dot(1, 3)],
-    [[entryOf({ ...SELF, epoch: 1 }, 1)], dot(1, 3)],
-    [[entryOf(PEER, 50)], dot(1, 3)],
+  const cases: readonly [seen: CausalContext, expected: { epoch: number; n: number }][] = [
+    [[createEntry({ ...SELF, epoch: 1 }, 2)], dot(1, 3)],
+    [[createEntry({ ...SELF, epoch: 1 }, 1)], dot(1, 3)],
+    [[createEntry(PEER, 50)], dot(1, 3)],
     [EMPTY_CONTEXT, dot(1, 3)],
-    [[entryOf({ ...SELF, epoch: 1 }, 3)], dot(2, 1)],
-    [[entryOf({ ...SELF, epoch: 1 }, 0, [9, 9])], dot(2, 1)],
+    [[createEntry({ ...SELF, epoch: 1 }, 3)], dot(2, 1)],
+    [[createEntry({ ...SELF, epoch: 1 }, 0, [9, 9])], dot(2, 1)],
   ];
   for (const [seen, expected] of cases) {
-    const stand = new Stand();
-    stand.put();
-    stand.put();
-    assert.deepEqual(stand.put(seen), expected);
+    const fixture = new Fixture();
+    fixture.put();
+    fixture.put();
+    assert.deepEqual(fixture.put(seen), expected);
     const isNew = expected.epoch === 2;
-    assert.deepEqual(stand.reasons, isNew ? ["first", "context-ahead"] : ["first"]);
+    assert.deepEqual(fixture.reasons, isNew ? ["first", "context-ahead"] : ["first"]);
   }
 });
 
 test("replica: after a stop that was not clean no epoch from before it is used", () => {
-  const stand = new Stand();
-  stand.put();
-  stand.boot(new EpochLease({ next: 100, end: 200, bootFloor: 99 }));
-  assert.deepEqual([stand.put(), stand.put()], [dot(100, 1), dot(100, 2)]);
-  stand.boot(new EpochLease({ next: 200, end: 300, bootFloor: 99 }));
-  assert.deepEqual(stand.put(), dot(100, 3), "after a clean one those since then are");
-  assert.deepEqual(stand.reasons, ["first", "boot-floor"]);
+  const fixture = new Fixture();
+  fixture.put();
+  fixture.boot(new EpochLease({ next: 100, end: 200, bootFloor: 99 }));
+  assert.deepEqual([fixture.put(), fixture.put()], [dot(100, 1), dot(100, 2)]);
+  fixture.boot(new EpochLease({ next: 200, end: 300, bootFloor: 99 }));
+  assert.deepEqual(fixture.put(), dot(100, 3), "after a clean one those since then are");
+  assert.deepEqual(fixture.reasons, ["first", "boot-floor"]);
 });
 
 test("replica: what a peer knows of this node and its row does not, reserves an epoch at once", () => {
-  for (const way of ["apply", "repair"] as const) {
-    const stand = new Stand();
-    stand.put();
+  for (const path of ["apply", "repair"] as const) {
+    const fixture = new Fixture();
+    fixture.put();
     const ahead = putDelta(EMPTY_CONTEXT, ownDot(1, 5));
-    if (way === "apply") stand.replica.apply(PLACE, encoded(ahead), ASKER);
-    else stand.replica.repair(PLACE, encoded(ahead));
-    assert.deepEqual(stand.reasons, ["first", "replica-ahead"]);
-    assert.equal(stand.stored.reservedEpoch, 2);
-    assert.equal(stand.stored.record.dots.length, 2, "and what came is joined all the same");
+    if (path === "apply") fixture.replica.apply(ROW_ID, encoded(ahead), WAITER);
+    else fixture.replica.repair(ROW_ID, encoded(ahead));
+    assert.deepEqual(fixture.reasons, ["first", "replica-ahead"]);
+    assert.equal(fixture.stored.reservedEpoch, 2);
+    assert.equal(fixture.stored.record.dots.length, 2, "and what came is joined all the same");
   }
 });
 
 test("replica: a reserved epoch lives through joins, restarts and further sightings", () => {
-  const stand = new Stand(new EpochLease({ next: 10, end: 20, bootFloor: 0 }));
-  stand.replica.apply(PLACE, encoded(putDelta(EMPTY_CONTEXT, ownDot(4, 5))), ASKER);
-  assert.equal(stand.stored.reservedEpoch, 10);
-  stand.replica.apply(PLACE, encoded(peerDelta(1)), ASKER);
-  stand.replica.repair(PLACE, encoded(peerDelta(2)));
-  stand.replica.apply(PLACE, encoded(putDelta(EMPTY_CONTEXT, ownDot(4, 6))), ASKER);
-  stand.boot(new EpochLease({ next: 30, end: 40, bootFloor: 0 }));
-  stand.replica.apply(PLACE, encoded(deleteDelta([entryOf({ ...SELF, epoch: 4 }, 9)])), ASKER);
-  assert.equal(stand.stored.reservedEpoch, 10, "nothing of those was above it");
-  assert.deepEqual(stand.put(), dot(10, 1));
-  assert.equal(stand.stored.reservedEpoch, 0);
-  assert.deepEqual([stand.put(), stand.put()], [dot(10, 2), dot(10, 3)]);
-  assert.deepEqual(stand.reasons, ["replica-ahead"]);
+  const fixture = new Fixture(new EpochLease({ next: 10, end: 20, bootFloor: 0 }));
+  fixture.replica.apply(ROW_ID, encoded(putDelta(EMPTY_CONTEXT, ownDot(4, 5))), WAITER);
+  assert.equal(fixture.stored.reservedEpoch, 10);
+  fixture.replica.apply(ROW_ID, encoded(peerDelta(1)), WAITER);
+  fixture.replica.repair(ROW_ID, encoded(peerDelta(2)));
+  fixture.replica.apply(ROW_ID, encoded(putDelta(EMPTY_CONTEXT, ownDot(4, 6))), WAITER);
+  fixture.boot(new EpochLease({ next: 30, end: 40, bootFloor: 0 }));
+  fixture.replica.apply(
+    ROW_ID,
+    encoded(deleteDelta([createEntry({ ...SELF, epoch: 4 }, 9)])),
+    WAITER,
+  );
+  assert.equal(fixture.stored.reservedEpoch, 10, "nothing of those was above it");
+  assert.deepEqual(fixture.put(), dot(10, 1));
+  assert.equal(fixture.stored.reservedEpoch, 0);
+  assert.deepEqual([fixture.put(), fixture.put()], [dot(10, 2), dot(10, 3)]);
+  assert.deepEqual(fixture.reasons, ["replica-ahead"]);
 });
 
 test("replica: a reserved epoch that was used and forgotten is not used twice", () => {
-  const stand = new Stand(new EpochLease({ next: 10, end: 20, bootFloor: 0 }));
-  stand.replica.apply(PLACE, encoded(putDelta(EMPTY_CONTEXT, ownDot(4, 5))), ASKER);
-  const before = stand.row;
-  stand.put();
-  const seen = stand.stored.record;
-  stand.row = before;
-  stand.boot(new EpochLease({ next: 11, end: 20, bootFloor: 0 }));
-  stand.replica.repair(PLACE, encoded(seen));
-  assert.equal(stand.stored.reservedEpoch, 11);
-  assert.deepEqual(stand.put(), dot(11, 1));
+  const fixture = new Fixture(new EpochLease({ next: 10, end: 20, bootFloor: 0 }));
+  fixture.replica.apply(ROW_ID, encoded(putDelta(EMPTY_CONTEXT, ownDot(4, 5))), WAITER);
+  const before = fixture.row;
+  fixture.put();
+  const seen = fixture.stored.record;
+  fixture.row = before;
+  fixture.boot(new EpochLease({ next: 11, end: 20, bootFloor: 0 }));
+  fixture.replica.repair(ROW_ID, encoded(seen));
+  assert.equal(fixture.stored.reservedEpoch, 11);
+  assert.deepEqual(fixture.put(), dot(11, 1));
 });
 
 test("replica: a reserved epoch from before an unclean stop is not used either", () => {
-  const stand = new Stand(new EpochLease({ next: 10, end: 20, bootFloor: 0 }));
-  stand.replica.apply(PLACE, encoded(putDelta(EMPTY_CONTEXT, ownDot(4, 5))), ASKER);
-  stand.boot(new EpochLease({ next: 20, end: 30, bootFloor: 19 }));
-  assert.deepEqual(stand.put(), dot(20, 1));
-  assert.equal(stand.stored.reservedEpoch, 0);
+  const fixture = new Fixture(new EpochLease({ next: 10, end: 20, bootFloor: 0 }));
+  fixture.replica.apply(ROW_ID, encoded(putDelta(EMPTY_CONTEXT, ownDot(4, 5))), WAITER);
+  fixture.boot(new EpochLease({ next: 20, end: 30, bootFloor: 19 }));
+  assert.deepEqual(fixture.put(), dot(20, 1));
+  assert.equal(fixture.stored.reservedEpoch, 0);
 });
 
 test("replica: a damaged row is never taken for an absent one", () => {
-  const stand = new Stand();
+  const fixture = new Fixture();
   for (const damage of [DAMAGED, Uint8Array.of(0, 9, 9)] as const) {
-    stand.row = damage;
-    assert.equal(stand.replica.load(PLACE.partition, KEY), DAMAGED);
-    assert.equal(stand.replica.apply(PLACE, encoded(peerDelta(1)), ASKER), "damaged");
-    assert.equal(stand.row, damage, "nothing was written over it");
+    fixture.row = damage;
+    assert.equal(fixture.replica.load(ROW_ID.partition, KEY), DAMAGED);
+    assert.equal(fixture.replica.apply(ROW_ID, encoded(peerDelta(1)), WAITER), "damaged");
+    assert.equal(fixture.row, damage, "nothing was written over it");
   }
-  stand.row = DAMAGED;
-  assert.equal(stand.replica.recordBytes(PLACE.partition, KEY), DAMAGED);
-  assert.equal(stand.replica.digest(PLACE.partition, KEY), DAMAGED);
-  assert.ok(stand.facts.every(({ kind }) => kind === "row-damaged"));
-  assert.ok(stand.facts.length >= 4);
+  fixture.row = DAMAGED;
+  assert.equal(fixture.replica.recordBytes(ROW_ID.partition, KEY), DAMAGED);
+  assert.equal(fixture.replica.digest(ROW_ID.partition, KEY), DAMAGED);
+  assert.ok(fixture.events.every(({ kind }) => kind === "row-damaged"));
+  assert.ok(fixture.events.length >= 4);
 });
 
 test("replica: a damaged row is replaced by a peer's, under a new epoch", () => {
-  const stand = new Stand(new EpochLease({ next: 10, end: 20, bootFloor: 0 }));
-  stand.row = DAMAGED;
-  stand.replica.repair(PLACE, encoded(peerDelta(1)));
-  assert.deepEqual(stand.stored, { reservedEpoch: 10, record: peerDelta(1) });
-  assert.deepEqual(stand.reasons, ["damaged"]);
-  assert.deepEqual(stand.put(), dot(11, 1), "the peer knew nothing of this identity");
+  const fixture = new Fixture(new EpochLease({ next: 10, end: 20, bootFloor: 0 }));
+  fixture.row = DAMAGED;
+  fixture.replica.repair(ROW_ID, encoded(peerDelta(1)));
+  assert.deepEqual(fixture.stored, { reservedEpoch: 10, record: peerDelta(1) });
+  assert.deepEqual(fixture.reasons, ["damaged"]);
+  assert.deepEqual(fixture.put(), dot(11, 1), "the peer knew nothing of this identity");
 });
 
 test("replica: an epoch that another identity of this node has reserved is not its own", () => {
-  const stand = new Stand(new EpochLease({ next: 10, end: 20, bootFloor: 0 }));
-  stand.row = encodeRow(12, peerDelta(1));
-  assert.deepEqual(stand.put(), dot(10, 1));
-  assert.equal(stand.stored.reservedEpoch, 0);
+  const fixture = new Fixture(new EpochLease({ next: 10, end: 20, bootFloor: 0 }));
+  fixture.row = encodeRow(12, peerDelta(1));
+  assert.deepEqual(fixture.put(), dot(10, 1));
+  assert.equal(fixture.stored.reservedEpoch, 0);
 });
 
 test("replica: without a leased epoch nothing is minted, and nothing stored that would need one", () => {
   const lease = new EpochLease({ next: 1, end: 1, bootFloor: 0 });
-  const stand = new Stand(lease);
+  const fixture = new Fixture(lease);
   const ahead = encoded(putDelta(EMPTY_CONTEXT, ownDot(4, 5)));
-  assert.equal(stand.replica.nextDot(KEY, stand.loaded(), undefined), undefined);
-  assert.equal(stand.replica.apply(PLACE, ahead, ASKER), "epochs-exhausted");
-  stand.replica.repair(PLACE, ahead);
-  assert.equal(stand.row, undefined);
-  assert.equal(stand.replica.apply(PLACE, encoded(peerDelta(1)), ASKER), undefined);
+  assert.equal(fixture.replica.nextDot(KEY, fixture.loaded(), undefined), undefined);
+  assert.equal(fixture.replica.apply(ROW_ID, ahead, WAITER), "epochs-exhausted");
+  fixture.replica.repair(ROW_ID, ahead);
+  assert.equal(fixture.row, undefined);
+  assert.equal(fixture.replica.apply(ROW_ID, encoded(peerDelta(1)), WAITER), undefined);
   lease.extend(10);
-  assert.deepEqual(stand.put(), dot(1, 1));
+  assert.deepEqual(fixture.put(), dot(1, 1));
 });
 
 test("replica: every apply is persisted and acknowledged when durable, also one that changes nothing", () => {
-  const stand = new Stand();
-  stand.replica.apply(PLACE, encoded(peerDelta(1)), { to: nodeId("x"), id: 1 });
-  stand.replica.apply(PLACE, encoded(peerDelta(1)), { to: nodeId("y"), id: 2 });
-  assert.equal(stand.tokens.length, 2);
-  assert.deepEqual([stand.told, stand.replica.waitingCount], [[], 2]);
-  stand.replica.completed(0, stand.tokens[1]!, "full");
-  stand.replica.completed(0, stand.tokens[0]!, "durable");
-  stand.replica.completed(0, stand.tokens[0]!, "durable");
-  assert.deepEqual(stand.told, [
+  const fixture = new Fixture();
+  fixture.replica.apply(ROW_ID, encoded(peerDelta(1)), { to: nodeId("x"), id: 1 });
+  fixture.replica.apply(ROW_ID, encoded(peerDelta(1)), { to: nodeId("y"), id: 2 });
+  assert.equal(fixture.tokens.length, 2);
+  assert.deepEqual([fixture.acks, fixture.replica.waitingCount], [[], 2]);
+  fixture.replica.completed(0, fixture.tokens[1]!, "full");
+  fixture.replica.completed(0, fixture.tokens[0]!, "durable");
+  fixture.replica.completed(0, fixture.tokens[0]!, "durable");
+  assert.deepEqual(fixture.acks, [
     ["y", 2, "full"],
     ["x", 1, "durable"],
   ]);
-  assert.equal(stand.replica.waitingCount, 0);
+  assert.equal(fixture.replica.waitingCount, 0);
 });
 
 test("replica: a repair that changes nothing is not written, and nobody is told of one that does", () => {
-  const stand = new Stand();
-  stand.replica.repair(PLACE, encoded(peerDelta(1)));
-  stand.replica.repair(PLACE, encoded(peerDelta(1)));
-  stand.replica.repair(PLACE, encoded(EMPTY_RECORD));
-  assert.deepEqual(stand.tokens, [0]);
-  stand.replica.completed(0, 0, "durable");
-  assert.deepEqual([stand.told, stand.replica.waitingCount], [[], 0]);
+  const fixture = new Fixture();
+  fixture.replica.repair(ROW_ID, encoded(peerDelta(1)));
+  fixture.replica.repair(ROW_ID, encoded(peerDelta(1)));
+  fixture.replica.repair(ROW_ID, encoded(EMPTY_RECORD));
+  assert.deepEqual(fixture.tokens, [0]);
+  fixture.replica.completed(0, 0, "durable");
+  assert.deepEqual([fixture.acks, fixture.replica.waitingCount], [[], 0]);
 });
 
 test("replica: a dot that the disk had no room for and a peer brings back costs no epoch", () => {
-  const stand = new Stand();
-  stand.put();
-  const before = stand.row;
-  const { epoch, n } = stand.put();
-  const refused = stand.stored.record;
-  stand.row = before;
-  stand.replica.completed(0, stand.tokens.at(-1)!, "full");
-  stand.replica.apply(PLACE, encoded(refused), ASKER);
-  assert.deepEqual(stand.put(), dot(epoch, n + 1));
-  assert.deepEqual(stand.reasons, ["first"]);
+  const fixture = new Fixture();
+  fixture.put();
+  const before = fixture.row;
+  const { epoch, n } = fixture.put();
+  const rejected = fixture.stored.record;
+  fixture.row = before;
+  fixture.replica.completed(0, fixture.tokens.at(-1)!, "full");
+  fixture.replica.apply(ROW_ID, encoded(rejected), WAITER);
+  assert.deepEqual(fixture.put(), dot(epoch, n + 1));
+  assert.deepEqual(fixture.reasons, ["first"]);
 });
 
 test("replica: after too many full disks no key gets a dot until one of them is durable", () => {
-  const stand = new Stand(new EpochLease({ next: 1, end: 2 * UNSTORED_MAX, bootFloor: 0 }));
+  const fixture = new Fixture(new EpochLease({ next: 1, end: 2 * UNPERSISTED_MAX, bootFloor: 0 }));
   const other = keyOf("b", "other");
-  for (let i = 0; i < UNSTORED_MAX; i++) {
-    stand.row = undefined;
-    stand.putUnder(keyOf("b", `${i}`));
-    stand.replica.completed(0, stand.tokens.at(-1)!, "full");
+  for (let i = 0; i < UNPERSISTED_MAX; i++) {
+    fixture.row = undefined;
+    fixture.putUnder(keyOf("b", `${i}`));
+    fixture.replica.completed(0, fixture.tokens.at(-1)!, "full");
   }
-  assert.equal(stand.replica.nextDot(other, EMPTY_ROW, undefined), undefined);
-  assert.ok(stand.replica.nextDot(keyOf("b", "0"), EMPTY_ROW, undefined) !== undefined);
-  const told = stand.told.length;
-  stand.row = undefined;
+  assert.equal(fixture.replica.nextDot(other, EMPTY_ROW, undefined), undefined);
+  assert.ok(fixture.replica.nextDot(keyOf("b", "0"), EMPTY_ROW, undefined) !== undefined);
+  const acks = fixture.acks.length;
+  fixture.row = undefined;
   const first = encoded(putDelta(EMPTY_CONTEXT, ownDot(1, 1)));
-  stand.replica.repair({ ...PLACE, key: keyOf("b", "0") }, first);
-  assert.equal(stand.replica.nextDot(other, EMPTY_ROW, undefined), undefined);
-  stand.replica.completed(0, stand.tokens.at(-1)!, "durable");
-  assert.ok(stand.replica.nextDot(other, EMPTY_ROW, undefined) !== undefined);
-  assert.equal(stand.told.length, told, "nobody waited for the repair");
+  fixture.replica.repair({ ...ROW_ID, key: keyOf("b", "0") }, first);
+  assert.equal(fixture.replica.nextDot(other, EMPTY_ROW, undefined), undefined);
+  fixture.replica.completed(0, fixture.tokens.at(-1)!, "durable");
+  assert.ok(fixture.replica.nextDot(other, EMPTY_ROW, undefined) !== undefined);
+  assert.equal(fixture.acks.length, acks, "nobody waited for the repair");
 });
 
 test("replica: what is stored shares no bytes with what came", () => {
-  const stand = new Stand();
+  const fixture = new Fixture();
   const incoming = encoded(peerDelta(1));
-  stand.replica.apply(PLACE, incoming, ASKER);
+  fixture.replica.apply(ROW_ID, incoming, WAITER);
   incoming.bytes.fill(0);
-  assert.deepEqual(stand.stored.record, peerDelta(1));
+  assert.deepEqual(fixture.stored.record, peerDelta(1));
 });
 
 test("replica: the digest is that of the record, and an absent row has the absent one", () => {
-  const stand = new Stand();
-  assert.deepEqual(stand.replica.digest(PLACE.partition, KEY), { high: 0, low: 0 });
-  assert.equal(stand.replica.recordBytes(PLACE.partition, KEY), undefined);
-  stand.replica.apply(PLACE, encoded(putDelta(EMPTY_CONTEXT, ownDot(4, 5))), ASKER);
-  const bytes = encodeRecord(stand.stored.record);
-  assert.deepEqual(stand.replica.digest(PLACE.partition, KEY), digestOf(bytes));
-  assert.deepEqual(stand.replica.recordBytes(PLACE.partition, KEY), bytes);
+  const fixture = new Fixture();
+  assert.deepEqual(fixture.replica.digest(ROW_ID.partition, KEY), { high: 0, low: 0 });
+  assert.equal(fixture.replica.recordBytes(ROW_ID.partition, KEY), undefined);
+  fixture.replica.apply(ROW_ID, encoded(putDelta(EMPTY_CONTEXT, ownDot(4, 5))), WAITER);
+  const bytes = encodeRecord(fixture.stored.record);
+  assert.deepEqual(fixture.replica.digest(ROW_ID.partition, KEY), digestOf(bytes));
+  assert.deepEqual(fixture.replica.recordBytes(ROW_ID.partition, KEY), bytes);
 });
 
 function dot(epoch: number, n: number): { epoch: number; n: number } {
@@ -314,10 +328,10 @@ function ownDot(epoch: number, n: number): Dot {
   return { ...SELF, epoch, n, kind: REGISTER, path: "", payload: Uint8Array.of(epoch, n) };
 }
 
-function peerDelta(n: number): Record {
+function peerDelta(n: number): CausalRecord {
   return putDelta(EMPTY_CONTEXT, { ...ownDot(1, n), ...PEER });
 }
 
-function encoded(record: Record): { record: Record; bytes: Uint8Array } {
+function encoded(record: CausalRecord): { record: CausalRecord; bytes: Uint8Array } {
   return { record, bytes: encodeRecord(record) };
 }

@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { EPOCH_MAX } from "../../model/causality/actor.ts";
-import { EMPTY_CONTEXT, entryOf } from "../../model/causality/context.ts";
-import { EMPTY_RECORD, putDelta, Record, REGISTER } from "../../model/causality/record.ts";
+import { EMPTY_CONTEXT, createEntry } from "../../model/causality/context.ts";
+import { EMPTY_RECORD, putDelta, CausalRecord, REGISTER } from "../../model/causality/record.ts";
 import { digestOf, encodeRecord } from "../../model/causality/record-codec.ts";
 import { Random } from "../../base/random.ts";
 import { decodeRow, encodeRow, recordBytesOf, rowDigest, wrapRecord } from "./row.ts";
@@ -10,7 +10,7 @@ import { decodeRow, encodeRow, recordBytesOf, rowDigest, wrapRecord } from "./ro
 const A = { high: 1, low: -2, epoch: 3 };
 const RECORDS = [
   EMPTY_RECORD,
-  new Record([entryOf(A, 5)], []),
+  new CausalRecord([createEntry(A, 5)], []),
   putDelta(EMPTY_CONTEXT, { ...A, n: 4, kind: REGISTER, path: "p", payload: Uint8Array.of(1, 2) }),
 ];
 

@@ -5,30 +5,30 @@
  *     reserved epoch   varint   the epoch this node must use for its next dot of the key, or 0
  *     record           bytes    to the end of the row
  */
-import { ByteReader, ByteWriter, momentaryBytes, varintBytes } from "../../base/bytes.ts";
-import type { Digest } from "../../model/causality/record-codec.ts";
-import { decodeRecord, digestOf, mayBeOver } from "../../model/causality/record-codec.ts";
+import { ByteReader, ByteWriter, allocTransient, varintBytes } from "../../base/bytes.ts";
+import type { RecordDigest } from "../../model/causality/record-codec.ts";
+import { decodeRecord, digestOf, mayBeDead } from "../../model/causality/record-codec.ts";
 import { recordBytes, writeRecord } from "../../model/causality/record-codec.ts";
-import type { Record } from "../../model/causality/record.ts";
-import { isOver } from "../../model/causality/register.ts";
+import type { CausalRecord } from "../../model/causality/record.ts";
+import { isDead } from "../../model/causality/register.ts";
 
 export interface Row {
   readonly reservedEpoch: number;
-  readonly record: Record;
+  readonly record: CausalRecord;
 }
 
-export function encodeRow(reservedEpoch: number, record: Record): Uint8Array {
+export function encodeRow(reservedEpoch: number, record: CausalRecord): Uint8Array {
   const size = varintBytes(reservedEpoch) + recordBytes(record);
-  const writer = new ByteWriter(momentaryBytes(size));
+  const writer = new ByteWriter(allocTransient(size));
   writer.varint(reservedEpoch);
   writeRecord(writer, record);
-  return writer.filled();
+  return writer.finishExact();
 }
 
 /** A row around a record that is already encoded. */
 export function wrapRecord(reservedEpoch: number, record: Uint8Array): Uint8Array {
   const head = varintBytes(reservedEpoch);
-  const row = momentaryBytes(head + record.length);
+  const row = allocTransient(head + record.length);
   if (reservedEpoch !== 0) new ByteWriter(row).varint(reservedEpoch);
   row.set(record, head);
   return row;
@@ -55,20 +55,20 @@ export function recordBytesOf(row: Uint8Array): Uint8Array {
   return row.subarray(recordStart(row));
 }
 
-export function rowDigest(row: Uint8Array): Digest {
+export function rowDigest(row: Uint8Array): RecordDigest {
   return digestOf(row, recordStart(row));
 }
 
 /** Whether nothing is alive in it, or nothing will be at some time: maybe, but quickly said. */
-export function mayBeOverRow(row: Uint8Array): boolean {
-  return mayBeOver(row, recordStart(row));
+export function mayBeDeadRow(row: Uint8Array): boolean {
+  return mayBeDead(row, recordStart(row));
 }
 
 /** Whether nothing is alive in it: deleted, or expired. */
-export function isOverRow(row: Uint8Array, wallMs: number): boolean {
-  if (!mayBeOverRow(row)) return false;
+export function isDeadRow(row: Uint8Array, wallMs: number): boolean {
+  if (!mayBeDeadRow(row)) return false;
   const decoded = decodeRow(row);
-  return decoded !== undefined && isOver(decoded.record, wallMs);
+  return decoded !== undefined && isDead(decoded.record, wallMs);
 }
 
 function recordStart(row: Uint8Array): number {

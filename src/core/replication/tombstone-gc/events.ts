@@ -8,15 +8,15 @@ import type { NodeId } from "../../model/ring/node-id.ts";
  *     silent    somebody did not answer in time
  *     refused   somebody did not know of the round: it has started anew, or the layout has changed
  */
-export type PurgeResult = "purged" | "silent" | "refused";
+export type GcResult = "collected" | "unresponsive" | "rejected";
 
-export type PurgeFact =
-  | { readonly kind: "era-begun"; readonly era: number }
+export type GcEvent =
+  | { readonly kind: "gc-epoch-started"; readonly gcEpoch: number }
   | {
-      readonly kind: "purge-finished";
-      readonly result: PurgeResult;
-      readonly asked: number;
-      readonly purged: number;
+      readonly kind: "gc-round-finished";
+      readonly result: GcResult;
+      readonly candidates: number;
+      readonly collected: number;
       /** Who did not answer, or refused. */
       readonly waitedFor: NodeId | undefined;
       readonly elapsedMs: number;

@@ -17,7 +17,7 @@
  */
 import type { Key } from "../../model/ring/key.ts";
 
-export const PURGE_KEYS_MAX = 4_096;
+export const GC_KEYS_MAX = 4_096;
 
 export interface Tombstone {
   readonly key: Key;
@@ -25,61 +25,67 @@ export interface Tombstone {
   readonly low: number;
 }
 
-export interface PurgeWatch {
-  readonly kind: "purge-watch";
+export interface GcWatchRequest {
+  readonly kind: "gc-watch";
   readonly id: number;
   readonly epoch: number;
   readonly tombstones: readonly Tombstone[];
 }
 
-export type PurgeStepNumber = 2 | 3 | 4;
+export type GcStepNumber = 2 | 3 | 4;
 
-export interface PurgeStep {
-  readonly kind: "purge-step";
+export interface GcStepRequest {
+  readonly kind: "gc-step";
   readonly id: number;
   /** Of the member's answer to the watch: from then on it has watched. */
   readonly watch: number;
-  readonly step: PurgeStepNumber;
+  readonly step: GcStepNumber;
   /** To be reached before it is answered. */
-  readonly era: number;
+  readonly gcEpoch: number;
 }
 
-export interface PurgeTold {
-  readonly kind: "purge-told";
+export interface GcResponse {
+  readonly kind: "gc-response";
   readonly id: number;
   /** Another one each time that the member begins to watch. */
   readonly watch: number;
-  readonly step: 1 | PurgeStepNumber | 5;
-  readonly era: number;
+  readonly step: 1 | GcStepNumber | 5;
+  readonly gcEpoch: number;
   /** Places in the list of tombstones, ascending. */
-  readonly unclear: readonly number[];
+  readonly blocked: readonly number[];
 }
 
-export interface PurgeRefused {
-  readonly kind: "purge-refused";
+export interface GcRejected {
+  readonly kind: "gc-rejected";
   readonly id: number;
 }
 
-export interface PurgeNow {
-  readonly kind: "purge-now";
+export interface GcCollectRequest {
+  readonly kind: "gc-collect";
   readonly id: number;
   readonly epoch: number;
   readonly tombstones: readonly Tombstone[];
 }
 
-export interface EraTold {
-  readonly kind: "era-told";
-  readonly era: number;
+export interface GcEpochNotice {
+  readonly kind: "gc-epoch-notice";
+  readonly gcEpoch: number;
 }
 
-export type PurgeMessage = PurgeWatch | PurgeStep | PurgeTold | PurgeRefused | PurgeNow | EraTold;
+export type GcMessage =
+  | GcWatchRequest
+  | GcStepRequest
+  | GcResponse
+  | GcRejected
+  | GcCollectRequest
+  | GcEpochNotice;
 
 /** What is deleted everywhere: what members tell each other to be able to forget it. */
-export interface PurgeTalk {
-  readonly kind: "purge-talk";
-  readonly talk: PurgeMessage;
+export interface GcEnvelope {
+  readonly kind: "tombstone-gc";
+  readonly payload: GcMessage;
 }
 
-export function purgeTalk(talk: PurgeMessage): PurgeTalk {
-  return { kind: "purge-talk", talk };
+export function gcEnvelope(payload: GcMessage): GcEnvelope {
+  return { kind: "tombstone-gc", payload };
 }

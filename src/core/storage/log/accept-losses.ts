@@ -7,7 +7,7 @@
  * The hint files come first, because they say what a segment holds without its bad places: a start
  * that finds them does not meet the loss again. A crash before the manifest leaves all as it was.
  */
-import type { AppendAnswer, Disk } from "../disk.ts";
+import type { AppendResult, Disk } from "../disk.ts";
 import type { DiskTask } from "./disk-task.ts";
 import { runTask } from "./disk-task.ts";
 import { collectHints, storeHints } from "./hint-job.ts";
@@ -19,15 +19,15 @@ import type { Segment } from "./segment.ts";
 export function acceptLosses(
   disk: Disk,
   log: RecoveredLog,
-  accepted: (answer: AppendAnswer) => void,
+  onDone: (result: AppendResult) => void,
 ): void {
-  runTask(accept(disk, log), accepted);
+  runTask(accept(disk, log), onDone);
 }
 
-function* accept(disk: Disk, { segments, index, manifest }: RecoveredLog): DiskTask<AppendAnswer> {
+function* accept(disk: Disk, { segments, index, manifest }: RecoveredLog): DiskTask<AppendResult> {
   for (const segment of segments) {
-    if (segment.hasHint || !segments.isDoubtful(segment.number, 0)) continue;
-    const stored = yield* storeHints(disk, segment, collected(disk, segment, index));
+    if (segment.hasHint || !segments.isBeforeLoss(segment.number, 0)) continue;
+    const stored = yield* storeHints(disk, segment, collectHintsSync(disk, segment, index));
     if (stored !== "done") return stored;
   }
   segments.acceptLoss();
@@ -35,7 +35,7 @@ function* accept(disk: Disk, { segments, index, manifest }: RecoveredLog): DiskT
 }
 
 /** In one piece, since nobody waits meanwhile; and all that was found is durable. */
-function collected(disk: Disk, segment: Segment, index: LogIndex): Uint8Array {
+function collectHintsSync(disk: Disk, segment: Segment, index: LogIndex): Uint8Array {
   const collecting = collectHints(disk, segment, index);
   let step = collecting.next();
   while (step.done !== true) step = collecting.next();

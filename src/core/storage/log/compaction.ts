@@ -17,34 +17,31 @@
  */
 import { EMPTY_BYTES } from "../../base/bytes.ts";
 import type { Key } from "../../model/ring/key.ts";
-import type { AppendAnswer, Disk } from "../disk.ts";
-import { UNREADABLE } from "../disk.ts";
-import type { Job } from "./background.ts";
-import { passBadPlace } from "./bad-place.ts";
-import { NO_NUMBER } from "../key-table.ts";
-import type { LogIndex } from "./log-index.ts";
-import { DAMAGED_LENGTH } from "./log-index.ts";
+import { type AppendResult, type Disk, UNREADABLE } from "../disk.ts";
+import { NO_KEY_ID } from "../key-table.ts";
+import { skipCorruptRegion, rereadRow } from "./corrupt-region.ts";
+import type { BackgroundJob } from "./disk-task.ts";
+import { type LogIndex, DAMAGED_LENGTH } from "./log-index.ts";
 import { KIND_DAMAGED, KIND_REMOVED, KIND_ROW, recordLength } from "./log-record.ts";
 import type { LogWriter } from "./log-writer.ts";
 import type { ManifestFile } from "./manifest-file.ts";
-import type { Reserve } from "./reserve.ts";
-import { lookAgain } from "./second-look.ts";
+import type { DiskReserve } from "./reserve.ts";
+import { SegmentReader } from "./segment-reader.ts";
 import type { Segment } from "./segment.ts";
 import type { Segments } from "./segments.ts";
-import { SegmentReader } from "./segment-reader.ts";
 
 const SLICE_BYTES = 64 * 1024;
 /** More than this share of all sealed bytes must be dead, or the disk be full, to be worth it. */
-const DEAD_SHARE = 1 / 3;
-const DEAD_SHARE_WHEN_FULL = 1 / 20;
+const DEAD_RATIO = 1 / 3;
+const DEAD_RATIO_WHEN_FULL = 1 / 20;
 
-export interface CompactionSetup {
+export interface CompactionDeps {
   readonly disk: Disk;
   readonly segments: Segments;
   readonly index: LogIndex;
   readonly writer: LogWriter;
   readonly manifest: ManifestFile;
-  readonly reserve: Reserve;
+  readonly reserve: DiskReserve;
 }
 
 /**
@@ -52,52 +49,52 @@ export interface CompactionSetup {
  * full of rows and of removals that only the first one can drop. On a full disk there is room for
  * `roomBytes` of it; undefined when there is enough for all.
  */
-export function worthCompacting(
+export function pickCompactionTarget(
   segments: Segments,
-  roomBytes: number | undefined,
+  freeBytes: number | undefined,
 ): Segment | undefined {
-  const share = roomBytes === undefined ? DEAD_SHARE : DEAD_SHARE_WHEN_FULL;
-  const { first, lastBegun } = segments;
+  const ratio = freeBytes === undefined ? DEAD_RATIO : DEAD_RATIO_WHEN_FULL;
+  const { first, lastCreated } = segments;
   let bytes = 0;
   let dead = 0;
   let best: Segment | undefined = undefined;
   let bestMoved = 0;
   for (const segment of segments) {
-    if (segment === lastBegun || !segments.isReplaceable(segment)) continue;
+    if (segment === lastCreated || !segments.isReplaceable(segment)) continue;
     const moved = movedBytes(segment, segments);
     bytes += segment.end;
     // Where something was lost, the first segment stays, and removals with it.
-    dead += segment.end - (segments.loss === undefined ? segment.live : moved);
+    dead += segment.end - (segments.loss === undefined ? segment.liveBytes : moved);
     if (best !== undefined && moved * best.end >= bestMoved * segment.end) continue;
     best = segment;
     bestMoved = moved;
   }
-  if (best === undefined || first === undefined || dead <= bytes * share) return undefined;
-  const isBestEmpty = best.end - bestMoved > best.end * share;
-  if (!isBestEmpty && (first === lastBegun || !segments.isReplaceable(first))) return undefined;
+  if (best === undefined || first === undefined || dead <= bytes * ratio) return undefined;
+  const isBestEmpty = best.end - bestMoved > best.end * ratio;
+  if (!isBestEmpty && (first === lastCreated || !segments.isReplaceable(first))) return undefined;
   const victim = isBestEmpty ? best : first;
-  return movedBytes(victim, segments) <= (roomBytes ?? Infinity) ? victim : undefined;
+  return movedBytes(victim, segments) <= (freeBytes ?? Infinity) ? victim : undefined;
 }
 
 /** What compaction appends of a segment, at most. */
 export function movedBytes(segment: Segment, segments: Segments): number {
-  return segments.isFirst(segment) ? segment.live : segment.live + segment.removalBytes;
+  return segments.isFirst(segment) ? segment.liveBytes : segment.liveBytes + segment.removalBytes;
 }
 
-export function* compactionJob(segment: Segment, setup: CompactionSetup): Job {
-  const { disk, segments, writer, manifest, reserve } = setup;
-  const { hasBadPlace, isUnreadable } = yield* moveCurrent(segment, setup);
+export function* compactionJob(segment: Segment, deps: CompactionDeps): BackgroundJob {
+  const { disk, segments, writer, manifest, reserve } = deps;
+  const { hasCorruptRegion, isUnreadable } = yield* moveLiveRecords(segment, deps);
   segment.isUnreadable = isUnreadable;
   if (isUnreadable) return "done";
   // What keeps a key removed may be what could not be read: the segment stays.
-  if (hasBadPlace && segments.hideRemovals(segment)) return "done";
+  if (hasCorruptRegion && segments.markUnreadableRemovals(segment)) return "done";
   // Also if nothing was moved: what has replaced the records of this segment must be durable.
-  const passed = yield (done) => writer.barrier(done);
-  if (passed !== "done") return passed;
-  segment.isMoved = true;
-  const saved = yield* reserve.spend((done) => manifest.save(done));
+  const barrierResult = yield (done) => writer.barrier(done);
+  if (barrierResult !== "done") return barrierResult;
+  segment.isCompacted = true;
+  const saved = yield* reserve.withRetry((done) => manifest.save(done));
   if (saved !== "done") {
-    segment.isMoved = false;
+    segment.isCompacted = false;
     return saved;
   }
   segments.delete(segment);
@@ -106,27 +103,27 @@ export function* compactionJob(segment: Segment, setup: CompactionSetup): Job {
   return yield (done) => disk.remove(segment.hintFile, 0, done);
 }
 
-interface Moved {
-  readonly hasBadPlace: boolean;
+interface MoveResult {
+  readonly hasCorruptRegion: boolean;
   /** Something current was left where it is. */
   readonly isUnreadable: boolean;
 }
 
-function* moveCurrent(
+function* moveLiveRecords(
   segment: Segment,
-  { disk, segments, index, writer }: CompactionSetup,
-): Generator<number, Moved, AppendAnswer> {
+  { disk, segments, index, writer }: CompactionDeps,
+): Generator<number, MoveResult, AppendResult> {
   const reader = new SegmentReader(disk, segment, segment.end);
-  const { head } = reader;
+  const { header } = reader;
   const move = (kind: number, partition: number, key: Key, row: Uint8Array): void => {
     const offset = writer.append(kind, false, partition, key, row);
     const length = kind === KIND_ROW ? recordLength(key, row.length) : DAMAGED_LENGTH;
-    index.place(partition, key, writer.segment.number, offset, length);
+    index.set(partition, key, writer.segment.number, offset, length);
   };
   let isUnreadable = false;
   /** What this reader could not read. */
-  const save = (partition: number, key: Key, offset: number): void => {
-    const row = lookAgain(disk, segment, offset, key.length);
+  const salvage = (partition: number, key: Key, offset: number): void => {
+    const row = rereadRow(disk, segment, offset, key.length);
     if (row === UNREADABLE) isUnreadable = true;
     else if (row === undefined) move(KIND_DAMAGED, partition, key, EMPTY_BYTES);
     else move(KIND_ROW, partition, key, row);
@@ -136,26 +133,26 @@ function* moveCurrent(
     index.remove(partition, key, writer.segment.number, offset);
   };
   const isFirst = segments.isFirst(segment);
-  let hasBadPlace = false;
+  let hasCorruptRegion = false;
   let sliceEnd = SLICE_BYTES;
   let found = reader.next();
   while (found !== "end") {
     if (found === "bad") {
-      hasBadPlace = true;
-      const { next, lost } = yield* passBadPlace(reader, segment, index);
-      for (const { partition, key, offset } of lost) save(partition, key, offset);
+      hasCorruptRegion = true;
+      const { next, lost } = yield* skipCorruptRegion(reader, segment, index);
+      for (const { partition, key, offset } of lost) salvage(partition, key, offset);
       found = next;
       continue;
     }
-    const { partition } = head;
+    const { partition } = header;
     const key = reader.key();
     const number = index.keys.find(partition, key);
-    if (head.kind === KIND_REMOVED) {
-      if (number === NO_NUMBER && !isFirst) moveRemoval(partition, key);
+    if (header.kind === KIND_REMOVED) {
+      if (number === NO_KEY_ID && !isFirst) moveRemoval(partition, key);
     } else if (index.isAt(number, segment.number, reader.offset)) {
-      const isIntact = head.kind === KIND_ROW && reader.isIntact;
+      const isIntact = header.kind === KIND_ROW && reader.isIntact;
       if (isIntact) move(KIND_ROW, partition, key, reader.row());
-      else save(partition, key, reader.offset);
+      else salvage(partition, key, reader.offset);
     }
     if (reader.offset >= sliceEnd) {
       sliceEnd = reader.offset + SLICE_BYTES;
@@ -165,5 +162,5 @@ function* moveCurrent(
     found = reader.next();
   }
   writer.flush();
-  return { hasBadPlace, isUnreadable };
+  return { hasCorruptRegion, isUnreadable };
 }

@@ -22,9 +22,9 @@ import { collectHints, storeHints } from "./hint-job.ts";
 import { DAMAGED_LENGTH } from "./log-index.ts";
 import { KIND_DAMAGED, KIND_REMOVED, KIND_ROW, recordLength } from "./log-record.ts";
 import { LogWriter } from "./log-writer.ts";
-import { decodeManifest, encodeManifest, type Manifest } from "./manifest.ts";
+import { decodeManifest, encodeManifest, type LogManifest } from "./manifest.ts";
 import { OpenedEngine, OPTIONS, PlainDisk, recovered, STORE } from "./plain-disk.test.ts";
-import { RecentBytes } from "./recent-bytes.ts";
+import { TailCache } from "./tail-cache.ts";
 import { SegmentReader } from "./segment-reader.ts";
 
 const FIXTURES = new URL("../../../../src/core/storage/log/fixtures/", import.meta.url);
@@ -115,7 +115,7 @@ for (const withHint of [true, false]) {
     }
     assert.equal(engine.get(9, keyOf("carts", "x")), DAMAGED);
     assert.equal(engine.get(0, keyOf("carts", "y")), undefined);
-    assert.deepEqual(engine.findings, { tornBytes: 0, damagedRows: 1, lostPlaces: 0 });
+    assert.deepEqual(engine.findings, { tornBytes: 0, damagedRows: 1, lostRegions: 0 });
     assert.deepEqual(log.store, STORE);
     assert.equal(log.sequence, 10);
     assert.equal(log.active?.number, 2);
@@ -137,7 +137,7 @@ for (const withHint of [true, false]) {
     assert.equal(engine.get(0, keyOf("carts", "b")), undefined);
     assert.equal(engine.get(7, keyOf("carts", "c")), undefined);
     assert.equal(engine.get(65_535, keyOf("carts", "d")), undefined);
-    assert.deepEqual(engine.findings, { tornBytes: 0, damagedRows: 0, lostPlaces: 0 });
+    assert.deepEqual(engine.findings, { tornBytes: 0, damagedRows: 0, lostRegions: 0 });
     assert.equal(log.sequence, 12);
     assert.equal(log.segments.get(1).hasHint, withHint);
   });
@@ -151,7 +151,7 @@ for (const [store, writes] of Object.entries(STORES)) {
     for (const segment of segments) {
       const reader = new SegmentReader(disk, segment, segment.end);
       while (reader.next() === "record") {
-        const { kind, partition, hasMore, sequence } = reader.head;
+        const { kind, partition, hasMore, sequence } = reader.header;
         assert.ok(reader.isIntact);
         met.push([sequence, hasMore, { kind, partition, key: reader.key(), row: reader.row() }]);
       }
@@ -168,7 +168,7 @@ const NEWEST_GENERATION = 3;
 
 /** The newest manifest says what the fixture's newest says; the older one there is encoded anew. */
 function withGeneration(written: Uint8Array, fixture: Uint8Array): Uint8Array {
-  const [ours, theirs] = [decodeManifest(written), decodeManifest(fixture)] as Manifest[];
+  const [ours, theirs] = [decodeManifest(written), decodeManifest(fixture)] as LogManifest[];
   const isNewest = theirs!.generation === NEWEST_GENERATION;
   return encodeManifest(isNewest ? { ...ours!, generation: theirs!.generation } : theirs!);
 }
@@ -179,10 +179,19 @@ for (const [store, writes] of Object.entries(STORES)) {
     const log = recovered(disk);
     disk.files.delete("reserve");
     const { segments, index, manifest, reserve } = log;
-    const recent = new RecentBytes(OPTIONS.chunkBytes, OPTIONS.recentBytes);
+    const tailCache = new TailCache(OPTIONS.chunkBytes, OPTIONS.tailCacheBytes);
     const events = { completed: () => {}, failed: (problem: string) => assert.fail(problem) };
     const writer = new LogWriter({
-      ...{ disk, options: OPTIONS, store: log.store, segments, recent, manifest, reserve, events },
+      ...{
+        disk,
+        options: OPTIONS,
+        store: log.store,
+        segments,
+        tailCache,
+        manifest,
+        reserve,
+        events,
+      },
       ...{ sequence: 0, active: undefined },
     });
     for (const write of writes) {
@@ -191,7 +200,7 @@ for (const [store, writes] of Object.entries(STORES)) {
         const length = kind === KIND_ROW ? recordLength(key, bytes.length) : DAMAGED_LENGTH;
         const { number } = writer.segment;
         if (kind === KIND_REMOVED) index.remove(partition, key, number, offset);
-        else index.place(partition, key, number, offset, length);
+        else index.set(partition, key, number, offset, length);
       }
       writer.flush();
       disk.settle();
@@ -199,11 +208,11 @@ for (const [store, writes] of Object.entries(STORES)) {
     const collecting = collectHints(disk, segments.get(1), index);
     let step = collecting.next();
     while (step.done !== true) step = collecting.next();
-    runTask(storeHints(disk, segments.get(1), step.value.bytes), (answer) =>
-      assert.equal(answer, "done"),
+    runTask(storeHints(disk, segments.get(1), step.value.bytes), (result) =>
+      assert.equal(result, "done"),
     );
     disk.settle();
-    manifest.save((answer) => assert.equal(answer, "done"));
+    manifest.save((result) => assert.equal(result, "done"));
     disk.settle();
     const expected = fixtures(store as keyof typeof STORES);
     assert.deepEqual([...disk.files.keys()].sort(), [...expected.files.keys()].sort());

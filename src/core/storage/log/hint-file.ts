@@ -9,7 +9,7 @@ import type { Key } from "../../model/ring/key.ts";
 import { LOG_VERSION } from "./segment.ts";
 
 const MAGIC = 0x47524d48;
-const HEAD_BYTES = 14;
+const HEADER_BYTES = 14;
 const TAIL_BYTES = 10;
 const FIRST_BYTES = 64 * 1024;
 
@@ -55,7 +55,7 @@ export function readHints(
   visit: HintVisitor,
 ): number | undefined {
   const entriesEnd = bytes.length - TAIL_BYTES;
-  if (entriesEnd < HEAD_BYTES) return undefined;
+  if (entriesEnd < HEADER_BYTES) return undefined;
   const tail = new ByteReader(bytes, entriesEnd);
   const lastSequence = tail.u48();
   if (tail.u32() !== crc32c(bytes, 0, bytes.length - 4, 0)) return undefined;

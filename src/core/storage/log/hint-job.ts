@@ -9,25 +9,21 @@
  * and that is why the waiting comes behind it.
  */
 import type { Key } from "../../model/ring/key.ts";
-import type { AppendAnswer, Disk } from "../disk.ts";
-import { UNREADABLE } from "../disk.ts";
-import type { Job } from "./background.ts";
-import { passBadPlace } from "./bad-place.ts";
-import type { DiskTask } from "./disk-task.ts";
+import { type AppendResult, type Disk, UNREADABLE } from "../disk.ts";
+import { NO_KEY_ID } from "../key-table.ts";
+import { skipCorruptRegion, rereadRow } from "./corrupt-region.ts";
+import type { BackgroundJob, DiskTask } from "./disk-task.ts";
 import { HintWriter } from "./hint-file.ts";
-import { NO_NUMBER } from "../key-table.ts";
-import type { LogIndex } from "./log-index.ts";
-import { DAMAGED_LENGTH, REMOVED_LENGTH } from "./log-index.ts";
+import { type LogIndex, DAMAGED_LENGTH, REMOVED_LENGTH } from "./log-index.ts";
 import { KIND_REMOVED, KIND_ROW, recordLength } from "./log-record.ts";
 import type { LogWriter } from "./log-writer.ts";
-import { lookAgain } from "./second-look.ts";
-import type { Segment } from "./segment.ts";
 import { SegmentReader } from "./segment-reader.ts";
+import type { Segment } from "./segment.ts";
 import type { Segments } from "./segments.ts";
 
 const SLICE_BYTES = 64 * 1024;
 
-export interface HintSetup {
+export interface HintDeps {
   readonly disk: Disk;
   readonly segments: Segments;
   readonly index: LogIndex;
@@ -37,16 +33,19 @@ export interface HintSetup {
 export interface CollectedHints {
   readonly bytes: Uint8Array;
   /** Of what could not be read only the rows are in it. */
-  readonly hasBadPlace: boolean;
+  readonly hasCorruptRegion: boolean;
   /** It calls a row damaged that the disk may read another time. */
   readonly isUnreadable: boolean;
 }
 
-export function* hintJob(segment: Segment, { disk, segments, index, writer }: HintSetup): Job {
-  const { bytes, hasBadPlace, isUnreadable } = yield* collectHints(disk, segment, index);
+export function* hintJob(
+  segment: Segment,
+  { disk, segments, index, writer }: HintDeps,
+): BackgroundJob {
+  const { bytes, hasCorruptRegion, isUnreadable } = yield* collectHints(disk, segment, index);
   segment.isUnreadable = isUnreadable;
   if (isUnreadable) return "done";
-  if (hasBadPlace && segments.hideRemovals(segment)) return "done";
+  if (hasCorruptRegion && segments.markUnreadableRemovals(segment)) return "done";
   const passed = yield (done) => writer.barrier(done);
   return passed === "done" ? yield* storeHints(disk, segment, bytes) : passed;
 }
@@ -59,12 +58,12 @@ export function* collectHints(
 ): Generator<number, CollectedHints, unknown> {
   const reader = new SegmentReader(disk, segment, segment.end);
   const hints = new HintWriter(segment.number, segment.end);
-  const { head } = reader;
-  let lastSequence = segment.first - 1;
-  let hasBadPlace = false;
+  const { header } = reader;
+  let lastSequence = segment.firstSequence - 1;
+  let hasCorruptRegion = false;
   let isUnreadable = false;
   const addUnread = (partition: number, key: Key, offset: number): void => {
-    const row = lookAgain(disk, segment, offset, key.length);
+    const row = rereadRow(disk, segment, offset, key.length);
     if (row === UNREADABLE) isUnreadable = true;
     const isRow = row !== UNREADABLE && row !== undefined;
     hints.add(partition, key, offset, isRow ? recordLength(key, row.length) : DAMAGED_LENGTH);
@@ -73,22 +72,22 @@ export function* collectHints(
   let found = reader.next();
   while (found !== "end") {
     if (found === "bad") {
-      hasBadPlace = true;
-      const { next, lost } = yield* passBadPlace(reader, segment, index);
+      hasCorruptRegion = true;
+      const { next, lost } = yield* skipCorruptRegion(reader, segment, index);
       for (const { partition, key, offset } of lost) addUnread(partition, key, offset);
       found = next;
       continue;
     }
-    lastSequence = head.sequence;
+    lastSequence = header.sequence;
     const key = reader.key();
-    const number = index.keys.find(head.partition, key);
-    if (head.kind === KIND_REMOVED) {
+    const number = index.keys.find(header.partition, key);
+    if (header.kind === KIND_REMOVED) {
       // Of a key that has a row by now, that one hides what is older.
-      if (number === NO_NUMBER) hints.add(head.partition, key, reader.offset, REMOVED_LENGTH);
+      if (number === NO_KEY_ID) hints.add(header.partition, key, reader.offset, REMOVED_LENGTH);
     } else if (index.isAt(number, segment.number, reader.offset)) {
-      const isIntact = head.kind === KIND_ROW && reader.isIntact;
-      if (isIntact) hints.add(head.partition, key, reader.offset, head.length);
-      else addUnread(head.partition, key, reader.offset);
+      const isIntact = header.kind === KIND_ROW && reader.isIntact;
+      if (isIntact) hints.add(header.partition, key, reader.offset, header.length);
+      else addUnread(header.partition, key, reader.offset);
     }
     if (reader.offset >= sliceEnd) {
       sliceEnd = reader.offset + SLICE_BYTES;
@@ -96,7 +95,7 @@ export function* collectHints(
     }
     found = reader.next();
   }
-  return { bytes: hints.finish(lastSequence), hasBadPlace, isUnreadable };
+  return { bytes: hints.finish(lastSequence), hasCorruptRegion, isUnreadable };
 }
 
 /** Everything was made durable that was appended before the end of the collecting. */
@@ -104,7 +103,7 @@ export function* storeHints(
   disk: Disk,
   segment: Segment,
   bytes: Uint8Array,
-): DiskTask<AppendAnswer> {
+): DiskTask<AppendResult> {
   const removed = yield (done) => disk.remove(segment.hintFile, 0, done);
   if (removed !== "done") return removed;
   const appended = yield (done) => disk.append(segment.hintFile, [bytes], done);

@@ -7,10 +7,10 @@ import { utf8Encode } from "../../base/utf8.ts";
 import type { Key } from "../../model/ring/key.ts";
 import { keyOf } from "../../model/ring/key.ts";
 import { HintWriter, readHints } from "./hint-file.ts";
-import { isRowIntact, readHead, RecordHead, recordLength, writeRecord } from "./log-record.ts";
+import { isRowIntact, readHeader, RecordHeader, recordLength, writeRecord } from "./log-record.ts";
 import { decodeManifest, encodeManifest } from "./manifest.ts";
 import { STORE } from "./plain-disk.test.ts";
-import { decodeSegmentHead, encodeSegmentHead, Segment, segmentNumberOf } from "./segment.ts";
+import { decodeSegmentHeader, encodeSegmentHeader, Segment, segmentNumberOf } from "./segment.ts";
 
 function bytesOf(hex: string): Uint8Array {
   return new Uint8Array(Buffer.from(hex.replaceAll(" ", ""), "hex"));
@@ -37,20 +37,22 @@ function resealed(bytes: Uint8Array, at: number, value: number, checked: number)
   return sealed;
 }
 
-const SEGMENT_HEAD = bytesOf("47524d53 0001 0000 01020304 a0b0c0d0e0f0 1021324354657687 5d28b1aa");
+const SEGMENT_HEADER = bytesOf(
+  "47524d53 0001 0000 01020304 a0b0c0d0e0f0 1021324354657687 5d28b1aa",
+);
 
 test("segment head: its bytes, and no wrong bit goes unnoticed", () => {
-  const head = { number: 0x0102_0304, first: 0xa0b0_c0d0_e0f0, store: STORE };
-  assert.equal(hexOf(encodeSegmentHead(head)), hexOf(SEGMENT_HEAD));
-  assert.deepEqual(decodeSegmentHead(SEGMENT_HEAD), head);
-  assert.deepEqual(decodeSegmentHead(Uint8Array.of(...SEGMENT_HEAD, 1, 2, 3)), head);
-  for (const [bit, wrong] of flipped(SEGMENT_HEAD)) {
-    assert.equal(decodeSegmentHead(wrong), undefined, `bit ${bit}`);
+  const header = { number: 0x0102_0304, first: 0xa0b0_c0d0_e0f0, store: STORE };
+  assert.equal(hexOf(encodeSegmentHeader(header)), hexOf(SEGMENT_HEADER));
+  assert.deepEqual(decodeSegmentHeader(SEGMENT_HEADER), header);
+  assert.deepEqual(decodeSegmentHeader(Uint8Array.of(...SEGMENT_HEADER, 1, 2, 3)), header);
+  for (const [bit, wrong] of flipped(SEGMENT_HEADER)) {
+    assert.equal(decodeSegmentHeader(wrong), undefined, `bit ${bit}`);
   }
-  for (let length = 0; length < SEGMENT_HEAD.length; length++) {
-    assert.equal(decodeSegmentHead(SEGMENT_HEAD.subarray(0, length)), undefined);
+  for (let length = 0; length < SEGMENT_HEADER.length; length++) {
+    assert.equal(decodeSegmentHeader(SEGMENT_HEADER.subarray(0, length)), undefined);
   }
-  assert.deepEqual(decodeSegmentHead(resealed(SEGMENT_HEAD, 5, 2, 26)), { version: 2 });
+  assert.deepEqual(decodeSegmentHeader(resealed(SEGMENT_HEADER, 5, 2, 26)), { version: 2 });
 });
 
 test("segment: the names of its files and their numbers", () => {
@@ -82,55 +84,55 @@ test("record: its bytes, wherever they stand", () => {
     const bytes = new Uint8Array(at + RECORD.length + 2).fill(0xee);
     writeRecord(bytes, at, PLACE, 1, true, 0x0b0c, KEY, utf8Encode("row"));
     assert.equal(hexOf(bytes.subarray(at, -2)), hexOf(RECORD));
-    const head = new RecordHead();
-    assert.ok(readHead(head, bytes, at, bytes.length, PLACE.segment, PLACE.offset));
-    assert.ok(isRowIntact(head, bytes, at, bytes.length));
-    const { sequence, kind, hasMore, partition, keyLength, rowLength, durable, length } = head;
+    const header = new RecordHeader();
+    assert.ok(readHeader(header, bytes, at, bytes.length, PLACE.segment, PLACE.offset));
+    assert.ok(isRowIntact(header, bytes, at, bytes.length));
+    const { sequence, kind, hasMore, partition, keyLength, rowLength, durable, length } = header;
     assert.deepEqual(
       [sequence, kind, hasMore, partition, keyLength, rowLength, durable, length],
       [PLACE.sequence, 1, true, 0x0b0c, 3, 3, PLACE.durable, RECORD.length],
     );
   }
   const place = { segment: 3, offset: 30, sequence: 9, durable: 0 };
-  const head = new RecordHead();
+  const header = new RecordHeader();
   const marker = new Uint8Array(MARKER.length);
   for (const kind of [0, 1, 2, 3, 4]) {
     writeRecord(marker, 0, place, kind, false, 5, KEY, new Uint8Array());
-    const isRead = readHead(head, marker, 0, marker.length, place.segment, place.offset);
+    const isRead = readHeader(header, marker, 0, marker.length, place.segment, place.offset);
     assert.equal(isRead, kind >= 1 && kind <= 3, `kind ${kind}`);
     if (kind === 2) assert.equal(hexOf(marker), hexOf(MARKER));
   }
 });
 
 test("record: a wrong bit in the head or the key is no record, one in the row a damaged row", () => {
-  const head = new RecordHead();
+  const header = new RecordHeader();
   const rowAt = RECORD.length - 3;
   for (const [bit, wrong] of flipped(RECORD)) {
     const at = bit >>> 3;
-    const isRead = readHead(head, wrong, 0, wrong.length, PLACE.segment, PLACE.offset);
+    const isRead = readHeader(header, wrong, 0, wrong.length, PLACE.segment, PLACE.offset);
     const isInRow = at >= rowAt || (at >= 4 && at < 8);
     assert.equal(isRead, isInRow, `bit ${bit}`);
-    if (isRead) assert.equal(isRowIntact(head, wrong, 0, wrong.length), false, `bit ${bit}`);
+    if (isRead) assert.equal(isRowIntact(header, wrong, 0, wrong.length), false, `bit ${bit}`);
   }
 });
 
 test("record: one that is cut short, or stands at another place, is none", () => {
-  const head = new RecordHead();
+  const header = new RecordHeader();
   const { segment, offset } = PLACE;
   for (let end = 0; end < RECORD.length; end++) {
-    const isRead = readHead(head, RECORD, 0, end, segment, offset);
+    const isRead = readHeader(header, RECORD, 0, end, segment, offset);
     assert.equal(isRead, end >= RECORD.length - 3, `cut at ${end}`);
-    if (isRead) assert.equal(isRowIntact(head, RECORD, 0, end), false);
+    if (isRead) assert.equal(isRowIntact(header, RECORD, 0, end), false);
   }
   const end = RECORD.length;
-  assert.equal(readHead(head, RECORD, 0, end, segment, offset + 1), false);
-  assert.equal(readHead(head, RECORD, 0, end, segment + 1, offset), false);
-  assert.equal(readHead(head, RECORD, 0, end, offset, segment), false);
+  assert.equal(readHeader(header, RECORD, 0, end, segment, offset + 1), false);
+  assert.equal(readHeader(header, RECORD, 0, end, segment + 1, offset), false);
+  assert.equal(readHeader(header, RECORD, 0, end, offset, segment), false);
 });
 
 test("record: one that says more was durable than what is before it is none", () => {
   const bytes = new Uint8Array(RECORD.length);
-  const head = new RecordHead();
+  const header = new RecordHeader();
   for (const [durable, isOne] of [
     [99, true],
     [100, true],
@@ -138,7 +140,7 @@ test("record: one that says more was durable than what is before it is none", ()
   ] as const) {
     const place = { segment: 1, offset: 100, sequence: 1, durable };
     writeRecord(bytes, 0, place, 1, false, 0, KEY, utf8Encode("row"));
-    assert.equal(readHead(head, bytes, 0, bytes.length, 1, 100), isOne);
+    assert.equal(readHeader(header, bytes, 0, bytes.length, 1, 100), isOne);
   }
 });
 
@@ -151,10 +153,10 @@ test("record: a length of four billion is only a number", () => {
   new DataView(place.buffer).setUint32(0, PLACE.segment);
   new DataView(place.buffer).setUint32(4, PLACE.offset);
   view.setUint32(0, crc32c(bytes, 8, 31, crc32c(place, 0, 8, 0)));
-  const head = new RecordHead();
-  assert.ok(readHead(head, bytes, 0, bytes.length, PLACE.segment, PLACE.offset));
-  assert.equal(head.rowLength, 0xffff_ffff);
-  assert.equal(isRowIntact(head, bytes, 0, bytes.length), false);
+  const header = new RecordHeader();
+  assert.ok(readHeader(header, bytes, 0, bytes.length, PLACE.segment, PLACE.offset));
+  assert.equal(header.rowLength, 0xffff_ffff);
+  assert.equal(isRowIntact(header, bytes, 0, bytes.length), false);
 });
 
 const MANIFEST = bytesOf(
@@ -226,18 +228,18 @@ test("hint file: its bytes, and no wrong bit or cut goes unnoticed", () => {
 });
 
 test("codecs: bytes of strangers never throw", () => {
-  const head = new RecordHead();
+  const header = new RecordHeader();
   fc.assert(
     fc.property(fc.uint8Array({ minLength: 10, maxLength: 300 }), fc.nat(400), (bytes, offset) => {
       const end = bytes.length - 4;
       const sealed = bytes.slice();
       new DataView(sealed.buffer).setUint32(end, crc32c(bytes, 0, end, 0));
       for (const each of [bytes, sealed]) {
-        decodeSegmentHead(each);
+        decodeSegmentHeader(each);
         decodeManifest(each);
         readHints(each, 1, 1, () => {});
-        const isRead = readHead(head, each, 0, each.length, 1, offset);
-        assert.equal(isRead && isRowIntact(head, each, 0, each.length), false);
+        const isRead = readHeader(header, each, 0, each.length, 1, offset);
+        assert.equal(isRead && isRowIntact(header, each, 0, each.length), false);
       }
     }),
   );

@@ -13,42 +13,38 @@
 import { assert } from "../../base/assert.ts";
 import { EMPTY_BYTES } from "../../base/bytes.ts";
 import type { Key } from "../../model/ring/key.ts";
-import type { AppendAnswer, Disk } from "../disk.ts";
-import { UNREADABLE } from "../disk.ts";
-import type {
-  Engine,
-  EngineEvents,
-  EngineStats,
-  RowEntry,
-  RowRead,
-  RowWrite,
-  ScanPosition,
-  ScanSlice,
+import { type AppendResult, type Disk, UNREADABLE } from "../disk.ts";
+import {
+  type Engine,
+  type EngineEvents,
+  type EngineStats,
+  type RowEntry,
+  type RowRead,
+  type RowWrite,
+  type ScanPosition,
+  type ScanSlice,
+  DAMAGED,
 } from "../engine.ts";
-import { DAMAGED } from "../engine.ts";
+import { FIRST_POSITION, NO_KEY_ID, NO_POSITION } from "../key-table.ts";
 import type { StoreMark } from "../store-mark.ts";
-import { FIRST_POSITION, NO_NUMBER, NO_POSITION } from "../key-table.ts";
-import type { Job } from "./background.ts";
-import { Background } from "./background.ts";
-import { compactionJob, movedBytes, worthCompacting } from "./compaction.ts";
+import { compactionJob, movedBytes, pickCompactionTarget } from "./compaction.ts";
+import { type BackgroundJob, JobRunner } from "./disk-task.ts";
 import { hintJob } from "./hint-job.ts";
-import type { LogIndex } from "./log-index.ts";
-import { DAMAGED_LENGTH } from "./log-index.ts";
+import { type LogIndex, DAMAGED_LENGTH } from "./log-index.ts";
 import type { LogOptions } from "./log-options.ts";
 import {
   isRecordOf,
   KIND_REMOVED,
   KIND_ROW,
-  RECORD_HEAD_BYTES,
+  RECORD_HEADER_BYTES,
   recordLength,
 } from "./log-record.ts";
-import type { LogFindings, RecoveredLog } from "./log-recovery.ts";
+import type { RecoveryFindings, RecoveredLog } from "./log-recovery.ts";
 import { LogWriter } from "./log-writer.ts";
 import type { ManifestFile } from "./manifest-file.ts";
-import { RecentBytes } from "./recent-bytes.ts";
-import type { Reserve } from "./reserve.ts";
-import type { ScrubResult } from "./scrub.ts";
-import { Scrub } from "./scrub.ts";
+import { TailCache } from "./tail-cache.ts";
+import type { DiskReserve } from "./reserve.ts";
+import { type ScrubResult, Scrub } from "./scrub.ts";
 import type { Segment } from "./segment.ts";
 import type { Segments } from "./segments.ts";
 
@@ -56,14 +52,14 @@ import type { Segments } from "./segments.ts";
  * For want of room nothing is tried again for so many calls of `work`, and for twice as many each
  * time that it was in vain: to try means to write as much as the disk takes.
  */
-const PAUSE_ROUNDS_MIN = 8;
-const PAUSE_ROUNDS_MAX = 256;
+const BACKOFF_ROUNDS_MIN = 8;
+const BACKOFF_ROUNDS_MAX = 256;
 
 /** What it has done since it was opened, and how it stands. */
 export interface LogActivity {
   readonly rowsWritten: number;
   /** For want of room. */
-  readonly writesRefused: number;
+  readonly writesRejected: number;
   /** What was written, or what that has replaced where it is more: compaction will meet it. */
   readonly bytesChanged: number;
   /** Rows that were read: from what was written of late, and from files. */
@@ -76,7 +72,7 @@ export interface LogActivity {
 }
 
 export class LogEngine implements Engine {
-  readonly findings: LogFindings;
+  readonly findings: RecoveryFindings;
   readonly #disk: Disk;
   readonly #events: EngineEvents;
   readonly #store: Uint8Array;
@@ -84,29 +80,29 @@ export class LogEngine implements Engine {
   readonly #index: LogIndex;
   readonly #counts = {
     rowsWritten: 0,
-    writesRefused: 0,
+    writesRejected: 0,
     bytesChanged: 0,
     memoryReads: 0,
     diskReads: 0,
     compactions: 0,
     compactionsFailed: 0,
   };
-  readonly #recent: RecentBytes;
+  readonly #tailCache: TailCache;
   readonly #manifest: ManifestFile;
-  readonly #reserve: Reserve;
+  readonly #reserve: DiskReserve;
   readonly #writer: LogWriter;
-  readonly #background: Background;
+  readonly #jobs: JobRunner;
   #scrub: Scrub | undefined = undefined;
   /** Tokens of writes there was no room for. */
-  #refused: number[] = [];
-  #compacted: Segment | undefined = undefined;
+  #rejectedTokens: number[] = [];
+  #compacting: Segment | undefined = undefined;
   /** Something was refused: even little room is worth making. */
-  #isShort = false;
-  #pause = 0;
-  #nextPause = PAUSE_ROUNDS_MIN;
+  #isLowOnSpace = false;
+  #backoffRounds = 0;
+  #nextBackoffRounds = BACKOFF_ROUNDS_MIN;
   #isRefillDue = true;
   /** Hint files and compaction take turns: writers that never rest always leave more of both. */
-  #isTurnOfCompaction = false;
+  #isCompactionNext = false;
   #isClosed = false;
 
   constructor(disk: Disk, options: LogOptions, log: RecoveredLog, events: EngineEvents) {
@@ -117,23 +113,23 @@ export class LogEngine implements Engine {
     this.#segments = log.segments;
     this.#index = log.index;
     this.#manifest = log.manifest;
-    this.#recent = new RecentBytes(options.chunkBytes, options.recentBytes);
+    this.#tailCache = new TailCache(options.chunkBytes, options.tailCacheBytes);
     this.#reserve = log.reserve;
     this.#writer = new LogWriter({
       disk,
       options,
       store: log.store,
       segments: log.segments,
-      recent: this.#recent,
+      tailCache: this.#tailCache,
       manifest: log.manifest,
       reserve: this.#reserve,
       events,
       sequence: log.sequence,
       active: log.active,
     });
-    this.#background = new Background(
+    this.#jobs = new JobRunner(
       () => this.#nextJob(),
-      (answer) => this.#onJobEnd(answer),
+      (result) => this.#onJobEnd(result),
     );
   }
 
@@ -144,26 +140,30 @@ export class LogEngine implements Engine {
 
   /** The disk has been full: what needs more room than before is refused. */
   get isFull(): boolean {
-    return !this.#reserve.isKept;
+    return !this.#reserve.isAllocated;
   }
 
   get activity(): LogActivity {
-    return { ...this.#counts, segments: this.#segments.listed().length, isFull: this.isFull };
+    return {
+      ...this.#counts,
+      segments: this.#segments.manifestEntries().length,
+      isFull: this.isFull,
+    };
   }
 
   get(partition: number, key: Key): RowRead {
     const number = this.#index.keys.find(partition, key);
-    if (number !== NO_NUMBER) return this.#rowOf(number, partition, key);
+    if (number !== NO_KEY_ID) return this.#rowOf(number, partition, key);
     return this.#index.isAbsent(partition, key) ? undefined : DAMAGED;
   }
 
   write(writes: readonly RowWrite[], token: number): void {
     if (this.#isClosed) return;
     const bytes = lengthOf(writes);
-    if (!(this.isFull ? this.#fitsIntoReserve(writes) : this.#isCovered(bytes))) {
-      this.#isShort = !this.isFull;
-      this.#counts.writesRefused++;
-      this.#refused.push(token);
+    if (!(this.isFull ? this.#fitsIntoReserve(writes) : this.#hasSpaceFor(bytes))) {
+      this.#isLowOnSpace = !this.isFull;
+      this.#counts.writesRejected++;
+      this.#rejectedTokens.push(token);
       return;
     }
     this.#counts.rowsWritten += writes.length;
@@ -179,7 +179,7 @@ export class LogEngine implements Engine {
       }
       const offset = this.#writer.append(KIND_ROW, hasMore, partition, key, row);
       const length = recordLength(key, row.length);
-      this.#index.place(partition, key, this.#writer.segment.number, offset, length);
+      this.#index.set(partition, key, this.#writer.segment.number, offset, length);
     }
     this.#counts.bytesChanged += bytes + Math.max(0, liveBefore - this.#index.bytes);
     this.#writer.complete(token);
@@ -187,10 +187,10 @@ export class LogEngine implements Engine {
 
   flush(): void {
     this.#writer.flush();
-    if (this.#refused.length === 0) return;
-    const refused = this.#refused;
-    this.#refused = [];
-    for (const token of refused) this.#events.completed(token, "full");
+    if (this.#rejectedTokens.length === 0) return;
+    const rejectedTokens = this.#rejectedTokens;
+    this.#rejectedTokens = [];
+    for (const token of rejectedTokens) this.#events.completed(token, "full");
   }
 
   /** What was acknowledged without a sync is durable some time after this call. */
@@ -204,8 +204,8 @@ export class LogEngine implements Engine {
    */
   work(budgetBytes: number): boolean {
     if (this.#isClosed) return false;
-    if (this.#background.run(budgetBytes)) return true;
-    this.#scrubOn();
+    if (this.#jobs.run(budgetBytes)) return true;
+    this.#stepScrub();
     return false;
   }
 
@@ -219,7 +219,7 @@ export class LogEngine implements Engine {
       segments: this.#segments,
       index: this.#index,
     });
-    this.#scrub.tell(done);
+    this.#scrub.addListener(done);
   }
 
   scan(partition: number, from: ScanPosition | undefined, limit: number): ScanSlice {
@@ -244,24 +244,24 @@ export class LogEngine implements Engine {
   }
 
   /** The manifest that is saved last says how much was durable: a clean stop leaves no doubt. */
-  close(closed: () => void): void {
+  close(onClosed: () => void): void {
     this.#isClosed = true;
-    this.#background.stop();
-    this.#writer.barrier((answer) => {
-      if (answer !== "done") return closed();
+    this.#jobs.stop();
+    this.#writer.barrier((result) => {
+      if (result !== "done") return onClosed();
       this.#manifest.save((saved) => {
         if (saved !== "done" && saved !== "full") this.#events.failed(saved.problem);
-        closed();
+        onClosed();
       });
     });
   }
 
-  #scrubOn(): void {
+  #stepScrub(): void {
     const scrub = this.#scrub;
     if (scrub === undefined || scrub.step()) return;
     // Whoever is told may ask again.
     this.#scrub = undefined;
-    scrub.end();
+    scrub.finish();
   }
 
   #remove(partition: number, key: Key, hasMore: boolean): void {
@@ -271,7 +271,7 @@ export class LogEngine implements Engine {
 
   #isAbsent(partition: number, key: Key): boolean {
     return (
-      this.#index.keys.find(partition, key) === NO_NUMBER && this.#index.isAbsent(partition, key)
+      this.#index.keys.find(partition, key) === NO_KEY_ID && this.#index.isAbsent(partition, key)
     );
   }
 
@@ -279,29 +279,30 @@ export class LogEngine implements Engine {
     const length = this.#index.lengthOf(number);
     const segment = this.#index.segmentOf(number);
     const offset = this.#index.offsetOf(number);
-    if (length === DAMAGED_LENGTH || this.#segments.isDoubtful(segment, offset)) return DAMAGED;
-    const chunk = this.#recent.find(segment, offset);
+    if (length === DAMAGED_LENGTH || this.#segments.isBeforeLoss(segment, offset)) return DAMAGED;
+    const chunk = this.#tailCache.find(segment, offset);
     if (chunk !== undefined) {
       this.#counts.memoryReads++;
       const at = offset - chunk.start;
-      return chunk.bytes.subarray(at + RECORD_HEAD_BYTES + key.length, at + length);
+      return chunk.bytes.subarray(at + RECORD_HEADER_BYTES + key.length, at + length);
     }
     this.#counts.diskReads++;
     const { file } = this.#segments.get(segment);
     const bytes = this.#disk.read(file, offset, length);
     if (bytes !== UNREADABLE && isRecordOf(bytes, segment, offset, partition, length)) {
-      return bytes.subarray(RECORD_HEAD_BYTES + key.length);
+      return bytes.subarray(RECORD_HEADER_BYTES + key.length);
     }
-    this.#index.damage(number);
-    const isShort = bytes !== UNREADABLE && bytes.length < length;
-    if (!this.isFull) this.#writer.leave(segment, isShort);
+    this.#index.markDamaged(number);
+    const isTruncated = bytes !== UNREADABLE && bytes.length < length;
+    if (!this.isFull) this.#writer.rollOver(segment, isTruncated);
     return DAMAGED;
   }
 
   /** What was taken on cannot be refused any more: a disk that has no room for it ends the log. */
-  #isCovered(bytes: number): boolean {
-    const unmoved = this.#compacted === undefined ? 0 : movedBytes(this.#compacted, this.#segments);
-    return this.#reserve.covers(this.#writer.waitingBytes + unmoved + bytes);
+  #hasSpaceFor(bytes: number): boolean {
+    const unmoved =
+      this.#compacting === undefined ? 0 : movedBytes(this.#compacting, this.#segments);
+    return this.#reserve.covers(this.#writer.pendingBytes + unmoved + bytes);
   }
 
   /**
@@ -310,35 +311,35 @@ export class LogEngine implements Engine {
    */
   #fitsIntoReserve(writes: readonly RowWrite[]): boolean {
     let bytes = 0;
-    for (const { partition, key, row, isVital } of writes) {
+    for (const { partition, key, row, canUseReserve } of writes) {
       const length = recordLength(key, row?.length ?? 0);
       bytes += length;
-      if (row === undefined || isVital === true) continue;
+      if (row === undefined || canUseReserve === true) continue;
       const number = this.#index.keys.find(partition, key);
-      const before = number === NO_NUMBER ? 0 : this.#index.lengthOf(number);
+      const before = number === NO_KEY_ID ? 0 : this.#index.lengthOf(number);
       if (length > before) return false;
     }
-    return this.#reserve.give(bytes);
+    return this.#reserve.tryConsume(bytes);
   }
 
-  #nextJob(): Job | undefined {
-    if (this.#pause > 0) {
-      this.#pause--;
+  #nextJob(): BackgroundJob | undefined {
+    if (this.#backoffRounds > 0) {
+      this.#backoffRounds--;
       return undefined;
     }
     if (this.isFull) return this.#nextWhenFull();
-    this.#nextPause = PAUSE_ROUNDS_MIN;
+    this.#nextBackoffRounds = BACKOFF_ROUNDS_MIN;
     const unhinted = this.#nextUnhinted();
-    const isTurn = this.#isTurnOfCompaction || unhinted === undefined;
-    const victim = isTurn
-      ? worthCompacting(this.#segments, this.#isShort ? Infinity : undefined)
+    const shouldCompact = this.#isCompactionNext || unhinted === undefined;
+    const victim = shouldCompact
+      ? pickCompactionTarget(this.#segments, this.#isLowOnSpace ? Infinity : undefined)
       : undefined;
-    if (victim !== undefined) this.#isShort = false;
-    this.#isTurnOfCompaction = victim === undefined;
-    if (victim !== undefined && this.#isCovered(movedBytes(victim, this.#segments))) {
+    if (victim !== undefined) this.#isLowOnSpace = false;
+    this.#isCompactionNext = victim === undefined;
+    if (victim !== undefined && this.#hasSpaceFor(movedBytes(victim, this.#segments))) {
       return this.#compact(victim);
     }
-    return unhinted === undefined ? undefined : this.#hint(unhinted);
+    return unhinted === undefined ? undefined : this.#createHintJob(unhinted);
   }
 
   #nextUnhinted(): Segment | undefined {
@@ -349,22 +350,22 @@ export class LogEngine implements Engine {
   }
 
   /** The reserve is tried after every compaction, and now and then: others may make room too. */
-  #nextWhenFull(): Job | undefined {
+  #nextWhenFull(): BackgroundJob | undefined {
     if (this.#isRefillDue) return this.#refill();
     this.#isRefillDue = true;
-    const victim = worthCompacting(this.#segments, this.#reserve.roomToMove);
+    const victim = pickCompactionTarget(this.#segments, this.#reserve.compactionBudget);
     if (victim !== undefined) return this.#compactWhenFull(victim);
-    this.#rest();
+    this.#backOff();
     return undefined;
   }
 
-  *#refill(): Job {
+  *#refill(): BackgroundJob {
     this.#isRefillDue = false;
-    const answer = yield* this.#reserve.fill();
-    return answer === "full" ? "done" : answer;
+    const result = yield* this.#reserve.fill();
+    return result === "full" ? "done" : result;
   }
 
-  #hint(segment: Segment): Job {
+  #createHintJob(segment: Segment): BackgroundJob {
     return hintJob(segment, {
       disk: this.#disk,
       segments: this.#segments,
@@ -373,23 +374,23 @@ export class LogEngine implements Engine {
     });
   }
 
-  *#compactWhenFull(segment: Segment): Job {
+  *#compactWhenFull(segment: Segment): BackgroundJob {
     this.#reserve.beginMove(movedBytes(segment, this.#segments));
-    const answer = yield* this.#compact(segment);
-    const isGone = answer === "done" && !this.#segments.has(segment.number);
+    const result = yield* this.#compact(segment);
+    const isGone = result === "done" && !this.#segments.has(segment.number);
     this.#reserve.endMove(isGone ? segment.end : 0);
-    if (isGone) this.#nextPause = PAUSE_ROUNDS_MIN;
-    return answer;
+    if (isGone) this.#nextBackoffRounds = BACKOFF_ROUNDS_MIN;
+    return result;
   }
 
-  #rest(): void {
-    this.#pause = this.#nextPause;
-    this.#nextPause = Math.min(this.#nextPause * 2, PAUSE_ROUNDS_MAX);
+  #backOff(): void {
+    this.#backoffRounds = this.#nextBackoffRounds;
+    this.#nextBackoffRounds = Math.min(this.#nextBackoffRounds * 2, BACKOFF_ROUNDS_MAX);
   }
 
-  *#compact(segment: Segment): Job {
-    this.#compacted = segment;
-    const answer = yield* compactionJob(segment, {
+  *#compact(segment: Segment): BackgroundJob {
+    this.#compacting = segment;
+    const result = yield* compactionJob(segment, {
       disk: this.#disk,
       segments: this.#segments,
       index: this.#index,
@@ -397,17 +398,17 @@ export class LogEngine implements Engine {
       manifest: this.#manifest,
       reserve: this.#reserve,
     });
-    this.#compacted = undefined;
-    this.#counts[answer === "done" ? "compactions" : "compactionsFailed"]++;
-    return answer;
+    this.#compacting = undefined;
+    this.#counts[result === "done" ? "compactions" : "compactionsFailed"]++;
+    return result;
   }
 
   /** A job that finds no room leaves everything as it was. */
-  #onJobEnd(answer: AppendAnswer): void {
-    if (answer === "full") this.#rest();
-    if (answer === "done" || answer === "full") return;
-    this.#background.stop();
-    this.#events.failed(answer.problem);
+  #onJobEnd(result: AppendResult): void {
+    if (result === "full") this.#backOff();
+    if (result === "done" || result === "full") return;
+    this.#jobs.stop();
+    this.#events.failed(result.problem);
   }
 }
 

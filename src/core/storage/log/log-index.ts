@@ -9,11 +9,11 @@
  * records of unknown keys were lost, what is not found may have been among them; then the keys are
  * kept that were removed since.
  */
-import { Column } from "../../base/column.ts";
+import { PagedUint32Array } from "../../base/paged-array.ts";
 import type { HashSecret } from "../../base/half-siphash.ts";
 import type { Key } from "../../model/ring/key.ts";
-import { KeyTable, NO_NUMBER } from "../key-table.ts";
-import { RECORD_HEAD_BYTES, recordLength } from "./log-record.ts";
+import { KeyTable, NO_KEY_ID } from "../key-table.ts";
+import { RECORD_HEADER_BYTES, recordLength } from "./log-record.ts";
 import type { Segments } from "./segments.ts";
 
 /** Instead of a length: the row is damaged. */
@@ -24,9 +24,9 @@ export const REMOVED_LENGTH = 1;
 export class LogIndex {
   readonly keys: KeyTable;
   readonly #segments: Segments;
-  readonly #segmentNumbers: Column = new Column();
-  readonly #offsets: Column = new Column();
-  readonly #lengths: Column = new Column();
+  readonly #segmentNumbers: PagedUint32Array = new PagedUint32Array();
+  readonly #offsets: PagedUint32Array = new PagedUint32Array();
+  readonly #lengths: PagedUint32Array = new PagedUint32Array();
   /** By partition, behind the place of the last loss; empty where nothing was lost. */
   readonly #removed: Map<number, Set<Key>> = new Map();
   #rowBytes = 0;
@@ -41,46 +41,46 @@ export class LogIndex {
     return this.#rowBytes;
   }
 
-  segmentOf(number: number): number {
-    return this.#segmentNumbers.get(number);
+  segmentOf(keyId: number): number {
+    return this.#segmentNumbers.get(keyId);
   }
 
-  offsetOf(number: number): number {
-    return this.#offsets.get(number);
+  offsetOf(keyId: number): number {
+    return this.#offsets.get(keyId);
   }
 
-  lengthOf(number: number): number {
-    return this.#lengths.get(number);
+  lengthOf(keyId: number): number {
+    return this.#lengths.get(keyId);
   }
 
   /** Whether the current record of this key is the one at this place. */
-  isAt(number: number, segment: number, offset: number): boolean {
+  isAt(keyId: number, segment: number, offset: number): boolean {
     return (
-      number !== NO_NUMBER &&
-      this.#segmentNumbers.get(number) === segment &&
-      this.#offsets.get(number) === offset
+      keyId !== NO_KEY_ID &&
+      this.#segmentNumbers.get(keyId) === segment &&
+      this.#offsets.get(keyId) === offset
     );
   }
 
   /** From now on this is the current record of the key. */
-  place(partition: number, key: Key, segment: number, offset: number, length: number): void {
-    let number = this.keys.find(partition, key);
-    if (number === NO_NUMBER) number = this.#add(partition, key);
-    else this.#release(number, key);
-    this.#segmentNumbers.set(number, segment);
-    this.#offsets.set(number, offset);
-    this.#lengths.set(number, length);
-    this.#segments.get(segment).live += bytesOf(length, key);
-    if (length !== DAMAGED_LENGTH) this.#rowBytes += length - RECORD_HEAD_BYTES;
+  set(partition: number, key: Key, segment: number, offset: number, length: number): void {
+    let keyId = this.keys.find(partition, key);
+    if (keyId === NO_KEY_ID) keyId = this.#add(partition, key);
+    else this.#release(keyId, key);
+    this.#segmentNumbers.set(keyId, segment);
+    this.#offsets.set(keyId, offset);
+    this.#lengths.set(keyId, length);
+    this.#segments.get(segment).liveBytes += liveBytesOf(length, key);
+    if (length !== DAMAGED_LENGTH) this.#rowBytes += length - RECORD_HEADER_BYTES;
   }
 
   /** The record at this place says that the key has no row from now on. */
   remove(partition: number, key: Key, segment: number, offset: number): void {
-    const number = this.keys.remove(partition, key);
-    if (number !== NO_NUMBER) this.#release(number, key);
+    const keyId = this.keys.remove(partition, key);
+    if (keyId !== NO_KEY_ID) this.#release(keyId, key);
     const segments = this.#segments;
     segments.get(segment).removalBytes += recordLength(key, 0);
-    if (segments.loss === undefined || segments.isDoubtful(segment, offset)) return;
+    if (segments.loss === undefined || segments.isBeforeLoss(segment, offset)) return;
     const removed = this.#removed.get(partition);
     if (removed === undefined) this.#removed.set(partition, new Set([key]));
     else removed.add(key);
@@ -92,16 +92,16 @@ export class LogIndex {
   }
 
   /** Records of unknown keys were lost behind all that was placed and removed until now. */
-  doubtRemovals(): void {
+  clearKnownRemovals(): void {
     this.#removed.clear();
   }
 
   /** The record is where it was, and nobody can read its row. */
-  damage(number: number): void {
-    const key = this.keys.keyOf(number);
-    this.#release(number, key);
-    this.#lengths.set(number, DAMAGED_LENGTH);
-    this.#segments.get(this.segmentOf(number)).live += bytesOf(DAMAGED_LENGTH, key);
+  markDamaged(keyId: number): void {
+    const key = this.keys.keyOf(keyId);
+    this.#release(keyId, key);
+    this.#lengths.set(keyId, DAMAGED_LENGTH);
+    this.#segments.get(this.segmentOf(keyId)).liveBytes += liveBytesOf(DAMAGED_LENGTH, key);
   }
 
   #add(partition: number, key: Key): number {
@@ -109,10 +109,10 @@ export class LogIndex {
     return this.keys.add(partition, key);
   }
 
-  #release(number: number, key: Key): void {
-    const length = this.#lengths.get(number);
-    this.#segments.get(this.#segmentNumbers.get(number)).live -= bytesOf(length, key);
-    if (length !== DAMAGED_LENGTH) this.#rowBytes -= length - RECORD_HEAD_BYTES;
+  #release(keyId: number, key: Key): void {
+    const length = this.#lengths.get(keyId);
+    this.#segments.get(this.#segmentNumbers.get(keyId)).liveBytes -= liveBytesOf(length, key);
+    if (length !== DAMAGED_LENGTH) this.#rowBytes -= length - RECORD_HEADER_BYTES;
   }
 }
 
@@ -120,6 +120,6 @@ export class LogIndex {
  * What compaction would keep of a record: of a damaged one the word that it is. Would that count as
  * nothing, a store of many damaged keys would be compacted without end.
  */
-function bytesOf(length: number, key: Key): number {
+function liveBytesOf(length: number, key: Key): number {
   return length === DAMAGED_LENGTH ? recordLength(key, 0) : length;
 }

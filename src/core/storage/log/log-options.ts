@@ -13,7 +13,7 @@ export interface LogOptions extends LogSizes {
   /** Of the keys in memory: drawn anew at every start. */
   readonly hashSecret: HashSecret;
   /** The name of the store, if this is the first start: eight drawn bytes. */
-  readonly newStore: Uint8Array;
+  readonly newStoreId: Uint8Array;
 }
 
 export interface LogSizes {
@@ -22,15 +22,15 @@ export interface LogSizes {
   /** Room kept free for a full disk. */
   readonly reserveBytes: number;
   /** What is kept in memory of the end of the log, in chunks. */
-  readonly recentBytes: number;
+  readonly tailCacheBytes: number;
   readonly chunkBytes: number;
 }
 
 const MIB: number = 1024 * 1024;
 
-export const USUAL_LOG_SIZES: LogSizes = {
+export const DEFAULT_LOG_SIZES: LogSizes = {
   segmentBytes: 32 * MIB,
   reserveBytes: 64 * MIB,
-  recentBytes: 32 * MIB,
+  tailCacheBytes: 32 * MIB,
   chunkBytes: MIB,
 };

@@ -10,7 +10,7 @@ import { crc32c } from "../../base/crc32c.ts";
 import type { Key } from "../../model/ring/key.ts";
 import { BUCKET_LENGTH_MAX, USER_KEY_BYTES_MAX } from "../../model/ring/key.ts";
 
-export const RECORD_HEAD_BYTES = 28;
+export const RECORD_HEADER_BYTES = 28;
 export const KIND_ROW = 1;
 /** The row of this key was damaged, and nothing of it is left here. */
 export const KIND_DAMAGED = 2;
@@ -21,7 +21,7 @@ const KEY_BYTES_MAX = BUCKET_LENGTH_MAX + 1 + USER_KEY_BYTES_MAX;
 const U32 = 0x1_0000_0000;
 
 /** What the next record is, besides its key and its row. */
-export interface RecordPlace {
+export interface RecordPosition {
   segment: number;
   offset: number;
   sequence: number;
@@ -30,7 +30,7 @@ export interface RecordPlace {
 }
 
 /** The head of a record, in place of the one before it: a scan makes no objects. */
-export class RecordHead {
+export class RecordHeader {
   sequence = 0;
   kind = 0;
   hasMore = false;
@@ -40,80 +40,85 @@ export class RecordHead {
   durable = 0;
 
   get length(): number {
-    return RECORD_HEAD_BYTES + this.keyLength + this.rowLength;
+    return RECORD_HEADER_BYTES + this.keyLength + this.rowLength;
   }
 }
 
 export function recordLength(key: Key, rowLength: number): number {
-  return RECORD_HEAD_BYTES + key.length + rowLength;
+  return RECORD_HEADER_BYTES + key.length + rowLength;
 }
 
 /** Writes the record at `at`, where there is room for it. */
 export function writeRecord(
   bytes: Uint8Array,
   at: number,
-  place: RecordPlace,
+  position: RecordPosition,
   kind: number,
   hasMore: boolean,
   partition: number,
   key: Key,
   row: Uint8Array,
 ): void {
-  const keyAt = at + RECORD_HEAD_BYTES;
+  const keyAt = at + RECORD_HEADER_BYTES;
   const rowAt = keyAt + key.length;
   for (let i = 0; i < key.length; i++) bytes[keyAt + i] = key.charCodeAt(i);
   bytes.set(row, rowAt);
-  putU16(bytes, at + 8, Math.floor(place.sequence / U32));
-  putU32(bytes, at + 10, place.sequence);
+  putU16(bytes, at + 8, Math.floor(position.sequence / U32));
+  putU32(bytes, at + 10, position.sequence);
   bytes[at + 14] = kind;
   bytes[at + 15] = hasMore ? FLAG_MORE : 0;
   putU16(bytes, at + 16, partition);
   putU16(bytes, at + 18, key.length);
   putU32(bytes, at + 20, row.length);
-  putU32(bytes, at + 24, place.durable);
+  putU32(bytes, at + 24, position.durable);
   putU32(bytes, at + 4, crc32c(bytes, rowAt, rowAt + row.length, 0));
-  putU32(bytes, at, headChecksum(bytes, at, key.length, place.segment, place.offset));
+  putU32(bytes, at, headerChecksum(bytes, at, key.length, position.segment, position.offset));
 }
 
 /**
  * Reads the head of the record at `at`, which says that it is the one at `offset` of this segment.
  * False when it is none, or does not end before `end`.
  */
-export function readHead(
-  head: RecordHead,
+export function readHeader(
+  header: RecordHeader,
   bytes: Uint8Array,
   at: number,
   end: number,
   segment: number,
   offset: number,
 ): boolean {
-  if (at + RECORD_HEAD_BYTES > end) return false;
+  if (at + RECORD_HEADER_BYTES > end) return false;
   const kind = bytes[at + 14]!;
   if (kind < KIND_ROW || kind > KIND_REMOVED) return false;
   const keyLength = u16At(bytes, at + 18);
   if (keyLength === 0 || keyLength > KEY_BYTES_MAX) return false;
   // Before the checksum, which is dear: who looks for a record tries every byte of a large row.
   if (u32At(bytes, at + 24) > offset || bytes[at + 15]! > FLAG_MORE) return false;
-  if (at + RECORD_HEAD_BYTES + keyLength > end) return false;
-  if (headChecksum(bytes, at, keyLength, segment, offset) !== u32At(bytes, at)) return false;
-  head.sequence = u16At(bytes, at + 8) * U32 + u32At(bytes, at + 10);
-  head.kind = kind;
-  head.hasMore = (bytes[at + 15]! & FLAG_MORE) !== 0;
-  head.partition = u16At(bytes, at + 16);
-  head.keyLength = keyLength;
-  head.rowLength = u32At(bytes, at + 20);
-  head.durable = u32At(bytes, at + 24);
+  if (at + RECORD_HEADER_BYTES + keyLength > end) return false;
+  if (headerChecksum(bytes, at, keyLength, segment, offset) !== u32At(bytes, at)) return false;
+  header.sequence = u16At(bytes, at + 8) * U32 + u32At(bytes, at + 10);
+  header.kind = kind;
+  header.hasMore = (bytes[at + 15]! & FLAG_MORE) !== 0;
+  header.partition = u16At(bytes, at + 16);
+  header.keyLength = keyLength;
+  header.rowLength = u32At(bytes, at + 20);
+  header.durable = u32At(bytes, at + 24);
   return true;
 }
 
 /** Whether the row of a record with a good head is all there, as it was written. */
-export function isRowIntact(head: RecordHead, bytes: Uint8Array, at: number, end: number): boolean {
-  const rowAt = at + RECORD_HEAD_BYTES + head.keyLength;
-  const rowEnd = rowAt + head.rowLength;
+export function isRowIntact(
+  header: RecordHeader,
+  bytes: Uint8Array,
+  at: number,
+  end: number,
+): boolean {
+  const rowAt = at + RECORD_HEADER_BYTES + header.keyLength;
+  const rowEnd = rowAt + header.rowLength;
   return rowEnd <= end && crc32c(bytes, rowAt, rowEnd, 0) === u32At(bytes, at + 4);
 }
 
-const HEAD = new RecordHead();
+const HEADER = new RecordHeader();
 
 /** Whether the bytes are the whole, undamaged record that is meant. */
 export function isRecordOf(
@@ -125,26 +130,26 @@ export function isRecordOf(
 ): boolean {
   return (
     bytes.length === length &&
-    readHead(HEAD, bytes, 0, length, segment, offset) &&
-    HEAD.partition === partition &&
-    HEAD.length === length &&
-    isRowIntact(HEAD, bytes, 0, length)
+    readHeader(HEADER, bytes, 0, length, segment, offset) &&
+    HEADER.partition === partition &&
+    HEADER.length === length &&
+    isRowIntact(HEADER, bytes, 0, length)
   );
 }
 
-const PLACE = new Uint8Array(8);
+const POSITION_BYTES = new Uint8Array(8);
 
-function headChecksum(
+function headerChecksum(
   bytes: Uint8Array,
   at: number,
   keyLength: number,
   segment: number,
   offset: number,
 ): number {
-  putU32(PLACE, 0, segment);
-  putU32(PLACE, 4, offset);
-  const seed = crc32c(PLACE, 0, PLACE.length, 0);
-  return crc32c(bytes, at + 8, at + RECORD_HEAD_BYTES + keyLength, seed);
+  putU32(POSITION_BYTES, 0, segment);
+  putU32(POSITION_BYTES, 4, offset);
+  const seed = crc32c(POSITION_BYTES, 0, POSITION_BYTES.length, 0);
+  return crc32c(bytes, at + 8, at + RECORD_HEADER_BYTES + keyLength, seed);
 }
 
 function putU16(bytes: Uint8Array, at: number, value: number): void {

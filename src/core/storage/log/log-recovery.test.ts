@@ -6,15 +6,15 @@ import { keyOf } from "../../model/ring/key.ts";
 import { DAMAGED } from "../engine.ts";
 import { acceptLosses } from "./accept-losses.ts";
 import { crc32c } from "../../base/crc32c.ts";
-import { RECORD_HEAD_BYTES, writeRecord } from "./log-record.ts";
+import { RECORD_HEADER_BYTES, writeRecord } from "./log-record.ts";
 import { MANIFEST_FILES } from "./manifest-file.ts";
 import { OpenedEngine, PlainDisk, recover, recovered } from "./plain-disk.test.ts";
-import { SEGMENT_HEAD_BYTES } from "./segment.ts";
+import { SEGMENT_HEADER_BYTES } from "./segment.ts";
 
 const FIRST = "segment-0000000001.log";
 const SECOND = "segment-0000000002.log";
 const ROW = new Uint8Array(100).fill(7);
-const RECORD_BYTES: number = RECORD_HEAD_BYTES + nth(0).length + ROW.length;
+const RECORD_BYTES: number = RECORD_HEADER_BYTES + nth(0).length + ROW.length;
 
 function nth(i: number): Key {
   return keyOf("b", `key ${String(i).padStart(4, "0")}`);
@@ -36,14 +36,14 @@ function loseManifests(disk: PlainDisk): void {
 }
 
 /** What is written after the start is there, now and after another one. */
-function checkGoesOn(disk: PlainDisk): void {
-  for (let life = 0; life < 2; life++) {
+function checkStillWritable(disk: PlainDisk): void {
+  for (let boot = 0; boot < 2; boot++) {
     const opened = new OpenedEngine(disk);
-    const key = keyOf("b", `new ${life}`);
+    const key = keyOf("b", `new ${boot}`);
     opened.put(1, key, ROW);
     opened.settle();
     assert.deepEqual(opened.engine.get(1, key), ROW, "a new row cannot be read");
-    opened.rest();
+    opened.drain();
     opened.close();
     const again = new OpenedEngine(disk.copy());
     assert.deepEqual(again.engine.get(1, key), ROW, "a new row cannot be read after a start");
@@ -55,23 +55,23 @@ test("recovery: without manifests, a torn end of the last segment takes no new r
   assert.ok(disk.files.has(SECOND));
   disk.files.set(SECOND, disk.bytes(SECOND).slice(0, -3));
   loseManifests(disk);
-  checkGoesOn(disk);
+  checkStillWritable(disk);
 });
 
 test("recovery: without manifests, a last segment without a head takes no new rows into doubt", () => {
-  for (const bytes of [SEGMENT_HEAD_BYTES, 400]) {
+  for (const bytes of [SEGMENT_HEADER_BYTES, 400]) {
     const disk = filled(40);
     disk.files.set(SECOND, disk.bytes(SECOND).slice(0, bytes));
-    disk.spoil(SECOND, 3);
+    disk.corrupt(SECOND, 3);
     loseManifests(disk);
     assert.equal(new OpenedEngine(disk.copy()).engine.get(0, nth(0)), DAMAGED);
-    checkGoesOn(disk);
+    checkStillWritable(disk);
   }
 });
 
 test("recovery: one segment without a manifest and without a head is lost, and not a new store", () => {
   const disk = filled(5);
-  disk.spoil(FIRST, 3);
+  disk.corrupt(FIRST, 3);
   loseManifests(disk);
   const opened = new OpenedEngine(disk);
   assert.equal(opened.engine.get(0, nth(0)), DAMAGED);
@@ -80,12 +80,12 @@ test("recovery: one segment without a manifest and without a head is lost, and n
 
 test("recovery: a segment that was never written to is left over, whatever its bytes", () => {
   const disk = filled(5);
-  disk.files.set(SECOND, new Uint8Array(SEGMENT_HEAD_BYTES).fill(9));
+  disk.files.set(SECOND, new Uint8Array(SEGMENT_HEADER_BYTES).fill(9));
   const opened = new OpenedEngine(disk);
   assert.deepEqual(opened.engine.get(0, nth(0)), ROW);
   assert.equal(opened.engine.get(0, nth(7)), undefined);
   assert.equal(disk.files.has(SECOND), false);
-  assert.deepEqual(opened.engine.findings, { tornBytes: 0, damagedRows: 0, lostPlaces: 0 });
+  assert.deepEqual(opened.engine.findings, { tornBytes: 0, damagedRows: 0, lostRegions: 0 });
 });
 
 test("recovery: a number that no segment can have is no segment", () => {
@@ -101,7 +101,7 @@ test("recovery: a later version of the manifest or of a segment is told, and not
     const disk = filled(5);
     const bytes = disk.bytes(file);
     bytes[5] = 2;
-    const checked = file === FIRST ? SEGMENT_HEAD_BYTES - 4 : bytes.length - 4;
+    const checked = file === FIRST ? SEGMENT_HEADER_BYTES - 4 : bytes.length - 4;
     new DataView(bytes.buffer).setUint32(checked, crc32c(bytes, 0, checked, 0));
     const before = disk.copy().files;
     const log = recover(disk);
@@ -116,8 +116,8 @@ function appendRecord(disk: PlainDisk, i: number, hasMore: boolean, sequence: nu
   const bytes = new Uint8Array(before.length + RECORD_BYTES);
   bytes.set(before);
   const offset = before.length;
-  const place = { segment: 1, offset, sequence, durable: offset };
-  writeRecord(bytes, offset, place, 1, hasMore, i % 3, nth(i), ROW);
+  const position = { segment: 1, offset, sequence, durable: offset };
+  writeRecord(bytes, offset, position, 1, hasMore, i % 3, nth(i), ROW);
   disk.files.set(FIRST, bytes);
   return offset;
 }
@@ -129,14 +129,14 @@ test("recovery: a torn write behind rot takes no durable write along, and nothin
   assert.equal(appendRecord(disk, 2, false, 3), rot);
   const torn = appendRecord(disk, 3, true, 4);
   appendRecord(disk, 4, false, 5);
-  disk.spoil(FIRST, rot);
-  disk.spoil(FIRST, torn + RECORD_BYTES);
+  disk.corrupt(FIRST, rot);
+  disk.corrupt(FIRST, torn + RECORD_BYTES);
   const log = recovered(disk.copy());
   assert.deepEqual(log.segments.loss, { segment: 1, offset: torn });
   assert.equal(log.findings.tornBytes, 2 * RECORD_BYTES);
   assert.equal(log.segments.get(1).end, torn, "something durable was cut off");
   assert.equal(log.active, undefined);
-  checkGoesOn(disk);
+  checkStillWritable(disk);
 });
 
 test("recovery: many damaged rows in the active segment are read once, and not once for each", () => {
@@ -148,12 +148,12 @@ test("recovery: many damaged rows in the active segment are read once, and not o
   }
   const bytes = disk.bytes(FIRST);
   for (let i = 0; i < 2000; i++) {
-    disk.spoil(FIRST, SEGMENT_HEAD_BYTES + i * RECORD_BYTES + RECORD_BYTES - 1);
+    disk.corrupt(FIRST, SEGMENT_HEADER_BYTES + i * RECORD_BYTES + RECORD_BYTES - 1);
   }
-  disk.bytesAsked = 0;
+  disk.bytesRequested = 0;
   const log = recovered(disk);
   assert.equal(log.findings.damagedRows, 2000);
-  assert.ok(disk.bytesAsked < 6 * bytes.length, `${disk.bytesAsked} of ${bytes.length}`);
+  assert.ok(disk.bytesRequested < 6 * bytes.length, `${disk.bytesRequested} of ${bytes.length}`);
 });
 
 test("recovery: bytes of strangers never throw, and never hang", () => {
@@ -173,21 +173,21 @@ test("recovery: a head that claims four billion bytes costs no more than the fil
   for (const isSealed of [false, true]) {
     const disk = filled(isSealed ? 40 : 5);
     const bytes = disk.bytes(FIRST);
-    const at = SEGMENT_HEAD_BYTES + RECORD_BYTES;
+    const at = SEGMENT_HEADER_BYTES + RECORD_BYTES;
     const view = new DataView(bytes.buffer);
     view.setUint32(at + 20, 0xffff_ffff);
-    const place = new Uint8Array(8);
-    new DataView(place.buffer).setUint32(0, 1);
-    new DataView(place.buffer).setUint32(4, at);
-    const headEnd = at + RECORD_HEAD_BYTES + nth(0).length;
-    view.setUint32(at, crc32c(bytes, at + 8, headEnd, crc32c(place, 0, 8, 0)));
-    disk.bytesAsked = 0;
+    const position = new Uint8Array(8);
+    new DataView(position.buffer).setUint32(0, 1);
+    new DataView(position.buffer).setUint32(4, at);
+    const headerEnd = at + RECORD_HEADER_BYTES + nth(0).length;
+    view.setUint32(at, crc32c(bytes, at + 8, headerEnd, crc32c(position, 0, 8, 0)));
+    disk.bytesRequested = 0;
     const opened = new OpenedEngine(disk);
     assert.deepEqual(opened.engine.get(0, nth(0)), ROW);
     assert.equal(opened.engine.get(1, nth(1)), DAMAGED);
     opened.engine.scrub(() => {});
-    opened.rest();
-    assert.ok(disk.bytesAsked < 20 * bytes.length, `${disk.bytesAsked}`);
+    opened.drain();
+    assert.ok(disk.bytesRequested < 20 * bytes.length, `${disk.bytesRequested}`);
   }
 });
 
@@ -195,27 +195,27 @@ test("recovery: records of any lengths and numbers, with good checksums, never t
   const whole = filled(40);
   const wrong = fc.tuple(fc.nat(39), fc.constantFrom(8, 10, 14, 15, 16, 18, 20, 24), fc.nat());
   fc.assert(
-    fc.property(fc.array(wrong, { minLength: 1, maxLength: 6 }), (wrongs) => {
+    fc.property(fc.array(wrong, { minLength: 1, maxLength: 6 }), (corruptions) => {
       const disk = whole.copy();
-      for (const [i, field, value] of wrongs) {
+      for (const [i, field, value] of corruptions) {
         const file = i < 30 ? FIRST : SECOND;
-        const at = SEGMENT_HEAD_BYTES + (i % 30) * RECORD_BYTES;
+        const at = SEGMENT_HEADER_BYTES + (i % 30) * RECORD_BYTES;
         const bytes = disk.bytes(file);
         if (at + RECORD_BYTES > bytes.length) continue;
         const view = new DataView(bytes.buffer);
         if (field === 20 || field === 24) view.setUint32(at + field, value);
         else if (field === 14 || field === 15) view.setUint8(at + field, value & 3);
         else view.setUint16(at + field, value);
-        const place = new Uint8Array(8);
-        new DataView(place.buffer).setUint32(0, file === FIRST ? 1 : 2);
-        new DataView(place.buffer).setUint32(4, at);
-        const end = Math.min(bytes.length, at + RECORD_HEAD_BYTES + view.getUint16(at + 18));
-        view.setUint32(at, crc32c(bytes, at + 8, end, crc32c(place, 0, 8, 0)));
+        const position = new Uint8Array(8);
+        new DataView(position.buffer).setUint32(0, file === FIRST ? 1 : 2);
+        new DataView(position.buffer).setUint32(4, at);
+        const end = Math.min(bytes.length, at + RECORD_HEADER_BYTES + view.getUint16(at + 18));
+        view.setUint32(at, crc32c(bytes, at + 8, end, crc32c(position, 0, 8, 0)));
       }
       const opened = new OpenedEngine(disk);
       for (let i = 0; i < 40; i++) opened.engine.get(i % 3, nth(i));
       opened.engine.scrub(() => {});
-      opened.rest();
+      opened.drain();
       opened.close();
       assert.ok(!("problem" in recover(disk)));
     }),
@@ -228,20 +228,20 @@ test("recovery: whatever a few wrong bytes do to a store, what it says of its ro
   const names = [...whole.files.keys()];
   const wrong = fc.record({
     name: fc.constantFrom(...names),
-    place: fc.double({ min: 0, max: 1, noNaN: true }),
+    position: fc.double({ min: 0, max: 1, noNaN: true }),
     bytes: fc.uint8Array({ minLength: 1, maxLength: 40 }),
     kind: fc.constantFrom("overwrite", "cut", "lose", "broken"),
   });
   fc.assert(
-    fc.property(fc.array(wrong, { minLength: 1, maxLength: 2 }), (wrongs) => {
+    fc.property(fc.array(wrong, { minLength: 1, maxLength: 2 }), (corruptions) => {
       // Only the newest manifest knows that the end of the last segment was not torn.
-      const hit = wrongs.map(({ name }) => name);
+      const hit = corruptions.map(({ name }) => name);
       fc.pre(!(hit.includes(SECOND) && hit.some((name) => name.startsWith("manifest"))));
       const disk = whole.copy();
-      for (const { name, place, bytes, kind } of wrongs) {
+      for (const { name, position, bytes, kind } of corruptions) {
         const before = disk.files.get(name);
         if (before === undefined) continue;
-        const at = Math.floor(place * Math.max(0, before.length - bytes.length));
+        const at = Math.floor(position * Math.max(0, before.length - bytes.length));
         if (kind === "overwrite") before.set(bytes.subarray(0, before.length - at), at);
         if (kind === "cut") disk.files.set(name, before.slice(0, at));
         if (kind === "lose") disk.files.delete(name);
@@ -268,12 +268,12 @@ test("recovery: a store of many damaged keys is not compacted without end", () =
     opened.put(0, nth(i), small);
     opened.settle();
   }
-  opened.rest();
+  opened.drain();
   opened.close();
   const logs = [...disk.files.keys()].filter((name) => name.endsWith(".log"));
   for (const name of logs.slice(0, logs.length / 2)) disk.files.delete(name);
   const again = new OpenedEngine(disk);
-  again.rest();
+  again.drain();
   assert.equal(again.engine.get(0, nth(0)), DAMAGED);
   assert.deepEqual(again.engine.get(0, nth(999)), small);
 });
@@ -283,21 +283,21 @@ test("accepted losses: what is left is the truth, for this start and all later o
   const logs = [...disk.files.keys()].filter((name) => name.endsWith(".log"));
   assert.ok(logs.length >= 4);
   disk.files.delete(logs[1]!);
-  disk.spoil(logs[2]!, SEGMENT_HEAD_BYTES + RECORD_BYTES + 1);
-  disk.spoil(logs[2]!, SEGMENT_HEAD_BYTES + 3 * RECORD_BYTES - 1);
+  disk.corrupt(logs[2]!, SEGMENT_HEADER_BYTES + RECORD_BYTES + 1);
+  disk.corrupt(logs[2]!, SEGMENT_HEADER_BYTES + 3 * RECORD_BYTES - 1);
   const doubtful = new OpenedEngine(disk.copy());
   assert.equal(doubtful.engine.get(0, nth(0)), DAMAGED);
   assert.equal(doubtful.engine.get(0, keyOf("b", "never")), DAMAGED);
 
   const log = recovered(disk);
   assert.ok(log.segments.loss !== undefined);
-  let answer: unknown = undefined;
-  acceptLosses(disk, log, (told) => (answer = told));
+  let result: unknown = undefined;
+  acceptLosses(disk, log, (results) => (result = results));
   disk.settle();
-  assert.equal(answer, "done");
+  assert.equal(result, "done");
   for (let start = 0; start < 3; start++) {
     const opened = new OpenedEngine(disk);
-    assert.equal(opened.engine.findings.lostPlaces, 0);
+    assert.equal(opened.engine.findings.lostRegions, 0);
     assert.equal(opened.engine.findings.damagedRows, 1);
     assert.deepEqual(opened.engine.get(0, nth(0)), ROW);
     assert.equal(opened.engine.get(0, keyOf("b", "never")), undefined);
@@ -305,7 +305,7 @@ test("accepted losses: what is left is the truth, for this start and all later o
     const count = (row: unknown): number => rows.filter((each) => each === row).length;
     assert.equal(count(DAMAGED), 1, "the key of a damaged row is known");
     assert.ok(count(undefined) > 20 && count(undefined) < 40, `${count(undefined)} are lost`);
-    opened.rest();
+    opened.drain();
     opened.close();
   }
 });

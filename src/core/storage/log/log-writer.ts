@@ -13,20 +13,20 @@
  * no token comes back.
  */
 import type { Key } from "../../model/ring/key.ts";
-import type { AppendAnswer, Disk, DiskProblem } from "../disk.ts";
+import type { AppendResult, Disk, DiskError } from "../disk.ts";
 import type { EngineEvents } from "../engine.ts";
-import type { DiskTask, Wait } from "./disk-task.ts";
+import type { DiskTask, DiskStep } from "./disk-task.ts";
 import { runTask } from "./disk-task.ts";
 import type { LogOptions } from "./log-options.ts";
 import { recordLength, writeRecord } from "./log-record.ts";
 import type { ManifestFile } from "./manifest-file.ts";
-import type { Chunk, RecentBytes } from "./recent-bytes.ts";
-import type { Reserve } from "./reserve.ts";
-import { encodeSegmentHead, Segment, SEGMENT_HEAD_BYTES } from "./segment.ts";
+import type { TailChunk, TailCache } from "./tail-cache.ts";
+import type { DiskReserve } from "./reserve.ts";
+import { encodeSegmentHeader, Segment, SEGMENT_HEADER_BYTES } from "./segment.ts";
 import type { Segments } from "./segments.ts";
 
-interface Piece {
-  readonly chunk: Chunk;
+interface ChunkRange {
+  readonly chunk: TailChunk;
   readonly from: number;
   to: number;
 }
@@ -35,20 +35,20 @@ interface Piece {
 interface Batch {
   readonly segment: Segment;
   end: number;
-  readonly pieces: Piece[];
+  readonly pieces: ChunkRange[];
   readonly tokens: number[];
   /** Who waits until it is durable, whatever the policy. */
-  readonly barriers: ((answer: AppendAnswer) => void)[];
+  readonly barriers: ((result: AppendResult) => void)[];
 }
 
-export interface WriterSetup {
+export interface LogWriterDeps {
   readonly disk: Disk;
   readonly options: LogOptions;
   readonly store: Uint8Array;
   readonly segments: Segments;
-  readonly recent: RecentBytes;
+  readonly tailCache: TailCache;
   readonly manifest: ManifestFile;
-  readonly reserve: Reserve;
+  readonly reserve: DiskReserve;
   readonly events: EngineEvents;
   /** The sequence number of the last record there is. */
   readonly sequence: number;
@@ -57,24 +57,24 @@ export interface WriterSetup {
 }
 
 export class LogWriter {
-  readonly #setup: WriterSetup;
+  readonly #deps: LogWriterDeps;
   #sequence: number;
   #open: Batch;
-  #underWay: Batch | undefined = undefined;
-  #failure: DiskProblem | undefined = undefined;
+  #inFlight: Batch | undefined = undefined;
+  #failure: DiskError | undefined = undefined;
   /** The open batch is the last one of its segment. */
-  #isLeaving = false;
+  #isRolloverDue = false;
   /** The segment that has a file, and how much of it the system has. */
-  #appendedIn: Segment | undefined;
+  #appendedSegment: Segment | undefined;
   #appendedEnd: number;
-  #waitingBytes = 0;
+  #pendingBytes = 0;
 
-  constructor(setup: WriterSetup) {
-    this.#setup = setup;
-    this.#sequence = setup.sequence;
-    this.#appendedIn = setup.active;
-    this.#appendedEnd = setup.active?.end ?? 0;
-    this.#open = this.#batchIn(setup.active ?? this.#nextSegment());
+  constructor(deps: LogWriterDeps) {
+    this.#deps = deps;
+    this.#sequence = deps.sequence;
+    this.#appendedSegment = deps.active;
+    this.#appendedEnd = deps.active?.end ?? 0;
+    this.#open = this.#batchIn(deps.active ?? this.#nextSegment());
   }
 
   /** That of the last record there is. */
@@ -83,8 +83,8 @@ export class LogWriter {
   }
 
   /** Of records that the disk does not have yet. */
-  get waitingBytes(): number {
-    return this.#waitingBytes;
+  get pendingBytes(): number {
+    return this.#pendingBytes;
   }
 
   /** Where the next record would lie. */
@@ -98,19 +98,19 @@ export class LogWriter {
     const { segment } = batch;
     const offset = batch.end;
     const length = recordLength(key, row.length);
-    const chunk = this.#setup.recent.room(segment.number, offset, length);
+    const chunk = this.#deps.tailCache.chunkFor(segment.number, offset, length);
     const at = chunk.used;
-    PLACE.segment = segment.number;
-    PLACE.offset = offset;
-    PLACE.sequence = ++this.#sequence;
-    PLACE.durable = segment.durable;
-    writeRecord(chunk.bytes, at, PLACE, kind, hasMore, partition, key, row);
+    POSITION.segment = segment.number;
+    POSITION.offset = offset;
+    POSITION.sequence = ++this.#sequence;
+    POSITION.durable = segment.durable;
+    writeRecord(chunk.bytes, at, POSITION, kind, hasMore, partition, key, row);
     chunk.used += length;
     const piece = batch.pieces.at(-1);
     if (piece?.chunk === chunk) piece.to = chunk.used;
     else batch.pieces.push({ chunk, from: at, to: chunk.used });
     batch.end += length;
-    this.#waitingBytes += length;
+    this.#pendingBytes += length;
     segment.end = batch.end;
     return offset;
   }
@@ -120,10 +120,10 @@ export class LogWriter {
    * still goes there, and says how much was durable, but not where bytes are missing, be it that
    * the file is gone: it would not lie where the index looks for it.
    */
-  leave(segment: number, isShort: boolean): void {
+  rollOver(segment: number, isTruncated: boolean): void {
     if (segment !== this.#open.segment.number) return;
-    if (isShort && isEmpty(this.#open)) this.#open = this.#batchIn(this.#nextSegment());
-    else this.#isLeaving = true;
+    if (isTruncated && isEmpty(this.#open)) this.#open = this.#batchIn(this.#nextSegment());
+    else this.#isRolloverDue = true;
   }
 
   /** The token of what was appended last comes back when all before it is durable. */
@@ -135,65 +135,65 @@ export class LogWriter {
    * Answered when everything is durable that was appended before, also where writes are completed
    * without.
    */
-  barrier(passed: (answer: AppendAnswer) => void): void {
-    if (this.#failure !== undefined) return passed(this.#failure);
-    this.#open.barriers.push(passed);
+  barrier(onDurable: (result: AppendResult) => void): void {
+    if (this.#failure !== undefined) return onDurable(this.#failure);
+    this.#open.barriers.push(onDurable);
     this.flush();
   }
 
   flush(): void {
     const batch = this.#open;
-    if (this.#underWay !== undefined || this.#failure !== undefined || isEmpty(batch)) return;
+    if (this.#inFlight !== undefined || this.#failure !== undefined || isEmpty(batch)) return;
     this.#open = this.#batchAfter(batch);
-    this.#underWay = batch;
-    runTask(this.#send(batch), (answer) => this.#onSent(batch, answer));
+    this.#inFlight = batch;
+    runTask(this.#writeBatch(batch), (result) => this.#onBatchWritten(batch, result));
   }
 
   isDurable(segment: Segment, end: number): boolean {
     return segment.isSealed || end <= segment.durable;
   }
 
-  *#send({ segment, end, pieces, barriers }: Batch): DiskTask<AppendAnswer> {
-    const { disk, options, recent, reserve } = this.#setup;
-    const isSyncWanted = options.sync === "always" || barriers.length > 0;
+  *#writeBatch({ segment, end, pieces, barriers }: Batch): DiskTask<AppendResult> {
+    const { disk, options, tailCache, reserve } = this.#deps;
+    const needsSync = options.sync === "always" || barriers.length > 0;
     if (pieces.length > 0) {
-      const wasKept = reserve.isKept;
-      const begun = segment.isBegun ? "done" : yield* this.#begin(segment);
-      if (begun !== "done") return begun;
+      const wasAllocated = reserve.isAllocated;
+      const created = segment.isCreated ? "done" : yield* this.#createSegmentFile(segment);
+      if (created !== "done") return created;
       const views = pieces.map(({ chunk, from, to }) => chunk.bytes.subarray(from, to));
-      const write = isSyncWanted
+      const write = needsSync
         ? appendAndSync(disk, segment.file, views)
         : append(disk, segment.file, views);
-      const written = yield* reserve.spend(write);
+      const written = yield* reserve.withRetry(write);
       if (written !== "done") return written;
-      if (wasKept && !reserve.isKept) {
+      if (wasAllocated && !reserve.isAllocated) {
         // What was taken on before anybody knew that the disk is full comes out of the reserve.
-        reserve.promise(this.#waitingBytes);
+        reserve.setSpent(this.#pendingBytes);
       }
-      this.#waitingBytes -= lengthOf(pieces);
+      this.#pendingBytes -= lengthOf(pieces);
       this.#appendedEnd = end;
-      if (isSyncWanted) segment.durable = end;
-      recent.trim(segment.number, end);
+      if (needsSync) segment.durable = end;
+      tailCache.trim(segment.number, end);
     }
-    return isSyncWanted ? yield* this.#sync() : "done";
+    return needsSync ? yield* this.#sync() : "done";
   }
 
-  #onSent({ tokens, barriers }: Batch, answer: AppendAnswer): void {
-    this.#underWay = undefined;
-    if (answer === "done") {
-      for (const token of tokens) this.#setup.events.completed(token, "durable");
-      for (const passed of barriers) passed("done");
+  #onBatchWritten({ tokens, barriers }: Batch, result: AppendResult): void {
+    this.#inFlight = undefined;
+    if (result === "done") {
+      for (const token of tokens) this.#deps.events.completed(token, "durable");
+      for (const onDurable of barriers) onDurable("done");
       return this.flush();
     }
-    const problem = answer === "full" ? DISK_FULL : answer;
+    const problem = result === "full" ? DISK_FULL : result;
     this.#failure = problem;
-    this.#setup.events.failed(problem.problem);
-    for (const passed of [...barriers, ...this.#open.barriers]) passed(problem);
+    this.#deps.events.failed(problem.problem);
+    for (const onDurable of [...barriers, ...this.#open.barriers]) onDurable(problem);
   }
 
-  *#begin(segment: Segment): DiskTask<AppendAnswer> {
-    const { disk, store, manifest, reserve } = this.#setup;
-    const before = this.#appendedIn;
+  *#createSegmentFile(segment: Segment): DiskTask<AppendResult> {
+    const { disk, store, manifest, reserve } = this.#deps;
+    const before = this.#appendedSegment;
     if (before !== undefined) {
       const synced = yield* this.#sync();
       if (synced !== "done") return synced;
@@ -202,29 +202,33 @@ export class LogWriter {
       if (cut !== "done") return cut;
       before.isSealed = true;
     }
-    const head = encodeSegmentHead({ number: segment.number, first: segment.first, store });
-    const appended = yield* reserve.spend((done) => disk.append(segment.file, [head], done));
+    const header = encodeSegmentHeader({
+      number: segment.number,
+      first: segment.firstSequence,
+      store,
+    });
+    const appended = yield* reserve.withRetry((done) => disk.append(segment.file, [header], done));
     if (appended !== "done") return appended;
     const synced = yield (done) => disk.sync(segment.file, done);
     if (synced !== "done") return synced;
-    segment.isBegun = true;
-    this.#appendedIn = segment;
-    this.#appendedEnd = SEGMENT_HEAD_BYTES;
-    segment.durable = SEGMENT_HEAD_BYTES;
-    return yield* reserve.spend((done) => manifest.save(done));
+    segment.isCreated = true;
+    this.#appendedSegment = segment;
+    this.#appendedEnd = SEGMENT_HEADER_BYTES;
+    segment.durable = SEGMENT_HEADER_BYTES;
+    return yield* reserve.withRetry((done) => manifest.save(done));
   }
 
-  *#sync(): DiskTask<AppendAnswer> {
-    const segment = this.#appendedIn;
+  *#sync(): DiskTask<AppendResult> {
+    const segment = this.#appendedSegment;
     if (segment === undefined || segment.durable === this.#appendedEnd) return "done";
-    const synced = yield (done) => this.#setup.disk.sync(segment.file, done);
+    const synced = yield (done) => this.#deps.disk.sync(segment.file, done);
     if (synced === "done") segment.durable = this.#appendedEnd;
     return synced;
   }
 
   #batchAfter({ segment, end }: Batch): Batch {
-    const isLast = this.#isLeaving || end >= this.#setup.options.segmentBytes;
-    this.#isLeaving = false;
+    const isLast = this.#isRolloverDue || end >= this.#deps.options.segmentBytes;
+    this.#isRolloverDue = false;
     return this.#batchIn(isLast ? this.#nextSegment() : segment);
   }
 
@@ -233,7 +237,7 @@ export class LogWriter {
   }
 
   #nextSegment(): Segment {
-    const { segments } = this.#setup;
+    const { segments } = this.#deps;
     const segment = new Segment((segments.last?.number ?? 0) + 1, this.#sequence + 1);
     segments.add(segment);
     return segment;
@@ -244,29 +248,29 @@ function isEmpty({ pieces, tokens, barriers }: Batch): boolean {
   return pieces.length + tokens.length + barriers.length === 0;
 }
 
-function lengthOf(pieces: readonly Piece[]): number {
+function lengthOf(pieces: readonly ChunkRange[]): number {
   return pieces.reduce((length, { from, to }) => length + to - from, 0);
 }
 
-function append(disk: Disk, file: string, pieces: readonly Uint8Array[]): Wait {
+function append(disk: Disk, file: string, pieces: readonly Uint8Array[]): DiskStep {
   return (done) => disk.append(file, pieces, done);
 }
 
 /** Asked for in one breath: a disk can do both in one go. */
-function appendAndSync(disk: Disk, file: string, pieces: readonly Uint8Array[]): Wait {
+function appendAndSync(disk: Disk, file: string, pieces: readonly Uint8Array[]): DiskStep {
   return (done) => {
-    let appended: AppendAnswer = "done";
-    disk.append(file, pieces, (answer) => {
-      appended = answer;
+    let appended: AppendResult = "done";
+    disk.append(file, pieces, (result) => {
+      appended = result;
     });
-    disk.sync(file, (answer) => done(appended === "done" ? answer : appended));
+    disk.sync(file, (result) => done(appended === "done" ? result : appended));
   };
 }
 
-const DISK_FULL: DiskProblem = {
+const DISK_FULL: DiskError = {
   problem:
     "the disk is full and the room that was kept for this is used up: make room, then start again",
 };
 
 /** Of the record that is being made: none is made inside another. */
-const PLACE = { segment: 0, offset: 0, sequence: 0, durable: 0 };
+const POSITION = { segment: 0, offset: 0, sequence: 0, durable: 0 };

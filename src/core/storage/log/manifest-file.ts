@@ -5,7 +5,7 @@
  * Who asks to save is answered when a manifest is durable that was made after the asking. Those who
  * ask while one is being written share the next.
  */
-import type { AppendAnswer, Disk } from "../disk.ts";
+import type { AppendResult, Disk } from "../disk.ts";
 import type { DiskTask } from "./disk-task.ts";
 import { runTask } from "./disk-task.ts";
 import { encodeManifest } from "./manifest.ts";
@@ -19,7 +19,7 @@ export class ManifestFile {
   readonly #segments: Segments;
   #generation: number;
   #isSaving = false;
-  #waiting: ((answer: AppendAnswer) => void)[] = [];
+  #waiting: ((result: AppendResult) => void)[] = [];
 
   /** The generation is that of the manifest that counts now. */
   constructor(disk: Disk, store: Uint8Array, generation: number, segments: Segments) {
@@ -29,34 +29,34 @@ export class ManifestFile {
     this.#segments = segments;
   }
 
-  save(saved: (answer: AppendAnswer) => void): void {
-    this.#waiting.push(saved);
-    if (!this.#isSaving) this.#begin();
+  save(onSaved: (result: AppendResult) => void): void {
+    this.#waiting.push(onSaved);
+    if (!this.#isSaving) this.#startSave();
   }
 
-  #begin(): void {
+  #startSave(): void {
     const waiting = this.#waiting;
     this.#waiting = [];
     this.#isSaving = true;
-    runTask(this.#write(), (answer) => {
+    runTask(this.#write(), (result) => {
       this.#isSaving = false;
-      for (const saved of waiting) saved(answer);
-      if (this.#waiting.length > 0 && !this.#isSaving) this.#begin();
+      for (const onSaved of waiting) onSaved(result);
+      if (this.#waiting.length > 0 && !this.#isSaving) this.#startSave();
     });
   }
 
-  *#write(): DiskTask<AppendAnswer> {
+  *#write(): DiskTask<AppendResult> {
     const first = yield* this.#writeOne();
     return first === "done" ? yield* this.#writeOne() : first;
   }
 
-  *#writeOne(): DiskTask<AppendAnswer> {
+  *#writeOne(): DiskTask<AppendResult> {
     const generation = this.#generation + 1;
     const bytes = encodeManifest({
       store: this.#store,
       generation,
       loss: this.#segments.loss,
-      segments: this.#segments.listed(),
+      segments: this.#segments.manifestEntries(),
     });
     const file = MANIFEST_FILES[generation % 2]!;
     const removed = yield (done) => this.#disk.remove(file, 0, done);

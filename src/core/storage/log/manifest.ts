@@ -4,8 +4,7 @@
  */
 import { ByteReader, ByteWriter } from "../../base/bytes.ts";
 import { crc32c } from "../../base/crc32c.ts";
-import type { Place } from "./place.ts";
-import { LOG_VERSION, STORE_BYTES } from "./segment.ts";
+import { type LogPosition, LOG_VERSION, LOG_STORE_ID_BYTES } from "./segment.ts";
 
 export interface ManifestSegment {
   readonly number: number;
@@ -15,11 +14,11 @@ export interface ManifestSegment {
   readonly bytes: number;
 }
 
-export interface Manifest {
+export interface LogManifest {
   readonly store: Uint8Array;
   readonly generation: number;
   /** Records of unknown keys were lost before this place. */
-  readonly loss: Place | undefined;
+  readonly loss: LogPosition | undefined;
   /** Ascending by number. */
   readonly segments: readonly ManifestSegment[];
 }
@@ -28,11 +27,11 @@ const MAGIC = 0x47524d4d;
 const ACTIVE = 0;
 const SEALED = 1;
 const SEGMENT_BYTES = 15;
-const HEAD_BYTES = 4 + 2;
+const HEADER_BYTES = 4 + 2;
 const CHECKSUM_BYTES = 4;
-const FIXED_BYTES = HEAD_BYTES + STORE_BYTES + 6 + 8 + 4 + CHECKSUM_BYTES;
+const FIXED_BYTES = HEADER_BYTES + LOG_STORE_ID_BYTES + 6 + 8 + 4 + CHECKSUM_BYTES;
 
-export function encodeManifest({ store, generation, loss, segments }: Manifest): Uint8Array {
+export function encodeManifest({ store, generation, loss, segments }: LogManifest): Uint8Array {
   const writer = new ByteWriter(new Uint8Array(FIXED_BYTES + segments.length * SEGMENT_BYTES));
   writer.u32(MAGIC);
   writer.u16(LOG_VERSION);
@@ -48,14 +47,14 @@ export function encodeManifest({ store, generation, loss, segments }: Manifest):
     writer.u32(bytes);
   }
   writer.u32(crc32c(writer.bytes, 0, writer.length, 0));
-  return writer.filled();
+  return writer.finishExact();
 }
 
 /** A version that this program does not know is a problem to tell, and no damage. */
 export function decodeManifest(
   bytes: Uint8Array,
-): Manifest | { readonly version: number } | undefined {
-  if (bytes.length < HEAD_BYTES + CHECKSUM_BYTES) return undefined;
+): LogManifest | { readonly version: number } | undefined {
+  if (bytes.length < HEADER_BYTES + CHECKSUM_BYTES) return undefined;
   const checkedBytes = bytes.length - CHECKSUM_BYTES;
   if (new ByteReader(bytes, checkedBytes).u32() !== crc32c(bytes, 0, checkedBytes, 0)) {
     return undefined;
@@ -66,8 +65,8 @@ export function decodeManifest(
   return version === LOG_VERSION ? decodeVersion1(reader) : { version };
 }
 
-function decodeVersion1(reader: ByteReader): Manifest | undefined {
-  const store = reader.raw(STORE_BYTES).slice();
+function decodeVersion1(reader: ByteReader): LogManifest | undefined {
+  const store = reader.raw(LOG_STORE_ID_BYTES).slice();
   const generation = reader.u48();
   const lost = { segment: reader.u32(), offset: reader.u32() };
   const loss = lost.segment === 0 ? undefined : lost;

@@ -15,11 +15,11 @@ export const STORE: Uint8Array = Uint8Array.of(0x10, 0x21, 0x32, 0x43, 0x54, 0x6
 export const OPTIONS: LogOptions = {
   segmentBytes: 4096,
   reserveBytes: 16,
-  recentBytes: 1024,
+  tailCacheBytes: 1024,
   chunkBytes: 512,
   sync: "always",
   hashSecret: { high: 1, low: 2 },
-  newStore: STORE,
+  newStoreId: STORE,
 };
 
 export class PlainDisk implements Disk {
@@ -27,20 +27,20 @@ export class PlainDisk implements Disk {
   /** Names of files that cannot be read at all. */
   readonly broken: Set<string> = new Set();
   /** Bytes that all reads together have asked for. */
-  bytesAsked = 0;
-  #answers: (() => void)[] = [];
+  bytesRequested = 0;
+  #callbacks: (() => void)[] = [];
 
   list(): readonly FileEntry[] {
     return [...this.files.keys()].sort().map((name) => ({ name, bytes: this.bytes(name).length }));
   }
 
   read(file: string, offset: number, length: number): Uint8Array | typeof UNREADABLE {
-    this.bytesAsked += length;
+    this.bytesRequested += length;
     if (this.broken.has(file)) return UNREADABLE;
     return (this.files.get(file) ?? new Uint8Array()).slice(offset, offset + length);
   }
 
-  append(file: string, pieces: readonly Uint8Array[], answer: (answer: "done") => void): void {
+  append(file: string, pieces: readonly Uint8Array[], result: (result: "done") => void): void {
     const all = [this.files.get(file) ?? new Uint8Array(), ...pieces];
     const bytes = new Uint8Array(all.reduce((sum, piece) => sum + piece.length, 0));
     let at = 0;
@@ -49,17 +49,17 @@ export class PlainDisk implements Disk {
       at += piece.length;
     }
     this.files.set(file, bytes);
-    this.#answers.push(() => answer("done"));
+    this.#callbacks.push(() => result("done"));
   }
 
-  sync(_file: string, answer: (answer: "done") => void): void {
-    this.#answers.push(() => answer("done"));
+  sync(_file: string, result: (result: "done") => void): void {
+    this.#callbacks.push(() => result("done"));
   }
 
-  remove(file: string, from: number, answer: (answer: "done") => void): void {
+  remove(file: string, from: number, result: (result: "done") => void): void {
     if (from === 0) this.files.delete(file);
     else if (this.files.has(file)) this.files.set(file, this.bytes(file).slice(0, from));
-    this.#answers.push(() => answer("done"));
+    this.#callbacks.push(() => result("done"));
   }
 
   bytes(file: string): Uint8Array {
@@ -69,7 +69,7 @@ export class PlainDisk implements Disk {
   }
 
   /** Changes the bytes at a place. */
-  spoil(file: string, at: number, count = 1): void {
+  corrupt(file: string, at: number, count = 1): void {
     const bytes = this.bytes(file);
     for (let i = at; i < at + count; i++) bytes[i]! ^= 0x5a;
   }
@@ -81,8 +81,12 @@ export class PlainDisk implements Disk {
   }
 
   settle(): void {
-    for (let answer = this.#answers.shift(); answer !== undefined; answer = this.#answers.shift()) {
-      answer();
+    for (
+      let result = this.#callbacks.shift();
+      result !== undefined;
+      result = this.#callbacks.shift()
+    ) {
+      result();
     }
   }
 }
@@ -112,8 +116,8 @@ export class OpenedEngine {
     this.disk = disk;
     this.log = recovered(disk);
     this.engine = new LogEngine(disk, { ...OPTIONS, ...options }, this.log, {
-      completed: (_token, answer) => {
-        assert.equal(answer, "durable");
+      completed: (_token, result) => {
+        assert.equal(result, "durable");
         this.completed++;
       },
       failed: (problem) => assert.fail(problem),
@@ -130,7 +134,7 @@ export class OpenedEngine {
   }
 
   /** Until the background has nothing to do. */
-  rest(): void {
+  drain(): void {
     for (let round = 0; round < 1000; round++) {
       this.settle();
       if (!this.engine.work(1 << 20)) return;
@@ -150,13 +154,13 @@ export class OpenedEngine {
 
 test("the plain disk keeps what is appended, and answers when it is told to", () => {
   const disk = new PlainDisk();
-  let answers = 0;
-  disk.append("a", [Uint8Array.of(1), Uint8Array.of(2, 3)], () => answers++);
+  let callbacks = 0;
+  disk.append("a", [Uint8Array.of(1), Uint8Array.of(2, 3)], () => callbacks++);
   assert.deepEqual(disk.list(), [{ name: "a", bytes: 3 }]);
-  assert.equal(answers, 0);
-  disk.remove("a", 2, () => answers++);
+  assert.equal(callbacks, 0);
+  disk.remove("a", 2, () => callbacks++);
   disk.settle();
-  assert.equal(answers, 2);
+  assert.equal(callbacks, 2);
   assert.deepEqual(disk.read("a", 1, 9), Uint8Array.of(2));
   disk.broken.add("a");
   assert.equal(disk.read("a", 0, 1), UNREADABLE);

@@ -4,21 +4,21 @@
  *
  *     kept ──an append finds no room──▶ spent ──there is room again──▶ kept
  */
-import type { AppendAnswer, Disk } from "../disk.ts";
-import type { DiskTask, Wait } from "./disk-task.ts";
+import type { AppendResult, Disk } from "../disk.ts";
+import type { DiskTask, DiskStep } from "./disk-task.ts";
 
 export const RESERVE_FILE = "reserve";
 const PIECE_BYTES = 256 * 1024;
 /** Of what is left of it, for writes that take no more room than what they replace. */
-const WRITERS_SHARE = 1 / 4;
+const WRITERS_RATIO = 1 / 4;
 /** Of the reserve, when the disk is full: what nobody plans with. */
 const MARGIN = 1 / 8;
 /** Of the reserve, what may be on its way to a disk that has no room for it. */
-const BURST_SHARE = 5 / 8;
+const BURST_RATIO = 5 / 8;
 /** Less than this part of the reserve, a power of two, is not worth finding. */
 const PARTS_LOG2 = 4;
 
-export class Reserve {
+export class DiskReserve {
   readonly #disk: Disk;
   readonly bytes: number;
   /** So much of it is used up, since it was given back. */
@@ -27,10 +27,10 @@ export class Reserve {
   #movedBytes = 0;
   /** So far writes may go, of which no more is spent: the rest is for compaction. */
   #writersEnd = 0;
-  #isKept = false;
+  #isAllocated = false;
   #isFilling = false;
   /** Those that it was given back for, until they have had their second try. */
-  #spenders = 0;
+  #pendingRetries = 0;
 
   constructor(disk: Disk, bytes: number) {
     this.#disk = disk;
@@ -38,32 +38,32 @@ export class Reserve {
   }
 
   /** False when the disk has been full, or there never was enough room. */
-  get isKept(): boolean {
-    return this.#isKept;
+  get isAllocated(): boolean {
+    return this.#isAllocated;
   }
 
   /** While it is kept: whether so much can be appended, if need be by giving it back. */
   covers(bytes: number): boolean {
-    const beyond = bytes - this.bytes * BURST_SHARE;
+    const beyond = bytes - this.bytes * BURST_RATIO;
     return beyond <= 0 || beyond <= (this.#disk.freeBytes?.() ?? Infinity);
   }
 
   /** The disk is full, and so much of the reserve is gone already. */
-  promise(spentBytes: number): void {
+  setSpent(spentBytes: number): void {
     this.#spentBytes = spentBytes;
-    this.#writersEnd = spentBytes + (this.bytes - spentBytes) * WRITERS_SHARE;
+    this.#writersEnd = spentBytes + (this.bytes - spentBytes) * WRITERS_RATIO;
   }
 
   /** Whether a write may have so much of it, which is spent then. */
-  give(bytes: number): boolean {
+  tryConsume(bytes: number): boolean {
     if (this.#spentBytes + bytes > this.#writersEnd) return false;
-    if (this.#movedBytes > 0 && bytes > this.roomToMove - this.#movedBytes) return false;
+    if (this.#movedBytes > 0 && bytes > this.compactionBudget - this.#movedBytes) return false;
     this.#spentBytes += bytes;
     return true;
   }
 
   /** What a compaction may move now. */
-  get roomToMove(): number {
+  get compactionBudget(): number {
     return this.bytes - this.bytes * MARGIN - this.#spentBytes;
   }
 
@@ -79,38 +79,38 @@ export class Reserve {
   }
 
   /** Takes the room, if there is as much. If not, it finds out how much there is. */
-  *fill(): DiskTask<AppendAnswer> {
-    if (this.#spenders > 0) return "full";
+  *fill(): DiskTask<AppendResult> {
+    if (this.#pendingRetries > 0) return "full";
     const found = this.#disk.list().find(({ name }) => name === RESERVE_FILE);
-    this.#isKept = found?.bytes === this.bytes;
-    if (this.#isKept) return "done";
+    this.#isAllocated = found?.bytes === this.bytes;
+    if (this.#isAllocated) return "done";
     this.#isFilling = true;
-    let answer = yield* this.#take(this.bytes);
-    this.#isKept = answer === "done" && this.#isFilling;
-    if (this.#isKept) this.#spentBytes = 0;
-    else if (answer === "full") answer = yield* this.#measure();
+    let result = yield* this.#allocate(this.bytes);
+    this.#isAllocated = result === "done" && this.#isFilling;
+    if (this.#isAllocated) this.#spentBytes = 0;
+    else if (result === "full") result = yield* this.#measure();
     this.#isFilling = false;
-    return answer;
+    return result;
   }
 
   /** What could be taken a moment ago is there: only that much is left to promise. */
-  *#measure(): DiskTask<AppendAnswer> {
-    let room = 0;
-    let answer: AppendAnswer = "full";
+  *#measure(): DiskTask<AppendResult> {
+    let freeBytes = 0;
+    let result: AppendResult = "full";
     for (let part = this.bytes >> 1; part >= this.bytes >> PARTS_LOG2; part >>= 1) {
-      answer = yield* this.#take(part);
-      if (answer === "full") continue;
-      room = part;
+      result = yield* this.#allocate(part);
+      if (result === "full") continue;
+      freeBytes = part;
       break;
     }
-    if (this.#isFilling) this.promise(this.bytes - room);
-    if (answer !== "done") return answer;
-    const given = yield (done) => this.#disk.remove(RESERVE_FILE, 0, done);
-    return given === "done" ? "full" : given;
+    if (this.#isFilling) this.setSpent(this.bytes - freeBytes);
+    if (result !== "done") return result;
+    const released = yield (done) => this.#disk.remove(RESERVE_FILE, 0, done);
+    return released === "done" ? "full" : released;
   }
 
   /** "full" also when somebody found no room meanwhile: what is there is theirs. */
-  *#take(bytes: number): DiskTask<AppendAnswer> {
+  *#allocate(bytes: number): DiskTask<AppendResult> {
     const piece = new Uint8Array(Math.min(PIECE_BYTES, bytes));
     const pieces: Uint8Array[] = [];
     for (let left = bytes; left > 0; left -= piece.length) {
@@ -125,17 +125,17 @@ export class Reserve {
   /**
    * What `start` starts, and once more with the reserve given back when the disk is full for it.
    */
-  *spend(start: Wait): DiskTask<AppendAnswer> {
+  *withRetry(start: DiskStep): DiskTask<AppendResult> {
     const first = yield start;
     if (first !== "full") return first;
-    if (this.#isKept) this.promise(0);
-    this.#isKept = false;
+    if (this.#isAllocated) this.setSpent(0);
+    this.#isAllocated = false;
     this.#isFilling = false;
-    this.#spenders++;
+    this.#pendingRetries++;
     // Also when it is gone by now: it may have been in the way when the first try was made.
     const removed = yield (done) => this.#disk.remove(RESERVE_FILE, 0, done);
     const second = removed === "done" ? yield start : removed;
-    this.#spenders--;
+    this.#pendingRetries--;
     return second;
   }
 }

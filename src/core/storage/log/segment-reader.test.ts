@@ -3,9 +3,9 @@ import { test } from "node:test";
 import { Random } from "../../base/random.ts";
 import type { Key } from "../../model/ring/key.ts";
 import { keyOf } from "../../model/ring/key.ts";
-import { KIND_ROW, RECORD_HEAD_BYTES, recordLength, writeRecord } from "./log-record.ts";
+import { KIND_ROW, RECORD_HEADER_BYTES, recordLength, writeRecord } from "./log-record.ts";
 import { PlainDisk } from "./plain-disk.test.ts";
-import { encodeSegmentHead, Segment, SEGMENT_HEAD_BYTES } from "./segment.ts";
+import { encodeSegmentHeader, Segment, SEGMENT_HEADER_BYTES } from "./segment.ts";
 import { SegmentReader } from "./segment-reader.ts";
 
 const KIB = 1024;
@@ -31,7 +31,7 @@ class Written {
       this.segment.end += recordLength(key, rowLength);
     }
     const bytes = new Uint8Array(this.segment.end);
-    bytes.set(encodeSegmentHead({ number: 1, first: 1, store: new Uint8Array(8) }));
+    bytes.set(encodeSegmentHeader({ number: 1, first: 1, store: new Uint8Array(8) }));
     for (const [i, { key, row, offset }] of this.records.entries()) {
       const place = { segment: 1, offset, sequence: i + 1, durable: 0 };
       writeRecord(bytes, offset, place, KIND_ROW, false, i % 7, key, row);
@@ -43,30 +43,30 @@ class Written {
     return new SegmentReader(this.disk, this.segment, this.segment.end);
   }
 
-  spoil(at: number, count = 1): void {
-    this.disk.spoil(this.segment.file, at, count);
+  corrupt(at: number, count = 1): void {
+    this.disk.corrupt(this.segment.file, at, count);
   }
 
   /** The records that are met, those behind bad places among them. */
-  met(): readonly { readonly index: number; readonly isIntact: boolean }[] {
+  visited(): readonly { readonly index: number; readonly isIntact: boolean }[] {
     const reader = this.reader();
-    const met: { index: number; isIntact: boolean }[] = [];
+    const visited: { index: number; isIntact: boolean }[] = [];
     let found = reader.next();
     while (found !== "end") {
       if (found === "bad") {
         found = reader.resync() ? "record" : "end";
         continue;
       }
-      const index = reader.head.sequence - 1;
+      const index = reader.header.sequence - 1;
       const { key, row, offset } = this.records[index]!;
       const { isIntact } = reader;
       assert.equal(reader.offset, offset);
       assert.equal(reader.key(), key);
       if (isIntact) assert.deepEqual(reader.row(), row);
-      met.push({ index, isIntact });
+      visited.push({ index, isIntact });
       found = reader.next();
     }
-    return met;
+    return visited;
   }
 }
 
@@ -85,27 +85,27 @@ test("segment reader: records larger than its window, and small ones between the
     [5, WINDOW_BYTES],
     [5, 1],
   ]);
-  assert.deepEqual(written.met(), intact(6));
+  assert.deepEqual(written.visited(), intact(6));
 });
 
 test("segment reader: heads, keys and rows at every distance from the end of a window", () => {
-  const last = RECORD_HEAD_BYTES + 202 + 50;
+  const last = RECORD_HEADER_BYTES + 202 + 50;
   for (let before = 0; before <= last + 2; before += 3) {
-    const first = WINDOW_BYTES - (RECORD_HEAD_BYTES + 12) - before;
+    const first = WINDOW_BYTES - (RECORD_HEADER_BYTES + 12) - before;
     const written = new Written([
       [10, first],
       [200, 50],
       [200, 50],
     ]);
-    assert.deepEqual(written.met(), intact(3), `${before} bytes before the end of the window`);
+    assert.deepEqual(written.visited(), intact(3), `${before} bytes before the end of the window`);
   }
 });
 
 test("segment reader: every byte is read about once, also of many small records", () => {
   const written = new Written(Array.from({ length: 20_000 }, () => [10, 30] as const));
-  assert.equal(written.met().length, 20_000);
+  assert.equal(written.visited().length, 20_000);
   const { end } = written.segment;
-  assert.ok(written.disk.bytesAsked < 1.2 * end, `${written.disk.bytesAsked} of ${end}`);
+  assert.ok(written.disk.bytesRequested < 1.2 * end, `${written.disk.bytesRequested} of ${end}`);
 });
 
 test("segment reader: behind a bad head the next record is found, near and far", () => {
@@ -116,10 +116,10 @@ test("segment reader: behind a bad head the next record is found, near and far",
       [10, 20],
       [10, 20],
     ]);
-    written.spoil(written.records[1]!.offset + 2);
-    assert.deepEqual(written.met(), intact(4, [1]), `a row of ${rowLength} bytes`);
-    const { bytesAsked } = written.disk;
-    assert.ok(bytesAsked < 4 * written.segment.end + 4 * WINDOW_BYTES, `${bytesAsked}`);
+    written.corrupt(written.records[1]!.offset + 2);
+    assert.deepEqual(written.visited(), intact(4, [1]), `a row of ${rowLength} bytes`);
+    const { bytesRequested } = written.disk;
+    assert.ok(bytesRequested < 4 * written.segment.end + 4 * WINDOW_BYTES, `${bytesRequested}`);
   }
 });
 
@@ -130,14 +130,14 @@ test("segment reader: a bad row is told and passed, and a bad end is an end", ()
     [10, 20],
   ]);
   const [, second, third] = written.records;
-  written.spoil(second!.offset + 200_000);
-  assert.deepEqual(written.met(), [
+  written.corrupt(second!.offset + 200_000);
+  assert.deepEqual(written.visited(), [
     { index: 0, isIntact: true },
     { index: 1, isIntact: false },
     { index: 2, isIntact: true },
   ]);
-  written.spoil(third!.offset);
-  assert.equal(written.met().length, 2);
+  written.corrupt(third!.offset);
+  assert.equal(written.visited().length, 2);
 });
 
 test("segment reader: slices of a search add up to the same, and each is small", () => {
@@ -145,10 +145,10 @@ test("segment reader: slices of a search add up to the same, and each is small",
     [10, 1000 * KIB],
     [10, 20],
   ]);
-  written.spoil(SEGMENT_HEAD_BYTES);
+  written.corrupt(SEGMENT_HEADER_BYTES);
   const reader = written.reader();
   assert.equal(reader.next(), "bad");
-  const search = reader.resyncing();
+  const search = reader.resyncInSlices();
   let slices = 0;
   let step = search.next();
   for (; step.done !== true; step = search.next()) {
@@ -168,9 +168,9 @@ test("segment reader: a row that looks like heads is searched without a checksum
   ]);
   const { offset } = written.records[0]!;
   written.disk.bytes(written.segment.file).fill(1, offset + 40, written.records[1]!.offset);
-  written.spoil(offset);
+  written.corrupt(offset);
   const before = performance.now();
-  assert.deepEqual(written.met(), [{ index: 1, isIntact: true }]);
+  assert.deepEqual(written.visited(), [{ index: 1, isIntact: true }]);
   assert.ok(performance.now() - before < 5_000);
 });
 
@@ -181,15 +181,15 @@ test("segment reader: what the disk cannot read, or does not have, counts as zer
   ]);
   const { file } = written.segment;
   written.disk.files.set(file, written.disk.bytes(file).slice(0, -1));
-  assert.deepEqual(written.met(), [
+  assert.deepEqual(written.visited(), [
     { index: 0, isIntact: true },
     { index: 1, isIntact: false },
   ]);
   written.disk.broken.add(file);
-  assert.deepEqual(written.met(), []);
+  assert.deepEqual(written.visited(), []);
   const gone = new Written([[10, 20]]);
   gone.disk.files.clear();
-  assert.deepEqual(gone.met(), []);
+  assert.deepEqual(gone.visited(), []);
 });
 
 test("segment reader: wherever bytes are wrong, what is met is as it was written", () => {
@@ -201,17 +201,17 @@ test("segment reader: wherever bytes are wrong, what is met is as it was written
         return [random.between(3, 400), rowLength] as const;
       }),
     );
-    const wrongs = random.between(1, 8);
-    for (let i = 0; i < wrongs; i++) {
+    const corruptions = random.between(1, 8);
+    for (let i = 0; i < corruptions; i++) {
       const count = random.between(1, 600);
-      const room = written.segment.end - SEGMENT_HEAD_BYTES - count;
-      written.spoil(SEGMENT_HEAD_BYTES + random.integer(room), count);
+      const room = written.segment.end - SEGMENT_HEADER_BYTES - count;
+      written.corrupt(SEGMENT_HEADER_BYTES + random.integer(room), count);
     }
-    const met = written.met().map(({ index }) => index);
+    const visited = written.visited().map(({ index }) => index);
     assert.deepEqual(
-      met,
-      [...new Set(met)].sort((left, right) => left - right),
+      visited,
+      [...new Set(visited)].sort((left, right) => left - right),
     );
-    assert.ok(met.length >= 60 - wrongs * 20);
+    assert.ok(visited.length >= 60 - corruptions * 20);
   }
 });

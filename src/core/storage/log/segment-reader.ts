@@ -7,13 +7,13 @@
  *
  * A part that the disk cannot read counts as zeros, which are no record; `unreadableEnd` tells.
  */
-import { binaryOf } from "../../base/bytes.ts";
+import { decodeBinaryString } from "../../base/bytes.ts";
 import type { Key } from "../../model/ring/key.ts";
 import type { Disk } from "../disk.ts";
 import { UNREADABLE } from "../disk.ts";
-import { isRowIntact, readHead, RECORD_HEAD_BYTES, RecordHead } from "./log-record.ts";
+import { isRowIntact, readHeader, RECORD_HEADER_BYTES, RecordHeader } from "./log-record.ts";
 import type { Segment } from "./segment.ts";
-import { SEGMENT_HEAD_BYTES } from "./segment.ts";
+import { SEGMENT_HEADER_BYTES } from "./segment.ts";
 
 const WINDOW_BYTES = 256 * 1024;
 /**
@@ -25,7 +25,7 @@ const RESYNC_BYTES = 64 * 1024;
 const NO_BYTES = new Uint8Array(0);
 
 export class SegmentReader {
-  readonly head: RecordHead = new RecordHead();
+  readonly header: RecordHeader = new RecordHeader();
   /** Where the current record begins, or where there is none. */
   offset: number;
   isIntact = false;
@@ -41,7 +41,7 @@ export class SegmentReader {
   #windowStart = 0;
 
   /** Up to `end`, which is where the file ends or where it once ended. */
-  constructor(disk: Disk, segment: Segment, end: number, from: number = SEGMENT_HEAD_BYTES) {
+  constructor(disk: Disk, segment: Segment, end: number, from: number = SEGMENT_HEADER_BYTES) {
     this.offset = from;
     this.#next = from;
     this.#disk = disk;
@@ -57,14 +57,14 @@ export class SegmentReader {
 
   /** From a bad place to the next record behind it, which becomes the current one. */
   resync(): boolean {
-    while (this.#isAnyLeft()) if (this.#tryUpTo(RESYNC_BYTES)) return true;
+    while (this.#hasRemaining()) if (this.#tryUpTo(RESYNC_BYTES)) return true;
     this.#next = this.#end;
     return false;
   }
 
   /** The same in slices, for who must not hold up others: yields what each has cost. */
-  *resyncing(): Generator<number, boolean, unknown> {
-    while (this.#isAnyLeft()) {
+  *resyncInSlices(): Generator<number, boolean, unknown> {
+    while (this.#hasRemaining()) {
       if (this.#tryUpTo(RESYNC_BYTES)) return true;
       yield RESYNC_BYTES;
     }
@@ -74,23 +74,23 @@ export class SegmentReader {
 
   /** The key of the current record. */
   key(): Key {
-    const at = this.offset - this.#windowStart + RECORD_HEAD_BYTES;
-    return binaryOf(this.#window, at, at + this.head.keyLength) as Key;
+    const at = this.offset - this.#windowStart + RECORD_HEADER_BYTES;
+    return decodeBinaryString(this.#window, at, at + this.header.keyLength) as Key;
   }
 
   /** The row of the current record, when it is intact. */
   row(): Uint8Array {
-    const end = this.offset - this.#windowStart + this.head.length;
-    return this.#window.subarray(end - this.head.rowLength, end);
+    const end = this.offset - this.#windowStart + this.header.length;
+    return this.#window.subarray(end - this.header.rowLength, end);
   }
 
-  #isAnyLeft(): boolean {
-    return this.offset + 1 + RECORD_HEAD_BYTES < this.#end;
+  #hasRemaining(): boolean {
+    return this.offset + 1 + RECORD_HEADER_BYTES < this.#end;
   }
 
   /** Whether there is a record at one of the next so many places. */
   #tryUpTo(count: number): boolean {
-    for (let left = count; left > 0 && this.#isAnyLeft(); left--) {
+    for (let left = count; left > 0 && this.#hasRemaining(); left--) {
       this.offset++;
       if (this.#readAt(this.offset)) return true;
     }
@@ -98,50 +98,52 @@ export class SegmentReader {
   }
 
   #readAt(offset: number): boolean {
-    const { head } = this;
-    if (!this.#holds(offset, RECORD_HEAD_BYTES)) this.#load(offset, WINDOW_BYTES);
-    if (!this.#readHead(offset)) {
+    const { header } = this;
+    if (!this.#isBuffered(offset, RECORD_HEADER_BYTES)) this.#load(offset, WINDOW_BYTES);
+    if (!this.#readHeader(offset)) {
       // Its key may go on behind the window.
-      if (this.#holds(offset, WINDOW_BYTES / 2)) return false;
+      if (this.#isBuffered(offset, WINDOW_BYTES / 2)) return false;
       this.#load(offset, WINDOW_BYTES);
-      if (!this.#readHead(offset)) return false;
+      if (!this.#readHeader(offset)) return false;
     }
-    if (!this.#holds(offset, head.length)) this.#load(offset, Math.max(WINDOW_BYTES, head.length));
+    if (!this.#isBuffered(offset, header.length)) {
+      this.#load(offset, Math.max(WINDOW_BYTES, header.length));
+    }
     const at = offset - this.#windowStart;
-    this.isIntact = isRowIntact(head, this.#window, at, this.#window.length);
-    this.#next = Math.min(offset + head.length, this.#end);
+    this.isIntact = isRowIntact(header, this.#window, at, this.#window.length);
+    this.#next = Math.min(offset + header.length, this.#end);
     return true;
   }
 
-  #readHead(offset: number): boolean {
+  #readHeader(offset: number): boolean {
     const bytes = this.#window;
     const at = offset - this.#windowStart;
-    return readHead(this.head, bytes, at, bytes.length, this.#segment.number, offset);
+    return readHeader(this.header, bytes, at, bytes.length, this.#segment.number, offset);
   }
 
-  #holds(offset: number, length: number): boolean {
+  #isBuffered(offset: number, length: number): boolean {
     const end = Math.min(offset + length, this.#end);
     return offset >= this.#windowStart && end <= this.#windowStart + this.#window.length;
   }
 
   #load(offset: number, length: number): void {
     if (offset === this.#windowStart && length <= this.#window.length) return;
-    const wanted = Math.min(length, this.#end - offset);
+    const requested = Math.min(length, this.#end - offset);
     this.#windowStart = offset;
-    this.#window = this.#read(offset, wanted);
-    this.bytesRead += wanted;
+    this.#window = this.#read(offset, requested);
+    this.bytesRead += requested;
   }
 
   /** Always as long as wanted: what is not there, or cannot be read, is zeros. */
-  #read(offset: number, wanted: number): Uint8Array {
+  #read(offset: number, requested: number): Uint8Array {
     const { file } = this.#segment;
-    const whole = this.#disk.read(file, offset, wanted);
-    if (whole !== UNREADABLE && whole.length === wanted) return whole;
-    const bytes = new Uint8Array(wanted);
+    const whole = this.#disk.read(file, offset, requested);
+    if (whole !== UNREADABLE && whole.length === requested) return whole;
+    const bytes = new Uint8Array(requested);
     let at = 0;
-    while (at < wanted) {
+    while (at < requested) {
       // To the next border in the file, where the disk has one too.
-      const length = Math.min(PIECE_BYTES - ((offset + at) % PIECE_BYTES), wanted - at);
+      const length = Math.min(PIECE_BYTES - ((offset + at) % PIECE_BYTES), requested - at);
       const piece = this.#disk.read(file, offset + at, length);
       if (piece !== UNREADABLE) bytes.set(piece, at);
       else this.unreadableEnd = Math.max(this.unreadableEnd, offset + at + length);

@@ -1,15 +1,13 @@
 /** The segments of a log, in their order. */
 import { assert } from "../../base/assert.ts";
 import type { ManifestSegment } from "./manifest.ts";
-import type { Place } from "./place.ts";
-import { isBefore } from "./place.ts";
-import type { Segment } from "./segment.ts";
+import { type LogPosition, isBefore, type Segment } from "./segment.ts";
 
 export class Segments implements Iterable<Segment> {
   /** A Map keeps the order of insertion, and numbers only grow. */
   readonly #byNumber: Map<number, Segment> = new Map();
   #last: Segment | undefined = undefined;
-  #loss: Place | undefined = undefined;
+  #loss: LogPosition | undefined = undefined;
 
   get first(): Segment | undefined {
     return this.#byNumber.values().next().value;
@@ -23,9 +21,9 @@ export class Segments implements Iterable<Segment> {
    * It stays, whatever is in it: a manifest without any segment would take for new what a crash
    * brings back of those that were removed.
    */
-  get lastBegun(): Segment | undefined {
+  get lastCreated(): Segment | undefined {
     let last: Segment | undefined = undefined;
-    for (const segment of this) if (segment.isBegun) last = segment;
+    for (const segment of this) if (segment.isCreated) last = segment;
     return last;
   }
 
@@ -33,12 +31,12 @@ export class Segments implements Iterable<Segment> {
    * Records of unknown keys were lost before this place, the last such place there is. So whatever
    * lies before it may be out of date, and what is not found may have been there.
    */
-  get loss(): Place | undefined {
+  get loss(): LogPosition | undefined {
     return this.#loss;
   }
 
-  lose(place: Place): void {
-    if (this.#loss === undefined || isBefore(this.#loss, place)) this.#loss = place;
+  recordLoss(position: LogPosition): void {
+    if (this.#loss === undefined || isBefore(this.#loss, position)) this.#loss = position;
   }
 
   /** What was lost stays lost: what is there is the truth from now on. */
@@ -47,7 +45,7 @@ export class Segments implements Iterable<Segment> {
   }
 
   /** Whether a record at this place may have been replaced by a lost one. */
-  isDoubtful(segment: number, offset: number): boolean {
+  isBeforeLoss(segment: number, offset: number): boolean {
     return this.#loss !== undefined && isBefore({ segment, offset }, this.#loss);
   }
 
@@ -76,9 +74,9 @@ export class Segments implements Iterable<Segment> {
    * A part of it cannot be read. From now on it is kept as it is if a removal may be there: the
    * index knows of rows only, and something older may lie in another segment.
    */
-  hideRemovals(segment: Segment): boolean {
-    segment.hidesRemovals = segment.removalBytes > 0 && !this.isFirst(segment);
-    return segment.hidesRemovals;
+  markUnreadableRemovals(segment: Segment): boolean {
+    segment.mayHideRemovals = segment.removalBytes > 0 && !this.isFirst(segment);
+    return segment.mayHideRemovals;
   }
 
   /**
@@ -87,8 +85,8 @@ export class Segments implements Iterable<Segment> {
    */
   isReplaceable(segment: Segment): boolean {
     if (!segment.isSealed || segment.isUnreadable) return false;
-    if (this.isDoubtful(segment.number, 0)) return false;
-    return !segment.hidesRemovals || this.isFirst(segment);
+    if (this.isBeforeLoss(segment.number, 0)) return false;
+    return !segment.mayHideRemovals || this.isFirst(segment);
   }
 
   /** One that was compacted; never the last one. */
@@ -98,11 +96,11 @@ export class Segments implements Iterable<Segment> {
   }
 
   /** One that was not begun may have no file: it would be missed. */
-  listed(): readonly ManifestSegment[] {
+  manifestEntries(): readonly ManifestSegment[] {
     return [...this]
-      .filter(({ isBegun, isMoved }) => isBegun && !isMoved)
-      .map(({ number, isSealed, first, end, durable }) => {
-        return { number, isSealed, first, bytes: isSealed ? end : durable };
+      .filter(({ isCreated, isCompacted }) => isCreated && !isCompacted)
+      .map(({ number, isSealed, firstSequence, end, durable }) => {
+        return { number, isSealed, first: firstSequence, bytes: isSealed ? end : durable };
       });
   }
 

@@ -14,12 +14,13 @@ const ROW = new Uint8Array(100).fill(7);
 const NEW_ROW = new Uint8Array(100).fill(9);
 
 /** Cannot read these bytes of a file now. */
-class SickDisk extends PlainDisk {
-  sick: { readonly file: string; readonly from: number; readonly to: number } | undefined;
+class FlakyDisk extends PlainDisk {
+  unreadable: { readonly file: string; readonly from: number; readonly to: number } | undefined;
 
   override read(file: string, offset: number, length: number): Uint8Array | typeof UNREADABLE {
-    const { sick } = this;
-    const isMet = sick?.file === file && offset < sick.to && offset + length > sick.from;
+    const { unreadable } = this;
+    const isMet =
+      unreadable?.file === file && offset < unreadable.to && offset + length > unreadable.from;
     return isMet ? UNREADABLE : super.read(file, offset, length);
   }
 }
@@ -42,28 +43,32 @@ for (const stop of ["clean", "killed"]) {
     fill(first, 0, 60);
     first.close();
     disk.broken.add(SECOND);
-    const sick = new OpenedEngine(disk);
-    fill(sick, 0, 10, NEW_ROW);
-    if (stop === "clean") sick.close();
+    const unreadable = new OpenedEngine(disk);
+    fill(unreadable, 0, 10, NEW_ROW);
+    if (stop === "clean") unreadable.close();
     disk.broken.clear();
-    const well = new OpenedEngine(disk);
-    for (let i = 0; i < 10; i++) assert.deepEqual(well.engine.get(0, nth(i)), NEW_ROW, `key ${i}`);
-    assert.equal(well.log.findings.tornBytes, 0);
+    const healthy = new OpenedEngine(disk);
+    for (let i = 0; i < 10; i++) {
+      assert.deepEqual(healthy.engine.get(0, nth(i)), NEW_ROW, `key ${i}`);
+    }
+    assert.equal(healthy.log.findings.tornBytes, 0);
   });
 }
 
 test("unreadable: the end of the active segment is not torn, and nothing is cut off", () => {
-  const disk = new SickDisk();
+  const disk = new FlakyDisk();
   fill(new OpenedEngine(disk, { segmentBytes: 1 << 20 }), 0, 100);
   const { length } = disk.bytes(FIRST);
-  disk.sick = { file: FIRST, from: 8192, to: length };
-  const sick = new OpenedEngine(disk);
-  assert.equal(sick.log.findings.lostPlaces, 1);
-  assert.equal(sick.engine.get(0, nth(99)), DAMAGED);
+  disk.unreadable = { file: FIRST, from: 8192, to: length };
+  const unreadable = new OpenedEngine(disk);
+  assert.equal(unreadable.log.findings.lostRegions, 1);
+  assert.equal(unreadable.engine.get(0, nth(99)), DAMAGED);
   assert.equal(disk.bytes(FIRST).length, length);
-  disk.sick = undefined;
-  const well = new OpenedEngine(disk);
-  for (let i = 0; i < 100; i++) assert.notEqual(well.engine.get(0, nth(i)), undefined, `key ${i}`);
+  disk.unreadable = undefined;
+  const healthy = new OpenedEngine(disk);
+  for (let i = 0; i < 100; i++) {
+    assert.notEqual(healthy.engine.get(0, nth(i)), undefined, `key ${i}`);
+  }
 });
 
 for (const isBusy of [false, true]) {
@@ -83,35 +88,35 @@ for (const isBusy of [false, true]) {
 }
 
 test("unreadable: compaction and hint files take no error of a moment for the end of a row", () => {
-  for (const sickUntil of ["hints", "compaction"]) {
-    const disk = new SickDisk();
+  for (const unreadableUntil of ["hints", "compaction"]) {
+    const disk = new FlakyDisk();
     const opened = new OpenedEngine(disk);
     fill(opened, 0, 100);
-    if (sickUntil === "compaction") opened.rest();
+    if (unreadableUntil === "compaction") opened.drain();
     for (let i = 0; i < 100; i++) if (i % 4 > 0) fill(opened, i, i + 1);
-    disk.sick = { file: FIRST, from: 0, to: 4096 };
-    opened.rest();
-    disk.sick = undefined;
+    disk.unreadable = { file: FIRST, from: 0, to: 4096 };
+    opened.drain();
+    disk.unreadable = undefined;
     for (let i = 0; i < 100; i++) assert.deepEqual(opened.engine.get(0, nth(i)), ROW, `key ${i}`);
     // A scrub looks at it again, and then it is compacted as well as any other.
     opened.engine.scrub(() => {});
-    for (let round = 0; round < 40; round++) opened.rest();
+    for (let round = 0; round < 40; round++) opened.drain();
     fill(opened, 0, 100);
-    opened.rest();
-    assert.ok(!disk.files.has(FIRST), sickUntil);
+    opened.drain();
+    assert.ok(!disk.files.has(FIRST), unreadableUntil);
     const again = new OpenedEngine(disk);
     for (let i = 0; i < 100; i++) assert.deepEqual(again.engine.get(0, nth(i)), ROW, `key ${i}`);
   }
 });
 
 test("unreadable: a segment is compacted when nothing current lies where it cannot be read", () => {
-  const disk = new SickDisk();
+  const disk = new FlakyDisk();
   const opened = new OpenedEngine(disk);
   fill(opened, 0, 60);
-  opened.rest();
-  disk.sick = { file: FIRST, from: 0, to: 4096 };
+  opened.drain();
+  disk.unreadable = { file: FIRST, from: 0, to: 4096 };
   fill(opened, 0, 60);
-  opened.rest();
+  opened.drain();
   assert.ok(!disk.files.has(FIRST));
 });
 
@@ -119,22 +124,22 @@ test("manifest: whatever a crash leaves of a pair, the next start makes it a pai
   const disk = new PlainDisk();
   const moments: PlainDisk[] = [];
   const append = disk.append.bind(disk);
-  disk.append = (file, pieces, answer) => {
-    append(file, pieces, answer);
+  disk.append = (file, pieces, result) => {
+    append(file, pieces, result);
     if (file.startsWith("manifest")) moments.push(disk.copy());
   };
   const opened = new OpenedEngine(disk);
   fill(opened, 0, 100);
   for (let i = 1; i < 100; i += 2) fill(opened, i, i + 1);
-  opened.rest();
+  opened.drain();
   for (const moment of moments) {
-    new OpenedEngine(moment).rest();
+    new OpenedEngine(moment).drain();
     for (const file of MANIFEST_FILES) {
-      const rotten = moment.copy();
-      const manifest = decodeManifest(rotten.bytes(file));
+      const corrupted = moment.copy();
+      const manifest = decodeManifest(corrupted.bytes(file));
       assert.ok(manifest !== undefined);
-      rotten.spoil(file, 20);
-      assert.equal(new OpenedEngine(rotten).log.findings.lostPlaces, 0);
+      corrupted.corrupt(file, 20);
+      assert.equal(new OpenedEngine(corrupted).log.findings.lostRegions, 0);
     }
   }
 });

@@ -1,65 +1,73 @@
 /** Commands that take a text for bits. */
 import { EMPTY_BYTES } from "../../../core/base/bytes.ts";
 import { bitCount } from "../../../core/replication/coordinator/quorum.ts";
-import { bitAt, BitField, offsetOf, type Overflow, setBit } from "./support/bit-field.ts";
-import { type Answer, type Command, reads, writes } from "../session/command.ts";
-import type { Words } from "../resp/command-reader.ts";
-import { PartCommands } from "./support/part-commands.ts";
-import { NOT_AN_INTEGER, Refusal, SYNTAX_ERROR } from "../resp/refusal.ts";
-import { grown, rewrite, STORED, WHOLE } from "./support/replacement.ts";
-import type { Reply } from "../resp/reply.ts";
-import type { Session } from "../session/session.ts";
-import { choiceOf, integerOf, optionOf } from "../resp/word.ts";
+import { parseInteger, parseOption, parseChoice } from "../resp/arguments.ts";
+import { RedisError, NOT_AN_INTEGER, SYNTAX_ERROR } from "../resp/redis-error.ts";
+import type { CommandArgs } from "../resp/command-reader.ts";
+import type { RespReply } from "../resp/reply.ts";
+import type { CommandResult } from "../session/command-spec.ts";
+import type { RedisSession } from "../session/session.ts";
+import { type RedisCommand, readCommand, writeCommand } from "./command.ts";
+import { CollectionOps } from "./support/collection-ops.ts";
+import { growValue, rewrite, STORE_OVERRIDES, WHOLE_VALUE_NOTE } from "./support/replacement.ts";
 
-const texts = new PartCommands("text");
-const REWRITTEN = { concurrently: WHOLE };
+const texts = new CollectionOps("text");
+const REWRITTEN = { concurrencyNote: WHOLE_VALUE_NOTE };
 const ONES = Uint8Array.from({ length: 256 }, (_, byte) => bitCount(byte));
 
-export const BIT_COMMANDS: readonly Command[] = [
-  reads("getbit", 3, "The bit at a place.", (session, words) => {
-    const offset = offsetOf(words[2]);
-    return texts.look(session, words, (parts) => bitAt(parts.get("") ?? EMPTY_BYTES, offset));
+export const BIT_COMMANDS: readonly RedisCommand[] = [
+  readCommand("getbit", 3, "The bit at a place.", (session, args) => {
+    const offset = parseBitOffset(args[2]);
+    return texts.query(session, args, (parts) => bitAt(parts.get("") ?? EMPTY_BYTES, offset));
   }),
-  writes("setbit", 4, "Writes a bit, and answers the one before.", set, REWRITTEN),
-  reads("bitcount", -2, "How many bits are 1, perhaps between two places.", count),
-  reads("bitpos", -3, "Where the first 1 or 0 is, perhaps between two places.", find),
-  writes("bitop", -4, "AND, OR, XOR or NOT of values, into a key.", combine, {
-    ...STORED,
+  writeCommand("setbit", 4, "Writes a bit, and answers the one before.", set, REWRITTEN),
+  readCommand("bitcount", -2, "How many bits are 1, perhaps between two places.", count),
+  readCommand("bitpos", -3, "Where the first 1 or 0 is, perhaps between two places.", find),
+  writeCommand("bitop", -4, "AND, OR, XOR or NOT of values, into a key.", combine, {
+    ...STORE_OVERRIDES,
     keys: { first: 2, last: -1, step: 1 },
   }),
-  writes("bitfield", -2, "Reads, writes and adds to integers of some bits.", fields, REWRITTEN),
-  reads("bitfield_ro", -2, "Reads them.", (session, words) => fields(session, words, ["GET"])),
+  writeCommand(
+    "bitfield",
+    -2,
+    "Reads, writes and adds to integers of some bits.",
+    fields,
+    REWRITTEN,
+  ),
+  readCommand("bitfield_ro", -2, "Reads them.", (session, args) => fields(session, args, ["GET"])),
 ];
 
-function bitOf(word: Uint8Array | undefined): number {
-  return Number(choiceOf(word, ["0", "1"]));
+function parseBit(arg: Uint8Array | undefined): number {
+  return Number(parseChoice(arg, ["0", "1"]));
 }
 
-function set(session: Session, words: Words): Answer {
-  const [offset, bit] = [offsetOf(words[2]), bitOf(words[3])];
-  return rewrite(session, words[1]!, (before = EMPTY_BYTES) => {
-    const value = grown(session, before, Math.floor(offset / 8) + 1);
+function set(session: RedisSession, args: CommandArgs): CommandResult {
+  const [offset, bit] = [parseBitOffset(args[2]), parseBit(args[3])];
+  return rewrite(session, args[1]!, (before = EMPTY_BYTES) => {
+    const value = growValue(session, before, Math.floor(offset / 8) + 1);
     setBit(value, offset, bit);
     return { value, reply: bitAt(before, offset) };
   });
 }
 
 /** From a bit up to another, by a start, an end and their unit. */
-function rangeOf([first, last, unit, ...more]: Words): (value: Uint8Array) => [number, number] {
-  if (more.length > 0) throw new Refusal(SYNTAX_ERROR);
-  const [start, end] = [first ? integerOf(first) : 0, last ? integerOf(last) : -1];
-  const bits = unit !== undefined && choiceOf(unit, ["BYTE", "BIT"]) === "BIT" ? 1 : 8;
+function rangeOf([first, last, unit, ...more]: CommandArgs): (
+  value: Uint8Array,
+) => [number, number] {
+  if (more.length > 0) throw new RedisError(SYNTAX_ERROR);
+  const [start, end] = [first ? parseInteger(first) : 0, last ? parseInteger(last) : -1];
+  const bits = unit !== undefined && parseChoice(unit, ["BYTE", "BIT"]) === "BIT" ? 1 : 8;
   return ({ length }) => {
-    const place = (at: number): number => Math.max(0, at * bits + (at < 0 ? length * 8 : 0));
-    return [place(start), Math.min(length * 8, place(end) + bits)];
+    const toBitIndex = (at: number): number => Math.max(0, at * bits + (at < 0 ? length * 8 : 0));
+    return [toBitIndex(start), Math.min(length * 8, toBitIndex(end) + bits)];
   };
 }
 
-function count(session: Session, words: Words): Answer {
-  if (words.length === 3) throw new Refusal(SYNTAX_ERROR);
-  const range = rangeOf(words.slice(2));
-  const [start = 0, end = 0] = words.slice(2, 4).map((word) => integerOf(word));
-  return texts.look(session, words, (parts) => {
+function count(session: RedisSession, args: CommandArgs): CommandResult {
+  if (args.length === 3) throw new RedisError(SYNTAX_ERROR);
+  const range = rangeOf(args.slice(2));
+  const [start = 0, end = 0] = args.slice(2, 4).map((arg) => parseInteger(arg));
+  return texts.query(session, args, (parts) => {
     const value = parts.get("");
     if (value === undefined || (start < 0 && start > end)) return 0;
     const [from, to] = range(value);
@@ -73,10 +81,10 @@ function count(session: Session, words: Words): Answer {
   });
 }
 
-function find(session: Session, words: Words): Answer {
-  const [bit, range] = [bitOf(words[2]), rangeOf(words.slice(3))];
+function find(session: RedisSession, args: CommandArgs): CommandResult {
+  const [bit, range] = [parseBit(args[2]), rangeOf(args.slice(3))];
   const without = bit === 1 ? 0 : 0xff;
-  return texts.look(session, words, (parts) => {
+  return texts.query(session, args, (parts) => {
     const value = parts.get("");
     if (value === undefined) return bit === 1 ? -1 : 0;
     const [from, to] = range(value);
@@ -84,7 +92,7 @@ function find(session: Session, words: Words): Answer {
       if (bitAt(value, at) === bit) return at;
     }
     // Unless an end is said, zeros follow the value.
-    return bit === 0 && words.length < 5 && from < to ? to : -1;
+    return bit === 0 && args.length < 5 && from < to ? to : -1;
   });
 }
 
@@ -95,20 +103,23 @@ const OPERATIONS = {
 };
 
 /** One value after the other: each may be large. */
-async function combine(session: Session, [, word, into, first, ...others]: Words): Promise<Reply> {
-  const name = choiceOf(
-    word,
+async function combine(
+  session: RedisSession,
+  [, arg, into, first, ...others]: CommandArgs,
+): Promise<RespReply> {
+  const name = parseChoice(
+    arg,
     others.length === 0 ? ["AND", "OR", "XOR", "NOT"] : ["AND", "OR", "XOR"],
   );
   const valueOf = async (key: Uint8Array): Promise<Uint8Array> =>
-    (await texts.lookAt(session, key)).get("") ?? EMPTY_BYTES;
+    (await texts.readAll(session, key)).get("") ?? EMPTY_BYTES;
   let result = await valueOf(first!);
   if (name === "NOT") result = result.map((byte) => ~byte);
   else {
     const operation = OPERATIONS[name];
     for (const key of others) {
       const value = await valueOf(key);
-      result = grown(session, result, value.length).map((byte, at) =>
+      result = growValue(session, result, value.length).map((byte, at) =>
         operation(byte, value[at] ?? 0),
       );
     }
@@ -117,48 +128,125 @@ async function combine(session: Session, [, word, into, first, ...others]: Words
   return result.length;
 }
 
-const VERBS = ["GET", "SET", "INCRBY"] as const;
+const SUBCOMMANDS = ["GET", "SET", "INCRBY"] as const;
 
 interface FieldStep {
-  readonly verb: (typeof VERBS)[number];
+  readonly subcommand: (typeof SUBCOMMANDS)[number];
   readonly field: BitField;
   readonly number: bigint;
   readonly overflow: Overflow;
 }
 
 function fields(
-  session: Session,
-  words: Words,
-  verbs: readonly FieldStep["verb"][] = VERBS,
-): Answer {
-  const steps = fieldSteps(words, verbs);
-  const written = steps.filter(({ verb }) => verb !== "GET");
+  session: RedisSession,
+  args: CommandArgs,
+  subcommands: readonly FieldStep["subcommand"][] = SUBCOMMANDS,
+): CommandResult {
+  const steps = parseFieldSteps(args, subcommands);
+  const written = steps.filter(({ subcommand }) => subcommand !== "GET");
   const length = written.reduce((most, { field }) => Math.max(most, field.bytesNeeded), 0);
-  return rewrite(session, words[1]!, (before = EMPTY_BYTES) => {
-    const value = grown(session, before, length);
-    const reply = steps.map(({ verb, field, number, overflow }) => {
+  return rewrite(session, args[1]!, (before = EMPTY_BYTES) => {
+    const value = growValue(session, before, length);
+    const reply = steps.map(({ subcommand, field, number, overflow }) => {
       const old = field.read(value);
-      if (verb === "GET") return old;
-      if (!field.write(value, verb === "SET" ? number : old + number, overflow)) return null;
-      return verb === "SET" ? old : field.read(value);
+      if (subcommand === "GET") return old;
+      if (!field.write(value, subcommand === "SET" ? number : old + number, overflow)) return null;
+      return subcommand === "SET" ? old : field.read(value);
     });
     return written.length === 0 ? { reply } : { value, reply };
   });
 }
 
-function fieldSteps(words: Words, verbs: readonly FieldStep["verb"][]): readonly FieldStep[] {
+function parseFieldSteps(
+  args: CommandArgs,
+  subcommands: readonly FieldStep["subcommand"][],
+): readonly FieldStep[] {
   const steps: FieldStep[] = [];
   let overflow: Overflow = "WRAP";
-  for (let at = 2; at < words.length;) {
-    const verb = choiceOf(words[at++], [...verbs, "OVERFLOW"]);
-    if (verb === "OVERFLOW") {
-      overflow = choiceOf(words[at++], ["WRAP", "SAT", "FAIL"]);
+  for (let at = 2; at < args.length;) {
+    const subcommand = parseChoice(args[at++], [...subcommands, "OVERFLOW"]);
+    if (subcommand === "OVERFLOW") {
+      overflow = parseChoice(args[at++], ["WRAP", "SAT", "FAIL"]);
       continue;
     }
-    const field = new BitField(words[at++] ?? EMPTY_BYTES, words[at++] ?? EMPTY_BYTES);
-    const digits = verb === "GET" ? "0" : optionOf(words[at++]);
-    if (!/^-?\d{1,19}$/.test(digits)) throw new Refusal(NOT_AN_INTEGER);
-    steps.push({ verb, field, number: BigInt(digits), overflow });
+    const field = new BitField(args[at++] ?? EMPTY_BYTES, args[at++] ?? EMPTY_BYTES);
+    const digits = subcommand === "GET" ? "0" : parseOption(args[at++]);
+    if (!/^-?\d{1,19}$/.test(digits)) throw new RedisError(NOT_AN_INTEGER);
+    steps.push({ subcommand, field, number: BigInt(digits), overflow });
   }
   return steps;
+}
+
+/** An integer of some bits at any place of a value, as `BITFIELD` names it: `u8 #2`, `i5 100`. */
+
+type Overflow = "WRAP" | "SAT" | "FAIL";
+
+const BAD_OFFSET = "ERR bit offset is not an integer or out of range";
+const NUMBER_SIGN = 35;
+
+class BitField {
+  readonly #isSigned: boolean;
+  readonly #width: number;
+  readonly #offset: number;
+
+  constructor(type: Uint8Array, offsetArg: Uint8Array) {
+    const [, sign, width] = /^([IU])([1-9]\d?)$/.exec(parseOption(type)) ?? [];
+    this.#isSigned = sign === "I";
+    this.#width = Number(width);
+    if (!(this.#width <= (this.#isSigned ? 64 : 63))) {
+      throw new RedisError("ERR Invalid bitfield type. Use i1 to i64, or u1 to u63.");
+    }
+    const isNumbered = offsetArg[0] === NUMBER_SIGN;
+    this.#offset = isNumbered
+      ? parseBitOffset(offsetArg.subarray(1)) * this.#width
+      : parseBitOffset(offsetArg);
+  }
+
+  /** Of a value that holds it. */
+  get bytesNeeded(): number {
+    return Math.ceil((this.#offset + this.#width) / 8);
+  }
+
+  read(value: Uint8Array): bigint {
+    let number = 0n;
+    for (let bit = 0; bit < this.#width; bit++) {
+      number = (number << 1n) | BigInt(bitAt(value, this.#offset + bit));
+    }
+    return this.#wrapped(number);
+  }
+
+  /** False when it does not fit, and is to fail then. */
+  write(value: Uint8Array, requested: bigint, overflow: Overflow): boolean {
+    let number = this.#wrapped(requested);
+    if (number !== requested && overflow === "FAIL") return false;
+    if (number !== requested && overflow === "SAT") {
+      const highest = (1n << BigInt(this.#width - (this.#isSigned ? 1 : 0))) - 1n;
+      number = requested > highest ? highest : this.#wrapped(highest + 1n);
+    }
+    for (let bit = this.#width - 1; bit >= 0; bit--, number >>= 1n) {
+      setBit(value, this.#offset + bit, Number(number & 1n));
+    }
+    return true;
+  }
+
+  #wrapped(number: bigint): bigint {
+    return this.#isSigned
+      ? BigInt.asIntN(this.#width, number)
+      : BigInt.asUintN(this.#width, number);
+  }
+}
+
+function parseBitOffset(arg: Uint8Array | undefined): number {
+  const offset = parseInteger(arg, BAD_OFFSET);
+  if (offset < 0 || offset >= 2 ** 32) throw new RedisError(BAD_OFFSET);
+  return offset;
+}
+
+/** The highest bit of a byte is its first; behind the end all are 0. */
+function bitAt(value: Uint8Array, offset: number): number {
+  return ((value[Math.floor(offset / 8)] ?? 0) >> (7 - (offset % 8))) & 1;
+}
+
+function setBit(value: Uint8Array, offset: number, bit: number): void {
+  if (bitAt(value, offset) !== bit) value[Math.floor(offset / 8)]! ^= 0x80 >> (offset % 8);
 }

@@ -1,23 +1,24 @@
 /**
  * `CLIENT`: what connections say of themselves, and about each other.
  */
-import { type Command, NO_KEYS } from "../session/command.ts";
-import type { Words } from "../resp/command-reader.ts";
-import { Refusal, SYNTAX_ERROR } from "../resp/refusal.ts";
-import { OK, type Reply, Report } from "../resp/reply.ts";
-import type { Session } from "../session/session.ts";
-import { integerOf, optionOf, textOf } from "../resp/word.ts";
+import { NO_KEYS } from "../session/command-spec.ts";
+import type { RedisCommand } from "./command.ts";
+import type { CommandArgs } from "../resp/command-reader.ts";
+import { RedisError, SYNTAX_ERROR } from "../resp/redis-error.ts";
+import { OK, type RespReply, VerbatimReply } from "../resp/reply.ts";
+import type { RedisSession } from "../session/session.ts";
+import { parseInteger, parseOption, textOf } from "../resp/arguments.ts";
 import { clientName } from "./connection.ts";
 
-export const CLIENT_COMMANDS: readonly Command[] = [
+export const CLIENT_COMMANDS: readonly RedisCommand[] = [
   {
     name: "client|setname",
     arity: 3,
     flags: [],
     keys: NO_KEYS,
     summary: "Names the connection.",
-    run: (session, words) => {
-      session.name = clientName(words[2]!);
+    run: (session, args) => {
+      session.name = clientName(args[2]!);
       return OK;
     },
   },
@@ -51,7 +52,7 @@ export const CLIENT_COMMANDS: readonly Command[] = [
     flags: [],
     keys: NO_KEYS,
     summary: "What is known of this connection.",
-    run: (session) => new Report(`${lineOf(session)}\n`),
+    run: (session) => new VerbatimReply(`${lineOf(session)}\n`),
   },
   {
     name: "client|list",
@@ -59,9 +60,9 @@ export const CLIENT_COMMANDS: readonly Command[] = [
     flags: ["admin"],
     keys: NO_KEYS,
     summary: "What is known of all connections to this node, or with ID of some.",
-    run: (session, words) => {
-      const sessions = listed(session, words);
-      return new Report(sessions.map((each) => `${lineOf(each)}\n`).join(""));
+    run: (session, args) => {
+      const sessions = listed(session, args);
+      return new VerbatimReply(sessions.map((each) => `${lineOf(each)}\n`).join(""));
     },
   },
   {
@@ -78,16 +79,16 @@ export const CLIENT_COMMANDS: readonly Command[] = [
     flags: [],
     keys: NO_KEYS,
     summary: "Whether commands are answered: ON, OFF, or SKIP for the next.",
-    run: (session, words) => {
-      const how = optionOf(words[2]);
-      if (how === "ON") session.silence = "none";
-      else if (how === "OFF") session.silence = "all";
-      else if (how === "SKIP") session.silence = "this";
-      else throw new Refusal(SYNTAX_ERROR);
+    run: (session, args) => {
+      const how = parseOption(args[2]);
+      if (how === "ON") session.suppression = "none";
+      else if (how === "OFF") session.suppression = "all";
+      else if (how === "SKIP") session.suppression = "this";
+      else throw new RedisError(SYNTAX_ERROR);
       return OK;
     },
   },
-  ...["client|no-evict", "client|no-touch"].map((name): Command => ({
+  ...["client|no-evict", "client|no-touch"].map((name): RedisCommand => ({
     name,
     arity: 3,
     flags: [],
@@ -97,66 +98,66 @@ export const CLIENT_COMMANDS: readonly Command[] = [
   })),
 ];
 
-function setInfo(session: Session, words: Words): Reply {
-  const field = optionOf(words[2]);
-  const value = clientName(words[3]!);
+function setInfo(session: RedisSession, args: CommandArgs): RespReply {
+  const field = parseOption(args[2]);
+  const value = clientName(args[3]!);
   if (field === "LIB-NAME") session.libraryName = value;
   else if (field === "LIB-VER") session.libraryVersion = value;
-  else throw new Refusal(`ERR Unrecognized option '${textOf(words[2]!)}'`);
+  else throw new RedisError(`ERR Unrecognized option '${textOf(args[2]!)}'`);
   return OK;
 }
 
-function listed({ server }: Session, words: Words): readonly Session[] {
+function listed({ server }: RedisSession, args: CommandArgs): readonly RedisSession[] {
   const sessions = [...server.sessions.values()];
-  if (words.length === 2) return sessions;
-  const option = optionOf(words[2]);
-  if (option === "TYPE" && words.length === 4) {
-    return optionOf(words[3]) === "NORMAL" ? sessions : [];
+  if (args.length === 2) return sessions;
+  const option = parseOption(args[2]);
+  if (option === "TYPE" && args.length === 4) {
+    return parseOption(args[3]) === "NORMAL" ? sessions : [];
   }
-  if (option !== "ID" || words.length === 3) throw new Refusal(SYNTAX_ERROR);
-  const ids = new Set(words.slice(3).map((word) => integerOf(word, "ERR Invalid client ID")));
+  if (option !== "ID" || args.length === 3) throw new RedisError(SYNTAX_ERROR);
+  const ids = new Set(args.slice(3).map((arg) => parseInteger(arg, "ERR Invalid client ID")));
   return sessions.filter(({ id }) => ids.has(id));
 }
 
-function kill(session: Session, words: Words): Reply {
-  const isOldForm = words.length === 3;
-  const [isMeant, spares] = isOldForm
-    ? [(other: Session): boolean => other.remote === textOf(words[2]!), false]
-    : killFilter(words);
+function kill(session: RedisSession, args: CommandArgs): RespReply {
+  const isOldForm = args.length === 3;
+  const [matches, skipsSelf] = isOldForm
+    ? [(other: RedisSession): boolean => other.remote === textOf(args[2]!), false]
+    : killFilter(args);
   const killed = [...session.server.sessions.values()].filter(
-    (other) => isMeant(other) && !(spares && other === session),
+    (other) => matches(other) && !(skipsSelf && other === session),
   );
   for (const other of killed) {
     // Who ends himself is told before.
-    if (other === session) session.isLeaving = true;
+    if (other === session) session.isClosing = true;
     else session.server.disconnect(other);
   }
   if (!isOldForm) return killed.length;
-  if (killed.length === 0) throw new Refusal("ERR No such client");
+  if (killed.length === 0) throw new RedisError("ERR No such client");
   return OK;
 }
 
 /** Whom it concerns, and whether whoever asks is spared. */
-function killFilter(words: Words): readonly [(other: Session) => boolean, boolean] {
-  if (words.length % 2 !== 0) throw new Refusal(SYNTAX_ERROR);
-  const filters: ((other: Session) => boolean)[] = [];
-  let spares = true;
-  for (let at = 2; at < words.length; at += 2) {
-    const option = optionOf(words[at]);
-    const value = textOf(words[at + 1]!);
+function killFilter(args: CommandArgs): readonly [(other: RedisSession) => boolean, boolean] {
+  if (args.length % 2 !== 0) throw new RedisError(SYNTAX_ERROR);
+  const filters: ((other: RedisSession) => boolean)[] = [];
+  let skipsSelf = true;
+  for (let at = 2; at < args.length; at += 2) {
+    const option = parseOption(args[at]);
+    const value = textOf(args[at + 1]!);
     if (option === "ID") {
-      const id = integerOf(words[at + 1], "ERR client-id should be greater than 0");
+      const id = parseInteger(args[at + 1], "ERR client-id should be greater than 0");
       filters.push((other) => other.id === id);
     } else if (option === "ADDR") filters.push((other) => other.remote === value);
     else if (option === "USER") filters.push((other) => other.user === value);
-    else if (option === "SKIPME") spares = value.toLowerCase() !== "no";
-    else throw new Refusal(SYNTAX_ERROR);
+    else if (option === "SKIPME") skipsSelf = value.toLowerCase() !== "no";
+    else throw new RedisError(SYNTAX_ERROR);
   }
-  return [(other) => filters.every((filter) => filter(other)), spares];
+  return [(other) => filters.every((filter) => filter(other)), skipsSelf];
 }
 
 /** The fields that libraries look for, in their order; what does not exist here is none. */
-function lineOf(session: Session): string {
+function lineOf(session: RedisSession): string {
   const { id, remote, name, database, transaction, lastCommand, user, protocol } = session;
   const now = performance.now();
   const secondsSince = (at: number): number => Math.floor((now - at) / 1000);

@@ -2,32 +2,33 @@
  * Commands for clients that know slots, at the door that is theirs. They learn which member is the
  * home of a key, and ask that one: the way that a request would have taken by itself.
  */
-import { keyIn } from "../../../client/request/user-key.ts";
+import { toFullKey } from "../../../client/request/user-key.ts";
 import { sha256 } from "../../../core/base/sha256.ts";
 import type { NodeId } from "../../../core/model/ring/node-id.ts";
 import { SLOT_COUNT, slotOf } from "../../../core/model/ring/slot.ts";
 import { formatAddress } from "../../../net/tcp/address.ts";
-import { type Command, NO_KEYS, type Run } from "../session/command.ts";
-import type { Words } from "../resp/command-reader.ts";
+import { NO_KEYS } from "../session/command-spec.ts";
+import type { RedisCommand, CommandRunner } from "./command.ts";
+import type { CommandArgs } from "../resp/command-reader.ts";
 import { bucketOf } from "../session/keyspace.ts";
-import { Refusal } from "../resp/refusal.ts";
-import { OK, type Reply, Report } from "../resp/reply.ts";
-import type { Session } from "../session/session.ts";
+import { RedisError } from "../resp/redis-error.ts";
+import { OK, type RespReply, VerbatimReply } from "../resp/reply.ts";
+import type { RedisSession } from "../session/session.ts";
 import type { SlotMap, SlotOwner } from "../session/slot-map.ts";
 
 const ID_BYTES = 20;
 const NO_CLUSTER = "ERR This instance has cluster support disabled";
 
-export const CLUSTER_COMMANDS: readonly Command[] = [
+export const CLUSTER_COMMANDS: readonly RedisCommand[] = [
   cluster("slots", 2, "Ranges of slots, each with its owners, home first.", slots),
   cluster("shards", 2, "The same, as newer clients ask for it.", shards),
   cluster("nodes", 2, "The members and the slots whose home they are, as text.", nodes),
   cluster("info", 2, "That all slots are served.", info),
   cluster("myid", 2, "How this member is called here.", ({ server }) => idOf(server.nodeId)),
-  cluster("keyslot", 3, "The slot of a key.", (_session, words) =>
-    slotOf(keyIn(bucketOf(0), words[2]!)),
+  cluster("keyslot", 3, "The slot of a key.", (_session, args) =>
+    slotOf(toFullKey(bucketOf(0), args[2]!)),
   ),
-  ...["readonly", "readwrite", "asking"].map((name): Command => ({
+  ...["readonly", "readwrite", "asking"].map((name): RedisCommand => ({
     name,
     arity: 1,
     flags: ["fast"],
@@ -37,50 +38,50 @@ export const CLUSTER_COMMANDS: readonly Command[] = [
   })),
 ];
 
-function cluster(name: string, arity: number, summary: string, run: Run): Command {
+function cluster(name: string, arity: number, summary: string, run: CommandRunner): RedisCommand {
   return {
     name: `cluster|${name}`,
     arity,
     flags: [],
     keys: NO_KEYS,
     summary,
-    run: (session, words) => {
+    run: (session, args) => {
       mapOf(session);
-      return run(session, words);
+      return run(session, args);
     },
   };
 }
 
-function mapOf({ server }: Session): SlotMap {
-  if (server.slots === undefined) throw new Refusal(NO_CLUSTER);
+function mapOf({ server }: RedisSession): SlotMap {
+  if (server.slots === undefined) throw new RedisError(NO_CLUSTER);
   return server.slots;
 }
 
-async function slots(session: Session): Promise<Reply> {
+async function slots(session: RedisSession): Promise<RespReply> {
   const ranges = await mapOf(session).ranges();
   // Some clients take a member for a replica alone when it is first named as one, and leave it out
   // of scans and flushes.
-  const unnamedHomes = new Set(ranges.map(({ owners }) => owners[0]!.id));
-  return ranges.map(({ from, to, owners }): Reply => {
-    unnamedHomes.delete(owners[0]!.id);
-    const named = owners.filter(({ id }) => !unnamedHomes.has(id));
-    return [from, to, ...named.map(({ id, host, port }): Reply => [host, port, idOf(id), []])];
+  const unlistedPrimaries = new Set(ranges.map(({ owners }) => owners[0]!.id));
+  return ranges.map(({ from, to, owners }): RespReply => {
+    unlistedPrimaries.delete(owners[0]!.id);
+    const named = owners.filter(({ id }) => !unlistedPrimaries.has(id));
+    return [from, to, ...named.map(({ id, host, port }): RespReply => [host, port, idOf(id), []])];
   });
 }
 
-async function shards(session: Session): Promise<Reply> {
+async function shards(session: RedisSession): Promise<RespReply> {
   const ranges = await mapOf(session).ranges();
-  return ranges.map(({ from, to, owners }): Reply => {
-    const members = owners.map((owner, index): Reply => memberOf(owner, index === 0));
-    return new Map<Reply, Reply>([
+  return ranges.map(({ from, to, owners }): RespReply => {
+    const members = owners.map((owner, index): RespReply => shardNode(owner, index === 0));
+    return new Map<RespReply, RespReply>([
       ["slots", [from, to]],
       ["nodes", members],
     ]);
   });
 }
 
-function memberOf({ id, host, port }: SlotOwner, isHome: boolean): Reply {
-  return new Map<Reply, Reply>([
+function shardNode({ id, host, port }: SlotOwner, isHome: boolean): RespReply {
+  return new Map<RespReply, RespReply>([
     ["id", idOf(id)],
     ["port", port],
     ["ip", host],
@@ -91,7 +92,7 @@ function memberOf({ id, host, port }: SlotOwner, isHome: boolean): Reply {
   ]);
 }
 
-async function nodes(session: Session): Promise<Reply> {
+async function nodes(session: RedisSession): Promise<RespReply> {
   const map = mapOf(session);
   const ranges = await map.ranges();
   const lines = (await map.members()).map((member) => {
@@ -99,14 +100,14 @@ async function nodes(session: Session): Promise<Reply> {
     const isSelf = member.id === session.server.nodeId;
     const flags = isSelf ? "myself,master" : "master";
     // The second port is that of a bus which there is not.
-    const words = [idOf(member.id), `${formatAddress(member)}@${member.port}`, flags, "-", 0, 0];
+    const args = [idOf(member.id), `${formatAddress(member)}@${member.port}`, flags, "-", 0, 0];
     const served = own.map(({ from, to }) => (from === to ? from : `${from}-${to}`));
-    return [...words, 1, "connected", ...served].join(" ");
+    return [...args, 1, "connected", ...served].join(" ");
   });
-  return new Report(`${lines.join("\n")}\n`);
+  return new VerbatimReply(`${lines.join("\n")}\n`);
 }
 
-async function info(session: Session, _words: Words): Promise<Reply> {
+async function info(session: RedisSession, _words: CommandArgs): Promise<RespReply> {
   const map = mapOf(session);
   const ranges = await map.ranges();
   const served = ranges.reduce((sum, { from, to }) => sum + to - from + 1, 0);
@@ -121,7 +122,7 @@ async function info(session: Session, _words: Words): Promise<Reply> {
     cluster_known_nodes: members.length,
     cluster_size: new Set(ranges.map(({ owners }) => owners[0]!.id)).size,
   };
-  return new Report(
+  return new VerbatimReply(
     Object.entries(fields)
       .map(([name, value]) => `${name}:${value}\r\n`)
       .join(""),

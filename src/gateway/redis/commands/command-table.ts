@@ -1,27 +1,28 @@
 /**
  * All commands by their names.
  */
-import { binaryOf } from "../../../core/base/bytes.ts";
-import type { Command } from "../session/command.ts";
-import type { Words } from "../resp/command-reader.ts";
-import { Failure } from "../resp/reply.ts";
-import { textOf } from "../resp/word.ts";
-import { refusalOf } from "./refused-commands.ts";
+import { decodeBinaryString } from "../../../core/base/bytes.ts";
+import type { RedisCommand } from "./command.ts";
+import type { CommandLookup } from "../session/session.ts";
+import type { CommandArgs } from "../resp/command-reader.ts";
+import { ErrorReply } from "../resp/reply.ts";
+import { textOf } from "../resp/arguments.ts";
+import { unsupportedError } from "./unsupported-commands.ts";
 
 const NAME_LENGTH_MAX = 64;
 const SHOWN_LENGTH_MAX = 128;
 
 export interface CommandGroup {
   readonly name: string;
-  readonly commands: readonly Command[];
+  readonly commands: readonly RedisCommand[];
 }
 
-export class CommandTable {
+export class CommandTable implements CommandLookup {
   readonly groups: readonly CommandGroup[];
   /** In small and in capital letters, as nearly everybody writes them. */
-  readonly #byName: Map<string, Command> = new Map();
+  readonly #evalSha: Map<string, RedisCommand> = new Map();
   /** Names whose second word says what to do, and what they do without one. */
-  readonly #containers: Map<string, Command | undefined> = new Map();
+  readonly #containers: Map<string, RedisCommand | undefined> = new Map();
 
   constructor(groups: readonly CommandGroup[]) {
     this.groups = groups;
@@ -33,56 +34,56 @@ export class CommandTable {
     for (const command of commands) {
       const { name } = command;
       if (this.#containers.has(name)) this.#containers.set(name, command);
-      else this.#byName.set(name, command).set(name.toUpperCase(), command);
+      else this.#evalSha.set(name, command).set(name.toUpperCase(), command);
     }
   }
 
   /** By its full name, in letters of any size. */
-  named(name: string): Command | undefined {
-    const small = name.toLowerCase();
-    return this.#byName.get(small) ?? this.#containers.get(small);
+  named(name: string): RedisCommand | undefined {
+    const lowercase = name.toLowerCase();
+    return this.#evalSha.get(lowercase) ?? this.#containers.get(lowercase);
   }
 
   /** What these words ask for, if there are as many as it takes. */
-  find(words: Words): Command | Failure {
-    const name = nameIn(words[0]!);
-    const command = this.#byName.get(name) ?? this.#other(name.toLowerCase(), words);
-    if (command === undefined) return refusalOf(name.toLowerCase()) ?? unknown(words);
-    if (command instanceof Failure) return command;
+  find(args: CommandArgs): RedisCommand | ErrorReply {
+    const name = commandName(args[0]!);
+    const command = this.#evalSha.get(name) ?? this.#other(name.toLowerCase(), args);
+    if (command === undefined) return unsupportedError(name.toLowerCase()) ?? unknownCommand(args);
+    if (command instanceof ErrorReply) return command;
     const { arity } = command;
-    if (arity > 0 ? words.length === arity : words.length >= -arity) return command;
-    return new Failure(`ERR wrong number of arguments for '${command.name}' command`);
+    if (arity > 0 ? args.length === arity : args.length >= -arity) return command;
+    return new ErrorReply(`ERR wrong number of arguments for '${command.name}' command`);
   }
 
   /** Written in mixed letters, or with its second word. */
-  #other(name: string, words: Words): Command | Failure | undefined {
-    if (!this.#containers.has(name)) return this.#byName.get(name);
-    if (words.length > 1) {
-      const full = `${name}|${nameIn(words[1]!).toLowerCase()}`;
-      const command = this.#byName.get(full) ?? refusalOf(full);
-      return command ?? new Failure(`ERR unknown subcommand '${shown(words[1]!)}'.`);
+  #other(name: string, args: CommandArgs): RedisCommand | ErrorReply | undefined {
+    if (!this.#containers.has(name)) return this.#evalSha.get(name);
+    if (args.length > 1) {
+      const full = `${name}|${commandName(args[1]!).toLowerCase()}`;
+      const command = this.#evalSha.get(full) ?? unsupportedError(full);
+      return command ?? new ErrorReply(`ERR unknown subcommand '${truncate(args[1]!)}'.`);
     }
     const bare = this.#containers.get(name);
-    return bare ?? new Failure(`ERR wrong number of arguments for '${name}' command`);
+    return bare ?? new ErrorReply(`ERR wrong number of arguments for '${name}' command`);
   }
 }
 
-function nameIn(word: Uint8Array): string {
-  return word.length > NAME_LENGTH_MAX ? "" : binaryOf(word, 0, word.length);
+function commandName(arg: Uint8Array): string {
+  return arg.length > NAME_LENGTH_MAX ? "" : decodeBinaryString(arg, 0, arg.length);
 }
 
 /** Clients look for these very words to find out what a server can. */
-function unknown([name, ...others]: Words): Failure {
+function unknownCommand([name, ...others]: CommandArgs): ErrorReply {
   let beginning = "";
-  for (const word of others) {
+  for (const arg of others) {
     if (beginning.length > SHOWN_LENGTH_MAX) break;
-    beginning += `'${shown(word)}' `;
+    beginning += `'${truncate(arg)}' `;
   }
-  return new Failure(
-    `ERR unknown command '${shown(name!)}', with args beginning with: ${beginning}`,
+  return new ErrorReply(
+    `ERR unknown command '${truncate(name!)}', with args beginning with: ${beginning}`,
   );
 }
 
-function shown(word: Uint8Array): string {
-  return textOf(word.subarray(0, SHOWN_LENGTH_MAX));
+function truncate(arg: Uint8Array): string {
+  return textOf(arg.subarray(0, SHOWN_LENGTH_MAX));
 }

@@ -1,19 +1,20 @@
 /**
  * Commands about the connection itself.
  */
-import { type Command, NO_KEYS } from "../session/command.ts";
-import type { Words } from "../resp/command-reader.ts";
+import { NO_KEYS } from "../session/command-spec.ts";
+import type { RedisCommand } from "./command.ts";
+import type { CommandArgs } from "../resp/command-reader.ts";
 import { bucketOf, DATABASES } from "../session/keyspace.ts";
-import { Refusal, SYNTAX_ERROR } from "../resp/refusal.ts";
-import { OK, type Reply, Status } from "../resp/reply.ts";
-import { DEFAULT_USER, type Session } from "../session/session.ts";
-import { integerOf, optionOf, textOf } from "../resp/word.ts";
+import { RedisError, SYNTAX_ERROR } from "../resp/redis-error.ts";
+import { OK, type RespReply, StatusReply } from "../resp/reply.ts";
+import { DEFAULT_USER, type RedisSession } from "../session/session.ts";
+import { parseInteger, parseOption, textOf } from "../resp/arguments.ts";
 
 /** Clients decide by it what they may ask for: this is the Redis whose commands these are. */
 export const REDIS_VERSION = "7.2.4";
 
-const PONG = new Status("PONG");
-const RESET = new Status("RESET");
+const PONG = new StatusReply("PONG");
+const RESET = new StatusReply("RESET");
 const NO_PASSWORD =
   "ERR AUTH <password> called without any password configured for the default user. " +
   "Are you sure your configuration is correct?";
@@ -21,20 +22,20 @@ const WRONG_PASSWORD = "WRONGPASS invalid username-password pair or user is disa
 const NO_PROTOCOL = "NOPROTO unsupported protocol version";
 const NAME = /^[!-~]*$/;
 
-export const CONNECTION_COMMANDS: readonly Command[] = [
+export const CONNECTION_COMMANDS: readonly RedisCommand[] = [
   {
     name: "auth",
     arity: -2,
     flags: ["fast", "no_auth", "no_multi"],
     keys: NO_KEYS,
     summary: "Says who the client is.",
-    isAlone: true,
-    run: (session, words) => {
-      if (words.length > 3) throw new Refusal(SYNTAX_ERROR);
-      const isNamed = words.length === 3;
-      if (!isNamed && session.server.tokens === undefined) throw new Refusal(NO_PASSWORD);
-      const user = isNamed ? textOf(words[1]!) : DEFAULT_USER;
-      logIn(session, user, textOf(words.at(-1)!));
+    isExclusive: true,
+    run: (session, args) => {
+      if (args.length > 3) throw new RedisError(SYNTAX_ERROR);
+      const isNamed = args.length === 3;
+      if (!isNamed && session.server.tokens === undefined) throw new RedisError(NO_PASSWORD);
+      const user = isNamed ? textOf(args[1]!) : DEFAULT_USER;
+      logIn(session, user, textOf(args.at(-1)!));
       return OK;
     },
   },
@@ -44,7 +45,7 @@ export const CONNECTION_COMMANDS: readonly Command[] = [
     flags: ["fast", "no_auth", "no_multi"],
     keys: NO_KEYS,
     summary: "Chooses the protocol, and says who the client is.",
-    isAlone: true,
+    isExclusive: true,
     run: hello,
   },
   {
@@ -53,11 +54,11 @@ export const CONNECTION_COMMANDS: readonly Command[] = [
     flags: ["fast"],
     keys: NO_KEYS,
     summary: "Answers PONG, or the given text.",
-    run: (session, words) => {
-      if (words.length > 2) {
-        throw new Refusal("ERR wrong number of arguments for 'ping' command");
+    run: (session, args) => {
+      if (args.length > 2) {
+        throw new RedisError("ERR wrong number of arguments for 'ping' command");
       }
-      return session.onlyListens ? ["pong", words[1] ?? ""] : (words[1] ?? PONG);
+      return session.isSubscribeMode ? ["pong", args[1] ?? ""] : (args[1] ?? PONG);
     },
   },
   {
@@ -66,7 +67,7 @@ export const CONNECTION_COMMANDS: readonly Command[] = [
     flags: ["fast"],
     keys: NO_KEYS,
     summary: "Answers the given text.",
-    run: (_session, words) => words[1]!,
+    run: (_session, args) => args[1]!,
   },
   {
     name: "quit",
@@ -75,7 +76,7 @@ export const CONNECTION_COMMANDS: readonly Command[] = [
     keys: NO_KEYS,
     summary: "Ends the connection when all is answered.",
     run: (session) => {
-      session.isLeaving = true;
+      session.isClosing = true;
       return OK;
     },
   },
@@ -85,7 +86,7 @@ export const CONNECTION_COMMANDS: readonly Command[] = [
     flags: ["fast", "no_auth", "no_multi"],
     keys: NO_KEYS,
     summary: "Makes the connection as it was at first.",
-    isAlone: true,
+    isExclusive: true,
     run: (session) => {
       session.reset();
       return RESET;
@@ -97,12 +98,14 @@ export const CONNECTION_COMMANDS: readonly Command[] = [
     flags: ["fast"],
     keys: NO_KEYS,
     summary: "Chooses the database: 0 is the default bucket, n the bucket `dbn`.",
-    isAlone: true,
-    run: (session, words) => {
-      const database = integerOf(words[1]);
-      if (database < 0 || database >= DATABASES) throw new Refusal("ERR DB index is out of range");
+    isExclusive: true,
+    run: (session, args) => {
+      const database = parseInteger(args[1]);
+      if (database < 0 || database >= DATABASES) {
+        throw new RedisError("ERR DB index is out of range");
+      }
       if (database !== 0 && session.server.slots !== undefined) {
-        throw new Refusal("ERR SELECT is not allowed in cluster mode");
+        throw new RedisError("ERR SELECT is not allowed in cluster mode");
       }
       session.database = database;
       session.bucket = bucketOf(database);
@@ -112,44 +115,44 @@ export const CONNECTION_COMMANDS: readonly Command[] = [
 ];
 
 /** Refuses as Redis does what a list of clients could not show. */
-export function clientName(word: Uint8Array): string {
-  const name = textOf(word);
+export function clientName(arg: Uint8Array): string {
+  const name = textOf(arg);
   if (NAME.test(name)) return name;
   const problem = "Client names cannot contain spaces, newlines or special characters.";
-  throw new Refusal(`ERR ${problem}`);
+  throw new RedisError(`ERR ${problem}`);
 }
 
 /** A token says who somebody is, so his name need not be said. */
-function logIn(session: Session, user: string, password: string): void {
+function logIn(session: RedisSession, user: string, password: string): void {
   const { tokens } = session.server;
   // Without tokens there is one user, and every password of his is right.
   if (tokens === undefined && user === DEFAULT_USER) return;
   const token = tokens?.find(password);
   if (token === undefined || (user !== DEFAULT_USER && user !== token.name)) {
-    throw new Refusal(WRONG_PASSWORD);
+    throw new RedisError(WRONG_PASSWORD);
   }
   session.logIn(token);
 }
 
-function hello(session: Session, words: Words): Reply {
-  const protocol = words.length === 1 ? session.protocol : integerOf(words[1], NO_PROTOCOL);
-  if (protocol !== 2 && protocol !== 3) throw new Refusal(NO_PROTOCOL);
+function hello(session: RedisSession, args: CommandArgs): RespReply {
+  const protocol = args.length === 1 ? session.protocol : parseInteger(args[1], NO_PROTOCOL);
+  if (protocol !== 2 && protocol !== 3) throw new RedisError(NO_PROTOCOL);
   let name: string | undefined;
-  for (let at = 2; at < words.length;) {
-    const option = optionOf(words[at]);
-    const left = words.length - at - 1;
+  for (let at = 2; at < args.length;) {
+    const option = parseOption(args[at]);
+    const left = args.length - at - 1;
     if (option === "AUTH" && left >= 2) {
-      logIn(session, textOf(words[at + 1]!), textOf(words[at + 2]!));
+      logIn(session, textOf(args[at + 1]!), textOf(args[at + 2]!));
       at += 3;
     } else if (option === "SETNAME" && left >= 1) {
-      name = clientName(words[at + 1]!);
+      name = clientName(args[at + 1]!);
       at += 2;
     } else {
-      throw new Refusal(`ERR Syntax error in HELLO option '${textOf(words[at]!)}'`);
+      throw new RedisError(`ERR Syntax error in HELLO option '${textOf(args[at]!)}'`);
     }
   }
   if (session.user === undefined) {
-    throw new Refusal(
+    throw new RedisError(
       "NOAUTH HELLO must be called with the client already authenticated, otherwise the " +
         "HELLO <proto> AUTH <user> <pass> option can be used to authenticate the client and " +
         "select the RESP protocol version at the same time",
@@ -157,7 +160,7 @@ function hello(session: Session, words: Words): Reply {
   }
   session.protocol = protocol;
   if (name !== undefined) session.name = name;
-  return new Map<Reply, Reply>([
+  return new Map<RespReply, RespReply>([
     ["server", "redis"],
     ["version", REDIS_VERSION],
     ["proto", protocol],

@@ -16,8 +16,8 @@ import { STRING_COMMANDS } from "./strings.ts";
 import { TRANSACTION_COMMANDS } from "./transactions.ts";
 import { WHOLE_KEY_COMMANDS } from "./whole-keys.ts";
 import { BIT_COMMANDS } from "./bits.ts";
-import { ESTIMATE_COMMANDS } from "./estimates.ts";
-import { COMBINING_COMMANDS } from "./combined-scores.ts";
+import { HYPERLOGLOG_COMMANDS } from "./hyperloglog.ts";
+import { COMBINING_COMMANDS } from "./sorted-set-algebra.ts";
 import { LIST_COMMANDS } from "./lists.ts";
 import { SUBSCRIPTION_COMMANDS } from "./subscriptions.ts";
 import { SCRIPT_COMMANDS } from "./scripts.ts";
@@ -29,7 +29,7 @@ export const COMMAND_GROUPS: readonly CommandGroup[] = [
   { name: "cluster", commands: CLUSTER_COMMANDS },
   { name: "keys", commands: [...KEY_COMMANDS, ...WHOLE_KEY_COMMANDS, ...SCANNING_COMMANDS] },
   { name: "strings", commands: [...STRING_COMMANDS, ...NUMBER_COMMANDS] },
-  { name: "bits and estimates", commands: [...BIT_COMMANDS, ...ESTIMATE_COMMANDS] },
+  { name: "bits and estimates", commands: [...BIT_COMMANDS, ...HYPERLOGLOG_COMMANDS] },
   { name: "hashes", commands: HASH_COMMANDS },
   { name: "sets", commands: SET_COMMANDS },
   { name: "sorted sets", commands: [...SORTED_SET_COMMANDS, ...COMBINING_COMMANDS] },

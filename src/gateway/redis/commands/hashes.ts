@@ -3,148 +3,166 @@
  * touch the others.
  */
 import { bytesToBinary } from "../../../core/base/utf8.ts";
-import { type Answer, type Ask, type Command, reads, writes } from "../session/command.ts";
-import type { Words } from "../resp/command-reader.ts";
-import { drawn, nameReply, PartCommands } from "./support/part-commands.ts";
-import { Refusal, SYNTAX_ERROR } from "../resp/refusal.ts";
-import { OK, type Reply } from "../resp/reply.ts";
-import type { Session } from "../session/session.ts";
-import { floatOf, integerOf, optionOf } from "../resp/word.ts";
+import type { CommandResult, StoreCall } from "../session/command-spec.ts";
+import { type RedisCommand, readCommand, writeCommand } from "./command.ts";
+import type { CommandArgs } from "../resp/command-reader.ts";
+import { pickRandom, nameReply, CollectionOps } from "./support/collection-ops.ts";
+import { RedisError, SYNTAX_ERROR } from "../resp/redis-error.ts";
+import { OK, type RespReply } from "../resp/reply.ts";
+import type { RedisSession } from "../session/session.ts";
+import { parseDouble, parseInteger, parseOption } from "../resp/arguments.ts";
 import { ADDED, sumOf } from "./numbers.ts";
 
-const hash = new PartCommands("hash");
+const hash = new CollectionOps("hash");
 const NEWEST = {
-  concurrently: "Of values of one field the newest stays. A field that is deleted meanwhile stays.",
+  concurrencyNote:
+    "Of values of one field the newest stays. A field that is deleted meanwhile stays.",
 };
-const SEEN = { concurrently: "It deletes what it sees: a field that is written meanwhile stays." };
-const MORE = { concurrently: ADDED };
+const SEEN = {
+  concurrencyNote: "It deletes what it sees: a field that is written meanwhile stays.",
+};
+const MORE = { concurrencyNote: ADDED };
 
-export const HASH_COMMANDS: readonly Command[] = [
-  writes("hset", -4, "Writes fields, and says how many are new.", setFields, NEWEST),
-  writes("hmset", -4, "As HSET.", (session, words) => setFields(session, words, true), NEWEST),
-  writes("hsetnx", 4, "Writes a field if it is not there.", setNewField, {
-    concurrently: "The key's home decides. While nodes cannot reach each other there may be two.",
+export const HASH_COMMANDS: readonly RedisCommand[] = [
+  writeCommand("hset", -4, "Writes fields, and says how many are new.", setFields, NEWEST),
+  writeCommand("hmset", -4, "As HSET.", (session, args) => setFields(session, args, true), NEWEST),
+  writeCommand("hsetnx", 4, "Writes a field if it is not there.", setNewField, {
+    concurrencyNote:
+      "The key's home decides. While nodes cannot reach each other there may be two.",
   }),
-  reads("hget", 3, "The value of a field.", (session, words) => {
-    return lookAtOne(session, words, (value) => value ?? null);
+  readCommand("hget", 3, "The value of a field.", (session, args) => {
+    return queryField(session, args, (value) => value ?? null);
   }),
-  reads("hmget", -3, "The values of several fields.", (session, words) => {
-    const names = words.slice(2).map((word) => bytesToBinary(word));
-    return hash.look(
+  readCommand("hmget", -3, "The values of several fields.", (session, args) => {
+    const names = args.slice(2).map((arg) => bytesToBinary(arg));
+    return hash.query(
       session,
-      words,
+      args,
       (parts) => names.map((name) => parts.get(name) ?? null),
       names,
     );
   }),
-  reads("hgetall", 2, "All fields with their values.", (session, words) => {
-    return hash.look(session, words, (parts) => {
+  readCommand("hgetall", 2, "All fields with their values.", (session, args) => {
+    return hash.query(session, args, (parts) => {
       return new Map([...parts].map(([name, value]) => [nameReply(name), value]));
     });
   }),
-  writes(
+  writeCommand(
     "hdel",
     -3,
     "Deletes fields, and says how many there were.",
-    (session, words) => {
-      return hash.removeAll(session, words);
+    (session, args) => {
+      return hash.removeAll(session, args);
     },
     SEEN,
   ),
-  reads("hlen", 2, "How many fields there are.", (session, words) => {
-    return hash.look(session, words, (parts) => parts.size);
+  readCommand("hlen", 2, "How many fields there are.", (session, args) => {
+    return hash.query(session, args, (parts) => parts.size);
   }),
-  reads("hexists", 3, "Whether a field is there.", (session, words) => {
-    return lookAtOne(session, words, (value) => (value === undefined ? 0 : 1));
+  readCommand("hexists", 3, "Whether a field is there.", (session, args) => {
+    return queryField(session, args, (value) => (value === undefined ? 0 : 1));
   }),
-  reads("hstrlen", 3, "How many bytes the value of a field has.", (session, words) => {
-    return lookAtOne(session, words, (value) => value?.length ?? 0);
+  readCommand("hstrlen", 3, "How many bytes the value of a field has.", (session, args) => {
+    return queryField(session, args, (value) => value?.length ?? 0);
   }),
-  reads("hkeys", 2, "The names of all fields.", (session, words) => {
-    return hash.look(session, words, (parts) => [...parts.keys()].map(nameReply));
+  readCommand("hkeys", 2, "The names of all fields.", (session, args) => {
+    return hash.query(session, args, (parts) => [...parts.keys()].map(nameReply));
   }),
-  reads("hvals", 2, "The values of all fields.", (session, words) => {
-    return hash.look(session, words, (parts) => [...parts.values()]);
+  readCommand("hvals", 2, "The values of all fields.", (session, args) => {
+    return hash.query(session, args, (parts) => [...parts.values()]);
   }),
-  writes(
+  writeCommand(
     "hincrby",
     4,
     "Adds an integer to a field.",
-    (session, words) => {
-      return add(session, words, integerOf(words[3]), true);
+    (session, args) => {
+      return add(session, args, parseInteger(args[3]), true);
     },
     MORE,
   ),
-  writes(
+  writeCommand(
     "hincrbyfloat",
     4,
     "Adds a number to a field.",
-    (session, words) => {
-      return add(session, words, floatOf(words[3]!), false);
+    (session, args) => {
+      return add(session, args, parseDouble(args[3]!), false);
     },
     MORE,
   ),
-  reads("hrandfield", -2, "Some fields, drawn.", drawFields),
-  reads("hscan", -3, "All fields with their values that match, in one page.", (session, words) => {
-    return hash.scan(session, words, (name, value) => [nameReply(name), value]);
-  }),
+  readCommand("hrandfield", -2, "Some fields, drawn.", randomFields),
+  readCommand(
+    "hscan",
+    -3,
+    "All fields with their values that match, in one page.",
+    (session, args) => {
+      return hash.scan(session, args, (name, value) => [nameReply(name), value]);
+    },
+  ),
 ];
 
-function lookAtOne(
-  session: Session,
-  words: Words,
-  read: (value: Uint8Array | undefined) => Reply,
-): Ask {
-  const name = bytesToBinary(words[2]!);
-  return hash.look(session, words, (parts) => read(parts.get(name)), [name]);
+function queryField(
+  session: RedisSession,
+  args: CommandArgs,
+  read: (value: Uint8Array | undefined) => RespReply,
+): StoreCall {
+  const name = bytesToBinary(args[2]!);
+  return hash.query(session, args, (parts) => read(parts.get(name)), [name]);
 }
 
-function setFields(session: Session, words: Words, isOld = false): Ask {
-  if (words.length % 2 !== 0) {
+function setFields(session: RedisSession, args: CommandArgs, isOld = false): StoreCall {
+  if (args.length % 2 !== 0) {
     const name = isOld ? "hmset" : "hset";
-    throw new Refusal(`ERR wrong number of arguments for '${name}' command`);
+    throw new RedisError(`ERR wrong number of arguments for '${name}' command`);
   }
   const fields = new Map<string, Uint8Array>();
-  for (let at = 2; at < words.length; at += 2) {
-    fields.set(bytesToBinary(words[at]!), words[at + 1]!);
+  for (let at = 2; at < args.length; at += 2) {
+    fields.set(bytesToBinary(args[at]!), args[at + 1]!);
   }
   const steps = [...fields].map(([name, value]) => hash.put(name, value));
-  return hash.change(session, words[1]!, steps, (before) => {
+  return hash.mutate(session, args[1]!, steps, (before) => {
     return isOld ? OK : fields.size - before.size;
   });
 }
 
-function setNewField(session: Session, words: Words): Ask {
-  const step = hash.put(bytesToBinary(words[2]!), words[3]!, "if-absent");
-  return hash.change(session, words[1]!, [step], (before) => (before.size === 0 ? 1 : 0));
+function setNewField(session: RedisSession, args: CommandArgs): StoreCall {
+  const step = hash.put(bytesToBinary(args[2]!), args[3]!, "if-absent");
+  return hash.mutate(session, args[1]!, [step], (before) => (before.size === 0 ? 1 : 0));
 }
 
-function add(session: Session, words: Words, amount: number, isWhole: boolean): Ask {
-  const name = bytesToBinary(words[2]!);
-  return hash.change(session, words[1]!, [hash.add(name, amount, isWhole)], (before) => {
-    return sumOf(before.get(name), amount, isWhole);
+function add(
+  session: RedisSession,
+  args: CommandArgs,
+  amount: number,
+  isInteger: boolean,
+): StoreCall {
+  const name = bytesToBinary(args[2]!);
+  return hash.mutate(session, args[1]!, [hash.add(name, amount, isInteger)], (before) => {
+    return sumOf(before.get(name), amount, isInteger);
   });
 }
 
-function drawFields(session: Session, words: Words): Answer {
-  if (words.length === 2) {
-    return hash.look(session, words, (parts) => {
-      const [name] = drawn(parts, 1);
+function randomFields(session: RedisSession, args: CommandArgs): CommandResult {
+  if (args.length === 2) {
+    return hash.query(session, args, (parts) => {
+      const [name] = pickRandom(parts, 1);
       return name === undefined ? null : nameReply(name);
     });
   }
-  const count = integerOf(words[2]);
-  const hasValues = words.length === 4 && optionOf(words[3]) === "WITHVALUES";
-  if (words.length > 3 && !hasValues) throw new Refusal(SYNTAX_ERROR);
-  return hash.look(session, words, (parts) => {
-    const fields = drawn(parts, count).map((name) => [name, parts.get(name)!] as const);
+  const count = parseInteger(args[2]);
+  const hasValues = args.length === 4 && parseOption(args[3]) === "WITHVALUES";
+  if (args.length > 3 && !hasValues) throw new RedisError(SYNTAX_ERROR);
+  return hash.query(session, args, (parts) => {
+    const fields = pickRandom(parts, count).map((name) => [name, parts.get(name)!] as const);
     if (!hasValues) return fields.map(([name]) => nameReply(name));
     return pairsReply(fields, session);
   });
 }
 
 /** Pairs are lists of their own in RESP3 alone. */
-function pairsReply(fields: readonly (readonly [string, Uint8Array])[], session: Session): Reply {
+function pairsReply(
+  fields: readonly (readonly [string, Uint8Array])[],
+  session: RedisSession,
+): RespReply {
   const pairs = fields.map(([name, value]) => [nameReply(name), value]);
   return session.protocol === 3 ? pairs : pairs.flat();
 }

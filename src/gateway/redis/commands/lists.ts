@@ -1,28 +1,26 @@
 /** Commands on keys that hold elements in an order: each is a part, named by its place. */
-import { keyIn } from "../../../client/request/user-key.ts";
+import { toFullKey } from "../../../client/request/user-key.ts";
 import { bytesEqual, EMPTY_BYTES } from "../../../core/base/bytes.ts";
-import type { Step } from "../../../core/model/crdt/change.ts";
+import type { MutationStep } from "../../../core/model/crdt/mutation.ts";
+import { type CommandResult, COUNTED_KEYS, TWO_KEYS } from "../session/command-spec.ts";
+import { type RedisCommand, readCommand, type CommandRunner, writeCommand } from "./command.ts";
+import type { CommandArgs } from "../resp/command-reader.ts";
 import {
-  type Answer,
-  type Command,
-  COUNTED_KEYS,
-  reads,
-  type Run,
-  TWO_KEYS,
-  writes,
-} from "../session/command.ts";
-import type { Words } from "../resp/command-reader.ts";
-import { AT_HOME, decide, inTurnOfBoth, POPPED } from "./support/decision.ts";
-import { claimed, placeBetween } from "./support/list-places.ts";
-import { PartCommands, type PartMap, popFirst } from "./support/part-commands.ts";
-import { Refusal, SYNTAX_ERROR } from "../resp/refusal.ts";
-import { NoList, OK, type Reply } from "../resp/reply.ts";
-import { changing, looking, SeenKey } from "../session/seen-key.ts";
-import type { Session } from "../session/session.ts";
-import { choiceOf, countOf, integerOf, placesOf } from "../resp/word.ts";
+  COORDINATOR_NOTE,
+  readModifyWrite,
+  withBothKeysLocked,
+  POP_OVERRIDES,
+} from "./support/read-modify-write.ts";
+import { claimed, positionBetween } from "../session/list-positions.ts";
+import { CollectionOps, type PartMap, popFirst } from "./support/collection-ops.ts";
+import { RedisError, SYNTAX_ERROR } from "../resp/redis-error.ts";
+import { NullArray, OK, type RespReply } from "../resp/reply.ts";
+import { mutationRequest, queryRequest, KeySnapshot } from "../session/key-snapshot.ts";
+import type { RedisSession } from "../session/session.ts";
+import { parseChoice, parseCount, parseInteger, resolveRange } from "../resp/arguments.ts";
 
 interface Element {
-  readonly place: string;
+  readonly position: string;
   readonly value: Uint8Array;
 }
 
@@ -31,210 +29,222 @@ type List = readonly Element[];
 const ENDS = ["LEFT", "RIGHT"] as const;
 type End = (typeof ENDS)[number];
 
-const elements = new PartCommands("list");
+const elements = new CollectionOps("list");
 const PUSHED = {
-  concurrently: "All are there, in one order everywhere. Two may answer the same length.",
+  concurrencyNote: "All are there, in one order everywhere. Two may answer the same length.",
 };
 const CLAIM_MS = 60_000;
 const CLAIMED = {
   keys: TWO_KEYS,
-  concurrently: "One gets it. When its node dies meanwhile it is back after a minute, maybe twice.",
+  concurrencyNote:
+    "One gets it. When its node dies meanwhile it is back after a minute, maybe twice.",
 };
-const DECIDED = { concurrently: AT_HOME };
+const DECIDED = { concurrencyNote: COORDINATOR_NOTE };
 
-export const LIST_COMMANDS: readonly Command[] = [
-  writes("lpush", -3, "Puts elements before the first.", push("LEFT", 0), PUSHED),
-  writes("rpush", -3, "Puts elements behind the last.", push("RIGHT", 0), PUSHED),
-  writes("lpushx", -3, "As LPUSH, if there is a list.", push("LEFT", 1), PUSHED),
-  writes("rpushx", -3, "As RPUSH, if there is a list.", push("RIGHT", 1), PUSHED),
-  writes("linsert", 5, "Puts an element before or after another.", insert, PUSHED),
-  writes("lpop", -2, "Removes and answers the first elements.", pop("LEFT"), POPPED),
-  writes("rpop", -2, "Removes and answers the last elements.", pop("RIGHT"), POPPED),
-  writes("lmpop", -4, "The same, of the first of several keys that has any.", popMany, {
-    ...POPPED,
+export const LIST_COMMANDS: readonly RedisCommand[] = [
+  writeCommand("lpush", -3, "Puts elements before the first.", push("LEFT", 0), PUSHED),
+  writeCommand("rpush", -3, "Puts elements behind the last.", push("RIGHT", 0), PUSHED),
+  writeCommand("lpushx", -3, "As LPUSH, if there is a list.", push("LEFT", 1), PUSHED),
+  writeCommand("rpushx", -3, "As RPUSH, if there is a list.", push("RIGHT", 1), PUSHED),
+  writeCommand("linsert", 5, "Puts an element before or after another.", insert, PUSHED),
+  writeCommand("lpop", -2, "Removes and answers the first elements.", pop("LEFT"), POP_OVERRIDES),
+  writeCommand("rpop", -2, "Removes and answers the last elements.", pop("RIGHT"), POP_OVERRIDES),
+  writeCommand("lmpop", -4, "The same, of the first of several keys that has any.", popMany, {
+    ...POP_OVERRIDES,
     keys: COUNTED_KEYS,
   }),
-  writes(
+  writeCommand(
     "lmove",
     5,
     "Moves an element from an end of one list to an end of another.",
     move,
     CLAIMED,
   ),
-  writes("rpoplpush", 3, "As LMOVE with RIGHT LEFT.", move, CLAIMED),
-  writes("lset", 4, "Writes the element at a place.", set, DECIDED),
-  writes("lrem", 4, "Removes elements that are equal to one.", remove, DECIDED),
-  writes("ltrim", 4, "Removes what is not between two places.", trim, DECIDED),
-  reads("llen", 2, "How many elements there are.", (session, words) => {
-    return elements.look(session, words, (parts) => parts.size);
+  writeCommand("rpoplpush", 3, "As LMOVE with RIGHT LEFT.", move, CLAIMED),
+  writeCommand("lset", 4, "Writes the element at a place.", set, DECIDED),
+  writeCommand("lrem", 4, "Removes elements that are equal to one.", remove, DECIDED),
+  writeCommand("ltrim", 4, "Removes what is not between two places.", trim, DECIDED),
+  readCommand("llen", 2, "How many elements there are.", (session, args) => {
+    return elements.query(session, args, (parts) => parts.size);
   }),
-  reads("lindex", 3, "The element at a place.", (session, words) => {
-    const index = integerOf(words[2]);
-    return elements.look(session, words, (parts) => listOf(parts).at(index)?.value ?? null);
+  readCommand("lindex", 3, "The element at a place.", (session, args) => {
+    const index = parseInteger(args[2]);
+    return elements.query(session, args, (parts) => listOf(parts).at(index)?.value ?? null);
   }),
-  reads("lrange", 4, "Elements between two places.", (session, words) => {
-    const [start, end] = [integerOf(words[2]), integerOf(words[3])];
-    return elements.look(session, words, (parts) => {
-      return valuesOf(listOf(parts).slice(...placesOf(parts.size, start, end)));
+  readCommand("lrange", 4, "Elements between two places.", (session, args) => {
+    const [start, end] = [parseInteger(args[2]), parseInteger(args[3])];
+    return elements.query(session, args, (parts) => {
+      return valuesOf(listOf(parts).slice(...resolveRange(parts.size, start, end)));
     });
   }),
-  reads("lpos", -3, "Where an element is; with RANK, COUNT, MAXLEN.", find),
+  readCommand("lpos", -3, "Where an element is; with RANK, COUNT, MAXLEN.", find),
 ];
 
 /** As it is seen from this end. */
 function listOf(parts: PartMap, from: End = "LEFT"): List {
-  const places = [...parts.keys()].sort();
-  if (from === "RIGHT") places.reverse();
-  return places.map((place) => ({ place, value: parts.get(place)! }));
+  const positions = [...parts.keys()].sort();
+  if (from === "RIGHT") positions.reverse();
+  return positions.map((position) => ({ position, value: parts.get(position)! }));
 }
 
 function valuesOf(list: List): readonly Uint8Array[] {
   return list.map(({ value }) => value);
 }
 
-function putting(list: List): readonly Step[] {
-  return list.map(({ place, value }) => elements.put(place, value));
+function putSteps(list: List): readonly MutationStep[] {
+  return list.map(({ position, value }) => elements.put(position, value));
 }
 
-function removing(list: List): readonly Step[] {
-  return list.map(({ place }) => elements.remove(place));
+function removeSteps(list: List): readonly MutationStep[] {
+  return list.map(({ position }) => elements.remove(position));
 }
 
 /** Steps that do nothing, and make a decision depend on these being there. */
-function needing(list: List): readonly Step[] {
-  return list.map(({ place }) => elements.put(place, EMPTY_BYTES, "if-absent"));
+function guardSteps(list: List): readonly MutationStep[] {
+  return list.map(({ position }) => elements.put(position, EMPTY_BYTES, "if-absent"));
 }
 
 /** One after the other, at this end. */
-function placed(seen: SeenKey, end: End, values: Words): List {
-  let place = listOf(seen.allElements, end)[0]?.place;
+function positionValues(snapshot: KeySnapshot, end: End, values: CommandArgs): List {
+  let position = listOf(snapshot.allElements, end)[0]?.position;
   return values.map((value) => {
-    place = end === "LEFT" ? placeBetween(undefined, place) : placeBetween(place, undefined);
-    return { place, value };
+    position =
+      end === "LEFT" ? positionBetween(undefined, position) : positionBetween(position, undefined);
+    return { position, value };
   });
 }
 
-function push(end: End, lengthMin: number): Run {
+function push(end: End, lengthMin: number): CommandRunner {
   return ({ keyspace, bucket }, [, key, ...values]) =>
-    decide(keyspace, keyIn(bucket, key!), "list", (seen) => {
-      const parts = seen.parts("list");
+    readModifyWrite(keyspace, toFullKey(bucket, key!), "list", (snapshot) => {
+      const parts = snapshot.parts("list");
       if (parts.size < lengthMin) return { steps: [], reply: 0 };
-      const needed = lengthMin === 0 ? [] : needing(listOf(parts, end).slice(0, 1));
+      const needed = lengthMin === 0 ? [] : guardSteps(listOf(parts, end).slice(0, 1));
       return {
-        steps: [...needed, ...putting(placed(seen, end, values))],
+        steps: [...needed, ...putSteps(positionValues(snapshot, end, values))],
         reply: parts.size + values.length,
       };
     });
 }
 
-function insert(session: Session, [, key, side, pivot, value]: Words): Answer {
-  const offset = choiceOf(side, ["BEFORE", "AFTER"]) === "AFTER" ? 1 : 0;
-  return elements.decide(session, key!, (parts) => {
+function insert(session: RedisSession, [, key, side, pivot, value]: CommandArgs): CommandResult {
+  const offset = parseChoice(side, ["BEFORE", "AFTER"]) === "AFTER" ? 1 : 0;
+  return elements.readModifyWrite(session, key!, (parts) => {
     const list = listOf(parts);
     const found = list.findIndex((element) => bytesEqual(element.value, pivot!));
     if (found < 0) return { steps: [], reply: list.length === 0 ? 0 : -1 };
-    const place = placeBetween(list[found + offset - 1]?.place, list[found + offset]?.place);
+    const position = positionBetween(
+      list[found + offset - 1]?.position,
+      list[found + offset]?.position,
+    );
     return {
-      steps: [...needing([list[found]!]), elements.put(place, value!)],
+      steps: [...guardSteps([list[found]!]), elements.put(position, value!)],
       reply: list.length + 1,
     };
   });
 }
 
-function pop(end: End): Run {
-  return async (session, words) => {
-    if (words.length > 3) throw new Refusal(SYNTAX_ERROR);
-    const count = words[2] && countOf(words[2]);
-    const values = await popped(session, words[1]!, end, count ?? 1);
-    return count === undefined ? (values?.[0] ?? null) : (values ?? new NoList());
+function pop(end: End): CommandRunner {
+  return async (session, args) => {
+    if (args.length > 3) throw new RedisError(SYNTAX_ERROR);
+    const count = args[2] && parseCount(args[2]);
+    const values = await popped(session, args[1]!, end, count ?? 1);
+    return count === undefined ? (values?.[0] ?? null) : (values ?? new NullArray());
   };
 }
 
-function popMany(session: Session, words: Words): Answer {
-  return popFirst(words, ENDS, (key, end, count) => popped(session, key, end, count));
+function popMany(session: RedisSession, args: CommandArgs): CommandResult {
+  return popFirst(args, ENDS, (key, end, count) => popped(session, key, end, count));
 }
 
 /** Nothing where there is no list. */
 function popped(
-  session: Session,
+  session: RedisSession,
   key: Uint8Array,
   end: End,
   count: number,
-): Promise<Words | undefined> {
-  return elements.decide(session, key, (parts) => {
+): Promise<CommandArgs | undefined> {
+  return elements.readModifyWrite(session, key, (parts) => {
     const taken = listOf(parts, end).slice(0, count);
-    return { steps: removing(taken), reply: parts.size === 0 ? undefined : valuesOf(taken) };
+    return { steps: removeSteps(taken), reply: parts.size === 0 ? undefined : valuesOf(taken) };
   });
 }
 
 /** Claimed, copied, removed: one mover gets it, and a node that dies in between loses nothing. */
-function move(session: Session, words: Words): Answer {
-  const [out = "RIGHT", into = "LEFT"] = words.slice(3).map((word) => choiceOf(word, ENDS));
-  return inTurnOfBoth(session, words, async (held, from, to) => {
-    const taken = await decide(held, from, "list", (seen) => {
-      const [before] = listOf(seen.parts("list"), out);
+function move(session: RedisSession, args: CommandArgs): CommandResult {
+  const [out = "RIGHT", into = "LEFT"] = args.slice(3).map((arg) => parseChoice(arg, ENDS));
+  return withBothKeysLocked(session, args, async (locked, from, to) => {
+    const taken = await readModifyWrite(locked, from, "list", (snapshot) => {
+      const [before] = listOf(snapshot.parts("list"), out);
       if (before === undefined) return { steps: [], reply: undefined };
-      const claim = { ...before, place: claimed(before.place, Date.now() + CLAIM_MS) };
-      const after = from === to ? placed(seen, into, [before.value]) : [claim];
-      return { steps: [...removing([before]), ...putting(after)], reply: { before, after } };
+      const claim = { ...before, position: claimed(before.position, Date.now() + CLAIM_MS) };
+      const after = from === to ? positionValues(snapshot, into, [before.value]) : [claim];
+      return { steps: [...removeSteps([before]), ...putSteps(after)], reply: { before, after } };
     });
     if (taken === undefined) return null;
     const { before, after } = taken;
     if (from === to) return before.value;
     try {
-      const copy = placed(new SeenKey(await held.ask(looking(to, "list"))), into, [before.value]);
-      await held.ask(changing(to, "list", putting(copy)));
+      const copy = positionValues(
+        new KeySnapshot(await locked.send(queryRequest(to, "list"))),
+        into,
+        [before.value],
+      );
+      await locked.send(mutationRequest(to, "list", putSteps(copy)));
     } catch (error) {
-      const back = [...removing(after), ...putting([before])];
-      await decide(held, from, "list", ({ allElements }) => {
-        return { steps: allElements.has(after[0]!.place) ? back : [], reply: null };
+      const back = [...removeSteps(after), ...putSteps([before])];
+      await readModifyWrite(locked, from, "list", ({ allElements }) => {
+        return { steps: allElements.has(after[0]!.position) ? back : [], reply: null };
       });
       throw error;
     }
-    await held.ask(changing(from, "list", removing(after)));
+    await locked.send(mutationRequest(from, "list", removeSteps(after)));
     return before.value;
   });
 }
 
-function set(session: Session, words: Words): Answer {
-  const index = integerOf(words[2]);
-  return elements.decide(session, words[1]!, (parts) => {
-    const place = listOf(parts).at(index)?.place;
-    if (place !== undefined) return { steps: [elements.put(place, words[3]!)], reply: OK };
-    throw new Refusal(parts.size === 0 ? "ERR no such key" : "ERR index out of range");
+function set(session: RedisSession, args: CommandArgs): CommandResult {
+  const index = parseInteger(args[2]);
+  return elements.readModifyWrite(session, args[1]!, (parts) => {
+    const position = listOf(parts).at(index)?.position;
+    if (position !== undefined) return { steps: [elements.put(position, args[3]!)], reply: OK };
+    throw new RedisError(parts.size === 0 ? "ERR no such key" : "ERR index out of range");
   });
 }
 
-function remove(session: Session, words: Words): Answer {
-  const count = integerOf(words[2]);
-  return elements.decide(session, words[1]!, (parts) => {
+function remove(session: RedisSession, args: CommandArgs): CommandResult {
+  const count = parseInteger(args[2]);
+  return elements.readModifyWrite(session, args[1]!, (parts) => {
     const list = listOf(parts, count < 0 ? "RIGHT" : "LEFT");
-    const equal = list.filter(({ value }) => bytesEqual(value, words[3]!));
-    const steps = removing(equal.slice(0, Math.abs(count) || undefined));
+    const equal = list.filter(({ value }) => bytesEqual(value, args[3]!));
+    const steps = removeSteps(equal.slice(0, Math.abs(count) || undefined));
     return { steps, reply: steps.length };
   });
 }
 
-function trim(session: Session, words: Words): Answer {
-  const [start, end] = [integerOf(words[2]), integerOf(words[3])];
-  return elements.decide(session, words[1]!, (parts) => {
-    const [from, to] = placesOf(parts.size, start, end);
-    return { steps: removing(listOf(parts).filter((_, at) => at < from || at >= to)), reply: OK };
+function trim(session: RedisSession, args: CommandArgs): CommandResult {
+  const [start, end] = [parseInteger(args[2]), parseInteger(args[3])];
+  return elements.readModifyWrite(session, args[1]!, (parts) => {
+    const [from, to] = resolveRange(parts.size, start, end);
+    return {
+      steps: removeSteps(listOf(parts).filter((_, at) => at < from || at >= to)),
+      reply: OK,
+    };
   });
 }
 
-function find(session: Session, words: Words): Answer {
-  const given: Partial<Record<"RANK" | "COUNT" | "MAXLEN", number>> = {};
-  for (let at = 3; at < words.length; at += 2) {
-    const option = choiceOf(words[at], ["RANK", "COUNT", "MAXLEN"]);
-    given[option] = option === "RANK" ? integerOf(words[at + 1]) : countOf(words[at + 1]);
+function find(session: RedisSession, args: CommandArgs): CommandResult {
+  const provided: Partial<Record<"RANK" | "COUNT" | "MAXLEN", number>> = {};
+  for (let at = 3; at < args.length; at += 2) {
+    const option = parseChoice(args[at], ["RANK", "COUNT", "MAXLEN"]);
+    provided[option] = option === "RANK" ? parseInteger(args[at + 1]) : parseCount(args[at + 1]);
   }
-  const { RANK: rank = 1, COUNT: count, MAXLEN: looked = 0 } = given;
-  if (rank === 0) throw new Refusal("ERR RANK can't be zero");
-  return elements.look(session, words, (parts): Reply => {
+  const { RANK: rank = 1, COUNT: count, MAXLEN: maxLength = 0 } = provided;
+  if (rank === 0) throw new RedisError("ERR RANK can't be zero");
+  return elements.query(session, args, (parts): RespReply => {
     const found = listOf(parts, rank < 0 ? "RIGHT" : "LEFT")
-      .slice(0, looked || undefined)
-      .flatMap(({ value }, at) => (bytesEqual(value, words[2]!) ? [at] : []))
+      .slice(0, maxLength || undefined)
+      .flatMap(({ value }, at) => (bytesEqual(value, args[2]!) ? [at] : []))
       .map((at) => (rank < 0 ? parts.size - 1 - at : at))
       .slice(Math.abs(rank) - 1);
     return count === undefined ? (found[0] ?? null) : found.slice(0, count || undefined);

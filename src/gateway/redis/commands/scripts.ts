@@ -1,52 +1,61 @@
 /** Commands that run scripts, as far as those are known: `known-scripts.ts`. */
 import { hash } from "node:crypto";
-import { keyIn } from "../../../client/request/user-key.ts";
-import { type Command, keyless, keysBehind, NO_KEYS, writes } from "../session/command.ts";
-import type { Words } from "../resp/command-reader.ts";
-import { AT_HOME, decide } from "./support/decision.ts";
+import { toFullKey } from "../../../client/request/user-key.ts";
+import { keysAfterCount, NO_KEYS } from "../session/command-spec.ts";
+import { type RedisCommand, keylessCommand, writeCommand } from "./command.ts";
+import type { CommandArgs } from "../resp/command-reader.ts";
+import { COORDINATOR_NOTE, readModifyWrite } from "./support/read-modify-write.ts";
 import { KNOWN_SCRIPTS } from "./support/known-scripts.ts";
-import { Refusal } from "../resp/refusal.ts";
-import { OK, type Reply } from "../resp/reply.ts";
-import type { Session } from "../session/session.ts";
-import { optionOf } from "../resp/word.ts";
+import { RedisError } from "../resp/redis-error.ts";
+import { OK, type RespReply } from "../resp/reply.ts";
+import type { RedisSession } from "../session/session.ts";
+import { parseOption } from "../resp/arguments.ts";
 
-const RUN = { keys: { ...NO_KEYS, countAt: 2 }, concurrently: AT_HOME };
+const RUN = { keys: { ...NO_KEYS, countAt: 2 }, concurrencyNote: COORDINATOR_NOTE };
 const UNKNOWN =
   "ERR scripts are not supported, since no node can keep the others out; " +
   "known are those of some libraries for locks and rate limits, with one key";
 
-export const SCRIPT_COMMANDS: readonly Command[] = [
-  writes("eval", -3, "Does what a known script does.", byText, RUN),
-  writes("evalsha", -3, "The same, by its SHA-1.", byName, RUN),
-  keyless("script|load", 3, "The SHA-1 of a known script.", (_session, words) => known(words[2]!)),
-  keyless("script|exists", -3, "Which scripts are known.", (_session, words) => {
-    return words.slice(2).map((word) => (KNOWN_SCRIPTS.has(nameIn(word)) ? 1 : 0));
+export const SCRIPT_COMMANDS: readonly RedisCommand[] = [
+  writeCommand("eval", -3, "Does what a known script does.", evalScript, RUN),
+  writeCommand("evalsha", -3, "The same, by its SHA-1.", evalSha, RUN),
+  keylessCommand("script|load", 3, "The SHA-1 of a known script.", (_session, args) =>
+    known(args[2]!),
+  ),
+  keylessCommand("script|exists", -3, "Which scripts are known.", (_session, args) => {
+    return args.slice(2).map((arg) => (KNOWN_SCRIPTS.has(nameIn(arg)) ? 1 : 0));
   }),
-  keyless("script|flush", -2, "Accepted: known scripts stay known.", () => OK),
-  keyless("function|flush", -2, "Accepted: there are no functions here.", () => OK),
+  keylessCommand("script|flush", -2, "Accepted: known scripts stay known.", () => OK),
+  keylessCommand("function|flush", -2, "Accepted: there are no functions here.", () => OK),
 ];
 
-function byText(session: Session, words: Words): Promise<Reply> {
-  return run(session, known(words[1]!), words);
+function evalScript(session: RedisSession, args: CommandArgs): Promise<RespReply> {
+  return run(session, known(args[1]!), args);
 }
 
-function byName(session: Session, words: Words): Promise<Reply> {
-  return run(session, nameIn(words[1]!), words);
+function evalSha(session: RedisSession, args: CommandArgs): Promise<RespReply> {
+  return run(session, nameIn(args[1]!), args);
 }
 
-function run({ bucket, keyspace }: Session, name: string, words: Words): Promise<Reply> {
+function run(
+  { bucket, keyspace }: RedisSession,
+  name: string,
+  args: CommandArgs,
+): Promise<RespReply> {
   const script = KNOWN_SCRIPTS.get(name);
-  if (script === undefined) throw new Refusal("NOSCRIPT No matching script. Please use EVAL.");
-  if (keysBehind(words, 2)?.length !== 1) throw new Refusal(UNKNOWN);
-  return decide(keyspace, keyIn(bucket, words[3]!), "text", (seen) => script(seen, words.slice(4)));
+  if (script === undefined) throw new RedisError("NOSCRIPT No matching script. Please use EVAL.");
+  if (keysAfterCount(args, 2)?.length !== 1) throw new RedisError(UNKNOWN);
+  return readModifyWrite(keyspace, toFullKey(bucket, args[3]!), "text", (snapshot) =>
+    script(snapshot, args.slice(4)),
+  );
 }
 
 function known(text: Uint8Array): string {
   const name = hash("sha1", text);
   if (KNOWN_SCRIPTS.has(name)) return name;
-  throw new Refusal(UNKNOWN);
+  throw new RedisError(UNKNOWN);
 }
 
-function nameIn(word: Uint8Array): string {
-  return optionOf(word).toLowerCase();
+function nameIn(arg: Uint8Array): string {
+  return parseOption(arg).toLowerCase();
 }

@@ -2,14 +2,15 @@
  * Commands about the server: what it is, what it can, what it was told.
  */
 import { VERSION } from "../../../server/version.ts";
-import { type Command, keysIn, NO_KEYS } from "../session/command.ts";
-import type { Words } from "../resp/command-reader.ts";
+import { commandKeys, NO_KEYS } from "../session/command-spec.ts";
+import type { RedisCommand } from "./command.ts";
+import type { CommandArgs } from "../resp/command-reader.ts";
 import { Glob } from "../session/glob.ts";
 import { DATABASES } from "../session/keyspace.ts";
-import { Refusal } from "../resp/refusal.ts";
-import { Failure, OK, type Reply, Report, Status } from "../resp/reply.ts";
-import type { Session } from "../session/session.ts";
-import { textOf } from "../resp/word.ts";
+import { RedisError } from "../resp/redis-error.ts";
+import { ErrorReply, OK, type RespReply, VerbatimReply, StatusReply } from "../resp/reply.ts";
+import type { RedisSession } from "../session/session.ts";
+import { textOf } from "../resp/arguments.ts";
 import { REDIS_VERSION } from "./connection.ts";
 
 const SETTINGS_MAX = 1_000;
@@ -24,14 +25,14 @@ const FIXED_SETTINGS: ReadonlyMap<string, string> = new Map([
   ["timeout", "0"],
 ]);
 
-export const SERVER_COMMANDS: readonly Command[] = [
+export const SERVER_COMMANDS: readonly RedisCommand[] = [
   {
     name: "info",
     arity: -1,
     flags: [],
     keys: NO_KEYS,
     summary: "What the server is, in sections.",
-    run: (session, words) => new Report(info(session, words)),
+    run: (session, args) => new VerbatimReply(info(session, args)),
   },
   {
     name: "time",
@@ -50,8 +51,8 @@ export const SERVER_COMMANDS: readonly Command[] = [
     flags: ["admin"],
     keys: NO_KEYS,
     summary: "Settings by pattern.",
-    run: (session, words) => {
-      const globs = words.slice(2).map((word) => new Glob(textOf(word).toLowerCase()));
+    run: (session, args) => {
+      const globs = args.slice(2).map((arg) => new Glob(textOf(arg).toLowerCase()));
       const settings = new Map([...FIXED_SETTINGS, ...session.server.settings]);
       return new Map([...settings].filter(([name]) => globs.some((glob) => glob.matches(name))));
     },
@@ -82,7 +83,7 @@ export const SERVER_COMMANDS: readonly Command[] = [
     flags: [],
     keys: NO_KEYS,
     summary: "All commands, with how many words they take and which are keys.",
-    run: ({ server }) => allCommands(server).map(described),
+    run: ({ server }) => allCommands(server).map(describeCommand),
   },
   {
     name: "command|count",
@@ -106,9 +107,9 @@ export const SERVER_COMMANDS: readonly Command[] = [
     flags: [],
     keys: NO_KEYS,
     summary: "As COMMAND, of the named ones.",
-    run: ({ server }, words) => {
-      if (words.length === 2) return allCommands(server).map(described);
-      return named(server, words).map((command) => command && described(command));
+    run: ({ server }, args) => {
+      if (args.length === 2) return allCommands(server).map(describeCommand);
+      return named(server, args).map((command) => command && describeCommand(command));
     },
   },
   {
@@ -125,29 +126,29 @@ export const SERVER_COMMANDS: readonly Command[] = [
     flags: [],
     keys: NO_KEYS,
     summary: "The keys among the words of a command.",
-    run: ({ server }, words) => {
-      const asked = words.slice(2);
-      const command = server.commands.find(asked);
-      if (command instanceof Failure) throw new Refusal("ERR Invalid command specified");
-      const keys = keysIn({ command, words: asked });
-      if (keys.length === 0) throw new Refusal("ERR The command has no key arguments");
+    run: ({ server }, args) => {
+      const requested = args.slice(2);
+      const command = server.commands.find(requested);
+      if (command instanceof ErrorReply) throw new RedisError("ERR Invalid command specified");
+      const keys = commandKeys({ command, args: requested });
+      if (keys.length === 0) throw new RedisError("ERR The command has no key arguments");
       return keys;
     },
   },
 ];
 
-function configSet({ server }: Session, words: Words): Reply {
-  if (words.length % 2 !== 0) {
-    throw new Refusal("ERR wrong number of arguments for 'config|set' command");
+function configSet({ server }: RedisSession, args: CommandArgs): RespReply {
+  if (args.length % 2 !== 0) {
+    throw new RedisError("ERR wrong number of arguments for 'config|set' command");
   }
-  if (server.settings.size >= SETTINGS_MAX) throw new Refusal("ERR too many settings");
-  for (let at = 2; at < words.length; at += 2) {
-    server.settings.set(textOf(words[at]!).toLowerCase(), textOf(words[at + 1]!));
+  if (server.settings.size >= SETTINGS_MAX) throw new RedisError("ERR too many settings");
+  for (let at = 2; at < args.length; at += 2) {
+    server.settings.set(textOf(args[at]!).toLowerCase(), textOf(args[at + 1]!));
   }
   return OK;
 }
 
-function info(session: Session, words: Words): string {
+function info(session: RedisSession, args: CommandArgs): string {
   const { server } = session;
   const sections = {
     Server: {
@@ -169,10 +170,10 @@ function info(session: Session, words: Words): string {
     Replication: { role: "master", connected_slaves: 0 },
     Cluster: { cluster_enabled: server.slots === undefined ? 0 : 1 },
   };
-  const asked = new Set(words.slice(1).map((word) => textOf(word).toLowerCase()));
-  const isAll = ["all", "default", "everything"].some((word) => asked.has(word));
+  const requested = new Set(args.slice(1).map((arg) => textOf(arg).toLowerCase()));
+  const isAll = ["all", "default", "everything"].some((arg) => requested.has(arg));
   return Object.entries(sections)
-    .filter(([name]) => asked.size === 0 || isAll || asked.has(name.toLowerCase()))
+    .filter(([name]) => requested.size === 0 || isAll || requested.has(name.toLowerCase()))
     .map(([name, fields]) => {
       const lines = Object.entries(fields).map(([field, value]) => `${field}:${value}\r\n`);
       return `# ${name}\r\n${lines.join("")}`;
@@ -180,27 +181,30 @@ function info(session: Session, words: Words): string {
     .join("\r\n");
 }
 
-function allCommands({ commands }: Session["server"]): readonly Command[] {
+function allCommands({ commands }: RedisSession["server"]): readonly RedisCommand[] {
   return commands.groups.flatMap((group) => group.commands);
 }
 
-function named({ commands }: Session["server"], words: Words): readonly (Command | null)[] {
-  return words.slice(2).map((word) => commands.named(textOf(word)) ?? null);
+function named(
+  { commands }: RedisSession["server"],
+  args: CommandArgs,
+): readonly (RedisCommand | null)[] {
+  return args.slice(2).map((arg) => commands.named(textOf(arg)) ?? null);
 }
 
-function described({ name, arity, flags, keys }: Command): Reply {
-  const words = flags.map((flag) => new Status(flag));
+function describeCommand({ name, arity, flags, keys }: RedisCommand): RespReply {
+  const args = flags.map((flag) => new StatusReply(flag));
   const { first, last, step, countAt } = keys;
-  if (countAt !== undefined) words.push(new Status("movablekeys"));
-  return [name, arity, new Set(words), first, last, step, new Set(), [], [], []];
+  if (countAt !== undefined) args.push(new StatusReply("movablekeys"));
+  return [name, arity, new Set(args), first, last, step, new Set(), [], [], []];
 }
 
-function commandDocs({ server }: Session, words: Words): Reply {
-  const asked = new Set(words.length === 2 ? allCommands(server) : named(server, words));
-  const docs = new Map<Reply, Reply>();
+function commandDocs({ server }: RedisSession, args: CommandArgs): RespReply {
+  const requested = new Set(args.length === 2 ? allCommands(server) : named(server, args));
+  const docs = new Map<RespReply, RespReply>();
   for (const { name: group, commands } of server.commands.groups) {
     for (const command of commands) {
-      if (!asked.has(command)) continue;
+      if (!requested.has(command)) continue;
       const { name, summary } = command;
       docs.set(name, new Map(Object.entries({ summary, group })));
     }

@@ -5,106 +5,115 @@ import { EMPTY_BYTES } from "../../../core/base/bytes.ts";
 import { bytesToBinary } from "../../../core/base/utf8.ts";
 import {
   ALL_KEYS,
-  type Answer,
-  type Command,
+  type CommandResult,
   COUNTED_KEYS,
   countedKeys,
-  reads,
-  writes,
-} from "../session/command.ts";
-import type { Words } from "../resp/command-reader.ts";
-import { drawn, nameReply, namesIn, PartCommands, type PartMap } from "./support/part-commands.ts";
-import { Refusal, SYNTAX_ERROR } from "../resp/refusal.ts";
-import type { Reply } from "../resp/reply.ts";
-import type { Session } from "../session/session.ts";
-import { integerOf, limitIn } from "../resp/word.ts";
-import { decide, inTurnOfBoth, MOVED, POPPED } from "./support/decision.ts";
-import { STORED } from "./support/replacement.ts";
-import { changing } from "../session/seen-key.ts";
+} from "../session/command-spec.ts";
+import { type RedisCommand, readCommand, writeCommand } from "./command.ts";
+import type { CommandArgs } from "../resp/command-reader.ts";
+import {
+  pickRandom,
+  nameReply,
+  uniqueNames,
+  CollectionOps,
+  type PartMap,
+} from "./support/collection-ops.ts";
+import { RedisError, SYNTAX_ERROR } from "../resp/redis-error.ts";
+import type { RespReply } from "../resp/reply.ts";
+import type { RedisSession } from "../session/session.ts";
+import { parseInteger, parseLimit } from "../resp/arguments.ts";
+import {
+  readModifyWrite,
+  withBothKeysLocked,
+  MOVE_OVERRIDES,
+  POP_OVERRIDES,
+} from "./support/read-modify-write.ts";
+import { STORE_OVERRIDES } from "./support/replacement.ts";
+import { mutationRequest } from "../session/key-snapshot.ts";
 
-const members = new PartCommands("set");
-const ADDED = { concurrently: "A member that is removed and added at the same time is there." };
+const members = new CollectionOps("set");
+const ADDED = { concurrencyNote: "A member that is removed and added at the same time is there." };
 
-export const SET_COMMANDS: readonly Command[] = [
-  writes(
+export const SET_COMMANDS: readonly RedisCommand[] = [
+  writeCommand(
     "sadd",
     -3,
     "Adds members, and says how many are new.",
-    (session, words) => {
-      const names = namesIn(words, 2);
+    (session, args) => {
+      const names = uniqueNames(args, 2);
       const steps = names.map((name) => members.put(name, EMPTY_BYTES));
-      return members.change(session, words[1]!, steps, (before) => names.length - before.size);
+      return members.mutate(session, args[1]!, steps, (before) => names.length - before.size);
     },
     ADDED,
   ),
-  writes(
+  writeCommand(
     "srem",
     -3,
     "Removes members, and says how many there were.",
-    (session, words) => {
-      return members.removeAll(session, words);
+    (session, args) => {
+      return members.removeAll(session, args);
     },
     ADDED,
   ),
-  reads("smembers", 2, "All members.", (session, words) => {
-    return members.look(session, words, (parts) => replyOf(parts.keys()));
+  readCommand("smembers", 2, "All members.", (session, args) => {
+    return members.query(session, args, (parts) => replyOf(parts.keys()));
   }),
-  reads("sismember", 3, "Whether it is a member.", (session, words) => {
-    return members.look(session, words, (parts) => parts.size, namesIn(words, 2));
+  readCommand("sismember", 3, "Whether it is a member.", (session, args) => {
+    return members.query(session, args, (parts) => parts.size, uniqueNames(args, 2));
   }),
-  reads("smismember", -3, "Which of them are members.", (session, words) => {
-    const names = words.slice(2).map((word) => bytesToBinary(word));
-    return members.look(
+  readCommand("smismember", -3, "Which of them are members.", (session, args) => {
+    const names = args.slice(2).map((arg) => bytesToBinary(arg));
+    return members.query(
       session,
-      words,
+      args,
       (parts) => names.map((name) => (parts.has(name) ? 1 : 0)),
       names,
     );
   }),
-  reads("scard", 2, "How many members there are.", (session, words) => {
-    return members.look(session, words, (parts) => parts.size);
+  readCommand("scard", 2, "How many members there are.", (session, args) => {
+    return members.query(session, args, (parts) => parts.size);
   }),
-  writes("spop", -2, "Removes some members, drawn, and answers them.", pop, POPPED),
-  reads("srandmember", -2, "Some members, drawn.", (session, words) => {
-    const count = drawnCount(words);
-    return members.look(session, words, (parts) => {
-      const names = drawn(parts, count ?? 1).map(nameReply);
+  writeCommand("spop", -2, "Removes some members, drawn, and answers them.", pop, POP_OVERRIDES),
+  readCommand("srandmember", -2, "Some members, drawn.", (session, args) => {
+    const count = parseRandomCount(args);
+    return members.query(session, args, (parts) => {
+      const names = pickRandom(parts, count ?? 1).map(nameReply);
       return count === undefined ? (names[0] ?? null) : names;
     });
   }),
-  reads("sscan", -3, "All members that match, in one page.", (session, words) => {
-    return members.scan(session, words, (name) => [nameReply(name)]);
+  readCommand("sscan", -3, "All members that match, in one page.", (session, args) => {
+    return members.scan(session, args, (name) => [nameReply(name)]);
   }),
-  reads("sinter", -2, "Members of all of the sets.", combine(common), { keys: ALL_KEYS }),
-  reads("sunion", -2, "Members of any of the sets.", combine(all), { keys: ALL_KEYS }),
-  reads("sdiff", -2, "Members of the first set and of none of the others.", combine(rest), {
+  readCommand("sinter", -2, "Members of all of the sets.", combine(common), { keys: ALL_KEYS }),
+  readCommand("sunion", -2, "Members of any of the sets.", combine(all), { keys: ALL_KEYS }),
+  readCommand("sdiff", -2, "Members of the first set and of none of the others.", combine(rest), {
     keys: ALL_KEYS,
   }),
-  writes("sinterstore", -3, "As SINTER, into the first key.", store(common), STORED),
-  writes("sunionstore", -3, "As SUNION, into the first key.", store(all), STORED),
-  writes("sdiffstore", -3, "As SDIFF, into the first key.", store(rest), STORED),
-  reads("sintercard", -3, "How many members SINTER has; with LIMIT.", countCommon, {
+  writeCommand("sinterstore", -3, "As SINTER, into the first key.", store(common), STORE_OVERRIDES),
+  writeCommand("sunionstore", -3, "As SUNION, into the first key.", store(all), STORE_OVERRIDES),
+  writeCommand("sdiffstore", -3, "As SDIFF, into the first key.", store(rest), STORE_OVERRIDES),
+  readCommand("sintercard", -3, "How many members SINTER has; with LIMIT.", countCommon, {
     keys: COUNTED_KEYS,
   }),
-  writes("smove", 4, "Moves a member into another set.", move, MOVED),
+  writeCommand("smove", 4, "Moves a member into another set.", move, MOVE_OVERRIDES),
 ];
 
-function replyOf(names: Iterable<string>): Reply {
+function replyOf(names: Iterable<string>): RespReply {
   return new Set([...names].map(nameReply));
 }
 
-function drawnCount(words: Words): number | undefined {
-  if (words.length > 3) throw new Refusal(SYNTAX_ERROR);
-  return words[2] && integerOf(words[2]);
+function parseRandomCount(args: CommandArgs): number | undefined {
+  if (args.length > 3) throw new RedisError(SYNTAX_ERROR);
+  return args[2] && parseInteger(args[2]);
 }
 
-function pop(session: Session, words: Words): Answer {
-  const count = drawnCount(words);
+function pop(session: RedisSession, args: CommandArgs): CommandResult {
+  const count = parseRandomCount(args);
   if (count !== undefined && count < 0) {
-    throw new Refusal("ERR value is out of range, must be positive");
+    throw new RedisError("ERR value is out of range, must be positive");
   }
-  return members.decide(session, words[1]!, (parts) => {
-    const names = drawn(parts, count ?? 1);
+  return members.readModifyWrite(session, args[1]!, (parts) => {
+    const names = pickRandom(parts, count ?? 1);
     const replies = names.map(nameReply);
     const reply = count === undefined ? (replies[0] ?? null) : new Set(replies);
     return { steps: names.map((name) => members.remove(name)), reply };
@@ -114,37 +123,41 @@ function pop(session: Session, words: Words): Answer {
 type Combine = (names: Set<string>, other: PartMap) => void;
 
 /** One set after the other: each may be large. */
-async function combined(session: Session, keys: Words, made: Combine): Promise<string[]> {
-  const names = new Set((await members.lookAt(session, keys[0]!)).keys());
-  for (const key of keys.slice(1)) made(names, await members.lookAt(session, key));
+async function combined(
+  session: RedisSession,
+  keys: CommandArgs,
+  combiner: Combine,
+): Promise<string[]> {
+  const names = new Set((await members.readAll(session, keys[0]!)).keys());
+  for (const key of keys.slice(1)) combiner(names, await members.readAll(session, key));
   return [...names];
 }
 
-function combine(made: Combine): Command["run"] {
-  return async (session, words) => replyOf(await combined(session, words.slice(1), made));
+function combine(combiner: Combine): RedisCommand["run"] {
+  return async (session, args) => replyOf(await combined(session, args.slice(1), combiner));
 }
 
-function store(made: Combine): Command["run"] {
-  return async (session, words) => {
-    const names = await combined(session, words.slice(2), made);
-    return members.replace(session, words[1]!, new Map(names.map((name) => [name, EMPTY_BYTES])));
+function store(combiner: Combine): RedisCommand["run"] {
+  return async (session, args) => {
+    const names = await combined(session, args.slice(2), combiner);
+    return members.replace(session, args[1]!, new Map(names.map((name) => [name, EMPTY_BYTES])));
   };
 }
 
-async function countCommon(session: Session, words: Words): Promise<Reply> {
-  const keys = countedKeys(words, 1);
-  const limit = limitIn(words.slice(2 + keys.length));
+async function countCommon(session: RedisSession, args: CommandArgs): Promise<RespReply> {
+  const keys = countedKeys(args, 1);
+  const limit = parseLimit(args.slice(2 + keys.length));
   return Math.min(limit, (await combined(session, keys, common)).length);
 }
 
-function move(session: Session, words: Words): Promise<Reply> {
-  const name = bytesToBinary(words[3]!);
-  return inTurnOfBoth(session, words, (held, from, to) => {
-    return decide(held, from, "set", async (seen) => {
-      const isMember = seen.parts("set").has(name);
+function move(session: RedisSession, args: CommandArgs): Promise<RespReply> {
+  const name = bytesToBinary(args[3]!);
+  return withBothKeysLocked(session, args, (locked, from, to) => {
+    return readModifyWrite(locked, from, "set", async (snapshot) => {
+      const isMember = snapshot.parts("set").has(name);
       if (!isMember || from === to) return { steps: [], reply: isMember ? 1 : 0 };
       // It stays there when another one was faster: he may have moved it to the same set.
-      await held.ask(changing(to, "set", [members.put(name, EMPTY_BYTES)]));
+      await locked.send(mutationRequest(to, "set", [members.put(name, EMPTY_BYTES)]));
       return { steps: [members.remove(name)], reply: 1 };
     });
   });

@@ -1,191 +1,229 @@
 /**
  * Commands on keys that hold members with scores, in the order of these.
  */
-import type { Condition } from "../../../core/model/crdt/change.ts";
+import type { MutationCondition } from "../../../core/model/crdt/mutation.ts";
 import { bytesToBinary } from "../../../core/base/utf8.ts";
 import {
-  type Answer,
-  type Ask,
-  type Command,
+  type CommandResult,
+  type StoreCall,
   COUNTED_KEYS,
-  reads,
   TWO_KEYS,
-  writes,
-} from "../session/command.ts";
-import type { Words } from "../resp/command-reader.ts";
+} from "../session/command-spec.ts";
+import { type RedisCommand, readCommand, writeCommand } from "./command.ts";
+import type { CommandArgs } from "../resp/command-reader.ts";
 import {
-  drawn,
+  pickRandom,
   nameReply,
-  namesIn,
-  PartCommands,
+  uniqueNames,
+  CollectionOps,
   type PartMap,
   popFirst,
-} from "./support/part-commands.ts";
+} from "./support/collection-ops.ts";
 import {
   between,
   listReply,
-  type Order,
+  type RangeBy,
   pairOf,
-  type Ranked,
+  type ScoredName,
   ranked,
   scoreBytes,
   scoredParts,
 } from "./support/ranked-members.ts";
-import { Refusal, SYNTAX_ERROR } from "../resp/refusal.ts";
-import { Float, type Reply } from "../resp/reply.ts";
+import { RedisError, SYNTAX_ERROR } from "../resp/redis-error.ts";
+import { DoubleReply, type RespReply } from "../resp/reply.ts";
 import { floatText } from "../resp/reply-writer.ts";
-import type { Session } from "../session/session.ts";
-import { countOf, floatOf, integerOf, optionOf, scoreIn } from "../resp/word.ts";
+import type { RedisSession } from "../session/session.ts";
+import {
+  parseCount,
+  parseDouble,
+  parseInteger,
+  parseOption,
+  parseScore,
+} from "../resp/arguments.ts";
 import { ADDED } from "./numbers.ts";
-import { POPPED } from "./support/decision.ts";
-import { STORED } from "./support/replacement.ts";
+import { POP_OVERRIDES } from "./support/read-modify-write.ts";
+import { STORE_OVERRIDES } from "./support/replacement.ts";
 
-const members = new PartCommands("sorted-set");
+const members = new CollectionOps("sorted-set");
 const NEWEST = {
-  concurrently:
+  concurrencyNote:
     "Of scores of one member the newest stays. A member that is removed and added meanwhile is " +
     "there.",
 };
 
-export const SORTED_SET_COMMANDS: readonly Command[] = [
-  writes("zadd", -4, "Gives members scores; with NX, XX, GT, LT, CH, INCR.", add, NEWEST),
-  writes(
+export const SORTED_SET_COMMANDS: readonly RedisCommand[] = [
+  writeCommand("zadd", -4, "Gives members scores; with NX, XX, GT, LT, CH, INCR.", add, NEWEST),
+  writeCommand(
     "zincrby",
     4,
     "Adds to the score of a member.",
-    (session, words) => {
-      return increase(session, words[1]!, bytesToBinary(words[3]!), floatOf(words[2]!));
+    (session, args) => {
+      return increase(session, args[1]!, bytesToBinary(args[3]!), parseDouble(args[2]!));
     },
-    { concurrently: ADDED },
+    { concurrencyNote: ADDED },
   ),
-  writes(
+  writeCommand(
     "zrem",
     -3,
     "Removes members, and says how many there were.",
-    (session, words) => {
-      return members.removeAll(session, words);
+    (session, args) => {
+      return members.removeAll(session, args);
     },
     NEWEST,
   ),
-  reads("zscore", 3, "The score of a member.", (session, words) => {
-    const names = namesIn(words, 2);
-    return members.look(session, words, (parts) => scoreReply(parts.get(names[0]!)), names);
+  readCommand("zscore", 3, "The score of a member.", (session, args) => {
+    const names = uniqueNames(args, 2);
+    return members.query(session, args, (parts) => scoreReply(parts.get(names[0]!)), names);
   }),
-  reads("zmscore", -3, "The scores of several members.", (session, words) => {
-    const names = words.slice(2).map((word) => bytesToBinary(word));
-    const read = (parts: ReadonlyMap<string, Uint8Array>): Reply => {
+  readCommand("zmscore", -3, "The scores of several members.", (session, args) => {
+    const names = args.slice(2).map((arg) => bytesToBinary(arg));
+    const read = (parts: ReadonlyMap<string, Uint8Array>): RespReply => {
       return names.map((name) => scoreReply(parts.get(name)));
     };
-    return members.look(session, words, read, names);
+    return members.query(session, args, read, names);
   }),
-  reads("zcard", 2, "How many members there are.", (session, words) => {
-    return members.look(session, words, (parts) => parts.size);
+  readCommand("zcard", 2, "How many members there are.", (session, args) => {
+    return members.query(session, args, (parts) => parts.size);
   }),
-  reads("zcount", 4, "How many members have scores between two.", countBetween("score")),
-  reads("zlexcount", 4, "How many members have names between two.", countBetween("name")),
-  reads("zrank", -3, "The place of a member, lowest score first.", rank(false)),
-  reads("zrevrank", -3, "The place of a member, highest score first.", rank(true)),
-  reads("zrange", -4, "Members between two places; with BYSCORE, BYLEX, REV, LIMIT.", range()),
-  reads("zrevrange", -4, "As ZRANGE with REV.", range("rank", true)),
-  reads("zrangebyscore", -4, "As ZRANGE with BYSCORE.", range("score")),
-  reads("zrevrangebyscore", -4, "As ZRANGE with BYSCORE and REV.", range("score", true)),
-  reads("zrangebylex", -4, "As ZRANGE with BYLEX.", range("name")),
-  reads("zrevrangebylex", -4, "As ZRANGE with BYLEX and REV.", range("name", true)),
-  writes("zremrangebyrank", 4, "Removes members between two places.", removeBetween("rank")),
-  writes("zremrangebyscore", 4, "Removes members by their scores.", removeBetween("score")),
-  writes("zremrangebylex", 4, "Removes members by their names.", removeBetween("name")),
-  writes("zpopmin", -2, "Removes and answers those with the lowest scores.", pop(false), POPPED),
-  writes("zpopmax", -2, "Removes and answers those with the highest scores.", pop(true), POPPED),
-  writes("zmpop", -4, "The same, of the first of several keys that has any.", popMany, {
-    ...POPPED,
+  readCommand("zcount", 4, "How many members have scores between two.", countBetween("score")),
+  readCommand("zlexcount", 4, "How many members have names between two.", countBetween("name")),
+  readCommand("zrank", -3, "The place of a member, lowest score first.", rank(false)),
+  readCommand("zrevrank", -3, "The place of a member, highest score first.", rank(true)),
+  readCommand(
+    "zrange",
+    -4,
+    "Members between two places; with BYSCORE, BYLEX, REV, LIMIT.",
+    range(),
+  ),
+  readCommand("zrevrange", -4, "As ZRANGE with REV.", range("rank", true)),
+  readCommand("zrangebyscore", -4, "As ZRANGE with BYSCORE.", range("score")),
+  readCommand("zrevrangebyscore", -4, "As ZRANGE with BYSCORE and REV.", range("score", true)),
+  readCommand("zrangebylex", -4, "As ZRANGE with BYLEX.", range("name")),
+  readCommand("zrevrangebylex", -4, "As ZRANGE with BYLEX and REV.", range("name", true)),
+  writeCommand("zremrangebyrank", 4, "Removes members between two places.", removeBetween("rank")),
+  writeCommand("zremrangebyscore", 4, "Removes members by their scores.", removeBetween("score")),
+  writeCommand("zremrangebylex", 4, "Removes members by their names.", removeBetween("name")),
+  writeCommand(
+    "zpopmin",
+    -2,
+    "Removes and answers those with the lowest scores.",
+    pop(false),
+    POP_OVERRIDES,
+  ),
+  writeCommand(
+    "zpopmax",
+    -2,
+    "Removes and answers those with the highest scores.",
+    pop(true),
+    POP_OVERRIDES,
+  ),
+  writeCommand("zmpop", -4, "The same, of the first of several keys that has any.", popMany, {
+    ...POP_OVERRIDES,
     keys: COUNTED_KEYS,
   }),
-  writes("zrangestore", -5, "As ZRANGE, into the first key.", storeRange, {
-    ...STORED,
+  writeCommand("zrangestore", -5, "As ZRANGE, into the first key.", storeRange, {
+    ...STORE_OVERRIDES,
     keys: TWO_KEYS,
   }),
-  reads("zrandmember", -2, "Some members, drawn.", drawMembers),
-  reads("zscan", -3, "All members with their scores that match, in one page.", (session, words) => {
-    return members.scan(session, words, (name, value) => {
-      return [nameReply(name), floatText(scoreIn(value) ?? 0)];
-    });
-  }),
+  readCommand("zrandmember", -2, "Some members, drawn.", randomMembers),
+  readCommand(
+    "zscan",
+    -3,
+    "All members with their scores that match, in one page.",
+    (session, args) => {
+      return members.scan(session, args, (name, value) => {
+        return [nameReply(name), floatText(parseScore(value) ?? 0)];
+      });
+    },
+  ),
 ];
 
-function scoreReply(value: Uint8Array | undefined): Reply {
-  return value === undefined ? null : new Float(scoreIn(value) ?? 0);
+function scoreReply(value: Uint8Array | undefined): RespReply {
+  return value === undefined ? null : new DoubleReply(parseScore(value) ?? 0);
 }
 
-function increase(session: Session, word: Uint8Array, name: string, amount: number): Answer {
+function increase(
+  session: RedisSession,
+  arg: Uint8Array,
+  name: string,
+  amount: number,
+): CommandResult {
   // What is infinite cannot be counted, only written.
   if (!Number.isFinite(amount)) {
-    return addByRules(session, word, new Map([[name, amount]]), new Set(["INCR"]));
+    return addConditionally(session, arg, new Map([[name, amount]]), new Set(["INCR"]));
   }
-  return members.change(session, word, [members.add(name, amount, false)], (before) => {
+  return members.mutate(session, arg, [members.add(name, amount, false)], (before) => {
     const value = before.get(name);
-    return new Float((value === undefined ? 0 : (scoreIn(value) ?? 0)) + amount);
+    return new DoubleReply((value === undefined ? 0 : (parseScore(value) ?? 0)) + amount);
   });
 }
 
 const ADD_OPTIONS = ["NX", "XX", "GT", "LT", "CH", "INCR"];
 
-function add(session: Session, words: Words): Answer {
+function add(session: RedisSession, args: CommandArgs): CommandResult {
   const options = new Set<string>();
   let at = 2;
-  while (ADD_OPTIONS.includes(optionOf(words[at]))) options.add(optionOf(words[at++]));
+  while (ADD_OPTIONS.includes(parseOption(args[at]))) options.add(parseOption(args[at++]));
   const scores = new Map<string, number>();
-  if ((words.length - at) % 2 !== 0 || at === words.length) throw new Refusal(SYNTAX_ERROR);
-  for (; at < words.length; at += 2) scores.set(bytesToBinary(words[at + 1]!), floatOf(words[at]!));
+  if ((args.length - at) % 2 !== 0 || at === args.length) throw new RedisError(SYNTAX_ERROR);
+  for (; at < args.length; at += 2) {
+    scores.set(bytesToBinary(args[at + 1]!), parseDouble(args[at]!));
+  }
   const limits = ["NX", "GT", "LT"].filter((option) => options.has(option));
   if (limits.length > 1 || (options.has("NX") && options.has("XX"))) {
-    throw new Refusal("ERR GT, LT, and/or NX options at the same time are not compatible");
+    throw new RedisError("ERR GT, LT, and/or NX options at the same time are not compatible");
   }
   if (options.has("INCR")) {
     if (scores.size > 1) {
-      throw new Refusal("ERR INCR option supports a single increment-element pair");
+      throw new RedisError("ERR INCR option supports a single increment-element pair");
     }
     const [[name, amount] = ["", 0]] = scores;
     if (limits.length === 0 && !options.has("XX")) {
-      return increase(session, words[1]!, name, amount);
+      return increase(session, args[1]!, name, amount);
     }
   }
   if (limits.length === 0 && !options.has("CH") && !options.has("INCR")) {
-    return addAtOnce(session, words[1]!, scores, options.has("XX") ? "if-present" : "always");
+    return addUnconditionally(
+      session,
+      args[1]!,
+      scores,
+      options.has("XX") ? "if-present" : "always",
+    );
   }
-  return addByRules(session, words[1]!, scores, options);
+  return addConditionally(session, args[1]!, scores, options);
 }
 
 /** Answers how many members are new. */
-function addAtOnce(
-  session: Session,
-  word: Uint8Array,
+function addUnconditionally(
+  session: RedisSession,
+  arg: Uint8Array,
   scores: ReadonlyMap<string, number>,
-  when: Condition,
-): Ask {
+  when: MutationCondition,
+): StoreCall {
   const steps = [...scores].map(([name, score]) => members.put(name, scoreBytes(score), when));
-  return members.change(session, word, steps, (before) => {
+  return members.mutate(session, arg, steps, (before) => {
     return when === "if-present" ? 0 : scores.size - before.size;
   });
 }
 
 /** Whether a score is written depends on the one before. */
-function addByRules(
-  session: Session,
-  word: Uint8Array,
-  given: ReadonlyMap<string, number>,
+function addConditionally(
+  session: RedisSession,
+  arg: Uint8Array,
+  provided: ReadonlyMap<string, number>,
   options: ReadonlySet<string>,
-): Promise<Reply> {
-  return members.decide(session, word, (parts) => {
+): Promise<RespReply> {
+  return members.readModifyWrite(session, arg, (parts) => {
     const steps = [];
     let newCount = 0;
-    let result: Reply = null;
-    for (const [name, score] of given) {
+    let result: RespReply = null;
+    for (const [name, score] of provided) {
       const value = parts.get(name);
-      const before = value === undefined ? undefined : (scoreIn(value) ?? 0);
+      const before = value === undefined ? undefined : (parseScore(value) ?? 0);
       const after = options.has("INCR") ? (before ?? 0) + score : score;
-      if (Number.isNaN(after)) throw new Refusal("ERR resulting score is not a number (NaN)");
-      if (!mayFollow(after, before, options)) continue;
-      result = new Float(after);
+      if (Number.isNaN(after)) throw new RedisError("ERR resulting score is not a number (NaN)");
+      if (!allowsUpdate(after, before, options)) continue;
+      result = new DoubleReply(after);
       if (after === before) continue;
       if (before === undefined) newCount++;
       steps.push(members.put(name, scoreBytes(after)));
@@ -195,7 +233,7 @@ function addByRules(
   });
 }
 
-function mayFollow(
+function allowsUpdate(
   after: number,
   before: number | undefined,
   options: ReadonlySet<string>,
@@ -205,40 +243,40 @@ function mayFollow(
   return !(options.has("GT") && after <= before) && !(options.has("LT") && after >= before);
 }
 
-function countBetween(order: Order): Command["run"] {
-  return (session, words) => {
-    const take = between(order, words[2]!, words[3]!);
-    return members.look(session, words, (parts) => take(ranked(parts)).length);
+function countBetween(order: RangeBy): RedisCommand["run"] {
+  return (session, args) => {
+    const take = between(order, args[2]!, args[3]!);
+    return members.query(session, args, (parts) => take(ranked(parts)).length);
   };
 }
 
-function removeBetween(order: Order): Command["run"] {
-  return (session, words) => {
-    const take = between(order, words[2]!, words[3]!);
-    return members.decide(session, words[1]!, (parts) => {
+function removeBetween(order: RangeBy): RedisCommand["run"] {
+  return (session, args) => {
+    const take = between(order, args[2]!, args[3]!);
+    return members.readModifyWrite(session, args[1]!, (parts) => {
       const steps = take(ranked(parts)).map(({ name }) => members.remove(name));
       return { steps, reply: steps.length };
     });
   };
 }
 
-function rank(isReverse: boolean): Command["run"] {
-  return (session, words) => {
-    const hasScore = words.length === 4 && optionOf(words[3]) === "WITHSCORE";
-    if (words.length > 3 && !hasScore) throw new Refusal(SYNTAX_ERROR);
-    const name = bytesToBinary(words[2]!);
-    return members.look(session, words, (parts) => {
+function rank(isReverse: boolean): RedisCommand["run"] {
+  return (session, args) => {
+    const hasScore = args.length === 4 && parseOption(args[3]) === "WITHSCORE";
+    if (args.length > 3 && !hasScore) throw new RedisError(SYNTAX_ERROR);
+    const name = bytesToBinary(args[2]!);
+    return members.query(session, args, (parts) => {
       const all = ranked(parts);
-      const place = all.findIndex((member) => member.name === name);
-      if (place < 0) return null;
-      const shown = isReverse ? all.length - 1 - place : place;
-      return hasScore ? [shown, new Float(all[place]!.score)] : shown;
+      const index = all.findIndex((member) => member.name === name);
+      if (index < 0) return null;
+      const position = isReverse ? all.length - 1 - index : index;
+      return hasScore ? [position, new DoubleReply(all[index]!.score)] : position;
     });
   };
 }
 
 interface RangeOptions {
-  readonly order: Order;
+  readonly order: RangeBy;
   readonly isReverse: boolean;
   readonly hasScores: boolean;
   readonly offset: number;
@@ -246,94 +284,101 @@ interface RangeOptions {
 }
 
 /** Without an order it is said by options. */
-function range(order?: Order, isReverse = false): Command["run"] {
-  return (session, words) => {
-    const options = rangeOptions(words, order, isReverse);
-    const take = rangeOf(words, options);
-    const read = (parts: PartMap): Reply => listReply(take(parts), options.hasScores, session);
-    return members.look(session, words, read);
+function range(order?: RangeBy, isReverse = false): RedisCommand["run"] {
+  return (session, args) => {
+    const options = parseRangeOptions(args, order, isReverse);
+    const take = rangeOf(args, options);
+    const read = (parts: PartMap): RespReply => listReply(take(parts), options.hasScores, session);
+    return members.query(session, args, read);
   };
 }
 
-async function storeRange(session: Session, [, ...words]: Words): Promise<Reply> {
-  const options = rangeOptions(words, undefined, false);
-  if (options.hasScores) throw new Refusal(SYNTAX_ERROR);
-  const found = rangeOf(words, options)(await members.lookAt(session, words[1]!));
-  return members.replace(session, words[0]!, scoredParts(found));
+async function storeRange(session: RedisSession, [, ...args]: CommandArgs): Promise<RespReply> {
+  const options = parseRangeOptions(args, undefined, false);
+  if (options.hasScores) throw new RedisError(SYNTAX_ERROR);
+  const found = rangeOf(args, options)(await members.readAll(session, args[1]!));
+  return members.replace(session, args[0]!, scoredParts(found));
 }
 
-function rangeOf(words: Words, options: RangeOptions): (parts: PartMap) => readonly Ranked[] {
+function rangeOf(
+  args: CommandArgs,
+  options: RangeOptions,
+): (parts: PartMap) => readonly ScoredName[] {
   const { order, isReverse, offset, count } = options;
-  const isTurned = isReverse && order !== "rank";
-  const take = between(order, words[isTurned ? 3 : 2]!, words[isTurned ? 2 : 3]!);
+  const isSwapped = isReverse && order !== "rank";
+  const take = between(order, args[isSwapped ? 3 : 2]!, args[isSwapped ? 2 : 3]!);
   return (parts) => {
     const all = isReverse ? ranked(parts).reverse() : ranked(parts);
     return offset < 0 ? [] : take(all).slice(offset, count < 0 ? undefined : offset + count);
   };
 }
 
-function rangeOptions(words: Words, order: Order | undefined, isReverse: boolean): RangeOptions {
-  const given = new Set<string>();
+function parseRangeOptions(
+  args: CommandArgs,
+  order: RangeBy | undefined,
+  isReverse: boolean,
+): RangeOptions {
+  const provided = new Set<string>();
   let [offset, count] = [0, -1];
-  for (let at = 4; at < words.length; at++) {
-    const option = optionOf(words[at]);
+  for (let at = 4; at < args.length; at++) {
+    const option = parseOption(args[at]);
     if (option === "LIMIT") {
-      [offset, count] = [integerOf(words[++at]), integerOf(words[++at])];
+      [offset, count] = [parseInteger(args[++at]), parseInteger(args[++at])];
     } else if (option !== "WITHSCORES") {
       const isKnown = ["BYSCORE", "BYLEX", "REV"].includes(option);
-      if (order !== undefined || !isKnown) throw new Refusal(SYNTAX_ERROR);
+      if (order !== undefined || !isKnown) throw new RedisError(SYNTAX_ERROR);
     }
-    given.add(option);
+    provided.add(option);
   }
-  const chosen = given.has("BYSCORE") ? "score" : given.has("BYLEX") ? "name" : "rank";
+  const chosen = provided.has("BYSCORE") ? "score" : provided.has("BYLEX") ? "name" : "rank";
   const by = order ?? chosen;
-  if (given.has("LIMIT") && by === "rank") {
-    throw new Refusal(
+  if (provided.has("LIMIT") && by === "rank") {
+    throw new RedisError(
       "ERR syntax error, LIMIT is only supported in combination with either BYSCORE or BYLEX",
     );
   }
-  const hasScores = given.has("WITHSCORES");
+  const hasScores = provided.has("WITHSCORES");
   if (hasScores && by === "name") {
-    throw new Refusal("ERR syntax error, WITHSCORES not supported in combination with BYLEX");
+    throw new RedisError("ERR syntax error, WITHSCORES not supported in combination with BYLEX");
   }
-  return { order: by, isReverse: isReverse || given.has("REV"), hasScores, offset, count };
+  return { order: by, isReverse: isReverse || provided.has("REV"), hasScores, offset, count };
 }
 
-function pop(isHighest: boolean): Command["run"] {
-  return async (session, words) => {
-    if (words.length > 3) throw new Refusal(SYNTAX_ERROR);
-    const count = words[2] && countOf(words[2]);
-    const taken = await popped(session, words[1]!, isHighest, count ?? 1);
+function pop(isHighest: boolean): RedisCommand["run"] {
+  return async (session, args) => {
+    if (args.length > 3) throw new RedisError(SYNTAX_ERROR);
+    const count = args[2] && parseCount(args[2]);
+    const taken = await popped(session, args[1]!, isHighest, count ?? 1);
     return count === undefined ? taken.flatMap(pairOf) : listReply(taken, true, session);
   };
 }
 
-function popMany(session: Session, words: Words): Promise<Reply> {
-  return popFirst(words, ["MIN", "MAX"], async (key, end, count) => {
+function popMany(session: RedisSession, args: CommandArgs): Promise<RespReply> {
+  return popFirst(args, ["MIN", "MAX"], async (key, end, count) => {
     return (await popped(session, key, end === "MAX", count)).map(pairOf);
   });
 }
 
 function popped(
-  session: Session,
-  word: Uint8Array,
+  session: RedisSession,
+  arg: Uint8Array,
   isHighest: boolean,
   count: number,
-): Promise<readonly Ranked[]> {
-  return members.decide(session, word, (parts) => {
+): Promise<readonly ScoredName[]> {
+  return members.readModifyWrite(session, arg, (parts) => {
     const reply = (isHighest ? ranked(parts).reverse() : ranked(parts)).slice(0, count);
     return { steps: reply.map(({ name }) => members.remove(name)), reply };
   });
 }
 
-function drawMembers(session: Session, words: Words): Answer {
-  const hasScores = words.length === 4 && optionOf(words[3]) === "WITHSCORES";
-  if (words.length > 3 && !hasScores) throw new Refusal(SYNTAX_ERROR);
-  const count = words[2] && integerOf(words[2]);
-  return members.look(session, words, (parts) => {
-    const found = drawn(parts, count ?? 1).map((name) => ({
+function randomMembers(session: RedisSession, args: CommandArgs): CommandResult {
+  const hasScores = args.length === 4 && parseOption(args[3]) === "WITHSCORES";
+  if (args.length > 3 && !hasScores) throw new RedisError(SYNTAX_ERROR);
+  const count = args[2] && parseInteger(args[2]);
+  return members.query(session, args, (parts) => {
+    const found = pickRandom(parts, count ?? 1).map((name) => ({
       name,
-      score: scoreIn(parts.get(name)!) ?? 0,
+      score: parseScore(parts.get(name)!) ?? 0,
     }));
     if (count !== undefined) return listReply(found, hasScores, session);
     return found[0] === undefined ? null : nameReply(found[0].name);

@@ -1,208 +1,219 @@
 /**
  * Commands on keys that hold a text.
  */
-import { keyIn } from "../../../client/request/user-key.ts";
-import type { Done } from "../../../client/request/call.ts";
-import { throughLanes } from "../../../client/request/lanes.ts";
-import type { Step } from "../../../core/model/crdt/change.ts";
+import { toFullKey } from "../../../client/request/user-key.ts";
+import type { SuccessOutcome } from "../../../client/request/call.ts";
+import { mapConcurrent } from "../../../client/request/map-concurrent.ts";
+import type { MutationStep } from "../../../core/model/crdt/mutation.ts";
 import { clientRequest } from "../../../core/protocol/requests.ts";
 import type { Key } from "../../../core/model/ring/key.ts";
 import {
   ALL_KEYS,
-  type Answer,
-  Ask,
-  type Command,
+  type CommandResult,
+  StoreCall,
   KEYS_AND_VALUES,
-  reads,
-  writes,
-} from "../session/command.ts";
-import type { Words } from "../resp/command-reader.ts";
+} from "../session/command-spec.ts";
+import { type RedisCommand, readCommand, writeCommand } from "./command.ts";
+import type { CommandArgs } from "../resp/command-reader.ts";
 import type { Keyspace } from "../session/keyspace.ts";
-import { futureEnd, isLifeOption, lifeStep, ttlUntil } from "./support/lifetime.ts";
-import { Refusal, SYNTAX_ERROR } from "../resp/refusal.ts";
-import { OK, type Reply } from "../resp/reply.ts";
-import { changing, looking, SeenKey } from "../session/seen-key.ts";
-import type { Session } from "../session/session.ts";
-import { integerOf, optionOf } from "../resp/word.ts";
-import { AT_HOME, decide } from "./support/decision.ts";
-import { grown, rewrite, textSteps, WHOLE } from "./support/replacement.ts";
+import { parseFutureExpiry, isExpiryOption, expiryStep, ttlUntil } from "./support/expiry.ts";
+import { RedisError, SYNTAX_ERROR } from "../resp/redis-error.ts";
+import { OK, type RespReply } from "../resp/reply.ts";
+import { mutationRequest, queryRequest, KeySnapshot } from "../session/key-snapshot.ts";
+import type { RedisSession } from "../session/session.ts";
+import { parseInteger, parseOption } from "../resp/arguments.ts";
+import { COORDINATOR_NOTE, readModifyWrite } from "./support/read-modify-write.ts";
+import { growValue, rewrite, textSteps, WHOLE_VALUE_NOTE } from "./support/replacement.ts";
 import { ReplySize } from "../resp/reply-size.ts";
 
 const NEWEST = "Of values that are written at the same time the newest stays.";
 const EMPTY = new Uint8Array(0);
 
-export const STRING_COMMANDS: readonly Command[] = [
-  reads("get", 2, "The value.", (session, words) => new Ask(getting(session, words[1]!), shown)),
-  writes("set", -3, "Stores a value; with NX, XX, GET, KEEPTTL, EX, PX, EXAT, PXAT.", set, {
-    concurrently: `${NEWEST} NX and XX: as SETNX.`,
+export const STRING_COMMANDS: readonly RedisCommand[] = [
+  readCommand(
+    "get",
+    2,
+    "The value.",
+    (session, args) => new StoreCall(getRequest(session, args[1]!), valueReply),
+  ),
+  writeCommand("set", -3, "Stores a value; with NX, XX, GET, KEEPTTL, EX, PX, EXAT, PXAT.", set, {
+    concurrencyNote: `${NEWEST} NX and XX: as SETNX.`,
   }),
-  writes("setex", 4, "Stores a value for so many seconds.", setFor("EX"), {
-    concurrently: NEWEST,
+  writeCommand("setex", 4, "Stores a value for so many seconds.", setWithTtl("EX"), {
+    concurrencyNote: NEWEST,
   }),
-  writes("psetex", 4, "Stores a value for so many milliseconds.", setFor("PX"), {
-    concurrently: NEWEST,
+  writeCommand("psetex", 4, "Stores a value for so many milliseconds.", setWithTtl("PX"), {
+    concurrencyNote: NEWEST,
   }),
-  writes("setnx", 3, "Stores a value if there is none.", setNew, { concurrently: AT_HOME }),
-  writes("getset", 3, "Stores a value, and answers the one before.", getSet, {
-    concurrently: AT_HOME,
+  writeCommand("setnx", 3, "Stores a value if there is none.", setNew, {
+    concurrencyNote: COORDINATOR_NOTE,
   }),
-  writes("getdel", 2, "Deletes a value, and answers it.", getDelete, { concurrently: AT_HOME }),
-  writes("getex", -2, "The value, which lives so long from now on.", getAndExpire),
-  reads("mget", -2, "The values of several keys.", getMany, {
+  writeCommand("getset", 3, "Stores a value, and answers the one before.", getSet, {
+    concurrencyNote: COORDINATOR_NOTE,
+  }),
+  writeCommand("getdel", 2, "Deletes a value, and answers it.", getDelete, {
+    concurrencyNote: COORDINATOR_NOTE,
+  }),
+  writeCommand("getex", -2, "The value, which lives so long from now on.", getAndExpire),
+  readCommand("mget", -2, "The values of several keys.", getMany, {
     keys: ALL_KEYS,
-    concurrently: "Each is read for itself: together they are no snapshot.",
+    concurrencyNote: "Each is read for itself: together they are no snapshot.",
   }),
-  writes("mset", -3, "Stores several values.", setMany, {
+  writeCommand("mset", -3, "Stores several values.", setMany, {
     keys: KEYS_AND_VALUES,
-    concurrently: "Each is written for itself: when one fails, others may be stored.",
+    concurrencyNote: "Each is written for itself: when one fails, others may be stored.",
   }),
-  writes("msetnx", -3, "Stores several values if none of the keys is there.", setManyNew, {
+  writeCommand("msetnx", -3, "Stores several values if none of the keys is there.", setManyNew, {
     keys: KEYS_AND_VALUES,
-    concurrently: "One after the other at one node; nodes do not wait for each other.",
+    concurrencyNote: "One after the other at one node; nodes do not wait for each other.",
   }),
-  reads("strlen", 2, "How many bytes the value has.", (session, words) => {
-    return new Ask(getting(session, words[1]!), (done) => valueIn(done)?.length ?? 0);
+  readCommand("strlen", 2, "How many bytes the value has.", (session, args) => {
+    return new StoreCall(getRequest(session, args[1]!), (done) => newestValue(done)?.length ?? 0);
   }),
-  reads("getrange", 4, "Bytes of the value between two places, both included.", getRange),
-  reads("substr", 4, "As GETRANGE.", getRange),
-  writes("append", 3, "Puts bytes behind the value.", append, { concurrently: WHOLE }),
-  writes("setrange", 4, "Writes over the value from a place on.", setRange, {
-    concurrently: WHOLE,
+  readCommand("getrange", 4, "Bytes of the value between two places, both included.", getRange),
+  readCommand("substr", 4, "As GETRANGE.", getRange),
+  writeCommand("append", 3, "Puts bytes behind the value.", append, {
+    concurrencyNote: WHOLE_VALUE_NOTE,
+  }),
+  writeCommand("setrange", 4, "Writes over the value from a place on.", setRange, {
+    concurrencyNote: WHOLE_VALUE_NOTE,
   }),
 ];
 
 /** The newest of what there is. */
-function valueIn(done: Done): Uint8Array | undefined {
+function newestValue(done: SuccessOutcome): Uint8Array | undefined {
   return done.kind === "found" ? done.siblings[0]!.value : undefined;
 }
 
-function shown(done: Done): Reply {
-  return valueIn(done) ?? null;
+function valueReply(done: SuccessOutcome): RespReply {
+  return newestValue(done) ?? null;
 }
 
-function getting({ bucket }: Session, key: Uint8Array): Ask["request"] {
-  return clientRequest({ operation: "get", key: keyIn(bucket, key) });
+function getRequest({ bucket }: RedisSession, key: Uint8Array): StoreCall["request"] {
+  return clientRequest({ operation: "get", key: toFullKey(bucket, key) });
 }
 
 /** What is over already is not stored, and what there was goes all the same. */
-function putting(key: Key, value: Uint8Array, endMs = Infinity): Ask {
-  if (endMs <= Date.now()) return new Ask(clientRequest({ operation: "delete", key }), stored);
-  const ttlMs = ttlUntil(endMs);
-  return new Ask(clientRequest({ operation: "put", key, value, ttlMs }), stored);
+function putCall(key: Key, value: Uint8Array, expiresAtMs = Infinity): StoreCall {
+  if (expiresAtMs <= Date.now()) {
+    return new StoreCall(clientRequest({ operation: "delete", key }), okReply);
+  }
+  const ttlMs = ttlUntil(expiresAtMs);
+  return new StoreCall(clientRequest({ operation: "put", key, value, ttlMs }), okReply);
 }
 
-function stored(): Reply {
+function okReply(): RespReply {
   return OK;
 }
 
 interface SetOptions {
   readonly when: "always" | "if-absent" | "if-present";
-  readonly tellsOld: boolean;
-  readonly keepsLife: boolean;
-  readonly endMs: number;
+  readonly returnsOld: boolean;
+  readonly keepsTtl: boolean;
+  readonly expiresAtMs: number;
 }
 
-function set(session: Session, words: Words): Answer {
-  const key = keyIn(session.bucket, words[1]!);
-  const value = words[2]!;
-  if (words.length === 3) return putting(key, value);
-  const options = setOptions(words);
-  const { when, tellsOld, keepsLife, endMs } = options;
-  if (when === "always" && !tellsOld && !keepsLife) return putting(key, value, endMs);
-  if (!keepsLife) return setUnder(key, value, options);
-  return decide(session.keyspace, key, tellsOld ? "text" : undefined, (seen) => {
-    const steps = isAllowed(when, seen) ? textSteps(value, seen.endMs) : [];
-    return { steps, reply: setReply(options, seen) };
+function set(session: RedisSession, args: CommandArgs): CommandResult {
+  const key = toFullKey(session.bucket, args[1]!);
+  const value = args[2]!;
+  if (args.length === 3) return putCall(key, value);
+  const options = parseSetOptions(args);
+  const { when, returnsOld, keepsTtl, expiresAtMs } = options;
+  if (when === "always" && !returnsOld && !keepsTtl) return putCall(key, value, expiresAtMs);
+  if (!keepsTtl) return conditionalSet(key, value, options);
+  return readModifyWrite(session.keyspace, key, returnsOld ? "text" : undefined, (snapshot) => {
+    const steps = isAllowed(when, snapshot) ? textSteps(value, snapshot.expiresAtMs) : [];
+    return { steps, reply: setReply(options, snapshot) };
   });
 }
 
-function setOptions(words: Words): SetOptions {
-  const given = new Set<string>();
-  let endMs = Infinity;
-  for (let at = 3; at < words.length; at++) {
-    const option = optionOf(words[at]);
-    const isLife = isLifeOption(option);
-    if (!isLife && !["NX", "XX", "GET", "KEEPTTL"].includes(option)) {
-      throw new Refusal(SYNTAX_ERROR);
+function parseSetOptions(args: CommandArgs): SetOptions {
+  const provided = new Set<string>();
+  let expiresAtMs = Infinity;
+  for (let at = 3; at < args.length; at++) {
+    const option = parseOption(args[at]);
+    const isExpiry = isExpiryOption(option);
+    if (!isExpiry && !["NX", "XX", "GET", "KEEPTTL"].includes(option)) {
+      throw new RedisError(SYNTAX_ERROR);
     }
-    if (isLife || option === "KEEPTTL") {
-      if (given.has("life")) throw new Refusal(SYNTAX_ERROR);
-      given.add("life");
+    if (isExpiry || option === "KEEPTTL") {
+      if (provided.has("expiry")) throw new RedisError(SYNTAX_ERROR);
+      provided.add("expiry");
     }
-    if (isLife) endMs = futureEnd(option, words[++at], "set");
-    given.add(option);
+    if (isExpiry) expiresAtMs = parseFutureExpiry(option, args[++at], "set");
+    provided.add(option);
   }
-  if (given.has("NX") && given.has("XX")) throw new Refusal(SYNTAX_ERROR);
+  if (provided.has("NX") && provided.has("XX")) throw new RedisError(SYNTAX_ERROR);
   return {
-    when: given.has("NX") ? "if-absent" : given.has("XX") ? "if-present" : "always",
-    tellsOld: given.has("GET"),
-    keepsLife: given.has("KEEPTTL"),
-    endMs,
+    when: provided.has("NX") ? "if-absent" : provided.has("XX") ? "if-present" : "always",
+    returnsOld: provided.has("GET"),
+    keepsTtl: provided.has("KEEPTTL"),
+    expiresAtMs,
   };
 }
 
 /** One write at the key's home, which sees what there is. */
-function setUnder(key: Key, value: Uint8Array, options: SetOptions): Ask {
-  const { when, tellsOld, endMs } = options;
-  const steps: Step[] = [{ kind: "only", when }, ...textSteps(value, endMs)];
-  const request = changing(key, tellsOld ? "text" : undefined, steps);
-  return new Ask(request, (done) => setReply(options, new SeenKey(done)));
+function conditionalSet(key: Key, value: Uint8Array, options: SetOptions): StoreCall {
+  const { when, returnsOld, expiresAtMs } = options;
+  const steps: MutationStep[] = [{ kind: "require", when }, ...textSteps(value, expiresAtMs)];
+  const request = mutationRequest(key, returnsOld ? "text" : undefined, steps);
+  return new StoreCall(request, (done) => setReply(options, new KeySnapshot(done)));
 }
 
-function setReply({ when, tellsOld }: SetOptions, before: SeenKey): Reply {
-  if (tellsOld) return before.text ?? null;
+function setReply({ when, returnsOld }: SetOptions, before: KeySnapshot): RespReply {
+  if (returnsOld) return before.text ?? null;
   return isAllowed(when, before) ? OK : null;
 }
 
-function isAllowed(when: SetOptions["when"], { shape }: SeenKey): boolean {
+function isAllowed(when: SetOptions["when"], { shape }: KeySnapshot): boolean {
   return when === "always" || (shape === undefined) === (when === "if-absent");
 }
 
-function setFor(option: "EX" | "PX"): Command["run"] {
+function setWithTtl(option: "EX" | "PX"): RedisCommand["run"] {
   const name = option === "EX" ? "setex" : "psetex";
-  return ({ bucket }, words) => {
-    return putting(keyIn(bucket, words[1]!), words[3]!, futureEnd(option, words[2], name));
+  return ({ bucket }, args) => {
+    return putCall(toFullKey(bucket, args[1]!), args[3]!, parseFutureExpiry(option, args[2], name));
   };
 }
 
-function setNew({ bucket }: Session, words: Words): Ask {
-  const steps: Step[] = [{ kind: "only", when: "if-absent" }, ...textSteps(words[2]!)];
-  return new Ask(changing(keyIn(bucket, words[1]!), undefined, steps), (done) => {
-    return new SeenKey(done).shape === undefined ? 1 : 0;
+function setNew({ bucket }: RedisSession, args: CommandArgs): StoreCall {
+  const steps: MutationStep[] = [{ kind: "require", when: "if-absent" }, ...textSteps(args[2]!)];
+  return new StoreCall(mutationRequest(toFullKey(bucket, args[1]!), undefined, steps), (done) => {
+    return new KeySnapshot(done).shape === undefined ? 1 : 0;
   });
 }
 
-function getSet({ bucket }: Session, words: Words): Ask {
-  return replacing(keyIn(bucket, words[1]!), textSteps(words[2]!));
+function getSet({ bucket }: RedisSession, args: CommandArgs): StoreCall {
+  return mutateReturningOld(toFullKey(bucket, args[1]!), textSteps(args[2]!));
 }
 
-function getDelete({ bucket }: Session, words: Words): Ask {
-  return replacing(keyIn(bucket, words[1]!), [{ kind: "clear" }]);
+function getDelete({ bucket }: RedisSession, args: CommandArgs): StoreCall {
+  return mutateReturningOld(toFullKey(bucket, args[1]!), [{ kind: "clear" }]);
 }
 
-function getAndExpire(session: Session, words: Words): Ask {
-  const key = keyIn(session.bucket, words[1]!);
-  if (words.length === 2) return new Ask(getting(session, words[1]!), shown);
-  const option = optionOf(words[2]);
-  if (option === "PERSIST" && words.length === 3) {
-    return replacing(key, [{ kind: "live", untilMs: 0 }]);
+function getAndExpire(session: RedisSession, args: CommandArgs): StoreCall {
+  const key = toFullKey(session.bucket, args[1]!);
+  if (args.length === 2) return new StoreCall(getRequest(session, args[1]!), valueReply);
+  const option = parseOption(args[2]);
+  if (option === "PERSIST" && args.length === 3) {
+    return mutateReturningOld(key, [{ kind: "expire-at", untilMs: 0 }]);
   }
-  if (!isLifeOption(option) || words.length !== 4) throw new Refusal(SYNTAX_ERROR);
-  const endMs = futureEnd(option, words[3], "getex");
-  return replacing(key, [lifeStep(endMs)]);
+  if (!isExpiryOption(option) || args.length !== 4) throw new RedisError(SYNTAX_ERROR);
+  const expiresAtMs = parseFutureExpiry(option, args[3], "getex");
+  return mutateReturningOld(key, [expiryStep(expiresAtMs)]);
 }
 
 /** Answers the text that there was. */
-function replacing(key: Key, steps: readonly Step[]): Ask {
-  return new Ask(changing(key, "text", steps), (done) => {
-    return new SeenKey(done).text ?? null;
+function mutateReturningOld(key: Key, steps: readonly MutationStep[]): StoreCall {
+  return new StoreCall(mutationRequest(key, "text", steps), (done) => {
+    return new KeySnapshot(done).text ?? null;
   });
 }
 
-function getMany(session: Session, words: Words): Promise<Reply> {
+function getMany(session: RedisSession, args: CommandArgs): Promise<RespReply> {
   const size = new ReplySize();
-  return throughLanes(words.slice(1), async (key) => {
-    return size.add(shown(await session.keyspace.ask(getting(session, key))));
+  return mapConcurrent(args.slice(1), async (key) => {
+    return size.add(valueReply(await session.keyspace.send(getRequest(session, key))));
   });
 }
 
@@ -211,30 +222,30 @@ interface Pair {
   readonly value: Uint8Array;
 }
 
-function pairsIn({ bucket }: Session, words: Words, name: string): readonly Pair[] {
-  if (words.length % 2 === 0) {
-    throw new Refusal(`ERR wrong number of arguments for '${name}' command`);
+function parsePairs({ bucket }: RedisSession, args: CommandArgs, name: string): readonly Pair[] {
+  if (args.length % 2 === 0) {
+    throw new RedisError(`ERR wrong number of arguments for '${name}' command`);
   }
-  return Array.from({ length: (words.length - 1) / 2 }, (_, index) => {
-    return { key: keyIn(bucket, words[2 * index + 1]!), value: words[2 * index + 2]! };
+  return Array.from({ length: (args.length - 1) / 2 }, (_, index) => {
+    return { key: toFullKey(bucket, args[2 * index + 1]!), value: args[2 * index + 2]! };
   });
 }
 
-async function setMany(session: Session, words: Words): Promise<Reply> {
-  await store(session.keyspace, pairsIn(session, words, "mset"));
+async function setMany(session: RedisSession, args: CommandArgs): Promise<RespReply> {
+  await store(session.keyspace, parsePairs(session, args, "mset"));
   return OK;
 }
 
-async function setManyNew(session: Session, words: Words): Promise<Reply> {
-  const pairs = pairsIn(session, words, "msetnx");
+async function setManyNew(session: RedisSession, args: CommandArgs): Promise<RespReply> {
+  const pairs = parsePairs(session, args, "msetnx");
   const keys = pairs.map(({ key }) => key);
-  return session.keyspace.inTurn(keys, async (held) => {
-    const seen = await throughLanes(
+  return session.keyspace.withLocks(keys, async (locked) => {
+    const snapshot = await mapConcurrent(
       keys,
-      async (key) => new SeenKey(await held.ask(looking(key))).shape,
+      async (key) => new KeySnapshot(await locked.send(queryRequest(key))).shape,
     );
-    if (seen.some((shape) => shape !== undefined)) return 0;
-    await store(held, pairs);
+    if (snapshot.some((shape) => shape !== undefined)) return 0;
+    await store(locked, pairs);
     return 1;
   });
 }
@@ -242,37 +253,37 @@ async function setManyNew(session: Session, words: Words): Promise<Reply> {
 /** Of a key that is named twice the last value stays. */
 async function store(keyspace: Keyspace, pairs: readonly Pair[]): Promise<void> {
   const last = new Map(pairs.map((pair) => [pair.key, pair]));
-  await throughLanes([...last.values()], async ({ key, value }) => {
-    await keyspace.ask(putting(key, value).request);
+  await mapConcurrent([...last.values()], async ({ key, value }) => {
+    await keyspace.send(putCall(key, value).request);
   });
 }
 
 /** Places may count from the end. */
-function getRange(session: Session, words: Words): Ask {
-  const start = integerOf(words[2]);
-  const end = integerOf(words[3]);
-  return new Ask(getting(session, words[1]!), (done) => {
-    const value = valueIn(done) ?? EMPTY;
-    const place = (at: number): number => Math.max(0, at < 0 ? value.length + at : at);
+function getRange(session: RedisSession, args: CommandArgs): StoreCall {
+  const start = parseInteger(args[2]);
+  const end = parseInteger(args[3]);
+  return new StoreCall(getRequest(session, args[1]!), (done) => {
+    const value = newestValue(done) ?? EMPTY;
+    const toIndex = (at: number): number => Math.max(0, at < 0 ? value.length + at : at);
     const isInverted = start < 0 && end < 0 && start > end;
-    return isInverted ? EMPTY : value.subarray(place(start), place(end) + 1);
+    return isInverted ? EMPTY : value.subarray(toIndex(start), toIndex(end) + 1);
   });
 }
 
-function append(session: Session, words: Words): Promise<Reply> {
-  return rewrite(session, words[1]!, (before = EMPTY) => {
-    const value = Buffer.concat([before, words[2]!]);
+function append(session: RedisSession, args: CommandArgs): Promise<RespReply> {
+  return rewrite(session, args[1]!, (before = EMPTY) => {
+    const value = Buffer.concat([before, args[2]!]);
     return { value, reply: value.length };
   });
 }
 
-function setRange(session: Session, words: Words): Promise<Reply> {
-  const start = integerOf(words[2]);
-  if (start < 0) throw new Refusal("ERR offset is out of range");
-  const added = words[3]!;
-  return rewrite(session, words[1]!, (before = EMPTY) => {
+function setRange(session: RedisSession, args: CommandArgs): Promise<RespReply> {
+  const start = parseInteger(args[2]);
+  if (start < 0) throw new RedisError("ERR offset is out of range");
+  const added = args[3]!;
+  return rewrite(session, args[1]!, (before = EMPTY) => {
     if (added.length === 0) return { reply: before.length };
-    const value = grown(session, before, start + added.length);
+    const value = growValue(session, before, start + added.length);
     value.set(added, start);
     return { value, reply: value.length };
   });

@@ -1,22 +1,23 @@
 /**
  * `MULTI`, `EXEC` and `DISCARD`, and `WATCH`, which makes them depend on keys being as they were.
  */
-import { keyIn } from "../../../client/request/user-key.ts";
+import { toFullKey } from "../../../client/request/user-key.ts";
 import { hash } from "node:crypto";
-import { throughLanes } from "../../../client/request/lanes.ts";
+import { mapConcurrent } from "../../../client/request/map-concurrent.ts";
 import { bytesEqual, EMPTY_BYTES } from "../../../core/base/bytes.ts";
 import type { Key } from "../../../core/model/ring/key.ts";
-import { ALL_KEYS, type Command, NO_KEYS } from "../session/command.ts";
-import type { Words } from "../resp/command-reader.ts";
-import { Refusal } from "../resp/refusal.ts";
-import { NoList, OK, type Reply } from "../resp/reply.ts";
-import { looking } from "../session/seen-key.ts";
-import type { Session } from "../session/session.ts";
+import { ALL_KEYS, NO_KEYS } from "../session/command-spec.ts";
+import type { RedisCommand } from "./command.ts";
+import type { CommandArgs } from "../resp/command-reader.ts";
+import { RedisError } from "../resp/redis-error.ts";
+import { NullArray, OK, type RespReply } from "../resp/reply.ts";
+import { queryRequest } from "../session/key-snapshot.ts";
+import type { RedisSession } from "../session/session.ts";
 import { Transaction } from "../session/transaction.ts";
 
 const WATCHED_MAX = 4_096;
 
-export const TRANSACTION_COMMANDS: readonly Command[] = [
+export const TRANSACTION_COMMANDS: readonly RedisCommand[] = [
   {
     name: "multi",
     arity: 1,
@@ -24,7 +25,9 @@ export const TRANSACTION_COMMANDS: readonly Command[] = [
     keys: NO_KEYS,
     summary: "Keeps the commands that follow for EXEC.",
     run: (session) => {
-      if (session.transaction !== undefined) throw new Refusal("ERR MULTI calls can not be nested");
+      if (session.transaction !== undefined) {
+        throw new RedisError("ERR MULTI calls can not be nested");
+      }
       session.transaction = new Transaction();
       return OK;
     },
@@ -35,9 +38,9 @@ export const TRANSACTION_COMMANDS: readonly Command[] = [
     flags: ["no_multi"],
     keys: NO_KEYS,
     summary: "Runs the commands since MULTI.",
-    concurrently:
+    concurrencyNote:
       "Others are not kept out, and what was done stays done when a later command fails.",
-    isAlone: true,
+    isExclusive: true,
     run: execute,
   },
   {
@@ -47,7 +50,7 @@ export const TRANSACTION_COMMANDS: readonly Command[] = [
     keys: NO_KEYS,
     summary: "Forgets the commands since MULTI.",
     run: (session) => {
-      if (session.transaction === undefined) throw new Refusal("ERR DISCARD without MULTI");
+      if (session.transaction === undefined) throw new RedisError("ERR DISCARD without MULTI");
       session.transaction = undefined;
       session.watched.clear();
       return OK;
@@ -59,8 +62,8 @@ export const TRANSACTION_COMMANDS: readonly Command[] = [
     flags: ["fast", "no_multi"],
     keys: ALL_KEYS,
     summary: "EXEC does nothing when one of the keys has changed until then.",
-    concurrently: "Through one node only one of two goes on. Through two nodes both may.",
-    isAlone: true,
+    concurrencyNote: "Through one node only one of two goes on. Through two nodes both may.",
+    isExclusive: true,
     run: watch,
   },
   {
@@ -76,24 +79,24 @@ export const TRANSACTION_COMMANDS: readonly Command[] = [
   },
 ];
 
-async function execute(session: Session): Promise<Reply> {
+async function execute(session: RedisSession): Promise<RespReply> {
   const { transaction } = session;
-  if (transaction === undefined) throw new Refusal("ERR EXEC without MULTI");
+  if (transaction === undefined) throw new RedisError("ERR EXEC without MULTI");
   session.transaction = undefined;
   const watched = new Map(session.watched);
   session.watched.clear();
-  if (transaction.isBroken) {
-    throw new Refusal("EXECABORT Transaction discarded because of previous errors.");
+  if (transaction.isAborted) {
+    throw new RedisError("EXECABORT Transaction discarded because of previous errors.");
   }
   if (watched.size === 0) return transaction.run(session);
   const { keyspace } = session;
   // All at once: two that wait for each other's keys would wait for long.
   const keys = [...watched.keys(), ...transaction.keys(session.bucket)];
-  return keyspace.inTurn(keys, async (held) => {
-    const now = await seenOf(session, [...watched.keys()]);
+  return keyspace.withLocks(keys, async (locked) => {
+    const now = await recordHashes(session, [...watched.keys()]);
     const isSame = [...watched.values()].every((bytes, index) => bytesEqual(bytes, now[index]!));
-    if (!isSame) return new NoList();
-    session.keyspace = held;
+    if (!isSame) return new NullArray();
+    session.keyspace = locked;
     try {
       return await transaction.run(session);
     } finally {
@@ -102,23 +105,28 @@ async function execute(session: Session): Promise<Reply> {
   });
 }
 
-async function watch(session: Session, words: Words): Promise<Reply> {
-  if (session.transaction !== undefined) throw new Refusal("ERR WATCH inside MULTI is not allowed");
-  const keys = [...new Set(words.slice(1).map((word) => keyIn(session.bucket, word)))];
-  if (session.watched.size + keys.length > WATCHED_MAX) {
-    throw new Refusal(`ERR a connection watches at most ${WATCHED_MAX} keys`);
+async function watch(session: RedisSession, args: CommandArgs): Promise<RespReply> {
+  if (session.transaction !== undefined) {
+    throw new RedisError("ERR WATCH inside MULTI is not allowed");
   }
-  const seen = await seenOf(session, keys);
+  const keys = [...new Set(args.slice(1).map((arg) => toFullKey(session.bucket, arg)))];
+  if (session.watched.size + keys.length > WATCHED_MAX) {
+    throw new RedisError(`ERR a connection watches at most ${WATCHED_MAX} keys`);
+  }
+  const snapshot = await recordHashes(session, keys);
   for (const [index, key] of keys.entries()) {
-    if (!session.watched.has(key)) session.watched.set(key, seen[index]!);
+    if (!session.watched.has(key)) session.watched.set(key, snapshot[index]!);
   }
   return OK;
 }
 
 /** Hashes of records: one record has one form, and every write makes another one. */
-function seenOf({ keyspace }: Session, keys: readonly Key[]): Promise<readonly Uint8Array[]> {
-  return throughLanes(keys, async (key) => {
-    const done = await keyspace.ask(looking(key));
-    return hash("sha256", done.kind === "shown" ? done.parts : EMPTY_BYTES, "buffer");
+function recordHashes(
+  { keyspace }: RedisSession,
+  keys: readonly Key[],
+): Promise<readonly Uint8Array[]> {
+  return mapConcurrent(keys, async (key) => {
+    const done = await keyspace.send(queryRequest(key));
+    return hash("sha256", done.kind === "parts" ? done.parts : EMPTY_BYTES, "buffer");
   });
 }

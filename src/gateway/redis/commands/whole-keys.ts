@@ -1,29 +1,34 @@
 /** Commands on all that a key holds: to copy it, to give it another name, to say how it is kept. */
 import { isDeepStrictEqual } from "node:util";
-import { BEFORE_ANY_END } from "../../../client/api/collections/parts.ts";
-import { keyIn } from "../../../client/request/user-key.ts";
+import { NO_EXPIRY_CHECK } from "../../../client/api/collections/collection-handle.ts";
+import { toFullKey } from "../../../client/request/user-key.ts";
 import { bytesEqual } from "../../../core/base/bytes.ts";
 import { recordBytes } from "../../../core/model/causality/record-codec.ts";
-import type { Condition, Step } from "../../../core/model/crdt/change.ts";
-import type { Shape } from "../../../core/model/crdt/shape.ts";
-import { markOf } from "../../../core/model/crdt/look.ts";
-import { partsShown } from "../../../core/model/crdt/view.ts";
+import type { DataType } from "../../../core/model/crdt/data-type.ts";
+import type { MutationCondition, MutationStep } from "../../../core/model/crdt/mutation.ts";
+import { versionTagOf, visibleParts } from "../../../core/model/crdt/query.ts";
 import type { Key } from "../../../core/model/ring/key.ts";
-import { Ask, type Command, reads, type Run, TWO_KEYS, writes } from "../session/command.ts";
-import type { Words } from "../resp/command-reader.ts";
-import { AT_HOME, decide, inTurnOfBoth, MOVED } from "./support/decision.ts";
+import type { CommandArgs } from "../resp/command-reader.ts";
+import { RedisError } from "../resp/redis-error.ts";
+import { OK, type RespReply } from "../resp/reply.ts";
+import { parseChoice, parseCount } from "../resp/arguments.ts";
+import { StoreCall, TWO_KEYS } from "../session/command-spec.ts";
 import { bucketOf, DATABASES, type Keyspace } from "../session/keyspace.ts";
-import { Refusal } from "../resp/refusal.ts";
+import { mutationRequest, queryRequest, KeySnapshot } from "../session/key-snapshot.ts";
+import type { RedisSession } from "../session/session.ts";
+import { type RedisCommand, readCommand, type CommandRunner, writeCommand } from "./command.ts";
+import {
+  COORDINATOR_NOTE,
+  readModifyWrite,
+  withBothKeysLocked,
+  MOVE_OVERRIDES,
+} from "./support/read-modify-write.ts";
 import { replacingSteps } from "./support/replacement.ts";
-import { OK, type Reply } from "../resp/reply.ts";
-import { changing, looking, SeenKey } from "../session/seen-key.ts";
-import type { Session } from "../session/session.ts";
-import { choiceOf, countOf } from "../resp/word.ts";
 
-const STAYS = "OVERLOADED others write these keys meanwhile: it was copied, and stays";
+const RENAME_CONTENDED = "OVERLOADED others write these keys meanwhile: it was copied, and stays";
 const RENAMES_MAX = 100;
 /** What Redis calls the general form of each. */
-const ENCODINGS: Readonly<Record<Shape, string>> = {
+const ENCODINGS: Readonly<Record<DataType, string>> = {
   text: "raw",
   hash: "hashtable",
   set: "hashtable",
@@ -31,89 +36,116 @@ const ENCODINGS: Readonly<Record<Shape, string>> = {
   list: "quicklist",
 };
 
-export const WHOLE_KEY_COMMANDS: readonly Command[] = [
-  writes("rename", 3, "Gives a key another name, wherever that is.", rename("always"), MOVED),
-  writes("renamenx", 3, "The same, if there is no such key.", rename("if-absent"), MOVED),
-  writes("copy", -3, "Copies a key; with DB, REPLACE.", copy, {
+export const WHOLE_KEY_COMMANDS: readonly RedisCommand[] = [
+  writeCommand(
+    "rename",
+    3,
+    "Gives a key another name, wherever that is.",
+    rename("always"),
+    MOVE_OVERRIDES,
+  ),
+  writeCommand(
+    "renamenx",
+    3,
+    "The same, if there is no such key.",
+    rename("if-absent"),
+    MOVE_OVERRIDES,
+  ),
+  writeCommand("copy", -3, "Copies a key; with DB, REPLACE.", copy, {
     keys: TWO_KEYS,
-    concurrently: AT_HOME,
+    concurrencyNote: COORDINATOR_NOTE,
   }),
-  about("memory|usage", -3, "Bytes of the key's record, at each owner.", ({ record }) =>
+  keyInfoCommand("memory|usage", -3, "Bytes of the key's record, at each owner.", ({ record }) =>
     recordBytes(record),
   ),
-  about("object|encoding", 3, "One word for each type.", ({ shape }) => ENCODINGS[shape!]),
-  about("object|refcount", 3, "1: nothing is shared.", () => 1),
+  keyInfoCommand("object|encoding", 3, "One word for each type.", ({ shape }) => ENCODINGS[shape!]),
+  keyInfoCommand("object|refcount", 3, "1: nothing is shared.", () => 1),
 ];
 
-function about(
+function keyInfoCommand(
   name: string,
   arity: number,
   summary: string,
-  tell: (seen: SeenKey) => Reply,
-): Command {
-  const run: Run = ({ bucket }, words) =>
-    new Ask(looking(keyIn(bucket, words[2]!)), (done) => {
-      const seen = new SeenKey(done);
-      return seen.shape === undefined ? null : tell(seen);
+  format: (snapshot: KeySnapshot) => RespReply,
+): RedisCommand {
+  const run: CommandRunner = ({ bucket }, args) =>
+    new StoreCall(queryRequest(toFullKey(bucket, args[2]!)), (done) => {
+      const snapshot = new KeySnapshot(done);
+      return snapshot.shape === undefined ? null : format(snapshot);
     });
-  return reads(name, arity, summary, run, { keys: { first: 2, last: 2, step: 1 } });
+  return readCommand(name, arity, summary, run, { keys: { first: 2, last: 2, step: 1 } });
 }
 
 /**
  * It is copied over what was there before it was read, and goes only when it is as it was copied:
  * what others write to either key meanwhile is not lost.
  */
-function rename(when: Condition): Run {
+function rename(when: MutationCondition): CommandRunner {
   const [done, undone] = when === "always" ? [OK, OK] : [1, 0];
-  return (session, words) =>
-    inTurnOfBoth(session, words, async (held, from, to) => {
-      let own: SeenKey | undefined = undefined;
+  return (session, args) =>
+    withBothKeysLocked(session, args, async (locked, from, to) => {
+      let own: KeySnapshot | undefined = undefined;
       for (let round = 0; round < RENAMES_MAX; round++) {
-        const seen: SeenKey | undefined = await decide(held, to, undefined, async (there) => {
-          const source = new SeenKey(await held.ask(looking(from)));
-          if (source.shape === undefined) throw new Refusal("ERR no such key");
-          if (own !== undefined && !isCopy(there, own)) throw new Refusal(STAYS);
-          const isFree = when === "always" || there.shape === undefined || own !== undefined;
-          if (from === to || !isFree) return { steps: [], reply: undefined };
-          return { steps: copyingSteps(source), reply: source };
-        });
-        if (seen === undefined) return undone;
-        if (await cleared(held, from, seen)) return done;
-        own = seen;
+        const snapshot: KeySnapshot | undefined = await readModifyWrite(
+          locked,
+          to,
+          undefined,
+          async (existing) => {
+            const source = new KeySnapshot(await locked.send(queryRequest(from)));
+            if (source.shape === undefined) throw new RedisError("ERR no such key");
+            if (own !== undefined && !isCopy(existing, own)) throw new RedisError(RENAME_CONTENDED);
+            const isFree = when === "always" || existing.shape === undefined || own !== undefined;
+            if (from === to || !isFree) return { steps: [], reply: undefined };
+            return { steps: copyingSteps(source), reply: source };
+          },
+        );
+        if (snapshot === undefined) return undone;
+        if (await clearIfUnchanged(locked, from, snapshot)) return done;
+        own = snapshot;
       }
-      throw new Refusal(STAYS);
+      throw new RedisError(RENAME_CONTENDED);
     });
 }
 
-function isCopy(there: SeenKey, of: SeenKey): boolean {
-  return isDeepStrictEqual(there.parts(of.shape!), of.parts(of.shape!));
+function isCopy(existing: KeySnapshot, of: KeySnapshot): boolean {
+  return isDeepStrictEqual(existing.parts(of.shape!), of.parts(of.shape!));
 }
 
 /** False when it is not as it was seen any more. */
-async function cleared(keyspace: Keyspace, key: Key, { record }: SeenKey): Promise<boolean> {
-  const seen = markOf(record);
-  const request = changing(key, undefined, [{ kind: "still", seen }, { kind: "clear" }]);
-  return bytesEqual(markOf(new SeenKey(await keyspace.ask(request)).record), seen);
+async function clearIfUnchanged(
+  keyspace: Keyspace,
+  key: Key,
+  { record }: KeySnapshot,
+): Promise<boolean> {
+  const snapshot = versionTagOf(record);
+  const request = mutationRequest(key, undefined, [
+    { kind: "require-unchanged", versionTag: snapshot },
+    { kind: "clear" },
+  ]);
+  return bytesEqual(versionTagOf(new KeySnapshot(await keyspace.send(request)).record), snapshot);
 }
 
 /** With the elements of a list that are claimed: their mover may have died. */
-function copyingSteps({ record, shape, endMs }: SeenKey): readonly Step[] {
-  return replacingSteps(shape!, partsShown(record, shape!, BEFORE_ANY_END), endMs);
+function copyingSteps({ record, shape, expiresAtMs }: KeySnapshot): readonly MutationStep[] {
+  return replacingSteps(shape!, visibleParts(record, shape!, NO_EXPIRY_CHECK), expiresAtMs);
 }
 
-async function copy({ bucket, keyspace }: Session, words: Words): Promise<Reply> {
-  let when: Condition = "if-absent";
+async function copy({ bucket, keyspace }: RedisSession, args: CommandArgs): Promise<RespReply> {
+  let when: MutationCondition = "if-absent";
   let into = bucket;
-  for (let at = 3; at < words.length; at++) {
-    if (choiceOf(words[at], ["DB", "REPLACE"]) === "REPLACE") when = "always";
-    else if (countOf(words[++at]) < DATABASES) into = bucketOf(countOf(words[at]));
-    else throw new Refusal("ERR DB index is out of range");
+  for (let at = 3; at < args.length; at++) {
+    if (parseChoice(args[at], ["DB", "REPLACE"]) === "REPLACE") when = "always";
+    else if (parseCount(args[++at]) < DATABASES) into = bucketOf(parseCount(args[at]));
+    else throw new RedisError("ERR DB index is out of range");
   }
-  const [from, to] = [keyIn(bucket, words[1]!), keyIn(into, words[2]!)];
-  if (from === to) throw new Refusal("ERR source and destination objects are the same");
-  const seen = new SeenKey(await keyspace.ask(looking(from)));
-  if (seen.shape === undefined) return 0;
-  const request = changing(to, undefined, [{ kind: "only", when }, ...copyingSteps(seen)]);
-  const before = new SeenKey(await keyspace.ask(request));
+  const [from, to] = [toFullKey(bucket, args[1]!), toFullKey(into, args[2]!)];
+  if (from === to) throw new RedisError("ERR source and destination objects are the same");
+  const snapshot = new KeySnapshot(await keyspace.send(queryRequest(from)));
+  if (snapshot.shape === undefined) return 0;
+  const request = mutationRequest(to, undefined, [
+    { kind: "require", when },
+    ...copyingSteps(snapshot),
+  ]);
+  const before = new KeySnapshot(await keyspace.send(request));
   return when === "always" || before.shape === undefined ? 1 : 0;
 }

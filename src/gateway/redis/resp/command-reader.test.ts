@@ -4,7 +4,7 @@ import fc from "fast-check";
 import { binaryToBytes, bytesToBinary } from "../../../core/base/utf8.ts";
 import { type CommandLimits, CommandReader } from "./command-reader.ts";
 
-const LIMITS: CommandLimits = { wordsMax: 1_000, wordBytesMax: 2_000, commandBytesMax: 70_000 };
+const LIMITS: CommandLimits = { argsMax: 1_000, argBytesMax: 2_000, commandBytesMax: 70_000 };
 
 /** Everything that comes of these chunks: commands as lists of binary strings, then the problem. */
 function read(chunks: readonly Uint8Array[], limits = LIMITS): unknown[] {
@@ -12,8 +12,8 @@ function read(chunks: readonly Uint8Array[], limits = LIMITS): unknown[] {
   const found: unknown[] = [];
   for (const chunk of chunks) {
     reader.push(chunk);
-    for (let words = reader.next(); words !== undefined; words = reader.next()) {
-      found.push(words.map((word) => bytesToBinary(word)));
+    for (let args = reader.next(); args !== undefined; args = reader.next()) {
+      found.push(args.map((arg) => bytesToBinary(arg)));
     }
   }
   if (reader.problem !== undefined) found.push(reader.problem);
@@ -24,9 +24,9 @@ function readText(text: string): unknown[] {
   return read([binaryToBytes(text)]);
 }
 
-function encode(words: readonly Uint8Array[]): string {
-  const bulks = words.map((word) => `$${word.length}\r\n${bytesToBinary(word)}\r\n`);
-  return `*${words.length}\r\n${bulks.join("")}`;
+function encode(args: readonly Uint8Array[]): string {
+  const bulks = args.map((arg) => `$${arg.length}\r\n${bytesToBinary(arg)}\r\n`);
+  return `*${args.length}\r\n${bulks.join("")}`;
 }
 
 function cut(bytes: Uint8Array, cuts: readonly number[]): Uint8Array[] {
@@ -77,9 +77,9 @@ test("what cannot be ends the reading, in the words of Redis", () => {
 });
 
 test("however the bytes are cut, the commands are the same", () => {
-  const word = fc.uint8Array({ maxLength: 40 });
+  const arg = fc.uint8Array({ maxLength: 40 });
   const command = fc.oneof(
-    fc.array(word, { minLength: 1, maxLength: 5 }).map(encode),
+    fc.array(arg, { minLength: 1, maxLength: 5 }).map(encode),
     fc.constantFrom("PING\r\n", "\r\n", 'SET k "a b"\n', "*0\r\n", "*x\r\n", "*1\r\n$1\r\nabc"),
   );
   fc.assert(
@@ -106,8 +106,8 @@ test("noise neither throws nor hangs, and a huge length costs nothing", () => {
       fc.array(fc.nat(), { maxLength: 6 }),
       (all, cuts) => {
         read(cut(binaryToBytes(all.join("")), cuts), {
-          wordsMax: 1_000_000,
-          wordBytesMax: 2 ** 40,
+          argsMax: 1_000_000,
+          argBytesMax: 2 ** 40,
           commandBytesMax: 2 ** 41,
         });
       },
@@ -120,7 +120,7 @@ test("what waits is counted, and read in its order", () => {
   const reader = new CommandReader(LIMITS);
   for (const text of ["PING 1\r\nPI", "NG 2\r\n", "PING 3\r\n"]) reader.push(binaryToBytes(text));
   assert.equal(reader.waitingBytes, 24);
-  assert.equal(reader.heldBytes, 24);
+  assert.equal(reader.bufferedBytes, 24);
   const seen = Array.from({ length: 3 }, () => bytesToBinary(reader.next()![1]!));
   assert.deepEqual([seen, reader.next(), reader.waitingBytes], [["1", "2", "3"], undefined, 0]);
 });
@@ -129,14 +129,14 @@ test("what is kept of an unfinished command is counted as it arrives, not as it 
   const reader = new CommandReader(LIMITS);
   reader.push(binaryToBytes("*3\r\n$1\r\na\r\n$2000\r\nabc"));
   assert.equal(reader.next(), undefined);
-  assert.ok(reader.heldBytes > 0 && reader.heldBytes < 2_000, `${reader.heldBytes}`);
+  assert.ok(reader.bufferedBytes > 0 && reader.bufferedBytes < 2_000, `${reader.bufferedBytes}`);
   reader.push(binaryToBytes(`${"x".repeat(1_997)}\r\n$0\r\n\r\n`));
   assert.equal(reader.next()?.length, 3);
-  assert.equal(reader.heldBytes, 0);
+  assert.equal(reader.bufferedBytes, 0);
 });
 
 test("a chunk does not overtake those that wait, when one has just been read to its end", () => {
-  const reader = new CommandReader({ wordsMax: 1, wordBytesMax: 1, commandBytesMax: 100 });
+  const reader = new CommandReader({ argsMax: 1, argBytesMax: 1, commandBytesMax: 100 });
   const send = (line: string): void => reader.push(Buffer.from(`${line}\r\n`));
   const name = (): string => String.fromCharCode(...reader.next()![0]!);
   send("a");

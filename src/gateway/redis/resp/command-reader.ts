@@ -11,21 +11,20 @@
  */
 import { EMPTY_BYTES } from "../../../core/base/bytes.ts";
 import { bytesToBinary } from "../../../core/base/utf8.ts";
-import { inlineWords } from "./inline-words.ts";
 
-export type Words = readonly Uint8Array[];
+export type CommandArgs = readonly Uint8Array[];
 
 export interface CommandLimits {
-  readonly wordsMax: number;
-  readonly wordBytesMax: number;
+  readonly argsMax: number;
+  readonly argBytesMax: number;
   /** All words of one command together. */
   readonly commandBytesMax: number;
 }
 
 const LINE_BYTES_MAX = 64 * 1024;
-const PIECES_BYTES_MIN = 1024;
+const PARTIAL_BYTES_MIN = 1024;
 /** What a word costs beside its bytes: a million empty ones are not nothing. */
-const WORD_OVERHEAD_BYTES = 64;
+const ARG_OVERHEAD_BYTES = 64;
 const DIGITS_MAX = 9;
 const NOT_READY = -1;
 
@@ -47,14 +46,14 @@ export class CommandReader {
   #bytes: Uint8Array = EMPTY_BYTES;
   #at = 0;
   /** Chunks that came while the one before was not read to its end. */
-  readonly #later: Uint8Array[] = [];
-  #laterBytes = 0;
+  readonly #queuedChunks: Uint8Array[] = [];
+  #queuedBytes = 0;
   /** The line or word that is not whole yet. */
-  #pieces: Uint8Array = EMPTY_BYTES;
-  #piecesLength = 0;
-  #words: Uint8Array[] = [];
-  #wordsLeft = 0;
-  #wordBytes = NOT_READY;
+  #partial: Uint8Array = EMPTY_BYTES;
+  #partialLength = 0;
+  #args: Uint8Array[] = [];
+  #argsLeft = 0;
+  #argBytes = NOT_READY;
   /** Of the words of this command: as announced, and those that are here. */
   #commandBytes = 0;
   #arrivedBytes = 0;
@@ -68,8 +67,8 @@ export class CommandReader {
     // A plain view of what may be a Buffer: one kind of array for all who read it.
     const bytes = new Uint8Array(chunk.buffer, chunk.byteOffset, chunk.length);
     if (this.waitingBytes > 0) {
-      this.#later.push(bytes);
-      this.#laterBytes += bytes.length;
+      this.#queuedChunks.push(bytes);
+      this.#queuedBytes += bytes.length;
     } else {
       this.#bytes = bytes;
       this.#at = 0;
@@ -78,34 +77,34 @@ export class CommandReader {
 
   /** Received, and not looked at yet. */
   get waitingBytes(): number {
-    return this.#bytes.length - this.#at + this.#laterBytes;
+    return this.#bytes.length - this.#at + this.#queuedBytes;
   }
 
   /** Received, and kept for a command that is not whole or was not looked at. */
-  get heldBytes(): number {
-    return this.waitingBytes + this.#pieces.length + this.#arrivedBytes;
+  get bufferedBytes(): number {
+    return this.waitingBytes + this.#partial.length + this.#arrivedBytes;
   }
 
   /** The next whole command; nothing when more must come first, or when there is a problem. */
-  next(): Words | undefined {
+  next(): CommandArgs | undefined {
     while (this.problem === undefined && this.#hasBytes()) {
-      const words = this.#wordsLeft > 0 ? this.#readWord() : this.#readStart();
-      if (words !== undefined) return words;
+      const args = this.#argsLeft > 0 ? this.#readArg() : this.#readStart();
+      if (args !== undefined) return args;
     }
     return undefined;
   }
 
   #hasBytes(): boolean {
     if (this.#at < this.#bytes.length) return true;
-    const bytes = this.#later.shift() ?? EMPTY_BYTES;
-    this.#laterBytes -= bytes.length;
+    const bytes = this.#queuedChunks.shift() ?? EMPTY_BYTES;
+    this.#queuedBytes -= bytes.length;
     this.#bytes = bytes;
     this.#at = 0;
     return bytes.length > 0;
   }
 
   /** A line of words, or the count of those that follow. */
-  #readStart(): Words | undefined {
+  #readStart(): CommandArgs | undefined {
     let count = this.#shortNumber(ASTERISK);
     if (count === NOT_READY) {
       const line = this.#readLine();
@@ -114,35 +113,35 @@ export class CommandReader {
       count = numberIn(line);
     }
     // Redis takes no words, and also fewer, for no command.
-    if (Number.isNaN(count) || count > this.limits.wordsMax) {
+    if (Number.isNaN(count) || count > this.limits.argsMax) {
       return this.#fail("invalid multibulk length");
     }
-    this.#wordsLeft = Math.max(0, count);
+    this.#argsLeft = Math.max(0, count);
     this.#commandBytes = 0;
     return undefined;
   }
 
-  #readInline(line: Uint8Array): Words | undefined {
-    const words = inlineWords(line);
-    if (words === undefined) return this.#fail("unbalanced quotes in request");
-    const first = words[0];
+  #readInline(line: Uint8Array): CommandArgs | undefined {
+    const args = parseInlineArgs(line);
+    if (args === undefined) return this.#fail("unbalanced quotes in request");
+    const first = args[0];
     if (first === undefined) return undefined;
-    return HTTP.test(bytesToBinary(first)) ? this.#fail("this is no HTTP server") : words;
+    return HTTP.test(bytesToBinary(first)) ? this.#fail("this is no HTTP server") : args;
   }
 
-  #readWord(): Words | undefined {
-    if (this.#wordBytes === NOT_READY && !this.#readLength()) return undefined;
-    const length = this.#wordBytes;
-    const word = this.#readBody(length);
-    if (word === undefined) return undefined;
-    this.#wordBytes = NOT_READY;
-    this.#words.push(word);
-    this.#arrivedBytes += length + WORD_OVERHEAD_BYTES;
-    if (--this.#wordsLeft > 0) return undefined;
+  #readArg(): CommandArgs | undefined {
+    if (this.#argBytes === NOT_READY && !this.#readLength()) return undefined;
+    const length = this.#argBytes;
+    const arg = this.#readBody(length);
+    if (arg === undefined) return undefined;
+    this.#argBytes = NOT_READY;
+    this.#args.push(arg);
+    this.#arrivedBytes += length + ARG_OVERHEAD_BYTES;
+    if (--this.#argsLeft > 0) return undefined;
     this.#arrivedBytes = 0;
-    const words = this.#words;
-    this.#words = [];
-    return words;
+    const args = this.#args;
+    this.#args = [];
+    return args;
   }
 
   /** Whether the length of the next word is known now. */
@@ -158,28 +157,28 @@ export class CommandReader {
       }
       length = numberIn(line);
     }
-    this.#commandBytes += length + WORD_OVERHEAD_BYTES;
-    const { wordBytesMax, commandBytesMax } = this.limits;
-    if (!(length >= 0 && length <= wordBytesMax) || this.#commandBytes > commandBytesMax) {
+    this.#commandBytes += length + ARG_OVERHEAD_BYTES;
+    const { argBytesMax, commandBytesMax } = this.limits;
+    if (!(length >= 0 && length <= argBytesMax) || this.#commandBytes > commandBytesMax) {
       this.#fail("invalid bulk length");
       return false;
     }
-    this.#wordBytes = length;
+    this.#argBytes = length;
     return true;
   }
 
   #readBody(length: number): Uint8Array | undefined {
     const end = this.#at + length;
-    if (this.#piecesLength === 0 && end + 2 <= this.#bytes.length) {
-      const word = this.#bytes.subarray(this.#at, end);
+    if (this.#partialLength === 0 && end + 2 <= this.#bytes.length) {
+      const arg = this.#bytes.subarray(this.#at, end);
       this.#at = end + 2;
-      return this.#isEnd(this.#bytes, end) ? word : this.#fail("invalid bulk length");
+      return this.#isEnd(this.#bytes, end) ? arg : this.#fail("invalid bulk length");
     }
-    this.#gather(this.#at + length + 2 - this.#piecesLength, length + 2);
-    if (this.#piecesLength < length + 2) return undefined;
-    const pieces = this.#takePieces();
-    return this.#isEnd(pieces, length)
-      ? pieces.subarray(0, length)
+    this.#appendPartial(this.#at + length + 2 - this.#partialLength, length + 2);
+    if (this.#partialLength < length + 2) return undefined;
+    const partial = this.#takePartial();
+    return this.#isEnd(partial, length)
+      ? partial.subarray(0, length)
       : this.#fail("invalid bulk length");
   }
 
@@ -194,7 +193,7 @@ export class CommandReader {
   #shortNumber(mark: number): number {
     const bytes = this.#bytes;
     let at = this.#at;
-    if (this.#piecesLength > 0 || bytes[at++] !== mark) return NOT_READY;
+    if (this.#partialLength > 0 || bytes[at++] !== mark) return NOT_READY;
     const end = Math.min(at + DIGITS_MAX, bytes.length);
     const start = at;
     let value = 0;
@@ -213,55 +212,55 @@ export class CommandReader {
   #readLine(): Uint8Array | undefined {
     const found = this.#bytes.indexOf(LF, this.#at);
     const end = found < 0 ? this.#bytes.length : found;
-    if (this.#piecesLength + end - this.#at > LINE_BYTES_MAX) {
+    if (this.#partialLength + end - this.#at > LINE_BYTES_MAX) {
       return this.#fail(this.#tooLong());
     }
     let line = this.#bytes.subarray(this.#at, end);
-    if (found < 0 || this.#piecesLength > 0) {
-      this.#gather(end, LINE_BYTES_MAX);
+    if (found < 0 || this.#partialLength > 0) {
+      this.#appendPartial(end, LINE_BYTES_MAX);
       if (found < 0) return undefined;
-      line = this.#takePieces();
+      line = this.#takePartial();
     }
     this.#at = found + 1;
     return line.at(-1) === CR ? line.subarray(0, -1) : line;
   }
 
   #tooLong(): string {
-    if (this.#wordsLeft > 0) return "too big bulk count string";
-    const first = this.#piecesLength > 0 ? this.#pieces[0] : this.#bytes[this.#at];
+    if (this.#argsLeft > 0) return "too big bulk count string";
+    const first = this.#partialLength > 0 ? this.#partial[0] : this.#bytes[this.#at];
     return first === ASTERISK ? "too big mbulk count string" : "too big inline request";
   }
 
   /** Puts what is here up to this place to the pieces, of which there will be at most so many. */
-  #gather(until: number, bytesMax: number): void {
+  #appendPartial(until: number, bytesMax: number): void {
     const end = Math.min(until, this.#bytes.length);
-    const length = this.#piecesLength + end - this.#at;
-    if (length > this.#pieces.length) {
-      const doubled = Math.max(length * 2, PIECES_BYTES_MIN);
-      const grown = new Uint8Array(Math.max(length, Math.min(doubled, bytesMax)));
-      grown.set(this.#pieces.subarray(0, this.#piecesLength));
-      this.#pieces = grown;
+    const length = this.#partialLength + end - this.#at;
+    if (length > this.#partial.length) {
+      const doubled = Math.max(length * 2, PARTIAL_BYTES_MIN);
+      const growValue = new Uint8Array(Math.max(length, Math.min(doubled, bytesMax)));
+      growValue.set(this.#partial.subarray(0, this.#partialLength));
+      this.#partial = growValue;
     }
-    this.#pieces.set(this.#bytes.subarray(this.#at, end), this.#piecesLength);
-    this.#piecesLength = length;
+    this.#partial.set(this.#bytes.subarray(this.#at, end), this.#partialLength);
+    this.#partialLength = length;
     this.#at = end;
   }
 
-  #takePieces(): Uint8Array {
-    const pieces = this.#pieces.subarray(0, this.#piecesLength);
-    this.#pieces = EMPTY_BYTES;
-    this.#piecesLength = 0;
-    return pieces;
+  #takePartial(): Uint8Array {
+    const partial = this.#partial.subarray(0, this.#partialLength);
+    this.#partial = EMPTY_BYTES;
+    this.#partialLength = 0;
+    return partial;
   }
 
   #fail(problem: string): undefined {
     this.problem = problem;
     this.#bytes = EMPTY_BYTES;
     this.#at = 0;
-    this.#later.length = 0;
-    this.#laterBytes = 0;
-    this.#pieces = EMPTY_BYTES;
-    this.#words = [];
+    this.#queuedChunks.length = 0;
+    this.#queuedBytes = 0;
+    this.#partial = EMPTY_BYTES;
+    this.#args = [];
     this.#arrivedBytes = 0;
   }
 }
@@ -274,4 +273,84 @@ function numberIn(line: Uint8Array): number {
 
 function printable(byte: number): string {
   return byte > 32 && byte < 127 ? String.fromCharCode(byte) : " ";
+}
+
+/**
+ * The words of a command that somebody typed, with quotes as in Redis.
+ *
+ *     SET motto "every node\nwill do"     three words, the last with a line feed in it
+ *     SET path 'C:\temp'                  in single quotes only \' means something else
+ */
+
+const SPACE = 32;
+const QUOTE = 34;
+const APOSTROPHE = 39;
+const BACKSLASH = 92;
+const SMALL_X = 120;
+
+const ESCAPES: ReadonlyMap<number, number> = new Map(
+  Object.entries({ n: 10, r: 13, t: 9, b: 8, a: 7 }).map(([letter, byte]) => [
+    letter.charCodeAt(0),
+    byte,
+  ]),
+);
+
+/** Undefined when a quote is not closed, or a word goes on behind one. */
+function parseInlineArgs(line: Uint8Array): Uint8Array[] | undefined {
+  const args: Uint8Array[] = [];
+  let at = 0;
+  for (;;) {
+    while (isSpace(line[at])) at++;
+    if (at >= line.length) return args;
+    const arg: number[] = [];
+    while (at < line.length && !isSpace(line[at])) {
+      const byte = line[at]!;
+      if (byte !== QUOTE && byte !== APOSTROPHE) {
+        arg.push(byte);
+        at++;
+        continue;
+      }
+      at = readQuoted(line, at, arg);
+      if (at < 0 || (at < line.length && !isSpace(line[at]))) return undefined;
+    }
+    args.push(Uint8Array.from(arg));
+  }
+}
+
+/** Answers where the quoted part ends, behind its last quote; -1 when it does not. */
+function readQuoted(line: Uint8Array, start: number, arg: number[]): number {
+  const quote = line[start]!;
+  let at = start + 1;
+  while (at < line.length) {
+    const byte = line[at]!;
+    if (byte === quote) return at + 1;
+    if (byte !== BACKSLASH || at + 1 >= line.length) {
+      arg.push(byte);
+      at++;
+      continue;
+    }
+    const next = line[at + 1]!;
+    const hex = next === SMALL_X ? hexAt(line, at + 2) : undefined;
+    if (quote === APOSTROPHE) {
+      const isEscaped = next === APOSTROPHE;
+      arg.push(isEscaped ? next : byte);
+      at += isEscaped ? 2 : 1;
+    } else if (hex !== undefined) {
+      arg.push(hex);
+      at += 4;
+    } else {
+      arg.push(ESCAPES.get(next) ?? next);
+      at += 2;
+    }
+  }
+  return -1;
+}
+
+function hexAt(line: Uint8Array, at: number): number | undefined {
+  const text = String.fromCharCode(line[at] ?? SPACE, line[at + 1] ?? SPACE);
+  return /^[0-9a-f]{2}$/i.test(text) ? Number.parseInt(text, 16) : undefined;
+}
+
+function isSpace(byte: number | undefined): boolean {
+  return byte === SPACE || (byte !== undefined && byte >= 9 && byte <= 13) || byte === 0;
 }

@@ -1,6 +1,6 @@
 /** A few words can ask for a large value a million times: a reply has a bound (law 7). */
-import { Refusal } from "./refusal.ts";
-import type { Reply } from "./reply.ts";
+import { RedisError } from "./redis-error.ts";
+import type { RespReply } from "./reply.ts";
 
 const REPLY_BYTES_MAX = 256 * 1024 * 1024;
 const ELEMENT_BYTES = 16;
@@ -9,19 +9,19 @@ export class ReplySize {
   #bytes = 0;
 
   /** Counts a reply, or a piece of one. Throws when all together are too much. */
-  add<Piece extends Reply>(piece: Piece): Piece {
+  add<Piece extends RespReply>(piece: Piece): Piece {
     this.#bytes += bytesOf(piece);
     if (this.#bytes <= REPLY_BYTES_MAX) return piece;
-    throw new Refusal(`ERR the reply would have more than ${REPLY_BYTES_MAX} bytes`);
+    throw new RedisError(`ERR the reply would have more than ${REPLY_BYTES_MAX} bytes`);
   }
 }
 
-function bytesOf(reply: Reply): number {
+function bytesOf(reply: RespReply): number {
   if (reply instanceof Uint8Array || typeof reply === "string") return ELEMENT_BYTES + reply.length;
   if (typeof reply !== "object" || reply === null || !(Symbol.iterator in reply)) {
     return ELEMENT_BYTES;
   }
   let bytes = ELEMENT_BYTES;
-  for (const each of reply as Iterable<Reply>) bytes += bytesOf(each);
+  for (const each of reply as Iterable<RespReply>) bytes += bytesOf(each);
   return bytes;
 }

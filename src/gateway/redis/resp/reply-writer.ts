@@ -10,9 +10,17 @@
  */
 import type { ByteWriter } from "../../../core/base/bytes.ts";
 import { toBinary } from "../../../core/base/utf8.ts";
-import { Failure, Float, NoList, Pushes, type Reply, Report, Status } from "./reply.ts";
+import {
+  ErrorReply,
+  DoubleReply,
+  NullArray,
+  PushReply,
+  type RespReply,
+  VerbatimReply,
+  StatusReply,
+} from "./reply.ts";
 
-export type Protocol = 2 | 3;
+export type RespVersion = 2 | 3;
 
 const ZERO = 48;
 const CR = 13;
@@ -20,37 +28,37 @@ const LF = 10;
 const DOLLAR = 36;
 const COLON = 58;
 
-export function writeReply(writer: ByteWriter, reply: Reply, protocol: Protocol): void {
+export function writeReply(writer: ByteWriter, reply: RespReply, protocol: RespVersion): void {
   if (reply instanceof Uint8Array) return writeBulk(writer, reply);
   if (typeof reply === "number" || typeof reply === "bigint") return writeInteger(writer, reply);
   if (typeof reply === "string") return writeText(writer, reply);
   if (reply === null) return writeAscii(writer, protocol === 3 ? "_\r\n" : "$-1\r\n");
-  if (reply instanceof Status) return writeAscii(writer, `+${onOneLine(reply.text)}\r\n`);
-  if (reply instanceof Failure) return writeAscii(writer, `-${onOneLine(reply.text)}\r\n`);
-  if (reply instanceof Map || reply instanceof Set) return writeMany(writer, reply, protocol);
-  if (reply instanceof Float) return writeFloat(writer, reply.value, protocol);
-  if (reply instanceof Report) return writeReport(writer, reply.text, protocol);
-  if (reply instanceof NoList) return writeAscii(writer, protocol === 3 ? "_\r\n" : "*-1\r\n");
-  if (reply instanceof Pushes) return writePushes(writer, reply, protocol);
-  const list = reply as readonly Reply[];
+  if (reply instanceof StatusReply) return writeAscii(writer, `+${onOneLine(reply.text)}\r\n`);
+  if (reply instanceof ErrorReply) return writeAscii(writer, `-${onOneLine(reply.text)}\r\n`);
+  if (reply instanceof Map || reply instanceof Set) return writeMapOrSet(writer, reply, protocol);
+  if (reply instanceof DoubleReply) return writeFloat(writer, reply.value, protocol);
+  if (reply instanceof VerbatimReply) return writeVerbatim(writer, reply.text, protocol);
+  if (reply instanceof NullArray) return writeAscii(writer, protocol === 3 ? "_\r\n" : "*-1\r\n");
+  if (reply instanceof PushReply) return writePushes(writer, reply, protocol);
+  const list = reply as readonly RespReply[];
   return writeList(writer, "*", list, list.length, protocol);
 }
 
-function writePushes(writer: ByteWriter, { lists }: Pushes, protocol: Protocol): void {
+function writePushes(writer: ByteWriter, { lists }: PushReply, protocol: RespVersion): void {
   const mark = protocol === 3 ? ">" : "*";
   for (const list of lists) writeList(writer, mark, list, list.length, protocol);
 }
 
-function writeMany(
+function writeMapOrSet(
   writer: ByteWriter,
-  reply: ReadonlyMap<Reply, Reply> | ReadonlySet<Reply>,
-  protocol: Protocol,
+  reply: ReadonlyMap<RespReply, RespReply> | ReadonlySet<RespReply>,
+  protocol: RespVersion,
 ): void {
   if (!(reply instanceof Map)) {
-    const elements = reply as ReadonlySet<Reply>;
+    const elements = reply as ReadonlySet<RespReply>;
     return writeList(writer, protocol === 3 ? "~" : "*", elements, elements.size, protocol);
   }
-  const pairs = reply as ReadonlyMap<Reply, Reply>;
+  const pairs = reply as ReadonlyMap<RespReply, RespReply>;
   const head = protocol === 3 ? `%${pairs.size}\r\n` : `*${2 * pairs.size}\r\n`;
   writeAscii(writer, head);
   for (const [key, value] of pairs) {
@@ -62,33 +70,33 @@ function writeMany(
 function writeList(
   writer: ByteWriter,
   mark: "*" | "~" | ">",
-  elements: Iterable<Reply>,
+  elements: Iterable<RespReply>,
   count: number,
-  protocol: Protocol,
+  protocol: RespVersion,
 ): void {
   writeAscii(writer, `${mark}${count}\r\n`);
   for (const element of elements) writeReply(writer, element, protocol);
 }
 
 function writeBulk(writer: ByteWriter, bytes: Uint8Array): void {
-  writeHead(writer, DOLLAR, bytes.length);
+  writeHeader(writer, DOLLAR, bytes.length);
   writer.raw(bytes);
   writeEnd(writer);
 }
 
 function writeText(writer: ByteWriter, text: string): void {
   const binary = toBinary(text);
-  writeHead(writer, DOLLAR, binary.length);
+  writeHeader(writer, DOLLAR, binary.length);
   writeAscii(writer, binary);
   writeEnd(writer);
 }
 
 function writeInteger(writer: ByteWriter, value: number | bigint): void {
-  if (typeof value === "number" && value >= 0 && value < 10) writeHead(writer, COLON, value);
+  if (typeof value === "number" && value >= 0 && value < 10) writeHeader(writer, COLON, value);
   else writeAscii(writer, `:${value}\r\n`);
 }
 
-function writeFloat(writer: ByteWriter, value: number, protocol: Protocol): void {
+function writeFloat(writer: ByteWriter, value: number, protocol: RespVersion): void {
   const text = floatText(value);
   if (protocol === 3) writeAscii(writer, `,${text}\r\n`);
   else writeText(writer, text);
@@ -101,13 +109,13 @@ export function floatText(value: number): string {
   return value > 0 ? "inf" : "-inf";
 }
 
-function writeReport(writer: ByteWriter, text: string, protocol: Protocol): void {
+function writeVerbatim(writer: ByteWriter, text: string, protocol: RespVersion): void {
   if (protocol === 2) return writeText(writer, text);
   const binary = toBinary(text);
   writeAscii(writer, `=${binary.length + 4}\r\ntxt:${binary}\r\n`);
 }
 
-function writeHead(writer: ByteWriter, mark: number, value: number): void {
+function writeHeader(writer: ByteWriter, mark: number, value: number): void {
   writer.u8(mark);
   if (value < 10) writer.u8(ZERO + value);
   else writeAscii(writer, String(value));

@@ -8,24 +8,24 @@
  *     Map, Set                map and set; lists where the client speaks RESP2
  *     Status, Failure …       the rest has classes of its own
  */
-export type Reply =
+export type RespReply =
   | Uint8Array
   | string
   | number
   | bigint
   | null
-  | readonly Reply[]
-  | ReadonlyMap<Reply, Reply>
-  | ReadonlySet<Reply>
-  | Status
-  | Failure
-  | Float
-  | Report
-  | NoList
-  | Pushes;
+  | readonly RespReply[]
+  | ReadonlyMap<RespReply, RespReply>
+  | ReadonlySet<RespReply>
+  | StatusReply
+  | ErrorReply
+  | DoubleReply
+  | VerbatimReply
+  | NullArray
+  | PushReply;
 
 /** A word, as OK. */
-export class Status {
+export class StatusReply {
   readonly text: string;
 
   constructor(text: string) {
@@ -34,7 +34,7 @@ export class Status {
 }
 
 /** A refusal. Clients decide by its first word. */
-export class Failure {
+export class ErrorReply {
   readonly text: string;
 
   constructor(text: string) {
@@ -42,7 +42,7 @@ export class Failure {
   }
 }
 
-export class Float {
+export class DoubleReply {
   readonly value: number;
 
   constructor(value: number) {
@@ -51,7 +51,7 @@ export class Float {
 }
 
 /** Text for a person, which clients show as it is. */
-export class Report {
+export class VerbatimReply {
   readonly text: string;
 
   constructor(text: string) {
@@ -60,15 +60,15 @@ export class Report {
 }
 
 /** Where a list would be and is none: RESP2 has a second nothing for that. */
-export class NoList {}
+export class NullArray {}
 
 /** Lists that come by themselves: messages of channels, and what is said of listening to those. */
-export class Pushes {
-  readonly lists: readonly (readonly Reply[])[];
+export class PushReply {
+  readonly lists: readonly (readonly RespReply[])[];
 
-  constructor(lists: Pushes["lists"]) {
+  constructor(lists: PushReply["lists"]) {
     this.lists = lists;
   }
 }
 
-export const OK: Status = new Status("OK");
+export const OK: StatusReply = new StatusReply("OK");

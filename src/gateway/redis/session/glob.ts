@@ -5,7 +5,7 @@
  * A star that turns out wrong is taken up again at the last one only, and not too often: the time
  * is bounded by the length of the text, whatever a client thinks of.
  */
-import { Refusal } from "../resp/refusal.ts";
+import { RedisError } from "../resp/redis-error.ts";
 
 interface Piece {
   readonly matches: (unit: number) => boolean;
@@ -23,7 +23,7 @@ export class Glob {
   /** Of a binary string, one character a byte, as what it is compared with. */
   constructor(pattern: string) {
     if (pattern.length > PATTERN_BYTES_MAX) {
-      throw new Refusal(
+      throw new RedisError(
         `ERR the pattern has ${pattern.length} bytes, at most ${PATTERN_BYTES_MAX}`,
       );
     }
@@ -33,13 +33,13 @@ export class Glob {
 
   /** Throws when it would take too long to find out. */
   matches(text: string): boolean {
-    const verdict = this.verdictOn(text);
-    if (verdict === undefined) throw new Refusal("ERR the pattern takes too long to match");
+    const verdict = this.tryMatch(text);
+    if (verdict === undefined) throw new RedisError("ERR the pattern takes too long to match");
     return verdict;
   }
 
   /** Nothing when it would take too long to find out. */
-  verdictOn(text: string): boolean | undefined {
+  tryMatch(text: string): boolean | undefined {
     const pieces = this.#pieces;
     let at = 0;
     let next = 0;

@@ -10,16 +10,21 @@
  * have to decide again.
  */
 import { BUCKET_DEFAULT } from "../../../client/api/buckets.ts";
-import { Call, type Caller, type Done, type Line } from "../../../client/request/call.ts";
+import {
+  Call,
+  type ResultHandler,
+  type SuccessOutcome,
+  type CallScope,
+} from "../../../client/request/call.ts";
 import type { AnyOptions } from "../../../client/request/call-options.ts";
 import type { KeyQueue } from "../../../client/api/key-queue.ts";
-import { type ClientRequest, onlyReads } from "../../../core/protocol/requests.ts";
+import { type ClientRequest, isReadOnly } from "../../../core/protocol/requests.ts";
 import type { Key } from "../../../core/model/ring/key.ts";
-import { type Answer, Ask } from "./command.ts";
-import type { Reply } from "../resp/reply.ts";
-import type { Session } from "./session.ts";
-import { askRegister } from "../commands/support/register-text.ts";
-import { USUAL_TERMS } from "./terms.ts";
+import { type CommandResult, StoreCall } from "./command-spec.ts";
+import type { RespReply } from "../resp/reply.ts";
+import type { Receipts } from "./receipts.ts";
+import { executeOnRegister } from "./cas-strings.ts";
+import { type SessionOptions, DEFAULT_SESSION_OPTIONS } from "./session-options.ts";
 
 export const DATABASES = 16;
 
@@ -27,38 +32,47 @@ const BUCKETS: readonly string[] = Array.from({ length: DATABASES }, (_, databas
   database === 0 ? BUCKET_DEFAULT : `db${database}`,
 );
 /** Who has waited for so long is refused: a key that everybody changes has no endless queue. */
-const TURN_WITHIN_MS = 10_000;
+const LOCK_TIMEOUT_MS = 10_000;
 /** Programs that use Redis seldom ask again by themselves. */
-const PATIENT: AnyOptions = { retries: 4 };
+const RETRY_OPTIONS: AnyOptions = { retries: 4 };
 
 export function bucketOf(database: number): string {
   return BUCKETS[database]!;
 }
 
+/** The part of a session that a keyspace uses. */
+interface KeyspaceSession {
+  readonly server: { readonly keyLocks: KeyQueue };
+  readonly scope: CallScope;
+  readonly options: SessionOptions;
+  readonly receipts: Receipts;
+}
+
 /** As one connection sees it: by its token, and on its terms. */
 export class Keyspace {
-  readonly #session: Session;
+  readonly #session: KeyspaceSession;
   /** Keys whose turn it is for whoever asks here. */
-  readonly #held: ReadonlySet<Key>;
+  readonly #lockedKeys: ReadonlySet<Key>;
 
-  constructor(session: Session, held: ReadonlySet<Key> = new Set()) {
+  constructor(session: KeyspaceSession, lockedKeys: ReadonlySet<Key> = new Set()) {
     this.#session = session;
-    this.#held = held;
+    this.#lockedKeys = lockedKeys;
   }
 
-  start<T>(request: ClientRequest, caller: Caller<T>): void {
+  start<T>(request: ClientRequest, caller: ResultHandler<T>): void {
     const { operation, key } = request;
-    const isFree = onlyReads(operation) || !this.#turns.isTaken(key) || this.#held.has(key);
+    const isFree =
+      isReadOnly(operation) || !this.#keyLocks.isLocked(key) || this.#lockedKeys.has(key);
     if (isFree) return this.#call(request, caller);
-    const begun = this.inTurn(key, async () => this.#call(request, caller));
-    begun.catch((error: unknown) => caller.reject(error));
+    const started = this.withLocks(key, async () => this.#call(request, caller));
+    started.catch((error: unknown) => caller.reject(error));
   }
 
   /** What a request comes to, for commands that go on from there. */
-  ask(request: ClientRequest): Promise<Done> {
+  send(request: ClientRequest): Promise<SuccessOutcome> {
     return new Promise((resolve, reject) => {
-      const read = (done: Done, asked: ClientRequest): Done => {
-        this.#session.receipts.add(done, asked);
+      const read = (done: SuccessOutcome, original: ClientRequest): SuccessOutcome => {
+        this.#session.receipts.add(done, original);
         return done;
       };
       this.start(request, { read, resolve, reject });
@@ -66,54 +80,57 @@ export class Keyspace {
   }
 
   /** The reply itself, for whoever has to wait for it. */
-  async answered(answer: Answer): Promise<Reply> {
-    if (!(answer instanceof Ask)) return answer;
-    return answer.read(await this.ask(answer.request));
+  async resolve(result: CommandResult): Promise<RespReply> {
+    if (!(result instanceof StoreCall)) return result;
+    return result.read(await this.send(result.request));
   }
 
   /**
    * Runs when all that came before for these keys has ended, and others wait meanwhile. What it
    * asks, it asks of the keyspace that it is given.
    */
-  async inTurn<T>(keys: Key | readonly Key[], run: (held: Keyspace) => Promise<T>): Promise<T> {
+  async withLocks<T>(
+    keys: Key | readonly Key[],
+    run: (lockedKeys: Keyspace) => Promise<T>,
+  ): Promise<T> {
     // In one order, so that two who want the same keys do not wait for each other.
-    const places = [...new Set(typeof keys === "string" ? [keys] : keys)]
-      .filter((key) => !this.#held.has(key))
+    const toLock = [...new Set(typeof keys === "string" ? [keys] : keys)]
+      .filter((key) => !this.#lockedKeys.has(key))
       .toSorted();
-    const deadlineAt = performance.now() + TURN_WITHIN_MS;
+    const deadlineAt = performance.now() + LOCK_TIMEOUT_MS;
     let entered = 0;
     try {
-      for (; entered < places.length; entered++) {
-        await this.#turns.enter(places[entered]!, undefined, deadlineAt);
+      for (; entered < toLock.length; entered++) {
+        await this.#keyLocks.acquire(toLock[entered]!, undefined, deadlineAt);
       }
-      const held = new Set([...this.#held, ...places]);
-      return await run(new Keyspace(this.#session, held));
+      const lockedKeys = new Set([...this.#lockedKeys, ...toLock]);
+      return await run(new Keyspace(this.#session, lockedKeys));
     } finally {
-      for (const key of places.slice(0, entered)) this.#turns.leave(key);
+      for (const key of toLock.slice(0, entered)) this.#keyLocks.release(key);
     }
   }
 
-  get #turns(): KeyQueue {
-    return this.#session.server.turns;
+  get #keyLocks(): KeyQueue {
+    return this.#session.server.keyLocks;
   }
 
-  #call<T>(asked: ClientRequest, caller: Caller<T>): void {
-    const { line, terms } = this.#session;
-    const request = terms === USUAL_TERMS ? asked : { ...asked, ...terms };
-    if (request.mode !== "cas") return new Call(line, request, PATIENT, caller).start();
-    askRegister(request, (each) => askBy(line, each))
+  #call<T>(original: ClientRequest, caller: ResultHandler<T>): void {
+    const { scope, options } = this.#session;
+    const request = options === DEFAULT_SESSION_OPTIONS ? original : { ...original, ...options };
+    if (request.mode !== "cas") return new Call(scope, request, RETRY_OPTIONS, caller).start();
+    executeOnRegister(request, (each) => sendRequest(scope, each))
       .then((done) => caller.resolve(caller.read(done, request)))
       .catch((error: unknown) => caller.reject(error));
   }
 }
 
 /** A request as it is, whatever the terms of the connection are. */
-export function askBy(
-  line: Line,
+export function sendRequest(
+  scope: CallScope,
   request: ClientRequest,
-  options: AnyOptions = PATIENT,
-): Promise<Done> {
+  options: AnyOptions = RETRY_OPTIONS,
+): Promise<SuccessOutcome> {
   return new Promise((resolve, reject) => {
-    new Call(line, request, options, { read: (done) => done, resolve, reject }).start();
+    new Call(scope, request, options, { read: (done) => done, resolve, reject }).start();
   });
 }

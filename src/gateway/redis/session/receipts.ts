@@ -1,28 +1,28 @@
 /** What stood behind the last answers on a connection: for `GRAMME.RECEIPT`, and for `WAIT`. */
-import type { Done } from "../../../client/request/call.ts";
-import type { Receipt } from "../../../core/protocol/outcomes.ts";
-import { type ClientRequest, onlyReads } from "../../../core/protocol/requests.ts";
+import type { SuccessOutcome } from "../../../client/request/call.ts";
+import type { CoreReceipt } from "../../../core/protocol/outcomes.ts";
+import { type ClientRequest, isReadOnly } from "../../../core/protocol/requests.ts";
 import type { Key } from "../../../core/model/ring/key.ts";
 
-export interface Written {
+export interface RecentWrite {
   readonly key: Key;
   /** Owners that are known to hold it, as bits, and the epoch that they are of. */
-  held: number;
+  stored: number;
   epoch: number;
 }
 
 const WRITES_MAX = 128;
 
 export class Receipts {
-  last: Receipt | undefined = undefined;
+  last: CoreReceipt | undefined = undefined;
   /** The latest, in no order. */
-  readonly writes: Written[] = [];
+  readonly writes: RecentWrite[] = [];
   #count = 0;
 
-  add({ receipt }: Done, { operation, key }: ClientRequest): void {
+  add({ receipt }: SuccessOutcome, { operation, key }: ClientRequest): void {
     this.last = receipt;
-    const { needed, held, epoch } = receipt;
-    if (onlyReads(operation) || needed === 0) return;
-    this.writes[this.#count++ % WRITES_MAX] = { key, held, epoch };
+    const { needed, stored, epoch } = receipt;
+    if (isReadOnly(operation) || needed === 0) return;
+    this.writes[this.#count++ % WRITES_MAX] = { key, stored, epoch };
   }
 }

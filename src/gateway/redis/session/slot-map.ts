@@ -9,14 +9,14 @@
  * knows an old map is served all the same. Where the others listen they say themselves, in their
  * status; who does not answer is left out until it does, and the next owner stands first.
  */
-import type { MemberRows } from "../../../client/api/member-rows.ts";
+import type { MemberRows } from "../../../client/remote/member-rows.ts";
+import type { CoordinatorFilter } from "../../../client/scan/key-pages.ts";
 import type { NodeId } from "../../../core/model/ring/node-id.ts";
-import type { RunningNode } from "../../../server/lifecycle/start-node.ts";
 import { type Address, parseAddress } from "../../../net/tcp/address.ts";
-import type { HomeRule } from "../../../client/scan/home-lister.ts";
+import type { RunningNode } from "../../../server/lifecycle/start-node.ts";
 
 /** How members call this door in their status. */
-export const CLUSTER_DOOR = "redis-cluster";
+export const CLUSTER_LISTENER = "redis-cluster";
 
 export interface SlotOwner extends Address {
   readonly id: NodeId;
@@ -30,15 +30,15 @@ export interface SlotRange {
 }
 
 /** What others have said holds for so long. */
-const FRESH_MS = 2_000;
-const ANSWERS_WITHIN_MS = 1_000;
+const CACHE_TTL_MS = 2_000;
+const STATUS_TIMEOUT_MS = 1_000;
 
 export class SlotMap {
   readonly #node: RunningNode;
   readonly #members: Pick<MemberRows, "status">;
   #owners: ReadonlyMap<NodeId, SlotOwner> = new Map();
-  #askedAt = Number.NEGATIVE_INFINITY;
-  #asking: Promise<void> | undefined = undefined;
+  #refreshedAt = Number.NEGATIVE_INFINITY;
+  #refreshing: Promise<void> | undefined = undefined;
 
   constructor(node: RunningNode, members: Pick<MemberRows, "status">) {
     this.#node = node;
@@ -70,17 +70,17 @@ export class SlotMap {
   }
 
   /** Which keys this node lists. When a list begins, who is there is asked anew. */
-  async homeRule(isBeginning: boolean): Promise<HomeRule> {
-    if (isBeginning) this.#askedAt = Number.NEGATIVE_INFINITY;
+  async preferredCoordinatorRule(isFirstPage: boolean): Promise<CoordinatorFilter> {
+    if (isFirstPage) this.#refreshedAt = Number.NEGATIVE_INFINITY;
     await this.#refresh();
-    const [there, own] = [this.#owners, this.#node.host.id];
+    const [reachable, own] = [this.#owners, this.#node.host.id];
     // Of keys without any owner a list fails, and does not leave them out.
-    return (owners) => (owners.find((id) => there.has(id)) ?? own) === own;
+    return (owners) => (owners.find((id) => reachable.has(id)) ?? own) === own;
   }
 
   /** The home of this slot, as far as it is known without asking anybody, and not this node. */
-  homeElsewhere(slot: number): SlotOwner | undefined {
-    if (performance.now() - this.#askedAt > FRESH_MS) void this.#refresh();
+  redirectTarget(slot: number): SlotOwner | undefined {
+    if (performance.now() - this.#refreshedAt > CACHE_TTL_MS) void this.#refresh();
     const { host } = this.#node;
     const layout = host.layout();
     const owners = layout.owners(Math.floor(slot / layout.partitioner.slotsPerPartition));
@@ -88,25 +88,27 @@ export class SlotMap {
   }
 
   #refresh(): Promise<void> {
-    if (performance.now() - this.#askedAt <= FRESH_MS) return Promise.resolve();
-    this.#asking ??= this.#ask().finally(() => {
-      this.#asking = undefined;
+    if (performance.now() - this.#refreshedAt <= CACHE_TTL_MS) return Promise.resolve();
+    this.#refreshing ??= this.#fetchOwners().finally(() => {
+      this.#refreshing = undefined;
     });
-    return this.#asking;
+    return this.#refreshing;
   }
 
-  async #ask(): Promise<void> {
+  async #fetchOwners(): Promise<void> {
     const { nodes } = this.#node.layout();
-    const asked = nodes.map(async ({ id }): Promise<readonly SlotOwner[]> => {
+    const lookups = nodes.map(async ({ id }): Promise<readonly SlotOwner[]> => {
       const isOwn = id === this.#node.host.id;
       const status = isOwn
         ? this.#node.status()
-        : await this.#members.status(id, ANSWERS_WITHIN_MS);
-      const address = parseAddress(("doors" in status && status.doors[CLUSTER_DOOR]) || "");
+        : await this.#members.status(id, STATUS_TIMEOUT_MS);
+      const address = parseAddress(
+        ("listeners" in status && status.listeners[CLUSTER_LISTENER]) || "",
+      );
       return "problem" in address ? [] : [{ id, ...address }];
     });
-    this.#owners = new Map((await Promise.all(asked)).flat().map((owner) => [owner.id, owner]));
-    this.#askedAt = performance.now();
+    this.#owners = new Map((await Promise.all(lookups)).flat().map((owner) => [owner.id, owner]));
+    this.#refreshedAt = performance.now();
   }
 }
 

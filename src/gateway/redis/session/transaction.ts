@@ -6,56 +6,64 @@
  * was done stays done when one of them fails: a store without a leader has nobody who could promise
  * more.
  */
-import { keyIn } from "../../../client/request/user-key.ts";
-import { LANES } from "../../../client/request/lanes.ts";
+import { toFullKey } from "../../../client/request/user-key.ts";
+import { CONCURRENCY_MAX } from "../../../client/request/map-concurrent.ts";
 import type { Key } from "../../../core/model/ring/key.ts";
-import { type Given, keysIn } from "./command.ts";
-import { failureOf, Refusal } from "../resp/refusal.ts";
-import type { Reply } from "../resp/reply.ts";
-import type { Session } from "./session.ts";
-import { TouchedKeys } from "./touched-keys.ts";
+import { type Invocation, commandKeys, type RunnableCommand } from "./command-spec.ts";
+import { toErrorReply, RedisError } from "../resp/redis-error.ts";
+import type { RespReply } from "../resp/reply.ts";
+import type { Keyspace } from "./keyspace.ts";
+import { InFlightKeys } from "./in-flight-keys.ts";
 import { ReplySize } from "../resp/reply-size.ts";
 
-const WORD_OVERHEAD_BYTES = 64;
-const KEPT_BYTES_MAX = 64 * 1024 * 1024;
+const ARG_OVERHEAD_BYTES = 64;
+const QUEUED_BYTES_MAX = 64 * 1024 * 1024;
 
-export class Transaction {
-  readonly #kept: Given[] = [];
+/** The part of a session that a transaction uses. */
+interface TransactionSession {
+  readonly keyspace: Keyspace;
+}
+
+export class Transaction<S extends TransactionSession> {
+  readonly #queued: Invocation<RunnableCommand<S>>[] = [];
   #bytes = 0;
   /** A command was refused: none of them will run. */
-  isBroken = false;
+  isAborted = false;
 
   get length(): number {
-    return this.#kept.length;
+    return this.#queued.length;
   }
 
-  keep(given: Given): void {
-    for (const word of given.words) this.#bytes += word.length + WORD_OVERHEAD_BYTES;
-    if (this.#bytes > KEPT_BYTES_MAX) {
-      this.isBroken = true;
-      throw new Refusal(`ERR a transaction has at most ${KEPT_BYTES_MAX} bytes`);
+  enqueue(invocation: Invocation<RunnableCommand<S>>): void {
+    for (const arg of invocation.args) this.#bytes += arg.length + ARG_OVERHEAD_BYTES;
+    if (this.#bytes > QUEUED_BYTES_MAX) {
+      this.isAborted = true;
+      throw new RedisError(`ERR a transaction has at most ${QUEUED_BYTES_MAX} bytes`);
     }
-    this.#kept.push(given);
+    this.#queued.push(invocation);
   }
 
   /** What its commands name, in the database that is chosen now. */
   keys(bucket: string): readonly Key[] {
-    const words = this.#kept.flatMap((given) => keysIn(given));
-    return words.map((word) => keyIn(bucket, word));
+    const args = this.#queued.flatMap((invocation) => commandKeys(invocation));
+    return args.map((arg) => toFullKey(bucket, arg));
   }
 
-  async run(session: Session): Promise<Reply> {
-    const touched = new TouchedKeys();
+  async run(session: S): Promise<RespReply> {
+    const inFlightKeys = new InFlightKeys();
     const size = new ReplySize();
-    const replies: Promise<Reply>[] = [];
-    let open: Promise<Reply>[] = [];
-    for (const given of this.#kept) {
-      if (open.length === LANES || (open.length > 0 && !touched.admits(given))) {
+    const replies: Promise<RespReply>[] = [];
+    let open: Promise<RespReply>[] = [];
+    for (const invocation of this.#queued) {
+      if (
+        open.length === CONCURRENCY_MAX ||
+        (open.length > 0 && !inFlightKeys.tryAdd(invocation))
+      ) {
         await Promise.all(open);
         open = [];
       }
-      if (open.length === 0) touched.start(given);
-      const reply = replyOf(session, given, size);
+      if (open.length === 0) inFlightKeys.start(invocation);
+      const reply = replyOf(session, invocation, size);
       replies.push(reply);
       open.push(reply);
     }
@@ -63,14 +71,14 @@ export class Transaction {
   }
 }
 
-async function replyOf(
-  session: Session,
-  { command, words }: Given,
+async function replyOf<S extends TransactionSession>(
+  session: S,
+  { command, args }: Invocation<RunnableCommand<S>>,
   size: ReplySize,
-): Promise<Reply> {
+): Promise<RespReply> {
   try {
-    return size.add(await session.keyspace.answered(command.run(session, words)));
+    return size.add(await session.keyspace.resolve(command.run(session, args)));
   } catch (error) {
-    return failureOf(error);
+    return toErrorReply(error);
   }
 }

@@ -7,7 +7,7 @@ import {
 } from "../../../core/model/ring/slot.ts";
 import { STRATEGIES } from "../../../core/model/ring/strategies.ts";
 import { TOKENS_PER_NODE_DEFAULT } from "../../../core/model/ring/token-placement.ts";
-import { CLUSTER_ID_DEFAULT, REPLICAS_DEFAULT, VIRTUAL_NODES } from "../cluster-settings.ts";
+import { CLUSTER_ID_DEFAULT, REPLICAS_DEFAULT, VIRTUAL_NODES } from "../node-settings.ts";
 import { oneOf, text, whole } from "./kind.ts";
 import type { Setting } from "./setting.ts";
 

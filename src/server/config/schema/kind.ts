@@ -6,14 +6,14 @@
  * it may say "20 min" where others say 1200000, and should be answered in its own words.
  */
 import { REPLICAS_MAX } from "../../../core/model/ring/layout.ts";
-import { DURATION, parseQuantity, showQuantity, SIZE, type Units } from "./quantity.ts";
+import { DURATION, parseQuantity, formatQuantity, SIZE, type Units } from "./quantity.ts";
 
-export type JsonSchema = Readonly<Record<string, unknown>>;
+export type SettingJsonSchema = Readonly<Record<string, unknown>>;
 
-export interface Kind {
+export interface SettingKind {
   /** It completes "must be …". */
   readonly allowed: string;
-  readonly schema: JsonSchema;
+  readonly schema: SettingJsonSchema;
   /** For a flag or a variable. Nothing when it cannot be. */
   readonly ofWord: (word: string) => unknown;
   /** For a value in a file. Nothing when it cannot be. */
@@ -29,7 +29,7 @@ interface Bound {
 
 const WORDS = ["one", "quorum", "all"];
 
-export function whole({ min, max }: Bound, what = "a whole number"): Kind {
+export function whole({ min, max }: Bound, what = "a whole number"): SettingKind {
   return {
     allowed: `${what} from ${min} to ${max}`,
     schema: { type: "integer", minimum: min, maximum: max },
@@ -39,7 +39,7 @@ export function whole({ min, max }: Bound, what = "a whole number"): Kind {
 }
 
 /** A part of everything, from 0 to 1. */
-export function share({ min, max }: Bound): Kind {
+export function share({ min, max }: Bound): SettingKind {
   return {
     allowed: `a number from ${min} to ${max}`,
     schema: { type: "number", minimum: min, maximum: max },
@@ -48,21 +48,21 @@ export function share({ min, max }: Bound): Kind {
   };
 }
 
-export function duration(bound: Bound): Kind {
+export function duration(bound: Bound): SettingKind {
   return quantity(bound, DURATION, "500 ms");
 }
 
-export function size(bound: Bound): Kind {
+export function size(bound: Bound): SettingKind {
   return quantity(bound, SIZE, "64 MiB");
 }
 
-function quantity({ min, max }: Bound, units: Units, example: string): Kind {
+function quantity({ min, max }: Bound, units: Units, example: string): SettingKind {
   const names = units.map(([name]) => name).join("|");
   const amountOf = (value: unknown): unknown =>
     typeof value === "string" ? parseQuantity(value, units) : value;
   return {
     allowed:
-      `from ${showQuantity(min, units)} to ${showQuantity(max, units)}, ` +
+      `from ${formatQuantity(min, units)} to ${formatQuantity(max, units)}, ` +
       `as a number of ${units === SIZE ? "bytes" : "milliseconds"} or like "${example}"`,
     schema: {
       anyOf: [
@@ -80,7 +80,7 @@ function quantity({ min, max }: Bound, units: Units, example: string): Kind {
 }
 
 /** How many owners: a number, or a word that means one for any number of replicas. */
-export const LEVEL: Kind = {
+export const LEVEL: SettingKind = {
   allowed: `one, quorum, all, or a number from 1 to ${REPLICAS_MAX}`,
   schema: { anyOf: [{ enum: WORDS }, { type: "integer", minimum: 1, maximum: REPLICAS_MAX }] },
   ofWord: (word) => levelOf(/^\d{1,2}$/.test(word) ? Number(word) : word),
@@ -92,14 +92,14 @@ function levelOf(value: unknown): unknown {
   return Number.isInteger(value) && isWithin(value, 1, REPLICAS_MAX) ? value : undefined;
 }
 
-export const YES: Kind = {
+export const YES: SettingKind = {
   allowed: "true or false",
   schema: { type: "boolean" },
   ofWord: (word) => ({ true: true, 1: true, false: false, 0: false })[word],
   ofFile: (value) => (typeof value === "boolean" ? value : undefined),
 };
 
-export function oneOf(choices: readonly string[]): Kind {
+export function oneOf(choices: readonly string[]): SettingKind {
   const known = (value: unknown): unknown =>
     choices.includes(value as string) ? value : undefined;
   return {
@@ -111,7 +111,7 @@ export function oneOf(choices: readonly string[]): Kind {
 }
 
 /** `what` completes "must be", with an example: the exact form is judged by whoever takes it. */
-export function text(what: string): Kind {
+export function text(what: string): SettingKind {
   return {
     allowed: what,
     schema: { type: "string", minLength: 1 },
@@ -124,7 +124,7 @@ export function text(what: string): Kind {
  * With commas between its items on a command line. Of each word `itemOf` makes an item, or nothing
  * when it cannot be.
  */
-export function listOf(what: string, itemOf: (word: string) => unknown): Kind {
+export function listOf(what: string, itemOf: (word: string) => unknown): SettingKind {
   const all = (words: readonly unknown[]): unknown => {
     const items = words.map((word) => (typeof word === "string" ? itemOf(word) : undefined));
     return items.includes(undefined) ? undefined : items;

@@ -6,12 +6,12 @@ import { LAYOUT_NODES_MAX, WEIGHT_MAX } from "../../../core/model/ring/layout.ts
 import { PORT_DEFAULT } from "../seed.ts";
 import { parseAddress } from "../../../net/tcp/address.ts";
 import { listOf, text, whole, YES } from "./kind.ts";
-import { memberIn } from "./member-word.ts";
+import { parseMember } from "./member-word.ts";
 import type { Setting } from "./setting.ts";
 
 const HOST_PORT = text("host:port, like db1:7400");
 const SEEDS = listOf("a list like db1, db2:7400, srv:_gramme._tcp.example.com", (word) => word);
-const MEMBERS = listOf("a list of members like n1, n2=db2:7400, n3=db3:7400@rack-a*2", memberIn);
+const MEMBERS = listOf("a list of members like n1, n2=db2:7400, n3=db3:7400@rack-a*2", parseMember);
 const PLACES = listOf("a list like db1:7500, db2:7500", (word) => {
   const address = parseAddress(word);
   return "problem" in address || address.port === 0 ? undefined : word;

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { memberIn, memberWord } from "./member-word.ts";
+import { parseMember, formatMember } from "./member-word.ts";
 
 const MEMBERS = {
   "n0=db0:7400": { id: "n0", address: "db0:7400" },
@@ -13,10 +13,10 @@ const MEMBERS = {
 
 test("member: in a word, with or without its address, zone and weight, and back", () => {
   for (const [word, member] of Object.entries(MEMBERS)) {
-    assert.deepEqual(memberIn(word), member, word);
-    assert.equal(memberWord(member), word);
+    assert.deepEqual(parseMember(word), member, word);
+    assert.equal(formatMember(member), word);
   }
   for (const wrong of ["", "n0=", "n0@", "=db0:7400", "n0=db0:7400*two", "n2:7400"]) {
-    assert.equal(memberIn(wrong), undefined, wrong);
+    assert.equal(parseMember(wrong), undefined, wrong);
   }
 });

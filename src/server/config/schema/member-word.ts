@@ -5,7 +5,7 @@
 import type { MemberSettings } from "../member-settings.ts";
 
 /** Nothing for a word that is not written like that. */
-export function memberIn(word: string): MemberSettings | undefined {
+export function parseMember(word: string): MemberSettings | undefined {
   const match = /^([^=@*:]+)(?:=([^@*]+))?(?:@([^*]+))?(?:\*(-?[0-9]+))?$/.exec(word.trim());
   if (match === null) return undefined;
   const [, id = "", address, zone, weight] = match;
@@ -17,7 +17,7 @@ export function memberIn(word: string): MemberSettings | undefined {
   };
 }
 
-export function memberWord({ id, address, zone, weight }: MemberSettings): string {
+export function formatMember({ id, address, zone, weight }: MemberSettings): string {
   const at = address === undefined ? "" : `=${address}`;
   return `${id}${at}${zone ? `@${zone}` : ""}${weight === undefined ? "" : `*${weight}`}`;
 }

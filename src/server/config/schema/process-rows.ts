@@ -1,12 +1,12 @@
 /** What the process around a node tells, and how it ends. Flags of `gramme start` alone. */
-import { LOG_LEVELS } from "../../telemetry/fact-levels.ts";
-import { duration, type Kind, oneOf } from "./kind.ts";
+import { LOG_LEVELS } from "../log-level.ts";
+import { duration, type SettingKind, oneOf } from "./kind.ts";
 import { DURATION, parseQuantity } from "./quantity.ts";
 import type { Setting } from "./setting.ts";
 
 const MILLISECONDS = duration({ min: 0, max: 600_000 });
 /** Its flag may say "5s". */
-export const WHILE: Kind = {
+export const WHILE: SettingKind = {
   ...MILLISECONDS,
   ofWord: (word) => parseQuantity(word, DURATION) ?? MILLISECONDS.ofWord(word),
 };

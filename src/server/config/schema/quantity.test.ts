@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { DURATION, parseQuantity, showQuantity, SIZE } from "./quantity.ts";
+import { DURATION, parseQuantity, formatQuantity, SIZE } from "./quantity.ts";
 
 test("quantity: units make whole numbers, or nothing", () => {
   const sizes = { "64 MiB": 67_108_864, "1.5KiB": 1_536, "0 B": 0, "1 TiB": 1_099_511_627_776 };
@@ -13,9 +13,9 @@ test("quantity: units make whole numbers, or nothing", () => {
 });
 
 test("quantity: what is shown is exact, and reads back as the same", () => {
-  assert.equal(showQuantity(90_000, DURATION), "90 s");
-  assert.equal(showQuantity(0, DURATION), "0 ms");
+  assert.equal(formatQuantity(90_000, DURATION), "90 s");
+  assert.equal(formatQuantity(0, DURATION), "0 ms");
   for (const bytes of [0, 1, 1_023, 1_024, 1_025, 16_777_216, 1_073_741_825]) {
-    assert.equal(parseQuantity(showQuantity(bytes, SIZE), SIZE), bytes);
+    assert.equal(parseQuantity(formatQuantity(bytes, SIZE), SIZE), bytes);
   }
 });

@@ -31,7 +31,7 @@ export function parseQuantity(text: string, units: Units): number | undefined {
 }
 
 /** In the largest unit that leaves a whole number, so that nothing is rounded. */
-export function showQuantity(amount: number, units: Units): string {
+export function formatQuantity(amount: number, units: Units): string {
   const fits = units.filter(([, worth]) => amount % worth === 0 && amount >= worth);
   const [name, worth] = fits.at(-1) ?? units[0]!;
   return `${amount / worth} ${name}`;

@@ -3,15 +3,15 @@
  * `gramme start` and their help, what a file may say, the schema for editors, and the page of
  * docs/configuration.md.
  */
-import type { Kind } from "./kind.ts";
-import { showQuantity } from "./quantity.ts";
+import type { SettingKind } from "./kind.ts";
+import { formatQuantity } from "./quantity.ts";
 
 export interface Setting {
   /** In files, in messages, and in `open({ node: … })`: `config.requestTimeoutMs`. */
   readonly name: string;
   /** What it is, as a clause. */
   readonly about: string;
-  readonly kind: Kind;
+  readonly kind: SettingKind;
   /**
    * As `--listen <host:port>`. What has none is in one of the rooms `config`, `limits` and
    * `storage`, and is said with `--set`.
@@ -37,18 +37,18 @@ export function isForOneStart({ variable }: Setting): boolean {
 }
 
 /** Where it stands in a file: the room that it is in, if any, and its name there. */
-export function placeOf({ name }: Setting): readonly [room: string, field: string] {
+export function settingPath({ name }: Setting): readonly [room: string, field: string] {
   const dot = name.indexOf(".");
   return dot < 0 ? ["", name] : [name.slice(0, dot), name.slice(dot + 1)];
 }
 
 /** What a number comes to is said in its units. */
-export function showValue({ units }: Kind, value: unknown): string {
-  if (units !== undefined && typeof value === "number") return showQuantity(value, units);
+export function formatSettingValue({ units }: SettingKind, value: unknown): string {
+  if (units !== undefined && typeof value === "number") return formatQuantity(value, units);
   return Array.isArray(value) ? value.join(", ") : String(value);
 }
 
-export function showUsual({ usual, usually, kind }: Setting): string {
+export function formatDefault({ usual, usually, kind }: Setting): string {
   if (usually !== undefined) return usually;
-  return usual === undefined ? "none" : showValue(kind, usual);
+  return usual === undefined ? "none" : formatSettingValue(kind, usual);
 }

@@ -1,10 +1,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { FileProblem, parseSettings } from "./settings-file.ts";
+import { SettingsFileError, parseSettings } from "./settings-file.ts";
 
-async function refused(text: string, line: number, message: RegExp, hint = /./): Promise<void> {
+async function rejected(text: string, line: number, message: RegExp, hint = /./): Promise<void> {
   await assert.rejects(parseSettings(text), (error) => {
-    assert.ok(error instanceof FileProblem, String(error));
+    assert.ok(error instanceof SettingsFileError, String(error));
     assert.match(error.message, message);
     assert.match(error.hint, hint);
     assert.equal(error.line, line, error.message);
@@ -34,39 +34,44 @@ storage:
 });
 
 test("settings file: an unknown name is refused, with the likely one, and without its value", async () => {
-  await refused("id: n0\ncluster: shop", 2, /^cluster: there is no such/, /clusterId/);
-  await refused("config:\n  requestTimeout: 5", 2, /^config\.requestTimeout: /, /requestTimeoutMs/);
-  await refused("request-timeout-ms: 5", 1, /there is no such/, /config\.requestTimeoutMs/);
-  await refused("secret: hunter2hunter2", 1, /^secret: there is no such setting$/, /secretFile/);
-  await refused("__proto__: 1", 1, /^__proto__: there is no such/, /explain/);
-  await refused("config: { constructor: 1 }", 1, /^config\.constructor: there is no such/);
+  await rejected("id: n0\ncluster: shop", 2, /^cluster: there is no such/, /clusterId/);
+  await rejected(
+    "config:\n  requestTimeout: 5",
+    2,
+    /^config\.requestTimeout: /,
+    /requestTimeoutMs/,
+  );
+  await rejected("request-timeout-ms: 5", 1, /there is no such/, /config\.requestTimeoutMs/);
+  await rejected("secret: hunter2hunter2", 1, /^secret: there is no such setting$/, /secretFile/);
+  await rejected("__proto__: 1", 1, /^__proto__: there is no such/, /explain/);
+  await rejected("config: { constructor: 1 }", 1, /^config\.constructor: there is no such/);
 });
 
 test("settings file: a value that cannot be is refused with what may be", async () => {
-  await refused("config:\n  eraMs: 20 min", 2, /from 10 ms to 10 min.*\(got "20 min"\)$/);
-  await refused("config: { valueBytesMax: 1 MB }", 1, /like "64 MiB" \(got "1 MB"\)/);
-  await refused("replicas: 17", 1, /^replicas: must be a whole number from 1 to 16 \(got 17\)/);
-  await refused("id: 7", 1, /^id: must be a name.*\(got 7\)/);
-  await refused("auto: yes", 1, /true or false \(got "yes"\)/);
-  await refused("seeds: db1", 1, /^seeds: must be a list/);
-  await refused("overlay: [db1:0]", 1, /^overlay: must be a list/);
-  await refused("id:", 1, /^id: must be a name.*\(got null\)/);
-  await refused("config: 7", 1, /^config holds names/);
-  await refused("- id", 1, /^the file holds names/);
+  await rejected("config:\n  eraMs: 20 min", 2, /from 10 ms to 10 min.*\(got "20 min"\)$/);
+  await rejected("config: { valueBytesMax: 1 MB }", 1, /like "64 MiB" \(got "1 MB"\)/);
+  await rejected("replicas: 17", 1, /^replicas: must be a whole number from 1 to 16 \(got 17\)/);
+  await rejected("id: 7", 1, /^id: must be a name.*\(got 7\)/);
+  await rejected("auto: yes", 1, /true or false \(got "yes"\)/);
+  await rejected("seeds: db1", 1, /^seeds: must be a list/);
+  await rejected("overlay: [db1:0]", 1, /^overlay: must be a list/);
+  await rejected("id:", 1, /^id: must be a name.*\(got null\)/);
+  await rejected("config: 7", 1, /^config holds names/);
+  await rejected("- id", 1, /^the file holds names/);
 });
 
 test("settings file: of what stands under an anchor the line is where it is asked for", async () => {
   const text = "limits: &few\n  drainMs: 5 s\nconfig:\n  *few";
-  await refused(text, 4, /^config\.drainMs: there is no such/, /limits\.drainMs/);
+  await rejected(text, 4, /^config\.drainMs: there is no such/, /limits\.drainMs/);
 });
 
 test("settings file: what is for one start is not for a file", async () => {
-  await refused("storage:\n  restored: true", 2, /one start/, /--restored/);
+  await rejected("storage:\n  restored: true", 2, /one start/, /--restored/);
 });
 
 test("settings file: what is no YAML is refused where it stops being any", async () => {
-  await refused("id: n0\nid: n1", 2, /Map keys must be unique/);
-  await refused("id: n0\nzone: !rack a", 2, /Unresolved tag/);
-  await refused("id: n0\n---\nid: n1", 2, /multiple documents/);
-  await refused("id: *name", 1, /Unresolved alias/);
+  await rejected("id: n0\nid: n1", 2, /Map keys must be unique/);
+  await rejected("id: n0\nzone: !rack a", 2, /Unresolved tag/);
+  await rejected("id: n0\n---\nid: n1", 2, /multiple documents/);
+  await rejected("id: *name", 1, /Unresolved alias/);
 });

@@ -12,18 +12,18 @@
  */
 import type { Document } from "yaml";
 import { SettingsError } from "../settings-error.ts";
-import { likelyMeant } from "./likely-meant.ts";
-import { isForOneStart, placeOf } from "./setting.ts";
+import { suggestSetting } from "./likely-meant.ts";
+import { isForOneStart, settingPath } from "./setting.ts";
 import { SETTINGS } from "./table.ts";
 
-export interface Said {
+export interface ConfiguredValue {
   readonly value: unknown;
   readonly line: number;
 }
 
 /** What is wrong with a file, where, and what to do. */
-export class FileProblem extends Error {
-  override readonly name = "FileProblem";
+export class SettingsFileError extends Error {
+  override readonly name = "SettingsFileError";
   readonly line: number;
   readonly hint: string;
 
@@ -34,19 +34,19 @@ export class FileProblem extends Error {
   }
 }
 
-const ROOMS: ReadonlySet<string> = new Set(
-  SETTINGS.map((setting) => placeOf(setting)[0]).filter((room) => room !== ""),
+const SECTIONS: ReadonlySet<string> = new Set(
+  SETTINGS.map((setting) => settingPath(setting)[0]).filter((section) => section !== ""),
 );
 
 /** By name. Throws a FileProblem for the first thing that cannot be. */
-export async function parseSettings(text: string): Promise<ReadonlyMap<string, Said>> {
+export async function parseSettings(text: string): Promise<ReadonlyMap<string, ConfiguredValue>> {
   // Only who has a file waits for this to be loaded.
   const { isNode, LineCounter, parseDocument } = await import("yaml");
   const lines = new LineCounter();
   const document = parseDocument(text, { lineCounter: lines, prettyErrors: false });
   for (const { message, pos } of [...document.errors, ...document.warnings]) {
     const { line } = lines.linePos(pos[0]);
-    throw new FileProblem(line, `this is no YAML: ${message}`, "see docs/configuration.md");
+    throw new SettingsFileError(line, `this is no YAML: ${message}`, "see docs/configuration.md");
   }
   const lineOf = (path: readonly string[]): number => {
     const node = document.getIn(path, true);
@@ -54,19 +54,19 @@ export async function parseSettings(text: string): Promise<ReadonlyMap<string, S
     // What stands elsewhere, under an anchor, was asked for by the name above it.
     return path.length > 1 ? lineOf(path.slice(0, -1)) : 1;
   };
-  const said = new Map<string, Said>();
+  const configured = new Map<string, ConfiguredValue>();
   for (const [word, value] of entriesOf("the file", contentOf(document), 1)) {
-    if (!ROOMS.has(word)) {
+    if (!SECTIONS.has(word)) {
       const line = lineOf([word]);
-      said.set(word, { value: valueOf(word, value, line), line });
+      configured.set(word, { value: valueOf(word, value, line), line });
       continue;
     }
     for (const [field, inner] of entriesOf(word, value, lineOf([word]))) {
       const line = lineOf([word, field]);
-      said.set(`${word}.${field}`, { value: valueOf(`${word}.${field}`, inner, line), line });
+      configured.set(`${word}.${field}`, { value: valueOf(`${word}.${field}`, inner, line), line });
     }
   }
-  return said;
+  return configured;
 }
 
 /** An anchor that is not there, or that is used without end, is only noticed now. */
@@ -74,28 +74,40 @@ function contentOf(document: Document): unknown {
   try {
     return document.toJS();
   } catch (error) {
-    throw new FileProblem(1, `this is no YAML: ${(error as Error).message}`, "see its anchors");
+    throw new SettingsFileError(
+      1,
+      `this is no YAML: ${(error as Error).message}`,
+      "see its anchors",
+    );
   }
 }
 
 /** Of what has settings below it, or nothing yet. */
-function entriesOf(what: string, given: unknown, line: number): readonly [string, unknown][] {
-  if (given === null) return [];
-  if (typeof given === "object" && !Array.isArray(given)) return Object.entries(given);
-  throw new FileProblem(line, `${what} holds names and their values`, "write them like id: n0");
+function entriesOf(what: string, input: unknown, line: number): readonly [string, unknown][] {
+  if (input === null) return [];
+  if (typeof input === "object" && !Array.isArray(input)) return Object.entries(input);
+  throw new SettingsFileError(
+    line,
+    `${what} holds names and their values`,
+    "write them like id: n0",
+  );
 }
 
-function valueOf(name: string, given: unknown, line: number): unknown {
+function valueOf(name: string, input: unknown, line: number): unknown {
   const setting = SETTINGS.find((each) => each.name === name);
   if (setting === undefined) {
-    throw new FileProblem(line, `${name}: there is no such setting`, likelyMeant(name));
+    throw new SettingsFileError(line, `${name}: there is no such setting`, suggestSetting(name));
   }
   if (isForOneStart(setting)) {
     const hint = `say it with ${setting.flag!} when it is needed`;
-    throw new FileProblem(line, `${name}: is said for one start, and a file is for all`, hint);
+    throw new SettingsFileError(
+      line,
+      `${name}: is said for one start, and a file is for all`,
+      hint,
+    );
   }
-  const value = setting.kind.ofFile(given);
+  const value = setting.kind.ofFile(input);
   if (value !== undefined) return value;
-  const { message } = new SettingsError(name, given, `must be ${setting.kind.allowed}`, "");
-  throw new FileProblem(line, message, `gramme config explain ${name} says what it is for`);
+  const { message } = new SettingsError(name, input, `must be ${setting.kind.allowed}`, "");
+  throw new SettingsFileError(line, message, `gramme config explain ${name} says what it is for`);
 }

@@ -2,20 +2,20 @@
  * What a file of settings may say, as JSON Schema: editors complete names by it, explain them, and
  * mark what the node would refuse.
  */
-import type { JsonSchema } from "./kind.ts";
-import { isForOneStart, placeOf, type Setting, showUsual } from "./setting.ts";
+import type { SettingJsonSchema } from "./kind.ts";
+import { isForOneStart, settingPath, type Setting, formatDefault } from "./setting.ts";
 import { SETTINGS } from "./table.ts";
 
-export function settingsSchema(): JsonSchema {
-  const rooms = new Map<string, Record<string, JsonSchema>>([["", {}]]);
+export function settingsSchema(): SettingJsonSchema {
+  const sections = new Map<string, Record<string, SettingJsonSchema>>([["", {}]]);
   for (const setting of SETTINGS) {
     if (isForOneStart(setting)) continue;
-    const [room, field] = placeOf(setting);
-    if (!rooms.has(room)) rooms.set(room, {});
-    rooms.get(room)![field] = schemaOf(setting);
+    const [section, field] = settingPath(setting);
+    if (!sections.has(section)) sections.set(section, {});
+    sections.get(section)![field] = schemaOf(setting);
   }
-  const [top = {}, ...inner] = [...rooms.values()];
-  const names = [...rooms.keys()].slice(1);
+  const [top = {}, ...inner] = [...sections.values()];
+  const names = [...sections.keys()].slice(1);
   const below = names.map((name, index) => [name, objectOf(inner[index]!)] as const);
   return {
     $schema: "http://json-schema.org/draft-07/schema#",
@@ -24,15 +24,15 @@ export function settingsSchema(): JsonSchema {
   };
 }
 
-function objectOf(properties: Readonly<Record<string, JsonSchema>>): JsonSchema {
+function objectOf(properties: Readonly<Record<string, SettingJsonSchema>>): SettingJsonSchema {
   return { type: "object", additionalProperties: false, properties };
 }
 
-function schemaOf(setting: Setting): JsonSchema {
+function schemaOf(setting: Setting): SettingJsonSchema {
   const { about, isAlike, kind, usual } = setting;
   const sentences = [
     `${about[0]!.toUpperCase()}${about.slice(1)}.`,
-    `Usual: ${showUsual(setting)}.`,
+    `Usual: ${formatDefault(setting)}.`,
     ...(isAlike ? ["The same on all nodes."] : []),
   ];
   return {

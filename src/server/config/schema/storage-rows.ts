@@ -7,10 +7,10 @@ import {
 } from "../../disk/storage-settings.ts";
 import { STORAGE_BOUNDS } from "../storage-settings.ts";
 import { oneOf, YES } from "./kind.ts";
-import { rowsOf, type Told } from "./room.ts";
+import { defineSection, type SettingInfo } from "./section.ts";
 import type { Setting } from "./setting.ts";
 
-const TOLD: { readonly [Field in keyof Omit<StorageSettings, "dir">]: Told } = {
+const DEFINITIONS: { readonly [Field in keyof Omit<StorageSettings, "dir">]: SettingInfo } = {
   engine: {
     about: "what keeps the rows in the directory",
     kind: oneOf(ENGINE_KINDS),
@@ -27,7 +27,7 @@ const TOLD: { readonly [Field in keyof Omit<StorageSettings, "dir">]: Told } = {
   syncIntervalMs: { about: "between two syncs, with sync interval" },
   segmentBytes: { about: "the length of a file of the engine log" },
   reserveBytes: { about: "room that the engine log keeps for deletions on a full disk" },
-  recentBytes: { about: "bytes at the end of the log that are kept in memory" },
+  tailCacheBytes: { about: "bytes at the end of the log that are kept in memory" },
   restored: {
     about: "the directory comes from a backup: go on under a new identity",
     kind: YES,
@@ -48,7 +48,7 @@ const TOLD: { readonly [Field in keyof Omit<StorageSettings, "dir">]: Told } = {
   },
 };
 
-export const STORAGE_SETTINGS: readonly Setting[] = rowsOf("storage", TOLD, {
+export const STORAGE_SETTINGS: readonly Setting[] = defineSection("storage", DEFINITIONS, {
   usual: STORAGE_DEFAULTS,
   bounds: STORAGE_BOUNDS,
 });

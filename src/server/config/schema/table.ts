@@ -5,7 +5,7 @@
  */
 import { CLUSTER_SETTINGS } from "./cluster-rows.ts";
 import { CONFIG_SETTINGS } from "./config-rows.ts";
-import { DOOR_SETTINGS } from "./door-rows.ts";
+import { GATEWAY_SETTINGS } from "./gateway-rows.ts";
 import { LIMIT_SETTINGS } from "./limits-rows.ts";
 import { MEMBER_SETTINGS } from "./member-rows.ts";
 import type { Setting } from "./setting.ts";
@@ -23,7 +23,7 @@ export const SHARED_SETTINGS: readonly Setting[] = [
 /** What `gramme start` alone is told. */
 export const NODE_SETTINGS: readonly Setting[] = [
   ...MEMBER_SETTINGS,
-  ...DOOR_SETTINGS,
+  ...GATEWAY_SETTINGS,
   ...PROCESS_SETTINGS,
 ];
 

@@ -15,7 +15,7 @@
  * power.
  */
 import { assert } from "../../../core/base/assert.ts";
-import { binaryOf } from "../../../core/base/bytes.ts";
+import { decodeBinaryString } from "../../../core/base/bytes.ts";
 import type { Key } from "../../../core/model/ring/key.ts";
 import {
   DAMAGED,
@@ -27,13 +27,19 @@ import {
   type ScanSlice,
 } from "../../../core/storage/engine.ts";
 import type { StoreMark } from "../../../core/storage/store-mark.ts";
-import { LibraryCommits } from "./library-engine-commits.ts";
-import { LibraryDirectory } from "./library-engine-directory.ts";
-import { loaded } from "./library-engine-missing.ts";
-import { rowLength, sealed, unsealed } from "./library-engine-seal.ts";
-import { bytesOfIndex, indexOfBytes, indexPlace, listPlace, placesOf } from "./level-place.ts";
-import { LevelTree } from "./level-tree.ts";
-import { type LibraryEngine, type OpenedLibrary, orClosed } from "./opened-library.ts";
+import { GroupCommitter } from "./group-committer.ts";
+import { EngineDirectory } from "./engine-directory.ts";
+import { importOptional } from "./optional-package.ts";
+import { rowLength, withChecksum, verifyChecksum } from "./row-checksum.ts";
+import {
+  encodeIndex,
+  decodeIndex,
+  indexEntryKey,
+  listEntryKey,
+  partitionPrefix,
+} from "./level-keys.ts";
+import { LevelDatabase } from "./level-database.ts";
+import { type NativeEngine, type OpenedNativeEngine, closeOnError } from "./native-engine.ts";
 
 export interface LevelOptions {
   readonly sync?: "always" | "interval" | "never";
@@ -42,24 +48,24 @@ export interface LevelOptions {
 }
 
 /** So many free indices of a partition are remembered; a scan finds the others again. */
-const FREE_MAX = 4096;
+const FREE_INDEXES_MAX = 4096;
 const ROWS_FILE = /^\d+\.(log|ldb|sst)$/;
 
-export class LevelEngine implements LibraryEngine {
-  readonly #tree: LevelTree;
-  readonly #commits: LibraryCommits;
+export class LevelEngine implements NativeEngine {
+  readonly #db: LevelDatabase;
+  readonly #committer: GroupCommitter;
   /** By partition: every index that is taken is below. */
-  readonly #listed: number[];
+  readonly #listLengths: number[];
   /** By partition. */
-  readonly #free: (Set<number> | undefined)[] = [];
+  readonly #freeIndexes: (Set<number> | undefined)[] = [];
 
   /** Places in the lists that were found to be damaged. */
-  readonly #met: Set<string> = new Set();
+  readonly #repairedEntries: Set<string> = new Set();
 
-  private constructor(tree: LevelTree, commits: LibraryCommits, listed: number[]) {
-    this.#tree = tree;
-    this.#commits = commits;
-    this.#listed = listed;
+  private constructor(db: LevelDatabase, committer: GroupCommitter, listLengths: number[]) {
+    this.#db = db;
+    this.#committer = committer;
+    this.#listLengths = listLengths;
   }
 
   /**
@@ -67,9 +73,9 @@ export class LevelEngine implements LibraryEngine {
    * `LibraryMissing` without the package, with the error of the library when it cannot open: also
    * when another process has the directory open.
    */
-  static async open(path: string, options: LevelOptions = {}): Promise<OpenedLibrary> {
-    const { ClassicLevel } = await loaded("classic-level", () => import("classic-level"));
-    const directory = new LibraryDirectory(path);
+  static async open(path: string, options: LevelOptions = {}): Promise<OpenedNativeEngine> {
+    const { ClassicLevel } = await importOptional("classic-level", () => import("classic-level"));
+    const directory = new EngineDirectory(path);
     const database = new ClassicLevel<Uint8Array, Uint8Array>(directory.path, {
       keyEncoding: "view",
       valueEncoding: "view",
@@ -78,42 +84,42 @@ export class LevelEngine implements LibraryEngine {
     });
     await database.open();
     const isSynced = (options.sync ?? "always") === "always";
-    const tree = new LevelTree(database, directory, isSynced);
-    const { totals, listed } = await orClosed(tree, async () => {
-      await directory.settleAll();
-      return { totals: await tree.totals(), listed: await tree.listed() };
+    const db = new LevelDatabase(database, directory, isSynced);
+    const { totals, listLengths } = await closeOnError(db, async () => {
+      await directory.syncWithParent();
+      return { totals: await db.totals(), listLengths: await db.listLengths() };
     });
     const freeBytes = options.freeBytes ?? ((): number => directory.freeBytes());
     return {
       mark: totals.mark,
       isEmpty: totals.keys === 0 && totals.mark.writes === 0,
-      begin: (events) => {
-        const commits = new LibraryCommits(tree, events, totals, freeBytes);
-        return new LevelEngine(tree, commits, listed);
+      start: (events) => {
+        const committer = new GroupCommitter(db, events, totals, freeBytes);
+        return new LevelEngine(db, committer, listLengths);
       },
-      close: () => tree.close(),
+      close: () => db.close(),
     };
   }
 
   get(partition: number, key: Key): RowRead {
-    return unsealed(this.#commits.read(placesOf(partition) + key));
+    return verifyChecksum(this.#committer.read(partitionPrefix(partition) + key));
   }
 
   write(writes: readonly RowWrite[], token: number): void {
-    const hasRoom = this.#commits.takeRoom(writes);
-    if (hasRoom) for (const write of writes) this.#put(write);
-    this.#commits.end(token, hasRoom ? "durable" : "full");
+    const hasSpace = this.#committer.reserveSpace(writes);
+    if (hasSpace) for (const write of writes) this.#put(write);
+    this.#committer.endWrite(token, hasSpace ? "durable" : "full");
   }
 
   flush(): void {
-    this.#commits.flush();
+    this.#committer.flush();
   }
 
   /** In the order of the indices. */
   scan(partition: number, from: ScanPosition | undefined, limit: number): ScanSlice {
     assert(limit > 0, `scan limit ${limit}`);
     const first = Number(from ?? 0);
-    const count = this.#listed[partition] ?? 0;
+    const count = this.#listLengths[partition] ?? 0;
     const end = Math.min(first + limit, count);
     const entries: RowEntry[] = [];
     const damaged: Key[] = [];
@@ -129,93 +135,93 @@ export class LevelEngine implements LibraryEngine {
   }
 
   get mark(): StoreMark {
-    return this.#commits.mark;
+    return this.#committer.mark;
   }
 
   stats(): EngineStats {
-    return this.#commits.stats();
+    return this.#committer.stats();
   }
 
   close(closed: () => void): void {
-    this.#commits.close(closed);
+    this.#committer.close(closed);
   }
 
   #put({ partition, key, row }: RowWrite): void {
-    const place = placesOf(partition) + key;
-    const stored = this.#commits.read(place);
-    if (row === undefined) return this.#remove(partition, key, place, stored);
+    const dbKey = partitionPrefix(partition) + key;
+    const stored = this.#committer.read(dbKey);
+    if (row === undefined) return this.#remove(partition, key, dbKey, stored);
     if (stored === undefined) {
       this.#list(partition, key);
-      this.#commits.count(1, key.length + row.length);
+      this.#committer.adjustTotals(1, key.length + row.length);
     } else {
       // Of a row that the library cannot read not even the length is known.
-      this.#commits.count(0, row.length - (stored === DAMAGED ? 0 : rowLength(stored)));
+      this.#committer.adjustTotals(0, row.length - (stored === DAMAGED ? 0 : rowLength(stored)));
     }
-    this.#commits.put(place, sealed(row));
+    this.#committer.put(dbKey, withChecksum(row));
   }
 
-  #remove(partition: number, key: Key, place: string, stored: RowRead): void {
+  #remove(partition: number, key: Key, dbKey: string, stored: RowRead): void {
     if (stored === undefined) return;
     const rowBytes = stored === DAMAGED ? 0 : rowLength(stored);
-    this.#commits.count(-1, -key.length - rowBytes);
-    this.#commits.remove(place);
+    this.#committer.adjustTotals(-1, -key.length - rowBytes);
+    this.#committer.remove(dbKey);
     const index = this.#indexOf(partition, key);
-    this.#commits.remove(indexPlace(partition, key));
+    this.#committer.remove(indexEntryKey(partition, key));
     if (index === undefined) return;
-    this.#commits.remove(listPlace(partition, index));
+    this.#committer.remove(listEntryKey(partition, index));
     this.#setFree(partition, index);
   }
 
   #list(partition: number, key: Key): void {
-    const index = this.#takeFree(partition) ?? this.#listed[partition] ?? 0;
-    this.#commits.put(listPlace(partition, index), sealed(Buffer.from(key, "latin1")));
-    this.#commits.put(indexPlace(partition, key), sealed(bytesOfIndex(index)));
-    this.#listed[partition] = Math.max(this.#listed[partition] ?? 0, index + 1);
+    const index = this.#takeFree(partition) ?? this.#listLengths[partition] ?? 0;
+    this.#committer.put(listEntryKey(partition, index), withChecksum(Buffer.from(key, "latin1")));
+    this.#committer.put(indexEntryKey(partition, key), withChecksum(encodeIndex(index)));
+    this.#listLengths[partition] = Math.max(this.#listLengths[partition] ?? 0, index + 1);
   }
 
   /** Without its index, which may be damaged, the key is looked for in the whole list. */
   #indexOf(partition: number, key: Key): number | undefined {
-    const stored = unsealed(this.#commits.read(indexPlace(partition, key)));
-    const known = stored instanceof Uint8Array ? indexOfBytes(stored) : undefined;
+    const stored = verifyChecksum(this.#committer.read(indexEntryKey(partition, key)));
+    const known = stored instanceof Uint8Array ? decodeIndex(stored) : undefined;
     if (known !== undefined) return known;
-    for (let index = 0; index < (this.#listed[partition] ?? 0); index++) {
+    for (let index = 0; index < (this.#listLengths[partition] ?? 0); index++) {
       if (this.#keyAt(partition, index) === key) return index;
     }
     return undefined;
   }
 
   #keyAt(partition: number, index: number): Key | undefined {
-    const listed = unsealed(this.#commits.read(listPlace(partition, index)));
-    if (listed === undefined) this.#setFree(partition, index);
-    if (listed === DAMAGED) this.#mend(partition, index);
-    if (listed === undefined || listed === DAMAGED) return undefined;
-    return binaryOf(listed, 0, listed.length) as Key;
+    const entry = verifyChecksum(this.#committer.read(listEntryKey(partition, index)));
+    if (entry === undefined) this.#setFree(partition, index);
+    if (entry === DAMAGED) this.#repair(partition, index);
+    if (entry === undefined || entry === DAMAGED) return undefined;
+    return decodeBinaryString(entry, 0, entry.length) as Key;
   }
 
   /** Once for each place. What is put goes with the next piece; until then it is visible. */
-  #mend(partition: number, index: number): void {
-    const place = listPlace(partition, index);
-    if (this.#met.has(place)) return;
-    this.#met.add(place);
+  #repair(partition: number, index: number): void {
+    const dbKey = listEntryKey(partition, index);
+    if (this.#repairedEntries.has(dbKey)) return;
+    this.#repairedEntries.add(dbKey);
     const put = (key: Key | undefined): void => {
       // Meanwhile it may have been removed, and the place given to another key.
       if (key === undefined || this.#indexOf(partition, key) !== index) return;
-      if (unsealed(this.#commits.read(place)) !== DAMAGED) return;
-      this.#commits.put(place, sealed(Buffer.from(key, "latin1")));
+      if (verifyChecksum(this.#committer.read(dbKey)) !== DAMAGED) return;
+      this.#committer.put(dbKey, withChecksum(Buffer.from(key, "latin1")));
     };
     // A tree that was closed, or cannot be walked, leaves the place as it is.
-    this.#tree.keyAt(partition, index).then(put, () => {});
+    this.#db.keyAt(partition, index).then(put, () => {});
   }
 
   #setFree(partition: number, index: number): void {
-    const free = (this.#free[partition] ??= new Set());
-    if (free.size < FREE_MAX) free.add(index);
+    const freeIndexes = (this.#freeIndexes[partition] ??= new Set());
+    if (freeIndexes.size < FREE_INDEXES_MAX) freeIndexes.add(index);
   }
 
   #takeFree(partition: number): number | undefined {
-    const free = this.#free[partition];
-    const index: number | undefined = free?.values().next().value;
-    if (index !== undefined) free!.delete(index);
+    const freeIndexes = this.#freeIndexes[partition];
+    const index: number | undefined = freeIndexes?.values().next().value;
+    if (index !== undefined) freeIndexes!.delete(index);
     return index;
   }
 }

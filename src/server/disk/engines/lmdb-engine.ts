@@ -22,36 +22,36 @@ import {
   type ScanSlice,
 } from "../../../core/storage/engine.ts";
 import type { StoreMark } from "../../../core/storage/store-mark.ts";
-import { LibraryCommits, REMOVED } from "./library-engine-commits.ts";
-import { LibraryDirectory } from "./library-engine-directory.ts";
-import { loaded } from "./library-engine-missing.ts";
-import { rowLength, sealed, unsealed } from "./library-engine-seal.ts";
+import { GroupCommitter, REMOVED } from "./group-committer.ts";
+import { EngineDirectory } from "./engine-directory.ts";
+import { importOptional } from "./optional-package.ts";
+import { rowLength, withChecksum, verifyChecksum } from "./row-checksum.ts";
 import {
   bytesBeforeRow,
   digestOf,
   entryOf,
   isLong,
-  isLongPlace,
+  isLongDbKey,
   isVacant,
   keyAt,
-  keyBefore,
-  longPlaces,
+  storedKey,
+  longKeyPrefix,
   nextSlot,
-  placesOf,
-  rowBehind,
-  shortPlace,
-  slotPlace,
+  partitionPrefix,
+  storedRow,
+  shortDbKey,
+  slotDbKey,
   withKey,
-  type Digest,
-} from "./lmdb-place.ts";
-import { LmdbTree } from "./lmdb-tree.ts";
-import { type LibraryEngine, type OpenedLibrary, orClosed } from "./opened-library.ts";
+  type KeyDigest,
+} from "./lmdb-keys.ts";
+import { LmdbDatabase } from "./lmdb-database.ts";
+import { type NativeEngine, type OpenedNativeEngine, closeOnError } from "./native-engine.ts";
 
 export interface LmdbOptions {
   /** How many bytes the disk has left; what the file system says, unless a test knows better. */
   readonly freeBytes?: () => number;
   /** The digest of long keys, to make them collide in a test. */
-  readonly digest?: Digest;
+  readonly digest?: KeyDigest;
 }
 
 const SETTINGS = {
@@ -67,26 +67,26 @@ const SETTINGS = {
 
 const SLOTS = 256;
 /** Behind every place of its partition: no bucket begins with this byte. */
-const BEHIND_ALL = "\xff";
+const KEY_UPPER_BOUND = "\xff";
 
 /** Where a key lies, or would lie, and the stored bytes there. */
-interface Spot {
-  readonly place: string;
+interface Lookup {
+  readonly dbKey: string;
   readonly stored: RowRead;
   /** Slots before it that may be those of the key. */
   readonly damaged: readonly string[];
 }
 
-const NO_PLACES: readonly string[] = [];
+const NO_DB_KEYS: readonly string[] = [];
 
-export class LmdbEngine implements LibraryEngine {
-  readonly #tree: LmdbTree;
-  readonly #commits: LibraryCommits;
-  readonly #digest: Digest;
+export class LmdbEngine implements NativeEngine {
+  readonly #db: LmdbDatabase;
+  readonly #committer: GroupCommitter;
+  readonly #digest: KeyDigest;
 
-  private constructor(tree: LmdbTree, commits: LibraryCommits, digest: Digest) {
-    this.#tree = tree;
-    this.#commits = commits;
+  private constructor(db: LmdbDatabase, committer: GroupCommitter, digest: KeyDigest) {
+    this.#db = db;
+    this.#committer = committer;
     this.#digest = digest;
   }
 
@@ -94,59 +94,59 @@ export class LmdbEngine implements LibraryEngine {
    * Opens the rows in this directory; the engine starts when its events are known. Rejects with
    * `LibraryMissing` without the package, with the error of the library when it cannot open.
    */
-  static async open(path: string, options: LmdbOptions = {}): Promise<OpenedLibrary> {
-    const lmdb = await loaded("lmdb", () => import("lmdb"));
-    const directory = new LibraryDirectory(path);
+  static async open(path: string, options: LmdbOptions = {}): Promise<OpenedNativeEngine> {
+    const lmdb = await importOptional("lmdb", () => import("lmdb"));
+    const directory = new EngineDirectory(path);
     const database = lmdb.open<Uint8Array, Uint8Array>({ path: directory.path, ...SETTINGS });
-    const tree = new LmdbTree(database);
-    const totals = await orClosed(tree, async () => {
-      await directory.settleAll();
-      return tree.totals();
+    const db = new LmdbDatabase(database);
+    const totals = await closeOnError(db, async () => {
+      await directory.syncWithParent();
+      return db.totals();
     });
     const freeBytes = options.freeBytes ?? ((): number => directory.freeBytes());
     return {
       mark: totals.mark,
       isEmpty: totals.keys === 0 && totals.mark.writes === 0,
-      begin: (events) => {
-        const commits = new LibraryCommits(tree, events, totals, freeBytes);
-        return new LmdbEngine(tree, commits, options.digest ?? digestOf);
+      start: (events) => {
+        const committer = new GroupCommitter(db, events, totals, freeBytes);
+        return new LmdbEngine(db, committer, options.digest ?? digestOf);
       },
-      close: () => tree.close(),
+      close: () => db.close(),
     };
   }
 
   get(partition: number, key: Key): RowRead {
-    const { place, stored } = this.#find(partition, key);
-    const row = unsealed(stored);
-    return isLongPlace(place) && row instanceof Uint8Array ? rowBehind(row) : row;
+    const { dbKey, stored } = this.#find(partition, key);
+    const row = verifyChecksum(stored);
+    return isLongDbKey(dbKey) && row instanceof Uint8Array ? storedRow(row) : row;
   }
 
   write(writes: readonly RowWrite[], token: number): void {
-    const hasRoom = this.#commits.takeRoom(writes);
-    if (hasRoom) for (const write of writes) this.#put(write);
-    this.#commits.end(token, hasRoom ? "durable" : "full");
+    const hasSpace = this.#committer.reserveSpace(writes);
+    if (hasSpace) for (const write of writes) this.#put(write);
+    this.#committer.endWrite(token, hasSpace ? "durable" : "full");
   }
 
   flush(): void {
-    this.#commits.flush();
+    this.#committer.flush();
   }
 
   /** In the order of places, which is nearly that of keys. */
   scan(partition: number, from: ScanPosition | undefined, limit: number): ScanSlice {
     assert(limit > 0, `scan limit ${limit}`);
-    const beginning = placesOf(partition);
-    const behind = from === undefined ? beginning : String(from);
+    const prefix = partitionPrefix(partition);
+    const after = from === undefined ? prefix : String(from);
     // One more tells whether this slice is the last.
-    const range = this.#range(behind, beginning + BEHIND_ALL, limit + 1);
-    const places = new Set([...range.keys(), ...this.#commits.unwritten(beginning, behind)]);
-    const inOrder = [...places].sort((left, right) => (left < right ? -1 : 1));
+    const range = this.#range(after, prefix + KEY_UPPER_BOUND, limit + 1);
+    const dbKeys = new Set([...range.keys(), ...this.#committer.uncommitted(prefix, after)]);
+    const inOrder = [...dbKeys].sort((left, right) => (left < right ? -1 : 1));
     const entries: RowEntry[] = [];
     const damaged: Key[] = [];
-    for (const place of inOrder.slice(0, limit)) {
-      const stored = this.#commits.unwrittenAt(place) ?? range.get(place)!;
-      if (stored === REMOVED || isVacant(place, stored)) continue;
-      const entry = entryOf(place, stored);
-      if (entry === undefined) damaged.push(keyAt(place));
+    for (const dbKey of inOrder.slice(0, limit)) {
+      const stored = this.#committer.uncommittedAt(dbKey) ?? range.get(dbKey)!;
+      if (stored === REMOVED || isVacant(dbKey, stored)) continue;
+      const entry = entryOf(dbKey, stored);
+      if (entry === undefined) damaged.push(keyAt(dbKey));
       else entries.push(entry);
     }
     const next = inOrder.length > limit ? inOrder[limit - 1] : undefined;
@@ -154,87 +154,88 @@ export class LmdbEngine implements LibraryEngine {
   }
 
   get mark(): StoreMark {
-    return this.#commits.mark;
+    return this.#committer.mark;
   }
 
   stats(): EngineStats {
-    return this.#commits.stats();
+    return this.#committer.stats();
   }
 
   close(closed: () => void): void {
-    this.#commits.close(closed);
+    this.#committer.close(closed);
   }
 
   #put({ partition, key, row }: RowWrite): void {
-    const spot = this.#find(partition, key);
-    if (row === undefined) return this.#remove(key, spot);
-    const { place, stored } = spot;
-    const before = heldBytes(place, key, stored);
+    const lookup = this.#find(partition, key);
+    if (row === undefined) return this.#remove(key, lookup);
+    const { dbKey, stored } = lookup;
+    const before = storedRowBytes(dbKey, key, stored);
     const isNew = stored === undefined;
-    this.#commits.count(isNew ? 1 : 0, row.length + (isNew ? key.length : 0) - before);
-    this.#commits.put(place, sealed(isLongPlace(place) ? withKey(key, row) : row));
+    this.#committer.adjustTotals(isNew ? 1 : 0, row.length + (isNew ? key.length : 0) - before);
+    this.#committer.put(dbKey, withChecksum(isLongDbKey(dbKey) ? withKey(key, row) : row));
   }
 
   /** A damaged slot goes with the key: that it is another one's is as good as impossible. */
-  #remove(key: Key, { place, stored, damaged }: Spot): void {
+  #remove(key: Key, { dbKey, stored, damaged }: Lookup): void {
     if (stored === undefined) return;
-    this.#commits.count(-1, -key.length - heldBytes(place, key, stored));
-    this.#vacate(place);
+    this.#committer.adjustTotals(-1, -key.length - storedRowBytes(dbKey, key, stored));
+    this.#vacate(dbKey);
     for (const other of damaged.toReversed()) this.#vacate(other);
   }
 
-  #vacate(place: string): void {
-    const isPassed = isLongPlace(place) && this.#commits.read(nextSlot(place)) !== undefined;
-    if (isPassed) this.#commits.put(place, sealed(EMPTY_BYTES));
-    else this.#commits.remove(place);
+  #vacate(dbKey: string): void {
+    const isInProbeChain =
+      isLongDbKey(dbKey) && this.#committer.read(nextSlot(dbKey)) !== undefined;
+    if (isInProbeChain) this.#committer.put(dbKey, withChecksum(EMPTY_BYTES));
+    else this.#committer.remove(dbKey);
   }
 
-  #find(partition: number, key: Key): Spot {
+  #find(partition: number, key: Key): Lookup {
     if (isLong(key)) return this.#findLong(partition, key);
-    const place = shortPlace(partition, key);
-    return { place, stored: this.#commits.read(place), damaged: NO_PLACES };
+    const dbKey = shortDbKey(partition, key);
+    return { dbKey, stored: this.#committer.read(dbKey), damaged: NO_DB_KEYS };
   }
 
   /**
    * A damaged slot may be that of the key or not. So long as it is not found behind it, the key is
    * damaged and not absent; its next write goes to the first free slot, where it is found again.
    */
-  #findLong(partition: number, key: Key): Spot {
-    const places = longPlaces(partition, key, this.#digest(key));
+  #findLong(partition: number, key: Key): Lookup {
+    const dbKeys = longKeyPrefix(partition, key, this.#digest(key));
     const damaged: string[] = [];
     let vacant: string | undefined = undefined;
     for (let slot = 0; slot < SLOTS; slot++) {
-      const place = slotPlace(places, slot);
-      const stored = this.#commits.read(place);
-      const content = unsealed(stored);
+      const dbKey = slotDbKey(dbKeys, slot);
+      const stored = this.#committer.read(dbKey);
+      const content = verifyChecksum(stored);
       if (content === undefined) {
         return {
-          place: vacant ?? place,
+          dbKey: vacant ?? dbKey,
           stored: damaged.length > 0 ? DAMAGED : undefined,
           damaged,
         };
       }
-      if (content === DAMAGED) damaged.push(place);
-      else if (content.length === 0) vacant ??= place;
-      else if (keyBefore(content) === key) return { place, stored, damaged };
+      if (content === DAMAGED) damaged.push(dbKey);
+      else if (content.length === 0) vacant ??= dbKey;
+      else if (storedKey(content) === key) return { dbKey, stored, damaged };
     }
     throw new Error(`${SLOTS} keys of one digest`);
   }
 
   /** A tree that cannot be walked is not a partition without rows: the node must stop. */
-  #range(behind: string, end: string, limit: number): Map<string, Uint8Array> {
+  #range(after: string, end: string, limit: number): Map<string, Uint8Array> {
     try {
-      return this.#tree.range(behind, end, limit);
+      return this.#db.range(after, end, limit);
     } catch (error) {
-      this.#commits.fail(`the rows could not be scanned: ${String(error)}`);
+      this.#committer.fail(`the rows could not be scanned: ${String(error)}`);
       return new Map();
     }
   }
 }
 
 /** What the statistics hold for the row that is there. */
-function heldBytes(place: string, key: Key, stored: RowRead): number {
+function storedRowBytes(dbKey: string, key: Key, stored: RowRead): number {
   if (stored === undefined || stored === DAMAGED) return 0;
   const length = rowLength(stored);
-  return isLongPlace(place) ? length - bytesBeforeRow(key) : length;
+  return isLongDbKey(dbKey) ? length - bytesBeforeRow(key) : length;
 }

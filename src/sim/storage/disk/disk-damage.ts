@@ -9,10 +9,10 @@
 import type { Random } from "../../../core/base/random.ts";
 import type { DiskDirectory } from "./disk-directory.ts";
 import type { DiskFault } from "./disk-faults.ts";
-import type { DiskFile } from "./disk-file.ts";
-import { SECTOR_BYTES, sectorOf, sectorsOf } from "./disk-file.ts";
+import type { SimulatedFile } from "./simulated-file.ts";
+import { SECTOR_BYTES, sectorOf, sectorsOf } from "./simulated-file.ts";
 
-const ROTTEN_BYTES_MAX = 8;
+const BIT_ROT_BYTES_MAX = 8;
 
 export interface DamagedSector {
   readonly file: string;
@@ -32,56 +32,56 @@ export class DiskDamage {
 
   /** Flips a bit in each of a few neighbouring bytes. */
   rot(name?: string, sector?: number): DamagedSector | undefined {
-    const place = this.#draw(name, sector);
-    if (place === undefined) return undefined;
-    const file = this.#directory.get(place.file)!;
-    const start = place.sector * SECTOR_BYTES;
+    const target = this.#draw(name, sector);
+    if (target === undefined) return undefined;
+    const file = this.#directory.get(target.file)!;
+    const start = target.sector * SECTOR_BYTES;
     const bytes = Math.min(SECTOR_BYTES, file.cleanBytes - start);
     const first = this.#random.integer(bytes);
-    const end = Math.min(bytes, first + this.#random.between(1, ROTTEN_BYTES_MAX));
+    const end = Math.min(bytes, first + this.#random.between(1, BIT_ROT_BYTES_MAX));
     for (let at = first; at < end; at++) file.flipBit(start + at, this.#random.integer(8));
     this.#onFault("sector-rotted");
-    return place;
+    return target;
   }
 
   /** It cannot be read until it is removed. */
   breakSector(name?: string, sector?: number): DamagedSector | undefined {
-    const place = this.#draw(name, sector);
-    if (place === undefined) return undefined;
-    this.#directory.get(place.file)!.breakSector(place.sector);
+    const target = this.#draw(name, sector);
+    if (target === undefined) return undefined;
+    this.#directory.get(target.file)!.breakSector(target.sector);
     this.#onFault("sector-broken");
-    return place;
+    return target;
   }
 
   /** The file loses its end, durably; by default a drawn part. Answers its name. */
   truncate(name?: string, length?: number): string | undefined {
-    const place = this.#draw(name, undefined);
-    if (place === undefined) return undefined;
-    const file = this.#directory.get(place.file)!;
-    const kept = length ?? this.#random.integer(file.cleanBytes);
-    if (kept >= file.seen.length) return undefined;
-    file.truncate(kept);
+    const target = this.#draw(name, undefined);
+    if (target === undefined) return undefined;
+    const file = this.#directory.get(target.file)!;
+    const newLength = length ?? this.#random.integer(file.cleanBytes);
+    if (newLength >= file.cached.length) return undefined;
+    file.truncate(newLength);
     this.#onFault("file-truncated");
-    return place.file;
+    return target.file;
   }
 
   /** The file is gone, durably. Who appends to it makes a new one. Answers its name. */
   lose(name?: string): string | undefined {
-    const place = this.#draw(name, undefined);
-    if (place === undefined) return undefined;
-    this.#directory.lose(place.file);
+    const target = this.#draw(name, undefined);
+    if (target === undefined) return undefined;
+    this.#directory.lose(target.file);
     this.#onFault("file-lost");
-    return place.file;
+    return target.file;
   }
 
   /**
    * A sync that writes a sector of this file over another one. False, and nothing done, when it had
    * nothing to write or there is no other sector.
    */
-  misdirect(source: DiskFile): boolean {
-    const { dirtyFrom, seen } = source;
-    if (dirtyFrom === seen.length) return false;
-    const own = this.#random.between(sectorOf(dirtyFrom), sectorOf(seen.length - 1));
+  misdirect(source: SimulatedFile): boolean {
+    const { dirtyFrom, cached } = source;
+    if (dirtyFrom === cached.length) return false;
+    const own = this.#random.between(sectorOf(dirtyFrom), sectorOf(cached.length - 1));
     const targets = this.#directory
       .entries()
       .map(([, file]) => ({ file, sectors: otherSectors(file, file === source ? own : undefined) }))
@@ -112,7 +112,7 @@ export class DiskDamage {
 }
 
 /** How many sectors of a file hold clean bytes, apart from a dirty one: it can share the last. */
-function otherSectors(file: DiskFile, own: number | undefined): number {
+function otherSectors(file: SimulatedFile, own: number | undefined): number {
   const sectors = sectorsOf(file.cleanBytes);
   return own !== undefined && own < sectors ? sectors - 1 : sectors;
 }

@@ -9,20 +9,20 @@
  */
 import type { Random } from "../../../core/base/random.ts";
 import type { DiskFault } from "./disk-faults.ts";
-import { DiskFile } from "./disk-file.ts";
+import { SimulatedFile } from "./simulated-file.ts";
 import { losePower } from "./power-loss.ts";
 
 interface Unlinked {
   readonly number: number;
   readonly name: string;
-  readonly file: DiskFile;
+  readonly file: SimulatedFile;
 }
 
 /** A directory as it was seen, to be put on this disk again or on another. */
 export type DiskCopy = ReadonlyMap<string, Uint8Array>;
 
 export class DiskDirectory {
-  #files = new Map<string, DiskFile>();
+  #files = new Map<string, SimulatedFile>();
   /** Removed, oldest first, and back after a crash if that is drawn. */
   #unlinked: Unlinked[] = [];
   #unlinks = 0;
@@ -35,26 +35,26 @@ export class DiskDirectory {
   /** Together, as seen. */
   get bytes(): number {
     let bytes = 0;
-    for (const file of this.#files.values()) bytes += file.seen.length;
+    for (const file of this.#files.values()) bytes += file.cached.length;
     return bytes;
   }
 
-  get(name: string): DiskFile | undefined {
+  get(name: string): SimulatedFile | undefined {
     return this.#files.get(name);
   }
 
   /** The file, made if there is none. */
-  open(name: string): DiskFile {
+  open(name: string): SimulatedFile {
     let file = this.#files.get(name);
     if (file === undefined) {
-      file = new DiskFile();
+      file = new SimulatedFile();
       this.#files.set(name, file);
     }
     return file;
   }
 
   /** In the order of their names, which does not depend on who was made first. */
-  entries(): readonly (readonly [name: string, file: DiskFile])[] {
+  entries(): readonly (readonly [name: string, file: SimulatedFile])[] {
     return [...this.#files].sort(([left], [right]) => (left < right ? -1 : left > right ? 1 : 0));
   }
 
@@ -68,7 +68,7 @@ export class DiskDirectory {
   /** A file was synced: its name is durable, and so are the removals up to this one. */
   sync(name: string, unlinks: number): void {
     const file = this.#files.get(name);
-    if (file !== undefined) file.isNamed = true;
+    if (file !== undefined) file.isEntryDurable = true;
     if (this.#unlinked.length === 0) return;
     this.#unlinked = this.#unlinked.filter((gone) => gone.number > unlinks && gone.name !== name);
   }
@@ -79,10 +79,10 @@ export class DiskDirectory {
   }
 
   losePower(random: Random, onFault: (fault: DiskFault) => void): void {
-    const left = new Map<string, DiskFile>();
+    const left = new Map<string, SimulatedFile>();
     for (const [name, file] of this.entries()) {
-      if (file.isNamed || random.chance(0.5)) left.set(name, file);
-      else onFault("name-lost");
+      if (file.isEntryDurable || random.chance(0.5)) left.set(name, file);
+      else onFault("directory-entry-lost");
     }
     for (const { name, file } of this.#unlinked.toReversed()) {
       if (left.has(name) || random.chance(0.5)) continue;
@@ -101,6 +101,8 @@ export class DiskDirectory {
   /** Nothing is left of what was here; the copy stays as it is. */
   restore(copy: DiskCopy): void {
     this.#unlinked = [];
-    this.#files = new Map([...copy].map(([name, bytes]) => [name, DiskFile.holding(bytes)]));
+    this.#files = new Map(
+      [...copy].map(([name, bytes]) => [name, SimulatedFile.fromDurableBytes(bytes)]),
+    );
   }
 }

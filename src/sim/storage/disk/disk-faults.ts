@@ -15,10 +15,10 @@ export const DISK_FAULTS = [
   // While it works.
   "disk-stalled",
   "disk-slowed",
-  "append-refused",
+  "append-rejected",
   "append-failed",
   "sync-failed",
-  "bytes-forgotten",
+  "dirty-bytes-dropped",
   "write-misdirected",
   "sector-broken",
   "read-failed",
@@ -29,14 +29,14 @@ export const DISK_FAULTS = [
   "disk-wiped",
   "disk-restored",
   // At the death of the process, and of the machine.
-  "append-cut-short",
+  "append-partial",
   "sector-lost",
   "sector-torn",
-  "sector-overtook",
+  "sector-reordered",
   "sector-garbled",
-  "cut-undone",
+  "truncation-undone",
   "removal-undone",
-  "name-lost",
+  "directory-entry-lost",
 ] as const;
 
 export type DiskFault = (typeof DISK_FAULTS)[number];
@@ -44,7 +44,7 @@ export type DiskFault = (typeof DISK_FAULTS)[number];
 /** Probabilities. */
 export interface DiskFaultRates {
   /** Of appends: refused as if the disk were full, and nothing of them is stored. */
-  readonly "append-refused": number;
+  readonly "append-rejected": number;
   /** Of appends: a problem, and a drawn prefix is stored. */
   readonly "append-failed": number;
   /**
@@ -60,10 +60,10 @@ export interface DiskFaultRates {
   readonly "sector-garbled": number;
 }
 
-export type SwitchedFault = keyof DiskFaultRates;
+export type ArmableFault = keyof DiskFaultRates;
 
 export const NO_DISK_FAULTS: DiskFaultRates = {
-  "append-refused": 0,
+  "append-rejected": 0,
   "append-failed": 0,
   "sync-failed": 0,
   "write-misdirected": 0,
@@ -74,7 +74,7 @@ export const NO_DISK_FAULTS: DiskFaultRates = {
 export class DiskFaults {
   rates: DiskFaultRates;
   readonly #random: Random;
-  readonly #armed = new Map<SwitchedFault, number>();
+  readonly #armed = new Map<ArmableFault, number>();
 
   constructor(random: Random, rates: DiskFaultRates) {
     this.#random = random;
@@ -82,23 +82,23 @@ export class DiskFaults {
   }
 
   /** The next operations that can meet this fault do. */
-  arm(fault: SwitchedFault, times = 1): void {
+  arm(fault: ArmableFault, times = 1): void {
     this.#armed.set(fault, (this.#armed.get(fault) ?? 0) + times);
   }
 
   /** How many armed ones have not struck. */
-  armed(fault: SwitchedFault): number {
+  armed(fault: ArmableFault): number {
     return this.#armed.get(fault) ?? 0;
   }
 
   /** Takes back what was armed and switches every rate off. */
-  calm(): void {
+  disableFaults(): void {
     this.#armed.clear();
     this.rates = NO_DISK_FAULTS;
   }
 
   /** Whether the operation at hand meets the fault. */
-  strikes(fault: SwitchedFault): boolean {
+  shouldInject(fault: ArmableFault): boolean {
     const armed = this.#armed.get(fault) ?? 0;
     if (armed > 0) {
       this.#armed.set(fault, armed - 1);

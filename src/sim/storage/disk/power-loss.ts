@@ -14,43 +14,43 @@
  */
 import type { Random } from "../../../core/base/random.ts";
 import type { DiskFault } from "./disk-faults.ts";
-import type { DiskFile } from "./disk-file.ts";
-import { SECTOR_BYTES, sectorOf, sectorsOf } from "./disk-file.ts";
+import type { SimulatedFile } from "./simulated-file.ts";
+import { SECTOR_BYTES, sectorOf, sectorsOf } from "./simulated-file.ts";
 
-const KEPT_RATES = [0, 0.5, 0.9, 1];
+const SURVIVAL_RATES = [0, 0.5, 0.9, 1];
 const TORN_RATE = 0.25;
 
 export function losePower(
-  file: DiskFile,
+  file: SimulatedFile,
   random: Random,
   onFault: (fault: DiskFault) => void,
 ): void {
-  const { seen, stored, dirtyFrom } = file;
+  const { cached, stored, dirtyFrom } = file;
   if (dirtyFrom < stored.length) {
     if (random.chance(0.5)) stored.cut(dirtyFrom);
-    else onFault("cut-undone");
+    else onFault("truncation-undone");
   }
-  const keptRate = random.pick(KEPT_RATES);
+  const survivalRate = random.pick(SURVIVAL_RATES);
   const isWholeLength = random.chance(0.5);
   let isAnyLost = false;
-  for (let from = dirtyFrom, to = from; from < seen.length; from = to) {
-    to = Math.min((sectorOf(from) + 1) * SECTOR_BYTES, seen.length);
-    if (random.chance(keptRate)) {
-      stored.write(from, seen.view(from, to));
-      if (isAnyLost) onFault("sector-overtook");
+  for (let from = dirtyFrom, to = from; from < cached.length; from = to) {
+    to = Math.min((sectorOf(from) + 1) * SECTOR_BYTES, cached.length);
+    if (random.chance(survivalRate)) {
+      stored.write(from, cached.view(from, to));
+      if (isAnyLost) onFault("sector-reordered");
       continue;
     }
     isAnyLost = true;
-    const keptBytes = random.chance(TORN_RATE) ? random.integer(to - from) : 0;
-    if (keptBytes > 0) stored.write(from, seen.view(from, from + keptBytes));
-    onFault(keptBytes > 0 ? "sector-torn" : "sector-lost");
+    const survivingBytes = random.chance(TORN_RATE) ? random.integer(to - from) : 0;
+    if (survivingBytes > 0) stored.write(from, cached.view(from, from + survivingBytes));
+    onFault(survivingBytes > 0 ? "sector-torn" : "sector-lost");
   }
-  if (isWholeLength) stored.extend(seen.length);
+  if (isWholeLength) stored.extend(cached.length);
   file.remount();
 }
 
 /** A sector anywhere in a file with clean bytes holds garbage. */
-export function garble(file: DiskFile, random: Random): void {
+export function garble(file: SimulatedFile, random: Random): void {
   const at = random.integer(sectorsOf(file.cleanBytes)) * SECTOR_BYTES;
   const garbage = Uint8Array.from({ length: SECTOR_BYTES }, () => random.integer(256));
   file.overwrite(at, garbage);

@@ -16,62 +16,69 @@
  * and the capacity.
  */
 import type { Random } from "../../../core/base/random.ts";
-import type { AppendAnswer, Disk, FileEntry } from "../../../core/storage/disk.ts";
+import type { AppendResult, Disk, FileEntry } from "../../../core/storage/disk.ts";
 import { UNREADABLE } from "../../../core/storage/disk.ts";
 import { DiskDamage } from "./disk-damage.ts";
 import type { DiskCopy } from "./disk-directory.ts";
 import { DiskDirectory } from "./disk-directory.ts";
 import type { DiskFault } from "./disk-faults.ts";
 import { DiskFaults, NO_DISK_FAULTS } from "./disk-faults.ts";
-import type { DiskFile } from "./disk-file.ts";
-import { sectorOf } from "./disk-file.ts";
-import type { Append, DiskOperation, DiskWorld, Removal, Sync, SyncAnswer } from "./disk-lanes.ts";
-import { DiskLanes } from "./disk-lanes.ts";
-import type { DiskPace } from "./disk-pace.ts";
-import { drawStallMs } from "./disk-pace.ts";
+import type { SimulatedFile } from "./simulated-file.ts";
+import { sectorOf } from "./simulated-file.ts";
+import type {
+  AppendOperation,
+  QueuedDiskOperation,
+  DiskEnv,
+  RemoveOperation,
+  SyncOperation,
+  SyncResult,
+} from "./disk-queues.ts";
+import { DiskQueues } from "./disk-queues.ts";
+import type { SimulatedDiskLatency } from "./disk-latency.ts";
+import { drawStallMs } from "./disk-latency.ts";
 import { garble } from "./power-loss.ts";
 
 export class SimulatedDisk implements Disk {
-  pace: DiskPace;
+  latency: SimulatedDiskLatency;
   /** Of all files together. What is removed gives its room back at once. */
   capacityBytes: number = Infinity;
   /** Everything takes so many times as long. */
-  slowness: number = 1;
+  slowdown: number = 1;
   /** What goes wrong while it works, and at a crash. */
   readonly faults: DiskFaults;
   /** What befalls bytes at rest. */
   readonly damage: DiskDamage;
   readonly #directory: DiskDirectory;
-  readonly #lanes: DiskLanes;
+  readonly #queues: DiskQueues;
   /** Apart from each other: a fault switched on does not change how long anything takes. */
-  readonly #delays: Random;
-  readonly #fates: Random;
+  readonly #delayRandom: Random;
+  readonly #outcomeRandom: Random;
   readonly #onFault: (fault: DiskFault) => void;
 
-  constructor(random: Random, pace: DiskPace, world: DiskWorld) {
-    this.pace = pace;
+  constructor(random: Random, latency: SimulatedDiskLatency, env: DiskEnv) {
+    this.latency = latency;
     this.#directory = new DiskDirectory();
-    this.#lanes = new DiskLanes(world);
-    this.#delays = random.fork("delays");
-    this.#fates = random.fork("fates");
-    this.#onFault = (fault) => world.onFault(fault);
+    this.#queues = new DiskQueues(env);
+    this.#delayRandom = random.fork("delays");
+    this.#outcomeRandom = random.fork("fates");
+    this.#onFault = (fault) => env.onFault(fault);
     this.faults = new DiskFaults(random.fork("faults"), NO_DISK_FAULTS);
     this.damage = new DiskDamage(this.#directory, random.fork("damage"), this.#onFault);
   }
 
   list(): readonly FileEntry[] {
-    return this.#directory.entries().map(([name, { seen }]) => ({ name, bytes: seen.length }));
+    return this.#directory.entries().map(([name, { cached }]) => ({ name, bytes: cached.length }));
   }
 
   read(name: string, offset: number, length: number): Uint8Array | typeof UNREADABLE {
     const file = this.#directory.get(name);
-    const end = Math.min(offset + length, file?.seen.length ?? 0);
+    const end = Math.min(offset + length, file?.cached.length ?? 0);
     if (file === undefined || offset >= end) return new Uint8Array(0);
-    if (this.faults.strikes("sector-broken")) {
-      file.breakSector(this.#fates.between(sectorOf(offset), sectorOf(end - 1)));
+    if (this.faults.shouldInject("sector-broken")) {
+      file.breakSector(this.#outcomeRandom.between(sectorOf(offset), sectorOf(end - 1)));
       this.#onFault("sector-broken");
     }
-    if (file.isReadable(offset, end)) return file.seen.copy(offset, end);
+    if (file.isReadable(offset, end)) return file.cached.copy(offset, end);
     this.#onFault("read-failed");
     return UNREADABLE;
   }
@@ -79,32 +86,32 @@ export class SimulatedDisk implements Disk {
   append(
     name: string,
     pieces: readonly Uint8Array[],
-    answer: (answer: AppendAnswer) => void,
+    callback: (callback: AppendResult) => void,
   ): void {
-    this.#lanes.add({ kind: "append", name, pieces, answer }, this.#appendMs());
+    this.#queues.add({ kind: "append", name, pieces, callback }, this.#appendMs());
   }
 
-  sync(name: string, answer: (answer: SyncAnswer) => void): void {
+  sync(name: string, callback: (callback: SyncResult) => void): void {
     const { unlinks } = this.#directory;
-    this.#lanes.add({ kind: "sync", name, unlinks, answer }, this.#syncMs());
+    this.#queues.add({ kind: "sync", name, unlinks, callback }, this.#syncMs());
   }
 
-  remove(name: string, from: number, answer: (answer: SyncAnswer) => void): void {
-    this.#lanes.add({ kind: "remove", name, from, answer }, this.#appendMs());
+  remove(name: string, from: number, callback: (callback: SyncResult) => void): void {
+    this.#queues.add({ kind: "remove", name, from, callback }, this.#appendMs());
   }
 
   /** The turn of this operation has come. Of a process that died, nothing comes any more. */
-  settle(ticket: number): void {
-    const operation = this.#lanes.take(ticket);
+  complete(ticket: number): void {
+    const operation = this.#queues.take(ticket);
     switch (operation?.kind) {
       case undefined:
         return;
       case "append":
-        return operation.answer(this.#append(operation));
+        return operation.callback(this.#append(operation));
       case "sync":
-        return operation.answer(this.#sync(operation));
+        return operation.callback(this.#sync(operation));
       case "remove":
-        return operation.answer(this.#remove(operation));
+        return operation.callback(this.#remove(operation));
     }
   }
 
@@ -113,28 +120,28 @@ export class SimulatedDisk implements Disk {
    * which may be within an append; nothing of it is answered.
    */
   kill(): void {
-    for (const operations of this.#lanes.abandon()) {
-      const carriedOut = this.#fates.between(0, operations.length);
-      for (const operation of operations.slice(0, carriedOut)) this.#carryOut(operation);
-      const next = operations[carriedOut];
-      if (next?.kind === "append") this.#cutShort(next);
+    for (const operations of this.#queues.abandon()) {
+      const executed = this.#outcomeRandom.between(0, operations.length);
+      for (const operation of operations.slice(0, executed)) this.#execute(operation);
+      const next = operations[executed];
+      if (next?.kind === "append") this.#appendPartially(next);
     }
   }
 
   /** The machine dies, and the process with it. */
   crash(): void {
     this.kill();
-    this.#directory.losePower(this.#fates, this.#onFault);
+    this.#directory.losePower(this.#outcomeRandom, this.#onFault);
     for (const [, file] of this.#directory.entries()) {
-      if (file.cleanBytes === 0 || !this.faults.strikes("sector-garbled")) continue;
-      garble(file, this.#fates);
+      if (file.cleanBytes === 0 || !this.faults.shouldInject("sector-garbled")) continue;
+      garble(file, this.#outcomeRandom);
       this.#onFault("sector-garbled");
     }
   }
 
   /** The disk was replaced by an empty one. Nothing under way is answered. */
   wipe(): void {
-    this.#lanes.abandon();
+    this.#queues.abandon();
     this.#directory.restore(new Map());
     this.#onFault("disk-wiped");
   }
@@ -146,7 +153,7 @@ export class SimulatedDisk implements Disk {
 
   /** What was here is gone; everything of the copy is durable. Nothing under way is answered. */
   restore(copy: DiskCopy): void {
-    this.#lanes.abandon();
+    this.#queues.abandon();
     this.#directory.restore(copy);
     this.#onFault("disk-restored");
   }
@@ -154,10 +161,10 @@ export class SimulatedDisk implements Disk {
   /** The file as a crash leaves it that loses all it can: nothing at all without a durable name. */
   durable(name: string): Uint8Array | undefined {
     const file = this.#directory.get(name);
-    return file?.isNamed === true ? file.stored.copy(0, file.cleanBytes) : undefined;
+    return file?.isEntryDurable === true ? file.stored.copy(0, file.cleanBytes) : undefined;
   }
 
-  #carryOut(operation: DiskOperation): AppendAnswer {
+  #execute(operation: QueuedDiskOperation): AppendResult {
     switch (operation.kind) {
       case "append":
         return this.#append(operation);
@@ -168,25 +175,25 @@ export class SimulatedDisk implements Disk {
     }
   }
 
-  #append({ name, pieces }: Append): AppendAnswer {
+  #append({ name, pieces }: AppendOperation): AppendResult {
     const bytes = sizeOf(pieces);
-    if (!this.#hasRoomFor(bytes) || this.faults.strikes("append-refused")) {
-      this.#onFault("append-refused");
+    if (!this.#hasSpaceFor(bytes) || this.faults.shouldInject("append-rejected")) {
+      this.#onFault("append-rejected");
       return "full";
     }
-    const hasFailed = this.faults.strikes("append-failed");
-    const written = hasFailed ? this.#fates.between(0, bytes) : bytes;
+    const hasFailed = this.faults.shouldInject("append-failed");
+    const written = hasFailed ? this.#outcomeRandom.between(0, bytes) : bytes;
     appendPrefix(this.#directory.open(name), pieces, written);
     if (!hasFailed) return "done";
     this.#onFault("append-failed");
     return { problem: `could not append ${bytes} bytes to ${name}` };
   }
 
-  #sync({ name, unlinks }: Sync): SyncAnswer {
+  #sync({ name, unlinks }: SyncOperation): SyncResult {
     const file = this.#directory.get(name);
-    if (this.faults.strikes("sync-failed")) {
+    if (this.faults.shouldInject("sync-failed")) {
       this.#onFault("sync-failed");
-      if (file !== undefined && file.forget() > 0) this.#onFault("bytes-forgotten");
+      if (file !== undefined && file.dropDirty() > 0) this.#onFault("dirty-bytes-dropped");
       return { problem: `could not sync ${name}` };
     }
     if (file !== undefined) this.#write(file);
@@ -194,8 +201,8 @@ export class SimulatedDisk implements Disk {
     return "done";
   }
 
-  #write(file: DiskFile): void {
-    if (this.faults.strikes("write-misdirected")) {
+  #write(file: SimulatedFile): void {
+    if (this.faults.shouldInject("write-misdirected")) {
       if (this.damage.misdirect(file)) return;
       // It waits for a sync that has something to misdirect.
       this.faults.arm("write-misdirected");
@@ -203,43 +210,43 @@ export class SimulatedDisk implements Disk {
     file.sync();
   }
 
-  #remove({ name, from }: Removal): SyncAnswer {
+  #remove({ name, from }: RemoveOperation): SyncResult {
     if (from === 0) this.#directory.unlink(name);
     else this.#directory.get(name)?.cut(from);
     return "done";
   }
 
   /** The process died within an append: a part of it is there, and not all. */
-  #cutShort({ name, pieces }: Append): void {
+  #appendPartially({ name, pieces }: AppendOperation): void {
     const bytes = sizeOf(pieces);
-    if (bytes === 0 || !this.#hasRoomFor(bytes)) return;
-    const written = this.#fates.integer(bytes);
+    if (bytes === 0 || !this.#hasSpaceFor(bytes)) return;
+    const written = this.#outcomeRandom.integer(bytes);
     if (written === 0) return;
     appendPrefix(this.#directory.open(name), pieces, written);
-    this.#onFault("append-cut-short");
+    this.#onFault("append-partial");
   }
 
-  #hasRoomFor(bytes: number): boolean {
+  #hasSpaceFor(bytes: number): boolean {
     // To add up the files costs more than an append: only where there is an end to the room.
     return this.capacityBytes === Infinity || bytes <= this.capacityBytes - this.#directory.bytes;
   }
 
   #appendMs(): number {
-    const { appendMs, appendMsMean } = this.pace;
-    return this.#slowed(appendMs + this.#delays.exponential(appendMsMean));
+    const { appendMs, appendMsMean } = this.latency;
+    return this.#slowed(appendMs + this.#delayRandom.exponential(appendMsMean));
   }
 
   #syncMs(): number {
-    const { syncMs, syncMsMean } = this.pace;
-    const usualMs = syncMs + this.#delays.exponential(syncMsMean);
-    const stallMs = drawStallMs(this.pace, this.#delays);
+    const { syncMs, syncMsMean } = this.latency;
+    const baseMs = syncMs + this.#delayRandom.exponential(syncMsMean);
+    const stallMs = drawStallMs(this.latency, this.#delayRandom);
     if (stallMs > 0) this.#onFault("disk-stalled");
-    return this.#slowed(usualMs + stallMs);
+    return this.#slowed(baseMs + stallMs);
   }
 
-  #slowed(takesMs: number): number {
-    if (this.slowness > 1) this.#onFault("disk-slowed");
-    return takesMs * this.slowness;
+  #slowed(latencyMs: number): number {
+    if (this.slowdown > 1) this.#onFault("disk-slowed");
+    return latencyMs * this.slowdown;
   }
 }
 
@@ -249,7 +256,7 @@ function sizeOf(pieces: readonly Uint8Array[]): number {
   return bytes;
 }
 
-function appendPrefix(file: DiskFile, pieces: readonly Uint8Array[], bytes: number): void {
+function appendPrefix(file: SimulatedFile, pieces: readonly Uint8Array[], bytes: number): void {
   let left = bytes;
   for (const piece of pieces) {
     file.append(piece.length <= left ? piece : piece.subarray(0, left));

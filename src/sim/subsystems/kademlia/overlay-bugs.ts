@@ -3,13 +3,13 @@
  *
  * Each is planted from outside for the length of a test, as those of `sim/planted` are.
  */
-import { Calls } from "../../../core/kademlia/calls.ts";
-import { ContactKeeper } from "../../../core/kademlia/contact-keeper.ts";
+import { RpcTable } from "../../../core/kademlia/rpc-table.ts";
+import { ContactManager } from "../../../core/kademlia/contact-maintenance.ts";
 import { RecordStore } from "../../../core/kademlia/record-store.ts";
-import { Refresher } from "../../../core/kademlia/refresher.ts";
+import { BucketRefresher } from "../../../core/kademlia/bucket-refresher.ts";
 import { Republisher } from "../../../core/kademlia/republisher.ts";
 import { RoutingTable } from "../../../core/kademlia/routing-table.ts";
-import { Spread } from "../../../core/kademlia/spread.ts";
+import { StoreFanout } from "../../../core/kademlia/store-fanout.ts";
 import type { Undo } from "../../mutations/patch.ts";
 import { patchMethod, undoAll } from "../../mutations/patch.ts";
 import type { OverlayRule } from "./overlay-checker.ts";
@@ -23,18 +23,18 @@ export interface OverlayBug {
 
 export const OVERLAY_BUGS: ReadonlyMap<string, OverlayBug> = new Map<string, OverlayBug>([
   [
-    "sent-is-held",
+    "ack-on-send",
     {
       description: "a write is acknowledged when it was sent",
       rule: "K1",
       apply: () =>
         patchMethod(
-          Spread.prototype,
+          StoreFanout.prototype,
           "start",
           (original) =>
-            function (this: Spread, now, targets) {
+            function (this: StoreFanout, now, targets) {
               original.call(this, now, targets);
-              this.held = targets.length;
+              this.acks = targets.length;
             },
         ),
     },
@@ -47,16 +47,16 @@ export const OVERLAY_BUGS: ReadonlyMap<string, OverlayBug> = new Map<string, Ove
       apply: () =>
         undoAll([
           patchMethod(Republisher.prototype, "onDeadline", () => () => {}),
-          patchMethod(Republisher.prototype, "onMet", () => () => {}),
+          patchMethod(Republisher.prototype, "onContactAdded", () => () => {}),
         ]),
     },
   ],
   [
-    "silence-unnoticed",
+    "rpc-timeout-ignored",
     {
       description: "whoever does not answer is waited for",
       rule: "K3",
-      apply: () => patchMethod(Calls.prototype, "onSilence", () => () => {}),
+      apply: () => patchMethod(RpcTable.prototype, "onTimeout", () => () => {}),
     },
   ],
   [
@@ -69,15 +69,15 @@ export const OVERLAY_BUGS: ReadonlyMap<string, OverlayBug> = new Map<string, Ove
           RecordStore.prototype,
           "join",
           (original) =>
-            function (this: RecordStore, now, place, record, remainingMs) {
-              this.remove(place);
-              return original.call(this, now, place, record, remainingMs);
+            function (this: RecordStore, now, keyId, record, remainingMs) {
+              this.remove(keyId);
+              return original.call(this, now, keyId, record, remainingMs);
             },
         ),
     },
   ],
   [
-    "everybody-told",
+    "oversized-replies",
     {
       description: "an answer names everybody",
       rule: "K5",
@@ -93,30 +93,30 @@ export const OVERLAY_BUGS: ReadonlyMap<string, OverlayBug> = new Map<string, Ove
     },
   ],
   [
-    "strangers-believed",
+    "unverified-contacts-added",
     {
       description: "whoever asks is a contact, where he says he is",
       rule: "K6",
       apply: () =>
         patchMethod(
-          ContactKeeper.prototype,
-          "onQuestion",
+          ContactManager.prototype,
+          "onRequest",
           () =>
-            function (this: ContactKeeper, now, from) {
+            function (this: ContactManager, now, from) {
               this.onReply(now, from);
             },
         ),
     },
   ],
   [
-    "neighbours-unknown",
+    "no-self-lookup",
     {
       description: "nobody looks itself up, and nobody asks strangers back",
       rule: "K7",
       apply: () =>
         undoAll([
-          patchMethod(Refresher.prototype, "onReply", () => () => {}),
-          patchMethod(ContactKeeper.prototype, "onQuestion", () => () => {}),
+          patchMethod(BucketRefresher.prototype, "onReply", () => () => {}),
+          patchMethod(ContactManager.prototype, "onRequest", () => () => {}),
         ]),
     },
   ],

@@ -14,13 +14,12 @@
  * what, it does not take W failures within an interval but W lost disks.
  */
 import type { Instant } from "../../../core/base/instant.ts";
-import type { KademliaFact } from "../../../core/kademlia/events.ts";
+import type { KademliaEvent } from "../../../core/kademlia/events.ts";
 import type { KademliaMessage } from "../../../core/kademlia/messages.ts";
 import type { OverlayId } from "../../../core/kademlia/overlay-id.ts";
 import type { OverlayOutcome } from "../../../core/kademlia/overlay-outcomes.ts";
-import { descends, type Context } from "../../../core/model/causality/context.ts";
-import type { OverlayCluster } from "./overlay-cluster.ts";
-import type { OverlayProcess } from "./overlay-process.ts";
+import { descends, type CausalContext } from "../../../core/model/causality/context.ts";
+import type { OverlayCluster, OverlayProcess } from "./overlay-cluster.ts";
 
 export const OVERLAY_RULES = ["K1", "K2", "K3", "K4", "K5", "K6", "K7"] as const;
 export type OverlayRule = (typeof OVERLAY_RULES)[number];
@@ -32,8 +31,8 @@ export interface OverlayFinding {
 }
 
 /** What somebody did to one key, one thing after the other. */
-export interface KeyStory {
-  readonly place: OverlayId;
+export interface KeyScenario {
+  readonly keyId: OverlayId;
   /** The value written last, if that was acknowledged and nothing was tried since. */
   expected: string | undefined;
   /** Values that an acknowledged write or deletion had seen and covered. */
@@ -41,8 +40,8 @@ export interface KeyStory {
 }
 
 interface AckedWrite {
-  readonly place: OverlayId;
-  readonly context: Context;
+  readonly keyId: OverlayId;
+  readonly context: CausalContext;
   readonly at: Instant;
   /** When one of those crashed who held it. */
   readonly failures: Instant[];
@@ -55,33 +54,33 @@ export class OverlayChecker {
   readonly findings: OverlayFinding[] = [];
   readonly needed: number;
   /** Writes that were acknowledged, and those of them that were not promised to survive. */
-  readonly counts: { acked: number; excused: number } = { acked: 0, excused: 0 };
+  readonly counts: { acked: number; exempt: number } = { acked: 0, exempt: 0 };
   readonly #cluster: OverlayCluster;
   readonly #writes: AckedWrite[] = [];
-  readonly #real: Set<string> = new Set();
+  readonly #realContacts: Set<string> = new Set();
 
   constructor(cluster: OverlayCluster, needed: number) {
     this.#cluster = cluster;
     this.needed = needed;
-    cluster.onFact = (_by, fact) => this.#onFact(fact);
+    cluster.onEvent = (_by, event) => this.#onEvent(event);
   }
 
   onJoined({ contact }: OverlayProcess): void {
-    this.#real.add(`${contact.node}@${contact.address}`);
+    this.#realContacts.add(`${contact.node}@${contact.address}`);
   }
 
   onMessage({ body }: KademliaMessage): void {
     if (body.kind !== "nodes" && body.kind !== "value") return;
     const { bucketSize } = this.#cluster.config;
     const { length } = body.contacts;
-    if (length > bucketSize) this.#find("K5", `an answer with ${length} contacts`);
+    if (length > bucketSize) this.#report("K5", `an answer with ${length} contacts`);
   }
 
-  onStored(place: OverlayId, context: Context): void {
+  onStored(keyId: OverlayId, context: CausalContext): void {
     const { now } = this.#cluster;
-    const write: AckedWrite = { place, context, at: now, failures: [] };
+    const write: AckedWrite = { keyId, context, at: now, failures: [] };
     const count = this.#cluster.processes.filter((process) => this.#holds(process, write)).length;
-    if (count < this.needed) this.#find("K1", `held by ${count} nodes of ${this.needed}`);
+    if (count < this.needed) this.#report("K1", `held by ${count} nodes of ${this.needed}`);
     this.#writes.push(write);
     this.counts.acked++;
   }
@@ -92,35 +91,35 @@ export class OverlayChecker {
     }
   }
 
-  onUnanswered(kind: string, since: Instant): void {
-    this.#find("K3", `a ${kind} of ${since} has no answer`);
+  onNoResponse(kind: string, since: Instant): void {
+    this.#report("K3", `a ${kind} of ${since} has no answer`);
   }
 
   /** What a key holds at last, by somebody who asked for it. */
-  checkKey(story: KeyStory, outcome: OverlayOutcome): void {
-    const { place, expected, replaced } = story;
+  checkKey(scenario: KeyScenario, outcome: OverlayOutcome): void {
+    const { keyId, expected, replaced } = scenario;
     if (outcome.kind !== "found" && outcome.kind !== "not-found") {
-      return this.#find("K2", `a read ended as ${JSON.stringify(outcome)}`);
+      return this.#report("K2", `a read ended as ${JSON.stringify(outcome)}`);
     }
-    let isExcused = false;
+    let hasExemptLoss = false;
     for (const write of this.#writes) {
-      if (write.place !== place || descends(outcome.context, write.context)) continue;
-      if (this.#isExcused(write)) {
-        isExcused = true;
-        this.counts.excused++;
+      if (write.keyId !== keyId || descends(outcome.context, write.context)) continue;
+      if (this.#isExempt(write)) {
+        hasExemptLoss = true;
+        this.counts.exempt++;
       } else {
         const failures = write.failures.join(", ");
-        this.#find("K2", `the write of ${write.at} is lost; holders failed at ${failures}`);
+        this.#report("K2", `the write of ${write.at} is lost; holders failed at ${failures}`);
       }
     }
-    if (isExcused) return;
+    if (hasExemptLoss) return;
     const siblings = outcome.kind === "found" ? outcome.siblings : [];
     const values = siblings.map(({ value }) => fromBinary(value));
     if (expected !== undefined && !values.includes(expected)) {
-      this.#find("K2", `${expected} was written last, and there is ${values.join()}`);
+      this.#report("K2", `${expected} was written last, and there is ${values.join()}`);
     }
     for (const value of values) {
-      if (replaced.has(value)) this.#find("K4", `${value} was replaced, and is back`);
+      if (replaced.has(value)) this.#report("K4", `${value} was replaced, and is back`);
     }
   }
 
@@ -128,40 +127,44 @@ export class OverlayChecker {
     const { bucketSize } = this.#cluster.config;
     for (const { isUp, overlay, contact } of this.#cluster.processes) {
       if (!isUp) continue;
-      for (const { contact: known } of overlay.table.acquaintances()) {
+      for (const { contact: known } of overlay.table.entries()) {
         const name = `${known.node}@${known.address}`;
-        if (!this.#real.has(name)) this.#find("K6", `${contact.node} knows ${name}`);
-        const { length } = overlay.table.bucketOf(known.id).held;
-        if (length > bucketSize) this.#find("K5", `a bucket with ${length} contacts`);
+        if (!this.#realContacts.has(name)) this.#report("K6", `${contact.node} knows ${name}`);
+        const { length } = overlay.table.bucketOf(known.id).entries;
+        if (length > bucketSize) this.#report("K5", `a bucket with ${length} contacts`);
       }
     }
   }
 
-  checkLocated(target: OverlayId, asker: OverlayProcess, outcome: OverlayOutcome): void {
-    if (outcome.kind !== "located") return this.#find("K7", `a look-up ended as ${outcome.kind}`);
-    const truth = this.#cluster
+  checkLocated(target: OverlayId, client: OverlayProcess, outcome: OverlayOutcome): void {
+    if (outcome.kind !== "located") return this.#report("K7", `a look-up ended as ${outcome.kind}`);
+    const expected = this.#cluster
       .closest(target, outcome.closest.length + 1)
-      .filter((process) => process !== asker)
+      .filter((process) => process !== client)
       .slice(0, outcome.closest.length);
     const found = outcome.closest.map(({ node }) => node).join();
-    const there = truth.map(({ contact }) => contact.node).join();
-    if (found !== there) this.#find("K7", `${asker.contact.node} found ${found}, not ${there}`);
+    const expectedNames = expected.map(({ contact }) => contact.node).join();
+    if (found !== expectedNames) {
+      this.#report("K7", `${client.contact.node} found ${found}, not ${expectedNames}`);
+    }
   }
 
-  #onFact(fact: KademliaFact): void {
-    if (fact.kind !== "look-up-finished") return;
-    const { lookUpAsksMax, lookUpTimeoutMs } = this.#cluster.config;
-    if (fact.asked > lookUpAsksMax) this.#find("K3", `a look-up asked ${fact.asked} times`);
-    if (fact.elapsedMs > lookUpTimeoutMs + 1) this.#find("K3", `it took ${fact.elapsedMs} ms`);
+  #onEvent(event: KademliaEvent): void {
+    if (event.kind !== "lookup-finished") return;
+    const { lookupQueriesMax, lookupTimeoutMs } = this.#cluster.config;
+    if (event.queries > lookupQueriesMax) {
+      this.#report("K3", `a look-up asked ${event.queries} times`);
+    }
+    if (event.elapsedMs > lookupTimeoutMs + 1) this.#report("K3", `it took ${event.elapsedMs} ms`);
   }
 
-  #holds(process: OverlayProcess, { place, context }: AckedWrite): boolean {
-    if (process.life === 0) return false;
-    const held = process.overlay.records.get(this.#cluster.now, place);
-    return held !== undefined && descends(held.record.context, context);
+  #holds(process: OverlayProcess, { keyId, context }: AckedWrite): boolean {
+    if (process.bootCount === 0) return false;
+    const entry = process.overlay.records.get(this.#cluster.now, keyId);
+    return entry !== undefined && descends(entry.record.context, context);
   }
 
-  #isExcused({ failures }: AckedWrite): boolean {
+  #isExempt({ failures }: AckedWrite): boolean {
     const windowMs = this.#cluster.config.republishIntervalMs * INTERVAL_SLACK;
     return failures.some((from, index) => {
       const last = failures[index + this.needed - 1];
@@ -169,7 +172,7 @@ export class OverlayChecker {
     });
   }
 
-  #find(rule: OverlayRule, detail: string): void {
+  #report(rule: OverlayRule, detail: string): void {
     this.findings.push({ rule, at: this.#cluster.now, detail });
   }
 }

@@ -8,17 +8,24 @@
 import type { Instant } from "../../../core/base/instant.ts";
 import { Random } from "../../../core/base/random.ts";
 import { compareDistance } from "../../../core/kademlia/distance.ts";
-import type { KademliaFact } from "../../../core/kademlia/events.ts";
-import { type Contact, type KademliaMessage, kademliaMessageBytes } from "../../../core/kademlia/messages.ts";
+import type { KademliaEvent } from "../../../core/kademlia/events.ts";
+import {
+  type Contact,
+  type KademliaMessage,
+  kademliaMessageBytes,
+} from "../../../core/kademlia/messages.ts";
 import { type OverlayConfig, CLUSTER_OVERLAY } from "../../../core/kademlia/overlay-config.ts";
-import type { OverlayId } from "../../../core/kademlia/overlay-id.ts";
+import {
+  overlayIdOfNode,
+  type OverlayId,
+  OVERLAY_ID_BITS,
+} from "../../../core/kademlia/overlay-id.ts";
 import type { OverlayOutcome } from "../../../core/kademlia/overlay-outcomes.ts";
 import { Overlay } from "../../../core/kademlia/overlay.ts";
-import type { Destination } from "../../../core/kademlia/seat.ts";
+import type { OverlayDestination } from "../../../core/kademlia/env.ts";
+import { nodeId } from "../../../core/model/ring/node-id.ts";
 import { Scheduler } from "../../cluster/scheduler.ts";
 import { MemberNetwork, type MemberNetworkOptions } from "../membership/member-network.ts";
-import { OverlayProcess } from "./overlay-process.ts";
-import { WarmTables } from "./warm-tables.ts";
 
 export interface OverlayClusterOptions {
   readonly seed: number | string;
@@ -28,13 +35,13 @@ export interface OverlayClusterOptions {
   readonly config?: Partial<OverlayConfig>;
   readonly network?: Partial<MemberNetworkOptions>;
   /** Whoever asks a process that has ended hears so, as from a machine that is still there. */
-  readonly refuses?: boolean;
+  readonly refusesConnections?: boolean;
   /** What leaves a process, instead of what it said: a liar, say, or a codec. */
-  readonly mangle?: (from: OverlayProcess, message: KademliaMessage) => KademliaMessage;
+  readonly intercept?: (from: OverlayProcess, message: KademliaMessage) => KademliaMessage;
 }
 
 /** Between towns: one way takes 30 ms in the mean. */
-const WIDE: MemberNetworkOptions = {
+const WAN_NETWORK: MemberNetworkOptions = {
   delayMs: 10,
   delayMsMean: 20,
   lossRate: 0,
@@ -48,10 +55,10 @@ export class OverlayCluster {
   readonly processes: readonly OverlayProcess[];
   readonly traffic: { messages: number; bytes: number } = { messages: 0, bytes: 0 };
   readonly random: Random;
-  onFact: (by: OverlayProcess, fact: KademliaFact) => void = () => {};
+  onEvent: (by: OverlayProcess, event: KademliaEvent) => void = () => {};
   onMessage: (by: OverlayProcess, message: KademliaMessage) => void = () => {};
   /** Requests that have no answer yet. */
-  readonly #open: Map<number, (outcome: OverlayOutcome) => void> = new Map();
+  readonly #pending: Map<number, (outcome: OverlayOutcome) => void> = new Map();
   readonly #options: OverlayClusterOptions;
   readonly #scheduler: Scheduler = new Scheduler();
   readonly #byAddress: Map<string, OverlayProcess> = new Map();
@@ -63,7 +70,7 @@ export class OverlayCluster {
     this.config = { ...CLUSTER_OVERLAY, ...options.config };
     this.random = new Random(options.seed);
     this.network = new MemberNetwork(this.random.fork("network"));
-    this.network.options = { ...WIDE, ...options.network };
+    this.network.options = { ...WAN_NETWORK, ...options.network };
     const { count, clients = 0 } = options;
     this.processes = Array.from(
       { length: count + clients },
@@ -80,14 +87,14 @@ export class OverlayCluster {
     return this.#scheduler.executed;
   }
 
-  get unanswered(): number {
-    return this.#open.size;
+  get pendingRequests(): number {
+    return this.#pending.size;
   }
 
   /** Everybody at once, with the contacts that they would have after a while. */
   startWarm(): void {
     for (const process of this.processes) {
-      this.#begin(process, []);
+      this.#bootProcess(process, []);
       process.upSince = Number.NEGATIVE_INFINITY;
     }
     const contacts = this.processes.filter(({ isClient }) => !isClient);
@@ -111,7 +118,7 @@ export class OverlayCluster {
     for (const { contact } of seeds.length > 0 ? [] : this.processes.slice(0, SEEDS)) {
       seeds.push(contact.address);
     }
-    this.#begin(process, seeds);
+    this.#bootProcess(process, seeds);
     this.run(process, (overlay, now) => overlay.start(now));
   }
 
@@ -128,12 +135,12 @@ export class OverlayCluster {
   /** Asks a process for something; its answer comes once, unless the process crashes before. */
   request(
     process: OverlayProcess,
-    ask: (overlay: Overlay, now: Instant, request: number) => void,
+    call: (overlay: Overlay, now: Instant, request: number) => void,
     onOutcome: (outcome: OverlayOutcome) => void,
   ): void {
     const request = ++this.#requests;
-    this.#open.set(request, onOutcome);
-    this.run(process, (overlay, now) => ask(overlay, now, request));
+    this.#pending.set(request, onOutcome);
+    this.run(process, (overlay, now) => call(overlay, now, request));
   }
 
   run(process: OverlayProcess, input: (overlay: Overlay, now: Instant) => void): void {
@@ -142,17 +149,17 @@ export class OverlayCluster {
     const next = process.overlay.nextDeadline;
     if (next === undefined || next >= process.wakeAt) return;
     process.wakeAt = next;
-    const { life } = process;
-    this.#scheduler.act(Math.max(next - this.now, 0), () => {
+    const { bootCount } = process;
+    this.#scheduler.schedule(Math.max(next - this.now, 0), () => {
       // An earlier deadline came up since, or another life.
-      if (process.life !== life || process.wakeAt !== next) return;
+      if (process.bootCount !== bootCount || process.wakeAt !== next) return;
       process.wakeAt = Number.POSITIVE_INFINITY;
       this.run(process, (overlay, now) => overlay.advance(now));
     });
   }
 
   at(delayMs: number, action: () => void): void {
-    this.#scheduler.act(delayMs, action);
+    this.#scheduler.schedule(delayMs, action);
   }
 
   runFor(ms: number): void {
@@ -179,8 +186,8 @@ export class OverlayCluster {
     return found;
   }
 
-  #begin(process: OverlayProcess, seeds: readonly string[]): void {
-    process.begin(this.now, (contact) => {
+  #bootProcess(process: OverlayProcess, seeds: readonly string[]): void {
+    process.boot(this.now, (contact) => {
       const random = this.random.fork(contact.node);
       return new Overlay({
         node: contact.node,
@@ -193,7 +200,7 @@ export class OverlayCluster {
         effects: {
           send: (to, message) => this.#send(process, to, message),
           reply: (request, outcome) => this.#onReply(request, outcome),
-          note: (fact) => this.onFact(process, fact),
+          emit: (event) => this.onEvent(process, event),
         },
       });
     });
@@ -201,34 +208,39 @@ export class OverlayCluster {
   }
 
   #onReply(request: number, outcome: OverlayOutcome): void {
-    const onOutcome = this.#open.get(request);
-    this.#open.delete(request);
+    const onOutcome = this.#pending.get(request);
+    this.#pending.delete(request);
     onOutcome!(outcome);
   }
 
-  #send(from: OverlayProcess, to: Destination, said: KademliaMessage): void {
-    const message = this.#options.mangle?.(from, said) ?? said;
+  #send(from: OverlayProcess, to: OverlayDestination, original: KademliaMessage): void {
+    const message = this.#options.intercept?.(from, original) ?? original;
     this.traffic.messages++;
     this.traffic.bytes += kademliaMessageBytes(message);
     this.onMessage(from, message);
-    const target = this.#find(to);
+    const target = this.#resolve(to);
     if (target === undefined || !this.network.passes(from.index, target.index)) return;
-    const { contact, life } = from;
+    const { contact, bootCount } = from;
     for (const delayMs of this.network.delaysMs()) {
-      this.#scheduler.act(delayMs, () => {
+      this.#scheduler.schedule(delayMs, () => {
         if (target.isUp) return this.#deliver(contact, target, to, message);
-        if (this.#options.refuses !== true || from.life !== life) return;
-        this.run(from, (overlay, now) => overlay.unreached(now, to.address));
+        if (this.#options.refusesConnections !== true || from.bootCount !== bootCount) return;
+        this.run(from, (overlay, now) => overlay.onUnreachable(now, to.address));
       });
     }
   }
 
-  #deliver(from: Contact, target: OverlayProcess, to: Destination, message: KademliaMessage): void {
+  #deliver(
+    from: Contact,
+    target: OverlayProcess,
+    to: OverlayDestination,
+    message: KademliaMessage,
+  ): void {
     if (to.node !== undefined && to.node !== target.contact.node) return;
     this.run(target, (overlay, now) => overlay.receive(now, from.node, message));
   }
 
-  #find({ node, address }: Destination): OverlayProcess | undefined {
+  #resolve({ node, address }: OverlayDestination): OverlayProcess | undefined {
     return address === "" ? this.#byNode.get(node ?? "") : this.#byAddress.get(address);
   }
 }
@@ -236,4 +248,108 @@ export class OverlayCluster {
 function countFromOne(): { take(): number } {
   let last = 0;
   return { take: () => ++last };
+}
+
+/**
+ * The contacts that nodes of an old overlay have: up to k at random out of every bucket.
+ *
+ *     sorted ids    0001  0010  0110  0111  1010  1100
+ *                               self
+ *     bucket 0      └─────────────────────┘ ●     ●        the half without self
+ *     bucket 1      ●     ●     └─────────┘                the quarter without self
+ *     bucket 2                              …
+ *
+ * To get there by joining takes ten thousand nodes millions of questions.
+ */
+
+class WarmTables {
+  readonly #sorted: readonly Contact[];
+  readonly #random: Random;
+
+  constructor(contacts: readonly Contact[], random: Random) {
+    this.#sorted = contacts.toSorted((left, right) => (left.id < right.id ? -1 : 1));
+    this.#random = random;
+  }
+
+  of(self: OverlayId, bucketSize: number): Contact[] {
+    const known: Contact[] = [];
+    let from = 0;
+    let end = this.#sorted.length;
+    for (let bit = 0; bit < OVERLAY_ID_BITS && end - from > 1; bit++) {
+      const middle = this.#firstWithBit(bit, from, end);
+      const isHigh = bitOf(self, bit) === 1;
+      const [otherFrom, otherEnd] = isHigh ? [from, middle] : [middle, end];
+      this.#pick(known, otherFrom, otherEnd, bucketSize);
+      if (isHigh) from = middle;
+      else end = middle;
+    }
+    return known;
+  }
+
+  #firstWithBit(bit: number, from: number, end: number): number {
+    let low = from;
+    let high = end;
+    while (low < high) {
+      const middle = (low + high) >> 1;
+      if (bitOf(this.#sorted[middle]!.id, bit) === 1) high = middle;
+      else low = middle + 1;
+    }
+    return low;
+  }
+
+  #pick(known: Contact[], from: number, end: number, count: number): void {
+    if (end - from <= count) {
+      known.push(...this.#sorted.slice(from, end));
+      return;
+    }
+    const picked = new Set<number>();
+    while (picked.size < count) picked.add(this.#random.between(from, end - 1));
+    for (const index of picked) known.push(this.#sorted[index]!);
+  }
+}
+
+function bitOf(id: OverlayId, bit: number): number {
+  return (id.charCodeAt(bit >> 3) >> (7 - (bit & 7))) & 1;
+}
+
+/**
+ * One simulated process with nothing in it but an overlay. Each life is a node of its own: it comes
+ * back at the same address, under another name and without what it held.
+ */
+
+export class OverlayProcess {
+  readonly index: number;
+  readonly isClient: boolean;
+  bootCount = 0;
+  isUp = false;
+  upSince: Instant = 0;
+  /** Of the present life, or the last one. */
+  contact: Contact;
+  wakeAt: Instant = Number.POSITIVE_INFINITY;
+  #overlay: Overlay | undefined = undefined;
+
+  constructor(index: number, isClient: boolean) {
+    this.index = index;
+    this.isClient = isClient;
+    this.contact = this.#contactOf(0);
+  }
+
+  get overlay(): Overlay {
+    return this.#overlay!;
+  }
+
+  boot(now: Instant, create: (contact: Contact) => Overlay): void {
+    this.bootCount++;
+    this.contact = this.#contactOf(this.bootCount);
+    this.isUp = true;
+    this.upSince = now;
+    this.wakeAt = Number.POSITIVE_INFINITY;
+    this.#overlay = create(this.contact);
+  }
+
+  #contactOf(bootCount: number): Contact {
+    const node = nodeId(`n${this.index}-${bootCount}`);
+    const subnet = `${(this.index >> 8) & 255}.${this.index & 255}`;
+    return { id: overlayIdOfNode(node), node, address: this.isClient ? "" : `10.${subnet}.1:7400` };
+  }
 }

@@ -4,11 +4,11 @@
  * Each is planted from outside for the length of a test, as those of `sim/planted` are.
  */
 import { Membership } from "../../../core/cluster/membership/membership.ts";
-import { Opinions } from "../../../core/cluster/membership/opinions.ts";
-import { OwnSelf } from "../../../core/cluster/membership/own-self.ts";
+import { MemberStates } from "../../../core/cluster/membership/member-states.ts";
+import { LocalMember } from "../../../core/cluster/membership/local-member.ts";
 import { Prober } from "../../../core/cluster/membership/prober.ts";
 import { Rejoin } from "../../../core/cluster/membership/rejoin.ts";
-import { Rumours } from "../../../core/cluster/membership/rumours.ts";
+import { BroadcastQueue } from "../../../core/cluster/membership/broadcast-queue.ts";
 import { Suspicion } from "../../../core/cluster/membership/suspicion.ts";
 import type { Undo } from "../../mutations/patch.ts";
 import { patchGetter, patchMethod, undoAll } from "../../mutations/patch.ts";
@@ -23,35 +23,35 @@ export interface MemberBug {
 
 export const MEMBER_BUGS: ReadonlyMap<string, MemberBug> = new Map<string, MemberBug>([
   [
-    "nothing-refuted",
+    "no-refutation",
     {
       description: "a node that is accused says nothing",
       rule: "M1",
-      apply: () => patchMethod(OwnSelf.prototype, "refute", () => () => {}),
+      apply: () => patchMethod(LocalMember.prototype, "refute", () => () => {}),
     },
   ],
   [
-    "foreign-dead-believed",
+    "synced-dead-state-trusted",
     {
       description: "somebody else's dead, in a sync, is dead here",
       rule: "M3",
       apply: () =>
         patchMethod(
-          Opinions.prototype,
-          "hear",
+          MemberStates.prototype,
+          "apply",
           (original) =>
-            function (this: Opinions, now, rumour, by) {
-              original.call(this, now, rumour, rumour.state === "dead" ? "gossip" : by);
+            function (this: MemberStates, now, update, by) {
+              original.call(this, now, update, update.state === "dead" ? "gossip" : by);
             },
         ),
     },
   ],
   [
-    "absence-ignored",
+    "local-stall-ignored",
     {
       description: "a node that was away judges by the time in which it was",
       rule: "M2",
-      apply: absenceIgnored,
+      apply: stallIgnored,
     },
   ],
   [
@@ -63,7 +63,7 @@ export const MEMBER_BUGS: ReadonlyMap<string, MemberBug> = new Map<string, Membe
     },
   ],
   [
-    "dead-given-up",
+    "dead-never-contacted",
     {
       description: "nobody looks for the dead",
       rule: "M1",
@@ -71,22 +71,22 @@ export const MEMBER_BUGS: ReadonlyMap<string, MemberBug> = new Map<string, Membe
     },
   ],
   [
-    "seeds-given-up",
+    "seeds-contacted-once",
     {
       description: "nobody asks at a seed a second time",
       rule: "M1",
-      apply: seedsGivenUp,
+      apply: seedsContactedOnce,
     },
   ],
   [
-    "address-never-followed",
+    "address-never-updated",
     {
       description: "where a member is found first, it is looked for ever after",
       rule: "M1",
       apply: () =>
         patchMethod(
           Membership.prototype,
-          "onLocated",
+          "onAddress",
           (original) =>
             function (this: Membership, id, generation, address) {
               if (this.view(id)?.address === "") original.call(this, id, generation, address);
@@ -95,32 +95,32 @@ export const MEMBER_BUGS: ReadonlyMap<string, MemberBug> = new Map<string, Membe
     },
   ],
   [
-    "rumours-for-ever",
+    "unlimited-retransmits",
     {
       description: "a rumour is told again and again",
       rule: "M5",
       apply: () =>
         patchMethod(
-          Rumours.prototype,
+          BroadcastQueue.prototype,
           "take",
           (original) =>
-            function (this: Rumours, bytesMax) {
+            function (this: BroadcastQueue, bytesMax) {
               return original.call(this, bytesMax, Number.POSITIVE_INFINITY);
             },
         ),
     },
   ],
   [
-    "packets-overfull",
+    "oversized-packets",
     {
       description: "a packet takes every rumour there is",
       rule: "M4",
       apply: () =>
         patchMethod(
-          Rumours.prototype,
+          BroadcastQueue.prototype,
           "take",
           (original) =>
-            function (this: Rumours, _bytesMax, limit) {
+            function (this: BroadcastQueue, _bytesMax, limit) {
               return original.call(this, Number.POSITIVE_INFINITY, limit);
             },
         ),
@@ -128,23 +128,23 @@ export const MEMBER_BUGS: ReadonlyMap<string, MemberBug> = new Map<string, Membe
   ],
 ]);
 
-function seedsGivenUp(): Undo {
-  const asked = new WeakSet<Rejoin>();
+function seedsContactedOnce(): Undo {
+  const contacted = new WeakSet<Rejoin>();
   return patchMethod(
     Rejoin.prototype,
     "contactSeeds",
     (original) =>
       function (this: Rejoin, now) {
-        if (asked.has(this)) return;
-        asked.add(this);
+        if (contacted.has(this)) return;
+        contacted.add(this);
         original.call(this, now);
       },
   );
 }
 
-function absenceIgnored(): Undo {
+function stallIgnored(): Undo {
   return undoAll([
-    patchMethod(Opinions.prototype, "restartSuspicions", () => () => {}),
+    patchMethod(MemberStates.prototype, "restartSuspicions", () => () => {}),
     patchMethod(Prober.prototype, "discard", () => () => {}),
     patchMethod(Prober.prototype, "isLate", () => () => false),
     patchMethod(Suspicion.prototype, "isLate", () => () => false),

@@ -16,8 +16,8 @@
 import type { Instant } from "../../../core/base/instant.ts";
 import { SYNC_BYTES_MAX } from "../../../core/cluster/membership/messages.ts";
 import type { NodeId } from "../../../core/model/ring/node-id.ts";
-import type { MemberCluster, NotedFact } from "./member-cluster.ts";
-import type { Cut } from "./member-network.ts";
+import type { MemberCluster, ObservedEvent } from "./member-cluster.ts";
+import type { NetworkCut } from "./member-network.ts";
 
 export type MemberRule = "M1" | "M2" | "M3" | "M4" | "M5" | "M6";
 
@@ -37,9 +37,9 @@ export const STALL_MS_MAX = 20_000;
 const QUIET_MS_MAX = 120_000;
 const DETECTED_MS_MAX = 20_000;
 
-interface Trouble {
+interface Fault {
   readonly index: number;
-  readonly cut: Cut | undefined;
+  readonly cut: NetworkCut | undefined;
   readonly from: Instant;
   until: Instant;
 }
@@ -49,117 +49,117 @@ export class MemberChecker {
   /** Messages get lost for no reason: then M2 and M6 are only likely. */
   isLossy = false;
   readonly #cluster: MemberCluster;
-  readonly #troubles: Trouble[] = [];
+  readonly #faults: Fault[] = [];
   readonly #suspectedAt: Map<string, Instant> = new Map();
   readonly #declaredAt: Map<string, Instant> = new Map();
 
   constructor(cluster: MemberCluster) {
     this.#cluster = cluster;
-    cluster.onFact = (noted) => this.#onFact(noted);
+    cluster.onEvent = (observed) => this.#onEvent(observed);
   }
 
   /** Away: stalled, or down. */
-  onAway(index: number, from: Instant, until: Instant): void {
-    this.#troubles.push({ index, cut: undefined, from, until });
+  onUnavailable(index: number, from: Instant, until: Instant): void {
+    this.#faults.push({ index, cut: undefined, from, until });
   }
 
-  onCut(cut: Cut): void {
+  onCut(cut: NetworkCut): void {
     const from = this.#cluster.now;
-    this.#troubles.push({ index: -1, cut, from, until: Number.POSITIVE_INFINITY });
+    this.#faults.push({ index: -1, cut, from, until: Number.POSITIVE_INFINITY });
   }
 
   onHealed(): void {
     const { now } = this.#cluster;
-    for (const trouble of this.#troubles) {
-      if (trouble.cut !== undefined) trouble.until = Math.min(trouble.until, now);
+    for (const fault of this.#faults) {
+      if (fault.cut !== undefined) fault.until = Math.min(fault.until, now);
     }
   }
 
   /** The trouble is over: runs the cluster until it is at rest, then some more. */
-  checkQuiet(): void {
+  checkConverged(): void {
     const cluster = this.#cluster;
-    if (!cluster.runUntil(() => this.#mistake() === undefined, QUIET_MS_MAX)) {
-      this.#find("M1", `${this.#mistake()} after ${QUIET_MS_MAX / 1_000} s of quiet`);
+    if (!cluster.runUntil(() => this.#findMismatch() === undefined, QUIET_MS_MAX)) {
+      this.#report("M1", `${this.#findMismatch()} after ${QUIET_MS_MAX / 1_000} s of quiet`);
     }
     cluster.runFor(30_000);
     if (this.isLossy) return;
     for (const { index, isUp, membership } of cluster.processes) {
-      if (!isUp || membership.pendingRumours === 0) continue;
-      this.#find("M5", `n${index} has ${membership.pendingRumours} rumours to tell`);
+      if (!isUp || membership.pendingUpdates === 0) continue;
+      this.#report("M5", `n${index} has ${membership.pendingUpdates} rumours to tell`);
     }
   }
 
   checkDetection(index: number): void {
     const cluster = this.#cluster;
     cluster.crash(index);
-    this.onAway(index, cluster.now, Number.POSITIVE_INFINITY);
-    if (cluster.runUntil(() => cluster.allHold(index, "dead"), DETECTED_MS_MAX)) return;
-    this.#find("M6", `not all know of the crash of n${index} after ${DETECTED_MS_MAX / 1_000} s`);
+    this.onUnavailable(index, cluster.now, Number.POSITIVE_INFINITY);
+    if (cluster.runUntil(() => cluster.allSee(index, "dead"), DETECTED_MS_MAX)) return;
+    this.#report("M6", `not all know of the crash of n${index} after ${DETECTED_MS_MAX / 1_000} s`);
   }
 
   checkSizes(): void {
     const { traffic, config } = this.#cluster;
     if (traffic.packetBytesMax > config.packetBytesMax) {
-      this.#find("M4", `a packet of ${traffic.packetBytesMax} of ${config.packetBytesMax} bytes`);
+      this.#report("M4", `a packet of ${traffic.packetBytesMax} of ${config.packetBytesMax} bytes`);
     }
     if (traffic.syncBytesMax > SYNC_BYTES_MAX) {
-      this.#find("M4", `a sync of ${traffic.syncBytesMax} of ${SYNC_BYTES_MAX} bytes`);
+      this.#report("M4", `a sync of ${traffic.syncBytesMax} of ${SYNC_BYTES_MAX} bytes`);
     }
   }
 
-  #onFact({ at, by, fact }: NotedFact): void {
-    if (fact.kind !== "member-changed") return;
-    const { member, state, generation, incarnation } = fact;
+  #onEvent({ at, by, event }: ObservedEvent): void {
+    if (event.kind !== "member-changed") return;
+    const { member, state, generation, incarnation } = event;
     const pair = `${by} ${member}`;
     if (state === "suspect") this.#suspectedAt.set(pair, at);
     if (state !== "dead") return;
     const claim = `${member} ${generation}.${incarnation}`;
-    if (fact.by === "self") {
+    if (event.by === "self") {
       this.#declaredAt.set(claim, at);
-      this.#judge(at, by, member, this.#suspectedAt.get(pair) ?? at);
+      this.#checkVerdict(at, by, member, this.#suspectedAt.get(pair) ?? at);
       return;
     }
     const declaredAt = this.#declaredAt.get(claim) ?? Number.NEGATIVE_INFINITY;
     if (at - declaredAt <= GOSSIP_MS_MAX + STALL_MS_MAX) return;
     const ageMs = at - declaredAt;
-    this.#find("M3", `n${by} believes that ${claim} is dead, ${ageMs} ms after anybody saw it`);
+    this.#report("M3", `n${by} believes that ${claim} is dead, ${ageMs} ms after anybody saw it`);
   }
 
-  #judge(at: Instant, observer: number, member: NodeId, suspectedAt: Instant): void {
+  #checkVerdict(at: Instant, observer: number, member: NodeId, suspectedAt: Instant): void {
     const subject = this.#cluster.indexOf(member);
     const since = Math.max(suspectedAt - PROBE_MS, at - REFUTED_MS_MAX);
-    const isExcused = this.#troubles.some(({ index, cut, from, until }) => {
+    const isExempt = this.#faults.some(({ index, cut, from, until }) => {
       if (until < since || from > at) return false;
       if (cut === undefined) return index === subject;
-      return parts(cut, observer, subject) || parts(cut, subject, observer);
+      return separates(cut, observer, subject) || separates(cut, subject, observer);
     });
-    if (isExcused || this.isLossy) return;
-    this.#find("M2", `n${observer} declares ${member} dead, which was well since ${since}`);
+    if (isExempt || this.isLossy) return;
+    this.#report("M2", `n${observer} declares ${member} dead, which was well since ${since}`);
   }
 
-  #mistake(): string | undefined {
+  #findMismatch(): string | undefined {
     for (const one of this.#cluster.processes) {
       if (!one.isUp) continue;
       for (const other of this.#cluster.processes) {
         if (one === other) continue;
         const view = one.membership.view(other.id);
-        const isRight = other.isUp
+        const isCorrect = other.isUp
           ? view?.state === "alive" && view.generation === other.generation
           : view?.state === "dead" || (view?.state === "left" && other.hasLeft);
-        if (isRight) continue;
-        const truth = `${other.isUp ? "up" : "down"} in generation ${other.generation}`;
-        const held = `${view?.state} in generation ${view?.generation}`;
-        return `n${one.index} holds n${other.index} ${held}, it is ${truth}`;
+        if (isCorrect) continue;
+        const actual = `${other.isUp ? "up" : "down"} in generation ${other.generation}`;
+        const believed = `${view?.state} in generation ${view?.generation}`;
+        return `n${one.index} holds n${other.index} ${believed}, it is ${actual}`;
       }
     }
     return undefined;
   }
 
-  #find(rule: MemberRule, detail: string): void {
+  #report(rule: MemberRule, detail: string): void {
     this.findings.push({ rule, at: this.#cluster.now, detail });
   }
 }
 
-function parts({ from, to }: Cut, one: number, other: number): boolean {
+function separates({ from, to }: NetworkCut, one: number, other: number): boolean {
   return from.has(one) && to.has(other);
 }

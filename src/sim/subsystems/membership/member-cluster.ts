@@ -7,15 +7,23 @@
  */
 import type { Instant } from "../../../core/base/instant.ts";
 import { Random } from "../../../core/base/random.ts";
-import type { MembershipFact } from "../../../core/cluster/membership/events.ts";
-import type { NamedMember } from "../../../core/cluster/membership/members.ts";
-import { type MembershipConfig, LAN_MEMBERSHIP } from "../../../core/cluster/membership/membership-config.ts";
-import { type MembershipMessage, type MemberState, type Sync, membershipMessageBytes, sync } from "../../../core/cluster/membership/messages.ts";
+import type { MembershipEvent } from "../../../core/cluster/membership/events.ts";
+import type { MemberAddress } from "../../../core/cluster/membership/members.ts";
+import {
+  type MembershipConfig,
+  LAN_MEMBERSHIP,
+} from "../../../core/cluster/membership/membership-config.ts";
+import {
+  type MembershipMessage,
+  type MemberState,
+  type PushPullMessage,
+  membershipMessageBytes,
+  sync,
+} from "../../../core/cluster/membership/messages.ts";
 import { type NodeId, nodeId } from "../../../core/model/ring/node-id.ts";
 import { Scheduler } from "../../cluster/scheduler.ts";
-import { MemberLinks } from "./member-links.ts";
 import { MemberNetwork } from "./member-network.ts";
-import { type Boot, MemberProcess } from "./member-process.ts";
+import { MemberProcess, type MemberBootParams } from "./member-process.ts";
 
 export interface MemberClusterOptions {
   readonly seed: number | string;
@@ -24,18 +32,18 @@ export interface MemberClusterOptions {
   /** Members know these by index as seeds, and no ring. */
   readonly seeds?: readonly number[];
   /** Members know the names of the ring, and each the addresses of these by index as its seeds. */
-  readonly asks?: (index: number) => readonly number[];
+  readonly seedsOf?: (index: number) => readonly number[];
   /** What arrives, instead of what was sent: a codec, say. */
-  readonly carry?: (message: MembershipMessage) => MembershipMessage;
+  readonly intercept?: (message: MembershipMessage) => MembershipMessage;
 }
 
-export interface NotedFact {
+export interface ObservedEvent {
   readonly at: Instant;
   readonly by: number;
-  readonly fact: MembershipFact;
+  readonly event: MembershipEvent;
 }
 
-export interface Traffic {
+export interface MembershipTraffic {
   messages: number;
   bytes: number;
   /** Of a message that is not a sync. */
@@ -46,33 +54,38 @@ export interface Traffic {
 export class MemberCluster {
   readonly network: MemberNetwork;
   readonly processes: readonly MemberProcess[];
-  readonly traffic: Traffic = { messages: 0, bytes: 0, packetBytesMax: 0, syncBytesMax: 0 };
+  readonly traffic: MembershipTraffic = {
+    messages: 0,
+    bytes: 0,
+    packetBytesMax: 0,
+    syncBytesMax: 0,
+  };
   /** Sees every fact at once; the cluster keeps none. */
-  onFact: (noted: NotedFact) => void = () => {};
+  onEvent: (observed: ObservedEvent) => void = () => {};
   /** As in force for all members; may change under them. */
   readonly config: { -readonly [Field in keyof MembershipConfig]: MembershipConfig[Field] };
   readonly #options: MemberClusterOptions;
   readonly #scheduler: Scheduler = new Scheduler();
-  readonly #named: readonly NamedMember[];
+  readonly #members: readonly MemberAddress[];
   readonly #indexOf: ReadonlyMap<NodeId, number>;
   readonly #removed: Set<NodeId> = new Set();
-  readonly #heldUntil: Instant[];
+  readonly #delayedUntil: Instant[];
   /** The first sync of each, which begins with what it says of itself. */
-  readonly #links: MemberLinks = new MemberLinks();
-  readonly #introductions: Map<number, Sync> = new Map();
+  readonly #knownAddresses: KnownAddresses = new KnownAddresses();
+  readonly #firstSyncs: Map<number, PushPullMessage> = new Map();
 
   constructor(options: MemberClusterOptions) {
     const random = new Random(options.seed);
     this.#options = options;
     this.config = { ...LAN_MEMBERSHIP, ...options.config };
     this.network = new MemberNetwork(random.fork("network"));
-    this.#named = Array.from({ length: options.count }, (_, index) => ({
+    this.#members = Array.from({ length: options.count }, (_, index) => ({
       id: nodeId(`n${index}`),
       address: `10.0.${index >> 8}.${index & 255}:7400`,
     }));
-    this.#heldUntil = this.#named.map(() => 0);
-    this.#indexOf = new Map(this.#named.map(({ id }, index) => [id, index]));
-    this.processes = this.#named.map(
+    this.#delayedUntil = this.#members.map(() => 0);
+    this.#indexOf = new Map(this.#members.map(({ id }, index) => [id, index]));
+    this.processes = this.#members.map(
       ({ id, address }, index) =>
         new MemberProcess({
           index,
@@ -82,7 +95,7 @@ export class MemberCluster {
           effects: {
             send: (to, message) => this.#send(index, to, message),
             contact: (to, member) => this.#contact(index, to, member),
-            note: (fact) => this.onFact({ at: this.now, by: index, fact }),
+            note: (event) => this.onEvent({ at: this.now, by: index, event }),
           },
           wake: (at) => this.#wake(index, at),
         }),
@@ -98,7 +111,7 @@ export class MemberCluster {
   }
 
   id(index: number): NodeId {
-    return this.#named[index]!.id;
+    return this.#members[index]!.id;
   }
 
   indexOf(id: NodeId): number {
@@ -121,13 +134,11 @@ export class MemberCluster {
     const { packetBytesMax, retransmitMult } = this.config;
     Object.assign(this.config, { packetBytesMax: 10_000_000, retransmitMult: 0 });
     this.startAll();
-    const everybody = this.processes.map(
-      ({ index }) => this.#introductions.get(index)!.rumours[0]!,
-    );
+    const updates = this.processes.map(({ index }) => this.#firstSyncs.get(index)!.updates[0]!);
     for (const process of this.processes) {
       const other = (process.index + 1) % this.processes.length;
-      const told = sync(this.#introductions.get(other)!.speaker, false, everybody);
-      process.receive(this.now, this.id(other), told);
+      const fullSync = sync(this.#firstSyncs.get(other)!.sender, false, updates);
+      process.receive(this.now, this.id(other), fullSync);
     }
     this.runUntil(() => this.#isWarm(), 10_000);
     Object.assign(this.config, { packetBytesMax, retransmitMult });
@@ -138,7 +149,7 @@ export class MemberCluster {
   boot(index: number, generation?: number): void {
     const process = this.processes[index]!;
     const boot = this.#bootOf(index);
-    this.#links.forget(process);
+    this.#knownAddresses.clear(process);
     process.boot(this.now, { ...boot, generation: generation ?? process.generation + 1 });
   }
 
@@ -158,8 +169,8 @@ export class MemberCluster {
   }
 
   /** What it sends and receives waits so long; its timers go on. */
-  hold(index: number, ms: number): void {
-    this.#heldUntil[index] = this.now + ms;
+  delayMessages(index: number, ms: number): void {
+    this.#delayedUntil[index] = this.now + ms;
   }
 
   leave(index: number): void {
@@ -173,12 +184,12 @@ export class MemberCluster {
     this.#removed.add(this.id(index));
     const { members, removed } = this.#bootOf(index);
     for (const process of this.processes) {
-      process.run(this.now, (now) => process.membership.follow(now, members, removed));
+      process.run(this.now, (now) => process.membership.onLayout(now, members, removed));
     }
   }
 
   at(delayMs: number, action: () => void): void {
-    this.#scheduler.act(delayMs, action);
+    this.#scheduler.schedule(delayMs, action);
   }
 
   runFor(ms: number): void {
@@ -191,9 +202,9 @@ export class MemberCluster {
   }
 
   /** Looks at every tenth of a second; true when it came true in time. */
-  runUntil(isSo: () => boolean, withinMs: number): boolean {
+  runUntil(condition: () => boolean, withinMs: number): boolean {
     const until = this.now + withinMs;
-    while (!isSo()) {
+    while (!condition()) {
       if (this.now >= until) return false;
       this.runFor(100);
     }
@@ -206,7 +217,7 @@ export class MemberCluster {
   }
 
   /** True when everybody who is up holds this of the subject. */
-  allHold(subject: number, state: MemberState): boolean {
+  allSee(subject: number, state: MemberState): boolean {
     return this.processes.every(
       ({ isUp, hasLeft, index }) =>
         !isUp || hasLeft || index === subject || this.stateOf(index, subject) === state,
@@ -215,23 +226,23 @@ export class MemberCluster {
 
   #isWarm(): boolean {
     return this.processes.every(({ membership }) => {
-      if (membership.pendingRumours > 0) return false;
-      return this.#named.every(({ id }) => (membership.view(id)?.generation ?? 0) > 0);
+      if (membership.pendingUpdates > 0) return false;
+      return this.#members.every(({ id }) => (membership.view(id)?.generation ?? 0) > 0);
     });
   }
 
-  #bootOf(booting: number): Omit<Boot, "generation"> {
-    const { seeds, asks } = this.#options;
+  #bootOf(booting: number): Omit<MemberBootParams, "generation"> {
+    const { seeds, seedsOf } = this.#options;
     const removed = [...this.#removed];
     const ring =
-      asks === undefined ? this.#named : this.#named.map(({ id }) => ({ id, address: "" }));
-    const asked = asks?.(booting) ?? seeds ?? [];
+      seedsOf === undefined ? this.#members : this.#members.map(({ id }) => ({ id, address: "" }));
+    const seedIndexes = seedsOf?.(booting) ?? seeds ?? [];
     return {
       config: this.config,
       clusterId: "simulated",
       members: seeds === undefined ? ring.filter(({ id }) => !this.#removed.has(id)) : [],
       removed,
-      seeds: asked.map((index) => this.#named[index]!.address),
+      seeds: seedIndexes.map((index) => this.#members[index]!.address),
     };
   }
 
@@ -239,61 +250,67 @@ export class MemberCluster {
     const target = this.#indexOf.get(to);
     if (target === undefined) return;
     this.#count(message);
-    if (message.kind === "sync" && !this.#introductions.has(from)) {
-      this.#introductions.set(from, message);
+    if (message.kind === "sync" && !this.#firstSyncs.has(from)) {
+      this.#firstSyncs.set(from, message);
     }
-    if (!this.network.passes(from, target) || !this.#areLinked(from, target)) return;
-    const carried = this.#options.carry?.(message) ?? message;
-    const heldMs = Math.max(this.#heldUntil[from]! - this.now, 0);
+    if (!this.network.passes(from, target) || !this.#areConnected(from, target)) return;
+    const delivered = this.#options.intercept?.(message) ?? message;
+    const extraDelayMs = Math.max(this.#delayedUntil[from]! - this.now, 0);
     for (const delayMs of this.network.delaysMs()) {
-      this.#scheduler.act(heldMs + delayMs, () => this.#deliver(from, target, carried));
+      this.#scheduler.schedule(extraDelayMs + delayMs, () =>
+        this.#deliver(from, target, delivered),
+      );
     }
   }
 
   #deliver(from: number, target: number, message: MembershipMessage): void {
     if (!this.network.passes(from, target)) return;
-    const heldMs = this.#heldUntil[target]! - this.now;
-    if (heldMs > 0) return this.#scheduler.act(heldMs, () => this.#deliver(from, target, message));
+    const extraDelayMs = this.#delayedUntil[target]! - this.now;
+    if (extraDelayMs > 0) {
+      return this.#scheduler.schedule(extraDelayMs, () => this.#deliver(from, target, message));
+    }
     this.processes[target]!.receive(this.now, this.id(from), message);
   }
 
-  #areLinked(from: number, target: number): boolean {
-    if (this.#options.asks === undefined) return true;
-    return this.#links.areLinked(this.processes[from]!, this.processes[target]!);
+  #areConnected(from: number, target: number): boolean {
+    if (this.#options.seedsOf === undefined) return true;
+    return this.#knownAddresses.areConnected(this.processes[from]!, this.processes[target]!);
   }
 
   #contact(from: number, address: string, member: NodeId | undefined): void {
     const one = this.processes[from]!;
     if (member !== undefined) {
       // Else everybody is connected with everybody.
-      if (this.#options.asks === undefined) return;
-      this.#links.know(one, this.processes[this.indexOf(member)]!, address);
+      if (this.#options.seedsOf === undefined) return;
+      this.#knownAddresses.learn(one, this.processes[this.indexOf(member)]!, address);
     }
     const other = this.processes.find((process) => process.address === address);
     if (other === undefined || other === one) return;
-    this.#scheduler.act(1, () => {
+    this.#scheduler.schedule(1, () => {
       if (!one.isUp || !other.isUp || other.address !== address) return;
-      if (this.network.isConnected(one.index, other.index)) this.#meet(one, other);
+      if (this.network.isConnected(one.index, other.index)) this.#connect(one, other);
     });
   }
 
   /** Both greet, and know then where the other is. */
-  #meet(one: MemberProcess, other: MemberProcess): void {
-    for (const [hearer, { id, generation, address }] of [
+  #connect(one: MemberProcess, other: MemberProcess): void {
+    for (const [receiver, { id, generation, address }] of [
       [one, other],
       [other, one],
     ] as const) {
-      hearer.run(this.now, (now) => {
-        hearer.membership.onLocated(id, generation, address);
-        if (this.#areLinked(one.index, other.index)) {
-          hearer.membership.onLinked(now, id, generation);
+      receiver.run(this.now, (now) => {
+        receiver.membership.onAddress(id, generation, address);
+        if (this.#areConnected(one.index, other.index)) {
+          receiver.membership.onConnected(now, id, generation);
         }
       });
     }
   }
 
   #wake(index: number, at: Instant): void {
-    this.#scheduler.act(Math.max(at - this.now, 0), () => this.processes[index]!.onWake(this.now));
+    this.#scheduler.schedule(Math.max(at - this.now, 0), () =>
+      this.processes[index]!.onWake(this.now),
+    );
   }
 
   #count(message: MembershipMessage): void {
@@ -303,5 +320,30 @@ export class MemberCluster {
     traffic.bytes += bytes;
     if (message.kind === "sync") traffic.syncBytesMax = Math.max(traffic.syncBytesMax, bytes);
     else traffic.packetBytesMax = Math.max(traffic.packetBytesMax, bytes);
+  }
+}
+
+/**
+ * Who can be dialled, in a cluster whose members know each other's names and not their addresses.
+ *
+ * Of two the smaller id dials. So they are connected when it knows where the other is now; what it
+ * knew in an earlier boot it has forgotten.
+ */
+
+class KnownAddresses {
+  readonly #known: Map<MemberProcess, Map<MemberProcess, string>> = new Map();
+
+  learn(process: MemberProcess, other: MemberProcess, address: string): void {
+    const known = this.#known.get(process) ?? new Map<MemberProcess, string>();
+    this.#known.set(process, known.set(other, address));
+  }
+
+  clear(process: MemberProcess): void {
+    this.#known.delete(process);
+  }
+
+  areConnected(one: MemberProcess, other: MemberProcess): boolean {
+    const [dialer, target] = one.id < other.id ? [one, other] : [other, one];
+    return this.#known.get(dialer)?.get(target) === target.address;
   }
 }

@@ -10,14 +10,14 @@ import type { Instant } from "../../../core/base/instant.ts";
 import { Random } from "../../../core/base/random.ts";
 import { Gossiper } from "../../../core/cluster/membership/gossiper.ts";
 import type { MembershipConfig } from "../../../core/cluster/membership/membership-config.ts";
-import { Opinions } from "../../../core/cluster/membership/opinions.ts";
+import { MemberStates } from "../../../core/cluster/membership/member-states.ts";
 import { Prober } from "../../../core/cluster/membership/prober.ts";
 import { Suspicion } from "../../../core/cluster/membership/suspicion.ts";
 import { type Undo, patchMethod, undoAll } from "../../mutations/patch.ts";
-import { type NotedFact, MemberCluster } from "./member-cluster.ts";
+import { type ObservedEvent, MemberCluster } from "./member-cluster.ts";
 
 /** Parts of the detector that can be left out, to see what they are worth. */
-export interface Variant {
+export interface DetectorVariant {
   readonly name: string;
   readonly config: Partial<MembershipConfig>;
   readonly hasBuddy: boolean;
@@ -26,13 +26,13 @@ export interface Variant {
 
 const SWIM: Partial<MembershipConfig> = { awarenessMax: 0, suspicionMaxMult: 1 };
 
-export const VARIANTS: readonly Variant[] = [
+export const VARIANTS: readonly DetectorVariant[] = [
   { name: "SWIM", config: SWIM, hasBuddy: false, hasStallCheck: false },
   { name: "Lifeguard", config: {}, hasBuddy: true, hasStallCheck: false },
   { name: "Lifeguard and stall check", config: {}, hasBuddy: true, hasStallCheck: true },
 ];
 
-export interface Detection {
+export interface DetectionTimes {
   /** From the crash to the first member that holds it dead. */
   readonly firstMs: number;
   /** To the last. */
@@ -40,54 +40,58 @@ export interface Detection {
 }
 
 /** One crash in a quiet cluster; with `isTold`, the transport notices that connections end. */
-export function measureDetection(seed: number, count: number, isTold: boolean): Detection {
+export function measureDetection(
+  seed: number,
+  count: number,
+  reportsDisconnect: boolean,
+): DetectionTimes {
   const cluster = new MemberCluster({ seed, count });
   cluster.startWarm();
   cluster.runFor(3_000 + (seed % 17) * 211);
   const at = cluster.now;
   let firstAt: Instant | undefined = undefined;
   let lastAt: Instant = at;
-  cluster.onFact = ({ at: factAt, fact }) => {
-    if (fact.kind !== "member-changed" || fact.state !== "dead") return;
-    firstAt ??= factAt;
-    lastAt = factAt;
+  cluster.onEvent = ({ at: eventAt, event }) => {
+    if (event.kind !== "member-changed" || event.state !== "dead") return;
+    firstAt ??= eventAt;
+    lastAt = eventAt;
   };
   const crashed = seed % count;
   cluster.crash(crashed);
-  if (isTold) {
+  if (reportsDisconnect) {
     for (const process of cluster.processes) {
       process.run(at, () => process.membership.onLost(cluster.id(crashed)));
     }
   }
-  cluster.runUntil(() => cluster.allHold(crashed, "dead"), 120_000);
+  cluster.runUntil(() => cluster.allSee(crashed, "dead"), 120_000);
   return { firstMs: (firstAt ?? Number.POSITIVE_INFINITY) - at, allMs: lastAt - at };
 }
 
-export interface Traffic {
+export interface TrafficRate {
   readonly messagesPerSecond: number;
   readonly bytesPerSecond: number;
 }
 
 /** What a member of a quiet cluster sends. */
-export function measureRest(count: number, seconds: number): Traffic {
+export function measureIdleTraffic(count: number, seconds: number): TrafficRate {
   const cluster = new MemberCluster({ seed: 1, count });
   cluster.startWarm();
   cluster.runFor(1_000);
   const { messages, bytes } = { ...cluster.traffic };
   cluster.runFor(seconds * 1_000);
-  const share = count * seconds;
+  const nodeSeconds = count * seconds;
   return {
-    messagesPerSecond: (cluster.traffic.messages - messages) / share,
-    bytesPerSecond: (cluster.traffic.bytes - bytes) / share,
+    messagesPerSecond: (cluster.traffic.messages - messages) / nodeSeconds,
+    bytesPerSecond: (cluster.traffic.bytes - bytes) / nodeSeconds,
   };
 }
 
-export interface Slowness {
+export interface SlowMemberParams {
   /** Members that are slow. */
   readonly concurrent: number;
   /** How long each is away, and how long it runs between two absences. */
-  readonly awayMs: number;
-  readonly awakeMs: number;
+  readonly stalledMs: number;
+  readonly runningMs: number;
 }
 
 export interface FalsePositives {
@@ -103,10 +107,10 @@ export interface FalsePositives {
 export function measureFalsePositives(
   seed: number,
   count: number,
-  slowness: Slowness,
-  { config, hasBuddy, hasStallCheck }: Variant,
+  slowness: SlowMemberParams,
+  { config, hasBuddy, hasStallCheck }: DetectorVariant,
 ): FalsePositives {
-  const undo = without(hasBuddy, hasStallCheck);
+  const undo = disableFeatures(hasBuddy, hasStallCheck);
   try {
     return slowRun(seed, new MemberCluster({ seed, count, config }), slowness);
   } finally {
@@ -116,8 +120,8 @@ export function measureFalsePositives(
 
 const SLOW_RUN_MS = 120_000;
 
-function slowRun(seed: number, cluster: MemberCluster, slowness: Slowness): FalsePositives {
-  const { concurrent, awayMs, awakeMs } = slowness;
+function slowRun(seed: number, cluster: MemberCluster, slowness: SlowMemberParams): FalsePositives {
+  const { concurrent, stalledMs, runningMs } = slowness;
   cluster.startWarm();
   cluster.runFor(2_000);
   const order = cluster.processes.map(({ index }) => index);
@@ -126,80 +130,80 @@ function slowRun(seed: number, cluster: MemberCluster, slowness: Slowness): Fals
   const start = { ...cluster.traffic };
   let all = 0;
   let atHealthy = 0;
-  cluster.onFact = ({ by, fact }: NotedFact) => {
-    if (fact.kind !== "member-changed" || fact.state !== "dead") return;
-    if (slow.has(cluster.indexOf(fact.member))) return;
+  cluster.onEvent = ({ by, event }: ObservedEvent) => {
+    if (event.kind !== "member-changed" || event.state !== "dead") return;
+    if (slow.has(cluster.indexOf(event.member))) return;
     all++;
     if (!slow.has(by)) atHealthy++;
   };
-  for (let at = 0; at < SLOW_RUN_MS; at += awayMs + awakeMs) {
+  for (let at = 0; at < SLOW_RUN_MS; at += stalledMs + runningMs) {
     cluster.at(at, () => {
-      for (const index of slow) cluster.hold(index, awayMs);
+      for (const index of slow) cluster.delayMessages(index, stalledMs);
     });
   }
   cluster.runFor(SLOW_RUN_MS);
-  const share = (cluster.processes.length * SLOW_RUN_MS) / 1_000;
+  const nodeSeconds = (cluster.processes.length * SLOW_RUN_MS) / 1_000;
   return {
     all,
     atHealthy,
-    messagesPerSecond: (cluster.traffic.messages - start.messages) / share,
-    bytesPerSecond: (cluster.traffic.bytes - start.bytes) / share,
+    messagesPerSecond: (cluster.traffic.messages - start.messages) / nodeSeconds,
+    bytesPerSecond: (cluster.traffic.bytes - start.bytes) / nodeSeconds,
   };
 }
 
-export interface Absences {
+export interface StallResult {
   /** Verdicts: a suspicion that ran out. */
   readonly verdicts: number;
   /** Those about members that had been awake for longer than a refutation takes. */
   readonly wrong: number;
 }
 
-const ABSENT_RUN_MS = 600_000;
-const AWAKE_MS_MIN = 5_000;
+const STALL_RUN_MS = 600_000;
+const RUNNING_MS_MIN = 5_000;
 
 /** Ten minutes in which every process stalls now and then, each for itself. */
-export function measureAbsences(
+export function measureStalls(
   seed: number,
   count: number,
-  { config, hasBuddy, hasStallCheck }: Variant,
-): Absences {
-  const undo = without(hasBuddy, hasStallCheck);
+  { config, hasBuddy, hasStallCheck }: DetectorVariant,
+): StallResult {
+  const undo = disableFeatures(hasBuddy, hasStallCheck);
   try {
-    return absentRun(new Random(seed).fork("absences"), new MemberCluster({ seed, count, config }));
+    return stallRun(new Random(seed).fork("absences"), new MemberCluster({ seed, count, config }));
   } finally {
     undo();
   }
 }
 
-function absentRun(random: Random, cluster: MemberCluster): Absences {
+function stallRun(random: Random, cluster: MemberCluster): StallResult {
   cluster.startWarm();
   let verdicts = 0;
   let wrong = 0;
-  cluster.onFact = ({ at, fact }) => {
-    if (fact.kind !== "member-changed" || fact.state !== "dead" || fact.by !== "self") return;
-    const subject = cluster.processes[cluster.indexOf(fact.member)]!;
+  cluster.onEvent = ({ at, event }) => {
+    if (event.kind !== "member-changed" || event.state !== "dead" || event.by !== "self") return;
+    const subject = cluster.processes[cluster.indexOf(event.member)]!;
     verdicts++;
-    if (at - subject.changedAt >= AWAKE_MS_MIN) wrong++;
+    if (at - subject.changedAt >= RUNNING_MS_MIN) wrong++;
   };
   const stallLater = (index: number): void => {
-    const awayMs = random.between(200, 12_000);
+    const stalledMs = random.between(200, 12_000);
     cluster.at(random.between(1_000, 15_000), () => {
-      cluster.stall(index, awayMs);
-      cluster.at(awayMs, () => stallLater(index));
+      cluster.stall(index, stalledMs);
+      cluster.at(stalledMs, () => stallLater(index));
     });
   };
   for (const { index } of cluster.processes) stallLater(index);
-  cluster.runFor(ABSENT_RUN_MS);
+  cluster.runFor(STALL_RUN_MS);
   return { verdicts, wrong };
 }
 
-function without(hasBuddy: boolean, hasStallCheck: boolean): Undo {
+function disableFeatures(hasBuddy: boolean, hasStallCheck: boolean): Undo {
   const undos: Undo[] = [];
   if (!hasBuddy) {
     undos.push(
       patchMethod(
         Gossiper.prototype,
-        "rumoursWith",
+        "piggyback",
         (original) =>
           function (this: Gossiper) {
             return original.call(this, undefined);
@@ -209,7 +213,7 @@ function without(hasBuddy: boolean, hasStallCheck: boolean): Undo {
   }
   if (!hasStallCheck) {
     undos.push(
-      patchMethod(Opinions.prototype, "restartSuspicions", () => () => {}),
+      patchMethod(MemberStates.prototype, "restartSuspicions", () => () => {}),
       patchMethod(Prober.prototype, "discard", () => () => {}),
       patchMethod(Prober.prototype, "isLate", () => () => false),
       patchMethod(Suspicion.prototype, "isLate", () => () => false),

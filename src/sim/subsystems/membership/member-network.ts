@@ -17,35 +17,35 @@ export interface MemberNetworkOptions {
   readonly duplicateRate: number;
 }
 
-export const CALM: MemberNetworkOptions = {
+export const HEALTHY_NETWORK: MemberNetworkOptions = {
   delayMs: 0.25,
   delayMsMean: 0.5,
   lossRate: 0,
   duplicateRate: 0,
 };
 
-export interface Cut {
+export interface NetworkCut {
   readonly from: ReadonlySet<number>;
   readonly to: ReadonlySet<number>;
 }
 
 export class MemberNetwork {
-  options: MemberNetworkOptions = CALM;
+  options: MemberNetworkOptions = HEALTHY_NETWORK;
   readonly #random: Random;
-  readonly #cuts: Set<Cut> = new Set();
+  readonly #cuts: Set<NetworkCut> = new Set();
 
   constructor(random: Random) {
     this.#random = random;
   }
 
   /** Nothing passes from these to those, until `heal`. */
-  cut(from: Iterable<number>, to: Iterable<number>): Cut {
+  cut(from: Iterable<number>, to: Iterable<number>): NetworkCut {
     const cut = { from: new Set(from), to: new Set(to) };
     this.#cuts.add(cut);
     return cut;
   }
 
-  heal(cut: Cut): void {
+  heal(cut: NetworkCut): void {
     this.#cuts.delete(cut);
   }
 

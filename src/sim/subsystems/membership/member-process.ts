@@ -7,24 +7,24 @@
  */
 import type { Instant } from "../../../core/base/instant.ts";
 import type { Random } from "../../../core/base/random.ts";
-import type { NamedMember } from "../../../core/cluster/membership/members.ts";
+import type { MemberAddress } from "../../../core/cluster/membership/members.ts";
 import type { MembershipConfig } from "../../../core/cluster/membership/membership-config.ts";
 import { Membership } from "../../../core/cluster/membership/membership.ts";
 import type { MembershipMessage } from "../../../core/cluster/membership/messages.ts";
-import type { MembershipEffects } from "../../../core/cluster/membership/seat.ts";
+import type { MembershipEffects } from "../../../core/cluster/membership/membership-env.ts";
 import type { NodeId } from "../../../core/model/ring/node-id.ts";
 
-export interface Boot {
+export interface MemberBootParams {
   readonly generation: number;
   readonly config: MembershipConfig;
   readonly clusterId: string;
-  readonly members: readonly NamedMember[];
+  readonly members: readonly MemberAddress[];
   readonly removed: readonly NodeId[];
   readonly seeds: readonly string[];
 }
 
 /** What a process needs of the world. */
-export interface ProcessSetup {
+export interface MemberProcessDeps {
   readonly index: number;
   readonly id: NodeId;
   readonly address: string;
@@ -45,16 +45,16 @@ export class MemberProcess {
   /** When it last booted, crashed, or went on after a stall: since then it has been as it is. */
   changedAt: Instant = 0;
   stalledUntil: Instant = Number.NEGATIVE_INFINITY;
-  readonly #setup: ProcessSetup;
+  readonly #deps: MemberProcessDeps;
   #membership: Membership | undefined = undefined;
   #inbox: ((now: Instant) => void)[] = [];
   #wakeAt: Instant = Number.POSITIVE_INFINITY;
 
-  constructor(setup: ProcessSetup) {
-    this.#setup = setup;
-    this.index = setup.index;
-    this.id = setup.id;
-    this.address = setup.address;
+  constructor(deps: MemberProcessDeps) {
+    this.#deps = deps;
+    this.index = deps.index;
+    this.id = deps.id;
+    this.address = deps.address;
   }
 
   /** Of the boot that runs, or ran last. */
@@ -66,8 +66,8 @@ export class MemberProcess {
     return now < this.stalledUntil;
   }
 
-  boot(now: Instant, boot: Boot): void {
-    const { id, random, effects } = this.#setup;
+  boot(now: Instant, boot: MemberBootParams): void {
+    const { id, random, effects } = this.#deps;
     this.generation = boot.generation;
     this.isUp = true;
     this.hasLeft = false;
@@ -83,7 +83,7 @@ export class MemberProcess {
       effects,
     });
     this.#membership.start(now);
-    this.#plan();
+    this.#scheduleWake();
   }
 
   crash(now: Instant): void {
@@ -96,7 +96,7 @@ export class MemberProcess {
     if (!this.isUp) return;
     this.stalledUntil = Math.max(this.stalledUntil, now + ms);
     this.changedAt = this.stalledUntil;
-    this.#setup.wake(this.stalledUntil);
+    this.#deps.wake(this.stalledUntil);
   }
 
   receive(now: Instant, from: NodeId, message: MembershipMessage): void {
@@ -112,7 +112,7 @@ export class MemberProcess {
     }
     this.#catchUp(now);
     input(now);
-    this.#plan();
+    this.#scheduleWake();
   }
 
   onWake(now: Instant): void {
@@ -120,7 +120,7 @@ export class MemberProcess {
     this.#wakeAt = Number.POSITIVE_INFINITY;
     this.membership.advance(now);
     this.#catchUp(now);
-    this.#plan();
+    this.#scheduleWake();
   }
 
   #catchUp(now: Instant): void {
@@ -131,10 +131,10 @@ export class MemberProcess {
     for (const input of inputs) input(now);
   }
 
-  #plan(): void {
+  #scheduleWake(): void {
     const next = this.membership.nextDeadline;
     if (next === undefined || next >= this.#wakeAt) return;
     this.#wakeAt = next;
-    this.#setup.wake(next);
+    this.#deps.wake(next);
   }
 }

@@ -9,27 +9,33 @@
  * what it held.
  */
 import type { Instant } from "../../../core/base/instant.ts";
-import { Acceptor, refusal } from "../../../core/consensus/paxos/acceptor.ts";
-import type { RegisterAnswer, RegisterQuestion } from "../../../core/consensus/paxos/messages.ts";
+import { Acceptor, rejection } from "../../../core/consensus/paxos/acceptor.ts";
+import type { PaxosResponse, PaxosRequest } from "../../../core/consensus/paxos/messages.ts";
 import { Proposer } from "../../../core/consensus/paxos/proposer.ts";
-import { Recovery } from "../../../core/consensus/paxos/recovery.ts";
-import { type Held, decodeFloor, decodeVote, encodeFloor, encodeVote } from "../../../core/consensus/paxos/vote.ts";
+import { RegisterRecovery } from "../../../core/consensus/paxos/recovery.ts";
+import {
+  type StoredRegister,
+  decodeFloor,
+  decodeAcceptorState,
+  encodeFloor,
+  encodeAcceptorState,
+} from "../../../core/consensus/paxos/acceptor-state.ts";
 import type { NodeId } from "../../../core/model/ring/node-id.ts";
-import { NO_BALLOT, PROPOSERS } from "../../../core/protocol/ballot.ts";
+import { NO_BALLOT, PROPOSER_ID_LIMIT } from "../../../core/protocol/ballot.ts";
 import { REGISTER_KEY, type RegisterWorld } from "./register-world.ts";
 
 interface Disk {
-  readonly held: Held;
+  readonly stored: StoredRegister;
   readonly epoch: number;
   readonly isVoting: boolean;
 }
 
 const NEW_DISK: Disk = {
-  held: { vote: undefined, floor: NO_BALLOT },
+  stored: { vote: undefined, floor: NO_BALLOT },
   epoch: 0,
   isVoting: true,
 };
-const RECOVER_AGAIN_MS = 20;
+const RECOVERY_RETRY_MS = 20;
 
 export class AcceptorProcess {
   readonly name: NodeId;
@@ -41,7 +47,7 @@ export class AcceptorProcess {
   #durable: Disk = NEW_DISK;
   #syncedAt: Instant = 0;
   /** What was under way in an earlier life never ends. */
-  #life = 0;
+  #bootCount = 0;
   #recoveries = 0;
   #isUp = true;
 
@@ -60,28 +66,28 @@ export class AcceptorProcess {
     return this.#durable.isVoting;
   }
 
-  receive(question: RegisterQuestion, reply: (answer: RegisterAnswer) => void): void {
+  receive(request: PaxosRequest, reply: (response: PaxosResponse) => void): void {
     if (!this.#isUp) return;
-    this.#beginEpoch(question.epoch);
+    this.#beginEpoch(request.epoch);
     const { epoch } = this.#disk;
-    const isStale = question.epoch < epoch;
-    const { voters } = this.#world.electorate(epoch);
+    const isStale = request.epoch < epoch;
+    const { voters } = this.#world.acceptorSet(epoch);
     const isOwner = voters.some((set) => set.includes(this.name));
     if (isStale || !isOwner) {
-      if (question.kind === "remove") return;
-      return reply(refusal(question, isStale ? "stale-epoch" : "not-owner", { epoch }));
+      if (request.kind === "remove") return;
+      return reply(rejection(request, isStale ? "stale-epoch" : "not-owner", { epoch }));
     }
     this.#acceptor.isVoting = this.#disk.isVoting;
-    const { held, answer } = this.#acceptor.judge(this.#disk.held, question);
-    if (held !== undefined) this.#hold(held);
+    const { stored, response } = this.#acceptor.handle(this.#disk.stored, request);
+    if (stored !== undefined) this.#store(stored);
     this.whenDurable(() => {
-      if (answer !== undefined) reply(answer);
+      if (response !== undefined) reply(response);
     });
   }
 
-  crash(downMs: number, takesDisk: boolean): void {
-    this.#life++;
-    if (takesDisk) this.#durable = { ...NEW_DISK, isVoting: false };
+  crash(downMs: number, losesDisk: boolean): void {
+    this.#bootCount++;
+    if (losesDisk) this.#durable = { ...NEW_DISK, isVoting: false };
     this.#disk = this.#durable;
     this.#isUp = false;
     this.#world.after(downMs, () => this.#restart());
@@ -90,7 +96,7 @@ export class AcceptorProcess {
   /** Once all that is held now is; in the order of the calls. */
   whenDurable(durable: () => void): void {
     const { now, random, options } = this.#world;
-    const life = this.#life;
+    const bootCount = this.#bootCount;
     const disk = this.#disk;
     if (options.syncMsMean === 0) {
       this.#durable = disk;
@@ -98,64 +104,68 @@ export class AcceptorProcess {
     }
     this.#syncedAt = Math.max(this.#syncedAt, now + random.exponential(options.syncMsMean));
     this.#world.after(this.#syncedAt - now, () => {
-      if (life !== this.#life) return;
+      if (bootCount !== this.#bootCount) return;
       this.#durable = disk;
       durable();
     });
   }
 
   #boot(): Proposer {
-    return new Proposer(this.#world.random.integer(PROPOSERS), 0);
+    return new Proposer(this.#world.random.integer(PROPOSER_ID_LIMIT), 0);
   }
 
   #restart(): void {
     this.#isUp = true;
     this.#proposer = this.#boot();
-    if (!this.#disk.isVoting) this.#recover(this.#world.beginFence(), this.#life);
+    if (!this.#disk.isVoting) this.#recover(this.#world.beginFence(), this.#bootCount);
   }
 
   /** In an epoch that has begun since the disk was lost, again and again until it knows enough. */
-  #recover(epoch: number, life: number): void {
-    if (life !== this.#life || this.#disk.isVoting) return;
+  #recover(epoch: number, bootCount: number): void {
+    if (bootCount !== this.#bootCount || this.#disk.isVoting) return;
     const { random } = this.#world;
-    const send = (to: NodeId, question: RegisterQuestion): void => {
+    const send = (to: NodeId, request: PaxosRequest): void => {
       const acceptor = this.#others().find(({ name }) => name === to)!;
-      this.#world.carry(question, (carried) =>
-        acceptor.receive(carried, (answer) => this.#world.carry(answer, (told) => hear(to, told))),
+      this.#world.transmit(request, (received) =>
+        acceptor.receive(received, (response) =>
+          this.#world.transmit(response, (delivered) => onResponse(to, delivered)),
+        ),
       );
     };
-    const parts = { self: this.name, key: REGISTER_KEY, isUp: () => true, send };
-    const recovery = new Recovery(
-      { id: ++this.#recoveries, proposer: this.#proposer, ...parts },
-      this.#world.electorate(epoch),
+    const baseDeps = { self: this.name, key: REGISTER_KEY, isUp: () => true, send };
+    const recovery = new RegisterRecovery(
+      { id: ++this.#recoveries, proposer: this.#proposer, ...baseDeps },
+      this.#world.acceptorSet(epoch),
     );
-    const hear = (from: NodeId, answer: RegisterAnswer): void => {
-      if (life !== this.#life || this.#disk.isVoting) return;
-      recovery.onAnswer(from, answer);
+    const onResponse = (from: NodeId, response: PaxosResponse): void => {
+      if (bootCount !== this.#bootCount || this.#disk.isVoting) return;
+      recovery.onResponse(from, response);
       const { outcome } = recovery;
       if (outcome === undefined || outcome === "failed") return;
       this.#beginEpoch(epoch);
       this.#disk = { ...this.#disk, isVoting: true };
-      this.#hold(outcome);
+      this.#store(outcome);
       this.whenDurable(() => {});
     };
     recovery.start();
-    this.#world.after(RECOVER_AGAIN_MS * (1 + random.fraction()), () => this.#recover(epoch, life));
+    this.#world.after(RECOVERY_RETRY_MS * (1 + random.fraction()), () =>
+      this.#recover(epoch, bootCount),
+    );
   }
 
   #beginEpoch(epoch: number): void {
     if (epoch > this.#disk.epoch) this.#disk = { ...this.#disk, epoch };
   }
 
-  #hold(held: Held): void {
-    const isAsBytes = this.#world.options.hasBytes;
-    this.#disk = { ...this.#disk, held: isAsBytes ? throughRows(held) : held };
+  #store(stored: StoredRegister): void {
+    const usesCodecs = this.#world.options.usesCodecs;
+    this.#disk = { ...this.#disk, stored: usesCodecs ? roundTripRows(stored) : stored };
   }
 }
 
-function throughRows({ vote, floor }: Held): Held {
+function roundTripRows({ vote, floor }: StoredRegister): StoredRegister {
   return {
-    vote: vote === undefined ? undefined : decodeVote(encodeVote(vote)),
+    vote: vote === undefined ? undefined : decodeAcceptorState(encodeAcceptorState(vote)),
     floor: decodeFloor(encodeFloor(floor))!,
   };
 }

@@ -5,22 +5,25 @@
  * it when it is due, and tells it of an epoch that it has heard of.
  */
 import type { Instant } from "../../../core/base/instant.ts";
-import type { RegisterAnswer, RegisterQuestion } from "../../../core/consensus/paxos/messages.ts";
-import type { ChangeOperation, RegisterOutcome } from "../../../core/consensus/paxos/operation.ts";
+import type { PaxosResponse, PaxosRequest } from "../../../core/consensus/paxos/messages.ts";
+import type {
+  RegisterOperation,
+  RegisterOutcome,
+} from "../../../core/consensus/paxos/operation.ts";
 import { Proposal } from "../../../core/consensus/paxos/proposal.ts";
 import { Proposer } from "../../../core/consensus/paxos/proposer.ts";
-import { Removal } from "../../../core/consensus/paxos/removal.ts";
-import type { Mail } from "../../../core/consensus/paxos/round.ts";
+import { RegisterRemoval } from "../../../core/consensus/paxos/removal.ts";
+import type { PaxosTransport } from "../../../core/consensus/paxos/round.ts";
 import type { NodeId } from "../../../core/model/ring/node-id.ts";
-import { PROPOSERS } from "../../../core/protocol/ballot.ts";
+import { PROPOSER_ID_LIMIT } from "../../../core/protocol/ballot.ts";
 import type { AcceptorProcess } from "./acceptor-process.ts";
 import { REGISTER_KEY, type RegisterWorld } from "./register-world.ts";
 
 const TIMEOUT_MS = 200;
-const CONFIG = { roundMs: 30, restMs: 4, restMsMax: 60 };
-const TURN_BYTES_MAX = 10_000;
+const CONFIG = { roundTimeoutMs: 30, backoffMs: 4, backoffMsMax: 60 };
+const PREPARED_BYTES_MAX = 10_000;
 
-interface OpenProposal {
+interface PendingProposal {
   readonly proposal: Proposal;
   readonly done: (outcome: RegisterOutcome) => void;
   /** When it will be looked at next, at the latest. */
@@ -30,8 +33,8 @@ interface OpenProposal {
 export class ProposerProcess {
   readonly #world: RegisterWorld;
   readonly #acceptors: ReadonlyMap<NodeId, AcceptorProcess>;
-  readonly #proposals: Map<number, OpenProposal> = new Map();
-  readonly #removals: Map<number, Removal> = new Map();
+  readonly #proposals: Map<number, PendingProposal> = new Map();
+  readonly #removals: Map<number, RegisterRemoval> = new Map();
   #proposer: Proposer;
   #nextId = 1;
   /** The last that it knows to have begun. */
@@ -44,7 +47,10 @@ export class ProposerProcess {
     this.#proposer = this.#boot();
   }
 
-  propose(operation: ChangeOperation | undefined, done: (outcome: RegisterOutcome) => void): void {
+  propose(
+    operation: RegisterOperation | undefined,
+    done: (outcome: RegisterOutcome) => void,
+  ): void {
     const { now, random } = this.#world;
     const id = this.#nextId++;
     const proposal = new Proposal(
@@ -56,19 +62,19 @@ export class ProposerProcess {
         config: CONFIG,
         proposer: this.#proposer,
         random,
-        ...this.#mail(),
+        ...this.#transport(),
       },
-      this.#world.electorate(this.epoch),
+      this.#world.acceptorSet(this.epoch),
     );
     this.#proposals.set(id, { proposal, done, wakeAt: Number.POSITIVE_INFINITY });
     proposal.start(now);
-    this.#look(id);
+    this.#checkOutcome(id);
   }
 
   remove(): void {
     const id = this.#nextId++;
-    const setup = { id, key: REGISTER_KEY, proposer: this.#proposer, ...this.#mail() };
-    const removal = new Removal(setup, this.#world.electorate(this.epoch));
+    const deps = { id, key: REGISTER_KEY, proposer: this.#proposer, ...this.#transport() };
+    const removal = new RegisterRemoval(deps, this.#world.acceptorSet(this.epoch));
     this.#removals.set(id, removal);
     removal.start();
   }
@@ -76,88 +82,91 @@ export class ProposerProcess {
   learnEpoch(epoch: number): void {
     if (epoch <= this.epoch) return;
     this.epoch = epoch;
-    const electorate = this.#world.electorate(epoch);
+    const acceptorSet = this.#world.acceptorSet(epoch);
     for (const [id, { proposal }] of this.#proposals) {
-      proposal.onElectorate(this.#world.now, electorate);
-      this.#look(id);
+      proposal.onAcceptorSet(this.#world.now, acceptorSet);
+      this.#checkOutcome(id);
     }
   }
 
   /** Whoever waits for it notices, and knows nothing. */
   crash(): void {
-    const open = [...this.#proposals.values()];
+    const pending = [...this.#proposals.values()];
     this.#proposals.clear();
     this.#removals.clear();
     this.#proposer = this.#boot();
-    for (const { done } of open) done({ kind: "unknown", since: 0 });
+    for (const { done } of pending) done({ kind: "unknown", since: 0 });
   }
 
   #boot(): Proposer {
     const { random, options } = this.#world;
-    const { countersMax, hasTurns } = options;
-    const proposer = new Proposer(random.integer(PROPOSERS), hasTurns ? TURN_BYTES_MAX : 0);
+    const { countersMax, usesPreparedBallots } = options;
+    const proposer = new Proposer(
+      random.integer(PROPOSER_ID_LIMIT),
+      usesPreparedBallots ? PREPARED_BYTES_MAX : 0,
+    );
     proposer.onSeen({ counter: random.integer(countersMax), proposer: 0 });
     return proposer;
   }
 
-  #mail(): Mail {
+  #transport(): PaxosTransport {
     return {
       isUp: () => true,
-      send: (to, question) => this.#send(to, question),
+      send: (to, request) => this.#send(to, request),
     };
   }
 
-  #send(to: NodeId, question: RegisterQuestion): void {
+  #send(to: NodeId, request: PaxosRequest): void {
     const acceptor = this.#acceptors.get(to)!;
-    const onAnswer = (answer: RegisterAnswer): void => this.#receive(to, answer);
-    this.#world.carry(question, (carried) =>
-      acceptor.receive(carried, (answer) => this.#world.carry(answer, onAnswer)),
+    const onResponse = (response: PaxosResponse): void => this.#receive(to, response);
+    this.#world.transmit(request, (received) =>
+      acceptor.receive(received, (response) => this.#world.transmit(response, onResponse)),
     );
   }
 
-  #receive(from: NodeId, answer: RegisterAnswer): void {
+  #receive(from: NodeId, response: PaxosResponse): void {
     const { now } = this.#world;
-    const removal = this.#removals.get(answer.id);
-    if (removal !== undefined) this.#tellRemoval(removal, from, answer);
-    const proposal = this.#proposals.get(answer.id)?.proposal;
+    const removal = this.#removals.get(response.id);
+    if (removal !== undefined) this.#dispatchToRemoval(removal, from, response);
+    const proposal = this.#proposals.get(response.id)?.proposal;
     if (proposal === undefined) return;
-    if (answer.kind === "promised") proposal.onPromised(now, from, answer);
-    else if (answer.kind === "accepted") proposal.onAccepted(now, from, answer);
+    if (response.kind === "promised") proposal.onPromised(now, from, response);
+    else if (response.kind === "accepted") proposal.onAccepted(now, from, response);
     else {
-      proposal.onRefused(now, from, answer);
-      this.learnEpoch(answer.epoch);
+      proposal.onRejected(now, from, response);
+      this.learnEpoch(response.epoch);
     }
-    this.#look(answer.id);
+    this.#checkOutcome(response.id);
   }
 
-  #tellRemoval(removal: Removal, from: NodeId, answer: RegisterAnswer): void {
-    if (answer.kind === "promised") removal.onPromised(from, answer);
-    else if (answer.kind === "accepted") removal.onAccepted(from, answer);
-    else removal.onRefused(from, answer);
+  #dispatchToRemoval(removal: RegisterRemoval, from: NodeId, response: PaxosResponse): void {
+    if (response.kind === "promised") removal.onPromised(from, response);
+    else if (response.kind === "accepted") removal.onAccepted(from, response);
+    else removal.onRejected(from, response);
     if (removal.outcome === undefined) return;
     if (removal.outcome === "removed") this.removedCount++;
-    this.#removals.delete(answer.id);
+    this.#removals.delete(response.id);
   }
 
-  #look(id: number): void {
-    const open = this.#proposals.get(id);
-    if (open === undefined) return;
-    const { proposal, done } = open;
+  #checkOutcome(id: number): void {
+    const pending = this.#proposals.get(id);
+    if (pending === undefined) return;
+    const { proposal, done } = pending;
     if (proposal.outcome !== undefined) {
       this.#proposals.delete(id);
       return done(proposal.outcome);
     }
     const { dueAt } = proposal;
-    if (dueAt >= open.wakeAt) return;
-    open.wakeAt = dueAt;
+    if (dueAt >= pending.wakeAt) return;
+    pending.wakeAt = dueAt;
     this.#world.after(Math.max(0, dueAt - this.#world.now), () => this.#wake(id, dueAt));
   }
 
   #wake(id: number, wakeAt: Instant): void {
-    const open = this.#proposals.get(id);
-    if (open?.wakeAt !== wakeAt) return;
-    open.wakeAt = Number.POSITIVE_INFINITY;
-    open.proposal.onDeadline(this.#world.now);
-    this.#look(id);
+    const pending = this.#proposals.get(id);
+    if (pending?.wakeAt !== wakeAt) return;
+    pending.wakeAt = Number.POSITIVE_INFINITY;
+    pending.proposal.onDeadline(this.#world.now);
+    this.#checkOutcome(id);
   }
 }

@@ -5,34 +5,34 @@
 import { NO_BALLOT } from "../../../core/protocol/ballot.ts";
 import type { Accepted } from "../../../core/consensus/paxos/messages.ts";
 import { Acceptor } from "../../../core/consensus/paxos/acceptor.ts";
-import { Majorities } from "../../../core/consensus/paxos/majorities.ts";
+import { JointQuorum } from "../../../core/consensus/paxos/joint-quorum.ts";
 import { Proposal } from "../../../core/consensus/paxos/proposal.ts";
 import { Proposer } from "../../../core/consensus/paxos/proposer.ts";
-import { Recovery } from "../../../core/consensus/paxos/recovery.ts";
-import { Removal } from "../../../core/consensus/paxos/removal.ts";
-import { Survey } from "../../../core/consensus/paxos/survey.ts";
-import type { Envelope } from "../../../core/consensus/paxos/envelope.ts";
+import { RegisterRecovery } from "../../../core/consensus/paxos/recovery.ts";
+import { RegisterRemoval } from "../../../core/consensus/paxos/removal.ts";
+import { PromiseSet } from "../../../core/consensus/paxos/promise-set.ts";
+import type { RegisterEnvelope } from "../../../core/consensus/paxos/envelope.ts";
 import type { NodeId } from "../../../core/model/ring/node-id.ts";
 import type { Undo } from "../../mutations/patch.ts";
 import { patchGetter, patchMethod, undoAll } from "../../mutations/patch.ts";
 import { AcceptorProcess } from "./acceptor-process.ts";
-import type { RegisterOptions } from "./register-options.ts";
+import type { RegisterScenarioOptions } from "./register-options.ts";
 import { RegisterWorld } from "./register-world.ts";
 
 export interface RegisterBug {
   readonly description: string;
   readonly apply: () => Undo;
   /** What makes of a drawn run one in which the bug shows often. */
-  readonly trouble?: (drawn: RegisterOptions) => RegisterOptions;
+  readonly adjustOptions?: (options: RegisterScenarioOptions) => RegisterScenarioOptions;
 }
 
 export const REGISTER_BUGS: ReadonlyMap<string, RegisterBug> = new Map<string, RegisterBug>([
   [
-    "replies-counted",
+    "duplicate-acks-counted",
     {
       description: "a majority counts answers instead of distinct acceptors",
       apply: repliesCounted,
-      trouble: (drawn) => ({ ...drawn, duplicateRate: 0.3 }),
+      adjustOptions: (options) => ({ ...options, duplicateRate: 0.3 }),
     },
   ],
   [
@@ -40,7 +40,7 @@ export const REGISTER_BUGS: ReadonlyMap<string, RegisterBug> = new Map<string, R
     {
       description: "a tombstone is removed, and older messages are listened to afterwards",
       apply: floorNotRaised,
-      trouble: deletesOften,
+      adjustOptions: deletesOften,
     },
   ],
   [
@@ -48,38 +48,38 @@ export const REGISTER_BUGS: ReadonlyMap<string, RegisterBug> = new Map<string, R
     {
       description: "a tombstone is removed as soon as a majority holds it",
       apply: removedByMajority,
-      trouble: deletesOften,
+      adjustOptions: deletesOften,
     },
   ],
   [
-    "votes-without-memory",
+    "votes-after-disk-loss",
     {
       description: "an acceptor that has lost its disk votes at once",
-      apply: votesWithoutMemory,
-      trouble: losesDisks,
+      apply: votesAfterDiskLoss,
+      adjustOptions: losesDisks,
     },
   ],
   [
-    "answers-before-durable",
+    "responds-before-durable",
     {
       description: "an acceptor answers before what it says is durable, and crashes",
-      apply: answersBeforeDurable,
-      trouble: (drawn) => ({ ...drawn, syncMsMean: 5, faultMsMean: 5, downMsMean: 1 }),
+      apply: respondsBeforeDurable,
+      adjustOptions: (options) => ({ ...options, syncMsMean: 5, faultMsMean: 5, downMsMean: 1 }),
     },
   ],
   [
-    "turns-kept",
+    "prepared-ballot-reused",
     {
       description: "a turn stays good after it was used, whatever came of it",
-      apply: turnsKept,
-      trouble: (drawn) => ({ ...drawn, hasTurns: true, lossRate: 0.2 }),
+      apply: preparedBallotsReused,
+      adjustOptions: (options) => ({ ...options, usesPreparedBallots: true, lossRate: 0.2 }),
     },
   ],
   [
-    "unknown-called-unavailable",
+    "unknown-reported-unavailable",
     {
       description: "a change that may have happened is said not to have",
-      apply: unknownCalledUnavailable,
+      apply: unknownReportedUnavailable,
     },
   ],
   [
@@ -90,25 +90,25 @@ export const REGISTER_BUGS: ReadonlyMap<string, RegisterBug> = new Map<string, R
     },
   ],
   [
-    "unsettled-values-told",
+    "unchosen-value-returned",
     {
       description: "a value that few have accepted is told without being accepted again",
-      apply: () => patchGetter(Survey.prototype, "isSettled", () => true),
+      apply: () => patchGetter(PromiseSet.prototype, "isChosen", () => true),
     },
   ],
   [
-    "operations-not-remembered",
+    "operation-history-ignored",
     {
       description: "a change that is tried again is done again",
       apply: () => envelopeWithout({ operations: [] }),
     },
   ],
   [
-    "forgetting-forgotten",
+    "evicted-counter-ignored",
     {
       description: "a change is done again, since too many others came between",
-      apply: () => envelopeWithout({ forgotten: 0 }),
-      trouble: deletesOften,
+      apply: () => envelopeWithout({ evictedCounter: 0 }),
+      adjustOptions: deletesOften,
     },
   ],
   [
@@ -116,18 +116,18 @@ export const REGISTER_BUGS: ReadonlyMap<string, RegisterBug> = new Map<string, R
     {
       description: "an acceptor learns what it lost from one other, where more are needed",
       apply: recoveredFromOne,
-      trouble: losesDisks,
+      adjustOptions: losesDisks,
     },
   ],
   [
-    "one-set-of-two",
+    "no-joint-quorum",
     {
       description: "when a set of voters takes over, the one before it is not asked any more",
       apply: oneSetOfTwo,
-      trouble: (drawn) => ({
-        ...drawn,
-        isMoving: true,
-        diskRate: 0,
+      adjustOptions: (options) => ({
+        ...options,
+        changesAcceptors: true,
+        diskLossRate: 0,
         deleteRate: 0,
         removalMsMean: 0,
       }),
@@ -136,19 +136,19 @@ export const REGISTER_BUGS: ReadonlyMap<string, RegisterBug> = new Map<string, R
 ]);
 
 function repliesCounted(): Undo {
-  const counts = new WeakMap<Majorities, number>();
+  const counts = new WeakMap<JointQuorum, number>();
   return undoAll([
     patchMethod(
-      Majorities.prototype,
+      JointQuorum.prototype,
       "accept",
       (original) =>
-        function (this: Majorities, acceptor) {
+        function (this: JointQuorum, acceptor) {
           counts.set(this, (counts.get(this) ?? 0) + 1);
           original.call(this, acceptor);
         },
     ),
-    patchGetter(Majorities.prototype, "isMet", function () {
-      return (counts.get(this) ?? 0) >= this.lack.needed;
+    patchGetter(JointQuorum.prototype, "isMet", function () {
+      return (counts.get(this) ?? 0) >= this.shortfall.needed;
     }),
   ]);
 }
@@ -158,25 +158,25 @@ function floorNotRaised(): Undo {
     Acceptor.prototype,
     "remove",
     (original) =>
-      function (this: Acceptor, held, ballot) {
-        const ruling = original.call(this, held, ballot);
-        if (ruling.held === undefined) return ruling;
-        return { ...ruling, held: { vote: undefined, floor: NO_BALLOT } };
+      function (this: Acceptor, stored, ballot) {
+        const decision = original.call(this, stored, ballot);
+        if (decision.stored === undefined) return decision;
+        return { ...decision, stored: { vote: undefined, floor: NO_BALLOT } };
       },
   );
 }
 
 /** As if all others had accepted the tombstone, once a majority has. */
 function removedByMajority(): Undo {
-  const holders = new WeakMap<Removal, Set<NodeId>>();
+  const holders = new WeakMap<RegisterRemoval, Set<NodeId>>();
   return patchMethod(
-    Removal.prototype,
+    RegisterRemoval.prototype,
     "onAccepted",
     (original) =>
-      function (this: Removal, from: NodeId, accepted: Accepted) {
+      function (this: RegisterRemoval, from: NodeId, accepted: Accepted) {
         const known = (holders.get(this) ?? new Set()).add(from);
         holders.set(this, known);
-        const [voters] = this.electorate.voters;
+        const [voters] = this.acceptorSet.voters;
         const isMajority = known.size > voters!.length / 2;
         for (const acceptor of isMajority ? voters! : [from]) {
           original.call(this, acceptor, accepted);
@@ -185,19 +185,19 @@ function removedByMajority(): Undo {
   );
 }
 
-function votesWithoutMemory(): Undo {
+function votesAfterDiskLoss(): Undo {
   return patchMethod(
     Acceptor.prototype,
-    "judge",
+    "handle",
     (original) =>
-      function (this: Acceptor, held, question) {
+      function (this: Acceptor, stored, request) {
         this.isVoting = true;
-        return original.call(this, held, question);
+        return original.call(this, stored, request);
       },
   );
 }
 
-function answersBeforeDurable(): Undo {
+function respondsBeforeDurable(): Undo {
   return patchMethod(
     AcceptorProcess.prototype,
     "whenDurable",
@@ -209,24 +209,24 @@ function answersBeforeDurable(): Undo {
   );
 }
 
-function turnsKept(): Undo {
+function preparedBallotsReused(): Undo {
   return patchMethod(
     Proposer.prototype,
-    "takeTurn",
+    "takePrepared",
     (original) =>
       function (this: Proposer, key, epoch) {
-        const turn = original.call(this, key, epoch);
-        if (turn !== undefined) this.keepTurn(key, turn);
-        return turn;
+        const prepared = original.call(this, key, epoch);
+        if (prepared !== undefined) this.storePrepared(key, prepared);
+        return prepared;
       },
   );
 }
 
-function unknownCalledUnavailable(): Undo {
+function unknownReportedUnavailable(): Undo {
   const original = Object.getOwnPropertyDescriptor(Proposal.prototype, "outcome")!;
   return patchGetter(Proposal.prototype, "outcome", function () {
-    const told = original.get!.call(this) as Proposal["outcome"];
-    if (told?.kind !== "unknown") return told;
+    const outcome = original.get!.call(this) as Proposal["outcome"];
+    if (outcome?.kind !== "unknown") return outcome;
     return { kind: "unavailable", needed: 2, got: 1 } as const;
   });
 }
@@ -236,9 +236,9 @@ function promisesBroken(): Undo {
     Acceptor.prototype,
     "accept",
     (original) =>
-      function (this: Acceptor, { vote, floor }, question) {
-        const forgetful = vote === undefined ? vote : { ...vote, promise: vote.accepted };
-        return original.call(this, { vote: forgetful, floor }, question);
+      function (this: Acceptor, { vote, floor }, request) {
+        const withoutPromise = vote === undefined ? vote : { ...vote, promise: vote.accepted };
+        return original.call(this, { vote: withoutPromise, floor }, request);
       },
   );
 }
@@ -246,7 +246,7 @@ function promisesBroken(): Undo {
 function oneSetOfTwo(): Undo {
   return patchMethod(
     RegisterWorld.prototype,
-    "electorate",
+    "acceptorSet",
     (original) =>
       function (this: RegisterWorld, epoch) {
         const { voters } = original.call(this, epoch);
@@ -255,27 +255,27 @@ function oneSetOfTwo(): Undo {
   );
 }
 
-function envelopeWithout(lost: Partial<Envelope>): Undo {
-  const original = Object.getOwnPropertyDescriptor(Survey.prototype, "envelope")!;
-  return patchGetter(Survey.prototype, "envelope", function () {
-    return { ...(original.get!.call(this) as Envelope), ...lost };
+function envelopeWithout(lost: Partial<RegisterEnvelope>): Undo {
+  const original = Object.getOwnPropertyDescriptor(PromiseSet.prototype, "envelope")!;
+  return patchGetter(PromiseSet.prototype, "envelope", function () {
+    return { ...(original.get!.call(this) as RegisterEnvelope), ...lost };
   });
 }
 
 /** One other is asked, whoever it is. */
 function recoveredFromOne(): Undo {
-  return patchMethod(Recovery.prototype, "needed", () => () => 1);
+  return patchMethod(RegisterRecovery.prototype, "needed", () => () => 1);
 }
 
-function losesDisks(drawn: RegisterOptions): RegisterOptions {
-  return { ...drawn, isMoving: false, faultMsMean: 10, diskRate: 0.8 };
+function losesDisks(options: RegisterScenarioOptions): RegisterScenarioOptions {
+  return { ...options, changesAcceptors: false, faultMsMean: 10, diskLossRate: 0.8 };
 }
 
 /** Much is deleted and forgotten again, while acceptors are away for a moment. */
-function deletesOften(drawn: RegisterOptions): RegisterOptions {
+function deletesOften(options: RegisterScenarioOptions): RegisterScenarioOptions {
   return {
-    ...drawn,
-    isMoving: false,
+    ...options,
+    changesAcceptors: false,
     acceptors: 3,
     clients: 3,
     operations: 10,
@@ -286,7 +286,7 @@ function deletesOften(drawn: RegisterOptions): RegisterOptions {
     lateRate: 0.02,
     syncMsMean: 0,
     faultMsMean: 20,
-    diskRate: 0,
+    diskLossRate: 0,
     readRate: 0.5,
     deleteRate: 0.25,
     removalMsMean: 4,

@@ -7,7 +7,11 @@
  * others. The client goes on when the proposer has heard of them.
  */
 import type { Random } from "../../../core/base/random.ts";
-import type { Change, ChangeOperation, RegisterOutcome } from "../../../core/consensus/paxos/operation.ts";
+import type {
+  ChangeFunction,
+  RegisterOperation,
+  RegisterOutcome,
+} from "../../../core/consensus/paxos/operation.ts";
 import { utf8Decode, utf8Encode } from "../../../core/base/utf8.ts";
 import type { RegisterEvent, RegisterState } from "../../checks/linearizability.ts";
 import type { ProposerProcess } from "./proposer-process.ts";
@@ -25,20 +29,20 @@ interface Step {
   readonly event: RegisterEvent | undefined;
   /** Nothing for a read. */
   readonly change: ((cell: Cell) => Cell | undefined | "keep") | undefined;
-  tries: number;
+  attempts: number;
 }
 
-const TRIES_MAX = 4;
+const ATTEMPTS_MAX = 4;
 const ID_SPAN = 1_000;
 const ID_STRIDE = 20;
 
-export class RegisterClient {
+export class SimulatedRegisterClient {
   readonly #index: number;
   readonly #world: RegisterWorld;
   readonly #random: Random;
   readonly #nodes: readonly ProposerProcess[];
   readonly #history: Set<RegisterEvent>;
-  #left: number;
+  #remaining: number;
   #seen: RegisterState = undefined;
   readonly counts: Map<string, number> = new Map();
 
@@ -53,41 +57,41 @@ export class RegisterClient {
     this.#random = world.random.fork(`client ${index}`);
     this.#nodes = nodes;
     this.#history = history;
-    this.#left = world.options.operations;
+    this.#remaining = world.options.operations;
   }
 
   get isDone(): boolean {
-    return this.#left === 0;
+    return this.#remaining === 0;
   }
 
   start(): void {
     const thinkMs = this.#random.exponential(this.#world.options.thinkMsMean);
-    this.#world.after(thinkMs, () => this.#try(this.#draw(), undefined));
+    this.#world.after(thinkMs, () => this.#attempt(this.#randomStep(), undefined));
   }
 
   /** One more read, after everything else. */
-  readLast(): void {
-    this.#left = 1;
-    this.#try(this.#step(undefined, undefined), undefined);
+  finalRead(): void {
+    this.#remaining = 1;
+    this.#attempt(this.#step(undefined, undefined), undefined);
   }
 
   #next(): void {
-    this.#left--;
-    if (this.#left > 0) this.start();
+    this.#remaining--;
+    if (this.#remaining > 0) this.start();
   }
 
-  #draw(): Step {
-    const { blindRate, deleteRate, isMoving, operations, readRate } = this.#world.options;
-    const calledAt = this.#world.now;
-    const value = `c${this.#index}.${operations - this.#left}`;
+  #randomStep(): Step {
+    const { blindRate, deleteRate, changesAcceptors, operations, readRate } = this.#world.options;
+    const invokedAt = this.#world.now;
+    const value = `c${this.#index}.${operations - this.#remaining}`;
     const expected = this.#seen;
-    const open = { calledAt, answeredAt: undefined } as const;
+    const open = { invokedAt, completedAt: undefined } as const;
     const kind = this.#random.fraction();
     if (kind < readRate) return this.#step(undefined, undefined);
     if (kind < readRate + deleteRate) {
       return this.#step({ kind: "write", value: undefined, ...open }, () => undefined);
     }
-    if (isMoving && this.#random.chance(0.3)) return this.#step(undefined, this.#move());
+    if (changesAcceptors && this.#random.chance(0.3)) return this.#step(undefined, this.#move());
     if (this.#random.chance(blindRate)) {
       const write = ({ epoch }: Cell): Cell => ({ epoch, text: value });
       return this.#step({ kind: "write", value, ...open }, write);
@@ -99,8 +103,8 @@ export class RegisterClient {
 
   #step(event: RegisterEvent | undefined, change: Step["change"]): Step {
     if (event !== undefined) this.#history.add(event);
-    const id = (this.#index + 1) * ID_SPAN + this.#left;
-    return { id, calledAt: this.#world.now, event, change, tries: 0 };
+    const id = (this.#index + 1) * ID_SPAN + this.#remaining;
+    return { id, calledAt: this.#world.now, event, change, attempts: 0 };
   }
 
   /** To the next voters. */
@@ -109,9 +113,9 @@ export class RegisterClient {
     return ({ epoch, text }) => (epoch < lastEpoch ? { epoch: epoch + 1, text } : "keep");
   }
 
-  #try(step: Step, since: number | undefined): void {
+  #attempt(step: Step, since: number | undefined): void {
     const node = this.#random.pick(this.#nodes);
-    step.tries++;
+    step.attempts++;
     node.propose(operationOf(step, node, since), (outcome) => {
       this.#onOutcome(step, node, outcome);
     });
@@ -124,12 +128,12 @@ export class RegisterClient {
       if (step.event !== undefined) this.#history.delete(step.event);
       return this.#next();
     }
-    const { epoch, text } = cellIn(outcome.value);
-    const isOfLater = epoch > node.epoch;
+    const { epoch, text } = decodeCell(outcome.value);
+    const isLaterEpoch = epoch > node.epoch;
     node.learnEpoch(epoch);
-    if (outcome.kind === "kept" && isOfLater && step.change !== undefined) {
+    if (outcome.kind === "kept" && isLaterEpoch && step.change !== undefined) {
       // What was kept is over: this is another operation.
-      return this.#try({ ...step, id: step.id + ID_STRIDE }, undefined);
+      return this.#attempt({ ...step, id: step.id + ID_STRIDE }, undefined);
     }
     this.#seen = text;
     this.#record(step, outcome.kind === "kept", text);
@@ -137,20 +141,30 @@ export class RegisterClient {
   }
 
   /** What kept the value has read it. */
-  #record({ event, calledAt, change }: Step, isKept: boolean, text: RegisterState): void {
-    const answeredAt = this.#world.now;
+  #record(
+    { event, calledAt: invokedAt, change }: Step,
+    isUnchanged: boolean,
+    text: RegisterState,
+  ): void {
+    const completedAt = this.#world.now;
     if (event !== undefined) this.#history.delete(event);
-    if (isKept) this.#history.add({ kind: "read", value: text, calledAt, answeredAt });
-    else if (event !== undefined) this.#history.add({ ...event, answeredAt });
+    if (isUnchanged) {
+      this.#history.add({
+        kind: "read",
+        value: text,
+        invokedAt,
+        completedAt,
+      });
+    } else if (event !== undefined) this.#history.add({ ...event, completedAt });
     else if (change === undefined) this.#count("read that changed");
   }
 
   #onUnknown(step: Step, since: number): void {
     const isRead = step.change === undefined;
-    const isGivenUp = step.tries >= TRIES_MAX || this.#random.chance(0.3);
-    if (isGivenUp && !this.#world.isHealed) return this.#next();
+    const isAbandoned = step.attempts >= ATTEMPTS_MAX || this.#random.chance(0.3);
+    if (isAbandoned && !this.#world.isHealed) return this.#next();
     this.#count("tried again");
-    this.#try(step, isRead ? undefined : since);
+    this.#attempt(step, isRead ? undefined : since);
   }
 
   #count(name: string): void {
@@ -162,23 +176,23 @@ function operationOf(
   { id, change }: Step,
   node: ProposerProcess,
   since: number | undefined,
-): ChangeOperation | undefined {
+): RegisterOperation | undefined {
   if (change === undefined) return undefined;
-  const ofBytes: Change = (bytes) => {
-    const cell = cellIn(bytes);
+  const ofBytes: ChangeFunction = (bytes) => {
+    const cell = decodeCell(bytes);
     if (cell.epoch > node.epoch) return "keep";
     const changed = change(cell);
-    return changed === "keep" || changed === undefined ? changed : bytesOf(changed);
+    return changed === "keep" || changed === undefined ? changed : encodeCell(changed);
   };
   return since === undefined ? { id, change: ofBytes } : { id, change: ofBytes, since };
 }
 
-function cellIn(bytes: Uint8Array | undefined): Cell {
+function decodeCell(bytes: Uint8Array | undefined): Cell {
   if (bytes === undefined) return { epoch: 0, text: undefined };
   const [epoch, text] = utf8Decode(bytes, 0, bytes.length)!.split(":");
   return { epoch: Number(epoch), text };
 }
 
-function bytesOf({ epoch, text }: Cell): Uint8Array {
+function encodeCell({ epoch, text }: Cell): Uint8Array {
   return utf8Encode(text === undefined ? `${epoch}` : `${epoch}:${text}`);
 }

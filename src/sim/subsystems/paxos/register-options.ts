@@ -4,7 +4,7 @@
  */
 import { Random } from "../../../core/base/random.ts";
 
-export interface RegisterOptions {
+export interface RegisterScenarioOptions {
   readonly acceptors: number;
   readonly proposers: number;
   readonly clients: number;
@@ -22,7 +22,7 @@ export interface RegisterOptions {
   readonly faultMsMean: number;
   readonly downMsMean: number;
   /** Of the faults, those that take an acceptor's disk. */
-  readonly diskRate: number;
+  readonly diskLossRate: number;
   /** Of the operations, those that read, and those that delete. */
   readonly readRate: number;
   readonly deleteRate: number;
@@ -31,19 +31,19 @@ export interface RegisterOptions {
   /** From one removal of a tombstone to the next; 0 for none. */
   readonly removalMsMean: number;
   /** Whether the register says who votes on it, and other acceptors take over. */
-  readonly isMoving: boolean;
+  readonly changesAcceptors: boolean;
   /** Whether a proposer keeps its turns. */
-  readonly hasTurns: boolean;
+  readonly usesPreparedBallots: boolean;
   /** Whether messages and rows are made into bytes and read again. */
-  readonly hasBytes: boolean;
+  readonly usesCodecs: boolean;
   /** Up to here a proposer has counted already when it boots, on other registers. */
   readonly countersMax: number;
 }
 
-export function drawRegister(seed: number): RegisterOptions {
+export function randomRegisterOptions(seed: number): RegisterScenarioOptions {
   const random = new Random(seed);
-  const isMoving = random.chance(0.3);
-  const hasDeletions = !isMoving && random.chance(0.6);
+  const changesAcceptors = random.chance(0.3);
+  const hasDeletions = !changesAcceptors && random.chance(0.6);
   return {
     acceptors: random.chance(0.7) ? 3 : 5,
     proposers: random.between(1, 3),
@@ -57,14 +57,14 @@ export function drawRegister(seed: number): RegisterOptions {
     syncMsMean: random.pick([0, 2]),
     faultMsMean: random.pick([0, 20, 80]),
     downMsMean: random.pick([2, 20]),
-    diskRate: isMoving ? 0 : random.pick([0, 0.5]),
+    diskLossRate: changesAcceptors ? 0 : random.pick([0, 0.5]),
     readRate: random.pick([0.3, 0.6]),
     deleteRate: hasDeletions ? 0.2 : 0,
     blindRate: 0.4,
     removalMsMean: hasDeletions ? 30 : 0,
-    isMoving,
-    hasTurns: random.chance(0.7),
-    hasBytes: random.chance(0.1),
+    changesAcceptors,
+    usesPreparedBallots: random.chance(0.7),
+    usesCodecs: random.chance(0.1),
     countersMax: random.pick([1, 50]),
   };
 }

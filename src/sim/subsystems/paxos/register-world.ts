@@ -8,31 +8,35 @@ import { assert } from "../../../core/base/assert.ts";
 import { ByteReader, ByteWriter } from "../../../core/base/bytes.ts";
 import type { Instant } from "../../../core/base/instant.ts";
 import { Random } from "../../../core/base/random.ts";
-import type { Voters } from "../../../core/consensus/paxos/majorities.ts";
-import type { RegisterMessage } from "../../../core/consensus/paxos/messages.ts";
-import type { Electorate } from "../../../core/consensus/paxos/round.ts";
+import type { VoterSets } from "../../../core/consensus/paxos/joint-quorum.ts";
+import type { PaxosMessage } from "../../../core/consensus/paxos/messages.ts";
+import type { AcceptorSet } from "../../../core/consensus/paxos/round.ts";
 import { keyOf, type Key } from "../../../core/model/ring/key.ts";
 import { readRegister, writeRegister } from "../../../core/wire/register-codec.ts";
 import { Scheduler } from "../../cluster/scheduler.ts";
-import type { RegisterOptions } from "./register-options.ts";
+import type { RegisterScenarioOptions } from "./register-options.ts";
 
 export const REGISTER_KEY: Key = keyOf("sim", "register");
 
 const LATE_FACTOR = 50;
 
 export class RegisterWorld {
-  readonly options: RegisterOptions;
+  readonly options: RegisterScenarioOptions;
   readonly random: Random;
   readonly #scheduler: Scheduler = new Scheduler();
-  readonly #electorates: Electorate[];
+  readonly #acceptorSets: AcceptorSet[];
   /** No faults from then on: messages arrive, and what is down comes up. */
   isHealed = false;
 
   /** `plan`: who votes in each epoch. */
-  constructor(seed: number, options: RegisterOptions, plan: (random: Random) => readonly Voters[]) {
+  constructor(
+    seed: number,
+    options: RegisterScenarioOptions,
+    plan: (random: Random) => readonly VoterSets[],
+  ) {
     this.options = options;
     this.random = new Random(seed).fork("world");
-    this.#electorates = plan(this.random).map((sets, epoch) => ({ epoch, voters: sets }));
+    this.#acceptorSets = plan(this.random).map((sets, epoch) => ({ epoch, voters: sets }));
   }
 
   get now(): Instant {
@@ -43,33 +47,33 @@ export class RegisterWorld {
     return this.#scheduler.executed;
   }
 
-  electorate(epoch: number): Electorate {
-    const electorate = this.#electorates[epoch];
-    assert(electorate !== undefined, "epoch {} has not been planned", epoch);
-    return electorate;
+  acceptorSet(epoch: number): AcceptorSet {
+    const acceptorSet = this.#acceptorSets[epoch];
+    assert(acceptorSet !== undefined, "epoch {} has not been planned", epoch);
+    return acceptorSet;
   }
 
   get lastEpoch(): number {
-    return this.#electorates.length - 1;
+    return this.#acceptorSets.length - 1;
   }
 
   /** The same acceptors, in an epoch of its own: a fence. */
   beginFence(): number {
-    const { voters } = this.#electorates.at(-1)!;
-    return this.#electorates.push({ epoch: this.#electorates.length, voters }) - 1;
+    const { voters } = this.#acceptorSets.at(-1)!;
+    return this.#acceptorSets.push({ epoch: this.#acceptorSets.length, voters }) - 1;
   }
 
   after(delayMs: number, action: () => void): void {
-    this.#scheduler.act(delayMs, action);
+    this.#scheduler.schedule(delayMs, action);
   }
 
   /** Now and then a message is lost, comes twice, or very late. */
-  carry<M extends RegisterMessage>(message: M, deliver: (message: M) => void): void {
-    const { lossRate, duplicateRate, hasBytes } = this.options;
+  transmit<M extends PaxosMessage>(message: M, deliver: (message: M) => void): void {
+    const { lossRate, duplicateRate, usesCodecs } = this.options;
     if (!this.isHealed && this.random.chance(lossRate)) return;
-    const carried = hasBytes ? overWire(message) : message;
+    const delivered = usesCodecs ? roundTrip(message) : message;
     const copies = !this.isHealed && this.random.chance(duplicateRate) ? 2 : 1;
-    for (let copy = 0; copy < copies; copy++) this.after(this.#delayMs(), () => deliver(carried));
+    for (let copy = 0; copy < copies; copy++) this.after(this.#delayMs(), () => deliver(delivered));
   }
 
   run(until: () => boolean, limitMs: number): void {
@@ -87,7 +91,7 @@ export class RegisterWorld {
   }
 }
 
-function overWire<M extends RegisterMessage>(message: M): M {
+function roundTrip<M extends PaxosMessage>(message: M): M {
   const writer = new ByteWriter();
   writeRegister(writer, message);
   const read = readRegister(new ByteReader(writer.finish()));

@@ -7,7 +7,7 @@
  */
 import { hash } from "node:crypto";
 import { bytesEqual } from "../../../../core/base/bytes.ts";
-import { Refusal } from "../../resp/refusal.ts";
+import { RedisError } from "../../resp/redis-error.ts";
 
 const HEAD = Uint8Array.of(0x48, 0x59, 0x4c, 0x4c, 0x81);
 const REGISTERS = 16_384;
@@ -23,8 +23,8 @@ export class HyperLogLog {
   }
 
   /** Whether that has changed anything. */
-  add(thing: Uint8Array): boolean {
-    const digest = hash("sha256", thing, "buffer");
+  add(element: Uint8Array): boolean {
+    const digest = hash("sha256", element, "buffer");
     const register = digest.readUInt16BE(0) % REGISTERS;
     const run = Math.clz32(digest.readUInt32BE(2)) + 1;
     if (run <= this.#registers[register]!) return false;
@@ -46,7 +46,7 @@ export class HyperLogLog {
   #merge(value: Uint8Array): void {
     const { bytes } = this;
     if (value.length !== bytes.length || !bytesEqual(value.subarray(0, HEAD.length), HEAD)) {
-      throw new Refusal("WRONGTYPE Key is not a valid HyperLogLog string value.");
+      throw new RedisError("WRONGTYPE Key is not a valid HyperLogLog string value.");
     }
     for (let at = HEAD.length; at < bytes.length; at++) {
       bytes[at] = Math.max(bytes[at]!, value[at]!);

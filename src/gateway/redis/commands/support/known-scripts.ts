@@ -4,22 +4,22 @@
  * key's home.
  */
 import { bytesEqual } from "../../../../core/base/bytes.ts";
-import { digitsOf } from "../../../../core/model/causality/count.ts";
-import type { Step } from "../../../../core/model/crdt/change.ts";
-import type { Words } from "../../resp/command-reader.ts";
-import type { Decision } from "./decision.ts";
-import { futureEnd, lifeEnd, lifeStep } from "./lifetime.ts";
-import { Refusal } from "../../resp/refusal.ts";
+import { encodeNumber } from "../../../../core/model/causality/counter.ts";
+import type { MutationStep } from "../../../../core/model/crdt/mutation.ts";
+import type { CommandArgs } from "../../resp/command-reader.ts";
+import type { WritePlan } from "./read-modify-write.ts";
+import { parseFutureExpiry, parseExpiry, expiryStep } from "./expiry.ts";
+import { RedisError } from "../../resp/redis-error.ts";
 import { textSteps } from "./replacement.ts";
-import type { SeenKey } from "../../session/seen-key.ts";
-import { integerOf, optionOf } from "../../resp/word.ts";
+import type { KeySnapshot } from "../../session/key-snapshot.ts";
+import { parseInteger, parseOption } from "../../resp/arguments.ts";
 
 /** Of one key, which holds a text. */
-export type Script = (seen: SeenKey, given: Words) => Decision;
+export type KnownScript = (snapshot: KeySnapshot, provided: CommandArgs) => WritePlan;
 
-const NOTHING_DONE: Decision = { steps: [], reply: 0 };
+const NO_OP: WritePlan = { steps: [], reply: 0 };
 
-export const KNOWN_SCRIPTS: ReadonlyMap<string, Script> = new Map<string, Script>([
+export const KNOWN_SCRIPTS: ReadonlyMap<string, KnownScript> = new Map<string, KnownScript>([
   // rate-limiter-flexible 11
   ["a1de965f42e177aa339706bd580f049065eca79a", consume],
   // rate-limit-redis 6
@@ -35,57 +35,67 @@ export const KNOWN_SCRIPTS: ReadonlyMap<string, Script> = new Map<string, Script
   ["1cac51482acf5858da00f6d685d68f886cd6b6b2", renew],
 ]);
 
-function consume(seen: SeenKey, [points, seconds]: Words): Decision {
-  const endMs = futureEnd("EX", seconds, "set");
-  return counted(seen, integerOf(points), seen.endMs === Infinity ? endMs : undefined);
+function consume(snapshot: KeySnapshot, [points, seconds]: CommandArgs): WritePlan {
+  const expiresAtMs = parseFutureExpiry("EX", seconds, "set");
+  return counted(
+    snapshot,
+    parseInteger(points),
+    snapshot.expiresAtMs === Infinity ? expiresAtMs : undefined,
+  );
 }
 
-function hit(seen: SeenKey, [windowMs]: Words): Decision {
-  if (leftMs(seen) > 0) return counted(seen, 1, undefined);
-  const steps = textSteps(digitsOf(1), futureEnd("PX", windowMs, "set"));
-  return { steps, reply: [1, integerOf(windowMs)] };
+function hit(snapshot: KeySnapshot, [windowMs]: CommandArgs): WritePlan {
+  if (remainingMs(snapshot) > 0) return counted(snapshot, 1, undefined);
+  const steps = textSteps(encodeNumber(1), parseFutureExpiry("PX", windowMs, "set"));
+  return { steps, reply: [1, parseInteger(windowMs)] };
 }
 
-function hits(seen: SeenKey): Decision {
-  return { steps: [], reply: [seen.text ?? null, leftMs(seen)] };
+function hits(snapshot: KeySnapshot): WritePlan {
+  return { steps: [], reply: [snapshot.text ?? null, remainingMs(snapshot)] };
 }
 
 /** Counted and not written: what two homes have counted adds up when they meet again. */
-function counted(seen: SeenKey, amount: number, newEndMs: number | undefined): Decision {
-  const sum = (seen.text === undefined ? 0 : integerOf(seen.text)) + amount;
-  const add: Step = { kind: "add", path: "", amount, isWhole: true };
-  if (newEndMs === undefined) return { steps: [add], reply: [sum, leftMs(seen)] };
-  return { steps: [add, lifeStep(newEndMs)], reply: [sum, newEndMs - Date.now()] };
+function counted(
+  snapshot: KeySnapshot,
+  amount: number,
+  newExpiresAtMs: number | undefined,
+): WritePlan {
+  const sum = (snapshot.text === undefined ? 0 : parseInteger(snapshot.text)) + amount;
+  const add: MutationStep = { kind: "add", path: "", amount, isInteger: true };
+  if (newExpiresAtMs === undefined) return { steps: [add], reply: [sum, remainingMs(snapshot)] };
+  return { steps: [add, expiryStep(newExpiresAtMs)], reply: [sum, newExpiresAtMs - Date.now()] };
 }
 
-function acquire({ text }: SeenKey, [holder, ms]: Words): Decision {
-  const endMs = futureEnd("PX", ms, "set");
-  return text === undefined ? { steps: textSteps(holder!, endMs), reply: 1 } : NOTHING_DONE;
+function acquire({ text }: KeySnapshot, [holder, ms]: CommandArgs): WritePlan {
+  const expiresAtMs = parseFutureExpiry("PX", ms, "set");
+  return text === undefined ? { steps: textSteps(holder!, expiresAtMs), reply: 1 } : NO_OP;
 }
 
-function renew(seen: SeenKey, [holder, ms]: Words): Decision {
-  return ifHeld(seen, holder, lifeStep(lifeEnd("PX", ms, "pexpire")));
+function renew(snapshot: KeySnapshot, [holder, ms]: CommandArgs): WritePlan {
+  return ifHeld(snapshot, holder, expiryStep(parseExpiry("PX", ms, "pexpire")));
 }
 
-function extend(seen: SeenKey, [holder, ms, isReplaced]: Words): Decision {
-  if (leftMs(seen) < 0) return NOTHING_DONE;
-  const keptMs = optionOf(isReplaced) === "0" ? leftMs(seen) : 0;
-  return ifHeld(seen, holder, lifeStep(lifeEnd("PX", ms, "pexpire") + keptMs));
+function extend(snapshot: KeySnapshot, [holder, ms, isReplaced]: CommandArgs): WritePlan {
+  if (remainingMs(snapshot) < 0) return NO_OP;
+  const carriedMs = parseOption(isReplaced) === "0" ? remainingMs(snapshot) : 0;
+  return ifHeld(snapshot, holder, expiryStep(parseExpiry("PX", ms, "pexpire") + carriedMs));
 }
 
-function release(seen: SeenKey, [holder]: Words): Decision {
-  return ifHeld(seen, holder, { kind: "clear" });
+function release(snapshot: KeySnapshot, [holder]: CommandArgs): WritePlan {
+  return ifHeld(snapshot, holder, { kind: "clear" });
 }
 
-function ifHeld({ text }: SeenKey, holder: Uint8Array | undefined, step: Step): Decision {
-  if (holder === undefined) throw new Refusal("ERR the script is not told who holds the lock");
-  return text !== undefined && bytesEqual(text, holder)
-    ? { steps: [step], reply: 1 }
-    : NOTHING_DONE;
+function ifHeld(
+  { text }: KeySnapshot,
+  holder: Uint8Array | undefined,
+  step: MutationStep,
+): WritePlan {
+  if (holder === undefined) throw new RedisError("ERR the script is not told who holds the lock");
+  return text !== undefined && bytesEqual(text, holder) ? { steps: [step], reply: 1 } : NO_OP;
 }
 
 /** As `PTTL`. */
-function leftMs({ shape, endMs }: SeenKey): number {
+function remainingMs({ shape, expiresAtMs }: KeySnapshot): number {
   if (shape === undefined) return -2;
-  return endMs === Infinity ? -1 : Math.max(0, endMs - Date.now());
+  return expiresAtMs === Infinity ? -1 : Math.max(0, expiresAtMs - Date.now());
 }

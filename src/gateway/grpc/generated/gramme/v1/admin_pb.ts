@@ -14,7 +14,7 @@ import type { JsonObject, Message, UnknownEnum } from "@bufbuild/protobuf";
  * Describes the file gramme/v1/admin.proto.
  */
 export const file_gramme_v1_admin: GenFile = /*@__PURE__*/
-  fileDesc("ChVncmFtbWUvdjEvYWRtaW4ucHJvdG8SCWdyYW1tZS52MSISChBHZXRIZWFsdGhSZXF1ZXN0ImgKEUdldEhlYWx0aFJlc3BvbnNlEhAKCGlzX3JlYWR5GAEgASgIEg8KB3JlYXNvbnMYAiADKAkSDAoEbm9kZRgDIAEoCRIPCgd2ZXJzaW9uGAQgASgJEhEKCXVwdGltZV9tcxgFIAEoBCIRCg9HZXRTdGF0c1JlcXVlc3QifgoQR2V0U3RhdHNSZXNwb25zZRIMCgRrZXlzGAEgASgEEg0KBWJ5dGVzGAIgASgEEhUKDW9wZW5fcmVxdWVzdHMYAyABKA0SDQoFaGludHMYBCABKAQSJwoGc3RhdHVzGAUgASgLMhcuZ29vZ2xlLnByb3RvYnVmLlN0cnVjdCITChFHZXRDbHVzdGVyUmVxdWVzdCK8AQoSR2V0Q2x1c3RlclJlc3BvbnNlEhIKCmNsdXN0ZXJfaWQYASABKAkSDQoFZXBvY2gYAiABKA0SEAoIcmVwbGljYXMYAyABKA0SEgoKcGFydGl0aW9ucxgEIAEoDRIQCghzdHJhdGVneRgFIAEoCRIiCgdtZW1iZXJzGAYgAygLMhEuZ3JhbW1lLnYxLk1lbWJlchInCgZjaGFuZ2UYByABKAsyFy5ncmFtbWUudjEuTGF5b3V0Q2hhbmdlIocBCgZNZW1iZXISCgoCaWQYASABKAkSDwoHYWRkcmVzcxgCIAEoCRIOCgZ3ZWlnaHQYAyABKA0SDAoEem9uZRgEIAEoCRINCgVvd25lZBgFIAEoDRIMCgRob21lGAYgASgNEhQKDGlzX2Nvbm5lY3RlZBgHIAEoCBIPCgdwcm9ibGVtGAggASgJIlMKDExheW91dENoYW5nZRIPCgdsZWF2aW5nGAEgAygJEhAKCHJlcGxpY2FzGAIgASgNEg0KBW1vdmVkGAMgASgNEhEKCWlzX3BhdXNlZBgEIAEoCCJZCgpMYXlvdXRHb2FsEiYKB21lbWJlcnMYASADKAsyFS5ncmFtbWUudjEuR29hbE1lbWJlchIQCghyZXBsaWNhcxgCIAEoDRIRCglpc19mb3JjZWQYAyABKAgiVQoKR29hbE1lbWJlchIKCgJpZBgBIAEoCRIPCgdhZGRyZXNzGAIgASgJEg4KBndlaWdodBgDIAEoDRIRCgR6b25lGAQgASgJSACIAQFCBwoFX3pvbmUiOAoRUGxhbkxheW91dFJlcXVlc3QSIwoEZ29hbBgBIAEoCzIVLmdyYW1tZS52MS5MYXlvdXRHb2FsIo4BChJQbGFuTGF5b3V0UmVzcG9uc2USDQoFZXBvY2gYASABKA0SDQoFaXNfc28YAiABKAgSKQoHbWVtYmVycxgDIAMoCzIYLmdyYW1tZS52MS5QbGFubmVkTWVtYmVyEg0KBW1vdmVkGAQgASgNEhEKCW1vdmVkX21pbhgFIAEoDRINCgVyaXNrcxgGIAMoCSJXCg1QbGFubmVkTWVtYmVyEgoKAmlkGAEgASgJEg4KBmJlZm9yZRgCIAEoDRINCgVhZnRlchgDIAEoDRINCgVjb21lcxgEIAEoDRIMCgRnb2VzGAUgASgNIkgKEkFwcGx5TGF5b3V0UmVxdWVzdBIjCgRnb2FsGAEgASgLMhUuZ3JhbW1lLnYxLkxheW91dEdvYWwSDQoFZXBvY2gYAiABKA0iJAoTQXBwbHlMYXlvdXRSZXNwb25zZRINCgVlcG9jaBgBIAEoDSI7ChJTdGVlckxheW91dFJlcXVlc3QSJQoIc3RlZXJpbmcYASABKA4yEy5ncmFtbWUudjEuU3RlZXJpbmciJAoTU3RlZXJMYXlvdXRSZXNwb25zZRINCgVlcG9jaBgBIAEoDSI1Cg1SZXBhaXJSZXF1ZXN0EhYKCXBhcnRpdGlvbhgBIAEoDUgAiAEBQgwKCl9wYXJ0aXRpb24iHgoOUmVwYWlyUmVzcG9uc2USDAoEbGVmdBgBIAEoDSIlChNEZWxpdmVySGludHNSZXF1ZXN0Eg4KBnRhcmdldBgBIAEoCSIWChREZWxpdmVySGludHNSZXNwb25zZSIiChBEcm9wSGludHNSZXF1ZXN0Eg4KBnRhcmdldBgBIAEoCSITChFEcm9wSGludHNSZXNwb25zZSpgCghTdGVlcmluZxIYChRTVEVFUklOR19VTlNQRUNJRklFRBAAEhEKDVNURUVSSU5HX0JBQ0sQARISCg5TVEVFUklOR19QQVVTRRACEhMKD1NURUVSSU5HX1JFU1VNRRADMrIFCgVBZG1pbhJLCglHZXRIZWFsdGgSGy5ncmFtbWUudjEuR2V0SGVhbHRoUmVxdWVzdBocLmdyYW1tZS52MS5HZXRIZWFsdGhSZXNwb25zZSIDkAIBEkgKCEdldFN0YXRzEhouZ3JhbW1lLnYxLkdldFN0YXRzUmVxdWVzdBobLmdyYW1tZS52MS5HZXRTdGF0c1Jlc3BvbnNlIgOQAgESTgoKR2V0Q2x1c3RlchIcLmdyYW1tZS52MS5HZXRDbHVzdGVyUmVxdWVzdBodLmdyYW1tZS52MS5HZXRDbHVzdGVyUmVzcG9uc2UiA5ACARJOCgpQbGFuTGF5b3V0EhwuZ3JhbW1lLnYxLlBsYW5MYXlvdXRSZXF1ZXN0Gh0uZ3JhbW1lLnYxLlBsYW5MYXlvdXRSZXNwb25zZSIDkAIBEkwKC0FwcGx5TGF5b3V0Eh0uZ3JhbW1lLnYxLkFwcGx5TGF5b3V0UmVxdWVzdBoeLmdyYW1tZS52MS5BcHBseUxheW91dFJlc3BvbnNlEkwKC1N0ZWVyTGF5b3V0Eh0uZ3JhbW1lLnYxLlN0ZWVyTGF5b3V0UmVxdWVzdBoeLmdyYW1tZS52MS5TdGVlckxheW91dFJlc3BvbnNlEj0KBlJlcGFpchIYLmdyYW1tZS52MS5SZXBhaXJSZXF1ZXN0GhkuZ3JhbW1lLnYxLlJlcGFpclJlc3BvbnNlEk8KDERlbGl2ZXJIaW50cxIeLmdyYW1tZS52MS5EZWxpdmVySGludHNSZXF1ZXN0Gh8uZ3JhbW1lLnYxLkRlbGl2ZXJIaW50c1Jlc3BvbnNlEkYKCURyb3BIaW50cxIbLmdyYW1tZS52MS5Ecm9wSGludHNSZXF1ZXN0GhwuZ3JhbW1lLnYxLkRyb3BIaW50c1Jlc3BvbnNlYgZwcm90bzM", [file_google_protobuf_struct]);
+  fileDesc("ChVncmFtbWUvdjEvYWRtaW4ucHJvdG8SCWdyYW1tZS52MSISChBHZXRIZWFsdGhSZXF1ZXN0ImgKEUdldEhlYWx0aFJlc3BvbnNlEhAKCGlzX3JlYWR5GAEgASgIEg8KB3JlYXNvbnMYAiADKAkSDAoEbm9kZRgDIAEoCRIPCgd2ZXJzaW9uGAQgASgJEhEKCXVwdGltZV9tcxgFIAEoBCIRCg9HZXRTdGF0c1JlcXVlc3QigwEKEEdldFN0YXRzUmVzcG9uc2USDAoEa2V5cxgBIAEoBBINCgVieXRlcxgCIAEoBBIaChJpbl9mbGlnaHRfcmVxdWVzdHMYAyABKA0SDQoFaGludHMYBCABKAQSJwoGc3RhdHVzGAUgASgLMhcuZ29vZ2xlLnByb3RvYnVmLlN0cnVjdCITChFHZXRDbHVzdGVyUmVxdWVzdCK8AQoSR2V0Q2x1c3RlclJlc3BvbnNlEhIKCmNsdXN0ZXJfaWQYASABKAkSDQoFZXBvY2gYAiABKA0SEAoIcmVwbGljYXMYAyABKA0SEgoKcGFydGl0aW9ucxgEIAEoDRIQCghzdHJhdGVneRgFIAEoCRIiCgdtZW1iZXJzGAYgAygLMhEuZ3JhbW1lLnYxLk1lbWJlchInCgZjaGFuZ2UYByABKAsyFy5ncmFtbWUudjEuTGF5b3V0Q2hhbmdlIowBCgZNZW1iZXISCgoCaWQYASABKAkSDwoHYWRkcmVzcxgCIAEoCRIOCgZ3ZWlnaHQYAyABKA0SDAoEem9uZRgEIAEoCRINCgVvd25lZBgFIAEoDRIRCglwcmVmZXJyZWQYBiABKA0SFAoMaXNfY29ubmVjdGVkGAcgASgIEg8KB3Byb2JsZW0YCCABKAkiUwoMTGF5b3V0Q2hhbmdlEg8KB2xlYXZpbmcYASADKAkSEAoIcmVwbGljYXMYAiABKA0SDQoFbW92ZWQYAyABKA0SEQoJaXNfcGF1c2VkGAQgASgIIl8KDURlc2lyZWRMYXlvdXQSKQoHbWVtYmVycxgBIAMoCzIYLmdyYW1tZS52MS5EZXNpcmVkTWVtYmVyEhAKCHJlcGxpY2FzGAIgASgNEhEKCWlzX2ZvcmNlZBgDIAEoCCJYCg1EZXNpcmVkTWVtYmVyEgoKAmlkGAEgASgJEg8KB2FkZHJlc3MYAiABKAkSDgoGd2VpZ2h0GAMgASgNEhEKBHpvbmUYBCABKAlIAIgBAUIHCgVfem9uZSI+ChFQbGFuTGF5b3V0UmVxdWVzdBIpCgdkZXNpcmVkGAEgASgLMhguZ3JhbW1lLnYxLkRlc2lyZWRMYXlvdXQikAEKElBsYW5MYXlvdXRSZXNwb25zZRINCgVlcG9jaBgBIAEoDRIPCgdpc19ub29wGAIgASgIEikKB21lbWJlcnMYAyADKAsyGC5ncmFtbWUudjEuUGxhbm5lZE1lbWJlchINCgVtb3ZlZBgEIAEoDRIRCgltb3ZlZF9taW4YBSABKA0SDQoFcmlza3MYBiADKAkiWAoNUGxhbm5lZE1lbWJlchIKCgJpZBgBIAEoCRIOCgZiZWZvcmUYAiABKA0SDQoFYWZ0ZXIYAyABKA0SDgoGZ2FpbmVkGAQgASgNEgwKBGxvc3QYBSABKA0iTgoSQXBwbHlMYXlvdXRSZXF1ZXN0EikKB2Rlc2lyZWQYASABKAsyGC5ncmFtbWUudjEuRGVzaXJlZExheW91dBINCgVlcG9jaBgCIAEoDSIkChNBcHBseUxheW91dFJlc3BvbnNlEg0KBWVwb2NoGAEgASgNIjsKElN0ZWVyTGF5b3V0UmVxdWVzdBIlCghzdGVlcmluZxgBIAEoDjITLmdyYW1tZS52MS5TdGVlcmluZyIkChNTdGVlckxheW91dFJlc3BvbnNlEg0KBWVwb2NoGAEgASgNIjUKDVJlcGFpclJlcXVlc3QSFgoJcGFydGl0aW9uGAEgASgNSACIAQFCDAoKX3BhcnRpdGlvbiIjCg5SZXBhaXJSZXNwb25zZRIRCglyZW1haW5pbmcYASABKA0iJQoTRGVsaXZlckhpbnRzUmVxdWVzdBIOCgZ0YXJnZXQYASABKAkiFgoURGVsaXZlckhpbnRzUmVzcG9uc2UiIgoQRHJvcEhpbnRzUmVxdWVzdBIOCgZ0YXJnZXQYASABKAkiEwoRRHJvcEhpbnRzUmVzcG9uc2UqYAoIU3RlZXJpbmcSGAoUU1RFRVJJTkdfVU5TUEVDSUZJRUQQABIRCg1TVEVFUklOR19CQUNLEAESEgoOU1RFRVJJTkdfUEFVU0UQAhITCg9TVEVFUklOR19SRVNVTUUQAzKyBQoFQWRtaW4SSwoJR2V0SGVhbHRoEhsuZ3JhbW1lLnYxLkdldEhlYWx0aFJlcXVlc3QaHC5ncmFtbWUudjEuR2V0SGVhbHRoUmVzcG9uc2UiA5ACARJICghHZXRTdGF0cxIaLmdyYW1tZS52MS5HZXRTdGF0c1JlcXVlc3QaGy5ncmFtbWUudjEuR2V0U3RhdHNSZXNwb25zZSIDkAIBEk4KCkdldENsdXN0ZXISHC5ncmFtbWUudjEuR2V0Q2x1c3RlclJlcXVlc3QaHS5ncmFtbWUudjEuR2V0Q2x1c3RlclJlc3BvbnNlIgOQAgESTgoKUGxhbkxheW91dBIcLmdyYW1tZS52MS5QbGFuTGF5b3V0UmVxdWVzdBodLmdyYW1tZS52MS5QbGFuTGF5b3V0UmVzcG9uc2UiA5ACARJMCgtBcHBseUxheW91dBIdLmdyYW1tZS52MS5BcHBseUxheW91dFJlcXVlc3QaHi5ncmFtbWUudjEuQXBwbHlMYXlvdXRSZXNwb25zZRJMCgtTdGVlckxheW91dBIdLmdyYW1tZS52MS5TdGVlckxheW91dFJlcXVlc3QaHi5ncmFtbWUudjEuU3RlZXJMYXlvdXRSZXNwb25zZRI9CgZSZXBhaXISGC5ncmFtbWUudjEuUmVwYWlyUmVxdWVzdBoZLmdyYW1tZS52MS5SZXBhaXJSZXNwb25zZRJPCgxEZWxpdmVySGludHMSHi5ncmFtbWUudjEuRGVsaXZlckhpbnRzUmVxdWVzdBofLmdyYW1tZS52MS5EZWxpdmVySGludHNSZXNwb25zZRJGCglEcm9wSGludHMSGy5ncmFtbWUudjEuRHJvcEhpbnRzUmVxdWVzdBocLmdyYW1tZS52MS5Ecm9wSGludHNSZXNwb25zZWIGcHJvdG8z", [file_google_protobuf_struct]);
 
 /**
  * @generated from message gramme.v1.GetHealthRequest
@@ -94,9 +94,9 @@ export type GetStatsResponse = Message<"gramme.v1.GetStatsResponse"> & {
   bytes: bigint;
 
   /**
-   * @generated from field: uint32 open_requests = 3;
+   * @generated from field: uint32 in_flight_requests = 3;
    */
-  openRequests: number;
+  inFlightRequests: number;
 
   /**
    * @generated from field: uint64 hints = 4;
@@ -214,9 +214,9 @@ export type Member = Message<"gramme.v1.Member"> & {
   owned: number;
 
   /**
-   * @generated from field: uint32 home = 6;
+   * @generated from field: uint32 preferred = 6;
    */
-  home: number;
+  preferred: number;
 
   /**
    * Whether the node that was asked is connected with it, and if not, why not.
@@ -277,13 +277,13 @@ export const LayoutChangeSchema: GenMessage<LayoutChange> = /*@__PURE__*/
 /**
  * What a cluster shall be: all of it, not what is different. GetCluster answers with what it is.
  *
- * @generated from message gramme.v1.LayoutGoal
+ * @generated from message gramme.v1.DesiredLayout
  */
-export type LayoutGoal = Message<"gramme.v1.LayoutGoal"> & {
+export type DesiredLayout = Message<"gramme.v1.DesiredLayout"> & {
   /**
-   * @generated from field: repeated gramme.v1.GoalMember members = 1;
+   * @generated from field: repeated gramme.v1.DesiredMember members = 1;
    */
-  members: GoalMember[];
+  members: DesiredMember[];
 
   /**
    * 0 leaves it as it is.
@@ -301,16 +301,16 @@ export type LayoutGoal = Message<"gramme.v1.LayoutGoal"> & {
 };
 
 /**
- * Describes the message gramme.v1.LayoutGoal.
- * Use `create(LayoutGoalSchema)` to create a new message.
+ * Describes the message gramme.v1.DesiredLayout.
+ * Use `create(DesiredLayoutSchema)` to create a new message.
  */
-export const LayoutGoalSchema: GenMessage<LayoutGoal> = /*@__PURE__*/
+export const DesiredLayoutSchema: GenMessage<DesiredLayout> = /*@__PURE__*/
   messageDesc(file_gramme_v1_admin, 8);
 
 /**
- * @generated from message gramme.v1.GoalMember
+ * @generated from message gramme.v1.DesiredMember
  */
-export type GoalMember = Message<"gramme.v1.GoalMember"> & {
+export type DesiredMember = Message<"gramme.v1.DesiredMember"> & {
   /**
    * @generated from field: string id = 1;
    */
@@ -335,10 +335,10 @@ export type GoalMember = Message<"gramme.v1.GoalMember"> & {
 };
 
 /**
- * Describes the message gramme.v1.GoalMember.
- * Use `create(GoalMemberSchema)` to create a new message.
+ * Describes the message gramme.v1.DesiredMember.
+ * Use `create(DesiredMemberSchema)` to create a new message.
  */
-export const GoalMemberSchema: GenMessage<GoalMember> = /*@__PURE__*/
+export const DesiredMemberSchema: GenMessage<DesiredMember> = /*@__PURE__*/
   messageDesc(file_gramme_v1_admin, 9);
 
 /**
@@ -346,9 +346,9 @@ export const GoalMemberSchema: GenMessage<GoalMember> = /*@__PURE__*/
  */
 export type PlanLayoutRequest = Message<"gramme.v1.PlanLayoutRequest"> & {
   /**
-   * @generated from field: gramme.v1.LayoutGoal goal = 1;
+   * @generated from field: gramme.v1.DesiredLayout desired = 1;
    */
-  goal?: LayoutGoal | undefined;
+  desired?: DesiredLayout | undefined;
 };
 
 /**
@@ -372,9 +372,9 @@ export type PlanLayoutResponse = Message<"gramme.v1.PlanLayoutResponse"> & {
   /**
    * It is so already, or on its way there.
    *
-   * @generated from field: bool is_so = 2;
+   * @generated from field: bool is_noop = 2;
    */
-  isSo: boolean;
+  isNoop: boolean;
 
   /**
    * @generated from field: repeated gramme.v1.PlannedMember members = 3;
@@ -432,14 +432,14 @@ export type PlannedMember = Message<"gramme.v1.PlannedMember"> & {
   /**
    * Partitions that it has to fetch, and those that it does not keep.
    *
-   * @generated from field: uint32 comes = 4;
+   * @generated from field: uint32 gained = 4;
    */
-  comes: number;
+  gained: number;
 
   /**
-   * @generated from field: uint32 goes = 5;
+   * @generated from field: uint32 lost = 5;
    */
-  goes: number;
+  lost: number;
 };
 
 /**
@@ -454,9 +454,9 @@ export const PlannedMemberSchema: GenMessage<PlannedMember> = /*@__PURE__*/
  */
 export type ApplyLayoutRequest = Message<"gramme.v1.ApplyLayoutRequest"> & {
   /**
-   * @generated from field: gramme.v1.LayoutGoal goal = 1;
+   * @generated from field: gramme.v1.DesiredLayout desired = 1;
    */
-  goal?: LayoutGoal | undefined;
+  desired?: DesiredLayout | undefined;
 
   /**
    * That the goal was made for. With another one nothing is done, and the call is ABORTED.
@@ -552,9 +552,9 @@ export type RepairResponse = Message<"gramme.v1.RepairResponse"> & {
   /**
    * Pairs that are to be compared.
    *
-   * @generated from field: uint32 left = 1;
+   * @generated from field: uint32 remaining = 1;
    */
-  left: number;
+  remaining: number;
 };
 
 /**

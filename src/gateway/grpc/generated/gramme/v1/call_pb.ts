@@ -13,14 +13,14 @@ import type { Message, UnknownEnum } from "@bufbuild/protobuf";
  * Describes the file gramme/v1/call.proto.
  */
 export const file_gramme_v1_call: GenFile = /*@__PURE__*/
-  fileDesc("ChRncmFtbWUvdjEvY2FsbC5wcm90bxIJZ3JhbW1lLnYxIuwBCgVUZXJtcxIdCgRtb2RlGAEgASgOMg8uZ3JhbW1lLnYxLk1vZGUSJQoLY29uc2lzdGVuY3kYAiABKA4yEC5ncmFtbWUudjEuTGV2ZWwSHAoBchgDIAEoCzIRLmdyYW1tZS52MS5Pd25lcnMSHQoCcHIYBCABKAsyES5ncmFtbWUudjEuT3duZXJzEhwKAXcYBSABKAsyES5ncmFtbWUudjEuT3duZXJzEh0KAnB3GAYgASgLMhEuZ3JhbW1lLnYxLk93bmVycxIPCgdzZXNzaW9uGAcgASgIEhIKCnRpbWVvdXRfbXMYCCABKA0iRgoGT3duZXJzEg8KBWNvdW50GAEgASgNSAASIQoFbGV2ZWwYAiABKA4yEC5ncmFtbWUudjEuTGV2ZWxIAEIICgZvd25lcnMifwoHUmVjZWlwdBITCgtjb29yZGluYXRvchgBIAEoCRINCgVlcG9jaBgCIAEoDRIOCgZuZWVkZWQYAyABKA0SEAoIYW5zd2VyZWQYBCABKA0SDAoEaGVsZBgFIAEoDRIOCgZoaW50ZWQYBiABKA0SEAoIc2libGluZ3MYByABKA0ijwEKB0ZhaWx1cmUSDAoEY29kZRgBIAEoCRIPCgdtZXNzYWdlGAIgASgJEgwKBGhpbnQYAyABKAkSEQoJcmV0cnlhYmxlGAQgASgIEg4KBm5lZWRlZBgFIAEoDRILCgNnb3QYBiABKA0SFgoOcmV0cnlfYWZ0ZXJfbXMYByABKA0SDwoHY29udGV4dBgIIAEoDCpOCgVMZXZlbBIVChFMRVZFTF9VTlNQRUNJRklFRBAAEg0KCUxFVkVMX09ORRABEhAKDExFVkVMX1FVT1JVTRACEg0KCUxFVkVMX0FMTBADKl8KBE1vZGUSFAoQTU9ERV9VTlNQRUNJRklFRBAAEhIKDk1PREVfT1ZFUldSSVRFEAESEQoNTU9ERV9TSUJMSU5HUxACEgwKCE1PREVfTFdXEAMSDAoITU9ERV9DQVMQBGIGcHJvdG8z");
+  fileDesc("ChRncmFtbWUvdjEvY2FsbC5wcm90bxIJZ3JhbW1lLnYxIo0CCg5SZXF1ZXN0T3B0aW9ucxIdCgRtb2RlGAEgASgOMg8uZ3JhbW1lLnYxLk1vZGUSJQoLY29uc2lzdGVuY3kYAiABKA4yEC5ncmFtbWUudjEuTGV2ZWwSIgoBchgDIAEoCzIXLmdyYW1tZS52MS5SZXBsaWNhQ291bnQSIwoCcHIYBCABKAsyFy5ncmFtbWUudjEuUmVwbGljYUNvdW50EiIKAXcYBSABKAsyFy5ncmFtbWUudjEuUmVwbGljYUNvdW50EiMKAnB3GAYgASgLMhcuZ3JhbW1lLnYxLlJlcGxpY2FDb3VudBIPCgdzZXNzaW9uGAcgASgIEhIKCnRpbWVvdXRfbXMYCCABKA0iSgoMUmVwbGljYUNvdW50Eg8KBWNvdW50GAEgASgNSAASIQoFbGV2ZWwYAiABKA4yEC5ncmFtbWUudjEuTGV2ZWxIAEIGCgRraW5kIoEBCgdSZWNlaXB0EhMKC2Nvb3JkaW5hdG9yGAEgASgJEg0KBWVwb2NoGAIgASgNEg4KBm5lZWRlZBgDIAEoDRIQCghhbnN3ZXJlZBgEIAEoDRIOCgZzdG9yZWQYBSABKA0SDgoGaGludGVkGAYgASgNEhAKCHNpYmxpbmdzGAcgASgNIo8BCgdGYWlsdXJlEgwKBGNvZGUYASABKAkSDwoHbWVzc2FnZRgCIAEoCRIMCgRoaW50GAMgASgJEhEKCXJldHJ5YWJsZRgEIAEoCBIOCgZuZWVkZWQYBSABKA0SCwoDZ290GAYgASgNEhYKDnJldHJ5X2FmdGVyX21zGAcgASgNEg8KB2NvbnRleHQYCCABKAwqTgoFTGV2ZWwSFQoRTEVWRUxfVU5TUEVDSUZJRUQQABINCglMRVZFTF9PTkUQARIQCgxMRVZFTF9RVU9SVU0QAhINCglMRVZFTF9BTEwQAypfCgRNb2RlEhQKEE1PREVfVU5TUEVDSUZJRUQQABISCg5NT0RFX09WRVJXUklURRABEhEKDU1PREVfU0lCTElOR1MQAhIMCghNT0RFX0xXVxADEgwKCE1PREVfQ0FTEARiBnByb3RvMw");
 
 /**
  * All of it is optional, and concerns this one call.
  *
- * @generated from message gramme.v1.Terms
+ * @generated from message gramme.v1.RequestOptions
  */
-export type Terms = Message<"gramme.v1.Terms"> & {
+export type RequestOptions = Message<"gramme.v1.RequestOptions"> & {
   /**
    * The rule of the bucket. Everybody who uses a bucket should name the same one.
    *
@@ -38,26 +38,26 @@ export type Terms = Message<"gramme.v1.Terms"> & {
   /**
    * Owners that must answer a read, and how many of them must be owners proper: no stand-ins.
    *
-   * @generated from field: gramme.v1.Owners r = 3;
+   * @generated from field: gramme.v1.ReplicaCount r = 3;
    */
-  r?: Owners | undefined;
+  r?: ReplicaCount | undefined;
 
   /**
-   * @generated from field: gramme.v1.Owners pr = 4;
+   * @generated from field: gramme.v1.ReplicaCount pr = 4;
    */
-  pr?: Owners | undefined;
+  pr?: ReplicaCount | undefined;
 
   /**
    * Owners that must hold a write, and how many of them must be owners proper.
    *
-   * @generated from field: gramme.v1.Owners w = 5;
+   * @generated from field: gramme.v1.ReplicaCount w = 5;
    */
-  w?: Owners | undefined;
+  w?: ReplicaCount | undefined;
 
   /**
-   * @generated from field: gramme.v1.Owners pw = 6;
+   * @generated from field: gramme.v1.ReplicaCount pw = 6;
    */
-  pw?: Owners | undefined;
+  pw?: ReplicaCount | undefined;
 
   /**
    * What one session has read or written, every later read of a session shows.
@@ -75,22 +75,22 @@ export type Terms = Message<"gramme.v1.Terms"> & {
 };
 
 /**
- * Describes the message gramme.v1.Terms.
- * Use `create(TermsSchema)` to create a new message.
+ * Describes the message gramme.v1.RequestOptions.
+ * Use `create(RequestOptionsSchema)` to create a new message.
  */
-export const TermsSchema: GenMessage<Terms> = /*@__PURE__*/
+export const RequestOptionsSchema: GenMessage<RequestOptions> = /*@__PURE__*/
   messageDesc(file_gramme_v1_call, 0);
 
 /**
  * So many owners of a key. How many it has is the cluster's own, and no call changes that.
  *
- * @generated from message gramme.v1.Owners
+ * @generated from message gramme.v1.ReplicaCount
  */
-export type Owners = Message<"gramme.v1.Owners"> & {
+export type ReplicaCount = Message<"gramme.v1.ReplicaCount"> & {
   /**
-   * @generated from oneof gramme.v1.Owners.owners
+   * @generated from oneof gramme.v1.ReplicaCount.kind
    */
-  owners: {
+  kind: {
     /**
      * @generated from field: uint32 count = 1;
      */
@@ -106,10 +106,10 @@ export type Owners = Message<"gramme.v1.Owners"> & {
 };
 
 /**
- * Describes the message gramme.v1.Owners.
- * Use `create(OwnersSchema)` to create a new message.
+ * Describes the message gramme.v1.ReplicaCount.
+ * Use `create(ReplicaCountSchema)` to create a new message.
  */
-export const OwnersSchema: GenMessage<Owners> = /*@__PURE__*/
+export const ReplicaCountSchema: GenMessage<ReplicaCount> = /*@__PURE__*/
   messageDesc(file_gramme_v1_call, 1);
 
 /**
@@ -147,9 +147,9 @@ export type Receipt = Message<"gramme.v1.Receipt"> & {
   /**
    * Owners that hold the write; of a read, owners that hold exactly what was returned.
    *
-   * @generated from field: uint32 held = 5;
+   * @generated from field: uint32 stored = 5;
    */
-  held: number;
+  stored: number;
 
   /**
    * Owners that could not be reached, and for which another node holds it until they can.

@@ -7,7 +7,7 @@
 
 import type { GenFile, GenMessage, GenService } from "@bufbuild/protobuf/codegenv2";
 import { fileDesc, messageDesc, serviceDesc } from "@bufbuild/protobuf/codegenv2";
-import type { Terms } from "./call_pb.ts";
+import type { RequestOptions } from "./call_pb.ts";
 import { file_gramme_v1_call } from "./call_pb.ts";
 import type { Message } from "@bufbuild/protobuf";
 
@@ -15,14 +15,14 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file gramme/v1/collections.proto.
  */
 export const file_gramme_v1_collections: GenFile = /*@__PURE__*/
-  fileDesc("ChtncmFtbWUvdjEvY29sbGVjdGlvbnMucHJvdG8SCWdyYW1tZS52MSIkCgVQbGFjZRIOCgZidWNrZXQYASABKAkSCwoDa2V5GAIgASgMInYKEkNvdW50ZXJzQWRkUmVxdWVzdBIfCgVwbGFjZRgBIAEoCzIQLmdyYW1tZS52MS5QbGFjZRITCgZhbW91bnQYAiABKAFIAIgBARIfCgV0ZXJtcxgDIAEoCzIQLmdyYW1tZS52MS5UZXJtc0IJCgdfYW1vdW50IiQKE0NvdW50ZXJzQWRkUmVzcG9uc2USDQoFdmFsdWUYASABKAEiVgoSQ291bnRlcnNHZXRSZXF1ZXN0Eh8KBXBsYWNlGAEgASgLMhAuZ3JhbW1lLnYxLlBsYWNlEh8KBXRlcm1zGAIgASgLMhAuZ3JhbW1lLnYxLlRlcm1zIiQKE0NvdW50ZXJzR2V0UmVzcG9uc2USDQoFdmFsdWUYASABKAEiWAoUQ291bnRlcnNSZXNldFJlcXVlc3QSHwoFcGxhY2UYASABKAsyEC5ncmFtbWUudjEuUGxhY2USHwoFdGVybXMYAiABKAsyEC5ncmFtbWUudjEuVGVybXMiFwoVQ291bnRlcnNSZXNldFJlc3BvbnNlImMKDlNldHNBZGRSZXF1ZXN0Eh8KBXBsYWNlGAEgASgLMhAuZ3JhbW1lLnYxLlBsYWNlEg8KB21lbWJlcnMYAiADKAkSHwoFdGVybXMYAyABKAsyEC5ncmFtbWUudjEuVGVybXMiIAoPU2V0c0FkZFJlc3BvbnNlEg0KBWFkZGVkGAEgASgNImYKEVNldHNSZW1vdmVSZXF1ZXN0Eh8KBXBsYWNlGAEgASgLMhAuZ3JhbW1lLnYxLlBsYWNlEg8KB21lbWJlcnMYAiADKAkSHwoFdGVybXMYAyABKAsyEC5ncmFtbWUudjEuVGVybXMiJQoSU2V0c1JlbW92ZVJlc3BvbnNlEg8KB3JlbW92ZWQYASABKA0iUgoOU2V0c0dldFJlcXVlc3QSHwoFcGxhY2UYASABKAsyEC5ncmFtbWUudjEuUGxhY2USHwoFdGVybXMYAiABKAsyEC5ncmFtbWUudjEuVGVybXMiIgoPU2V0c0dldFJlc3BvbnNlEg8KB21lbWJlcnMYASADKAkicAoOTWFwc1NldFJlcXVlc3QSHwoFcGxhY2UYASABKAsyEC5ncmFtbWUudjEuUGxhY2USDQoFZmllbGQYAiABKAkSDQoFdmFsdWUYAyABKAwSHwoFdGVybXMYBCABKAsyEC5ncmFtbWUudjEuVGVybXMiEQoPTWFwc1NldFJlc3BvbnNlInEKDk1hcHNBZGRSZXF1ZXN0Eh8KBXBsYWNlGAEgASgLMhAuZ3JhbW1lLnYxLlBsYWNlEg0KBWZpZWxkGAIgASgJEg4KBmFtb3VudBgDIAEoARIfCgV0ZXJtcxgEIAEoCzIQLmdyYW1tZS52MS5UZXJtcyIgCg9NYXBzQWRkUmVzcG9uc2USDQoFdmFsdWUYASABKAEiZAoRTWFwc1JlbW92ZVJlcXVlc3QSHwoFcGxhY2UYASABKAsyEC5ncmFtbWUudjEuUGxhY2USDQoFZmllbGQYAiABKAkSHwoFdGVybXMYAyABKAsyEC5ncmFtbWUudjEuVGVybXMiJQoSTWFwc1JlbW92ZVJlc3BvbnNlEg8KB2V4aXN0ZWQYASABKAgiUgoOTWFwc0dldFJlcXVlc3QSHwoFcGxhY2UYASABKAsyEC5ncmFtbWUudjEuUGxhY2USHwoFdGVybXMYAiABKAsyEC5ncmFtbWUudjEuVGVybXMieAoPTWFwc0dldFJlc3BvbnNlEjYKBmZpZWxkcxgBIAMoCzImLmdyYW1tZS52MS5NYXBzR2V0UmVzcG9uc2UuRmllbGRzRW50cnkaLQoLRmllbGRzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgMOgI4ASJ3ChRTb3J0ZWRTZXRzU2V0UmVxdWVzdBIfCgVwbGFjZRgBIAEoCzIQLmdyYW1tZS52MS5QbGFjZRIOCgZtZW1iZXIYAiABKAkSDQoFc2NvcmUYAyABKAESHwoFdGVybXMYBCABKAsyEC5ncmFtbWUudjEuVGVybXMiFwoVU29ydGVkU2V0c1NldFJlc3BvbnNlIngKFFNvcnRlZFNldHNBZGRSZXF1ZXN0Eh8KBXBsYWNlGAEgASgLMhAuZ3JhbW1lLnYxLlBsYWNlEg4KBm1lbWJlchgCIAEoCRIOCgZhbW91bnQYAyABKAESHwoFdGVybXMYBCABKAsyEC5ncmFtbWUudjEuVGVybXMiJgoVU29ydGVkU2V0c0FkZFJlc3BvbnNlEg0KBXNjb3JlGAEgASgBImsKF1NvcnRlZFNldHNSZW1vdmVSZXF1ZXN0Eh8KBXBsYWNlGAEgASgLMhAuZ3JhbW1lLnYxLlBsYWNlEg4KBm1lbWJlchgCIAEoCRIfCgV0ZXJtcxgDIAEoCzIQLmdyYW1tZS52MS5UZXJtcyIrChhTb3J0ZWRTZXRzUmVtb3ZlUmVzcG9uc2USDwoHZXhpc3RlZBgBIAEoCCJ4ChRTb3J0ZWRTZXRzR2V0UmVxdWVzdBIfCgVwbGFjZRgBIAEoCzIQLmdyYW1tZS52MS5QbGFjZRIPCgdyZXZlcnNlGAIgASgIEg0KBWxpbWl0GAMgASgNEh8KBXRlcm1zGAQgASgLMhAuZ3JhbW1lLnYxLlRlcm1zIkEKFVNvcnRlZFNldHNHZXRSZXNwb25zZRIoCgdtZW1iZXJzGAEgAygLMhcuZ3JhbW1lLnYxLlNjb3JlZE1lbWJlciItCgxTY29yZWRNZW1iZXISDgoGbWVtYmVyGAEgASgJEg0KBXNjb3JlGAIgASgBMucBCghDb3VudGVycxJECgNBZGQSHS5ncmFtbWUudjEuQ291bnRlcnNBZGRSZXF1ZXN0Gh4uZ3JhbW1lLnYxLkNvdW50ZXJzQWRkUmVzcG9uc2USSQoDR2V0Eh0uZ3JhbW1lLnYxLkNvdW50ZXJzR2V0UmVxdWVzdBoeLmdyYW1tZS52MS5Db3VudGVyc0dldFJlc3BvbnNlIgOQAgESSgoFUmVzZXQSHy5ncmFtbWUudjEuQ291bnRlcnNSZXNldFJlcXVlc3QaIC5ncmFtbWUudjEuQ291bnRlcnNSZXNldFJlc3BvbnNlMs4BCgRTZXRzEjwKA0FkZBIZLmdyYW1tZS52MS5TZXRzQWRkUmVxdWVzdBoaLmdyYW1tZS52MS5TZXRzQWRkUmVzcG9uc2USRQoGUmVtb3ZlEhwuZ3JhbW1lLnYxLlNldHNSZW1vdmVSZXF1ZXN0Gh0uZ3JhbW1lLnYxLlNldHNSZW1vdmVSZXNwb25zZRJBCgNHZXQSGS5ncmFtbWUudjEuU2V0c0dldFJlcXVlc3QaGi5ncmFtbWUudjEuU2V0c0dldFJlc3BvbnNlIgOQAgEyjAIKBE1hcHMSPAoDU2V0EhkuZ3JhbW1lLnYxLk1hcHNTZXRSZXF1ZXN0GhouZ3JhbW1lLnYxLk1hcHNTZXRSZXNwb25zZRI8CgNBZGQSGS5ncmFtbWUudjEuTWFwc0FkZFJlcXVlc3QaGi5ncmFtbWUudjEuTWFwc0FkZFJlc3BvbnNlEkUKBlJlbW92ZRIcLmdyYW1tZS52MS5NYXBzUmVtb3ZlUmVxdWVzdBodLmdyYW1tZS52MS5NYXBzUmVtb3ZlUmVzcG9uc2USQQoDR2V0EhkuZ3JhbW1lLnYxLk1hcHNHZXRSZXF1ZXN0GhouZ3JhbW1lLnYxLk1hcHNHZXRSZXNwb25zZSIDkAIBMsICCgpTb3J0ZWRTZXRzEkgKA1NldBIfLmdyYW1tZS52MS5Tb3J0ZWRTZXRzU2V0UmVxdWVzdBogLmdyYW1tZS52MS5Tb3J0ZWRTZXRzU2V0UmVzcG9uc2USSAoDQWRkEh8uZ3JhbW1lLnYxLlNvcnRlZFNldHNBZGRSZXF1ZXN0GiAuZ3JhbW1lLnYxLlNvcnRlZFNldHNBZGRSZXNwb25zZRJRCgZSZW1vdmUSIi5ncmFtbWUudjEuU29ydGVkU2V0c1JlbW92ZVJlcXVlc3QaIy5ncmFtbWUudjEuU29ydGVkU2V0c1JlbW92ZVJlc3BvbnNlEk0KA0dldBIfLmdyYW1tZS52MS5Tb3J0ZWRTZXRzR2V0UmVxdWVzdBogLmdyYW1tZS52MS5Tb3J0ZWRTZXRzR2V0UmVzcG9uc2UiA5ACAWIGcHJvdG8z", [file_gramme_v1_call]);
+  fileDesc("ChtncmFtbWUvdjEvY29sbGVjdGlvbnMucHJvdG8SCWdyYW1tZS52MSInCghMb2NhdGlvbhIOCgZidWNrZXQYASABKAkSCwoDa2V5GAIgASgMIocBChJDb3VudGVyc0FkZFJlcXVlc3QSJQoIbG9jYXRpb24YASABKAsyEy5ncmFtbWUudjEuTG9jYXRpb24SEwoGYW1vdW50GAIgASgBSACIAQESKgoHb3B0aW9ucxgDIAEoCzIZLmdyYW1tZS52MS5SZXF1ZXN0T3B0aW9uc0IJCgdfYW1vdW50IiQKE0NvdW50ZXJzQWRkUmVzcG9uc2USDQoFdmFsdWUYASABKAEiZwoSQ291bnRlcnNHZXRSZXF1ZXN0EiUKCGxvY2F0aW9uGAEgASgLMhMuZ3JhbW1lLnYxLkxvY2F0aW9uEioKB29wdGlvbnMYAiABKAsyGS5ncmFtbWUudjEuUmVxdWVzdE9wdGlvbnMiJAoTQ291bnRlcnNHZXRSZXNwb25zZRINCgV2YWx1ZRgBIAEoASJpChRDb3VudGVyc1Jlc2V0UmVxdWVzdBIlCghsb2NhdGlvbhgBIAEoCzITLmdyYW1tZS52MS5Mb2NhdGlvbhIqCgdvcHRpb25zGAIgASgLMhkuZ3JhbW1lLnYxLlJlcXVlc3RPcHRpb25zIhcKFUNvdW50ZXJzUmVzZXRSZXNwb25zZSJ0Cg5TZXRzQWRkUmVxdWVzdBIlCghsb2NhdGlvbhgBIAEoCzITLmdyYW1tZS52MS5Mb2NhdGlvbhIPCgdtZW1iZXJzGAIgAygJEioKB29wdGlvbnMYAyABKAsyGS5ncmFtbWUudjEuUmVxdWVzdE9wdGlvbnMiIAoPU2V0c0FkZFJlc3BvbnNlEg0KBWFkZGVkGAEgASgNIncKEVNldHNSZW1vdmVSZXF1ZXN0EiUKCGxvY2F0aW9uGAEgASgLMhMuZ3JhbW1lLnYxLkxvY2F0aW9uEg8KB21lbWJlcnMYAiADKAkSKgoHb3B0aW9ucxgDIAEoCzIZLmdyYW1tZS52MS5SZXF1ZXN0T3B0aW9ucyIlChJTZXRzUmVtb3ZlUmVzcG9uc2USDwoHcmVtb3ZlZBgBIAEoDSJjCg5TZXRzR2V0UmVxdWVzdBIlCghsb2NhdGlvbhgBIAEoCzITLmdyYW1tZS52MS5Mb2NhdGlvbhIqCgdvcHRpb25zGAIgASgLMhkuZ3JhbW1lLnYxLlJlcXVlc3RPcHRpb25zIiIKD1NldHNHZXRSZXNwb25zZRIPCgdtZW1iZXJzGAEgAygJIoEBCg5NYXBzU2V0UmVxdWVzdBIlCghsb2NhdGlvbhgBIAEoCzITLmdyYW1tZS52MS5Mb2NhdGlvbhINCgVmaWVsZBgCIAEoCRINCgV2YWx1ZRgDIAEoDBIqCgdvcHRpb25zGAQgASgLMhkuZ3JhbW1lLnYxLlJlcXVlc3RPcHRpb25zIhEKD01hcHNTZXRSZXNwb25zZSKCAQoOTWFwc0FkZFJlcXVlc3QSJQoIbG9jYXRpb24YASABKAsyEy5ncmFtbWUudjEuTG9jYXRpb24SDQoFZmllbGQYAiABKAkSDgoGYW1vdW50GAMgASgBEioKB29wdGlvbnMYBCABKAsyGS5ncmFtbWUudjEuUmVxdWVzdE9wdGlvbnMiIAoPTWFwc0FkZFJlc3BvbnNlEg0KBXZhbHVlGAEgASgBInUKEU1hcHNSZW1vdmVSZXF1ZXN0EiUKCGxvY2F0aW9uGAEgASgLMhMuZ3JhbW1lLnYxLkxvY2F0aW9uEg0KBWZpZWxkGAIgASgJEioKB29wdGlvbnMYAyABKAsyGS5ncmFtbWUudjEuUmVxdWVzdE9wdGlvbnMiJQoSTWFwc1JlbW92ZVJlc3BvbnNlEg8KB2V4aXN0ZWQYASABKAgiYwoOTWFwc0dldFJlcXVlc3QSJQoIbG9jYXRpb24YASABKAsyEy5ncmFtbWUudjEuTG9jYXRpb24SKgoHb3B0aW9ucxgCIAEoCzIZLmdyYW1tZS52MS5SZXF1ZXN0T3B0aW9ucyJ4Cg9NYXBzR2V0UmVzcG9uc2USNgoGZmllbGRzGAEgAygLMiYuZ3JhbW1lLnYxLk1hcHNHZXRSZXNwb25zZS5GaWVsZHNFbnRyeRotCgtGaWVsZHNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAw6AjgBIogBChRTb3J0ZWRTZXRzU2V0UmVxdWVzdBIlCghsb2NhdGlvbhgBIAEoCzITLmdyYW1tZS52MS5Mb2NhdGlvbhIOCgZtZW1iZXIYAiABKAkSDQoFc2NvcmUYAyABKAESKgoHb3B0aW9ucxgEIAEoCzIZLmdyYW1tZS52MS5SZXF1ZXN0T3B0aW9ucyIXChVTb3J0ZWRTZXRzU2V0UmVzcG9uc2UiiQEKFFNvcnRlZFNldHNBZGRSZXF1ZXN0EiUKCGxvY2F0aW9uGAEgASgLMhMuZ3JhbW1lLnYxLkxvY2F0aW9uEg4KBm1lbWJlchgCIAEoCRIOCgZhbW91bnQYAyABKAESKgoHb3B0aW9ucxgEIAEoCzIZLmdyYW1tZS52MS5SZXF1ZXN0T3B0aW9ucyImChVTb3J0ZWRTZXRzQWRkUmVzcG9uc2USDQoFc2NvcmUYASABKAEifAoXU29ydGVkU2V0c1JlbW92ZVJlcXVlc3QSJQoIbG9jYXRpb24YASABKAsyEy5ncmFtbWUudjEuTG9jYXRpb24SDgoGbWVtYmVyGAIgASgJEioKB29wdGlvbnMYAyABKAsyGS5ncmFtbWUudjEuUmVxdWVzdE9wdGlvbnMiKwoYU29ydGVkU2V0c1JlbW92ZVJlc3BvbnNlEg8KB2V4aXN0ZWQYASABKAgiiQEKFFNvcnRlZFNldHNHZXRSZXF1ZXN0EiUKCGxvY2F0aW9uGAEgASgLMhMuZ3JhbW1lLnYxLkxvY2F0aW9uEg8KB3JldmVyc2UYAiABKAgSDQoFbGltaXQYAyABKA0SKgoHb3B0aW9ucxgEIAEoCzIZLmdyYW1tZS52MS5SZXF1ZXN0T3B0aW9ucyJBChVTb3J0ZWRTZXRzR2V0UmVzcG9uc2USKAoHbWVtYmVycxgBIAMoCzIXLmdyYW1tZS52MS5TY29yZWRNZW1iZXIiLQoMU2NvcmVkTWVtYmVyEg4KBm1lbWJlchgBIAEoCRINCgVzY29yZRgCIAEoATLnAQoIQ291bnRlcnMSRAoDQWRkEh0uZ3JhbW1lLnYxLkNvdW50ZXJzQWRkUmVxdWVzdBoeLmdyYW1tZS52MS5Db3VudGVyc0FkZFJlc3BvbnNlEkkKA0dldBIdLmdyYW1tZS52MS5Db3VudGVyc0dldFJlcXVlc3QaHi5ncmFtbWUudjEuQ291bnRlcnNHZXRSZXNwb25zZSIDkAIBEkoKBVJlc2V0Eh8uZ3JhbW1lLnYxLkNvdW50ZXJzUmVzZXRSZXF1ZXN0GiAuZ3JhbW1lLnYxLkNvdW50ZXJzUmVzZXRSZXNwb25zZTLOAQoEU2V0cxI8CgNBZGQSGS5ncmFtbWUudjEuU2V0c0FkZFJlcXVlc3QaGi5ncmFtbWUudjEuU2V0c0FkZFJlc3BvbnNlEkUKBlJlbW92ZRIcLmdyYW1tZS52MS5TZXRzUmVtb3ZlUmVxdWVzdBodLmdyYW1tZS52MS5TZXRzUmVtb3ZlUmVzcG9uc2USQQoDR2V0EhkuZ3JhbW1lLnYxLlNldHNHZXRSZXF1ZXN0GhouZ3JhbW1lLnYxLlNldHNHZXRSZXNwb25zZSIDkAIBMowCCgRNYXBzEjwKA1NldBIZLmdyYW1tZS52MS5NYXBzU2V0UmVxdWVzdBoaLmdyYW1tZS52MS5NYXBzU2V0UmVzcG9uc2USPAoDQWRkEhkuZ3JhbW1lLnYxLk1hcHNBZGRSZXF1ZXN0GhouZ3JhbW1lLnYxLk1hcHNBZGRSZXNwb25zZRJFCgZSZW1vdmUSHC5ncmFtbWUudjEuTWFwc1JlbW92ZVJlcXVlc3QaHS5ncmFtbWUudjEuTWFwc1JlbW92ZVJlc3BvbnNlEkEKA0dldBIZLmdyYW1tZS52MS5NYXBzR2V0UmVxdWVzdBoaLmdyYW1tZS52MS5NYXBzR2V0UmVzcG9uc2UiA5ACATLCAgoKU29ydGVkU2V0cxJICgNTZXQSHy5ncmFtbWUudjEuU29ydGVkU2V0c1NldFJlcXVlc3QaIC5ncmFtbWUudjEuU29ydGVkU2V0c1NldFJlc3BvbnNlEkgKA0FkZBIfLmdyYW1tZS52MS5Tb3J0ZWRTZXRzQWRkUmVxdWVzdBogLmdyYW1tZS52MS5Tb3J0ZWRTZXRzQWRkUmVzcG9uc2USUQoGUmVtb3ZlEiIuZ3JhbW1lLnYxLlNvcnRlZFNldHNSZW1vdmVSZXF1ZXN0GiMuZ3JhbW1lLnYxLlNvcnRlZFNldHNSZW1vdmVSZXNwb25zZRJNCgNHZXQSHy5ncmFtbWUudjEuU29ydGVkU2V0c0dldFJlcXVlc3QaIC5ncmFtbWUudjEuU29ydGVkU2V0c0dldFJlc3BvbnNlIgOQAgFiBnByb3RvMw", [file_gramme_v1_call]);
 
 /**
  * Names the key of a collection.
  *
- * @generated from message gramme.v1.Place
+ * @generated from message gramme.v1.Location
  */
-export type Place = Message<"gramme.v1.Place"> & {
+export type Location = Message<"gramme.v1.Location"> & {
   /**
    * @generated from field: string bucket = 1;
    */
@@ -35,10 +35,10 @@ export type Place = Message<"gramme.v1.Place"> & {
 };
 
 /**
- * Describes the message gramme.v1.Place.
- * Use `create(PlaceSchema)` to create a new message.
+ * Describes the message gramme.v1.Location.
+ * Use `create(LocationSchema)` to create a new message.
  */
-export const PlaceSchema: GenMessage<Place> = /*@__PURE__*/
+export const LocationSchema: GenMessage<Location> = /*@__PURE__*/
   messageDesc(file_gramme_v1_collections, 0);
 
 /**
@@ -46,9 +46,9 @@ export const PlaceSchema: GenMessage<Place> = /*@__PURE__*/
  */
 export type CountersAddRequest = Message<"gramme.v1.CountersAddRequest"> & {
   /**
-   * @generated from field: gramme.v1.Place place = 1;
+   * @generated from field: gramme.v1.Location location = 1;
    */
-  place?: Place | undefined;
+  location?: Location | undefined;
 
   /**
    * 1 when it is not said; also below zero.
@@ -58,9 +58,9 @@ export type CountersAddRequest = Message<"gramme.v1.CountersAddRequest"> & {
   amount?: number | undefined;
 
   /**
-   * @generated from field: gramme.v1.Terms terms = 3;
+   * @generated from field: gramme.v1.RequestOptions options = 3;
    */
-  terms?: Terms | undefined;
+  options?: RequestOptions | undefined;
 };
 
 /**
@@ -92,14 +92,14 @@ export const CountersAddResponseSchema: GenMessage<CountersAddResponse> = /*@__P
  */
 export type CountersGetRequest = Message<"gramme.v1.CountersGetRequest"> & {
   /**
-   * @generated from field: gramme.v1.Place place = 1;
+   * @generated from field: gramme.v1.Location location = 1;
    */
-  place?: Place | undefined;
+  location?: Location | undefined;
 
   /**
-   * @generated from field: gramme.v1.Terms terms = 2;
+   * @generated from field: gramme.v1.RequestOptions options = 2;
    */
-  terms?: Terms | undefined;
+  options?: RequestOptions | undefined;
 };
 
 /**
@@ -131,14 +131,14 @@ export const CountersGetResponseSchema: GenMessage<CountersGetResponse> = /*@__P
  */
 export type CountersResetRequest = Message<"gramme.v1.CountersResetRequest"> & {
   /**
-   * @generated from field: gramme.v1.Place place = 1;
+   * @generated from field: gramme.v1.Location location = 1;
    */
-  place?: Place | undefined;
+  location?: Location | undefined;
 
   /**
-   * @generated from field: gramme.v1.Terms terms = 2;
+   * @generated from field: gramme.v1.RequestOptions options = 2;
    */
-  terms?: Terms | undefined;
+  options?: RequestOptions | undefined;
 };
 
 /**
@@ -166,9 +166,9 @@ export const CountersResetResponseSchema: GenMessage<CountersResetResponse> = /*
  */
 export type SetsAddRequest = Message<"gramme.v1.SetsAddRequest"> & {
   /**
-   * @generated from field: gramme.v1.Place place = 1;
+   * @generated from field: gramme.v1.Location location = 1;
    */
-  place?: Place | undefined;
+  location?: Location | undefined;
 
   /**
    * @generated from field: repeated string members = 2;
@@ -176,9 +176,9 @@ export type SetsAddRequest = Message<"gramme.v1.SetsAddRequest"> & {
   members: string[];
 
   /**
-   * @generated from field: gramme.v1.Terms terms = 3;
+   * @generated from field: gramme.v1.RequestOptions options = 3;
    */
-  terms?: Terms | undefined;
+  options?: RequestOptions | undefined;
 };
 
 /**
@@ -212,9 +212,9 @@ export const SetsAddResponseSchema: GenMessage<SetsAddResponse> = /*@__PURE__*/
  */
 export type SetsRemoveRequest = Message<"gramme.v1.SetsRemoveRequest"> & {
   /**
-   * @generated from field: gramme.v1.Place place = 1;
+   * @generated from field: gramme.v1.Location location = 1;
    */
-  place?: Place | undefined;
+  location?: Location | undefined;
 
   /**
    * @generated from field: repeated string members = 2;
@@ -222,9 +222,9 @@ export type SetsRemoveRequest = Message<"gramme.v1.SetsRemoveRequest"> & {
   members: string[];
 
   /**
-   * @generated from field: gramme.v1.Terms terms = 3;
+   * @generated from field: gramme.v1.RequestOptions options = 3;
    */
-  terms?: Terms | undefined;
+  options?: RequestOptions | undefined;
 };
 
 /**
@@ -258,14 +258,14 @@ export const SetsRemoveResponseSchema: GenMessage<SetsRemoveResponse> = /*@__PUR
  */
 export type SetsGetRequest = Message<"gramme.v1.SetsGetRequest"> & {
   /**
-   * @generated from field: gramme.v1.Place place = 1;
+   * @generated from field: gramme.v1.Location location = 1;
    */
-  place?: Place | undefined;
+  location?: Location | undefined;
 
   /**
-   * @generated from field: gramme.v1.Terms terms = 2;
+   * @generated from field: gramme.v1.RequestOptions options = 2;
    */
-  terms?: Terms | undefined;
+  options?: RequestOptions | undefined;
 };
 
 /**
@@ -297,9 +297,9 @@ export const SetsGetResponseSchema: GenMessage<SetsGetResponse> = /*@__PURE__*/
  */
 export type MapsSetRequest = Message<"gramme.v1.MapsSetRequest"> & {
   /**
-   * @generated from field: gramme.v1.Place place = 1;
+   * @generated from field: gramme.v1.Location location = 1;
    */
-  place?: Place | undefined;
+  location?: Location | undefined;
 
   /**
    * @generated from field: string field = 2;
@@ -312,9 +312,9 @@ export type MapsSetRequest = Message<"gramme.v1.MapsSetRequest"> & {
   value: Uint8Array;
 
   /**
-   * @generated from field: gramme.v1.Terms terms = 4;
+   * @generated from field: gramme.v1.RequestOptions options = 4;
    */
-  terms?: Terms | undefined;
+  options?: RequestOptions | undefined;
 };
 
 /**
@@ -342,9 +342,9 @@ export const MapsSetResponseSchema: GenMessage<MapsSetResponse> = /*@__PURE__*/
  */
 export type MapsAddRequest = Message<"gramme.v1.MapsAddRequest"> & {
   /**
-   * @generated from field: gramme.v1.Place place = 1;
+   * @generated from field: gramme.v1.Location location = 1;
    */
-  place?: Place | undefined;
+  location?: Location | undefined;
 
   /**
    * @generated from field: string field = 2;
@@ -357,9 +357,9 @@ export type MapsAddRequest = Message<"gramme.v1.MapsAddRequest"> & {
   amount: number;
 
   /**
-   * @generated from field: gramme.v1.Terms terms = 4;
+   * @generated from field: gramme.v1.RequestOptions options = 4;
    */
-  terms?: Terms | undefined;
+  options?: RequestOptions | undefined;
 };
 
 /**
@@ -391,9 +391,9 @@ export const MapsAddResponseSchema: GenMessage<MapsAddResponse> = /*@__PURE__*/
  */
 export type MapsRemoveRequest = Message<"gramme.v1.MapsRemoveRequest"> & {
   /**
-   * @generated from field: gramme.v1.Place place = 1;
+   * @generated from field: gramme.v1.Location location = 1;
    */
-  place?: Place | undefined;
+  location?: Location | undefined;
 
   /**
    * @generated from field: string field = 2;
@@ -401,9 +401,9 @@ export type MapsRemoveRequest = Message<"gramme.v1.MapsRemoveRequest"> & {
   field: string;
 
   /**
-   * @generated from field: gramme.v1.Terms terms = 3;
+   * @generated from field: gramme.v1.RequestOptions options = 3;
    */
-  terms?: Terms | undefined;
+  options?: RequestOptions | undefined;
 };
 
 /**
@@ -437,14 +437,14 @@ export const MapsRemoveResponseSchema: GenMessage<MapsRemoveResponse> = /*@__PUR
  */
 export type MapsGetRequest = Message<"gramme.v1.MapsGetRequest"> & {
   /**
-   * @generated from field: gramme.v1.Place place = 1;
+   * @generated from field: gramme.v1.Location location = 1;
    */
-  place?: Place | undefined;
+  location?: Location | undefined;
 
   /**
-   * @generated from field: gramme.v1.Terms terms = 2;
+   * @generated from field: gramme.v1.RequestOptions options = 2;
    */
-  terms?: Terms | undefined;
+  options?: RequestOptions | undefined;
 };
 
 /**
@@ -476,9 +476,9 @@ export const MapsGetResponseSchema: GenMessage<MapsGetResponse> = /*@__PURE__*/
  */
 export type SortedSetsSetRequest = Message<"gramme.v1.SortedSetsSetRequest"> & {
   /**
-   * @generated from field: gramme.v1.Place place = 1;
+   * @generated from field: gramme.v1.Location location = 1;
    */
-  place?: Place | undefined;
+  location?: Location | undefined;
 
   /**
    * @generated from field: string member = 2;
@@ -491,9 +491,9 @@ export type SortedSetsSetRequest = Message<"gramme.v1.SortedSetsSetRequest"> & {
   score: number;
 
   /**
-   * @generated from field: gramme.v1.Terms terms = 4;
+   * @generated from field: gramme.v1.RequestOptions options = 4;
    */
-  terms?: Terms | undefined;
+  options?: RequestOptions | undefined;
 };
 
 /**
@@ -521,9 +521,9 @@ export const SortedSetsSetResponseSchema: GenMessage<SortedSetsSetResponse> = /*
  */
 export type SortedSetsAddRequest = Message<"gramme.v1.SortedSetsAddRequest"> & {
   /**
-   * @generated from field: gramme.v1.Place place = 1;
+   * @generated from field: gramme.v1.Location location = 1;
    */
-  place?: Place | undefined;
+  location?: Location | undefined;
 
   /**
    * @generated from field: string member = 2;
@@ -536,9 +536,9 @@ export type SortedSetsAddRequest = Message<"gramme.v1.SortedSetsAddRequest"> & {
   amount: number;
 
   /**
-   * @generated from field: gramme.v1.Terms terms = 4;
+   * @generated from field: gramme.v1.RequestOptions options = 4;
    */
-  terms?: Terms | undefined;
+  options?: RequestOptions | undefined;
 };
 
 /**
@@ -570,9 +570,9 @@ export const SortedSetsAddResponseSchema: GenMessage<SortedSetsAddResponse> = /*
  */
 export type SortedSetsRemoveRequest = Message<"gramme.v1.SortedSetsRemoveRequest"> & {
   /**
-   * @generated from field: gramme.v1.Place place = 1;
+   * @generated from field: gramme.v1.Location location = 1;
    */
-  place?: Place | undefined;
+  location?: Location | undefined;
 
   /**
    * @generated from field: string member = 2;
@@ -580,9 +580,9 @@ export type SortedSetsRemoveRequest = Message<"gramme.v1.SortedSetsRemoveRequest
   member: string;
 
   /**
-   * @generated from field: gramme.v1.Terms terms = 3;
+   * @generated from field: gramme.v1.RequestOptions options = 3;
    */
-  terms?: Terms | undefined;
+  options?: RequestOptions | undefined;
 };
 
 /**
@@ -616,9 +616,9 @@ export const SortedSetsRemoveResponseSchema: GenMessage<SortedSetsRemoveResponse
  */
 export type SortedSetsGetRequest = Message<"gramme.v1.SortedSetsGetRequest"> & {
   /**
-   * @generated from field: gramme.v1.Place place = 1;
+   * @generated from field: gramme.v1.Location location = 1;
    */
-  place?: Place | undefined;
+  location?: Location | undefined;
 
   /**
    * Highest first.
@@ -635,9 +635,9 @@ export type SortedSetsGetRequest = Message<"gramme.v1.SortedSetsGetRequest"> & {
   limit: number;
 
   /**
-   * @generated from field: gramme.v1.Terms terms = 4;
+   * @generated from field: gramme.v1.RequestOptions options = 4;
    */
-  terms?: Terms | undefined;
+  options?: RequestOptions | undefined;
 };
 
 /**

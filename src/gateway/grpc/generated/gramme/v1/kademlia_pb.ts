@@ -7,7 +7,7 @@
 
 import type { GenFile, GenMessage, GenService } from "@bufbuild/protobuf/codegenv2";
 import { fileDesc, messageDesc, serviceDesc } from "@bufbuild/protobuf/codegenv2";
-import type { Receipt, Terms } from "./call_pb.ts";
+import type { Receipt, RequestOptions } from "./call_pb.ts";
 import { file_gramme_v1_call } from "./call_pb.ts";
 import type { Message } from "@bufbuild/protobuf";
 
@@ -15,7 +15,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file gramme/v1/kademlia.proto.
  */
 export const file_gramme_v1_kademlia: GenFile = /*@__PURE__*/
-  fileDesc("ChhncmFtbWUvdjEva2FkZW1saWEucHJvdG8SCWdyYW1tZS52MSIuCg9GaW5kTm9kZVJlcXVlc3QSDgoGYnVja2V0GAEgASgJEgsKA2tleRgCIAEoDCJeChBGaW5kTm9kZVJlc3BvbnNlEiUKCXJlc3BvbmRlchgBIAEoCzISLmdyYW1tZS52MS5Db250YWN0EiMKB2Nsb3Nlc3QYAiADKAsyEi5ncmFtbWUudjEuQ29udGFjdCIoCgdDb250YWN0EgwKBG5vZGUYASABKAkSDwoHYWRkcmVzcxgCIAEoCSJQChBGaW5kVmFsdWVSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRILCgNrZXkYAiABKAwSHwoFdGVybXMYAyABKAsyEC5ncmFtbWUudjEuVGVybXMiWQoRRmluZFZhbHVlUmVzcG9uc2USDgoGdmFsdWVzGAEgAygMEg8KB2NvbnRleHQYAiABKAwSIwoHcmVjZWlwdBgDIAEoCzISLmdyYW1tZS52MS5SZWNlaXB0ImwKDFN0b3JlUmVxdWVzdBIOCgZidWNrZXQYASABKAkSCwoDa2V5GAIgASgMEg0KBXZhbHVlGAMgASgMEg8KB2NvbnRleHQYBCABKAwSHwoFdGVybXMYBSABKAsyEC5ncmFtbWUudjEuVGVybXMiRQoNU3RvcmVSZXNwb25zZRIPCgdjb250ZXh0GAEgASgMEiMKB3JlY2VpcHQYAiABKAsyEi5ncmFtbWUudjEuUmVjZWlwdDLdAQoIS2FkZW1saWESSAoIRmluZE5vZGUSGi5ncmFtbWUudjEuRmluZE5vZGVSZXF1ZXN0GhsuZ3JhbW1lLnYxLkZpbmROb2RlUmVzcG9uc2UiA5ACARJLCglGaW5kVmFsdWUSGy5ncmFtbWUudjEuRmluZFZhbHVlUmVxdWVzdBocLmdyYW1tZS52MS5GaW5kVmFsdWVSZXNwb25zZSIDkAIBEjoKBVN0b3JlEhcuZ3JhbW1lLnYxLlN0b3JlUmVxdWVzdBoYLmdyYW1tZS52MS5TdG9yZVJlc3BvbnNlYgZwcm90bzM", [file_gramme_v1_call]);
+  fileDesc("ChhncmFtbWUvdjEva2FkZW1saWEucHJvdG8SCWdyYW1tZS52MSIuCg9GaW5kTm9kZVJlcXVlc3QSDgoGYnVja2V0GAEgASgJEgsKA2tleRgCIAEoDCJeChBGaW5kTm9kZVJlc3BvbnNlEiUKCXJlc3BvbmRlchgBIAEoCzISLmdyYW1tZS52MS5Db250YWN0EiMKB2Nsb3Nlc3QYAiADKAsyEi5ncmFtbWUudjEuQ29udGFjdCIoCgdDb250YWN0EgwKBG5vZGUYASABKAkSDwoHYWRkcmVzcxgCIAEoCSJbChBGaW5kVmFsdWVSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRILCgNrZXkYAiABKAwSKgoHb3B0aW9ucxgDIAEoCzIZLmdyYW1tZS52MS5SZXF1ZXN0T3B0aW9ucyJZChFGaW5kVmFsdWVSZXNwb25zZRIOCgZ2YWx1ZXMYASADKAwSDwoHY29udGV4dBgCIAEoDBIjCgdyZWNlaXB0GAMgASgLMhIuZ3JhbW1lLnYxLlJlY2VpcHQidwoMU3RvcmVSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRILCgNrZXkYAiABKAwSDQoFdmFsdWUYAyABKAwSDwoHY29udGV4dBgEIAEoDBIqCgdvcHRpb25zGAUgASgLMhkuZ3JhbW1lLnYxLlJlcXVlc3RPcHRpb25zIkUKDVN0b3JlUmVzcG9uc2USDwoHY29udGV4dBgBIAEoDBIjCgdyZWNlaXB0GAIgASgLMhIuZ3JhbW1lLnYxLlJlY2VpcHQy3QEKCEthZGVtbGlhEkgKCEZpbmROb2RlEhouZ3JhbW1lLnYxLkZpbmROb2RlUmVxdWVzdBobLmdyYW1tZS52MS5GaW5kTm9kZVJlc3BvbnNlIgOQAgESSwoJRmluZFZhbHVlEhsuZ3JhbW1lLnYxLkZpbmRWYWx1ZVJlcXVlc3QaHC5ncmFtbWUudjEuRmluZFZhbHVlUmVzcG9uc2UiA5ACARI6CgVTdG9yZRIXLmdyYW1tZS52MS5TdG9yZVJlcXVlc3QaGC5ncmFtbWUudjEuU3RvcmVSZXNwb25zZWIGcHJvdG8z", [file_gramme_v1_call]);
 
 /**
  * @generated from message gramme.v1.FindNodeRequest
@@ -104,9 +104,9 @@ export type FindValueRequest = Message<"gramme.v1.FindValueRequest"> & {
   key: Uint8Array;
 
   /**
-   * @generated from field: gramme.v1.Terms terms = 3;
+   * @generated from field: gramme.v1.RequestOptions options = 3;
    */
-  terms?: Terms | undefined;
+  options?: RequestOptions | undefined;
 };
 
 /**
@@ -172,9 +172,9 @@ export type StoreRequest = Message<"gramme.v1.StoreRequest"> & {
   context: Uint8Array;
 
   /**
-   * @generated from field: gramme.v1.Terms terms = 5;
+   * @generated from field: gramme.v1.RequestOptions options = 5;
    */
-  terms?: Terms | undefined;
+  options?: RequestOptions | undefined;
 };
 
 /**

@@ -6,7 +6,7 @@
 
 import type { GenFile, GenMessage, GenService } from "@bufbuild/protobuf/codegenv2";
 import { fileDesc, messageDesc, serviceDesc } from "@bufbuild/protobuf/codegenv2";
-import type { Failure, Receipt, Terms } from "./call_pb.ts";
+import type { Failure, Receipt, RequestOptions } from "./call_pb.ts";
 import { file_gramme_v1_call } from "./call_pb.ts";
 import type { Message } from "@bufbuild/protobuf";
 
@@ -14,7 +14,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file gramme/v1/kv.proto.
  */
 export const file_gramme_v1_kv: GenFile = /*@__PURE__*/
-  fileDesc("ChJncmFtbWUvdjEva3YucHJvdG8SCWdyYW1tZS52MSJKCgpHZXRSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRILCgNrZXkYAiABKAwSHwoFdGVybXMYAyABKAsyEC5ncmFtbWUudjEuVGVybXMiUwoLR2V0UmVzcG9uc2USDgoGdmFsdWVzGAEgAygMEg8KB2NvbnRleHQYAiABKAwSIwoHcmVjZWlwdBgDIAEoCzISLmdyYW1tZS52MS5SZWNlaXB0Io0BCgpQdXRSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRILCgNrZXkYAiABKAwSDQoFdmFsdWUYAyABKAwSDwoHY29udGV4dBgEIAEoDBIRCglpZl9hYnNlbnQYBSABKAgSDgoGdHRsX21zGAYgASgEEh8KBXRlcm1zGAcgASgLMhAuZ3JhbW1lLnYxLlRlcm1zIkMKC1B1dFJlc3BvbnNlEg8KB2NvbnRleHQYASABKAwSIwoHcmVjZWlwdBgCIAEoCzISLmdyYW1tZS52MS5SZWNlaXB0Il4KDURlbGV0ZVJlcXVlc3QSDgoGYnVja2V0GAEgASgJEgsKA2tleRgCIAEoDBIPCgdjb250ZXh0GAMgASgMEh8KBXRlcm1zGAQgASgLMhAuZ3JhbW1lLnYxLlRlcm1zIiEKDkRlbGV0ZVJlc3BvbnNlEg8KB2V4aXN0ZWQYASABKAgidAoMQmF0Y2hSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRIjCgVpdGVtcxgCIAMoCzIULmdyYW1tZS52MS5CYXRjaEl0ZW0SDgoGdHRsX21zGAMgASgEEh8KBXRlcm1zGAQgASgLMhAuZ3JhbW1lLnYxLlRlcm1zIm4KCUJhdGNoSXRlbRILCgNrZXkYASABKAwSDwoHY29udGV4dBgCIAEoDBINCgNwdXQYAyABKAxIABIqCgZkZWxldGUYBCABKAsyGC5ncmFtbWUudjEuQmF0Y2hEZWxldGlvbkgAQggKBmNoYW5nZSIPCg1CYXRjaERlbGV0aW9uIjgKDUJhdGNoUmVzcG9uc2USJwoHcmVzdWx0cxgBIAMoCzIWLmdyYW1tZS52MS5CYXRjaFJlc3VsdCKSAQoLQmF0Y2hSZXN1bHQSJQoDcHV0GAEgASgLMhYuZ3JhbW1lLnYxLlB1dFJlc3BvbnNlSAASKwoGZGVsZXRlGAIgASgLMhkuZ3JhbW1lLnYxLkRlbGV0ZVJlc3BvbnNlSAASJQoHZmFpbHVyZRgDIAEoCzISLmdyYW1tZS52MS5GYWlsdXJlSABCCAoGcmVzdWx0IoABCgtTY2FuUmVxdWVzdBIOCgZidWNrZXQYASABKAkSDgoGcHJlZml4GAIgASgMEg0KBWxpbWl0GAMgASgNEg4KBmN1cnNvchgEIAEoCRIRCglrZXlzX29ubHkYBSABKAgSHwoFdGVybXMYBiABKAsyEC5ncmFtbWUudjEuVGVybXMiQQoMU2NhblJlc3BvbnNlEiEKB2VudHJpZXMYASADKAsyEC5ncmFtbWUudjEuRW50cnkSDgoGY3Vyc29yGAIgASgJIiMKBUVudHJ5EgsKA2tleRgBIAEoDBINCgV2YWx1ZRgCIAEoDCJPCgxXYXRjaFJlcXVlc3QSDgoGYnVja2V0GAEgASgJEg4KBnByZWZpeBgCIAEoDBIfCgV0ZXJtcxgDIAEoCzIQLmdyYW1tZS52MS5UZXJtcyJKCg1XYXRjaFJlc3BvbnNlEg4KBmlzX2dhcBgBIAEoCBILCgNrZXkYAiABKAwSEgoFdmFsdWUYAyABKAxIAIgBAUIICgZfdmFsdWUy6QIKAktWEjkKA0dldBIVLmdyYW1tZS52MS5HZXRSZXF1ZXN0GhYuZ3JhbW1lLnYxLkdldFJlc3BvbnNlIgOQAgESNAoDUHV0EhUuZ3JhbW1lLnYxLlB1dFJlcXVlc3QaFi5ncmFtbWUudjEuUHV0UmVzcG9uc2USPQoGRGVsZXRlEhguZ3JhbW1lLnYxLkRlbGV0ZVJlcXVlc3QaGS5ncmFtbWUudjEuRGVsZXRlUmVzcG9uc2USOgoFQmF0Y2gSFy5ncmFtbWUudjEuQmF0Y2hSZXF1ZXN0GhguZ3JhbW1lLnYxLkJhdGNoUmVzcG9uc2USOQoEU2NhbhIWLmdyYW1tZS52MS5TY2FuUmVxdWVzdBoXLmdyYW1tZS52MS5TY2FuUmVzcG9uc2UwARI8CgVXYXRjaBIXLmdyYW1tZS52MS5XYXRjaFJlcXVlc3QaGC5ncmFtbWUudjEuV2F0Y2hSZXNwb25zZTABYgZwcm90bzM", [file_gramme_v1_call]);
+  fileDesc("ChJncmFtbWUvdjEva3YucHJvdG8SCWdyYW1tZS52MSJVCgpHZXRSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRILCgNrZXkYAiABKAwSKgoHb3B0aW9ucxgDIAEoCzIZLmdyYW1tZS52MS5SZXF1ZXN0T3B0aW9ucyJTCgtHZXRSZXNwb25zZRIOCgZ2YWx1ZXMYASADKAwSDwoHY29udGV4dBgCIAEoDBIjCgdyZWNlaXB0GAMgASgLMhIuZ3JhbW1lLnYxLlJlY2VpcHQimAEKClB1dFJlcXVlc3QSDgoGYnVja2V0GAEgASgJEgsKA2tleRgCIAEoDBINCgV2YWx1ZRgDIAEoDBIPCgdjb250ZXh0GAQgASgMEhEKCWlmX2Fic2VudBgFIAEoCBIOCgZ0dGxfbXMYBiABKAQSKgoHb3B0aW9ucxgHIAEoCzIZLmdyYW1tZS52MS5SZXF1ZXN0T3B0aW9ucyJDCgtQdXRSZXNwb25zZRIPCgdjb250ZXh0GAEgASgMEiMKB3JlY2VpcHQYAiABKAsyEi5ncmFtbWUudjEuUmVjZWlwdCJpCg1EZWxldGVSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRILCgNrZXkYAiABKAwSDwoHY29udGV4dBgDIAEoDBIqCgdvcHRpb25zGAQgASgLMhkuZ3JhbW1lLnYxLlJlcXVlc3RPcHRpb25zIiEKDkRlbGV0ZVJlc3BvbnNlEg8KB2V4aXN0ZWQYASABKAgifwoMQmF0Y2hSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRIjCgVpdGVtcxgCIAMoCzIULmdyYW1tZS52MS5CYXRjaEl0ZW0SDgoGdHRsX21zGAMgASgEEioKB29wdGlvbnMYBCABKAsyGS5ncmFtbWUudjEuUmVxdWVzdE9wdGlvbnMibwoJQmF0Y2hJdGVtEgsKA2tleRgBIAEoDBIPCgdjb250ZXh0GAIgASgMEg0KA3B1dBgDIAEoDEgAEigKBmRlbGV0ZRgEIAEoCzIWLmdyYW1tZS52MS5CYXRjaERlbGV0ZUgAQgsKCW9wZXJhdGlvbiINCgtCYXRjaERlbGV0ZSI4Cg1CYXRjaFJlc3BvbnNlEicKB3Jlc3VsdHMYASADKAsyFi5ncmFtbWUudjEuQmF0Y2hSZXN1bHQikgEKC0JhdGNoUmVzdWx0EiUKA3B1dBgBIAEoCzIWLmdyYW1tZS52MS5QdXRSZXNwb25zZUgAEisKBmRlbGV0ZRgCIAEoCzIZLmdyYW1tZS52MS5EZWxldGVSZXNwb25zZUgAEiUKB2ZhaWx1cmUYAyABKAsyEi5ncmFtbWUudjEuRmFpbHVyZUgAQggKBnJlc3VsdCKLAQoLU2NhblJlcXVlc3QSDgoGYnVja2V0GAEgASgJEg4KBnByZWZpeBgCIAEoDBINCgVsaW1pdBgDIAEoDRIOCgZjdXJzb3IYBCABKAkSEQoJa2V5c19vbmx5GAUgASgIEioKB29wdGlvbnMYBiABKAsyGS5ncmFtbWUudjEuUmVxdWVzdE9wdGlvbnMiQQoMU2NhblJlc3BvbnNlEiEKB2VudHJpZXMYASADKAsyEC5ncmFtbWUudjEuRW50cnkSDgoGY3Vyc29yGAIgASgJIiMKBUVudHJ5EgsKA2tleRgBIAEoDBINCgV2YWx1ZRgCIAEoDCJaCgxXYXRjaFJlcXVlc3QSDgoGYnVja2V0GAEgASgJEg4KBnByZWZpeBgCIAEoDBIqCgdvcHRpb25zGAMgASgLMhkuZ3JhbW1lLnYxLlJlcXVlc3RPcHRpb25zIkoKDVdhdGNoUmVzcG9uc2USDgoGaXNfZ2FwGAEgASgIEgsKA2tleRgCIAEoDBISCgV2YWx1ZRgDIAEoDEgAiAEBQggKBl92YWx1ZTLpAgoCS1YSOQoDR2V0EhUuZ3JhbW1lLnYxLkdldFJlcXVlc3QaFi5ncmFtbWUudjEuR2V0UmVzcG9uc2UiA5ACARI0CgNQdXQSFS5ncmFtbWUudjEuUHV0UmVxdWVzdBoWLmdyYW1tZS52MS5QdXRSZXNwb25zZRI9CgZEZWxldGUSGC5ncmFtbWUudjEuRGVsZXRlUmVxdWVzdBoZLmdyYW1tZS52MS5EZWxldGVSZXNwb25zZRI6CgVCYXRjaBIXLmdyYW1tZS52MS5CYXRjaFJlcXVlc3QaGC5ncmFtbWUudjEuQmF0Y2hSZXNwb25zZRI5CgRTY2FuEhYuZ3JhbW1lLnYxLlNjYW5SZXF1ZXN0GhcuZ3JhbW1lLnYxLlNjYW5SZXNwb25zZTABEjwKBVdhdGNoEhcuZ3JhbW1lLnYxLldhdGNoUmVxdWVzdBoYLmdyYW1tZS52MS5XYXRjaFJlc3BvbnNlMAFiBnByb3RvMw", [file_gramme_v1_call]);
 
 /**
  * @generated from message gramme.v1.GetRequest
@@ -31,9 +31,9 @@ export type GetRequest = Message<"gramme.v1.GetRequest"> & {
   key: Uint8Array;
 
   /**
-   * @generated from field: gramme.v1.Terms terms = 3;
+   * @generated from field: gramme.v1.RequestOptions options = 3;
    */
-  terms?: Terms | undefined;
+  options?: RequestOptions | undefined;
 };
 
 /**
@@ -117,9 +117,9 @@ export type PutRequest = Message<"gramme.v1.PutRequest"> & {
   ttlMs: bigint;
 
   /**
-   * @generated from field: gramme.v1.Terms terms = 7;
+   * @generated from field: gramme.v1.RequestOptions options = 7;
    */
-  terms?: Terms | undefined;
+  options?: RequestOptions | undefined;
 };
 
 /**
@@ -175,9 +175,9 @@ export type DeleteRequest = Message<"gramme.v1.DeleteRequest"> & {
   context: Uint8Array;
 
   /**
-   * @generated from field: gramme.v1.Terms terms = 4;
+   * @generated from field: gramme.v1.RequestOptions options = 4;
    */
-  terms?: Terms | undefined;
+  options?: RequestOptions | undefined;
 };
 
 /**
@@ -230,9 +230,9 @@ export type BatchRequest = Message<"gramme.v1.BatchRequest"> & {
   ttlMs: bigint;
 
   /**
-   * @generated from field: gramme.v1.Terms terms = 4;
+   * @generated from field: gramme.v1.RequestOptions options = 4;
    */
-  terms?: Terms | undefined;
+  options?: RequestOptions | undefined;
 };
 
 /**
@@ -257,9 +257,9 @@ export type BatchItem = Message<"gramme.v1.BatchItem"> & {
   context: Uint8Array;
 
   /**
-   * @generated from oneof gramme.v1.BatchItem.change
+   * @generated from oneof gramme.v1.BatchItem.operation
    */
-  change: {
+  operation: {
     /**
      * @generated from field: bytes put = 3;
      */
@@ -267,9 +267,9 @@ export type BatchItem = Message<"gramme.v1.BatchItem"> & {
     case: "put";
   } | {
     /**
-     * @generated from field: gramme.v1.BatchDeletion delete = 4;
+     * @generated from field: gramme.v1.BatchDelete delete = 4;
      */
-    value: BatchDeletion;
+    value: BatchDelete;
     case: "delete";
   } | { case: undefined; value?: undefined };
 };
@@ -282,16 +282,16 @@ export const BatchItemSchema: GenMessage<BatchItem> = /*@__PURE__*/
   messageDesc(file_gramme_v1_kv, 7);
 
 /**
- * @generated from message gramme.v1.BatchDeletion
+ * @generated from message gramme.v1.BatchDelete
  */
-export type BatchDeletion = Message<"gramme.v1.BatchDeletion"> & {
+export type BatchDelete = Message<"gramme.v1.BatchDelete"> & {
 };
 
 /**
- * Describes the message gramme.v1.BatchDeletion.
- * Use `create(BatchDeletionSchema)` to create a new message.
+ * Describes the message gramme.v1.BatchDelete.
+ * Use `create(BatchDeleteSchema)` to create a new message.
  */
-export const BatchDeletionSchema: GenMessage<BatchDeletion> = /*@__PURE__*/
+export const BatchDeleteSchema: GenMessage<BatchDelete> = /*@__PURE__*/
   messageDesc(file_gramme_v1_kv, 8);
 
 /**
@@ -389,9 +389,9 @@ export type ScanRequest = Message<"gramme.v1.ScanRequest"> & {
    * Those of each read. With r so many owners are enough, and keys that only others have may be
    * missing; by default none is.
    *
-   * @generated from field: gramme.v1.Terms terms = 6;
+   * @generated from field: gramme.v1.RequestOptions options = 6;
    */
-  terms?: Terms | undefined;
+  options?: RequestOptions | undefined;
 };
 
 /**
@@ -468,9 +468,9 @@ export type WatchRequest = Message<"gramme.v1.WatchRequest"> & {
   /**
    * Those of each read.
    *
-   * @generated from field: gramme.v1.Terms terms = 3;
+   * @generated from field: gramme.v1.RequestOptions options = 3;
    */
-  terms?: Terms | undefined;
+  options?: RequestOptions | undefined;
 };
 
 /**

@@ -13,7 +13,7 @@ import type { Message, UnknownEnum } from "@bufbuild/protobuf";
  * Describes the file gramme/v1/replica.proto.
  */
 export const file_gramme_v1_replica: GenFile = /*@__PURE__*/
-  fileDesc("ChdncmFtbWUvdjEvcmVwbGljYS5wcm90bxIJZ3JhbW1lLnYxIjAKEVJlcGxpY2FHZXRSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRILCgNrZXkYAiABKAwiqAEKElJlcGxpY2FHZXRSZXNwb25zZRIiCgVzdGF0ZRgBIAEoDjITLmdyYW1tZS52MS5Sb3dTdGF0ZRIRCglwYXJ0aXRpb24YAiABKA0SDgoGb3duZXJzGAMgAygJEhwKBGRvdHMYBCADKAsyDi5ncmFtbWUudjEuRG90Eh0KBHNlZW4YBSADKAsyDy5ncmFtbWUudjEuU2VlbhIOCgZyZWNvcmQYBiABKAwiOAoJS2V5UmVjb3JkEg4KBmJ1Y2tldBgBIAEoCRILCgNrZXkYAiABKAwSDgoGcmVjb3JkGAMgASgMIjYKEVJlcGxpY2FQdXRSZXF1ZXN0EiEKA3JvdxgBIAEoCzIULmdyYW1tZS52MS5LZXlSZWNvcmQiFAoSUmVwbGljYVB1dFJlc3BvbnNlIiQKD1RyYW5zZmVyUmVxdWVzdBIRCglwYXJ0aXRpb24YASABKA0iNgoQVHJhbnNmZXJSZXNwb25zZRIiCgRyb3dzGAEgAygLMhQuZ3JhbW1lLnYxLktleVJlY29yZCIjCg5HZXRUcmVlUmVxdWVzdBIRCglwYXJ0aXRpb24YASABKA0iMQoPR2V0VHJlZVJlc3BvbnNlEgwKBHJvb3QYASABKAYSEAoIYnJhbmNoZXMYAiADKAYiPgoDRG90Eg0KBWFjdG9yGAEgASgJEgkKAW4YAiABKAQSDAoEcGF0aBgDIAEoDBIPCgdwYXlsb2FkGAQgASgMIi8KBFNlZW4SDQoFYWN0b3IYASABKAkSCQoBbhgCIAEoBBINCgVhaGVhZBgDIAMoBCI4ChBHZXRSZXBhaXJSZXF1ZXN0EhYKCXBhcnRpdGlvbhgBIAEoDUgAiAEBQgwKCl9wYXJ0aXRpb24i2wEKEUdldFJlcGFpclJlc3BvbnNlEg0KBXBhaXJzGAEgASgNEg4KBnByb3ZlbhgCIAEoDRIcCg9vbGRlc3RfcHJvb2ZfbXMYAyABKARIAIgBARI0CgRsZWZ0GAQgAygLMiYuZ3JhbW1lLnYxLkdldFJlcGFpclJlc3BvbnNlLkxlZnRFbnRyeRISCgprZXlzX21vdmVkGAUgASgEGisKCUxlZnRFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKA06AjgBQhIKEF9vbGRlc3RfcHJvb2ZfbXMiEQoPR2V0SGludHNSZXF1ZXN0Ik0KEEdldEhpbnRzUmVzcG9uc2USEgoKaXNfY291bnRlZBgBIAEoCBIlCgd0YXJnZXRzGAIgAygLMhQuZ3JhbW1lLnYxLktlcHRIaW50cyJpCglLZXB0SGludHMSDgoGdGFyZ2V0GAEgASgJEgwKBGtleXMYAiABKAQSDQoFYnl0ZXMYAyABKAQSDQoFc3RhdGUYBCABKAkSFAoHYXdheV9tcxgFIAEoBEgAiAEBQgoKCF9hd2F5X21zKoABCghSb3dTdGF0ZRIZChVST1dfU1RBVEVfVU5TUEVDSUZJRUQQABIUChBST1dfU1RBVEVfQUJTRU5UEAESFQoRUk9XX1NUQVRFX1BSRVNFTlQQAhIVChFST1dfU1RBVEVfREVMRVRFRBADEhUKEVJPV19TVEFURV9EQU1BR0VEEAQyuwMKB1JlcGxpY2ESRwoDR2V0EhwuZ3JhbW1lLnYxLlJlcGxpY2FHZXRSZXF1ZXN0Gh0uZ3JhbW1lLnYxLlJlcGxpY2FHZXRSZXNwb25zZSIDkAIBEkIKA1B1dBIcLmdyYW1tZS52MS5SZXBsaWNhUHV0UmVxdWVzdBodLmdyYW1tZS52MS5SZXBsaWNhUHV0UmVzcG9uc2USRQoIVHJhbnNmZXISGi5ncmFtbWUudjEuVHJhbnNmZXJSZXF1ZXN0GhsuZ3JhbW1lLnYxLlRyYW5zZmVyUmVzcG9uc2UwARJFCgdHZXRUcmVlEhkuZ3JhbW1lLnYxLkdldFRyZWVSZXF1ZXN0GhouZ3JhbW1lLnYxLkdldFRyZWVSZXNwb25zZSIDkAIBEksKCUdldFJlcGFpchIbLmdyYW1tZS52MS5HZXRSZXBhaXJSZXF1ZXN0GhwuZ3JhbW1lLnYxLkdldFJlcGFpclJlc3BvbnNlIgOQAgESSAoIR2V0SGludHMSGi5ncmFtbWUudjEuR2V0SGludHNSZXF1ZXN0GhsuZ3JhbW1lLnYxLkdldEhpbnRzUmVzcG9uc2UiA5ACAWIGcHJvdG8z");
+  fileDesc("ChdncmFtbWUvdjEvcmVwbGljYS5wcm90bxIJZ3JhbW1lLnYxIjAKEVJlcGxpY2FHZXRSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRILCgNrZXkYAiABKAwitQEKElJlcGxpY2FHZXRSZXNwb25zZRIiCgVzdGF0ZRgBIAEoDjITLmdyYW1tZS52MS5Sb3dTdGF0ZRIRCglwYXJ0aXRpb24YAiABKA0SEAoIcmVwbGljYXMYAyADKAkSHAoEZG90cxgEIAMoCzIOLmdyYW1tZS52MS5Eb3QSKAoHY29udGV4dBgFIAMoCzIXLmdyYW1tZS52MS5Db250ZXh0RW50cnkSDgoGcmVjb3JkGAYgASgMIjgKCUtleVJlY29yZBIOCgZidWNrZXQYASABKAkSCwoDa2V5GAIgASgMEg4KBnJlY29yZBgDIAEoDCI2ChFSZXBsaWNhUHV0UmVxdWVzdBIhCgNyb3cYASABKAsyFC5ncmFtbWUudjEuS2V5UmVjb3JkIhQKElJlcGxpY2FQdXRSZXNwb25zZSIkCg9UcmFuc2ZlclJlcXVlc3QSEQoJcGFydGl0aW9uGAEgASgNIjYKEFRyYW5zZmVyUmVzcG9uc2USIgoEcm93cxgBIAMoCzIULmdyYW1tZS52MS5LZXlSZWNvcmQiIwoOR2V0VHJlZVJlcXVlc3QSEQoJcGFydGl0aW9uGAEgASgNIjEKD0dldFRyZWVSZXNwb25zZRIMCgRyb290GAEgASgGEhAKCGJyYW5jaGVzGAIgAygGIj4KA0RvdBINCgVhY3RvchgBIAEoCRIJCgFuGAIgASgEEgwKBHBhdGgYAyABKAwSDwoHcGF5bG9hZBgEIAEoDCI3CgxDb250ZXh0RW50cnkSDQoFYWN0b3IYASABKAkSCQoBbhgCIAEoBBINCgVhaGVhZBgDIAMoBCI+ChZHZXRSZXBhaXJTdGF0dXNSZXF1ZXN0EhYKCXBhcnRpdGlvbhgBIAEoDUgAiAEBQgwKCl9wYXJ0aXRpb24i/gEKF0dldFJlcGFpclN0YXR1c1Jlc3BvbnNlEg0KBXBhaXJzGAEgASgNEhAKCHZlcmlmaWVkGAIgASgNEh8KEm9sZGVzdF92ZXJpZmllZF9tcxgDIAEoBEgAiAEBEkQKCXJlbWFpbmluZxgEIAMoCzIxLmdyYW1tZS52MS5HZXRSZXBhaXJTdGF0dXNSZXNwb25zZS5SZW1haW5pbmdFbnRyeRISCgprZXlzX21vdmVkGAUgASgEGjAKDlJlbWFpbmluZ0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoDToCOAFCFQoTX29sZGVzdF92ZXJpZmllZF9tcyIRCg9HZXRIaW50c1JlcXVlc3QiTgoQR2V0SGludHNSZXNwb25zZRISCgppc19jb3VudGVkGAEgASgIEiYKB3RhcmdldHMYAiADKAsyFS5ncmFtbWUudjEuSGludFRhcmdldCJqCgpIaW50VGFyZ2V0Eg4KBnRhcmdldBgBIAEoCRIMCgRrZXlzGAIgASgEEg0KBWJ5dGVzGAMgASgEEg0KBXN0YXRlGAQgASgJEhQKB2Rvd25fbXMYBSABKARIAIgBAUIKCghfZG93bl9tcyqAAQoIUm93U3RhdGUSGQoVUk9XX1NUQVRFX1VOU1BFQ0lGSUVEEAASFAoQUk9XX1NUQVRFX0FCU0VOVBABEhUKEVJPV19TVEFURV9QUkVTRU5UEAISFQoRUk9XX1NUQVRFX0RFTEVURUQQAxIVChFST1dfU1RBVEVfREFNQUdFRBAEMs0DCgdSZXBsaWNhEkcKA0dldBIcLmdyYW1tZS52MS5SZXBsaWNhR2V0UmVxdWVzdBodLmdyYW1tZS52MS5SZXBsaWNhR2V0UmVzcG9uc2UiA5ACARJCCgNQdXQSHC5ncmFtbWUudjEuUmVwbGljYVB1dFJlcXVlc3QaHS5ncmFtbWUudjEuUmVwbGljYVB1dFJlc3BvbnNlEkUKCFRyYW5zZmVyEhouZ3JhbW1lLnYxLlRyYW5zZmVyUmVxdWVzdBobLmdyYW1tZS52MS5UcmFuc2ZlclJlc3BvbnNlMAESRQoHR2V0VHJlZRIZLmdyYW1tZS52MS5HZXRUcmVlUmVxdWVzdBoaLmdyYW1tZS52MS5HZXRUcmVlUmVzcG9uc2UiA5ACARJdCg9HZXRSZXBhaXJTdGF0dXMSIS5ncmFtbWUudjEuR2V0UmVwYWlyU3RhdHVzUmVxdWVzdBoiLmdyYW1tZS52MS5HZXRSZXBhaXJTdGF0dXNSZXNwb25zZSIDkAIBEkgKCEdldEhpbnRzEhouZ3JhbW1lLnYxLkdldEhpbnRzUmVxdWVzdBobLmdyYW1tZS52MS5HZXRIaW50c1Jlc3BvbnNlIgOQAgFiBnByb3RvMw");
 
 /**
  * @generated from message gramme.v1.ReplicaGetRequest
@@ -54,9 +54,9 @@ export type ReplicaGetResponse = Message<"gramme.v1.ReplicaGetResponse"> & {
   /**
    * The owners of the key, home first. The node may hold a row without being one of them.
    *
-   * @generated from field: repeated string owners = 3;
+   * @generated from field: repeated string replicas = 3;
    */
-  owners: string[];
+  replicas: string[];
 
   /**
    * What is alive in the record; none of a deleted key.
@@ -68,9 +68,9 @@ export type ReplicaGetResponse = Message<"gramme.v1.ReplicaGetResponse"> & {
   /**
    * All that this copy has seen, alive or not.
    *
-   * @generated from field: repeated gramme.v1.Seen seen = 5;
+   * @generated from field: repeated gramme.v1.ContextEntry context = 5;
    */
-  seen: Seen[];
+  context: ContextEntry[];
 
   /**
    * All of it as it is stored, for Put.
@@ -262,9 +262,9 @@ export const DotSchema: GenMessage<Dot> = /*@__PURE__*/
 /**
  * All writes of an actor up to the n-th, and ranges beyond: from, to, from, to …
  *
- * @generated from message gramme.v1.Seen
+ * @generated from message gramme.v1.ContextEntry
  */
-export type Seen = Message<"gramme.v1.Seen"> & {
+export type ContextEntry = Message<"gramme.v1.ContextEntry"> & {
   /**
    * @generated from field: string actor = 1;
    */
@@ -282,16 +282,16 @@ export type Seen = Message<"gramme.v1.Seen"> & {
 };
 
 /**
- * Describes the message gramme.v1.Seen.
- * Use `create(SeenSchema)` to create a new message.
+ * Describes the message gramme.v1.ContextEntry.
+ * Use `create(ContextEntrySchema)` to create a new message.
  */
-export const SeenSchema: GenMessage<Seen> = /*@__PURE__*/
+export const ContextEntrySchema: GenMessage<ContextEntry> = /*@__PURE__*/
   messageDesc(file_gramme_v1_replica, 10);
 
 /**
- * @generated from message gramme.v1.GetRepairRequest
+ * @generated from message gramme.v1.GetRepairStatusRequest
  */
-export type GetRepairRequest = Message<"gramme.v1.GetRepairRequest"> & {
+export type GetRepairStatusRequest = Message<"gramme.v1.GetRepairStatusRequest"> & {
   /**
    * Only of this partition.
    *
@@ -301,16 +301,16 @@ export type GetRepairRequest = Message<"gramme.v1.GetRepairRequest"> & {
 };
 
 /**
- * Describes the message gramme.v1.GetRepairRequest.
- * Use `create(GetRepairRequestSchema)` to create a new message.
+ * Describes the message gramme.v1.GetRepairStatusRequest.
+ * Use `create(GetRepairStatusRequestSchema)` to create a new message.
  */
-export const GetRepairRequestSchema: GenMessage<GetRepairRequest> = /*@__PURE__*/
+export const GetRepairStatusRequestSchema: GenMessage<GetRepairStatusRequest> = /*@__PURE__*/
   messageDesc(file_gramme_v1_replica, 11);
 
 /**
- * @generated from message gramme.v1.GetRepairResponse
+ * @generated from message gramme.v1.GetRepairStatusResponse
  */
-export type GetRepairResponse = Message<"gramme.v1.GetRepairResponse"> & {
+export type GetRepairStatusResponse = Message<"gramme.v1.GetRepairStatusResponse"> & {
   /**
    * A pair is a partition of this node and another owner of it.
    *
@@ -321,21 +321,21 @@ export type GetRepairResponse = Message<"gramme.v1.GetRepairResponse"> & {
   /**
    * Proven in sync since the node started, and how long ago the oldest of those proofs was.
    *
-   * @generated from field: uint32 proven = 2;
+   * @generated from field: uint32 verified = 2;
    */
-  proven: number;
+  verified: number;
 
   /**
-   * @generated from field: optional uint64 oldest_proof_ms = 3;
+   * @generated from field: optional uint64 oldest_verified_ms = 3;
    */
-  oldestProofMs?: bigint | undefined;
+  oldestVerifiedMs?: bigint | undefined;
 
   /**
    * Pairs that somebody asked to compare and that are not proven yet, by state.
    *
-   * @generated from field: map<string, uint32> left = 4;
+   * @generated from field: map<string, uint32> remaining = 4;
    */
-  left: { [key: string]: number };
+  remaining: { [key: string]: number };
 
   /**
    * Records that comparisons of this node have moved.
@@ -346,10 +346,10 @@ export type GetRepairResponse = Message<"gramme.v1.GetRepairResponse"> & {
 };
 
 /**
- * Describes the message gramme.v1.GetRepairResponse.
- * Use `create(GetRepairResponseSchema)` to create a new message.
+ * Describes the message gramme.v1.GetRepairStatusResponse.
+ * Use `create(GetRepairStatusResponseSchema)` to create a new message.
  */
-export const GetRepairResponseSchema: GenMessage<GetRepairResponse> = /*@__PURE__*/
+export const GetRepairStatusResponseSchema: GenMessage<GetRepairStatusResponse> = /*@__PURE__*/
   messageDesc(file_gramme_v1_replica, 12);
 
 /**
@@ -377,9 +377,9 @@ export type GetHintsResponse = Message<"gramme.v1.GetHintsResponse"> & {
   isCounted: boolean;
 
   /**
-   * @generated from field: repeated gramme.v1.KeptHints targets = 2;
+   * @generated from field: repeated gramme.v1.HintTarget targets = 2;
    */
-  targets: KeptHints[];
+  targets: HintTarget[];
 };
 
 /**
@@ -392,9 +392,9 @@ export const GetHintsResponseSchema: GenMessage<GetHintsResponse> = /*@__PURE__*
 /**
  * What is kept for one owner.
  *
- * @generated from message gramme.v1.KeptHints
+ * @generated from message gramme.v1.HintTarget
  */
-export type KeptHints = Message<"gramme.v1.KeptHints"> & {
+export type HintTarget = Message<"gramme.v1.HintTarget"> & {
   /**
    * @generated from field: string target = 1;
    */
@@ -420,16 +420,16 @@ export type KeptHints = Message<"gramme.v1.KeptHints"> & {
   /**
    * How long it could not be reached; nothing if it can.
    *
-   * @generated from field: optional uint64 away_ms = 5;
+   * @generated from field: optional uint64 down_ms = 5;
    */
-  awayMs?: bigint | undefined;
+  downMs?: bigint | undefined;
 };
 
 /**
- * Describes the message gramme.v1.KeptHints.
- * Use `create(KeptHintsSchema)` to create a new message.
+ * Describes the message gramme.v1.HintTarget.
+ * Use `create(HintTargetSchema)` to create a new message.
  */
-export const KeptHintsSchema: GenMessage<KeptHints> = /*@__PURE__*/
+export const HintTargetSchema: GenMessage<HintTarget> = /*@__PURE__*/
   messageDesc(file_gramme_v1_replica, 15);
 
 /**
@@ -527,12 +527,12 @@ export const Replica: GenService<{
   /**
    * How far this node and the other owners of its partitions are proven to hold the same.
    *
-   * @generated from rpc gramme.v1.Replica.GetRepair
+   * @generated from rpc gramme.v1.Replica.GetRepairStatus
    */
-  getRepair: {
+  getRepairStatus: {
     methodKind: "unary";
-    input: typeof GetRepairRequestSchema;
-    output: typeof GetRepairResponseSchema;
+    input: typeof GetRepairStatusRequestSchema;
+    output: typeof GetRepairStatusResponseSchema;
   },
   /**
    * What this node keeps for owners that could not be reached.

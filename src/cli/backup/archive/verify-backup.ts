@@ -1,0 +1,134 @@
+/**
+ * Reads all of a backup and holds it against its manifest: every block and every record, and what
+ * each partition amounts to.
+ */
+import { decodeRecord } from "../../../core/model/causality/record-codec.ts";
+import { decodeEntries } from "./backup-format.ts";
+import { type CorruptRegion, type ReadBlock, readBlocks, readManifest } from "./backup-reader.ts";
+import { PartitionDigest } from "./block-buffer.ts";
+import type { BackedUpPartition, BackedUpRegisters, Manifest } from "./manifest.ts";
+
+export interface VerifiedBackup {
+  readonly manifest: Manifest;
+  /** What was read and is good. */
+  readonly entries: number;
+  readonly tombstones: number;
+  readonly registers: number;
+  readonly bytes: number;
+  /** Places and partitions that are not as they were written; empty for a good backup. */
+  readonly damage: readonly BackupDamage[];
+  /** Partitions that were not backed up. */
+  readonly missing: readonly number[];
+}
+
+export interface BackupDamage {
+  /** Null for what is wrong with a partition as a whole. */
+  readonly file: string | null;
+  readonly offset: number | null;
+  readonly partition: number | null;
+  readonly problem: string;
+}
+
+/** Rejects with a BackupError when there is nothing that could be checked. */
+export async function verifyBackup(
+  dir: string,
+  onRead: (bytes: number, totalBytes: number) => void,
+): Promise<VerifiedBackup> {
+  const manifest = await readManifest(dir);
+  const totalBytes = manifest.files.reduce((sum, { bytes }) => sum + bytes, 0);
+  const verifier = new BackupVerifier(manifest);
+  for await (const block of readBlocks(dir, manifest)) {
+    if (block.kind === "block") onRead(block.body.length, totalBytes);
+    verifier.add(block);
+  }
+  return verifier.end();
+}
+
+class BackupVerifier {
+  readonly #manifest: Manifest;
+  readonly #digests: PartitionDigest[];
+  readonly #registerDigests: PartitionDigest[];
+  readonly #damage: BackupDamage[] = [];
+  #tombstones = 0;
+
+  constructor(manifest: Manifest) {
+    this.#manifest = manifest;
+    this.#digests = manifest.partitions.map(() => new PartitionDigest());
+    this.#registerDigests = manifest.partitions.map(() => new PartitionDigest());
+  }
+
+  add(block: ReadBlock | CorruptRegion): void {
+    const { file, offset } = block;
+    if (block.kind === "bad") {
+      this.#damage.push({ file, offset, partition: null, problem: block.problem });
+      return;
+    }
+    const { partition, content, body, length } = block;
+    const sum = (content === "registers" ? this.#registerDigests : this.#digests)[partition];
+    const damage = (problem: string): number =>
+      this.#damage.push({ file, offset, partition, problem });
+    if (sum === undefined) return void damage("a partition that the backup does not have");
+    for (const entry of decodeEntries(body, length)) {
+      if (entry === undefined) return void damage("the entries are malformed");
+      const { key, record, start, end } = entry;
+      if (content === "records" && !this.#isRecord(record)) {
+        damage(`the record of ${JSON.stringify(key)} is malformed`);
+        continue;
+      }
+      sum.add(body, start, end, key.length + record.length);
+    }
+  }
+
+  end(): VerifiedBackup {
+    const missing: number[] = [];
+    let entries = 0;
+    let registers = 0;
+    let bytes = 0;
+    for (const expected of this.#manifest.partitions) {
+      const { partition, read } = expected;
+      const sum = this.#digests[partition]!;
+      const registerDigest = this.#registerDigests[partition]!;
+      entries += sum.entries;
+      registers += registerDigest.entries;
+      bytes += sum.bytes + registerDigest.bytes;
+      if (read.length === 0) missing.push(partition);
+      this.#compare(partition, describeMismatch(sum, expected, "entries"));
+      const registersExpected = registerTotals(expected.registers);
+      this.#compare(partition, describeMismatch(registerDigest, registersExpected, "registers"));
+    }
+    const damage = this.#damage;
+    const tombstones = this.#tombstones;
+    return { manifest: this.#manifest, entries, tombstones, registers, bytes, damage, missing };
+  }
+
+  #isRecord(bytes: Uint8Array): boolean {
+    const record = decodeRecord(bytes);
+    if (record?.isTombstone === true) this.#tombstones++;
+    return record !== undefined;
+  }
+
+  #compare(partition: number, problem: string | undefined): void {
+    if (problem !== undefined) this.#damage.push({ file: null, offset: null, partition, problem });
+  }
+}
+
+type PartitionTotals = Pick<BackedUpPartition, "entries" | "bytes" | "digest">;
+
+function registerTotals(registers: BackedUpRegisters | undefined): PartitionTotals {
+  if (registers === undefined) {
+    return { entries: 0, bytes: 0, digest: new PartitionDigest().digest() };
+  }
+  const { count, bytes, digest } = registers;
+  return { entries: count, bytes, digest };
+}
+
+function describeMismatch(
+  sum: PartitionDigest,
+  { entries, bytes, digest }: PartitionTotals,
+  unit: string,
+): string | undefined {
+  if (sum.entries !== entries) return `${sum.entries} ${unit}, it should have ${entries}`;
+  if (sum.bytes !== bytes) return `${sum.bytes} bytes, it should have ${bytes}`;
+  const found = sum.digest();
+  return found === digest ? undefined : `the digest ${found}, it should have ${digest}`;
+}

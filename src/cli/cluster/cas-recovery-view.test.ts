@@ -1,0 +1,47 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { type CallFailure, unavailable } from "../../core/retry/call-outcome.ts";
+import { balancedPlacement } from "../../core/model/ring/balanced-placement.ts";
+import { Layout } from "../../core/model/ring/layout.ts";
+import { type NodeId, nodeId } from "../../core/model/ring/node-id.ts";
+import { planLayout } from "../../core/model/ring/placement.ts";
+import {
+  EMPTY_CAS_RECOVERY_REPORT,
+  type CasRecoveryReport,
+} from "../../core/consensus/cas/admin.ts";
+import { CasRecoveryView } from "./cas-recovery-view.ts";
+
+const SILENCE = unavailable("it does not answer");
+const LOST: CasRecoveryReport = { ...EMPTY_CAS_RECOVERY_REPORT, isRecovering: true, partitions: 3 };
+
+/** Of n1, n2 and n3 in this order. */
+async function viewOf(
+  ...answers: readonly (CasRecoveryReport | CallFailure)[]
+): Promise<CasRecoveryView> {
+  const ids = answers.map((_, index) => nodeId(`n${index + 1}`));
+  const layout = planLayout(balancedPlacement, {
+    epoch: 1,
+    clusterId: "test",
+    replicas: 3,
+    partitionCount: 16,
+    nodes: ids.map((id) => ({ id, address: "", weight: 1, zone: "" })),
+  });
+  assert.ok(layout instanceof Layout);
+  const lostVotes = (id: NodeId): Promise<CasRecoveryReport | CallFailure> => {
+    return Promise.resolve(answers[ids.indexOf(id)]!);
+  };
+  return CasRecoveryView.fetch({ layout: () => layout, lostVotes }, "list", 10);
+}
+
+test("registers view: a node that had lost votes has them again when it says so", async () => {
+  const recovering = new Set(["n2"]);
+  const whole = async (
+    ...answers: readonly (CasRecoveryReport | CallFailure)[]
+  ): Promise<boolean> => {
+    return (await viewOf(...answers)).haveRecovered(recovering);
+  };
+  assert.equal(await whole(EMPTY_CAS_RECOVERY_REPORT, LOST, EMPTY_CAS_RECOVERY_REPORT), false);
+  assert.equal(await whole(EMPTY_CAS_RECOVERY_REPORT, SILENCE, EMPTY_CAS_RECOVERY_REPORT), false);
+  assert.equal(await whole(EMPTY_CAS_RECOVERY_REPORT, EMPTY_CAS_RECOVERY_REPORT, SILENCE), true);
+  assert.equal(await whole(EMPTY_CAS_RECOVERY_REPORT, EMPTY_CAS_RECOVERY_REPORT, LOST), false);
+});

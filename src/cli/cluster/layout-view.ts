@@ -1,0 +1,219 @@
+/**
+ * The layout of a cluster as its nodes tell it now: all are asked at once, for a bounded time, and
+ * the latest that any of them goes by counts.
+ *
+ *     n0  epoch 41, leads the change: n3 is being filled, 8 partitions
+ *     n1  epoch 40
+ *     n3  does not answer
+ */
+import { setTimeout as sleep } from "node:timers/promises";
+import type { RemoteClient } from "../../client/remote/remote-client.ts";
+import type {
+  LayoutTransfer,
+  LayoutReport,
+  LayoutWait,
+} from "../../core/cluster/rebalance/admin.ts";
+import { balanceOf } from "../../core/model/ring/balance.ts";
+import type { Layout } from "../../core/model/ring/layout.ts";
+import type { NodeId } from "../../core/model/ring/node-id.ts";
+import { resolveStrategy } from "../../core/model/ring/strategies.ts";
+import { colorize, print, printJson, printStderr, formatTable } from "../shared/output.ts";
+
+const LAYOUT_TIMEOUT_MS = 1_000;
+const POLL_INTERVAL_MS = 10;
+const PAUSED = "it moves nothing before gramme layout resume, or back";
+
+export class ClusterLayoutView {
+  readonly layout: Layout;
+  /** Of the nodes that answered. */
+  readonly reports: ReadonlyMap<NodeId, LayoutReport>;
+  /** Why the others did not. */
+  readonly problems: ReadonlyMap<NodeId, string>;
+
+  private constructor(
+    layout: Layout,
+    reports: ReadonlyMap<NodeId, LayoutReport>,
+    problems: ReadonlyMap<NodeId, string>,
+  ) {
+    this.layout = layout;
+    this.reports = reports;
+    this.problems = problems;
+  }
+
+  static async fetch(client: RemoteClient, timeoutMs: number): Promise<ClusterLayoutView> {
+    const reports = new Map<NodeId, LayoutReport>();
+    const problems = new Map<NodeId, string>();
+    const { nodes } = client.layout();
+    const requests = nodes.map(async ({ id }) => {
+      const response = await client.sendLayoutCommand(id, { kind: "status" }, timeoutMs);
+      if (response.kind === "report") reports.set(id, response.report);
+      else problems.set(id, response.kind === "failed" ? response.detail : response.kind);
+    });
+    await Promise.all(requests);
+    const epoch = Math.max(0, ...[...reports.values()].map((report) => report.epoch));
+    // What is later than the client's own is on its way already.
+    const endsAt = performance.now() + LAYOUT_TIMEOUT_MS;
+    while (client.layout().epoch < epoch && performance.now() < endsAt) {
+      await sleep(POLL_INTERVAL_MS);
+    }
+    return new ClusterLayoutView(client.layout(), reports, problems);
+  }
+
+  /** Why the change under way does not go on; who leads it knows. */
+  get waits(): readonly LayoutWait[] {
+    return [...this.reports.values()].flatMap(({ waits }) => waits);
+  }
+
+  /** The same for an operator, who may have paused it. */
+  get waitReasons(): readonly string[] {
+    if (this.layout.change?.isPaused === true) return [PAUSED];
+    return this.waits.map(formatWait);
+  }
+
+  get transfers(): readonly (LayoutTransfer & { readonly node: NodeId })[] {
+    return [...this.reports].flatMap(([node, { transfers }]) =>
+      transfers.map((fill) => ({ node, ...fill })),
+    );
+  }
+
+  /** Partitions that are not where they will be. */
+  get remaining(): number {
+    return remainingPartitions(this.layout);
+  }
+
+  get changeDocument(): object | null {
+    const { change } = this.layout;
+    if (change === undefined) return null;
+    const [waiting = 0, transferring = 0, draining = 0, moved = 0] = countStages(this.layout);
+    const { strategy, replicas, leaving, isPaused } = change;
+    const stages = { waiting, transferring, draining, moved };
+    return {
+      ...resolveStrategy(strategy),
+      replicas,
+      leaving,
+      isPaused,
+      ...stages,
+      waits: this.waits,
+      transfers: this.transfers,
+    };
+  }
+}
+
+/** Partitions by stage: see `core/ring/change.ts`. */
+export function countStages({ change }: Layout): readonly number[] {
+  const stages = [0, 0, 0, 0];
+  for (const stage of change?.stages ?? []) stages[stage]! += 1;
+  return stages;
+}
+
+export function remainingPartitions(layout: Layout): number {
+  const [waiting = 0, transferring = 0, draining = 0] = countStages(layout);
+  return waiting + transferring + draining;
+}
+
+/** Where a change is, in a clause. */
+export function formatChange(layout: Layout): string {
+  const { change, partitionCount, nodes } = layout;
+  const leaving = change?.leaving ?? [];
+  const members = nodes.length - leaving.length;
+  const phase = change?.isPaused === true ? "paused on its way" : "on its way";
+  const end = `${phase} to ${members} ${members === 1 ? "node" : "nodes"}`;
+  const remaining = remainingPartitions(layout);
+  const out = leaving.length === 0 ? "" : `, without ${leaving.join(", ")}`;
+  if (remaining === 0) return `${end}${out}: all partitions are in their place`;
+  return `${end}${out}: ${remaining} of ${partitionCount} partitions are not in their place yet`;
+}
+
+function formatWait({ node, reason, partitions }: LayoutWait): string {
+  const count = `${partitions} ${partitions === 1 ? "partition" : "partitions"}`;
+  switch (reason) {
+    case "down":
+      return `${node} cannot be reached, and ${count} wait for it`;
+    case "behind":
+      return `${node} does not go by the last step yet, for ${count}`;
+    case "receiving":
+      return `${node} is being brought ${count}`;
+    case "erasing":
+      return `${node} still erases what it once held of ${count}`;
+    case "voting":
+      return `${node} finds no majority of the voters for the next step`;
+    case "handing-off":
+      return `${node} still keeps what others need`;
+  }
+}
+
+/** `gramme layout show`: the members, what they own, and where a change of that is. */
+
+export async function printLayout(
+  client: RemoteClient,
+  isJson: boolean,
+  timeoutMs: number,
+): Promise<void> {
+  const view = await ClusterLayoutView.fetch(client, timeoutMs);
+  if (isJson) return printJson(layoutDocument(view));
+  const { layout } = view;
+  const { clusterId, epoch, replicas, partitionCount, strategy, nodes, change } = layout;
+  print(
+    `cluster ${colorize("bold", clusterId)}, epoch ${epoch}: ${nodes.length} nodes, ` +
+      `${replicas} replicas, ${partitionCount} partitions (${strategy})`,
+  );
+  print("");
+  print(membersTable(view));
+  warnUnreachable(view);
+  if (change !== undefined) printChangeProgress(view);
+}
+
+/** What every order prints with `--json`, among others. */
+export function layoutDocument(view: ClusterLayoutView): object {
+  const { layout, problems } = view;
+  const { clusterId, epoch, replicas, strategy, partitionCount, voters, removed } = layout;
+  const { perNode, maxOverMean } = balanceOf(layout);
+  const leaving = layout.change?.leaving ?? [];
+  const nodes = layout.nodes.map(({ id, address, zone, weight }) => {
+    const { partitions, coordinated } = perNode.get(id)!;
+    const reason = problems.get(id) ?? "";
+    const state = reason === "" ? "up" : "down";
+    const owned = { partitions, partitionsNext: countNextPartitions(layout, id), coordinated };
+    const isLeaving = leaving.includes(id);
+    return { id, address, zone, weight, state, reason, ...owned, isLeaving };
+  });
+  const placement = resolveStrategy(strategy);
+  const head = { clusterId, epoch, replicas, ...placement, partitions: partitionCount };
+  const change = view.changeDocument;
+  return { ...head, maxOverMean, nodes, voters: [...new Set(voters.flat())], removed, change };
+}
+
+export function printChangeProgress(view: ClusterLayoutView): void {
+  printStderr(formatChange(view.layout));
+  for (const reason of view.waitReasons) printStderr(reason);
+}
+
+function membersTable({ layout, problems }: ClusterLayoutView): string {
+  const { nodes, voters, change } = layout;
+  const { perNode } = balanceOf(layout);
+  const isVoter = new Set(voters.flat());
+  const head = ["NODE", "ADDRESS", "ZONE", "WEIGHT", "OWNS", "HOME OF", "VOTES", "STATE"];
+  const rows = nodes.map(({ id, address, zone, weight }) => {
+    const { partitions, coordinated } = perNode.get(id)!;
+    const next = countNextPartitions(layout, id);
+    const owns = change === undefined ? `${partitions}` : `${partitions}, then ${next}`;
+    const isLeaving = change?.leaving.includes(id) === true;
+    const up = isLeaving ? colorize("yellow", "leaving") : colorize("green", "up");
+    const state = problems.has(id) ? colorize("red", "down") : up;
+    const votes = isVoter.has(id) ? "yes" : "-";
+    return [id, address, zone || "-", `${weight}`, owns, `${coordinated}`, votes, state];
+  });
+  return formatTable({ head, right: ["WEIGHT", "OWNS", "HOME OF"], rows });
+}
+
+function countNextPartitions(layout: Layout, id: string): number {
+  let count = 0;
+  for (let partition = 0; partition < layout.partitionCount; partition++) {
+    if (layout.nextOwners(partition).some((owner) => owner === id)) count++;
+  }
+  return count;
+}
+
+function warnUnreachable({ problems }: ClusterLayoutView): void {
+  for (const [id, reason] of problems) printStderr(`${id} does not answer: ${reason}`);
+}

@@ -1,0 +1,127 @@
+/**
+ * What is new in a whole cluster: each member is asked again and again, and answers when it has
+ * something to tell (`host/news-board.ts`).
+ *
+ * What one member tells comes in its order, and once. Nothing is left out in silence: a gap is told
+ * when a member stops answering, and again when it is back and cannot go on where it was.
+ */
+import { setTimeout as sleep } from "node:timers/promises";
+import type { NodeId } from "../../core/model/ring/node-id.ts";
+import { FROM_NOW, type ChangeFeedItem } from "../../core/wire/change-feed-codec.ts";
+import type { RowBackend } from "../scan/row-backend.ts";
+import { closed } from "../request/call.ts";
+import { GrammeError } from "../request/gramme-error.ts";
+
+export interface ChangeFeedListener {
+  onItem(item: ChangeFeedItem): void;
+  onGap?(): void;
+  /** Nothing comes any more. */
+  onEnd?(): void;
+}
+
+export interface ChangeFeedSource {
+  /** Resolves when every member has answered or failed to, with the way to end it. */
+  listen(keyPrefix: string, listener: ChangeFeedListener): Promise<() => void>;
+}
+
+/** Each has a question open at every node, beside the requests of the same connection. */
+const SUBSCRIPTIONS_MAX = 512;
+const POLL_TIMEOUT_MS = 3_000;
+const RETRY_DELAY_MS = 250;
+
+export class ChangeFeedClient implements ChangeFeedSource {
+  readonly #backend: RowBackend;
+  readonly #subscriptions: Set<Subscription> = new Set();
+  #isClosed = false;
+
+  constructor(backend: RowBackend) {
+    this.#backend = backend;
+  }
+
+  async listen(keyPrefix: string, listener: ChangeFeedListener): Promise<() => void> {
+    if (this.#isClosed) throw closed();
+    if (this.#subscriptions.size >= SUBSCRIPTIONS_MAX) {
+      const problem = `${this.#subscriptions.size} watches are open, at most ${SUBSCRIPTIONS_MAX}`;
+      throw new GrammeError("OVERLOADED", problem, { hint: "Watch a common prefix once" });
+    }
+    const subscription = new Subscription(this.#backend, keyPrefix, listener);
+    this.#subscriptions.add(subscription);
+    await subscription.start();
+    return () => this.#end(subscription);
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    for (const subscription of this.#subscriptions) this.#end(subscription);
+  }
+
+  #end(subscription: Subscription): void {
+    if (this.#subscriptions.delete(subscription)) subscription.end();
+  }
+}
+
+/** How far a member was heard. */
+interface NodeCursor {
+  readonly id: NodeId;
+  from: number;
+  isUnresponsive: boolean;
+}
+
+/** The asking of all members for one listener. */
+class Subscription {
+  readonly #backend: RowBackend;
+  readonly #keyPrefix: string;
+  readonly #listener: ChangeFeedListener;
+  readonly #polled: Set<NodeId> = new Set();
+  #hasStarted = false;
+  #isDone = false;
+
+  constructor(backend: RowBackend, keyPrefix: string, listener: ChangeFeedListener) {
+    this.#backend = backend;
+    this.#keyPrefix = keyPrefix;
+    this.#listener = listener;
+  }
+
+  async start(): Promise<void> {
+    const cursors = this.#newCursors();
+    await Promise.all(cursors.map((cursor) => this.#poll(cursor)));
+    this.#hasStarted = true;
+    for (const cursor of cursors) void this.#follow(cursor);
+  }
+
+  end(): void {
+    this.#isDone = true;
+    this.#listener.onEnd?.();
+  }
+
+  #newCursors(): readonly NodeCursor[] {
+    const members = this.#backend.layout().nodes.filter(({ id }) => !this.#polled.has(id));
+    for (const { id } of members) this.#polled.add(id);
+    return members.map(({ id }) => ({ id, from: FROM_NOW, isUnresponsive: false }));
+  }
+
+  /** One that was removed is heard to its end. */
+  async #follow(cursor: NodeCursor): Promise<void> {
+    while (!this.#isDone) {
+      await this.#poll(cursor);
+      for (const added of this.#newCursors()) void this.#follow(added);
+      if (!cursor.isUnresponsive) continue;
+      if (this.#backend.layout().node(cursor.id) === undefined) return;
+      await sleep(RETRY_DELAY_MS);
+    }
+  }
+
+  async #poll(cursor: NodeCursor): Promise<void> {
+    const { id, from, isUnresponsive: wasUnresponsive } = cursor;
+    const request = { kind: "change-feed-request", from, prefix: this.#keyPrefix } as const;
+    const response = await this.#backend.copy(id, request, POLL_TIMEOUT_MS);
+    if (this.#isDone) return;
+    cursor.isUnresponsive = response.kind !== "change-feed-response";
+    if (response.kind !== "change-feed-response") {
+      return wasUnresponsive ? undefined : this.#listener.onGap?.();
+    }
+    if (response.hasGap || (from === FROM_NOW && this.#hasStarted)) this.#listener.onGap?.();
+    cursor.from = response.next;
+    for (const item of response.items) this.#listener.onItem(item);
+  }
+}

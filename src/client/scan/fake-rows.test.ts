@@ -1,0 +1,154 @@
+/**
+ * Five nodes in memory of which three own every key, and what they tell of their rows: for the
+ * tests of who asks. Between any two answers writes that were kept for others may go home.
+ */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { ByteReader, ByteWriter, EMPTY_BYTES } from "../../core/base/bytes.ts";
+import type { Random } from "../../core/base/random.ts";
+import { type CallFailure, unavailable } from "../../core/retry/call-outcome.ts";
+import { EMPTY_CONTEXT } from "../../core/model/causality/context.ts";
+import { decodeRecord, encodeRecord } from "../../core/model/causality/record-codec.ts";
+import {
+  deleteDelta,
+  putDelta,
+  type CausalRecord,
+  REGISTER,
+} from "../../core/model/causality/record.ts";
+import type { Key } from "../../core/model/ring/key.ts";
+import { Layout } from "../../core/model/ring/layout.ts";
+import { type NodeId, nodeId } from "../../core/model/ring/node-id.ts";
+import type { BulkResponse, BulkRequestBody, KeyRecord } from "../../core/wire/bulk-codec.ts";
+import type { RowBackend } from "./row-backend.ts";
+
+const IDS = ["a", "b", "c", "d", "e"];
+export const OWNERS: readonly NodeId[] = IDS.slice(0, 3).map(nodeId);
+export const OTHERS: readonly NodeId[] = IDS.slice(3).map(nodeId);
+const PARTITIONS = 16;
+const SLICE_ROWS = 3;
+
+type Rows = Map<Key, CausalRecord>;
+
+interface StoredHint {
+  readonly target: NodeId;
+  readonly record: CausalRecord;
+}
+
+export class FakeRows implements RowBackend {
+  readonly down: Set<NodeId> = new Set();
+  readonly requests: BulkRequestBody[] = [];
+  readonly #own: ReadonlyMap<NodeId, Rows> = new Map(OWNERS.map((id) => [id, new Map()]));
+  readonly #hints: ReadonlyMap<NodeId, Map<Key, StoredHint>> = new Map(
+    OTHERS.map((id) => [id, new Map()]),
+  );
+  readonly #layout: Layout = new Layout({
+    epoch: 1,
+    clusterId: "told",
+    strategy: "by-hand",
+    replicas: OWNERS.length,
+    partitionCount: PARTITIONS,
+    nodes: IDS.map((id) => ({ id: nodeId(id), address: `${id}:1`, weight: 1, zone: "" })),
+    ownerIndexes: Uint16Array.from(Array.from({ length: PARTITIONS }, () => [0, 1, 2]).flat()),
+  });
+  readonly #random: Random | undefined;
+  #dots = 0;
+
+  constructor(random?: Random) {
+    this.#random = random;
+  }
+
+  layout(): Layout {
+    return this.#layout;
+  }
+
+  /** At these owners, and at others in place of the owners beside them. */
+  put(
+    key: Key,
+    at: readonly NodeId[],
+    hintFor: readonly StoredHint["target"][] = [],
+  ): CausalRecord {
+    const dot = { high: 1, low: 1, epoch: 1, n: ++this.#dots, kind: REGISTER, path: "" };
+    const record = putDelta(EMPTY_CONTEXT, { ...dot, payload: EMPTY_BYTES });
+    this.#write(key, record, at, hintFor);
+    return record;
+  }
+
+  delete(
+    key: Key,
+    { context }: CausalRecord,
+    at: readonly NodeId[],
+    hintFor: readonly NodeId[],
+  ): void {
+    this.#write(key, deleteDelta(context), at, hintFor);
+  }
+
+  async copy(node: NodeId, request: BulkRequestBody): Promise<BulkResponse | CallFailure> {
+    assert.ok(request.kind === "keys-request");
+    this.requests.push(request);
+    if (this.#random?.chance(0.3) === true) this.#deliverOne();
+    if (this.down.has(node)) return unavailable(`${node} is away`);
+    const { isHinted, partition, prefix: keyPrefix, position } = request;
+    const records: KeyRecord[] = [];
+    const rows = isHinted ? this.#hints.get(node)! : this.#own.get(node)!;
+    const from = position.length === 0 ? "" : new ByteReader(position).binary();
+    for (const key of [...rows.keys()].sort()) {
+      const isWanted = key > from && key.startsWith(keyPrefix);
+      if (!isWanted || this.#layout.partitioner.of(key) !== partition) continue;
+      const row = rows.get(key)!;
+      records.push({ key, record: encodeRecord("record" in row ? row.record : row) });
+    }
+    const slice = records.slice(0, SLICE_ROWS);
+    const isLast = slice.length === records.length;
+    const next = isLast ? EMPTY_BYTES : positionOf(slice.at(-1)!.key);
+    return { kind: "rows-response", id: 1, next, damaged: [], records: slice };
+  }
+
+  #write(key: Key, delta: CausalRecord, at: readonly NodeId[], hintFor: readonly NodeId[]): void {
+    for (const owner of at) this.#join(owner, key, delta);
+    for (const [index, target] of hintFor.entries()) {
+      const hints = this.#hints.get(OTHERS[index]!)!;
+      const before = hints.get(key);
+      // One that is for somebody else has gone home by now.
+      const isSame = before?.target === target;
+      if (before !== undefined && !isSame) this.#join(before.target, key, before.record);
+      hints.set(key, { target, record: isSame ? before.record.join(delta) : delta });
+    }
+  }
+
+  #join(owner: NodeId, key: Key, delta: CausalRecord): void {
+    const rows = this.#own.get(owner)!;
+    rows.set(key, rows.get(key)?.join(delta) ?? delta);
+  }
+
+  #deliverOne(): void {
+    for (const [node, hints] of this.#hints) {
+      if (this.down.has(node)) continue;
+      for (const [key, { target, record }] of hints) {
+        if (this.down.has(target)) continue;
+        this.#join(target, key, record);
+        hints.delete(key);
+        return;
+      }
+    }
+  }
+}
+
+function positionOf(key: Key): Uint8Array {
+  const writer = new ByteWriter();
+  writer.binary(key);
+  return writer.finish();
+}
+
+test("told rows: what was put at an owner is told by it alone", async () => {
+  const rows = new FakeRows();
+  const key = "b/k" as Key;
+  rows.put(key, [OWNERS[0]!]);
+  const partition = rows.layout().partitioner.of(key);
+  const request = { kind: "keys-request", epoch: 1, isHinted: false, partition } as const;
+  for (const [index, owner] of OWNERS.entries()) {
+    const slice = await rows.copy(owner, { ...request, position: EMPTY_BYTES, prefix: "b/" });
+    assert.ok(slice.kind === "rows-response");
+    assert.equal(slice.records.length, index === 0 ? 1 : 0);
+    for (const { record } of slice.records) assert.notEqual(decodeRecord(record), undefined);
+  }
+});

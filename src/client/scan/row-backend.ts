@@ -1,0 +1,14 @@
+/** The way to the rows of each node as it stores them: a client, or a node in this process. */
+import type { CallFailure } from "../../core/retry/call-outcome.ts";
+import type { Layout } from "../../core/model/ring/layout.ts";
+import type { NodeId } from "../../core/model/ring/node-id.ts";
+import type { BulkResponse, BulkRequestBody } from "../../core/wire/bulk-codec.ts";
+
+export interface RowBackend {
+  layout(): Layout;
+  copy(
+    node: NodeId,
+    request: BulkRequestBody,
+    timeoutMs: number,
+  ): Promise<BulkResponse | CallFailure>;
+}

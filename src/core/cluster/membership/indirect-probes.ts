@@ -1,0 +1,96 @@
+/**
+ * Probes made for somebody else who got no answer.
+ *
+ *     asker ── probe-for 7 (target) ──▶ here ── probe 31 ──▶ target
+ *     asker ◀──────────── probe-ack 7 ── here ◀─ probe-ack 31 ──
+ *     asker ◀─ probe-nack 7 ── here                         "I am well and heard you; it is silent"
+ *
+ * The nack leaves after four fifths of the timeout, so that it arrives before the asker judges. An
+ * answer that comes after it is still passed on.
+ */
+import { type DeadlineTarget, Deadline } from "../../base/deadlines.ts";
+import type { Instant } from "../../base/instant.ts";
+import type { NodeId } from "../../model/ring/node-id.ts";
+import type { Gossiper } from "./gossiper.ts";
+import { probe, probeAck, probeNack } from "./messages.ts";
+import type { MembershipEnv } from "./membership-env.ts";
+
+const NACK_TIMEOUT_RATIO = 0.8;
+
+export class IndirectProbes {
+  readonly #env: MembershipEnv;
+  readonly #gossiper: Gossiper;
+  /** By the sequence of this node's own probe. */
+  readonly #open: Map<number, IndirectProbe> = new Map();
+
+  constructor(env: MembershipEnv, gossiper: Gossiper) {
+    this.#env = env;
+    this.#gossiper = gossiper;
+  }
+
+  get open(): number {
+    return this.#open.size;
+  }
+
+  onRequest(now: Instant, requester: NodeId, requesterSequence: number, target: NodeId): void {
+    const { config, random, effects, self, members } = this.#env;
+    if (members.get(target) === undefined) return;
+    // Without room there is neither a probe nor a nack: the asker will take it for what it is.
+    if (this.#open.size >= config.relaysMax) return;
+    const sequence = random.next();
+    if (this.#open.has(sequence)) return;
+    const close = (): void => void this.#open.delete(sequence);
+    this.#open.set(
+      sequence,
+      new IndirectProbe(now, this.#env, { requester, requesterSequence, target, close }),
+    );
+    effects.send(target, probe(self.sender, sequence, this.#gossiper.piggyback(undefined)));
+  }
+
+  onAck(from: NodeId, sequence: number): void {
+    const indirectProbe = this.#open.get(sequence);
+    if (indirectProbe === undefined || indirectProbe.origin.target !== from) return;
+    indirectProbe.end();
+    const { effects, self } = this.#env;
+    const { requester, requesterSequence } = indirectProbe.origin;
+    const updates = this.#gossiper.piggyback(undefined);
+    effects.send(requester, probeAck(self.sender, requesterSequence, updates));
+  }
+
+  discard(): void {
+    for (const indirectProbe of this.#open.values()) indirectProbe.end();
+  }
+}
+
+interface ProbeOrigin {
+  readonly requester: NodeId;
+  readonly requesterSequence: number;
+  readonly target: NodeId;
+  close(): void;
+}
+
+class IndirectProbe implements DeadlineTarget {
+  readonly origin: ProbeOrigin;
+  readonly #env: MembershipEnv;
+  readonly #deadline: Deadline = new Deadline(this);
+  #hasNacked = false;
+
+  constructor(now: Instant, env: MembershipEnv, origin: ProbeOrigin) {
+    this.#env = env;
+    this.origin = origin;
+    env.deadlines.set(this.#deadline, now + NACK_TIMEOUT_RATIO * env.config.probeTimeoutMs);
+  }
+
+  end(): void {
+    this.#env.deadlines.cancel(this.#deadline);
+    this.origin.close();
+  }
+
+  onDeadline(now: Instant): void {
+    if (this.#hasNacked) return this.origin.close();
+    this.#hasNacked = true;
+    const { config, deadlines, effects, self } = this.#env;
+    effects.send(this.origin.requester, probeNack(self.sender, this.origin.requesterSequence));
+    deadlines.set(this.#deadline, now + config.probeIntervalMs);
+  }
+}

@@ -1,0 +1,67 @@
+/**
+ * What this node says of itself: its boot, its incarnation, and whether it has left.
+ *
+ * Nobody else raises an incarnation. Whoever is accused outbids the accusation, and the order of
+ * `members.ts` does the rest. A node that has left refutes nothing any more.
+ */
+import { assert } from "../../base/assert.ts";
+import { hash32OfString } from "../../base/hash.ts";
+import type { GossipUpdate, SenderInfo } from "./messages.ts";
+import type { NodeId } from "../../model/ring/node-id.ts";
+
+const CLUSTER_SEED = 0x6772_6d65;
+
+export interface LocalMemberIdentity {
+  readonly self: NodeId;
+  readonly clusterId: string;
+  /** Of this boot, from 1. */
+  readonly generation: number;
+  readonly address: string;
+}
+
+export class LocalMember {
+  readonly id: NodeId;
+  readonly address: string;
+  #sender: SenderInfo;
+  #hasLeft = false;
+
+  constructor({ self, clusterId, generation, address }: LocalMemberIdentity, boot: number) {
+    assert(Number.isSafeInteger(generation) && generation >= 1, "a boot of number {}", generation);
+    this.id = self;
+    this.address = address;
+    const cluster = hash32OfString(clusterId, CLUSTER_SEED);
+    this.#sender = { cluster, generation, boot, incarnation: 0 };
+  }
+
+  get sender(): SenderInfo {
+    return this.#sender;
+  }
+
+  get hasLeft(): boolean {
+    return this.#hasLeft;
+  }
+
+  get update(): GossipUpdate {
+    const { generation, boot, incarnation } = this.#sender;
+    const state = this.#hasLeft ? "left" : "alive";
+    return {
+      id: this.id,
+      state,
+      generation,
+      boot,
+      incarnation,
+      address: this.address,
+      accuser: "",
+    };
+  }
+
+  leave(): void {
+    this.#hasLeft = true;
+  }
+
+  /** Outbids an accusation of this incarnation. */
+  refute(accused: number): void {
+    const incarnation = Math.max(this.#sender.incarnation, accused) + 1;
+    this.#sender = { ...this.#sender, incarnation };
+  }
+}

@@ -1,0 +1,272 @@
+/**
+ * Rows of partitions that this node does not hold any more, or was put back with.
+ *
+ *     given away ──────────────────────────┐
+ *     found ──▶ offered ──owners have it──▶ kept for a day ──▶ offered once more ──▶ erased
+ *
+ * An old owner may be the last to have a write, or the last but one: it was away while its
+ * partition moved, its heir has lost its disk since, or its heir was the stand-in that held the
+ * other copy. So nothing is erased, and nobody leaves, before most owners have verified that they
+ * hold all of it. A change does not wait for owners that are gone: it may be what replaces them.
+ *
+ * What is to be filled anew is not kept: old rows may know what was forgotten since, and would
+ * bring it back.
+ */
+import type { Instant } from "../../base/instant.ts";
+import type { Layout } from "../../model/ring/layout.ts";
+import type { NodeId } from "../../model/ring/node-id.ts";
+import type { Effects } from "../../protocol/effects.ts";
+import type { ScanPosition } from "../../storage/engine.ts";
+import type { DowntimeTracker } from "./downtime-tracker.ts";
+import type { LayoutEvent } from "./events.ts";
+import type { LayoutConfig } from "./layout-config.ts";
+import type { LayoutMessage, StaleRowsAck } from "./messages.ts";
+import type { SystemRows } from "./system-rows.ts";
+import type { RowStore } from "./row-store.ts";
+
+export interface PartitionCleanupDeps {
+  readonly self: NodeId;
+  readonly config: LayoutConfig;
+  readonly rows: RowStore;
+  readonly systemRows: SystemRows;
+  readonly effects: Pick<Effects<never, LayoutEvent>, "emit">;
+  readonly send: (to: NodeId, message: LayoutMessage) => void;
+  readonly isUp: (peer: NodeId) => boolean;
+  readonly downtime: DowntimeTracker;
+  /** Whether all rows of a partition were given to a new owner at this epoch. */
+  readonly hasSent: (partition: number, epoch: number) => boolean;
+  /** Of the usual pace, what there is time for. */
+  readonly rateFactor: (now: Instant) => number;
+}
+
+interface StalePartition {
+  readonly foundAt: Instant;
+  /** Of what is given it is believed that others have it; of what is held they have said so. */
+  state: "sent" | "offered" | "held" | "erasing" | "erased";
+  /** Owners that have answered the last offer. */
+  readonly ackedBy: Set<NodeId>;
+  ackedAt: Instant;
+  /** All others are gone, or about to go and silent for as long: no change waits for them. */
+  isAckedByRemaining: boolean;
+  erasedRows: number;
+  next: ScanPosition | undefined;
+}
+
+const NEVER = Number.POSITIVE_INFINITY;
+const PARTITIONS_PER_TICK = 512;
+const ROWS_PER_TICK = 32;
+const TICK_MS = 5;
+
+export class PartitionCleanup {
+  readonly #deps: PartitionCleanupDeps;
+  readonly #found: Map<number, StalePartition> = new Map();
+  /** Partitions on the move that were given away as a whole. */
+  readonly #sent: Set<number> = new Set();
+  #layout: Layout;
+  /** Partitions below have been looked into since the start. */
+  #scannedTo = 0;
+  #at: Instant = NEVER;
+  #requestAt: Instant = NEVER;
+
+  constructor(deps: PartitionCleanupDeps, layout: Layout) {
+    this.#deps = deps;
+    this.#layout = layout;
+  }
+
+  /** All that an earlier life has left is known. */
+  get isScanned(): boolean {
+    return this.#scannedTo === this.#layout.partitionCount;
+  }
+
+  get partitions(): readonly number[] {
+    return [...this.#found.keys()];
+  }
+
+  /** Partitions of which others may not have everything. */
+  get pendingCount(): number {
+    let count = 0;
+    for (const { state, isAckedByRemaining } of this.#found.values()) {
+      if (state === "sent" || (state === "offered" && !isAckedByRemaining)) count++;
+    }
+    return count;
+  }
+
+  get nextDeadline(): Instant {
+    return Math.min(this.#at, this.#requestAt);
+  }
+
+  start(now: Instant): void {
+    this.#at = now;
+    this.#requestAt = now;
+  }
+
+  onLayout(now: Instant, before: Layout, layout: Layout): void {
+    const { self, hasSent } = this.#deps;
+    const wasLeaving = this.#isLeaving;
+    this.#layout = layout;
+    for (const [partition, stale] of this.#found) {
+      if (layout.epochOf(partition) !== before.epochOf(partition)) resetAcks(stale);
+      if (stale.state === "held" && this.#isLeaving && !wasLeaving) stale.state = "sent";
+    }
+    for (let partition = 0; partition < layout.partitionCount; partition++) {
+      if (layout.isHolder(self, partition)) {
+        this.#found.delete(partition);
+        const isMoving = layout.holders(partition).coOwners.length > 0;
+        if (!isMoving) this.#sent.delete(partition);
+        else if (hasSent(partition, before.epochOf(partition))) this.#sent.add(partition);
+      } else if (before.isHolder(self, partition)) {
+        this.#add(now, partition, this.#sent.delete(partition) ? "sent" : "offered");
+      }
+    }
+    this.#at = Math.min(this.#at, now);
+  }
+
+  advance(now: Instant): void {
+    if (now >= this.#requestAt) this.#offer(now);
+    if (now < this.#at) return;
+    this.#at = NEVER;
+    if (!this.isScanned) this.#scanPartitions(now);
+    for (const [partition, stale] of this.#found) {
+      const eraseAt = this.#eraseAt(partition, stale);
+      const mustOffer = stale.state === "sent" && this.#isLeaving;
+      if (mustOffer || (now >= eraseAt && stale.state !== "erasing")) {
+        stale.state = "offered";
+        resetAcks(stale);
+        this.#requestAt = Math.min(this.#requestAt, now + TICK_MS);
+        continue;
+      }
+      this.#at = Math.min(this.#at, eraseAt);
+      if (now < eraseAt) continue;
+      // Of all that may go a few rows at a time: a change can free hundreds of partitions at once.
+      this.#at = now + TICK_MS / this.#deps.rateFactor(now);
+      return this.#erase(partition, stale);
+    }
+  }
+
+  onAck(now: Instant, from: NodeId, { partition, epoch }: StaleRowsAck): void {
+    const stale = this.#found.get(partition);
+    if (stale?.state !== "offered" || epoch !== this.#layout.epochOf(partition)) return;
+    if (!stale.ackedBy.has(from)) stale.ackedAt = now;
+    stale.ackedBy.add(from);
+    this.#checkAcks(now, partition, stale);
+  }
+
+  /** It may come back without its disk. */
+  onPeerLost(peer: NodeId): void {
+    for (const stale of this.#found.values()) {
+      if (stale.ackedBy.delete(peer)) stale.isAckedByRemaining = false;
+    }
+  }
+
+  #checkAcks(now: Instant, partition: number, stale: StalePartition): void {
+    const owners = this.#layout.owners(partition);
+    const unacked = owners.filter((owner) => !stale.ackedBy.has(owner));
+    if (unacked.length === owners.length) return;
+    const next = this.#layout.nextOwners(partition);
+    const isLate = now >= stale.ackedAt + this.#deps.config.downTimeoutMs;
+    stale.isAckedByRemaining = unacked.every((owner) => {
+      return (isLate && !next.includes(owner)) || this.#deps.downtime.isLongDown(now, owner);
+    });
+    const isAckedByMajority = 2 * unacked.length < owners.length;
+    if (!isAckedByMajority && !(stale.isAckedByRemaining && this.#willOwn(partition))) return;
+    stale.state = "held";
+    if (now >= this.#eraseAt(partition, stale)) stale.state = "erasing";
+    this.#at = Math.min(this.#at, now);
+  }
+
+  #add(now: Instant, partition: number, state: "sent" | "offered"): void {
+    if (!this.#hasRows(partition)) return;
+    const ackedBy = new Set<NodeId>();
+    this.#found.set(partition, {
+      foundAt: now,
+      state,
+      ackedBy,
+      ackedAt: now,
+      isAckedByRemaining: false,
+      erasedRows: 0,
+      next: undefined,
+    });
+    if (state === "offered") this.#requestAt = Math.min(this.#requestAt, now);
+  }
+
+  #hasRows(partition: number): boolean {
+    let from: ScanPosition | undefined = undefined;
+    do {
+      const { entries, damaged, next } = this.#deps.rows.scan(partition, from, 1);
+      if (entries.length > 0 || damaged !== undefined) return true;
+      from = next;
+    } while (from !== undefined);
+    return false;
+  }
+
+  #scanPartitions(now: Instant): void {
+    const { partitionCount } = this.#layout;
+    const end = Math.min(this.#scannedTo + PARTITIONS_PER_TICK, partitionCount);
+    for (; this.#scannedTo < end; this.#scannedTo++) {
+      const partition = this.#scannedTo;
+      if (this.#found.has(partition)) continue;
+      if (this.#layout.isHolder(this.#deps.self, partition)) continue;
+      this.#add(now, partition, "offered");
+    }
+    if (!this.isScanned) this.#at = now + TICK_MS;
+  }
+
+  /** Asks the owners to verify that they have all of it. */
+  #offer(now: Instant): void {
+    const { config, isUp, send } = this.#deps;
+    this.#requestAt = NEVER;
+    for (const [partition, stale] of this.#found) {
+      if (stale.state === "offered") this.#checkAcks(now, partition, stale);
+      if (stale.state !== "offered") continue;
+      this.#requestAt = now + config.repeatMs;
+      const epoch = this.#layout.epochOf(partition);
+      for (const owner of this.#layout.owners(partition)) {
+        if (!isUp(owner) || stale.ackedBy.has(owner)) continue;
+        send(owner, { kind: "stale-rows-offer", partition, epoch });
+      }
+    }
+  }
+
+  get #isLeaving(): boolean {
+    return this.#layout.change?.leaving.includes(this.#deps.self) === true;
+  }
+
+  #eraseAt(partition: number, { state, foundAt }: StalePartition): Instant {
+    if (state === "offered" || state === "erased") return NEVER;
+    if (state === "erasing" || this.#willOwn(partition)) return Number.NEGATIVE_INFINITY;
+    return foundAt + this.#deps.config.trashMs;
+  }
+
+  /** The change under way will fill this node with it anew. */
+  #willOwn(partition: number): boolean {
+    return this.#layout.willOwn(this.#deps.self, partition);
+  }
+
+  #erase(partition: number, stale: StalePartition): void {
+    const { rows, systemRows, effects } = this.#deps;
+    const { entries, next, damaged = [] } = rows.scan(partition, stale.next, ROWS_PER_TICK);
+    for (const { key } of entries) rows.erase(partition, key);
+    for (const key of damaged) rows.erase(partition, key);
+    stale.erasedRows += entries.length + damaged.length;
+    stale.next = next;
+    if (next !== undefined) return;
+    // Behind it, durably: rows that came back after a crash would be taken for new ones.
+    stale.state = "erased";
+    systemRows.putVital("erased", new Uint8Array(1), (at, result) => {
+      if (this.#found.get(partition) !== stale) return;
+      // A full disk may have refused one before it.
+      if (result !== "durable" || this.#hasRows(partition)) {
+        stale.state = "erasing";
+        this.#at = at + this.#deps.config.repeatMs;
+        return;
+      }
+      this.#found.delete(partition);
+      effects.emit({ kind: "stale-partition-erased", partition, rows: stale.erasedRows });
+    });
+  }
+}
+
+function resetAcks(stale: StalePartition): void {
+  stale.ackedBy.clear();
+  stale.isAckedByRemaining = false;
+}

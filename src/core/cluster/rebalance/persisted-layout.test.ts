@@ -1,0 +1,67 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { balancedPlacement } from "../../model/ring/balanced-placement.ts";
+import { withVoters } from "../../model/ring/change-steps.ts";
+import { Layout } from "../../model/ring/layout.ts";
+import { nodeId } from "../../model/ring/node-id.ts";
+import { planLayout } from "../../model/ring/placement.ts";
+import { PersistedLayout } from "./persisted-layout.ts";
+import { SystemRows } from "./system-rows.ts";
+import type { RowStore } from "./row-store.ts";
+
+function planned(epoch: number, partitionCount: number): Layout {
+  const layout = planLayout(balancedPlacement, {
+    epoch,
+    clusterId: "test",
+    replicas: 1,
+    partitionCount,
+    nodes: [{ id: nodeId("a"), address: "", weight: 1, zone: "" }],
+  });
+  assert.ok(layout instanceof Layout);
+  return layout;
+}
+
+test("kept layout: a later one is adopted when it is durable, one of other partitions never", () => {
+  const tokens: number[] = [];
+  const systemRows = new SystemRows(
+    { get: () => undefined, persist: (_, token) => void tokens.push(token) },
+    { high: 0, low: 1 },
+  );
+  const persisted = new PersistedLayout(planned(1, 16), systemRows, () => {});
+  persisted.offer(planned(3, 32));
+  persisted.offer(planned(2, 16));
+  assert.equal(persisted.current.epoch, 1);
+  for (const token of tokens) systemRows.completed(0, token, "durable");
+  assert.equal(persisted.current.epoch, 2);
+});
+
+test("kept layout: a disk that was put back has no vote, and has seen no election", () => {
+  const rows = new Map<string, Uint8Array | undefined>();
+  const tokens: number[] = [];
+  const store: Pick<RowStore, "get" | "persist"> = {
+    get: (_, key) => rows.get(key),
+    persist: ({ key, row }, token) => {
+      rows.set(key, row);
+      tokens.push(token);
+    },
+  };
+  const systemRows = new SystemRows(store, { high: -1, low: 1 });
+  const firstElectionOf = (boot: SystemRows, received: Layout): number => {
+    const persisted = new PersistedLayout(planned(1, 16), boot, () => {});
+    persisted.offer(received);
+    for (const token of tokens.splice(0)) boot.completed(0, token, "durable");
+    return persisted.firstElection;
+  };
+  const elected = (epoch: number): Layout => withVoters(planned(epoch - 1, 16), [[nodeId("a")]]);
+  assert.deepEqual(
+    [firstElectionOf(systemRows, elected(2)), firstElectionOf(systemRows, elected(3))],
+    [2, 2],
+  );
+  systemRows.putSigned("vote", Uint8Array.of(7), () => {});
+  const restored = new SystemRows(store, { high: -1, low: 2 });
+  assert.deepEqual(
+    [systemRows.getSigned("vote"), restored.getSigned("vote")],
+    [Uint8Array.of(7), undefined],
+  );
+  assert.equal(firstElectionOf(restored, elected(9)), 9);
+});

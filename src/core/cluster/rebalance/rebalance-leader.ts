@@ -1,0 +1,166 @@
+/**
+ * Leads a change from step to step. Every voter is ready to; the first of them that can be reached
+ * does. Two that both think they are it do no harm: the register takes one answer.
+ *
+ *     what members tell ──▶ next-step.ts ──▶ LayoutRegister ──agreed──▶ everybody is told
+ */
+import type { Instant } from "../../base/instant.ts";
+import { withVoters } from "../../model/ring/change-steps.ts";
+import type { Layout } from "../../model/ring/layout.ts";
+import type { NodeId } from "../../model/ring/node-id.ts";
+import { nextVoters } from "../../model/ring/voters.ts";
+import type { DowntimeTracker } from "./downtime-tracker.ts";
+import type { LayoutConfig } from "./layout-config.ts";
+import type { LayoutAgreement, LayoutRegister } from "./layout-register.ts";
+import type { ProgressMessage } from "./messages.ts";
+import { nextStep, type MemberProgress, type RebalanceWait } from "./next-step.ts";
+
+export interface RebalanceLeaderDeps {
+  readonly self: NodeId;
+  readonly config: LayoutConfig;
+  readonly register: LayoutRegister;
+  readonly layout: () => Layout;
+  readonly isUp: (peer: NodeId) => boolean;
+  readonly downtime: DowntimeTracker;
+  /** Tells a member of the layout, which it seems not to know. */
+  readonly resendLayout: (member: NodeId) => void;
+  /** This is the layout now. */
+  readonly onAgreed: (now: Instant, layout: Layout) => void;
+}
+
+interface ReportedProgress extends MemberProgress {
+  readonly isVoting: boolean;
+}
+
+const NEVER = Number.POSITIVE_INFINITY;
+const PROPOSAL_TIMEOUT_MS = 2_000;
+
+export class RebalanceLeader {
+  readonly #deps: RebalanceLeaderDeps;
+  readonly #progress: Map<NodeId, ReportedProgress> = new Map();
+  #isProposing = false;
+  /** What it has proposed last found no majority, and it tries again. */
+  #lacksVotes = false;
+  #at: Instant = NEVER;
+  /** What can take a step meanwhile takes it with the next one. */
+  #throttledUntil: Instant = Number.NEGATIVE_INFINITY;
+  #resendAt: Instant = 0;
+  #waits: readonly RebalanceWait[] = [];
+
+  constructor(deps: RebalanceLeaderDeps) {
+    this.#deps = deps;
+  }
+
+  /** Why the change does not go on; of who leads it only. */
+  get waits(): readonly RebalanceWait[] {
+    if (!this.#lacksVotes) return this.#waits;
+    return [{ node: this.#deps.self, reason: "voting", partitions: 0 }, ...this.#waits];
+  }
+
+  get nextDeadline(): Instant {
+    return this.#isProposing ? NEVER : this.#at;
+  }
+
+  start(now: Instant): void {
+    this.#at = now;
+  }
+
+  onProgress(now: Instant, from: NodeId, reported: ProgressMessage): void {
+    const { epoch, pendingHandoffs, isVoting } = reported;
+    const transferred = new Set(reported.transferred);
+    const stalePartitions = new Set(reported.stalePartitions);
+    this.#progress.set(from, { epoch, transferred, stalePartitions, pendingHandoffs, isVoting });
+    this.#at = Math.min(this.#at, Math.max(now, this.#throttledUntil));
+  }
+
+  advance(now: Instant): void {
+    const { layout, config } = this.#deps;
+    if (now < this.#at || this.#isProposing) return;
+    this.#at = NEVER;
+    this.#waits = [];
+    const isLeading = this.#isLeading;
+    const next = isLeading ? this.#next(now) : undefined;
+    this.#lacksVotes &&= next !== undefined;
+    if (!isLeading) return;
+    if (next === undefined) {
+      // Members tell again and again; who is away does not.
+      const lagging = this.#lagging;
+      if (layout().change === undefined && lagging.length === 0) return;
+      this.#at = now + config.stepEveryMs;
+      if (now >= this.#resendAt) this.#resendLayout(now, lagging);
+      return;
+    }
+    this.#isProposing = true;
+    this.#deps.register.propose(now, next, PROPOSAL_TIMEOUT_MS, (at, agreement) => {
+      this.#isProposing = false;
+      this.#onAgreement(at, agreement);
+    });
+  }
+
+  /**
+   * Who may not know the layout. Of a change it would have nothing to say, and nobody would go on.
+   * Who knows it says so when it is told again. One that is away now may be back with the
+   * connection that it had.
+   */
+  get #lagging(): readonly NodeId[] {
+    const { layout, self } = this.#deps;
+    const { nodes, epoch } = layout();
+    const members = nodes.map(({ id }) => id).filter((id) => id !== self);
+    return members.filter((id) => (this.#progress.get(id)?.epoch ?? 0) < epoch);
+  }
+
+  #resendLayout(now: Instant, lagging: readonly NodeId[]): void {
+    const { resendLayout, config, isUp } = this.#deps;
+    this.#resendAt = now + config.repeatMs;
+    for (const member of lagging) if (isUp(member)) resendLayout(member);
+  }
+
+  get #isLeading(): boolean {
+    const { layout, self, isUp } = this.#deps;
+    const voters = layout().voters.flat().sort();
+    return voters.find((voter) => voter === self || isUp(voter)) === self;
+  }
+
+  #next(now: Instant): Layout | undefined {
+    const { downtime, config, isUp, layout } = this.#deps;
+    const current = layout();
+    const isLongDown = (node: NodeId): boolean => downtime.isLongDown(now, node);
+    const voters = this.#nextVoters(current, isLongDown);
+    if (voters !== undefined) return voters;
+    const { next, waits } = nextStep(current, {
+      progress: (node) => this.#progress.get(node),
+      isUp,
+      isLongDown,
+      transfersMax: config.transfersMax,
+    });
+    this.#waits = waits;
+    return next;
+  }
+
+  /** Who leaves votes no more, and who has lost its vote gets a new one with a new election. */
+  #nextVoters(layout: Layout, isLongDown: (node: NodeId) => boolean): Layout | undefined {
+    const leaving = layout.change?.leaving ?? [];
+    const members = layout.nodes.map(({ id }) => id).filter((id) => !leaving.includes(id));
+    // Who has not told anything yet may not know this cluster, and could not vote at once.
+    const { isUp } = this.#deps;
+    const isReady = (id: NodeId): boolean =>
+      isUp(id) && (this.#progress.get(id)?.epoch ?? 0) >= layout.epoch;
+    const before = layout.voters[0]!;
+    const ready = members.filter((id) => before.includes(id) || isReady(id));
+    const gone = members.filter((id) => !ready.includes(id) && isLongDown(id));
+    const voters = nextVoters(layout.voters, members, ready, gone);
+    if (voters !== undefined) return withVoters(layout, voters);
+    const hasLost = (id: NodeId): boolean => {
+      const reported = this.#progress.get(id);
+      return reported !== undefined && reported.epoch >= layout.epoch && !reported.isVoting;
+    };
+    return layout.voters.flat().some(hasLost) ? withVoters(layout, layout.voters) : undefined;
+  }
+
+  #onAgreement(now: Instant, agreement: LayoutAgreement): void {
+    this.#throttledUntil = now + this.#deps.config.stepEveryMs;
+    this.#at = this.#throttledUntil;
+    this.#lacksVotes = agreement.kind !== "agreed";
+    if (agreement.kind === "agreed") this.#deps.onAgreed(now, agreement.layout);
+  }
+}

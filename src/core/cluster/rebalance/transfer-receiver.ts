@@ -1,0 +1,353 @@
+/**
+ * What this node has to be filled with before it may own it, a few partitions at a time.
+ *
+ *     layout: 12 and 47 are filling, with this node among the next owners
+ *         ──▶ Fill of 12, Fill of 47 ──all durable──▶ filled: the voters are told
+ */
+import { ByteReader, ByteWriter } from "../../base/bytes.ts";
+import type { Instant } from "../../base/instant.ts";
+import { TRANSFERRING } from "../../model/ring/layout-change.ts";
+import type { Layout } from "../../model/ring/layout.ts";
+import type { NodeId } from "../../model/ring/node-id.ts";
+import type { Effects } from "../../protocol/effects.ts";
+import type { DowntimeTracker } from "./downtime-tracker.ts";
+import type { LayoutEvent } from "./events.ts";
+import { Transfer } from "./transfer.ts";
+import { type LayoutConfig, METADATA_PAGE_WEIGHT } from "./layout-config.ts";
+import type {
+  FenceResponse,
+  LayoutMessage,
+  TransferPageRejection,
+  TransferPageResponse,
+} from "./messages.ts";
+import type { SystemRows } from "./system-rows.ts";
+import type { RowStore } from "./row-store.ts";
+import { type TransferSources, sourcesFor } from "./transfer-sources.ts";
+
+export interface TransferReceiverDeps {
+  readonly self: NodeId;
+  readonly config: LayoutConfig;
+  readonly rows: RowStore;
+  readonly systemRows: SystemRows;
+  readonly effects: Pick<Effects<never, LayoutEvent>, "emit">;
+  readonly send: (to: NodeId, message: LayoutMessage) => void;
+  readonly isUp: (peer: NodeId) => boolean;
+  readonly downtime: DowntimeTracker;
+  readonly isGcEpochStale: (from: NodeId, gcEpoch: number) => boolean;
+  readonly rateFactor: (now: Instant) => number;
+  /** Brings the registers of a partition to its new owners; they are in no row of it. */
+  readonly migrateRegisters: (
+    now: Instant,
+    partition: number,
+    done: (now: Instant) => void,
+  ) => void;
+  /** There is something new to tell. */
+  readonly onTransferred: (now: Instant) => void;
+}
+
+/** A partition on its way to this node. */
+export interface TransferReport {
+  readonly partition: number;
+  /** Who has to say something next. */
+  readonly waitsFor: NodeId | undefined;
+  readonly rows: number;
+  readonly bytes: number;
+}
+
+/** What to do when all of it is here. */
+interface StalePull {
+  readonly transfer: Transfer;
+  readonly done: () => void;
+}
+
+interface Offer {
+  readonly from: NodeId;
+  readonly epoch: number;
+  readonly done: () => void;
+}
+
+const NEVER = Number.POSITIVE_INFINITY;
+
+export class TransferReceiver {
+  readonly #deps: TransferReceiverDeps;
+  readonly #transfers: Map<number, Transfer> = new Map();
+  /** Partitions that are filling and need nothing more from this node. */
+  readonly #transferred: Set<number> = new Set();
+  /** Rows of partitions that this node holds, and somebody else has found. */
+  readonly #pulls: Map<number, StalePull> = new Map();
+  /** Those that wait for their turn: one that has failed comes behind the others. */
+  readonly #offers: Map<number, Offer> = new Map();
+  #waiting: readonly number[] = [];
+  #startAt: Instant = NEVER;
+  /** No page is asked for before. */
+  #throttledUntil: Instant = Number.NEGATIVE_INFINITY;
+  #pausedAt: Instant = NEVER;
+  #layout: Layout;
+  #lastId: number;
+
+  constructor(deps: TransferReceiverDeps, layout: Layout, firstId: number) {
+    this.#deps = deps;
+    this.#layout = layout;
+    this.#lastId = firstId;
+  }
+
+  get transferred(): readonly number[] {
+    return [...this.#transferred];
+  }
+
+  report(): readonly TransferReport[] {
+    return [...this.#transfers.values()].map(({ partition, waitsFor, rows, bytes }) => {
+      return { partition, waitsFor, rows, bytes };
+    });
+  }
+
+  get nextDeadline(): Instant {
+    let at = NEVER;
+    for (const transfer of this.#active()) at = Math.min(at, this.#dueAt(transfer));
+    return Math.min(at, this.#startAt);
+  }
+
+  onLayout(now: Instant, layout: Layout): void {
+    this.#layout = layout;
+    this.#countPause(now);
+    for (const { partition, epoch } of this.#transfers.values()) {
+      if (layout.epochOf(partition) !== epoch) this.#transfers.delete(partition);
+    }
+    for (const { transfer } of this.#pulls.values()) {
+      const allPresent = transfer.sources.all.every((source) => layout.node(source) !== undefined);
+      if (!allPresent || layout.epochOf(transfer.partition) !== transfer.epoch) {
+        this.#pulls.delete(transfer.partition);
+      }
+    }
+    this.#transferred.clear();
+    const waiting: number[] = [];
+    const stages = layout.change?.stages ?? [];
+    for (let partition = 0; partition < stages.length; partition++) {
+      if (stages[partition] !== TRANSFERRING || this.#transfers.has(partition)) continue;
+      if (!layout.holders(partition).coOwners.includes(this.#deps.self)) continue;
+      if (this.#needsNothing(partition) || this.#isTransferred(partition)) {
+        this.#transferred.add(partition);
+      } else waiting.push(partition);
+    }
+    this.#waiting = waiting;
+    this.#start(now);
+  }
+
+  /** Reads the rows that `from` has of a partition and does not hold any more. */
+  pullStaleRows(now: Instant, from: NodeId, partition: number, done: () => void): void {
+    if (!this.#pulls.has(partition)) {
+      this.#offers.set(partition, { from, epoch: this.#layout.epochOf(partition), done });
+    }
+    this.#startPulls(now);
+  }
+
+  #startPulls(now: Instant): void {
+    for (const [partition, { from, epoch, done }] of this.#offers) {
+      if (this.#pulls.size >= this.#deps.config.transfersMax) return;
+      this.#offers.delete(partition);
+      if (epoch !== this.#layout.epochOf(partition) || !this.#deps.isUp(from)) continue;
+      const transfer = this.#createTransfer(now, partition, [from], { all: [from], fallbacks: [] });
+      this.#pulls.set(partition, { transfer, done });
+      transfer.advance(now);
+    }
+  }
+
+  /** It may have left for good. If not, it offers them again. */
+  onPeerLost(peer: NodeId): void {
+    for (const { transfer } of this.#pulls.values()) {
+      if (transfer.waitsFor === peer) this.#pulls.delete(transfer.partition);
+    }
+  }
+
+  /** Rows may be missing that were read: everything begins anew, in a while. */
+  onWriteRejected(now: Instant): void {
+    if (this.#transfers.size + this.#pulls.size === 0) return;
+    this.#waiting = [...this.#waiting, ...this.#transfers.keys()];
+    this.#transfers.clear();
+    for (const { transfer } of this.#pulls.values()) {
+      if (transfer.rows > 0) this.#pulls.delete(transfer.partition);
+    }
+    this.#startAt = now + this.#deps.config.repeatMs;
+  }
+
+  advance(now: Instant): void {
+    if (now >= this.#startAt) this.#start(now);
+    for (const transfer of this.#active()) {
+      if (now < this.#dueAt(transfer)) continue;
+      if (transfer.isReading) this.#throttle(now, transfer.isVerifying ? METADATA_PAGE_WEIGHT : 1);
+      transfer.advance(now);
+      this.#finish(now, transfer);
+    }
+  }
+
+  /**
+   * Pages come from several nodes, and this one may serve clients as well: between any two. A row
+   * that is larger than a page counts for as many as it would fill.
+   */
+  #throttle(now: Instant, pages: number): void {
+    const { config, rateFactor } = this.#deps;
+    const delayMs = (pages * config.pagePauseMs) / rateFactor(now);
+    this.#throttledUntil = Math.max(this.#throttledUntil, now) + delayMs;
+  }
+
+  #dueAt(transfer: Transfer): Instant {
+    return transfer.isReading
+      ? Math.max(transfer.nextDeadline, this.#throttledUntil)
+      : transfer.nextDeadline;
+  }
+
+  /** How long a fill takes tells how fast rows come: a pause says nothing of that. */
+  #countPause(now: Instant): void {
+    if (this.#isPaused) {
+      this.#pausedAt = Math.min(this.#pausedAt, now);
+    } else {
+      for (const transfer of this.#transfers.values()) {
+        transfer.startedAt += Math.max(0, now - this.#pausedAt);
+      }
+      this.#pausedAt = NEVER;
+    }
+  }
+
+  /** Those that go on: not what a paused change has begun. */
+  *#active(): Iterable<Transfer> {
+    if (!this.#isPaused) yield* this.#transfers.values();
+    for (const { transfer } of this.#pulls.values()) yield transfer;
+  }
+
+  /** What was asked for before still comes; the next page is asked for when the change goes on. */
+  get #isPaused(): boolean {
+    return this.#layout.change?.isPaused === true;
+  }
+
+  onFenced(now: Instant, from: NodeId, { id }: FenceResponse): void {
+    this.#transferById(id)?.onFenced(now, from);
+  }
+
+  onRows(now: Instant, from: NodeId, response: TransferPageResponse): void {
+    const transfer = this.#transferById(response.id);
+    if (transfer?.isWaitingFor(from, response) !== true) return;
+    // What was read long ago may have been forgotten since: all of it is read again.
+    if (this.#deps.isGcEpochStale(from, response.gcEpoch)) return transfer.onRejected(now, from);
+    const { rows } = this.#deps;
+    for (const { key, record } of response.rows) {
+      if (response.kind === "metadata-response") {
+        if (!rows.dominates(transfer.partition, key, record)) return transfer.onMissingRows(now);
+      } else if (!rows.merge(transfer.partition, key, record)) {
+        // One that cannot be joined now comes again with its page.
+        return;
+      }
+    }
+    const bytes = response.rows.reduce((sum, { record }) => sum + record.length, 0);
+    this.#throttle(now, Math.floor(bytes / this.#deps.config.pageBytes));
+    transfer.onRows(now, from, response);
+    this.#finish(now, transfer);
+  }
+
+  onRejected(now: Instant, from: NodeId, { id }: TransferPageRejection): void {
+    this.#transferById(id)?.onRejected(now, from);
+  }
+
+  #start(now: Instant): void {
+    const { self, config } = this.#deps;
+    this.#startAt = NEVER;
+    if (this.#isPaused) return;
+    while (this.#waiting.length > 0 && this.#transfers.size < config.transfersMax) {
+      const partition = this.#waiting[0]!;
+      this.#waiting = this.#waiting.slice(1);
+      const { owners: before, coOwners: after } = this.#layout.holders(partition);
+      const transfer = this.#createTransfer(
+        now,
+        partition,
+        before,
+        sourcesFor(self, before, after),
+      );
+      this.#transfers.set(partition, transfer);
+      transfer.advance(now);
+    }
+  }
+
+  #createTransfer(
+    now: Instant,
+    partition: number,
+    before: readonly NodeId[],
+    sources: TransferSources,
+  ): Transfer {
+    const { self, config, isUp, downtime, send } = this.#deps;
+    const epoch = this.#layout.epochOf(partition);
+    const nextId = (): number => ++this.#lastId;
+    const isAlreadyOwner = this.#layout.isOwner(self, partition);
+    const base = { nextId, partition, epoch, before, self, sources, isAlreadyOwner };
+    return new Transfer(now, { ...base, config, isUp, downtime, send });
+  }
+
+  #needsNothing(partition: number): boolean {
+    const { owners, coOwners } = this.#layout.holders(partition);
+    return sourcesFor(this.#deps.self, owners, coOwners).all.length === 0;
+  }
+
+  *#all(): Iterable<Transfer> {
+    yield* this.#transfers.values();
+    for (const { transfer } of this.#pulls.values()) yield transfer;
+  }
+
+  /** All is read: once the registers are there as well, and all is durable, it is filled. */
+  #finish(now: Instant, transfer: Transfer): void {
+    if (!transfer.isComplete) return;
+    transfer.store();
+    const { partition } = transfer;
+    const pullStaleRows = this.#pulls.get(partition);
+    if (pullStaleRows?.transfer === transfer) return this.#finishPull(partition, pullStaleRows);
+    this.#deps.migrateRegisters(now, partition, () => {
+      if (this.#transfers.get(partition) === transfer) this.#persistCompletion(transfer);
+    });
+  }
+
+  #persistCompletion(transfer: Transfer): void {
+    const { partition, epoch } = transfer;
+    const writer = new ByteWriter();
+    writer.varint(epoch);
+    this.#deps.systemRows.put(rowName(partition), writer.finish(), (now, result) => {
+      if (this.#transfers.get(partition) !== transfer) return;
+      this.#transfers.delete(partition);
+      // Without room for that word there was none for the rows: all begins anew.
+      if (result === "durable") this.#onTransferred(now, transfer);
+      else this.#waiting = [...this.#waiting, partition];
+      this.#start(now);
+    });
+  }
+
+  #finishPull(partition: number, pullStaleRows: StalePull): void {
+    this.#deps.systemRows.putVital("taken", new Uint8Array(1), (now, result) => {
+      if (this.#pulls.get(partition) !== pullStaleRows) return;
+      this.#pulls.delete(partition);
+      if (result === "durable" && pullStaleRows.transfer.skipped.length === 0) pullStaleRows.done();
+      this.#startPulls(now);
+    });
+  }
+
+  #onTransferred(
+    now: Instant,
+    { partition, from, skipped, rows, bytes, startedAt }: Transfer,
+  ): void {
+    this.#transferred.add(partition);
+    const { effects, onTransferred } = this.#deps;
+    const elapsedMs = now - startedAt;
+    const read = { partition, from, without: skipped, rows, bytes };
+    effects.emit({ kind: "partition-received", ...read, elapsedMs });
+    onTransferred(now);
+  }
+
+  #isTransferred(partition: number): boolean {
+    const row = this.#deps.systemRows.get(rowName(partition));
+    return row !== undefined && new ByteReader(row).varint() === this.#layout.epochOf(partition);
+  }
+
+  #transferById(id: number): Transfer | undefined {
+    for (const transfer of this.#all()) if (transfer.id === id) return transfer;
+    return undefined;
+  }
+}
+
+function rowName(partition: number): string {
+  return `filled-${partition}`;
+}

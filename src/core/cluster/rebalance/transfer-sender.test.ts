@@ -1,0 +1,84 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { setFlagsFromString } from "node:v8";
+import { runInNewContext } from "node:vm";
+import { balancedPlacement } from "../../model/ring/balanced-placement.ts";
+import { type Key, keyOf } from "../../model/ring/key.ts";
+import { Layout } from "../../model/ring/layout.ts";
+import { nodeId } from "../../model/ring/node-id.ts";
+import { planLayout } from "../../model/ring/placement.ts";
+import type { RowEntry } from "../../storage/engine.ts";
+import { TransferSender } from "./transfer-sender.ts";
+import type { RowStore } from "./row-store.ts";
+
+const A = nodeId("a");
+const B = nodeId("b");
+const [LAYOUT, LATER] = [1, 2].map((epoch) =>
+  planLayout(balancedPlacement, {
+    epoch,
+    clusterId: "test",
+    replicas: 1,
+    partitionCount: 16,
+    nodes: [{ id: A, address: "", weight: 1, zone: "" }],
+  }),
+);
+
+test("giver: a row bears the era in which it was read, not that in which it is told", () => {
+  assert.ok(LAYOUT instanceof Layout);
+  const rows = new Map<Key, Uint8Array>();
+  for (let i = 0; i < 3; i++) rows.set(keyOf("b", `k${i}`), new Uint8Array(100));
+  const entries = (): RowEntry[] => [...rows].map(([key, row]) => ({ key, row }));
+  const store = {
+    scan: () => ({ entries: entries(), next: undefined }),
+    recordIn: (row: Uint8Array) => row,
+  } as unknown as RowStore;
+  let gcEpoch = 6;
+  const sender = new TransferSender(
+    store,
+    100,
+    () => LAYOUT,
+    () => gcEpoch,
+  );
+  const request = { kind: "rows-request", id: 1, partition: 3, epoch: 1 } as const;
+  assert.equal(sender.respond(B, { ...request, page: 0 })?.gcEpoch, 6);
+  // Deleted, and forgotten by all.
+  rows.clear();
+  gcEpoch = 8;
+  assert.equal(sender.respond(B, { ...request, page: 1 })?.gcEpoch, 6);
+});
+
+test("giver: rows that were told are let go when their partition has gone on", async () => {
+  assert.ok(LAYOUT instanceof Layout && LATER instanceof Layout);
+  setFlagsFromString("--expose-gc");
+  const gc = runInNewContext("gc") as () => void;
+  // Buffers are given back beside the program: it takes turns until all of them are.
+  const heldBytes = async (): Promise<number> => {
+    for (let i = 0; i < 5; i++) {
+      gc();
+      await new Promise((resolve) => setTimeout(resolve, 10));
+    }
+    return process.memoryUsage().arrayBuffers;
+  };
+  let layout = LAYOUT;
+  const store = {
+    scan: () => ({
+      entries: [{ key: keyOf("b", "k"), row: new Uint8Array(1_000_000) }],
+      next: undefined,
+    }),
+    recordIn: (row: Uint8Array) => row,
+  } as unknown as RowStore;
+  const sender = new TransferSender(
+    store,
+    100,
+    () => layout,
+    () => 1,
+  );
+  const before = await heldBytes();
+  const request = { kind: "rows-request", partition: 3, epoch: 1, page: 0 } as const;
+  for (let id = 0; id < 32; id++) assert.equal(sender.respond(B, { ...request, id })?.isLast, true);
+  layout = LATER;
+  sender.onLayout();
+  const grown = (await heldBytes()) - before;
+  assert.ok(grown < 8_000_000, `${grown} bytes more`);
+  assert.equal(sender.layout, LATER);
+});

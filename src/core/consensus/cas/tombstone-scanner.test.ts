@@ -1,0 +1,46 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { NO_BALLOT } from "../../protocol/ballot.ts";
+import { EMPTY_BYTES } from "../../base/bytes.ts";
+import { encodeAcceptorState } from "../paxos/acceptor-state.ts";
+import type { Key } from "../../model/ring/key.ts";
+import { Layout } from "../../model/ring/layout.ts";
+import { nodeId } from "../../model/ring/node-id.ts";
+import { MemoryEngine } from "../../storage/memory-engine.ts";
+import { ACCEPTOR_PARTITION_BASE, AcceptorStore } from "./acceptor-store.ts";
+import { TombstoneScanner } from "./tombstone-scanner.ts";
+
+const [A, B] = ["a", "b"].map(nodeId);
+const PARTITIONS = 16;
+
+/** The first partitions are of a, the others of b. */
+function layoutOf(countOfA: number): Layout {
+  return new Layout({
+    epoch: 1,
+    clusterId: "test",
+    strategy: "by-hand",
+    replicas: 1,
+    partitionCount: PARTITIONS,
+    nodes: [A!, B!].map((id) => ({ id, address: `${id}:1`, weight: 1, zone: "" })),
+    ownerIndexes: Uint16Array.from({ length: PARTITIONS }, (_, at) => (at < countOfA ? 0 : 1)),
+  });
+}
+
+test("walk: a partition that goes to others in the middle of it is left, and the next one begun", () => {
+  const engine = new MemoryEngine({ completed() {}, failed() {} });
+  const promise = { counter: 7, proposer: 1 };
+  const row = encodeAcceptorState({ promise, accepted: NO_BALLOT, value: EMPTY_BYTES });
+  const writes = Array.from({ length: 8 }, (_, number) => {
+    const partition = ACCEPTOR_PARTITION_BASE + (number >> 2);
+    return { partition, key: `locks/${number}` as Key, row };
+  });
+  engine.write(writes, 1);
+  let layout = layoutOf(2);
+  const scanner = new TombstoneScanner(A!, new AcceptorStore(engine, () => {}), () => layout);
+  assert.equal(scanner.next(2).length, 2);
+  layout = layoutOf(0);
+  assert.deepEqual(scanner.next(2), []);
+  assert.ok(scanner.isAtStart);
+  layout = layoutOf(2);
+  assert.equal(scanner.next(100).length, 8);
+});

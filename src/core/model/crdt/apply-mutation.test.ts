@@ -1,0 +1,280 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { Random } from "../../base/random.ts";
+import { utf8Decode, utf8Encode } from "../../base/utf8.ts";
+import type { Actor } from "../causality/actor.ts";
+import { highestDotOf } from "../causality/context.ts";
+import { decodeRecord, encodeRecord } from "../causality/record-codec.ts";
+import { EMPTY_RECORD, type CausalRecord } from "../causality/record.ts";
+import { isDead } from "../causality/register.ts";
+import { applyMutation } from "./apply-mutation.ts";
+import type { DataType } from "./data-type.ts";
+import type { MutationStep } from "./mutation.ts";
+import { effectiveExpiryOf, visibleParts, visibleText } from "./query.ts";
+
+const NOW = 1_000_000;
+
+/** Three replicas; each takes changes as their coordinator. */
+class Replicas {
+  readonly records: CausalRecord[] = [EMPTY_RECORD, EMPTY_RECORD, EMPTY_RECORD];
+  wallMs = NOW;
+  /** Disks without room: what their nodes coordinate only others have. */
+  readonly full: Set<number> = new Set();
+  /** The last dot of each, also one that its disk had no room for. */
+  readonly #last: number[] = [0, 0, 0];
+
+  /** Answers the delta, which nobody else has yet. */
+  change(
+    at: number,
+    dataType: DataType | undefined,
+    ...steps: readonly MutationStep[]
+  ): CausalRecord {
+    const record = this.records[at]!;
+    const author = { ...actorOf(at), n: this.#last[at]! + 1, wallMs: this.wallMs };
+    const result = applyMutation(record, { dataType, steps }, author);
+    assert.ok("delta" in result, "detail" in result ? result.detail : "");
+    const { delta } = result;
+    this.#last[at] = highestDotOf(delta.context, actorOf(at))?.n ?? this.#last[at]!;
+    if (!this.full.has(at)) this.records[at] = record.join(delta);
+    return delta;
+  }
+
+  rejection(dataType: DataType, step: MutationStep): string | undefined {
+    const author = { ...actorOf(0), n: 1, wallMs: this.wallMs };
+    const result = applyMutation(this.records[0]!, { dataType, steps: [step] }, author);
+    return "code" in result ? result.code : undefined;
+  }
+
+  receive(at: number, delta: CausalRecord): void {
+    this.records[at] = this.records[at]!.join(delta);
+  }
+
+  sync(): CausalRecord {
+    const all = this.records.reduce((left, right) => left.join(right));
+    this.records.fill(all);
+    return all;
+  }
+
+  text(): string | undefined {
+    const text = visibleText(this.sync(), this.wallMs);
+    return text === undefined ? undefined : utf8Decode(text);
+  }
+
+  parts(dataType: DataType): string[] {
+    const shown = visibleParts(this.sync(), dataType, this.wallMs);
+    return [...shown].map(([name, value]) => `${name}${utf8Decode(value)}`).sort();
+  }
+}
+
+test("crdt: of a text that is set and counted at the same time nothing is lost", () => {
+  const copies = new Replicas();
+  copies.change(0, "text", put("", "10"));
+  copies.sync();
+  copies.change(0, "text", add("", 1));
+  copies.change(1, "text", add("", 2));
+  assert.equal(copies.text(), "13");
+  copies.change(0, "text", put("", "100"));
+  copies.change(1, "text", add("", 1));
+  assert.equal(copies.text(), "101", "who added did not know of the new value");
+});
+
+test("crdt: a member that is added while it is removed stays, and so does a field", () => {
+  const copies = new Replicas();
+  copies.change(0, "set", put("ma"), put("mb"));
+  copies.sync();
+  copies.change(0, "set", { kind: "remove", path: "ma" }, { kind: "remove", path: "mb" });
+  copies.change(1, "set", put("ma"));
+  assert.deepEqual(copies.parts("set"), ["a"]);
+});
+
+test("crdt: what was counted before a removal does not come back by who did not know of it", () => {
+  const copies = new Replicas();
+  copies.change(0, "hash", add("fx", 5));
+  copies.sync();
+  copies.change(1, "hash", { kind: "remove", path: "fx" });
+  copies.change(0, "hash", add("fx", 2));
+  assert.deepEqual(copies.parts("hash"), ["x2"]);
+  copies.change(0, "hash", add("fx", 3));
+  copies.change(2, "hash", add("fx", 1));
+  assert.deepEqual(copies.parts("hash"), ["x6"]);
+});
+
+test("crdt: who has missed the last of some counts shows nothing of them once they are removed", () => {
+  const copies = new Replicas();
+  copies.change(0, "hash", add("fx", 5), put("fy"));
+  copies.sync();
+  copies.receive(1, copies.change(0, "hash", add("fx", 7)));
+  copies.receive(2, copies.change(1, "hash", { kind: "remove", path: "fx" }));
+  assert.equal(visibleParts(copies.records[2]!, "hash", NOW).get("x"), undefined);
+});
+
+test("crdt: a full disk takes nothing from a counter, whatever else its node writes", () => {
+  const copies = new Replicas();
+  copies.receive(1, copies.change(0, "hash", add("fx", 5)));
+  copies.full.add(0);
+  copies.receive(1, copies.change(0, "hash", add("fx", 7)));
+  copies.full.delete(0);
+  copies.receive(1, copies.change(0, "hash", add("fy", 1)));
+  copies.receive(1, copies.change(0, "hash", add("fx", 2)));
+  assert.deepEqual(copies.parts("hash"), ["x14", "y1"]);
+});
+
+test("crdt: what a full disk has not removed is not counted on", () => {
+  const copies = new Replicas();
+  copies.receive(1, copies.change(0, "hash", add("fx", 5), put("fy")));
+  copies.full.add(0);
+  copies.receive(1, copies.change(0, "hash", { kind: "remove", path: "fx" }));
+  copies.receive(1, copies.change(0, "hash", add("fx", 1)));
+  assert.deepEqual(copies.parts("hash"), ["x1", "y"]);
+});
+
+test("crdt: a counter that is removed again and again stays as short as it is", () => {
+  const copies = new Replicas();
+  for (let round = 0; round < 100; round++) {
+    copies.receive(1, copies.change(0, "text", add("", 1)));
+    copies.receive(0, copies.change(1, "text", { kind: "clear" }));
+  }
+  assert.ok(encodeRecord(copies.sync()).length < 100);
+});
+
+test("crdt: of two shapes the first shows, and the next write is all there is", () => {
+  const copies = new Replicas();
+  copies.change(0, "hash", put("fa", "1"));
+  copies.change(1, "set", put("ma"));
+  assert.deepEqual(copies.parts("hash"), ["a1"]);
+  assert.deepEqual(copies.parts("set"), []);
+  assert.equal(copies.rejection("set", put("mb")), "WRONG_TYPE");
+  copies.change(2, "hash", { kind: "remove", path: "fa" });
+  assert.deepEqual(copies.parts("set"), [], "the hidden one went with the write to the other");
+});
+
+test("crdt: a key with a life is gone with all its parts, and what comes later is new", () => {
+  const copies = new Replicas();
+  copies.change(0, "hash", put("fa", "1"), add("fn", 4));
+  copies.change(0, undefined, { kind: "expire-at", untilMs: NOW + 100 });
+  copies.change(1, "hash", put("fb", "2"));
+  assert.deepEqual(copies.parts("hash"), ["a1", "b2", "n4"]);
+  assert.equal(effectiveExpiryOf(copies.sync(), NOW), NOW + 100);
+  copies.wallMs = NOW + 100;
+  assert.deepEqual(copies.parts("hash"), []);
+  assert.ok(isDead(copies.sync(), copies.wallMs));
+  copies.change(2, "hash", add("fn", 1));
+  assert.deepEqual(copies.parts("hash"), ["n1"]);
+  assert.equal(effectiveExpiryOf(copies.sync(), copies.wallMs), Number.POSITIVE_INFINITY);
+});
+
+test("crdt: who says how long means from now on, and no end is too far to be written down", () => {
+  const copies = new Replicas();
+  copies.change(0, "set", put("ma"), { kind: "expire-after", ms: 100 });
+  assert.equal(effectiveExpiryOf(copies.sync(), NOW), NOW + 100);
+  copies.change(0, "set", { kind: "expire-after", ms: Number.MAX_SAFE_INTEGER });
+  assert.equal(effectiveExpiryOf(copies.sync(), NOW), 2 ** 48 - 1);
+});
+
+test("crdt: only numbers are counted at, and only as far as they are exact", () => {
+  const copies = new Replicas();
+  copies.change(0, "text", put("", "word"));
+  assert.equal(copies.rejection("text", add("", 1)), "NOT_A_NUMBER");
+  copies.change(0, "text", put("", "1.5"));
+  assert.equal(copies.rejection("text", add("", 1)), "NOT_A_NUMBER");
+  copies.change(0, "text", { kind: "add", path: "", amount: 1, isInteger: false });
+  assert.equal(copies.text(), "2.5");
+  copies.change(0, "text", put("", String(Number.MAX_SAFE_INTEGER)));
+  assert.equal(copies.rejection("text", add("", 1)), "NOT_A_NUMBER");
+});
+
+test("crdt: what cannot be written down is not counted to", () => {
+  const copies = new Replicas();
+  const more = { kind: "add", path: "", amount: 1.7e308, isInteger: false } as const;
+  copies.change(0, "text", put("", "-1.7e308"));
+  copies.change(0, "text", more);
+  assert.equal(copies.rejection("text", more), "NOT_A_NUMBER");
+  copies.change(1, "text", { ...more, amount: Number.MAX_VALUE });
+  copies.change(2, "text", { ...more, amount: Number.MAX_VALUE });
+  assert.equal(copies.text(), String(Number.MAX_VALUE));
+});
+
+test("crdt: whatever is lost, doubled and late, a counter is what nobody has removed", () => {
+  for (let seed = 0; seed < 1_000; seed++) checkCounter(seed);
+});
+
+interface Added {
+  readonly by: number;
+  readonly amount: number;
+}
+
+/**
+ * The oracle knows who has heard of which addition, and what each removal has seen. An addition
+ * brings along those that its actor has made before.
+ */
+function checkCounter(seed: number): void {
+  const random = new Random(seed);
+  const copies = new Replicas();
+  const deltas: { readonly delta: CausalRecord; readonly deliveries: readonly Added[] }[] = [];
+  const own: Added[][] = [[], [], []];
+  const received = [new Set<Added>(), new Set<Added>(), new Set<Added>()];
+  const removed = new Set<Added>();
+  for (let step = 0; step < 25; step++) {
+    const at = random.integer(3);
+    const roll = random.fraction();
+    if (roll < 0.4) {
+      const added = { by: at, amount: 1 + random.integer(9) };
+      own[at]!.push(added);
+      received[at]!.add(added);
+      deltas.push({
+        delta: copies.change(at, "hash", add("fn", added.amount)),
+        deliveries: [...own[at]!],
+      });
+    } else if (roll < 0.55) {
+      for (const added of received[at]!) removed.add(added);
+      deltas.push({
+        delta: copies.change(at, "hash", { kind: "remove", path: "fn" }),
+        deliveries: [],
+      });
+    } else if (deltas.length > 0) {
+      const { delta, deliveries } = random.pick(deltas);
+      copies.receive(at, delta);
+      for (const added of deliveries) received[at]!.add(added);
+    }
+  }
+  // Whatever was lost on the way is mended at last.
+  for (const { delta } of deltas) copies.receive(random.integer(3), delta);
+  const all = own.flat();
+  const left = all.filter((added) => !removed.has(added));
+  const total = left.reduce((sum, { amount }) => sum + amount, 0);
+  const record = copies.sync();
+  const shown = visibleParts(record, "hash", NOW).get("n");
+  assert.equal(Number(utf8Decode(shown ?? new Uint8Array()) ?? 0), total, `seed ${seed}`);
+  assert.deepEqual(decodeRecord(encodeRecord(record)), record);
+}
+
+function put(path: string, value = ""): MutationStep {
+  return { kind: "put", path, value: utf8Encode(value), when: "always" };
+}
+
+function add(path: string, amount: number): MutationStep {
+  return { kind: "add", path, amount, isInteger: true };
+}
+
+function actorOf(at: number): Actor {
+  return { high: at, low: 7, epoch: 1 };
+}
+
+test("crdt: a condition on the key holds for all steps behind it", () => {
+  const copies = new Replicas();
+  const lock = (value: string): readonly MutationStep[] => [
+    { kind: "require", when: "if-absent" },
+    { kind: "put", path: "", value: utf8Encode(value), when: "always" },
+    { kind: "expire-at", untilMs: copies.wallMs + 10 },
+  ];
+  copies.change(0, undefined, ...lock("a"));
+  copies.wallMs += 5;
+  copies.change(0, undefined, ...lock("b"));
+  assert.deepEqual(
+    [copies.text(), effectiveExpiryOf(copies.sync(), copies.wallMs)],
+    ["a", NOW + 10],
+  );
+  copies.wallMs += 5;
+  copies.change(0, undefined, ...lock("c"));
+  assert.equal(copies.text(), "c");
+});

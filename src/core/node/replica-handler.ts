@@ -1,0 +1,246 @@
+/**
+ * What peers ask of this node as an owner, or as who keeps what others have missed: judged, then
+ * served.
+ *
+ *     its asker has given up       dropped
+ *     of an era that is over       refused: it may know what was forgotten meanwhile
+ *     of an earlier layout epoch   refused, and the other side learns the newer layout
+ *     of a later one               kept until this node has learned it: see `early-messages.ts`
+ *     of a partition not owned     refused
+ *     no record                    dropped
+ *     everything else              served; what is stored is answered when it is durable
+ */
+import type { Instant } from "../base/instant.ts";
+import { decodeRecord } from "../model/causality/record-codec.ts";
+import type { Key } from "../model/ring/key.ts";
+import type { Layout } from "../model/ring/layout.ts";
+import type { NodeId } from "../model/ring/node-id.ts";
+import type { Effects } from "../protocol/effects.ts";
+import type { DropReason } from "../protocol/events.ts";
+import {
+  type HintMessage,
+  type HintReadMessage,
+  type ReadMessage,
+  type ReadRepairMessage,
+  type WriteMessage,
+  type RejectReason,
+  readResponse,
+  rejected,
+  digestMatch,
+} from "../protocol/messages.ts";
+import type { Handoff } from "../replication/handoff/handoff.ts";
+import type { Replica } from "../replication/replica/replica.ts";
+import { DAMAGED } from "../storage/engine.ts";
+
+export interface ReplicaHandlerDeps {
+  readonly self: NodeId;
+  readonly effects: Effects;
+  readonly replica: Replica;
+  readonly handoff: Handoff;
+  readonly layout: () => Layout;
+  readonly now: () => Instant;
+  /** This peer goes by a later layout. */
+  readonly onNewerEpoch: (peer: NodeId, epoch: number) => void;
+  /** So much was left of its asker's time when a message was sent. */
+  readonly hasExpired: (remainingMs: number) => boolean;
+  /** Whether nobody listens any more to what bears this era; who sent it learns why. */
+  readonly isGcEpochExpired: (from: NodeId, gcEpoch: number) => boolean;
+}
+
+export class ReplicaHandler {
+  readonly #deps: ReplicaHandlerDeps;
+  readonly #early: EarlyMessages = new EarlyMessages();
+
+  constructor(deps: ReplicaHandlerDeps) {
+    this.#deps = deps;
+  }
+
+  onWrite(from: NodeId, message: WriteMessage): void {
+    const { id, epoch, gcEpoch, remainingMs, key, delta } = message;
+    const { hasExpired, isGcEpochExpired, replica } = this.#deps;
+    if (hasExpired(remainingMs)) return this.#drop(from, "expired");
+    if (isGcEpochExpired(from, gcEpoch)) return this.#reject(from, id, "late");
+    const partition = this.#partitionOf(key);
+    if (this.#bufferIfEarly(from, partition, message)) return;
+    const problem =
+      this.#placementError(partition, epoch) ??
+      replica.receive({ partition, key }, delta, { to: from, id });
+    if (problem === "malformed") return this.#drop(from, problem);
+    if (problem !== undefined) this.#reject(from, id, problem);
+  }
+
+  onRead(from: NodeId, message: ReadMessage): void {
+    const { id, epoch, remainingMs, key, digestHigh, digestLow } = message;
+    const { hasExpired, replica, effects } = this.#deps;
+    if (hasExpired(remainingMs)) return this.#drop(from, "expired");
+    const partition = this.#partitionOf(key);
+    if (this.#bufferIfEarly(from, partition, message)) return;
+    const error = this.#placementError(partition, epoch);
+    if (error !== undefined) return this.#reject(from, id, error);
+    const digest = replica.digest(partition, key);
+    if (digest === DAMAGED) return this.#reject(from, id, "damaged");
+    if (digest.high === digestHigh && digest.low === digestLow) {
+      return effects.send(from, digestMatch(id));
+    }
+    const bytes = replica.recordBytes(partition, key);
+    if (bytes === DAMAGED) return this.#reject(from, id, "damaged");
+    effects.send(from, readResponse(id, bytes ?? new Uint8Array(0)));
+  }
+
+  onReadRepair(from: NodeId, message: ReadRepairMessage): void {
+    const { epoch, gcEpoch, key, record: bytes } = message;
+    if (this.#deps.isGcEpochExpired(from, gcEpoch)) return this.#drop(from, "late");
+    const partition = this.#partitionOf(key);
+    if (this.#bufferIfEarly(from, partition, message)) return;
+    const error = this.#placementError(partition, epoch);
+    if (error !== undefined) return this.#drop(from, error);
+    if (this.repair(partition, key, bytes) === "malformed") this.#drop(from, "malformed");
+  }
+
+  /** Joins what another owner holds, unless this node cannot now. */
+  repair(partition: number, key: Key, bytes: Uint8Array): "merged" | "malformed" | "rejected" {
+    const record = decodeRecord(bytes);
+    if (record === undefined) return "malformed";
+    const isMerged = this.#deps.replica.repair({ partition, key }, { record, bytes });
+    return isMerged ? "merged" : "rejected";
+  }
+
+  onHint(now: Instant, from: NodeId, message: HintMessage): void {
+    const { hasExpired, isGcEpochExpired, handoff } = this.#deps;
+    if (hasExpired(message.remainingMs)) return this.#drop(from, "expired");
+    if (isGcEpochExpired(from, message.gcEpoch)) return this.#reject(from, message.id, "late");
+    const partition = this.#partitionOf(message.key);
+    if (this.#bufferIfEarly(from, partition, message)) return;
+    const problem =
+      this.#epochError(partition, message.epoch) ?? handoff.acceptHint(now, from, message);
+    if (problem === "malformed") return this.#drop(from, problem);
+    if (problem !== undefined) this.#reject(from, message.id, problem);
+  }
+
+  onHintRead(from: NodeId, message: HintReadMessage): void {
+    const { id, epoch, remainingMs, target, key } = message;
+    const { hasExpired, handoff, effects } = this.#deps;
+    if (hasExpired(remainingMs)) return this.#drop(from, "expired");
+    const partition = this.#partitionOf(key);
+    if (this.#bufferIfEarly(from, partition, message)) return;
+    const problem = this.#epochError(partition, epoch);
+    if (problem !== undefined) return this.#reject(from, id, problem);
+    const record = handoff.recordFor(key, target);
+    if (record === undefined) return this.#reject(from, id, "not-owner");
+    effects.send(from, readResponse(id, record));
+  }
+
+  /** What came too early is not any more: it is served as if it came now. */
+  onLayout(): readonly EarlyMessage[] {
+    return this.#early.take(this.#deps.now());
+  }
+
+  #partitionOf(key: Key): number {
+    return this.#deps.layout().partitioner.of(key);
+  }
+
+  /** Why a message about a partition cannot be served here: another epoch, or another owner. */
+  #placementError(partition: number, epoch: number): "stale-epoch" | "not-owner" | undefined {
+    const problem = this.#epochError(partition, epoch);
+    if (problem !== undefined) return problem;
+    const { layout, self } = this.#deps;
+    return layout().isHolder(self, partition) ? undefined : "not-owner";
+  }
+
+  #epochError(partition: number, epoch: number): "stale-epoch" | undefined {
+    return epoch === this.#deps.layout().epochOf(partition) ? undefined : "stale-epoch";
+  }
+
+  /** Its sender knows a later layout, and tells it when asked. */
+  #bufferIfEarly(from: NodeId, partition: number, message: PartitionMessage): boolean {
+    const { layout, onNewerEpoch, now } = this.#deps;
+    if (message.epoch <= layout().epochOf(partition)) return false;
+    this.#early.add(now(), from, message);
+    onNewerEpoch(from, message.epoch);
+    return true;
+  }
+
+  #reject(to: NodeId, id: number, reason: RejectReason): void {
+    this.#deps.effects.send(to, rejected(id, reason, this.#deps.layout().epoch));
+  }
+
+  #drop(from: NodeId, reason: DropReason): void {
+    this.#deps.effects.emit({ kind: "message-dropped", from, reason });
+  }
+}
+
+/**
+ * Messages of a later layout than this node has: kept for the moment until it has learned that one,
+ * in place of a refusal, after which their senders would have to begin anew.
+ *
+ *     peer at epoch 7 ──write (7)──▶ node at epoch 6: kept   ──▶ served
+ *                     ◀──layout-ask─                        │
+ *                     ──layout-told (7)──▶ made durable ────┘
+ *
+ * What waits too long, or finds no room, is lost, as messages may be.
+ */
+
+/** Messages that bear the epoch of a partition. */
+type PartitionMessage =
+  | WriteMessage
+  | ReadMessage
+  | ReadRepairMessage
+  | HintMessage
+  | HintReadMessage;
+
+interface EarlyMessage {
+  readonly from: NodeId;
+  readonly message: PartitionMessage;
+}
+
+interface BufferedMessage extends EarlyMessage {
+  readonly at: Instant;
+}
+
+const MESSAGES_MAX = 4_096;
+const BYTES_MAX: number = 16 * 1024 * 1024;
+const WAIT_MS_MAX = 2_000;
+
+class EarlyMessages {
+  #buffered: BufferedMessage[] = [];
+  #bytes = 0;
+
+  add(at: Instant, from: NodeId, message: PartitionMessage): void {
+    if (this.#buffered.length > 0 && at - this.#buffered[0]!.at > WAIT_MS_MAX) this.#clear();
+    if (this.#buffered.length === MESSAGES_MAX || this.#bytes > BYTES_MAX) return;
+    this.#buffered.push({ at, from, message: copyOf(message) });
+    this.#bytes += bytesOf(message).length;
+  }
+
+  /** All that somebody may still wait for. Those that are early still will come again. */
+  take(now: Instant): readonly EarlyMessage[] {
+    const buffered = this.#buffered;
+    this.#clear();
+    return buffered.flatMap(({ at, from, message }): EarlyMessage[] => {
+      if (message.kind === "read-repair") return [{ from, message }];
+      const remainingMs = message.remainingMs - Math.ceil(now - at);
+      return remainingMs > 0 ? [{ from, message: { ...message, remainingMs } }] : [];
+    });
+  }
+
+  #clear(): void {
+    this.#buffered = [];
+    this.#bytes = 0;
+  }
+}
+
+const NO_BYTES = new Uint8Array(0);
+
+function bytesOf(message: PartitionMessage): Uint8Array {
+  if (message.kind === "read-repair") return message.record;
+  return message.kind === "write" || message.kind === "hint" ? message.delta : NO_BYTES;
+}
+
+/** Bytes in a message are views of a frame that is used again. */
+function copyOf(message: PartitionMessage): PartitionMessage {
+  if (message.kind === "read-repair") return { ...message, record: message.record.slice() };
+  if (message.kind === "write" || message.kind === "hint") {
+    return { ...message, delta: message.delta.slice() };
+  }
+  return message;
+}

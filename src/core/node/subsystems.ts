@@ -1,0 +1,128 @@
+/**
+ * What a node does when nobody asks: owners compare what they hold, and forget what is deleted
+ * everywhere. Both are made here of what `node.ts` has, and know nothing of each other.
+ */
+import type { Instant } from "../base/instant.ts";
+import type { RowStore } from "../cluster/rebalance/row-store.ts";
+import { decodeRecord } from "../model/causality/record-codec.ts";
+import type { Key } from "../model/ring/key.ts";
+import type { Layout } from "../model/ring/layout.ts";
+import type { NodeId } from "../model/ring/node-id.ts";
+import type { BackgroundBudget } from "../replication/admission/background-budget.ts";
+import { antiEntropyEnvelope } from "../replication/anti-entropy/messages.ts";
+import type { AntiEntropyStore } from "../replication/anti-entropy/store.ts";
+import { AntiEntropy } from "../replication/anti-entropy/anti-entropy.ts";
+import type { Replica } from "../replication/replica/replica.ts";
+import { isDeadRow, mayBeDeadRow, recordBytesOf, rowDigest } from "../replication/replica/row.ts";
+import type { TombstoneGcStore } from "../replication/tombstone-gc/store.ts";
+import { TombstoneGc } from "../replication/tombstone-gc/tombstone-gc.ts";
+import { DAMAGED } from "../storage/engine.ts";
+import type { NodeDeps } from "./node-deps.ts";
+import type { ReplicaHandler } from "./replica-handler.ts";
+
+/** Asked for when it is needed: some are made later than others. */
+export interface BackgroundDeps {
+  readonly keepers: RowAccess;
+  readonly layout: () => Layout;
+  readonly isUp: (peer: NodeId) => boolean;
+  readonly load: () => BackgroundBudget;
+  readonly gcEpoch: () => number;
+  readonly isGcEpochExpired: (from: NodeId, gcEpoch: number) => boolean;
+  readonly onGcEpoch: (now: Instant, oldest: number) => void;
+}
+
+export function createAntiEntropy(deps: NodeDeps, background: BackgroundDeps): AntiEntropy {
+  const { keepers, layout, isUp, load, gcEpoch, isGcEpochExpired } = background;
+  return new AntiEntropy({
+    self: deps.id,
+    secret: deps.secret,
+    config: deps.antiEntropy,
+    random: deps.random.fork("repair"),
+    store: antiEntropyStore(deps, keepers),
+    effects: {
+      send: (to, payload) => deps.effects.send(to, antiEntropyEnvelope(payload)),
+      emit: (event) => deps.effects.emit(event),
+    },
+    isUp,
+    mayWork: (now) => load().mayRunAntiEntropy(now),
+    onWorked: (now, typicalMs) => load().onAntiEntropySlice(now, typicalMs),
+    layout,
+    gcEpoch,
+    isGcEpochExpired,
+  });
+}
+
+export function createTombstoneGc(deps: NodeDeps, background: BackgroundDeps): TombstoneGc {
+  const { keepers, layout, isUp, load, onGcEpoch } = background;
+  return new TombstoneGc({
+    self: deps.id,
+    config: deps.tombstoneGc,
+    random: deps.random.fork("purge"),
+    store: tombstoneGcStore(deps, keepers),
+    effects: deps.effects,
+    layout,
+    isUp,
+    mayWork: (now) => load().mayRunAntiEntropy(now),
+    onWorked: (now, typicalMs) => load().onAntiEntropySlice(now, typicalMs),
+    onGcEpoch,
+  });
+}
+
+/**
+ * The rows of a node as its subsystems see them: each knows what it may do with them, and none
+ * knows who does it.
+ */
+
+/** Who does it. Asked for when it is needed: some are made later than others. */
+export interface RowAccess {
+  readonly replica: () => Replica;
+  readonly handler: () => ReplicaHandler;
+  readonly hasHint: (partition: number, key: Key) => boolean;
+  /** What the clock on the wall says. */
+  readonly wallMs: () => number;
+}
+
+function antiEntropyStore({ rows }: NodeDeps, { replica, handler }: RowAccess): AntiEntropyStore {
+  return {
+    digest: (partition, key) => replica().digest(partition, key),
+    record: (partition, key) => replica().recordBytes(partition, key),
+    merge: (partition, key, record) => void handler().repair(partition, key, record),
+    scan: (partition, from, limit) => rows.scan(partition, from, limit),
+    rowDigest,
+  };
+}
+
+function tombstoneGcStore({ rows, effects }: NodeDeps, access: RowAccess): TombstoneGcStore {
+  const { replica, hasHint, wallMs } = access;
+  return {
+    get: (partition, key) => rows.get(partition, key),
+    scan: (partition, from, limit) => rows.scan(partition, from, limit),
+    mayBeDead: mayBeDeadRow,
+    tombstoneDigest: (row) => (isDeadRow(row, wallMs()) ? rowDigest(row) : undefined),
+    isTombstone: (partition, key, digest) =>
+      replica().isTombstone({ partition, key }, digest, wallMs()),
+    hasHint,
+    remove: (partition, key, digest, isConfirmed) =>
+      replica().collectTombstone({ partition, key }, digest, isConfirmed, wallMs()),
+    persist: (write, token) => effects.persist([write], token),
+  };
+}
+
+export function transferStore(
+  { rows, effects }: NodeDeps,
+  { replica, handler }: RowAccess,
+): RowStore {
+  return {
+    get: (partition, key) => rows.get(partition, key),
+    scan: (partition, from, limit) => rows.scan(partition, from, limit),
+    recordIn: recordBytesOf,
+    // What is no record was none at its owner either.
+    merge: (partition, key, record) => handler().repair(partition, key, record) !== "rejected",
+    dominates: (partition, key, metadata) => {
+      const [row, theirs] = [replica().load(partition, key), decodeRecord(metadata)];
+      return row !== DAMAGED && theirs !== undefined && row.record.absorbs(theirs);
+    },
+    erase: (partition, key) => replica().erase({ partition, key }),
+    persist: (write, token) => effects.persist([write], token),
+  };
+}

@@ -1,0 +1,67 @@
+/**
+ * How much there is to do for a node, and what follows from it: what waits for clients, and what is
+ * not begun any more.
+ */
+import type { Instant } from "../../base/instant.ts";
+import type { Effects } from "../../protocol/effects.ts";
+import { type BackgroundReport, BackgroundBudget } from "./background-budget.ts";
+import { Backlog } from "./backlog.ts";
+import { type DiskHealthDeps, type DiskReport, DiskHealth } from "./disk-health.ts";
+import { type ForegroundLoad, LoadPressure } from "./load-pressure.ts";
+
+export interface LoadReport extends BackgroundReport {
+  readonly inFlight: number;
+  /** So many it takes now. */
+  readonly inFlightLimit: number;
+  /** What a request takes of late. */
+  readonly latencyMs: number;
+  readonly disk: DiskReport;
+}
+
+export class LoadMonitor {
+  readonly background: BackgroundBudget;
+  readonly disk: DiskHealth;
+  readonly #foreground: ForegroundLoad;
+  readonly #backlog: Backlog = new Backlog();
+
+  constructor(foreground: ForegroundLoad, disk: DiskHealthDeps) {
+    this.disk = new DiskHealth(disk);
+    this.#foreground = foreground;
+    this.background = new BackgroundBudget(new LoadPressure(foreground));
+  }
+
+  /** The event loop came to a deadline so late. */
+  onEventLoopLag(now: Instant, lagMs: number): void {
+    this.background.onEventLoopLag(now, lagMs);
+    this.#backlog.onEventLoopLag(now, lagMs);
+  }
+
+  /** Whether the time of a message that is read now is over, with so much left when it was sent. */
+  hasExpired(now: Instant, remainingMs: number): boolean {
+    return this.#backlog.hasExpired(now, remainingMs);
+  }
+
+  report(now: Instant): LoadReport {
+    const { inFlight, inFlightLimit, latencyMs } = this.#foreground;
+    const disk = this.disk.report(now);
+    return { inFlight, inFlightLimit, latencyMs, ...this.background.report(now), disk };
+  }
+}
+
+/** The same effects, with an eye on the disk; `now` is the instant of the input that is run. */
+export function withDiskMonitoring<M, E>(
+  effects: Effects<M, E>,
+  now: () => Instant,
+  disk: () => DiskHealth,
+): Effects<M, E> {
+  return {
+    send: (to, message, isLowPriority) => effects.send(to, message, isLowPriority),
+    contact: (address, member) => effects.contact(address, member),
+    reply: (request, outcome) => effects.reply(request, outcome),
+    emit: (event) => effects.emit(event),
+    persist: (writes, token) => {
+      disk().onSubmitted(now(), token);
+      effects.persist(writes, token);
+    },
+  };
+}

@@ -1,0 +1,706 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { EMPTY_CONTEXT } from "../../model/causality/context.ts";
+import {
+  ABSENT_DIGEST,
+  decodeRecord,
+  digestOf,
+  encodeRecord,
+} from "../../model/causality/record-codec.ts";
+import { CausalRecord } from "../../model/causality/record.ts";
+import type { AntiEntropyMessage } from "./messages.ts";
+import { pendingPairCount } from "./admin.ts";
+import { keyOf } from "../../model/ring/key.ts";
+import { DAMAGED } from "../../storage/engine.ts";
+import type { Bugs, ClusterOptions } from "./cluster-fixture.test.ts";
+import { RELIABLE, Cluster, LOSSY, taggedKey } from "./cluster-fixture.test.ts";
+
+const MINUTE_MS = 60_000;
+
+/** Everybody holds the same `keys` keys, and is left in peace until the trees are built. */
+function alike(seed: number | string, keys: number, options: ClusterOptions = {}): Cluster {
+  const cluster = new Cluster(seed, options);
+  const [first, ...others] = cluster.owners;
+  for (let n = 0; n < keys; n++) {
+    const delta = first!.put(taggedKey(n), `value ${n}`);
+    for (const other of others) other.merge(cluster.partition, taggedKey(n), delta);
+  }
+  cluster.build();
+  return cluster;
+}
+
+function moved(cluster: Cluster): number {
+  let keys = 0;
+  for (const owner of cluster.owners) {
+    for (const { keysMoved } of owner.finished()) keys += keysMoved;
+  }
+  return keys;
+}
+
+function repairedNothing(cluster: Cluster): number {
+  let keys = 0;
+  for (const owner of cluster.owners) {
+    for (const { keysUnchanged } of owner.finished()) keys += keysUnchanged;
+  }
+  return keys;
+}
+
+test("repair: replicas that are the same move no keys, for one small message each way", () => {
+  const cluster = alike("same", 10_000, { owners: 2, config: { gapMs: 5 } });
+  cluster.run(5_000);
+  // Sixteen partitions, each compared once: the other side takes the answer for its own.
+  assert.ok(cluster.sent <= 2 * 2 * 16, `${cluster.sent} messages`);
+  assert.equal(moved(cluster), 0);
+  assert.ok(cluster.sentBytes / cluster.sent <= 15, `${cluster.sentBytes / cluster.sent} bytes`);
+  for (const owner of cluster.owners) {
+    for (const { result, keysCompared } of owner.finished()) {
+      assert.equal(result, "in-sync");
+      assert.equal(keysCompared, 0);
+    }
+    const peer = cluster.owners.find(({ id }) => id !== owner.id)!.id;
+    assert.notEqual(owner.repair.verifiedAt(cluster.partition, peer), undefined);
+  }
+  const { sent } = cluster;
+  cluster.run(10 * MINUTE_MS);
+  assert.ok(cluster.sent > sent && cluster.sent <= sent * 2, `then ${cluster.sent - sent} a round`);
+});
+
+/** Makes `count` keys of the first `of` differ between two owners, in every way there is. */
+function differ(cluster: Cluster, count: number, of: number): void {
+  const [left, right] = cluster.owners;
+  const numbers = Array.from({ length: of }, (_, n) => n);
+  cluster.random.shuffle(numbers);
+  for (const [index, n] of numbers.slice(0, count).entries()) {
+    const [here, there] = index % 2 === 0 ? [left!, right!] : [right!, left!];
+    const key = taggedKey(n);
+    switch (cluster.random.integer(6)) {
+      case 0:
+        here.put(key, "newer");
+        break;
+      case 1:
+        here.delete(key);
+        break;
+      case 2:
+        here.put(key, "left");
+        there.put(key, "right");
+        break;
+      case 3:
+        here.put(key, "beside", EMPTY_CONTEXT);
+        break;
+      case 4:
+        here.delete(key);
+        there.put(key, "survives");
+        break;
+      default:
+        // Known to one of the two only.
+        here.put(taggedKey(of + n), "new");
+    }
+  }
+}
+
+test("repair: of 10,000 keys exactly those that differ are moved, tombstones among them", () => {
+  for (const count of [1, 7, 60, 150]) {
+    const cluster = alike(`differ ${count}`, 10_000, { owners: 2 });
+    cluster.run(5_000);
+    differ(cluster, count, 10_000);
+    cluster.run(10_000);
+    const { sent, sentBytes } = cluster;
+    cluster.owners[0]!.repair.requestRepair(cluster.now, cluster.partition);
+    cluster.run(30_000);
+    assert.ok(cluster.areEqual, `${count}`);
+    assert.equal(moved(cluster), count);
+    assert.equal(repairedNothing(cluster), 0);
+    cluster.assertTreesMatchRows();
+    const bytes = cluster.sentBytes - sentBytes;
+    assert.ok(cluster.sent - sent < 30, `${cluster.sent - sent} messages`);
+    assert.ok(bytes < 70_000 + count * 1000, `${count} keys: ${bytes} bytes`);
+    let compared = 0;
+    for (const owner of cluster.owners) {
+      for (const { keysCompared } of owner.finished()) compared += keysCompared;
+    }
+    assert.ok(compared <= count * 8, `${count} keys: ${compared} compared`);
+  }
+});
+
+test("repair: more differences than one exchange looks at are mended by several", () => {
+  const cluster = alike("many", 10_000, { owners: 2, config: { listingKeysMax: 200 } });
+  cluster.run(5_000);
+  differ(cluster, 2_000, 10_000);
+  cluster.run(10_000);
+  cluster.owners[0]!.repair.requestRepair(cluster.now);
+  cluster.run(20 * MINUTE_MS);
+  assert.ok(cluster.areEqual);
+  assert.equal(moved(cluster), 2_000);
+  assert.equal(repairedNothing(cluster), 0);
+  const { done, total } = cluster.owners[0]!.repair.progress(cluster.now);
+  assert.deepEqual([done, total], [16, 16]);
+});
+
+test("repair: large records go in messages of their own, so many keys a second", () => {
+  for (const keysPerSecond of [20, 1_000]) {
+    const config = { messageBytesMax: 1_000, keysPerSecond };
+    const cluster = new Cluster("large", { owners: 2, config });
+    const [left, right] = cluster.owners;
+    for (let n = 0; n < 200; n++) {
+      (n % 2 === 0 ? left! : right!).put(taggedKey(n), "x".repeat(700));
+    }
+    cluster.build();
+    cluster.run(MINUTE_MS);
+    assert.ok(cluster.areEqual);
+    assert.equal(moved(cluster), 200);
+    assert.ok(cluster.largest.get("leaf-keys-response")! <= 1_100);
+    assert.ok(cluster.largest.get("sync-request")! <= 1_300);
+    assert.ok(cluster.largest.get("sync-response")! <= 2_000);
+    const durations = cluster.owners.flatMap((owner) => {
+      return owner.finished().map(({ elapsedMs }) => elapsedMs);
+    });
+    const longest = Math.max(...durations);
+    if (keysPerSecond === 20) assert.ok(longest >= 8_000, `${longest} ms`);
+    else assert.ok(longest < 4_000, `${longest} ms`);
+  }
+});
+
+test("repair: messages that are doubled and overtake each other do nothing twice", () => {
+  for (let seed = 0; seed < 10; seed++) {
+    const network = { ...RELIABLE, duplication: 0.7, delayMs: 400 };
+    const config = { messageBytesMax: 100, gapMs: 60_000, resendMs: 100 };
+    const cluster = new Cluster(`doubled ${seed}`, { owners: 2, network, config });
+    const [left, right] = cluster.owners;
+    for (let n = 0; n < 60; n++) (n % 2 === 0 ? left! : right!).put(taggedKey(n), `value ${n}`);
+    cluster.build();
+    cluster.run(40 * MINUTE_MS);
+    assert.ok(cluster.areEqual, `seed ${seed}`);
+    assert.equal(moved(cluster), 60, `seed ${seed}`);
+    assert.equal(repairedNothing(cluster), 0, `seed ${seed}`);
+    const results = cluster.owners.flatMap((owner) => {
+      return owner.finished().map(({ result }) => result);
+    });
+    const expected = new Set(["repaired", "in-sync", "busy"]);
+    for (const result of results) assert.ok(expected.has(result), result);
+    for (let n = 0; n < 60; n++) {
+      const [dot] = left!.get(taggedKey(n)).dots;
+      assert.equal(new TextDecoder().decode(dot!.payload), `value ${n}`);
+    }
+  }
+});
+
+test("repair: keys that cannot be mended do not hold up those that can", () => {
+  const cluster = alike("held up", 4_000, { owners: 2 });
+  cluster.run(20_000);
+  const [left, right] = cluster.owners;
+  for (let n = 0; n < 2_000; n++) {
+    right!.rejected.add(taggedKey(n));
+    left!.put(taggedKey(n), "no room");
+  }
+  for (let n = 2_000; n < 2_050; n++) left!.put(taggedKey(n), "room");
+  left!.repair.requestRepair(cluster.now, cluster.partition);
+  cluster.run(20 * MINUTE_MS);
+  for (let n = 2_000; n < 2_050; n++) {
+    assert.deepEqual(right!.rows.get(taggedKey(n)), left!.rows.get(taggedKey(n)), `${n}`);
+  }
+});
+
+test("repair: an exchange that takes too long ends, and the next one goes on", () => {
+  const config = { keysPerSecond: 5, roundTimeoutMs: 4_000, retryMs: 1_000 };
+  const cluster = new Cluster("late", { owners: 2, config });
+  for (let n = 0; n < 40; n++) cluster.owners[n % 2]!.put(taggedKey(n), `${n}`);
+  cluster.build();
+  cluster.run(MINUTE_MS);
+  const finished = cluster.owners.flatMap((owner) => owner.finished());
+  assert.ok(finished.some(({ result }) => result === "late"));
+  assert.ok(finished.every(({ elapsedMs }) => elapsedMs <= 4_001));
+  assert.ok(cluster.areEqual);
+});
+
+test("repair: when all is mended nothing is left open", () => {
+  const cluster = alike("open", 500, { owners: 3 });
+  cluster.run(20_000);
+  for (let n = 0; n < 50; n++) cluster.random.pick(cluster.owners).put(taggedKey(n), "new");
+  for (const { repair } of cluster.owners) repair.requestRepair(cluster.now, cluster.partition);
+  let mostOpen = 0;
+  while (!cluster.areEqual) {
+    cluster.run(10);
+    for (const { repair } of cluster.owners) mostOpen = Math.max(mostOpen, repair.openRounds);
+  }
+  // Sooner than an exchange is forgotten whose initiator has said nothing.
+  cluster.run(8_000);
+  assert.ok(mostOpen >= 1 && mostOpen <= 3, `${mostOpen} open`);
+  for (const { repair } of cluster.owners) assert.equal(repair.openRounds, 0);
+});
+
+test("repair: trees kept over a stop hold the last writes, and follow those of the next life", () => {
+  const cluster = alike("kept", 300, { owners: 2 });
+  cluster.run(5_000);
+  const [left, right] = cluster.owners;
+  for (let n = 0; n < 20; n++) left!.put(taggedKey(n), "just before the stop");
+  const snapshot = left!.repair.snapshot();
+  left!.events.length = 0;
+  left!.restart(snapshot);
+  cluster.assertTreesMatchRows();
+  for (let n = 10; n < 30; n++) left!.put(taggedKey(n), "in the next life");
+  cluster.assertTreesMatchRows();
+  cluster.run(30_000);
+  assert.ok(cluster.areEqual);
+  const kinds = new Set(left!.events.map(({ kind }) => kind));
+  assert.ok(kinds.has("trees-restored") && !kinds.has("tree-built"), [...kinds].join(" "));
+
+  right!.restart(undefined);
+  assert.equal(right!.repair.snapshot(), undefined, "nothing is built yet");
+});
+
+test("repair: who asked is told that no copy of a row can be read", () => {
+  const cluster = alike("no copy", 100, { owners: 2 });
+  cluster.run(5_000);
+  for (const owner of cluster.owners) owner.damage(taggedKey(3));
+  for (const owner of cluster.owners) owner.repair.rebuildTree(cluster.now, cluster.partition);
+  cluster.run(5_000);
+  const [owner] = cluster.owners;
+  const command = { partition: cluster.partition, from: 0 };
+  const requested = owner!.repair.execute(cluster.now, 9, { kind: "compare", ...command });
+  assert.deepEqual([requested.pairs, pendingPairCount(requested), requested.generation], [1, 1, 9]);
+  cluster.run(10_000);
+  const statuses = owner!.repair.execute(cluster.now, 9, { kind: "status", ...command });
+  assert.deepEqual([...statuses.pending], [["stuck", 1]]);
+});
+
+test("repair: damaged rows come back from the other owner", () => {
+  const cluster = alike("damaged", 500, { owners: 2 });
+  cluster.run(5_000);
+  const [left, right] = cluster.owners;
+  for (let n = 0; n < 20; n++) (n % 2 === 0 ? left! : right!).damage(taggedKey(n));
+  for (const { repair } of cluster.owners) repair.rebuildTree(cluster.now, cluster.partition);
+  cluster.run(1_000);
+  for (const { events } of cluster.owners) {
+    assert.ok(events.some(({ kind }) => kind === "tree-mismatch"));
+  }
+  cluster.owners[0]!.repair.requestRepair(cluster.now);
+  cluster.run(MINUTE_MS);
+  assert.ok(cluster.areEqual);
+  cluster.assertTreesMatchRows();
+  assert.equal(moved(cluster), 20);
+});
+
+test("repair: a row that nobody can read is no proof of being in sync, and no endless work", () => {
+  const cluster = alike("stuck", 100, { owners: 2 });
+  cluster.run(5_000);
+  for (const owner of cluster.owners) {
+    owner.damage(taggedKey(3));
+    owner.repair.rebuildTree(cluster.now, cluster.partition);
+  }
+  cluster.run(1_000);
+  const { sent } = cluster;
+  const since = cluster.now;
+  cluster.owners[0]!.repair.requestRepair(cluster.now);
+  cluster.run(10 * MINUTE_MS);
+  for (const [index, { repair }] of cluster.owners.entries()) {
+    const peer = cluster.owners[1 - index]!.id;
+    assert.ok(repair.verifiedAt(cluster.partition, peer)! < since);
+  }
+  assert.ok(cluster.sent - sent < 400, `${cluster.sent - sent} messages`);
+  assert.deepEqual(cluster.owners[0]!.repair.progress(cluster.now).done, 15);
+});
+
+/** Clients write at every owner, and every write reaches the others before it times out. */
+function busyWriting(cluster: Cluster, forMs: number, everyMs: number): void {
+  for (const end = cluster.now + forMs; cluster.now < end; cluster.run(everyMs)) {
+    const owner = cluster.random.pick(cluster.owners);
+    const key = taggedKey(cluster.random.integer(300));
+    cluster.replicate(owner, key, owner.put(key, `at ${cluster.now}`));
+  }
+}
+
+function inFlightWrites(config: ClusterOptions["config"]): Cluster {
+  const network = { ...RELIABLE, delayMs: 20, writeDelayMs: 950 };
+  const options = { network, config: { intervalMs: 1_000, ...config } };
+  const cluster = alike("on their way", 300, options);
+  busyWriting(cluster, MINUTE_MS, 20);
+  return cluster;
+}
+
+test("repair: writes on their way are not repaired", () => {
+  const cluster = inFlightWrites({});
+  const results = cluster.owners.flatMap((owner) => owner.finished().map(({ result }) => result));
+  assert.ok(results.filter((result) => result === "unstable").length > 20, "it has compared");
+  assert.equal(moved(cluster), 0);
+});
+
+test("repair: comparing once would repair them, and is found", () => {
+  const cluster = inFlightWrites({ settleMs: 0, recentMs: 1 });
+  assert.ok(moved(cluster) > 0);
+});
+
+test("repair: two comparisons alone keep writes on their way from being repaired", () => {
+  assert.equal(moved(inFlightWrites({ recentMs: 1 })), 0);
+});
+
+/** Writes that get lost, owners that are away, rows that rot; then peace. */
+function chaos(seed: number, bugs: Bugs = {}): Cluster {
+  const config = { retryMs: 2_000, intervalMs: 60_000, roundTimeoutMs: 60_000 };
+  const cluster = new Cluster(`turmoil ${seed}`, { network: LOSSY, config, bugs });
+  const { random, owners } = cluster;
+  cluster.start();
+  for (let step = 0; step < 150; step++) {
+    const owner = random.pick(owners);
+    const key = taggedKey(random.integer(60));
+    const draw = random.integer(20);
+    if (draw === 0) owner.damage(key);
+    else if (draw === 1) cluster.down.add(owner.id);
+    else if (draw < 6) cluster.replicate(owner, key, owner.delete(key));
+    else if (draw < 9) cluster.replicate(owner, key, owner.put(key, "beside", EMPTY_CONTEXT));
+    else cluster.replicate(owner, key, owner.put(key, `${seed} ${step}`));
+    if (random.integer(10) === 0) recover(cluster);
+    cluster.run(random.integer(300));
+  }
+  recover(cluster);
+  cluster.network = { ...RELIABLE, loss: 0.05, duplication: 0.05 };
+  for (const { repair } of owners) repair.rebuildTree(cluster.now, cluster.partition);
+  cluster.run(MINUTE_MS);
+  for (const { repair } of owners) repair.requestRepair(cluster.now);
+  cluster.run(5 * MINUTE_MS);
+  return cluster;
+}
+
+function recover(cluster: Cluster): void {
+  const back = [...cluster.down];
+  cluster.down.clear();
+  for (const peer of back) {
+    for (const { id, repair } of cluster.owners) {
+      if (id === peer) for (const other of cluster.owners) repair.onPeerUp(cluster.now, other.id);
+      else repair.onPeerUp(cluster.now, peer);
+    }
+  }
+}
+
+/** Keys whose every copy was damaged at one time have no copy left to come back from. */
+function isRepaired(cluster: Cluster): boolean {
+  const keys = new Set(cluster.owners.flatMap(({ rows }) => [...rows.keys()]));
+  return [...keys].every((key) => {
+    const rows = cluster.owners.map(({ rows: own }) => own.get(key));
+    if (rows.every((row) => row === undefined || row === DAMAGED)) return true;
+    const [first] = rows;
+    return rows.every((row) => {
+      if (first === undefined || first === DAMAGED) return false;
+      return row !== undefined && row !== DAMAGED && Buffer.compare(first, row) === 0;
+    });
+  });
+}
+
+test("repair: whatever was lost on the way, all owners come to hold the same", () => {
+  for (let seed = 0; seed < 40; seed++) {
+    const cluster = chaos(seed);
+    assert.ok(isRepaired(cluster), `seed ${seed}`);
+    cluster.assertTreesMatchRows();
+    for (const { repair } of cluster.owners) {
+      const { done, total, etaMs } = repair.progress(cluster.now);
+      if (cluster.areEqual) assert.deepEqual([done, total, etaMs], [32, 32, 0], `seed ${seed}`);
+    }
+  }
+});
+
+/** How many of a few runs the check above objects to. */
+function violations(bugs: Bugs): number {
+  let count = 0;
+  for (let seed = 0; seed < 8; seed++) if (!isRepaired(chaos(seed, bugs))) count++;
+  return count;
+}
+
+test("planted: a digest without the sibling dots hides differences, and is found", () => {
+  // Two copies may have seen the same and kept different dots, if one was merged wrongly.
+  const vectorOnly = (row: Uint8Array): ReturnType<typeof digestOf> => {
+    return digestOf(encodeRecord(new CausalRecord(decodeRecord(row)!.context, [])));
+  };
+  for (const [digest, expected] of [
+    [digestOf, true],
+    [vectorOnly, false],
+  ] as const) {
+    const cluster = alike("dots", 50, { owners: 2, bugs: { digest } });
+    const [left] = cluster.owners;
+    const row = left!.get(taggedKey(7));
+    left!.rows.set(taggedKey(7), encodeRecord(new CausalRecord(row.context, [])));
+    for (const { repair } of cluster.owners) repair.rebuildTree(cluster.now, cluster.partition);
+    cluster.run(5_000);
+    left!.repair.requestRepair(cluster.now);
+    cluster.run(MINUTE_MS);
+    assert.equal(cluster.areEqual, expected);
+  }
+});
+
+test("planted: tombstones that are skipped are found", () => {
+  const digest = (row: Uint8Array): ReturnType<typeof digestOf> => {
+    return decodeRecord(row)!.isTombstone ? ABSENT_DIGEST : digestOf(row);
+  };
+  assert.ok(violations({ digest }) > 0);
+});
+
+test("planted: a damaged row that passes for an absent one is found", () => {
+  // It would be mended all the same, but the other owner would not be told what it lacks; and a
+  // tree that counts it as nothing calls equal what is not.
+  const cluster = alike("rotten", 50, { owners: 2, bugs: { isDamagedAbsent: true } });
+  for (const owner of cluster.owners) {
+    owner.damage(taggedKey(7));
+    owner.repair.rebuildTree(cluster.now, cluster.partition);
+  }
+  cluster.run(5_000);
+  const since = cluster.now;
+  cluster.owners[0]!.repair.requestRepair(cluster.now);
+  cluster.run(MINUTE_MS);
+  const verified = cluster.owners[0]!.repair.verifiedAt(cluster.partition, cluster.owners[1]!.id)!;
+  assert.ok(verified > since, "proven in sync, though nobody can read the key");
+});
+
+test("planted: records that go one way only are found", () => {
+  const tamper = (message: AntiEntropyMessage): AntiEntropyMessage => {
+    if (message.kind !== "sync-response") return message;
+    const results = message.results.map(({ changed }) => ({ changed, record: new Uint8Array() }));
+    return { ...message, results };
+  };
+  const cluster = alike("one way", 100, { owners: 2, bugs: { tamper } });
+  cluster.run(5_000);
+  const [left, right] = cluster.owners;
+  left!.put(taggedKey(1), "left");
+  right!.put(taggedKey(2), "right");
+  cluster.run(10_000);
+  left!.repair.requestRepair(cluster.now);
+  cluster.run(4_000);
+  assert.ok(!cluster.areEqual);
+});
+
+test("repair: what was just written at one of the two is left for another time", () => {
+  for (const writer of [0, 1]) {
+    const config = { recentMs: 5_000 };
+    const cluster = alike(`recent ${writer}`, 200, { owners: 2, config });
+    cluster.run(20_000);
+    cluster.owners[writer]!.put(taggedKey(7), "just now");
+    cluster.owners[0]!.repair.requestRepair(cluster.now, cluster.partition);
+    cluster.run(3_000);
+    const { result, keysRecent, keysMoved } = cluster.owners[0]!.finished().at(-1)!;
+    assert.deepEqual([result, keysRecent, keysMoved], ["unstable", 1, 0]);
+    cluster.run(20_000);
+    assert.ok(cluster.areEqual);
+  }
+});
+
+test("repair: an initiator that scans for long keeps the exchange open", () => {
+  const cluster = alike("long scan", 200, { owners: 2, config: { sliceRows: 20 } });
+  cluster.run(20_000);
+  const [left, right] = cluster.owners;
+  right!.put(taggedKey(7), "new");
+  cluster.run(10_000);
+  left!.repair.requestRepair(cluster.now, cluster.partition);
+  cluster.run(1_990);
+  for (let step = 0; step < 100 && left!.finished().at(-1)!.keysMoved === 0; step++) {
+    // Busy as soon as both comparisons are done.
+    cluster.run(1);
+    if (cluster.largest.has("leaf-keys-request")) left!.isBusy = true;
+  }
+  assert.ok(left!.isBusy);
+  cluster.run(MINUTE_MS);
+  left!.isBusy = false;
+  cluster.run(1_000);
+  const { result, elapsedMs } = left!.finished().at(-1)!;
+  assert.ok(result === "repaired" && elapsedMs > MINUTE_MS, result);
+  assert.ok(cluster.areEqual);
+});
+
+test("repair: a peer that comes back is compared with at once", () => {
+  const cluster = alike("back", 200, { owners: 2 });
+  cluster.run(30_000);
+  const [left, right] = cluster.owners;
+  cluster.down.add(right!.id);
+  left!.repair.onPeerLost(cluster.now, right!.id);
+  for (let n = 0; n < 10; n++) left!.put(taggedKey(n), "while it was away");
+  cluster.run(MINUTE_MS);
+  recover(cluster);
+  cluster.run(5_000);
+  assert.ok(cluster.areEqual);
+  assert.equal(moved(cluster), 10);
+});
+
+test("repair: a busy node begins nothing, and goes on when it has time", () => {
+  const cluster = alike("busy", 100, { owners: 2 });
+  const [left, right] = cluster.owners;
+  left!.isBusy = true;
+  right!.isBusy = true;
+  left!.put(taggedKey(1), "new");
+  const { sent } = cluster;
+  cluster.run(MINUTE_MS);
+  assert.equal(cluster.sent, sent);
+  left!.isBusy = false;
+  right!.isBusy = false;
+  cluster.run(10_000);
+  assert.ok(cluster.areEqual);
+});
+
+test("repair: whoever paces it is told of every slice, of every exchange and of every trade", () => {
+  const cluster = alike("paced", 2_000, { owners: 2 });
+  cluster.run(MINUTE_MS);
+  const [left, right] = cluster.owners;
+  assert.ok(left!.pausedMs >= 5 * (2_000 / 256), `${left!.pausedMs} ms for the scan`);
+  const before = left!.pausedMs + right!.pausedMs;
+  for (let n = 0; n < 10; n++) left!.put(taggedKey(n), "new");
+  cluster.run(20 * MINUTE_MS);
+  assert.ok(cluster.areEqual);
+  assert.ok(left!.pausedMs + right!.pausedMs >= before + 2 * 20);
+});
+
+test("repair: owners of different layouts refuse each other, and a new layout ends what is open", () => {
+  const cluster = alike("epochs", 100, { owners: 2 });
+  cluster.run(5_000);
+  const [left] = cluster.owners;
+  left!.put(taggedKey(1), "new");
+  cluster.run(5_000);
+  left!.repair.requestRepair(cluster.now, cluster.partition);
+  cluster.run(100);
+  cluster.setLayout(2);
+  assert.equal(left!.finished().at(-1)?.result, "moved");
+  left!.repair.receive(cluster.now, cluster.owners[1]!.id, {
+    kind: "root-request",
+    gcEpoch: 0,
+    id: 77,
+    epoch: 1,
+    partition: cluster.partition,
+    rootHigh: 0,
+    rootLow: 0,
+  });
+  assert.deepEqual(left!.events.at(-1), {
+    kind: "anti-entropy-declined",
+    peer: cluster.owners[1]!.id,
+    partition: cluster.partition,
+    reason: "stale-epoch",
+  });
+  left!.repair.requestRepair(cluster.now);
+  cluster.run(MINUTE_MS);
+  assert.ok(cluster.areEqual);
+});
+
+test("repair: a responder has few exchanges open, one for a peer, and forgets those that end", () => {
+  const cluster = alike("few", 50, { owners: 5 });
+  cluster.run(30_000);
+  const [first, ...others] = cluster.owners;
+  const request = (from: number, id: number): void => {
+    const { partition } = cluster;
+    const roots = { epoch: 1, partition, rootHigh: 1, rootLow: id };
+    first!.repair.receive(cluster.now, others[from]!.id, {
+      kind: "root-request",
+      gcEpoch: 0,
+      id,
+      ...roots,
+    });
+  };
+  const declined = (): number => {
+    return first!.events.filter(({ kind }) => kind === "anti-entropy-declined").length;
+  };
+  const before = declined();
+  request(0, 1);
+  request(0, 2);
+  request(0, 1);
+  request(1, 1);
+  assert.equal(declined(), before);
+  request(2, 1);
+  assert.equal(declined(), before + 1);
+  // Their initiators know nothing of these, and say so.
+  cluster.run(1_000);
+  request(2, 2);
+  assert.equal(declined(), before + 1);
+});
+
+test("repair: a responder answers the questions of its own exchanges and epoch, as often as asked", () => {
+  const cluster = alike("questions", 50, { owners: 2 });
+  cluster.run(30_000);
+  const [first, second] = cluster.owners;
+  const { partition } = cluster;
+  const id = 5;
+  const responseTo = (request: AntiEntropyMessage): AntiEntropyMessage => {
+    first!.repair.receive(cluster.now, second!.id, request);
+    return cluster.lastSent!;
+  };
+  const ended = { kind: "round-rejected", id, reason: "ended", epoch: 1 } as const;
+  assert.deepEqual(responseTo({ kind: "leaves-request", id, pass: 1, branches: [3] }), ended);
+  const roots = {
+    kind: "root-request",
+    gcEpoch: 0,
+    id,
+    partition,
+    rootHigh: 1,
+    rootLow: 1,
+  } as const;
+  const hashes = first!.repair.tree(partition)!.branchHashes();
+  for (let times = 0; times < 2; times++) {
+    assert.deepEqual(responseTo({ ...roots, epoch: 1 }), { kind: "branches-response", id, hashes });
+  }
+  const record = first!.rows.get(taggedKey(1)) as Uint8Array;
+  const newer = second!.put(taggedKey(1), "newer");
+  const offers = [{ key: taggedKey(1), record: newer }];
+  for (let times = 0; times < 2; times++) {
+    const results = [{ changed: true, record: new Uint8Array() }];
+    const syncResponse = responseTo({ kind: "sync-request", gcEpoch: 0, id, step: 2, offers });
+    assert.deepEqual(syncResponse, { kind: "sync-response", id, step: 2, results });
+  }
+  const { sent } = cluster;
+  responseTo({
+    kind: "sync-request",
+    gcEpoch: 0,
+    id,
+    step: 1,
+    offers: [{ key: taggedKey(1), record }],
+  });
+  assert.equal(cluster.sent, sent, "a trade that came late");
+  const nonMember = [{ key: keyOf("b", "another tag"), record }];
+  assert.deepEqual(
+    responseTo({ kind: "sync-request", gcEpoch: 0, id, step: 3, offers: nonMember }),
+    ended,
+  );
+  assert.equal(first!.rows.has(nonMember[0]!.key), false);
+  cluster.setLayout(2);
+  const stale = { kind: "round-rejected", id, reason: "stale-epoch", epoch: 2 } as const;
+  assert.deepEqual(responseTo({ kind: "leaves-request", id, pass: 1, branches: [3] }), stale);
+  assert.deepEqual(responseTo({ ...roots, epoch: 1 }), stale);
+  const elsewhere = { ...roots, epoch: 2, partition: 16 };
+  assert.deepEqual(responseTo(elsewhere), { ...stale, reason: "not-owner" });
+});
+
+test("repair: a responder forgets an exchange in which nothing is asked any more", () => {
+  const cluster = alike("idle", 50, { owners: 2, network: { ...RELIABLE, loss: 1 } });
+  cluster.owners[1]!.isBusy = true;
+  const [first, second] = cluster.owners;
+  const { partition } = cluster;
+  const roots = { epoch: 1, partition, rootHigh: 1, rootLow: 1 };
+  first!.repair.receive(cluster.now, second!.id, {
+    kind: "root-request",
+    gcEpoch: 0,
+    id: 9,
+    ...roots,
+  });
+  cluster.run(20_000);
+  first!.repair.receive(cluster.now, second!.id, {
+    kind: "leaf-keys-request",
+    id: 9,
+    from: 0,
+    leaves: [1],
+  });
+  const { lastSent } = cluster;
+  assert.deepEqual(lastSent, { kind: "round-rejected", id: 9, reason: "ended", epoch: 1 });
+});
+
+test("repair: an answer to another question, or of another peer, proves nothing", () => {
+  const cluster = alike("stray", 50, { owners: 3, network: { ...RELIABLE, loss: 1 } });
+  const [left, ...others] = cluster.owners;
+  cluster.run(100);
+  const finished = left!.finished().length;
+  for (const { id: peer } of others) {
+    for (const id of [0, 2 ** 48]) {
+      left!.repair.receive(cluster.now, peer, { kind: "root-match", id });
+    }
+  }
+  assert.equal(left!.finished().length, finished);
+  assert.equal(left!.repair.openRounds, 1);
+});
+
+test("repair: a silent peer ends the exchange, and the pair is tried again less and less", () => {
+  const cluster = alike("unresponsive", 50, { owners: 2, network: { ...RELIABLE, loss: 1 } });
+  cluster.run(10 * MINUTE_MS);
+  const results = cluster.owners[0]!.finished();
+  assert.ok(results.length > 10 && results.length < 70, `${results.length} tries`);
+  assert.ok(results.every(({ result }) => result === "unresponsive"));
+  assert.ok(cluster.owners[0]!.repair.progress(cluster.now).total === 0);
+});

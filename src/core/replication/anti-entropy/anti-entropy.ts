@@ -1,0 +1,402 @@
+/**
+ * Anti-entropy of a node: finds out what its partitions lack, here or at the other owners, without
+ * being told, and mends it.
+ *
+ *     writes ──▶ trees ◀── rows        sums of every partition, always true
+ *                  │
+ *     schedule ─▶ exchange ⇄ responder of a peer
+ *                  └── records, merged on both sides
+ *
+ * It begins one exchange at a time and answers a few. All that it does by itself is paced: scans
+ * come in slices, keys out of a budget, and nothing of it happens while the node says that it is
+ * busy. It decides nothing that a lost message could make wrong: what it does is merging.
+ */
+import { unreachable } from "../../base/assert.ts";
+import type { Instant } from "../../base/instant.ts";
+import type { Random } from "../../base/random.ts";
+import type { SipKey } from "../../base/siphash.ts";
+import type { Key } from "../../model/ring/key.ts";
+import type { Layout } from "../../model/ring/layout.ts";
+import type { NodeId } from "../../model/ring/node-id.ts";
+import type { RowRead } from "../../storage/engine.ts";
+import type { RepairCommand, RepairReport } from "./admin.ts";
+import type { AntiEntropyResult, AntiEntropyEvent } from "./events.ts";
+import type { AntiEntropyEnv } from "./env.ts";
+import { AntiEntropyRound, KeyBudget } from "./round.ts";
+import { KeyHasher } from "./key-hasher.ts";
+import type { LeafListing } from "./leaf-listing.ts";
+import type { MerkleTree } from "./merkle-tree.ts";
+import type { AntiEntropyResponse, AntiEntropyMessage } from "./messages.ts";
+import { PartitionTrees } from "./partition-trees.ts";
+import type { AntiEntropyConfig } from "./config.ts";
+import type { AntiEntropyStore } from "./store.ts";
+import { AntiEntropyResponder } from "./responder.ts";
+import { type Pair, type RepairProgress, RepairSchedule } from "./schedule.ts";
+import { type ApplyTreeUpdate, PendingTreeUpdates } from "./pending-tree-updates.ts";
+
+export interface AntiEntropyEffects {
+  send(to: NodeId, message: AntiEntropyMessage): void;
+  emit(event: AntiEntropyEvent): void;
+}
+
+export interface AntiEntropyDeps {
+  readonly self: NodeId;
+  /** The cluster's: all owners must agree. */
+  readonly secret: SipKey;
+  readonly config: AntiEntropyConfig;
+  readonly random: Random;
+  readonly store: AntiEntropyStore;
+  readonly effects: AntiEntropyEffects;
+  readonly isUp: (peer: NodeId) => boolean;
+  /** Whether there is time for background work. */
+  readonly mayWork: (now: Instant) => boolean;
+  /** Some was done, after which it usually pauses for so long. */
+  readonly onWorked: (now: Instant, typicalMs: number) => void;
+  readonly layout: () => Layout;
+  readonly gcEpoch: () => number;
+  /** Whether nobody listens any more to what bears this era; who sent it learns why. */
+  readonly isGcEpochExpired: (from: NodeId, gcEpoch: number) => boolean;
+}
+
+const NEVER = Number.POSITIVE_INFINITY;
+/** Trees are told of writes after so long, in slices of so many; at once of more than so many. */
+const FLUSH_DELAY_MS = 2_000;
+const FLUSH_BATCH = 256;
+const PENDING_UPDATES_MAX = 65_536;
+const ID_START_MAX: number = 2 ** 48;
+
+export class AntiEntropy {
+  readonly #deps: AntiEntropyDeps;
+  readonly #node: AntiEntropyEnv;
+  readonly #trees: PartitionTrees;
+  readonly #schedule: RepairSchedule;
+  readonly #responder: AntiEntropyResponder;
+  readonly #budget: KeyBudget;
+  #round: AntiEntropyRound | undefined = undefined;
+  #nextId: number;
+  /** No exchange begins before. */
+  #startAt: Instant = 0;
+  /** No slice of a scan before. */
+  #sliceAt: Instant = 0;
+  /** Whose turn it is among those that scan. */
+  #scanCursor = 0;
+  readonly #pendingUpdates: PendingTreeUpdates;
+  #flushAt: Instant = 0;
+  /** Of the input that is being run. */
+  #now: Instant = 0;
+
+  constructor(deps: AntiEntropyDeps) {
+    const { config, random, store, effects } = deps;
+    this.#deps = deps;
+    const hasher = new KeyHasher(deps.secret);
+    this.#nextId = random.integer(ID_START_MAX);
+    this.#budget = new KeyBudget(config.keysPerSecond, config.keysPerSecond);
+    this.#schedule = new RepairSchedule(config, random, deps.isUp);
+    this.#trees = new PartitionTrees({
+      hasher,
+      rows: store,
+      random,
+      limits: config,
+      rebuildMs: config.rebuildMs,
+      suspectRebuildMs: config.suspectRebuildMs,
+      recentMs: config.recentMs,
+      emit: (event) => effects.emit(event),
+    });
+    this.#pendingUpdates = new PendingTreeUpdates(store);
+    this.#node = {
+      hasher,
+      store,
+      config,
+      tree: (partition) => this.tree(partition),
+      isRecent: (now, key) => {
+        this.#pendingUpdates.flushPartition(deps.layout().partitioner.of(key), this.#applyUpdate);
+        return this.#trees.isRecent(now, key);
+      },
+      partitionOf: (key) => deps.layout().partitioner.of(key),
+    };
+    this.#responder = new AntiEntropyResponder({
+      ...this.#node,
+      epoch: () => deps.layout().epoch,
+      epochOf: (partition) => deps.layout().epochOf(partition),
+      isGcEpochExpired: deps.isGcEpochExpired,
+      areReplicas: (partition, peer) => this.#areReplicas(partition, peer),
+      hasPriority: (partition, peer) => this.#hasPriority(partition, peer),
+      send: (to, response) => effects.send(to, response),
+      emit: (event) => effects.emit(event),
+      onInSync: (now, partition, peer) => this.#onInSync(now, { partition, peer }, now),
+    });
+  }
+
+  /** A row is about to be stored in place of another, or to be removed. */
+  onRow(now: Instant, partition: number, key: Key, before: RowRead): void {
+    if (this.#pendingUpdates.count === 0) this.#flushAt = now + FLUSH_DELAY_MS;
+    this.#pendingUpdates.add(partition, key, before);
+    if (this.#pendingUpdates.count > PENDING_UPDATES_MAX) this.#flushSome(now);
+  }
+
+  /** To be called at the start, after `restore`, and whenever the layout has changed. */
+  onLayout(now: Instant): void {
+    const layout = this.#deps.layout();
+    const pairs: Pair[] = [];
+    const shared: number[] = [];
+    for (let partition = 0; partition < layout.partitionCount; partition++) {
+      if (!layout.isOwner(this.#deps.self, partition)) continue;
+      const peers = layout.owners(partition).filter((owner) => owner !== this.#deps.self);
+      if (peers.length > 0) shared.push(partition);
+      for (const peer of peers) pairs.push({ partition, peer });
+    }
+    this.#trees.setPartitions(now, shared);
+    this.#schedule.setPairs(now, pairs);
+    const round = this.#round;
+    if (round !== undefined && round.epoch !== layout.epochOf(round.partition)) {
+      this.#endRound(now, "moved");
+    }
+  }
+
+  /** An exchange of an earlier era has read what others may have forgotten since. */
+  abortBefore(now: Instant, gcEpoch: number): void {
+    this.#responder.abortBefore(gcEpoch);
+    if (this.#round !== undefined && this.#round.gcEpoch < gcEpoch) this.#endRound(now, "late");
+  }
+
+  /** A peer can be reached, for the first time or again. */
+  onPeerUp(now: Instant, peer: NodeId): void {
+    this.#schedule.onPeerUp(now, peer);
+  }
+
+  onPeerLost(now: Instant, peer: NodeId): void {
+    this.#responder.onPeerLost(peer);
+    if (this.#round?.peer === peer) this.#endRound(now, "moved");
+  }
+
+  receive(now: Instant, from: NodeId, message: AntiEntropyMessage): void {
+    this.#now = now;
+    switch (message.kind) {
+      case "root-request":
+      case "leaves-request":
+      case "leaf-keys-request":
+      case "sync-request":
+        return this.#responder.onRequest(now, from, message);
+      case "round-done":
+        return this.#responder.onDone(from, message.id);
+      case "root-match":
+      case "branches-response":
+      case "leaves-response":
+      case "leaf-keys-response":
+      case "sync-response":
+      case "round-rejected":
+        return this.#onResponse(now, from, message);
+      default:
+        return unreachable(message);
+    }
+  }
+
+  advance(now: Instant): void {
+    this.#now = now;
+    if (now >= this.#nextFlush) this.#flushSome(now);
+    this.#responder.advance(now);
+    const mayWork = this.#deps.mayWork(now);
+    this.#round?.advance(now, mayWork);
+    this.#finishRound(now);
+    if (this.#round === undefined && now >= this.#nextStart) this.#start(now, mayWork);
+    if (now >= this.#nextSlice) this.#slice(now, mayWork);
+  }
+
+  /** When to call `advance` next; early is harmless. */
+  get nextDeadline(): Instant | undefined {
+    const own = this.#round?.nextDeadline ?? this.#nextStart;
+    const background = Math.min(this.#nextSlice, this.#nextFlush);
+    const at = Math.min(own, this.#responder.nextDeadline, background);
+    return at === NEVER ? undefined : at;
+  }
+
+  /** Begun here or answered here. Zero when the node is at rest. */
+  get openRounds(): number {
+    return (this.#round === undefined ? 0 : 1) + this.#responder.openCount;
+  }
+
+  /**
+   * Compares one partition, or all, as soon as may be, and answers how many pairs of a partition
+   * and a peer that are.
+   */
+  requestRepair(now: Instant, partition?: number): number {
+    return this.#schedule.request(now, partition);
+  }
+
+  /** Does what an operator asks, and tells how things are then. */
+  execute(now: Instant, generation: number, command: RepairCommand): RepairReport {
+    if (command.kind === "compare") this.requestRepair(now, command.partition);
+    return this.#schedule.report(now, generation, command);
+  }
+
+  progress(now: Instant): RepairProgress {
+    return this.#schedule.progress(now);
+  }
+
+  verifiedAt(partition: number, peer: NodeId): Instant | undefined {
+    return this.#schedule.verifiedAt(partition, peer);
+  }
+
+  tree(partition: number): MerkleTree | undefined {
+    this.#pendingUpdates.flushPartition(partition, this.#applyUpdate);
+    return this.#trees.get(partition);
+  }
+
+  /** Builds a tree anew, to find rows that have rotted. */
+  rebuildTree(now: Instant, partition: number): void {
+    this.#trees.rebuild(now, partition);
+  }
+
+  /** Undefined when there are none. */
+  snapshot(): Uint8Array | undefined {
+    this.#pendingUpdates.flushSome(Infinity, this.#applyUpdate);
+    return this.#trees.snapshot();
+  }
+
+  /** See `PartitionTrees.restore`. */
+  restore(snapshot: Uint8Array): boolean {
+    return this.#trees.restore(snapshot);
+  }
+
+  get #nextFlush(): Instant {
+    return this.#pendingUpdates.count === 0 ? NEVER : this.#flushAt;
+  }
+
+  #flushSome(now: Instant): void {
+    this.#now = now;
+    this.#pendingUpdates.flushSome(FLUSH_BATCH, this.#applyUpdate);
+    this.#flushAt = now + this.#deps.config.slicePauseMs;
+  }
+
+  readonly #applyUpdate: ApplyTreeUpdate = (partition, key, before) => {
+    const after = this.#deps.store.digest(partition, key);
+    this.#trees.onWrite(this.#now, partition, key, before, after);
+  };
+
+  get #nextStart(): Instant {
+    return Math.max(this.#schedule.nextDue, this.#startAt);
+  }
+
+  get #nextSlice(): Instant {
+    const isListing = this.#listings().length > 0;
+    return Math.max(isListing ? 0 : this.#trees.nextDue, this.#sliceAt);
+  }
+
+  #listings(): readonly LeafListing[] {
+    const own = this.#round?.listing;
+    const others = this.#responder.listings();
+    return own === undefined || own.isComplete ? others : [own, ...others];
+  }
+
+  #start(now: Instant, mayWork: boolean): void {
+    const { config, effects, layout } = this.#deps;
+    if (!mayWork) {
+      this.#startAt = now + config.busyPauseMs;
+      return;
+    }
+    const pair = this.#schedule.take(now);
+    if (pair === undefined) return;
+    const { partition, peer } = pair;
+    const tree = this.tree(partition);
+    if (tree === undefined) {
+      this.#startAt = now + config.gapMs;
+      return this.#schedule.onResult(now, pair, "no-tree");
+    }
+    const deps = {
+      ...this.#node,
+      id: ++this.#nextId,
+      peer,
+      partition,
+      epoch: layout().epochOf(partition),
+      gcEpoch: this.#deps.gcEpoch(),
+      budget: this.#budget,
+      send: (request: AntiEntropyMessage) => effects.send(peer, request),
+    };
+    this.#deps.onWorked(now, config.gapMs);
+    this.#round = new AntiEntropyRound(now, deps, tree);
+  }
+
+  #slice(now: Instant, mayWork: boolean): void {
+    const { sliceRows, slicePauseMs, busyPauseMs } = this.#deps.config;
+    this.#sliceAt = now + (mayWork ? slicePauseMs : busyPauseMs);
+    if (!mayWork) return;
+    this.#deps.onWorked(now, slicePauseMs);
+    const listings = this.#listings();
+    const isBuilding = this.#trees.nextDue <= now;
+    const index = this.#scanCursor++ % (listings.length + (isBuilding ? 1 : 0));
+    const listing = listings[index];
+    if (listing === undefined) {
+      // Whoever speaks of a key first counts it: the scan, or the write that came before it.
+      this.#pendingUpdates.flushSome(Infinity, this.#applyUpdate);
+      const built = this.#trees.work(now);
+      if (built !== undefined) this.#schedule.onTree(now, built);
+      return;
+    }
+    listing.work(sliceRows);
+    this.#responder.onListed(now);
+    this.#round?.onListed(now);
+    this.#finishRound(now);
+  }
+
+  #onResponse(now: Instant, from: NodeId, response: AntiEntropyResponse): void {
+    const round = this.#round;
+    if (round !== undefined && round.id === response.id && round.peer === from) {
+      round.onResponse(now, response);
+      if (response.kind === "sync-response") this.#deps.onWorked(now, this.#deps.config.gapMs);
+      return this.#finishRound(now);
+    }
+    // An exchange that a late question has opened again: nobody here will ever ask it anything.
+    if (response.kind === "root-match" || response.kind === "round-rejected") return;
+    this.#deps.effects.send(from, { kind: "round-done", id: response.id });
+  }
+
+  #endRound(now: Instant, result: AntiEntropyResult): void {
+    this.#round?.end(result);
+    this.#finishRound(now);
+  }
+
+  #finishRound(now: Instant): void {
+    const round = this.#round;
+    if (round?.result === undefined) return;
+    const { id, peer, partition, startedAt, result } = round;
+    this.#round = undefined;
+    this.#startAt = now + this.#deps.config.gapMs;
+    if (result !== "in-sync") this.#deps.effects.send(peer, { kind: "round-done", id });
+    this.#deps.effects.emit({
+      kind: "anti-entropy-finished",
+      partition,
+      peer,
+      result,
+      keysCompared: round.keysCompared,
+      keysMoved: round.keysMoved,
+      keysUnchanged: round.keysUnchanged,
+      keysRecent: round.keysRecent,
+      keysStuck: round.keysStuck,
+      elapsedMs: now - startedAt,
+    });
+    this.#schedule.onMoved(round, round.keysMoved, round.keysUnchanged);
+    if (result === "in-sync") this.#onInSync(now, round, startedAt);
+    else this.#schedule.onResult(now, round, result);
+  }
+
+  /** Equal sums prove nothing about rows that could not be read. */
+  #onInSync(now: Instant, pair: Pair, at: Instant): void {
+    const { partition, peer } = pair;
+    if (!this.#trees.isFullyReadable(partition)) return this.#schedule.onResult(now, pair, "stuck");
+    this.#deps.effects.emit({ kind: "verified-in-sync", partition, peer });
+    this.#schedule.onInSync(now, pair, at);
+  }
+
+  /** Two owners that ask each other at one time would move records twice: the lesser id goes on. */
+  #hasPriority(partition: number, peer: NodeId): boolean {
+    const round = this.#round;
+    const isSame = round?.partition === partition && round.peer === peer;
+    return isSame && this.#deps.self < peer;
+  }
+
+  #areReplicas(partition: number, peer: NodeId): boolean {
+    const layout = this.#deps.layout();
+    if (partition >= layout.partitionCount) return false;
+    return layout.isOwner(this.#deps.self, partition) && layout.isOwner(peer, partition);
+  }
+}

@@ -1,0 +1,433 @@
+/**
+ * One exchange, on the side that began it: is what we hold of a partition the same, and if not,
+ * which keys differ?
+ *
+ *     roots ─▶ first ─▶ settling ─▶ second ─▶ keys ─▶ trade ─▶ done
+ *       └─ equal: in sync
+ *
+ * Most differences between two owners are writes on their way, and repairing those would double the
+ * traffic of every write. So leaves are compared twice, with time for every write to arrive in
+ * between, and only those are looked into whose two sums are the same as before and still not
+ * equal. Keys that were written in the last seconds, here or there, are left out even then.
+ *
+ * Records go both ways and are merged by who receives them. The initiator offers what it holds, the
+ * responder merges that and answers what it holds then, where that is something else:
+ *
+ *     here   there               offer      answer
+ *     newer  older, or nothing   record     same
+ *     older  newer               record     record
+ *     none   some                —          record
+ *     damaged, and there is some —          record
+ *     some   damaged             record     same
+ *
+ * A damaged row counts as needing the other's copy, never as absent, and a tombstone is a record.
+ *
+ * Questions are repeated until they are answered, and an answer that is not to the question of the
+ * moment is ignored. The exchange ends, whatever happens: by its deadline, or by the silence of the
+ * peer.
+ */
+import { unreachable } from "../../base/assert.ts";
+import { EMPTY_BYTES } from "../../base/bytes.ts";
+import type { Instant } from "../../base/instant.ts";
+import type { Key } from "../../model/ring/key.ts";
+import type { NodeId } from "../../model/ring/node-id.ts";
+import { DAMAGED } from "../../storage/engine.ts";
+import type { AntiEntropyResult } from "./events.ts";
+import type { AntiEntropyEnv } from "./env.ts";
+import { KeyComparison } from "./key-comparison.ts";
+import type { LeafListing } from "./leaf-listing.ts";
+import type { MerkleTree } from "./merkle-tree.ts";
+import {
+  LEAVES_PER_BRANCH,
+  type BranchesResponse,
+  type AntiEntropyResponse,
+  type AntiEntropyRequest,
+  type LeafKeysRequest,
+  type LeafKeysResponse,
+  type LeavesResponse,
+  type SyncOffer,
+  type SyncResponse,
+  ROUND_LEAVES_MAX,
+  SYNC_KEYS_MAX,
+} from "./messages.ts";
+import { mergeInto } from "./store.ts";
+
+export interface AntiEntropyRoundDeps extends AntiEntropyEnv {
+  readonly id: number;
+  readonly peer: NodeId;
+  readonly partition: number;
+  readonly epoch: number;
+  /** In which it begins. */
+  readonly gcEpoch: number;
+  readonly budget: KeyBudget;
+  send(request: AntiEntropyRequest): void;
+}
+
+type Phase = "roots" | "first" | "settling" | "second" | "keys" | "sync-request";
+
+export class AntiEntropyRound {
+  readonly id: number;
+  readonly peer: NodeId;
+  readonly partition: number;
+  readonly epoch: number;
+  readonly gcEpoch: number;
+  readonly startedAt: Instant;
+  keysCompared = 0;
+  keysMoved = 0;
+  keysUnchanged = 0;
+  keysRecent = 0;
+  keysStuck = 0;
+  /** Set when it is over. */
+  result: AntiEntropyResult | undefined = undefined;
+  readonly #deps: AntiEntropyRoundDeps;
+  #phase: Phase = "roots";
+  /** What the peer is to answer; nothing while this side is the one to speak. */
+  #request: AntiEntropyRequest | undefined = undefined;
+  /** When to ask again, or else to go on. */
+  #wakeAt: Instant = Number.POSITIVE_INFINITY;
+  #lastResponseAt: Instant;
+  #branches: readonly number[] = [];
+  #differences: readonly LeafDifference[] = [];
+  #keys: KeyComparison | undefined = undefined;
+  #keysToSync: readonly Key[] = [];
+  #syncedCount = 0;
+  #step = 0;
+
+  constructor(now: Instant, deps: AntiEntropyRoundDeps, tree: MerkleTree) {
+    const { id, peer, partition, epoch, gcEpoch } = deps;
+    this.id = id;
+    this.peer = peer;
+    this.partition = partition;
+    this.epoch = epoch;
+    this.gcEpoch = gcEpoch;
+    this.startedAt = now;
+    this.#deps = deps;
+    this.#lastResponseAt = now;
+    const { hi, lo } = tree.root;
+    this.#send(now, {
+      kind: "root-request",
+      id,
+      epoch,
+      gcEpoch,
+      partition,
+      rootHigh: hi,
+      rootLow: lo,
+    });
+  }
+
+  get nextDeadline(): Instant {
+    return Math.min(this.#wakeAt, this.#responseDeadline, this.#roundDeadline);
+  }
+
+  /** To be worked on by whoever paces the scans. */
+  get listing(): LeafListing | undefined {
+    return this.#keys?.listing;
+  }
+
+  /** Ends it for a reason from outside. */
+  end(result: AntiEntropyResult): void {
+    this.result ??= result;
+  }
+
+  onResponse(now: Instant, response: AntiEntropyResponse): void {
+    if (this.result !== undefined) return;
+    this.#lastResponseAt = now;
+    switch (response.kind) {
+      case "root-match":
+        return this.#phase === "roots" ? this.end("in-sync") : undefined;
+      case "branches-response":
+        return this.#onBranches(now, response);
+      case "leaves-response":
+        return this.#onLeaves(now, response);
+      case "leaf-keys-response":
+        return this.#onKeys(now, response);
+      case "sync-response":
+        return this.#onSyncResponse(now, response);
+      case "round-rejected":
+        return this.end(response.reason);
+      default:
+        return unreachable(response);
+    }
+  }
+
+  /** `mayWork`: whether the node has time for more than to listen. */
+  advance(now: Instant, mayWork: boolean): void {
+    if (this.result !== undefined) return;
+    if (now >= this.#roundDeadline) return this.end("late");
+    if (now >= this.#responseDeadline) return this.end("unresponsive");
+    if (now < this.#wakeAt) return;
+    if (this.#request !== undefined) return this.#send(now, this.#request);
+    if (this.#phase === "keys") this.#keepAlive(now);
+    else if (!mayWork) this.#pauseUntil(now + this.#deps.config.busyPauseMs);
+    else if (this.#phase === "settling") this.#compareAgain(now);
+    else this.#syncNext(now);
+  }
+
+  /** The own listing has got further. */
+  onListed(now: Instant): void {
+    if (this.#keys?.isComplete === true) this.#startSync(now, this.#keys);
+  }
+
+  get #roundDeadline(): Instant {
+    return this.startedAt + this.#deps.config.roundTimeoutMs;
+  }
+
+  get #responseDeadline(): Instant {
+    const isAwaiting = this.#request !== undefined;
+    return isAwaiting
+      ? this.#lastResponseAt + this.#deps.config.responseTimeoutMs
+      : Number.POSITIVE_INFINITY;
+  }
+
+  #send(now: Instant, request: AntiEntropyRequest): void {
+    if (this.#request === undefined) this.#lastResponseAt = now;
+    this.#request = request;
+    this.#wakeAt = now + this.#deps.config.resendMs;
+    this.#deps.send(request);
+  }
+
+  /** It is for this side to go on. */
+  #pauseUntil(at: Instant): void {
+    this.#request = undefined;
+    this.#wakeAt = at;
+  }
+
+  #onBranches(now: Instant, { hashes }: BranchesResponse): void {
+    const tree = this.#tree();
+    if (this.#phase !== "roots" || tree === undefined) return;
+    const differing = differingIndexes(tree.branchHashes(), hashes);
+    if (differing.length === 0) return this.end("unstable");
+    this.#phase = "first";
+    this.#branches = differing;
+    this.#send(now, { kind: "leaves-request", id: this.id, pass: 1, branches: differing });
+  }
+
+  #onLeaves(now: Instant, { pass, branches, hashes }: LeavesResponse): void {
+    const isAwaited = this.#phase === (pass === 1 ? "first" : "second");
+    const tree = this.#tree();
+    if (!isAwaited || tree === undefined || !isSameList(branches, this.#branches)) return;
+    const differing = leafDifferences(branches, tree.leafHashes(branches), hashes);
+    if (pass === 1) this.#onFirstPass(now, differing);
+    else this.#onSecondPass(now, differing);
+  }
+
+  /** Of too many, the next exchange takes others: what cannot be mended holds up nothing else. */
+  #onFirstPass(now: Instant, differing: readonly LeafDifference[]): void {
+    if (differing.length === 0) return this.end("unstable");
+    const start = ((this.id % differing.length) * ROUND_LEAVES_MAX) % differing.length;
+    const rotated = [...differing.slice(start), ...differing.slice(0, start)];
+    this.#differences = rotated.slice(0, ROUND_LEAVES_MAX);
+    this.#phase = "settling";
+    this.#pauseUntil(now + this.#deps.config.settleMs);
+  }
+
+  #compareAgain(now: Instant): void {
+    this.#branches = branchesOf(this.#differences);
+    this.#phase = "second";
+    this.#send(now, { kind: "leaves-request", id: this.id, pass: 2, branches: this.#branches });
+  }
+
+  #onSecondPass(now: Instant, differing: readonly LeafDifference[]): void {
+    const leaves = persistentLeaves(this.#differences, differing);
+    if (leaves.length === 0) return this.end("unstable");
+    this.#keys = new KeyComparison(this.#deps, this.partition, leaves);
+    this.#phase = "keys";
+    this.#send(now, { kind: "leaf-keys-request", id: this.id, from: 0, leaves });
+  }
+
+  #onKeys(now: Instant, response: LeafKeysResponse): void {
+    const keys = this.#keys;
+    if (this.#phase !== "keys" || keys === undefined) return;
+    const result = keys.add(response);
+    if (result === "known") return;
+    if (result === "wrong") return this.end("ended");
+    if (!keys.hasAllPages) return this.#send(now, this.#keysRequest(keys));
+    this.#pauseUntil(now + this.#deps.config.resendMs);
+    this.onListed(now);
+  }
+
+  /** The own scan takes longer than that of the peer, which is to know that we are still here. */
+  #keepAlive(now: Instant): void {
+    if (this.#keys !== undefined) this.#deps.send(this.#keysRequest(this.#keys));
+    this.#pauseUntil(now + this.#deps.config.resendMs);
+  }
+
+  #keysRequest({ receivedCount: responseCount, listing }: KeyComparison): LeafKeysRequest {
+    return { kind: "leaf-keys-request", id: this.id, from: responseCount, leaves: listing.leaves };
+  }
+
+  #startSync(now: Instant, keys: KeyComparison): void {
+    this.#keysToSync = keys.keysToSync(now);
+    this.keysCompared = keys.comparedCount;
+    this.keysRecent = keys.recentCount;
+    this.keysStuck = keys.stuckCount;
+    this.#keys = undefined;
+    this.#phase = "sync-request";
+    this.#syncNext(now);
+  }
+
+  #syncNext(now: Instant): void {
+    const left = this.#keysToSync.length - this.#syncedCount;
+    if (left === 0) return this.end(this.#finalResult());
+    const { budget, config } = this.#deps;
+    const allowed = budget.take(now, Math.min(left, SYNC_KEYS_MAX));
+    if (allowed === 0) return this.#pauseUntil(budget.nextAt(now));
+    const offers: SyncOffer[] = [];
+    let bytes = 0;
+    for (const key of this.#keysToSync.slice(this.#syncedCount, this.#syncedCount + allowed)) {
+      const stored = this.#deps.store.record(this.partition, key);
+      const record = stored === undefined || stored === DAMAGED ? EMPTY_BYTES : stored;
+      bytes += key.length + record.length;
+      if (offers.length > 0 && bytes > config.messageBytesMax) break;
+      offers.push({ key, record });
+    }
+    budget.release(allowed - offers.length);
+    this.#send(now, {
+      kind: "sync-request",
+      id: this.id,
+      gcEpoch: this.gcEpoch,
+      step: ++this.#step,
+      offers,
+    });
+  }
+
+  #onSyncResponse(now: Instant, { step, results }: SyncResponse): void {
+    const request = this.#request;
+    if (request?.kind !== "sync-request" || step !== this.#step) return;
+    const { offers } = request;
+    const { store, budget } = this.#deps;
+    if (results.length === 0 || results.length > offers.length) return this.end("ended");
+    for (const [index, { changed, record }] of results.entries()) {
+      const changedHere = mergeInto(store, this.partition, offers[index]!.key, record);
+      if (!changed && !changedHere) this.keysUnchanged++;
+      this.keysMoved++;
+    }
+    this.#syncedCount += results.length;
+    budget.release(offers.length - results.length);
+    this.#pauseUntil(now);
+  }
+
+  #finalResult(): AntiEntropyResult {
+    if (this.keysMoved > this.keysUnchanged) return "repaired";
+    return this.keysMoved + this.keysStuck > 0 ? "stuck" : "unstable";
+  }
+
+  /** The tree may be gone by now, with the partition. */
+  #tree(): MerkleTree | undefined {
+    const tree = this.#deps.tree(this.partition);
+    if (tree === undefined) this.end("moved");
+    return tree;
+  }
+}
+
+function isSameList(left: readonly number[], right: readonly number[]): boolean {
+  return left.length === right.length && left.every((item, index) => item === right[index]);
+}
+
+/**
+ * How many keys anti-entropy may move: so many a second, and after a rest as many at once as
+ * `burst`. Clients come first.
+ */
+
+export class KeyBudget {
+  readonly #perSecond: number;
+  readonly #burst: number;
+  #keys: number;
+  #at: Instant = 0;
+
+  constructor(perSecond: number, burst: number) {
+    this.#perSecond = perSecond;
+    this.#burst = burst;
+    this.#keys = burst;
+  }
+
+  /** Takes up to `wanted` keys; answers how many. */
+  take(now: Instant, requested: number): number {
+    this.#refill(now);
+    const taken = Math.min(requested, Math.floor(this.#keys));
+    this.#keys -= taken;
+    return taken;
+  }
+
+  /** For what was taken and not used. */
+  release(count: number): void {
+    this.#keys = Math.min(this.#burst, this.#keys + count);
+  }
+
+  /** When there is a whole key to take. */
+  nextAt(now: Instant): Instant {
+    this.#refill(now);
+    return this.#keys >= 1 ? now : now + Math.ceil(((1 - this.#keys) * 1000) / this.#perSecond);
+  }
+
+  #refill(now: Instant): void {
+    const elapsedMs = Math.max(0, now - this.#at);
+    this.#keys = Math.min(this.#burst, this.#keys + (elapsedMs * this.#perSecond) / 1000);
+    this.#at = Math.max(this.#at, now);
+  }
+}
+
+/**
+ * Leaves whose sums are not the same here and there.
+ *
+ * A difference that is still the same after a while, on both sides, is not a write on its way: one
+ * of the two would have changed when it arrived.
+ */
+
+interface LeafDifference {
+  readonly leaf: number;
+  /** High and low half. */
+  readonly ours: readonly [number, number];
+  readonly theirs: readonly [number, number];
+}
+
+/** The places at which two lists of sums, each in two halves, differ. */
+function differingIndexes(ours: Uint32Array, theirs: Uint32Array): readonly number[] {
+  const indexes: number[] = [];
+  for (let index = 0; index * 2 < ours.length; index++) {
+    const isLow = ours[index * 2 + 1] === theirs[index * 2 + 1];
+    if (!isLow || ours[index * 2] !== theirs[index * 2]) indexes.push(index);
+  }
+  return indexes;
+}
+
+/** Of the leaves of these branches. */
+function leafDifferences(
+  branches: readonly number[],
+  ours: Uint32Array,
+  theirs: Uint32Array,
+): readonly LeafDifference[] {
+  return differingIndexes(ours, theirs).map((index) => {
+    const branch = branches[Math.floor(index / LEAVES_PER_BRANCH)]!;
+    const leaf = branch * LEAVES_PER_BRANCH + (index % LEAVES_PER_BRANCH);
+    return { leaf, ours: hashAt(ours, index), theirs: hashAt(theirs, index) };
+  });
+}
+
+/** The leaves that differed before and differ now, by the same pair of sums. */
+function persistentLeaves(
+  before: readonly LeafDifference[],
+  now: readonly LeafDifference[],
+): readonly number[] {
+  const again = new Map(now.map((difference) => [difference.leaf, difference]));
+  const persistent = before.filter((difference) => {
+    const { leaf, ours, theirs } = difference;
+    const after = again.get(leaf);
+    return after !== undefined && isSame(ours, after.ours) && isSame(theirs, after.theirs);
+  });
+  return persistent.map(({ leaf }) => leaf);
+}
+
+/** The branches that these leaves are on, ascending. */
+function branchesOf(differences: readonly LeafDifference[]): readonly number[] {
+  const branches = new Set(differences.map(({ leaf }) => Math.floor(leaf / LEAVES_PER_BRANCH)));
+  return [...branches].sort((left, right) => left - right);
+}
+
+function hashAt(hashes: Uint32Array, index: number): readonly [number, number] {
+  return [hashes[index * 2]!, hashes[index * 2 + 1]!];
+}
+
+function isSame(left: readonly [number, number], right: readonly [number, number]): boolean {
+  return left[0] === right[0] && left[1] === right[1];
+}

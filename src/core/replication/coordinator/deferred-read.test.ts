@@ -1,0 +1,48 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { DeadlineWheel } from "../../base/deadlines.ts";
+import type { Outcome } from "../../protocol/outcomes.ts";
+import type { CoordinatorEnv } from "./env.ts";
+import { DeferredRead } from "./deferred-read.ts";
+import type { AdmittedRequest } from "./operation.ts";
+
+function started(): { deadlines: DeadlineWheel; outcomes: string[]; learn: () => void } {
+  const outcomes: string[] = [];
+  const deadlines = new DeadlineWheel();
+  let isBehind = true;
+  const env = {
+    deadlines,
+    mayBeBehind: () => isBehind,
+    restart: () => outcomes.push("begun anew"),
+    effects: {
+      emit: () => {},
+      reply: (_id: number, outcome: Outcome) => {
+        assert.ok(outcome.kind === "failed");
+        outcomes.push(outcome.code);
+      },
+    },
+    onResponded: () => {},
+    close: () => {},
+  } as unknown as CoordinatorEnv;
+  const request = { id: 1, operation: "get" };
+  const read = new DeferredRead(env, {
+    ...{ id: 7, request, replicas: [], readNeeded: 1, startedAt: 100, deadlineAt: 200 },
+  } as unknown as AdmittedRequest);
+  read.start(100);
+  return { deadlines, outcomes, learn: () => (isBehind = false) };
+}
+
+test("early read: it begins as soon as the later layout is here", () => {
+  const { deadlines, outcomes, learn } = started();
+  deadlines.advance(150);
+  assert.deepEqual(outcomes, []);
+  learn();
+  deadlines.advance(160);
+  assert.deepEqual(outcomes, ["begun anew"]);
+});
+
+test("early read: nothing is said of a key that may have come to others", () => {
+  const { deadlines, outcomes } = started();
+  for (let now = 105; now <= 210; now += 5) deadlines.advance(now);
+  assert.deepEqual(outcomes, ["QUORUM_NOT_MET"]);
+});

@@ -1,0 +1,190 @@
+/**
+ * The writing part of an operation: send a delta to the other owners, count who holds it durably.
+ *
+ * Every owner is sent the write, whatever W is; W only says when the client is answered. The
+ * operation stores the own row itself; it is counted when it is durable, like everybody else's.
+ *
+ * For an owner that is out, another node is asked to keep the write until it is back. Out is who
+ * has no connection, or loses it, or refuses; one that is only slow is not, unless the write would
+ * fail without it. Where nobody can stand in, this node keeps the write itself, which counts for
+ * nothing here.
+ */
+import { EMPTY_BYTES } from "../../base/bytes.ts";
+import type { Instant } from "../../base/instant.ts";
+import type { NodeId } from "../../model/ring/node-id.ts";
+import { hint, write } from "../../protocol/messages.ts";
+import type { CoordinatorEnv, EncodedRecord } from "./env.ts";
+import { type AdmittedRequest, remainingMs, writeTracker } from "./operation.ts";
+import { bitCount, type QuorumTracker } from "./quorum.ts";
+import { FallbackSelector } from "./fallback-selector.ts";
+
+export class QuorumWrite {
+  readonly tracker: QuorumTracker;
+  readonly #env: CoordinatorEnv;
+  readonly #admitted: AdmittedRequest;
+  /** Made when the first is needed. */
+  #fallbackSelector: FallbackSelector | undefined = undefined;
+  /** Owners that were sent the write, as bits. */
+  #sent = 0;
+  /** Owners for which this node keeps it itself, as bits. */
+  #hintedLocally = 0;
+  #delta: Uint8Array = EMPTY_BYTES;
+
+  constructor(env: CoordinatorEnv, admitted: AdmittedRequest) {
+    this.#env = env;
+    this.#admitted = admitted;
+    this.tracker = writeTracker(admitted);
+  }
+
+  /**
+   * Nodes that could take the write now. Fewer than needed: refuse before anything is stored
+   * anywhere. On the move: of the set that lacks most.
+   */
+  static reachable(env: CoordinatorEnv, admitted: AdmittedRequest): number {
+    const { writeReplicas, quorumSets, writeNeeded, writePrimaries } = admitted;
+    let connected = 0;
+    for (let replica = 0; replica < writeReplicas.length; replica++) {
+      const node = writeReplicas[replica]!;
+      if (node === env.self || env.liveness.isConnected(node)) connected |= 1 << replica;
+    }
+    const whole = {
+      mask: (1 << writeReplicas.length) - 1,
+      needed: writeNeeded,
+      primaries: writePrimaries,
+    };
+    let least = Number.POSITIVE_INFINITY;
+    for (const { mask, needed, primaries } of quorumSets ?? [whole]) {
+      let count = bitCount(connected & mask);
+      if (count < needed && count >= primaries) {
+        const missing = bitCount(mask) - count;
+        count += Math.min(missing, FallbackSelector.available(env, admitted));
+      }
+      least = Math.min(least, writeNeeded + count - needed);
+    }
+    return least;
+  }
+
+  start(now: Instant, delta: Uint8Array): void {
+    const { id, epoch, gcEpoch, rowId, writeReplicas } = this.#admitted;
+    const { self, effects, liveness } = this.#env;
+    this.#delta = delta;
+    const message = write(id, epoch, gcEpoch, remainingMs(this.#admitted, now), rowId.key, delta);
+    for (let replica = 0; replica < writeReplicas.length; replica++) {
+      const target = writeReplicas[replica]!;
+      if (target === self) continue;
+      if (liveness.isConnected(target)) {
+        this.#sent |= 1 << replica;
+        liveness.onRequestSent(target);
+        effects.send(target, message);
+      } else {
+        this.#reject(now, replica);
+      }
+    }
+  }
+
+  /**
+   * Joins what others are sent into the own row, where this node is to hold it. Not `storeOwn` of
+   * the replica: no dot is minted here, and a context may know more of this node's dots than its
+   * row does.
+   */
+  storeLocal(delta: EncodedRecord): void {
+    const { localReplica, self } = this.#env;
+    const { rowId, id, writeReplicas } = this.#admitted;
+    const replica = writeReplicas.indexOf(self);
+    if (replica < 0) return;
+    const rejection = localReplica.apply(rowId, delta, { to: self, id });
+    if (rejection !== undefined) this.tracker.reject(replica);
+  }
+
+  abandonPending(now: Instant): void {
+    if (this.tracker.isComplete) return;
+    const { writeReplicas, startedAt, deadlineAt } = this.#admitted;
+    // What ends early, to make way for others, says nothing of who was asked just now.
+    const isExpired = now >= deadlineAt;
+    for (let replica = 0; replica < writeReplicas.length; replica++) {
+      if (isExpired && this.tracker.isAwaitingFallback(replica)) {
+        this.#fallbackSelector?.onTimeout(replica);
+      }
+      if ((this.#sent & (1 << replica)) === 0 || !this.tracker.isPending(replica)) continue;
+      this.#env.liveness.onAbandoned(writeReplicas[replica]!, now - startedAt);
+    }
+  }
+
+  /**
+   * Owners are silent for so long that the write may fail: others stand in for them. One that is
+   * asked to and is silent itself makes way for the next, if there is one: a node that hears and is
+   * not heard would hold up every write that it is the first to stand in for.
+   */
+  replaceUnresponsive(now: Instant): void {
+    for (let replica = 0; replica < this.#admitted.writeReplicas.length; replica++) {
+      const isReplaced = this.#fallbackSelector?.has(replica) === true;
+      const mayBeReplaced = isReplaced
+        ? this.tracker.isAwaitingFallback(replica) && this.#fallbackSelector!.hasMore
+        : this.tracker.isPending(replica);
+      if (!mayBeReplaced) continue;
+      if (isReplaced) this.#fallbackSelector!.onTimeout(replica);
+      this.#replace(now, replica);
+    }
+  }
+
+  onWriteAck(now: Instant, replica: number): void {
+    this.#onReply(now, replica);
+    this.tracker.accept(replica);
+  }
+
+  onRejected(now: Instant, replica: number): void {
+    this.#onReply(now, replica);
+    this.onLost(now, replica);
+  }
+
+  onLost(now: Instant, replica: number): void {
+    const bit = 1 << replica;
+    if (((this.tracker.acked | this.tracker.failed) & bit) === 0) this.#reject(now, replica);
+  }
+
+  hasFallback(node: NodeId): boolean {
+    return this.#fallbackSelector?.isAwaited(node) === true;
+  }
+
+  onHintAck(node: NodeId): void {
+    this.tracker.acceptFallback(this.#fallbackSelector!.onAck(node));
+  }
+
+  onFallbackLost(now: Instant, node: NodeId): void {
+    const replica = this.#fallbackSelector!.onLost(node);
+    if ((this.tracker.hinted & (1 << replica)) !== 0) return;
+    this.tracker.cancelFallback(replica);
+    this.#replace(now, replica);
+    if (this.#fallbackSelector!.isAnyAwaited(replica)) this.tracker.expectFallback(replica);
+  }
+
+  #reject(now: Instant, replica: number): void {
+    this.tracker.reject(replica);
+    if (this.#fallbackSelector?.has(replica) !== true) this.#replace(now, replica);
+  }
+
+  #replace(now: Instant, replica: number): void {
+    const { id, epoch, gcEpoch, rowId, writeReplicas } = this.#admitted;
+    const { effects, hints, self } = this.#env;
+    const target = writeReplicas[replica]!;
+    this.#fallbackSelector ??= new FallbackSelector(this.#env, this.#admitted);
+    const node = this.#fallbackSelector.next(replica);
+    if (node !== undefined) {
+      this.tracker.expectFallback(replica);
+      const left = remainingMs(this.#admitted, now);
+      effects.send(node, hint(id, epoch, gcEpoch, left, target, rowId.key, this.#delta));
+    } else if (target !== self && (this.#hintedLocally & (1 << replica)) === 0) {
+      this.#hintedLocally |= 1 << replica;
+      hints.storeLocalHint(now, rowId.key, target, this.#delta);
+    }
+  }
+
+  #onReply(now: Instant, replica: number): void {
+    const { writeReplicas, startedAt } = this.#admitted;
+    const peer = writeReplicas[replica]!;
+    if (peer === this.#env.self || !this.tracker.isPending(replica)) return;
+    const elapsedMs = now - startedAt;
+    this.#env.liveness.onResponse(peer, elapsedMs);
+    this.#env.effects.emit({ kind: "replica-responded", peer, phase: "write", elapsedMs });
+  }
+}

@@ -1,0 +1,280 @@
+/** What is counted of the hints that a node keeps, and when there is room for no more. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { Random } from "../../base/random.ts";
+import { keyOf } from "../../model/ring/key.ts";
+import { nodeId } from "../../model/ring/node-id.ts";
+import type { DiskWriteResult, RowWrite } from "../../storage/engine.ts";
+import { MemoryEngine } from "../../storage/memory-engine.ts";
+import { HandoffFixture, joined, PARTITIONS, recordOf } from "./handoff-fixture.test.ts";
+import { decodeHintRow, encodeHintRow, TARGETS_MAX } from "./hint-row.ts";
+import { HINT_PARTITIONS, HintStore } from "./hint-store.ts";
+
+const KEY_BYTES = keyOf("b", "k").length;
+const SMALL = recordOf(1, 10);
+const LARGE = recordOf(1, 500);
+const OTHER = recordOf(2, 10);
+const BOTH = joined(SMALL, OTHER);
+
+function sizes(...records: readonly Uint8Array[]): number {
+  return records.reduce((sum, { length }) => sum + KEY_BYTES + length, 0);
+}
+
+test("hints: a count is of keys and records, for each target", () => {
+  const fixture = HandoffFixture.ready();
+  assert.equal(fixture.store("k", "a", SMALL), "durable");
+  assert.equal(fixture.store("l", "a", LARGE), "durable");
+  assert.equal(fixture.store("k", "b", SMALL), "durable");
+  assert.deepEqual(fixture.count("a"), [2, sizes(SMALL, LARGE)]);
+  assert.deepEqual(fixture.count("b"), [1, sizes(SMALL)]);
+  assert.deepEqual(fixture.count("c"), [0, 0]);
+});
+
+test("hints: what is joined counts once, for all who wait for the key", () => {
+  const fixture = HandoffFixture.ready();
+  for (const target of ["a", "b"]) fixture.store("k", target, SMALL);
+  for (let i = 0; i < 100; i++) fixture.store("k", "a", SMALL);
+  assert.deepEqual(fixture.count("a"), [1, sizes(SMALL)]);
+  fixture.store("k", "a", OTHER);
+  assert.deepEqual(fixture.count("a"), [1, sizes(BOTH)]);
+  assert.deepEqual(fixture.count("b"), [1, sizes(BOTH)]);
+});
+
+test("hints: a target has a cap, and what needs no more room passes under it", () => {
+  const fixture = HandoffFixture.ready({ config: { hintBytesPerTargetMax: sizes(SMALL, SMALL) } });
+  assert.equal(fixture.store("k", "a", SMALL), "durable");
+  assert.equal(fixture.store("l", "a", SMALL), "durable");
+  assert.equal(fixture.store("m", "a", SMALL), "full");
+  assert.equal(fixture.store("k", "a", OTHER), "full");
+  assert.equal(fixture.store("k", "a", SMALL), "durable");
+  assert.equal(fixture.store("m", "b", SMALL), "durable", "another target has its own");
+  assert.deepEqual(fixture.count("a"), [2, sizes(SMALL, SMALL)]);
+});
+
+test("hints: a further target of a record that is kept already needs room as well", () => {
+  const config = { hintBytesPerTargetMax: sizes(LARGE) };
+  const fixture = HandoffFixture.ready({ config });
+  assert.equal(fixture.store("k", "a", LARGE), "durable");
+  assert.equal(fixture.store("l", "b", SMALL), "durable");
+  assert.equal(fixture.store("k", "b", LARGE), "full");
+  assert.deepEqual(fixture.count("b"), [1, sizes(SMALL)]);
+});
+
+test("hints: what grows for one target grows for all, and each must have the room", () => {
+  const fixture = HandoffFixture.ready({ config: { hintBytesPerTargetMax: sizes(SMALL, SMALL) } });
+  for (const target of ["a", "b"]) fixture.store("k", target, SMALL);
+  fixture.store("l", "a", SMALL);
+  assert.equal(fixture.store("k", "b", OTHER), "full", "a has no room for more");
+  assert.deepEqual(fixture.count("b"), [1, sizes(SMALL)]);
+});
+
+test("hints: all targets together have a cap", () => {
+  const fixture = HandoffFixture.ready({ config: { hintBytesMax: sizes(SMALL, SMALL) } });
+  assert.equal(fixture.store("k", "a", SMALL), "durable");
+  assert.equal(fixture.store("k", "b", SMALL), "durable");
+  assert.equal(fixture.store("k", "c", SMALL), "full");
+  assert.equal(fixture.store("l", "a", SMALL), "full");
+  fixture.connect("a");
+  fixture.serve(1_000);
+  assert.deepEqual(fixture.count("a"), [0, 0]);
+  assert.equal(fixture.store("k", "c", SMALL), "durable", "what was told has made room");
+});
+
+test("hints: with a cap of nothing, nothing is kept", () => {
+  for (const config of [{ hintBytesMax: 0 }, { hintBytesPerTargetMax: 0 }]) {
+    assert.equal(HandoffFixture.ready({ config }).store("k", "a", SMALL), "full");
+  }
+});
+
+test("hints: a row has no more targets than can be read", () => {
+  const names = Array.from({ length: TARGETS_MAX + 1 }, (_, i) => `n${i}`);
+  const { hints, engine } = smallHints();
+  for (const name of names.slice(0, TARGETS_MAX)) {
+    assert.equal(
+      hints.store(0, keyOf("b", "k"), nodeId(name), SMALL, () => {}),
+      undefined,
+    );
+  }
+  const rejection = hints.store(0, keyOf("b", "k"), nodeId(names.at(-1)!), SMALL, () => {});
+  assert.equal(rejection, "full");
+  const row = engine.get(HINT_PARTITIONS, keyOf("b", "k"));
+  assert.equal(row instanceof Uint8Array && decodeHintRow(row)?.targets.length, TARGETS_MAX);
+});
+
+test("hints: bytes that are no record are none to keep", () => {
+  const fixture = HandoffFixture.ready();
+  assert.equal(fixture.store("k", "a", Uint8Array.of(0xff, 1)), "malformed");
+  assert.deepEqual(fixture.count("a"), [0, 0]);
+});
+
+test("hints: who owns nothing of a key is no target", () => {
+  const fixture = HandoffFixture.ready();
+  assert.equal(fixture.store("k", "z", SMALL), "not-owner");
+});
+
+test("hints: a full disk leaves the count as it was", () => {
+  const fixture = HandoffFixture.ready();
+  fixture.store("k", "a", SMALL);
+  fixture.disk = "full";
+  assert.equal(fixture.store("k", "a", OTHER), "full");
+  assert.equal(fixture.store("k", "b", SMALL), "full");
+  assert.equal(fixture.store("l", "b", SMALL), "full");
+  assert.deepEqual(fixture.count("a"), [1, sizes(SMALL)]);
+  assert.deepEqual(fixture.count("b"), [0, 0]);
+});
+
+test("hints: a start finds what an earlier life has left, and counts it exactly", () => {
+  const before = HandoffFixture.ready();
+  for (let i = 0; i < 300; i++) before.store(`k${i}`, i % 3 === 0 ? "a" : "b", SMALL);
+  for (let i = 0; i < 20; i++) before.store(`k${i}`, "c", OTHER);
+  const after = HandoffFixture.ready({ engine: before.engine });
+  assert.equal(after.execute({ kind: "list" }).isCounted, true);
+  for (const target of ["a", "b", "c"]) assert.deepEqual(after.count(target), before.count(target));
+});
+
+test("hints: what is kept, told and refused while a start is counted is counted once", () => {
+  for (let seed = 0; seed < 50; seed++) {
+    const random = new Random(seed);
+    const { hints: before, engine, world } = smallHints();
+    change(random, before, world, 200);
+    while (!before.isCounted) before.countNextSlice();
+    const { hints, world: again } = smallHints(engine);
+    while (!hints.isCounted) {
+      again.disk = random.chance(0.2) ? "full" : "durable";
+      change(random, hints, again, random.integer(8));
+      if (random.chance(0.7)) complete(hints, again);
+      hints.countNextSlice();
+    }
+    complete(hints, again);
+    for (const target of TARGETS) {
+      assert.deepEqual(hints.countFor(target), counted(engine, target), `seed ${seed} ${target}`);
+    }
+  }
+});
+
+test("hints: a walk that meets nothing leaves alone what a full disk has yet to refuse", () => {
+  const { hints, engine, world } = smallHints();
+  const [a, key] = [TARGETS[0]!, KEYS[0]!];
+  world.disk = "full";
+  hints.store(0, key, a, SMALL, () => {});
+  hints.resetCount(a);
+  complete(hints, world);
+  world.disk = "durable";
+  hints.store(0, key, a, SMALL, () => {});
+  complete(hints, world);
+  assert.deepEqual(hints.countFor(a), counted(engine, a));
+});
+
+test("hints: a row that rotted after it was counted is forgotten when a walk meets nothing", () => {
+  const fixture = HandoffFixture.ready();
+  fixture.store("k", "a", SMALL);
+  const partition = HINT_PARTITIONS + fixture.layout.partitioner.of(keyOf("b", "k"));
+  fixture.engine.write([{ partition, key: keyOf("b", "k"), row: Uint8Array.of(0) }], 0);
+  assert.deepEqual(fixture.count("a"), [1, sizes(SMALL)]);
+  fixture.connect("a");
+  assert.deepEqual(fixture.serve(1_000), []);
+  assert.deepEqual(fixture.count("a"), [0, 0]);
+});
+
+test("hints: a row that can be read only after it was counted comes home with the next link", () => {
+  const before = HandoffFixture.ready();
+  before.store("k", "a", SMALL);
+  const partition = HINT_PARTITIONS + before.layout.partitioner.of(keyOf("b", "k"));
+  const row = before.engine.get(partition, keyOf("b", "k"));
+  assert.ok(row instanceof Uint8Array);
+  before.engine.write([{ partition, key: keyOf("b", "k"), row: Uint8Array.of(0) }], 0);
+  const fixture = HandoffFixture.ready({ engine: before.engine });
+  fixture.engine.write([{ partition, key: keyOf("b", "k"), row }], 0);
+  fixture.store("l", "a", SMALL);
+  fixture.connect("a");
+  assert.equal(fixture.serve(1_000).length, 2);
+  assert.deepEqual(fixture.count("a"), [0, 0]);
+  assert.equal(fixture.store("m", "a", SMALL), "durable");
+  assert.equal(fixture.serve(1_000).length, 1);
+});
+
+test("hints: a walk that meets nothing forgets nothing that a full disk has yet to take back", () => {
+  const { hints, world } = smallHints();
+  while (!hints.isCounted) hints.countNextSlice();
+  const [target] = TARGETS;
+  world.disk = "full";
+  assert.equal(
+    hints.store(0, KEYS[0]!, target!, SMALL, () => {}),
+    undefined,
+  );
+  hints.resetCount(target!);
+  for (const { token, answer } of world.completions.splice(0)) hints.completed(0, token, answer);
+  world.disk = "durable";
+  hints.store(0, KEYS[1]!, target!, SMALL, () => {});
+  assert.equal(hints.countFor(target!).keys, 1, "or nobody would bring it home");
+  for (const { token, answer } of world.completions.splice(0)) hints.completed(0, token, answer);
+  assert.equal(hints.mayHaveHintsFor(target!), true);
+});
+
+const TARGETS = ["a", "b", "c"].map(nodeId);
+const KEYS = Array.from({ length: 40 }, (_, i) => keyOf("b", `k${i}`));
+
+interface World {
+  disk: DiskWriteResult;
+  completions: { readonly token: number; readonly answer: DiskWriteResult }[];
+}
+
+function smallHints(
+  engine: MemoryEngine = new MemoryEngine({ completed: () => {}, failed: () => {} }),
+): { readonly hints: HintStore; readonly engine: MemoryEngine; readonly world: World } {
+  const world: World = { disk: "durable", completions: [] };
+  const hints = new HintStore({
+    rows: engine,
+    partitions: PARTITIONS,
+    limits: { hintBytesMax: 1e9, hintBytesPerTargetMax: 1e9 },
+    effects: {
+      send: () => {},
+      reply: () => {},
+      emit: () => {},
+      contact: () => {},
+      persist: (writes: readonly RowWrite[], token: number) => {
+        if (world.disk === "durable") engine.write(writes, token);
+        world.completions.push({ token, answer: world.disk });
+      },
+    },
+  });
+  return { hints, engine, world };
+}
+
+function change(random: Random, hints: HintStore, world: World, count: number): void {
+  for (let i = 0; i < count; i++) {
+    const index = random.integer(KEYS.length);
+    const place = [index % PARTITIONS, KEYS[index]!, random.pick(TARGETS)] as const;
+    if (random.chance(0.4)) {
+      hints.removeTarget(
+        ...place,
+        () => true,
+        () => {},
+      );
+    } else {
+      hints.store(...place, recordOf(random.between(1, 3), random.integer(30)), () => {});
+    }
+    if (random.chance(0.3)) complete(hints, world);
+  }
+}
+
+function complete(hints: HintStore, world: World): void {
+  for (const { token, answer } of world.completions.splice(0)) hints.completed(1, token, answer);
+}
+
+/** What a look at everything finds. */
+function counted(engine: MemoryEngine, target: string): { keys: number; bytes: number } {
+  let keys = 0;
+  let bytes = 0;
+  for (let partition = 0; partition < PARTITIONS; partition++) {
+    const { entries } = engine.scan(HINT_PARTITIONS + partition, undefined, 1e6);
+    for (const { key, row } of entries) {
+      const hint = decodeHintRow(row)!;
+      assert.deepEqual(encodeHintRow(hint), row);
+      if (!hint.targets.some((each) => each === target)) continue;
+      keys++;
+      bytes += key.length + hint.record.length;
+    }
+  }
+  return { keys, bytes };
+}

@@ -1,0 +1,69 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { ByteWriter, EMPTY_BYTES } from "../base/bytes.ts";
+import { keyOf } from "../model/ring/key.ts";
+import type { BulkResponse, BulkRequest, KeyRecord } from "./bulk-codec.ts";
+import {
+  decodeBulkResponse,
+  decodeBulkRequest,
+  encodeBulk,
+  MERGE_RECORDS_MAX,
+  POSITION_BYTES_MAX,
+} from "./bulk-codec.ts";
+
+const HEAD_BYTES = 5;
+const ROW: KeyRecord = { key: keyOf("b", "k"), record: Uint8Array.of(1, 2) };
+
+/** What it is read as, as a question or as an answer. */
+function again(frame: BulkRequest | BulkResponse): BulkRequest | BulkResponse | undefined {
+  const writer = new ByteWriter();
+  encodeBulk(writer, frame);
+  const { bytes, length } = writer;
+  const kind = bytes[HEAD_BYTES - 1]!;
+  const request = decodeBulkRequest(kind, bytes, HEAD_BYTES, length);
+  return request ?? decodeBulkResponse(kind, bytes, HEAD_BYTES, length);
+}
+
+test("copying: a position has its bound in both directions", () => {
+  const request = (position: Uint8Array): BulkRequest => {
+    return { kind: "rows-request", id: 1, epoch: 1, partition: 3, bytesMax: 10, position };
+  };
+  const response = (next: Uint8Array): BulkResponse => {
+    return { kind: "rows-response", id: 1, next, damaged: [], records: [ROW] };
+  };
+  for (const frame of [request, response]) {
+    const longest = frame(new Uint8Array(POSITION_BYTES_MAX));
+    assert.deepEqual(again(longest), longest);
+    assert.equal(again(frame(new Uint8Array(POSITION_BYTES_MAX + 1))), undefined);
+  }
+});
+
+test("copying: a partition that no layout has is malformed", () => {
+  const request = {
+    kind: "rows-request",
+    id: 1,
+    epoch: 1,
+    bytesMax: 10,
+    position: EMPTY_BYTES,
+  } as const;
+  assert.notEqual(again({ ...request, partition: 16_383 }), undefined);
+  assert.equal(again({ ...request, partition: 16_384 }), undefined);
+});
+
+test("copying: there is something to join, and not too much", () => {
+  const request = (count: number): BulkRequest => {
+    const records = new Array<KeyRecord>(count).fill(ROW);
+    return { kind: "merge-request", id: 1, epoch: 1, records };
+  };
+  assert.equal(again(request(0)), undefined);
+  assert.deepEqual(again(request(MERGE_RECORDS_MAX)), request(MERGE_RECORDS_MAX));
+  assert.equal(again(request(MERGE_RECORDS_MAX + 1)), undefined);
+});
+
+test("copying: a question is no answer, and an answer no question", () => {
+  const writer = new ByteWriter();
+  encodeBulk(writer, { kind: "bulk-rejected", id: 1, reason: "busy", epoch: 1 });
+  const kind = writer.bytes[HEAD_BYTES - 1]!;
+  assert.equal(decodeBulkRequest(kind, writer.bytes, HEAD_BYTES, writer.length), undefined);
+  assert.notEqual(decodeBulkResponse(kind, writer.bytes, HEAD_BYTES, writer.length), undefined);
+});

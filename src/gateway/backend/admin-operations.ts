@@ -1,0 +1,173 @@
+/**
+ * The layout of the cluster, seen and changed by way of this node: the same plan and the same
+ * agreement as with `gramme layout`.
+ */
+import { GrammeError } from "../../client/request/gramme-error.ts";
+import type { LayoutCommandResult, LayoutCommand } from "../../core/cluster/rebalance/admin.ts";
+import {
+  targetLayoutOf,
+  matchesTarget,
+  type TargetLayout as Goal,
+  planChange,
+} from "../../core/model/ring/desired-layout.ts";
+import type { Layout, LayoutNode } from "../../core/model/ring/layout.ts";
+import { checkNodeId, type NodeId } from "../../core/model/ring/node-id.ts";
+import { type PlanReport, planReport } from "../../core/model/ring/plan-report.ts";
+import { pendingPairCount } from "../../core/replication/anti-entropy/admin.ts";
+import type { HintReport } from "../../core/replication/handoff/admin.ts";
+import { LayoutService } from "../../server/admin/layout-service.ts";
+import { validateMember } from "../../server/config/member-settings.ts";
+import { SettingsError } from "../../server/config/settings-error.ts";
+import type { ServedNode } from "./gateway-backend.ts";
+
+/** What the cluster shall be. A number that is 0, like one that is not said, stays as it is. */
+export interface DesiredLayoutInput {
+  readonly members: readonly DesiredMemberInput[];
+  readonly replicas?: number;
+  readonly isForced?: boolean;
+}
+
+interface DesiredMemberInput {
+  readonly id: string;
+  readonly address?: string;
+  readonly weight?: number;
+  readonly zone?: string | undefined;
+}
+
+interface LayoutPlan {
+  readonly epoch: number;
+  readonly isNoop: boolean;
+  readonly members: Pick<
+    PlanReport["nodes"][number],
+    "id" | "before" | "after" | "gained" | "lost"
+  >[];
+  readonly moved: number;
+  readonly movedMin: number;
+  readonly risks: string[];
+}
+
+export const STEERINGS = ["revert", "pause", "resume"] as const;
+
+/** From this epoch on it is so, or on its way there. */
+interface CommittedEpoch {
+  readonly epoch: number;
+}
+
+export function planLayout(node: ServedNode, desired: DesiredLayoutInput | undefined): LayoutPlan {
+  const layout = node.layout();
+  const { epoch } = layout;
+  const goal = toGoal(layout, desired);
+  const isNoop = matchesTarget(layout, goal);
+  const planned = isNoop ? layout : planChange(layout, goal);
+  if ("problem" in planned) throw invalidRequest(planned.problem);
+  const report = planReport(layout, planned, () => undefined);
+  const { nodes, moved, movedMin, risks } = report;
+  const members = nodes.map(({ id, before, after, gained, lost }) => {
+    return { id, before, after, gained, lost };
+  });
+  return { epoch, isNoop, members, moved, movedMin, risks: [...risks] };
+}
+
+export function applyLayout(
+  node: ServedNode,
+  desired: DesiredLayoutInput | undefined,
+  baseEpoch: number,
+): Promise<CommittedEpoch> {
+  return executeCommand(node, { kind: "change", baseEpoch, goal: toGoal(node.layout(), desired) });
+}
+
+export function steerLayout(
+  node: ServedNode,
+  kind: (typeof STEERINGS)[number] | undefined,
+): Promise<CommittedEpoch> {
+  if (kind === undefined) throw invalidRequest("the call does not say where to steer");
+  return executeCommand(node, { kind });
+}
+
+async function executeCommand(node: ServedNode, command: LayoutCommand): Promise<CommittedEpoch> {
+  const response = await new Promise<LayoutCommandResult>((resolve) => {
+    new LayoutService(node.host).execute(command, resolve);
+  });
+  if (response.kind === "agreed") return { epoch: response.epoch };
+  throw toError(response);
+}
+
+function toError(response: Exclude<LayoutCommandResult, { kind: "agreed" }>): GrammeError {
+  const hint = "The layout shows whether it was; the same order can be given again";
+  switch (response.kind) {
+    case "refused":
+      return invalidRequest(response.problem);
+    case "outdated": {
+      const problem = `the layout is at epoch ${response.epoch} by now: nothing was changed`;
+      return new GrammeError("CONFLICT", problem, { hint: "Look at the plan again" });
+    }
+    case "unavailable": {
+      const { needed, got } = response;
+      const problem = `${needed} voters have to agree, and ${got} can be reached`;
+      return new GrammeError("QUORUM_NOT_MET", problem, { needed, got, retryable: true });
+    }
+    default:
+      return new GrammeError("OUTCOME_UNKNOWN", "it may have been agreed on", { hint });
+  }
+}
+
+/** What is not said of a member stays as it is. */
+function toGoal(layout: Layout, desired: DesiredLayoutInput | undefined): Goal {
+  if (desired === undefined || desired.members.length === 0) {
+    throw invalidRequest("a goal names all members that the cluster shall have");
+  }
+  const before = targetLayoutOf(layout);
+  const known = new Map<string, LayoutNode>(before.nodes.map((node) => [node.id, node]));
+  try {
+    const nodes = desired.members.map((member, index) => {
+      return toLayoutNode(`members[${index}].`, member, known.get(member.id));
+    });
+    return {
+      ...before,
+      nodes,
+      replicas: desired.replicas || before.replicas,
+      isForced: desired.isForced ?? false,
+    };
+  } catch (error) {
+    if (!(error instanceof SettingsError)) throw error;
+    throw new GrammeError("INVALID_ARGUMENT", error.message, { hint: error.hint });
+  }
+}
+
+/** Where a member is, it says itself; only of who comes it has to be said. */
+function toLayoutNode(
+  path: string,
+  member: DesiredMemberInput,
+  known: LayoutNode | undefined,
+): LayoutNode {
+  const { id, weight, zone = known?.zone ?? "" } = member;
+  const desired = { id, weight: weight || (known?.weight ?? 1), zone };
+  if (known !== undefined) return { ...validateMember(path, desired), address: known.address };
+  return validateMember(path, { ...desired, address: member.address ?? "" });
+}
+
+function invalidRequest(problem: string): GrammeError {
+  return new GrammeError("INVALID_REQUEST", problem);
+}
+
+/** Repair and hints of the node behind a door, as with `gramme repair` and `gramme hints`. */
+
+/** Answers how many pairs of a partition and another owner are not proven yet. */
+export function startRepair({ host }: ServedNode, partition: number | undefined): number {
+  return pendingPairCount(host.repair({ kind: "compare", partition, from: 0 }));
+}
+
+/** To all, when no target is named. */
+export function deliverHints({ host }: ServedNode, target: string): HintReport {
+  return host.hints({ kind: "deliver", target: target === "" ? undefined : parseNodeId(target) });
+}
+
+export function dropHints({ host }: ServedNode, target: string): HintReport {
+  return host.hints({ kind: "drop", target: parseNodeId(target) });
+}
+
+function parseNodeId(name: string): NodeId {
+  const problem = checkNodeId(name);
+  if (problem === undefined) return name as NodeId;
+  throw new GrammeError("INVALID_ARGUMENT", problem, { hint: "Name a node of the cluster" });
+}

@@ -1,0 +1,64 @@
+/**
+ * Who makes a call, by the token in its metadata, and what a service needs of him. What his token
+ * allows is seen at each key.
+ */
+import {
+  type ContextKey,
+  type ContextValues,
+  createContextKey,
+  createContextValues,
+  type HandlerContext,
+  type Interceptor,
+} from "@connectrpc/connect";
+import type { IncomingHttpHeaders } from "node:http2";
+import {
+  type Authenticator,
+  type AuthRequirement,
+  DENY_ALL,
+  type ScopeGuard,
+} from "../auth/authenticator.ts";
+import { isTraceparent } from "../../core/base/trace-context.ts";
+import { Admin } from "./generated/gramme/v1/admin_pb.ts";
+import { Replica } from "./generated/gramme/v1/replica_pb.ts";
+import { Health } from "./generated/grpc/health/v1/health_pb.ts";
+
+/** All others need a token. */
+const AUTH_REQUIREMENTS: ReadonlyMap<string, AuthRequirement> = new Map([
+  [Health.typeName, "none"],
+  [Admin.typeName, "admin"],
+  [Replica.typeName, "admin"],
+]);
+/** A call that nobody has let in comes nowhere. */
+const GUARD: ContextKey<ScopeGuard> = createContextKey(DENY_ALL, { description: "pass" });
+const TRACE: ContextKey<unknown> = createContextKey(undefined, { description: "trace" });
+
+export function guardOf({ values }: Pick<HandlerContext, "values">): ScopeGuard {
+  return values.get(GUARD);
+}
+
+/** Nothing when it is part of no trace. */
+export function traceparentOf({ values }: Pick<HandlerContext, "values">): string | undefined {
+  const traceparent = values.get(TRACE);
+  return isTraceparent(traceparent) ? traceparent : undefined;
+}
+
+export function authInterceptor(authenticator: Authenticator): Interceptor {
+  return (next) => async (request) => {
+    const { service, header, contextValues } = request;
+    const guard = authenticator.authenticate(
+      header.get("authorization") ?? undefined,
+      AUTH_REQUIREMENTS.get(service.typeName) ?? "token",
+    );
+    contextValues.set(GUARD, guard).set(TRACE, header.get("traceparent"));
+    return next(request);
+  };
+}
+
+/** The same for a call that comes by the short way. */
+export function createCallValues(
+  authenticator: Authenticator,
+  headers: IncomingHttpHeaders,
+): ContextValues {
+  const guard = authenticator.authenticate(headers.authorization, "token");
+  return createContextValues().set(GUARD, guard).set(TRACE, headers["traceparent"]);
+}

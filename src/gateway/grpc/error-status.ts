@@ -1,0 +1,96 @@
+/**
+ * What went wrong, as a status that every gRPC client understands, with a detail that says it all.
+ *
+ *     UNAVAILABLE   QUORUM_NOT_MET: put failed, needed 2, got 1: …
+ *                   Failure { code: "QUORUM_NOT_MET", needed: 2, got: 1, retryable: true, … }
+ *
+ * Clients repeat UNAVAILABLE by themselves, so it is said only of what had no effect.
+ */
+import { create } from "@bufbuild/protobuf";
+import { Code, ConnectError, type Interceptor } from "@connectrpc/connect";
+import { UnauthenticatedError } from "../auth/authenticator.ts";
+import { Context } from "../../client/request/context.ts";
+import { type ErrorCode, GrammeError } from "../../client/request/gramme-error.ts";
+import { WrongNodeKindError } from "../backend/gateway-backend.ts";
+import { type Failure, FailureSchema } from "./generated/gramme/v1/call_pb.ts";
+
+export const STATUS_OF: { readonly [Name in ErrorCode]: Code } = {
+  INVALID_REQUEST: Code.InvalidArgument,
+  INVALID_ARGUMENT: Code.InvalidArgument,
+  CONTEXT_INVALID: Code.InvalidArgument,
+  VALUE_TOO_LARGE: Code.InvalidArgument,
+  TOO_MANY_SIBLINGS: Code.FailedPrecondition,
+  WRONG_TYPE: Code.FailedPrecondition,
+  NOT_A_NUMBER: Code.FailedPrecondition,
+  FORBIDDEN: Code.PermissionDenied,
+  // Read again and decide anew, says the standard of it.
+  CONFLICT: Code.Aborted,
+  QUORUM_NOT_MET: Code.Unavailable,
+  NOT_OWNER: Code.Unavailable,
+  STALE_EPOCH: Code.Unavailable,
+  DAMAGED: Code.Unavailable,
+  UNAVAILABLE: Code.Unavailable,
+  CLOSED: Code.Unavailable,
+  OPEN_FAILED: Code.Unavailable,
+  OVERLOADED: Code.ResourceExhausted,
+  // Nobody knows whether it was done: nothing in between may repeat it.
+  OUTCOME_UNKNOWN: Code.Unknown,
+  TIMED_OUT: Code.DeadlineExceeded,
+  ABORTED: Code.Canceled,
+  CODEC_FAILED: Code.Internal,
+  RESOLVER_FAILED: Code.Internal,
+};
+
+/** What nobody foresaw is a bug, and whoever caused it learns no more than that. */
+const INTERNAL = "the node could not answer this";
+
+export function toConnectError(error: unknown, onBug: (error: unknown) => void): ConnectError {
+  if (error instanceof ConnectError) return error;
+  if (error instanceof UnauthenticatedError) {
+    return new ConnectError(error.message, Code.Unauthenticated);
+  }
+  if (error instanceof WrongNodeKindError) {
+    return new ConnectError(error.message, Code.Unimplemented);
+  }
+  if (!GrammeError.is(error)) {
+    onBug(error);
+    return new ConnectError(INTERNAL, Code.Internal);
+  }
+  // Clients that repeat by themselves wait for so long.
+  const pause = error.retryAfterMs && { "grpc-retry-pushback-ms": `${error.retryAfterMs}` };
+  const detail = { desc: FailureSchema, value: toFailure(error) };
+  return new ConnectError(error.message, STATUS_OF[error.code], pause || undefined, [detail]);
+}
+
+/** Also for each item of a batch. */
+export function toFailure(error: GrammeError): Failure {
+  const { code, message, hint, retryable } = error;
+  const { needed = 0, got = 0, retryAfterMs = 0, version = "" } = error;
+  const context = Context.parse(version).bytes;
+  const numbers = { needed, got, retryAfterMs };
+  return create(FailureSchema, { code, message, hint, retryable, ...numbers, context });
+}
+
+/** For every call, and for every message of a stream. */
+export function errorInterceptor(onBug: (error: unknown) => void): Interceptor {
+  return (next) => async (request) => {
+    try {
+      const response = await next(request);
+      if (!response.stream) return response;
+      return { ...response, message: mapStreamErrors(response.message, onBug) };
+    } catch (error) {
+      throw toConnectError(error, onBug);
+    }
+  };
+}
+
+async function* mapStreamErrors<T>(
+  messages: AsyncIterable<T>,
+  onBug: (error: unknown) => void,
+): AsyncGenerator<T> {
+  try {
+    yield* messages;
+  } catch (error) {
+    throw toConnectError(error, onBug);
+  }
+}

@@ -1,0 +1,63 @@
+/**
+ * The answers of `Get`, `Put` and `Delete`, laid by hand: the general encoder makes a message and
+ * two buffers for each. The numbers are those of `kv.proto` and `call.proto`; a test compares.
+ */
+import type { Receipt } from "../../client/request/receipt.ts";
+import { ByteWriter } from "../../core/base/bytes.ts";
+
+export interface PutReply {
+  readonly context: Uint8Array;
+  readonly receipt: Receipt;
+}
+
+export interface GetReply extends PutReply {
+  readonly values: Uint8Array[];
+}
+
+export interface DeleteReply {
+  readonly existed: boolean;
+}
+
+const LENGTH_DELIMITED = 2;
+/** None is written inside another. */
+const RECEIPT = new ByteWriter();
+
+export function writeGet(writer: ByteWriter, { values, context, receipt }: GetReply): void {
+  for (const value of values) writeBytes(writer, 1, value);
+  writeBytes(writer, 2, context);
+  writeReceipt(writer, 3, receipt);
+}
+
+export function writePut(writer: ByteWriter, { context, receipt }: PutReply): void {
+  writeBytes(writer, 1, context);
+  writeReceipt(writer, 2, receipt);
+}
+
+export function writeDelete(writer: ByteWriter, { existed }: DeleteReply): void {
+  writeNumber(writer, 1, Number(existed));
+}
+
+function writeReceipt(writer: ByteWriter, field: number, receipt: Receipt): void {
+  RECEIPT.reset();
+  // The id of a node is ASCII.
+  RECEIPT.u8((1 << 3) | LENGTH_DELIMITED);
+  RECEIPT.binary(receipt.coordinator);
+  writeNumber(RECEIPT, 2, receipt.epoch);
+  writeNumber(RECEIPT, 3, receipt.needed);
+  writeNumber(RECEIPT, 4, receipt.answered);
+  writeNumber(RECEIPT, 5, receipt.stored);
+  writeNumber(RECEIPT, 6, receipt.hinted);
+  writeNumber(RECEIPT, 7, receipt.siblings);
+  writeBytes(writer, field, RECEIPT.bytes.subarray(0, RECEIPT.length));
+}
+
+function writeBytes(writer: ByteWriter, field: number, bytes: Uint8Array): void {
+  writer.u8((field << 3) | LENGTH_DELIMITED);
+  writer.blob(bytes);
+}
+
+function writeNumber(writer: ByteWriter, field: number, value: number): void {
+  if (value === 0) return;
+  writer.u8(field << 3);
+  writer.varint(value);
+}

@@ -1,0 +1,92 @@
+/**
+ * The short way for calls that come by the thousands: gRPC with one message in and one out, on the
+ * bare stream. It does what the long way does for a third of the processor time; whatever is
+ * unusual about a call (compression, another protocol) is left to that.
+ */
+import {
+  type DescMethodUnary,
+  type DescMessage,
+  fromBinary,
+  type MessageShape,
+} from "@bufbuild/protobuf";
+import { Code, ConnectError } from "@connectrpc/connect";
+import { parseTimeout } from "@connectrpc/connect/protocol-grpc";
+import type { IncomingHttpHeaders, ServerHttp2Stream } from "node:http2";
+import type { Authenticator } from "../auth/authenticator.ts";
+import type { ByteWriter } from "../../core/base/bytes.ts";
+import { createCallValues } from "./call-auth.ts";
+import type { GrpcCallContext } from "./request-options.ts";
+import { toConnectError } from "./error-status.ts";
+import type { GrpcLimits } from "./grpc-limits.ts";
+import { type ByteCounter, UnaryStream } from "./unary-stream.ts";
+
+type FastPathCall = (unary: UnaryStream, headers: IncomingHttpHeaders) => Promise<void>;
+
+const CONTENT_TYPE = /^application\/grpc(\+proto)?$/;
+
+interface FastPathDeps {
+  readonly authenticator: Authenticator;
+  readonly limits: GrpcLimits;
+  readonly onBug: (error: unknown) => void;
+}
+
+export class FastPath {
+  readonly #calls: Map<string, FastPathCall> = new Map();
+  readonly #authenticator: Authenticator;
+  readonly #limits: GrpcLimits;
+  readonly #onBug: (error: unknown) => void;
+  readonly #buffered: ByteCounter = { count: 0 };
+
+  constructor({ authenticator, limits, onBug }: FastPathDeps) {
+    this.#authenticator = authenticator;
+    this.#limits = limits;
+    this.#onBug = onBug;
+  }
+
+  add<Input extends DescMessage, Result>(
+    { parent, name, input }: DescMethodUnary<Input>,
+    serve: (request: MessageShape<Input>, scope: GrpcCallContext) => Promise<Result>,
+    write: (writer: ByteWriter, result: Result) => void,
+  ): this {
+    this.#calls.set(`/${parent.typeName}/${name}`, async (unary, headers) => {
+      let result: Result;
+      try {
+        const values = createCallValues(this.#authenticator, headers);
+        const timeoutMs = parseDeadline(headers["grpc-timeout"]);
+        const request = read(input, await unary.message());
+        result = await serve(request, { values, signal: unary.signal, timeoutMs });
+      } catch (error) {
+        return unary.respondWithError(toConnectError(error, this.#onBug));
+      }
+      unary.respond(result, write);
+    });
+    return this;
+  }
+
+  /** Whether it does: if not, the stream was not touched. */
+  serve(stream: ServerHttp2Stream, headers: IncomingHttpHeaders): boolean {
+    const call = this.#calls.get(headers[":path"] ?? "");
+    const { "grpc-encoding": encoding = "identity", "content-type": type = "" } = headers;
+    if (call === undefined || encoding !== "identity" || !CONTENT_TYPE.test(type)) return false;
+    const unary = new UnaryStream(stream, this.#limits, this.#buffered);
+    void call(unary, headers);
+    return true;
+  }
+}
+
+function read<Input extends DescMessage>(input: Input, message: Uint8Array): MessageShape<Input> {
+  try {
+    return fromBinary(input, message);
+  } catch {
+    throw new ConnectError(`this is no ${input.typeName}`, Code.InvalidArgument);
+  }
+}
+
+/** What is left of the time, whenever it is asked. */
+function parseDeadline(header: unknown): GrpcCallContext["timeoutMs"] {
+  if (typeof header !== "string") return () => undefined;
+  const { timeoutMs, error } = parseTimeout(header, Number.MAX_SAFE_INTEGER);
+  if (error !== undefined) throw error;
+  const endsAt = performance.now() + (timeoutMs ?? 0);
+  return () => endsAt - performance.now();
+}

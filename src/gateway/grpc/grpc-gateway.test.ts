@@ -1,0 +1,440 @@
+/** The door with a node of its own behind it, by the calls that clients of each protocol make. */
+import { Code, ConnectError, createClient, type Transport } from "@connectrpc/connect";
+import {
+  createConnectTransport,
+  createGrpcTransport,
+  createGrpcWebTransport,
+} from "@connectrpc/connect-node";
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { connect as dial } from "node:net";
+import { after, before, mock, test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
+import type { OutcomeCallback } from "../../client/request/backend.ts";
+import type { ClientRequest } from "../../core/protocol/requests.ts";
+import { startOverlay } from "../../overlay/start-overlay.ts";
+import {
+  startStandaloneNode,
+  type StandaloneNode,
+} from "../../server/lifecycle/standalone-node.ts";
+import { FailureSchema, Level, Mode } from "./generated/gramme/v1/call_pb.ts";
+import { Admin } from "./generated/gramme/v1/admin_pb.ts";
+import { Counters, Maps, Sets, SortedSets } from "./generated/gramme/v1/collections_pb.ts";
+import { Kademlia } from "./generated/gramme/v1/kademlia_pb.ts";
+import { KV } from "./generated/gramme/v1/kv_pb.ts";
+import { Replica, RowState } from "./generated/gramme/v1/replica_pb.ts";
+import {
+  Health,
+  HealthCheckResponse_ServingStatus as Status,
+} from "./generated/grpc/health/v1/health_pb.ts";
+import {
+  ServerReflection,
+  type ServerReflectionRequest,
+} from "./generated/grpc/reflection/v1/reflection_pb.ts";
+import * as v1alpha from "./generated/grpc/reflection/v1alpha/reflection_pb.ts";
+import { GrpcGateway } from "./grpc-gateway.ts";
+
+/** As far as both versions of it are the same. */
+interface ReflectionRequest {
+  readonly messageRequest: Exclude<
+    ServerReflectionRequest["messageRequest"],
+    { case: "fileContainingExtension" }
+  >;
+}
+
+const LOOPBACK = { listen: "127.0.0.1:0" };
+const MESSAGE_BYTES_MAX = 100_000;
+const bugs: unknown[] = [];
+const text = (value: string): Uint8Array => new TextEncoder().encode(value);
+
+let gateway: GrpcGateway;
+let node: StandaloneNode;
+let grpc: Transport;
+
+before(async () => {
+  const limits = { messageBytesMax: MESSAGE_BYTES_MAX };
+  gateway = await GrpcGateway.listen(LOOPBACK, { limits, onBug: (error) => bugs.push(error) });
+  grpc = createGrpcTransport({ baseUrl: `http://${gateway.address}` });
+  const health = createClient(Health, grpc);
+  assert.equal((await health.check({})).status, Status.NOT_SERVING);
+  await assert.rejects(createClient(KV, grpc).get({ key: text("a") }), { code: Code.Unavailable });
+  node = await startStandaloneNode({ config: {}, storage: undefined, onEvent: undefined });
+  gateway.serve(node);
+  assert.equal((await health.check({ service: "gramme.v1.KV" })).status, Status.SERVING);
+});
+
+after(async () => {
+  await gateway.close();
+  await node.host.close();
+  assert.deepEqual(bugs, []);
+});
+
+async function toFailure(call: Promise<unknown>): Promise<[Code, string, number, number]> {
+  const error = await call.then(
+    () => assert.fail("it did not fail"),
+    (reason: unknown) => ConnectError.from(reason),
+  );
+  const [failure] = error.findDetails(FailureSchema);
+  return [error.code, failure?.code ?? "", failure?.needed ?? 0, failure?.got ?? 0];
+}
+
+async function until(condition: () => boolean): Promise<void> {
+  for (const end = performance.now() + 10_000; !condition(); await sleep(5)) {
+    assert.ok(performance.now() < end, "it did not come to that");
+  }
+}
+
+test("grpc: bytes in, bytes out, by each protocol", async () => {
+  const baseUrl = `http://${gateway.address}`;
+  const transports = [
+    grpc,
+    createGrpcWebTransport({ baseUrl, httpVersion: "1.1" }),
+    createConnectTransport({ baseUrl, httpVersion: "1.1", useBinaryFormat: false }),
+    createConnectTransport({ baseUrl, httpVersion: "2" }),
+  ];
+  for (const [index, transport] of transports.entries()) {
+    const kv = createClient(KV, transport);
+    const at = { bucket: "things", key: new Uint8Array([0, 255, index]) };
+    const value = new Uint8Array([index, 0, 255]);
+    const { receipt } = await kv.put({ ...at, value });
+    assert.deepEqual([receipt?.coordinator, receipt?.needed, receipt?.stored], ["solo", 1, 1]);
+    assert.deepEqual((await kv.get(at)).values, [value]);
+    assert.equal((await kv.delete(at)).existed, true);
+    assert.equal((await kv.delete(at)).existed, false);
+    assert.deepEqual((await kv.get(at)).values, []);
+  }
+});
+
+test("grpc: concurrent values come together, and a context replaces them all", async () => {
+  const kv = createClient(KV, grpc);
+  const at = { key: text("cart"), options: { mode: Mode.SIBLINGS } };
+  await kv.put({ ...at, value: text("pen") });
+  await kv.put({ ...at, value: text("book") });
+  const { values, context, receipt } = await kv.get(at);
+  assert.deepEqual([values, receipt?.siblings], [[text("book"), text("pen")], 2]);
+  await kv.put({ ...at, value: text("both"), context });
+  assert.deepEqual((await kv.get(at)).values, [text("both")]);
+});
+
+test("grpc: each failure has its status, and a detail with both numbers", async () => {
+  const kv = createClient(KV, grpc);
+  const key = text("one");
+  const all = { kind: { case: "count", value: 2 } } as const;
+  const many = kv.put({ key, options: { w: all } });
+  assert.deepEqual(await toFailure(many), [Code.InvalidArgument, "INVALID_REQUEST", 2, 1]);
+  const invalidOption = kv.get({ key, options: { w: all } });
+  assert.deepEqual(await toFailure(invalidOption), [
+    Code.InvalidArgument,
+    "INVALID_ARGUMENT",
+    0,
+    0,
+  ]);
+  const forged = kv.put({ key, context: text("I have seen it all") });
+  assert.deepEqual((await toFailure(forged)).slice(0, 2), [
+    Code.InvalidArgument,
+    "CONTEXT_INVALID",
+  ]);
+
+  const options = { mode: Mode.CAS };
+  const { context } = await kv.put({ bucket: "seats", key, ifAbsent: true, options });
+  const taken = kv.put({ bucket: "seats", key, ifAbsent: true, options });
+  assert.deepEqual((await toFailure(taken)).slice(0, 2), [Code.Aborted, "CONFLICT"]);
+  await kv.put({ bucket: "seats", key, value: text("Ada"), context, options });
+
+  await createClient(Sets, grpc).add({ location: { key: text("set") }, members: ["a"] });
+  const wrong = createClient(Counters, grpc).add({ location: { key: text("set") } });
+  assert.deepEqual((await toFailure(wrong)).slice(0, 2), [Code.FailedPrecondition, "WRONG_TYPE"]);
+});
+
+test("grpc: a message that is too long is refused by either way", async () => {
+  const kv = createClient(KV, grpc);
+  const value = new Uint8Array(MESSAGE_BYTES_MAX);
+  const key = text("long");
+  assert.deepEqual((await toFailure(kv.put({ key, value })))[0], Code.ResourceExhausted);
+  const items = [{ key, operation: { case: "put", value } as const }];
+  assert.deepEqual((await toFailure(kv.batch({ items })))[0], Code.ResourceExhausted);
+  assert.deepEqual((await kv.get({ key })).values, []);
+});
+
+test("grpc: a deadline and a client that leaves reach the store", async () => {
+  const { host } = node;
+  const submitted: number[] = [];
+  const cancelled: number[] = [];
+  const submit = mock.method(host, "submit", (request: ClientRequest) => {
+    return submitted.push(request.timeoutMs);
+  });
+  const cancel = mock.method(host, "cancel", (id: number) => void cancelled.push(id));
+  try {
+    const kv = createClient(KV, grpc);
+    const leaving = new AbortController();
+    const calls = [
+      kv.get({ key: text("a") }, { timeoutMs: 60_000, signal: leaving.signal }),
+      kv.batch(
+        { items: [{ key: text("a"), operation: { case: "delete", value: {} } }] },
+        { timeoutMs: 60_000, signal: leaving.signal },
+      ),
+    ];
+    await until(() => submitted.length === 2);
+    for (const timeoutMs of submitted) {
+      assert.ok(timeoutMs > 0 && timeoutMs <= 60_000, `${timeoutMs}`);
+    }
+    leaving.abort();
+    for (const call of calls) assert.equal((await toFailure(call))[0], Code.Canceled);
+    await until(() => cancelled.length === 2);
+  } finally {
+    submit.mock.restore();
+    cancel.mock.restore();
+  }
+});
+
+test("grpc: a batch says of each item how it went", async () => {
+  const kv = createClient(KV, grpc);
+  const { results } = await kv.batch({
+    bucket: "batch",
+    items: [
+      { key: text("a"), operation: { case: "put", value: text("1") } },
+      { key: text("b"), operation: { case: "delete", value: {} } },
+      { key: text("c"), operation: { case: "put", value: text("3") }, context: text("forged") },
+    ],
+  });
+  const summaries = results.map(({ result }) => result);
+  assert.deepEqual(
+    summaries.map((result) => result.case),
+    ["put", "delete", "failure"],
+  );
+  assert.equal(summaries[2]?.case === "failure" && summaries[2].value.code, "CONTEXT_INVALID");
+});
+
+test("grpc: a scan comes in messages, and goes on from any of them", async () => {
+  const kv = createClient(KV, grpc);
+  const keys = Array.from({ length: 300 }, (_, index) => `k${index}`).toSorted();
+  const items = keys.map((key) => {
+    return { key: text(key), operation: { case: "put", value: text(`of ${key}`) } as const };
+  });
+  await kv.batch({ bucket: "scan", items });
+  const seen: string[] = [];
+  let cursor = "";
+  do {
+    for await (const page of kv.scan({ bucket: "scan", cursor, limit: 290 })) {
+      ({ cursor } = page);
+      for (const { key, value } of page.entries) {
+        seen.push(Buffer.from(key).toString());
+        assert.equal(Buffer.from(value).toString(), `of ${seen.at(-1)}`);
+      }
+    }
+  } while (cursor !== "");
+  assert.deepEqual(seen.toSorted(), keys);
+  const r = { kind: { case: "level", value: Level.ONE } } as const;
+  const some: string[] = [];
+  const names = { bucket: "scan", keysOnly: true, prefix: text("k29") };
+  for await (const { entries } of kv.scan({ ...names, options: { r } })) {
+    for (const { key } of entries) some.push(Buffer.from(key).toString());
+  }
+  assert.equal(some.length, 11);
+  for (const wrong of [{ ...names, options: { w: r } }, { cursor: "somewhere" }]) {
+    const scan = kv.scan(wrong)[Symbol.asyncIterator]();
+    const [status, code] = await toFailure(scan.next());
+    assert.deepEqual([status, code], [Code.InvalidArgument, "INVALID_ARGUMENT"]);
+  }
+});
+
+test("grpc: counters, sets, maps and sorted sets", async () => {
+  const counters = createClient(Counters, grpc);
+  const visits = { location: { key: text("visits") } };
+  assert.equal((await counters.add(visits)).value, 1);
+  assert.equal((await counters.add({ ...visits, amount: -3 })).value, -2);
+  assert.equal((await counters.get(visits)).value, -2);
+  const sets = createClient(Sets, grpc);
+  const online = { location: { key: text("online") } };
+  assert.equal((await sets.add({ ...online, members: ["ada", "bob"] })).added, 2);
+  assert.equal((await sets.remove({ ...online, members: ["bob", "eve"] })).removed, 1);
+  assert.deepEqual((await sets.get(online)).members, ["ada"]);
+  const maps = createClient(Maps, grpc);
+  const user = { location: { key: text("user") } };
+  await maps.set({ ...user, field: "name", value: text("Ada") });
+  assert.equal((await maps.add({ ...user, field: "visits", amount: 2 })).value, 2);
+  assert.deepEqual((await maps.get(user)).fields, { name: text("Ada"), visits: text("2") });
+  const points = createClient(SortedSets, grpc);
+  const board = { location: { key: text("points") } };
+  await points.set({ ...board, member: "ada", score: 3 });
+  await points.add({ ...board, member: "bob", amount: 5 });
+  const { members } = await points.get({ ...board, reverse: true, limit: 1 });
+  assert.deepEqual(
+    members.map(({ member, score }) => [member, score]),
+    [["bob", 5]],
+  );
+});
+
+test("grpc: one replica shows what it holds, and an operator what the node is", async () => {
+  const replica = createClient(Replica, grpc);
+  const kv = createClient(KV, grpc);
+  const at = { bucket: "raw", key: text("a") };
+  assert.equal((await replica.get(at)).state, RowState.ABSENT);
+  await kv.put({ ...at, value: text("1") });
+  const row = await replica.get(at);
+  assert.deepEqual([row.state, row.replicas, row.dots.length], [RowState.PRESENT, ["solo"], 1]);
+  await kv.delete(at);
+  assert.equal((await replica.get(at)).dots.length, 0);
+  assert.deepEqual((await replica.getHints({})).targets, []);
+
+  const admin = createClient(Admin, grpc);
+  assert.equal((await admin.getHealth({})).isReady, true);
+  assert.equal((await admin.getStats({})).status?.["id"], "solo");
+  const { epoch, members } = await admin.getCluster({});
+  const present = members.map(({ id }) => ({ id }));
+  const desired = { members: [...present, { id: "n2", address: "127.0.0.1:7999" }] };
+  const plan = await admin.planLayout({ desired });
+  assert.deepEqual([plan.epoch, plan.isNoop, plan.members.length], [epoch, false, 2]);
+  assert.equal((await admin.planLayout({ desired: { members: present } })).isNoop, true);
+  const late = admin.applyLayout({ desired, epoch: epoch + 1 });
+  assert.deepEqual((await toFailure(late)).slice(0, 2), [Code.Aborted, "CONFLICT"]);
+});
+
+test("grpc: a watch tells of what is written after its first message", async () => {
+  const kv = createClient(KV, grpc);
+  const stop = new AbortController();
+  const location = { bucket: "watched", key: text("a") };
+  const events = kv.watch({ bucket: "watched" }, { signal: stop.signal })[Symbol.asyncIterator]();
+  const next = async (): Promise<unknown> => {
+    const summaries = await events.next();
+    return summaries.done === true
+      ? []
+      : [summaries.value.key.length, summaries.value.value?.length];
+  };
+  assert.deepEqual(await next(), [0, undefined]);
+  await kv.put({ ...location, value: text("") });
+  assert.deepEqual(await next(), [1, 0]);
+  await kv.delete(location);
+  assert.deepEqual(await next(), [1, undefined]);
+  stop.abort();
+});
+
+test("grpc: records leave a replica and enter it", async () => {
+  const [kv, replica] = [createClient(KV, grpc), createClient(Replica, grpc)];
+  const location = { bucket: "raw", key: text("{raw}a") };
+  await kv.put({ ...location, value: text("1") });
+  const { partition, record } = await replica.get(location);
+  const row = { ...location, key: text("{raw}b"), record };
+  await replica.put({ row });
+  assert.deepEqual((await kv.get(row)).values.map(String), ["49"]);
+  const records: string[] = [];
+  for await (const { rows } of replica.transfer({ partition })) {
+    for (const each of rows) if (each.bucket === "raw") records.push(each.record.join());
+  }
+  assert.deepEqual(records, [record.join(), record.join()]);
+  const invalid = { code: Code.InvalidArgument };
+  await assert.rejects(replica.put({ row: { ...row, record: text("?") } }), invalid);
+  await assert.rejects(replica.getTree({ partition: 1e6 }), invalid);
+});
+
+test("grpc: strangers are told from the first bytes, and what they send does no harm", async () => {
+  const [host, port] = gateway.address.split(":");
+  const submitted = await fetch(`http://${gateway.address}/gramme.v1.KV/Get`, {
+    method: "POST",
+    headers: { "content-type": "application/json" },
+    body: JSON.stringify({ key: "AA==" }),
+  });
+  assert.deepEqual(
+    [submitted.status, Object.keys((await submitted.json()) as object)],
+    [200, ["context", "receipt"]],
+  );
+  // A page whose name leads here.
+  const socket = dial(Number(port), host);
+  socket.write(
+    "POST /gramme.v1.KV/Get HTTP/1.1\r\nhost: evil.example\r\ncontent-length: 0\r\n\r\n",
+  );
+  const [response] = (await once(socket, "data")) as [Buffer];
+  assert.match(response.toString(), /^HTTP\/1.1 421 /);
+  socket.destroy();
+  for (const noise of ["P", "PRI * HTTP/3.0\r\n\r\n", "\u0016\u0003\u0001"]) {
+    const untrusted = dial(Number(port), host);
+    untrusted.on("error", () => {});
+    untrusted.end(noise);
+    untrusted.resume();
+    await once(untrusted, "close");
+  }
+});
+
+test("grpc: tools without schemas are told them, by both names of reflection", async () => {
+  for (const service of [ServerReflection, v1alpha.ServerReflection]) {
+    const submitted = async function* (): AsyncGenerator<ReflectionRequest> {
+      yield { messageRequest: { case: "listServices", value: "" } };
+      yield { messageRequest: { case: "fileContainingSymbol", value: "gramme.v1.KV.Scan" } };
+      yield { messageRequest: { case: "fileByFilename", value: "gramme/v2/kv.proto" } };
+    };
+    const summaries: unknown[] = [];
+    const responses = createClient(service, grpc).serverReflectionInfo(submitted());
+    for await (const { messageResponse } of responses) {
+      const { case: kind, value } = messageResponse;
+      if (kind === "listServicesResponse") summaries.push(value.service[0]?.name);
+      if (kind === "fileDescriptorResponse") summaries.push(value.fileDescriptorProto.length);
+      if (kind === "errorResponse") summaries.push(value.errorCode);
+    }
+    assert.deepEqual(summaries, ["gramme.v1.KV", 2, Code.NotFound]);
+  }
+});
+
+test("grpc: a node of an overlay finds and stores, and has no cluster", async () => {
+  const near = await startOverlay({ listen: "127.0.0.1:0", config: { replicas: 2 } });
+  const { address } = near.status();
+  const far = await startOverlay({
+    seeds: [address],
+    listen: "127.0.0.1:0",
+    config: { replicas: 2 },
+  });
+  const overlayGateway = await GrpcGateway.listen(LOOPBACK);
+  try {
+    overlayGateway.serveOverlay(far);
+    const transport = createGrpcTransport({ baseUrl: `http://${overlayGateway.address}` });
+    const overlay = createClient(Kademlia, transport);
+    const key = text("greeting");
+    const { responder, closest } = await overlay.findNode({ key });
+    assert.equal(responder?.node, far.status().id);
+    assert.deepEqual(
+      closest.map((contact) => contact.address),
+      [address],
+    );
+    await overlay.store({ key, value: text("hello") });
+    assert.deepEqual((await overlay.findValue({ key })).values, [text("hello")]);
+    assert.deepEqual((await createClient(KV, transport).get({ key })).values, [text("hello")]);
+    const cluster = createClient(Admin, transport).getCluster({});
+    assert.equal((await toFailure(cluster))[0], Code.Unimplemented);
+  } finally {
+    await overlayGateway.close();
+    await Promise.all([near.close(), far.close()]);
+  }
+});
+
+test("grpc: a door that closes answers what is due, and nobody else", async () => {
+  const overlayGateway = await GrpcGateway.listen(LOOPBACK);
+  overlayGateway.serve(node);
+  const baseUrl = `http://${overlayGateway.address}`;
+  const settles: OutcomeCallback[] = [];
+  const submit = mock.method(
+    node.host,
+    "submit",
+    (_request: ClientRequest, settle: OutcomeCallback) => {
+      return settles.push(settle);
+    },
+  );
+  const transports = [
+    createGrpcTransport({ baseUrl }),
+    createConnectTransport({ baseUrl, httpVersion: "1.1" }),
+  ];
+  const calls = transports.map((transport) => createClient(KV, transport).get({ key: text("a") }));
+  const watching = createClient(Health, transports[0]!).watch({})[Symbol.asyncIterator]();
+  assert.deepEqual((await watching.next()).value?.status, Status.SERVING);
+  await until(() => settles.length === 2);
+  submit.mock.restore();
+  const closed = overlayGateway.close();
+  assert.deepEqual((await watching.next()).value?.status, Status.NOT_SERVING);
+  assert.equal((await watching.next()).done, true);
+  await assert.rejects(fetch(baseUrl));
+  const context = new Uint8Array();
+  const receipt = { coordinator: node.host.id, epoch: 1, needed: 1, answered: 1, stored: 1 };
+  for (const settle of settles) {
+    settle({ kind: "not-found", context, receipt: { ...receipt, hinted: 0, siblings: 0 } });
+  }
+  for (const call of calls) assert.deepEqual((await call).values, []);
+  await closed;
+});

@@ -1,0 +1,115 @@
+/**
+ * The gRPC door of a node, in its process: a call goes from here into the node without another
+ * connection in between.
+ *
+ *     listen ─▶ serve(node) ─▶ close
+ *     alive     ready          nobody is let in any more, and what is due is answered
+ *
+ * Strangers knock here. Whatever they send is answered or cut off: it never throws out of here, and
+ * what it may cost stands in `grpc-limits.ts`.
+ */
+import { createServer, type Server, type Socket } from "node:net";
+import { createServer as createSecureServer } from "node:tls";
+import { GatewayBackend, type ServedNode } from "../backend/gateway-backend.ts";
+import {
+  resolveGatewayConfig,
+  type GatewayOptions,
+  type GatewayConfig,
+  type GatewaySettings,
+} from "../backend/gateway-settings.ts";
+import { closeWithin, listenAt } from "../backend/listening.ts";
+import type { OverlayHost } from "../../overlay/overlay-host.ts";
+import { formatAddress } from "../../net/tcp/address.ts";
+import type { Credentials } from "../../net/tls/credentials.ts";
+import { GrpcCallHandler } from "./call-handler.ts";
+import { GRPC_LIMITS, type GrpcLimits } from "./grpc-limits.ts";
+
+type GrpcOptions = GatewayOptions<GrpcLimits>;
+
+interface GrpcGatewayDeps extends Required<Pick<GrpcOptions, "onBug">> {
+  readonly server: Server;
+  readonly config: GatewayConfig;
+  readonly limits: GrpcLimits;
+}
+
+export class GrpcGateway {
+  /** With the port that listening found. */
+  readonly address: string;
+  readonly #server: Server;
+  readonly #drainMs: number;
+  readonly #backend: GatewayBackend = new GatewayBackend();
+  readonly #calls: GrpcCallHandler;
+  readonly #sockets: Set<Socket> = new Set();
+  #closing: Promise<void> | undefined = undefined;
+
+  /** Rejects with a SettingsError, or with the system's error when it cannot listen. */
+  static async listen(settings: GatewaySettings, options: GrpcOptions = {}): Promise<GrpcGateway> {
+    const config = resolveGatewayConfig("grpc", settings, options);
+    const { address, credentials } = config;
+    const limits = { ...GRPC_LIMITS, ...options.limits };
+    const server = credentials
+      ? createTlsServer(credentials, limits.handshakeTimeoutMs)
+      : createServer({ noDelay: true });
+    server.maxConnections = limits.connectionsMax;
+    const { onBug = () => {} } = options;
+    const found = { ...config, address: await listenAt(server, address) };
+    return new GrpcGateway({ server, config: found, limits, onBug });
+  }
+
+  private constructor({ server, config, limits, onBug }: GrpcGatewayDeps) {
+    const { address, authenticator, credentials, isLocal } = config;
+    this.address = formatAddress(address);
+    this.#server = server;
+    this.#drainMs = limits.drainMs;
+    this.#calls = new GrpcCallHandler({
+      backend: this.#backend,
+      authenticator,
+      limits,
+      isLocal,
+      onBug,
+    });
+    server.on("connection", (socket) => {
+      this.#sockets.add(socket);
+      socket.once("close", () => this.#sockets.delete(socket));
+    });
+    const accepted = credentials ? "secureConnection" : "connection";
+    server.on(accepted, (socket: Socket) => this.#calls.accept(socket));
+  }
+
+  /** The node runs: calls go there from now on. */
+  serve(node: ServedNode): void {
+    this.#backend.serve(node);
+  }
+
+  /** As `serve`, of a node without a cluster. */
+  serveOverlay(overlay: OverlayHost): void {
+    this.#backend.serveOverlay(overlay);
+  }
+
+  /** The way out, in a bounded time. The node is to be closed after it. */
+  close(): Promise<void> {
+    this.#closing ??= this.#close();
+    return this.#closing;
+  }
+
+  async #close(): Promise<void> {
+    this.#backend.readiness.leave();
+    this.#calls.drain();
+    await closeWithin(this.#server, this.#drainMs, () => {
+      for (const socket of this.#sockets) socket.destroy();
+    });
+    await this.#backend.close();
+  }
+}
+
+/** What is spoken is agreed on with TLS, as clients of HTTP/2 demand it. */
+function createTlsServer(credentials: Credentials, handshakeTimeout: number): Server {
+  const server = createSecureServer({
+    ...credentials.current.options,
+    ALPNProtocols: ["h2", "http/1.1"],
+    handshakeTimeout,
+    noDelay: true,
+  });
+  credentials.attachTo(server);
+  return server;
+}

@@ -1,0 +1,111 @@
+/**
+ * What went wrong, as an answer: a status that machines in between understand, and a document that
+ * says it all.
+ *
+ *     503  Retry-After: 1
+ *     { "error": { "code": "QUORUM_NOT_MET", "message": "…", "hint": "…", "retryable": true,
+ *                  "needed": 2, "got": 1 } }
+ *
+ * The codes are those of `GrammeError`, and a few that only a door has.
+ */
+import { UnauthenticatedError } from "../auth/authenticator.ts";
+import { type ErrorCode, GrammeError } from "../../client/request/gramme-error.ts";
+import { type HttpResponse, jsonResponse } from "./response.ts";
+
+export type HttpErrorCode =
+  | ErrorCode
+  | "UNAUTHENTICATED"
+  | "NOT_FOUND"
+  | "NO_SUCH_ROUTE"
+  | "METHOD_NOT_ALLOWED"
+  | "NOT_JSON"
+  | "MALFORMED"
+  | "TOO_SLOW"
+  | "WRONG_HOST"
+  | "INTERNAL";
+
+export const STATUS_OF: { readonly [Code in HttpErrorCode]: number } = {
+  INVALID_REQUEST: 400,
+  INVALID_ARGUMENT: 400,
+  CONTEXT_INVALID: 400,
+  MALFORMED: 400,
+  UNAUTHENTICATED: 401,
+  FORBIDDEN: 403,
+  NOT_FOUND: 404,
+  NO_SUCH_ROUTE: 404,
+  METHOD_NOT_ALLOWED: 405,
+  TOO_SLOW: 408,
+  TOO_MANY_SIBLINGS: 409,
+  WRONG_TYPE: 409,
+  NOT_A_NUMBER: 409,
+  CONFLICT: 412,
+  VALUE_TOO_LARGE: 413,
+  NOT_JSON: 415,
+  WRONG_HOST: 421,
+  INTERNAL: 500,
+  CODEC_FAILED: 500,
+  RESOLVER_FAILED: 500,
+  // Whoever asked may ask again; who asks when is in Retry-After.
+  QUORUM_NOT_MET: 503,
+  OVERLOADED: 503,
+  NOT_OWNER: 503,
+  STALE_EPOCH: 503,
+  DAMAGED: 503,
+  UNAVAILABLE: 503,
+  CLOSED: 503,
+  OPEN_FAILED: 503,
+  ABORTED: 503,
+  // Nobody knows whether it was done: nothing in between may repeat it.
+  OUTCOME_UNKNOWN: 504,
+  TIMED_OUT: 504,
+};
+
+/** A failure of the door itself. */
+export class HttpError extends Error {
+  override readonly name = "HttpError";
+  readonly code: HttpErrorCode;
+  readonly hint: string;
+  readonly headers: Readonly<Record<string, string>>;
+
+  constructor(code: HttpErrorCode, message: string, hint: string, headers = {}) {
+    super(message);
+    this.code = code;
+    this.hint = hint;
+    this.headers = headers;
+  }
+}
+
+const RETRY_AFTER_S = 1;
+
+/** Nothing for what nobody foresaw: that is a bug, and whoever caused it learns no more. */
+export function errorResponse(error: unknown): HttpResponse | undefined {
+  if (error instanceof UnauthenticatedError) return errorResponse(unauthenticatedError(error));
+  if (!(error instanceof HttpError || GrammeError.is(error))) return undefined;
+  const status = STATUS_OF[error.code];
+  const headers: Record<string, string> = error instanceof HttpError ? { ...error.headers } : {};
+  if (error instanceof GrammeError) {
+    if (error.version !== undefined) headers["etag"] = `"${error.version}"`;
+    if (status === 503) headers["retry-after"] = String(secondsAfter(error.retryAfterMs));
+  } else if (status === 503) {
+    headers["retry-after"] = String(RETRY_AFTER_S);
+  }
+  return { ...jsonResponse({ error: errorDocument(error) }, status), headers };
+}
+
+function unauthenticatedError({ message }: UnauthenticatedError): HttpError {
+  const hint = "Send one as Authorization: Bearer gramme_…; gramme tokens makes them";
+  return new HttpError("UNAUTHENTICATED", message, hint, { "www-authenticate": "Bearer" });
+}
+
+/** Also for each item of a batch. */
+export function errorDocument(error: GrammeError | HttpError): object {
+  const { code, message, hint } = error;
+  if (error instanceof HttpError) return { code, message, hint, retryable: code === "UNAVAILABLE" };
+  const { retryable, needed, got, retryAfterMs, version } = error;
+  return { code, message, hint, retryable, needed, got, retryAfterMs, version };
+}
+
+/** Whole seconds are all that the header can say. */
+function secondsAfter(retryAfterMs: number | undefined): number {
+  return Math.max(RETRY_AFTER_S, Math.ceil((retryAfterMs ?? 0) / 1_000));
+}

@@ -1,0 +1,417 @@
+/** The door with a node of its own behind it, by the calls that anybody's program makes. */
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { connect, type Socket } from "node:net";
+import { after, before, test } from "node:test";
+import {
+  startStandaloneNode,
+  type StandaloneNode,
+} from "../../server/lifecycle/standalone-node.ts";
+import type { HttpLimits } from "./http-limits.ts";
+import { HttpGateway } from "./http-gateway.ts";
+import { ROUTES } from "./routes.ts";
+
+const LOOPBACK = { listen: "127.0.0.1:0" };
+const SMALL: Partial<HttpLimits> = {
+  bodyBytesMax: 1_000,
+  bufferedBytesMax: 2_000,
+  headerBytesMax: 8_192,
+};
+const bugs: unknown[] = [];
+
+let gateway: HttpGateway;
+let node: StandaloneNode;
+
+before(async () => {
+  gateway = await HttpGateway.listen(LOOPBACK, {
+    limits: SMALL,
+    onBug: (error) => bugs.push(error),
+  });
+  const onEvent = gateway.onEvent.bind(gateway);
+  node = await startStandaloneNode({ config: {}, storage: undefined, onEvent });
+  gateway.serve(node);
+});
+
+after(async () => {
+  await gateway.close();
+  await node.host.close();
+  assert.deepEqual(bugs, []);
+});
+
+function request(
+  path: string,
+  init: RequestInit = {},
+  at: HttpGateway = gateway,
+): Promise<Response> {
+  return fetch(`http://${at.address}${path}`, init);
+}
+
+async function codeOf(response: Response): Promise<[number, string]> {
+  const { error } = (await response.json()) as { error: { code: string } };
+  return [response.status, error.code];
+}
+
+test("http: bytes in, bytes out, under any key", async () => {
+  const value = new Uint8Array([0, 255, 10]);
+  const path = "/v1/kv/things/%00%ff%2F%25";
+  const stored = await request(path, { method: "PUT", body: value });
+  assert.equal(stored.status, 204);
+  const receipt = stored.headers.get("gramme-receipt");
+  assert.match(receipt!, /^coordinator="solo", epoch=1, needed=1, answered=1, stored=1, hinted=0/);
+  const found = await request(path);
+  assert.equal(found.status, 200);
+  assert.equal(found.headers.get("content-type"), "application/octet-stream");
+  assert.deepEqual(new Uint8Array(await found.arrayBuffer()), value);
+  const head = await request(path, { method: "HEAD" });
+  assert.deepEqual([head.status, head.headers.get("content-length")], [200, "3"]);
+  assert.equal((await request(path, { method: "DELETE" })).status, 204);
+  assert.deepEqual(await codeOf(await request(path, { method: "DELETE" })), [404, "NOT_FOUND"]);
+  assert.deepEqual(await codeOf(await request(path)), [404, "NOT_FOUND"]);
+});
+
+test("http: concurrent values all come back, and the context of the answer replaces them", async () => {
+  const path = "/v1/kv/carts/alice";
+  for (const body of ["milk", "eggs"]) {
+    await request(`${path}?mode=siblings`, { method: "PUT", body });
+  }
+  const several = await request(path);
+  assert.equal(several.status, 300);
+  const values = (await several.json()) as string[];
+  assert.deepEqual(
+    values.map((value) => Buffer.from(value, "base64").toString()),
+    ["eggs", "milk"],
+  );
+  assert.equal(await (await request(`${path}?siblings=newest`)).text(), "eggs");
+  const headers = { "gramme-context": several.headers.get("gramme-context")! };
+  await request(`${path}?mode=siblings`, { method: "PUT", body: "milk, eggs", headers });
+  assert.equal(await (await request(path)).text(), "milk, eggs");
+});
+
+test("http: versions of a cas bucket are entity tags", async () => {
+  const path = "/v1/kv/stock/shoes?mode=cas";
+  const first = await request(path, {
+    method: "PUT",
+    body: "7",
+    headers: { "if-none-match": "*" },
+  });
+  assert.equal(first.status, 204);
+  const again = await request(path, {
+    method: "PUT",
+    body: "8",
+    headers: { "if-none-match": "*" },
+  });
+  const version = first.headers.get("etag")!;
+  assert.equal(again.headers.get("etag"), version);
+  assert.deepEqual(await codeOf(again), [412, "CONFLICT"]);
+  const next = await request(path, { method: "PUT", body: "6", headers: { "if-match": version } });
+  assert.equal(next.status, 204);
+  const late = await request(path, { method: "PUT", body: "5", headers: { "if-match": version } });
+  assert.equal(late.status, 412);
+  assert.equal(await (await request(path)).text(), "6");
+});
+
+test("http: a value with a time to live is gone when that is over", async () => {
+  const path = "/v1/kv/sessions/a";
+  await request(`${path}?ttlMs=1`, { method: "PUT", body: "x" });
+  for (let tries = 0; (await request(path)).status !== 404; tries++) assert.ok(tries < 1_000);
+});
+
+test("http: a batch has a result for each item, and changes nothing when it cannot be read", async () => {
+  const headers = { "content-type": "application/json" };
+  const post = (document: unknown): Promise<Response> =>
+    request("/v1/batch", { method: "POST", headers, body: JSON.stringify(document) });
+  const items = [
+    { type: "put", key: "a", value: "text" },
+    { type: "put", key: { base64: "AP8=" }, value: { base64: "AAEC" } },
+    { type: "delete", key: "none" },
+    { type: "put", key: "bad", value: "", context: "AAAA" },
+  ];
+  const { results } = (await (await post({ bucket: "batch", items })).json()) as {
+    results: { ok: boolean; existed?: boolean; error?: { code: string } }[];
+  };
+  assert.deepEqual(
+    results.map(({ ok, existed, error }) => [ok, existed, error?.code]),
+    [
+      [true, undefined, undefined],
+      [true, undefined, undefined],
+      [true, false, undefined],
+      [false, undefined, "CONTEXT_INVALID"],
+    ],
+  );
+  const bytes = await (await request("/v1/kv/batch/%00%ff")).arrayBuffer();
+  assert.deepEqual(new Uint8Array(bytes), new Uint8Array([0, 1, 2]));
+  for (const document of [
+    null,
+    [],
+    {},
+    { items: 1 },
+    { items: [1] },
+    { items: [{ type: "put", key: "x" }] },
+    { items: [{ type: "drop", key: "x" }] },
+    { items: [{ type: "delete", key: { base64: "?" } }] },
+    { items: [{ type: "delete", key: "x", value: "" }] },
+    { items: [], more: 1 },
+  ]) {
+    assert.deepEqual(await codeOf(await post(document)), [400, "MALFORMED"]);
+  }
+  const twice = await post({ items: [items[0], items[0]] });
+  assert.deepEqual(await codeOf(twice), [400, "INVALID_ARGUMENT"]);
+  const plain = await request("/v1/batch", { method: "POST", body: "{}" });
+  assert.deepEqual(await codeOf(plain), [415, "NOT_JSON"]);
+});
+
+interface Line {
+  readonly key?: unknown;
+  readonly value?: unknown;
+  readonly next?: string | null;
+}
+
+async function linesOf(path: string): Promise<readonly Line[]> {
+  const response = await request(path);
+  assert.equal(response.headers.get("content-type"), "application/x-ndjson");
+  const text = await response.text();
+  return text
+    .split("\n")
+    .slice(0, -1)
+    .map((line) => JSON.parse(line) as Line);
+}
+
+test("http: a bucket is listed line by line, and the last line says where to go on", async () => {
+  const names = ["a1", "a2", "a3", "b%ff"];
+  for (const name of names) {
+    await request(`/v1/kv/list/${name}`, { method: "PUT", body: `of ${name}` });
+  }
+  const all = await linesOf("/v1/kv/list");
+  assert.deepEqual(all.at(-1), { next: null });
+  assert.deepEqual(
+    new Set(all.slice(0, -1).map(({ key }) => JSON.stringify(key))),
+    new Set(['"a1"', '"a2"', '"a3"', '{"base64":"Yv8="}']),
+  );
+  assert.equal(all.find(({ key }) => key === "a2")?.value, "of a2");
+  const some = await linesOf("/v1/kv/list?prefix=a&limit=2&values=false");
+  assert.equal(some.length, 3);
+  const rest = await linesOf(`/v1/kv/list?prefix=a&values=false&cursor=${some.at(-1)!.next}`);
+  const received = [...some.slice(0, -1), ...rest.slice(0, -1)].map(({ key }) => String(key));
+  assert.deepEqual(received.sort(), ["a1", "a2", "a3"]);
+  assert.deepEqual(await linesOf("/v1/kv/empty"), [{ next: null }]);
+  assert.deepEqual(await codeOf(await request("/v1/kv/list?cursor=x")), [400, "INVALID_ARGUMENT"]);
+  assert.equal((await request("/v1/kv/list", { method: "HEAD" })).status, 200);
+});
+
+test("http: a watch is a stream of events", async () => {
+  const response = await request("/v1/watch/watched?prefix=a");
+  assert.equal(response.headers.get("content-type"), "text/event-stream");
+  const events = response.body!.pipeThrough(new TextDecoderStream()).getReader();
+  assert.equal((await events.read()).value, "event: ready\ndata: {}\n\n");
+  for (const key of ["b", "a"]) {
+    await request(`/v1/kv/watched/${key}`, { method: "PUT", body: "1" });
+  }
+  assert.equal((await events.read()).value, `event: change\ndata: {"key":"a","value":"1"}\n\n`);
+  await request("/v1/kv/watched/a", { method: "DELETE" });
+  assert.match((await events.read()).value!, /"value":null/);
+  await events.cancel();
+});
+
+test("http: answers that waited behind another one hold nothing when their client is gone", async () => {
+  const path = "/v1/kv/held/a";
+  await request(path, { method: "PUT", body: "x".repeat(900) });
+  const statusFor = async (status: number): Promise<void> => {
+    for (let tries = 0; (await request(path)).status !== status; tries++) assert.ok(tries < 500);
+  };
+  const socket = connect(Number(gateway.address.split(":")[1]), "127.0.0.1");
+  const paths = ["/v1/watch/held", path, path];
+  socket.write(paths.map((each) => `GET ${each} HTTP/1.1\r\nhost: localhost\r\n\r\n`).join(""));
+  await once(socket, "data");
+  await statusFor(503);
+  socket.destroy();
+  await statusFor(200);
+});
+
+test("http: operators give orders, in documents that are as their schemas say", async () => {
+  const headers = { "content-type": "application/json" };
+  const postCommand = async (path: string, body: unknown): Promise<string> => {
+    const response = await request(`/v1/${path}`, {
+      method: "POST",
+      headers,
+      body: JSON.stringify(body),
+    });
+    return `${response.status} ${await response.text()}`;
+  };
+  const desired = { members: [{ id: "solo" }, { id: "n1", address: "127.0.0.1:1" }] };
+  assert.match(
+    await postCommand("layout/plan", { desired }),
+    /^200 .*"epoch":1,"isNoop":false.*"moved":[1-9]/,
+  );
+  assert.match(await postCommand("layout/apply", { desired, epoch: 7 }), /^412 .*at epoch 1/);
+  assert.match(await postCommand("layout/apply", { desired }), /^400 .*body.epoch is no integer/);
+  assert.match(await postCommand("layout/steer", { steering: "pause" }), /^400 .*INVALID_REQUEST/);
+  assert.match(await postCommand("repair", {}), /^200 {"remaining":0}/);
+  assert.match(await postCommand("hints/deliver", {}), /^200 .*"targets"/);
+  assert.match(await postCommand("hints/drop", { target: "n1", all: true }), /^400 .*no field/);
+  assert.match(await postCommand("batch", [[[[[[[[[]]]]]]]]]), /^400 .*8 deep/);
+  assert.deepEqual(await codeOf(await request("/v1/repair", { method: "POST" })), [
+    415,
+    "NOT_JSON",
+  ]);
+  const invalidValue = await request("/v1/kv/a/b", { headers: { "gramme-consistency": "some" } });
+  assert.match(await invalidValue.text(), /consistency must be one, quorum or all/);
+});
+
+test("http: what cannot be is refused by name", async () => {
+  const put = { method: "PUT", body: "x" };
+  const cases: readonly [string, RequestInit, number, string][] = [
+    ["/v1/kv/a/b/c", {}, 404, "NO_SUCH_ROUTE"],
+    ["/v1/kv/a/b", { method: "POST" }, 405, "METHOD_NOT_ALLOWED"],
+    ["/v1/kv/a/%zz", {}, 400, "MALFORMED"],
+    ["/v1/kv/a/", {}, 400, "INVALID_ARGUMENT"],
+    ["/v1/kv/b%20b/a", {}, 400, "INVALID_ARGUMENT"],
+    ["/v1/kv/a/b?x=1", {}, 400, "MALFORMED"],
+    ["/v1/kv/a/b?ttlMs=5", {}, 400, "MALFORMED"],
+    ["/v1/kv/a/b?r=two", {}, 400, "INVALID_ARGUMENT"],
+    ["/v1/kv/a/b?r=3", {}, 400, "INVALID_REQUEST"],
+    ["/v1/kv/a/b?session=yes", {}, 400, "MALFORMED"],
+    ["/v1/kv/a/b?mode=merge", {}, 400, "MALFORMED"],
+    ["/v1/kv/a/b", { ...put, headers: { "gramme-context": "?" } }, 400, "INVALID_ARGUMENT"],
+    ["/v1/kv/a/b", { ...put, headers: { "gramme-context": "AAAA" } }, 400, "CONTEXT_INVALID"],
+    ["/v1/kv/a/b", { ...put, headers: { "if-match": '"AAAA"' } }, 400, "INVALID_ARGUMENT"],
+    ["/v1/kv/a/b", { ...put, body: "x".repeat(1_001) }, 413, "VALUE_TOO_LARGE"],
+  ];
+  for (const [path, init, status, code] of cases) {
+    assert.deepEqual(await codeOf(await request(path, init)), [status, code], path);
+  }
+  const { error } = (await (await request("/v1/kv/a/b?r=3")).json()) as {
+    error: { needed: number; got: number };
+  };
+  assert.deepEqual([error.needed, error.got], [3, 1]);
+});
+
+test("http: a body without a length is cut off where it gets too long", async () => {
+  const body = new ReadableStream({
+    pull: (controller) => {
+      controller.enqueue(new Uint8Array(600));
+      if (++pulls === 3) controller.close();
+    },
+  });
+  let pulls = 0;
+  const init = { method: "PUT", body, duplex: "half" } as RequestInit;
+  assert.deepEqual(await codeOf(await request("/v1/kv/a/long", init)), [413, "VALUE_TOO_LARGE"]);
+});
+
+test("http: how the node is", async () => {
+  const status = (await (await request("/v1/status")).json()) as { id: string };
+  assert.equal(status.id, "solo");
+  const layout = (await (await request("/v1/layout")).json()) as { owners: string[][] };
+  assert.deepEqual(layout.owners[0], ["solo"]);
+  assert.deepEqual(await (await request("/v1/hints")).json(), { isCounted: true, targets: [] });
+  assert.deepEqual(await (await request("/healthz")).json(), { alive: true });
+  assert.deepEqual(await (await request("/readyz")).json(), { ready: true, reasons: [] });
+  const metrics = await (await request("/metrics")).text();
+  assert.match(metrics, /^gramme_requests_total\{operation="put",outcome="stored"\} [1-9]/m);
+  assert.match(metrics, /^gramme_http_requests_total\{route="\/v1\/status",status="200"\} 1$/m);
+  assert.match(metrics, /^gramme_http_connections [1-9]/m);
+});
+
+test("http: the OpenAPI document has every route, and refers to nothing that it lacks", async () => {
+  const text = await (await request("/openapi.json")).text();
+  const document = JSON.parse(text) as {
+    paths: Record<string, Record<string, { operationId: string; parameters: { name: string }[] }>>;
+    components: Record<string, Record<string, object>>;
+  };
+  for (const { path, method, name } of ROUTES) {
+    const operation = document.paths[path]![method.toLowerCase()]!;
+    assert.equal(operation.operationId, name);
+    for (const [, part] of path.matchAll(/\{(\w+)\}/g)) {
+      assert.ok(operation.parameters.some((parameter) => parameter.name === part));
+    }
+  }
+  for (const [, room, name] of text.matchAll(/#\/components\/(\w+)\/(\w+)/g)) {
+    assert.ok(document.components[room!]![name!] !== undefined);
+  }
+});
+
+/** Sends the pieces as they are, and answers all that comes back. */
+function raw(chunks: readonly string[], at: HttpGateway = gateway): Promise<string> {
+  return new Promise((resolve) => {
+    const { hostname, port } = new URL(`http://${at.address}`);
+    const socket: Socket = connect(Number(port), hostname);
+    let received = "";
+    socket.on("data", (chunk) => (received += chunk.toString("latin1")));
+    socket.on("error", () => {});
+    socket.on("close", () => resolve(received));
+    for (const chunk of chunks) socket.write(chunk, "latin1");
+  });
+}
+
+test("http: a name that a page could have is not let in", async () => {
+  const end = "connection: close\r\n\r\n";
+  const invalidValue = await raw([`GET /v1/kv/a/b HTTP/1.1\r\nhost: evil.example\r\n${end}`]);
+  assert.match(invalidValue, /^HTTP\/1.1 421 [^]*WRONG_HOST/);
+  for (const host of ["localhost", "127.0.0.1:1", "[::1]:80"]) {
+    const known = await raw([`GET /healthz HTTP/1.1\r\nhost: ${host}\r\n${end}`]);
+    assert.match(known, /^HTTP\/1.1 200 /, host);
+  }
+  assert.match(await raw([`GET /healthz HTTP/1.0\r\n\r\n`]), /^HTTP\/1.1 200 /);
+});
+
+test("http: what is no request is cut off, and the next one is served", async () => {
+  assert.match(await raw(["\x00\xff nonsense\r\n\r\n"]), /^HTTP\/1.1 400 /);
+  assert.match(await raw(["GET / HTTP/1.1\r\n", `x: ${"y".repeat(9_000)}\r\n`]), /^HTTP\/1.1 431 /);
+  assert.match(
+    await raw(["GET \xff?%zz=%f HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n"]),
+    /^HTTP\/1.1 4/,
+  );
+  const twoLengths = "content-length: 1\r\ntransfer-encoding: chunked\r\n\r\n0\r\n\r\n";
+  const smuggled = `PUT /v1/kv/a/b HTTP/1.1\r\nhost: localhost\r\n${twoLengths}`;
+  assert.match(await raw([smuggled]), /^HTTP\/1.1 400 /);
+  assert.equal((await request("/healthz")).status, 200);
+});
+
+test("http: who is slow with a head or a body is told so, and makes room", async () => {
+  const limits = { headerTimeoutMs: 50, requestTimeoutMs: 100 };
+  const strict = await HttpGateway.listen(LOOPBACK, { limits });
+  strict.serve(node);
+  const put = "PUT /v1/kv/a/b HTTP/1.1\r\nhost: localhost\r\ncontent-length: 5\r\n\r\nab";
+  const [head, body] = await Promise.all([raw(["GET / HT"], strict), raw([put], strict)]);
+  assert.match(head, /^HTTP\/1.1 408 /);
+  assert.match(body, /^HTTP\/1.1 408 /);
+  await strict.close();
+});
+
+test("http: before there is a node it is alive, and says what it waits for", async () => {
+  const early = await HttpGateway.listen(LOOPBACK);
+  early.onEvent({ kind: "restore-check-waiting", gcEpoch: 1, reason: "n2 cannot be asked" });
+  assert.equal((await request("/healthz", {}, early)).status, 200);
+  const ready = await request("/readyz", {}, early);
+  assert.equal(ready.status, 503);
+  assert.deepEqual(await ready.json(), { ready: false, reasons: ["n2 cannot be asked"] });
+  const read = await request("/v1/kv/a/b", {}, early);
+  assert.equal(read.headers.get("retry-after"), "1");
+  assert.deepEqual(await codeOf(read), [503, "UNAVAILABLE"]);
+  assert.equal((await request("/metrics", {}, early)).status, 200);
+  await early.close();
+});
+
+test("http: what is due is answered, however late; who has asked nothing is no reason to wait", async () => {
+  const closing = await HttpGateway.listen(LOOPBACK, { limits: { drainMs: 600_000 } });
+  closing.serve(node);
+  const { hostname, port } = new URL(`http://${closing.address}`);
+  const unusedSockets = connect(Number(port), hostname);
+  const pending = connect(Number(port), hostname);
+  await Promise.all([once(unusedSockets, "connect"), once(pending, "connect")]);
+  pending.write("PUT /v1/kv/a/d HTTP/1.1\r\nhost: localhost\r\n");
+  pending.write("expect: 100-continue\r\ncontent-length: 1\r\n\r\n");
+  assert.match(String(await once(pending, "data")), /^HTTP\/1.1 100 /);
+  const closed = closing.close();
+  pending.write("x");
+  assert.match(String(await once(pending, "data")), /^HTTP\/1.1 204 /);
+  await closed;
+  assert.equal(await (await request("/v1/kv/a/d")).text(), "x");
+});
+
+test("http: nobody else is let in unless somebody says so", async () => {
+  for (const listen of ["0.0.0.0:0", "[::]:0", "10.0.0.1:7480", "example.com:80", "nowhere"]) {
+    await assert.rejects(HttpGateway.listen({ listen }), { name: "SettingsError" });
+  }
+  const open = await HttpGateway.listen({ listen: "0.0.0.0:0", isOpen: true });
+  await open.close();
+});

@@ -1,0 +1,374 @@
+/**
+ * The HTTP door of a node, in its process: a request goes from here into the node without another
+ * connection in between.
+ *
+ *     listen ─▶ onFact … ─▶ serve(node) ─▶ close
+ *     alive     why it       ready          not ready, and all goes on for a while; then nobody
+ *               waits                       is let in, and what is due is answered
+ *
+ * Strangers knock here. Whatever they send is answered or cut off: it never throws out of here, and
+ * what it may cost stands in `http-limits.ts`.
+ */
+import {
+  type IncomingMessage,
+  createServer,
+  type Server,
+  type ServerOptions,
+  type ServerResponse,
+} from "node:http";
+import { createServer as createSecureServer } from "node:https";
+import type { Socket } from "node:net";
+import { pipeline, Readable } from "node:stream";
+import { setTimeout as sleep } from "node:timers/promises";
+import { formatAddress, parseAddress } from "../../net/tcp/address.ts";
+import { isLoopback } from "../../net/tcp/loopback.ts";
+import type { Credentials } from "../../net/tls/credentials.ts";
+import type { NodeEvent } from "../../server/runtime/events.ts";
+import type {
+  CounterMetric,
+  HistogramMetric,
+  SampledMetric,
+} from "../../server/telemetry/metric-family.ts";
+import { NodeMetrics } from "../../server/telemetry/node-metrics.ts";
+import type { MetricRegistry } from "../../server/telemetry/registry.ts";
+import type { Authenticator } from "../auth/authenticator.ts";
+import { GatewayBackend, type ServedNode } from "../backend/gateway-backend.ts";
+import {
+  resolveGatewayConfig,
+  type GatewayOptions,
+  type GatewayConfig,
+  type GatewaySettings,
+} from "../backend/gateway-settings.ts";
+import { closeWithin, listenAt } from "../backend/listening.ts";
+import { type BufferLease, BufferBudget } from "./buffer-budget.ts";
+import { HttpError, errorResponse } from "./http-error.ts";
+import { HTTP_LIMITS, type HttpLimits } from "./http-limits.ts";
+import type { HttpResponse } from "./response.ts";
+import { RouteContext } from "./route.ts";
+import { Router } from "./router.ts";
+import { ROUTES } from "./routes.ts";
+
+type HttpOptions = GatewayOptions<HttpLimits>;
+
+interface HttpGatewayDeps extends Required<Pick<HttpOptions, "onBug">> {
+  readonly server: Server;
+  readonly config: GatewayConfig;
+  readonly limits: HttpLimits;
+}
+
+/** Slow clients are noticed so late at most. */
+const CHECK_EVERY_MS = 1_000;
+const NO_ROUTE = "none";
+/** The client was gone before it was answered. */
+const NO_STATUS = "none";
+const INTERNAL = new HttpError(
+  "INTERNAL",
+  "the node could not answer this",
+  "See what the node says",
+);
+
+export class HttpGateway {
+  /** With the port that listening found. */
+  readonly address: string;
+  readonly #server: Server;
+  readonly #limits: HttpLimits;
+  readonly #authenticator: Authenticator;
+  readonly #isLocal: boolean;
+  readonly #onBug: (error: unknown) => void;
+  readonly #metrics: NodeMetrics = new NodeMetrics();
+  readonly #httpMetrics: HttpMetrics = new HttpMetrics(this.#metrics.registry);
+  readonly #backend: GatewayBackend = new GatewayBackend();
+  readonly #router: Router = new Router(ROUTES);
+  readonly #bufferBudget: BufferBudget;
+  /** Connections on which nothing was asked yet: they are no reason to stay open. */
+  readonly #unusedSockets: Set<Socket> = new Set();
+  /** An answer that waits behind another one does not hear when its connection ends. */
+  readonly #leases: Map<Socket, BufferLease[]> = new Map();
+  /** What the last request has called this machine. */
+  #knownHost = "";
+  #closing: Promise<void> | undefined = undefined;
+
+  private constructor({ server, config, limits, onBug }: HttpGatewayDeps) {
+    this.#server = server;
+    this.address = formatAddress(config.address);
+    this.#authenticator = config.authenticator;
+    this.#isLocal = config.isLocal;
+    this.#limits = limits;
+    this.#onBug = onBug;
+    this.#bufferBudget = new BufferBudget(limits.bufferedBytesMax);
+    server.on(config.credentials ? "secureConnection" : "connection", (socket: Socket) => {
+      const leases: BufferLease[] = [];
+      this.#leases.set(socket, leases);
+      this.#unusedSockets.add(socket);
+      this.#httpMetrics.onConnection(1);
+      socket.once("close", () => {
+        this.#unusedSockets.delete(socket);
+        this.#leases.delete(socket);
+        for (const lease of leases) lease.release();
+        this.#httpMetrics.onConnection(-1);
+      });
+    });
+    server.on("clientError", (error, socket) => rejectConnection(error, socket as Socket));
+    server.on("request", (request, response) => void this.#serve(request, response));
+  }
+
+  /** Rejects with a SettingsError, or with the system's error when it cannot listen. */
+  static async listen(settings: GatewaySettings, options: HttpOptions = {}): Promise<HttpGateway> {
+    const config = resolveGatewayConfig("http", settings, options);
+    const { address, credentials } = config;
+    const limits = { ...HTTP_LIMITS, ...options.limits };
+    const deps = {
+      maxHeaderSize: limits.headerBytesMax,
+      headersTimeout: limits.headerTimeoutMs,
+      requestTimeout: limits.requestTimeoutMs,
+      keepAliveTimeout: limits.idleMs,
+      connectionsCheckingInterval: CHECK_EVERY_MS,
+    };
+    const server = credentials ? createTlsServer(credentials, deps) : createServer(deps);
+    server.maxConnections = limits.connectionsMax;
+    server.setTimeout(limits.idleMs);
+    const { onBug = () => {} } = options;
+    const found = { ...config, address: await listenAt(server, address) };
+    return new HttpGateway({ server, config: found, limits, onBug });
+  }
+
+  /** What the node notes, from the first fact on. It calls nothing and does not throw. */
+  onEvent(event: NodeEvent): void {
+    this.#metrics.onEvent(event);
+    this.#backend.readiness.onEvent(event);
+  }
+
+  /** The node runs: requests go there from now on. */
+  serve(node: ServedNode): void {
+    this.#backend.serve(node);
+  }
+
+  /** The way out, in a bounded time. The node is to be closed after it. */
+  close(): Promise<void> {
+    this.#closing ??= this.#close();
+    return this.#closing;
+  }
+
+  async #close(): Promise<void> {
+    const { shutdownDelayMs, drainMs } = this.#limits;
+    const { readiness } = this.#backend;
+    const wasReady = readiness.reasons.length === 0;
+    readiness.leave();
+    if (wasReady && shutdownDelayMs > 0) await sleep(shutdownDelayMs);
+    for (const socket of this.#unusedSockets) socket.destroy();
+    await closeWithin(this.#server, drainMs, () => this.#server.closeAllConnections());
+    await this.#backend.close();
+    this.#metrics.stop();
+  }
+
+  async #serve(request: IncomingMessage, response: ServerResponse): Promise<void> {
+    const { method = "", url = "", socket } = request;
+    this.#unusedSockets.delete(socket);
+    const startedAt = performance.now();
+    const lease = this.#bufferBudget.lease();
+    const leases = this.#leases.get(socket);
+    leases?.push(lease);
+    response.on("close", () => {
+      leases?.splice(leases.indexOf(lease), 1);
+      lease.release();
+      const route = this.#router.routeOf(method, url)?.path ?? NO_ROUTE;
+      const status = response.headersSent ? String(response.statusCode) : NO_STATUS;
+      this.#httpMetrics.onResponse(route, status, performance.now() - startedAt);
+    });
+    // A client that is gone hears nothing.
+    response.on("error", () => {});
+    const result = await this.#dispatch(request, response, lease);
+    if (response.destroyed) return;
+    // Clients that stay would come back by this connection.
+    write(response, result, this.#closing !== undefined);
+    const { chunks } = result;
+    if (chunks !== undefined) this.#stream(chunks, response);
+  }
+
+  /** Piece by piece, as fast as it is taken. A client that goes away ends the looking for more. */
+  #stream(chunks: AsyncIterable<string>, response: ServerResponse): void {
+    const wantsBody = response.req.method !== "HEAD";
+    pipeline(Readable.from(wantsBody ? chunks : [], { highWaterMark: 1 }), response, (error) => {
+      // It began before the door was to close, and has not said that it is the last.
+      if (this.#closing !== undefined) response.req.socket.end();
+      if (error && error.code !== "ERR_STREAM_PREMATURE_CLOSE") this.#onBug(error);
+    });
+  }
+
+  async #dispatch(
+    request: IncomingMessage,
+    response: ServerResponse,
+    lease: BufferLease,
+  ): Promise<HttpResponse> {
+    try {
+      this.#assertLocalHost(request);
+      const { route, pathParams, query } = this.#router.find(
+        request.method ?? "",
+        request.url ?? "",
+      );
+      const header = (name: string): string | undefined => {
+        const value = request.headers[name];
+        return typeof value === "string" ? value : undefined;
+      };
+      const body = (): Promise<Uint8Array> => readBody(request, this.#limits.bodyBytesMax, lease);
+      const ended = (): AbortSignal => createCloseSignal(response);
+      const guard = this.#authenticator.authenticate(request.headers.authorization, route.auth);
+      const ctx = new RouteContext(this.#backend, this.#metrics, guard);
+      const result = await route.handle(
+        { pathParams, query, header, body, closeSignal: ended },
+        ctx,
+      );
+      // What was written is told in any case.
+      if (route.method === "GET") lease.acquire(result.body?.length ?? 0);
+      return result;
+    } catch (error) {
+      const result = errorResponse(error);
+      if (result !== undefined) return result;
+      this.#onBug(error);
+      return errorResponse(INTERNAL)!;
+    }
+  }
+
+  /**
+   * A page in a browser of this machine could give a name of its own our address, and would then be
+   * let in. Names of this machine it cannot have.
+   */
+  #assertLocalHost({ headers: { host = "" } }: IncomingMessage): void {
+    // No browser leaves it out.
+    if (!this.#isLocal || host === "" || host === this.#knownHost) return;
+    const address = parseAddress(/:[0-9]+$/.test(host) ? host : `${host}:80`);
+    if (!("problem" in address) && isLoopback(address.host)) {
+      this.#knownHost = host;
+      return;
+    }
+    const hint = `Ask at ${this.address}`;
+    throw new HttpError("WRONG_HOST", "this door is for this machine alone", hint);
+  }
+}
+
+function createTlsServer(credentials: Credentials, deps: ServerOptions): Server {
+  const server = createSecureServer({ ...credentials.current.options, ...deps });
+  credentials.attachTo(server);
+  return server;
+}
+
+function write(response: ServerResponse, result: HttpResponse, isLast: boolean): void {
+  const { status, headers = {}, type, body = "", chunks } = result;
+  // What is stored is nobody's page.
+  const lines = ["x-content-type-options", "nosniff", "cache-control", "no-store"];
+  for (const name in headers) lines.push(name, headers[name]!);
+  if (type !== undefined) lines.push("content-type", type);
+  if (isLast) lines.push("connection", "close");
+  const hasLength = chunks === undefined && status !== 204;
+  if (hasLength) lines.push("content-length", String(Buffer.byteLength(body)));
+  response.writeHead(status, lines);
+  if (chunks === undefined) response.end(body);
+}
+
+/** For answers without an end. Behind another answer one might never begin. */
+function createCloseSignal(response: ServerResponse): AbortSignal {
+  if (response.socket === null) {
+    throw new HttpError("MALFORMED", "this cannot be pipelined", "Wait for the answer before");
+  }
+  const ended = new AbortController();
+  response.once("close", () => ended.abort());
+  return ended.signal;
+}
+
+const CLIENT_ERROR_STATUS: Readonly<Record<string, string>> = {
+  HPE_HEADER_OVERFLOW: "431 Request Header Fields Too Large",
+  ERR_HTTP_REQUEST_TIMEOUT: "408 Request Timeout",
+};
+
+/** What is no HTTP, too long a head, or too slow: there is no request to answer. */
+function rejectConnection(error: NodeJS.ErrnoException, socket: Socket): void {
+  if (!socket.writable) return void socket.destroy();
+  const status = CLIENT_ERROR_STATUS[error.code ?? ""] ?? "400 Bad Request";
+  socket.end(`HTTP/1.1 ${status}\r\nconnection: close\r\ncontent-length: 0\r\n\r\n`);
+}
+
+/** What the HTTP door counts: by route, never by path. */
+
+export class HttpMetrics {
+  readonly #requests: CounterMetric;
+  readonly #durations: HistogramMetric;
+  readonly #connections: SampledMetric;
+  #open = 0;
+
+  constructor(registry: MetricRegistry) {
+    this.#requests = registry.counter(
+      "gramme_http_requests_total",
+      "Requests over HTTP that were answered",
+      "route",
+      "status",
+    );
+    this.#durations = registry.histogram(
+      "gramme_http_request_duration_seconds",
+      "From the head of a request over HTTP to the end of its answer",
+      "route",
+    );
+    this.#connections = registry.gauge("gramme_http_connections", "Connections over HTTP now");
+    this.#connections.set(0);
+  }
+
+  onResponse(route: string, status: string, elapsedMs: number): void {
+    this.#requests.add(1, route, status);
+    this.#durations.observe(elapsedMs, route);
+  }
+
+  onConnection(change: 1 | -1): void {
+    this.#open += change;
+    this.#connections.set(this.#open);
+  }
+}
+
+/**
+ * The body of a request, whole: it is a value, or a document that means nothing in part.
+ *
+ * One that says that it is too long is refused before a byte of it is read, and one that turns out
+ * to be is left unread from there on. Node.js throws away what nobody reads, for as long as a
+ * request may take.
+ */
+
+function readBody(
+  request: IncomingMessage,
+  bytesMax: number,
+  lease: BufferLease,
+): Promise<Uint8Array> {
+  return new Promise((resolve, reject) => {
+    const contentLength = Number(request.headers["content-length"] ?? 0);
+    if (contentLength > bytesMax) return reject(tooLong(bytesMax));
+    const chunks: Uint8Array[] = [];
+    let length = 0;
+    const abort = (problem: Error): void => {
+      request.off("data", onData);
+      request.resume();
+      chunks.length = 0;
+      reject(problem);
+    };
+    const onData = (chunk: Uint8Array): void => {
+      length += chunk.length;
+      if (length > bytesMax) return abort(tooLong(bytesMax));
+      try {
+        lease.acquire(chunk.length);
+        chunks.push(chunk);
+      } catch (problem) {
+        abort(problem as HttpError);
+      }
+    };
+    request.on("data", onData);
+    request.on("end", () =>
+      resolve(chunks.length === 1 ? chunks[0]! : Buffer.concat(chunks, length)),
+    );
+    request.on("close", () => {
+      // Nobody hears this: the connection is gone.
+      if (!request.complete) reject(new HttpError("MALFORMED", "the body broke off", ""));
+    });
+    request.on("error", reject);
+  });
+}
+
+function tooLong(bytesMax: number): HttpError {
+  const hint = "Send less in one request";
+  return new HttpError("VALUE_TOO_LARGE", `a body has at most ${bytesMax} bytes`, hint);
+}

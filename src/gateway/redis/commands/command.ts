@@ -1,0 +1,43 @@
+/** The type of a command, and helpers that define read, write and keyless commands. */
+import { NO_KEYS, ONE_KEY, type RunnableCommand } from "../session/command-spec.ts";
+import type { RedisSession } from "../session/session.ts";
+
+export type RedisCommand = RunnableCommand<RedisSession>;
+export type CommandRunner = RedisCommand["run"];
+
+export type CommandOverrides = Partial<
+  Pick<RedisCommand, "keys" | "concurrencyNote" | "isExclusive">
+>;
+
+/** A command that reads a key, unless `more` says which. */
+export function readCommand(
+  name: string,
+  arity: number,
+  summary: string,
+  run: CommandRunner,
+  overrides: CommandOverrides = {},
+): RedisCommand {
+  return { name, arity, flags: ["readonly"], keys: ONE_KEY, summary, ...overrides, run };
+}
+
+/** A command that writes a key, unless `more` says which. */
+export function writeCommand(
+  name: string,
+  arity: number,
+  summary: string,
+  run: CommandRunner,
+  overrides: CommandOverrides = {},
+): RedisCommand {
+  return { name, arity, flags: ["write"], keys: ONE_KEY, summary, ...overrides, run };
+}
+
+/** A command about no key. */
+export function keylessCommand(
+  name: string,
+  arity: number,
+  summary: string,
+  run: CommandRunner,
+  overrides: CommandOverrides & Partial<Pick<RedisCommand, "flags">> = {},
+): RedisCommand {
+  return { name, arity, flags: [], keys: NO_KEYS, summary, ...overrides, run };
+}

@@ -1,0 +1,55 @@
+/** Commands on texts that say about how many different things were seen. */
+import { ALL_KEYS, type CommandResult } from "../session/command-spec.ts";
+import { type RedisCommand, readCommand, writeCommand } from "./command.ts";
+import type { CommandArgs } from "../resp/command-reader.ts";
+import { HyperLogLog } from "./support/hyper-log-log.ts";
+import { CollectionOps } from "./support/collection-ops.ts";
+import { rewrite, STORE_OVERRIDES, WHOLE_VALUE_NOTE } from "./support/replacement.ts";
+import { OK, type RespReply } from "../resp/reply.ts";
+import type { RedisSession } from "../session/session.ts";
+
+const texts = new CollectionOps("text");
+
+export const HYPERLOGLOG_COMMANDS: readonly RedisCommand[] = [
+  writeCommand("pfadd", -2, "Notes that things were seen.", add, {
+    concurrencyNote: WHOLE_VALUE_NOTE,
+  }),
+  readCommand("pfcount", -2, "About how many different ones the keys have seen.", count, {
+    keys: ALL_KEYS,
+  }),
+  writeCommand(
+    "pfmerge",
+    -2,
+    "The first key has seen what the others have.",
+    merge,
+    STORE_OVERRIDES,
+  ),
+];
+
+function add(session: RedisSession, [, key, ...elements]: CommandArgs): CommandResult {
+  return rewrite(session, key!, (before) => {
+    const snapshot = new HyperLogLog([before]);
+    const isChanged =
+      elements.filter((element) => snapshot.add(element)).length > 0 || before === undefined;
+    return isChanged ? { value: snapshot.bytes, reply: 1 } : { reply: 0 };
+  });
+}
+
+async function count(session: RedisSession, args: CommandArgs): Promise<RespReply> {
+  return (await unionOf(session, args.slice(1))).count;
+}
+
+async function merge(session: RedisSession, args: CommandArgs): Promise<RespReply> {
+  const { bytes } = await unionOf(session, args.slice(2));
+  return rewrite(session, args[1]!, (before) => {
+    return { value: new HyperLogLog([before, bytes]).bytes, reply: OK };
+  });
+}
+
+async function unionOf(session: RedisSession, keys: CommandArgs): Promise<HyperLogLog> {
+  let union = new HyperLogLog([]);
+  for (const key of keys) {
+    union = new HyperLogLog([union.bytes, (await texts.readAll(session, key)).get("")]);
+  }
+  return union;
+}

@@ -1,0 +1,44 @@
+/**
+ * Why a command was not done, on its way out of whatever found it.
+ *
+ * Clients decide by the first word of an error. What the store refuses begins with the code that
+ * the API has for it, as in `QUORUM_NOT_MET put failed, needed 2, got 1 …`; the rest begins as in
+ * Redis.
+ */
+import { GrammeError } from "../../../client/request/gramme-error.ts";
+import { ScanFailure } from "../../../client/scan/scan-failure.ts";
+import { throwLater } from "../../../net/tcp/throw-later.ts";
+import { ErrorReply } from "./reply.ts";
+
+export class RedisError extends Error {
+  override readonly name = "RedisError";
+}
+
+export const SYNTAX_ERROR = "ERR syntax error";
+export const NOT_AN_INTEGER = "ERR value is not an integer or out of range";
+export const NOT_A_FLOAT = "ERR value is not a valid float";
+
+export const WRONG_TYPE: ErrorReply = new ErrorReply(
+  "WRONGTYPE Operation against a key holding the wrong kind of value",
+);
+
+export function toErrorReply(error: unknown): ErrorReply {
+  if (error instanceof RedisError) return new ErrorReply(error.message);
+  if (GrammeError.is(error)) {
+    const { code, message } = error;
+    if (code === "FORBIDDEN") return new ErrorReply(`NOPERM${message.slice(code.length + 1)}`);
+    if (code === "WRONG_TYPE") return WRONG_TYPE;
+    if (code === "NOT_A_NUMBER") {
+      return new ErrorReply(message.includes("integer") ? NOT_AN_INTEGER : NOT_A_FLOAT);
+    }
+    const arg = code === "INVALID_ARGUMENT" || code === "INVALID_REQUEST" ? "ERR" : code;
+    return new ErrorReply(`${arg}${message.slice(code.length + 1)}`);
+  }
+  if (error instanceof ScanFailure) {
+    const { code, detail } = error.failure;
+    return new ErrorReply(`${code} ${detail}`);
+  }
+  // A bug: whoever watches over the process hears of it.
+  throwLater(error);
+  return new ErrorReply("ERR internal error");
+}

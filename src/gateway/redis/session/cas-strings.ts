@@ -1,0 +1,87 @@
+/**
+ * Redis commands on the key of a `cas` bucket, which is one text and has no parts. Looks and
+ * changes are worked out here, on a record that stands for the version that was read, and what
+ * comes of it is put if that version is still there.
+ *
+ * So `SET NX`, `GETSET` and `INCR` are linearizable there: they fail without a majority, and never
+ * have two winners.
+ */
+import { setTimeout as sleep } from "node:timers/promises";
+import type { SuccessOutcome } from "../../../client/request/call.ts";
+import { Context } from "../../../client/request/context.ts";
+import { GrammeError } from "../../../client/request/gramme-error.ts";
+import { requestContext } from "../../../client/request/version.ts";
+import { EMPTY_BYTES } from "../../../core/base/bytes.ts";
+import { encodeRecord } from "../../../core/model/causality/record-codec.ts";
+import { EMPTY_RECORD, type CausalRecord } from "../../../core/model/causality/record.ts";
+import { type MutationResult, applyMutation } from "../../../core/model/crdt/apply-mutation.ts";
+import { type CrdtMutation, decodeMutation } from "../../../core/model/crdt/mutation.ts";
+import { visibleText } from "../../../core/model/crdt/query.ts";
+import { decodeVersion } from "../../../core/protocol/cas-options.ts";
+import type { ClientRequest, OperationKind } from "../../../core/protocol/requests.ts";
+import { RedisError } from "../resp/redis-error.ts";
+
+type SendRequest = (request: ClientRequest) => Promise<SuccessOutcome>;
+
+const ROUNDS_MAX = 100;
+const NO_TIME = 0;
+
+export async function executeOnRegister(
+  request: ClientRequest,
+  send: SendRequest,
+): Promise<SuccessOutcome> {
+  const execute = (
+    operation: OperationKind,
+    value: Uint8Array,
+    snapshot: Uint8Array,
+  ): Promise<SuccessOutcome> => {
+    const expected = snapshot.length === 0 ? {} : { context: new Context(snapshot) };
+    const context = requestContext("cas", operation, expected);
+    return send({ ...request, operation, value, context });
+  };
+  const { operation, value, context } = request;
+  if (operation !== "query" && operation !== "mutate") return execute(operation, value, context);
+  for (let round = 1; ; round++) {
+    const read = await execute("get", EMPTY_BYTES, EMPTY_BYTES);
+    const record = recordFor(read);
+    if (operation === "query") return toQueryResult(record, read);
+    const change = decodeMutation(value);
+    if (change === undefined) throw new RedisError("ERR increment would produce NaN or Infinity");
+    const { delta, before } = mutate(record, change, 0);
+    if (delta.context.length === 0) return toQueryResult(before, read);
+    const text = textOf(record.join(delta));
+    try {
+      return toQueryResult(
+        before,
+        await execute(text ? "put" : "delete", text ?? EMPTY_BYTES, read.context),
+      );
+    } catch (error) {
+      if (!GrammeError.is(error) || error.code !== "CONFLICT" || round === ROUNDS_MAX) throw error;
+      await sleep(Math.random() * round);
+    }
+  }
+}
+
+/** Its one dot is named after the version. */
+function recordFor(read: SuccessOutcome): CausalRecord {
+  if (read.kind !== "found") return EMPTY_RECORD;
+  const put = { kind: "put", path: "", value: read.siblings[0]!.value, when: "always" } as const;
+  const version = decodeVersion(read.context)!.operationId;
+  return mutate(EMPTY_RECORD, { dataType: "text", steps: [put] }, version).delta;
+}
+
+function mutate(record: CausalRecord, change: CrdtMutation, name: number): MutationResult {
+  const author = { high: (name / 2 ** 32) | 0, low: name | 0, epoch: 1, n: 1, wallMs: NO_TIME };
+  const result = applyMutation(record, change, author);
+  if ("code" in result) throw new GrammeError(result.code, result.detail);
+  return result;
+}
+
+function textOf(record: CausalRecord): Uint8Array | undefined {
+  if (record.dots.every(({ path }) => path === "")) return visibleText(record, NO_TIME);
+  throw new RedisError("ERR a cas bucket holds strings alone, and they do not expire");
+}
+
+function toQueryResult(record: CausalRecord, { context, receipt }: SuccessOutcome): SuccessOutcome {
+  return { kind: "parts", parts: encodeRecord(record), context, receipt };
+}

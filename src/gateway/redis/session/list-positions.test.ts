@@ -1,0 +1,28 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { claimed, isClaimed, positionBetween } from "./list-positions.ts";
+
+test("list places: there is room wherever one is put, also again and again at one place", () => {
+  const ways = [() => 0, () => 1, (length: number) => length - 1, (length: number) => length >> 1];
+  for (const operation of ways) {
+    // Two who did not know of each other.
+    const positions = [0, 1].map(() => positionBetween(undefined, undefined)).sort();
+    for (let count = 0; count < 500; count++) {
+      const at = operation(positions.length);
+      positions.splice(at, 0, positionBetween(positions[at - 1], positions[at]));
+    }
+    assert.deepEqual(positions, [...new Set(positions)].sort());
+  }
+});
+
+test("list places: a claim hides an element for a while, and leaves it where it was", () => {
+  const position = positionBetween(undefined, undefined);
+  const claim = claimed(position, 5_000);
+  assert.deepEqual(
+    [isClaimed(position, 0), isClaimed(claim, 4_999), isClaimed(claim, 5_000)],
+    [false, true, false],
+  );
+  assert.ok(
+    positionBetween(undefined, position) < claim && claim < positionBetween(position, undefined),
+  );
+});

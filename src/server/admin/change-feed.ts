@@ -1,0 +1,141 @@
+/**
+ * What is new at this node, for whoever asks: the keys whose writes it has coordinated, and
+ * messages that were published through it.
+ *
+ *     … 7 8 9 10 11 12 │            ask from 10: told 10 to 12, and to go on from 13
+ *       first          next         ask from 13: waits a moment for more
+ *                                   ask from 3: told that there is a gap
+ *
+ * Nothing is kept for anybody in particular, so a slow listener costs nothing, and one that lost
+ * its connection goes on where it was. While nobody asks, nothing is kept at all.
+ */
+import { randomInt } from "node:crypto";
+import { EMPTY_BYTES } from "../../core/base/bytes.ts";
+import { isFailureCode } from "../../core/protocol/outcomes.ts";
+import { isReadOnly } from "../../core/protocol/requests.ts";
+import {
+  FROM_NOW,
+  type ChangeFeedRequest,
+  type ChangeFeedItem,
+  type ChangeFeedResponse,
+} from "../../core/wire/change-feed-codec.ts";
+import type { NodeEvent } from "../runtime/events.ts";
+import type { Host } from "../runtime/host.ts";
+
+interface LongPoll {
+  readonly request: ChangeFeedRequest;
+  readonly respond: (response: ChangeFeedResponse) => void;
+  /** All before was looked at. */
+  from: number;
+}
+
+const BUFFER_BYTES_MAX = 32 * 1024 * 1024;
+const RESPONSE_BYTES_MAX = 1024 * 1024;
+const ITEM_OVERHEAD_BYTES = 256;
+const POLLS_MAX = 4_096;
+/** Who waits is answered so often in any case, and knows by it that the node is there. */
+const HEARTBEAT_MS = 1_000;
+const IDLE_HEARTBEATS_MAX = 30;
+
+export class ChangeFeed {
+  readonly #host: Pick<Host, "layout" | "onEvent">;
+  #items: ChangeFeedItem[] = [];
+  #bytes = 0;
+  /** The number of the first item. Drawn, so that those of another life mean nothing. */
+  #firstSequence = FROM_NOW;
+  #polls: LongPoll[] = [];
+  #isScheduled = false;
+  #idleHeartbeats = 0;
+  /** Nothing while nobody asks. */
+  #stop: (() => void) | undefined = undefined;
+
+  constructor(host: Pick<Host, "layout" | "onEvent">) {
+    this.#host = host;
+  }
+
+  get isFull(): boolean {
+    return this.#polls.length >= POLLS_MAX;
+  }
+
+  poll(request: ChangeFeedRequest, respond: LongPoll["respond"]): void {
+    this.#stop ??= this.#start();
+    this.#idleHeartbeats = 0;
+    const poll = { request, respond, from: request.from };
+    if (!this.#tryRespond(poll, false)) this.#polls.push(poll);
+  }
+
+  publish(item: ChangeFeedItem): void {
+    if (this.#stop === undefined) return;
+    if (this.#bytes > BUFFER_BYTES_MAX) this.#trimTo(BUFFER_BYTES_MAX / 2);
+    this.#items.push(item);
+    this.#bytes += bytesOf(item);
+    if (this.#isScheduled) return;
+    this.#isScheduled = true;
+    setImmediate(() => {
+      this.#isScheduled = false;
+      this.#respondToAll(false);
+    });
+  }
+
+  #start(): () => void {
+    this.#firstSequence = randomInt(1, 2 ** 48);
+    const stopListening = this.#host.onEvent((event) => this.#onEvent(event));
+    const heartbeat = setInterval(() => this.#onHeartbeat(), HEARTBEAT_MS).unref();
+    return () => {
+      stopListening();
+      clearInterval(heartbeat);
+    };
+  }
+
+  /** When it is answered: whoever reads then at quorum finds it. */
+  #onEvent(event: NodeEvent): void {
+    if (event.kind !== "request-finished" || event.isForwarded || isReadOnly(event.operation)) {
+      return;
+    }
+    if (isFailureCode(event.outcome) && event.outcome !== "OUTCOME_UNKNOWN") return;
+    this.publish({ topic: event.key, body: EMPTY_BYTES });
+  }
+
+  #onHeartbeat(): void {
+    this.#respondToAll(true);
+    if (++this.#idleHeartbeats < IDLE_HEARTBEATS_MAX) return;
+    this.#stop?.();
+    this.#stop = undefined;
+    this.#trimTo(0);
+  }
+
+  #respondToAll(isDue: boolean): void {
+    this.#polls = this.#polls.filter((poll) => !this.#tryRespond(poll, isDue));
+  }
+
+  /** False when it waits on. */
+  #tryRespond(poll: LongPoll, isDue: boolean): boolean {
+    const { id, from, prefix } = poll.request;
+    const end = this.#firstSequence + this.#items.length;
+    const isKnown = poll.from >= this.#firstSequence && poll.from <= end;
+    if (!isKnown) poll.from = end;
+    const items: ChangeFeedItem[] = [];
+    for (let bytes = 0; poll.from < end && bytes < RESPONSE_BYTES_MAX; poll.from++) {
+      const item = this.#items[poll.from - this.#firstSequence]!;
+      if (!item.topic.startsWith(prefix)) continue;
+      items.push(item);
+      bytes += bytesOf(item);
+    }
+    if (isKnown && items.length === 0 && !isDue) return false;
+    const { epoch } = this.#host.layout();
+    const hasGap = !isKnown && from !== FROM_NOW;
+    poll.respond({ kind: "change-feed-response", id, epoch, next: poll.from, hasGap, items });
+    return true;
+  }
+
+  #trimTo(bytes: number): void {
+    let count = 0;
+    while (this.#bytes > bytes) this.#bytes -= bytesOf(this.#items[count++]!);
+    this.#items = this.#items.slice(count);
+    this.#firstSequence += count;
+  }
+}
+
+function bytesOf({ topic, body }: ChangeFeedItem): number {
+  return topic.length + body.length + ITEM_OVERHEAD_BYTES;
+}

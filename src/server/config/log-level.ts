@@ -1,0 +1,4 @@
+/** The log levels that a node can be configured with. */
+
+export const LOG_LEVELS = ["error", "warn", "info", "debug"] as const;
+export type LogLevel = (typeof LOG_LEVELS)[number];

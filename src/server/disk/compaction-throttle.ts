@@ -1,0 +1,52 @@
+/**
+ * How much compaction and hint files get at one time: a request that comes meanwhile waits for it.
+ *
+ *     nobody reads or writes, or room is short    large slices
+ *     else                                        small ones, and what keeps up with the writes
+ */
+import type { LogActivity } from "../../core/storage/log/log-engine.ts";
+
+export const SLICE_BYTES_MIN: number = 64 * 1024;
+export const SLICE_BYTES_MAX: number = 512 * 1024;
+/** With a third of the log dead, a byte has three read for compaction and three for hint files. */
+const WORK_PER_BYTE = 8;
+/** A burst of writes is made up for during so many large slices at most. */
+const BACKLOG_BYTES_MAX: number = 1_024 * SLICE_BYTES_MAX;
+const IDLE_AFTER_MS = 1_000;
+
+type EngineUsage = Pick<
+  LogActivity,
+  "bytesChanged" | "memoryReads" | "diskReads" | "isFull" | "writesRejected"
+>;
+
+export class CompactionThrottle {
+  #written = 0;
+  #reads = 0;
+  #rejected = 0;
+  #lastActiveAt: number = Number.NEGATIVE_INFINITY;
+  #backlog = 0;
+
+  /** The bytes of the next slice. */
+  next(now: number, usage: EngineUsage): number {
+    const { bytesChanged, memoryReads, diskReads, isFull, writesRejected } = usage;
+    if (writesRejected > this.#rejected) this.#backlog = BACKLOG_BYTES_MAX;
+    this.#rejected = writesRejected;
+    const written = bytesChanged - this.#written;
+    if (written > 0 || memoryReads + diskReads > this.#reads) this.#lastActiveAt = now;
+    this.#written = bytesChanged;
+    this.#reads = memoryReads + diskReads;
+    const isUnthrottled = isFull || now >= this.#lastActiveAt + IDLE_AFTER_MS;
+    const due = Math.floor(this.#backlog / SLICE_BYTES_MIN) * SLICE_BYTES_MIN;
+    const bytes = isUnthrottled
+      ? SLICE_BYTES_MAX
+      : Math.min(Math.max(due, SLICE_BYTES_MIN), SLICE_BYTES_MAX);
+    const backlog = Math.max(0, this.#backlog - bytes) + WORK_PER_BYTE * written;
+    this.#backlog = Math.min(backlog, BACKLOG_BYTES_MAX);
+    return bytes;
+  }
+
+  /** There was nothing to do. */
+  onCaughtUp(): void {
+    this.#backlog = 0;
+  }
+}

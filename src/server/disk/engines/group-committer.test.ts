@@ -1,0 +1,100 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { GroupCommitter, type CommitBatch } from "./group-committer.ts";
+import { newMark } from "./engine-totals.ts";
+
+interface Sent {
+  readonly dbKeys: string[];
+  readonly succeed: () => void;
+  readonly fail: (error: Error) => void;
+}
+
+/** A library whose pieces are kept or lost when the test says so. */
+class Fixture {
+  readonly sent: Sent[] = [];
+  readonly log: string[] = [];
+  readonly committer: GroupCommitter;
+
+  constructor() {
+    const database = {
+      read: (): undefined => undefined,
+      commit: (batch: CommitBatch): Promise<void> =>
+        new Promise((succeed, fail) =>
+          this.sent.push({ dbKeys: [...batch.keys()], succeed, fail }),
+        ),
+      close: (): Promise<void> => Promise.resolve(void this.log.push("library closed")),
+    };
+    const events = {
+      completed: (token: number, result: string): void => void this.log.push(`${token} ${result}`),
+      failed: (problem: string): void => void this.log.push(problem),
+    };
+    const totals = { keys: 0, bytes: 0, mark: newMark() };
+    this.committer = new GroupCommitter(database, events, totals, () => 2 ** 40);
+  }
+
+  write(token: number): void {
+    this.committer.put(`place ${token}`, new Uint8Array(4));
+    this.committer.endWrite(token, "durable");
+  }
+}
+
+function tick(): Promise<void> {
+  return new Promise((resolve) => setImmediate(resolve));
+}
+
+test("commits: one piece is under way, and what is written meanwhile makes the next", async () => {
+  const fixture = new Fixture();
+  const { committer, sent, log } = fixture;
+  fixture.write(1);
+  fixture.write(2);
+  committer.flush();
+  for (const token of [3, 4]) {
+    fixture.write(token);
+    committer.flush();
+  }
+  assert.equal(sent.length, 1);
+  sent[0]!.succeed();
+  await tick();
+  assert.deepEqual(log, ["1 durable", "2 durable"]);
+  assert.deepEqual(
+    sent.map(({ dbKeys }) => dbKeys.filter((dbKey) => dbKey !== "\0")),
+    [
+      ["place 1", "place 2"],
+      ["place 3", "place 4"],
+    ],
+  );
+});
+
+test("commits: a piece that fails is not tried again, nor is any other", async () => {
+  const fixture = new Fixture();
+  const { committer, sent, log } = fixture;
+  fixture.write(1);
+  committer.flush();
+  fixture.write(2);
+  committer.flush();
+  sent[0]!.fail(new Error("the disk is gone"));
+  await tick();
+  fixture.write(3);
+  committer.flush();
+  await tick();
+  assert.equal(sent.length, 1);
+  assert.deepEqual(log, ["the rows could not be written: the disk is gone"]);
+  committer.close(() => log.push("closed"));
+  await tick();
+  assert.deepEqual(log.slice(1), ["library closed", "closed"]);
+});
+
+test("commits: closing waits for what is under way and for what was never flushed", async () => {
+  const fixture = new Fixture();
+  const { committer, sent, log } = fixture;
+  fixture.write(1);
+  committer.flush();
+  fixture.write(2);
+  committer.close(() => log.push("closed"));
+  for (const batch of [0, 1]) {
+    await tick();
+    sent[batch]!.succeed();
+  }
+  await tick();
+  assert.deepEqual(log, ["1 durable", "2 durable", "library closed", "closed"]);
+});

@@ -1,0 +1,82 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { Layout } from "../../core/model/ring/layout.ts";
+import { nodeId } from "../../core/model/ring/node-id.ts";
+import {
+  resolveSettings,
+  type NodeSettings,
+  deriveInitialMembers,
+} from "../config/node-settings.ts";
+import { Bootstrap } from "./bootstrap.ts";
+
+const SHARED = { expect: 3, seeds: ["db"], partitions: 16 };
+
+function bootstrap(number: number, more: Partial<NodeSettings> = {}): Bootstrap {
+  const address = `db-${number}:7400`;
+  const settings = { id: `db-${number}`, listen: "0.0.0.0:7400", advertise: address };
+  return new Bootstrap(resolveSettings({ ...settings, ...SHARED, ...more }), address);
+}
+
+function decisionOf(one: Bootstrap, others: readonly Bootstrap[]): Layout | string {
+  one.resetPeers();
+  for (const other of others) assert.ok(one.recordStatus(other.status()));
+  return one.decide("");
+}
+
+function waitReasonOf(one: Bootstrap, others: readonly Bootstrap[]): string {
+  const decision = decisionOf(one, others);
+  return decision instanceof Layout ? "" : decision;
+}
+
+test("founding: who founds a cluster follows from the names", () => {
+  const names = (id: string): string => deriveInitialMembers(nodeId(id), 3).join(" ");
+  assert.equal(names("db-0"), "db-0 db-1 db-2");
+  assert.equal(names("db-17"), "db-0 db-1 db-2");
+  assert.equal(names("n2"), "n0 n1 n2");
+  assert.equal(names("7"), "0 1 2");
+  assert.equal(names("db"), "");
+});
+
+test("founding: the first of all founders makes the layout, when all of them wait", () => {
+  const [first, second, third, later] = [0, 1, 2, 3].map((number) => {
+    return bootstrap(number, { zone: `z${number}`, weight: number + 1 });
+  }) as [Bootstrap, Bootstrap, Bootstrap, Bootstrap];
+  assert.match(waitReasonOf(first, [second]), /here: db-0, db-1; 1 missing: db-2$/);
+  assert.match(waitReasonOf(later, []), /here: nobody; 3 missing: db-0, db-1, db-2$/);
+  assert.match(waitReasonOf(second, [first, third, later]), /begins in a moment/);
+  const layout = decisionOf(first, [later, third, second]);
+  assert.ok(layout instanceof Layout);
+  assert.deepEqual(
+    layout.nodes.map(({ id, address, zone, weight }) => `${id}=${address}@${zone}*${weight}`),
+    ["db-0=db-0:7400@z0*1", "db-1=db-1:7400@z1*2", "db-2=db-2:7400@z2*3"],
+  );
+  second.markStarting();
+  assert.match(waitReasonOf(first, [second, third]), /begins in a moment/);
+});
+
+test("founding: founders that were told different things found nothing", () => {
+  const others = [bootstrap(1), bootstrap(2, { replicas: 2 })];
+  assert.match(
+    waitReasonOf(bootstrap(0), others),
+    /db-2 was told "3 founders, 2 replicas of 16 .*", this node "3 founders, 3 replicas of 16/,
+  );
+});
+
+test("founding: a node that does not wait is told from one that does", () => {
+  const one = bootstrap(0);
+  for (const status of ["", "null", "7", "{}", '{"id":"db-1"}', '{"waiting":{"id":"db-1"}}']) {
+    assert.equal(one.recordStatus(status), false, status);
+  }
+});
+
+test("founding: what is said beside expect, and would do nothing, is refused by name", () => {
+  const rejected = (more: Partial<NodeSettings>, field: string, label: RegExp): void => {
+    assert.throws(() => bootstrap(0, more), { field, message: label });
+  };
+  rejected({ peers: [] }, "peers", /no effect beside expect/);
+  rejected({ join: ["db"] }, "join", /no effect beside expect/);
+  rejected({ seeds: [] }, "expect", /no seeds/);
+  rejected({ expect: 0 }, "expect", /0/);
+  rejected({ id: "db" }, "id", /numbers at the end/);
+  rejected({ replicas: 4 }, "replicas", /only 3/);
+});

@@ -1,0 +1,206 @@
+/**
+ * The first layout of a cluster whose nodes are all started alike, `gramme start --expect 3`. Who
+ * founds it follows from their names; everybody else joins.
+ *
+ *     db-0 db-1 db-2      wait until all three have met, and none of them knows a cluster
+ *     db-0                makes the first layout of what they say of themselves, and begins
+ *     db-1 db-2           find it there, and begin too
+ *     db-3 …              join it
+ *
+ * Two halves never found two clusters: one node alone may, and it needs all the others to wait with
+ * it. Whoever has a directory in which it is a member waits for nobody.
+ */
+import { utf8Encode } from "../../core/base/utf8.ts";
+import type { Layout, LayoutNode } from "../../core/model/ring/layout.ts";
+import type { NodeId } from "../../core/model/ring/node-id.ts";
+import { planLayout } from "../../core/model/ring/placement.ts";
+import { createStrategy } from "../../core/model/ring/strategies.ts";
+import { encodeStatusResponse } from "../../core/wire/admin.ts";
+import { FRAME_KIND } from "../../core/wire/frame.ts";
+import { type HandshakeMessage, PROTOCOL_MAX, PROTOCOL_MIN } from "../../core/wire/handshake.ts";
+import type { FrameHandler, FrameSocket } from "../../net/tcp/frame-socket.ts";
+import type { ResolvedSettings } from "../config/node-settings.ts";
+import type { NodeEvent } from "../runtime/events.ts";
+import type { ListenerDelegate } from "../transport/listener.ts";
+
+/** What a node that waits says of itself. */
+interface BootstrapStatus {
+  readonly id: string;
+  readonly address: string;
+  readonly weight: number;
+  readonly zone: string;
+  /** How it was told to begin. */
+  readonly shape: string;
+  /** It knows a layout that names it, and is about to go by it. */
+  readonly isBeginning: boolean;
+}
+
+/** Before it every node goes by a layout of its own, in which it owns nothing. */
+const FIRST_EPOCH = 2;
+
+export class Bootstrap {
+  readonly #settings: ResolvedSettings;
+  readonly #own: BootstrapStatus;
+  #peers: Map<string, BootstrapStatus> = new Map();
+  #isBeginning = false;
+
+  constructor(settings: ResolvedSettings, address: string) {
+    const { id, members, replicas, partitions, strategy, virtualNodes, initialMembers } = settings;
+    const { weight, zone } = members.find((member) => member.id === id)!;
+    const { name } = createStrategy(strategy, virtualNodes);
+    const shape = `${replicas} replicas of ${partitions} partitions, placed ${name}`;
+    const fullShape = `${initialMembers.length} founders, ${shape}`;
+    this.#settings = settings;
+    this.#own = { id, address, weight, zone, shape: fullShape, isBeginning: false };
+  }
+
+  /** The document for whoever asks how this node is. */
+  status(): string {
+    const { clusterId } = this.#settings;
+    return JSON.stringify({ clusterId, waiting: { ...this.#own, isBeginning: this.#isBeginning } });
+  }
+
+  /** Everybody is asked anew. */
+  resetPeers(): void {
+    this.#peers = new Map();
+  }
+
+  /** Whether this is the status of a node that waits as well. */
+  recordStatus(json: string): boolean {
+    const waiting = parseBootstrapStatus(json);
+    if (waiting === undefined) return false;
+    this.#peers.set(waiting.id, waiting);
+    return true;
+  }
+
+  /** The layout that it has found names it: from now on it founds nothing with anybody. */
+  markStarting(): void {
+    this.#isBeginning = true;
+  }
+
+  /** The first layout, for the one who makes it, or what is waited for. */
+  decide(problem: string): Layout | string {
+    const { initialMembers, id, clusterId } = this.#settings;
+    this.#peers.set(id, this.#own);
+    const present = initialMembers.flatMap((initialMember) => this.#peers.get(initialMember) ?? []);
+    const names = present.map((initialMember) => initialMember.id).join(", ") || "nobody";
+    const missing = initialMembers.filter((initialMember) => !this.#peers.has(initialMember));
+    const prefix = `cluster ${clusterId} begins when its ${initialMembers.length} founders have met`;
+    if (missing.length > 0) {
+      const detail = problem === "" ? "" : ` (${problem})`;
+      return `${prefix}: here: ${names}; ${missing.length} missing: ${missing.join(", ")}${detail}`;
+    }
+    const other = present.find(({ shape }) => shape !== this.#own.shape);
+    if (other !== undefined) {
+      return `${prefix}, and ${other.id} was told "${other.shape}", this node "${this.#own.shape}"`;
+    }
+    if (id !== initialMembers[0] || present.some(({ isBeginning }) => isBeginning)) {
+      return `all founders of cluster ${clusterId} are here: ${names}; it begins in a moment`;
+    }
+    return this.#initialLayout(present);
+  }
+
+  #initialLayout(initialMembers: readonly BootstrapStatus[]): Layout | string {
+    const { clusterId, partitions, replicas, strategy, virtualNodes } = this.#settings;
+    const nodes = initialMembers.map(({ id, address, weight, zone }): LayoutNode => {
+      return { id: id as NodeId, address, weight, zone };
+    });
+    const head = { epoch: FIRST_EPOCH, clusterId, replicas, partitionCount: partitions, nodes };
+    const layout = planLayout(createStrategy(strategy, virtualNodes), head);
+    return "problem" in layout ? layout.problem : layout;
+  }
+}
+
+/** Said by a stranger. What it says of itself as a member is judged with the layout. */
+function parseBootstrapStatus(json: string): BootstrapStatus | undefined {
+  try {
+    const { waiting } = (JSON.parse(json) ?? {}) as { readonly waiting?: Partial<BootstrapStatus> };
+    const { id, address, weight, zone, shape, isBeginning } = waiting ?? {};
+    const texts = [id, address, zone, shape];
+    if (!texts.every((text) => typeof text === "string") || typeof weight !== "number") {
+      return undefined;
+    }
+    return typeof isBeginning === "boolean" ? (waiting as BootstrapStatus) : undefined;
+  } catch {
+    return undefined;
+  }
+}
+
+/**
+ * The door of a node that waits for the founders of its cluster (`founding.ts`): it says how it is,
+ * once to each who asks, and nothing else. There is no layout yet that it could tell.
+ */
+
+interface BootstrapListenerDeps {
+  readonly settings: ResolvedSettings;
+  readonly address: string;
+  /** A JSON document. */
+  readonly status: () => string;
+  readonly onEvent: ((event: NodeEvent) => void) | undefined;
+}
+
+export class BootstrapListener implements ListenerDelegate {
+  readonly #deps: BootstrapListenerDeps;
+
+  constructor(deps: BootstrapListenerDeps) {
+    this.#deps = deps;
+  }
+
+  /** Its generation is 0: that is why no node goes on after it. */
+  localHandshake(): HandshakeMessage {
+    const { settings, address } = this.#deps;
+    return {
+      protocolMin: PROTOCOL_MIN,
+      protocolMax: PROTOCOL_MAX,
+      role: "node",
+      clusterId: settings.clusterId,
+      nodeId: settings.id,
+      generation: 0,
+      layoutEpoch: 0,
+      layoutFingerprint: "",
+      address,
+      gcEpoch: 0,
+    };
+  }
+
+  validatePeer(): undefined {}
+
+  onNode(frames: FrameSocket): void {
+    frames.destroy("there is no cluster yet");
+  }
+
+  onProbe(frames: FrameSocket): void {
+    frames.destroy("there is no cluster yet");
+  }
+
+  onClient(frames: FrameSocket): void {
+    frames.closeWhenIdle(this.#deps.settings.limits.handshakeTimeoutMs);
+    frames.handler = new StatusOnlyHandler(frames, this.#deps.status);
+  }
+
+  emit(event: NodeEvent): void {
+    this.#deps.onEvent?.(event);
+  }
+}
+
+class StatusOnlyHandler implements FrameHandler {
+  readonly #frames: FrameSocket;
+  readonly #status: () => string;
+
+  constructor(frames: FrameSocket, status: () => string) {
+    this.#frames = frames;
+    this.#status = status;
+  }
+
+  onFrame(kind: number): boolean {
+    if (kind === FRAME_KIND.statusRequest) {
+      encodeStatusResponse(this.#frames.writer, utf8Encode(this.#status()));
+    }
+    this.#frames.end("there is no cluster yet");
+    return false;
+  }
+
+  onWritten(): void {}
+
+  onClose(): void {}
+}

@@ -1,0 +1,99 @@
+/**
+ * A cluster of one node in this process: nothing listens. Its rows are in memory, for tests, caches
+ * and to begin with, or in a data directory.
+ *
+ * It is the same node and the same host as in a cluster, without a transport. In memory it ends
+ * with the process or the store, whichever is first, and its cluster id, which is all that its
+ * contexts are sealed with, is drawn anew each time: those of an earlier life are refused. With a
+ * directory the id is kept there.
+ */
+import { randomUUID } from "node:crypto";
+import type { Layout } from "../../core/model/ring/layout.ts";
+import type { NodeId } from "../../core/model/ring/node-id.ts";
+import type { Message } from "../../core/node/messages.ts";
+import type { NodeStatus } from "../../core/node/status.ts";
+import type { NodeConfig } from "../../core/protocol/config.ts";
+import type { BulkRequest } from "../../core/wire/bulk-codec.ts";
+import { Tick } from "../../net/tcp/tick.ts";
+import { loadTelemetry } from "../../net/telemetry.ts";
+import { BULK_SENDER_ID, BulkDataService, type BulkRequester } from "../admin/bulk-data-service.ts";
+import { resolveSettings } from "../config/node-settings.ts";
+import type { StorageOptions } from "../config/storage-settings.ts";
+import { NodeStorage } from "../disk/node-storage.ts";
+import type { NodeEvent } from "../runtime/events.ts";
+import type { Host, Transport } from "../runtime/host.ts";
+import { buildNodeStatus } from "../runtime/node-status.ts";
+import { describeLayout, createHost, emitStorageOpened } from "./create-node.ts";
+
+export interface StandaloneNode {
+  readonly host: Host;
+  layout(): Layout;
+  /** Its rows, for who lists them. */
+  handleBulkRequest(request: BulkRequest, requester: BulkRequester): void;
+  status(): NodeStatus;
+}
+
+export interface StandaloneSettings {
+  readonly config: Partial<NodeConfig>;
+  readonly storage: StorageOptions | undefined;
+  readonly onEvent: ((event: NodeEvent) => void) | undefined;
+}
+
+/** In the layout every node has an address; this one says that nobody can dial it. */
+const ADDRESS = "127.0.0.1:0";
+const ID = "solo";
+
+export async function startStandaloneNode({
+  config,
+  storage,
+  onEvent,
+}: StandaloneSettings): Promise<StandaloneNode> {
+  const input = { id: ID, listen: ADDRESS, config, ...(storage === undefined ? {} : { storage }) };
+  const settings = resolveSettings({ ...input, clusterId: `solo-${randomUUID()}` });
+  await loadTelemetry();
+  const owner = { clusterId: undefined, nodeId: ID, layout: describeLayout(settings) };
+  const opened =
+    settings.storage === undefined ? undefined : await NodeStorage.open(settings.storage, owner);
+  const clusterId = opened?.identity.clusterId ?? settings.clusterId;
+  const { host } = createHost({ ...settings, clusterId }, new Tick(), 0, opened);
+  const transport = new StandaloneTransport(host);
+  host.attach(transport);
+  // There is nobody who could have forgotten anything.
+  if (opened?.isVerified === false) await opened.markVerified();
+  host.start();
+  if (onEvent !== undefined) host.onEvent(onEvent);
+  if (opened !== undefined) emitStorageOpened(host, opened);
+  return {
+    host,
+    layout: () => host.layout(),
+    handleBulkRequest: (request, requester) => transport.bulkData.handle(request, requester),
+    status: () => buildNodeStatus(host, ADDRESS, [], opened),
+  };
+}
+
+/**
+ * The links of a node that is alone in its process: it has no peers, and talks to nobody but who
+ * lists its rows.
+ */
+
+class StandaloneTransport implements Transport {
+  readonly bulkData: BulkDataService;
+
+  constructor(host: Host) {
+    this.bulkData = new BulkDataService(host);
+  }
+
+  send(to: NodeId, message: Message): void {
+    if (to === BULK_SENDER_ID) this.bulkData.onReply(message);
+  }
+
+  contact(): void {}
+
+  updateLayout(): void {}
+
+  stopAccepting(): void {}
+
+  async close(): Promise<void> {}
+
+  abort(): void {}
+}

@@ -1,0 +1,71 @@
+/**
+ * How a running node is, as the document that `status-ask` is answered with (`node-status.ts`).
+ */
+import type { RepairCommand } from "../../core/replication/anti-entropy/admin.ts";
+import type { NodeStorage } from "../disk/node-storage.ts";
+import type { Host } from "./host.ts";
+import type { NodeStatus, PeerStatus, StorageStatus } from "../../core/node/status.ts";
+import { VERSION } from "../version.ts";
+
+/** What the host does not know. */
+type StatusExtras = Pick<
+  NodeStatus,
+  "restoreCheck" | "lastTransfer" | "certificateExpiresAt" | "listeners" | "clients"
+>;
+
+const REPAIR_STATUS_COMMAND: RepairCommand = { kind: "status", partition: undefined, from: 0 };
+
+export function buildNodeStatus(
+  host: Host,
+  address: string,
+  peers: readonly PeerStatus[],
+  storage: NodeStorage | undefined,
+  {
+    restoreCheck = null,
+    lastTransfer = null,
+    certificateExpiresAt = null,
+    listeners = {},
+    clients = 0,
+  }: Partial<StatusExtras> = {},
+): NodeStatus {
+  const layout = host.layout();
+  const { keys, bytes } = host.stats();
+  const { pairs, verified, oldestMs } = host.repair(REPAIR_STATUS_COMMAND);
+  const { user, system } = process.cpuUsage();
+  return {
+    id: host.id,
+    address,
+    clusterId: layout.clusterId,
+    version: VERSION,
+    pid: process.pid,
+    state: restoreCheck === null ? host.state : "waiting",
+    restoreCheck,
+    generation: host.generation,
+    layoutEpoch: layout.epoch,
+    peers,
+    keys,
+    bytes,
+    openRequests: host.openRequests,
+    requests: host.requests.status(),
+    cpuMs: Math.round((user + system) / 1_000),
+    residentBytes: process.memoryUsage.rss(),
+    hints: host.hints({ kind: "list" }).targets.reduce((sum, target) => sum + target.keys, 0),
+    repair: { pairs, verified, oldestVerifiedMs: oldestMs ?? null },
+    load: host.load(),
+    tombstones: host.tombstones(),
+    casRecovering: host.registers.isRecovering,
+    lastTransfer,
+    certificateExpiresAt,
+    listeners,
+    clients,
+    log: storage?.activity ?? null,
+    uptimeMs: Math.round(performance.now() - host.startedAt),
+    storage: storage === undefined ? null : storageStatus(storage),
+  };
+}
+
+function storageStatus(storage: NodeStorage): StorageStatus {
+  const { settings, reason, findings, lastScrub, quarantined } = storage;
+  const { dir, engine, sync } = settings;
+  return { dir, engine, sync, boot: reason, findings, scrub: lastScrub ?? null, quarantined };
+}

@@ -1,0 +1,31 @@
+/**
+ * The requests that a node has coordinated since its start, for its status: whoever asks twice
+ * knows their rates, and how long they took in between.
+ */
+import type { RequestsStatus } from "../../core/node/status.ts";
+import type { RequestFinished } from "../../core/protocol/events.ts";
+import { isFailureCode } from "../../core/protocol/outcomes.ts";
+import { isReadOnly } from "../../core/protocol/requests.ts";
+
+export const FIRST_BUCKET_MS: number = 1 / 8;
+const BUCKET_COUNT = 20;
+
+export class RequestStats {
+  #reads = 0;
+  #writes = 0;
+  #failed = 0;
+  readonly #durations: Float64Array = new Float64Array(BUCKET_COUNT);
+
+  add({ operation, outcome, elapsedMs, isForwarded }: RequestFinished): void {
+    if (isForwarded) return;
+    if (isReadOnly(operation)) this.#reads++;
+    else this.#writes++;
+    if (isFailureCode(outcome)) this.#failed++;
+    this.#durations[Math.min(BUCKET_COUNT - 1, 32 - Math.clz32(elapsedMs / FIRST_BUCKET_MS))]!++;
+  }
+
+  status(): RequestsStatus {
+    const durations = [...this.#durations];
+    return { reads: this.#reads, writes: this.#writes, failed: this.#failed, durations };
+  }
+}

@@ -1,0 +1,44 @@
+/** How much each kind of fact matters to whoever reads a log. */
+import type { LogLevel } from "../config/log-level.ts";
+import type { NodeEvent } from "../runtime/events.ts";
+
+/** All others come with every request or round, and are for `debug`. */
+const KINDS_BY_LEVEL: Readonly<Record<Exclude<LogLevel, "debug">, readonly NodeEvent["kind"][]>> = {
+  error: ["row-damaged", "certificate-rejected", "restored-data-quarantined"],
+  warn: [
+    "peer-lost",
+    "connection-rejected",
+    "sends-dropped",
+    "disk-degraded",
+    "stall-detected",
+    "member-rejected",
+    "rejected-by",
+    "restore-check-waiting",
+  ],
+  info: [
+    "listening",
+    "storage-opened",
+    "restored-data-accepted",
+    "join-waiting",
+    "seed-probed",
+    "peer-connected",
+    "peer-connection-closed",
+    "member-changed",
+    "layout-adopted",
+    "partition-received",
+    "stale-partition-erased",
+    "removed",
+    "disk-recovered",
+    "certificate-reloaded",
+  ],
+};
+
+const LEVELS: ReadonlyMap<string, LogLevel> = new Map(
+  (["error", "warn", "info"] as const).flatMap((level) =>
+    KINDS_BY_LEVEL[level].map((kind) => [kind, level] as const),
+  ),
+);
+
+export function logLevelOf({ kind }: NodeEvent): LogLevel {
+  return LEVELS.get(kind) ?? "debug";
+}

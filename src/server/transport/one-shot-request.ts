@@ -1,0 +1,168 @@
+/**
+ * One question to whoever is at an address, as a client asks it, so that nodes answer it that are
+ * no peers of ours, or not yet: how are you, which layout do you go by, may I join?
+ *
+ *     we ── greeting (client) ──▶ they
+ *        ◀─────────── greeting ──
+ *        ── the question ───────▶
+ *        ◀─────────── its answer ──   and that is all
+ */
+import type { ByteWriter } from "../../core/base/bytes.ts";
+import { utf8Decode } from "../../core/base/utf8.ts";
+import type { LayoutCommandResult, LayoutCommand } from "../../core/cluster/rebalance/admin.ts";
+import { LAYOUT_REQUEST } from "../../core/cluster/rebalance/messages.ts";
+import type { Layout } from "../../core/model/ring/layout.ts";
+import type { NodeId } from "../../core/model/ring/node-id.ts";
+import {
+  decodeLayoutAdminResponse,
+  encodeLayoutAdminRequest,
+} from "../../core/wire/admin-layout.ts";
+import {
+  decodeStatusResponse,
+  encodeStatusRequest,
+  STATUS_BYTES_MAX,
+} from "../../core/wire/admin.ts";
+import { FRAME_KIND, FRAME_OVERHEAD_BYTES } from "../../core/wire/frame.ts";
+import { type HandshakeMessage, clientHandshake } from "../../core/wire/handshake.ts";
+import { decodeMessage, encodeMessage } from "../../core/wire/message-codec.ts";
+import { decodeRejection, type ConnectionRejection } from "../../core/wire/rejection.ts";
+import type { Address } from "../../net/tcp/address.ts";
+import type { FrameHandler, FrameSocket, SocketEnv } from "../../net/tcp/frame-socket.ts";
+import {
+  dial,
+  DISCARD_HANDLER,
+  type HandshakeDelegate,
+  Handshake,
+  type HandshakeFailure,
+} from "../../net/tcp/handshake.ts";
+import { formatHandshakeFailure } from "./peer.ts";
+
+/** What is asked, and how its answer is read: nothing of a frame that is none. */
+export interface NodeQuery<Response> {
+  readonly encode: (writer: ByteWriter) => void;
+  readonly decode: (
+    kind: number,
+    bytes: Uint8Array,
+    start: number,
+    end: number,
+  ) => Response | undefined;
+}
+
+/** Or why there is none; `code` when it was refused by name. */
+export type QueryResult<Response> =
+  | { readonly response: Response }
+  | { readonly problem: string; readonly code?: string };
+
+/** How it is: a JSON document. */
+export const STATUS_QUERY: NodeQuery<string> = {
+  encode: encodeStatusRequest,
+  decode: (kind, bytes, start, end) => {
+    const response =
+      kind === FRAME_KIND.statusResponse ? decodeStatusResponse(bytes, start, end) : undefined;
+    return response === undefined ? undefined : utf8Decode(response);
+  },
+};
+
+export const LAYOUT_QUERY: NodeQuery<Layout> = {
+  encode: (writer) => encodeMessage(writer, LAYOUT_REQUEST),
+  decode: (kind, bytes, start, end) => {
+    const message = decodeMessage(kind, bytes, start, end);
+    return message?.kind === "layout-response" ? message.layout : undefined;
+  },
+};
+
+export function layoutCommandQuery(command: LayoutCommand): NodeQuery<LayoutCommandResult> {
+  return {
+    encode: (writer) => encodeLayoutAdminRequest(writer, { id: 1, order: command }),
+    decode: (kind, bytes, start, end) =>
+      kind === FRAME_KIND.layoutAdminResponse
+        ? decodeLayoutAdminResponse(bytes, start, end)?.answer
+        : undefined,
+  };
+}
+
+export interface OneShotOptions {
+  readonly socketEnv: SocketEnv;
+  /** Who is of another one refuses to answer. */
+  readonly clusterId: string;
+  /** Who is meant, if it is not whoever is there. */
+  readonly node?: NodeId;
+  /** For the whole of it. */
+  readonly timeoutMs: number;
+}
+
+export class OneShotRequest<Response> implements HandshakeDelegate, FrameHandler {
+  readonly result: Promise<QueryResult<Response>>;
+  readonly #query: NodeQuery<Response>;
+  readonly #options: OneShotOptions;
+  readonly #frames: FrameSocket;
+  readonly #timer: NodeJS.Timeout;
+  #resolve: (result: QueryResult<Response>) => void = () => {};
+
+  constructor(query: NodeQuery<Response>, address: Address, options: OneShotOptions) {
+    const { socketEnv, timeoutMs } = options;
+    this.#query = query;
+    this.#options = options;
+    this.result = new Promise((resolve) => {
+      this.#resolve = resolve;
+    });
+    this.#frames = dial(socketEnv, address);
+    new Handshake(this.#frames, this, timeoutMs);
+    this.#timer = setTimeout(() => this.cancel(`no answer within ${timeoutMs} ms`), timeoutMs);
+  }
+
+  /** The answer then says so. */
+  cancel(problem: string): void {
+    this.#finish({ problem });
+    this.#frames.destroy(problem);
+  }
+
+  localHandshake(): HandshakeMessage {
+    return clientHandshake(this.#options.clusterId);
+  }
+
+  validatePeer(remote: HandshakeMessage): ConnectionRejection | undefined {
+    const { node = remote.nodeId } = this.#options;
+    if (remote.role === "node" && remote.nodeId === node) return undefined;
+    const found = remote.role === "node" ? remote.nodeId : `a ${remote.role}`;
+    return { code: "WRONG_NODE", message: `expected ${node || "a node"}, found ${found}` };
+  }
+
+  onHandshakeComplete(frames: FrameSocket): void {
+    frames.handler = this;
+    frames.reader.limit = STATUS_BYTES_MAX + FRAME_OVERHEAD_BYTES;
+    this.#query.encode(frames.writer);
+  }
+
+  onFailed(_frames: FrameSocket, failure: HandshakeFailure): void {
+    const problem = formatHandshakeFailure(failure);
+    this.#finish(
+      failure.kind === "ended" ? { problem } : { problem, code: failure.rejection.code },
+    );
+  }
+
+  onFrame(kind: number, bytes: Uint8Array, start: number, end: number): boolean {
+    // Both greet at once, so that a refusal comes behind the greeting.
+    const rejection =
+      kind === FRAME_KIND.rejection ? decodeRejection(bytes, start, end) : undefined;
+    if (rejection !== undefined) {
+      this.onFailed(this.#frames, { kind: "refused", by: "them", rejection });
+    }
+    const response = this.#query.decode(kind, bytes, start, end);
+    this.#finish(response === undefined ? { problem: `a frame of kind ${kind}` } : { response });
+    this.#frames.handler = DISCARD_HANDLER;
+    this.#frames.end("answered");
+    return false;
+  }
+
+  onWritten(): void {}
+
+  onClose(reason: string): void {
+    this.#finish({ problem: reason });
+  }
+
+  #finish(result: QueryResult<Response>): void {
+    clearTimeout(this.#timer);
+    this.#resolve(result);
+  }
+}

@@ -1,0 +1,53 @@
+/**
+ * Three nodes that become five while clients go on as before, each node on a machine of its own,
+ * and what the clients notice of it.
+ *
+ *     n1 n2 n3  ──▶  + n4 n5
+ *     p99   ▂▂▂▂▂▂▃▂▃▂▂▃▂▂▂▂▂▂     rows move at a pace that leaves room for the clients
+ *           ▂▂▂▂▂▂█▇██▇█▂▂▂▂▂▂     rows come as fast as they can
+ */
+import { Random } from "../../core/base/random.ts";
+import type { LayoutConfig } from "../../core/cluster/rebalance/layout-config.ts";
+import { Simulation } from "../cluster/simulation.ts";
+import { type LoadStats, SteadyLoad } from "./steady-load.ts";
+
+export interface ScaleOutOptions {
+  readonly seed: number;
+  readonly perSecond: number;
+  readonly valueBytes: number;
+  readonly rebalance?: Partial<LayoutConfig>;
+}
+
+export interface ScaleOutResult {
+  readonly before: LoadStats;
+  readonly during: LoadStats;
+}
+
+/** An input takes a node 0.1 ms: five times what it takes a real one. */
+const SLOWDOWN = 2;
+const KEYS = 4_000;
+const PUTS_PER_MS = 10;
+const WARMUP_MS = 3_000;
+const BEFORE_MS = 10_000;
+const SCALE_OUT_TIMEOUT_MS = 60_000;
+
+export function scaleOutScenario(options: ScaleOutOptions): ScaleOutResult {
+  const { seed, perSecond, valueBytes, rebalance = {} } = options;
+  const sim = new Simulation({ seed, nodes: 5, members: 3, rebalance });
+  sim.runFor(WARMUP_MS);
+  const loader = sim.client("filler");
+  for (let key = 0; key < KEYS; key++) {
+    loader.put(`k${key}`, "v".repeat(valueBytes));
+    if (key % PUTS_PER_MS === 0) sim.runFor(1);
+  }
+  sim.runFor(WARMUP_MS);
+  for (const name of sim.nodes) sim.node(name).slow(SLOWDOWN);
+  const random = new Random(seed).fork("growth");
+  const load = new SteadyLoad(sim, { random, perSecond, keys: KEYS, valueBytes });
+  const before = load.during(BEFORE_MS);
+  sim.changeMembers(sim.nodes, sim.nodes[0]!, () => {});
+  const isScaledOut = (): boolean =>
+    sim.members.length === sim.nodes.length && sim.layout.change === undefined;
+  const during = load.until(isScaledOut, { within: SCALE_OUT_TIMEOUT_MS });
+  return { before, during };
+}

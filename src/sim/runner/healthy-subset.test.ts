@@ -1,0 +1,53 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { Random } from "../../core/base/random.ts";
+import { keyIn } from "../cluster/clients.ts";
+import { HealthySubset } from "./healthy-subset.ts";
+import { Simulation } from "../cluster/simulation.ts";
+import type { WorkloadKey } from "./workload.ts";
+
+const TARGET: WorkloadKey = { key: "k", mode: "overwrite", id: keyIn("overwrite", "k") };
+
+function cluster(replicas: number): Simulation {
+  const sim = new Simulation({ seed: 1, nodes: 5, replicas });
+  sim.runFor(200);
+  return sim;
+}
+
+test("core: with enough owners left everything is to be had, and is", () => {
+  const sim = cluster(5);
+  const subset = new HealthySubset(sim, new Random(1), 2);
+  subset.isolate();
+  assert.equal(subset.members.length, 3);
+  assert.equal(subset.goalFor(TARGET, true), "read-write");
+  assert.equal(subset.goalFor(TARGET, false), "read");
+  subset.heal();
+  assert.ok(sim.runUntil(() => sim.areAllUp, { within: 1_000 }));
+});
+
+test("core: it proves what it cannot do", () => {
+  const sim = cluster(2);
+  const seen = new Set<string>();
+  for (let seed = 1; seed <= 50; seed++) {
+    const subset = new HealthySubset(sim, new Random(seed), 2);
+    const left = sim
+      .replicas(TARGET.id)
+      .filter((replica) => subset.members.includes(replica)).length;
+    const goal = subset.goalFor(TARGET, true);
+    seen.add(`${left} ${goal}`);
+    if (left === 0) assert.match(subset.infeasibleReason(TARGET, "write")!, /^0 of /);
+    if (left < 2) {
+      assert.equal(subset.infeasibleReason(TARGET, "read"), `${left} of 2 copies are left`);
+    }
+  }
+  assert.deepEqual([...seen].toSorted(), ["0 undefined", "1 write", "2 read and write"]);
+});
+
+test("core: without a read nothing is written where it would stand beside the rest", () => {
+  const sim = cluster(2);
+  for (let seed = 1; seed <= 50; seed++) {
+    const subset = new HealthySubset(sim, new Random(seed), 2);
+    const goal = subset.goalFor({ ...TARGET, mode: "siblings" }, true);
+    assert.notEqual(goal, "write");
+  }
+});

@@ -1,0 +1,152 @@
+/**
+ * One run of the register, drawn from a seed: clients, proposers and acceptors over a network that
+ * loses, doubles and delays, with crashes, lost disks, deletions that are forgotten, and voters
+ * that make way for others. The clients' history is judged by S10.
+ *
+ *     clients ─▶ proposers ─▶ bad network ─▶ acceptors ─▶ slow disks      then: heal, read again
+ */
+import type { NodeId } from "../../../core/model/ring/node-id.ts";
+import { nodeId } from "../../../core/model/ring/node-id.ts";
+import type { Random } from "../../../core/base/random.ts";
+import type { VoterSets } from "../../../core/consensus/paxos/joint-quorum.ts";
+import type { LinearizabilityVerdict, RegisterEvent } from "../../checks/linearizability.ts";
+import { checkLinearizability } from "../../checks/linearizability.ts";
+import { AcceptorProcess } from "./acceptor-process.ts";
+import { ProposerProcess } from "./proposer-process.ts";
+import { SimulatedRegisterClient } from "./register-client.ts";
+import type { RegisterScenarioOptions } from "./register-options.ts";
+import { randomRegisterOptions } from "./register-options.ts";
+import { RegisterWorld } from "./register-world.ts";
+
+export interface RegisterScenarioResult {
+  readonly verdict: LinearizabilityVerdict;
+  /** Whether the register could be read once the faults were over. */
+  readonly isReadable: boolean;
+  readonly history: readonly RegisterEvent[];
+  readonly events: number;
+  /** How often what happened: a run in which nothing did shows nothing. */
+  readonly counts: ReadonlyMap<string, number>;
+}
+
+const RUN_MS_MAX = 60_000;
+const HEAL_MS = 5_000;
+const CHECKER_STEPS_MAX = 200_000;
+
+export function runRegisterScenario(
+  seed: number,
+  options: RegisterScenarioOptions = randomRegisterOptions(seed),
+): RegisterScenarioResult {
+  return new RegisterScenario(seed, options).run();
+}
+
+class RegisterScenario {
+  readonly #world: RegisterWorld;
+  readonly #random: Random;
+  readonly #acceptors: Map<NodeId, AcceptorProcess> = new Map();
+  readonly #proposers: readonly ProposerProcess[];
+  readonly #clients: readonly SimulatedRegisterClient[];
+  readonly #history: Set<RegisterEvent> = new Set();
+  readonly #counts: Map<string, number> = new Map();
+
+  constructor(seed: number, options: RegisterScenarioOptions) {
+    const { acceptors, changesAcceptors, proposers, clients } = options;
+    const names = Array.from({ length: changesAcceptors ? 2 * acceptors : acceptors }, (_, index) =>
+      nodeId(`a${index}`),
+    );
+    this.#world = new RegisterWorld(seed, options, (random) =>
+      changesAcceptors ? planAcceptorSets(random, names, acceptors) : [[names]],
+    );
+    this.#random = this.#world.random.fork("faults");
+    for (const name of names) {
+      const others = (): readonly AcceptorProcess[] => [...this.#acceptors.values()];
+      this.#acceptors.set(name, new AcceptorProcess(name, this.#world, others));
+    }
+    this.#proposers = Array.from(
+      { length: proposers },
+      () => new ProposerProcess(this.#world, this.#acceptors),
+    );
+    this.#clients = Array.from(
+      { length: clients },
+      (_, index) => new SimulatedRegisterClient(index, this.#world, this.#proposers, this.#history),
+    );
+  }
+
+  run(): RegisterScenarioResult {
+    const world = this.#world;
+    const { faultMsMean, removalMsMean } = world.options;
+    for (const client of this.#clients) client.start();
+    this.#repeat(faultMsMean, () => this.#injectFault());
+    this.#repeat(removalMsMean, () => this.#random.pick(this.#proposers).remove());
+    world.run(() => this.#clients.every(({ isDone }) => isDone), RUN_MS_MAX);
+    world.isHealed = true;
+    const [reader] = this.#clients;
+    reader!.finalRead();
+    world.run(() => reader!.isDone, world.now + HEAL_MS);
+    const history = [...this.#history];
+    return {
+      verdict: checkLinearizability(history, CHECKER_STEPS_MAX),
+      isReadable: this.#clients.every(({ isDone }) => isDone),
+      history,
+      events: world.events,
+      counts: this.#total(),
+    };
+  }
+
+  #repeat(everyMsMean: number, action: () => void): void {
+    if (everyMsMean === 0) return;
+    this.#world.after(this.#random.exponential(everyMsMean), () => {
+      if (this.#world.isHealed) return;
+      action();
+      this.#repeat(everyMsMean, action);
+    });
+  }
+
+  #injectFault(): void {
+    const { acceptors, diskLossRate, downMsMean } = this.#world.options;
+    if (this.#random.chance(0.2)) {
+      this.#count("proposer crashed");
+      return this.#random.pick(this.#proposers).crash();
+    }
+    const all = [...this.#acceptors.values()];
+    const acceptor = this.#random.pick(all);
+    if (!acceptor.isUp) return;
+    // A majority that has lost its disks is beyond any protocol.
+    const lost = all.filter((other) => !other.isVoting && other !== acceptor).length;
+    const isTolerable = lost < acceptors - (acceptors >> 1) - 1;
+    const losesDisk = this.#random.chance(diskLossRate) && isTolerable;
+    this.#count(losesDisk ? "disk lost" : "acceptor crashed");
+    acceptor.crash(this.#random.exponential(downMsMean), losesDisk);
+  }
+
+  #count(name: string): void {
+    this.#counts.set(name, (this.#counts.get(name) ?? 0) + 1);
+  }
+
+  #total(): ReadonlyMap<string, number> {
+    const { changesAcceptors } = this.#world.options;
+    const epochs = this.#proposers.map(({ epoch }) => epoch);
+    if (changesAcceptors) this.#counts.set("moved", Math.max(...epochs));
+    const removed = this.#proposers.reduce((sum, { removedCount }) => sum + removedCount, 0);
+    this.#counts.set("removed", removed);
+    for (const { counts } of this.#clients) {
+      for (const [name, count] of counts) {
+        this.#counts.set(name, (this.#counts.get(name) ?? 0) + count);
+      }
+    }
+    return this.#counts;
+  }
+}
+
+/** Three sets of voters, one after the other, and both together between two of them. */
+function planAcceptorSets(
+  random: Random,
+  names: readonly NodeId[],
+  size: number,
+): readonly VoterSets[] {
+  const [first, second, third] = [1, 2, 3].map(() => {
+    const order = [...names];
+    random.shuffle(order);
+    return order.slice(0, size);
+  });
+  return [[first!], [first!, second!], [second!], [second!, third!], [third!]];
+}

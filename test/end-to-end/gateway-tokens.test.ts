@@ -1,0 +1,209 @@
+/** Tokens and TLS at the doors for HTTP and gRPC: who comes in, and how far. */
+import { Code, type CallOptions, ConnectError, createClient } from "@connectrpc/connect";
+import { createConnectTransport, createGrpcTransport } from "@connectrpc/connect-node";
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { readFileSync } from "node:fs";
+import type { IncomingMessage } from "node:http";
+import { get } from "node:https";
+import { join } from "node:path";
+import { gzipSync } from "node:zlib";
+import { after, test } from "node:test";
+import { type Grant, allows, formatGrant, parseGrant } from "#src/gateway/auth/grant.ts";
+import { generateToken, hashToken } from "#src/gateway/auth/token.ts";
+import { writeTokens } from "#src/gateway/auth/token-file.ts";
+import { Admin } from "#src/gateway/grpc/generated/gramme/v1/admin_pb.ts";
+import { Counters } from "#src/gateway/grpc/generated/gramme/v1/collections_pb.ts";
+import { KV } from "#src/gateway/grpc/generated/gramme/v1/kv_pb.ts";
+import { Health } from "#src/gateway/grpc/generated/grpc/health/v1/health_pb.ts";
+import { GrpcGateway } from "#src/gateway/grpc/grpc-gateway.ts";
+import { HttpGateway } from "#src/gateway/http/http-gateway.ts";
+import { startStandaloneNode } from "#src/server/lifecycle/standalone-node.ts";
+import { Certificates } from "../support/certificates.ts";
+import { gramme, RunningProcess } from "../support/cli.ts";
+import { at, freePorts } from "../support/ports.ts";
+import { Redis } from "ioredis";
+import { redisNode, RawRedisClient } from "../support/raw-redis-client.ts";
+import { toFullKey } from "#src/client/request/user-key.ts";
+
+const GRANTS = {
+  reader: ["read carts/*"],
+  writer: ["write carts/*"],
+  shop: ["read carts/user:*", "write carts/user:*"],
+  root: ["read *", "write *", "admin"],
+};
+type Caller = keyof typeof GRANTS;
+
+const certificates = new Certificates();
+const tokens = join(certificates.dir, "tokens");
+const args = Object.fromEntries(
+  Object.keys(GRANTS).map((name) => [name, generateToken(name)]),
+) as Record<Caller, string>;
+writeTokens(
+  tokens,
+  Object.entries(GRANTS).map(([name, lines]) => {
+    const grants = lines.map((line) => parseGrant(line) as Grant);
+    return { name, hash: hashToken(args[name as Caller]), grants, expiresMs: undefined };
+  }),
+);
+after(() => certificates.remove());
+
+function shownBy(caller: Caller | undefined): { readonly headers: Record<string, string> } {
+  return { headers: caller === undefined ? {} : { authorization: `Bearer ${args[caller]}` } };
+}
+
+test("doors: over HTTP a token lets in to what it allows, and nobody comes without", async () => {
+  const gateway = await HttpGateway.listen({ listen: "0.0.0.0:0", tokens });
+  const { host, ...node } = await startStandaloneNode({
+    config: {},
+    storage: undefined,
+    onEvent: undefined,
+  });
+  gateway.serve({ host, ...node });
+  const base = `http://127.0.0.1:${gateway.address.split(":")[1]}`;
+  const status = async (caller: Caller | undefined, path: string, init = {}): Promise<number> => {
+    const answer = await fetch(`${base}${path}`, { ...init, ...shownBy(caller) });
+    await answer.arrayBuffer();
+    return answer.status;
+  };
+  try {
+    const put = { method: "PUT", body: "book" };
+    const ada = "/v1/kv/carts/user:ada";
+    assert.equal(await status("writer", ada, put), 204);
+    assert.equal(await status("reader", ada, put), 403);
+    assert.equal(await status("reader", ada), 200);
+    assert.equal(await status("writer", ada), 403);
+    assert.equal(await status("shop", "/v1/kv/carts?prefix=user:"), 200);
+    assert.equal(await status("shop", "/v1/kv/carts?prefix=use&values=false"), 403);
+    assert.equal(await status("shop", "/v1/watch/carts?prefix=use"), 403);
+    assert.equal(await status("shop", "/v1/repair", { method: "POST" }), 403);
+    const forOperators = ["/v1/status", "/v1/layout", "/v1/hints", "/metrics"];
+    for (const path of forOperators) {
+      assert.deepEqual([await status("shop", path), await status("root", path)], [403, 200], path);
+    }
+    for (const path of [ada, "/v1/kv/carts", "/openapi.json", ...forOperators]) {
+      assert.equal(await status(undefined, path), 401, path);
+    }
+    assert.equal(await status(undefined, ada, put), 401);
+    for (const path of ["/healthz", "/readyz"]) assert.equal(await status(undefined, path), 200);
+    const headers = { authorization: `Bearer ${generateToken("root")}` };
+    const outsider = await fetch(`${base}${ada}`, { headers });
+    assert.deepEqual([outsider.status, outsider.headers.get("www-authenticate")], [401, "Bearer"]);
+  } finally {
+    await gateway.close();
+    await host.close();
+  }
+});
+
+test("doors: over gRPC a token lets in to what it allows, and nobody comes without", async () => {
+  const gateway = await GrpcGateway.listen({ listen: "0.0.0.0:0", tokens });
+  const node = await startStandaloneNode({ config: {}, storage: undefined, onEvent: undefined });
+  gateway.serve(node);
+  const baseUrl = `http://127.0.0.1:${gateway.address.split(":")[1]}`;
+  const codeOf = async (call: (options: CallOptions) => Promise<unknown>, caller?: Caller) => {
+    const failed = await call(shownBy(caller)).then(
+      () => undefined,
+      (error: unknown) => ConnectError.from(error).code,
+    );
+    return failed;
+  };
+  try {
+    const key = Buffer.from("user:ada");
+    const place = { bucket: "carts", key };
+    // The first is served by the short way, the other is not.
+    const transports = [
+      createGrpcTransport({ baseUrl }),
+      createConnectTransport({ baseUrl, httpVersion: "1.1" }),
+    ];
+    for (const transport of transports) {
+      const kv = createClient(KV, transport);
+      const put = (options: CallOptions): Promise<unknown> => kv.put(place, options);
+      const read = (options: CallOptions): Promise<unknown> => kv.get(place, options);
+      assert.equal(await codeOf(put, "writer"), undefined);
+      assert.equal(await codeOf(put, "reader"), Code.PermissionDenied);
+      assert.equal(await codeOf(read, "reader"), undefined);
+      assert.equal(await codeOf(read, "writer"), Code.PermissionDenied);
+      assert.equal(await codeOf(read), Code.Unauthenticated);
+      const counters = createClient(Counters, transport);
+      const count = (options: CallOptions): Promise<unknown> =>
+        counters.add({ location: { ...place, key: Buffer.from("user:visits") } }, options);
+      assert.equal(await codeOf(count, "writer"), Code.PermissionDenied, "it tells what was there");
+      assert.equal(await codeOf(count, "shop"), undefined);
+      const admin = createClient(Admin, transport);
+      const look = (options: CallOptions): Promise<unknown> => admin.getStats({}, options);
+      assert.equal(await codeOf(look, "shop"), Code.PermissionDenied);
+      assert.equal(await codeOf(look, "root"), undefined);
+      assert.equal(await codeOf(() => createClient(Health, transport).check({})), undefined);
+    }
+  } finally {
+    await gateway.close();
+    await node.host.close();
+  }
+});
+
+test("doors: with the node's certificate they speak TLS, and others may reach them", async () => {
+  const [port = 0, http, grpc, redis = 0] = await freePorts(4);
+  const { cert, key, ca: authority } = certificates.make("node", "n0");
+  const node = await RunningProcess.start([
+    ...["start", "--id", "n0", "--listen", at(port), "--partitions", "16", "--tokens", tokens],
+    ...["--http", `0.0.0.0:${http}`, "--grpc", `0.0.0.0:${grpc}`, "--redis", at(redis)],
+    ...["--tls-cert", cert, "--tls-key", key, "--tls-ca", authority],
+  ]);
+  try {
+    assert.match(node.stdout, /^http n0 at https:/m);
+    const ca = readFileSync(authority);
+    const asking = get(`https://127.0.0.1:${http}/v1/status`, { ca, ...shownBy("root") });
+    const [answer] = (await once(asking, "response")) as [IncomingMessage];
+    answer.resume();
+    assert.equal(answer.statusCode, 200);
+    const baseUrl = `https://127.0.0.1:${grpc}`;
+    for (const transport of [
+      createGrpcTransport({ baseUrl, nodeOptions: { ca } }),
+      createConnectTransport({ baseUrl, httpVersion: "1.1", nodeOptions: { ca } }),
+    ]) {
+      const kv = createClient(KV, transport);
+      await kv.put({ key: Buffer.from("a"), value: Buffer.from("1") }, shownBy("root"));
+      const { values } = await kv.get({ key: Buffer.from("a") }, shownBy("root"));
+      assert.deepEqual(values.map(String), ["49"]);
+    }
+    await assert.rejects(fetch(`http://127.0.0.1:${http}/readyz`));
+    const client = new Redis(redis, "127.0.0.1", { tls: { ca }, password: args.root });
+    assert.equal(await client.get("a").finally(() => client.disconnect()), "1");
+  } finally {
+    assert.equal(await node.stop(), 0);
+  }
+});
+
+test("doors: a token has its rate, and its channels", async () => {
+  const file = join(certificates.dir, "limited");
+  const allowed = ["--allow", "read default/*", "read channels/shop.*", "--rate", "5"];
+  const { stdout } = await gramme(["tokens", "create", "shop", ...allowed, "--file", file]);
+  await using node = await redisNode({ tokens: file });
+  using payload = new RawRedisClient(node.port);
+  await payload.send(`HELLO 3 AUTH shop ${stdout.trim()}`);
+  assert.match(await payload.send("PSUBSCRIBE shop.*"), /^>3/);
+  const output = await payload.send(...Array<string>(100).fill("GET a"));
+  assert.match(output, /^(?:_\r\n){4}[^]*-OVERLOADED .*allows 5 requests a second/);
+  assert.match(await payload.send(...Array<string>(30).fill("KEYS a*")), /-OVERLOADED/);
+  for (const line of ["PSUBSCRIBE *", "SUBSCRIBE other", "PUBLISH shop.a x"]) {
+    assert.match(await payload.send(line), /^-NOPERM/, line);
+  }
+});
+
+test("doors: a grant is for the bytes of its text", () => {
+  const grant = parseGrant("write a/é*") as Grant;
+  assert.deepEqual(
+    ["é1", "香"].map((key) => allows([grant], "write", toFullKey("a", key))),
+    [true, false],
+  );
+  assert.equal(formatGrant(grant), "write a/é*");
+});
+
+test("doors: of a stranger gRPC reads a few bytes, and no more", async (t) => {
+  const gateway = await GrpcGateway.listen({ listen: "127.0.0.1:0", tokens });
+  t.after(() => gateway.close());
+  const headers = { "content-type": "application/proto", "content-encoding": "gzip" };
+  const call = { method: "POST", headers, body: gzipSync(Buffer.alloc(1_000_000, "1200", "hex")) };
+  const answer = await fetch(`http://${gateway.address}/gramme.v1.KV/Batch`, call);
+  assert.match(await answer.text(), /resource_exhausted/);
+});

@@ -1,0 +1,160 @@
+/**
+ * Every step of a move is needed: n3 hands over to n4 while a client writes, and each weaker way to
+ * do that leaves acknowledged writes where a read at quorum would not find them.
+ *
+ * Drawn runs seldom show it, since hints and anti-entropy mend the harm before somebody reads. So
+ * here every write misses one old owner, and a partition is judged when its new owners take over.
+ */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { Transfer } from "#src/core/cluster/rebalance/transfer.ts";
+import type { Layout } from "#src/core/model/ring/layout.ts";
+import type { NodeId } from "#src/core/model/ring/node-id.ts";
+import type { Message } from "#src/core/node/messages.ts";
+import { Node } from "#src/core/node/node.ts";
+import { writeAck } from "#src/core/protocol/messages.ts";
+import { Simulation } from "#src/sim/index.ts";
+import { INJECTED_BUGS } from "#src/sim/mutations/index.ts";
+import { patchGetter, patchMethod, type Undo } from "#src/sim/mutations/patch.ts";
+
+/** Beside lost writes: n3 dies before it is replaced, or n2 does not hear that it is. */
+type FaultScenario = "none" | "dead-leaver" | "unaware-owner";
+
+interface Shortcut {
+  readonly name: string;
+  readonly provoke: FaultScenario;
+  readonly inject: (sim: Simulation) => Undo;
+}
+
+const NEW_OWNERS = ["n1", "n2", "n4"] as NodeId[];
+
+const SHORTCUTS: readonly Shortcut[] = [
+  {
+    name: "the new owner takes no writes while it is filled",
+    provoke: "none",
+    inject: ({ network, nodes }) =>
+      filters((node, from, message) => {
+        if (message.kind !== "write") return message;
+        if (node.layout.ownersOf(message.key).includes(node.id)) return message;
+        network.send(nodes.indexOf(node.id), nodes.indexOf(from), writeAck(message.id));
+        return undefined;
+      }),
+  },
+  {
+    name: "any two of old and new owners are enough for a write",
+    provoke: "none",
+    inject: INJECTED_BUGS.get("joint-quorum-ignored")!.apply,
+  },
+  {
+    name: "the new owner is filled by one that stays",
+    provoke: "none",
+    inject: () =>
+      patchMethod(
+        Transfer.prototype,
+        "advance",
+        (advance) =>
+          function (this: Transfer, now) {
+            Object.assign(this.sources, { all: ["n1"] });
+            advance.call(this, now);
+          },
+      ),
+  },
+  {
+    name: "old owners take writes by the layout before",
+    provoke: "unaware-owner",
+    inject: () =>
+      filters(({ layout }, _from, message) => {
+        if (message.kind !== "write") return message;
+        const epoch = layout.epochOf(layout.partitioner.of(message.key));
+        return { ...message, epoch: Math.max(epoch, message.epoch) };
+      }),
+  },
+  {
+    name: "a dead owner is replaced from one of those that are left",
+    provoke: "dead-leaver",
+    inject: () =>
+      patchGetter(Transfer.prototype, "isComplete", function (this: Transfer) {
+        return this.isReading && this.from.length > 0;
+      }),
+  },
+];
+
+for (const { name, provoke, inject } of SHORTCUTS) {
+  test(`moves: acknowledged writes are missed when ${name}`, (t) => {
+    for (const seed of [1, 2, 3]) {
+      assert.equal(missedWrites(seed, provoke), 0, `seed ${seed}, as it is`);
+      const missed = missedWrites(seed, provoke, inject);
+      assert.ok(missed > 0, `seed ${seed}, with the shortcut`);
+      t.diagnostic(`seed ${seed}: ${missed}`);
+    }
+  });
+}
+
+/** Those that two of the new owners lack, when reads have gone over to them. */
+function missedWrites(seed: number, provoke: FaultScenario, inject?: Shortcut["inject"]): number {
+  const config = { hintBytesMax: 0 };
+  const [rebalance, connections] = [{ downTimeoutMs: 500, transfersMax: 2 }, { timeoutMs: 100 }];
+  const sim = new Simulation({ seed, nodes: 4, members: 3, config, rebalance, connections });
+  const undos = [filters(lossy(provoke)), inject?.(sim)];
+  try {
+    sim.runFor(2_000);
+    for (let i = 0; i < 100; i++) write(sim);
+    if (provoke === "dead-leaver") sim.node("n3").crash();
+    sim.changeMembers(NEW_OWNERS, "n1", () => {});
+    assert.ok(sim.runUntil(() => isElected(sim.layout), { within: 10_000 }));
+    if (provoke === "unaware-owner") sim.network.partition(["n2"], ["n4"]);
+    const missed = new Set<string>();
+    const isDone = (): boolean =>
+      sim.keys.every((key) => sim.replicas(key).includes("n4" as NodeId));
+    while (!isDone()) {
+      assert.ok(sim.now < 30_000, sim.layoutBlockers);
+      write(sim);
+      for (const { key, status } of sim.history) {
+        if (status !== "ok" || sim.replicas(key).includes("n3" as NodeId)) continue;
+        if (NEW_OWNERS.filter((node) => sim.row(node, key)).length < 2) missed.add(key);
+      }
+    }
+    return missed.size;
+  } finally {
+    for (const undo of undos.toReversed()) undo?.();
+  }
+}
+
+/** From then on the change can do without the vote of n2. */
+function isElected({ voters, votersSince, epoch }: Layout): boolean {
+  return voters.join() === NEW_OWNERS.join() && epoch > votersSince;
+}
+
+/** A new key, through n1 and n2 in turns. */
+function write(sim: Simulation): void {
+  const { length } = sim.history;
+  sim.client("c1", { node: `n${1 + (length % 2)}`, w: 2 }).put(`k${length}`, `v${length}`);
+  sim.runFor(10);
+}
+
+/** What a node makes of a message; nothing when it is lost. */
+type MessageFilter = (node: Node, from: NodeId, message: Message) => Message | undefined;
+
+/** n1 and n2 miss each other's writes, n4 every third, and nothing is mended. */
+function lossy(provoke: FaultScenario): MessageFilter {
+  return ({ id }, _from, message) => {
+    const { kind } = message;
+    if (kind === "anti-entropy" || kind === "hint") return undefined;
+    const isUnaware = id === "n2" && provoke === "unaware-owner";
+    if (isUnaware && kind === "layout-response" && isElected(message.layout)) return undefined;
+    if (kind !== "write" || id === "n3") return message;
+    return id === "n4" && message.id % 3 !== 0 ? message : undefined;
+  };
+}
+
+function filters(filter: MessageFilter): Undo {
+  return patchMethod(
+    Node.prototype,
+    "receive",
+    (receive) =>
+      function (this: Node, now, from, message) {
+        const received = filter(this, from, message);
+        if (received !== undefined) receive.call(this, now, from, received);
+      },
+  );
+}

@@ -1,0 +1,77 @@
+/**
+ * Runs of the register drawn from seeds, judged by S10, and the bugs that it must find in them.
+ * `npm test -- register --seeds 1000` goes five times as far.
+ */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { RegisterBug } from "#src/sim/subsystems/paxos/register-bugs.ts";
+import { REGISTER_BUGS } from "#src/sim/subsystems/paxos/register-bugs.ts";
+import { randomRegisterOptions } from "#src/sim/subsystems/paxos/register-options.ts";
+import type { RegisterScenarioResult } from "#src/sim/subsystems/paxos/register-scenario.ts";
+import { runRegisterScenario } from "#src/sim/subsystems/paxos/register-scenario.ts";
+
+const SEEDS = 10 * Number(process.env["GRAMME_TEST_SEEDS"] ?? 200);
+/** The rarest of the bugs shows in one run of a hundred. */
+const BUG_SEEDS_MAX = 1_000;
+
+test(`${SEEDS} runs of the register are linearizable, and end readable`, (t) => {
+  const counts = new Map<string, number>();
+  for (let seed = 1; seed <= SEEDS; seed++) {
+    const result = runRegisterScenario(seed);
+    assert.equal(result.verdict, "linearizable", `seed ${seed}`);
+    assert.ok(result.isReadable, `seed ${seed} ends with a register that cannot be read`);
+    for (const [name, count] of result.counts) counts.set(name, (counts.get(name) ?? 0) + count);
+  }
+  t.diagnostic([...counts].map(([name, count]) => `${name} ${count}`).join(", "));
+  for (const name of EXPECTED_COUNTERS) assert.ok((counts.get(name) ?? 0) > SEEDS / 20, name);
+});
+
+/** Runs in which one of these is rare would show little. */
+const EXPECTED_COUNTERS = [
+  "changed",
+  "kept",
+  "unavailable",
+  "unknown",
+  "tried again",
+  "acceptor crashed",
+  "disk lost",
+  "proposer crashed",
+  "removed",
+  "moved",
+] as const;
+
+for (const [name, bug] of REGISTER_BUGS) {
+  test(`S10 finds ${name}: ${bug.description}`, (t) => {
+    const seed = firstFound(bug);
+    assert.ok(seed !== undefined, `not found in ${BUG_SEEDS_MAX} seeds`);
+    t.diagnostic(`found by seed ${seed}`);
+    for (let clean = 1; clean <= seed; clean++) {
+      assert.equal(resultOf(bug, clean).verdict, "linearizable", `seed ${clean} without the bug`);
+    }
+  });
+}
+
+test("the same seed is the same run", () => {
+  for (let seed = 1; seed <= 20; seed++) {
+    const { history, events } = runRegisterScenario(seed);
+    const again = runRegisterScenario(seed);
+    assert.deepEqual([again.history, again.events], [history, events]);
+  }
+});
+
+function firstFound(bug: RegisterBug): number | undefined {
+  const undo = bug.apply();
+  try {
+    for (let seed = 1; seed <= BUG_SEEDS_MAX; seed++) {
+      if (resultOf(bug, seed).verdict === "violated") return seed;
+    }
+    return undefined;
+  } finally {
+    undo();
+  }
+}
+
+function resultOf({ adjustOptions }: RegisterBug, seed: number): RegisterScenarioResult {
+  const options = randomRegisterOptions(seed);
+  return runRegisterScenario(seed, adjustOptions === undefined ? options : adjustOptions(options));
+}

@@ -1,0 +1,105 @@
+/** What is left of forgotten registers, the floor of their partition, is known to every owner. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { NodeId } from "#src/core/model/ring/node-id.ts";
+import type { ClientOperation } from "#src/sim/index.ts";
+import { Simulation } from "#src/sim/index.ts";
+
+const CAS = { mode: "cas" } as const;
+
+test("forgotten: new owners of a partition know that something was there", () => {
+  const { sim, floor } = forgotten();
+  sim.changeMembers(["n4", "n5", "n6"], "n1", () => {});
+  const hasMoved = (): boolean => sim.layout.change === undefined && sim.members.includes(N4);
+  assert.ok(sim.runUntil(hasMoved, { within: 60_000 }), sim.layoutBlockers);
+  assert.deepEqual(floorsReported(sim), [floor, floor]);
+});
+
+test("forgotten: owners that lose their disks one after the other know it again", () => {
+  const { sim, floor } = forgotten();
+  for (const lost of sim.members) {
+    sim.node(lost).crash();
+    sim.node(lost).restart("lost");
+    assert.ok(
+      sim.runUntil(() => sim.node(lost).hasAcceptorState, { within: 10_000 }),
+      lost,
+    );
+  }
+  assert.deepEqual(floorsReported(sim), [floor, floor]);
+});
+
+test("forgotten: an older copy of a disk brings back nothing", () => {
+  const sim = started();
+  const client = sim.client("c1");
+  done(sim, client.put("lock", "a", CAS));
+  const [home, second, third] = sim.replicas(sim.keys[0]!) as [NodeId, NodeId, NodeId];
+  sim.node(third).backUp();
+  done(sim, client.delete("lock", CAS));
+  assert.ok(sim.runUntil(() => sim.tombstones.length === 0, { within: 10_000 }));
+  sim.node(third).crash();
+  sim.node(third).restart("restored");
+  assert.ok(sim.runUntil(() => sim.node(third).hasAcceptorState, { within: 10_000 }));
+  sim.node(home).crash();
+  sim.runFor(2_000);
+  const read = client.get("lock", { ...CAS, node: second });
+  done(sim, read);
+  assert.deepEqual(read.entry.returned, []);
+});
+
+test("forgotten: nothing goes while an owner is away, and everything when it is back", () => {
+  const sim = started();
+  const client = sim.client("c1");
+  const [, , third] = sim.members as [NodeId, NodeId, NodeId];
+  for (const key of ["a", "b", "c"]) done(sim, client.put(key, "x", CAS));
+  sim.node(third).crash();
+  sim.runFor(5_000);
+  for (const key of ["a", "b", "c"]) done(sim, client.delete(key, CAS));
+  sim.runFor(10_000);
+  assert.ok(sim.tombstones.length >= 6, `${sim.tombstones.length} rows`);
+  sim.node(third).restart();
+  assert.ok(sim.runUntil(() => sim.tombstones.length === 0, { within: 10_000 }));
+});
+
+const N4 = "n4" as NodeId;
+
+function started(): Simulation {
+  const registerGc = { graceMs: 100, scanIntervalMs: 1_000 };
+  const sim = new Simulation({ seed: 1, nodes: 6, members: 3, registerGc, wire: true });
+  sim.runFor(2_000);
+  return sim;
+}
+
+/** A cluster in which a key was written and deleted, and nobody has a row of it any more. */
+function forgotten(): { readonly sim: Simulation; readonly floor: number } {
+  const sim = started();
+  const client = sim.client("c1");
+  done(sim, client.put("lock", "a", CAS));
+  done(sim, client.delete("lock", CAS));
+  assert.ok(sim.tombstones.length > 0);
+  assert.ok(sim.runUntil(() => sim.tombstones.length === 0, { within: 10_000 }));
+  const [floor] = floorsReported(sim);
+  assert.ok(floor !== undefined && floor > 0);
+  return { sim, floor };
+}
+
+/** What the home of a key without a row hears of the two others: the counters of their floors. */
+function floorsReported(sim: Simulation): readonly number[] {
+  const floors = new Map<NodeId, number>();
+  sim.observe({
+    onSend: (from, _to, message) => {
+      if (message.kind !== "cas" || message.payload.kind !== "promised") return;
+      floors.set(from, message.payload.floor.counter);
+    },
+  });
+  done(sim, sim.client("reader").get("lock", { ...CAS, node: sim.members[0]! }));
+  sim.runFor(1_000);
+  return [...floors.values()];
+}
+
+function done(sim: Simulation, operation: ClientOperation): void {
+  assert.ok(
+    sim.runUntil(() => operation.isDone, { within: 5_000 }),
+    "it is answered",
+  );
+  assert.equal(operation.entry.status, "ok");
+}

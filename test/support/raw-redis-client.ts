@@ -1,0 +1,70 @@
+/**
+ * A node with a door for Redis clients, and a client that says bytes and hears bytes.
+ */
+import { once } from "node:events";
+import { connect, type Socket } from "node:net";
+import type { NodeSettings } from "#src/server/config/node-settings.ts";
+import { startNode } from "#src/server/lifecycle/start-node.ts";
+import { RespServer } from "#src/gateway/redis/resp-server.ts";
+import type { RespSettings } from "#src/gateway/redis/resp-settings.ts";
+
+export interface RedisNode extends AsyncDisposable {
+  readonly port: number;
+  readonly server: RespServer;
+}
+
+export async function redisNode(
+  settings: Partial<RespSettings> = {},
+  { limits = {}, config = {} }: Pick<NodeSettings, "limits" | "config"> = {},
+): Promise<RedisNode> {
+  const node = await startNode({ id: "n0", listen: "127.0.0.1:0", partitions: 16, limits, config });
+  const server = await RespServer.start(node, node.host, { listen: "127.0.0.1:0", ...settings });
+  return {
+    port: server.port,
+    server,
+    [Symbol.asyncDispose]: async () => {
+      await server.close();
+      await node.stop();
+    },
+  };
+}
+
+const END = "end of talk";
+
+export class RawRedisClient implements Disposable {
+  readonly socket: Socket;
+  #received = "";
+
+  constructor(port: number) {
+    this.socket = connect(port, "127.0.0.1");
+    this.socket.setEncoding("latin1");
+    this.socket.on("data", (text: string) => {
+      this.#received += text;
+    });
+  }
+
+  /** What comes back for these lines. */
+  async send(...lines: readonly string[]): Promise<string> {
+    const end = `$${END.length}\r\n${END}\r\n`;
+    this.socket.write(`${lines.join("\r\n")}\r\nECHO "${END}"\r\n`, "latin1");
+    while (!this.#received.endsWith(end)) await once(this.socket, "data");
+    return this.#take().slice(0, -end.length);
+  }
+
+  /** What comes until the other side closes. */
+  async readUntilClose(...lines: readonly string[]): Promise<string> {
+    if (lines.length > 0) this.socket.write(`${lines.join("\r\n")}\r\n`, "latin1");
+    if (!this.socket.closed) await once(this.socket, "close");
+    return this.#take();
+  }
+
+  [Symbol.dispose](): void {
+    this.socket.destroy();
+  }
+
+  #take(): string {
+    const received = this.#received;
+    this.#received = "";
+    return received;
+  }
+}
