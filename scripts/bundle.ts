@@ -27,7 +27,7 @@ const FOLDER = "dist/bin";
 const PACKAGE = /^.*[/\\]node_modules[/\\](@[^/\\]+[/\\])?[^/\\]+/;
 
 /** So that a stack names the lines that somebody wrote, not what the compiler made of them. */
-const withMaps: Plugin = {
+const loadSourceMaps: Plugin = {
   name: "with-maps",
   load(id) {
     if (!existsSync(`${id}.map`)) return null;
@@ -36,7 +36,7 @@ const withMaps: Plugin = {
 };
 
 /** Code of others is copied with its licence only. */
-function licencesOf(modules: readonly string[]): string {
+function licensesOf(modules: readonly string[]): string {
   return [...new Set(modules.flatMap((id) => PACKAGE.exec(id)?.[0] ?? []))]
     .map((folder) => `/*!\n${readFileSync(join(folder, "LICENSE"), "utf8").trim()}\n*/`)
     .join("\n");
@@ -56,14 +56,14 @@ const bundle = await rolldown({
   external: ["lmdb", "classic-level", "pino", /^@(bufbuild|connectrpc|opentelemetry)\//],
   logLevel: "warn",
   checks: { pluginTimings: false },
-  plugins: [withMaps],
+  plugins: [loadSourceMaps],
 });
 const { output } = await bundle.generate({
   dir: FOLDER,
   sourcemap: true,
   keepNames: true,
   chunkFileNames: "[name].js",
-  banner: ({ moduleIds }) => licencesOf(moduleIds),
+  banner: ({ moduleIds }) => licensesOf(moduleIds),
 });
 await bundle.close();
 mkdirSync(FOLDER, { recursive: true });

@@ -1,5 +1,5 @@
 /**
- * docs/coming-from.md translates words of other stores into ours. What it names of ours must be
+ * docs/how-to/coming-from.md translates words of other stores into ours. What it names of ours must be
  * there: each word is looked for on the page that describes its kind.
  */
 import assert from "node:assert/strict";
@@ -20,7 +20,7 @@ const KINDS: Readonly<Record<string, Kind>> = {
     looks: /\b(?:config|limits|storage|http|grpc|tls)\.[a-z]\w*/g,
     pages: ["configuration"],
   },
-  verb: { looks: /\bgramme [a-z]+/g, pages: ["cli", "../README"] },
+  verb: { looks: /\bgramme [a-z]+/g, pages: ["cli", "../../README"] },
   call: { looks: /\b[a-z]\w*(?=[(<])/gi, pages: ["api", "collections"] },
   error: { looks: /\b[A-Z]+_[A-Z_]+\b/g, pages: ["api"] },
   route: { looks: /(?<![\w.])\/[\w/{}]+/g, pages: ["http"] },
@@ -28,7 +28,7 @@ const KINDS: Readonly<Record<string, Kind>> = {
 
 /** The columns of ours: what stands between backticks to the right of the first. */
 function ownWords(): string {
-  const lines = read("coming-from").split("\n");
+  const lines = read("../how-to/coming-from").split("\n");
   const rows = lines.filter((line) => line.startsWith("| ") && line !== "| there | here |");
   const cells = rows.map((row) =>
     row
@@ -40,7 +40,7 @@ function ownWords(): string {
 }
 
 function read(page: string): string {
-  return readFileSync(`docs/${page}.md`, "utf8");
+  return readFileSync(`docs/reference/${page}.md`, "utf8");
 }
 
 function wordsIn(text: string, looks: RegExp): ReadonlySet<string> {

@@ -1,13 +1,13 @@
 /**
- * Writes the end of docs/redis.md from the table of commands: `npm run docs`. A test says when that
+ * Writes the end of docs/reference/redis.md from the table of commands: `npm run docs`. A test says when that
  * was forgotten.
  */
 import { readFileSync, writeFileSync } from "node:fs";
 import { pathToFileURL } from "node:url";
 import { COMMAND_GROUPS } from "#src/gateway/redis/commands/groups.ts";
-import { REFUSED } from "#src/gateway/redis/commands/refused-commands.ts";
+import { UNSUPPORTED_COMMANDS } from "#src/gateway/redis/commands/unsupported-commands.ts";
 
-export const PAGE = "docs/redis.md";
+export const PAGE = "docs/reference/redis.md";
 
 const HEADING = "\n## Commands\n";
 
@@ -15,11 +15,11 @@ export function withCommands(page: string): string {
   const groups = COMMAND_GROUPS.flatMap(({ name, commands }) => [
     `\n### ${name[0]!.toUpperCase()}${name.slice(1)}\n`,
     "| | | when others write at the same time |\n|---|---|---|",
-    ...commands.map(({ name: command, summary, concurrently = "" }) => {
-      return `| ${shown(command)} | ${summary} | ${concurrently} |`.replace("|  |", "| |");
+    ...commands.map(({ name: command, summary, concurrencyNote = "" }) => {
+      return `| ${shown(command)} | ${summary} | ${concurrencyNote} |`.replace("|  |", "| |");
     }),
   ]);
-  const refused = REFUSED.map(
+  const refused = UNSUPPORTED_COMMANDS.map(
     ([names, why]) => `| ${names.split(" ").map(shown).join(" ")} | ${why} |`,
   );
   const lines = [...groups, "\n### Refused\n\n| | why |\n|---|---|", ...refused];

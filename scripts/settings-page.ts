@@ -1,20 +1,27 @@
 /**
- * Writes the tables of docs/configuration.md from the table of settings: `npm run docs`. A test
+ * Writes the tables of docs/reference/configuration.md from the table of settings: `npm run docs`. A test
  * says when that was forgotten.
  */
 import { readFileSync, writeFileSync } from "node:fs";
 import { pathToFileURL } from "node:url";
-import { isForOneStart, placeOf, type Setting, showUsual } from "#src/server/config/schema/setting.ts";
+import {
+  isForOneStart,
+  settingPath,
+  type Setting,
+  formatDefault,
+} from "#src/server/config/schema/setting.ts";
 import { SETTINGS } from "#src/server/config/schema/table.ts";
 
-export const PAGE = "docs/configuration.md";
+export const PAGE = "docs/reference/configuration.md";
 
 const HEAD = ["| setting | what it is | usual | may be | said by |", "|---|---|---|---|---|"];
 
 /** The page with its tables as they should be: between `<!-- config -->` and `<!-- /config -->`. */
 export function withSettings(page: string): string {
   return page.replace(/(<!-- (\w+) -->\n).*?(<!-- \/\2 -->)/gs, (_, begin, room, end) => {
-    const rows = SETTINGS.filter((setting) => (placeOf(setting)[0] || "node") === room).map(rowOf);
+    const rows = SETTINGS.filter((setting) => (settingPath(setting)[0] || "node") === room).map(
+      rowOf,
+    );
     return `${begin}${[...HEAD, ...rows].join("\n")}\n${end}`;
   });
 }
@@ -26,7 +33,7 @@ function rowOf(setting: Setting): string {
   const cells = [
     `\`${name}\``,
     [`${about}${remarks.some(Boolean) ? "." : ""}`, ...remarks.filter(Boolean)].join(" "),
-    showUsual(setting),
+    formatDefault(setting),
     isForOneStart(setting) ? "said for one start" : kind.allowed.replace(/, as a number of .*/, ""),
     ways.join(", "),
   ];

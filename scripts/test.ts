@@ -1,76 +1,162 @@
 /**
- * Runs the compiled tests: `npm test`, or `npm test -- core/ring hand-off` for those whose path
- * contains one of the words. `--seeds 1000` tells the seed sweeps how far to go.
+ * Runs the compiled tests and prints progress, failures and a final `N passed, N failed` line.
  *
- * Tests beside the code are small and many, and a process for each would cost more than the tests:
- * those of one area share one, through an entry file made here. A file in test/ may open sockets,
- * kill processes, or fill a disk: it gets a process of its own. What runs is found from the
- * sources, so that a deleted test does not live on in dist/.
+ *     npm test                       the quick suite
+ *     npm run test:all               the quick suite and the long suite
+ *     npm test -- --suite long       the long suite only
+ *     npm test -- model/ring handoff tests from either suite whose path contains an argument
  *
- * The last line is `N passed, N failed`. The exit code is 1 when a test failed, when none ran, and
- * when one was skipped without saying why.
+ * `--seeds N` sets the length of the seed sweeps. `--verbose` also prints passing tests and their
+ * diagnostics. The exit code is 1 if a test fails, no test runs, or a test is skipped without a
+ * reason.
+ *
+ * Unit tests next to the sources share one process per folder, because starting a process costs
+ * more than most of them. Each file in test/ gets its own process. The runner lists tests from the
+ * sources, so a deleted test that is still in dist/ does not run.
  */
-import { existsSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from "node:fs";
+import { mkdtempSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { basename, isAbsolute, join, resolve } from "node:path";
 import { run } from "node:test";
-import { spec } from "node:test/reporters";
 import { pathToFileURL } from "node:url";
-import { parseArgs } from "node:util";
+import { inspect, parseArgs } from "node:util";
+
+/** The long suite: slow tests, and tests that need programs other than Node.js. */
+const LONG_SUITE = [
+  /^test\/(acceptance|mutations|seeds|kademlia|membership|paxos|storage)\//,
+  /^test\/chaos\/chaos\./,
+  /^test\/conformance\/(log|level|lmdb)-engine\./,
+  /^test\/end-to-end\/(backup-|cli-|cluster-|durable-|grpc|host-joining|overlay-kills|rolling-)/,
+  /^test\/redis\/(against-redis|clients|libraries)\./,
+  /^test\/scenarios\/metastable\./,
+];
+/** These take minutes. They start first so that they do not run alone at the end. */
+const SLOWEST = /^test\/(chaos|mutations|seeds)\//;
 
 const FILE_TIMEOUT_MS = 300_000;
 const SEED_TIMEOUT_MS = 1_000;
-/** More than the cores of most machines: tests of real processes wait for half of their time. */
+/** Tests of real processes spend about half of their time waiting, so three fit on two cores. */
 const CONCURRENCY = 3;
-/** They take minutes: begun last, they would be alone at the end. */
-const LONGEST = /^test\/(chaos|mutations|seeds)\//;
+/** How often a progress line is printed when the output is not a terminal. */
+const PROGRESS_INTERVAL_MS = 20_000;
+
+/** One process to start. */
+interface Job {
+  readonly name: string;
+  readonly file: string;
+}
 
 const { values, positionals } = parseArgs({
-  options: { seeds: { type: "string", default: "200" } },
+  options: {
+    suite: { type: "string" },
+    seeds: { type: "string", default: "200" },
+    verbose: { type: "boolean", default: false },
+  },
   allowPositionals: true,
 });
-
-const sources = ["src", "scripts", "test"]
-  .filter((folder) => existsSync(folder))
-  .flatMap(listTests)
-  .filter((path) => positionals.length === 0 || positionals.some((word) => path.includes(word)))
-  .toSorted((one, other) => Number(LONGEST.test(other)) - Number(LONGEST.test(one)));
-
-const entries = mkdtempSync(join(tmpdir(), "gramme-tests-"));
-process.on("exit", () => rmSync(entries, { recursive: true, force: true }));
+const suite = values.suite ?? (positionals.length === 0 ? "quick" : "all");
+if (!["quick", "long", "all"].includes(suite)) {
+  console.error(`--suite must be quick, long or all, got "${suite}"`);
+  process.exit(2);
+}
 process.env["GRAMME_TEST_SEEDS"] = values.seeds;
-const stream = run({
-  files: makeEntries(sources),
-  concurrency: CONCURRENCY,
-  timeout: FILE_TIMEOUT_MS + Number(values.seeds) * SEED_TIMEOUT_MS,
-});
 
-let passed = 0;
-let failed = 0;
-const remarks: string[] = [];
-const skipped: string[] = [];
-stream.on("test:pass", ({ name, skip, todo, details }) => {
-  if (details.type === "suite") return;
-  if (typeof skip === "string" && skip !== "") skipped.push(`skipped ${name}: ${skip}`);
-  else if (skip !== undefined || todo !== undefined) fail(`${name}: skipped without a reason`);
-  else if (isAbsolute(name)) fail(`${name} holds no test`);
-  else passed += 1;
-});
-stream.on("test:fail", ({ details }) => {
-  if (details.type !== "suite") failed += 1;
-});
-const report = stream.compose(new spec());
-report.on("end", () => {
-  for (const remark of [...skipped, ...remarks]) console.log(remark);
-  const skips = skipped.length === 0 ? "" : `, ${skipped.length} skipped`;
-  console.log(`${passed} passed, ${failed} failed${skips}`);
-  if (failed > 0 || passed === 0) process.exitCode = 1;
-});
-report.pipe(process.stdout);
+const entryFolder = mkdtempSync(join(tmpdir(), "gramme-tests-"));
+process.on("exit", () => rmSync(entryFolder, { recursive: true, force: true }));
 
-function fail(remark: string): void {
-  failed += 1;
-  remarks.push(remark);
+const jobs = createJobs(
+  ["src", "scripts", "test"]
+    .flatMap(listTests)
+    .filter(isSelected)
+    .toSorted((one, other) => Number(SLOWEST.test(other)) - Number(SLOWEST.test(one))),
+);
+const counts = { finishedJobs: 0, passed: 0, failed: 0, skipped: 0 };
+const failures: string[] = [];
+let progressShownAt = 0;
+
+const queue = jobs.values();
+await Promise.all(
+  Array.from({ length: CONCURRENCY }, async () => {
+    for (const job of queue) await runJob(job);
+  }),
+);
+for (const failure of failures) print(`failed: ${failure}`);
+const skips = counts.skipped === 0 ? "" : `, ${counts.skipped} skipped`;
+print(`${counts.passed} passed, ${counts.failed} failed${skips}`);
+if (counts.failed > 0 || counts.passed === 0) process.exitCode = 1;
+
+function isSelected(path: string): boolean {
+  if (positionals.length > 0 && !positionals.some((part) => path.includes(part))) return false;
+  return suite === "all" || LONG_SUITE.some((pattern) => pattern.test(path)) === (suite === "long");
+}
+
+async function runJob(job: Job): Promise<void> {
+  const startedAt = performance.now();
+  const failedBefore = failures.length;
+  const stream = run({
+    files: [job.file],
+    timeout: FILE_TIMEOUT_MS + Number(values.seeds) * SEED_TIMEOUT_MS,
+  });
+  let output = "";
+  stream.on("test:stdout", ({ message }) => (output += message));
+  stream.on("test:stderr", ({ message }) => (output += message));
+  stream.on("test:diagnostic", ({ message, file }) => {
+    if (file !== undefined) output += `${message}\n`;
+  });
+  stream.on("test:pass", ({ name, skip, todo, details }) => {
+    if (details.type === "suite") return;
+    if (typeof skip === "string" && skip !== "") {
+      counts.skipped += 1;
+      print(`skipped: ${name}: ${skip}`);
+    } else if (skip !== undefined || todo !== undefined) {
+      fail(job, name, "The test was skipped without a reason.");
+    } else if (isAbsolute(name)) {
+      fail(job, name, "The file contains no tests.");
+    } else {
+      counts.passed += 1;
+      if (values.verbose) print(`ok ${name}`);
+    }
+  });
+  stream.on("test:fail", ({ name, details: { type, error } }) => {
+    // A suite fails whenever one of its tests does, and that test has been reported already.
+    if (type === "suite" && "failureType" in error && error.failureType === "subtestsFailed") {
+      return;
+    }
+    fail(job, name, inspect(error.cause ?? error));
+  });
+  await stream.toArray();
+  const hasFailed = failures.slice(failedBefore).some((each) => each.startsWith(`${job.name}: `));
+  if (output !== "" && (hasFailed || values.verbose)) print(`Output of ${job.name}:\n${output}`);
+  if (values.verbose) print(`${job.name} took ${seconds(performance.now() - startedAt)}`);
+  counts.finishedJobs += 1;
+  showProgress();
+}
+
+function fail(job: Job, name: string, detail: string): void {
+  counts.failed += 1;
+  failures.push(`${job.name}: ${name}`);
+  print(`FAIL ${job.name}: ${name}\n${detail.replace(/^/gm, "    ")}\n`);
+}
+
+/** A terminal gets one line that is updated in place. Other outputs get a line now and then. */
+function showProgress(): void {
+  const now = performance.now();
+  const { finishedJobs, passed, failed } = counts;
+  const position = `[${finishedJobs}/${jobs.length}]`;
+  const line = `${position} ${passed} passed, ${failed} failed, ${seconds(now)}`;
+  if (process.stdout.isTTY) process.stdout.write(`\r\x1b[K${line}`);
+  else if (now - progressShownAt >= PROGRESS_INTERVAL_MS) {
+    progressShownAt = now;
+    print(line);
+  }
+}
+
+function print(text: string): void {
+  console.log(process.stdout.isTTY ? `\r\x1b[K${text}` : text);
+}
+
+function seconds(ms: number): string {
+  return `${Math.round(ms / 1_000)} s`;
 }
 
 function listTests(folder: string): string[] {
@@ -80,33 +166,25 @@ function listTests(folder: string): string[] {
     .toSorted();
 }
 
-/**
- * One file per process to start: entry files for the areas of small tests, the large tests as they
- * are.
- */
-function makeEntries(paths: readonly string[]): string[] {
-  const areas = new Map<string, string[]>();
-  const alone: string[] = [];
-  for (const path of paths) {
-    const area = areaOf(path);
-    if (area === undefined) alone.push(compiled(path));
-    else areas.set(area, [...(areas.get(area) ?? []), path]);
+/** Returns one job per file in test/, and one generated entry file per folder of unit tests. */
+function createJobs(paths: readonly string[]): Job[] {
+  const isStandalone = (path: string): boolean => path.startsWith("test/");
+  const folders = new Map<string, string[]>();
+  for (const path of paths.filter((each) => !isStandalone(each))) {
+    const folder = path.split("/").slice(0, -1).slice(0, 4).join("/");
+    folders.set(folder, [...(folders.get(folder) ?? []), path]);
   }
-  const together = [...areas].map(([area, members]) => {
-    const entry = join(entries, `${area}.test.mjs`);
-    writeFileSync(entry, members.map(importOf).join(""));
-    return entry;
+  const shared = [...folders].map(([name, members]) => {
+    const file = join(entryFolder, `${name.replaceAll("/", "-")}.test.mjs`);
+    writeFileSync(file, members.map(importStatement).join(""));
+    return { name, file };
   });
-  return [...together, ...alone];
+  const standalone = paths.filter(isStandalone).map((name) => ({ name, file: compiled(name) }));
+  return [...standalone, ...shared];
 }
 
-function areaOf(path: string): string | undefined {
-  const folders = path.split("/").slice(0, -1);
-  return folders[0] === "test" ? undefined : folders.slice(0, 3).join("-");
-}
-
-/** A file that cannot be loaded is one failed test, and the rest of its area still runs. */
-function importOf(path: string): string {
+/** A file that fails to load counts as one failed test, and the rest of its folder still runs. */
+function importStatement(path: string): string {
   const url = JSON.stringify(pathToFileURL(compiled(path)).href);
   const name = JSON.stringify(`${basename(path)} loads`);
   return `await import(${url}).catch(async (error) => {
@@ -116,10 +194,5 @@ function importOf(path: string): string {
 }
 
 function compiled(path: string): string {
-  return resolve(
-    path
-      .replace(/^src\//, "dist/")
-      .replace(/^(?=scripts|test)/, "dist/")
-      .replace(/ts$/, "js"),
-  );
+  return resolve("dist", path.replace(/^src\//, "").replace(/ts$/, "js"));
 }

@@ -2,11 +2,11 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { tidy } from "./tidy.ts";
 import { findBannedWords } from "./tidy/bans.ts";
-import { showFinding, type Finding } from "./tidy/finding.ts";
-import { findForbiddenImports, listImports } from "./tidy/imports.ts";
+import { formatFinding, type Finding } from "./tidy/finding.ts";
+import { findForbiddenImports, findImportCycles, listImports } from "./tidy/imports.ts";
 import { findDeadLinks } from "./tidy/links.ts";
 import {
-  findClosedDoors,
+  findMissingEntryPoints,
   findInstallScripts,
   findLockedHosts,
   findLooseVersions,
@@ -17,7 +17,7 @@ import { lineOf, readSource, type SourceText } from "./tidy/source-text.ts";
 
 type Rule = (source: SourceText) => Finding[];
 
-function refuses(rule: Rule, path: string, ...texts: string[]): void {
+function rejects(rule: Rule, path: string, ...texts: string[]): void {
   for (const text of texts) {
     assert.equal(rule(readSource(path, text)).length, 1, `${path} should be refused: ${text}`);
   }
@@ -31,7 +31,7 @@ function accepts(rule: Rule, path: string, ...texts: string[]): void {
 
 test("tidy: this repository", () => {
   const findings = tidy();
-  assert.ok(findings.length === 0, ["to mend:", ...findings.map(showFinding)].join("\n"));
+  assert.ok(findings.length === 0, ["to mend:", ...findings.map(formatFinding)].join("\n"));
 });
 
 test("source text: hides what comments and strings say", () => {
@@ -72,7 +72,7 @@ test("source text: counts lines from one", () => {
 });
 
 test("bans: what would make a trace differ", () => {
-  refuses(
+  rejects(
     findBannedWords,
     "src/core/replica/replica.ts",
     "const now = Date.now();",
@@ -109,7 +109,7 @@ test("bans: not in words, strings, comments, tests or the shell", () => {
   );
   accepts(findBannedWords, "src/core/replica/replica.test.ts", "await a();");
   accepts(findBannedWords, "src/host/loop.ts", "await Promise.resolve(Date.now());");
-  refuses(findBannedWords, "src/sim/scheduler.ts", "await a();");
+  rejects(findBannedWords, "src/sim/scheduler.ts", "await a();");
 });
 
 test("imports: are found where code names them", () => {
@@ -131,77 +131,82 @@ test("imports: are found where code names them", () => {
   ]);
 });
 
-test("imports: the layers of the core", () => {
+test("imports: core layers import only lower layers", () => {
   const rule = findForbiddenImports;
-  refuses(rule, "src/core/base/heap.ts", 'import "../ring/key.ts";', 'import "../config.ts";');
-  refuses(rule, "src/core/causality/context.ts", 'import "../ring/key.ts";');
-  refuses(rule, "src/core/storage/engine.ts", 'import "../replica/row.ts";');
-  refuses(rule, "src/core/wire/codec.ts", 'import "../replica/row.ts";');
-  refuses(rule, "src/core/replica/row.ts", 'import "../repair/hints.ts";', 'import "../node.ts";');
-  refuses(rule, "src/core/messages.ts", 'import "./replica/row.ts";', 'import "./node.ts";');
-  refuses(rule, "src/core/node.ts", 'import "./wire/codec.ts";', 'import "../sim/trace.ts";');
-  refuses(rule, "src/core/replica/row.ts", 'import "node:fs";', 'import "commander";');
-  refuses(rule, "src/core/drawer/a.ts", 'import "../base/heap.ts";');
-  accepts(rule, "src/core/base/heap.ts", 'import "./assert.ts";');
-  accepts(rule, "src/core/wire/codec.ts", 'import "../messages.ts"; import "../ring/layout.ts";');
-  accepts(rule, "src/core/replica/row.ts", 'import "../storage/engine.ts"; import "../facts.ts";');
-  accepts(rule, "src/core/node.ts", 'import "./repair/hints.ts"; import "./effects.ts";');
-  accepts(rule, "src/core/replica/row.test.ts", 'import "../../sim/a.ts"; import "node:test";');
+  const replica = "src/core/replication/replica/a.ts";
+  rejects(rule, "src/core/base/a.ts", 'import "../model/ring/b.ts";', 'import "../protocol/b.ts";');
+  rejects(rule, "src/core/model/causality/a.ts", 'import "../ring/b.ts";');
+  rejects(rule, "src/core/storage/a.ts", 'import type { B } from "../replication/replica/b.ts";');
+  rejects(rule, replica, 'import "../handoff/b.ts";', 'import "../../node/b.ts";');
+  rejects(rule, replica, 'import "../../cluster/membership/b.ts";');
+  rejects(rule, replica, 'import "node:fs";', 'import "commander";');
+  rejects(rule, "src/core/node/a.ts", 'import "../wire/b.ts";', 'import "../../sim/b.ts";');
+  rejects(rule, "src/core/unlisted/a.ts", 'import "../base/b.ts";');
+  accepts(rule, "src/core/base/a.ts", 'import "./b.ts";');
+  accepts(rule, "src/core/wire/a.ts", 'import "../node/b.ts"; import "../model/ring/b.ts";');
+  accepts(rule, replica, 'import "../../storage/b.ts"; import "../../protocol/b.ts";');
+  accepts(rule, "src/core/node/a.test.ts", 'import "../../sim/b.ts"; import "node:test";');
 });
 
-test("imports: the layers around the core", () => {
+test("imports: top-level layers import only lower layers", () => {
   const rule = findForbiddenImports;
-  refuses(rule, "src/sim/disk.ts", 'import "../host/file-disk.ts";', 'import "node:fs";');
-  refuses(rule, "src/host/host.ts", 'import "../sim/disk.ts";', 'import "commander";');
-  refuses(rule, "src/host/host.ts", 'import "../client/client.ts";');
-  refuses(rule, "src/socket/turn.ts", 'import "../host/host.ts";');
-  refuses(rule, "src/client/client.ts", 'import "../server/server.ts";', 'import "../cli/a.ts";');
-  refuses(rule, "src/index.ts", 'import "./cli/main.ts";', 'import "./sim/index.ts";');
-  refuses(rule, "test/a.test.ts", 'import "#src/cli/main.ts";');
-  refuses(rule, "src/host/host.ts", 'import "./loop";', 'import "./loop.js";');
-  refuses(rule, "examples/a.ts", 'import "#src/index.ts";', 'import "../src/index.ts";');
-  accepts(rule, "src/sim/disk.ts", 'import "../core/node.ts"; import "./trace.ts";');
-  accepts(rule, "src/host/host.ts", 'import "node:net"; import "../core/node.ts";');
-  accepts(rule, "src/client/client.ts", 'import "../host/host.ts"; import "../core/facts.ts";');
-  accepts(
-    rule,
-    "src/cli/main.ts",
-    'import "commander"; import "../sim/a.ts"; import "../index.ts";',
-  );
+  rejects(rule, "src/sim/a.ts", 'import "../net/b.ts";', 'import "node:fs";');
+  rejects(rule, "src/server/a.ts", 'import "../sim/b.ts";', 'import "commander";');
+  rejects(rule, "src/server/a.ts", 'import "../client/b.ts";', 'import "../gateway/http/b.ts";');
+  rejects(rule, "src/client/a.ts", 'import "../server/b.ts";', 'import "../cli/b.ts";');
+  rejects(rule, "src/net/tcp/a.ts", 'import "../../server/b.ts";');
+  rejects(rule, "src/index.ts", 'import "./cli/b.ts";', 'import "./sim/b.ts";');
+  rejects(rule, "src/server/a.ts", 'import "./b";', 'import "./b.js";');
+  rejects(rule, "examples/a.ts", 'import "#src/b.ts";', 'import "../src/b.ts";');
+  accepts(rule, "src/sim/a.ts", 'import "../core/node/b.ts"; import "./b.ts";');
+  accepts(rule, "src/server/a.ts", 'import "node:net"; import "../core/node/b.ts";');
+  accepts(rule, "src/cli/a.ts", 'import "commander"; import "../sim/b.ts"; import "../b.ts";');
   accepts(rule, "examples/a.ts", 'import "gramme"; import "gramme/sim"; import "node:fs";');
-  accepts(rule, "test/a.test.ts", 'import "#src/sim/a.ts"; import "fast-check";');
+  accepts(rule, "test/a.test.ts", 'import "#src/sim/b.ts"; import "fast-check";');
 });
 
-test("shape: files are short, and tests may be long", () => {
-  const lines = (count: number): string => "a;\n".repeat(count);
-  refuses(shape.findLongFile, "src/host/host.ts", lines(shape.FILE_LINES_MAX + 1));
-  accepts(shape.findLongFile, "src/host/host.ts", lines(shape.FILE_LINES_MAX));
-  accepts(shape.findLongFile, "src/host/host.test.ts", lines(shape.FILE_LINES_MAX + 1));
+test("imports: a cycle is reported, even if one import is type-only", () => {
+  const a = readSource("src/a.ts", 'import "./b.ts"; import "./c.ts";');
+  const b = readSource("src/b.ts", 'import "./c.ts";');
+  const c = readSource("src/c.ts", 'import type { A } from "./a.ts";');
+  assert.deepEqual(findImportCycles([a, b, readSource("src/c.ts", "")]), []);
+  assert.deepEqual(
+    findImportCycles([a, b, c]).map(({ message }) => message),
+    ["import cycle: src/a.ts -> src/b.ts -> src/c.ts -> src/a.ts"],
+  );
+});
+
+test("shape: only one file may export a given type name", () => {
+  const count = (...texts: string[]): number =>
+    shape.findDuplicateTypeNames(texts.map((text, index) => readSource(`src/${index}.ts`, text)))
+      .length;
+  assert.equal(count("export interface A {}", "export class A {}"), 1);
+  assert.equal(count("export type A = 1;", "type A = 2;", 'export type { A } from "./0.ts";'), 0);
 });
 
 test("shape: lines are narrow, and an address may be long", () => {
-  refuses(shape.findLongLines, "src/host/host.ts", "a".repeat(101));
-  refuses(shape.findLongLines, "src/host/host.ts", `${"a".repeat(101)} http://b`);
+  rejects(shape.findLongLines, "src/host/host.ts", "a".repeat(101));
+  rejects(shape.findLongLines, "src/host/host.ts", `${"a".repeat(101)} http://b`);
   accepts(shape.findLongLines, "src/host/host.ts", "─".repeat(100), "🂡".repeat(100));
   accepts(shape.findLongLines, "src/host/host.ts", `// https://a/${"b".repeat(100)}`);
 });
 
 test("shape: in a test, what a string holds does not count", () => {
   const line = (length: number): string => `is("${"a".repeat(length)}"); // b`;
-  refuses(shape.findLongLines, "src/host/host.ts", line(100));
+  rejects(shape.findLongLines, "src/host/host.ts", line(100));
   accepts(shape.findLongLines, "src/host/host.test.ts", line(100));
-  refuses(shape.findLongLines, "src/host/host.test.ts", `${line(9)} ${"b ".repeat(50)}`);
+  rejects(shape.findLongLines, "src/host/host.test.ts", `${line(9)} ${"b ".repeat(50)}`);
 });
 
 test("shape: a file says what it is before anything else", () => {
-  refuses(shape.findMissingOpening, "src/host/host.ts", 'import "node:fs";\n/** Late. */', "");
-  accepts(shape.findMissingOpening, "src/host/host.ts", "/**\n * Early.\n */\n", "// Early.\n");
-  accepts(shape.findMissingOpening, "src/cli/main.ts", "#!/usr/bin/env node\n/** Early. */\n");
-  accepts(shape.findMissingOpening, "src/host/host.test.ts", 'import "node:test";');
+  rejects(shape.findMissingHeader, "src/host/host.ts", 'import "node:fs";\n/** Late. */', "");
+  accepts(shape.findMissingHeader, "src/host/host.ts", "/**\n * Early.\n */\n", "// Early.\n");
+  accepts(shape.findMissingHeader, "src/cli/main.ts", "#!/usr/bin/env node\n/** Early. */\n");
+  accepts(shape.findMissingHeader, "src/host/host.test.ts", 'import "node:test";');
 });
 
 test("shape: exports have names", () => {
-  refuses(shape.findDefaultExport, "src/a.ts", "export default 1;", "export { a as default };");
+  rejects(shape.findDefaultExport, "src/a.ts", "export default 1;", "export { a as default };");
   accepts(
     shape.findDefaultExport,
     "src/a.ts",
@@ -213,25 +218,25 @@ test("shape: exports have names", () => {
 test("shape: files are named after a noun", () => {
   const rule = shape.findBadName;
   for (const name of ["utils", "byte-helpers", "types", "node-manager", "util.test", "common/a"]) {
-    refuses(rule, `src/core/${name}.ts`, "");
+    rejects(rule, `src/core/${name}.ts`, "");
   }
-  refuses(rule, "src/core/keyQueue.ts", "");
-  refuses(rule, "src/core/KeyQueue.ts", "");
-  refuses(rule, "src/core/key_queue.ts", "");
+  rejects(rule, "src/core/keyQueue.ts", "");
+  rejects(rule, "src/core/KeyQueue.ts", "");
+  rejects(rule, "src/core/key_queue.ts", "");
   accepts(rule, "src/core/ring/preference-list.ts", "");
   accepts(rule, "src/core/base/crc32c.test.ts", "");
 });
 
 test("shape: nothing is left for later", () => {
-  refuses(shape.findUnfinished, "src/a.ts", "// TODO: later", "/* FIXME */", "a; // XXX");
+  rejects(shape.findUnfinished, "src/a.ts", "// TODO: later", "/* FIXME */", "a; // XXX");
   accepts(shape.findUnfinished, "src/a.ts", 'const mark = "TODO";', "// nothing to do");
 });
 
 test("shape: no test is narrowed or skipped for good", () => {
-  refuses(shape.findNarrowedTests, "src/a.test.ts", 'test.only("a", b)', 'describe.skip("a", b)');
-  refuses(shape.findNarrowedTests, "test/scenarios/a.ts", 'test.todo("a")');
-  accepts(shape.findNarrowedTests, "src/a.test.ts", "reader.skip(4); t.skip('no network here');");
-  accepts(shape.findNarrowedTests, "src/a.test.ts", '// test.only("a")');
+  rejects(shape.findFocusedTests, "src/a.test.ts", 'test.only("a", b)', 'describe.skip("a", b)');
+  rejects(shape.findFocusedTests, "test/scenarios/a.ts", 'test.todo("a")');
+  accepts(shape.findFocusedTests, "src/a.test.ts", "reader.skip(4); t.skip('no network here');");
+  accepts(shape.findFocusedTests, "src/a.test.ts", '// test.only("a")');
 });
 
 test("manifest: doors open on files", () => {
@@ -241,10 +246,10 @@ test("manifest: doors open on files", () => {
   };
   const files = new Set(["dist/a.d.ts", "dist/a.js", "b.json", "dist/cli.js"]);
   assert.deepEqual(
-    findClosedDoors(manifest, (path) => files.has(path)),
+    findMissingEntryPoints(manifest, (path) => files.has(path)),
     [],
   );
-  assert.equal(findClosedDoors(manifest, () => false).length, 4);
+  assert.equal(findMissingEntryPoints(manifest, () => false).length, 4);
 });
 
 test("manifest: versions are exact", () => {

@@ -6,11 +6,11 @@
 import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { pathToFileURL } from "node:url";
 import { findBannedWords } from "./tidy/bans.ts";
-import { showFinding, type Finding } from "./tidy/finding.ts";
-import { findForbiddenImports } from "./tidy/imports.ts";
+import { formatFinding, type Finding } from "./tidy/finding.ts";
+import { findForbiddenImports, findImportCycles } from "./tidy/imports.ts";
 import { findDeadLinks } from "./tidy/links.ts";
 import {
-  findClosedDoors,
+  findMissingEntryPoints,
   findInstallScripts,
   findLockedHosts,
   findLooseVersions,
@@ -21,10 +21,10 @@ import {
 import {
   findBadName,
   findDefaultExport,
-  findLongFile,
+  findDuplicateTypeNames,
   findLongLines,
-  findMissingOpening,
-  findNarrowedTests,
+  findMissingHeader,
+  findFocusedTests,
   findUnfinished,
 } from "./tidy/shape.ts";
 import { readSource, type SourceText } from "./tidy/source-text.ts";
@@ -32,16 +32,22 @@ import { readSource, type SourceText } from "./tidy/source-text.ts";
 const SOURCE_RULES: readonly ((source: SourceText) => Finding[])[] = [
   findBannedWords,
   findForbiddenImports,
-  findLongFile,
   findLongLines,
-  findMissingOpening,
+  findMissingHeader,
   findDefaultExport,
   findBadName,
   findUnfinished,
-  findNarrowedTests,
+  findFocusedTests,
 ];
 
-const UNSEEN = new Set([".git", "dist", "node_modules", "fixtures", "generated"]);
+const IGNORED_FOLDERS = new Set([
+  ".git",
+  "dist",
+  "node_modules",
+  "coverage",
+  "fixtures",
+  "generated",
+]);
 
 /** Checks the repository in the current folder, which must have been built. */
 export function tidy(): Finding[] {
@@ -53,7 +59,9 @@ export function tidy(): Finding[] {
   const lock = JSON.parse(readFileSync("package-lock.json", "utf8")) as Lock;
   return [
     ...sources.flatMap((source) => SOURCE_RULES.flatMap((rule) => rule(source))),
-    ...findClosedDoors(manifest, existsSync),
+    ...findImportCycles(sources),
+    ...findDuplicateTypeNames(sources),
+    ...findMissingEntryPoints(manifest, existsSync),
     ...findLooseVersions(manifest),
     ...findInstallScripts(lock),
     ...findLockedHosts(lock),
@@ -66,7 +74,7 @@ export function tidy(): Finding[] {
 
 function listFiles(folder: string): string[] {
   return readdirSync(folder, { withFileTypes: true }).flatMap((entry) => {
-    if (UNSEEN.has(entry.name)) return [];
+    if (IGNORED_FOLDERS.has(entry.name)) return [];
     const path = folder === "." ? entry.name : `${folder}/${entry.name}`;
     return entry.isDirectory() ? listFiles(path) : [path];
   });
@@ -74,7 +82,7 @@ function listFiles(folder: string): string[] {
 
 function main(): void {
   const findings = tidy();
-  for (const finding of findings) console.error(showFinding(finding));
+  for (const finding of findings) console.error(formatFinding(finding));
   if (findings.length === 0) return console.log("tidy: nothing to say");
   console.error(`tidy: ${findings.length} to mend`);
   process.exitCode = 1;

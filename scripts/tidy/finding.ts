@@ -8,7 +8,7 @@ export interface Finding {
   readonly message: string;
 }
 
-export function showFinding(finding: Finding): string {
+export function formatFinding(finding: Finding): string {
   return `${finding.path}:${finding.line}: ${finding.message}`;
 }
 

@@ -1,131 +1,54 @@
 /**
- * Who may import whom: the layers of ARCHITECTURE as a table.
- *
- *     base ◀ causality, ring ◀ storage, crdt ◀ vocabulary ◀ subsystems ◀ node.ts
- *                                              vocabulary ◀ wire, caller
- *     storage, the lease of replica ◀ identity
- *     the core ◀ sim, socket, disk ◀ host ◀ client, server ◀ overlay, backup ◀ cli
- *     the core ◀ scan ◀ client, server, backup
- *     client ◀ access ◀ doorway ◀ http, grpc
- *     host ◀ settings ◀ cli
- *
- * The vocabulary is the words the subsystems share: requests, outcomes, messages, effects, facts.
- * Subsystems never import each other: each declares the narrow interface it needs, and node.ts
- * wires them. The compiler's project references already keep the shell out of the core; the table
- * keeps the core in order within itself. Tests are free, except that nothing at all imports the
- * command line.
+ * Import rules: imports point down the layer table, and no files form a cycle. Type-only imports
+ * count like any other. Tests may import any layer.
  */
-import type { Finding } from "./finding.ts";
-import { isTest } from "./finding.ts";
-import type { SourceText } from "./source-text.ts";
-import { lineOf } from "./source-text.ts";
+import { posix } from "node:path";
+import { type Finding, isTest } from "./finding.ts";
+import { lineOf, type SourceText } from "./source-text.ts";
 
-interface Layer {
-  readonly name: string;
-  /** Files whose path matches belong here; the first layer that matches wins. */
-  readonly path: RegExp;
-  readonly imports: readonly string[];
-  /** What it may name that is not ours: `node:` modules or packages. */
-  readonly packages: RegExp;
-}
+/**
+ * The layers inside each folder, from top to bottom. A layer may import the rows below its own.
+ * Layers in the same row do not import each other. `*` stands for the folder's own files.
+ */
+const LAYERS: Readonly<Record<string, readonly string[]>> = {
+  src: ["cli", "*", "gateway", "overlay", "server client", "net sim", "core"],
+  "src/cli": ["*", "bench overlay", "node backup inspect cluster security sim", "kv", "shared"],
+  "src/gateway": ["http grpc redis", "backend", "auth"],
+  "src/gateway/redis": ["*", "commands", "session", "resp"],
+  "src/server": ["lifecycle", "transport telemetry", "admin", "runtime", "config", "disk", "*"],
+  "src/client": ["*", "remote", "api", "scan", "request"],
+  "src/net": ["tls *", "tcp"],
+  "src/sim": ["*", "subsystems experiments", "mutations", "runner", "checks", "cluster", "storage"],
+  "src/core": [
+    "wire",
+    "node",
+    "cluster replication",
+    "consensus",
+    "kademlia retry",
+    "protocol",
+    "storage",
+    "model",
+    "base",
+  ],
+  "src/core/cluster": ["membership rebalance identity"],
+  "src/core/replication": ["coordinator replica handoff anti-entropy tombstone-gc admission"],
+  "src/core/consensus": ["cas", "paxos"],
+  "src/core/model": ["ring crdt", "causality"],
+};
 
-const NONE = /^$/;
-const NODE = /^node:/;
-const SUBSYSTEMS = [
-  "membership",
-  "replica",
-  "coordinator",
-  "handoff",
-  "repair",
-  "purge",
-  "load",
-  "register",
-  "layout",
-  "cas",
-  "kademlia",
-];
-const GROUND = ["base", "causality", "ring", "storage", "crdt", "vocabulary"];
-const CORE = [...GROUND, ...SUBSYSTEMS, "wire", "caller", "identity", "node"];
-const DOORS = ["metrics", "logs", "doorway", "http", "grpc", "resp", "server"];
-const SHELL = ["socket", "tls", "disk", "host", "scan", "client", "access", "overlay", ...DOORS];
-
-const LAYERS: readonly Layer[] = [
-  core("base", []),
-  core("causality", ["base"]),
-  core("ring", ["base", "causality"]),
-  core("crdt", ["base", "causality"]),
-  core("storage", ["base", "causality", "ring"]),
-  core("wire", ["base", "causality", "ring", "vocabulary"]),
-  core("caller", ["base", "vocabulary"]),
-  // It keeps a layout in the form in which that travels, and agrees on it by a register.
-  core("layout", [...GROUND, "wire", "register"]),
-  core("cas", [...GROUND, "register"]),
-  ...SUBSYSTEMS.map((name) => core(name, GROUND)),
-  core("identity", ["base", "causality", "storage", "replica"]),
-  {
-    name: "node",
-    path: /^src\/core\/(node|node-setup|background|service|early-messages|row-views|comings)\.ts$/,
-    imports: [...GROUND, ...SUBSYSTEMS],
-    packages: NONE,
-  },
-  {
-    name: "vocabulary",
-    path: /^src\/core\/[^/]+\.ts$/,
-    imports: ["base", "causality", "ring", "storage"],
-    packages: NONE,
-  },
-  shell("sim", CORE, NONE),
-  shell("socket", CORE, NODE),
-  // It makes sockets secure, and knows of a connection what its greeting says.
-  shell("tls", [...CORE, "socket"], NODE),
-  shell("disk", CORE, /^(node:|lmdb$|classic-level$)/),
-  shell("tracing", CORE, /^@opentelemetry\/api$/),
-  shell("host", [...CORE, "socket", "tls", "disk", "tracing"], NODE),
-  // Every door lists keys, whether it stands in the process of a node or not.
-  shell("scan", CORE, NODE),
-  shell("client", [...CORE, "socket", "tls", "disk", "tracing", "host", "scan"], NODE),
-  shell("access", [...CORE, "client", "scan"], NODE),
-  shell("overlay", [...CORE, "socket", "disk", "host", "client"], NODE),
-  // They count what a node notes and reports, whoever shows it.
-  shell("metrics", [...CORE, "host"], NODE),
-  shell("logs", [...CORE, "host"], /^(node:|pino$)/),
-  // What doors for other protocols have in common: who may come in, and what stands behind them.
-  shell("doorway", [...CORE, "socket", "tls", "host", "scan", "client", "access", "overlay"], NODE),
-  // Requests go in as those of a program do, by the calls of the client library.
-  shell("http", [...CORE, "socket", "tls", "host", "client", "access", "doorway", "metrics"], NODE),
-  shell(
-    "grpc",
-    [...CORE, "socket", "tls", "host", "client", "access", "overlay", "doorway"],
-    /^(node:|@bufbuild\/protobuf|@connectrpc\/connect)/,
-  ),
-  // Redis commands ask the store as every client does.
-  shell("resp", [...CORE, "socket", "tls", "host", "scan", "client", "access", "doorway"], NODE),
-  shell("server", [...CORE, "socket", "tls", "disk", "host", "scan"], NODE),
-  shell("backup", [...CORE, "client", "scan"], NODE),
-  // A client of every door, to measure it.
-  shell("workload", [...CORE, "socket", "tls", "client", "grpc"], /^(node:|@bufbuild\/protobuf)/),
-  // The table of settings takes defaults and bounds from the code that holds to them.
-  shell("settings", [...CORE, "socket", "tls", "disk", "host", "logs"], /^yaml$/),
-  shell(
-    "cli",
-    [...CORE, "sim", ...SHELL, "settings", "backup", "workload", "door"],
-    /^(node:|commander$)/,
-  ),
-  {
-    name: "door",
-    path: /^src\/[^/]+\.ts$/,
-    imports: [...CORE, ...SHELL, "tracing"],
-    packages: NODE,
-  },
+/** The packages that each part of `src/` may import, in addition to `node:` modules. */
+const PACKAGES: readonly (readonly [folder: string, packages: RegExp])[] = [
+  ["src/cli/", /^commander$/],
+  ["src/cli/bench/", /^@bufbuild\/protobuf/],
+  ["src/gateway/grpc/", /^(@bufbuild\/protobuf|@connectrpc\/connect)/],
+  ["src/net/", /^@opentelemetry\/api$/],
+  ["src/server/config/", /^yaml$/],
+  ["src/server/disk/", /^(lmdb|classic-level)$/],
+  ["src/server/telemetry/", /^pino$/],
 ];
 
-function core(name: string, imports: readonly string[]): Layer {
-  return { name, path: new RegExp(`^src/core/${name}/`), imports, packages: NONE };
-}
-
-function shell(name: string, imports: readonly string[], packages: RegExp): Layer {
-  return { name, path: new RegExp(`^src/${name}/`), imports, packages };
-}
+/** These layers are deterministic, so they import no packages and no Node.js modules. */
+const PURE = /^src\/(core|sim)\//;
 
 export interface Import {
   readonly specifier: string;
@@ -133,7 +56,7 @@ export interface Import {
 }
 
 export function listImports(source: SourceText): Import[] {
-  // The quotes are code and stay in that view, so a match is never inside a string or a comment.
+  // The code view keeps the quotes but blanks strings and comments, so every match is real code.
   const pattern = /\b(?:from|import)\s*\(?\s*(["'])( *)\1/g;
   return [...source.code.matchAll(pattern)].map((match) => {
     const end = match.index + match[0].length - 1;
@@ -144,48 +67,78 @@ export function listImports(source: SourceText): Import[] {
 
 export function findForbiddenImports(source: SourceText): Finding[] {
   return listImports(source).flatMap(({ specifier, line }) => {
-    const message = judge(source.path, specifier);
+    const message = checkImport(source.path, specifier);
     return message === undefined ? [] : [{ path: source.path, line, message }];
   });
 }
 
-function judge(path: string, specifier: string): string | undefined {
-  const target = resolve(path, specifier);
-  if (target !== undefined && !/\.(ts|json)$/.test(target)) {
-    return `"${specifier}" must end in .ts, as the file it names does`;
-  }
-  const layer = layerOf(path);
-  if (target === undefined) {
-    if (path.startsWith("examples/") && specifier.startsWith("#")) {
-      return `examples come in by the public door: import "gramme", not "${specifier}"`;
+/** Reports each import that closes a cycle. */
+export function findImportCycles(sources: readonly SourceText[]): Finding[] {
+  const unvisited = new Map(sources.map((source) => [source.path, source]));
+  const findings: Finding[] = [];
+  const visit = (path: string, ancestors: readonly string[]): void => {
+    const source = unvisited.get(path);
+    if (source === undefined) return;
+    unvisited.delete(path);
+    const chain = [...ancestors, path];
+    for (const { specifier, line } of listImports(source)) {
+      const target = resolve(path, specifier);
+      if (target === undefined) continue;
+      if (chain.includes(target)) {
+        const cycle = [...chain.slice(chain.indexOf(target)), target].join(" -> ");
+        findings.push({ path, line, message: `import cycle: ${cycle}` });
+      }
+      visit(target, chain);
     }
-    if (layer === undefined || isTest(path) || layer.packages.test(specifier)) return undefined;
-    return `${layer.name} may not import the package "${specifier}"`;
+  };
+  for (const { path } of sources) visit(path, []);
+  return findings;
+}
+
+function checkImport(path: string, specifier: string): string | undefined {
+  const target = resolve(path, specifier);
+  const isProduct = path.startsWith("src/") && !isTest(path);
+  if (target === undefined) {
+    if (!isProduct || mayImportPackage(path, specifier)) return undefined;
+    return `this folder may not import the package "${specifier}"`;
   }
-  const other = layerOf(target);
-  if (other?.name === "cli" && layer?.name !== "cli") return "nothing imports the command line";
+  if (!/\.(ts|json)$/.test(target)) return `"${specifier}" must end in .ts`;
   if (path.startsWith("examples/") && target.startsWith("src/")) {
-    return `examples come in by the public door: import "gramme", not "${specifier}"`;
+    return `examples use the public API: import "gramme", not "${specifier}"`;
   }
-  if (!path.startsWith("src/") || isTest(path)) return undefined;
-  if (layer === undefined) return "this folder is in no layer: add it to scripts/tidy/imports.ts";
-  if (other === undefined) return `"${specifier}" is in no layer`;
-  if (other.name === layer.name || layer.imports.includes(other.name)) return undefined;
-  return `${layer.name} may not import ${other.name} ("${specifier}")`;
+  if (!isProduct) return undefined;
+  if (target.startsWith("src/sim/") && !/^src\/(sim|cli)\//.test(path)) {
+    return `only the CLI may import the simulator ("${specifier}")`;
+  }
+  return checkLayers(path, target);
 }
 
-function layerOf(path: string): Layer | undefined {
-  return LAYERS.find((layer) => layer.path.test(path));
+function mayImportPackage(path: string, specifier: string): boolean {
+  if (specifier.startsWith("node:")) return !PURE.test(path);
+  return PACKAGES.some(([folder, packages]) => path.startsWith(folder) && packages.test(specifier));
 }
 
-/** The path of the file that is meant, from the root of the repository; undefined for a package. */
+/** Compares the two files in the innermost folder that contains both. */
+function checkLayers(path: string, target: string): string | undefined {
+  const from = [...posix.dirname(path).split("/"), "*"];
+  const to = [...posix.dirname(target).split("/"), "*"];
+  const depth = from.findIndex((name, index) => name !== to[index]);
+  if (depth === -1) return undefined;
+  const folder = from.slice(0, depth).join("/");
+  const rows = LAYERS[folder];
+  if (rows === undefined) return undefined;
+  const rowOf = (names: readonly string[]): number =>
+    rows.findIndex((row) => row.split(" ").includes(names[depth]!));
+  if (rowOf(from) === -1 || rowOf(to) === -1) {
+    const unknown = (rowOf(from) === -1 ? from : to)[depth];
+    return `${folder}/${unknown} is not a known layer: add it to scripts/tidy/imports.ts`;
+  }
+  if (rowOf(from) < rowOf(to)) return undefined;
+  return `${folder}/${from[depth]} may not import ${folder}/${to[depth]} (${target})`;
+}
+
+/** Returns the imported file's path from the repository root, or undefined for a package. */
 function resolve(from: string, specifier: string): string | undefined {
   if (specifier.startsWith("#src/")) return specifier.slice(1);
-  if (!specifier.startsWith(".")) return undefined;
-  const parts = from.split("/").slice(0, -1);
-  for (const part of specifier.split("/")) {
-    if (part === "..") parts.pop();
-    else if (part !== ".") parts.push(part);
-  }
-  return parts.join("/");
+  return specifier.startsWith(".") ? posix.join(posix.dirname(from), specifier) : undefined;
 }

@@ -24,18 +24,26 @@ interface LockedPackage {
   readonly optionalDependencies?: Readonly<Record<string, string>>;
 }
 
-export function findClosedDoors(manifest: Manifest, exists: (path: string) => boolean): Finding[] {
-  const doors = [
-    ...Object.entries(manifest.exports ?? {}).flatMap(([door, target]) =>
+export function findMissingEntryPoints(
+  manifest: Manifest,
+  exists: (path: string) => boolean,
+): Finding[] {
+  const entryPoints = [
+    ...Object.entries(manifest.exports ?? {}).flatMap(([entryPoint, target]) =>
       typeof target === "string"
-        ? [{ door, target }]
-        : Object.values(target).map((path) => ({ door, target: path })),
+        ? [{ door: entryPoint, target }]
+        : Object.values(target).map((path) => ({ door: entryPoint, target: path })),
     ),
-    ...Object.entries(manifest.bin ?? {}).map(([door, target]) => ({ door, target })),
+    ...Object.entries(manifest.bin ?? {}).map(([entryPoint, target]) => ({
+      door: entryPoint,
+      target,
+    })),
   ];
-  return doors
+  return entryPoints
     .filter(({ target }) => !exists(target.replace(/^\.\//, "")))
-    .map(({ door, target }) => about("package.json", `"${door}" opens on ${target}: no such file`));
+    .map(({ door: entryPoint, target }) =>
+      about("package.json", `"${entryPoint}" opens on ${target}: no such file`),
+    );
 }
 
 export function findLooseVersions(manifest: Manifest): Finding[] {

@@ -5,17 +5,9 @@
 import { isTest, type Finding } from "./finding.ts";
 import { lineOf, type SourceText } from "./source-text.ts";
 
-export const FILE_LINES_MAX = 500;
 export const COLUMNS_MAX = 100;
 
-const DRAWERS = new Set("util utils helper helpers types manager common misc".split(" "));
-
-export function findLongFile(source: SourceText): Finding[] {
-  const lines = source.text.trimEnd().split("\n").length;
-  if (lines <= FILE_LINES_MAX || isTest(source.path)) return [];
-  const message = `${lines} lines, and ${FILE_LINES_MAX} is the most: is there a second noun?`;
-  return [{ path: source.path, line: FILE_LINES_MAX + 1, message }];
-}
+const VAGUE_NAMES = new Set("util utils helper helpers types manager common misc".split(" "));
 
 export function findLongLines(source: SourceText): Finding[] {
   const text = isTest(source.path) ? withoutStrings(source) : source.text;
@@ -34,7 +26,7 @@ function withoutStrings({ text, code, comments }: SourceText): string {
   return text.split("").filter(shown).join("");
 }
 
-export function findMissingOpening(source: SourceText): Finding[] {
+export function findMissingHeader(source: SourceText): Finding[] {
   if (!source.path.startsWith("src/") || isTest(source.path)) return [];
   const body = source.text.replace(/^#!.*\n/, "");
   if (/^\/\*\*|^\/\/ ?\S/.test(body)) return [];
@@ -54,9 +46,9 @@ export function findBadName(source: SourceText): Finding[] {
     if (!/^[a-z0-9]+(-[a-z0-9]+)*$/.test(part)) {
       return [{ path: source.path, line: 1, message: `"${part}" is not kebab-case` }];
     }
-    const drawer = part.split("-").find((word) => DRAWERS.has(word));
-    if (drawer === undefined) return [];
-    const message = `"${drawer}" is a drawer: name the file after the one noun it holds`;
+    const vague = part.split("-").find((word) => VAGUE_NAMES.has(word));
+    if (vague === undefined) return [];
+    const message = `"${vague}" is a drawer: name the file after the one noun it holds`;
     return [{ path: source.path, line: 1, message }];
   });
 }
@@ -67,7 +59,7 @@ export function findUnfinished(source: SourceText): Finding[] {
   });
 }
 
-export function findNarrowedTests(source: SourceText): Finding[] {
+export function findFocusedTests(source: SourceText): Finding[] {
   if (!isTest(source.path) && !source.path.startsWith("test/")) return [];
   return matches(
     source,
@@ -77,6 +69,24 @@ export function findNarrowedTests(source: SourceText): Finding[] {
       return `${call}: every test runs; one that cannot here says so with t.skip("reason")`;
     },
   );
+}
+
+/** Reports type names that more than one file exports, so that each name has one meaning. */
+export function findDuplicateTypeNames(sources: readonly SourceText[]): Finding[] {
+  const exporters = new Map<string, string>();
+  return sources
+    .filter(({ path }) => path.startsWith("src/") && !isTest(path))
+    .flatMap(({ path, code }) =>
+      [...code.matchAll(/^export (?:abstract )?(?:class|interface|type) (\w+)/gm)].flatMap(
+        (match) => {
+          const other = exporters.get(match[1]!);
+          exporters.set(match[1]!, path);
+          if (other === undefined) return [];
+          const message = `${other} also exports a type named ${match[1]}: rename one of them`;
+          return [{ path, line: lineOf(code, match.index), message }];
+        },
+      ),
+    );
 }
 
 function matches(
