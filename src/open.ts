@@ -55,9 +55,9 @@ export interface NodeOptions {
    * nothing but a node of the overlay.
    */
   readonly overlay?: OverlaySettings;
-  /** Answers HTTP too, as `docs/http.md` says. */
+  /** Answers HTTP too, as `docs/reference/http.md` says. */
   readonly http?: GatewaySettings;
-  /** Serves Redis clients too, as `docs/redis.md` says. */
+  /** Serves Redis clients too, as `docs/reference/redis.md` says. */
   readonly redis?: RespSettings;
   /**
    * How long to wait for connections to the other members; 0 for not at all. Members that are down
@@ -237,7 +237,8 @@ export function toOpenError(error: unknown): unknown {
     return new GrammeError("OPEN_FAILED", message, { hint: capitalize(hint), cause: error });
   }
   if (error instanceof StartupAbortedError) {
-    const hint = "Its rows were put back: see docs/durability.md, A disk that is put back";
+    const hint =
+      "Its rows were put back: see docs/reference/durability.md, A disk that is put back";
     return new GrammeError("OPEN_FAILED", error.message, { hint, cause: error });
   }
   if (error instanceof MissingPackageError) {

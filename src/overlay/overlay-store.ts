@@ -1,6 +1,6 @@
 /**
  * An open overlay, as a program has it: the buckets of every store, with what an overlay promises
- * of them (docs/kademlia.md).
+ * of them (docs/internals/kademlia.md).
  */
 import { Buckets } from "../client/api/buckets.ts";
 import { GrammeError } from "../client/request/gramme-error.ts";

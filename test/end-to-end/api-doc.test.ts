@@ -1,5 +1,5 @@
 /**
- * The snippets of docs/api.md, in its order. The first test finds each of them in this file, word
+ * The snippets of docs/reference/api.md, in its order. The first test finds each of them in this file, word
  * for word; the others run them and look at what they promise.
  */
 import assert from "node:assert/strict";
@@ -14,8 +14,8 @@ import { connect } from "gramme/client";
 import { startCluster } from "./api-cluster.ts";
 import { at, freeBasePort, freePorts } from "../support/ports.ts";
 
-test("every snippet of docs/api.md stands in this file", () => {
-  const doc = readFileSync("docs/api.md", "utf8");
+test("every snippet of docs/reference/api.md stands in this file", () => {
+  const doc = readFileSync("docs/reference/api.md", "utf8");
   const here = normal(readFileSync("test/end-to-end/api-doc.test.ts", "utf8"));
   const snippets = [...doc.matchAll(/```ts\n(.*?)```/gs)].map(([, snippet]) => snippet!);
   assert.ok(snippets.length > 8);

@@ -1,5 +1,5 @@
 /**
- * Certificates and TLS on the command line: what docs/security.md says to type, and the flags.
+ * Certificates and TLS on the command line: what docs/reference/security.md says to type, and the flags.
  */
 import assert from "node:assert/strict";
 import { mkdtempSync, readFileSync, rmSync, statSync } from "node:fs";
@@ -16,7 +16,7 @@ function typed(doc: string): readonly string[] {
   return blocks.flatMap((block) => block.trimEnd().split("\n"));
 }
 
-test("tls: the commands of docs/security.md do what it says", async () => {
+test("tls: the commands of docs/reference/security.md do what it says", async () => {
   const root = mkdtempSync(join(tmpdir(), "gramme-security-"));
   const certs = join(root, "certs");
   const here = (path: string): string => path.replace(/^certs(?=\/|$)/, certs);
@@ -25,7 +25,7 @@ test("tls: the commands of docs/security.md do what it says", async () => {
   const answers: string[] = [];
   let node: RunningProcess | undefined = undefined;
   try {
-    for (const line of typed(readFileSync("docs/security.md", "utf8"))) {
+    for (const line of typed(readFileSync("docs/reference/security.md", "utf8"))) {
       const [program, command = "", ...args] = line.split(/[ =]/);
       if (program === "export") {
         env[command] = here(args[0]!);

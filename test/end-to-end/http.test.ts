@@ -1,4 +1,4 @@
-/** The HTTP door of real processes: what docs/http.md shows, and the way out. */
+/** The HTTP door of real processes: what docs/reference/http.md shows, and the way out. */
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
@@ -6,7 +6,7 @@ import { ROUTES } from "#src/gateway/http/routes.ts";
 import { gramme, RunningProcess } from "../support/cli.ts";
 import { at, freePorts } from "../support/ports.ts";
 
-const DOC = readFileSync("docs/http.md", "utf8");
+const DOC = readFileSync("docs/reference/http.md", "utf8");
 const HERE = "127.0.0.1:7480";
 
 /** The commands of the page, in its order. */
@@ -46,7 +46,7 @@ async function curl(command: string, http: string, before: Headers): Promise<Res
   return fetch(url, init);
 }
 
-test("http: the commands of docs/http.md do what the page says", async () => {
+test("http: the commands of docs/reference/http.md do what the page says", async () => {
   const { node, http } = await started();
   const output: string[] = [];
   let headers = new Headers();
@@ -70,7 +70,7 @@ test("http: the commands of docs/http.md do what the page says", async () => {
   assert.equal(await node.stop(), 0);
 });
 
-test("http: docs/http.md has every route", () => {
+test("http: docs/reference/http.md has every route", () => {
   for (const { method, path } of ROUTES) {
     const row = DOC.split("\n").find(
       (line) => line.startsWith("|") && line.includes(`\`${path}\``),

@@ -2,7 +2,7 @@
  * Twenty nodes of an overlay, of which six are killed, two at a time: everything that was
  * acknowledged is found by everybody.
  *
- * The promise (docs/kademlia.md) is that a write held by W nodes outlives the loss of W - 1 of them
+ * The promise (docs/internals/kademlia.md) is that a write held by W nodes outlives the loss of W - 1 of them
  * within one republish interval. Here W is 3, two are killed together, and an interval and the
  * quarter more that it may take pass before the next two.
  */

@@ -1,6 +1,6 @@
 /**
  * What has gone wrong in other stores, each told here as a story with a name. Which stories are
- * told elsewhere is listed in `docs/regressions.md`.
+ * told elsewhere is listed in `docs/internals/regressions.md`.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";

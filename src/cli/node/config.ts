@@ -42,7 +42,7 @@ interface EffectiveSetting {
 
 const EXTRA_HELP = `
 A flag wins over the environment, that over the file of --config, and that over what is usual.
-docs/configuration.md lists all settings; gramme config explain NAME says what one is for.
+docs/reference/configuration.md lists all settings; gramme config explain NAME says what one is for.
 
 Exit codes: 0 a node would start with it, 2 it would not.`;
 

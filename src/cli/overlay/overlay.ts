@@ -14,7 +14,7 @@ import { defineOverlayStart } from "./overlay-start.ts";
 const EXTRA_HELP = `
 Nobody has to know all nodes, and none has to be told when others come or go: the three that are
 closest to a key hold its record, in memory, for a day after its last write. That is weaker than a
-cluster; docs/kademlia.md says how much.
+cluster; docs/internals/kademlia.md says how much.
 
 Exit codes: 0 done, 1 not found, 2 wrong usage, 3 no node answered or too few hold the key, 4 nobody
 knows whether the write happened, 5 a directory cannot be used.`;

@@ -33,7 +33,7 @@ const HOSTS_DEFAULT = ["localhost", "127.0.0.1"];
 const HOST = /^(?:\*\.)?[A-Za-z0-9_](?:[A-Za-z0-9._-]{0,251}[A-Za-z0-9_])?$/;
 
 const EXTRA_HELP = `
-A node is believed to be who its certificate says, wherever it is met; docs/security.md says what
+A node is believed to be who its certificate says, wherever it is met; docs/reference/security.md says what
 that protects. To renew a certificate, make it again with --replace: nodes use it without a restart.
 
 Exit codes: 0 done, 2 wrong usage, or a file is there already, 5 a file cannot be read or written.`;

@@ -612,7 +612,7 @@ async function clientSecurity(files: TlsFiles): Promise<TransportSecurity> {
     return new TlsSecurity(new Credentials(files), {});
   } catch (error) {
     if (!(error instanceof CredentialsError)) throw error;
-    const hint = "gramme certs client makes one: see docs/security.md";
+    const hint = "gramme certs client makes one: see docs/reference/security.md";
     const { message } = error;
     throw new GrammeError("INVALID_ARGUMENT", `tls.${error.field}: ${message}`, {
       hint,

@@ -1,5 +1,5 @@
 /**
- * The knobs of an overlay. docs/kademlia.md says what these values measured.
+ * The knobs of an overlay. docs/internals/kademlia.md says what these values measured.
  *
  * The names of the paper: bucketSize is k, parallelAsks is alpha. `ownersCount` is N of the open
  * mode, and nothing else: in a cluster the layout says who owns what.

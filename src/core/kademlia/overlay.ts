@@ -13,7 +13,7 @@
  *     in a cluster     the layout says who owns a key, and the overlay only where that can be read:
  *                      `announce` and `ownersOf`, for clients and nodes that hold no layout
  *     in the open      there is no layout: the N closest to a key hold its record, and `find` and
- *                      `store` ask R and W of them. docs/kademlia.md says what is weaker about that
+ *                      `store` ask R and W of them. docs/internals/kademlia.md says what is weaker about that
  */
 import { EMPTY_BYTES } from "../base/bytes.ts";
 import { DeadlineWheel } from "../base/deadlines.ts";

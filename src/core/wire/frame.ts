@@ -20,7 +20,7 @@ import { assert } from "../base/assert.ts";
 import { type ByteWriter, EMPTY_BYTES } from "../base/bytes.ts";
 
 /**
- * What a frame carries, by number. The one table of `docs/wire-format.md`, append only: a number
+ * What a frame carries, by number. The one table of `docs/internals/formats/wire.md`, append only: a number
  * that was given is never given again, also when nothing sends it any more, because a peer of
  * another version may.
  */

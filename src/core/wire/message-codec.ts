@@ -1,5 +1,5 @@
 /**
- * Messages as frames, and back. `docs/wire-format.md` draws every body; a change here is a change
+ * Messages as frames, and back. `docs/internals/formats/wire.md` draws every body; a change here is a change
  * there first.
  *
  *     write   │ id u64 │ epoch │ remainingMs │ key │ delta … │

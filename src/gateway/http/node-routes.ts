@@ -12,7 +12,7 @@ export const NODE_ROUTES: readonly Route[] = [
     auth: "admin",
     name: "getStatus",
     description: "How this node is: the document that gramme status --json has for each",
-    responses: { 200: document("See docs/cli.md for its fields") },
+    responses: { 200: document("See docs/reference/cli.md for its fields") },
     handle: (_ask, { node }) => jsonResponse(node.status()),
   }),
   getRoute({
@@ -57,7 +57,7 @@ export const NODE_ROUTES: readonly Route[] = [
     auth: "admin",
     name: "getMetrics",
     description: "All metrics, as Prometheus reads them",
-    responses: { 200: { type: "text/plain", description: "See docs/metrics.md" } },
+    responses: { 200: { type: "text/plain", description: "See docs/reference/metrics.md" } },
     handle: (_ask, ctx) => {
       return { status: 200, type: METRICS_CONTENT_TYPE, body: ctx.metrics() };
     },

@@ -1,6 +1,6 @@
 /**
  * Serves Redis clients from a node in this process: strings, keys and transactions of Redis, with
- * the promises of a store without a leader (`docs/redis.md`).
+ * the promises of a store without a leader (`docs/reference/redis.md`).
  */
 import { createServer, type Server, type Socket } from "node:net";
 import { createServer as createSecureServer } from "node:tls";

@@ -20,6 +20,6 @@ export function rejectInsecureListen({ listen, tls, isOpen }: ExposureSettings):
   if (isOpen === true || isSecure || "problem" in address || isLoopback(address.host)) return;
   const problem = "whoever reaches it could read and write everything, and nothing is encrypted";
   const hint =
-    "use TLS, as docs/security.md says; or --open (isOpen) where only friends can reach it";
+    "use TLS, as docs/reference/security.md says; or --open (isOpen) where only friends can reach it";
   throw new SettingsError("listen", listen, problem, hint);
 }

@@ -26,7 +26,7 @@ const FIELDS: ReadonlySet<string> = new Set([
   "clients",
   "optional",
 ] satisfies (keyof TlsSettings)[]);
-export const CERTS_HINT = "gramme certs makes them: see docs/security.md";
+export const CERTS_HINT = "gramme certs makes them: see docs/reference/security.md";
 
 export function validateTls(input: TlsSettings | undefined): TlsSettings | undefined {
   if (input === undefined) return undefined;

@@ -1,5 +1,5 @@
 /**
- * Every metric, in the words of docs/metrics.md, and seen to move: by one scripted fact of each
+ * Every metric, in the words of docs/reference/metrics.md, and seen to move: by one scripted fact of each
  * kind, and by two reports of which the second has other numbers throughout.
  */
 import assert from "node:assert/strict";
@@ -189,14 +189,14 @@ test("metrics: no label holds a key", () => {
   metrics.stop();
 });
 
-test("metrics: docs/metrics.md says of each what it is, and names no other", () => {
+test("metrics: docs/reference/metrics.md says of each what it is, and names no other", () => {
   const metrics = new NodeMetrics();
   metrics.stop();
   new HttpMetrics(metrics.registry);
   const rows = metrics.registry.descriptors.map(({ name, type, labels, help }) => {
     return `| \`${name}\` | ${type} | ${labels.map((label) => `\`${label}\``).join(", ")} | ${help} |`;
   });
-  const doc = readFileSync("docs/metrics.md", "utf8");
+  const doc = readFileSync("docs/reference/metrics.md", "utf8");
   const documented = doc.split("\n").filter((line) => /^\| `(gramme|process|nodejs)_/.test(line));
   assert.deepEqual(documented.map(squeezed).sort(), rows.map(squeezed).sort());
 });

@@ -1,7 +1,7 @@
 /**
  * All metrics of a process in the order in which they were declared, and their text for Prometheus.
  *
- * Whoever counts something declares it here with its meaning, which is also what `docs/metrics.md`
+ * Whoever counts something declares it here with its meaning, which is also what `docs/reference/metrics.md`
  * says: a test compares the two.
  */
 import { assert } from "../../core/base/assert.ts";

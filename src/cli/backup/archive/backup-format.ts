@@ -1,5 +1,5 @@
 /**
- * The data files of a backup as bytes: `docs/backup-format.md` draws them, and a change here is a
+ * The data files of a backup as bytes: `docs/internals/formats/backup.md` draws them, and a change here is a
  * change there first.
  *
  *     file    "GRMB" │ version u16 │ 0 u16 │ id u8 x 8 │ number u32 │ checksum u32 │ block …

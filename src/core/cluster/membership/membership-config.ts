@@ -2,7 +2,7 @@
  * The knobs of membership, with the values for a local network.
  *
  * The three intervals set what detection costs and how fast it is; the multipliers set how sure it
- * is. docs/membership.md says what these values measured.
+ * is. docs/internals/membership.md says what these values measured.
  */
 export interface MembershipConfig {
   /** One member is probed in each interval. */

@@ -4,7 +4,7 @@
  *     ask ──▶ queue of the key ──▶ Proposal ──questions──▶ owners: judged, made durable, answered
  *                                     └──▶ report
  *
- * This is what `docs/register.md` leaves to whoever uses registers. The epoch of a question is that
+ * This is what `docs/internals/caspaxos.md` leaves to whoever uses registers. The epoch of a question is that
  * of the partition: an owner answers only in its own, and the layout that it goes by is durable.
  * While the partition moves, a majority of the old and of the new owners is needed. One operation
  * of a key runs at a time on a node; those behind it are bounded by what the node admits.

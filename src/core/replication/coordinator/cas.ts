@@ -13,7 +13,7 @@
  * had asked of this one was on its way: of whoever is gone nothing is proposed any more.
  *
  * The value is kept behind the id of the operation that made it, which is its version. A key that
- * holds a value in the ordinary way is refused, as the other way round: see `docs/cas.md`.
+ * holds a value in the ordinary way is refused, as the other way round: see `docs/internals/cas-buckets.md`.
  */
 import { ByteReader, ByteWriter, EMPTY_BYTES } from "../../base/bytes.ts";
 import type { Instant } from "../../base/instant.ts";

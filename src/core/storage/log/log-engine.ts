@@ -8,7 +8,7 @@
  *     work   ─▶ Background: hint files, compaction, the reserve; then Scrub
  *     start  ─▶ LogRecovery
  *
- * What is on the disk is drawn in `docs/log-format.md`.
+ * What is on the disk is drawn in `docs/internals/formats/log.md`.
  */
 import { assert } from "../../base/assert.ts";
 import { EMPTY_BYTES } from "../../base/bytes.ts";

@@ -1,6 +1,6 @@
 /**
  * One record of the log: a row behind a head that tells where it belongs. The layout is drawn in
- * `docs/log-format.md`.
+ * `docs/internals/formats/log.md`.
  *
  * Both checksums are made when the record is made. The one of the head begins with the place of the
  * record, so that a good record at a wrong place, left there by a lost or a misdirected write, is

@@ -3,7 +3,7 @@
  * and what is not as it should be.
  *
  * Segments are read in their order, from hint files where there are any. What a bad place means is
- * told in `docs/log-format.md`: the end of a write that was under way is cut off before anything is
+ * told in `docs/internals/formats/log.md`: the end of a write that was under way is cut off before anything is
  * appended; everything else is rot, stays where it is, and is never taken for an absent row.
  */
 import { bytesEqual } from "../../base/bytes.ts";

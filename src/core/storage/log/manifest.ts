@@ -1,6 +1,6 @@
 /**
  * The manifest says which segments there are, so that a lost one is missed and a left-over one is
- * not believed. The bytes are drawn in `docs/log-format.md`.
+ * not believed. The bytes are drawn in `docs/internals/formats/log.md`.
  */
 import { ByteReader, ByteWriter } from "../../base/bytes.ts";
 import { crc32c } from "../../base/crc32c.ts";

@@ -1,6 +1,6 @@
 /**
  * A segment: one file of the log. The last one grows, all others are sealed and never change again.
- * The head of the file is drawn in `docs/log-format.md`.
+ * The head of the file is drawn in `docs/internals/formats/log.md`.
  */
 import { ByteReader, ByteWriter } from "../../base/bytes.ts";
 import { crc32c } from "../../base/crc32c.ts";

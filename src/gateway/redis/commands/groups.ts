@@ -1,5 +1,5 @@
 /**
- * All commands there are, in the groups in which `docs/redis.md` shows them.
+ * All commands there are, in the groups in which `docs/reference/redis.md` shows them.
  */
 import type { CommandGroup } from "./command-table.ts";
 import { CLIENT_COMMANDS } from "./clients.ts";

@@ -1,6 +1,6 @@
 /**
  * What there is to know of a command, in one place: how it is called, which of its words are keys,
- * what it means when several do it at the same time, and what it does. `docs/redis.md` is held to
+ * what it means when several do it at the same time, and what it does. `docs/reference/redis.md` is held to
  * this.
  */
 import type { SuccessOutcome } from "../../../client/request/call.ts";

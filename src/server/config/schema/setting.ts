@@ -1,7 +1,7 @@
 /**
  * One thing that can be said to a node: a row of the table from which come the flags of
  * `gramme start` and their help, what a file may say, the schema for editors, and the page of
- * docs/configuration.md.
+ * docs/reference/configuration.md.
  */
 import type { SettingKind } from "./kind.ts";
 import { formatQuantity } from "./quantity.ts";

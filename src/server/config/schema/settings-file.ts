@@ -46,7 +46,11 @@ export async function parseSettings(text: string): Promise<ReadonlyMap<string, C
   const document = parseDocument(text, { lineCounter: lines, prettyErrors: false });
   for (const { message, pos } of [...document.errors, ...document.warnings]) {
     const { line } = lines.linePos(pos[0]);
-    throw new SettingsFileError(line, `this is no YAML: ${message}`, "see docs/configuration.md");
+    throw new SettingsFileError(
+      line,
+      `this is no YAML: ${message}`,
+      "see docs/reference/configuration.md",
+    );
   }
   const lineOf = (path: readonly string[]): number => {
     const node = document.getIn(path, true);

@@ -1,5 +1,5 @@
 /**
- * Measurements of membership, for docs/membership.md: how soon a crash is known, how many are
+ * Measurements of membership, for docs/internals/membership.md: how soon a crash is known, how many are
  * wrongly declared dead while some members are slow, and what it costs in bytes.
  *
  * The experiment with slow members is shaped after those of the Lifeguard paper: what such a member
