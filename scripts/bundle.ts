@@ -38,8 +38,14 @@ const loadSourceMaps: Plugin = {
 /** Code of others is copied with its licence only. */
 function licensesOf(modules: readonly string[]): string {
   return [...new Set(modules.flatMap((id) => PACKAGE.exec(id)?.[0] ?? []))]
-    .map((folder) => `/*!\n${readFileSync(join(folder, "LICENSE"), "utf8").trim()}\n*/`)
+    .map((folder) => `/*!\n${readFileSync(licensePath(folder), "utf8").trim()}\n*/`)
     .join("\n");
+}
+
+function licensePath(folder: string): string {
+  const name = readdirSync(folder).find((each) => /^license/i.test(each));
+  if (name === undefined) throw new Error(`${folder} has no license file, so it cannot be bundled`);
+  return join(folder, name);
 }
 
 function replace(path: string, content: string | Uint8Array): void {

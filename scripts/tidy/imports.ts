@@ -38,6 +38,7 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
 
 /** The packages that each part of `src/` may import, in addition to `node:` modules. */
 const PACKAGES: readonly (readonly [folder: string, packages: RegExp])[] = [
+  ["src/", /^(valibot|@valibot\/to-json-schema)$/],
   ["src/cli/", /^commander$/],
   ["src/cli/bench/", /^@bufbuild\/protobuf/],
   ["src/gateway/grpc/", /^(@bufbuild\/protobuf|@connectrpc\/connect)/],
@@ -114,7 +115,8 @@ function checkImport(path: string, specifier: string): string | undefined {
 }
 
 function mayImportPackage(path: string, specifier: string): boolean {
-  if (specifier.startsWith("node:")) return !PURE.test(path);
+  if (PURE.test(path)) return false;
+  if (specifier.startsWith("node:")) return true;
   return PACKAGES.some(([folder, packages]) => path.startsWith(folder) && packages.test(specifier));
 }
 
