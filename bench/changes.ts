@@ -147,7 +147,7 @@ class Cluster {
       const http = `127.0.0.1:${ports[ids.length + index]}`;
       this.#metricsAt.push(`http://${http}/metrics`);
       const args = ["--id", id, "--listen", address, "--join", this.#asked, "--http", http];
-      const node = new NodeProcess(id, [...args, "--dir", join(this.#directory, id)]);
+      const node = new NodeProcess(id, [...args, "--data-dir", join(this.#directory, id)]);
       // It is ready when it was named, which somebody else waits for.
       node.start().catch(() => {});
       this.#processes.set(id, node);

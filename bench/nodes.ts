@@ -20,7 +20,7 @@ export interface Nodes {
 export const CLI: string = fileURLToPath(new URL("../bin/gramme.js", import.meta.url));
 const NODE_COUNT = 3;
 const READY_WITHIN_MS = 20_000;
-const STOP_WITHIN_MS = 10_000;
+const SHUTDOWN_TIMEOUT_MS = 10_000;
 
 /** In memory, or each in a directory of its own below this one. */
 export async function startNodes(dir?: string, more: readonly string[] = []): Promise<Nodes> {
@@ -28,7 +28,7 @@ export async function startNodes(dir?: string, more: readonly string[] = []): Pr
   const members = ports.map((port, index) => ({ id: `n${index}`, address: `127.0.0.1:${port}` }));
   const peers = members.map(({ id, address }) => `${id}=${address}`).join(",");
   const processes = members.map(({ id, address }) => {
-    const kept = dir === undefined ? more : ["--dir", join(dir, id), ...more];
+    const kept = dir === undefined ? more : ["--data-dir", join(dir, id), ...more];
     return new NodeProcess(id, ["--id", id, "--listen", address, "--peers", peers, ...kept]);
   });
   const stop = async (): Promise<void> => {
@@ -92,7 +92,7 @@ export class NodeProcess {
   }
 
   async stop(): Promise<void> {
-    const timer = setTimeout(() => this.#child?.kill("SIGKILL"), STOP_WITHIN_MS);
+    const timer = setTimeout(() => this.#child?.kill("SIGKILL"), SHUTDOWN_TIMEOUT_MS);
     await this.#end("SIGTERM");
     clearTimeout(timer);
   }

@@ -17,7 +17,7 @@ test("an overlay: what cannot be, or would do nothing, is refused by name", asyn
     [{ listen, config: { replicas: 17 } }, /config\.replicas: .*17/],
     [{ listen, config: { recordsMax: -1 } }, /config\.recordsMax: .*-1/],
     [{ listen, config: { speed: 9 } }, /config\.speed/],
-    [{ seeds, dir: "somewhere" }, /dir: has no effect without listen/],
+    [{ seeds, dataDir: "somewhere" }, /dataDir: has no effect without listen/],
     [{ seeds, advertise: "db1:7500" }, /advertise: has no effect without listen/],
   ];
   for (const [options, message] of wrong) {
@@ -30,7 +30,7 @@ test("an overlay: what cannot be, or would do nothing, is refused by name", asyn
 });
 
 test("a node of an overlay comes back to its place from its directory", async (context) => {
-  const settings = { listen: "127.0.0.1:0", dir: temporaryDirectory(context) };
+  const settings = { listen: "127.0.0.1:0", dataDir: temporaryDirectory(context) };
   const first = await openOverlay(settings);
   const { id } = first.status();
   await assert.rejects(openOverlay(settings), /OPEN_FAILED: .* is in use by this process/);

@@ -1,7 +1,7 @@
 /**
  * `gramme completion`: what a shell needs to complete verbs, flags and choices.
  *
- *     gramme layout --st⇥ ─▶ gramme completion words -- layout --st ─▶ --strategy
+ *     gramme layout --pl⇥ ─▶ gramme completion words -- layout --pl ─▶ --placement
  *
  * The shell asks each time, so that what it offers is what this version knows.
  */

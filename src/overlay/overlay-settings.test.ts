@@ -4,6 +4,9 @@ import { resolveOverlaySettings } from "./overlay-settings.ts";
 
 test("overlay settings: beyond this machine it listens only when that is meant", () => {
   const settings = { listen: "0.0.0.0:7500", advertise: "db1:7500" };
-  assert.throws(() => resolveOverlaySettings(settings), { field: "listen", hint: /--open/ });
-  assert.ok(resolveOverlaySettings({ ...settings, isOpen: true }).endpoint);
+  assert.throws(() => resolveOverlaySettings(settings), {
+    field: "listen",
+    hint: /--allow-insecure/,
+  });
+  assert.ok(resolveOverlaySettings({ ...settings, allowInsecure: true }).endpoint);
 });

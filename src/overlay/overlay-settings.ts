@@ -1,7 +1,7 @@
 /**
  * The settings of one process in an overlay, checked.
  *
- *     { listen: "0.0.0.0:7500", advertise: "db1:7500", seeds: ["db2:7500"], isOpen: true }
+ *     { listen: "0.0.0.0:7500", advertise: "db1:7500", seeds: ["db2:7500"], allowInsecure: true }
  *     { seeds: ["db2:7500"] }              it asks, and holds nothing for others
  *
  * As everywhere, what cannot be or would do nothing is refused by name.
@@ -24,13 +24,13 @@ export interface OverlaySettings {
   /** Where to listen. Without it this process only asks, and nobody else will know it. */
   readonly listen?: string;
   /** It may listen beyond this machine, though it asks nobody who he is. */
-  readonly isOpen?: boolean;
+  readonly allowInsecure?: boolean;
   /** How others reach it, where that differs. */
   readonly advertise?: string;
   /** Some nodes of the overlay, host:port; none for the first. */
   readonly seeds?: readonly string[];
   /** Where its id is kept, so that it comes back to the same place. Nothing else is. */
-  readonly dir?: string;
+  readonly dataDir?: string;
   /** The same on all nodes. */
   readonly config?: Partial<OverlayConfig>;
 }
@@ -40,7 +40,7 @@ export interface ResolvedOverlaySettings {
   /** Nothing for a process that only asks. */
   readonly endpoint: { readonly listen: Address; readonly advertise: Address } | undefined;
   readonly seeds: readonly string[];
-  readonly dir: string | undefined;
+  readonly dataDir: string | undefined;
   readonly config: OverlayConfig;
 }
 
@@ -53,10 +53,10 @@ const PROCESS_OVERLAY: OverlayConfig = { ...CLUSTER_OVERLAY, rpcTimeoutMs: 2_000
 const FIELDS: ReadonlySet<string> = new Set([
   "name",
   "listen",
-  "isOpen",
+  "allowInsecure",
   "advertise",
   "seeds",
-  "dir",
+  "dataDir",
   "config",
 ] satisfies (keyof OverlaySettings)[]);
 const NAME = /^[A-Za-z0-9._-]{1,48}$/;
@@ -70,7 +70,7 @@ export function clusterIdOf(name: string): string {
 /** Throws a SettingsError for the first thing that cannot be. */
 export function resolveOverlaySettings(input: OverlaySettings): ResolvedOverlaySettings {
   rejectUnknownFields("", input, FIELDS);
-  const { name = OVERLAY_NAME_DEFAULT, listen, advertise, seeds = [], dir } = input;
+  const { name = OVERLAY_NAME_DEFAULT, listen, advertise, seeds = [], dataDir } = input;
   if (typeof name !== "string" || !NAME.test(name)) {
     const problem = "a name has 1 to 48 characters of A-Z a-z 0-9 . _ -";
     throw new SettingsError("name", name, problem, "all nodes of an overlay have the same");
@@ -80,21 +80,26 @@ export function resolveOverlaySettings(input: OverlaySettings): ResolvedOverlayS
     const addresses = { id: "", listen, ...(advertise !== undefined && { advertise }) };
     const address = advertisedAddress({ ...addresses, peers: [], seeds: [] });
     const endpoint = { listen: validateAddress("listen", listen), advertise: address };
-    if (input.isOpen !== true && !isLoopback(endpoint.listen.host)) {
+    if (input.allowInsecure !== true && !isLoopback(endpoint.listen.host)) {
       const problem = "whoever reaches it could read and write all records of the overlay";
-      throw new SettingsError("listen", listen, problem, "say --open (isOpen) where that is meant");
+      throw new SettingsError(
+        "listen",
+        listen,
+        problem,
+        "say --allow-insecure (allowInsecure) where that is meant",
+      );
     }
-    return { ...checked, endpoint, dir };
+    return { ...checked, endpoint, dataDir };
   }
   if (checked.seeds.length === 0) {
     const problem = "a process that does not listen has nobody to ask without any";
     throw new SettingsError("seeds", seeds, problem, "name a node of the overlay, or set listen");
   }
-  for (const [field, value] of Object.entries({ advertise, dir })) {
+  for (const [field, value] of Object.entries({ advertise, dataDir })) {
     if (value === undefined) continue;
     throw new SettingsError(field, value, "has no effect without listen", "leave it out");
   }
-  return { ...checked, endpoint: undefined, dir: undefined };
+  return { ...checked, endpoint: undefined, dataDir: undefined };
 }
 
 function resolveSeeds(seeds: readonly string[]): readonly string[] {

@@ -18,8 +18,8 @@ export async function startOverlay(
   settings: OverlaySettings,
   onEvent?: (event: OverlayEvent) => void,
 ): Promise<OverlayHost> {
-  const { name, seeds, config, dir, endpoint } = resolveOverlaySettings(settings);
-  const persisted = dir === undefined ? undefined : loadOverlayNodeId(dir);
+  const { name, seeds, config, dataDir, endpoint } = resolveOverlaySettings(settings);
+  const persisted = dataDir === undefined ? undefined : loadOverlayNodeId(dataDir);
   const socketEnv: SocketEnv = { tick: new Tick(), pool: new WriterPool() };
   const listener = endpoint && new NodeListener(socketEnv, HANDSHAKE_TIMEOUT_MS);
   try {

@@ -47,7 +47,7 @@ export const FLAGS: Readonly<Record<string, CoveringTest>> = byName([
   [
     "test/end-to-end/durable-directory",
     "durable: another node, cluster, layout or engine is refused by name, and changes nothing",
-    ["start --cluster --partitions --strategy --id", "dev --cluster --partitions --strategy"],
+    ["start --cluster --partitions --placement --id", "dev --cluster --partitions --placement"],
   ],
   [
     "test/end-to-end/cli-start",
@@ -82,12 +82,12 @@ export const FLAGS: Readonly<Record<string, CoveringTest>> = byName([
   [
     "test/end-to-end/durable-restored-disk",
     "put back: an old copy whose rows are to count keeps them, deleted or not",
-    ["start --keep-rows", "dev --keep-rows"],
+    ["start --trust-restored-data", "dev --trust-restored-data"],
   ],
   [
     "test/end-to-end/durable-restored-disk",
     "put back: a node that finds too few others waits, says why, and stops when it is told to",
-    ["start --give-up-rows", "dev --give-up-rows"],
+    ["start --discard-restored-data", "dev --discard-restored-data"],
   ],
   [
     "test/end-to-end/cli-start",
@@ -107,7 +107,7 @@ export const FLAGS: Readonly<Record<string, CoveringTest>> = byName([
   [
     "test/end-to-end/durable-directory",
     "durable: dev keeps its rows over a stop, and over a kill",
-    ["dev --dir"],
+    ["dev --data-dir"],
   ],
   [
     "test/end-to-end/durable-directory",
@@ -117,17 +117,17 @@ export const FLAGS: Readonly<Record<string, CoveringTest>> = byName([
   [
     "test/acceptance/settings",
     "acceptance 11: a node is the same after a restart",
-    ["start --listen --advertise --seeds --peers --dir"],
+    ["start --listen --advertise --seeds --peers --data-dir"],
   ],
   [
     "test/end-to-end/cluster-members",
     "members: who came with --join, and who was there, is started again with the same flags",
-    ["start --join --auto"],
+    ["start --join --auto-join"],
   ],
   [
     "test/end-to-end/cluster-bootstrap",
     "founding: three that are started alike become one cluster, and a fourth joins it",
-    ["start --expect"],
+    ["start --bootstrap-expect"],
   ],
   [
     "test/end-to-end/cli-overlay",
@@ -137,7 +137,7 @@ export const FLAGS: Readonly<Record<string, CoveringTest>> = byName([
   [
     "test/end-to-end/cli-layout",
     "layout: flags say what shall be different, and a plan what that means",
-    ["layout --add --remove --replace --weight --zone --replicas --strategy --virtual-nodes"],
+    ["layout --add --remove --replace --weight --zone --replicas --placement --virtual-nodes"],
   ],
   [
     "test/end-to-end/cluster-members",
@@ -263,8 +263,8 @@ export const FLAGS: Readonly<Record<string, CoveringTest>> = byName([
     ["bench --door --rate --connections --report", "top --node --timeout --json --every --count"],
   ],
   ["test/end-to-end/cli-process", "log: slow requests", ["start --log --log-slow"]],
-  ["test/end-to-end/cli-process", "stop: systemd is told", ["start --stop-within"]],
-  ["test/end-to-end/cli-process", "start: other machines are let in", ["start --open"]],
+  ["test/end-to-end/cli-process", "stop: systemd is told", ["start --shutdown-timeout"]],
+  ["test/end-to-end/cli-process", "start: other machines are let in", ["start --allow-insecure"]],
   ["test/end-to-end/gateway-tokens", "doors: a token has its rate", ["tokens --rate"]],
   ["test/end-to-end/cli", "cli: bench loads a cluster that runs", ["bench --in-flight"]],
   [
@@ -289,18 +289,18 @@ export const FLAGS: Readonly<Record<string, CoveringTest>> = byName([
   [
     "test/end-to-end/http",
     "http: an address that others can reach is refused, unless that is meant",
-    ["start --http --http-open --http-leave"],
+    ["start --http --http-allow-anonymous --shutdown-delay"],
   ],
   [
     "test/end-to-end/grpc",
     "grpc: it is open to this machine alone, unless somebody says otherwise",
-    ["start --grpc --grpc-open", "dev --grpc-port"],
+    ["start --grpc --grpc-allow-anonymous", "dev --grpc-port"],
   ],
   ["test/end-to-end/gateway-tokens", "doors: with the node's certificate", ["start --tokens"]],
   [
     "test/end-to-end/cli-redis",
     "cli: a node serves Redis clients where it is told to, before it is ready",
-    ["start --redis --redis-cluster --redis-open"],
+    ["start --redis --redis-cluster --redis-allow-anonymous"],
   ],
   [
     "test/end-to-end/cli-redis",

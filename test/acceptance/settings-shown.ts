@@ -161,11 +161,11 @@ export const SETTINGS: Readonly<Record<string, CoveringTest>> = byName([
   [
     "test/end-to-end/durable-restored-disk",
     "put back: a member in a process waits until it is told not to, or that its rows count",
-    ["storage.keepRows"],
+    ["storage.trustRestoredData"],
   ],
   [
     "test/end-to-end/durable-restored-disk",
     "put back: a node that finds too few others waits, says why, and stops when it is told to",
-    ["storage.giveUpRows"],
+    ["storage.discardRestoredData"],
   ],
 ]);

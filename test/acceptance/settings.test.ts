@@ -48,7 +48,7 @@ test("acceptance 11: a node is the same after a restart, advertises what it is t
   const args = (id: string, listen: number, advertise: number): string[] => {
     const members = ["--peers", "n0,n1,n2", "--seeds", `localhost:${outside}`];
     const where = ["--listen", at(listen), "--advertise", `localhost:${advertise}`];
-    return ["start", "--id", id, ...where, ...members, "--dir", join(root, id), ...RESERVE];
+    return ["start", "--id", id, ...where, ...members, "--data-dir", join(root, id), ...RESERVE];
   };
   const ports = [first, second, third];
   const start = (index: number): Promise<RunningProcess> =>
@@ -100,7 +100,7 @@ test("acceptance 14: a setting that cannot be stops the process, by name, before
   try {
     for (const [index, [args, expectedError]] of wrong.entries()) {
       const dir = join(root, `${index}`);
-      const where = ["start", "--id", "n0", "--listen", at(port), "--dir", dir];
+      const where = ["start", "--id", "n0", "--listen", at(port), "--data-dir", dir];
       const { code, stdout, stderr } = await gramme([...where, ...args.split(" ")]);
       assert.match(stderr, expectedError);
       assert.deepEqual([code, stdout], [2, ""], args);

@@ -63,8 +63,8 @@ export class ChaosNode {
     const peers = Array.from({ length: hostCount }, (_, each) => `n${each}=${nodeAddress(each)}`);
     const args = [
       ...["start", "--id", this.id, "--listen", nodeAddress(host), "--peers", peers.join(",")],
-      "--open",
-      ...["--dir", this.#directory, "--engine", "log", "--sync", "always", ...SIZES],
+      "--allow-insecure",
+      ...["--data-dir", this.#directory, "--engine", "log", "--sync", "always", ...SIZES],
     ];
     const program = [process.execPath, "--import", SLOW_DISK, CLI, ...args];
     const child = spawn("ip", ["netns", "exec", namespace, ...program], {

@@ -211,7 +211,7 @@ test("backup: what goes to other owners while it is taken and restored is in it,
   const added: RunningNode[] = [];
   const add = async (id: string): Promise<void> => {
     const [port = 0] = await freePorts(1);
-    const asked = { join: [cluster.addresses[0]!], auto: true, limits: QUICK_LIMITS };
+    const asked = { join: [cluster.addresses[0]!], autoJoin: true, limits: QUICK_LIMITS };
     added.push(await startNode({ id, listen: at(port), ...asked }));
   };
   const isSettled = (): boolean => gateway.layout().change === undefined;

@@ -222,7 +222,7 @@ test("backup: registers that go to other owners meanwhile are in it, and come ba
     const { host } = cluster.nodes[0]!;
     const isSettled = (): boolean => host.layout().change === undefined;
     const [port = 0] = await freePorts(1);
-    const asked = { join: [cluster.addresses[0]!], auto: true, limits: QUICK_LIMITS };
+    const asked = { join: [cluster.addresses[0]!], autoJoin: true, limits: QUICK_LIMITS };
     const added = await startNode({ id: "n4", listen: at(port), ...asked });
     try {
       await until("it has begun", () => !isSettled());

@@ -13,7 +13,7 @@ test("completion: verbs, orders, flags and choices", async () => {
   assert.deepEqual(await offered("lay"), ["layout"]);
   assert.deepEqual(await offered("hints", "d"), ["deliver", "drop"]);
   assert.deepEqual(await offered("sim", "--plan"), ["--planted"]);
-  assert.deepEqual(await offered("layout", "plan", "--strategy", "x"), ["xor"]);
+  assert.deepEqual(await offered("layout", "plan", "--placement", "x"), ["xor"]);
   assert.deepEqual(await offered("put", "gre"), []);
 });
 

@@ -24,7 +24,7 @@ test("layout: flags say what shall be different, and a plan what that means", as
     assert.equal(await after("--replace n1=n9=127.0.0.1:1"), "n0 16, n1 0, n2 16, n9 16");
     assert.equal(await after("--replicas 1 --weight n1=2"), "n0 4, n1 8, n2 4");
     assert.equal(await after("--replicas 2 --zone n0=a,n1=a,n2=b"), "n0 8, n1 8, n2 16");
-    const ring = "--replicas 1 --strategy ring";
+    const ring = "--replicas 1 --placement ring";
     assert.notEqual(await after(`${ring} --virtual-nodes 1`), await after(ring));
     assert.match((await plan("--replicas 2")).risks.join(), /two owners/);
     const { stdout } = await dev.run([

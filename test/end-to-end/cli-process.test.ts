@@ -75,7 +75,7 @@ test("stop: systemd is told, and a node that cannot stop in time ends and says s
   writeFileSync(join(dir, "systemd-notify"), `#!/bin/sh\necho "$1" >> "$NOTIFY_SOCKET"\n`, {
     mode: 0o755,
   });
-  const args = ["--http-leave", "60s", "--stop-within", "200ms", "--log", "info"];
+  const args = ["--shutdown-delay", "60s", "--shutdown-timeout", "200ms", "--log", "info"];
   const node = await start(args, { PATH: dir, NOTIFY_SOCKET: result });
   const hasPrinted = (text: string) => () =>
     existsSync(result) && readFileSync(result, "utf8") === text;
@@ -88,7 +88,7 @@ test("stop: systemd is told, and a node that cannot stop in time ends and says s
 test("start: other machines are let in without TLS only when that is said", async () => {
   const args = ["--listen", `0.0.0.0:${port}`, "--advertise", at(port)];
   await assert.rejects(start(args), /ended with 2/);
-  await (await start([...args, "--open"])).stop();
+  await (await start([...args, "--allow-insecure"])).stop();
 });
 
 test("bench: every door is loaded at a rate, and top sees it", async () => {
@@ -147,7 +147,7 @@ test("stop: what a node keeps for another one is brought home first", async () =
 test("metrics: a node with a directory counts what its log does, and its clients", async () => {
   for (const node of started) await node.stop();
   await start([
-    "--dir",
+    "--data-dir",
     join(dir, "n0"),
     "--set",
     "storage.segmentBytes=1048576",

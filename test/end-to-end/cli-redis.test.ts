@@ -15,7 +15,7 @@ test("cli: a node serves Redis clients where it is told to, before it is ready",
   const allow = ["--allow", "read *", "--allow", "write *"];
   const { token } = await grammeJson(["tokens", "create", "shop", "--file", file, ...allow]);
   const args = ["start", "--id", "n0", "--listen", at(port), "--redis", `0.0.0.0:${redisPort}`];
-  const more = ["--redis-cluster", at(clusterPort), "--redis-open", "--tokens", file];
+  const more = ["--redis-cluster", at(clusterPort), "--redis-allow-anonymous", "--tokens", file];
   const node = await RunningProcess.start([...args, ...more]);
   assert.match(node.stdout, new RegExp(`^redis cluster n0 at ${at(clusterPort)}$`, "m"));
   assert.match(node.stdout, new RegExp(`^redis n0 at 0.0.0.0:${redisPort}$`, "m"));

@@ -92,7 +92,7 @@ test("cli: whoever finds nobody says what it waits for, and a wrong seed by name
 test("cli: a node with a directory finds its cluster without any seed left", async () => {
   const folder = mkdtempSync(join(tmpdir(), "gramme-seeds-"));
   const [first = 0, second = 0, third = 0, fourth = 0] = await freePorts(4);
-  const dir = ["--dir", join(folder, "n2")];
+  const dir = ["--data-dir", join(folder, "n2")];
   try {
     const [n0, n1, n2] = await Promise.all([
       RunningProcess.start(args("n0", first, at(first))),

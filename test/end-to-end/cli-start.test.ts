@@ -23,7 +23,7 @@ test("cli: a node is ready when any key has its quorum, not before", async () =>
   const ports = await freePorts(3);
   const peers = ports.map((port, index) => `n${index}=${at(port)}`).join(",");
   const args = (index: number): readonly string[] => [
-    ..."start --strategy ring --virtual-nodes 8 --cluster by-hand".split(" "),
+    ..."start --placement ring --virtual-nodes 8 --cluster by-hand".split(" "),
     ...["--id", `n${index}`, "--listen", at(ports[index]!), "--peers", peers],
   ];
   // The first is ready when the second is there; neither waits for the third for ever.

@@ -28,8 +28,15 @@ class Pods {
 
   start(number: number, more: readonly string[] = []): RunningProcess {
     const own = ["--id", `db-${number}`, "--listen", this.addresses[number]!];
-    const dir = ["--dir", this.dirOf(number), ...SMALL_RESERVE];
-    const shared = ["--expect", "3", "--seeds", this.addresses.join(","), "--partitions", "16"];
+    const dir = ["--data-dir", this.dirOf(number), ...SMALL_RESERVE];
+    const shared = [
+      "--bootstrap-expect",
+      "3",
+      "--seeds",
+      this.addresses.join(","),
+      "--partitions",
+      "16",
+    ];
     const running = RunningProcess.watch(["start", ...own, ...dir, ...shared, ...more]);
     this.#running.set(number, running);
     return running;
@@ -98,7 +105,7 @@ test("founding: a cluster whose members were named is found, and not founded aga
     assert.equal(await cluster.running(1).stop(), 0);
     const [seed = "", listen = ""] = cluster.addresses;
     const own = ["start", "--id", "n1", "--listen", listen];
-    again = RunningProcess.watch([...own, "--expect", "3", "--seeds", seed, ...args]);
+    again = RunningProcess.watch([...own, "--bootstrap-expect", "3", "--seeds", seed, ...args]);
     await output(again, /^ready n1 at /m);
     await putAndGet([listen], 50);
   } finally {
@@ -109,7 +116,7 @@ test("founding: a cluster whose members were named is found, and not founded aga
 
 test("founding: a member that has no time for questions is one all the same", async () => {
   const pods = await Pods.of(2);
-  const alone = ["--expect", "1"];
+  const alone = ["--bootstrap-expect", "1"];
   try {
     await output(pods.start(0, alone), /^ready db-0/m);
     const crowded = pods.start(1, [...alone, "--set", "limits.clientConnectionsMax=1"]);

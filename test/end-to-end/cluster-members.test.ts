@@ -10,7 +10,7 @@ test("members: who came with --join, and who was there, is started again with th
   const cluster = await GrowingCluster.start(1, 3, FEW);
   try {
     await putAndGet(cluster.addresses.slice(0, 1), 50);
-    const joiner = cluster.join(1, ["--auto"]);
+    const joiner = cluster.join(1, ["--auto-join"]);
     await output(joiner, /^ready n1/m);
     await cluster.settled();
     const waiting = cluster.join(2);

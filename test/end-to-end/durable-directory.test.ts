@@ -52,7 +52,7 @@ class Solo {
   words(...more: readonly string[]): readonly string[] {
     const id = more.includes("--id") ? [] : ["--id", "solo"];
     const reserve = more.includes("--engine") ? [] : SMALL_RESERVE;
-    return ["start", ...id, "--listen", at(this.port), "--dir", this.dir, ...reserve, ...more];
+    return ["start", ...id, "--listen", at(this.port), "--data-dir", this.dir, ...reserve, ...more];
   }
 
   start(...more: readonly string[]): Promise<RunningProcess> {
@@ -108,7 +108,7 @@ async function startDev(
 
 test("durable: dev keeps its rows over a stop, and over a kill", async () => {
   const dir = join(root, "dev");
-  const args = ["--dir", dir, ...SMALL_RESERVE];
+  const args = ["--data-dir", dir, ...SMALL_RESERVE];
   const first = await startDev(...args);
   assert.equal((await gramme(["put", "key", "value", "--node", first.node])).code, 0);
   assert.equal(await first.dev.stop(), 0);
@@ -130,11 +130,11 @@ test("durable: dev keeps its rows over a stop, and over a kill", async () => {
 
 test("durable: dev --memory keeps nothing, and makes nothing", async () => {
   const dir = join(root, "never");
-  const first = await startDev("--memory", "--dir", dir);
+  const first = await startDev("--memory", "--data-dir", dir);
   assert.equal((await gramme(["put", "key", "value", "--node", first.node])).code, 0);
   assert.match(first.dev.stdout, /stops all; nothing is kept/);
   assert.equal(await first.dev.stop(), 0);
-  const second = await startDev("--memory", "--dir", dir);
+  const second = await startDev("--memory", "--data-dir", dir);
   assert.equal((await gramme(["get", "key", "--node", second.node])).code, 1);
   assert.equal(await second.dev.stop(), 0);
   assert.equal(readdirSync(root).includes("never"), false);
@@ -173,7 +173,7 @@ test("durable: another node, cluster, layout or engine is refused by name, and c
     [["--cluster", "elsewhere"], /belongs to the cluster "gramme".* "elsewhere"/],
     [["--peers", peers], /on solo".*on other solo"/],
     [["--partitions", "64"], /of 256 partitions.*of 64 partitions/],
-    [["--strategy", "ring"], /placed balanced.*placed ring/],
+    [["--placement", "ring"], /placed balanced.*placed ring/],
     [["--engine", "lmdb"], /was written by the engine log, and the settings name lmdb/],
     [["--engine", "level"], /was written by the engine log, and the settings name level/],
   ];
@@ -196,7 +196,7 @@ test("durable: one of the same members on the directory of another is refused", 
   const dir = join(root, "swapped");
   const args = (id: string, port: number): readonly string[] => {
     const peers = `n0=${at(first)},n1=${at(second)}`;
-    return ["start", "--id", id, "--listen", at(port), "--peers", peers, "--dir", dir];
+    return ["start", "--id", id, "--listen", at(port), "--peers", peers, "--data-dir", dir];
   };
   const n0 = await start([...args("n0", first), "--w", "1", "--r", "1", ...SMALL_RESERVE]);
   assert.equal(await n0.stop(), 0);
@@ -216,7 +216,7 @@ test("durable: a path that is a file, or lies below one, is refused", async () =
       "n0",
       "--listen",
       at(port),
-      "--dir",
+      "--data-dir",
       dir,
     ]);
     assert.equal(code, 5);
@@ -242,7 +242,7 @@ test("durable: a directory without permission is refused", { skip: skipReason() 
   const isRoot = process.getuid?.() === 0;
   if (isRoot) chownSync(closed, UNKNOWN_ID.uid, UNKNOWN_ID.gid);
   for (const dir of [closed, join(closed, "below")]) {
-    const args = ["start", "--id", "n0", "--listen", at(port), "--dir", dir];
+    const args = ["start", "--id", "n0", "--listen", at(port), "--data-dir", dir];
     const options = { ...(isRoot ? UNKNOWN_ID : {}), encoding: "utf8", timeout: 15_000 } as const;
     const { status, stderr } = spawnSync(process.execPath, [CLI, ...args], options);
     assert.equal(status, 5, stderr);

@@ -91,7 +91,7 @@ async function waitsForTheOperator(
 ): Promise<void> {
   const waiting = RunningProcess.watch([...cluster.words(0), ...args]);
   await become("it waits for a word", async () =>
-    /are old: era \d+, .*2 of 2 others.*--give-up-rows.*--keep-rows/.test(
+    /are old: era \d+, .*2 of 2 others.*--discard-restored-data.*--trust-restored-data/.test(
       await waitingFor(cluster, 0),
     ),
   );
@@ -129,7 +129,7 @@ for (const args of [[], ["--restored"]]) {
     const { cluster, store } = await restoreCopy();
     try {
       await waitsForTheOperator(cluster, args);
-      await cluster.start(0, [...args, "--give-up-rows"]);
+      await cluster.start(0, [...args, "--discard-restored-data"]);
       const aside = join(cluster.directory(0), "log.given-up-1");
       assert.match(cluster.optionsOf(0), /too old: .* moved to .*log\.given-up-1/s);
       assert.ok(existsSync(join(aside, "..", "log")) && existsSync(aside));
@@ -155,14 +155,14 @@ test("put back: members are found at seeds, and where those say that they are", 
   try {
     await store.close();
     const [address, seed] = cluster.addresses;
-    const own = ["--id", "n0", "--listen", address!, "--dir", cluster.directory(0)];
+    const own = ["--id", "n0", "--listen", address!, "--data-dir", cluster.directory(0)];
     const search = ["--peers", "n0,n1,n2", "--seeds", seed!, ...SMALL_RING];
     const found = await RunningProcess.start([
       "start",
       ...own,
       ...search,
       ...ARGS,
-      "--give-up-rows",
+      "--discard-restored-data",
     ]);
     try {
       assert.match(found.stderr, /moved to .*log\.given-up-1/);
@@ -177,7 +177,7 @@ test("put back: members are found at seeds, and where those say that they are", 
 test("put back: an old copy whose rows are to count keeps them, deleted or not", async () => {
   const { cluster, store } = await restoreCopy();
   try {
-    await cluster.start(0, ["--keep-rows"]);
+    await cluster.start(0, ["--trust-restored-data"]);
     assert.match(cluster.optionsOf(0), /its rows, which were put back, count/);
     assert.deepEqual((await cluster.status(0)).storage!.quarantined, []);
     await cluster.connected();
@@ -202,7 +202,7 @@ test("put back: a node that finds too few others waits, says why, and stops when
       });
       assert.match(
         reason,
-        /2 of 2 other members have .*: 1 did so; no answer from n2 .*--keep-rows/,
+        /2 of 2 other members have .*: 1 did so; no answer from n2 .*--trust-restored-data/,
       );
       assert.match(waiting.stderr, /waiting: its rows were put back/);
       const { problem } = (await cluster.status(1)).peers.find(({ id }) => id === "n0")!;
@@ -218,7 +218,7 @@ test("put back: a node that finds too few others waits, says why, and stops when
       assert.match(inspected.stdout, /its rows were put back: a start asks other members/);
     }
     await cluster.start(2);
-    await cluster.start(0, ["--give-up-rows"]);
+    await cluster.start(0, ["--discard-restored-data"]);
     assert.match(cluster.optionsOf(0), /moved to .*log\.given-up-1/);
   } finally {
     await cluster.end();
@@ -265,7 +265,7 @@ test("put back: a client that comes in the moment when rows are given up reaches
   const stores: Store[] = [];
   try {
     await store.close();
-    const running = RunningProcess.watch([...cluster.words(0), "--give-up-rows"]);
+    const running = RunningProcess.watch([...cluster.words(0), "--discard-restored-data"]);
     let isOver = false;
     const coming = (async () => {
       while (!isOver) {
@@ -324,13 +324,13 @@ test("put back: a member in a process waits until it is told not to, or that its
     stopped.abort();
     await assert.rejects(opening, { code: "OPEN_FAILED", message: /stopped while it waited/ });
     const kept = await open({
-      node: { ...member, storage: { ...copied, keepRows: true } },
+      node: { ...member, storage: { ...copied, trustRestoredData: true } },
       connectTimeoutMs: 0,
     });
     assert.equal(await kept.bucket("texts", text).get(name), "v");
-    const both = { ...copied, keepRows: true, giveUpRows: true };
+    const both = { ...copied, trustRestoredData: true, discardRestoredData: true };
     const contradiction = open({ node: { ...member, storage: both } });
-    await assert.rejects(contradiction, /keepRows says the opposite/);
+    await assert.rejects(contradiction, /trustRestoredData says the opposite/);
     await kept.close();
     // It was said once.
     const again = await open({ node: { ...member, storage: copied }, connectTimeoutMs: 0 });

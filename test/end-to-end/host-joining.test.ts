@@ -30,7 +30,7 @@ test("joining: a member asks to be added, serves, and hears when it is one no mo
   const client = await RemoteClient.connect(cluster.addresses.slice(0, 1));
   const events: NodeEvent[] = [];
   const onEvent = (event: NodeEvent): void => void events.push(event);
-  const node = await startNode({ ...(await joiner(cluster)), auto: true }, { onEvent });
+  const node = await startNode({ ...(await joiner(cluster)), autoJoin: true }, { onEvent });
   try {
     const isSettled = (): boolean => cluster.nodes[0]!.host.layout().change === undefined;
     await until("it has its share", isSettled, 30_000);
@@ -115,7 +115,7 @@ test("joining: a client that was idle while all members were replaced finds the 
   const cluster = await LocalCluster.start({ count: 1, settings: FEW });
   const idle = await RemoteClient.connect(cluster.addresses);
   const client = await RemoteClient.connect(cluster.addresses);
-  const settings = { ...(await joiner(cluster)), join: [cluster.addresses[0]!], auto: true };
+  const settings = { ...(await joiner(cluster)), join: [cluster.addresses[0]!], autoJoin: true };
   const node = await startNode(settings);
   try {
     await put(idle, "a", BYTES);

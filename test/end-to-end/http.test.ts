@@ -80,7 +80,7 @@ test("http: docs/reference/http.md has every route", () => {
 });
 
 test("http: a node that is told to stop says so first, serves meanwhile, and ends with 0", async () => {
-  const { node, http } = await started(["--http-leave", "1500ms"]);
+  const { node, http } = await started(["--shutdown-delay", "1500ms"]);
   const stopped = node.stop();
   let ready = 200;
   while (ready === 200) ready = (await fetch(`http://${http}/readyz`)).status;
@@ -94,7 +94,7 @@ test("http: an address that others can reach is refused, unless that is meant", 
   const refused = await gramme(["start", "--id", "n0", "--http", "0.0.0.0:7480"]);
   assert.equal(refused.code, 2);
   assert.match(refused.stderr, /could read and write everything/);
-  assert.match(refused.stderr, /--http-open/);
-  const homeless = await gramme(["start", "--id", "n0", "--http-open"]);
+  assert.match(refused.stderr, /--http-allow-anonymous/);
+  const homeless = await gramme(["start", "--id", "n0", "--http-allow-anonymous"]);
   assert.equal(homeless.code, 2);
 });

@@ -39,7 +39,7 @@ test("overlay: who knows one node of it finds the owners of a cluster, also late
 
   // Another member takes over some partitions: what the client knows of them is old.
   const join = peers.map(({ address }) => address);
-  const node = { id: "n3", listen: at(ports[3]!), join, auto: true, clusterId };
+  const node = { id: "n3", listen: at(ports[3]!), join, autoJoin: true, clusterId };
   members.push(await open({ node, overlay: { seeds } }));
   const joined = members[3]!;
   await until("n3 owns something", () => KEYS.some((key) => joined.ownersOf(key).includes("n3")));

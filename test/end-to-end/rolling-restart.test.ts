@@ -15,7 +15,14 @@ test("cluster: all nodes are restarted one after the other, and no operation fai
   const ports = await freePorts(3);
   const peers = ports.map((port, index) => `n${index}=${at(port)}`).join(",");
   const args = ports.map((port, index) => {
-    const own = ["--id", `n${index}`, "--dir", join(directory, `n${index}`), "--listen", at(port)];
+    const own = [
+      "--id",
+      `n${index}`,
+      "--data-dir",
+      join(directory, `n${index}`),
+      "--listen",
+      at(port),
+    ];
     return ["start", ...own, "--peers", peers];
   });
   const nodes = await Promise.all(args.map((each) => RunningProcess.start(each)));

@@ -67,5 +67,8 @@ test("a program and its Redis clients see the same keys", async () => {
 test("other machines are served only when that was said", async () => {
   const node = { id: "n0", listen: "127.0.0.1:0" };
   const opening = open({ node, redis: { listen: "0.0.0.0:0" } });
-  await assert.rejects(opening, /redis: whoever reaches it could read and write .*--redis-open/);
+  await assert.rejects(
+    opening,
+    /redis: whoever reaches it could read and write .*--redis-allow-anonymous/,
+  );
 });

@@ -27,7 +27,7 @@ export interface RunOptions {
 export const CLI: string = fileURLToPath(new URL("../../bin/gramme.js", import.meta.url));
 const RUN_WITHIN_MS = 30_000;
 const READY_WITHIN_MS = 30_000;
-const STOP_WITHIN_MS = 15_000;
+const SHUTDOWN_TIMEOUT_MS = 15_000;
 /** For clusters in which the number does not matter: few partitions are compared in a moment. */
 export const SMALL_RING: readonly string[] = ["--partitions", "16"];
 
@@ -96,13 +96,13 @@ export class RunningProcess {
 
   /** Ends it in order, and answers the exit code. */
   stop(signal: NodeJS.Signals = "SIGTERM"): Promise<number | null> {
-    const code = ended(this.process, STOP_WITHIN_MS);
+    const code = ended(this.process, SHUTDOWN_TIMEOUT_MS);
     this.kill(signal);
     return code;
   }
 
   async ended(): Promise<number | null> {
-    return ended(this.process, STOP_WITHIN_MS);
+    return ended(this.process, SHUTDOWN_TIMEOUT_MS);
   }
 
   #ready(): Promise<void> {
@@ -131,7 +131,7 @@ export class Dev {
   static async start(args: readonly string[] = [], nodes = 3): Promise<Dev> {
     const basePort = await freeBasePort(nodes);
     const dir = mkdtempSync(join(tmpdir(), "gramme-dev-"));
-    const flags = ["--base-port", `${basePort}`, "--nodes", `${nodes}`, "--dir", dir];
+    const flags = ["--base-port", `${basePort}`, "--nodes", `${nodes}`, "--data-dir", dir];
     const running = await RunningProcess.start(["dev", ...flags, ...SMALL_RING, ...args]);
     running.process.once("exit", () => rmSync(dir, { recursive: true, force: true }));
     return new Dev(running, basePort, nodes);

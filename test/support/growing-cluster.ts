@@ -68,7 +68,7 @@ export class GrowingCluster {
   /** Founders name each other, and the others somebody who is there. */
   argsOf(index: number): readonly string[] {
     const listen = ["start", "--id", `n${index}`, "--listen", this.addresses[index]!];
-    const dir = ["--dir", join(this.root, `n${index}`), ...SMALL_RESERVE];
+    const dir = ["--data-dir", join(this.root, `n${index}`), ...SMALL_RESERVE];
     const own = [...listen, ...(this.#isDurable ? dir : [])];
     if (index >= this.#initialMembers) return [...own, "--join", this.addresses[0]!];
     const peers = this.addresses.slice(0, this.#initialMembers);

@@ -51,8 +51,8 @@ test("layout goal: virtual nodes stay with the strategy that has them", () => {
   const of = (flags: DesiredLayoutFlags): unknown =>
     desiredLayoutFrom(new Layout(ring), flags).virtualNodes;
   assert.equal(of({ remove: ["n1"] }), 16);
-  assert.equal(of({ strategy: "ring" }), 16);
-  assert.equal(of({ strategy: "xor" }), undefined);
+  assert.equal(of({ placement: "ring" }), 16);
+  assert.equal(of({ placement: "xor" }), undefined);
   assert.equal(of({ virtualNodes: 32 }), 32);
 });
 

@@ -26,7 +26,7 @@ export interface DesiredLayoutFlags {
   readonly weight?: readonly NodeValue[];
   readonly zone?: readonly NodeValue[];
   readonly replicas?: number;
-  readonly strategy?: StrategyName;
+  readonly placement?: StrategyName;
   readonly virtualNodes?: number;
   readonly force?: true;
 }
@@ -43,8 +43,8 @@ interface Replacement {
 }
 
 export function desiredLayoutFrom(layout: Layout, flags: DesiredLayoutFlags): TargetLayout {
-  const { add, remove, replace, weight, zone, replicas, strategy, virtualNodes } = flags;
-  if ([add, remove, replace, weight, zone, replicas, strategy, virtualNodes].every(isUndefined)) {
+  const { add, remove, replace, weight, zone, replicas, placement, virtualNodes } = flags;
+  if ([add, remove, replace, weight, zone, replicas, placement, virtualNodes].every(isUndefined)) {
     throw new CommandError(EXIT.usage, "what shall be different?", "say it with --add, --remove …");
   }
   const before = targetLayoutOf(layout);
@@ -77,10 +77,10 @@ export function desiredLayoutFrom(layout: Layout, flags: DesiredLayoutFlags): Ta
   for (const { id, value } of zone ?? []) {
     nodes.set(id, { ...requireMember(lookUp("zone", id), id), zone: value });
   }
-  const isStrategyChanged = strategy !== undefined && strategy !== before.strategy;
+  const isStrategyChanged = placement !== undefined && placement !== before.strategy;
   return {
     replicas: replicas ?? before.replicas,
-    strategy: strategy ?? before.strategy,
+    strategy: placement ?? before.strategy,
     virtualNodes: virtualNodes ?? (isStrategyChanged ? undefined : before.virtualNodes),
     nodes: [...nodes.values()],
     isForced: flags.force === true,

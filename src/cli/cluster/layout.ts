@@ -42,7 +42,7 @@ cannot be, or another epoch than that of --epoch, 3 too few nodes could be asked
 under way, or it was turned back meanwhile, 4 nobody knows whether it was agreed on.`;
 
 export function defineLayout(command: Command): void {
-  const strategy = new Option("--strategy <name>", "who owns which partition");
+  const strategy = new Option("--placement <name>", "who owns which partition");
   clusterFlags(command)
     .addArgument(new Argument("[order]", "what to do").choices(SUBCOMMANDS).default("show"))
     .option(
@@ -107,8 +107,8 @@ export function defineLayout(command: Command): void {
 
 /** A flag that would do nothing is a mistake. */
 function checkFlags(subcommand: Subcommand, flags: LayoutFlags): void {
-  const { add, remove, replace, weight, zone, replicas, strategy, virtualNodes } = flags;
-  const layoutFlags = { add, remove, replace, weight, zone, replicas, strategy, virtualNodes };
+  const { add, remove, replace, weight, zone, replicas, placement, virtualNodes } = flags;
+  const layoutFlags = { add, remove, replace, weight, zone, replicas, placement, virtualNodes };
   const provided = Object.entries(layoutFlags).find(([, value]) => value !== undefined)?.[0];
   const isPlanning = subcommand === "plan" || subcommand === "apply";
   if (flags.force === true && !isPlanning) {

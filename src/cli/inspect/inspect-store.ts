@@ -57,7 +57,11 @@ export async function withDirectory<Result>(
   const known = [...IDENTITY_FILES, ...ENGINE_KINDS];
   if (!known.some((name) => existsSync(join(path, name)))) {
     const problem = existsSync(path) ? "no node has kept anything in it" : "it is not there";
-    throw new DirectoryError(path, problem, "name the directory that a node was given by --dir");
+    throw new DirectoryError(
+      path,
+      problem,
+      "name the directory that a node was given by --data-dir",
+    );
   }
   const directory = openUnlocked(path);
   try {

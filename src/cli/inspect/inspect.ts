@@ -52,7 +52,7 @@ it. There is no way back: copy the directory first.`;
 
 export function defineInspect(command: Command): void {
   command
-    .argument("<dir>", "the data directory of a node, its --dir")
+    .argument("<dir>", "the data directory of a node, its --data-dir")
     .option("--check", "read and verify every record")
     .option("--keys", "list the keys, by partition")
     .option("--limit <count>", "of the keys, no more", integerIn(1, LIMIT_MAX), LIMIT_DEFAULT)

@@ -54,8 +54,8 @@ export function defineDev(command: Command): void {
         .argParser(integerIn(1, PORT_MAX)),
     )
     .addOption(
-      new Option("--dir <path>", "the nodes keep their rows in n0, n1 … below it")
-        .env("GRAMME_DIR")
+      new Option("--data-dir <path>", "the nodes keep their rows in n0, n1 … below it")
+        .env("GRAMME_DATA_DIR")
         .default(DIR_DEFAULT),
     )
     .addOption(new Option("--memory", "keep everything in memory").conflicts("engine"));
@@ -65,9 +65,9 @@ export function defineDev(command: Command): void {
   nodeFlags(command);
   addExamples(command, [
     ["gramme dev", "three nodes at 127.0.0.1:7400, 7401 and 7402"],
-    ["gramme dev --nodes 5 --base-port 9000 --dir five", "other nodes, another directory"],
+    ["gramme dev --nodes 5 --base-port 9000 --data-dir five", "other nodes, another directory"],
     ["gramme dev --memory", "nothing is kept"],
-    ["gramme dev --strategy ring --virtual-nodes 8", "see gramme ring"],
+    ["gramme dev --placement ring --virtual-nodes 8", "see gramme ring"],
   ]);
   command.action(async (flags: DevFlags) => {
     const members = membersOf(flags);
@@ -75,7 +75,7 @@ export function defineDev(command: Command): void {
     const redisPorts = await redisPortsOf(flags);
     const argsFor = (member: LocalClusterMember): readonly string[] => {
       const index = members.indexOf(member);
-      const dir = flags.memory === true ? [] : ["--dir", join(flags.dir!, member.id)];
+      const dir = flags.memory === true ? [] : ["--data-dir", join(flags.dataDir!, member.id)];
       const httpPort = httpPorts[index];
       const http = httpPort === undefined ? [] : ["--http", `127.0.0.1:${httpPort}`];
       const redisPort = redisPorts[index];
@@ -87,7 +87,7 @@ export function defineDev(command: Command): void {
 }
 
 /** Where the rows stay when all has stopped; nothing when they do not. */
-function dataDirOf({ memory, dir }: DevFlags): string | undefined {
+function dataDirOf({ memory, dataDir: dir }: DevFlags): string | undefined {
   return memory === true ? undefined : dir;
 }
 
@@ -137,7 +137,7 @@ function membersOf(flags: DevFlags): readonly LocalClusterMember[] {
   return members;
 }
 
-function withoutDir({ dir: _dir, ...flags }: DevFlags): NodeFlags {
+function withoutDir({ dataDir: _dir, ...flags }: DevFlags): NodeFlags {
   return flags;
 }
 

@@ -26,8 +26,8 @@ import { type NodeTlsFlags, nodeTlsOf } from "./node-flags.ts";
 
 interface HttpFlags extends GatewayFlags {
   readonly http?: string;
-  readonly httpOpen?: true;
-  readonly httpLeave?: number;
+  readonly httpAllowAnonymous?: true;
+  readonly shutdownDelay?: number;
 }
 
 export interface HttpPortFlags {
@@ -39,15 +39,15 @@ export interface HttpPortFlags {
 const HTTP_PORT_DEFAULT = 7480;
 
 async function openHttp(id: string, flags: HttpFlags): Promise<HttpGateway | undefined> {
-  const { http: listen, httpOpen, httpLeave: shutdownDelayMs = 0 } = flags;
+  const { http: listen, httpAllowAnonymous, shutdownDelay: shutdownDelayMs = 0 } = flags;
   if (listen === undefined) {
-    if (httpOpen === undefined && shutdownDelayMs === 0) return undefined;
+    if (httpAllowAnonymous === undefined && shutdownDelayMs === 0) return undefined;
     const problem = "there is no HTTP door that this could be said of";
     throw new CommandError(EXIT.usage, problem, "open one with --http host:port");
   }
   const { HttpGateway: Gateway } = await import("../../gateway/http/http-gateway.ts");
   try {
-    const settings = gatewaySettings(listen, httpOpen === true, flags);
+    const settings = gatewaySettings(listen, httpAllowAnonymous === true, flags);
     const gateway = await Gateway.listen(settings, {
       limits: { shutdownDelayMs },
       onBug: onHttpBug,
@@ -92,7 +92,7 @@ function onHttpBug(error: unknown): void {
 interface RedisFlags extends GatewayFlags {
   readonly redis?: string;
   readonly redisCluster?: string;
-  readonly redisOpen?: true;
+  readonly redisAllowAnonymous?: true;
 }
 
 export interface RedisPortFlags {
@@ -106,13 +106,14 @@ const REDIS_PORT_DEFAULT = 6379;
 
 /** Refuses what cannot be, before anything is open. */
 function redisSettingsOf(flags: RedisFlags): readonly RespSettings[] {
-  const { redis, redisCluster, redisOpen } = flags;
+  const { redis, redisCluster, redisAllowAnonymous } = flags;
   if (redis === undefined && redisCluster === undefined) {
-    if (redisOpen === undefined) return [];
+    if (redisAllowAnonymous === undefined) return [];
     const problem = "there is no door for Redis clients that this could be said of";
     throw new CommandError(EXIT.usage, problem, "open one with --redis host:port");
   }
-  const at = (listen: string): RespSettings => gatewaySettings(listen, redisOpen === true, flags);
+  const at = (listen: string): RespSettings =>
+    gatewaySettings(listen, redisAllowAnonymous === true, flags);
   const gateways: readonly RespSettings[] = [
     ...(redis === undefined ? [] : [at(redis)]),
     ...(redisCluster === undefined ? [] : [{ ...at(redisCluster), isCluster: true }]),
@@ -203,7 +204,7 @@ export class Gateways {
 
 export interface GrpcFlags extends GatewayFlags {
   readonly grpc?: string;
-  readonly grpcOpen?: true;
+  readonly grpcAllowAnonymous?: true;
 }
 
 export interface GrpcPortFlags {
@@ -218,27 +219,31 @@ export function grpcFlags(command: Command): void {
       ),
     )
     .addOption(
-      new Option("--grpc-open", "where nobody is asked for a token, answer others too").env(
-        "GRAMME_GRPC_OPEN",
-      ),
+      new Option(
+        "--grpc-allow-anonymous",
+        "where nobody is asked for a token, answer others too",
+      ).env("GRAMME_GRPC_ALLOW_ANONYMOUS"),
     )
     .addOption(new Option("--tokens <file>", "who may do what over gRPC").env("GRAMME_TOKENS"));
 }
 
 /** Before the node runs, so that probes can tell one that waits from one that is dead. */
 export async function openGrpc(id: string, flags: GrpcFlags): Promise<GrpcGateway | undefined> {
-  const { grpc: listen, grpcOpen } = flags;
+  const { grpc: listen, grpcAllowAnonymous } = flags;
   if (listen === undefined) {
-    if (grpcOpen === undefined) return undefined;
+    if (grpcAllowAnonymous === undefined) return undefined;
     const problem = "there is no gRPC door that this could be said of";
     throw new CommandError(EXIT.usage, problem, "open one with --grpc host:port");
   }
   const { GrpcGateway: Gateway } = await import("../../gateway/grpc/grpc-gateway.ts");
   try {
-    const gateway = await Gateway.listen(gatewaySettings(listen, grpcOpen === true, flags), {
-      onBug: onGrpcBug,
-      onTokenReloadError: onTokenFileError,
-    });
+    const gateway = await Gateway.listen(
+      gatewaySettings(listen, grpcAllowAnonymous === true, flags),
+      {
+        onBug: onGrpcBug,
+        onTokenReloadError: onTokenFileError,
+      },
+    );
     print(`grpc ${id} at ${gateway.address}`);
     return gateway;
   } catch (error) {
@@ -275,12 +280,12 @@ interface GatewayFlags extends NodeTlsFlags {
 
 function gatewaySettings(
   listen: string,
-  isOpen: boolean,
+  allowAnonymous: boolean,
   { tokens, ...flags }: GatewayFlags,
 ): GatewaySettings {
   const { tls } = gatewayTls(nodeTlsOf(flags));
   if (tls === undefined && tokens !== undefined) warnPlaintextTokens(listen);
-  return { listen, isOpen, ...(tokens && { tokens }), ...(tls && { tls }) };
+  return { listen, allowAnonymous, ...(tokens && { tokens }), ...(tls && { tls }) };
 }
 
 /** Of a door without TLS. */

@@ -8,7 +8,7 @@ function parsed(args: readonly string[]): NodeFlags {
 }
 
 const ARGS = [
-  ...["--cluster", "shop", "--replicas", "2", "--partitions", "64", "--strategy", "ring"],
+  ...["--cluster", "shop", "--replicas", "2", "--partitions", "64", "--placement", "ring"],
   ...["--virtual-nodes", "8", "--r", "one", "--w", "2"],
   ...["--set", "config.requestTimeoutMs=500", "--set", "limits.drainMs=7"],
 ];
@@ -18,7 +18,7 @@ test("node flags: what is given becomes settings, what is not is not there", () 
     clusterId: "shop",
     replicas: 2,
     partitions: 64,
-    strategy: "ring",
+    placement: "ring",
     virtualNodes: 8,
     config: { r: "one", w: 2, requestTimeoutMs: 500 },
     limits: { drainMs: 7 },
@@ -32,8 +32,12 @@ test("node flags: as words again they mean the same", () => {
 });
 
 test("node flags: what is said of the directory is handed on to each node", () => {
-  const args = ["--restored", "--keep-rows"];
+  const args = ["--restored", "--trust-restored-data"];
   assert.deepEqual(toArgs(parsed(args)), args);
-  const flags = { ...parsed(args), dir: "d" };
-  assert.deepEqual(sharedSettings(flags).storage, { dir: "d", restored: true, keepRows: true });
+  const flags = { ...parsed(args), dataDir: "d" };
+  assert.deepEqual(sharedSettings(flags).storage, {
+    dir: "d",
+    restored: true,
+    trustRestoredData: true,
+  });
 });

@@ -26,16 +26,16 @@ export interface NodeFlags {
   readonly secretFile?: string;
   readonly replicas?: number;
   readonly partitions?: number;
-  readonly strategy?: StrategyName;
+  readonly placement?: StrategyName;
   readonly virtualNodes?: number;
   readonly r?: NodeConfig["r"];
   readonly w?: NodeConfig["w"];
-  readonly dir?: string;
+  readonly dataDir?: string;
   readonly engine?: EngineKind;
   readonly sync?: SyncKind;
   readonly restored?: true;
-  readonly keepRows?: true;
-  readonly giveUpRows?: true;
+  readonly trustRestoredData?: true;
+  readonly discardRestoredData?: true;
   readonly set?: readonly SettingOverride[];
 }
 
@@ -72,7 +72,7 @@ export function sharedSettings(flags: NodeFlags): Partial<NodeSettings> {
     secret: secretOf(flags.secretFile),
     replicas: flags.replicas,
     partitions: flags.partitions,
-    strategy: flags.strategy,
+    placement: flags.placement,
     virtualNodes: flags.virtualNodes,
     config,
     limits: overridesIn("limits"),
@@ -81,13 +81,20 @@ export function sharedSettings(flags: NodeFlags): Partial<NodeSettings> {
 }
 
 function storageOf(flags: NodeFlags, sizes: object): StorageOptions | undefined {
-  const { dir, engine, sync, restored, keepRows, giveUpRows } = flags;
-  const rest = omitUndefined({ engine, sync, restored, keepRows, giveUpRows, ...sizes });
+  const { dataDir: dir, engine, sync, restored, trustRestoredData, discardRestoredData } = flags;
+  const rest = omitUndefined({
+    engine,
+    sync,
+    restored,
+    trustRestoredData,
+    discardRestoredData,
+    ...sizes,
+  });
   if (dir !== undefined) return { dir, ...rest };
   const [first] = Object.keys(rest);
   if (first === undefined) return undefined;
   const problem = `${first} says how rows are kept, and there is no directory to keep them in`;
-  throw new CommandError(EXIT.usage, problem, "name one with --dir, or storage.dir in a file");
+  throw new CommandError(EXIT.usage, problem, "name one with --data-dir, or storage.dir in a file");
 }
 
 /** The same flags as words of a command line, but the directory: each node has its own. */
@@ -159,7 +166,7 @@ export function settingFlags(command: Command, settings: readonly Setting[]): vo
   }
 }
 
-/** Under which the value of a flag is found: `httpOpen` for `--http-open`. */
+/** Under which the value of a flag is found: `httpAllowAnonymous` for `--http-allow-anonymous`. */
 export function attributeOf(flag: string): string {
   return new Option(flag).attributeName();
 }

@@ -28,12 +28,12 @@ const BESIDE_NODE: ReadonlySet<string> = new Set([
   "redis",
   "tokens",
   "log",
-  "stopWithinMs",
+  "shutdownTimeoutMs",
 ]);
 
 /** What must be said as well, for a setting of this room to mean something. */
 const BESIDES: Readonly<Record<string, Partial<StartFlags>>> = {
-  storage: { dir: "d" },
+  storage: { dataDir: "d" },
   tls: { tlsCa: "ca", tlsCert: "cert", tlsKey: "key" },
 };
 
@@ -123,12 +123,12 @@ test("told: a file whose name is in the environment counts as well", async () =>
 });
 
 test("told: false is as good as nothing", async () => {
-  writeFileSync(FILE, "auto: false");
-  assert.equal((await resolved(["--config", FILE])).flags.auto, undefined);
-  assert.equal((await resolved([], { GRAMME_AUTO: "false" })).flags.auto, undefined);
+  writeFileSync(FILE, "autoJoin: false");
+  assert.equal((await resolved(["--config", FILE])).flags.autoJoin, undefined);
+  assert.equal((await resolved([], { GRAMME_AUTO_JOIN: "false" })).flags.autoJoin, undefined);
   await assert.rejects(
-    resolved([], { GRAMME_AUTO: "perhaps" }),
-    /GRAMME_AUTO: must be true or false/,
+    resolved([], { GRAMME_AUTO_JOIN: "perhaps" }),
+    /GRAMME_AUTO_JOIN: must be true or false/,
   );
 });
 

@@ -47,10 +47,10 @@ export interface StartFlags extends NodeFlags, ConfigFlag, AllGatewayFlags, Node
   readonly peers?: readonly MemberSettings[];
   readonly seeds?: readonly string[];
   readonly join?: readonly string[];
-  readonly open?: true;
-  readonly stopWithin?: number;
-  readonly auto?: true;
-  readonly expect?: number;
+  readonly allowInsecure?: true;
+  readonly shutdownTimeout?: number;
+  readonly autoJoin?: true;
+  readonly bootstrapExpect?: number;
   readonly zone?: string;
   readonly weight?: number;
   readonly overlay?: readonly string[];
@@ -63,13 +63,19 @@ export function defineStart(command: Command): void {
   settingFlags(command, NODE_SETTINGS);
   nodeFlags(command);
   addExamples(command, [
-    ["gramme start --id n0 --dir /var/lib/gramme", "a cluster of one that keeps what it stores"],
+    [
+      "gramme start --id n0 --data-dir /var/lib/gramme",
+      "a cluster of one that keeps what it stores",
+    ],
     ["gramme start --id n0", "the same in memory"],
-    ["gramme start --id n0 --listen 0.0.0.0:7400 --open --advertise db0:7400 \\", ""],
+    ["gramme start --id n0 --listen 0.0.0.0:7400 --allow-insecure --advertise db0:7400 \\", ""],
     ["  --peers n0=db0:7400,n1=db1:7400,n2=db2:7400", "one of three, among friends"],
     ["gramme start --id n0 … --peers n0,n1,n2 --seeds db0,db1", "who is where, seeds tell"],
     ["gramme start --id n3 --advertise db3:7400 --join db0 …", "a fourth, to the three"],
-    ["gramme start --id $HOSTNAME … --expect 3 --seeds db", "the same words for every node"],
+    [
+      "gramme start --id $HOSTNAME … --bootstrap-expect 3 --seeds db",
+      "the same words for every node",
+    ],
     ["gramme start … --peers n0=db0:7400@rack-a,n1=db1:7400@rack-b*2", "zones and weights"],
     ["gramme start … --overlay db0:7500", "clients may know nothing but an overlay"],
     ["gramme start … --http 127.0.0.1:7480", "values, probes and metrics over HTTP"],
@@ -86,9 +92,18 @@ export function defineStart(command: Command): void {
 }
 
 export function settingsOf(flags: StartFlags): NodeSettings {
-  const { id, listen = NODE_DEFAULT, advertise, peers, seeds, join, auto, expect } = flags;
+  const {
+    id,
+    listen = NODE_DEFAULT,
+    advertise,
+    peers,
+    seeds,
+    join,
+    autoJoin,
+    bootstrapExpect,
+  } = flags;
   const { zone, weight } = flags;
-  const membership = { peers, seeds, join, auto, expect };
+  const membership = { peers, seeds, join, autoJoin, bootstrapExpect };
   return {
     ...sharedSettings(flags),
     ...omitUndefined<NodeSettings>({
@@ -98,7 +113,7 @@ export function settingsOf(flags: StartFlags): NodeSettings {
       ...membership,
       zone,
       weight,
-      isOpen: flags.open,
+      allowInsecure: flags.allowInsecure,
       tls: nodeTlsOf(flags),
     }),
   };
@@ -108,7 +123,7 @@ async function start(flags: StartFlags): Promise<void> {
   const settings = settingsOf(flags);
   const stop = Promise.race([waitForStopSignal(), waitForParentExit()]);
   const gateways = new Gateways();
-  void stop.then(() => beginStopping(settings.id, flags.stopWithin));
+  void stop.then(() => beginStopping(settings.id, flags.shutdownTimeout));
   const log = await createEventLog(settings.id, flags);
   try {
     await gateways.open(settings.id, flags);

@@ -22,10 +22,10 @@ import { nameFlag, OVERLAY_NODE_DEFAULT } from "./overlay-node.ts";
 interface OverlayStartFlags extends GrpcFlags {
   readonly name: string;
   readonly listen: string;
-  readonly open?: true;
+  readonly allowInsecure?: true;
   readonly advertise?: string;
   readonly seeds?: readonly string[];
-  readonly dir?: string;
+  readonly dataDir?: string;
   readonly replicas?: number;
   /** Milliseconds. */
   readonly lifetime?: number;
@@ -38,32 +38,35 @@ export function defineOverlayStart(command: Command): void {
         .env("GRAMME_OVERLAY_LISTEN")
         .default(OVERLAY_NODE_DEFAULT),
     )
-    .option("--open", "listen beyond this machine, for whoever can reach it")
+    .option("--allow-insecure", "listen beyond this machine, for whoever can reach it")
     .option("--advertise <host:port>", "how others reach it, where that differs")
     .option(
       "--seeds <host:port,...>",
       "nodes that are there already; none for the first",
       parseAddresses,
     )
-    .option("--dir <path>", "where its id is kept, so that it comes back to its place")
+    .option("--data-dir <path>", "where its id is kept, so that it comes back to its place")
     .option("--replicas <count>", "nodes that hold each record, else 3", integerIn(1, 16))
     .option("--lifetime <time>", "of a record after its last write, else 24h", parseDuration);
   grpcFlags(command);
   addExamples(command, [
     ["gramme overlay start", "the first node"],
     ["gramme overlay start --listen 127.0.0.1:7501 --seeds 127.0.0.1:7500", "another"],
-    ["gramme overlay start --open --listen 0.0.0.0:7500 --advertise db1:7500 --seeds db0:7500", ""],
+    [
+      "gramme overlay start --allow-insecure --listen 0.0.0.0:7500 --advertise db1:7500 --seeds db0:7500",
+      "",
+    ],
   ]);
   command.action(async (flags: OverlayStartFlags) => {
-    const { name, listen, advertise, seeds, dir, replicas, lifetime: recordTtlMs } = flags;
+    const { name, listen, advertise, seeds, dataDir, replicas, lifetime: recordTtlMs } = flags;
     const config = omitUndefined<Partial<OverlayConfig>>({ replicas, recordTtlMs });
     const settings = omitUndefined<OverlaySettings>({
       name,
       listen,
-      isOpen: flags.open,
+      allowInsecure: flags.allowInsecure,
       advertise,
       seeds,
-      dir,
+      dataDir,
       config,
     });
     await run(settings, listen, flags);

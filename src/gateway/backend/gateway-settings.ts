@@ -19,7 +19,7 @@ export interface GatewaySettings {
   /** A file of `gramme tokens`: who comes shows one, and may do what that allows. */
   readonly tokens?: string;
   /** Without tokens: others than this machine may come in, all of them. */
-  readonly isOpen?: boolean;
+  readonly allowAnonymous?: boolean;
   /** Speaks TLS, with this certificate. Nobody is asked for his. */
   readonly tls?: Required<TlsFiles>;
 }
@@ -46,7 +46,7 @@ export interface GatewayConfig {
 const FIELDS: ReadonlySet<string> = new Set<keyof GatewaySettings>([
   "listen",
   "tokens",
-  "isOpen",
+  "allowAnonymous",
   "tls",
 ]);
 
@@ -57,9 +57,9 @@ export function resolveGatewayConfig(
   { onTokenReloadError }: GatewayOptions<object>,
 ): GatewayConfig {
   rejectUnknownFields(`${name}.`, settings, FIELDS);
-  const { listen, tokens, isOpen = false, tls } = settings;
+  const { listen, tokens, allowAnonymous = false, tls } = settings;
   const address = validateAddress(name, listen);
-  const isLocal = !isOpen && tokens === undefined;
+  const isLocal = !allowAnonymous && tokens === undefined;
   if (isLocal && !isLoopback(address.host)) {
     const problem = "whoever reaches it could read and write everything";
     const hint = `use --tokens, or 127.0.0.1; or --${name}-open where only friends can reach it`;

@@ -412,6 +412,6 @@ test("http: nobody else is let in unless somebody says so", async () => {
   for (const listen of ["0.0.0.0:0", "[::]:0", "10.0.0.1:7480", "example.com:80", "nowhere"]) {
     await assert.rejects(HttpGateway.listen({ listen }), { name: "SettingsError" });
   }
-  const open = await HttpGateway.listen({ listen: "0.0.0.0:0", isOpen: true });
+  const open = await HttpGateway.listen({ listen: "0.0.0.0:0", allowAnonymous: true });
   await open.close();
 });

@@ -10,16 +10,17 @@ import type { TlsSettings } from "./tls-settings.ts";
 interface ExposureSettings {
   readonly listen: string;
   readonly tls?: TlsSettings;
-  readonly isOpen?: boolean;
+  readonly allowInsecure?: boolean;
 }
 
 /** Throws a SettingsError, unless somebody has said that it is meant. */
-export function rejectInsecureListen({ listen, tls, isOpen }: ExposureSettings): void {
+export function rejectInsecureListen({ listen, tls, allowInsecure }: ExposureSettings): void {
   const address = parseAddress(listen);
   const isSecure = tls !== undefined && tls.optional !== true;
-  if (isOpen === true || isSecure || "problem" in address || isLoopback(address.host)) return;
+  if (allowInsecure === true || isSecure || "problem" in address || isLoopback(address.host))
+    return;
   const problem = "whoever reaches it could read and write everything, and nothing is encrypted";
   const hint =
-    "use TLS, as docs/reference/security.md says; or --open (isOpen) where only friends can reach it";
+    "use TLS, as docs/reference/security.md says; or --allow-insecure (allowInsecure) where only friends can reach it";
   throw new SettingsError("listen", listen, problem, hint);
 }

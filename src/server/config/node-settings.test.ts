@@ -18,14 +18,14 @@ const GOOD: NodeSettings = {
 
 test("settings: what is left open has a default", () => {
   const settings = resolveSettings({ id: "n1", listen: "127.0.0.1:7411" });
-  const { clusterId, replicas, partitions, strategy } = settings;
+  const { clusterId, replicas, partitions, placement } = settings;
   assert.deepEqual(
-    { clusterId, replicas, partitions, strategy },
+    { clusterId, replicas, partitions, placement },
     {
       clusterId: "gramme",
       replicas: 1,
       partitions: 256,
-      strategy: "balanced",
+      placement: "balanced",
     },
   );
   assert.equal(resolveSettings(GOOD).replicas, 3);
@@ -38,15 +38,15 @@ test("settings: every node makes the same layout of the same members, in whateve
     { ...GOOD, peers: [PEERS[1]!, { id: "n1", address: "db1:7411" }, PEERS[0]!] },
     { id: "n3", listen: "db3:7411", peers: [{ id: "n1", address: "db1:7411" }, PEERS[0]!] },
   ];
-  for (const strategy of ["balanced", "ring"] as const) {
+  for (const placement of ["balanced", "ring"] as const) {
     const fingerprints = orders.map((input) =>
-      initialLayout(resolveSettings({ ...input, strategy })).fingerprint(),
+      initialLayout(resolveSettings({ ...input, placement })).fingerprint(),
     );
-    assert.equal(new Set(fingerprints).size, 1, strategy);
+    assert.equal(new Set(fingerprints).size, 1, placement);
   }
 });
 
-test("settings: weight, zone, strategy and virtual nodes reach the layout", () => {
+test("settings: weight, zone, placement and virtual nodes reach the layout", () => {
   const zoned = resolveSettings({
     ...GOOD,
     weight: 3,
@@ -65,8 +65,8 @@ test("settings: weight, zone, strategy and virtual nodes reach the layout", () =
   const { perNode } = balanceOf(layout);
   const [heavy, light] = [...perNode.values()].map(({ partitions }) => partitions);
   assert.ok(heavy! > 2 * light!, `${heavy} and ${light}`);
-  const few = initialLayout(resolveSettings({ ...GOOD, strategy: "ring", virtualNodes: 1 }));
-  const many = initialLayout(resolveSettings({ ...GOOD, strategy: "ring", virtualNodes: 512 }));
+  const few = initialLayout(resolveSettings({ ...GOOD, placement: "ring", virtualNodes: 1 }));
+  const many = initialLayout(resolveSettings({ ...GOOD, placement: "ring", virtualNodes: 512 }));
   assert.notEqual(few.fingerprint(), many.fingerprint());
 });
 
@@ -103,9 +103,9 @@ test("settings: what cannot be is refused with its field, its value and a hint",
     ["replicas", { replicas: 0 }],
     ["replicas", { replicas: 17 }],
     ["partitions", { partitions: 100 }],
-    ["strategy", { strategy: "best" }],
+    ["placement", { placement: "best" }],
     ["virtualNodes", { virtualNodes: 8 }],
-    ["virtualNodes", { strategy: "ring", virtualNodes: 0 }],
+    ["virtualNodes", { placement: "ring", virtualNodes: 0 }],
     ["config.r", { config: { r: 0 } }],
     ["config.quorum", { config: { quorum: 2 } }],
     ["config.valueBytesMax", { config: { valueBytesMax: -1 } }],
@@ -158,12 +158,12 @@ test("settings: with seeds, members need no address, and a node may find its por
 
 test("settings: whoever joins says where, and leaves to the cluster what is the cluster's", () => {
   const joiner = { id: "n4", listen: "0.0.0.0:7400", advertise: "db4:7400" };
-  const { join, auto, seeds } = resolveSettings({
+  const { join, autoJoin, seeds } = resolveSettings({
     ...joiner,
     join: ["db1", "db1:7400"],
-    auto: true,
+    autoJoin: true,
   });
-  assert.deepEqual([join, auto, seeds], [["db1:7400"], true, ["db1:7400"]]);
+  assert.deepEqual([join, autoJoin, seeds], [["db1:7400"], true, ["db1:7400"]]);
   const rejected = (input: Partial<NodeSettings>, field: string): void =>
     assert.throws(
       () => resolveSettings({ ...joiner, ...input }),
@@ -172,5 +172,5 @@ test("settings: whoever joins says where, and leaves to the cluster what is the 
   rejected({ join: ["db1"], replicas: 3 }, "replicas");
   rejected({ join: ["db1"], peers: PEERS }, "peers");
   rejected({ join: ["db1:0"] }, "join[0]");
-  rejected({ auto: true }, "auto");
+  rejected({ autoJoin: true }, "autoJoin");
 });

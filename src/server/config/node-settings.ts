@@ -66,12 +66,12 @@ export interface NodeSettings {
    */
   readonly join?: readonly string[];
   /** Beside `join`: it asks the cluster itself to be added, and waits for no operator. */
-  readonly auto?: boolean;
+  readonly autoJoin?: boolean;
   /**
    * For nodes that are all started alike, with seeds: so many of them found the cluster, and the
    * others join it. Their ids differ by the number at the end: see `founding.ts`.
    */
-  readonly expect?: number;
+  readonly bootstrapExpect?: number;
   readonly weight?: number;
   readonly zone?: string;
   readonly clusterId?: string;
@@ -82,8 +82,8 @@ export interface NodeSettings {
   readonly secret?: string;
   readonly replicas?: number;
   readonly partitions?: number;
-  readonly strategy?: StrategyName;
-  /** Points on the ring for each node; strategy `ring` only. */
+  readonly placement?: StrategyName;
+  /** Points on the ring for each node; placement `ring` only. */
   readonly virtualNodes?: number;
   readonly config?: Partial<NodeConfig>;
   readonly limits?: Partial<ServerLimits>;
@@ -92,7 +92,7 @@ export interface NodeSettings {
   /** Without it connections are plain TCP, and whoever reaches the port is let in. */
   readonly tls?: TlsSettings;
   /** Without TLS: it may listen where other machines reach it, and lets them all in. */
-  readonly isOpen?: boolean;
+  readonly allowInsecure?: boolean;
 }
 
 /** The same with nothing left open but a port that listening will find. */
@@ -104,14 +104,14 @@ export interface ResolvedSettings {
   readonly seeds: readonly string[];
   /** Empty for a member from the beginning. */
   readonly join: readonly string[];
-  readonly auto: boolean;
+  readonly autoJoin: boolean;
   /** Who founds the cluster when there is none. Empty where that is not for this node to say. */
   readonly initialMembers: readonly NodeId[];
   readonly clusterId: string;
   readonly secret: string | undefined;
   readonly replicas: number;
   readonly partitions: number;
-  readonly strategy: StrategyName;
+  readonly placement: StrategyName;
   readonly virtualNodes: number;
   readonly config: NodeConfig;
   readonly limits: ServerLimits;
@@ -129,28 +129,28 @@ const FIELDS: ReadonlySet<string> = new Set([
   "peers",
   "seeds",
   "join",
-  "auto",
-  "expect",
+  "autoJoin",
+  "bootstrapExpect",
   "weight",
   "zone",
   "clusterId",
   "secret",
   "replicas",
   "partitions",
-  "strategy",
+  "placement",
   "virtualNodes",
   "config",
   "limits",
   "storage",
   "tls",
-  "isOpen",
+  "allowInsecure",
 ] satisfies (keyof NodeSettings)[]);
 /** To whoever joins it. */
 export const CLUSTER_DEFINED_FIELDS: readonly (keyof NodeSettings)[] = [
   "peers",
   "replicas",
   "partitions",
-  "strategy",
+  "placement",
   "virtualNodes",
 ];
 const CLUSTER_ID = /^[A-Za-z0-9._-]{1,64}$/;
@@ -188,13 +188,13 @@ export function resolveSettings(input: NodeSettings): ResolvedSettings {
     members,
     seeds,
     join,
-    auto: input.auto === true || initialMembers.length > 0,
+    autoJoin: input.autoJoin === true || initialMembers.length > 0,
     initialMembers,
     clusterId: validateClusterId(input.clusterId ?? CLUSTER_ID_DEFAULT),
     secret: validateSecret(input.secret),
     replicas,
     partitions: validatePartitions(input.partitions ?? PARTITION_COUNT_DEFAULT),
-    strategy: validateStrategy(input.strategy ?? "balanced"),
+    placement: validateStrategy(input.placement ?? "balanced"),
     virtualNodes: validateVirtualNodes(input),
     config,
     limits: validateLimits(input.limits ?? {}, config),
@@ -205,8 +205,8 @@ export function resolveSettings(input: NodeSettings): ResolvedSettings {
 
 /** The layout of epoch 1. The same members in any order give the same one on every node. */
 export function initialLayout(settings: ResolvedSettings): Layout {
-  const { members, clusterId, replicas, partitions, strategy, virtualNodes } = settings;
-  const layout = planLayout(createStrategy(strategy, virtualNodes), {
+  const { members, clusterId, replicas, partitions, placement, virtualNodes } = settings;
+  const layout = planLayout(createStrategy(placement, virtualNodes), {
     epoch: 1,
     clusterId,
     replicas,
@@ -220,19 +220,24 @@ export function initialLayout(settings: ResolvedSettings): Layout {
 
 /** Of a cluster whose nodes are told how many found it. */
 function validateInitialMembers(input: NodeSettings, id: NodeId): readonly NodeId[] {
-  const { expect, seeds = [] } = input;
-  if (expect === undefined) return [];
-  requireInteger("expect", expect, EXPECT);
-  for (const field of ["peers", "join", "auto"] as const) {
+  const { bootstrapExpect, seeds = [] } = input;
+  if (bootstrapExpect === undefined) return [];
+  requireInteger("bootstrapExpect", bootstrapExpect, EXPECT);
+  for (const field of ["peers", "join", "autoJoin"] as const) {
     if (input[field] === undefined) continue;
-    const problem = "has no effect beside expect: the nodes find each other";
+    const problem = "has no effect beside bootstrapExpect: the nodes find each other";
     throw new SettingsError(field, input[field], problem, "leave out one of the two");
   }
   if (seeds.length === 0) {
     const problem = "there are no seeds by which the nodes could find each other";
-    throw new SettingsError("expect", expect, problem, "name in seeds where all of them are");
+    throw new SettingsError(
+      "bootstrapExpect",
+      bootstrapExpect,
+      problem,
+      "name in seeds where all of them are",
+    );
   }
-  const initialMembers = deriveInitialMembers(id, expect);
+  const initialMembers = deriveInitialMembers(id, bootstrapExpect);
   if (initialMembers.length > 0) return initialMembers;
   const problem = "who founds the cluster follows from the numbers at the end of the ids";
   throw new SettingsError("id", id, problem, "name the nodes like db-0, db-1, db-2, or use peers");
@@ -240,15 +245,20 @@ function validateInitialMembers(input: NodeSettings, id: NodeId): readonly NodeI
 
 /** What the cluster has agreed on is not for the settings of one node to say. */
 function validateJoin(input: NodeSettings): readonly string[] {
-  if (input.expect !== undefined) return validateSeeds("seeds", input.seeds ?? []);
-  const { join = [], auto = false } = input;
+  if (input.bootstrapExpect !== undefined) return validateSeeds("seeds", input.seeds ?? []);
+  const { join = [], autoJoin = false } = input;
   const joinSeeds = validateSeeds("join", join);
-  if (typeof auto !== "boolean") {
-    throw new SettingsError("auto", auto, "must be true or false", "leave it out for false");
+  if (typeof autoJoin !== "boolean") {
+    throw new SettingsError(
+      "autoJoin",
+      autoJoin,
+      "must be true or false",
+      "leave it out for false",
+    );
   }
   if (joinSeeds.length === 0) {
-    if (!auto) return joinSeeds;
-    throw new SettingsError("auto", auto, "there is nobody to ask", "name members in join");
+    if (!autoJoin) return joinSeeds;
+    throw new SettingsError("autoJoin", autoJoin, "there is nobody to ask", "name members in join");
   }
   for (const field of CLUSTER_DEFINED_FIELDS) {
     if (input[field] === undefined) continue;
@@ -303,15 +313,15 @@ function validatePartitions(partitions: number): number {
   throw new SettingsError("partitions", partitions, problem, `${PARTITION_COUNT_DEFAULT} is usual`);
 }
 
-function validateStrategy(strategy: StrategyName): StrategyName {
-  if (STRATEGIES.includes(strategy)) return strategy;
+function validateStrategy(placement: StrategyName): StrategyName {
+  if (STRATEGIES.includes(placement)) return placement;
   const problem = `must be one of ${STRATEGIES.join(", ")}`;
-  throw new SettingsError("strategy", strategy, problem, "balanced is usual");
+  throw new SettingsError("placement", placement, problem, "balanced is usual");
 }
 
-function validateVirtualNodes({ strategy, virtualNodes }: NodeSettings): number {
+function validateVirtualNodes({ placement, virtualNodes }: NodeSettings): number {
   if (virtualNodes === undefined) return TOKENS_PER_NODE_DEFAULT;
-  if (strategy === undefined || strategy === "balanced") {
+  if (placement === undefined || placement === "balanced") {
     const problem = "has no effect without strategy ring or xor";
     throw new SettingsError("virtualNodes", virtualNodes, problem, "leave it out, or choose one");
   }

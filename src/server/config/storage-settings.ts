@@ -21,8 +21,8 @@ const FIELDS: ReadonlySet<string> = new Set<keyof StorageSettings>([
   "reserveBytes",
   "tailCacheBytes",
   "restored",
-  "keepRows",
-  "giveUpRows",
+  "trustRestoredData",
+  "discardRestoredData",
 ]);
 const LOG_FIELDS = ["segmentBytes", "reserveBytes", "tailCacheBytes"] as const;
 type NumericField = "syncIntervalMs" | (typeof LOG_FIELDS)[number];
@@ -41,7 +41,7 @@ export const STORAGE_BOUNDS: Readonly<Record<NumericField, Bound>> = {
 export function validateStorage(input: StorageOptions): StorageSettings {
   rejectUnknownFields("storage.", input, FIELDS);
   const settings: StorageSettings = { ...STORAGE_DEFAULTS, ...input };
-  const { dir, engine, sync, restored, keepRows, giveUpRows } = settings;
+  const { dir, engine, sync, restored, trustRestoredData, discardRestoredData } = settings;
   if (typeof dir !== "string" || dir === "") {
     throw new SettingsError("storage.dir", dir, "must be a path", "like /var/lib/gramme");
   }
@@ -49,17 +49,32 @@ export function validateStorage(input: StorageOptions): StorageSettings {
     const hint = "true for a directory that comes from a backup";
     throw new SettingsError("storage.restored", restored, "must be true or false", hint);
   }
-  if (typeof keepRows !== "boolean") {
+  if (typeof trustRestoredData !== "boolean") {
     const hint = "true for rows that were put back and are to count";
-    throw new SettingsError("storage.keepRows", keepRows, "must be true or false", hint);
+    throw new SettingsError(
+      "storage.trustRestoredData",
+      trustRestoredData,
+      "must be true or false",
+      hint,
+    );
   }
-  if (typeof giveUpRows !== "boolean") {
+  if (typeof discardRestoredData !== "boolean") {
     const hint = "true for rows that were put back and may be moved aside";
-    throw new SettingsError("storage.giveUpRows", giveUpRows, "must be true or false", hint);
+    throw new SettingsError(
+      "storage.discardRestoredData",
+      discardRestoredData,
+      "must be true or false",
+      hint,
+    );
   }
-  if (keepRows && giveUpRows) {
+  if (trustRestoredData && discardRestoredData) {
     const hint = "leave one of them out";
-    throw new SettingsError("storage.giveUpRows", giveUpRows, "keepRows says the opposite", hint);
+    throw new SettingsError(
+      "storage.discardRestoredData",
+      discardRestoredData,
+      "trustRestoredData says the opposite",
+      hint,
+    );
   }
   requireOneOf("engine", engine, ENGINE_KINDS);
   requireOneOf("sync", sync, SYNC_KINDS);

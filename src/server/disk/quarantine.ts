@@ -5,7 +5,7 @@
  *     DIR/log ──▶ DIR/log.given-up-1          one rename: the rows are here or there
  *
  * A start that is cut off right after it finds a directory without rows, as one whose disk is lost.
- * Whoever wants them after all gives them their name again and says so (`--keep-rows`).
+ * Whoever wants them after all gives them their name again and says so (`--trust-restored-data`).
  */
 import * as fs from "node:fs";
 import { join } from "node:path";

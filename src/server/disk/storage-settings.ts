@@ -24,9 +24,9 @@ export interface StorageSettings {
   /** The directory comes from a backup: the node goes on under a new identity. */
   readonly restored: boolean;
   /** Rows that were put back count, whatever the other members have forgotten since. */
-  readonly keepRows: boolean;
+  readonly trustRestoredData: boolean;
   /** An operator says that rows which were put back and are too old may be moved aside. */
-  readonly giveUpRows: boolean;
+  readonly discardRestoredData: boolean;
 }
 
 const MIB = 1024 * 1024;
@@ -39,6 +39,6 @@ export const STORAGE_DEFAULTS: Omit<StorageSettings, "dir"> = {
   reserveBytes: 64 * MIB,
   tailCacheBytes: 32 * MIB,
   restored: false,
-  keepRows: false,
-  giveUpRows: false,
+  trustRestoredData: false,
+  discardRestoredData: false,
 };

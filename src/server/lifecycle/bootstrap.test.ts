@@ -9,7 +9,7 @@ import {
 } from "../config/node-settings.ts";
 import { Bootstrap } from "./bootstrap.ts";
 
-const SHARED = { expect: 3, seeds: ["db"], partitions: 16 };
+const SHARED = { bootstrapExpect: 3, seeds: ["db"], partitions: 16 };
 
 function bootstrap(number: number, more: Partial<NodeSettings> = {}): Bootstrap {
   const address = `db-${number}:7400`;
@@ -69,14 +69,14 @@ test("founding: a node that does not wait is told from one that does", () => {
   }
 });
 
-test("founding: what is said beside expect, and would do nothing, is refused by name", () => {
+test("founding: what is said beside bootstrapExpect, and would do nothing, is refused by name", () => {
   const rejected = (more: Partial<NodeSettings>, field: string, label: RegExp): void => {
     assert.throws(() => bootstrap(0, more), { field, message: label });
   };
-  rejected({ peers: [] }, "peers", /no effect beside expect/);
-  rejected({ join: ["db"] }, "join", /no effect beside expect/);
-  rejected({ seeds: [] }, "expect", /no seeds/);
-  rejected({ expect: 0 }, "expect", /0/);
+  rejected({ peers: [] }, "peers", /no effect beside bootstrapExpect/);
+  rejected({ join: ["db"] }, "join", /no effect beside bootstrapExpect/);
+  rejected({ seeds: [] }, "bootstrapExpect", /no seeds/);
+  rejected({ bootstrapExpect: 0 }, "bootstrapExpect", /0/);
   rejected({ id: "db" }, "id", /numbers at the end/);
   rejected({ replicas: 4 }, "replicas", /only 3/);
 });

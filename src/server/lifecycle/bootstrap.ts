@@ -1,5 +1,5 @@
 /**
- * The first layout of a cluster whose nodes are all started alike, `gramme start --expect 3`. Who
+ * The first layout of a cluster whose nodes are all started alike, `gramme start --bootstrap-expect 3`. Who
  * founds it follows from their names; everybody else joins.
  *
  *     db-0 db-1 db-2      wait until all three have met, and none of them knows a cluster
@@ -45,9 +45,9 @@ export class Bootstrap {
   #isBeginning = false;
 
   constructor(settings: ResolvedSettings, address: string) {
-    const { id, members, replicas, partitions, strategy, virtualNodes, initialMembers } = settings;
+    const { id, members, replicas, partitions, placement, virtualNodes, initialMembers } = settings;
     const { weight, zone } = members.find((member) => member.id === id)!;
-    const { name } = createStrategy(strategy, virtualNodes);
+    const { name } = createStrategy(placement, virtualNodes);
     const shape = `${replicas} replicas of ${partitions} partitions, placed ${name}`;
     const fullShape = `${initialMembers.length} founders, ${shape}`;
     this.#settings = settings;
@@ -101,12 +101,12 @@ export class Bootstrap {
   }
 
   #initialLayout(initialMembers: readonly BootstrapStatus[]): Layout | string {
-    const { clusterId, partitions, replicas, strategy, virtualNodes } = this.#settings;
+    const { clusterId, partitions, replicas, placement, virtualNodes } = this.#settings;
     const nodes = initialMembers.map(({ id, address, weight, zone }): LayoutNode => {
       return { id: id as NodeId, address, weight, zone };
     });
     const head = { epoch: FIRST_EPOCH, clusterId, replicas, partitionCount: partitions, nodes };
-    const layout = planLayout(createStrategy(strategy, virtualNodes), head);
+    const layout = planLayout(createStrategy(placement, virtualNodes), head);
     return "problem" in layout ? layout.problem : layout;
   }
 }

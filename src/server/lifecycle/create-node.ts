@@ -61,7 +61,7 @@ export function openStorage(settings: ResolvedSettings): Promise<NodeStorage | u
 /** All that the place of a key follows from: see `disk/layout-file.ts`. */
 export function describeLayout(settings: ResolvedSettings): string {
   if (settings.join.length > 0) return "as its cluster had it when it joined";
-  const { members, replicas, partitions, strategy, virtualNodes } = settings;
+  const { members, replicas, partitions, placement: strategy, virtualNodes } = settings;
   const names = members.map(({ id, weight, zone }) => {
     return `${id}${zone === "" ? "" : `@${zone}`}${weight === 1 ? "" : `*${weight}`}`;
   });
@@ -154,7 +154,7 @@ export function createHost(
     registerGc: { ...DEFAULT_REGISTER_GC_CONFIG, graceMs: config.requestTimeoutMsMax },
     layout: layout ?? initialLayout({ ...settings, members }),
     seeds: [...new Set([...settings.seeds, ...(storage?.addresses ?? [])])],
-    trustRestoredData: storage?.settings.keepRows === true,
+    trustRestoredData: storage?.settings.trustRestoredData === true,
     epochs: storage?.epochs ?? EpochLease.forProcess(),
     secret: secretKey(settings),
     random: new Random(randomBytes(32).toString("hex")),

@@ -85,7 +85,7 @@ export async function joinCluster(deps: JoinDeps): Promise<Layout> {
     const reason =
       layout === undefined
         ? (decision ?? `nobody can be asked for the layout: ${result.problem}`)
-        : settings.auto
+        : settings.autoJoin
           ? await requestJoin(deps, result.endpoint!, layout)
           : `${id} is no member of cluster ${clusterId} yet: ` +
             `gramme layout apply --add ${formatMemberArgument(localMember(deps))}`;

@@ -54,7 +54,7 @@ export async function runRestoreCheck(deps: RestoreCheckDeps): Promise<"keep" | 
   const { host, settings, storage } = deps;
   const members = deps.members ?? host.layout().nodes;
   const others = members.map(({ id }) => id).filter((id) => id !== settings.id);
-  if (others.length === 0 || storage.settings.keepRows) return "keep";
+  if (others.length === 0 || storage.settings.trustRestoredData) return "keep";
   const ownGcEpoch = storage.identity.hasLaterGcEpoch === true ? 0 : host.gcEpoch;
   const check = new RestoreCheck(ownGcEpoch, others.length);
   const poll = new GcEpochPoll({
@@ -81,7 +81,8 @@ export async function runRestoreCheck(deps: RestoreCheckDeps): Promise<"keep" | 
       const result = await interrupt.race(poll.poll());
       const found = check.verdict([...result.responses.values()]);
       // That others have them as well, nobody has looked at: an operator has to know.
-      const verdict = found === "give-up" && !storage.settings.giveUpRows ? "operator" : found;
+      const verdict =
+        found === "give-up" && !storage.settings.discardRestoredData ? "operator" : found;
       if (verdict === "keep" || verdict === "give-up") return verdict;
       const newReason = formatWaitReason(verdict, check, others, result);
       if (newReason !== reason) {
@@ -176,7 +177,7 @@ function formatWaitReason(
       `${maxGcEpoch(answers.values())}; ${verified} of ${others.length} others have rows that are ` +
       `known to be good. With its rows what was deleted since may come back; without them what ` +
       `nobody else has is gone. When the others hold all that matters, start it with ` +
-      `--give-up-rows, which moves its rows aside; if not, with --keep-rows`
+      `--discard-restored-data, which moves its rows aside; if not, with --trust-restored-data`
     );
   }
   const unresponsive = others.filter((other) => !answers.has(other));
@@ -188,7 +189,7 @@ function formatWaitReason(
     (unverified === 0 ? "" : `, and ${unverified} of the others`) +
     `; no answer from ${unresponsive.join(", ")}` +
     (detail === "" ? "" : ` (${detail})`) +
-    `. Start it with --keep-rows if they are to count in any case`
+    `. Start it with --trust-restored-data if they are to count in any case`
   );
 }
 

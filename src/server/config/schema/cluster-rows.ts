@@ -54,14 +54,14 @@ export const CLUSTER_SETTINGS: readonly Setting[] = [
     later: "never",
   },
   {
-    name: "strategy",
+    name: "placement",
     about: "who owns which partition",
     kind: oneOf(STRATEGIES),
-    flag: "--strategy <name>",
-    variable: "GRAMME_STRATEGY",
+    flag: "--placement <name>",
+    variable: "GRAMME_PLACEMENT",
     usual: "balanced",
     isAlike: true,
-    later: "`gramme layout apply --strategy`",
+    later: "`gramme layout apply --placement`",
   },
   {
     name: "virtualNodes",

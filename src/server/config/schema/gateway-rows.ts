@@ -13,11 +13,11 @@ const TOKEN_FILE = text("a path like /etc/gramme/tokens");
 
 export const GATEWAY_SETTINGS: readonly Setting[] = [
   {
-    name: "isOpen",
+    name: "allowInsecure",
     about: "without TLS, let nodes and native clients of other machines in, all of them",
     kind: YES,
-    flag: "--open",
-    variable: "GRAMME_OPEN",
+    flag: "--allow-insecure",
+    variable: "GRAMME_ALLOW_INSECURE",
     usual: false,
   },
   {
@@ -28,19 +28,19 @@ export const GATEWAY_SETTINGS: readonly Setting[] = [
     variable: "GRAMME_HTTP",
   },
   {
-    name: "http.isOpen",
+    name: "http.allowAnonymous",
     about: "where nobody is asked for a token, answer other machines over HTTP too",
     kind: YES,
-    flag: "--http-open",
-    variable: "GRAMME_HTTP_OPEN",
+    flag: "--http-allow-anonymous",
+    variable: "GRAMME_HTTP_ALLOW_ANONYMOUS",
     usual: false,
   },
   {
-    name: "http.leaveMs",
+    name: "http.shutdownDelayMs",
     about: "when told to stop, first say so at /readyz for so long",
     kind: WHILE,
-    flag: "--http-leave <time>",
-    variable: "GRAMME_HTTP_LEAVE",
+    flag: "--shutdown-delay <time>",
+    variable: "GRAMME_SHUTDOWN_DELAY",
     usual: 0,
   },
   {
@@ -51,11 +51,11 @@ export const GATEWAY_SETTINGS: readonly Setting[] = [
     variable: "GRAMME_GRPC",
   },
   {
-    name: "grpc.isOpen",
+    name: "grpc.allowAnonymous",
     about: "where nobody is asked for a token, answer other machines over gRPC too",
     kind: YES,
-    flag: "--grpc-open",
-    variable: "GRAMME_GRPC_OPEN",
+    flag: "--grpc-allow-anonymous",
+    variable: "GRAMME_GRPC_ALLOW_ANONYMOUS",
     usual: false,
   },
   {
@@ -73,11 +73,11 @@ export const GATEWAY_SETTINGS: readonly Setting[] = [
     variable: "GRAMME_REDIS_CLUSTER",
   },
   {
-    name: "redis.isOpen",
+    name: "redis.allowAnonymous",
     about: "serve Redis clients of other machines too, without a password",
     kind: YES,
-    flag: "--redis-open",
-    variable: "GRAMME_REDIS_OPEN",
+    flag: "--redis-allow-anonymous",
+    variable: "GRAMME_REDIS_ALLOW_ANONYMOUS",
     usual: false,
   },
   {

@@ -12,7 +12,7 @@ export const WHILE: SettingKind = {
 };
 export const SLOW_MS = 500;
 /** Kubernetes kills after 30 s. */
-export const STOP_WITHIN_MS = 25_000;
+export const SHUTDOWN_TIMEOUT_MS = 25_000;
 
 export const PROCESS_SETTINGS: readonly Setting[] = [
   {
@@ -32,11 +32,11 @@ export const PROCESS_SETTINGS: readonly Setting[] = [
     usual: SLOW_MS,
   },
   {
-    name: "stopWithinMs",
+    name: "shutdownTimeoutMs",
     about: "when told to stop, end after so long, whatever is left undone",
     kind: WHILE,
-    flag: "--stop-within <time>",
-    variable: "GRAMME_STOP_WITHIN",
-    usual: STOP_WITHIN_MS,
+    flag: "--shutdown-timeout <time>",
+    variable: "GRAMME_SHUTDOWN_TIMEOUT",
+    usual: SHUTDOWN_TIMEOUT_MS,
   },
 ];

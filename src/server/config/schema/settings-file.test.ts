@@ -52,7 +52,7 @@ test("settings file: a value that cannot be is refused with what may be", async 
   await rejected("config: { valueBytesMax: 1 MB }", 1, /like "64 MiB" \(got "1 MB"\)/);
   await rejected("replicas: 17", 1, /^replicas: must be a whole number from 1 to 16 \(got 17\)/);
   await rejected("id: 7", 1, /^id: must be a name.*\(got 7\)/);
-  await rejected("auto: yes", 1, /true or false \(got "yes"\)/);
+  await rejected("autoJoin: yes", 1, /true or false \(got "yes"\)/);
   await rejected("seeds: db1", 1, /^seeds: must be a list/);
   await rejected("overlay: [db1:0]", 1, /^overlay: must be a list/);
   await rejected("id:", 1, /^id: must be a name.*\(got null\)/);

@@ -34,16 +34,16 @@ const DEFINITIONS: { readonly [Field in keyof Omit<StorageSettings, "dir">]: Set
     flag: "--restored",
     variable: undefined,
   },
-  keepRows: {
+  trustRestoredData: {
     about: "rows that were put back count, and nobody is asked whether they do",
     kind: YES,
-    flag: "--keep-rows",
+    flag: "--trust-restored-data",
     variable: undefined,
   },
-  giveUpRows: {
+  discardRestoredData: {
     about: "rows that were put back and are too old are moved aside, and the others fill the node",
     kind: YES,
-    flag: "--give-up-rows",
+    flag: "--discard-restored-data",
     variable: undefined,
   },
 };
