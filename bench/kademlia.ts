@@ -9,13 +9,13 @@
  *     node dist/bench/kademlia.js liars            disjoint paths against a conspiracy
  *     node dist/bench/kademlia.js one 10000 60     so many nodes for so many seconds
  */
-import type { OverlayExperiment } from "#src/sim/subsystems/kademlia/overlay-experiments.ts";
+import type { OverlayExperiment } from "../test/support/overlay-experiments.ts";
 import {
   measureJoin,
   measureEclipseAttack,
   measureOverlay,
   measureSurvival,
-} from "#src/sim/subsystems/kademlia/overlay-experiments.ts";
+} from "../test/support/overlay-experiments.ts";
 
 const HOUR_MS = 3_600_000;
 const SIZES: readonly (readonly [count: number, seconds: number])[] = [

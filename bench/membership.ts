@@ -7,18 +7,14 @@
  *     node dist/bench/membership.js slow           who is wrongly declared dead, and at what cost
  *     node dist/bench/membership.js absent         the same for processes that stall
  */
-import type {
-  DetectionTimes,
-  FalsePositives,
-  SlowMemberParams,
-} from "#src/sim/subsystems/membership/member-experiments.ts";
+import type { DetectionTimes, FalsePositives, SlowMemberParams } from "./membership-experiments.ts";
 import {
   measureStalls,
   measureDetection,
   measureFalsePositives,
   measureIdleTraffic,
   VARIANTS,
-} from "#src/sim/subsystems/membership/member-experiments.ts";
+} from "./membership-experiments.ts";
 
 const SIZES: readonly (readonly [count: number, seeds: number])[] = [
   [3, 200],

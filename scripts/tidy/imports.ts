@@ -18,7 +18,7 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
   "src/server": ["lifecycle", "transport telemetry", "admin", "runtime", "config", "disk", "*"],
   "src/client": ["*", "remote", "api", "scan", "request"],
   "src/net": ["tls *", "tcp"],
-  "src/sim": ["*", "subsystems experiments", "mutations", "runner", "checks", "cluster", "storage"],
+  "src/sim": ["*", "subsystems", "mutations", "runner", "checks", "cluster", "storage"],
   "src/core": [
     "wire",
     "node",

@@ -16,10 +16,7 @@ import {
   OverlayCluster,
   type OverlayProcess,
 } from "#src/sim/subsystems/kademlia/overlay-cluster.ts";
-import {
-  measureEclipseAttack,
-  measureOverlay,
-} from "#src/sim/subsystems/kademlia/overlay-experiments.ts";
+import { measureEclipseAttack, measureOverlay } from "../support/overlay-experiments.ts";
 
 const KEY_ID = overlayIdOfKey(keyOf("carts", "alice"));
 const VALUE = Uint8Array.of(1, 2, 3);

@@ -4,11 +4,11 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { scaleOutScenario } from "#src/sim/experiments/scale-out.ts";
-import { overloadScenario } from "#src/sim/experiments/overload.ts";
+import { scaleOutScenario } from "../support/scale-out.ts";
+import { overloadScenario } from "../support/overload.ts";
 import { costIgnored, limitFixed } from "#src/sim/mutations/load-bugs.ts";
-import { slowNodeScenario } from "#src/sim/experiments/slow-node.ts";
-import type { LoadStats } from "#src/sim/experiments/steady-load.ts";
+import { slowNodeScenario } from "../support/slow-node.ts";
+import type { LoadStats } from "../support/steady-load.ts";
 
 const TRIGGER_MS = 10_000;
 const WITHIN_MS = 30_000;

@@ -6,15 +6,18 @@
  * sends and receives waits for a while, and its timers go on. A process that is absent does not run
  * at all, and its timers are late as well: that is what happens to an event loop.
  */
-import type { Instant } from "../../../core/base/instant.ts";
-import { Random } from "../../../core/base/random.ts";
-import { Gossiper } from "../../../core/cluster/membership/gossiper.ts";
-import type { MembershipConfig } from "../../../core/cluster/membership/membership-config.ts";
-import { MemberStates } from "../../../core/cluster/membership/member-states.ts";
-import { Prober } from "../../../core/cluster/membership/prober.ts";
-import { Suspicion } from "../../../core/cluster/membership/suspicion.ts";
-import { type Undo, patchMethod, undoAll } from "../../mutations/patch.ts";
-import { type ObservedEvent, MemberCluster } from "./member-cluster.ts";
+import type { Instant } from "#src/core/base/instant.ts";
+import { Random } from "#src/core/base/random.ts";
+import { Gossiper } from "#src/core/cluster/membership/gossiper.ts";
+import type { MembershipConfig } from "#src/core/cluster/membership/membership-config.ts";
+import { MemberStates } from "#src/core/cluster/membership/member-states.ts";
+import { Prober } from "#src/core/cluster/membership/prober.ts";
+import { Suspicion } from "#src/core/cluster/membership/suspicion.ts";
+import { type Undo, patchMethod, undoAll } from "#src/sim/mutations/patch.ts";
+import {
+  type ObservedEvent,
+  MemberCluster,
+} from "#src/sim/subsystems/membership/member-cluster.ts";
 
 /** Parts of the detector that can be left out, to see what they are worth. */
 export interface DetectorVariant {

@@ -2,13 +2,16 @@
  * What an overlay of many nodes costs and finds while they come and go. All in virtual time:
  * nothing here depends on the machine.
  */
-import type { Instant } from "../../../core/base/instant.ts";
-import type { Random } from "../../../core/base/random.ts";
-import { compareDistance } from "../../../core/kademlia/distance.ts";
-import { kademliaMessageBytes } from "../../../core/kademlia/messages.ts";
-import { type OverlayId, randomOverlayId } from "../../../core/kademlia/overlay-id.ts";
-import type { Overlay } from "../../../core/kademlia/overlay.ts";
-import { OverlayCluster, type OverlayProcess } from "./overlay-cluster.ts";
+import type { Instant } from "#src/core/base/instant.ts";
+import type { Random } from "#src/core/base/random.ts";
+import { compareDistance } from "#src/core/kademlia/distance.ts";
+import { kademliaMessageBytes } from "#src/core/kademlia/messages.ts";
+import { type OverlayId, randomOverlayId } from "#src/core/kademlia/overlay-id.ts";
+import type { Overlay } from "#src/core/kademlia/overlay.ts";
+import {
+  OverlayCluster,
+  type OverlayProcess,
+} from "#src/sim/subsystems/kademlia/overlay-cluster.ts";
 
 export interface OverlayExperiment {
   readonly seed: number;

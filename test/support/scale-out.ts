@@ -6,9 +6,9 @@
  *     p99   ▂▂▂▂▂▂▃▂▃▂▂▃▂▂▂▂▂▂     rows move at a pace that leaves room for the clients
  *           ▂▂▂▂▂▂█▇██▇█▂▂▂▂▂▂     rows come as fast as they can
  */
-import { Random } from "../../core/base/random.ts";
-import type { LayoutConfig } from "../../core/cluster/rebalance/layout-config.ts";
-import { Simulation } from "../cluster/simulation.ts";
+import { Random } from "#src/core/base/random.ts";
+import type { LayoutConfig } from "#src/core/cluster/rebalance/layout-config.ts";
+import { Simulation } from "#src/sim/cluster/simulation.ts";
 import { type LoadStats, SteadyLoad } from "./steady-load.ts";
 
 export interface ScaleOutOptions {

@@ -10,10 +10,10 @@
  * that nobody waits for any more, and for those that are asked again because of it. Every input
  * takes a node the same time, refusing one too.
  */
-import { Random } from "../../core/base/random.ts";
-import type { NodeConfig } from "../../core/protocol/config.ts";
-import type { ClientOperation } from "../cluster/client-operation.ts";
-import { Simulation } from "../cluster/simulation.ts";
+import { Random } from "#src/core/base/random.ts";
+import type { NodeConfig } from "#src/core/protocol/config.ts";
+import type { ClientOperation } from "#src/sim/cluster/client-operation.ts";
+import { Simulation } from "#src/sim/cluster/simulation.ts";
 
 export interface OverloadOptions {
   readonly seed: number;

@@ -2,9 +2,9 @@
  * A cluster in which one node becomes ten times as slow as the others, and what those notice who do
  * not ask it themselves.
  */
-import { Random } from "../../core/base/random.ts";
-import type { NodeConfig } from "../../core/protocol/config.ts";
-import { Simulation } from "../cluster/simulation.ts";
+import { Random } from "#src/core/base/random.ts";
+import type { NodeConfig } from "#src/core/protocol/config.ts";
+import { Simulation } from "#src/sim/cluster/simulation.ts";
 import { type LoadStats, SteadyLoad } from "./steady-load.ts";
 
 export interface SlowNodeOptions {

@@ -2,11 +2,11 @@
  * So many requests a second, half of them reads, whatever becomes of those before: what a story
  * measures its trouble by. Each is sent to an owner of its key, as a client does that knows them.
  */
-import type { Random } from "../../core/base/random.ts";
-import type { NodeId } from "../../core/model/ring/node-id.ts";
-import type { ClientOperation } from "../cluster/client-operation.ts";
-import { keyIn } from "../cluster/clients.ts";
-import type { Simulation } from "../cluster/simulation.ts";
+import type { Random } from "#src/core/base/random.ts";
+import type { NodeId } from "#src/core/model/ring/node-id.ts";
+import type { ClientOperation } from "#src/sim/cluster/client-operation.ts";
+import { keyIn } from "#src/sim/cluster/clients.ts";
+import type { Simulation } from "#src/sim/cluster/simulation.ts";
 
 export interface SteadyLoadOptions {
   readonly random: Random;
