@@ -22,6 +22,7 @@ export type { RestartKind } from "./storage/model-identity.ts";
 export type { Checker, CheckerFactory, Phase, RunView } from "./cluster/checker.ts";
 export { FAULT_KINDS } from "./cluster/faults.ts";
 export type { FaultKind } from "./cluster/faults.ts";
+export type { EventName } from "./cluster/recorder.ts";
 export { ALL_CHECKERS } from "./checks/all.ts";
 export { describeRun, drawRun } from "./runner/swarm.ts";
 export type { RunOptions } from "./runner/swarm.ts";

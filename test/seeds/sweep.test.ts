@@ -27,9 +27,6 @@ interface KnownSeed {
 const SEED_MAX = 2 ** 31 - 1;
 /** Every so many seeds, one runs twice: the two traces must be the same. */
 const TWICE_EVERY = 20;
-/** Met by one seed in a hundred: a shorter sweep may well miss them. */
-const RARE = new Set(["fact epoch-allocated/context-ahead", "fact message-dropped/expired"]);
-const SEEDS_FOR_RARE = 2_000;
 const ELASTIC_SEEDS = 20;
 const count = Number(process.env["GRAMME_TEST_SEEDS"] ?? 200);
 const first = Number(process.env["GRAMME_TEST_FIRST_SEED"] ?? randomInt(SEED_MAX - count));
@@ -50,8 +47,7 @@ test(`${count} fresh seeds, from ${first} on, break no promise`, (t) => {
   t.diagnostic(`seeds ${first} to ${first + count - 1}, ${Math.round(count / hours)} in an hour`);
   for (const line of reportOf(summary)) t.diagnostic(line);
   assert.deepEqual(violations, []);
-  const missing = summary.missing.filter((name) => count >= SEEDS_FOR_RARE || !RARE.has(name));
-  assert.deepEqual(missing, [], "these never happened");
+  assert.deepEqual(summary.missing, [], "these never happened");
 });
 
 test(`${ELASTIC_SEEDS} fresh seeds in which members come and go, from ${first} on, too`, () => {

@@ -6,17 +6,37 @@
  */
 import type { Instant } from "../../core/base/instant.ts";
 import type { NodeIdentity } from "../../core/cluster/identity/identity.ts";
+import type { RestoreVerdict } from "../../core/cluster/identity/restore-check.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { CoreEvent } from "../../core/node/events.ts";
 import type { Message } from "../../core/node/messages.ts";
 import type { CallOutcome } from "../../core/retry/call-outcome.ts";
 import type { RowRead, RowWrite } from "../../core/storage/engine.ts";
+import type { LogStorageEventName } from "../storage/log-storage.ts";
 import type { RestartKind } from "../storage/model-identity.ts";
 import type { FaultKind } from "./faults.ts";
 import type { HistoryEntry } from "./history.ts";
 import type { Observer } from "./observer.ts";
 import { Trace } from "./trace.ts";
+
+/** A core event kind, followed by its reason or outcome if the recorder counts those separately. */
+type CoreEventName<Event extends CoreEvent = CoreEvent> = Event extends {
+  kind: "epoch-allocated" | "message-dropped";
+}
+  ? `${Event["kind"]}/${Event["reason"]}`
+  : Event extends { kind: "request-finished" }
+    ? `${Event["kind"]}/${Event["outcome"]}`
+    : Event extends { kind: "read-repaired" }
+      ? `${Event["kind"]}/${"late" | "in-time"}`
+      : Event["kind"];
+
+/** Every name under which a run counts an event. A stale name is a compile error. */
+export type EventName =
+  | CoreEventName
+  | LogStorageEventName
+  | `restore-check/${Exclude<RestoreVerdict, "wait"> | "emptied"}`
+  | `subset/${"read" | "write" | "read-write" | "skipped"}`;
 
 type Hooks = { readonly [Hook in keyof Observer]-?: NonNullable<Observer[Hook]>[] };
 
@@ -26,7 +46,7 @@ export class Recorder {
   /** Of `cas` buckets: they have no contexts and no siblings, and a judge of their own. */
   readonly registerHistory: HistoryEntry[] = [];
   /** By kind, or by kind and detail where there is one that matters. */
-  readonly eventDetails: Map<string, number> = new Map();
+  readonly eventDetails: Map<EventName, number> = new Map();
   readonly faults: Map<FaultKind, number> = new Map();
   /** Of every kind together. */
   faultsInjected = 0;
@@ -83,7 +103,7 @@ export class Recorder {
   }
 
   /** Something worth counting that no node noted: it stands among the facts. */
-  count(name: string): void {
+  count(name: EventName): void {
     this.eventDetails.set(name, (this.eventDetails.get(name) ?? 0) + 1);
   }
 
@@ -140,10 +160,11 @@ export class Recorder {
   }
 }
 
-/** The kind of a fact and which of its branches it was, as `epoch-taken/boot-floor`. */
-function detailOf(event: CoreEvent): string {
+/** The kind of a fact and which of its branches it was, as `epoch-allocated/boot-floor`. */
+function detailOf(event: CoreEvent): CoreEventName {
   switch (event.kind) {
     case "epoch-allocated":
+      return joined(event.kind, event.reason);
     case "message-dropped":
       return joined(event.kind, event.reason);
     case "request-finished":
@@ -158,7 +179,10 @@ function detailOf(event: CoreEvent): string {
 const joinedNames: Map<string, Map<string, string>> = new Map();
 
 /** Made once: a new string for every fact would be the dearest part of counting it. */
-function joined(kind: string, detail: string): string {
+function joined<Kind extends string, Detail extends string>(
+  kind: Kind,
+  detail: Detail,
+): `${Kind}/${Detail}` {
   let names = joinedNames.get(kind);
   if (names === undefined) {
     names = new Map();
@@ -169,5 +193,5 @@ function joined(kind: string, detail: string): string {
     name = `${kind}/${detail}`;
     names.set(detail, name);
   }
-  return name;
+  return name as `${Kind}/${Detail}`;
 }

@@ -9,13 +9,14 @@
 import { type GcEpochReport, RestoreCheck } from "../../core/cluster/identity/restore-check.ts";
 import { GcEpochs } from "../../core/replication/tombstone-gc/gc-epochs.ts";
 import type { SimulatedStorage, OpenedStorage } from "../storage/simulated-storage.ts";
+import type { EventName } from "./recorder.ts";
 
 export interface SimulatedRestoreCheckDeps {
   readonly storage: SimulatedStorage;
   /** How many further members there are. */
   readonly peerCount: number;
   later(delayMs: number, action: () => void): void;
-  count(name: string): void;
+  count(name: EventName): void;
   /** Leads to `hear`. */
   poll(): void;
   startNode(opened: OpenedStorage): void;

@@ -52,7 +52,7 @@ import type { HistoryEntry } from "./history.ts";
 import { Network, RELIABLE_NETWORK } from "./network.ts";
 import { NodeHandle } from "./node-handle.ts";
 import type { Observer } from "./observer.ts";
-import { Recorder } from "./recorder.ts";
+import { type EventName, Recorder } from "./recorder.ts";
 import { type ScheduledEvent, ACTION, DELIVER, Scheduler } from "./scheduler.ts";
 import {
   clusterLayout,
@@ -178,7 +178,7 @@ export class Simulation implements RunView {
   }
 
   /** Something worth counting that no node noted. */
-  countEvent(name: string): void {
+  countEvent(name: EventName): void {
     this.#recorder.count(name);
   }
 
@@ -269,7 +269,7 @@ export class Simulation implements RunView {
   }
 
   /** Facts by kind and detail, as `epoch-taken/boot-floor`. */
-  get eventDetails(): ReadonlyMap<string, number> {
+  get eventDetails(): ReadonlyMap<EventName, number> {
     return this.#recorder.eventDetails;
   }
 

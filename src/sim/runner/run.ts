@@ -22,6 +22,7 @@ import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { FaultKind } from "../cluster/faults.ts";
 import type { OperationStatus } from "../cluster/history.ts";
 import { Nemesis } from "./nemesis.ts";
+import type { EventName } from "../cluster/recorder.ts";
 import { Simulation } from "../cluster/simulation.ts";
 import type { RunOptions } from "./swarm.ts";
 import { drawRun, SAFETY_EXTENSION_MAX } from "./swarm.ts";
@@ -52,8 +53,8 @@ export interface RunResult {
   /** How many of the strikes did something. */
   readonly hits: number;
   readonly faults: ReadonlyMap<FaultKind, number>;
-  /** By kind, or by kind and detail as `epoch-taken/boot-floor`. */
-  readonly eventCounts: ReadonlyMap<string, number>;
+  /** By kind, or by kind and detail as `epoch-allocated/boot-floor`. */
+  readonly eventCounts: ReadonlyMap<EventName, number>;
   /** How often each checker could apply its rule. */
   readonly checked: ReadonlyMap<string, number>;
   readonly traceHash: string;

@@ -8,6 +8,7 @@
 import { DISK_FAULTS } from "../storage/disk/disk-faults.ts";
 import type { FaultKind } from "../cluster/faults.ts";
 import { FAULT_KINDS } from "../cluster/faults.ts";
+import type { EventName } from "../cluster/recorder.ts";
 import type { RunHooks, RunResult, Verdict } from "./run.ts";
 import { runSeed } from "./run.ts";
 import { drawRun } from "./swarm.ts";
@@ -24,7 +25,7 @@ export interface SweepSummary {
   readonly hits: number;
   readonly fewestHits: number;
   readonly faults: ReadonlyMap<FaultKind, number>;
-  readonly eventCounts: ReadonlyMap<string, number>;
+  readonly eventCounts: ReadonlyMap<EventName, number>;
   readonly checked: ReadonlyMap<string, number>;
   /** What should have happened and did not. Empty for a sweep too short to tell. */
   readonly missing: readonly string[];
@@ -35,7 +36,7 @@ export interface SweepSummary {
 export const COVERAGE_SEEDS_MIN = 200;
 
 /** Facts that every sweep must come to, by kind and detail. */
-export const REQUIRED_EVENTS: readonly string[] = [
+export const REQUIRED_EVENTS: readonly EventName[] = [
   "peer-connected",
   "peer-lost",
   "dot-minted",
@@ -82,7 +83,7 @@ export const REQUIRED_EVENTS: readonly string[] = [
 /** From so many seeds on, also what needs several accidents at once. */
 export const RARE_COVERAGE_SEEDS_MIN = 2_000;
 
-export const RARE_EVENTS: readonly string[] = [
+export const RARE_EVENTS: readonly EventName[] = [
   "epoch-allocated/context-ahead",
   "message-dropped/expired",
   "log-torn",
@@ -138,7 +139,7 @@ export class SweepTotals {
   readonly #verdicts: Map<Verdict, number> = new Map();
   readonly #operations: Map<string, number> = new Map();
   readonly #faults: Map<FaultKind, number> = new Map();
-  readonly #eventCounts: Map<string, number> = new Map();
+  readonly #eventCounts: Map<EventName, number> = new Map();
   readonly #checked: Map<string, number> = new Map();
   readonly #failed: number[] = [];
   /** Seeds whose runs had fewer strikes than they should have had. */
@@ -207,7 +208,7 @@ export class SweepTotals {
     const idle = [...this.#checked].filter(([, count]) => count === 0);
     return [
       ...faults.map((kind) => `fault ${kind}`),
-      ...eventCounts.map((event) => `fact ${event}`),
+      ...eventCounts.map((event) => `event ${event}`),
       ...idle.map(([checker]) => `anything for checker ${checker} to check`),
     ];
   }

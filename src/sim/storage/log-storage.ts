@@ -59,6 +59,15 @@ import type { BootMode, CrashScope, SimulatedStorage, StorageEvents } from "./si
 import { ProcessDisk } from "./process-disk.ts";
 import { RowLedger } from "./row-ledger.ts";
 
+/** The events that the log storage counts. The core does not emit them. */
+export type LogStorageEventName =
+  | `boot/${BootDecision["reason"]}`
+  | "lease-rejected"
+  | "log-full"
+  | "log-torn"
+  | "log-rows-damaged"
+  | "log-regions-lost";
+
 /** The process around the storage. */
 export interface LogProcess extends StorageEvents {
   /** Something that the process does when it gets to it, and never if it dies before. */
@@ -68,7 +77,7 @@ export interface LogProcess extends StorageEvents {
   /** Who it is in this life is durable. */
   booted(identity: NodeIdentity): void;
   /** What a boot found, and what the engine came to, by name. */
-  count(name: string): void;
+  count(name: LogStorageEventName): void;
 }
 
 export interface LogStorageDeps {
