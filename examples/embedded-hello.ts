@@ -1,6 +1,4 @@
-/**
- * The shortest program: a store inside this process. It needs no server, no files and no network.
- */
+/** An in-memory store inside this process. It needs no server, files or network. */
 import { GrammeError, json, open, text } from "gramme";
 
 interface User {
@@ -10,18 +8,18 @@ interface User {
 
 await using db = await open({ memory: true });
 
-// A store is a bucket itself: keys are text, values are whatever JSON can say.
-await db.put("motto", "every node will do");
-console.log(await db.get("motto"));
+// The store itself is the default bucket. Keys are strings and values are JSON.
+await db.put("welcome", "hello");
+console.log(await db.get("welcome"));
 console.log(await db.get("no such key"));
 
-// Buckets have types. An update reads, changes, and writes back.
+// A named bucket has a value type. update() reads a value, changes it and writes it back.
 const users = db.bucket("users", json<User>());
 await users.put("ada", { name: "Ada", logins: 0 });
 await users.update("ada", (user) => user && { ...user, logins: user.logins + 1 });
 console.log(await users.get("ada"));
 
-// Many at once, and what became of each.
+// A batch returns one result per operation. It is not a transaction.
 const notes = db.bucket("notes", text);
 const results = await notes.batch([
   { type: "put", key: "a", value: "first" },
@@ -34,7 +32,7 @@ console.log(
 );
 console.log(await notes.delete("a"), await notes.delete("a"));
 
-// Errors have a code to decide by, and say what to do.
+// Errors have a stable code, and their message suggests the next step.
 try {
   await users.get("");
 } catch (error) {

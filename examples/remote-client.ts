@@ -1,9 +1,9 @@
 /**
- * A client of a cluster that runs elsewhere. It learns the layout from any member and then talks to
- * owners directly.
+ * A client for a remote cluster. It fetches the layout from any node, then sends each request
+ * directly to a replica of the key.
  *
  *     gramme dev                                in one terminal
- *     node remote-client.js 127.0.0.1:7411      in another
+ *     node remote-client.js 127.0.0.1:7400      in another
  */
 import { connect, json } from "gramme/client";
 
@@ -11,21 +11,21 @@ interface Reading {
   readonly celsius: number;
 }
 
-const addresses = process.argv.length > 2 ? process.argv.slice(2) : ["127.0.0.1:7411"];
+const addresses = process.argv.length > 2 ? process.argv.slice(2) : ["127.0.0.1:7400"];
 await using db = await connect(addresses);
 
 const { nodes, replicas } = db.layout();
-console.log(`${nodes.length} nodes, ${replicas} owners for a key`);
+console.log(`${nodes.length} nodes, ${replicas} replicas per key`);
 
 const readings = db.bucket("readings", json<Reading>());
 const { receipt } = await readings.put("kitchen", { celsius: 21.5 }, { w: "all", timeoutMs: 500 });
-console.log(`${receipt.stored} owners hold it`);
+console.log(`${receipt.stored} replicas stored the write`);
 
-// The loosest and the strictest read of the same key.
+// Read the same key at the weakest and the strongest consistency level.
 console.log(await readings.get("kitchen", { consistency: "one" }));
 console.log(await readings.get("kitchen", { consistency: "all" }));
 
-// A call may be given up.
+// An AbortSignal cancels a call.
 const controller = new AbortController();
 const reading = readings.get("cellar", { signal: controller.signal });
 controller.abort();

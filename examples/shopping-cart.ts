@@ -1,21 +1,20 @@
 /**
- * The shopping cart of the Dynamo paper: "add to cart" is never refused and never forgotten.
+ * The shopping cart from the Dynamo paper, in which "add to cart" is never lost.
  *
- * Two devices read the same cart and add to it without knowing of each other. Neither write may
- * win: both values are kept as siblings, and the bucket's resolver makes one cart of them whenever
- * it is read.
+ * Two devices read the same cart and add to it concurrently. Gramme keeps both values as siblings,
+ * and the bucket's resolver merges them into one cart on every read.
  */
 import { json, open, resolver } from "gramme";
 
-/** How many of each article. */
+/** The quantity of each item. */
 type Cart = Readonly<Record<string, number>>;
 
-// Of each article the larger number: order and repetition do not matter, so all readers agree.
+// Take the larger quantity of each item. Order and duplicates do not matter, so all readers agree.
 const union = resolver<Cart>("cart-union", (carts) => {
   const merged: Record<string, number> = {};
   for (const cart of carts) {
-    for (const [article, count] of Object.entries(cart)) {
-      merged[article] = Math.max(merged[article] ?? 0, count);
+    for (const [item, count] of Object.entries(cart)) {
+      merged[item] = Math.max(merged[item] ?? 0, count);
     }
   }
   return merged;
@@ -26,22 +25,22 @@ const carts = db.bucket("carts", json<Cart>(), { merge: union });
 
 await carts.put("ada", { book: 1 });
 
-// The phone and the laptop see the same cart, and have the same context.
+// The phone and the laptop read the same cart, so they write with the same context.
 const { values, context } = await carts.getSiblings("ada");
 const [seen] = values;
 await carts.put("ada", { ...seen, lamp: 1 }, { context });
 await carts.put("ada", { ...seen, chair: 4 }, { context });
 
-// Nothing was lost: there are two siblings, and one cart to show.
+// Both writes are kept as siblings, and get() returns the merged cart.
 const siblings = await carts.getSiblings("ada");
 console.log(siblings.values.length, "siblings");
 console.log(await carts.get("ada"));
 
-// The next update starts from the merged cart and replaces both.
+// The next update starts from the merged cart and replaces both siblings.
 await carts.update("ada", (cart) => ({ ...cart, book: 2 }));
 const after = await carts.getSiblings("ada");
 console.log(after.values.length, "sibling");
 console.log(after.values[0]);
 
-// The context can travel: into a form, a cookie, a message, and back.
+// A context serializes to a string, so you can store it in a form, a cookie or a message.
 console.log(typeof JSON.parse(JSON.stringify(after.context)));

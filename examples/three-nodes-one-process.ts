@@ -1,33 +1,33 @@
 /**
- * A cluster in one process: three nodes, each with its own store, connected over the loopback. In
- * production each runs on a machine of its own, with the same settings.
+ * A three-node cluster in one process, connected over the loopback interface. In production each
+ * node runs on its own machine with the same settings.
  *
- * Every node owns every key here, since a key has three owners. Reads and writes need two of them.
+ * The replication factor is 3, so every node has every key. Reads and writes need two nodes.
  */
 import { open } from "gramme";
 
 const port = Number(process.env["PORT"] ?? 7411);
 const peers = ["n1", "n2", "n3"].map((id, index) => ({ id, address: `127.0.0.1:${port + index}` }));
 
-// Together, because each waits a moment for the others.
+// Open the nodes concurrently, because each one waits briefly for its peers.
 const [first, second, third] = await Promise.all(
   peers.map(({ id, address }) => open({ node: { id, listen: address, peers } })),
 );
 
-const { receipt } = await first!.put("motto", "every node will do", { consistency: "all" });
-console.log(`stored by ${receipt.stored} of ${receipt.needed} owners`);
+const { receipt } = await first!.put("welcome", "hello", { consistency: "all" });
+console.log(`stored by ${receipt.stored} of ${receipt.needed} replicas`);
 
-// What one has acknowledged, all of them read.
-console.log(await second!.get("motto"));
+// An acknowledged write can be read through any node.
+console.log(await second!.get("welcome"));
 
-// Any one may fail: the other two go on, and no election is held.
+// One node can fail. The other two continue without an election.
 await third!.close();
-await first!.put("motto", "two of three are enough");
-console.log(await second!.get("motto"));
+await first!.put("welcome", "written with two of three nodes");
+console.log(await second!.get("welcome"));
 
-// What two cannot do is refused, with both numbers.
+// A write that needs all three replicas now fails with QUORUM_NOT_MET.
 try {
-  await first!.put("motto", "all of them?", { consistency: "all", retries: 0 });
+  await first!.put("welcome", "all of them?", { consistency: "all", retries: 0 });
 } catch (error) {
   console.log((error as Error).message);
 }

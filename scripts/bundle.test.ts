@@ -7,7 +7,7 @@ import { test } from "node:test";
 const FOLDER = "dist/bin";
 const COMMAND = join(FOLDER, "gramme.js");
 
-test("bundle: to build again disturbs nobody who runs the command", () => {
+test("bundle: rebuilding leaves an unchanged executable in place", () => {
   const before = statSync(COMMAND);
   assert.ok(process.platform === "win32" || (before.mode & 0o111) === 0o111, "it can be run");
   execFileSync(process.execPath, ["dist/scripts/bundle.js"]);
@@ -15,7 +15,7 @@ test("bundle: to build again disturbs nobody who runs the command", () => {
   assert.deepEqual([after.ino, after.mtimeMs], [before.ino, before.mtimeMs]);
 });
 
-test("bundle: a stack leads to the sources, and what others wrote bears their licence", () => {
+test("bundle: source maps point to the sources, and bundled packages include their license", () => {
   let ofOthers = 0;
   for (const map of readdirSync(FOLDER).filter((name) => name.endsWith(".map"))) {
     const { sources } = JSON.parse(readFileSync(join(FOLDER, map), "utf8")) as {

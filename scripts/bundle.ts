@@ -1,13 +1,12 @@
 /**
- * Puts the compiled command line into a few files: `dist/bin/gramme.js` and what its verbs load.
+ * Bundles the compiled CLI into `dist/bin/gramme.js` and a few chunks, and writes the JSON Schema
+ * of the configuration file to `dist/gramme.schema.json`.
  *
- * A node is made of hundreds of modules, and to find and read each took longer than to run them.
- * The library stays as it was compiled: whoever embeds it has a bundler, or starts once.
+ * A node consists of hundreds of modules, and loading them one by one dominates its startup time.
+ * The library is not bundled.
  *
- * Every script of package.json builds first, also while nodes and tests run from this folder: a
- * file is replaced in one step, and one that would be the same is left alone.
- *
- * Beside them it writes `dist/gramme.schema.json`, by which editors know the settings of a node.
+ * Every npm script builds first, possibly while nodes or tests run from this folder. Each file is
+ * therefore replaced atomically, and only if its content has changed.
  */
 import {
   chmodSync,
@@ -26,7 +25,7 @@ import { settingsSchema } from "#src/server/config/schema/settings-schema.ts";
 const FOLDER = "dist/bin";
 const PACKAGE = /^.*[/\\]node_modules[/\\](@[^/\\]+[/\\])?[^/\\]+/;
 
-/** So that a stack names the lines that somebody wrote, not what the compiler made of them. */
+/** Chains the compiler's source maps, so that stack traces point to the TypeScript sources. */
 const loadSourceMaps: Plugin = {
   name: "with-maps",
   load(id) {
@@ -35,7 +34,7 @@ const loadSourceMaps: Plugin = {
   },
 };
 
-/** Code of others is copied with its licence only. */
+/** Returns the license texts of the third-party packages in a chunk. */
 function licensesOf(modules: readonly string[]): string {
   return [...new Set(modules.flatMap((id) => PACKAGE.exec(id)?.[0] ?? []))]
     .map((folder) => `/*!\n${readFileSync(licensePath(folder), "utf8").trim()}\n*/`)
@@ -58,7 +57,7 @@ function replace(path: string, content: string | Uint8Array): void {
 const bundle = await rolldown({
   input: { gramme: "dist/cli/main.js", "sim-worker": "dist/cli/sim/sim-worker.js" },
   platform: "node",
-  // What few load, or what is installed beside us only for some.
+  // These packages are optional or loaded on demand.
   external: ["lmdb", "classic-level", "pino", /^@(bufbuild|connectrpc|opentelemetry)\//],
   logLevel: "warn",
   checks: { pluginTimings: false },
@@ -80,6 +79,6 @@ const made = new Set(output.map(({ fileName }) => fileName));
 for (const name of readdirSync(FOLDER)) {
   if (!made.has(name)) rmSync(join(FOLDER, name), { force: true });
 }
-// Npm does this when it links the command, and not again for a file that was made anew.
+// npm sets this bit when it links the command, but a rebuilt file loses it.
 chmodSync(join(FOLDER, "gramme.js"), 0o755);
 replace("dist/gramme.schema.json", `${JSON.stringify(settingsSchema(), undefined, 2)}\n`);

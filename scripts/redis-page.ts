@@ -1,6 +1,6 @@
 /**
- * Writes the end of docs/reference/redis.md from the table of commands: `npm run docs`. A test says when that
- * was forgotten.
+ * Generates the command tables of docs/reference/redis.md. Run it with `npm run docs`. A test fails
+ * if the page is out of date.
  */
 import { readFileSync, writeFileSync } from "node:fs";
 import { pathToFileURL } from "node:url";

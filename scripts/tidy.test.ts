@@ -29,12 +29,15 @@ function accepts(rule: Rule, path: string, ...texts: string[]): void {
   }
 }
 
-test("tidy: this repository", () => {
+test("tidy: this repository has no findings", () => {
   const findings = tidy();
-  assert.ok(findings.length === 0, ["to mend:", ...findings.map(formatFinding)].join("\n"));
+  assert.ok(
+    findings.length === 0,
+    ["tidy found these problems:", ...findings.map(formatFinding)].join("\n"),
+  );
 });
 
-test("source text: hides what comments and strings say", () => {
+test("source text: the code view blanks comments and strings", () => {
   const cases: readonly (readonly [text: string, code: string])[] = [
     ["a // b\nc", "a     \nc"],
     ["a /* b\nb */ c", "a     \n     c"],
@@ -52,26 +55,26 @@ test("source text: hides what comments and strings say", () => {
   for (const [text, code] of cases) assert.equal(readSource("a.ts", text).code, code);
 });
 
-test("source text: shows comments alone", () => {
+test("source text: the comments view contains only comments", () => {
   const source = readSource("a.ts", 'let a = "b"; // c\n/* d */ e("/* f */");');
   assert.equal(source.comments.replace(/ +/g, " "), " // c\n/* d */ ");
   assert.equal(source.comments.length, source.text.length);
 });
 
-test("source text: an unfinished text ends", () => {
+test("source text: scanning terminates on unfinished input", () => {
   for (const text of ["/* a", "'a", "`a ${", "`a", "/a", "'\\", "`\\", "}"]) {
     assert.equal(readSource("a.ts", text).code.length, text.length);
   }
 });
 
-test("source text: counts lines from one", () => {
+test("source text: line numbers start at 1", () => {
   assert.deepEqual(
     [0, 1, 2, 3].map((at) => lineOf("a\nb\nc", at)),
     [1, 1, 2, 2],
   );
 });
 
-test("bans: what would make a trace differ", () => {
+test("bans: nondeterministic features are rejected in the core", () => {
   rejects(
     findBannedWords,
     "src/core/replica/replica.ts",
@@ -97,7 +100,7 @@ test("bans: what would make a trace differ", () => {
   );
 });
 
-test("bans: not in words, strings, comments, tests or the shell", () => {
+test("bans: identifiers, strings, comments, tests and server code are exempt", () => {
   accepts(
     findBannedWords,
     "src/core/replica/replica.ts",
@@ -112,7 +115,7 @@ test("bans: not in words, strings, comments, tests or the shell", () => {
   rejects(findBannedWords, "src/sim/scheduler.ts", "await a();");
 });
 
-test("imports: are found where code names them", () => {
+test("imports: only imports in code are listed", () => {
   const text = [
     'import { a } from "./a.ts";',
     "import {\n  type B,\n  c,\n} from './b.ts';",
@@ -184,28 +187,28 @@ test("shape: only one file may export a given type name", () => {
   assert.equal(count("export type A = 1;", "type A = 2;", 'export type { A } from "./0.ts";'), 0);
 });
 
-test("shape: lines are narrow, and an address may be long", () => {
+test("shape: lines are limited to 100 columns, not counting URLs", () => {
   rejects(shape.findLongLines, "src/host/host.ts", "a".repeat(101));
   rejects(shape.findLongLines, "src/host/host.ts", `${"a".repeat(101)} http://b`);
   accepts(shape.findLongLines, "src/host/host.ts", "─".repeat(100), "🂡".repeat(100));
   accepts(shape.findLongLines, "src/host/host.ts", `// https://a/${"b".repeat(100)}`);
 });
 
-test("shape: in a test, what a string holds does not count", () => {
+test("shape: strings in tests do not count toward the column limit", () => {
   const line = (length: number): string => `is("${"a".repeat(length)}"); // b`;
   rejects(shape.findLongLines, "src/host/host.ts", line(100));
   accepts(shape.findLongLines, "src/host/host.test.ts", line(100));
   rejects(shape.findLongLines, "src/host/host.test.ts", `${line(9)} ${"b ".repeat(50)}`);
 });
 
-test("shape: a file says what it is before anything else", () => {
+test("shape: a source file must start with a comment", () => {
   rejects(shape.findMissingHeader, "src/host/host.ts", 'import "node:fs";\n/** Late. */', "");
   accepts(shape.findMissingHeader, "src/host/host.ts", "/**\n * Early.\n */\n", "// Early.\n");
   accepts(shape.findMissingHeader, "src/cli/main.ts", "#!/usr/bin/env node\n/** Early. */\n");
   accepts(shape.findMissingHeader, "src/host/host.test.ts", 'import "node:test";');
 });
 
-test("shape: exports have names", () => {
+test("shape: default exports are rejected", () => {
   rejects(shape.findDefaultExport, "src/a.ts", "export default 1;", "export { a as default };");
   accepts(
     shape.findDefaultExport,
@@ -215,7 +218,7 @@ test("shape: exports have names", () => {
   );
 });
 
-test("shape: files are named after a noun", () => {
+test("shape: file names are kebab-case and specific", () => {
   const rule = shape.findBadName;
   for (const name of ["utils", "byte-helpers", "types", "node-manager", "util.test", "common/a"]) {
     rejects(rule, `src/core/${name}.ts`, "");
@@ -227,19 +230,19 @@ test("shape: files are named after a noun", () => {
   accepts(rule, "src/core/base/crc32c.test.ts", "");
 });
 
-test("shape: nothing is left for later", () => {
+test("shape: comments must not mark unfinished work", () => {
   rejects(shape.findUnfinished, "src/a.ts", "// TODO: later", "/* FIXME */", "a; // XXX");
   accepts(shape.findUnfinished, "src/a.ts", 'const mark = "TODO";', "// nothing to do");
 });
 
-test("shape: no test is narrowed or skipped for good", () => {
+test("shape: tests must not be focused or skipped unconditionally", () => {
   rejects(shape.findFocusedTests, "src/a.test.ts", 'test.only("a", b)', 'describe.skip("a", b)');
   rejects(shape.findFocusedTests, "test/scenarios/a.ts", 'test.todo("a")');
   accepts(shape.findFocusedTests, "src/a.test.ts", "reader.skip(4); t.skip('no network here');");
   accepts(shape.findFocusedTests, "src/a.test.ts", '// test.only("a")');
 });
 
-test("manifest: doors open on files", () => {
+test("manifest: every entry point exists", () => {
   const manifest = {
     exports: { ".": { types: "./dist/a.d.ts", default: "./dist/a.js" }, "./b": "./b.json" },
     bin: { a: "dist/cli.js" },
@@ -260,7 +263,7 @@ test("manifest: versions are exact", () => {
   }
 });
 
-test("manifest: what is installed runs nothing, and comes from no named host", () => {
+test("manifest: runtime packages have no install scripts, and the lock file names no host", () => {
   const lock = {
     packages: {
       "node_modules/a": { hasInstallScript: true },
@@ -279,7 +282,7 @@ test("manifest: what is installed runs nothing, and comes from no named host", (
   assert.deepEqual(findInstallScripts({}), []);
 });
 
-test("manifest: the lock file knows the packages of every platform", () => {
+test("manifest: the lock file lists the optional packages of every platform", () => {
   const a = { optionalDependencies: { "a-linux": "1.0.0", "a-darwin": "1.0.0" } };
   const linux = { "node_modules/a": a, "node_modules/a-linux": {} };
   const nested = { "node_modules/a/node_modules/a-darwin": {} };
@@ -288,7 +291,7 @@ test("manifest: the lock file knows the packages of every platform", () => {
   assert.deepEqual(findMissingPlatforms({}), []);
 });
 
-test("links: lead somewhere", () => {
+test("links: relative links must point to existing files", () => {
   const files = new Set(["README.md", "docs/wire.md", "docs", "docs/a b.md"]);
   const dead = (path: string, text: string): number[] =>
     findDeadLinks(path, text, (file) => files.has(file)).map(({ line }) => line);

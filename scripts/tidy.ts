@@ -1,7 +1,6 @@
 /**
- * The project's own rules, those that no compiler and no linter knows. Run by `npm run tidy`, by
- * `npm run check`, and as a test. Every rule is a pure function in scripts/tidy/ with a test of a
- * text that breaks it and one that does not.
+ * Checks the project rules that the compiler and the linter do not cover. It runs in `npm run
+ * check` and as a test. Each rule is a pure function in scripts/tidy/.
  */
 import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { pathToFileURL } from "node:url";
@@ -83,8 +82,8 @@ function listFiles(folder: string): string[] {
 function main(): void {
   const findings = tidy();
   for (const finding of findings) console.error(formatFinding(finding));
-  if (findings.length === 0) return console.log("tidy: nothing to say");
-  console.error(`tidy: ${findings.length} to mend`);
+  if (findings.length === 0) return console.log("tidy: no problems");
+  console.error(`tidy: ${findings.length} problems`);
   process.exitCode = 1;
 }
 

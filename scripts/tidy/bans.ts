@@ -1,10 +1,9 @@
 /**
- * Words that may not appear in the pure layers, each with what to write instead.
+ * Language features that are banned in the core and the simulator, each with its alternative.
  *
- * The core and the simulator promise the same trace for the same seed in every JavaScript engine.
- * The compiler keeps the platform out, since those layers see no typings of it; what is left to ban
- * here is the part of the language itself that reads a clock, schedules, depends on garbage
- * collection, on the locale, or on the engine's libm.
+ * These layers must produce the same trace for the same seed in every JavaScript engine. The
+ * compiler already keeps Node.js APIs out. This rule bans the built-ins that read a clock, schedule
+ * work, or depend on garbage collection, the locale or the engine's math library.
  */
 import type { Finding } from "./finding.ts";
 import { isTest } from "./finding.ts";
@@ -17,10 +16,10 @@ interface Ban {
 }
 
 const TIME = "time is an argument: take `now: Instant`";
-const INPUT = "inputs run to completion: record an effect and go on in the handler of its answer";
-const COLLECTED = "what the garbage collector does differs from run to run: own the object's life";
-const LOCALE = "answers depend on the locale: compare code units or bytes";
-const ROUNDED = "engines round this differently: integers, or a table";
+const INPUT = "inputs run to completion: emit an effect and continue when its result arrives";
+const COLLECTED = "garbage collection differs between runs: release the object explicitly";
+const LOCALE = "the result depends on the locale: compare code units or bytes";
+const ROUNDED = "engines round this differently: use integers or a lookup table";
 
 const PURE_BANS: readonly Ban[] = [
   { pattern: /\bDate\b/, instead: TIME },
@@ -29,7 +28,7 @@ const PURE_BANS: readonly Ban[] = [
   { pattern: /\basync\b/, instead: INPUT },
   { pattern: /\bawait\b/, instead: INPUT },
   { pattern: /\bSymbol\s*\.\s*asyncIterator\b/, instead: INPUT },
-  { pattern: /\bAtomics\b|\bSharedArrayBuffer\b/, instead: "one node is one thread" },
+  { pattern: /\bAtomics\b|\bSharedArrayBuffer\b/, instead: "a node is single-threaded" },
   { pattern: /\bWeakRef\b|\bFinalizationRegistry\b/, instead: COLLECTED },
   { pattern: /\bIntl\b|\blocaleCompare\b|\btoLocale\w+/, instead: LOCALE },
   {
@@ -47,7 +46,7 @@ const PURE_BANS: readonly Ban[] = [
   },
   {
     pattern: /\bglobalThis\b|\beval\b|\bnew Function\b/,
-    instead: "say what you need as an argument",
+    instead: "pass the dependency as an argument",
   },
 ];
 

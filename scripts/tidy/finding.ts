@@ -1,6 +1,6 @@
 /**
- * What a rule has to say about a place, in the form that terminals and editors make clickable.
- * Rules are pure functions that return findings; only `scripts/tidy.ts` reads files and prints.
+ * A rule violation, formatted as `path:line: message` so that terminals and editors link to it.
+ * Rules return findings; only `scripts/tidy.ts` reads files and prints.
  */
 export interface Finding {
   readonly path: string;

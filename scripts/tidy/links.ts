@@ -1,6 +1,6 @@
 /**
- * Links from one page of the repository to another must lead somewhere. Links to the world are not
- * followed: a check that needs the network fails for reasons that are not ours.
+ * Checks that relative links in Markdown pages point to existing files. External links are not
+ * checked, because that would make the result depend on the network.
  */
 import type { Finding } from "./finding.ts";
 import { lineOf } from "./source-text.ts";
@@ -19,7 +19,7 @@ export function findDeadLinks(
     if (/^([a-z][a-z0-9+.-]*:|#)/i.test(target)) return [];
     const file = resolve(path, decodeURIComponent(target.replace(/[?#].*$/, "")));
     if (file !== undefined && exists(file)) return [];
-    return [{ path, line: lineOf(text, match.index), message: `"${target}" leads nowhere` }];
+    return [{ path, line: lineOf(text, match.index), message: `"${target}" does not exist` }];
   });
 }
 

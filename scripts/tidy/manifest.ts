@@ -1,7 +1,6 @@
 /**
- * What package.json and the lock file promise to whoever installs the package: every door opens on
- * a file that the build has made, versions are exact, and nothing that comes along runs code by
- * being installed.
+ * Checks package.json and the lock file: every entry point exists after the build, versions are
+ * exact, and no runtime dependency has an install script.
  */
 import type { Finding } from "./finding.ts";
 
@@ -42,7 +41,7 @@ export function findMissingEntryPoints(
   return entryPoints
     .filter(({ target }) => !exists(target.replace(/^\.\//, "")))
     .map(({ door: entryPoint, target }) =>
-      about("package.json", `"${entryPoint}" opens on ${target}: no such file`),
+      about("package.json", `"${entryPoint}" points to ${target}, which does not exist`),
     );
 }
 
@@ -54,7 +53,9 @@ export function findLooseVersions(manifest: Manifest): Finding[] {
   };
   return Object.entries(all)
     .filter(([, version]) => !/^\d+\.\d+\.\d+(-[\w.]+)?$/.test(version))
-    .map(([name, version]) => about("package.json", `${name}: "${version}" is not one version`));
+    .map(([name, version]) =>
+      about("package.json", `${name}: "${version}" is not an exact version`),
+    );
 }
 
 export function findInstallScripts(lock: Lock): Finding[] {
@@ -69,7 +70,9 @@ export function findLockedHosts(lock: Lock): Finding[] {
     .map(([path]) => about("package-lock.json", `${path} is tied to a host: drop "resolved"`));
 }
 
-/** An install from a registry that lacks a platform leaves it out, and `npm ci` then refuses. */
+/**
+ * A registry that lacks a platform's package leaves it out of the lock file, which breaks `npm ci`.
+ */
 export function findMissingPlatforms(lock: Lock): Finding[] {
   const packages = lock.packages ?? {};
   return Object.entries(packages).flatMap(([path, entry]) =>

@@ -1,7 +1,4 @@
-/**
- * The shape of a file: how long, how wide, how named, and what it opens with. The length of
- * functions is the linter's, which has a parser.
- */
+/** Rules for the form of a source file: line width, file name, header comment and exports. */
 import { isTest, type Finding } from "./finding.ts";
 import { lineOf, type SourceText } from "./source-text.ts";
 
@@ -12,15 +9,15 @@ const VAGUE_NAMES = new Set("util utils helper helpers types manager common misc
 export function findLongLines(source: SourceText): Finding[] {
   const text = isTest(source.path) ? withoutStrings(source) : source.text;
   return text.split("\n").flatMap((line, index) => {
-    // An address cannot be broken, so it does not count.
+    // A URL cannot be wrapped, so it does not count.
     const columns = Array.from(line.replace(/\bhttps?:\/\/\S+/g, "")).length;
     if (columns <= COLUMNS_MAX) return [];
-    const message = `${columns} columns, and ${COLUMNS_MAX} is the most`;
+    const message = `the line has ${columns} columns, and the limit is ${COLUMNS_MAX}`;
     return [{ path: source.path, line: index + 1, message }];
   });
 }
 
-/** The name of a test and a vector from a standard are as long as they are. */
+/** Test titles and test vectors may be of any length. */
 function withoutStrings({ text, code, comments }: SourceText): string {
   const shown = (char: string, at: number): boolean => char === code[at] || char === comments[at];
   return text.split("").filter(shown).join("");
@@ -30,13 +27,13 @@ export function findMissingHeader(source: SourceText): Finding[] {
   if (!source.path.startsWith("src/") || isTest(source.path)) return [];
   const body = source.text.replace(/^#!.*\n/, "");
   if (/^\/\*\*|^\/\/ ?\S/.test(body)) return [];
-  const message = "opens without a comment: what is this, which rule does it uphold, and why?";
+  const message = "the file must start with a comment that explains its purpose";
   return [{ path: source.path, line: 1, message }];
 }
 
 export function findDefaultExport(source: SourceText): Finding[] {
   return matches(source, source.code, /\bexport\s+default\b|\bas\s+default\b/g, () => {
-    return "a default export has no name of its own: export the thing by name";
+    return "use a named export instead of a default export";
   });
 }
 
@@ -48,14 +45,14 @@ export function findBadName(source: SourceText): Finding[] {
     }
     const vague = part.split("-").find((word) => VAGUE_NAMES.has(word));
     if (vague === undefined) return [];
-    const message = `"${vague}" is a drawer: name the file after the one noun it holds`;
+    const message = `"${vague}" is too vague: name the file after the concept that it contains`;
     return [{ path: source.path, line: 1, message }];
   });
 }
 
 export function findUnfinished(source: SourceText): Finding[] {
   return matches(source, source.comments, /\b(?:TODO|FIXME|XXX|HACK)\b/g, (word) => {
-    return `${word}: finish it, or write down in docs/ what is not done and why`;
+    return `${word}: finish the work, or list it in docs/reference/known-limitations.md`;
   });
 }
 
@@ -66,7 +63,7 @@ export function findFocusedTests(source: SourceText): Finding[] {
     source.code,
     /\b(?:test|it|describe|suite)\s*\.\s*(?:only|skip|todo)\b/g,
     (call) => {
-      return `${call}: every test runs; one that cannot here says so with t.skip("reason")`;
+      return `${call} is not allowed: a test that cannot run here calls t.skip("reason")`;
     },
   );
 }

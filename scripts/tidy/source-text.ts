@@ -1,16 +1,14 @@
 /**
- * A source file as a rule sees it: three views of one text, equally long and with the same line
- * breaks.
+ * Splits a source file into three views with the same length and line breaks.
  *
  *     text      const url = "a // b"; // why
  *     code      const url = "      ";
  *     comments                        // why
  *
- * A rule about code looks at `code`, so that nothing said in a comment or held in a string can
- * trigger it; since the views line up, a position found in one may be read in another. The scanner
- * knows comments, quotes, templates with their `${}` nesting, and regular expressions. Whether a
- * slash divides or opens an expression is decided by the token before it, which is right for all
- * code a formatter has been over.
+ * Rules about code search the `code` view, so comments and strings cannot trigger them. A position
+ * in one view is valid in the others. The scanner understands comments, strings, nested templates
+ * and regular expressions. It distinguishes division from a regular expression by the preceding
+ * token, which is reliable for formatted code.
  */
 export interface SourceText {
   readonly path: string;
@@ -60,7 +58,7 @@ class Scanner {
     return this.#view(COMMENT);
   }
 
-  /** Walks code up to the end, or up to the brace that closes a `${` of a template. */
+  /** Scans code to the end of the text, or to the brace that closes a template placeholder. */
   scanCode(insideTemplate: boolean): void {
     let depth = 0;
     while (this.#at < this.#text.length) {

@@ -25,7 +25,7 @@ async function run(
 
 test("embedded-hello", async () => {
   assert.deepEqual(await run("embedded-hello"), [
-    "every node will do",
+    "hello",
     "undefined",
     "{ name: 'Ada', logins: 1 }",
     "true [ 'first', 'second', undefined ]",
@@ -37,9 +37,9 @@ test("embedded-hello", async () => {
 test("three-nodes-one-process", async () => {
   const lines = await run("three-nodes-one-process", [], { PORT: String(await freeBasePort(3)) });
   assert.deepEqual(lines.slice(0, 3), [
-    "stored by 3 of 3 owners",
-    "every node will do",
-    "two of three are enough",
+    "stored by 3 of 3 replicas",
+    "hello",
+    "written with two of three nodes",
   ]);
   assert.match(lines[3]!, /^QUORUM_NOT_MET: put failed, needed 3, got 2: /);
 });
@@ -58,8 +58,8 @@ test("remote-client", async () => {
   const cluster = await startCluster();
   try {
     assert.deepEqual(await run("remote-client", cluster.addresses.slice(0, 1)), [
-      "3 nodes, 3 owners for a key",
-      "3 owners hold it",
+      "3 nodes, 3 replicas per key",
+      "3 replicas stored the write",
       "{ celsius: 21.5 }",
       "{ celsius: 21.5 }",
       "ABORTED",

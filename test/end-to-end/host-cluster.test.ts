@@ -69,12 +69,14 @@ test("host: a connection that was cut is made again, and goodbye and hello alter
   }
   for (const events of cluster.events) {
     for (const peer of ["n1", "n2", "n3"]) {
-      const turns = events.filter((event) => "peer" in event && event.peer === peer);
-      const args = turns.map(({ kind }) => kind).filter((kind) => kind.startsWith("peer-"));
-      const alternating = args.map((_, index) =>
+      const peerEvents = events.filter((event) => "peer" in event && event.peer === peer);
+      const kinds = peerEvents
+        .map(({ kind }) => kind)
+        .filter((kind) => kind === "peer-connected" || kind === "peer-lost");
+      const alternating = kinds.map((_, index) =>
         index % 2 === 0 ? "peer-connected" : "peer-lost",
       );
-      assert.deepEqual(args, alternating);
+      assert.deepEqual(kinds, alternating);
     }
   }
   await cluster.stop();

@@ -86,7 +86,7 @@ test("three nodes: a connection has its own terms, and sees siblings and receipt
   await client.call("GRAMME.BUCKET", "carts");
   await client.call("GRAMME.OPTIONS", "mode", "siblings", "w", "all");
   for (const item of ["book", "pen"]) await client.set("alice", item);
-  assert.match(JSON.stringify(await client.call("GRAMME.RECEIPT")), /needed\W+3.*held\W+3/);
+  assert.match(JSON.stringify(await client.call("GRAMME.RECEIPT")), /needed\W+3.*stored\W+3/);
   const siblings = (): Promise<[string, string[]]> =>
     client.call("GRAMME.SIBLINGS", "alice") as Promise<[string, string[]]>;
   const [context, values] = await siblings();

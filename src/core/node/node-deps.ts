@@ -1,4 +1,4 @@
-/** What a node is made of: who it is, what it may spend, and where its effects go. */
+/** The constructor arguments of a `Node`: its identity, configuration, storage and effects. */
 import type { Random } from "../base/random.ts";
 import type { SipKey } from "../base/siphash.ts";
 import type { MembershipConfig } from "../cluster/membership/membership-config.ts";
@@ -18,7 +18,7 @@ import type { Message } from "./messages.ts";
 
 export interface NodeDeps {
   readonly id: NodeId;
-  /** How others reach this node, as they are told. */
+  /** The address that this node advertises to its peers. */
   readonly address: string;
   readonly actor: ActorId;
   readonly generation: number;
@@ -26,17 +26,17 @@ export interface NodeDeps {
   readonly membership: MembershipConfig;
   readonly antiEntropy: AntiEntropyConfig;
   readonly tombstoneGc: TombstoneGcConfig;
-  /** The same of registers. */
+  /** Garbage collection of deleted registers in `cas` buckets. */
   readonly registerGc: RegisterGcConfig;
-  /** How a layout goes over to another one. */
+  /** Timing and limits for layout changes. */
   readonly rebalance: LayoutConfig;
   readonly layout: Layout;
-  /** Where to ask who is there, while members of the layout are missing. */
+  /** Addresses to contact while some members of the layout have not been found. */
   readonly seeds: readonly string[];
-  /** An operator has said that its disk counts, though nobody else may be left to ask. */
+  /** The operator has declared this node's data valid, even if no other member can confirm it. */
   readonly trustRestoredData?: boolean;
   readonly epochs: EpochLease;
-  /** Shared by all nodes of a cluster: seals the contexts that clients carry. */
+  /** The cluster-wide key that authenticates the causal contexts handed to clients. */
   readonly secret: SipKey;
   readonly random: Random;
   readonly rows: HintRows;

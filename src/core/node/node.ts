@@ -1,14 +1,15 @@
 /**
- * A cluster member, without any I/O: four doors in, and the five of `effects.ts` out.
+ * One cluster member as a deterministic state machine without I/O. It has four kinds of input, and
+ * its only outputs are the calls in `protocol/effects.ts`.
  *
- *     request    a client asks, abandon ┐
- *     receive    a peer speaks          ├─▶ coordinator, replica, … ─▶ send, persist, …
- *     completed  a write is durable     │
- *     advance    time has passed        ┘
+ *     request, abandon   a client request starts or is canceled ┐
+ *     receive            a peer message arrives                 ├─▶ subsystems ─▶ effects
+ *     completed          a disk write finishes                  │
+ *     advance            time passes                            ┘
  *
- * Every input runs to completion. This file introduces the subsystems to each other and routes; it
- * decides nothing. Time is an argument, randomness was given, wall time comes stamped on a request:
- * the same inputs make the same outputs.
+ * This file wires the subsystems together and routes inputs to them. It makes no protocol
+ * decisions. Each input runs to completion. Time is an argument, the random generator is seeded,
+ * and wall-clock time arrives with an input, so the same inputs always produce the same outputs.
  */
 import { assert, unreachable } from "../base/assert.ts";
 import { DeadlineWheel } from "../base/deadlines.ts";
@@ -72,7 +73,7 @@ export class Node {
   readonly #tombstoneGc: TombstoneGc;
   readonly #replica: Replica;
   readonly #handoff: Handoff;
-  /** Of `cas` buckets. */
+  /** The CASPaxos registers that back `cas` buckets. */
   readonly registers: Registers;
   readonly #handler: ReplicaHandler;
   readonly #coordinator: Coordinator;
@@ -87,7 +88,7 @@ export class Node {
     wallMs: () => this.#wall.ms,
   };
   #isStarted = false;
-  /** Of the input that is being run. */
+  /** The time of the input that is being processed. */
   #now: Instant = 0;
 
   constructor(deps: NodeDeps) {
@@ -166,7 +167,7 @@ export class Node {
     });
   }
 
-  /** From now on it looks after others, and after its own rows, also when nobody asks it. */
+  /** Starts failure detection, hint delivery and the other background work. */
   start(now: Instant): void {
     this.#isStarted = true;
     this.#handoff.start(now);
@@ -178,15 +179,18 @@ export class Node {
   }
 
   /**
-   * What `trees` of its last life has left, when its rows are exactly those of that moment. To be
-   * called before `start`; bytes that are no trees are passed over.
+   * Loads Merkle trees that `snapshotTrees` saved during the previous boot. Call it before `start`,
+   * and only if the rows have not changed since the snapshot. A malformed snapshot is ignored.
    */
   restoreTrees(snapshotTrees: Uint8Array): void {
-    assert(!this.#isStarted, "trees are restored before the first write");
+    assert(!this.#isStarted, "Merkle trees must be restored before the node starts");
     this.#antiEntropy.restore(snapshotTrees);
   }
 
-  /** Sums of the rows as they are now, to be kept with them over a clean stop. */
+  /**
+   * Serializes the Merkle trees, so that the next boot after a clean shutdown need not rebuild
+   * them.
+   */
   snapshotTrees(): Uint8Array | undefined {
     return this.#antiEntropy.snapshot();
   }
@@ -195,7 +199,7 @@ export class Node {
     return this.#antiEntropy.tree(partition);
   }
 
-  /** The node is about to stop in order: others need not find out for themselves. */
+  /** Announces a graceful shutdown, so that peers do not have to detect it as a failure. */
   leave(now: Instant): void {
     this.#peerEvents.leave(now);
   }
@@ -205,7 +209,7 @@ export class Node {
     this.#coordinator.request(now, request, undefined);
   }
 
-  /** Whoever asked is gone: what is not needed any more is not done, and the answer is nobody's. */
+  /** Cancels requests whose client has disconnected. Work that is no longer needed is skipped. */
   abandon(now: Instant, requests: ReadonlySet<number>): void {
     this.#now = now;
     this.#coordinator.abandon(now, requests);
@@ -227,7 +231,7 @@ export class Node {
         return this.#coordinator.onReadResponse(now, from, message.id, message.record);
       case "rejected":
         this.#layouts.onPeerEpoch(now, from, message.epoch);
-        // What was asked is asked again by the layout that is on its way.
+        // The request is sent again once the newer layout arrives.
         if (message.reason === "stale-epoch") return;
         return this.#onRejected(now, from, message.id, message.reason);
       case "read-repair":
@@ -275,7 +279,7 @@ export class Node {
 
   completed(now: Instant, token: number, answer: DiskWriteResult): void {
     this.#now = now;
-    // Hints number their writes downwards.
+    // Each subsystem numbers its disk writes in its own token range. Hints use negative tokens.
     if (token < 0) this.#handoff.completed(now, token, answer);
     else if (token > CAS_TOKENS_MIN) this.registers.completed(now, token, answer);
     else if (token > LAYOUT_TOKENS_MIN) this.#layouts.completed(now, token, answer);
@@ -287,45 +291,49 @@ export class Node {
     }
   }
 
-  /** `wallMs` is what the clock on the wall says: values expire also where nobody asks. */
+  /**
+   * Runs the timers that are due. `wallMs` is the wall-clock time, which lets values expire on an
+   * idle node.
+   */
   advance(now: Instant, wallMs: number): void {
     this.#now = now;
     this.#wall.observe(wallMs);
     if (this.#isStarted) this.#load.onEventLoopLag(now, now - this.#dueAt);
     this.#deadlines.advance(now);
     if (!this.#isStarted) return;
-    // Its own wheel: what it must notice first is that it comes late itself.
+    // Membership has its own timer wheel, because it must detect a local stall before its timers
+    // fire.
     this.#membership.advance(now);
     this.#antiEntropy.advance(now);
     this.#tombstoneGc.advance(now);
     this.#layouts.advance(now);
   }
 
-  /** What is kept for others, for an operator to see and to steer. */
+  /** Runs an admin command on the hints stored for other replicas. */
   hints(now: Instant, command: HintCommand): HintReport {
     this.#now = now;
     return this.#handoff.execute(now, command);
   }
 
-  /** What begins now bears it. */
+  /** The current GC epoch. New operations are stamped with it. */
   get gcEpoch(): number {
     return this.#tombstoneGc.gcEpoch;
   }
 
-  /** How far the forgetting of deletions has got. */
+  /** Returns the progress of tombstone GC. */
   tombstones(): TombstoneGcReport {
     return this.#tombstoneGc.report();
   }
 
-  /** Anti-entropy, for an operator to see and to hurry. */
+  /** Runs an admin command that reports on or triggers anti-entropy. */
   repair(now: Instant, command: RepairCommand): RepairReport {
     this.#now = now;
     return this.#antiEntropy.execute(now, this.generation, command);
   }
 
   /**
-   * Asks the voters for another layout, planned from that of now. Answers when that is agreed on or
-   * given up; rows move afterwards, and clients notice nothing.
+   * Proposes a new layout, planned from the current one, to the layout voters. `done` is called
+   * when the proposal is accepted or fails. Data moves afterwards, while requests continue.
    */
   changeLayout(
     now: Instant,
@@ -336,12 +344,12 @@ export class Node {
     this.#layouts.change(now, next, done);
   }
 
-  /** How the cluster's way to another layout goes. */
+  /** Returns the progress of the current layout change. */
   layoutReport(): ChangeReport {
     return this.#layouts.report();
   }
 
-  /** When to call `advance` next; early is harmless. */
+  /** The time at which the host must call `advance` next. An earlier call is harmless. */
   get nextDeadline(): Instant | undefined {
     if (!this.#isStarted) return this.#deadlines.earliest;
     const background = Math.min(
@@ -353,7 +361,10 @@ export class Node {
     return at === NEVER ? undefined : at;
   }
 
-  /** When it was to be called by the deadlines that are never set into the past. */
+  /**
+   * The earliest deadline among timers that are never scheduled in the past. Event loop lag is
+   * measured against it.
+   */
   get #dueAt(): Instant {
     return Math.min(this.#deadlines.earliest ?? NEVER, this.#membership.nextDeadline ?? NEVER);
   }
@@ -362,22 +373,29 @@ export class Node {
     return this.#layouts.current;
   }
 
-  /** Of its usual pace, what such work of the host has time for: above 0, at most 1. */
+  /**
+   * The fraction of its full rate, in (0, 1], at which this kind of background work may run now.
+   */
   backgroundShare(now: Instant, kind: BackgroundKind): number {
     return this.#load.background.share(now, kind);
   }
 
-  /** How busy it is, and what gives way to that. */
+  /** Returns the current load and how much background work is throttled by it. */
   load(now: Instant): LoadReport {
     return this.#load.report(now);
   }
 
-  /** What still waits for somebody. Zero when the node is at rest. */
+  /**
+   * The number of requests and shutdown pings that still await a response. It is 0 on an idle node.
+   */
   get openRequests(): number {
     return this.#coordinator.openCount + this.#peerEvents.leaveUnackedCount;
   }
 
-  /** A write of this replica is durable, or found no room: tell whoever waits for it. */
+  /**
+   * Acknowledges or rejects a replica write after the disk has stored it or reported that it is
+   * full.
+   */
   onStored(now: Instant, to: NodeId, id: number, answer: DiskWriteResult): void {
     const isOwn = to === this.id;
     if (answer === "full") {
@@ -484,13 +502,13 @@ export class Node {
 
   #onForwardRequest(now: Instant, from: NodeId, request: ClientRequest): void {
     const { timeoutMs } = request;
-    // None said is the default, not none left.
+    // A timeout of 0 selects the default. It does not mean that the request has expired.
     const isLate = timeoutMs > 0 && this.#load.hasExpired(this.#now, timeoutMs);
     if (isLate) return this.#drop(from, "expired");
     this.#coordinator.request(now, request, from);
   }
 
-  /** Everything here goes by another layout from now on. */
+  /** Notifies every subsystem of a new layout, then replays messages that were waiting for it. */
   #onLayout(now: Instant, layout: Layout): void {
     this.#membership.onLayout(now, layout.nodes, layout.removed);
     this.#coordinator.onLayout(now);
@@ -502,8 +520,10 @@ export class Node {
   }
 
   /**
-   * A member that has not said hello may be in a later era, and what comes from it of an earlier
-   * life. Who is none, as the host that restores a backup, has no earlier life.
+   * Whether a message from `from` must be rejected because of its GC epoch. A member that has not
+   * completed a handshake is always rejected: the cluster may be in a later GC epoch, and the
+   * message may come from the member's previous boot. This does not apply to a sender that is not a
+   * member, such as the host when it restores a backup.
    */
   #isGcEpochExpired(from: NodeId, gcEpoch: number): boolean {
     if (this.#tombstoneGc.isGcEpochExpired(this.#now, from, gcEpoch)) return true;

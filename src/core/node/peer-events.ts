@@ -1,6 +1,6 @@
 /**
- * Peers that come and go, as everybody in a node hears of it: a connection begins or ends, and
- * members say what they think of each other.
+ * Forwards changes in peer state to the node's subsystems. A change is either a connection that
+ * opens or closes, or a verdict of the failure detector.
  */
 import type { Instant } from "../base/instant.ts";
 import type { MembershipEvent } from "../cluster/membership/events.ts";
@@ -30,7 +30,7 @@ export interface PeerEventListeners {
   readonly registers: Registers;
 }
 
-/** So that it learns what has become of it. */
+/** A removed node may still exchange these messages, so that it can learn of its removal. */
 const ALLOWED_FROM_REMOVED: ReadonlySet<Message["kind"]> = new Set([
   "hello",
   "goodbye",
@@ -39,12 +39,12 @@ const ALLOWED_FROM_REMOVED: ReadonlySet<Message["kind"]> = new Set([
   "layout-response",
 ] as const);
 
-/** No request has this number. */
+/** The ID of the pings sent on shutdown. No request uses it. */
 const LEAVE_PING_ID = 0;
 
 export class PeerEventDispatcher {
   readonly #listeners: PeerEventListeners;
-  /** Who may have asked this node something before it heard that it leaves. */
+  /** Peers that may have sent requests before they learned that this node is shutting down. */
   readonly #leaveUnacked: Set<NodeId> = new Set();
 
   constructor(listeners: PeerEventListeners) {
@@ -52,14 +52,17 @@ export class PeerEventDispatcher {
   }
 
   /**
-   * Nobody has waited for a node that was removed: it may hold rows, and writes for others, from
-   * before deletions that everybody else has forgotten since.
+   * Whether to process a message. Data from a removed node is dropped, because tombstone GC no
+   * longer waits for that node and its rows or hints could resurrect deleted keys.
    */
   accepts(from: NodeId, { kind }: Message): boolean {
     return !this.#listeners.membership.hasRemoved(from) || ALLOWED_FROM_REMOVED.has(kind);
   }
 
-  /** False when it is an older boot of that peer than is known. */
+  /**
+   * Handles a new connection. Returns false if it comes from an older boot of the peer than one
+   * already seen.
+   */
   onHello(now: Instant, from: NodeId, { generation, layoutEpoch, gcEpoch }: Hello): boolean {
     const { effects, membership, peers, handoff, antiEntropy, tombstoneGc } = this.#listeners;
     const { layouts, registers } = this.#listeners;
@@ -83,17 +86,21 @@ export class PeerEventDispatcher {
     this.#onLost(now, from);
   }
 
-  /** Whoever is called dead or gone will not answer, whatever its connection says. */
+  /**
+   * Treats a member that is declared dead or left as disconnected, even if its socket is still
+   * open.
+   */
   onMemberEvent(now: Instant, event: MembershipEvent): void {
     const { effects, peers, handoff, antiEntropy } = this.#listeners;
     effects.emit(event);
     if (event.kind !== "member-changed") return;
     const { member, state, before } = event;
     const isGone = state === "dead" || state === "left";
-    // It was started again since.
+    // The member has restarted since this verdict.
     if (isGone && peers.isConnected(member)) return;
     peers.onMemberState(member, state);
-    // Who leaves in order is asked nothing new, and answers what it has until its connection ends.
+    // A member that shuts down gracefully gets no new requests, but it answers pending ones until
+    // it disconnects.
     if (state === "left" && peers.hasConnection(member)) return undefined;
     if (isGone) return this.#onLost(now, member);
     if (before !== "dead" && before !== "left") return;
@@ -101,7 +108,10 @@ export class PeerEventDispatcher {
     antiEntropy.onPeerUp(now, member);
   }
 
-  /** Peers answer behind whatever they had sent until they heard of it. */
+  /**
+   * Announces the shutdown and pings each peer. A peer's pong arrives after every request that the
+   * peer sent before it saw the announcement.
+   */
   leave(now: Instant): void {
     const { membership, peers, effects } = this.#listeners;
     membership.leave(now);
@@ -116,7 +126,7 @@ export class PeerEventDispatcher {
     if (id === LEAVE_PING_ID) this.#leaveUnacked.delete(from);
   }
 
-  /** Peers that may still ask something of this node, which leaves. */
+  /** The number of connected peers that have not yet acknowledged this node's shutdown. */
   get leaveUnackedCount(): number {
     const { peers } = this.#listeners;
     return [...this.#leaveUnacked].filter((peer) => peers.hasConnection(peer)).length;

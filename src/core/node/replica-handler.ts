@@ -1,14 +1,14 @@
 /**
- * What peers ask of this node as an owner, or as who keeps what others have missed: judged, then
- * served.
+ * Validates and serves the reads, writes and hints that coordinators send to this node in its role
+ * as a replica or fallback.
  *
- *     its asker has given up       dropped
- *     of an era that is over       refused: it may know what was forgotten meanwhile
- *     of an earlier layout epoch   refused, and the other side learns the newer layout
- *     of a later one               kept until this node has learned it: see `early-messages.ts`
- *     of a partition not owned     refused
- *     no record                    dropped
- *     everything else              served; what is stored is answered when it is durable
+ *     the request's deadline has passed   dropped
+ *     its GC epoch has expired            rejected: it could resurrect a collected tombstone
+ *     its layout epoch is older           rejected, which prompts the sender to fetch the layout
+ *     its layout epoch is newer           buffered until this node has that layout
+ *     this node does not own the key      rejected
+ *     the record is malformed             dropped
+ *     otherwise                           served; a write is acknowledged once it is durable
  */
 import type { Instant } from "../base/instant.ts";
 import { decodeRecord } from "../model/causality/record-codec.ts";
@@ -39,11 +39,11 @@ export interface ReplicaHandlerDeps {
   readonly handoff: Handoff;
   readonly layout: () => Layout;
   readonly now: () => Instant;
-  /** This peer goes by a later layout. */
+  /** Called when a peer turns out to have a newer layout. */
   readonly onNewerEpoch: (peer: NodeId, epoch: number) => void;
-  /** So much was left of its asker's time when a message was sent. */
+  /** Whether a request has timed out, given the time that it had left when it was sent. */
   readonly hasExpired: (remainingMs: number) => boolean;
-  /** Whether nobody listens any more to what bears this era; who sent it learns why. */
+  /** Whether messages from this GC epoch are no longer accepted. If so, the sender is notified. */
   readonly isGcEpochExpired: (from: NodeId, gcEpoch: number) => boolean;
 }
 
@@ -97,7 +97,10 @@ export class ReplicaHandler {
     if (this.repair(partition, key, bytes) === "malformed") this.#drop(from, "malformed");
   }
 
-  /** Joins what another owner holds, unless this node cannot now. */
+  /**
+   * Merges another replica's record into the local row. Returns "rejected" if the row cannot be
+   * written now.
+   */
   repair(partition: number, key: Key, bytes: Uint8Array): "merged" | "malformed" | "rejected" {
     const record = decodeRecord(bytes);
     if (record === undefined) return "malformed";
@@ -130,7 +133,9 @@ export class ReplicaHandler {
     effects.send(from, readResponse(id, record));
   }
 
-  /** What came too early is not any more: it is served as if it came now. */
+  /**
+   * Returns the buffered messages after a layout change, so that the node can process them again.
+   */
   onLayout(): readonly EarlyMessage[] {
     return this.#early.take(this.#deps.now());
   }
@@ -139,7 +144,9 @@ export class ReplicaHandler {
     return this.#deps.layout().partitioner.of(key);
   }
 
-  /** Why a message about a partition cannot be served here: another epoch, or another owner. */
+  /**
+   * Returns why this node cannot serve the partition: the epochs differ, or it is not a replica.
+   */
   #placementError(partition: number, epoch: number): "stale-epoch" | "not-owner" | undefined {
     const problem = this.#epochError(partition, epoch);
     if (problem !== undefined) return problem;
@@ -151,7 +158,7 @@ export class ReplicaHandler {
     return epoch === this.#deps.layout().epochOf(partition) ? undefined : "stale-epoch";
   }
 
-  /** Its sender knows a later layout, and tells it when asked. */
+  /** Buffers a message that refers to a newer layout, and requests that layout from the sender. */
   #bufferIfEarly(from: NodeId, partition: number, message: PartitionMessage): boolean {
     const { layout, onNewerEpoch, now } = this.#deps;
     if (message.epoch <= layout().epochOf(partition)) return false;
@@ -169,18 +176,7 @@ export class ReplicaHandler {
   }
 }
 
-/**
- * Messages of a later layout than this node has: kept for the moment until it has learned that one,
- * in place of a refusal, after which their senders would have to begin anew.
- *
- *     peer at epoch 7 ──write (7)──▶ node at epoch 6: kept   ──▶ served
- *                     ◀──layout-ask─                        │
- *                     ──layout-told (7)──▶ made durable ────┘
- *
- * What waits too long, or finds no room, is lost, as messages may be.
- */
-
-/** Messages that bear the epoch of a partition. */
+/** The messages that carry a partition epoch. */
 type PartitionMessage =
   | WriteMessage
   | ReadMessage
@@ -201,6 +197,11 @@ const MESSAGES_MAX = 4_096;
 const BYTES_MAX: number = 16 * 1024 * 1024;
 const WAIT_MS_MAX = 2_000;
 
+/**
+ * Buffers messages that refer to a newer layout until this node has fetched and persisted it.
+ * Rejecting them would force their coordinators to start over. A message that waits too long or
+ * exceeds the size limits is dropped, which the protocol tolerates.
+ */
 class EarlyMessages {
   #buffered: BufferedMessage[] = [];
   #bytes = 0;
@@ -212,7 +213,10 @@ class EarlyMessages {
     this.#bytes += bytesOf(message).length;
   }
 
-  /** All that somebody may still wait for. Those that are early still will come again. */
+  /**
+   * Removes and returns the messages that have not timed out. Those that are still early are
+   * buffered again.
+   */
   take(now: Instant): readonly EarlyMessage[] {
     const buffered = this.#buffered;
     this.#clear();
@@ -236,7 +240,7 @@ function bytesOf(message: PartitionMessage): Uint8Array {
   return message.kind === "write" || message.kind === "hint" ? message.delta : NO_BYTES;
 }
 
-/** Bytes in a message are views of a frame that is used again. */
+/** Copies the payload, because it is a view into a receive buffer that is reused. */
 function copyOf(message: PartitionMessage): PartitionMessage {
   if (message.kind === "read-repair") return { ...message, record: message.record.slice() };
   if (message.kind === "write" || message.kind === "hint") {

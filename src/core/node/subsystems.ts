@@ -1,6 +1,7 @@
 /**
- * What a node does when nobody asks: owners compare what they hold, and forget what is deleted
- * everywhere. Both are made here of what `node.ts` has, and know nothing of each other.
+ * Builds the background subsystems (anti-entropy and tombstone GC) and the narrow storage
+ * interfaces through which they and partition transfers access rows. The subsystems do not depend
+ * on each other.
  */
 import type { Instant } from "../base/instant.ts";
 import type { RowStore } from "../cluster/rebalance/row-store.ts";
@@ -20,7 +21,7 @@ import { DAMAGED } from "../storage/engine.ts";
 import type { NodeDeps } from "./node-deps.ts";
 import type { ReplicaHandler } from "./replica-handler.ts";
 
-/** Asked for when it is needed: some are made later than others. */
+/** The dependencies are getters, because some of them are constructed after the subsystem. */
 export interface BackgroundDeps {
   readonly keepers: RowAccess;
   readonly layout: () => Layout;
@@ -69,16 +70,13 @@ export function createTombstoneGc(deps: NodeDeps, background: BackgroundDeps): T
 }
 
 /**
- * The rows of a node as its subsystems see them: each knows what it may do with them, and none
- * knows who does it.
+ * The components that access rows on behalf of a subsystem. They are getters for the same reason.
  */
-
-/** Who does it. Asked for when it is needed: some are made later than others. */
 export interface RowAccess {
   readonly replica: () => Replica;
   readonly handler: () => ReplicaHandler;
   readonly hasHint: (partition: number, key: Key) => boolean;
-  /** What the clock on the wall says. */
+  /** Returns the wall-clock time. */
   readonly wallMs: () => number;
 }
 
@@ -116,7 +114,7 @@ export function transferStore(
     get: (partition, key) => rows.get(partition, key),
     scan: (partition, from, limit) => rows.scan(partition, from, limit),
     recordIn: recordBytesOf,
-    // What is no record was none at its owner either.
+    // A malformed record counts as merged: the source replica has no usable copy of it either.
     merge: (partition, key, record) => handler().repair(partition, key, record) !== "rejected",
     dominates: (partition, key, metadata) => {
       const [row, theirs] = [replica().load(partition, key), decodeRecord(metadata)];

@@ -1,13 +1,13 @@
 /**
- * A ballot: the number under which a proposer asks the acceptors of a register.
+ * A Paxos ballot: the number under which a proposer contacts the acceptors of a register.
  *
  *     counter 7, proposer a  <  counter 7, proposer b  <  counter 8, proposer a
  *
- * Ballots are in total order, and no two proposals ever have the same one: a proposer is one boot
- * of one node, under a number drawn at random, and never repeats a counter. So a ballot stands for
- * the one value that was proposed under it.
+ * Ballots are totally ordered and unique. The proposer ID is drawn at random for each boot of a
+ * node, and a proposer never repeats a counter. A ballot therefore identifies the one value that
+ * was proposed under it.
  *
- *     00                          none: lower than all others
+ *     00                          no ballot: lower than all others
  *     07 00 12 34 56 78 9a bc de  counter varint, proposer u64
  */
 import type { ByteReader, ByteWriter } from "../base/bytes.ts";
@@ -17,10 +17,10 @@ export interface Ballot {
   readonly proposer: number;
 }
 
-/** Who asks under it binds nobody. */
+/** The absence of a ballot. It is lower than every real ballot. */
 export const NO_BALLOT: Ballot = { counter: 0, proposer: 0 };
 export const COUNTER_MAX: number = 2 ** 48 - 1;
-/** Proposers are drawn below this. */
+/** The exclusive upper bound of proposer IDs. */
 export const PROPOSER_ID_LIMIT: number = Number.MAX_SAFE_INTEGER;
 
 export function isHigherBallot(left: Ballot, right: Ballot): boolean {

@@ -1,16 +1,17 @@
 /**
- * What a request to a `cas` bucket carries in place of a causal context, and what its answers do.
+ * The encoding of the `context` field for `cas` buckets, which carry versions instead of causal
+ * contexts.
  *
- *     version    │ 2 │ change u64 │ counter │        of every answer: names the value that is there
- *     terms      │ 1 │ operation u64 │ since │ version, or nothing │
- *     since      │ 3 │ counter │                     of an unknown outcome
+ *     version    │ 2 │ operation u64 │ counter │                    in responses: the current value
+ *     options    │ 1 │ operation u64 │ since │ expected version? │  in requests
+ *     since      │ 3 │ counter │                                    in OUTCOME_UNKNOWN responses
  *
- * A version is the id of the operation that made the value, so no two values ever have the same
- * one; that of an absent value has the id 0. The counter is that of the last ballot then: what is
- * made in view of this version has no lower one.
+ * A version is the ID of the operation that wrote the value, so versions never repeat. An absent
+ * value has the ID 0. The counter is that of the latest ballot at the time of the response, and any
+ * write based on this version uses at least that counter.
  *
- * An operation has the same id whenever it is tried again, and is done once. `since` is 0 at its
- * first try; later it bounds from below under which ballot it was tried first.
+ * A retry reuses the operation ID, so the operation is applied at most once. `since` is 0 on the
+ * first attempt. On a retry it is a lower bound on the ballot counter of the first attempt.
  */
 import { ByteReader, ByteWriter } from "../base/bytes.ts";
 import { COUNTER_MAX } from "./ballot.ts";
@@ -21,15 +22,15 @@ export interface Version {
 }
 
 export interface CasOptions {
-  /** 0 when whoever asks has none: then nobody recognises the operation when it comes again. */
+  /** The operation ID, or 0 if the client has none. Without an ID a retry cannot be recognized. */
   readonly operation: number;
   readonly since: number;
-  /** The change happens only if this is there. */
+  /** The write is applied only if the register has this version. */
   readonly expected: Version | undefined;
 }
 
 export const ABSENT: Version = { operationId: 0, counter: 0 };
-/** Ids of operations are drawn below this, and are not 0. */
+/** The exclusive upper bound of operation IDs. An ID is never 0. */
 export const CAS_OPERATION_ID_LIMIT: number = Number.MAX_SAFE_INTEGER;
 
 const OPTIONS_TAG = 1;
@@ -60,14 +61,16 @@ export function encodeSince(since: number): Uint8Array {
   return writer.finish();
 }
 
-/** Nothing for bytes that are no version. */
+/** Returns undefined if the bytes are not a version. */
 export function decodeVersion(bytes: Uint8Array): Version | undefined {
   const reader = new ByteReader(bytes);
   const version = readVersion(reader);
   return reader.finished ? version : undefined;
 }
 
-/** A version alone is terms too: whoever has read may write with what it was told. */
+/**
+ * A bare version is also accepted, so a client can pass the context of a read straight to a write.
+ */
 export function decodeCasOptions(bytes: Uint8Array): CasOptions | undefined {
   if (bytes.length === 0) return NO_OPTIONS;
   if (bytes[0] === VERSION_TAG) {
@@ -84,8 +87,8 @@ export function decodeCasOptions(bytes: Uint8Array): CasOptions | undefined {
 }
 
 /**
- * The terms for another try after one whose outcome is unknown; `told` is what the answer carried,
- * if there was one. No ballot has a lower counter than 1.
+ * Returns the options for a retry after OUTCOME_UNKNOWN. `responseContext` is the context of that
+ * failure, or empty if there was no response. The lowest possible ballot counter is 1.
  */
 export function casOptionsForRetry(options: Uint8Array, responseContext: Uint8Array): Uint8Array {
   const before = decodeCasOptions(options);
@@ -96,7 +99,7 @@ export function casOptionsForRetry(options: Uint8Array, responseContext: Uint8Ar
   return encodeCasOptions({ ...before, since: reader.failed ? 1 : Math.max(1, since) });
 }
 
-/** For people: what a conflict names. */
+/** Formats a version for a conflict message. */
 export function formatVersion({ operationId }: Version): string {
   return operationId === 0 ? "nothing" : `version ${operationId.toString(36)}`;
 }

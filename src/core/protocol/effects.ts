@@ -1,9 +1,9 @@
 /**
- * The five doors out of a node.
+ * The outputs of a node. The core performs no I/O; it calls these methods instead.
  *
- * A sink records: it returns nothing, suspends nothing and never calls back into the node while the
- * node runs. The host turns the calls into bytes and syscalls at its own pace; the simulator turns
- * them into events.
+ * An implementation only records each call. It returns nothing, does not block, and never calls
+ * back into the node. The server turns the calls into network and disk I/O, and the simulator turns
+ * them into scheduled events.
  */
 import type { NodeId } from "../model/ring/node-id.ts";
 import type { RowWrite } from "../storage/engine.ts";
@@ -14,21 +14,24 @@ import type { Outcome } from "./outcomes.ts";
 /** `M` and `E` are the messages and events that the holder may send and emit. */
 export interface Effects<M = ReplicationMessage, E = ReplicationEvent> {
   /**
-   * Best effort: the message may be lost, doubled, reordered or very late. `isPatient`: no client
-   * waits for it, whatever its kind, and what clients wait for may overtake it.
+   * Sends a message on a best-effort basis: it may be lost, duplicated, reordered or delayed. Set
+   * `isLowPriority` if no client is waiting for it, so that client traffic can overtake it.
    */
   send(to: NodeId, message: M, isLowPriority?: boolean): void;
   /**
-   * Visible to reads at once; `Node.completed` is called with the token when all of it is durable.
+   * Writes rows, which are visible to reads immediately. The host calls `Node.completed` with the
+   * token once all of them are durable.
    */
   persist(writes: readonly RowWrite[], token: number): void;
-  /** Exactly once for each request the node was given. */
+  /** Responds to a client request. It is called exactly once per request. */
   reply(request: number, outcome: Outcome): void;
   /**
-   * Connect to whoever is at this address, or, when a member is named, to that one: `located` says
-   * who was there. Best effort; whoever is not found is looked for again.
+   * Connects to an address, optionally expecting a specific member there. A `located` message
+   * reports the node that was found. The attempt may fail silently, and the caller then retries.
    */
   contact(address: string, member: NodeId | undefined): void;
-  /** An observation: logs, metrics, the simulator's trace and test assertions derive from it. */
+  /**
+   * Reports an event. Logs, metrics, simulator traces and test assertions are derived from events.
+   */
   emit(event: E): void;
 }

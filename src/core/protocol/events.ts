@@ -1,8 +1,6 @@
 /**
- * Facts: what a node observed, typed. One stream feeds log lines, metrics, the simulator's trace
- * and tests.
- *
- * The host may add the time and the node; the core states only what happened.
+ * The events of the read and write path. `node/events.ts` combines them with the events of the
+ * other subsystems. An event has no timestamp or node ID; the host adds those.
  */
 import type { CausalContext } from "../model/causality/context.ts";
 import type { Key } from "../model/ring/key.ts";
@@ -10,7 +8,7 @@ import type { NodeId } from "../model/ring/node-id.ts";
 import type { FailureCode } from "./outcomes.ts";
 import type { OperationKind } from "./requests.ts";
 
-/** Why a node took a new epoch for a key; `notes` of the causality room explain each. */
+/** The reason why a replica allocated a new actor epoch for a key. See `replica/replica.ts`. */
 export type EpochReason = "first" | "context-ahead" | "boot-floor" | "replica-ahead" | "damaged";
 
 export type DropReason =
@@ -43,7 +41,7 @@ export type ReplicationEvent =
   | {
       readonly kind: "tombstone-collected";
       readonly key: Key;
-      /** What is gone with it. */
+      /** The causal context that was removed with the tombstone. */
       readonly context: CausalContext;
     }
   | { readonly kind: "row-damaged"; readonly key: Key }
@@ -68,10 +66,10 @@ export type ReplicationEvent =
   | { readonly kind: "read-written-back"; readonly key: Key; readonly target: NodeId }
   | { readonly kind: "request-forwarded"; readonly key: Key; readonly to: NodeId }
   | { readonly kind: "message-dropped"; readonly from: NodeId; readonly reason: DropReason }
-  /** The own disk is slow, compared with the others: this node steps back; or does so no more. */
+  /** The local disk is much slower than those of the peers, or has recovered from that. */
   | { readonly kind: "disk-degraded"; readonly latencyMs: number; readonly medianMs: number }
   | { readonly kind: "disk-recovered"; readonly latencyMs: number; readonly medianMs: number }
-  /** An owner has answered a read, or holds a write, so long after it was asked to. */
+  /** A replica responded to a read or acknowledged a write after `elapsedMs`. */
   | {
       readonly kind: "replica-responded";
       readonly peer: NodeId;
@@ -87,11 +85,13 @@ export interface RequestFinished {
   readonly key: Key;
   readonly outcome: "found" | "not-found" | "stored" | "deleted" | "parts" | FailureCode;
   readonly elapsedMs: number;
-  /** Owners that had to answer, of so many; 0 of 0 when it was refused before that. */
+  /**
+   * The quorum size, out of `replicaCount`. Both are 0 if the request was rejected on admission.
+   */
   readonly needed: number;
   readonly replicaCount: number;
-  /** Another node was to coordinate it, and tells of it too. */
+  /** The request was forwarded to another coordinator, which emits its own event for it. */
   readonly isForwarded: boolean;
-  /** Empty when it is part of no trace. */
+  /** The W3C trace context, or an empty string if the request is not traced. */
   readonly traceparent: string;
 }

@@ -1,15 +1,15 @@
 /**
- * The small things that frames are made of, beside integers.
+ * Encodings of the non-integer fields of wire frames.
  *
- *     name    03 6e 6f 64     a node id, a cluster id: 1 to 64 characters of A-Z a-z 0-9 . _ -
- *     text    03 6e c3 a9     UTF-8 for people, within a number of bytes that its field says
- *     bytes   02 00 ff        a length and as many bytes
- *     rest    00 ff           every byte up to the end of the frame
+ *     name    03 6e 6f 64     a node or cluster ID: 1 to 64 characters of A-Z a-z 0-9 . _ -
+ *     text    03 6e c3 a9     human-readable UTF-8, with a size limit for each field
+ *     bytes   02 00 ff        a length followed by that many bytes
+ *     rest    00 ff           all bytes up to the end of the frame
  *
- * Bytes are read as views of the frame. A name is checked on its bytes, before a string is made of
- * them. What a name may hold is what a node id (`checkNodeId`) and a bucket (`checkKey`) may: it
- * needs no escaping in a log line, whoever sent it. Whatever is malformed fails the reader, and is
- * read as empty.
+ * Byte fields are returned as views into the frame. A name is validated before it is converted to a
+ * string. It has the same alphabet as node IDs and bucket names, so it is safe to log without
+ * escaping even if it comes from an untrusted sender. A malformed field fails the reader and is
+ * returned as empty.
  */
 import type { ByteReader, ByteWriter } from "../base/bytes.ts";
 import { decodeBinaryString, EMPTY_BYTES } from "../base/bytes.ts";
@@ -17,7 +17,7 @@ import { utf8Decode, utf8Encode } from "../base/utf8.ts";
 
 export const NAME_BYTES_MAX = 64;
 
-/** 1 for every byte that a name may hold. */
+/** A lookup table with 1 for each byte that is allowed in a name. */
 const NAME_ALPHABET: Uint8Array = alphabetOf(
   "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789._-",
 );
@@ -40,7 +40,7 @@ export function readName(reader: ByteReader): string {
   return decodeBinaryString(reader.bytes, start, end);
 }
 
-/** For names that may be missing: a length of zero says so. */
+/** Reads an optional name. A length of 0 means that it is absent. */
 export function readNameOrNone(reader: ByteReader): string {
   if (reader.remaining > 0 && reader.bytes[reader.offset] === 0) {
     reader.offset++;
@@ -49,7 +49,7 @@ export function readNameOrNone(reader: ByteReader): string {
   return readName(reader);
 }
 
-/** As much of the text as fits into `bytesMax`, cut between two characters. */
+/** Writes the text, truncated at a character boundary to at most `bytesMax` bytes. */
 export function writeText(writer: ByteWriter, text: string, bytesMax: number): void {
   const bytes = utf8Encode(text);
   let end = Math.min(bytes.length, bytesMax);
@@ -72,8 +72,8 @@ export function readText(reader: ByteReader, bytesMax: number): string {
 }
 
 /**
- * No bytes are always the same no bytes: most requests have no context, and a view is dearer than
- * it looks.
+ * Returns a shared array for empty fields, because most requests have no context and creating a
+ * view is slow.
  */
 export function readBytes(reader: ByteReader): Uint8Array {
   const length = reader.varint();

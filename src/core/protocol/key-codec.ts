@@ -1,10 +1,9 @@
 /**
- * Keys inside frames: the length, then the binary string as it is, one byte for each character.
+ * The wire encoding of a key: its length, then one byte for each character of the binary string.
  *
  *     0c 63 61 72 74 73 2f 75 73 65 72 3a 37        "carts/user:7"
  *
- * What is read is a key that `keyOf` could have made, checked on its bytes in one pass: no string
- * is made, and none is cut into bucket and user key, for bytes that turn out not to be one.
+ * The reader validates the bytes in one pass and allocates a string only for a valid key.
  */
 import type { ByteReader, ByteWriter } from "../base/bytes.ts";
 import { decodeBinaryString } from "../base/bytes.ts";
@@ -19,7 +18,7 @@ export function writeKey(writer: ByteWriter, key: Key): void {
   writer.binary(key);
 }
 
-/** The key behind its length; anything else fails the reader. */
+/** Reads a key. Invalid bytes fail the reader. */
 export function readKey(reader: ByteReader): Key {
   const length = reader.varint();
   const start = reader.offset;

@@ -1,25 +1,25 @@
 /**
- * A layout as the body of a `layout-told`.
+ * The binary encoding of a layout, used in `layout-response` messages and on disk.
  *
  *     │ epoch │ clusterId │ strategy │ replicas │ partitionCount │ count │ nodes │ owners … │
  *       varint  name        name       u8         u16              u16             u16 each
  *
  *     node      id name · address text · weight varint · zone (a name, or length 0)
  *
- * The owner table has no length: it is min(replicas, nodes) indexes for each partition, home first,
- * and whatever else is left in the frame is malformed. So the table is made only when its bytes are
- * there. What the fields may say is the business of `layoutFrom`, which believes nothing.
+ * The owner table has no length prefix. It has min(replicas, nodes) node indexes per partition,
+ * with the preferred coordinator first, and trailing bytes are an error. The reader allocates the
+ * table only if the input is long enough to fill it. `layoutFrom` validates the decoded values.
  *
- * A layout that has ever changed says more. It has 0x80 added to `replicas`, and this in place of
- * the owner table:
+ * A layout that has been changed at least once uses an extended form. It has 0x80 added to
+ * `replicas`, and these fields replace the owner table:
  *
  *     │ width u8 │ owners, `width` each │ ages: varint each │ count u16 │ removed ids │
- *     │ age of the voters │ sets of them u8 │ count u16 │ ids … │ 0, 1 or 2 │
- *     and with a 1, the change under way, or with a 2, one that is paused:
+ *     │ age of the voters │ voter sets u8 │ count u16 │ ids … │ state: 0, 1 or 2 │
+ *     then, for a change that is running (1) or paused (2):
  *     │ strategy │ replicas u8 │ width u8 │ owners │ stages, u8 each │ count u16 │ leaving ids │
- *     │ count u16 │ coming ids │
+ *     │ count u16 │ joining ids │
  *
- * An age is by how many epochs the partition is behind the layout.
+ * An age is the layout's epoch minus the epoch of the partition or of the voters.
  */
 import type { ByteReader, ByteWriter } from "../base/bytes.ts";
 import type { LayoutChange } from "../model/ring/layout-change.ts";
@@ -31,7 +31,7 @@ import { readName, readNameOrNone, readText, writeText } from "./field-codec.ts"
 export const ADDRESS_BYTES_MAX = 255;
 
 const INDEX_BYTES = 2;
-/** Added to `replicas`, which are 16 at most. */
+/** The flag for the extended form. It shares a byte with `replicas`, which is at most 16. */
 const EXTENDED = 0x80;
 const STABLE = 0;
 const CHANGING = 1;
@@ -84,7 +84,7 @@ function writeIds(writer: ByteWriter, ids: readonly NodeId[]): void {
   for (const id of ids) writer.binary(id);
 }
 
-/** Takes the reader to its end. Nothing for malformed bytes. */
+/** Reads all remaining bytes as a layout. Returns undefined if they are malformed. */
 export function readLayout(reader: ByteReader): Layout | undefined {
   const epoch = reader.varint();
   const clusterId = readName(reader);
@@ -103,7 +103,7 @@ export function readLayout(reader: ByteReader): Layout | undefined {
   const head = { epoch, clusterId, strategy, replicas, partitionCount, nodes };
   const layout = layoutFrom({ ...head, ...history, ownerIndexes: history.ownerIndexes });
   if ("problem" in layout) return undefined;
-  // Every layout has one form.
+  // Each layout has exactly one valid encoding.
   return isPlain || !hasNeverChanged(layout) ? layout : undefined;
 }
 
@@ -111,7 +111,7 @@ type History = Omit<LayoutData, keyof LayoutHeader>;
 
 function readHistory(reader: ByteReader, epoch: number, partitions: number): History | undefined {
   const ownerIndexes = readOwners(reader, partitions);
-  // Each takes a byte at least: no table is made for those that are not there.
+  // Each age takes at least one byte, so check the length before allocating the table.
   if (ownerIndexes === undefined || reader.remaining < partitions) return undefined;
   const epochs = new Float64Array(partitions);
   for (let i = 0; i < partitions; i++) epochs[i] = epoch - reader.varint();

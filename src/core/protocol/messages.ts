@@ -1,33 +1,32 @@
 /**
- * What nodes say to each other. A factory per kind: every message of a kind has the same fields in
- * the same order.
+ * The messages of the read and write path. Each kind has a factory function, so that all messages
+ * of a kind have the same object shape. `node/messages.ts` adds those of the other subsystems.
  *
- *     coordinator                      owner
- *        │── write (delta) ──────────────▶│  joins, makes durable
- *        │◀─────────────── written ───────│
- *        │── read (digest) ──────────────▶│  compares
- *        │◀──────── same │ held ──────────│  one byte, or the record
- *        │── repair (record) ────────────▶│  joins; nobody waits
- *        │                              stand-in
- *        │── hint (delta, for an owner) ─▶│  keeps it until that owner is back; answers written
- *        │── hinted-ask (for an owner) ──▶│  answers held, if it keeps something
- *        │◀─────────────── refused ───────│  not an owner, stale epoch, damaged row, no room,
- *                                            too late
+ *     coordinator                          replica
+ *        │── write (delta) ──────────────────▶│  merges and persists it
+ *        │◀─────────────────────── write-ack ─│
+ *        │── read (digest) ──────────────────▶│  compares the digest with its own
+ *        │◀──── digest-match │ read-response ─│  returns the record only if it differs
+ *        │── read-repair (record) ───────────▶│  merges it; there is no response
+ *        │                                 fallback
+ *        │── hint (delta, target) ───────────▶│  stores it for the target; returns write-ack
+ *        │── hint-read (target) ─────────────▶│  returns read-response if it has a hint
+ *        │◀──────────────────────── rejected ─│  see REJECT_REASONS
  *
- *     non-owner                        owner
- *        │── ping ───────────────────────▶│  when nothing was heard of it lately
- *        │◀───────────────── pong ────────│
- *        │── ask (a client's request) ───▶│  coordinates
- *        │◀─────────────── answer ────────│
+ *     other node                           replica
+ *        │── ping ───────────────────────────▶│  sent if the replica has not responded recently
+ *        │◀──────────────────────────── pong ─│
+ *        │── forward-request ────────────────▶│  coordinates the client's request
+ *        │◀──────────────── forward-response ─│
  *
- * `hello` and `goodbye` are the first and last words of a connection: the transport speaks the
- * goodbye on behalf of a peer whose connection ended, and `located` for whoever said in a greeting
- * where it can be reached. Messages are best effort: they may be lost,
- * doubled, reordered or very late, so every reply names the request by a number that its node never
- * uses twice, also not after a restart. An `ask` may be lost or late like the others but is never
- * doubled: running a write twice is not harmless, and a connection delivers its bytes once and dies
- * with either end. A message is immutable once sent. Bytes inside are views: whoever keeps them
- * copies them.
+ * `hello`, `goodbye` and `located` are not sent on the wire. The transport delivers them when a
+ * connection opens, when it closes, and when a handshake reveals a peer's address.
+ *
+ * Messages may be lost, duplicated, reordered or delayed. Every response therefore carries a
+ * request ID that the sender never reuses, even after a restart. A `forward-request` is never
+ * duplicated, because a TCP connection delivers its bytes once; running a write twice would not be
+ * safe. A message is immutable after it is sent. Its byte fields are views, so copy them before you
+ * store them.
  */
 import type { Key } from "../model/ring/key.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
@@ -36,7 +35,10 @@ import type { ClientRequest } from "./requests.ts";
 
 export interface Hello {
   readonly kind: "hello";
-  /** Grows with every boot of that node: an older one is a clone or a restored copy. */
+  /**
+   * Increases with every boot of the node. A lower value than before indicates a clone or a
+   * restored disk.
+   */
   readonly generation: number;
   readonly layoutEpoch: number;
   readonly gcEpoch: number;
@@ -56,11 +58,11 @@ export interface WriteMessage {
   readonly kind: "write";
   readonly id: number;
   readonly epoch: number;
-  /** In which its operation began: see `purge/eras.ts`. */
+  /** The GC epoch in which the operation started. See `replication/tombstone-gc/`. */
   readonly gcEpoch: number;
   readonly remainingMs: number;
   readonly key: Key;
-  /** An encoded record: new dots and the context they cover. */
+  /** An encoded record with the new dots and the context that they supersede. */
   readonly delta: Uint8Array;
 }
 
@@ -75,7 +77,7 @@ export interface ReadMessage {
   readonly epoch: number;
   readonly remainingMs: number;
   readonly key: Key;
-  /** The asker's own digest of the record, or zeros for an absent one. */
+  /** The digest of the coordinator's own record, or zeros if it has none. */
   readonly digestHigh: number;
   readonly digestLow: number;
 }
@@ -88,11 +90,11 @@ export interface DigestMatch {
 export interface ReadResponse {
   readonly kind: "read-response";
   readonly id: number;
-  /** An encoded record; no bytes when the owner holds nothing. */
+  /** An encoded record. It is empty if the replica does not have the key. */
   readonly record: Uint8Array;
 }
 
-/** Order is the wire's: append only. */
+/** The index of an entry is its wire encoding, so only append to this list. */
 export const REJECT_REASONS = [
   "not-owner",
   "stale-epoch",
@@ -107,7 +109,7 @@ export interface RejectedMessage {
   readonly kind: "rejected";
   readonly id: number;
   readonly reason: RejectReason;
-  /** The layout epoch of the refuser. */
+  /** The layout epoch of the rejecting node. */
   readonly epoch: number;
 }
 
@@ -119,7 +121,7 @@ export interface ReadRepairMessage {
   readonly record: Uint8Array;
 }
 
-/** A write for an owner that cannot be reached. */
+/** A write that a fallback stores for an unavailable replica. */
 export interface HintMessage {
   readonly kind: "hint";
   readonly id: number;
@@ -132,7 +134,7 @@ export interface HintMessage {
   readonly delta: Uint8Array;
 }
 
-/** What is kept of this key for an owner that cannot be reached. */
+/** Reads the hint that a fallback stores for this key and target replica. */
 export interface HintReadMessage {
   readonly kind: "hint-read";
   readonly id: number;
@@ -142,7 +144,7 @@ export interface HintReadMessage {
   readonly key: Key;
 }
 
-/** Whether an owner is there, before it is given what must not be given twice. */
+/** Checks that a replica is alive before forwarding a request that cannot safely be sent twice. */
 export interface PingMessage {
   readonly kind: "ping";
   readonly id: number;
@@ -164,12 +166,12 @@ export interface ForwardResponse {
   readonly outcome: Outcome;
 }
 
-/** How a node is, as far as others should know. */
+/** A node's report of its own disk latency. */
 export interface DiskHealthMessage {
   readonly kind: "disk-health";
-  /** Until its disk has made a write durable, in whole milliseconds. */
+  /** The time that the disk takes to make a write durable, in whole milliseconds. */
   readonly latencyMs: number;
-  /** It coordinates nothing that others can, and stands in for nobody. */
+  /** The node should be used as a coordinator or fallback only if there is no alternative. */
   readonly isDegraded: boolean;
 }
 

@@ -1,28 +1,35 @@
 /**
- * How a request ended. Absent, not enough replies, and unknown are different answers (law 4).
+ * The results of a client request. A missing key, a missed quorum and an unknown outcome are
+ * distinct results.
  *
  *     found      the live values, newest first, and the context that covers them
- *     not-found  enough owners answered and none holds a live value
- *     stored     W distinct owners hold the write as durably as the policy says
- *     deleted    W distinct owners hold the deletion; `existed` tells whether it removed anything
- *     shown      parts of a key: of a look as they are, of a change as they were before
- *     failed     a code and both numbers; only OUTCOME_UNKNOWN may have had an effect
+ *     not-found  R replicas responded and none has a live value
+ *     stored     W distinct nodes have stored the write, as durably as their sync policy requires
+ *     deleted    W distinct nodes have stored the tombstone; `existed` is true if a value was removed
+ *     parts      parts of a collection: the current ones for a query, the previous ones for a mutation
+ *     failed     an error code; only OUTCOME_UNKNOWN means that the request may have taken effect
  */
 import type { NodeId } from "../model/ring/node-id.ts";
 import { EMPTY_BYTES } from "../base/bytes.ts";
 import type { Sibling } from "../model/causality/register.ts";
 
-/** What stands behind an answer. Bit i of a mask is the i-th owner of the key's preference list. */
+/**
+ * The replicas that took part in a request. In each bit mask, bit i is the i-th replica of the
+ * key's preference list.
+ */
 export interface CoreReceipt {
   readonly coordinator: NodeId;
-  /** Epoch of the layout that the owners were taken from. */
+  /** The epoch of the layout that determined the replicas. */
   readonly epoch: number;
   readonly needed: number;
-  /** Owners that answered in time. */
+  /** The replicas that responded in time. */
   readonly answered: number;
-  /** Owners that hold the write durably; for a read, owners that hold exactly what was returned. */
+  /**
+   * For a write, the replicas that stored it durably. For a read, those that have exactly the
+   * returned record.
+   */
   readonly stored: number;
-  /** Owners that could not be reached, and for which another node holds it until they can. */
+  /** The unavailable replicas for which a fallback stores a hint. */
   readonly hinted: number;
   readonly siblings: number;
 }
@@ -61,7 +68,7 @@ export interface PartsOutcome {
   readonly receipt: CoreReceipt;
 }
 
-/** Order is the wire's: append only. */
+/** The index of an entry is its wire encoding, so only append to this list. */
 export const FAILURE_CODES = [
   "INVALID_REQUEST",
   "CONTEXT_INVALID",
@@ -94,9 +101,11 @@ export interface Failed {
   readonly needed: number;
   readonly got: number;
   readonly retryAfterMs: number;
-  /** What happened, for a person; says which field, limit or owner. */
+  /** A human-readable explanation that names the field, limit or replica at fault. */
   readonly detail: string;
-  /** The current context where a refusal can be mended by a read and a put; else empty. */
+  /**
+   * The key's current context if a write with it can resolve the failure. Otherwise it is empty.
+   */
   readonly context: Uint8Array;
 }
 

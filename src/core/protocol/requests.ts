@@ -1,51 +1,51 @@
 /**
- * What a client may ask of a node, after the door has turned its words into bytes.
+ * A client request in the form that the core processes, after keys and values have been encoded.
  *
- * Every request has every field, in one order, whatever its operation: one hidden class on the hot
- * path. `wallMs` is the one place where wall time enters the core: the host that runs the request
- * stamps it.
+ * Every request has all fields in the same order, for any operation, so that the hot path sees
+ * a single object shape. The host stamps `wallMs` on the request, because the core reads no clock.
  */
 import type { Key } from "../model/ring/key.ts";
 import { EMPTY_BYTES } from "../base/bytes.ts";
 
 /**
- * Beside what everybody knows: `look` shows parts of a key as they are kept, `change` changes some
- * of them (`crdt/`). Which parts, and how, says the value.
+ * `query` reads parts of a collection and `mutate` updates them. The request's `value` encodes the
+ * query or mutation; see `model/crdt/`.
  */
 export type OperationKind = "get" | "put" | "delete" | "query" | "mutate";
 
-/** Whatever becomes of it, nothing was changed: anybody may be asked again. */
+/** Whether the operation has no side effects, so that it can be retried on any node. */
 export function isReadOnly(operation: OperationKind): boolean {
   return operation === "get" || operation === "query";
 }
 
 /**
- * How many owners must answer: a number, a word that means one for this bucket's N, or the node's
- * default. It is never lowered silently (law 1): more than N is refused.
+ * A consistency level: a number of replicas, a name that is resolved against the replication factor
+ * N, or the node's default. A level above N is rejected, never lowered.
  */
 export type Level = number | "default" | "one" | "quorum" | "all";
 
 /**
- * What a put does to values that it has not seen.
+ * How a bucket handles concurrent writes.
  *
- * - `overwrite`: without a context it replaces what the coordinator sees; with one, exactly what
- *   that covers
- * - `siblings`: without a context it is concurrent with everything
- * - `lww`: it replaces what the coordinator sees; of concurrent values the newest is shown alone
- * - `merge`: as `siblings`; the bucket's named resolver folds what a read returns
- * - `cas`: there is one value and one order of changes, and a put may demand what it replaces;
- *   `context` carries `cas-terms.ts`
+ * - `overwrite`: a put without a context replaces the values that the coordinator has. A put with a
+ *   context replaces exactly the values that the context covers.
+ * - `siblings`: a put without a context is concurrent with all existing values.
+ * - `lww`: a put replaces the values that the coordinator has, and a read returns only the newest
+ *   of any concurrent values.
+ * - `merge`: like `siblings`, but the client merges the siblings with the bucket's resolver.
+ * - `cas`: the key is a linearizable register, and a put can require a specific version. `context`
+ *   has the format described in `cas-options.ts`.
  */
 export type BucketMode = "overwrite" | "siblings" | "lww" | "merge" | "cas";
 
 export interface ClientRequest {
-  /** The asker's number for the answer. */
+  /** The caller's ID for the request, which is returned with the outcome. */
   readonly id: number;
   readonly operation: OperationKind;
   readonly key: Key;
-  /** The value of a put; empty for the others. An empty value is a value. */
+  /** The value of a put, which may be empty, or an encoded query or mutation. */
   readonly value: Uint8Array;
-  /** A sealed causal context, or no bytes at all for none. */
+  /** A sealed causal context, or an empty array for none. */
   readonly context: Uint8Array;
   readonly mode: BucketMode;
   readonly r: Level;
@@ -53,22 +53,24 @@ export interface ClientRequest {
   readonly pr: Level;
   readonly pw: Level;
   /**
-   * What this client or another has read or written so it goes on seeing: only owners count, a
-   * majority of them at least, and a read answers when a majority holds what it returns.
+   * Requests read-your-writes and monotonic reads. Only primary replicas count, at least a majority
+   * is required, and a read completes only after a majority stores the value that it returns.
    */
   readonly session: boolean;
-  /** Time left, counted from when the node receives the request; 0 means the node's default. */
+  /**
+   * The time limit, counted from when the node receives the request. 0 selects the node's default.
+   */
   readonly timeoutMs: number;
   readonly wallMs: number;
-  /** For how long the value of a put lives; 0 for ever. */
+  /** The time to live of a put's value. 0 means that it never expires. */
   readonly ttlMs: number;
-  /** Sent on by a node that does not own the key. It is never sent on again. */
+  /** Another node has forwarded the request, so it must not be forwarded again. */
   readonly forwarded: boolean;
-  /** See `trace-context.ts`; empty for none. */
+  /** The W3C trace context, or an empty string if the request is not traced. */
   readonly traceparent: string;
 }
 
-/** A century: what lives longer need not expire. */
+/** The longest allowed TTL is 100 years. */
 export const TTL_MS_MAX: number = 36_525 * 24 * 60 * 60 * 1000;
 
 type ClientRequestInit = Pick<ClientRequest, "operation" | "key"> & Partial<ClientRequest>;
@@ -94,7 +96,9 @@ export function clientRequest(init: ClientRequestInit): ClientRequest {
   };
 }
 
-/** The same request under the number, wall time and time left of whoever runs or forwards it. */
+/**
+ * Copies a request with the ID, timeout and wall-clock time of the node that runs or forwards it.
+ */
 export function withEnvelope(
   request: ClientRequest,
   envelope: Pick<ClientRequest, "id" | "timeoutMs" | "wallMs" | "forwarded">,

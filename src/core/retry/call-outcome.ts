@@ -1,22 +1,21 @@
 /**
- * How a request ended for whoever asked: what a node answered, or that no answer came.
+ * The result of a request as the client sees it: either a node's response or a transport failure.
  *
- * Between the caller and the node there is a way that may fail. What fails there is said in the
- * words of a node: a write that had left has `OUTCOME_UNKNOWN`, and whatever had no effect is
- * `UNAVAILABLE`, as with a node that is being closed.
+ * Transport failures use the same codes as node failures. A write that was already sent fails with
+ * `OUTCOME_UNKNOWN`. A request that cannot have taken effect fails with `UNAVAILABLE`.
  */
 import type { Failed, FailureCode, Outcome } from "../protocol/outcomes.ts";
 import { failed } from "../protocol/outcomes.ts";
 
 /**
- * Why a client asked no node, though it might have: its budget for asking again was empty, or the
- * nodes are overloaded and it asks less of them.
+ * Why the client did not send a request: its retry budget was empty, or it is shedding load because
+ * the nodes are overloaded.
  */
 export type ThrottleReason = "retry-budget" | "throttle";
 
 export interface CallFailure extends Failed {
   readonly throttled?: ThrottleReason;
-  /** The node that was asked is gone: this says nothing of how busy the others are. */
+  /** The connection to the node was lost. The failure does not indicate overload. */
   readonly isConnectionLoss?: true;
 }
 
@@ -26,18 +25,18 @@ export function unavailable(detail: string, retryAfterMs = 0): CallFailure {
   return failed("UNAVAILABLE", detail, { needed: 1, got: 0, retryAfterMs });
 }
 
-/** Nothing came back of what had left: a read is lost, a write may have been done. */
+/** The failure for a request that was sent but got no response. A write may have been applied. */
 export function lostResponse(isRead: boolean, detail: string): CallFailure {
   if (isRead) return unavailable(detail);
   return failed("OUTCOME_UNKNOWN", detail);
 }
 
-/** So it ended because the node that was asked is gone. */
+/** Marks a failure as caused by a lost connection. */
 export function asConnectionLoss(failure: CallFailure): CallFailure {
   return { ...failure, isConnectionLoss: true };
 }
 
-/** A failure that would have been no failure yet, had the client not kept to its bounds. */
+/** A failure that the client produced itself, because of its retry budget or throttle. */
 export function throttledFailure(
   reason: ThrottleReason,
   code: FailureCode,

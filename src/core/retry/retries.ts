@@ -1,18 +1,16 @@
 /**
- * What a caller does about a failure: ask again, after which wait, or tell it, and which.
+ * The client's retry policy: whether to retry a failed request, and after which delay.
  *
- *     failure ─▶ repeatable, one left, time left, budget left ─▶ waitMs ─▶ next ─▶ asked again
- *        └────── else ───────────────────────────────────────────────────────────▶ failure
+ *     failure ─▶ retryable, and retries, time and budget remain ─▶ waitMsAfter ─▶ next ─▶ resend
+ *        └────── otherwise ───────────────────────────────────────────────────────────▶ failure
  *
- * It decides and does nothing: the client library runs it over timers and sockets, the simulator
- * over virtual time, and so what ships is what was simulated. It is made at the first failure; a
- * call that succeeds at once pays nothing for it.
+ * The policy performs no I/O, so the client library and the simulator run the same code. It is
+ * created at the first failure, so a successful call does not pay for it.
  *
- * The wait is drawn evenly from zero to a bound that doubles ("full jitter"), on top of what the
- * node asked for: callers that failed together do not come back together. And however much fails,
- * at most a tenth more is asked for it: the budget is one for all calls of a client. What a node
- * that is gone has left open is outside of it, once for each call: it would have been answered, and
- * there may be far more of it than a budget can have saved up.
+ * The delay is the node's `retryAfterMs` plus exponential backoff with full jitter, which keeps
+ * clients that failed together from retrying together. All calls of a client share one budget,
+ * which limits retries to 10% of requests. One retry per call after a lost connection is exempt,
+ * because a single node failure can fail far more pending requests than the budget holds.
  */
 import { assert } from "../base/assert.ts";
 import type { Instant } from "../base/instant.ts";
@@ -24,11 +22,11 @@ import type { CallFailure } from "./call-outcome.ts";
 
 const BACKOFF_MS_INITIAL = 10;
 const BACKOFF_MS_MAX = 1_000;
-/** Of the requests, so many may be asked again; and so many at once, when a node has just gone. */
+/** The budget allows retries for this fraction of requests, with bursts of up to `RETRY_BURST`. */
 const RETRY_RATIO = 0.1;
 const RETRY_BURST = 100;
 
-/** What one client may ask again. Every request earns, every repetition takes. */
+/** Creates a client's retry budget. Each request adds to it and each retry draws from it. */
 export function retryBudget(): RatioBudget {
   return new RatioBudget(RETRY_RATIO, RETRY_BURST);
 }
@@ -43,7 +41,9 @@ export class Retries {
   #backoffMs = BACKOFF_MS_INITIAL;
   #failure: CallFailure | undefined = undefined;
 
-  /** Without a time limit the deadline is Infinity, and every try leaves its time to the node. */
+  /**
+   * If the call has no timeout, `deadlineAt` is Infinity and each attempt uses the node's default.
+   */
   constructor(request: ClientRequest, retries: number, deadlineAt: Instant, budget: RatioBudget) {
     this.#budget = budget;
     this.#request = request;
@@ -52,8 +52,8 @@ export class Retries {
   }
 
   /**
-   * How long to wait before the request is sent again; undefined when it is not. `fraction` is
-   * drawn evenly from [0, 1).
+   * Returns the delay before the next attempt, or undefined if there is none. `fraction` is a
+   * uniform random number in [0, 1).
    */
   waitMsAfter(failure: CallFailure, now: Instant, fraction: number): number | undefined {
     const mayStillRun = mayRunLater(failure, this.#request);
@@ -71,7 +71,7 @@ export class Retries {
     return waitMs;
   }
 
-  /** The request with the time that is left; undefined when the waiting took all of it. */
+  /** Returns the request with its remaining timeout, or undefined if the deadline has passed. */
   next(now: Instant): ClientRequest | undefined {
     const leftMs = Math.floor(this.#deadlineAt - now);
     if (leftMs < 1) return undefined;
@@ -80,9 +80,9 @@ export class Retries {
     return withEnvelope(this.#request, { id, timeoutMs, wallMs, forwarded });
   }
 
-  /** What the caller is told when the request is not sent again. */
+  /** The failure to report to the caller when there are no more attempts. */
   get failure(): CallFailure {
-    assert(this.#failure !== undefined, "there is nothing to tell before the first failure");
+    assert(this.#failure !== undefined, "no attempt has failed yet");
     return this.#isThrottled ? { ...this.#failure, throttled: "retry-budget" } : this.#failure;
   }
 
@@ -93,8 +93,9 @@ export class Retries {
   }
 
   /**
-   * After a try that may have been done, no later failure may say that nothing was; but for a
-   * register, which knows what was done.
+   * Records a failure. After OUTCOME_UNKNOWN, a later failure must not claim that the request had
+   * no effect. CONFLICT is the exception, because a register knows whether it applied the
+   * operation.
    */
   #recordFailure(failure: CallFailure): void {
     const { code, context } = failure;
@@ -110,10 +111,11 @@ export class Retries {
 }
 
 /**
- * Unless its owner has said how far it came, the first try of a change of a register may still wait
- * somewhere: unread at a node that sleeps, or at the owner that a node now gone has sent it on to.
- * Were another one done and forgotten meanwhile, it would be done twice. Not so one that names a
- * version: no version comes back.
+ * Whether the first attempt of a `cas` write may still be queued somewhere, for example in the
+ * socket of a paused node, or at a replica to which a failed node forwarded it. This is possible
+ * unless the coordinator reported its ballot. A retry could then complete and be garbage collected
+ * before the first attempt runs, and the write would be applied twice. A write that requires a
+ * specific version is safe, because versions never repeat.
  */
 function mayRunLater(failure: CallFailure, { operation, mode, context }: ClientRequest): boolean {
   if (mode !== "cas" || operation === "get") return false;
@@ -122,7 +124,7 @@ function mayRunLater(failure: CallFailure, { operation, mode, context }: ClientR
   return options?.since === 0 && (options.expected?.operationId ?? 0) === 0;
 }
 
-/** After these, nothing has been changed, whatever was asked: asking again is always right. */
+/** These failures guarantee that the request had no effect, so a retry is always safe. */
 const NO_EFFECT_CODES: ReadonlySet<FailureCode> = new Set<FailureCode>([
   "QUORUM_NOT_MET",
   "OVERLOADED",
@@ -133,13 +135,14 @@ const NO_EFFECT_CODES: ReadonlySet<FailureCode> = new Set<FailureCode>([
 ]);
 
 /**
- * Whether to send this request again after this failure means the same as to have sent it once.
+ * Whether a retry after this failure is equivalent to having sent the request once.
  *
- * After OUTCOME_UNKNOWN the first one may have been done. To do it twice is right only when the
- * second replaces whatever there is: a blind overwrite, a delete. A put with a context, or one into
- * a bucket that keeps siblings, is not repeated: meanwhile somebody may have read its value and
- * deleted or merged it, and it would come back. Nor is a change, which may count. A register knows
- * an operation by its id, and does it once.
+ * After OUTCOME_UNKNOWN the first attempt may have been applied. Repeating it is safe only if it
+ * replaces any existing value: a delete, or an overwrite without a context. A put with a context,
+ * or a put into a bucket that keeps siblings, is not retried, because another client may have read
+ * and then deleted or merged its value, and the retry would bring that value back. A collection
+ * mutation is not retried, because it may be an increment. A `cas` register deduplicates operations
+ * by their ID.
  */
 export function isRetryable(code: FailureCode, request: ClientRequest): boolean {
   if (NO_EFFECT_CODES.has(code)) return true;

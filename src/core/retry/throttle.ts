@@ -1,18 +1,19 @@
 /**
- * How a client asks less of nodes that say that they are overloaded, before they have to say so.
+ * Client-side adaptive throttling: the client drops some requests locally while the nodes reject
+ * many of them as overloaded.
  *
- *     requests = accepted + refused, of the last 24 seconds
+ *     requests = accepted + rejected, over the last 24 seconds
  *     p        = max(0, (requests − 2 · accepted) / (requests + 1))
  *
- *     accepted  100  100  100     With probability p a request is not sent, and counts as refused.
- *     refused     0  100  300     So a client sends about twice what is accepted: enough to notice
- *     p           0    0  0.50    when the nodes have room again, and no more.
+ *     accepted  100  100  100     A request is dropped with probability p and counts as rejected.
+ *     rejected    0  100  300     The client therefore sends about twice as many requests as the
+ *     p           0    0  0.50    nodes accept, which is enough to notice their recovery.
  *
- * What it remembers is what it goes on refusing by itself when the overload is over: with two
- * minutes that took up to 52 s, with 24 s it takes 20 to 25.
+ * The window length determines how long the client keeps throttling after an overload ends. That
+ * took up to 52 s with a two-minute window, and takes 20 to 25 s with this one.
  *
- * Refused is what was answered with OVERLOADED; every other answer of a node is accepted, whatever
- * it says, and silence is neither.
+ * Only OVERLOADED counts as rejected. Any other response counts as accepted, and a timeout counts
+ * as neither.
  */
 import type { Instant } from "../base/instant.ts";
 import { type CallFailure, throttledFailure } from "./call-outcome.ts";
@@ -22,7 +23,7 @@ const SLOT_MS = 2_000;
 const RETRY_AFTER_MS = 100;
 
 export class Throttle {
-  /** By slot of two seconds, the current one among them; the sums are of all slots. */
+  /** Counts per two-second slot, in a ring buffer. `#accepted` and `#rejected` are their sums. */
   readonly #acceptedIn: number[] = new Array<number>(SLOTS).fill(0);
   readonly #rejectedIn: number[] = new Array<number>(SLOTS).fill(0);
   #accepted = 0;
@@ -30,19 +31,23 @@ export class Throttle {
   #slot = 0;
   #slotEndsAt: Instant = Number.NEGATIVE_INFINITY;
 
-  /** Why this request is not sent, or nothing. `draw` gives a fraction, when one is needed. */
+  /**
+   * Returns a failure if the request should be dropped. `draw` returns a random number in [0, 1).
+   */
   rejection(now: Instant, draw: () => number): CallFailure | undefined {
     this.#advanceTo(now);
     if (this.#rejected <= this.#accepted) return undefined;
     if (draw() >= this.probability) return undefined;
     const { requests } = this;
-    const detail = `the nodes took ${this.#accepted} of the last ${requests} requests; not sent`;
+    const detail =
+      "the client did not send the request, because the cluster is overloaded: it " +
+      `accepted ${this.#accepted} of the last ${requests} requests`;
     this.onRejected();
     const numbers = { needed: requests, got: this.#accepted, retryAfterMs: RETRY_AFTER_MS };
     return throttledFailure("throttle", "OVERLOADED", detail, numbers);
   }
 
-  /** A node answered. It counts as of the last request: nobody reads a clock for it. */
+  /** Counts an accepted request in the current slot, which avoids reading the clock. */
   onAccepted(): void {
     this.#accepted++;
     this.#acceptedIn[this.#slot]!++;
@@ -64,7 +69,7 @@ export class Throttle {
   #advanceTo(now: Instant): void {
     if (now < this.#slotEndsAt) return;
     const late = Math.floor((now - this.#slotEndsAt) / SLOT_MS);
-    // After a long silence, and at the first request, all of it is gone.
+    // After a long idle period, and on the first request, every slot is cleared.
     const steps = Math.min(SLOTS, late + 1);
     for (let step = 0; step < steps; step++) {
       this.#slot = (this.#slot + 1) % SLOTS;

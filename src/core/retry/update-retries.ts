@@ -1,12 +1,13 @@
 /**
- * Read, change, write with the context of the read: what to write, and when to begin again.
+ * The retry policy of `update`, which reads a key, computes a new value and writes it with the
+ * context of the read.
  *
- *     read ─▶ change ─▶ put │ delete, with the context │ nothing
+ *     read ─▶ compute ─▶ put, delete or nothing
  *      ▲                     │
- *      └── TOO_MANY_SIBLINGS, CONFLICT ┘   others were faster: take in theirs
+ *      └── TOO_MANY_SIBLINGS, CONFLICT ┘   another client wrote first: start again from its value
  *
- * A write whose outcome is unknown ends it: it may be stored, and read and replaced by others
- * meanwhile. Made anew it would add to what it has already changed.
+ * OUTCOME_UNKNOWN ends the update. The write may have been applied, so repeating the update could
+ * apply the change twice.
  */
 import type { OperationKind } from "../protocol/requests.ts";
 
@@ -17,7 +18,7 @@ export class UpdateRetries {
     this.#retriesLeft = retries;
   }
 
-  /** Whether another round follows one that ended with this error. */
+  /** Whether to run the update again after this error. */
   shouldRetry(code: string): boolean {
     if (code !== "TOO_MANY_SIBLINGS" && code !== "CONFLICT") return false;
     if (this.#retriesLeft === 0) return false;
@@ -26,7 +27,10 @@ export class UpdateRetries {
   }
 }
 
-/** What makes a key that holds so many values show the new one, or none. */
+/**
+ * Returns the operation that leaves the key with the new value, or without one if `hasValue` is
+ * false.
+ */
 export function writeKindFor(
   hasValue: boolean,
   siblings: number,
