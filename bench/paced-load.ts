@@ -12,8 +12,8 @@
  */
 import { fileURLToPath } from "node:url";
 import { type ChildProcess, fork } from "node:child_process";
+import { LatencyHistogram } from "#src/cli/bench/latency-histogram.ts";
 import { type Bucket, bytes, connect, GrammeError, type Store } from "#src/client/index.ts";
-import { Latencies } from "./latencies.ts";
 
 export interface PacedLoadPlan {
   readonly addresses: readonly string[];
@@ -177,14 +177,14 @@ class PacedClient {
 
 class Tally {
   readonly #startedAt: number = performance.now();
-  readonly #gets: Latencies = new Latencies();
-  readonly #puts: Latencies = new Latencies();
+  readonly #gets: LatencyHistogram = new LatencyHistogram();
+  readonly #puts: LatencyHistogram = new LatencyHistogram();
   readonly #doneIn: number[] = [];
   readonly #failures: Map<string, number> = new Map();
 
   onDone(isPut: boolean, dueAt: number): void {
     const now = performance.now();
-    (isPut ? this.#puts : this.#gets).add(now - dueAt);
+    (isPut ? this.#puts : this.#gets).record(now - dueAt);
     const window = Math.floor((now - this.#startedAt) / WINDOW_MS);
     while (this.#doneIn.length <= window) this.#doneIn.push(0);
     this.#doneIn[window]!++;
