@@ -21,8 +21,8 @@ import {
 import { decodeQuery, encodeQuery, visibleParts } from "#src/core/model/crdt/query.ts";
 import { encodeCasOptions, decodeCasOptions } from "#src/core/protocol/cas-options.ts";
 import { INPUTS, MARGIN, Mutator } from "#src/core/wire/mutator.test.ts";
-import { parseBatch } from "#src/gateway/http/batch-route.ts";
-import { parseJson } from "#src/gateway/http/json-body.ts";
+import { BATCH_BODY } from "#src/gateway/http/batch-route.ts";
+import { parseJsonBody } from "#src/gateway/http/json-body.ts";
 import { HttpError } from "#src/gateway/http/http-error.ts";
 import { Router } from "#src/gateway/http/router.ts";
 import { ROUTES } from "#src/gateway/http/routes.ts";
@@ -79,7 +79,7 @@ fuzz(
   "http bodies",
   ['{"items":[{"type":"put","key":"a\\"b","value":{"base64":"AAEC"},"context":"AA"}]}'],
   (input) => {
-    return parseBatch(parseJson(input)).items.length > 0;
+    return parseJsonBody(input, BATCH_BODY).items.length > 0;
   },
 );
 

@@ -9,10 +9,12 @@
  * Its type must say that it is JSON: a page in a browser can send any other without being asked
  * where it comes from.
  */
+import type { JsonSchema } from "@valibot/to-json-schema";
+import * as v from "valibot";
 import type { BatchItem, BatchResult } from "../../client/api/batch.ts";
 import { Context } from "../../client/request/context.ts";
 import { errorDocument } from "./http-error.ts";
-import { fieldsOf, readJsonBody, malformed, assertNoExtraFields } from "./json-body.ts";
+import { bodySchemaOf, readJsonBody } from "./json-body.ts";
 import {
   COMMON_PARAMETERS,
   parseCallOptions,
@@ -21,40 +23,47 @@ import {
   WRITE_QUORUM,
 } from "./request-options.ts";
 import { jsonResponse, type HttpResponse } from "./response.ts";
-import type { RouteRequest, Route, OpenApiSchema, RouteContext } from "./route.ts";
+import type { RouteRequest, Route, RouteContext } from "./route.ts";
 
-const BYTES: OpenApiSchema = {
-  oneOf: [
-    { type: "string", description: "Text, as UTF-8" },
-    {
-      type: "object",
-      required: ["base64"],
-      properties: { base64: { type: "string", contentEncoding: "base64" } },
-      additionalProperties: false,
-    },
+interface Batch {
+  readonly bucket: string;
+  readonly items: BatchItem<Uint8Array>[];
+}
+
+const BYTES = v.pipe(
+  v.union(
+    [
+      v.pipe(v.string(), v.description("UTF-8 text")),
+      v.strictObject({ base64: v.pipe(v.string(), v.base64()) }),
+    ],
+    'a string or { "base64": "…" }',
+  ),
+  v.transform((input) =>
+    typeof input === "string"
+      ? new TextEncoder().encode(input)
+      : new Uint8Array(Buffer.from(input.base64, "base64")),
+  ),
+);
+const CONTEXT = v.exactOptional(
+  v.pipe(
+    v.string(),
+    v.description("Same format as the Gramme-Context header"),
+    v.transform((text) => Context.parse(text)),
+  ),
+);
+const ITEM = v.variant(
+  "type",
+  [
+    v.strictObject({ type: v.literal("put"), key: BYTES, value: BYTES, context: CONTEXT }),
+    v.strictObject({ type: v.literal("delete"), key: BYTES, context: CONTEXT }),
   ],
-};
-const ITEM: OpenApiSchema = {
-  type: "object",
-  required: ["type", "key"],
-  properties: {
-    type: { type: "string", enum: ["put", "delete"] },
-    key: BYTES,
-    value: BYTES,
-    context: { type: "string", description: "As in Gramme-Context" },
-  },
-  additionalProperties: false,
-};
-const BATCH: OpenApiSchema = {
-  type: "object",
-  required: ["items"],
-  properties: {
-    bucket: { type: "string", description: "Else default" },
-    items: { type: "array", items: ITEM },
-  },
-  additionalProperties: false,
-};
-const RESULT: OpenApiSchema = {
+  ({ expected }) => (expected === "Object" ? "an object" : '"put" or "delete"'),
+);
+export const BATCH_BODY: v.GenericSchema<unknown, Batch> = v.strictObject({
+  bucket: v.exactOptional(v.string(), "default"),
+  items: v.array(ITEM),
+});
+const RESULT: JsonSchema = {
   type: "object",
   required: ["ok"],
   properties: {
@@ -64,8 +73,6 @@ const RESULT: OpenApiSchema = {
     error: { $ref: "#/components/schemas/Error" },
   },
 };
-const BASE64 = /^[A-Za-z0-9+/]*={0,2}$/;
-const BUCKET_DEFAULT = "default";
 
 export const BATCH_ROUTE: Route = {
   method: "POST",
@@ -74,7 +81,11 @@ export const BATCH_ROUTE: Route = {
   name: "runBatch",
   description: "Puts and deletes many values, each for itself and in no order: no transaction",
   parameters: [...COMMON_PARAMETERS, ...READ_QUORUM, ...WRITE_QUORUM, TTL],
-  requestBody: { type: "application/json", description: "What to do", schema: BATCH },
+  requestBody: {
+    type: "application/json",
+    description: "The writes to run",
+    schema: bodySchemaOf(BATCH_BODY),
+  },
   responses: {
     200: {
       type: "application/json",
@@ -91,7 +102,7 @@ export const BATCH_ROUTE: Route = {
 
 async function batch(request: RouteRequest, ctx: RouteContext): Promise<HttpResponse> {
   const { mode, options } = parseCallOptions(request);
-  const { bucket, items } = parseBatch(await readJsonBody(request));
+  const { bucket, items } = await readJsonBody(request, BATCH_BODY);
   const results = await ctx.bucket(bucket, mode).batch(items, options);
   return jsonResponse({ results: results.map(resultDocument) });
 }
@@ -100,39 +111,4 @@ function resultDocument(result: BatchResult): object {
   if (!result.ok) return { ok: false, error: errorDocument(result.error) };
   if (result.type === "delete") return { ok: true, existed: result.existed };
   return { ok: true, context: result.context.toString() };
-}
-
-export function parseBatch(document: unknown): {
-  bucket: string;
-  items: BatchItem<Uint8Array>[];
-} {
-  const { bucket = BUCKET_DEFAULT, items, ...others } = fieldsOf("the batch", document);
-  assertNoExtraFields("the batch", others);
-  if (typeof bucket !== "string") throw malformed("bucket is not a text");
-  if (!Array.isArray(items)) throw malformed("items is not a list");
-  return { bucket, items: items.map((item, index) => parseItem(`items[${index}]`, item)) };
-}
-
-function parseItem(at: string, item: unknown): BatchItem<Uint8Array> {
-  const { type, key, value, context, ...others } = fieldsOf(at, item);
-  assertNoExtraFields(at, others);
-  if (context !== undefined && typeof context !== "string") {
-    throw malformed(`${at}.context is not a text`);
-  }
-  const seen = context === undefined ? {} : { context: Context.parse(context) };
-  const target = { key: parseBytes(`${at}.key`, key), ...seen };
-  if (type === "put") return { type, ...target, value: parseBytes(`${at}.value`, value) };
-  if (type !== "delete") throw malformed(`${at}.type is neither put nor delete`);
-  if (value !== undefined) throw malformed(`${at} deletes, and has a value`);
-  return { type, ...target };
-}
-
-function parseBytes(at: string, input: unknown): Uint8Array {
-  if (typeof input === "string") return new TextEncoder().encode(input);
-  const { base64, ...others } = fieldsOf(at, input);
-  assertNoExtraFields(at, others);
-  if (typeof base64 !== "string" || base64.length % 4 !== 0 || !BASE64.test(base64)) {
-    throw malformed(`${at} is neither a text nor { "base64": "…" }`);
-  }
-  return new Uint8Array(Buffer.from(base64, "base64"));
 }

@@ -243,7 +243,7 @@ test("http: operators give orders, in documents that are as their schemas say", 
     /^200 .*"epoch":1,"isNoop":false.*"moved":[1-9]/,
   );
   assert.match(await postCommand("layout/apply", { desired, epoch: 7 }), /^412 .*at epoch 1/);
-  assert.match(await postCommand("layout/apply", { desired }), /^400 .*body.epoch is no integer/);
+  assert.match(await postCommand("layout/apply", { desired }), /^400 .*body.epoch is required/);
   assert.match(await postCommand("layout/steer", { steering: "pause" }), /^400 .*INVALID_REQUEST/);
   assert.match(await postCommand("repair", {}), /^200 {"remaining":0}/);
   assert.match(await postCommand("hints/deliver", {}), /^200 .*"targets"/);

@@ -1,21 +1,62 @@
-/** A body that is a JSON document, and what may stand in it. */
+/** Reads and validates JSON request bodies. One valibot schema checks a body and documents it. */
+import { type JsonSchema, toJsonSchema } from "@valibot/to-json-schema";
+import * as v from "valibot";
 import { HttpError } from "./http-error.ts";
-import type { RouteRequest, OpenApiSchema } from "./route.ts";
+import type { RouteRequest } from "./route.ts";
 
 const DEPTH_MAX = 8;
 /** Each takes many times the memory of its two bytes. */
 const CONTAINERS_MAX = 500_000;
 
-export async function readJsonBody(request: RouteRequest): Promise<unknown> {
+/** Error wording by valibot issue type. Other types use valibot's list of expected values. */
+const EXPECTED: Readonly<Record<string, string>> = {
+  string: "a string",
+  boolean: "a boolean",
+  array: "an array",
+  strict_object: "an object",
+  number: "an integer",
+  safe_integer: "an integer",
+};
+
+export async function readJsonBody<Body>(
+  request: RouteRequest,
+  schema: v.GenericSchema<unknown, Body>,
+): Promise<Body> {
   const type = request.header("content-type") ?? "";
   if (!/^application\/json *(;|$)/i.test(type)) {
     const hint = "Send it with content-type: application/json";
     throw new HttpError("NOT_JSON", "the body is a JSON document, and says so", hint);
   }
-  return parseJson(await request.body());
+  return parseJsonBody(await request.body(), schema);
 }
 
-export function parseJson({ buffer, byteOffset, length }: Uint8Array): unknown {
+/** Throws a MALFORMED error that names the first invalid field. */
+export function parseJsonBody<Body>(
+  bytes: Uint8Array,
+  schema: v.GenericSchema<unknown, Body>,
+): Body {
+  const document = parseJson(bytes);
+  // Valibot accepts an array in place of an object that has no required fields.
+  if (Array.isArray(document)) throw malformed("body must be an object");
+  const result = v.safeParse(schema, document, {
+    // Collecting every issue of a large body would take unbounded memory.
+    abortEarly: true,
+    message: ({ type, expected }) => EXPECTED[type] ?? expected ?? "valid",
+  });
+  if (result.success) return result.output;
+  throw malformed(formatIssue(result.issues[0]));
+}
+
+/** Returns the JSON Schema of a request body for the OpenAPI document. */
+export function bodySchemaOf(schema: v.GenericSchema): JsonSchema {
+  const { $schema: _, ...jsonSchema } = toJsonSchema(schema, {
+    target: "draft-2020-12",
+    typeMode: "input",
+  });
+  return jsonSchema;
+}
+
+function parseJson({ buffer, byteOffset, length }: Uint8Array): unknown {
   const text = Buffer.from(buffer, byteOffset, length).toString("utf8");
   assertJsonLimits(text);
   try {
@@ -40,41 +81,17 @@ function assertJsonLimits(text: string): void {
   }
 }
 
-/** Throws unless it is what the OpenAPI document says: objects, lists, texts, flags, counts. */
-export function assertMatchesSchema(at: string, input: unknown, schema: OpenApiSchema): void {
-  const { type, properties, required = [], items } = schema;
-  if (properties !== undefined) {
-    const fields = fieldsOf(at, input);
-    for (const name of new Set([...required, ...Object.keys(fields)])) {
-      if (!Object.hasOwn(properties, name)) assertNoExtraFields(at, { [name]: true });
-      assertMatchesSchema(`${at}.${name}`, fields[name], properties[name]!);
-    }
-  } else if (items !== undefined && Array.isArray(input)) {
-    for (const [index, item] of input.entries()) {
-      assertMatchesSchema(`${at}[${index}]`, item, items);
-    }
-  } else if (type === "integer" ? !isCount(input) : typeof input !== type) {
-    throw malformed(`${at} is no ${String(type)}`);
-  } else if (schema.enum?.includes(input as string) === false) {
-    throw malformed(`${at} is none of ${schema.enum.join(", ")}`);
+function formatIssue({ path, input, expected, message }: v.GenericIssue): string {
+  const steps = (path ?? []).map(({ key }) =>
+    typeof key === "number" ? `[${key}]` : `.${String(key)}`,
+  );
+  if (expected === "never") {
+    const name = JSON.stringify(String(input).slice(0, 40));
+    return `body${steps.slice(0, -1).join("")} has no field ${name}`;
   }
+  return `body${steps.join("")} ${input === undefined ? "is required" : `must be ${message}`}`;
 }
 
-function isCount(input: unknown): boolean {
-  return Number.isSafeInteger(input) && (input as number) >= 0;
-}
-
-export function fieldsOf(at: string, input: unknown): Record<string, unknown> {
-  if (typeof input === "object" && input !== null && !Array.isArray(input)) return { ...input };
-  throw malformed(input === undefined ? `${at} is not there` : `${at} is not an object`);
-}
-
-export function assertNoExtraFields(at: string, others: object): void {
-  const [name] = Object.keys(others);
-  if (name === undefined) return;
-  throw malformed(`${at} has no field ${JSON.stringify(name.slice(0, 40))}`);
-}
-
-export function malformed(problem: string): HttpError {
+function malformed(problem: string): HttpError {
   return new HttpError("MALFORMED", problem, "See /openapi.json");
 }

@@ -1,10 +1,11 @@
 /** The route table as an OpenAPI 3.1 document. */
+import type { JsonSchema } from "@valibot/to-json-schema";
 import { VERSION } from "../../server/version.ts";
 import { STATUS_OF } from "./http-error.ts";
 import { JSON_TYPE } from "./response.ts";
-import type { BodySpec, RouteParameter, ParameterType, Route, OpenApiSchema } from "./route.ts";
+import type { BodySpec, RouteParameter, ParameterType, Route } from "./route.ts";
 
-const PARAMETER_SCHEMAS: Readonly<Record<ParameterType, OpenApiSchema>> = {
+const PARAMETER_SCHEMAS: Readonly<Record<ParameterType, JsonSchema>> = {
   text: { type: "string" },
   number: { type: "integer", minimum: 0 },
   flag: { type: "boolean" },
@@ -15,7 +16,7 @@ const PARAMETER_SCHEMAS: Readonly<Record<ParameterType, OpenApiSchema>> = {
     ],
   },
 };
-const ERROR_SCHEMA: OpenApiSchema = {
+const ERROR_SCHEMA: JsonSchema = {
   type: "object",
   required: ["code", "message", "hint", "retryable"],
   properties: {

@@ -2,30 +2,13 @@
  * One line of the route table: what may be asked, what is answered, and by whom. The router, the
  * OpenAPI document and the tests of the page about it all read the same table.
  */
+import type { JsonSchema } from "@valibot/to-json-schema";
 import type { Bucket } from "../../client/api/bucket.ts";
 import type { NodeMetrics } from "../../server/telemetry/node-metrics.ts";
 import type { ScopeGuard, AuthRequirement } from "../auth/authenticator.ts";
 import type { GatewayBackend, ServedNode, WireMode } from "../backend/gateway-backend.ts";
 import type { Readiness } from "../backend/readiness.ts";
 import type { HttpResponse } from "./response.ts";
-
-/** As much of JSON Schema as the OpenAPI document needs. */
-
-export interface OpenApiSchema {
-  readonly type?: string | readonly string[];
-  readonly description?: string;
-  readonly enum?: readonly string[];
-  readonly format?: string;
-  readonly minimum?: number;
-  readonly maximum?: number;
-  readonly contentEncoding?: string;
-  readonly required?: readonly string[];
-  readonly properties?: Readonly<Record<string, OpenApiSchema>>;
-  readonly additionalProperties?: boolean;
-  readonly items?: OpenApiSchema;
-  readonly oneOf?: readonly OpenApiSchema[];
-  readonly $ref?: string;
-}
 
 export type HttpMethod = "GET" | "PUT" | "DELETE" | "POST";
 
@@ -50,7 +33,7 @@ export interface RouteParameter {
 export interface BodySpec {
   readonly type: string;
   readonly description: string;
-  readonly schema?: OpenApiSchema;
+  readonly schema?: JsonSchema;
 }
 
 export interface Route {

@@ -282,7 +282,7 @@ test("backup: whatever field of a manifest is of another kind is named", () => {
         Object.assign(at, { [name]: wrong });
         const decoded = decodeManifest(encodeManifest(root as Manifest));
         assert.ok("problem" in decoded, `${here}: ${JSON.stringify(wrong)}`);
-        assert.match(decoded.problem, /it has version|it must be/);
+        assert.match(decoded.problem, /it has version|is missing or invalid/);
         if (wrong === null) assert.ok(decoded.problem.includes(here), decoded.problem);
         seen++;
       }
@@ -304,7 +304,7 @@ test("backup: a manifest whose parts do not belong together, or that leads elsew
   };
   assert.equal(problemOf({}), "");
   assert.match(problemOf({ version: 3 }), /version 3, and this program reads versions 1 and 2/);
-  assert.match(problemOf({ id: "../../../etc" }), /its field backup.id is not what it must be/);
+  assert.match(problemOf({ id: "../../../etc" }), /its field backup.id is missing or invalid/);
   const file = { name: "data-0001", bytes: 1, blocks: 1 };
   const outside = { ...file, name: "../data-0001" };
   assert.match(problemOf({ files: [outside] }), /its file 1 is named ..\/data-0001/);

@@ -7,6 +7,7 @@
  * JSON, because people and scripts look into it. The checksum is of the inner document's bytes, so
  * whatever tool rewrites the file is noticed.
  */
+import * as v from "valibot";
 import { crc32c } from "../../../core/base/crc32c.ts";
 import { fromBinary, toBinary, utf8Decode, utf8Encode } from "../../../core/base/utf8.ts";
 import { bucketOf, type Key, userKeyOf } from "../../../core/model/ring/key.ts";
@@ -91,6 +92,57 @@ export interface Manifest {
   readonly damaged: { readonly count: number; readonly rows: readonly DamagedRow[] };
 }
 
+const COUNT = v.pipe(v.number(), v.safeInteger(), v.minValue(0));
+/** Text that is safe to print to a terminal unescaped. */
+const PRINTABLE = v.pipe(v.string(), v.regex(/^[\x20-\x7e]*$/));
+const HEX = v.pipe(v.string(), v.regex(/^[0-9a-f]{16}$/));
+const NODE = v.object({
+  id: PRINTABLE,
+  address: PRINTABLE,
+  reached: v.boolean(),
+  findings: v.string(),
+});
+const PARTITION = v.object({
+  partition: COUNT,
+  read: v.array(PRINTABLE),
+  keys: COUNT,
+  entries: COUNT,
+  bytes: COUNT,
+  digest: HEX,
+  registers: v.exactOptional(
+    v.object({ count: COUNT, bytes: COUNT, digest: HEX, complete: v.boolean() }),
+  ),
+});
+const ROW = v.object({
+  node: PRINTABLE,
+  partition: COUNT,
+  bucket: PRINTABLE,
+  key: v.string(),
+  encoding: v.picklist(["utf8", "base64"]),
+  isSaved: v.boolean(),
+});
+/** The checksum detects only accidental changes, so a manifest is validated as untrusted input. */
+const MANIFEST: v.GenericSchema<Manifest> = v.object({
+  version: COUNT,
+  id: HEX,
+  program: PRINTABLE,
+  startedAt: PRINTABLE,
+  finishedAt: PRINTABLE,
+  cluster: v.object({
+    id: PRINTABLE,
+    epoch: COUNT,
+    strategy: PRINTABLE,
+    replicas: COUNT,
+    partitions: COUNT,
+    nodes: v.array(NODE),
+  }),
+  owners: v.picklist(["all", "one"]),
+  complete: v.boolean(),
+  files: v.array(v.object({ name: PRINTABLE, bytes: COUNT, blocks: COUNT })),
+  partitions: v.array(PARTITION),
+  damaged: v.object({ count: COUNT, rows: v.array(ROW) }),
+});
+
 const ENVELOPE_PREFIX = '{"backup":';
 const CHECKSUM_PREFIX = ',"crc32c":"';
 const ENVELOPE_SUFFIX = '"}\n';
@@ -132,10 +184,14 @@ export function decodeManifest(bytes: Uint8Array): Manifest | ManifestError {
     const problem = `it has version ${version}, and this program reads versions 1 and 2`;
     return { problem, isNewer: version > VERSION_WITH_REGISTERS };
   }
-  const field = findInvalidField(manifest);
-  if (field !== undefined) return manifestError(`its field ${field} is not what it must be`);
-  const problem = checkConsistency(manifest as Manifest);
-  return problem === undefined ? (manifest as Manifest) : manifestError(problem);
+  const result = v.safeParse(MANIFEST, manifest, { abortEarly: true });
+  if (!result.success) {
+    const keys = result.issues[0].path?.map(({ key }) => key) ?? [];
+    const steps = keys.map((key) => (typeof key === "number" ? `[${key}]` : `.${String(key)}`));
+    return manifestError(`its field backup${steps.join("")} is missing or invalid`);
+  }
+  const problem = checkConsistency(result.output);
+  return problem === undefined ? result.output : manifestError(problem);
 }
 
 /** Partitions of whose registers some may be missing. */
@@ -182,106 +238,4 @@ function tryParseJson(document: string): unknown {
 function checksumOf(document: string): string {
   const bytes = utf8Encode(document);
   return crc32c(bytes, 0, bytes.length, 0).toString(16).padStart(8, "0");
-}
-
-/**
- * What each field of a manifest must be. The checksum finds what changed by accident; it is no
- * secret, and a manifest that somebody wrote by hand is believed no more than any other stranger.
- *
- *     {"files": [{"name": "data-0001", "bytes": "9", …}], …}     ─▶  "backup.files[0].bytes"
- */
-
-type Validator = (value: unknown, path: string) => string | undefined;
-
-/** The place of the first field that is not what it must be. */
-function findInvalidField(manifest: unknown): string | undefined {
-  return MANIFEST(manifest, "backup");
-}
-
-const COUNT: Validator = satisfying((value) => Number.isSafeInteger(value) && Number(value) >= 0);
-const BOOLEAN: Validator = satisfying((value) => typeof value === "boolean");
-const TEXT: Validator = satisfying((value) => typeof value === "string");
-/** Goes to terminals as it is. */
-const PRINTABLE: Validator = matches(/^[\x20-\x7e]*$/);
-const HEX: Validator = matches(/^[0-9a-f]{16}$/);
-
-const NODE: Validator = record({
-  id: PRINTABLE,
-  address: PRINTABLE,
-  reached: BOOLEAN,
-  findings: TEXT,
-});
-const FILE: Validator = record({ name: PRINTABLE, bytes: COUNT, blocks: COUNT });
-const REGISTERS: Validator = record({ count: COUNT, bytes: COUNT, digest: HEX, complete: BOOLEAN });
-const PARTITION: Validator = record({
-  partition: COUNT,
-  read: list(PRINTABLE),
-  keys: COUNT,
-  entries: COUNT,
-  bytes: COUNT,
-  digest: HEX,
-  registers: optional(REGISTERS),
-});
-const ROW: Validator = record({
-  node: PRINTABLE,
-  partition: COUNT,
-  bucket: PRINTABLE,
-  key: TEXT,
-  encoding: matches(/^(utf8|base64)$/),
-  isSaved: BOOLEAN,
-});
-const MANIFEST: Validator = record({
-  version: COUNT,
-  id: HEX,
-  program: PRINTABLE,
-  startedAt: PRINTABLE,
-  finishedAt: PRINTABLE,
-  cluster: record({
-    id: PRINTABLE,
-    epoch: COUNT,
-    strategy: PRINTABLE,
-    replicas: COUNT,
-    partitions: COUNT,
-    nodes: list(NODE),
-  }),
-  owners: matches(/^(all|one)$/),
-  complete: BOOLEAN,
-  files: list(FILE),
-  partitions: list(PARTITION),
-  damaged: record({ count: COUNT, rows: list(ROW) }),
-});
-
-function satisfying(isValid: (value: unknown) => boolean): Validator {
-  return (value, path) => (isValid(value) ? undefined : path);
-}
-
-function matches(pattern: RegExp): Validator {
-  return satisfying((value) => typeof value === "string" && pattern.test(value));
-}
-
-function optional(check: Validator): Validator {
-  return (value, path) => (value === undefined ? undefined : check(value, path));
-}
-
-function list(element: Validator): Validator {
-  return (value, path) => {
-    if (!Array.isArray(value)) return path;
-    for (const [index, each] of value.entries()) {
-      const bad = element(each, `${path}[${index}]`);
-      if (bad !== undefined) return bad;
-    }
-    return undefined;
-  };
-}
-
-function record(fields: { readonly [name: string]: Validator }): Validator {
-  const checks = Object.entries(fields);
-  return (value, path) => {
-    if (typeof value !== "object" || value === null) return path;
-    for (const [name, check] of checks) {
-      const bad = check((value as { readonly [name: string]: unknown })[name], `${path}.${name}`);
-      if (bad !== undefined) return bad;
-    }
-    return undefined;
-  };
 }
