@@ -26,9 +26,13 @@ import { SettingsError } from "./server/config/settings-error.ts";
 import type { StorageOptions } from "./server/config/storage-settings.ts";
 import { DirectoryError } from "./server/disk/directory-error.ts";
 import { MissingPackageError } from "./server/disk/engines/optional-package.ts";
-import { StartupAbortedError } from "./server/lifecycle/restore-check.ts";
 import { type StandaloneNode, startStandaloneNode } from "./server/lifecycle/standalone-node.ts";
-import { type RunningNode, type StartOptions, startNode } from "./server/lifecycle/start-node.ts";
+import {
+  type RunningNode,
+  type StartOptions,
+  startNode,
+  StartupAbortedError,
+} from "./server/lifecycle/start-node.ts";
 import type { NodeEvent } from "./server/runtime/events.ts";
 
 export interface MemoryOptions {

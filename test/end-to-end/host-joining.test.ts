@@ -10,8 +10,11 @@ import { nodeId } from "#src/core/model/ring/node-id.ts";
 import { targetLayoutOf } from "#src/core/model/ring/desired-layout.ts";
 import type { NodeSettings } from "#src/server/config/node-settings.ts";
 import type { NodeEvent } from "#src/server/runtime/events.ts";
-import { StartupAbortedError } from "#src/server/lifecycle/restore-check.ts";
-import { type RunningNode, startNode } from "#src/server/lifecycle/start-node.ts";
+import {
+  type RunningNode,
+  startNode,
+  StartupAbortedError,
+} from "#src/server/lifecycle/start-node.ts";
 import { get, LocalCluster, put, QUICK_LIMITS, until } from "../support/local-cluster.ts";
 import { at, freePorts } from "../support/ports.ts";
 

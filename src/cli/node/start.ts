@@ -19,8 +19,11 @@ import type { NodeSettings } from "../../server/config/node-settings.ts";
 import { SLOW_MS } from "../../server/config/schema/process-rows.ts";
 import { NODE_SETTINGS } from "../../server/config/schema/table.ts";
 import { drainHints } from "../../server/lifecycle/drain-hints.ts";
-import { StartupAbortedError } from "../../server/lifecycle/restore-check.ts";
-import { startNode, type RunningNode } from "../../server/lifecycle/start-node.ts";
+import {
+  startNode,
+  type RunningNode,
+  StartupAbortedError,
+} from "../../server/lifecycle/start-node.ts";
 import type { NodeEvent } from "../../server/runtime/events.ts";
 import { DiskFailureError } from "../../server/runtime/host.ts";
 import { CommandError, EXIT } from "../shared/exit-codes.ts";

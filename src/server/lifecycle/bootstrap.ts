@@ -10,18 +10,11 @@
  * Two halves never found two clusters: one node alone may, and it needs all the others to wait with
  * it. Whoever has a directory in which it is a member waits for nobody.
  */
-import { utf8Encode } from "../../core/base/utf8.ts";
 import type { Layout, LayoutNode } from "../../core/model/ring/layout.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import { planLayout } from "../../core/model/ring/placement.ts";
 import { createStrategy } from "../../core/model/ring/strategies.ts";
-import { encodeStatusResponse } from "../../core/wire/admin.ts";
-import { FRAME_KIND } from "../../core/wire/frame.ts";
-import { type HandshakeMessage, PROTOCOL_MAX, PROTOCOL_MIN } from "../../core/wire/handshake.ts";
-import type { FrameHandler, FrameSocket } from "../../net/tcp/frame-socket.ts";
 import type { ResolvedSettings } from "../config/node-settings.ts";
-import type { NodeEvent } from "../runtime/events.ts";
-import type { ListenerDelegate } from "../transport/listener.ts";
 
 /** What a node that waits says of itself. */
 interface BootstrapStatus {
@@ -124,83 +117,4 @@ function parseBootstrapStatus(json: string): BootstrapStatus | undefined {
   } catch {
     return undefined;
   }
-}
-
-/**
- * The door of a node that waits for the founders of its cluster (`founding.ts`): it says how it is,
- * once to each who asks, and nothing else. There is no layout yet that it could tell.
- */
-
-interface BootstrapListenerDeps {
-  readonly settings: ResolvedSettings;
-  readonly address: string;
-  /** A JSON document. */
-  readonly status: () => string;
-  readonly onEvent: ((event: NodeEvent) => void) | undefined;
-}
-
-export class BootstrapListener implements ListenerDelegate {
-  readonly #deps: BootstrapListenerDeps;
-
-  constructor(deps: BootstrapListenerDeps) {
-    this.#deps = deps;
-  }
-
-  /** Its generation is 0: that is why no node goes on after it. */
-  localHandshake(): HandshakeMessage {
-    const { settings, address } = this.#deps;
-    return {
-      protocolMin: PROTOCOL_MIN,
-      protocolMax: PROTOCOL_MAX,
-      role: "node",
-      clusterId: settings.clusterId,
-      nodeId: settings.id,
-      generation: 0,
-      layoutEpoch: 0,
-      layoutFingerprint: "",
-      address,
-      gcEpoch: 0,
-    };
-  }
-
-  validatePeer(): undefined {}
-
-  onNode(frames: FrameSocket): void {
-    frames.destroy("there is no cluster yet");
-  }
-
-  onProbe(frames: FrameSocket): void {
-    frames.destroy("there is no cluster yet");
-  }
-
-  onClient(frames: FrameSocket): void {
-    frames.closeWhenIdle(this.#deps.settings.limits.handshakeTimeoutMs);
-    frames.handler = new StatusOnlyHandler(frames, this.#deps.status);
-  }
-
-  emit(event: NodeEvent): void {
-    this.#deps.onEvent?.(event);
-  }
-}
-
-class StatusOnlyHandler implements FrameHandler {
-  readonly #frames: FrameSocket;
-  readonly #status: () => string;
-
-  constructor(frames: FrameSocket, status: () => string) {
-    this.#frames = frames;
-    this.#status = status;
-  }
-
-  onFrame(kind: number): boolean {
-    if (kind === FRAME_KIND.statusRequest) {
-      encodeStatusResponse(this.#frames.writer, utf8Encode(this.#status()));
-    }
-    this.#frames.end("there is no cluster yet");
-    return false;
-  }
-
-  onWritten(): void {}
-
-  onClose(): void {}
 }

@@ -11,27 +11,13 @@
  */
 import type { GcEpochReport } from "../../core/cluster/identity/restore-check.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
-import { type Address, formatAddress } from "../../net/tcp/address.ts";
-import { resolveSeed, type NameResolver } from "../transport/dns-resolver.ts";
-import { parseSeed } from "../config/seed.ts";
-import {
-  OneShotRequest,
-  type OneShotOptions,
-  STATUS_QUERY,
-} from "../transport/one-shot-request.ts";
-
-export interface GcEpochPollDeps extends OneShotOptions {
-  /** Who is meant. */
-  readonly others: readonly NodeId[];
-  /** Where to begin. */
-  readonly addresses: readonly string[];
-  readonly resolver: NameResolver;
-}
+import { STATUS_QUERY } from "../transport/one-shot-request.ts";
+import { pollMembers, type PollOptions, queryNode } from "../transport/poll-members.ts";
 
 export interface GcEpochPollResult {
   readonly responses: ReadonlyMap<NodeId, GcEpochReport>;
-  /** By place, for those that led to nobody. */
-  readonly problems: readonly string[];
+  /** A summary of the endpoints that failed; empty if none did. */
+  readonly problem: string;
 }
 
 /** Of a status, what matters here. All of it was said by a stranger. */
@@ -43,85 +29,43 @@ interface PolledStatus {
   readonly peers: readonly { readonly id: string; readonly address: string }[];
 }
 
-const CONCURRENCY = 8;
 /** A member has one address at a time, and may have moved a few times. */
 const ADDRESSES_PER_MEMBER = 4;
 
 export class GcEpochPoll {
-  readonly #deps: GcEpochPollDeps;
+  readonly #options: PollOptions;
+  readonly #others: readonly NodeId[];
+  readonly #addresses: readonly string[];
   /** Where members are said to be by those that were asked before. */
   readonly #learned: Set<string> = new Set();
-  readonly #inFlight: Set<OneShotRequest<string>> = new Set();
-  #isStopped = false;
 
-  constructor(deps: GcEpochPollDeps) {
-    this.#deps = deps;
+  /** Polls the members `others`, starting at `addresses`. */
+  constructor(options: PollOptions, others: readonly NodeId[], addresses: readonly string[]) {
+    this.#options = options;
+    this.#others = others;
+    this.#addresses = addresses;
   }
 
-  /** Asks everybody, and waits for those that answer. */
   async poll(): Promise<GcEpochPollResult> {
     const responses = new Map<NodeId, GcEpochReport>();
-    const problems: string[] = [];
-    const addresses = [...new Set([...this.#deps.addresses, ...this.#learned])];
-    const polled = new Set<string>();
-    const pollNext = async (): Promise<void> => {
-      for (let target = addresses.shift(); target !== undefined; target = addresses.shift()) {
-        problems.push(...(await this.#pollAddress(target, polled, responses)));
-      }
-    };
-    await Promise.all(Array.from({ length: CONCURRENCY }, pollNext));
-    return { responses, problems: problems.toSorted() };
-  }
-
-  stop(): void {
-    this.#isStopped = true;
-    for (const request of this.#inFlight) request.cancel("the node is being closed");
-  }
-
-  /** The problems, if any. */
-  async #pollAddress(
-    target: string,
-    polled: Set<string>,
-    responses: Map<NodeId, GcEpochReport>,
-  ): Promise<readonly string[]> {
-    const problems: string[] = [];
-    try {
-      for (const endpoint of await this.#endpoints(target)) {
-        const text = formatAddress(endpoint);
-        if (this.#isStopped || polled.has(text)) continue;
-        polled.add(text);
-        const status = await this.#fetchStatus(endpoint);
-        if ("problem" in status) problems.push(`${text}: ${status.problem}`);
-        else this.#recordStatus(status, responses);
-      }
-    } catch (error) {
-      problems.push(error instanceof Error ? error.message : String(error));
-    }
-    return problems;
-  }
-
-  async #endpoints(target: string): Promise<readonly Address[]> {
-    const seed = parseSeed(target);
-    if ("problem" in seed) throw new Error(seed.problem);
-    return resolveSeed(seed, this.#deps.resolver, Math.random);
-  }
-
-  async #fetchStatus(endpoint: Address): Promise<PolledStatus | { readonly problem: string }> {
-    const request = new OneShotRequest(STATUS_QUERY, endpoint, this.#deps);
-    this.#inFlight.add(request);
-    const response = await request.result;
-    this.#inFlight.delete(request);
-    if ("problem" in response) return response;
-    return parseStatus(response.response) ?? { problem: "it does not say in which era it is" };
+    const targets = [...this.#addresses, ...this.#learned];
+    const problem = await pollMembers(targets, this.#options, async (endpoint) => {
+      const result = await queryNode(STATUS_QUERY, endpoint, this.#options);
+      if ("problem" in result) return result.problem;
+      const status = parseStatus(result.response);
+      if (status === undefined) return "its status has no GC epoch";
+      this.#recordStatus(status, responses);
+      return undefined;
+    });
+    return { responses, problem };
   }
 
   #recordStatus(
     { id, clusterId, restoreCheck, tombstones, peers }: PolledStatus,
     responses: Map<NodeId, GcEpochReport>,
   ): void {
-    const { others, clusterId: ours } = this.#deps;
-    const member = others.find((other) => other === id);
-    if (member === undefined || clusterId !== ours) return;
+    const member = this.#others.find((other) => other === id);
+    if (member === undefined || clusterId !== this.#options.clusterId) return;
     // A node of an earlier release does not say, and never waits.
     const isVerified = typeof restoreCheck !== "string";
     const gcEpoch = tombstones.gcEpochAhead ?? tombstones.gcEpoch;
@@ -136,7 +80,7 @@ export class GcEpochPoll {
 
   /** Somebody says that this member is there. */
   addAddress(member: string, address: string): void {
-    const { others } = this.#deps;
+    const others = this.#others;
     const isWanted = address !== "" && others.some((each) => each === member);
     const hasCapacity = this.#learned.size < ADDRESSES_PER_MEMBER * others.length;
     if (isWanted && hasCapacity) this.#learned.add(address);

@@ -14,40 +14,17 @@ import type { Layout, LayoutNode } from "../../core/model/ring/layout.ts";
 import { Layout as Layouts } from "../../core/model/ring/layout.ts";
 import { targetLayoutOf } from "../../core/model/ring/desired-layout.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
-import type { SocketEnv } from "../../net/tcp/frame-socket.ts";
 import { type Address, parseAddress } from "../../net/tcp/address.ts";
-import type { ResolvedSettings } from "../config/node-settings.ts";
-import type { Bootstrap } from "./bootstrap.ts";
-import type { NodeEvent } from "../runtime/events.ts";
-import { resolveSeed, type NameResolver } from "../transport/dns-resolver.ts";
-import {
-  type QueryResult,
-  LAYOUT_QUERY,
-  layoutCommandQuery,
-  OneShotRequest,
-  type NodeQuery,
-  STATUS_QUERY,
-} from "../transport/one-shot-request.ts";
-import { parseSeed } from "../config/seed.ts";
-import { StartupAbortedError } from "./restore-check.ts";
 import { SettingsError } from "../config/settings-error.ts";
-
-export interface JoinDeps {
-  readonly settings: ResolvedSettings;
-  /** How others reach this node. */
-  readonly address: string;
-  readonly socketEnv: SocketEnv;
-  readonly resolver: NameResolver;
-  readonly signal: AbortSignal | undefined;
-  readonly onEvent: ((event: NodeEvent) => void) | undefined;
-  /** Of a cluster that may have to be founded first. */
-  readonly bootstrap: Bootstrap | undefined;
-}
+import { LAYOUT_QUERY, layoutCommandQuery, STATUS_QUERY } from "../transport/one-shot-request.ts";
+import { pollMembers, queryNode } from "../transport/poll-members.ts";
+import { Bootstrap } from "./bootstrap.ts";
+import { type StartupContext, waitForNextPoll } from "./startup-context.ts";
+import { StartupListener } from "./startup-listener.ts";
 
 const POLL_INTERVAL_MS = 500;
 /** Voters have five seconds to agree. */
 const COMMAND_TIMEOUT_MS = 10_000;
-const REPORTED_PROBLEMS_MAX = 3;
 
 /** Throws for a node that was removed. */
 export function rejectIfRemoved({ clusterId, epoch, removed }: Layout, id: NodeId): void {
@@ -58,21 +35,22 @@ export function rejectIfRemoved({ clusterId, epoch, removed }: Layout, id: NodeI
 }
 
 /**
- * A layout that names this node. Rejects with StoppedWaiting, or with a SettingsError when it never
- * will.
+ * Waits for a layout that includes this node, and bootstraps the cluster first if the settings
+ * call for it. Rejects if startup is aborted, or with a SettingsError if the node can never join.
  */
-export async function joinCluster(deps: JoinDeps): Promise<Layout> {
-  const { settings, signal, onEvent, bootstrap } = deps;
+export async function joinCluster(context: StartupContext): Promise<Layout> {
+  const { settings, signal, onEvent } = context;
   const { id, clusterId } = settings;
+  const bootstrap = settings.initialMembers.length > 0 ? startBootstrap(context) : undefined;
   let lastReason = "";
   for (;;) {
-    const result = await pollSeeds(deps);
-    if (signal?.aborted === true) throw new StartupAbortedError("stopped while it waited");
+    const result = await pollSeeds(context, bootstrap);
+    signal.throwIfAborted();
     const { layout } = result;
     const known = layout?.node(id);
     if (known !== undefined) {
       bootstrap?.markStarting();
-      await rejectDuplicateId(deps, known);
+      await rejectDuplicateId(context, known);
       return layout!;
     }
     if (layout !== undefined) rejectIfRemoved(layout, id);
@@ -86,29 +64,34 @@ export async function joinCluster(deps: JoinDeps): Promise<Layout> {
       layout === undefined
         ? (decision ?? `nobody can be asked for the layout: ${result.problem}`)
         : settings.autoJoin
-          ? await requestJoin(deps, result.endpoint!, layout)
+          ? await requestJoin(context, result.endpoint!, layout)
           : `${id} is no member of cluster ${clusterId} yet: ` +
-            `gramme layout apply --add ${formatMemberArgument(localMember(deps))}`;
+            `gramme layout apply --add ${formatMemberArgument(localMember(context))}`;
     if (reason !== "" && reason !== lastReason) onEvent?.({ kind: "join-waiting", reason });
     lastReason = reason;
-    await waitForNextPoll(signal);
+    await waitForNextPoll(context, POLL_INTERVAL_MS);
   }
+}
+
+/** Publishes this node's bootstrap status, which the other initial members poll. */
+function startBootstrap(context: StartupContext): Bootstrap {
+  const bootstrap = new Bootstrap(context.settings, context.address);
+  const phase = { rejectionMessage: "there is no cluster yet", status: () => bootstrap.status() };
+  context.listener.serve(new StartupListener(context, phase));
+  return bootstrap;
 }
 
 /**
  * Of two nodes with one id the younger boot counts, and the other ends: who comes without rows must
  * not be taken for a member that serves.
  */
-async function rejectDuplicateId(deps: JoinDeps, { id, address }: LayoutNode): Promise<void> {
+async function rejectDuplicateId(
+  context: StartupContext,
+  { id, address }: LayoutNode,
+): Promise<void> {
   const endpoint = parseAddress(address);
-  if ("problem" in endpoint || address === deps.address) return;
-  const response = await sendQuery(
-    deps,
-    LAYOUT_QUERY,
-    endpoint,
-    deps.settings.limits.handshakeTimeoutMs,
-    id,
-  );
+  if ("problem" in endpoint || address === context.address) return;
+  const response = await queryNode(LAYOUT_QUERY, endpoint, { ...context, node: id });
   if ("problem" in response) return;
   const problem = `${id} is a member already, and runs at ${address}`;
   throw new SettingsError("id", id, problem, "choose another one, or stop that node first");
@@ -140,68 +123,57 @@ interface SeedPollResult {
   readonly isBootstrapped: boolean;
 }
 
-async function pollSeeds(deps: JoinDeps): Promise<SeedPollResult> {
-  const { settings, resolver, bootstrap } = deps;
+async function pollSeeds(
+  context: StartupContext,
+  bootstrap: Bootstrap | undefined,
+): Promise<SeedPollResult> {
   bootstrap?.resetPeers();
-  const problems: string[] = [];
   const codes: (string | undefined)[] = [];
-  let latest: { readonly layout: Layout; readonly endpoint: Address } | undefined = undefined;
+  let latest: { readonly layout: Layout; readonly endpoint: Address } | undefined;
   let isBootstrapped = false;
-  for (const seedText of settings.join) {
-    const seed = parseSeed(seedText);
-    if ("problem" in seed) continue;
-    const endpoints = await resolveSeed(seed, resolver, Math.random).catch((error: unknown) => {
-      problems.push(error instanceof Error ? error.message : String(error));
-      return [];
-    });
-    for (const endpoint of endpoints) {
-      if (bootstrap !== undefined) {
-        const status = await sendQuery(
-          deps,
-          STATUS_QUERY,
-          endpoint,
-          settings.limits.handshakeTimeoutMs,
-        );
-        if ("response" in status && bootstrap.recordStatus(status.response)) {
-          codes.push(undefined);
-          continue;
-        }
-        isBootstrapped ||= "response" in status || status.code === "BUSY";
+  const problem = await pollMembers(context.settings.join, context, async (endpoint) => {
+    if (bootstrap !== undefined) {
+      const status = await queryNode(STATUS_QUERY, endpoint, context);
+      if ("response" in status && bootstrap.recordStatus(status.response)) {
+        codes.push(undefined);
+        return undefined;
       }
-      const response = await sendQuery(
-        deps,
-        LAYOUT_QUERY,
-        endpoint,
-        settings.limits.handshakeTimeoutMs,
-      );
-      if ("problem" in response) {
-        problems.push(`${endpoint.host}:${endpoint.port}: ${response.problem}`);
-        codes.push(response.code);
-      } else if (latest === undefined || response.response.epoch > latest.layout.epoch) {
-        latest = { layout: response.response, endpoint };
-      }
+      isBootstrapped ||= "response" in status || status.code === "BUSY";
     }
-  }
+    const result = await queryNode(LAYOUT_QUERY, endpoint, context);
+    if ("problem" in result) {
+      codes.push(result.code);
+      return result.problem;
+    }
+    const layout = result.response;
+    if (latest === undefined || layout.epoch > latest.layout.epoch) latest = { layout, endpoint };
+    return undefined;
+  });
   return {
     layout: latest?.layout,
     endpoint: latest?.endpoint,
-    problem: problems.slice(0, REPORTED_PROBLEMS_MAX).join("; "),
+    problem,
     isWrongCluster: codes.length > 0 && codes.every((code) => code === "WRONG_CLUSTER"),
     isBootstrapped: isBootstrapped || latest !== undefined,
   };
 }
 
 /** Why it still waits; empty when it was added. */
-async function requestJoin(deps: JoinDeps, endpoint: Address, layout: Layout): Promise<string> {
+async function requestJoin(
+  context: StartupContext,
+  endpoint: Address,
+  layout: Layout,
+): Promise<string> {
   const goal = targetLayoutOf(layout);
-  const nodes = [...goal.nodes, localMember(deps)];
+  const nodes = [...goal.nodes, localMember(context)];
   const { epoch: baseEpoch, clusterId } = layout;
   // Whoever comes leaves no key with fewer owners, and no zone with more of them.
   const command = { kind: "change", baseEpoch, goal: { ...goal, nodes, isForced: true } } as const;
   if (layout.change !== undefined) {
     return `it asks to be added when the change that cluster ${clusterId} is in has ended`;
   }
-  const response = await sendQuery(deps, layoutCommandQuery(command), endpoint, COMMAND_TIMEOUT_MS);
+  const options = { ...context, timeoutMs: COMMAND_TIMEOUT_MS };
+  const response = await queryNode(layoutCommandQuery(command), endpoint, options);
   const problem = "problem" in response ? response.problem : formatProblem(response.response);
   return problem === "" ? "" : `it asks cluster ${clusterId} to be added: ${problem}`;
 }
@@ -219,31 +191,7 @@ function formatProblem(response: LayoutCommandResult): string {
   }
 }
 
-/** Recalled when the start is stopped: nobody waits for whoever is silent. */
-async function sendQuery<Response>(
-  { socketEnv, settings, signal }: JoinDeps,
-  query: NodeQuery<Response>,
-  endpoint: Address,
-  timeoutMs: number,
-  node?: NodeId,
-): Promise<QueryResult<Response>> {
-  const { clusterId } = settings;
-  const target = node === undefined ? {} : { node };
-  const request = new OneShotRequest(query, endpoint, {
-    socketEnv,
-    clusterId,
-    timeoutMs,
-    ...target,
-  });
-  const cancel = (): void => request.cancel("stopped while it waited");
-  signal?.addEventListener("abort", cancel);
-  if (signal?.aborted === true) cancel();
-  const response = await request.result;
-  signal?.removeEventListener("abort", cancel);
-  return response;
-}
-
-function localMember({ settings, address }: JoinDeps): LayoutNode {
+function localMember({ settings, address }: StartupContext): LayoutNode {
   const { id, weight, zone } = settings.members.find((member) => member.id === settings.id)!;
   return { id, address, weight, zone };
 }
@@ -251,17 +199,4 @@ function localMember({ settings, address }: JoinDeps): LayoutNode {
 /** As `--add` and `--peers` have it. */
 function formatMemberArgument({ id, address, weight, zone }: LayoutNode): string {
   return `${id}=${address}${zone === "" ? "" : `@${zone}`}${weight === 1 ? "" : `*${weight}`}`;
-}
-
-function waitForNextPoll(signal: AbortSignal | undefined): Promise<void> {
-  return new Promise((resolve) => {
-    const end = (): void => {
-      clearTimeout(timer);
-      signal?.removeEventListener("abort", end);
-      resolve();
-    };
-    const timer = setTimeout(end, POLL_INTERVAL_MS);
-    signal?.addEventListener("abort", end);
-    if (signal?.aborted === true) end();
-  });
 }

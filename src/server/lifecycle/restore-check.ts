@@ -12,73 +12,44 @@ import type { GcEpochReport, RestoreVerdict } from "../../core/cluster/identity/
 import { RestoreCheck } from "../../core/cluster/identity/restore-check.ts";
 import type { LayoutNode } from "../../core/model/ring/layout.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
-import type { NodeStorage } from "../disk/node-storage.ts";
-import type { SocketEnv } from "../../net/tcp/frame-socket.ts";
-import type { ResolvedSettings } from "../config/node-settings.ts";
-import { GcEpochPoll, type GcEpochPollResult } from "./gc-epoch-poll.ts";
-import type { Host } from "../runtime/host.ts";
-import type { NodeListener } from "../transport/listener.ts";
-import type { NameResolver } from "../transport/dns-resolver.ts";
 import type { PeerStatus } from "../../core/node/status.ts";
-import { RestoreCheckListener } from "./restore-check-listener.ts";
-
-export interface RestoreCheckDeps {
-  readonly settings: ResolvedSettings;
-  /** Of the cluster that it joins; else those that it knows. */
-  readonly members: readonly LayoutNode[] | undefined;
-  /** Held: see `Host.hold`. */
-  readonly host: Host;
-  readonly storage: NodeStorage;
-  readonly listener: NodeListener;
-  readonly socketEnv: SocketEnv;
-  readonly resolver: NameResolver;
-  /** How others reach this node. */
-  readonly address: string;
-  /** Ends the waiting. */
-  readonly signal: AbortSignal | undefined;
-  /** The document for those who ask how the node is, and why it waits. */
-  readonly status: (peers: readonly PeerStatus[], reason: string) => string;
-}
-
-/** The node was stopped while it waited; nothing was changed. */
-export class StartupAbortedError extends Error {
-  override readonly name = "StartupAbortedError";
-}
+import type { NodeStorage } from "../disk/node-storage.ts";
+import type { Host } from "../runtime/host.ts";
+import { buildNodeStatus } from "../runtime/node-status.ts";
+import { GcEpochPoll, type GcEpochPollResult } from "./gc-epoch-poll.ts";
+import { type StartupContext, waitForNextPoll } from "./startup-context.ts";
+import { StartupListener } from "./startup-listener.ts";
 
 const POLL_INTERVAL_MS = 1_000;
-/** Of those that were not found the first few say enough. */
-const REPORTED_PROBLEMS_MAX = 3;
 
-/** Rejects with StoppedWaiting, or with what ended the host meanwhile. */
-export async function runRestoreCheck(deps: RestoreCheckDeps): Promise<"keep" | "give-up"> {
-  const { host, settings, storage } = deps;
-  const members = deps.members ?? host.layout().nodes;
+/** The host must be suspended. Rejects if startup is aborted or the host fails. */
+export async function runRestoreCheck(
+  context: StartupContext,
+  host: Host,
+  storage: NodeStorage,
+  members: readonly LayoutNode[],
+): Promise<"keep" | "give-up"> {
+  const { settings, address } = context;
   const others = members.map(({ id }) => id).filter((id) => id !== settings.id);
   if (others.length === 0 || storage.settings.trustRestoredData) return "keep";
   const ownGcEpoch = storage.identity.hasLaterGcEpoch === true ? 0 : host.gcEpoch;
   const check = new RestoreCheck(ownGcEpoch, others.length);
-  const poll = new GcEpochPoll({
-    socketEnv: deps.socketEnv,
-    clusterId: settings.clusterId,
-    timeoutMs: settings.limits.handshakeTimeoutMs,
-    others,
-    addresses: candidateAddresses(deps, members),
-    resolver: deps.resolver,
-  });
+  const poll = new GcEpochPoll(context, others, candidateAddresses(context, storage, members));
   let reason = `it asks ${others.join(", ")} whether its rows, which were put back, still count`;
-  const restoreListener = new RestoreCheckListener({
+  const peers = disconnectedPeers(members, settings.id);
+  const startupListener = new StartupListener(context, {
     host,
-    address: deps.address,
-    limits: settings.limits,
-    requestTimeoutMs: settings.config.requestTimeoutMs,
-    status: () => deps.status(disconnectedPeers(members, settings.id), reason),
-    onPeerSeen: (id, address) => poll.addAddress(id, address),
+    rejectionMessage: `${host.id} was put back, and asks the other members whether its rows count`,
+    status: () =>
+      JSON.stringify(buildNodeStatus(host, address, peers, storage, { restoreCheck: reason })),
+    onPeerSeen: (id, peerAddress) => poll.addAddress(id, peerAddress),
   });
-  deps.listener.serve(restoreListener);
-  const interrupt = new Interrupt(host, deps.signal);
+  context.listener.serve(startupListener);
+  const stopListening = host.onFatal(context.abort);
   try {
     for (;;) {
-      const result = await interrupt.race(poll.poll());
+      const result = await poll.poll();
+      context.signal.throwIfAborted();
       const found = check.verdict([...result.responses.values()]);
       // That others have them as well, nobody has looked at: an operator has to know.
       const verdict =
@@ -89,57 +60,17 @@ export async function runRestoreCheck(deps: RestoreCheckDeps): Promise<"keep" | 
         host.emit({ kind: "restore-check-waiting", gcEpoch: host.gcEpoch, reason: newReason });
       }
       reason = newReason;
-      await interrupt.sleep(POLL_INTERVAL_MS);
+      await waitForNextPoll(context, POLL_INTERVAL_MS);
     }
   } finally {
-    interrupt.dispose();
-    poll.stop();
-    restoreListener.close("it has found out what its rows are worth, or was stopped");
-  }
-}
-
-/** What may come between, whatever is waited for. */
-class Interrupt {
-  readonly #signal: AbortSignal | undefined;
-  readonly #interrupted: Promise<never>;
-  readonly #stopListening: () => void;
-  #timer: NodeJS.Timeout | undefined = undefined;
-  #reject: (error: unknown) => void = () => {};
-  readonly #onAbort = (): void => this.#reject(new StartupAbortedError("stopped while it waited"));
-
-  constructor(host: Host, signal: AbortSignal | undefined) {
-    this.#signal = signal;
-    this.#interrupted = new Promise((_, reject) => {
-      this.#reject = reject;
-    });
-    // Nobody may be waiting when it comes.
-    this.#interrupted.catch(() => {});
-    this.#stopListening = host.onFatal((error) => this.#reject(error));
-    if (signal?.aborted === true) this.#onAbort();
-    signal?.addEventListener("abort", this.#onAbort);
-  }
-
-  race<Value>(awaited: Promise<Value>): Promise<Value> {
-    return Promise.race([awaited, this.#interrupted]);
-  }
-
-  sleep(ms: number): Promise<void> {
-    return this.race(
-      new Promise((resolve) => {
-        this.#timer = setTimeout(resolve, ms);
-      }),
-    );
-  }
-
-  dispose(): void {
-    clearTimeout(this.#timer);
-    this.#stopListening();
-    this.#signal?.removeEventListener("abort", this.#onAbort);
+    stopListening();
+    startupListener.close("it has found out what its rows are worth, or was stopped");
   }
 }
 
 function candidateAddresses(
-  { settings, storage }: RestoreCheckDeps,
+  { settings }: StartupContext,
+  storage: NodeStorage,
   members: readonly LayoutNode[],
 ): readonly string[] {
   const { seeds, id } = settings;
@@ -168,7 +99,7 @@ function formatWaitReason(
   verdict: Exclude<RestoreVerdict, "keep" | "give-up">,
   { needed, staleFromGcEpoch }: RestoreCheck,
   others: readonly NodeId[],
-  { responses: answers, problems }: GcEpochPollResult,
+  { responses: answers, problem }: GcEpochPollResult,
 ): string {
   const verified = [...answers.values()].filter(({ isVerified }) => isVerified).length;
   if (verdict === "operator") {
@@ -181,14 +112,13 @@ function formatWaitReason(
     );
   }
   const unresponsive = others.filter((other) => !answers.has(other));
-  const detail = problems.slice(0, REPORTED_PROBLEMS_MAX).join("; ");
   const unverified = answers.size - verified;
   return (
     `its rows were put back, and ${needed} of ${others.length} other members have to say whether ` +
     `they still count, or all of those whose own were put back: ${verified} did so` +
     (unverified === 0 ? "" : `, and ${unverified} of the others`) +
     `; no answer from ${unresponsive.join(", ")}` +
-    (detail === "" ? "" : ` (${detail})`) +
+    (problem === "" ? "" : ` (${problem})`) +
     `. Start it with --trust-restored-data if they are to count in any case`
   );
 }

@@ -1,13 +1,14 @@
-/**
- * From settings to a running node: made (`made-node.ts`), settled, connected.
- */
+/** The startup sequence of a cluster node. `startNode` lists the steps in order. */
+import { existsSync } from "node:fs";
+import { join } from "node:path";
+import { IDENTITY_FILES } from "../../core/cluster/identity/identity-file.ts";
 import { layoutResponse } from "../../core/cluster/rebalance/messages.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import type { NodeStatus, PeerStatus } from "../../core/node/status.ts";
 import { DEFAULT_CONFIG } from "../../core/protocol/config.ts";
 import type { BulkRequest } from "../../core/wire/bulk-codec.ts";
 import { FRAME_OVERHEAD_BYTES } from "../../core/wire/frame.ts";
-import { formatAddress } from "../../net/tcp/address.ts";
+import { type Address, formatAddress } from "../../net/tcp/address.ts";
 import type { SocketEnv } from "../../net/tcp/frame-socket.ts";
 import { Tick } from "../../net/tcp/tick.ts";
 import { WriterPool } from "../../net/tcp/writer-pool.ts";
@@ -31,10 +32,10 @@ import { createSecurity } from "../transport/create-security.ts";
 import { type NameResolver, DnsResolver } from "../transport/dns-resolver.ts";
 import { NodeListener } from "../transport/listener.ts";
 import { TcpTransport } from "../transport/tcp-transport.ts";
-import { type CreatedNode, createNode, openStorage } from "./create-node.ts";
-import { placeholderLayout } from "./join.ts";
-import { openNode } from "./open-node.ts";
-import { runRestoreCheck, type RestoreCheckDeps } from "./restore-check.ts";
+import { type CreatedNode, createNode, openStorage, resolveAdvertise } from "./create-node.ts";
+import { joinCluster, placeholderLayout, rejectIfRemoved } from "./join.ts";
+import { runRestoreCheck } from "./restore-check.ts";
+import type { StartupContext } from "./startup-context.ts";
 
 export interface RunningNode {
   /** The way to the cluster for this process: it has the face of `client/door.ts`. */
@@ -70,57 +71,141 @@ export interface StartOptions {
   readonly signal?: AbortSignal;
 }
 
+/** The node was stopped while it waited for other nodes. Its data is unchanged. */
+export class StartupAbortedError extends Error {
+  override readonly name = "StartupAbortedError";
+}
+
 const ADOPT_RETRY_MS = 1_000;
 
 /**
- * Rejects with a SettingsError, with the system's error when it cannot listen, or with
- * StoppedWaiting. What was put back is settled before anybody is met, however long that takes.
+ * Starts a node. Steps 4 and 6 wait for other nodes without a time limit. Rejects with a
+ * SettingsError, a StartupAbortedError, or the system's error if the node cannot listen.
  */
 export async function startNode(
   input: NodeSettings,
   options: StartOptions = {},
 ): Promise<RunningNode> {
+  // 1. Validate the settings, including the placement, before anything is opened.
   const settings = resolveSettings(input);
   rejectInsecureListen(input);
-  const { limits, id } = settings;
-  // What cannot be placed is refused before anything is open.
   initialLayout(settings);
   await loadTelemetry();
+  const { id } = settings;
+  const { onEvent } = options;
+  const socketEnv = createSocketEnv(settings, options);
+  const listener = new NodeListener(socketEnv, settings.limits.handshakeTimeoutMs);
+
+  // 2. Open the data directory, which fails if another process holds it. A joining node without
+  // one creates it in step 5, after it has found its cluster.
+  const isJoining = settings.join.length > 0;
+  const isNew = isJoining && !hasIdentityFile(settings);
+  let storage = isNew ? undefined : await openStorage(settings);
+  let node: CreatedNode | undefined;
+  const { signal, abort, dispose } = startupSignal(options.signal);
+  try {
+    const persisted = storage?.persistedLayout;
+    if (persisted !== undefined) rejectIfRemoved(persisted, id);
+
+    // 3. Bind the port. Connections are dropped until a later step serves them.
+    const bound = await listener.listen(settings.listen);
+    const context: StartupContext = {
+      settings,
+      socketEnv,
+      listener,
+      onEvent,
+      signal,
+      abort,
+      address: formatAddress(resolveAdvertise(settings, bound.port)),
+      resolver: options.resolver ?? new DnsResolver(),
+      clusterId: settings.clusterId,
+      timeoutMs: settings.limits.handshakeTimeoutMs,
+    };
+
+    // 4. Join or bootstrap the cluster, unless the settings or the disk make this node a member.
+    let joined: Layout | undefined;
+    if (isJoining) joined = persisted?.node(id) ? persisted : await joinCluster(context);
+
+    // 5. Create the host.
+    if (isNew) storage = await openStorage(settings);
+    const placeholder = joined === undefined ? undefined : placeholderLayout(joined, id);
+    const create = (opened: NodeStorage | undefined): CreatedNode =>
+      createNode(settings, socketEnv.tick, bound.port, opened, onEvent, placeholder);
+    node = create(storage);
+
+    // 6. Check restored data with the other members, then keep it or start with an empty directory.
+    if (storage?.isVerified === false) {
+      const { host } = node;
+      host.suspend();
+      const { gcEpoch } = host;
+      const members = (joined ?? host.layout()).nodes;
+      if ((await runRestoreCheck(context, host, storage, members)) === "keep") {
+        await storage.markVerified();
+        host.emit({ kind: "restored-data-accepted", gcEpoch });
+      } else {
+        const path = storage.quarantineOnClose();
+        await host.close();
+        node = create(await openStorage(settings));
+        node.host.emit({ kind: "restored-data-quarantined", gcEpoch, path });
+      }
+    }
+
+    // 7. Start the host, connect to the peers and serve clients.
+    return await serve(context, node, bound, joined);
+  } catch (error) {
+    // Once there is a host, it owns the storage.
+    await Promise.allSettled([listener.stop(), node ? node.host.close() : storage?.close(true)]);
+    throw error;
+  } finally {
+    dispose();
+  }
+}
+
+function createSocketEnv(settings: ResolvedSettings, options: StartOptions): SocketEnv {
   const security = createSecurity(settings, (event) => options.onEvent?.(event));
-  const socketEnv: SocketEnv = {
-    tick: new Tick(),
-    pool: new WriterPool(),
-    ...(security && { security }),
+  return { tick: new Tick(), pool: new WriterPool(), ...(security && { security }) };
+}
+
+function hasIdentityFile({ storage }: ResolvedSettings): boolean {
+  if (storage === undefined) return false;
+  return IDENTITY_FILES.some((file) => existsSync(join(storage.dir, file)));
+}
+
+/** Returns a signal that follows the caller's signal, with a StartupAbortedError as its reason. */
+function startupSignal(
+  caller: AbortSignal | undefined,
+): Pick<StartupContext, "signal" | "abort"> & { readonly dispose: () => void } {
+  const controller = new AbortController();
+  const onAbort = (): void => controller.abort(new StartupAbortedError("stopped while it waited"));
+  caller?.addEventListener("abort", onAbort);
+  if (caller?.aborted === true) onAbort();
+  return {
+    signal: controller.signal,
+    abort: (error) => controller.abort(error),
+    dispose: () => caller?.removeEventListener("abort", onAbort),
   };
-  const listener = new NodeListener(socketEnv, limits.handshakeTimeoutMs);
-  const resolver = options.resolver ?? new DnsResolver();
-  const { signal, onEvent } = options;
-  const opened = await openNode(settings, listener, { socketEnv, resolver, signal, onEvent });
-  const { bound, joined } = opened;
-  const placeholder = joined === undefined ? undefined : placeholderLayout(joined, id);
-  const create = (storage: NodeStorage | undefined): CreatedNode =>
-    createNode(settings, socketEnv.tick, bound.port, storage, onEvent, placeholder);
-  const deps = { settings, members: joined?.nodes, listener, socketEnv, resolver, signal };
-  const { host, advertise, storage } = await verifyRestoredData(
-    create(opened.storage),
-    create,
-    deps,
-  );
-  const address = formatAddress(advertise);
+}
+
+async function serve(
+  { settings, socketEnv, listener, resolver, address }: StartupContext,
+  { host, advertise, storage }: CreatedNode,
+  bound: Address,
+  joined: Layout | undefined,
+): Promise<RunningNode> {
   const transferStats = new RecentTransfers();
   host.onEvent((event) => transferStats.onEvent(event, performance.now()));
   const listeners = new Map<string, string>();
   const statusOf = (peers: readonly PeerStatus[]): NodeStatus =>
     buildNodeStatus(host, address, peers, storage, {
       lastTransfer: transferStats.status(),
-      certificateExpiresAt: security?.expiresAt?.toISOString() ?? null,
+      certificateExpiresAt: socketEnv.security?.expiresAt?.toISOString() ?? null,
       clients: transport.clientCount,
       listeners: Object.fromEntries(listeners),
     });
   const transport: TcpTransport = new TcpTransport({
     host,
     socketEnv,
-    limits,
+    limits: settings.limits,
     listener,
     advertise,
     resolver,
@@ -149,40 +234,6 @@ export async function startNode(
     connected: (timeoutMs) => waitForPeers(host, transport, timeoutMs),
     stop: () => host.close(),
   };
-}
-
-/** Rows that were put back are found to count, or are moved aside, and it is begun without any. */
-async function verifyRestoredData(
-  created: CreatedNode,
-  create: (storage: NodeStorage | undefined) => CreatedNode,
-  deps: Pick<
-    RestoreCheckDeps,
-    "settings" | "members" | "listener" | "socketEnv" | "resolver" | "signal"
-  >,
-): Promise<CreatedNode> {
-  const { host, storage } = created;
-  if (storage === undefined || storage.isVerified) return created;
-  host.suspend();
-  const { gcEpoch } = host;
-  const address = formatAddress(created.advertise);
-  const status: RestoreCheckDeps["status"] = (peers, reason) =>
-    JSON.stringify(buildNodeStatus(host, address, peers, storage, { restoreCheck: reason }));
-  try {
-    const verdict = await runRestoreCheck({ ...deps, host, storage, address, status });
-    if (verdict === "keep") {
-      await storage.markVerified();
-      host.emit({ kind: "restored-data-accepted", gcEpoch });
-      return created;
-    }
-    const path = storage.quarantineOnClose();
-    await host.close();
-    const fresh = create(await openStorage(deps.settings));
-    fresh.host.emit({ kind: "restored-data-quarantined", gcEpoch, path });
-    return fresh;
-  } catch (error) {
-    await Promise.allSettled([host.close(), deps.listener.stop()]);
-    throw error;
-  }
 }
 
 /** It is a member once it keeps the layout that says so: before, it would forget that. */

@@ -24,7 +24,7 @@ import type { HintCommand, HintReport } from "../../core/replication/handoff/adm
 import type { BulkRequest } from "../../core/wire/bulk-codec.ts";
 import { type HandshakeMessage, PROTOCOL_MAX, PROTOCOL_MIN } from "../../core/wire/handshake.ts";
 import type { ConnectionRejection } from "../../core/wire/rejection.ts";
-import { parseAddress, type Address, formatAddress } from "../../net/tcp/address.ts";
+import { type Address, formatAddress } from "../../net/tcp/address.ts";
 import type { SocketEnv, FrameSocket } from "../../net/tcp/frame-socket.ts";
 import { DISCARD_HANDLER } from "../../net/tcp/handshake.ts";
 import { BULK_SENDER_ID, type BulkRequester, BulkDataService } from "../admin/bulk-data-service.ts";
@@ -37,8 +37,9 @@ import { TrafficStats } from "../runtime/traffic-stats.ts";
 import { ClientConnection, type ClientConnectionDelegate } from "./client-connection.ts";
 import type { NodeListener, ListenerDelegate } from "./listener.ts";
 import { createLookup, type NameResolver } from "./dns-resolver.ts";
-import { LAYOUT_QUERY, OneShotRequest } from "./one-shot-request.ts";
+import { LAYOUT_QUERY } from "./one-shot-request.ts";
 import { Peer, type PeerDelegate } from "./peer.ts";
+import { pollMembers, queryNode } from "./poll-members.ts";
 import { SeedDiscovery, type SeedDiscoveryDelegate } from "./seed-discovery.ts";
 
 export interface TcpTransportDeps {
@@ -59,6 +60,7 @@ export interface TcpTransportDeps {
 }
 
 const CHECKS_PER_TIMEOUT = 3;
+const LAYOUT_POLL_INTERVAL_MS = 1_000;
 const NOT_MEMBER = "NOT_MEMBER";
 
 export class TcpTransport
@@ -80,7 +82,6 @@ export class TcpTransport
   readonly #host: Host;
   readonly #bulkData: BulkDataService;
   readonly #layouts: LayoutService;
-  readonly #layoutPoller: LayoutPoller;
   readonly #peers: Map<NodeId, Peer> = new Map();
   readonly #clients: Set<ClientConnection> = new Set();
   readonly #discovery: SeedDiscovery = new SeedDiscovery(this);
@@ -88,6 +89,10 @@ export class TcpTransport
   #layoutWithAddresses: Layout | undefined = undefined;
   #livenessTimer: NodeJS.Timeout | undefined = undefined;
   #checkedAt = 0;
+  /** Set while a layout poll is running. */
+  #layoutPoll: AbortController | undefined = undefined;
+  #nextLayoutPollAt = 0;
+  #isClosed = false;
   #stopped: Promise<void> | undefined = undefined;
 
   constructor(deps: TcpTransportDeps) {
@@ -101,12 +106,6 @@ export class TcpTransport
     this.#host = deps.host;
     this.#bulkData = new BulkDataService(deps.host);
     this.#layouts = new LayoutService(deps.host);
-    this.#layoutPoller = new LayoutPoller({
-      socketEnv: deps.socketEnv,
-      timeoutMs: deps.limits.handshakeTimeoutMs,
-      layout: () => deps.host.layout(),
-      onFound: (layout) => deps.host.receive(this.id, layoutResponse(layout)),
-    });
   }
 
   /** Answers whoever knocks, and dials the members. */
@@ -171,7 +170,8 @@ export class TcpTransport
   async close(): Promise<void> {
     this.stopAccepting();
     this.#discovery.stop();
-    this.#layoutPoller.stop();
+    this.#isClosed = true;
+    this.#layoutPoll?.abort();
     clearInterval(this.#livenessTimer);
     for (const peer of this.#peers.values()) peer.disconnect("the node is being closed");
     for (const client of this.#clients) client.close("the node is being closed");
@@ -181,7 +181,8 @@ export class TcpTransport
   abort(): void {
     this.stopAccepting();
     this.#discovery.stop();
-    this.#layoutPoller.stop();
+    this.#isClosed = true;
+    this.#layoutPoll?.abort();
     clearInterval(this.#livenessTimer);
     for (const peer of this.#peers.values()) peer.abort("the node has stopped");
     for (const client of this.#clients) client.frames.destroy("the node has stopped");
@@ -255,8 +256,7 @@ export class TcpTransport
   emit(event: NodeEvent): void {
     this.#host.emit(event);
     const isRejected = event.kind === "connection-rejected" && event.by === "them";
-    if (!isRejected || event.code !== NOT_MEMBER) return;
-    this.#layoutPoller.poll([...this.#peers.values()].map(({ address }) => address));
+    if (isRejected && event.code === NOT_MEMBER) void this.#pollLayout();
   }
 
   handleRequest(request: ClientRequest, requester: Requester, requestId: number): void {
@@ -331,6 +331,35 @@ export class TcpTransport
     return { code: "BUSY", message: `${this.id} has its ${clientConnectionsMax} clients` };
   }
 
+  /**
+   * Fetches a newer layout after a peer has rejected this node as a non-member. The node may have
+   * been removed while it was down, and members do not send layouts to non-members.
+   */
+  async #pollLayout(): Promise<void> {
+    if (this.#isClosed || this.#layoutPoll !== undefined) return;
+    if (performance.now() < this.#nextLayoutPollAt) return;
+    const poll = new AbortController();
+    this.#layoutPoll = poll;
+    const { socketEnv, resolver, limits } = this;
+    const { clusterId, epoch } = this.#host.layout();
+    const timeoutMs = limits.handshakeTimeoutMs;
+    const options = { socketEnv, resolver, clusterId, timeoutMs, signal: poll.signal };
+    const addresses = [...this.#peers.values()].map(({ address }) => address);
+    let newer: Layout | undefined;
+    await pollMembers(addresses, options, async (endpoint) => {
+      const result = await queryNode(LAYOUT_QUERY, endpoint, options);
+      if ("problem" in result) return result.problem;
+      if (result.response.epoch > epoch) {
+        newer ??= result.response;
+        poll.abort();
+      }
+      return undefined;
+    });
+    this.#layoutPoll = undefined;
+    this.#nextLayoutPollAt = performance.now() + LAYOUT_POLL_INTERVAL_MS;
+    if (newer !== undefined) this.#host.receive(this.id, layoutResponse(newer));
+  }
+
   #checkLiveness(intervalMs: number): void {
     const now = performance.now();
     const isStalled = now - this.#checkedAt > 2 * intervalMs;
@@ -339,68 +368,6 @@ export class TcpTransport
       peer.checkLiveness(now, isStalled);
       // Nobody will dial it, and whoever was removed has no reason to come back.
       if (!peer.isMember && peer.state === "down") this.#peers.delete(peer.id);
-    }
-  }
-}
-
-/**
- * For a node that others do not take for a member: it may have been removed while it was away, and
- * nobody tells those who are none. So it asks the members that it knows for their layout, as a
- * client does.
- */
-
-interface LayoutPollerDeps {
-  readonly socketEnv: SocketEnv;
-  readonly timeoutMs: number;
-  /** By which it goes itself. */
-  layout(): Layout;
-  onFound(layout: Layout): void;
-}
-
-const POLL_INTERVAL_MS = 1_000;
-
-class LayoutPoller {
-  readonly #deps: LayoutPollerDeps;
-  #inFlight: OneShotRequest<Layout> | undefined = undefined;
-  #isPolling = false;
-  #isStopped = false;
-  #nextPollAt = 0;
-
-  constructor(deps: LayoutPollerDeps) {
-    this.#deps = deps;
-  }
-
-  /** Until one of them knows a later one. */
-  poll(addresses: readonly string[]): void {
-    if (this.#isPolling || this.#isStopped || performance.now() < this.#nextPollAt) return;
-    this.#isPolling = true;
-    void this.#pollAll(addresses).finally(() => {
-      this.#isPolling = false;
-      this.#nextPollAt = performance.now() + POLL_INTERVAL_MS;
-    });
-  }
-
-  stop(): void {
-    this.#isStopped = true;
-    this.#inFlight?.cancel("the node is being closed");
-  }
-
-  async #pollAll(addresses: readonly string[]): Promise<void> {
-    const deps = this.#deps;
-    const { socketEnv, timeoutMs } = deps;
-    const { clusterId, epoch } = deps.layout();
-    for (const text of addresses) {
-      const address = parseAddress(text);
-      if (this.#isStopped || "problem" in address) continue;
-      this.#inFlight = new OneShotRequest(LAYOUT_QUERY, address, {
-        socketEnv,
-        clusterId,
-        timeoutMs,
-      });
-      const answer = await this.#inFlight.result;
-      if ("response" in answer && answer.response.epoch > epoch) {
-        return deps.onFound(answer.response);
-      }
     }
   }
 }

@@ -1,7 +1,13 @@
 /**
- * The door of a node whose rows were put back, while it finds out what they are worth: it says how
- * it is, and nothing else. For the other members it is away, and a client is told to ask them.
+ * Serves the node's port while startup waits for other nodes. It reports the node's status and
+ * accepts no peers. `TcpTransport` replaces it when the node starts.
+ *
+ * During bootstrap there is no layout, so a client can only request the status, once. During the
+ * restore check clients stay connected and can fetch the layout, but their requests are rejected so
+ * that they try another member.
  */
+import { assert } from "../../core/base/assert.ts";
+import { utf8Encode } from "../../core/base/utf8.ts";
 import type { LayoutCommandResult, LayoutCommand } from "../../core/cluster/rebalance/admin.ts";
 import {
   EMPTY_CAS_RECOVERY_REPORT,
@@ -12,8 +18,10 @@ import { failed } from "../../core/protocol/outcomes.ts";
 import type { ClientRequest } from "../../core/protocol/requests.ts";
 import { emptyRepairReport, type RepairReport } from "../../core/replication/anti-entropy/admin.ts";
 import type { HintReport } from "../../core/replication/handoff/admin.ts";
+import { encodeStatusResponse } from "../../core/wire/admin.ts";
 import type { BulkRequest } from "../../core/wire/bulk-codec.ts";
-import type { HandshakeMessage } from "../../core/wire/handshake.ts";
+import { FRAME_KIND } from "../../core/wire/frame.ts";
+import { type HandshakeMessage, PROTOCOL_MAX, PROTOCOL_MIN } from "../../core/wire/handshake.ts";
 import type { ConnectionRejection } from "../../core/wire/rejection.ts";
 import type { FrameSocket } from "../../net/tcp/frame-socket.ts";
 import type { BulkRequester } from "../admin/bulk-data-service.ts";
@@ -23,32 +31,37 @@ import type { Host, Requester } from "../runtime/host.ts";
 import { ClientConnection, type ClientConnectionDelegate } from "../transport/client-connection.ts";
 import type { ListenerDelegate } from "../transport/listener.ts";
 import { nodeHandshake } from "../transport/tcp-transport.ts";
+import type { StartupContext } from "./startup-context.ts";
 
 /** The code of a node that does not take part yet. */
 const UNSETTLED = "UNSETTLED";
 
-export interface RestoreCheckListenerDeps {
-  readonly host: Host;
-  readonly address: string;
-  readonly limits: ServerLimits;
-  readonly requestTimeoutMs: number;
-  /** A JSON document. */
+export interface StartupPhase {
+  /** The suspended host. There is none during bootstrap. */
+  readonly host?: Host;
+  /** The reason given to rejected peers and clients. */
+  readonly rejectionMessage: string;
+  /** Returns the status as JSON. */
   readonly status: () => string;
-  /** A member was here, and said where it is. */
-  readonly onPeerSeen: (id: string, address: string) => void;
+  /** Receives the id and address from each incoming handshake. */
+  readonly onPeerSeen?: (id: string, address: string) => void;
 }
 
-export class RestoreCheckListener implements ListenerDelegate, ClientConnectionDelegate {
+export class StartupListener implements ListenerDelegate, ClientConnectionDelegate {
   readonly limits: ServerLimits;
   readonly requestTimeoutMs: number;
-  readonly #deps: RestoreCheckListenerDeps;
+  readonly #context: StartupContext;
+  readonly #phase: StartupPhase;
+  readonly #rejectionMessage: string;
   readonly #clients: Set<ClientConnection> = new Set();
   #isClosed = false;
 
-  constructor(deps: RestoreCheckListenerDeps) {
-    this.#deps = deps;
-    this.limits = deps.limits;
-    this.requestTimeoutMs = deps.requestTimeoutMs;
+  constructor(context: StartupContext, phase: StartupPhase) {
+    this.#context = context;
+    this.#phase = phase;
+    this.#rejectionMessage = phase.rejectionMessage;
+    this.limits = context.settings.limits;
+    this.requestTimeoutMs = context.settings.config.requestTimeoutMs;
   }
 
   /** Whoever is here comes back, and meets the node itself, or nobody. */
@@ -58,12 +71,27 @@ export class RestoreCheckListener implements ListenerDelegate, ClientConnectionD
   }
 
   localHandshake(): HandshakeMessage {
-    return nodeHandshake(this.#deps.host, this.#deps.address);
+    const { settings, address } = this.#context;
+    if (this.#phase.host !== undefined) return nodeHandshake(this.#phase.host, address);
+    return {
+      protocolMin: PROTOCOL_MIN,
+      protocolMax: PROTOCOL_MAX,
+      role: "node",
+      clusterId: settings.clusterId,
+      nodeId: settings.id,
+      // Generation 0 makes the handshake with any other node fail.
+      generation: 0,
+      layoutEpoch: 0,
+      layoutFingerprint: "",
+      address,
+      gcEpoch: 0,
+    };
   }
 
   validatePeer({ nodeId, address }: HandshakeMessage): ConnectionRejection | undefined {
+    if (this.#phase.host === undefined) return undefined;
     const { clientConnectionsMax } = this.limits;
-    this.#deps.onPeerSeen(nodeId, address);
+    this.#phase.onPeerSeen?.(nodeId, address);
     if (nodeId !== "") return { code: UNSETTLED, message: this.#rejectionMessage };
     if (this.#clients.size < clientConnectionsMax) return undefined;
     return { code: "BUSY", message: `it has its ${clientConnectionsMax} clients` };
@@ -79,6 +107,7 @@ export class RestoreCheckListener implements ListenerDelegate, ClientConnectionD
 
   onClient(frames: FrameSocket): void {
     if (this.#isClosed) return frames.destroy(this.#rejectionMessage);
+    if (this.#phase.host === undefined) return this.#serveStatusOnce(frames);
     frames.reader.limit = this.limits.frameBytesMax;
     this.#clients.add(new ClientConnection(frames, this));
   }
@@ -89,7 +118,8 @@ export class RestoreCheckListener implements ListenerDelegate, ClientConnectionD
   }
 
   emit(event: NodeEvent): void {
-    this.#deps.host.emit(event);
+    if (this.#phase.host === undefined) this.#context.onEvent?.(event);
+    else this.#phase.host.emit(event);
   }
 
   handleRequest(_request: ClientRequest, requester: Requester, requestId: number): void {
@@ -113,7 +143,7 @@ export class RestoreCheckListener implements ListenerDelegate, ClientConnectionD
   }
 
   repair(): RepairReport {
-    return emptyRepairReport(this.#deps.host.generation);
+    return emptyRepairReport(this.#host.generation);
   }
 
   executeLayoutCommand(
@@ -124,14 +154,30 @@ export class RestoreCheckListener implements ListenerDelegate, ClientConnectionD
   }
 
   layout(): Layout {
-    return this.#deps.host.layout();
+    return this.#host.layout();
   }
 
   status(): string {
-    return this.#deps.status();
+    return this.#phase.status();
   }
 
-  get #rejectionMessage(): string {
-    return `${this.#deps.host.id} was put back, and asks the other members whether its rows count`;
+  #serveStatusOnce(frames: FrameSocket): void {
+    frames.closeWhenIdle(this.limits.handshakeTimeoutMs);
+    frames.handler = {
+      onFrame: (kind) => {
+        if (kind === FRAME_KIND.statusRequest) {
+          encodeStatusResponse(frames.writer, utf8Encode(this.status()));
+        }
+        frames.end(this.#rejectionMessage);
+        return false;
+      },
+      onWritten: () => {},
+      onClose: () => {},
+    };
+  }
+
+  get #host(): Host {
+    assert(this.#phase.host !== undefined, "a client connection requires a host");
+    return this.#phase.host;
   }
 }
