@@ -1,6 +1,6 @@
 /**
- * The first layout of a cluster whose nodes are all started alike, `gramme start --bootstrap-expect 3`. Who
- * founds it follows from their names; everybody else joins.
+ * Creates the first layout of a cluster started with `gramme start --bootstrap-expect 3`. The node
+ * ids determine the initial members; all other nodes join.
  *
  *     db-0 db-1 db-2      wait until all three have met, and none of them knows a cluster
  *     db-0                makes the first layout of what they say of themselves, and begins
@@ -78,7 +78,8 @@ export class Bootstrap {
     const present = initialMembers.flatMap((initialMember) => this.#peers.get(initialMember) ?? []);
     const names = present.map((initialMember) => initialMember.id).join(", ") || "nobody";
     const missing = initialMembers.filter((initialMember) => !this.#peers.has(initialMember));
-    const prefix = `cluster ${clusterId} begins when its ${initialMembers.length} founders have met`;
+    const count = initialMembers.length;
+    const prefix = `cluster ${clusterId} begins when its ${count} founders have met`;
     if (missing.length > 0) {
       const detail = problem === "" ? "" : ` (${problem})`;
       return `${prefix}: here: ${names}; ${missing.length} missing: ${missing.join(", ")}${detail}`;

@@ -104,8 +104,9 @@ function formatWaitReason(
   const verified = [...answers.values()].filter(({ isVerified }) => isVerified).length;
   if (verdict === "operator") {
     return (
-      `its rows were put back and are old: era ${staleFromGcEpoch - 2}, and another member is in era ` +
-      `${maxGcEpoch(answers.values())}; ${verified} of ${others.length} others have rows that are ` +
+      `its rows were put back and are old: era ${staleFromGcEpoch - 2}, and another member is ` +
+      `in era ${maxGcEpoch(answers.values())}; ` +
+      `${verified} of ${others.length} others have rows that are ` +
       `known to be good. With its rows what was deleted since may come back; without them what ` +
       `nobody else has is gone. When the others hold all that matters, start it with ` +
       `--discard-restored-data, which moves its rows aside; if not, with --trust-restored-data`

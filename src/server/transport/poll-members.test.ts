@@ -8,7 +8,7 @@ import { pollMembers, type PollOptions } from "./poll-members.ts";
 
 function options(addresses: NameResolver["addresses"], signal: AbortSignal): PollOptions {
   const socketEnv = { tick: new Tick(), pool: new WriterPool() };
-  const resolver = { addresses, services: () => Promise.resolve([]) };
+  const resolver = { addresses, targets: () => Promise.resolve([]) };
   return { socketEnv, resolver, signal, clusterId: "test", timeoutMs: 1_000 };
 }
 
