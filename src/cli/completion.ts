@@ -1,13 +1,14 @@
 /**
- * `gramme completion`: what a shell needs to complete verbs, flags and choices.
+ * `gramme completion`: shell completion for commands, subcommands, flags and choices.
  *
- *     gramme layout --pl⇥ ─▶ gramme completion words -- layout --pl ─▶ --placement
+ *     gramme layout plan --ad⇥ ─▶ gramme completion words -- layout plan --ad ─▶ --add
  *
- * The shell asks each time, so that what it offers is what this version knows.
+ * The shell calls the CLI on every completion, so the candidates match the installed version.
  */
-import { Argument, Command, type Option } from "commander";
+import { Command, type Option } from "commander";
 import { addExamples } from "./shared/flags.ts";
 import { print } from "./shared/output.ts";
+import { addSubcommand, defaultSubcommandOf } from "./shared/subcommands.ts";
 
 export interface CompletableCommand {
   readonly name: string;
@@ -37,28 +38,32 @@ compdef _gramme gramme`,
   '(gramme completion words -- (commandline -opc)[2..] (commandline -ct))'`,
 } as const;
 
-type Shell = keyof typeof SCRIPTS;
+const INSTALL_TARGETS: Readonly<Record<string, string>> = {
+  bash: ">> ~/.bashrc",
+  zsh: ">> ~/.zshrc",
+  fish: "> ~/.config/fish/completions/gramme.fish",
+};
 
 export function defineCompletion(
   entries: readonly CompletableCommand[],
 ): (command: Command) => void {
   return (command) => {
-    const shells = Object.keys(SCRIPTS);
-    command
-      .addArgument(new Argument("<shell>", "whose script to print").choices([...shells, "words"]))
-      .argument("[words...]", "words: what stands in the line so far");
-    addExamples(command, [
-      ["gramme completion bash >> ~/.bashrc", ""],
-      ["gramme completion zsh >> ~/.zshrc", ""],
-      ["gramme completion fish > ~/.config/fish/completions/gramme.fish", ""],
-    ]);
-    command.action(async (shell: Shell | "words", args: readonly string[]) => {
-      if (shell !== "words") return print(SCRIPTS[shell]);
+    for (const [shell, script] of Object.entries(SCRIPTS)) {
+      const subcommand = addSubcommand(command, shell, `Print the completion script for ${shell}`);
+      addExamples(subcommand, [installExample(shell)]).action(() => print(script));
+    }
+    addExamples(command, Object.keys(SCRIPTS).map(installExample));
+    // The scripts call this with the arguments typed so far.
+    command.command("words [args...]", { hidden: true }).action(async (args: readonly string[]) => {
       for (const { value, description } of await complete(entries, args)) {
         print(`${value}\t${description}`);
       }
     });
   };
+}
+
+function installExample(shell: string): readonly [string, string] {
+  return [`gramme completion ${shell} ${INSTALL_TARGETS[shell]}`, ""];
 }
 
 async function complete(
@@ -88,6 +93,10 @@ function candidatesIn(
 ): readonly Candidate[] {
   const subcommand = command.commands.find((each) => each.name() === args[0]);
   if (subcommand !== undefined) return candidatesIn(subcommand, args.slice(1), prefix);
+  const fallback = defaultSubcommandOf(command);
+  if (fallback !== undefined && (args[0] ?? prefix).startsWith("-")) {
+    return candidatesIn(fallback, args, prefix);
+  }
   const previous = args.at(-1) ?? "";
   const last = command.options.find(({ long, short }) => long === previous || short === previous);
   if (last?.required === true) return choicesOf(last);
@@ -96,15 +105,13 @@ function candidatesIn(
       return { value: long ?? short ?? "", description };
     });
   }
-  const subcommands = command.commands.map((each) => ({
-    value: each.name(),
-    description: each.summary(),
-  }));
-  const position = args.filter((arg) => !arg.startsWith("-")).length;
-  const argument = command.registeredArguments[position];
-  return [...subcommands, ...(argument === undefined ? [] : choicesOf(argument))];
+  if (args.length > 0) return [];
+  const visible = command.createHelp().visibleCommands(command);
+  return visible
+    .filter((each) => command.commands.includes(each))
+    .map((each) => ({ value: each.name(), description: each.summary() }));
 }
 
-function choicesOf({ argChoices = [] }: Option | Argument): readonly Candidate[] {
+function choicesOf({ argChoices = [] }: Option): readonly Candidate[] {
   return argChoices.map((arg) => ({ value: arg, description: "" }));
 }

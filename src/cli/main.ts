@@ -10,7 +10,7 @@ import { Command, CommanderError } from "commander";
 import { VERSION } from "../server/version.ts";
 import { EXIT } from "./shared/exit-codes.ts";
 import { reportFailure } from "./shared/failure.ts";
-import { capitalize } from "./shared/flags.ts";
+import { addSubcommand } from "./shared/subcommands.ts";
 
 type DefineCommand = (command: Command) => void;
 
@@ -20,168 +20,187 @@ interface CommandEntry {
   readonly load: () => Promise<DefineCommand>;
 }
 
-const COMMANDS: readonly CommandEntry[] = [
-  {
-    name: "dev",
-    summary: "a whole cluster on this machine, to try things",
-    load: async () => (await import("./node/dev.ts")).defineDev,
-  },
-  {
-    name: "start",
-    summary: "one node of a cluster, in the foreground",
-    load: async () => (await import("./node/start.ts")).defineStart,
-  },
-  {
-    name: "config",
-    summary: "what can be said to a node, and what is",
-    load: async () => (await import("./node/config.ts")).defineConfig,
-  },
-  {
-    name: "put",
-    summary: "store a value",
-    load: async () => (await import("./kv/key-commands.ts")).definePut,
-  },
-  {
-    name: "get",
-    summary: "read a value, with its siblings if there are several",
-    load: async () => (await import("./kv/key-commands.ts")).defineGet,
-  },
-  {
-    name: "delete",
-    summary: "delete a key",
-    load: async () => (await import("./kv/key-commands.ts")).defineDelete,
-  },
-  {
-    name: "cas",
-    summary: "store a value, if another one is still there",
-    load: async () => (await import("./kv/cas.ts")).defineCas,
-  },
-  {
-    name: "batch",
-    summary: "store many values",
-    load: async () => (await import("./kv/batch.ts")).defineBatch,
-  },
-  {
-    name: "scan",
-    summary: "list keys and values, as they are found",
-    load: async () => (await import("./kv/scan.ts")).defineScan,
-  },
-  {
-    name: "status",
-    summary: "how every node is",
-    load: async () => (await import("./cluster/status.ts")).defineStatus,
-  },
-  {
-    name: "top",
-    summary: "what every node does, second by second",
-    load: async () => (await import("./cluster/top.ts")).defineTop,
-  },
-  {
-    name: "ring",
-    summary: "who owns what, and how evenly",
-    load: async () => (await import("./cluster/ring.ts")).defineRing,
-  },
-  {
-    name: "explain",
-    summary: "what each node has of a key",
-    load: async () => (await import("./kv/explain.ts")).defineExplain,
-  },
-  {
-    name: "layout",
-    summary: "the members and what they own, and how to change that",
-    load: async () => (await import("./cluster/layout.ts")).defineLayout,
-  },
-  {
-    name: "hints",
-    summary: "what nodes keep for owners that are away",
-    load: async () => (await import("./cluster/hints.ts")).defineHints,
-  },
-  {
-    name: "registers",
-    summary: "votes on cas buckets that were lost with disks",
-    load: async () => (await import("./cluster/cas-recovery.ts")).defineRegisters,
-  },
-  {
-    name: "repair",
-    summary: "let owners compare what they hold, now",
-    load: async () => (await import("./cluster/repair.ts")).defineRepair,
-  },
-  {
-    name: "tokens",
-    summary: "who may do what",
-    load: async () => (await import("./security/tokens.ts")).defineTokens,
-  },
-  {
-    name: "inspect",
-    summary: "what lies in the data directory of a stopped node",
-    load: async () => (await import("./inspect/inspect.ts")).defineInspect,
-  },
-  {
-    name: "backup",
-    summary: "all that a running cluster stores, into a directory",
-    load: async () => (await import("./backup/backup.ts")).defineBackup,
-  },
-  {
-    name: "verify",
-    summary: "read a backup, and say whether it is as it was written",
-    load: async () => (await import("./backup/verify.ts")).defineVerify,
-  },
-  {
-    name: "restore",
-    summary: "a backup into a running cluster, of whatever size",
-    load: async () => (await import("./backup/restore.ts")).defineRestore,
-  },
-  {
-    name: "certs",
-    summary: "certificates, for connections that nobody else can read",
-    load: async () => (await import("./security/certs.ts")).defineCerts,
-  },
-  {
-    name: "overlay",
-    summary: "a store without a cluster, whose nodes find each other",
-    load: async () => (await import("./overlay/overlay.ts")).defineOverlay,
-  },
-  {
-    name: "bench",
-    summary: "load a cluster and measure it",
-    load: async () => (await import("./bench/bench.ts")).defineBench,
-  },
-  {
-    name: "sim",
-    summary: "simulate clusters in trouble, and judge what they did",
-    load: async () => (await import("./sim/sim.ts")).defineSim,
-  },
-  {
-    name: "completion",
-    summary: "for your shell, to complete verbs and flags",
-    load: async () => (await import("./completion.ts")).defineCompletion(COMMANDS),
-  },
-];
+const TOPICS: Readonly<Record<string, readonly CommandEntry[]>> = {
+  "Running nodes": [
+    {
+      name: "dev",
+      summary: "Run a local cluster for development",
+      load: async () => (await import("./node/dev.ts")).defineDev,
+    },
+    {
+      name: "start",
+      summary: "Run one node in the foreground",
+      load: async () => (await import("./node/start.ts")).defineStart,
+    },
+    {
+      name: "config",
+      summary: "Validate, print or explain node configuration",
+      load: async () => (await import("./node/config.ts")).defineConfig,
+    },
+  ],
+  "Reading and writing": [
+    {
+      name: "put",
+      summary: "Store a value",
+      load: async () => (await import("./kv/key-commands.ts")).definePut,
+    },
+    {
+      name: "get",
+      summary: "Read a value and its siblings",
+      load: async () => (await import("./kv/key-commands.ts")).defineGet,
+    },
+    {
+      name: "delete",
+      summary: "Delete a key",
+      load: async () => (await import("./kv/key-commands.ts")).defineDelete,
+    },
+    {
+      name: "cas",
+      summary: "Store a value if the current value matches (compare-and-set)",
+      load: async () => (await import("./kv/cas.ts")).defineCas,
+    },
+    {
+      name: "batch",
+      summary: "Store many values",
+      load: async () => (await import("./kv/batch.ts")).defineBatch,
+    },
+    {
+      name: "scan",
+      summary: "List the keys and values in a bucket",
+      load: async () => (await import("./kv/scan.ts")).defineScan,
+    },
+  ],
+  Monitoring: [
+    {
+      name: "status",
+      summary: "Show the health of every node",
+      load: async () => (await import("./cluster/status.ts")).defineStatus,
+    },
+    {
+      name: "top",
+      summary: "Show live request rates and resource use per node",
+      load: async () => (await import("./cluster/top.ts")).defineTop,
+    },
+    {
+      name: "ring",
+      summary: "Show partition ownership and balance",
+      load: async () => (await import("./cluster/ring.ts")).defineRing,
+    },
+    {
+      name: "locate",
+      summary: "Show the replicas of a key and compare their copies",
+      load: async () => (await import("./kv/locate.ts")).defineLocate,
+    },
+  ],
+  "Cluster administration": [
+    {
+      name: "layout",
+      summary: "Show or change cluster members and partition placement",
+      load: async () => (await import("./cluster/layout.ts")).defineLayout,
+    },
+    {
+      name: "hints",
+      summary: "List, deliver or drop hints for unavailable replicas",
+      load: async () => (await import("./cluster/hints.ts")).defineHints,
+    },
+    {
+      name: "repair",
+      summary: "Run anti-entropy repair now",
+      load: async () => (await import("./cluster/repair.ts")).defineRepair,
+    },
+    {
+      name: "cas-recovery",
+      summary: "Monitor or force the recovery of cas buckets after disk loss",
+      load: async () => (await import("./cluster/cas-recovery.ts")).defineCasRecovery,
+    },
+  ],
+  "Backups and storage": [
+    {
+      name: "backup",
+      summary: "Back up a running cluster to a directory",
+      load: async () => (await import("./backup/backup.ts")).defineBackup,
+    },
+    {
+      name: "verify",
+      summary: "Check the integrity of a backup",
+      load: async () => (await import("./backup/verify.ts")).defineVerify,
+    },
+    {
+      name: "restore",
+      summary: "Restore a backup into a running cluster",
+      load: async () => (await import("./backup/restore.ts")).defineRestore,
+    },
+    {
+      name: "inspect",
+      summary: "Examine the data directory of a stopped node",
+      load: async () => (await import("./inspect/inspect.ts")).defineInspect,
+    },
+  ],
+  Security: [
+    {
+      name: "certs",
+      summary: "Create and inspect TLS certificates",
+      load: async () => (await import("./security/certs.ts")).defineCerts,
+    },
+    {
+      name: "tokens",
+      summary: "Manage access tokens for the HTTP, gRPC and Redis gateways",
+      load: async () => (await import("./security/tokens.ts")).defineTokens,
+    },
+  ],
+  Testing: [
+    {
+      name: "bench",
+      summary: "Measure the throughput and latency of a cluster",
+      load: async () => (await import("./bench/bench.ts")).defineBench,
+    },
+    {
+      name: "sim",
+      summary: "Run deterministic cluster simulations with fault injection",
+      load: async () => (await import("./sim/sim.ts")).defineSim,
+    },
+  ],
+  Other: [
+    {
+      name: "overlay",
+      summary: "Run or use a Kademlia overlay, a store with open membership",
+      load: async () => (await import("./overlay/overlay.ts")).defineOverlay,
+    },
+    {
+      name: "completion",
+      summary: "Print a shell completion script",
+      load: async () => (await import("./completion.ts")).defineCompletion(COMMANDS),
+    },
+  ],
+};
+
+const COMMANDS: readonly CommandEntry[] = Object.values(TOPICS).flat();
 
 const OVERVIEW = `
-Exit codes: 0 done, 1 not found, 2 wrong usage, 3 unavailable, 4 outcome unknown,
-5 a directory cannot be used, 6 damage was found.
+Exit codes: 0 success, 1 not found, 2 usage error, 3 unavailable, 4 outcome unknown,
+5 storage error, 6 corruption found, 7 version conflict.
 
-To begin:
-  $ gramme dev                    three nodes on this machine
-  $ gramme put greeting hello     in another terminal
-  $ gramme get greeting`;
+Getting started:
+  $ gramme dev                 start three nodes on this machine
+  $ gramme put user:1 alice    store a value, from another terminal
+  $ gramme get user:1          read it back`;
 
 async function main(args: readonly string[]): Promise<void> {
   const program = new Command("gramme")
     .description("Gramme: a leaderless, always-writable, replicated key-value store.")
     .version(VERSION, "-v, --version", "print the version")
-    .helpCommand("help [verb]", "explain a verb")
+    .helpOption("-h, --help", "show help")
     .addHelpText("after", OVERVIEW)
     .exitOverride();
   const requested = args.find((arg) => COMMANDS.some(({ name }) => name === arg));
-  for (const { name, summary, load } of COMMANDS) {
-    const command = program
-      .command(name)
-      .summary(summary)
-      .description(`${capitalize(summary)}.`);
-    if (name === requested) (await load())(command);
+  for (const [topic, entries] of Object.entries(TOPICS)) {
+    program.commandsGroup(`${topic}:`);
+    for (const { name, summary, load } of entries) {
+      const command = addSubcommand(program, name, summary);
+      if (name === requested) (await load())(command);
+    }
   }
+  program.helpCommand("help [command]", "Show help for a command");
   try {
     await program.parseAsync(args, { from: "user" });
   } catch (error) {

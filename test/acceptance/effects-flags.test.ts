@@ -82,7 +82,7 @@ test("acceptance 13: flags of bench choose what is done, how, and to whom", asyn
   } finally {
     await dev.stop();
   }
-  const own = await gramme(["bench", "--self", ...short, "--json"]);
+  const own = await gramme(["bench", "--local", ...short, "--json"]);
   assert.equal(own.code, 0, own.stderr);
   assert.ok((JSON.parse(own.stdout) as { operationsPerSecond: number }).operationsPerSecond > 0);
 });
@@ -101,7 +101,12 @@ test("acceptance 13: --timeout bounds the waiting for who is silent, whatever th
     "hints",
     "layout",
   ];
-  const others = ["registers", "repair", "bench", `backup ${join(tmpdir(), "gramme-never-made")}`];
+  const others = [
+    "cas-recovery",
+    "repair",
+    "bench",
+    `backup ${join(tmpdir(), "gramme-never-made")}`,
+  ];
   try {
     for (const command of [...commands, ...others]) {
       const args = [...command.split(" "), "--node", at(port), "--timeout", "50"];

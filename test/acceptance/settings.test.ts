@@ -62,7 +62,7 @@ test("acceptance 11: a node is the same after a restart, advertises what it is t
     const before = (await grammeJson(["status", "--node", at(second)])) as unknown as Status;
     assert.deepEqual(
       before.nodes.map(({ id, address, state }) => [id, address, state]),
-      [outside, second, third].map((port, index) => [`n${index}`, `localhost:${port}`, "up"]),
+      [outside, second, third].map((port, index) => [`n${index}`, `localhost:${port}`, "running"]),
     );
     assert.ok(proxy.dialCount > 0, "who dials n0 comes through its advertised address");
 

@@ -151,7 +151,7 @@ test("backup: from one engine into another", async () => {
 test("backup: into clusters of one and of five nodes, with other partitions", async () => {
   const dir = await withDev(["--partitions", "64"], 3, async (dev) => {
     await fill(dev, 500);
-    return backUp(dev, "--owners", "one");
+    return backUp(dev, "--replicas", "one");
   });
   for (const [nodes, owners, args] of [
     [1, 1, ["--partitions", "16"]],
@@ -339,6 +339,6 @@ test("backup: usage: directories that are none, and nobody to ask", async () => 
   const unreached = await gramme(["backup", nowhere, "--node", "127.0.0.1:1", "--json"]);
   assert.equal(unreached.code, 3);
   assert.equal(JSON.parse(unreached.stdout).error.code, "UNAVAILABLE");
-  assert.equal((await gramme(["backup", nowhere, "--owners", "some"])).code, 2);
+  assert.equal((await gramme(["backup", nowhere, "--replicas", "some"])).code, 2);
   assert.equal((await gramme(["backup"])).code, 2);
 });

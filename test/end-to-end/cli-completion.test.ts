@@ -9,10 +9,14 @@ async function offered(...args: readonly string[]): Promise<readonly string[]> {
   return stdout.split("\n").flatMap((line) => line.split("\t")[0] || []);
 }
 
-test("completion: verbs, orders, flags and choices", async () => {
+test("completion: commands, subcommands, flags and choices", async () => {
   assert.deepEqual(await offered("lay"), ["layout"]);
   assert.deepEqual(await offered("hints", "d"), ["deliver", "drop"]);
-  assert.deepEqual(await offered("sim", "--plan"), ["--planted"]);
+  assert.deepEqual(await offered("sim", "--inj"), ["--inject-bug"]);
+  assert.deepEqual(await offered("layout", "apply", "--ep"), ["--epoch"]);
+  assert.deepEqual(await offered("layout", "plan", "--ep"), []);
+  assert.deepEqual(await offered("layout", "--js"), ["--json"], "the default subcommand's flags");
+  assert.deepEqual(await offered("completion", ""), ["bash", "zsh", "fish"]);
   assert.deepEqual(await offered("layout", "plan", "--placement", "x"), ["xor"]);
   assert.deepEqual(await offered("put", "gre"), []);
 });

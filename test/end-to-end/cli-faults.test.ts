@@ -90,7 +90,7 @@ test("cli: one node down is no error, two are exit code 3 with both numbers", as
     assert.equal((await dev.run(["put", "key", "newer"])).code, 0);
     const { nodes } = await dev.json(["status"]);
     const states = (nodes as readonly { id: string; state: string }[]).map(({ state }) => state);
-    assert.deepEqual(states, ["up", "down", "up"]);
+    assert.deepEqual(states, ["running", "down", "running"]);
 
     await dev.killNode("n2");
     await until("n2 is missed", () => dev.running.stderr.includes("n0 | lost n2"));
@@ -127,7 +127,7 @@ test("cli: a node that is frozen counts as down, and holds up nobody for long", 
     }
     const { nodes } = await dev.json(["status"]);
     const frozen = (nodes as readonly Record<string, unknown>[])[1]!;
-    assert.deepEqual([frozen["id"], frozen["state"], frozen["pid"]], ["n1", "down", null]);
+    assert.deepEqual([frozen["id"], frozen["state"], frozen["pid"]], ["n1", "down", undefined]);
     assert.match(frozen["reason"] as string, /no answer in time/);
   } finally {
     process.kill(pid, "SIGCONT");
@@ -150,7 +150,7 @@ test("cli: a node that was killed is started again by the line that dev prints",
       assert.match(again.readyLine, /^ready n2 at /);
       const { nodes } = await dev.json(["status"]);
       const states = (nodes as readonly { state: string }[]).map(({ state }) => state);
-      assert.deepEqual(states, ["up", "up", "up"]);
+      assert.deepEqual(states, ["running", "running", "running"]);
       // Ready is a node with a quorum: the last of its peers may link a moment later.
       const get = ["get", "key", "-r", "all", "--node", dev.addresses[2]!];
       let read = await gramme(get);

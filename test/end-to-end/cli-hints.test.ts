@@ -145,7 +145,7 @@ test("hints: deliver spares the patience, and says what it waits for", async () 
   try {
     await kill(dev, "n2");
     await writeAll(store, "while");
-    const away = await dev.run(["hints", "deliver", "--to", "n2", "--json"]);
+    const away = await dev.run(["hints", "deliver", "--target", "n2", "--json"]);
     assert.equal(away.code, 3, away.stderr);
     const { left, delivered } = JSON.parse(away.stdout) as Record<string, number>;
     assert.ok(left! >= KEYS && delivered === 0, away.stdout);
@@ -155,7 +155,7 @@ test("hints: deliver spares the patience, and says what it waits for", async () 
     await hintsBecome(dev, ({ nodes }) =>
       nodes.every(({ targets }) => targets.every(({ downMs }) => downMs === null)),
     );
-    const other = await dev.run(["hints", "deliver", "--to", "n1"]);
+    const other = await dev.run(["hints", "deliver", "--target", "n1"]);
     assert.deepEqual(
       [other.code, /^delivered \d+ hints .*, 0 are left$/m.test(other.stdout)],
       [0, true],
@@ -205,20 +205,20 @@ test("hints: drop needs a name and a yes, and forgets what is kept for that node
     await kill(dev, "n2");
     await writeAll(store, "while");
     const keys = keysForN2(await hintsOf(dev));
-    const unknown = await dev.run(["hints", "drop", "--to", "n9", "--yes"]);
+    const unknown = await dev.run(["hints", "drop", "--target", "n9", "--yes"]);
     assert.equal(unknown.code, 2);
-    assert.match(unknown.stderr, /--to: cluster gramme has no node "n9".*\n.*n0 n1 n2/);
-    const unsure = await dev.run(["hints", "drop", "--to", "n2"]);
+    assert.match(unknown.stderr, /--target: cluster gramme has no node "n9".*\n.*n0 n1 n2/);
+    const unsure = await dev.run(["hints", "drop", "--target", "n2"]);
     assert.equal(unsure.code, 2);
     assert.match(unsure.stdout, /^n0 keeps for n2: \d+ keys, .*\nn1 keeps for n2: /);
     assert.match(unsure.stderr, new RegExp(`${keys} keys .* nothing was changed.*\n.*--yes`));
     assert.equal(keysForN2(await hintsOf(dev)), keys);
 
-    const dropped = await dev.run(["hints", "drop", "--to", "n2", "--yes"]);
+    const dropped = await dev.run(["hints", "drop", "--target", "n2", "--yes"]);
     assert.equal(dropped.code, 0, dropped.stderr);
     assert.match(dropped.stdout, new RegExp(`^dropped ${keys} keys, .* kept for n2\n$`));
     assert.equal(keysForN2(await hintsOf(dev)), 0);
-    const nothing = await dev.json(["hints", "drop", "--to", "n2", "--yes"]);
+    const nothing = await dev.json(["hints", "drop", "--target", "n2", "--yes"]);
     assert.deepEqual([nothing["keys"], nothing["remaining"]], [0, 0]);
     assert.equal(await store.bucket("load", text).get("k7"), "while 7");
   } finally {

@@ -93,7 +93,7 @@ test("start: other machines are let in without TLS only when that is said", asyn
 
 test("bench: every door is loaded at a rate, and top sees it", async () => {
   const node = await start([]);
-  const top = RunningProcess.watch(["top", "--node", at(port), "--every", "0.2", "--json"]);
+  const top = RunningProcess.watch(["top", "--node", at(port), "--interval", "0.2", "--json"]);
   started.push(top);
   await grammeJson([
     "bench",
@@ -109,7 +109,7 @@ test("bench: every door is loaded at a rate, and top sees it", async () => {
   const report = join(dir, "report.html");
   const load = "--rate 200 --seconds 0.5 --warm-up 0 --keys 20 --connections 2".split(" ");
   for (const [gateway, place] of Object.entries(GATEWAYS)) {
-    const args = ["bench", "--door", gateway, "--node", at(place), ...load];
+    const args = ["bench", "--protocol", gateway, "--node", at(place), ...load];
     // A key has one owner: writes to two are refused.
     const result = await grammeJson([...args, "-r", "all", "-w", "2", "--report", report]);
     const { latency, failures } = result as { latency: { count: number }; failures: object };

@@ -86,7 +86,7 @@ test("repair: a node whose disk was lost holds everything again when it ends", a
     assert.equal(again.code, 0, again.stderr);
     const prints = `^${PAIRS} of ${PAIRS} pairs are proven in sync after .*: 0 keys moved`;
     assert.match(again.stdout, new RegExp(prints));
-    const one = await run(cluster, ["repair", "--at", "n2", "--partition", "7", "--json"]);
+    const one = await run(cluster, ["repair", "--replica", "n2", "--partition", "7", "--json"]);
     assert.deepEqual([documentOf(one).requested, documentOf(one).nodes.length], [2, 1]);
 
     const status = await run(cluster, ["status", "--partitions", "--json"]);
@@ -139,7 +139,7 @@ test("repair: what cannot be proven is named, with the reason, and the exit code
 
     const usage = await run(cluster, ["repair", "--partition", `${PARTITIONS}`]);
     assert.deepEqual([usage.code, /they are 0 to 15/.test(usage.stderr)], [2, true]);
-    const unreachable = await run(cluster, ["repair", "--at", "n9"]);
+    const unreachable = await run(cluster, ["repair", "--replica", "n9"]);
     assert.deepEqual(
       [unreachable.code, /its nodes are n0 n1 n2/.test(unreachable.stderr)],
       [2, true],

@@ -1,4 +1,4 @@
-/** What `gramme scan` lists, and what `gramme explain` and `gramme dev` say beside it. */
+/** What `gramme scan` lists, and what `gramme locate` and `gramme dev` say beside it. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Dev } from "../support/cli.ts";
@@ -25,8 +25,8 @@ test("scan: its flags choose whose keys, which, how many and how they are told",
       encoding: "utf8",
     });
     assert.deepEqual(await scan("--mode", "cas", "--timeout", "2000"), []);
-    const explained = await dev.run(["explain", "--bucket", "carts", "b1", "--timeout", "2000"]);
-    assert.match(explained.stdout, /^carts\/b1: slot /);
+    const located = await dev.run(["locate", "--bucket", "carts", "b1", "--timeout", "2000"]);
+    assert.match(located.stdout, /^carts\/b1: slot /);
   } finally {
     await dev.stop();
   }

@@ -42,9 +42,9 @@ test("cli: three nodes with one seed are a cluster, and one that moves stays in 
   assert.deepEqual(
     before.nodes.map(({ id, address, state }) => [id, address, state]),
     [
-      ["n0", at(first), "up"],
-      ["n1", at(second), "up"],
-      ["n2", at(third), "up"],
+      ["n0", at(first), "running"],
+      ["n1", at(second), "running"],
+      ["n2", at(third), "running"],
     ],
   );
   assert.equal(await nodes[2].stop(), 0);

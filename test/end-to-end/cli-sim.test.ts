@@ -53,21 +53,21 @@ test("cli: members come and go in elastic runs", async () => {
 });
 
 test("cli: a planted bug is a broken promise, found, named and made small", async () => {
-  const args = ["sim", "--planted", "newest-only", "--seeds", "1..2", "--shrink", ...QUICK];
+  const args = ["sim", "--inject-bug", "newest-only", "--seeds", "1..2", "--shrink", ...QUICK];
   const { code, stdout, stderr } = await gramme(args, { withinMs: 120_000 });
   assert.equal(code, 11, stderr);
   assert.match(stdout, /seed \d+: S1 /);
   assert.match(stdout, /the smallest run that fails the same way/);
   const again =
-    /see it with {2}gramme sim --nodes 3 --virtual-seconds 3 --planted newest-only --seed \d+ --trace/;
+    /see it with {2}gramme sim --nodes 3 --virtual-seconds 3 --inject-bug newest-only --seed \d+ --trace/;
   assert.match(stdout, again);
   assert.match(stderr, /still fails without/);
 });
 
 test("cli: a run that is not the same twice is found", async () => {
-  const args = ["sim", "--seeds", "1..4", "--twice", "--json", ...QUICK];
+  const args = ["sim", "--seeds", "1..4", "--check-determinism", "--json", ...QUICK];
   assert.equal((await gramme(args)).code, 0);
-  const { code, stdout } = await gramme([...args, "--planted", "state-leaks-between-runs"]);
+  const { code, stdout } = await gramme([...args, "--inject-bug", "state-leaks-between-runs"]);
   assert.equal(code, 11);
   const { failed } = JSON.parse(stdout) as {
     failed: readonly { findings: readonly { checker: string }[] }[];
@@ -90,7 +90,7 @@ test("cli: a trace tells the run in lines, those about a node if one is named", 
 });
 
 test("cli: the bugs that can be planted are listed, with who finds them", async () => {
-  const { code, stdout } = await gramme(["sim", "--list-planted", "--json"]);
+  const { code, stdout } = await gramme(["sim", "--list-bugs", "--json"]);
   assert.equal(code, 0);
   const bugs = JSON.parse(stdout) as readonly Record<string, string>[];
   assert.ok(bugs.length > 10);

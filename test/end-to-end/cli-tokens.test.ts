@@ -10,7 +10,7 @@ test("tokens: one is shown once, and kept as what proves it", async () => {
   const dir = mkdtempSync(join(tmpdir(), "gramme-tokens-"));
   const file = ["--file", join(dir, "tokens")];
   try {
-    const allowed = ["--allow", "read carts/*", "--allow", "admin", "--for", "30d"];
+    const allowed = ["--allow", "read carts/*", "--allow", "admin", "--ttl", "30d"];
     const made = await gramme(["tokens", "create", "shop", ...allowed, ...file]);
     assert.match(made.stdout, /^gramme_shop_[\w-]{43}\n$/);
     assert.ok(!readFileSync(file[1]!, "utf8").includes(made.stdout.trim()));

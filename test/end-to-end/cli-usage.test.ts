@@ -4,7 +4,7 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { gramme } from "../support/cli.ts";
+import { gramme, helpPages } from "../support/cli.ts";
 
 const REFUSED: readonly (readonly [words: string, complaint: RegExp])[] = [
   ["gett key", /unknown command 'gett'\n\(Did you mean get\?\)/],
@@ -20,9 +20,18 @@ const REFUSED: readonly (readonly [words: string, complaint: RegExp])[] = [
   ["batch key", /"key" has no value/],
   ["scan --limit 0", /--limit.*'0' is invalid/],
   ["scan --mode merge", /--mode.*'merge' is invalid/],
-  ["hints forget", /'forget' is invalid.*list, deliver, drop/],
-  ["hints --to n1", /--to belongs to deliver or drop/],
-  ["hints deliver --yes", /--yes belongs to drop/],
+  ["hints forget", /unknown command 'forget'.*list, deliver, drop/],
+  ["hints --target n1", /unknown option '--target'/],
+  ["hints deliver --yes", /unknown option '--yes'/],
+  ["hints drop", /required option '--target/],
+  ["layout pause --no-wait", /unknown option '--no-wait'/],
+  ["tokens create shop", /required option '--allow/],
+  ["tokens revoke a/b", /'a\/b' is invalid/],
+  ["put key value -r 1", /unknown option '-r'/],
+  ["batch key value --pr 1", /unknown option '--pr'/],
+  ["get key -w 1", /unknown option '-w'/],
+  ["delete key --mode lww", /--mode.*'lww' is invalid/],
+  ["ring --bucket carts", /--bucket requires --key/],
   ["start", /id: the node needs a name\n.*--id, GRAMME_ID/],
   ["start --id a/b", /id: .*"a\/b"/],
   ["start --id n1 --listen here", /listen: .*"here"/],
@@ -47,14 +56,14 @@ const REFUSED: readonly (readonly [words: string, complaint: RegExp])[] = [
   ["dev --nodes 2 --replicas 3", /replicas: .*\(got 3\)/],
   ["dev --base-port 65535", /--base-port 65535/],
   ["sim --seeds 9..3", /--seeds.*'9\.\.3' is invalid/],
-  ["sim --planted gremlin", /--planted.*'gremlin' is invalid/],
+  ["sim --inject-bug gremlin", /--inject-bug.*'gremlin' is invalid/],
   ["overlay join", /unknown command 'join'/],
   ["overlay put key", /missing required argument 'value'/],
   ["overlay get key --node host:0", /port 0/],
   ["overlay put key value --mode cas", /--mode.*'cas' is invalid.*overwrite, siblings/],
   ["overlay start --listen 0.0.0.0:7500", /listen: .*0\.0\.0\.0/],
   ["overlay start --name a/b", /name: .*"a\/b"/],
-  ["overlay start --lifetime 1m", /config\.recordTtlMs: .*60000/],
+  ["overlay start --ttl 1m", /config\.recordTtlMs: .*60000/],
   ["bench --operation scan", /--operation.*'scan' is invalid/],
 ];
 
@@ -99,29 +108,14 @@ test("cli: a cluster that is not there is exit code 3, and JSON says so too", as
 });
 
 test("cli: help for everything, with examples", async () => {
-  const overview = await gramme(["--help"]);
-  assert.equal(overview.code, 0);
-  const commands = [...overview.stdout.matchAll(/^ {2}([a-z]+) {2,}\S/gm)].map(
-    ([, command]) => command!,
-  );
-  for (const command of [
-    "dev",
-    "start",
-    "put",
-    "get",
-    "delete",
-    "batch",
-    "status",
-    "ring",
-    "sim",
-  ]) {
-    assert.ok(commands.includes(command), command);
+  const pages = await helpPages();
+  for (const command of ["dev", "start", "put", "cas-recovery force", "layout revert", "sim"]) {
+    assert.ok(pages.has(command), command);
   }
-  for (const command of commands.filter((each) => each !== "help")) {
-    const { code, stdout } = await gramme([command, "--help"]);
-    assert.equal(code, 0, command);
-    assert.match(stdout, /Examples:\n {2}\$ gramme /, command);
+  for (const [command, page] of pages) {
+    assert.ok(page.includes(`Examples:\n  $ gramme ${command}`), command);
   }
+  assert.match((await gramme(["--help"])).stdout, /^Monitoring:\n {2}status /m);
   assert.equal((await gramme(["help", "put"])).stdout, (await gramme(["put", "--help"])).stdout);
   assert.match((await gramme(["--version"])).stdout, /^\d+\.\d+\.\d+\n$/);
 });

@@ -53,13 +53,13 @@ test("members: a change is turned back, and what cannot be is refused by name", 
     await refused(["apply", "--remove", "n1"], 2, /2 nodes cannot be 3 owners/);
     await refused(["apply", "--remove", "n9"], 2, /no node "n9"\n.*n0 n1 n2/);
     await refused(["apply"], 2, /what shall be different/);
-    await refused(["show", "--force"], 2, /--force has no effect with show/);
+    await refused(["show", "--force"], 2, /unknown option '--force'/);
     const forced = await cluster.layoutJson(["plan", "--remove", "n1", "--force"]);
     assert.match(String(forced["risks"]), /2 owners afterwards, and 3 now/);
-    for (const order of ["back", "pause", "resume"]) {
+    for (const order of ["revert", "pause", "resume"]) {
       await refused([order], 2, /no change is under way/);
     }
-    await refused(["back", "--replicas", "2"], 2, /--replicas has no effect with back/);
+    await refused(["revert", "--replicas", "2"], 2, /unknown option '--replicas'/);
     const add = ["--add", `n3=${cluster.addresses[3]}`];
     await refused(
       ["apply", ...add, "--epoch", "9"],
@@ -87,7 +87,7 @@ test("members: a change is turned back, and what cannot be is refused by name", 
     const resumed = await cluster.layout(["resume", "--no-wait"]);
     assert.match(resumed.stdout, /is on its way to 4 nodes/);
     await cluster.layout(["pause"]);
-    const back = await cluster.layout(["back"]);
+    const back = await cluster.layout(["revert"]);
     assert.match(back.stderr, /n3 will leave, and an id is used once/);
     assert.equal(await watching.ended(), 3, "what was wished for is not so");
     assert.match(watching.stderr, /somebody has turned the change back.* is n0 n1 n2,/);

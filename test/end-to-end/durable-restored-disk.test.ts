@@ -77,11 +77,11 @@ async function waitingFor(cluster: DurableCluster, index: number): Promise<strin
     readonly nodes: readonly {
       readonly id: string;
       readonly state: string;
-      readonly reason: string;
+      readonly restoreCheck: string;
     }[];
   };
-  const { state, reason } = nodes.find(({ id }) => id === `n${index}`)!;
-  return state === "waiting" ? reason : "";
+  const { state, restoreCheck } = nodes.find(({ id }) => id === `n${index}`)!;
+  return state === "waiting" ? restoreCheck : "";
 }
 
 /** That the others hold what it has, it does not know: it gives up nothing by itself. */

@@ -51,6 +51,18 @@ export async function grammeJson(args: readonly string[]): Promise<Record<string
   return JSON.parse(stdout) as Record<string, unknown>;
 }
 
+/** Returns the help of every command and subcommand, keyed by its path, such as "layout plan". */
+export async function helpPages(path: readonly string[] = []): Promise<Map<string, string>> {
+  const { code, stdout } = await gramme([...path, "--help"]);
+  assert.equal(code, 0, path.join(" "));
+  const pages = new Map(path.length === 0 ? [] : [[path.join(" "), stdout]]);
+  const listing = path.length === 0 ? stdout : (/^Commands:\n(?:.+\n)+/m.exec(stdout)?.[0] ?? "");
+  for (const [, name] of listing.matchAll(/^ {2}(?!help )([a-z][a-z-]*) /gm)) {
+    for (const [command, page] of await helpPages([...path, name!])) pages.set(command, page);
+  }
+  return pages;
+}
+
 /** A verb that goes on: `dev` or `start`. */
 export class RunningProcess {
   readonly process: ChildProcess;
@@ -162,10 +174,10 @@ export class Dev {
   /** Of the nodes that are up, by id. */
   async pids(): Promise<ReadonlyMap<string, number>> {
     const { nodes } = (await this.json(["status"])) as {
-      readonly nodes: readonly { readonly id: string; readonly pid: number | null }[];
+      readonly nodes: readonly { readonly id: string; readonly pid?: number }[];
     };
     const pids = new Map<string, number>();
-    for (const { id, pid } of nodes) if (pid !== null) pids.set(id, pid);
+    for (const { id, pid } of nodes) if (pid !== undefined) pids.set(id, pid);
     return pids;
   }
 

@@ -9,15 +9,15 @@ import type { NodeId } from "../../core/model/ring/node-id.ts";
 import { VERSION } from "../../server/version.ts";
 import { withCluster } from "../shared/cluster.ts";
 import { EXIT } from "../shared/exit-codes.ts";
-import { clusterFlags, addExamples, type ClusterFlags } from "../shared/flags.ts";
+import { adminFlags, addExamples, type AdminFlags } from "../shared/flags.ts";
 import { print, printJson, printStderr, formatBytes, formatDuration } from "../shared/output.ts";
 import { BackupWriter } from "./archive/backup-writer.ts";
 import { type BackedUpNode, missingRegisters, type Manifest } from "./archive/manifest.ts";
 import { takeBackup } from "./archive/take-backup.ts";
 import { withBackupErrors, countProgress } from "./reporting.ts";
 
-interface BackupFlags extends ClusterFlags {
-  readonly owners: "all" | "one";
+interface BackupFlags extends AdminFlags {
+  readonly replicas: "all" | "one";
   readonly partial?: true;
 }
 
@@ -25,30 +25,30 @@ const RESPONSE_TIMEOUT_MS = 5_000;
 const LISTED_MAX = 10;
 
 const EXTRA_HELP = `
-The directory must be new or empty. It is a backup once there is a manifest.json in it; what an
-interrupted run leaves is none, and is refused by verify and restore.
+The directory must be new or empty. The backup is complete once it contains manifest.json; verify and
+restore reject an interrupted backup.
 
-Each key is whole, the keys together are not a point in time: a put that runs at the same time is
-in it or not. Deleted keys are carried along as tombstones, so that a restore does not revive them.
-Keys of cas buckets are read like by any client, which takes a majority of their owners.
+The backup is consistent per key but is not a point-in-time snapshot: a concurrent put may or may not
+be included. Tombstones are included, so a restore does not bring deleted keys back. Keys in cas
+buckets require a majority of their replicas.
 
-Exit codes: 0 done, 3 no owner of some partition can be read, or too few for its cas keys, 5 the
-directory cannot be used, 6 done, but some row cannot be read on any owner that was asked.`;
+Exit codes: 0 success, 3 a partition has no readable replica, or too few for its cas keys, 5 the
+directory cannot be used, 6 finished, but some row is corrupt on every replica that was read.`;
 
 export function defineBackup(command: Command): void {
-  clusterFlags(command)
-    .argument("<dir>", "where to: new or empty")
+  adminFlags(command, RESPONSE_TIMEOUT_MS)
+    .argument("<dir>", "destination directory")
     .addOption(
-      new Option("--owners <which>", "read every owner that can be reached, or one of each key")
+      new Option("--replicas <which>", "read all reachable replicas of each key, or only one")
         .choices(["all", "one"])
         .default("all"),
     )
-    .option("--partial", "go on without what cannot be read")
+    .option("--partial", "skip data that cannot be read instead of failing")
     .addHelpText("after", EXTRA_HELP);
   addExamples(command, [
     ["gramme backup backups/monday", ""],
-    ["gramme backup backups/monday --node db0:7400,db1:7400", "whoever answers tells the others"],
-    ["gramme verify backups/monday", "afterwards, and before it is relied on"],
+    ["gramme backup backups/monday --node db0:7400,db1:7400", "connect through either node"],
+    ["gramme verify backups/monday", "check the backup"],
   ]);
   command.action(async (dir: string, flags: BackupFlags) => {
     const startedAt = performance.now();
@@ -64,7 +64,7 @@ export function defineBackup(command: Command): void {
 
 async function runBackup(dir: string, flags: BackupFlags): Promise<Manifest> {
   return withCluster(flags, async (client) => {
-    const timeoutMs = flags.timeout ?? RESPONSE_TIMEOUT_MS;
+    const timeoutMs = flags.timeout;
     const findings = await fetchRecoveryFindings(client);
     // From here on there is something to remove: `takeBackup` does, should it fail.
     const writer = await BackupWriter.create(dir, new Uint8Array(randomBytes(8)));
@@ -72,7 +72,7 @@ async function runBackup(dir: string, flags: BackupFlags): Promise<Manifest> {
     let [total, totalRegisters] = [0, 0];
     try {
       return await takeBackup(new RetryingCalls(client, { timeoutMs }), writer, {
-        owners: flags.owners,
+        owners: flags.replicas,
         isPartial: flags.partial === true,
         program: VERSION,
         findings,

@@ -6,7 +6,7 @@ import type { Command } from "commander";
 import { RetryingCalls } from "../../client/scan/retrying-calls.ts";
 import { withCluster } from "../shared/cluster.ts";
 import { EXIT } from "../shared/exit-codes.ts";
-import { clusterFlags, addExamples, type ClusterFlags } from "../shared/flags.ts";
+import { adminFlags, addExamples, type AdminFlags } from "../shared/flags.ts";
 import {
   colorize,
   print,
@@ -29,23 +29,25 @@ const SKIP_MESSAGES: { readonly [Obstacle in RegisterSkipReason]: string } = {
 };
 
 const EXTRA_HELP = `
-The backup is verified first; of a damaged one nothing is restored. The cluster may have another
-number of nodes, replicas and partitions, and other data: all is joined by key. What is newer
-there stays, what is concurrent becomes a sibling, what was deleted in the backup is deleted.
-A key of a cas bucket is put where there is none; what is there instead stays and is named, also a
-deletion, unless it is so old that it is forgotten.
+The backup is verified first, and nothing is restored if it is corrupt. The cluster may have different
+node, replica and partition counts, and may already contain data. Records are merged by key: newer
+values stay, concurrent values become siblings, and deletes in the backup are applied.
 
-Exit codes: 0 a quorum of owners holds each key, all of them unless a warning says otherwise,
-3 some key is held by less than a quorum, 5 the backup is not there or newer than this program,
-6 it is damaged.`;
+A key in a cas bucket is restored only if it is absent. An existing value or a recent delete stays,
+and the key is reported.
+
+Exit codes: 0 every key reached a quorum of replicas, 3 some key did not, 5 the backup is missing or
+has a newer format, 6 the backup is corrupt.`;
 
 export function defineRestore(command: Command): void {
-  clusterFlags(command).argument("<dir>", "a backup").addHelpText("after", EXTRA_HELP);
+  adminFlags(command, RESPONSE_TIMEOUT_MS)
+    .argument("<dir>", "backup directory")
+    .addHelpText("after", EXTRA_HELP);
   addExamples(command, [
     ["gramme restore backups/monday", ""],
-    ["gramme restore backups/monday --node db0:7400", "whoever answers tells the others"],
+    ["gramme restore backups/monday --node db0:7400", ""],
   ]);
-  command.action(async (dir: string, flags: ClusterFlags) => {
+  command.action(async (dir: string, flags: AdminFlags) => {
     const startedAt = performance.now();
     const { report, clusterId } = await withBackupErrors(() => restore(dir, flags));
     const elapsedMs = performance.now() - startedAt;
@@ -60,10 +62,10 @@ export function defineRestore(command: Command): void {
 
 async function restore(
   dir: string,
-  flags: ClusterFlags,
+  flags: AdminFlags,
 ): Promise<{ readonly report: RestoreReport; readonly clusterId: string }> {
   return withCluster(flags, async (client) => {
-    const timeoutMs = flags.timeout ?? RESPONSE_TIMEOUT_MS;
+    const timeoutMs = flags.timeout;
     const verified = new ByteProgress("MiB verified");
     const sent = new ByteProgress("MiB restored");
     try {

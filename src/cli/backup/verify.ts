@@ -1,7 +1,7 @@
 /** `gramme verify`: reads a backup to its last byte and says what is not as it was written. */
 import type { Command } from "commander";
 import { EXIT } from "../shared/exit-codes.ts";
-import { addExamples } from "../shared/flags.ts";
+import { addExamples, jsonFlag } from "../shared/flags.ts";
 import { colorize, print, printJson, printStderr, formatBytes } from "../shared/output.ts";
 import { verifyBackup, type VerifiedBackup } from "./archive/verify-backup.ts";
 import { missingRegisters } from "./archive/manifest.ts";
@@ -10,20 +10,17 @@ import { withBackupErrors, ByteProgress } from "./reporting.ts";
 const LISTED_MAX = 20;
 
 const EXTRA_HELP = `
-Every block and every record is read, and what each partition amounts to is held against the
-manifest. No node is needed.
+Reads every block and record, and compares each partition with the manifest. No running node is
+needed.
 
-Exit codes: 0 it is good, also when it was taken with --partial, 5 it is not there, or newer than
-this program, 6 damaged.`;
+Exit codes: 0 the backup is intact, even if it is partial, 5 it is missing or has a newer format, 6 it
+is corrupt.`;
 
 export function defineVerify(command: Command): void {
-  command
-    .argument("<dir>", "a backup")
-    .option("--json", "print one JSON document")
-    .addHelpText("after", EXTRA_HELP);
+  jsonFlag(command).argument("<dir>", "backup directory").addHelpText("after", EXTRA_HELP);
   addExamples(command, [
     ["gramme verify backups/monday", ""],
-    ["gramme verify backups/monday --json", "for scripts"],
+    ["gramme verify backups/monday --json", ""],
   ]);
   command.action(async (dir: string, flags: { readonly json?: true }) => {
     const progress = new ByteProgress("MiB verified");

@@ -31,7 +31,7 @@ import { nativeTarget, type Workload, type BenchTarget, type ConnectionOptions }
 import { httpTarget, redisTarget } from "./text-targets.ts";
 
 interface BenchFlags extends ClusterFlags {
-  readonly door: "native" | keyof typeof DEFAULT_PORTS;
+  readonly protocol: "native" | keyof typeof DEFAULT_PORTS;
   readonly connections?: number;
   readonly rate?: number;
   readonly report?: string;
@@ -43,7 +43,7 @@ interface BenchFlags extends ClusterFlags {
   readonly warmUp: number;
   readonly r?: Level;
   readonly w?: Level;
-  readonly self?: true;
+  readonly local?: true;
 }
 
 const DEFAULT_PORTS = { redis: 6379, http: 7480, grpc: 7490 };
@@ -51,45 +51,35 @@ const IDLE_TIMEOUT_MS = 10_000;
 const VALUE_BYTES_MAX = 16 * 1024 * 1024;
 
 export function defineBench(command: Command): void {
-  const number = (flags: string, description: string, defaultValue: number): Option =>
-    new Option(flags, description).default(defaultValue);
   clusterFlags(command)
     .addOption(
-      new Option("-o, --operation <name>", "what to do; mixed is half of each")
+      new Option("-o, --operation <name>", "workload; mixed is half puts and half gets")
         .choices(["put", "get", "mixed"])
         .default("mixed"),
     )
+    .option("--value-bytes <count>", "size of each value", integerIn(0, VALUE_BYTES_MAX), 100)
+    .option("--in-flight <count>", "concurrent requests", integerIn(1, 4_096), 64)
+    .option("--keys <count>", "number of distinct keys", integerIn(1, 1_000_000), 10_000)
+    .option("--seconds <count>", "measurement duration", numberIn(0.1, 3_600), 5)
+    .option("--warm-up <seconds>", "unmeasured warm-up time", numberIn(0, 3_600), 1)
+    .option("-r, --r <level>", "replicas that must respond to a read", parseLevel)
+    .option("-w, --w <level>", "replicas that must acknowledge a write", parseLevel)
     .addOption(
-      number("--value-bytes <count>", "the size of a value", 100).argParser(
-        integerIn(0, VALUE_BYTES_MAX),
-      ),
-    )
-    .addOption(number("--in-flight <count>", "open requests", 64).argParser(integerIn(1, 4_096)))
-    .addOption(
-      number("--keys <count>", "different keys", 10_000).argParser(integerIn(1, 1_000_000)),
-    )
-    .addOption(number("--seconds <count>", "how long", 5).argParser(numberIn(0.1, 3_600)))
-    .addOption(number("--warm-up <seconds>", "before it counts", 1).argParser(numberIn(0, 3_600)))
-    .addOption(
-      new Option("-r, --r <level>", "owners that must answer a read").argParser(parseLevel),
-    )
-    .addOption(new Option("-w, --w <level>", "owners that must hold a write").argParser(parseLevel))
-    .addOption(
-      new Option("--door <name>", "what to speak; --node is then where that door is")
+      new Option("--protocol <name>", "client protocol; --node is that protocol's address")
         .choices(["native", ...Object.keys(DEFAULT_PORTS)])
         .default("native"),
     )
-    .option("--connections <count>", "to the other doors, shared by all", integerIn(1, 4_096))
-    .option("--rate <count>", "requests a second, however late the answers", numberIn(1, 1e7))
-    .option("--report <file>", "write a page of HTML with plots")
-    .option("--self", "start three nodes for this, and stop them afterwards");
+    .option("--connections <count>", "connections for redis, http or grpc", integerIn(1, 4_096))
+    .option("--rate <count>", "fixed requests per second (default: unlimited)", numberIn(1, 1e7))
+    .option("--report <file>", "write an HTML report with plots")
+    .option("--local", "benchmark a temporary three-node cluster on this machine");
   addExamples(command, [
-    ["gramme bench --self", "three nodes on this machine"],
-    ["gramme bench -o put --value-bytes 1024 --in-flight 256", "a cluster that runs"],
-    ["gramme bench --door redis --rate 5000 --report run.html", "latencies at a steady rate"],
+    ["gramme bench --local", "use a temporary cluster"],
+    ["gramme bench -o put --value-bytes 1024 --in-flight 256", "load a running cluster"],
+    ["gramme bench --protocol redis --rate 5000 --report run.html", "measure at a fixed rate"],
   ]);
   command.action(async (flags: BenchFlags) => {
-    await (flags.self ? benchLocalCluster(flags) : bench(flags));
+    await (flags.local ? benchLocalCluster(flags) : bench(flags));
   });
 }
 
@@ -98,10 +88,10 @@ const LOCAL_NODES = 3;
 async function benchLocalCluster(flags: BenchFlags): Promise<void> {
   const endpoints = localMembers(await freePorts(2 * LOCAL_NODES));
   const members = endpoints.slice(0, LOCAL_NODES);
-  const isNative = flags.door === "native";
+  const isNative = flags.protocol === "native";
   const node = (isNative ? members : endpoints.slice(LOCAL_NODES)).map(({ address }) => address);
   const cluster = new LocalCluster(members, (member) =>
-    isNative ? [] : [`--${flags.door}`, node[members.indexOf(member)]!],
+    isNative ? [] : [`--${flags.protocol}`, node[members.indexOf(member)]!],
   );
   const stopped = waitForStopSignal().then(() => "stop" as const);
   cluster.start(({ id }, status) => printStderr(`${id} has ended (${status})`));
@@ -117,17 +107,7 @@ async function benchLocalCluster(flags: BenchFlags): Promise<void> {
 }
 
 async function bench(flags: BenchFlags): Promise<void> {
-  const {
-    door: protocol,
-    operation,
-    valueBytes,
-    inFlight,
-    rate,
-    keys,
-    seconds,
-    warmUp,
-    report,
-  } = flags;
+  const { protocol, operation, valueBytes, inFlight, rate, keys, seconds, warmUp, report } = flags;
   const { r = "default", w = "default" } = flags;
   const plan: LoadPlan = { operation, inFlight, rate, keys, seconds, warmUpSeconds: warmUp };
   // Before an hour is spent.
@@ -157,7 +137,7 @@ async function bench(flags: BenchFlags): Promise<void> {
 }
 
 async function createTarget(flags: BenchFlags, workload: Workload): Promise<BenchTarget> {
-  const { door: protocol, inFlight, timeout } = flags;
+  const { protocol, inFlight, timeout } = flags;
   const tls = tlsOf(flags);
   if (protocol === "native") {
     return nativeTarget(await connectToCluster(nodesOf(flags), timeout, tls), workload);

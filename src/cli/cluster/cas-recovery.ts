@@ -1,70 +1,78 @@
 /**
- * `gramme registers`: votes on registers of `cas` buckets that nodes have lost with their disks. It
- * shows for whom they wait, and gives up what no owner has any more.
+ * `gramme cas-recovery`: shows which nodes are recovering the acceptor state of `cas` buckets after
+ * a disk loss, and forces recovery to finish when that state is gone from a majority of replicas.
  */
 import { setTimeout as sleep } from "node:timers/promises";
-import { Argument, type Command } from "commander";
+import type { Command } from "commander";
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
 import type { CasRecoveryWait } from "../../core/consensus/cas/admin.ts";
 import { withCluster } from "../shared/cluster.ts";
 import { CommandError, EXIT } from "../shared/exit-codes.ts";
-import { clusterFlags, addExamples, type ClusterFlags } from "../shared/flags.ts";
+import { adminFlags, addExamples, type AdminFlags } from "../shared/flags.ts";
 import { colorize, print, printJson, printStderr, formatTable } from "../shared/output.ts";
+import { addDefaultSubcommand, addSubcommand } from "../shared/subcommands.ts";
 import { CasRecoveryView, type CasRecoveryDocument } from "./cas-recovery-view.ts";
 
-interface CasRecoveryFlags extends ClusterFlags {
+interface ForceFlags extends AdminFlags {
   readonly yes?: true;
 }
 
-const RESPONSE_TIMEOUT_MS = 1_000;
 const POLL_INTERVAL_MS = 250;
 /** When nothing was learned for so long, somebody is waited for. */
 const STALLED_MS = 10_000;
 
 const EXTRA_HELP = `
-An owner that lost its disk learns from the other owners what it had voted for, by itself. Where
-most owners of a key have lost theirs, that is not enough, and it waits.
+A replica that loses its disk recovers the Paxos state of cas buckets from the other replicas
+automatically. If a majority of a key's replicas lose their disks, recovery waits until you force it.`;
 
-  list      which nodes have lost votes, and for whom they wait
-  give-up   go on with what the owners that are left have, which needs --yes
+const FORCE_HELP = `
+Writes that existed only on the lost disks are gone: values may be older, deleted keys may reappear,
+and two clients may hold the same lock.
 
-Nothing is given up that an owner still has: while one of them is away, or has a part of it, it is
-waited for. One that is gone for good has to say so itself: start it again, with an empty disk.
+State that a replica may still have is never discarded, so recovery keeps waiting for replicas that
+are down or have part of it. If such a node is permanently lost, restart it with an empty disk.
 
-Exit codes: 0 done, 2 wrong usage, or not confirmed, 3 no node could be asked, or something is
-still waited for.`;
+Exit codes: 0 success, 2 usage error or missing --yes, 3 no node is reachable or recovery is still
+waiting.`;
 
-export function defineRegisters(command: Command): void {
-  clusterFlags(command)
-    .addArgument(new Argument("[order]", "what to do").choices(["list", "give-up"]).default("list"))
-    .option("--yes", "give-up: yes, what no owner has any more is lost")
-    .addHelpText("after", EXTRA_HELP);
+export function defineCasRecovery(command: Command): void {
+  defineStatus(addDefaultSubcommand(command, "status", "Show the nodes that are recovering"));
+  defineForce(addSubcommand(command, "force", "Finish recovery from the surviving replicas"));
+  command.addHelpText("after", EXTRA_HELP);
   addExamples(command, [
-    ["gramme registers", ""],
-    ["gramme registers --json", "for scripts"],
-    ["gramme registers give-up", "says what may be lost, and changes nothing"],
-    ["gramme registers give-up --yes", "when the disks of most owners are gone for good"],
+    ["gramme cas-recovery status", ""],
+    ["gramme cas-recovery force --yes", "after most replicas lost their disks"],
   ]);
-  command.action(async (subcommand: "list" | "give-up", flags: CasRecoveryFlags) => {
-    if (flags.yes !== undefined && subcommand === "list") {
-      throw new CommandError(EXIT.usage, "--yes belongs to give-up");
-    }
-    const timeoutMs = flags.timeout ?? RESPONSE_TIMEOUT_MS;
-    await withCluster({ ...flags, timeout: timeoutMs }, async (client) => {
-      const view = await CasRecoveryView.fetch(client, "list", timeoutMs);
-      if (subcommand === "give-up" && view.recovering.length > 0) {
-        if (flags.yes !== true) return rejectUnconfirmed(view, flags.json === true);
-        return forceRecovery(
-          client,
-          flags,
-          timeoutMs,
-          new Set(view.recovering.map(({ id }) => id)),
-        );
-      }
-      if (flags.json) printJson(view.document);
-      else printRecovery(view);
-    });
-  });
+}
+
+function defineStatus(command: Command): void {
+  addExamples(adminFlags(command), [["gramme cas-recovery status --json", ""]]);
+  command.action((flags: AdminFlags) =>
+    withCluster(flags, async (client) => {
+      printStatus(await CasRecoveryView.fetch(client, "list", flags.timeout), flags);
+    }),
+  );
+}
+
+function defineForce(command: Command): void {
+  adminFlags(command).option("--yes", "confirm the data loss").addHelpText("after", FORCE_HELP);
+  addExamples(command, [
+    ["gramme cas-recovery force", "show the affected partitions and change nothing"],
+    ["gramme cas-recovery force --yes", "accept the loss and finish recovery"],
+  ]);
+  command.action((flags: ForceFlags) =>
+    withCluster(flags, async (client) => {
+      const view = await CasRecoveryView.fetch(client, "list", flags.timeout);
+      if (view.recovering.length === 0) return printStatus(view, flags);
+      if (flags.yes !== true) return rejectUnconfirmed(view, flags.json === true);
+      return forceRecovery(client, flags, new Set(view.recovering.map(({ id }) => id)));
+    }),
+  );
+}
+
+function printStatus(view: CasRecoveryView, { json }: AdminFlags): void {
+  if (json) printJson(view.document);
+  else printRecovery(view);
 }
 
 function printRecovery(view: CasRecoveryView): void {
@@ -77,8 +85,8 @@ function printRecovery(view: CasRecoveryView): void {
   print(`cluster ${colorize("bold", clusterId)}, epoch ${epoch}: ${summary}`);
   if (recovering.length > 0) {
     print("");
-    const head = ["NODE", "PARTITIONS", "GIVEN UP", "WAITS FOR"];
-    print(formatTable({ head, right: ["PARTITIONS", "GIVEN UP"], rows: recovering.map(tableRow) }));
+    const head = ["NODE", "PARTITIONS", "FORCED", "WAITS FOR"];
+    print(formatTable({ head, right: ["PARTITIONS", "FORCED"], rows: recovering.map(tableRow) }));
   }
   for (const { id, reason } of view.down) printStderr(`${id} does not answer: ${reason}`);
 }
@@ -101,14 +109,13 @@ function rejectUnconfirmed(view: CasRecoveryView, isJson: boolean): void {
     `${view.partitions} partitions would go on with what the owners that are left have of their ` +
       "registers: nothing was changed, since it was not confirmed",
     "what only lost disks had is gone then: values may be older, deleted keys may be back, and " +
-      "two may have the same lock; add --yes to give it up",
+      "two may have the same lock; add --yes to force recovery",
   );
 }
 
 async function forceRecovery(
   client: RemoteClient,
-  flags: CasRecoveryFlags,
-  timeoutMs: number,
+  { json, timeout: timeoutMs }: AdminFlags,
   recovering: ReadonlySet<string>,
 ): Promise<void> {
   let view = await CasRecoveryView.fetch(client, "force", timeoutMs);
@@ -124,7 +131,7 @@ async function forceRecovery(
   }
   const isDone = view.haveRecovered(recovering);
   if (!isDone) process.exitCode = EXIT.unavailable;
-  if (flags.json) return printJson({ ...view.document, remaining: view.partitions });
+  if (json) return printJson({ ...view.document, remaining: view.partitions });
   if (isDone) return print(`all nodes vote again on the registers of ${partitions} partitions`);
   printRecovery(view);
   printStderr("who is away or has a part is waited for: what it has is not given up");

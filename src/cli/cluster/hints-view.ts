@@ -118,7 +118,7 @@ export function resolveTarget(view: HintsView, name: string): NodeId {
   const members = layout.nodes.map((node) => node.id).join(" ");
   throw new CommandError(
     EXIT.usage,
-    `--to: cluster ${layout.clusterId} has no node ${JSON.stringify(name)}, nor hints for it`,
+    `--target: cluster ${layout.clusterId} has no node ${JSON.stringify(name)}, nor hints for it`,
     `its nodes are ${members}`,
   );
 }

@@ -3,12 +3,12 @@
  * at once, or lets it be forgotten.
  */
 import { setTimeout as sleep } from "node:timers/promises";
-import { Argument, type Command } from "commander";
+import type { Command } from "commander";
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import { withCluster } from "../shared/cluster.ts";
 import { EXIT, CommandError } from "../shared/exit-codes.ts";
-import { clusterFlags, addExamples, type ClusterFlags } from "../shared/flags.ts";
+import { adminFlags, addExamples, type AdminFlags } from "../shared/flags.ts";
 import {
   print,
   printJson,
@@ -20,63 +20,73 @@ import {
 } from "../shared/output.ts";
 import { Progress } from "../shared/progress.ts";
 import { waitForStopSignal } from "../shared/stop-signal.ts";
+import { addDefaultSubcommand, addSubcommand } from "../shared/subcommands.ts";
 import { HintsView, resolveTarget, totalsOf, type HintBacklog } from "./hints-view.ts";
 
-interface HintsFlags extends ClusterFlags {
-  readonly to?: string;
-  readonly yes?: true;
-}
-
-const RESPONSE_TIMEOUT_MS = 1_000;
-
 const EXTRA_HELP = `
-A write for an owner that cannot be reached is kept by another node: a hint. When the owner is
-back it is told by itself, and the hint goes. Nothing here is needed for that.
+When a replica is down, another node stores its writes as hints and delivers them automatically once
+the replica returns. You do not need these commands for that.`;
 
-  list      per node that keeps hints, and per owner they are for
-  deliver   begin at once, and watch; Ctrl-C stops the watching, not the delivery
-  drop      forget what is kept for one node, which needs --yes
+const DELIVER_HELP = `
+Ctrl-C stops waiting; delivery continues in the background.
 
-Exit codes: 0 done, 2 wrong usage, an unknown node, or a drop that was not confirmed, 3 no node
-could be asked, or something is left: for a node that cannot be reached or takes nothing, or on
-one that is down.`;
+Exit codes: 0 success, 2 usage error or unknown node, 3 no node is reachable or some hints could not
+be delivered.`;
+
+const DROP_HELP = `
+A dropped write is lost unless another replica has it.
+
+Exit codes: 0 success, 2 usage error, unknown node or missing --yes, 3 a node that may store hints is
+unreachable.`;
 
 export function defineHints(command: Command): void {
-  clusterFlags(command)
-    .addArgument(
-      new Argument("[order]", "what to do").choices(["list", "deliver", "drop"]).default("list"),
-    )
-    .option("--to <node>", "deliver, drop: only what is kept for this node")
-    .option("--yes", "drop: yes, forget them")
-    .addHelpText("after", EXTRA_HELP);
+  defineList(addDefaultSubcommand(command, "list", "List the hints on each node, by target"));
+  defineDeliver(addSubcommand(command, "deliver", "Deliver hints now and wait for completion"));
+  defineDrop(addSubcommand(command, "drop", "Discard the hints for one node"));
+  command.addHelpText("after", EXTRA_HELP);
   addExamples(command, [
     ["gramme hints", ""],
-    ["gramme hints --json", "for scripts"],
-    ["gramme hints deliver", "now, to all that can be reached"],
-    ["gramme hints deliver --to n2", ""],
-    ["gramme hints drop --to n2", "says what would be lost, and changes nothing"],
-    ["gramme hints drop --to n2 --yes", "for a node that does not come back"],
+    ["gramme hints deliver", ""],
+    ["gramme hints drop --target n2 --yes", "when n2 will not return"],
   ]);
-  command.action(async (subcommand: "list" | "deliver" | "drop", flags: HintsFlags) => {
-    checkFlags(subcommand, flags);
-    const timeoutMs = flags.timeout ?? RESPONSE_TIMEOUT_MS;
-    await withCluster({ ...flags, timeout: timeoutMs }, async (client) => {
-      if (subcommand === "deliver") return deliverHints(client, flags, timeoutMs);
-      if (subcommand === "drop") return dropHints(client, flags, timeoutMs);
-      const view = await HintsView.fetch(client, { kind: "list" }, timeoutMs);
-      if (flags.json) printJson(view.document);
-      else printHints(view);
-    });
-  });
 }
 
-function checkFlags(subcommand: string, { to, yes }: HintsFlags): void {
-  if (to !== undefined && subcommand === "list") {
-    throw new CommandError(EXIT.usage, "--to belongs to deliver or drop");
-  }
-  if (yes !== undefined && subcommand !== "drop") {
-    throw new CommandError(EXIT.usage, "--yes belongs to drop");
-  }
+function defineList(command: Command): void {
+  addExamples(adminFlags(command), [["gramme hints list --json", ""]]);
+  command.action((flags: AdminFlags) =>
+    withCluster(flags, async (client) => {
+      const view = await HintsView.fetch(client, { kind: "list" }, flags.timeout);
+      if (flags.json) printJson(view.document);
+      else printHints(view);
+    }),
+  );
+}
+
+function defineDeliver(command: Command): void {
+  adminFlags(command)
+    .option("--target <id>", "deliver only the hints for this node (default: all nodes)")
+    .addHelpText("after", DELIVER_HELP);
+  addExamples(command, [
+    ["gramme hints deliver", "to every reachable node"],
+    ["gramme hints deliver --target n2", ""],
+  ]);
+  command.action((flags: DeliverFlags) =>
+    withCluster(flags, (client) => deliverHints(client, flags, flags.timeout)),
+  );
+}
+
+function defineDrop(command: Command): void {
+  adminFlags(command)
+    .requiredOption("--target <id>", "discard the hints for this node")
+    .option("--yes", "confirm the drop")
+    .addHelpText("after", DROP_HELP);
+  addExamples(command, [
+    ["gramme hints drop --target n2", "count the hints and change nothing"],
+    ["gramme hints drop --target n2 --yes", "discard them"],
+  ]);
+  command.action((flags: DropFlags) =>
+    withCluster(flags, (client) => dropHints(client, flags, flags.timeout)),
+  );
 }
 
 function printHints(view: HintsView): void {
@@ -110,20 +120,16 @@ function tableRow(backlog: HintBacklog): readonly string[] {
  * other owners hold, and where a stand-in counted towards the quorum, one of those is it.
  */
 
-interface DropFlags {
-  readonly to?: string;
+interface DropFlags extends AdminFlags {
+  readonly target: string;
   readonly yes?: true;
-  readonly json?: true;
 }
 
 const DROP_POLL_INTERVAL_MS = 100;
 
 async function dropHints(client: RemoteClient, flags: DropFlags, timeoutMs: number): Promise<void> {
-  if (flags.to === undefined) {
-    throw new CommandError(EXIT.usage, "drop: for which node?", "name it with --to NODE");
-  }
   const before = await HintsView.fetch(client, { kind: "list" }, timeoutMs);
-  const target = resolveTarget(before, flags.to);
+  const target = resolveTarget(before, flags.target);
   if (flags.yes !== true) return rejectUnconfirmed(before, target, flags.json === true);
   const first = await HintsView.fetch(client, { kind: "drop", target }, timeoutMs);
   const last = await waitForDrop(client, first, target, timeoutMs);
@@ -181,9 +187,8 @@ function printDropResult(first: HintsView, last: HintsView, target: NodeId, isJs
  * those that can be reached take nothing.
  */
 
-interface DeliverFlags {
-  readonly to?: string;
-  readonly json?: true;
+interface DeliverFlags extends AdminFlags {
+  readonly target?: string;
 }
 
 const POLL_INTERVAL_MS = 250;
@@ -259,11 +264,11 @@ function formatRate(view: HintsView, target: NodeId | undefined): string {
 
 async function targetOf(
   client: RemoteClient,
-  { to }: DeliverFlags,
+  { target }: DeliverFlags,
   timeoutMs: number,
 ): Promise<NodeId | undefined> {
-  if (to === undefined) return undefined;
-  return resolveTarget(await HintsView.fetch(client, { kind: "list" }, timeoutMs), to);
+  if (target === undefined) return undefined;
+  return resolveTarget(await HintsView.fetch(client, { kind: "list" }, timeoutMs), target);
 }
 
 function pendingByTarget(view: HintsView, target: NodeId | undefined): ReadonlyMap<NodeId, number> {

@@ -1,6 +1,6 @@
 /**
- * `gramme layout apply` and `back`: the cluster goes over to another layout, and we watch; `pause`
- * and `resume`: not now.
+ * `gramme layout apply`, `revert`, `pause` and `resume`: submit or control a layout change and wait
+ * for it.
  *
  *     look ─▶ so already: done
  *          ─▶ on its way there already: watch
@@ -16,10 +16,16 @@ import { matchesTarget } from "../../core/model/ring/desired-layout.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import type { CallFailure } from "../../core/retry/call-outcome.ts";
 import { CommandError, EXIT } from "../shared/exit-codes.ts";
+import type { AdminFlags } from "../shared/flags.ts";
 import { print, printJson, printStderr, formatDuration } from "../shared/output.ts";
 import { Progress } from "../shared/progress.ts";
 import { waitForStopSignal } from "../shared/stop-signal.ts";
-import { type LayoutFlags, desiredLayoutFrom, addressMismatches } from "./layout-flags.ts";
+import {
+  type ApplyFlags,
+  type WaitFlags,
+  desiredLayoutFrom,
+  addressMismatches,
+} from "./layout-flags.ts";
 import { formatChange, ClusterLayoutView, layoutDocument } from "./layout-view.ts";
 import { planOrThrow } from "./layout-plan.ts";
 
@@ -34,7 +40,7 @@ const NO_RESPONSE_TIMEOUT_MS = 10_000;
 
 export async function applyLayout(
   client: RemoteClient,
-  flags: LayoutFlags,
+  flags: ApplyFlags,
   timeoutMs: number,
 ): Promise<void> {
   for (let attempts = 1; ; attempts++) {
@@ -77,7 +83,7 @@ export async function applyLayout(
 
 export async function revertLayout(
   client: RemoteClient,
-  flags: LayoutFlags,
+  flags: WaitFlags,
   timeoutMs: number,
 ): Promise<void> {
   const { change } = (await ClusterLayoutView.fetch(client, timeoutMs)).layout;
@@ -92,7 +98,7 @@ export async function revertLayout(
 /** It stays as it is at once, and there is nothing to watch. */
 export async function pauseLayout(
   client: RemoteClient,
-  flags: LayoutFlags,
+  flags: AdminFlags,
   timeoutMs: number,
 ): Promise<void> {
   const epoch = await controlChange(client, "pause");
@@ -101,7 +107,7 @@ export async function pauseLayout(
 
 export async function resumeLayout(
   client: RemoteClient,
-  flags: LayoutFlags,
+  flags: WaitFlags,
   timeoutMs: number,
 ): Promise<void> {
   await watchChange(client, flags, await controlChange(client, "resume"), timeoutMs);
@@ -133,7 +139,7 @@ async function sendCommand(
  */
 async function watchChange(
   client: RemoteClient,
-  { json, wait }: LayoutFlags,
+  { json, wait }: WaitFlags,
   epoch: number,
   timeoutMs: number,
   isApplied: (layout: Layout) => boolean = () => true,

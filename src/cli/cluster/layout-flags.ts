@@ -10,13 +10,16 @@ import type { StrategyName } from "../../core/model/ring/strategies.ts";
 import type { MemberSettings } from "../../server/config/member-settings.ts";
 import { parseMember } from "../../server/config/schema/member-word.ts";
 import { CommandError, EXIT } from "../shared/exit-codes.ts";
-import { type ClusterFlags, assertDialable } from "../shared/flags.ts";
+import { type AdminFlags, assertDialable } from "../shared/flags.ts";
 
-/** What `gramme layout` is told, whatever the order. */
+export interface PlanFlags extends AdminFlags, DesiredLayoutFlags {}
 
-export interface LayoutFlags extends ClusterFlags, DesiredLayoutFlags {
-  readonly epoch?: number;
+export interface WaitFlags extends AdminFlags {
   readonly wait: boolean;
+}
+
+export interface ApplyFlags extends PlanFlags, WaitFlags {
+  readonly epoch?: number;
 }
 
 export interface DesiredLayoutFlags {

@@ -21,7 +21,7 @@ import {
   formatDuration,
   formatTable,
 } from "../shared/output.ts";
-import { type LayoutFlags, desiredLayoutFrom, addressMismatches } from "./layout-flags.ts";
+import { type PlanFlags, desiredLayoutFrom, addressMismatches } from "./layout-flags.ts";
 import { ClusterLayoutView } from "./layout-view.ts";
 import { estimateMove, type MoveEstimate } from "./move-estimate.ts";
 
@@ -30,7 +30,7 @@ const NAMES_SHOWN = 5;
 
 export async function planLayoutChange(
   client: RemoteClient,
-  flags: LayoutFlags,
+  flags: PlanFlags,
   timeoutMs: number,
 ): Promise<void> {
   const { layout, problems } = await ClusterLayoutView.fetch(client, timeoutMs);
@@ -41,7 +41,7 @@ export async function planLayoutChange(
   const statuses = await fetchStatuses(client, layout);
   const down = new Set(problems.keys());
   const report = planReport(layout, planned, (node) => statuses.get(node)?.bytes, down);
-  const moves = new Map([...statuses].map(([id, { lastTransfer }]) => [id, lastTransfer ?? null]));
+  const moves = new Map([...statuses].map(([id, { lastTransfer }]) => [id, lastTransfer]));
   const estimate = estimateMove(report, moves);
   const { epoch, clusterId } = layout;
   if (flags.json) return printJson({ clusterId, epoch, isNoop, ...report, ...estimate });

@@ -21,7 +21,7 @@ import { colorize, print, printJson, printStderr, formatTable } from "../shared/
 
 const LAYOUT_TIMEOUT_MS = 1_000;
 const POLL_INTERVAL_MS = 10;
-const PAUSED = "it moves nothing before gramme layout resume, or back";
+const PAUSED = "it moves nothing before gramme layout resume, or revert";
 
 export class ClusterLayoutView {
   readonly layout: Layout;

@@ -1,127 +1,141 @@
 /**
- * `gramme layout`: who the members are and what they own, and how to change that while clients read
- * and write. Its orders: show, plan, apply, back, pause, resume.
+ * `gramme layout`: shows the cluster's members and their partitions, and changes them while the
+ * cluster serves requests.
  */
-import { Argument, Option, type Command } from "commander";
+import { Option, type Command } from "commander";
 import { STRATEGIES } from "../../core/model/ring/strategies.ts";
 import { withCluster } from "../shared/cluster.ts";
-import { CommandError, EXIT } from "../shared/exit-codes.ts";
-import { clusterFlags, addExamples, integerIn } from "../shared/flags.ts";
+import { adminFlags, addExamples, integerIn, type AdminFlags } from "../shared/flags.ts";
+import { addDefaultSubcommand, addSubcommand } from "../shared/subcommands.ts";
 import { applyLayout, pauseLayout, resumeLayout, revertLayout } from "./layout-apply.ts";
 import {
   parseAddedMembers,
   nodeValueParser,
   parseIds,
   parseReplacement,
-  type LayoutFlags,
+  type ApplyFlags,
+  type PlanFlags,
+  type WaitFlags,
 } from "./layout-flags.ts";
 import { printLayout } from "./layout-view.ts";
 import { planLayoutChange } from "./layout-plan.ts";
 
-const SUBCOMMANDS = ["show", "plan", "apply", "back", "pause", "resume"] as const;
-type Subcommand = (typeof SUBCOMMANDS)[number];
-
-const RESPONSE_TIMEOUT_MS = 1_000;
-
 const EXTRA_HELP = `
-The layout says who the members of a cluster are, and which partitions each of them owns. It is
-changed while clients read and write, which notice nothing of it.
+The layout lists the members of a cluster and the partitions that each of them owns. The cluster
+keeps serving reads and writes while the layout changes.`;
 
-  show      members, what they own, and the change that is under way, with what it waits for
-  plan      what a change would move, and what the cluster would bear afterwards; changes nothing
-  apply     do it, and watch until it is done; Ctrl-C stops the watching, not the change
-  back      turn the change back that is under way
-  pause     leave it as it is: nothing moves, and clients notice nothing
-  resume    let it go on, and watch
+const WAIT_HELP = `
+Ctrl-C stops waiting; the change continues in the background.`;
 
-A new node is started with gramme start --join; one that is removed gives up what it has, and then
-ends by itself. An id that was removed is not used again.
+const APPLY_HELP = `
+Start a new node with gramme start --join. A removed node hands off its data and then exits. The id
+of a removed node cannot be reused.
+${WAIT_HELP}
 
-Exit codes: 0 done, it was so already, or it is not watched any more, 2 wrong usage, a change that
-cannot be, or another epoch than that of --epoch, 3 too few nodes could be asked, another change is
-under way, or it was turned back meanwhile, 4 nobody knows whether it was agreed on.`;
+Exit codes: 0 success or nothing to change, 2 usage error, invalid change or --epoch mismatch, 3 too
+few nodes are reachable, another change is in progress or this one was reverted, 4 it is unknown
+whether the change was committed.`;
 
 export function defineLayout(command: Command): void {
-  const strategy = new Option("--placement <name>", "who owns which partition");
-  clusterFlags(command)
-    .addArgument(new Argument("[order]", "what to do").choices(SUBCOMMANDS).default("show"))
-    .option(
-      "--add <id=host:port,...>",
-      "new members, as in gramme start --peers",
-      parseAddedMembers,
-    )
-    .option("--remove <id,...>", "members that leave", parseIds)
-    .option("--replace <old=new=host:port>", "a new member for an old one", parseReplacement)
+  defineShow(addDefaultSubcommand(command, "show", "Show the members and any change in progress"));
+  definePlan(addSubcommand(command, "plan", "Preview the data movement and risks of a change"));
+  defineApply(addSubcommand(command, "apply", "Apply a change and wait for it to finish"));
+  defineRevert(addSubcommand(command, "revert", "Revert the change in progress"));
+  definePause(addSubcommand(command, "pause", "Pause the change in progress"));
+  defineResume(addSubcommand(command, "resume", "Resume a paused change"));
+  command.addHelpText("after", EXTRA_HELP);
+  addExamples(command, [
+    ["gramme layout", ""],
+    ["gramme layout plan --add n3=db3:7400", "preview adding a node"],
+    ["gramme layout apply --add n3=db3:7400", "add it"],
+  ]);
+}
+
+function defineShow(command: Command): void {
+  addExamples(adminFlags(command), [["gramme layout show --json", ""]]);
+  command.action((flags: AdminFlags) =>
+    withCluster(flags, (client) => printLayout(client, flags.json === true, flags.timeout)),
+  );
+}
+
+function definePlan(command: Command): void {
+  addExamples(changeFlags(command), [
+    ["gramme layout plan --add n3=db3:7400", ""],
+    ["gramme layout plan --replicas 5 --json", ""],
+  ]);
+  command.action((flags: PlanFlags) =>
+    withCluster(flags, (client) => planLayoutChange(client, flags, flags.timeout)),
+  );
+}
+
+function defineApply(command: Command): void {
+  changeFlags(command).option(
+    "--epoch <number>",
+    "apply only if the layout is still at this epoch",
+    integerIn(1, 2 ** 48),
+  );
+  waitFlag(command).addHelpText("after", APPLY_HELP);
+  addExamples(command, [
+    ["gramme layout apply --add n3=db3:7400", ""],
+    ["gramme layout apply --remove n1", ""],
+    ["gramme layout apply --replace n1=n4=db4:7400", "works even if n1 is down"],
+    ["gramme layout apply --add n3=db3:7400@rack-b*2", "in zone rack-b, with weight 2"],
+  ]);
+  command.action((flags: ApplyFlags) =>
+    withCluster(flags, (client) => applyLayout(client, flags, flags.timeout)),
+  );
+}
+
+function defineRevert(command: Command): void {
+  waitFlag(adminFlags(command)).addHelpText("after", WAIT_HELP);
+  addExamples(command, [["gramme layout revert", ""]]);
+  command.action((flags: WaitFlags) =>
+    withCluster(flags, (client) => revertLayout(client, flags, flags.timeout)),
+  );
+}
+
+function definePause(command: Command): void {
+  addExamples(adminFlags(command), [["gramme layout pause", "stop moving data at peak load"]]);
+  command.action((flags: AdminFlags) =>
+    withCluster(flags, (client) => pauseLayout(client, flags, flags.timeout)),
+  );
+}
+
+function defineResume(command: Command): void {
+  waitFlag(adminFlags(command)).addHelpText("after", WAIT_HELP);
+  addExamples(command, [["gramme layout resume --no-wait", ""]]);
+  command.action((flags: WaitFlags) =>
+    withCluster(flags, (client) => resumeLayout(client, flags, flags.timeout)),
+  );
+}
+
+/** The flags that describe a change, shared by `plan` and `apply`. */
+function changeFlags(command: Command): Command {
+  const strategy = new Option("--strategy <name>", "set the partition placement strategy");
+  return adminFlags(command)
+    .option("--add <id=host:port,...>", "add members", parseAddedMembers)
+    .option("--remove <id,...>", "remove members", parseIds)
+    .option("--replace <old=new=host:port>", "replace a member with a new one", parseReplacement)
     .option(
       "--weight <id=number,...>",
-      "capacity beside the others'",
+      "set the relative capacity of members",
       nodeValueParser(/^[0-9]{1,7}$/, "Write id=number."),
     )
     .option(
       "--zone <id=name,...>",
-      "what fails together with it",
+      "set the failure zone of members",
       nodeValueParser(/^[A-Za-z0-9._-]{0,64}$/, "Write id=name, of A-Z a-z 0-9 . _ -"),
     )
-    .option("--replicas <count>", "owners of each key", integerIn(1, 16))
+    .option("--replicas <count>", "set the number of replicas per key", integerIn(1, 16))
     .addOption(strategy.choices(STRATEGIES))
     .option(
       "--virtual-nodes <count>",
-      "points of a node, strategies ring and xor",
+      "set the virtual nodes per member, for ring and xor placement",
       integerIn(1, 4_096),
     )
-    .option("--force", "plan, apply: also where a key gets too few owners, or a zone too many")
-    .option("--epoch <number>", "apply: only if this is the layout", integerIn(1, 2 ** 48))
-    .option("--no-wait", "apply, back, resume: begin, and do not watch")
-    .addHelpText("after", EXTRA_HELP);
-  addExamples(command, [
-    ["gramme layout", ""],
-    ["gramme layout plan --add n3=db3:7400", "what it would mean"],
-    ["gramme layout apply --add n3=db3:7400", ""],
-    ["gramme layout apply --remove n1", "it gives up what it has, and ends"],
-    ["gramme layout apply --replace n1=n4=db4:7400", "also when n1 is dead"],
-    ["gramme layout apply --add n3=db3:7400@rack-b*2 --epoch 7", "as it was planned"],
-    ["gramme layout back", "it was a mistake"],
-    ["gramme layout pause", "not while there is so much to do"],
-  ]);
-  command.action(async (subcommand: Subcommand, flags: LayoutFlags) => {
-    checkFlags(subcommand, flags);
-    const timeoutMs = flags.timeout ?? RESPONSE_TIMEOUT_MS;
-    await withCluster({ ...flags, timeout: timeoutMs }, (client) => {
-      switch (subcommand) {
-        case "show":
-          return printLayout(client, flags.json === true, timeoutMs);
-        case "plan":
-          return planLayoutChange(client, flags, timeoutMs);
-        case "apply":
-          return applyLayout(client, flags, timeoutMs);
-        case "back":
-          return revertLayout(client, flags, timeoutMs);
-        case "pause":
-          return pauseLayout(client, flags, timeoutMs);
-        case "resume":
-          return resumeLayout(client, flags, timeoutMs);
-      }
-    });
-  });
+    .option("--force", "allow too few replicas per key, or too many in one zone");
 }
 
-/** A flag that would do nothing is a mistake. */
-function checkFlags(subcommand: Subcommand, flags: LayoutFlags): void {
-  const { add, remove, replace, weight, zone, replicas, placement, virtualNodes } = flags;
-  const layoutFlags = { add, remove, replace, weight, zone, replicas, placement, virtualNodes };
-  const provided = Object.entries(layoutFlags).find(([, value]) => value !== undefined)?.[0];
-  const isPlanning = subcommand === "plan" || subcommand === "apply";
-  if (flags.force === true && !isPlanning) {
-    throw new CommandError(EXIT.usage, `--force has no effect with ${subcommand}`);
-  }
-  if (provided !== undefined && !isPlanning) {
-    throw new CommandError(
-      EXIT.usage,
-      `--${provided} has no effect with ${subcommand}`,
-      "plan or apply it",
-    );
-  }
-  if (flags.epoch !== undefined && subcommand !== "apply") {
-    throw new CommandError(EXIT.usage, `--epoch has no effect with ${subcommand}`);
-  }
+function waitFlag(command: Command): Command {
+  return command.option("--no-wait", "return without waiting for the change to finish");
 }

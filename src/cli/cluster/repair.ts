@@ -11,52 +11,47 @@ import type { PairState } from "../../core/replication/anti-entropy/admin.ts";
 import type { Layout, LayoutNode } from "../../core/model/ring/layout.ts";
 import { withCluster } from "../shared/cluster.ts";
 import { CommandError, EXIT, type ExitCode } from "../shared/exit-codes.ts";
-import { clusterFlags, addExamples, integerIn, type ClusterFlags } from "../shared/flags.ts";
+import { adminFlags, addExamples, integerIn, type AdminFlags } from "../shared/flags.ts";
 import { print, printJson, printStderr, formatDuration } from "../shared/output.ts";
 import { listPairs, type NodePair, pairDocument } from "./repair-view.ts";
 import { RepairRun } from "./repair-watch.ts";
 import { waitForStopSignal } from "../shared/stop-signal.ts";
 
-interface RepairFlags extends ClusterFlags {
+interface RepairFlags extends AdminFlags {
   readonly partition?: number;
-  readonly at?: string;
+  readonly replica?: string;
   /** False: not at all. True: until it is over. */
   readonly wait: boolean | number;
 }
 
-const RESPONSE_TIMEOUT_MS = 1_000;
 const WAIT_MS_MAX = 2 ** 31 - 1;
 const PARTITIONS_SHOWN = 8;
 
 const EXTRA_HELP = `
-Owners of a partition compare sums of what they hold, and merge the records that differ. They do so
-by themselves, each pair about every ten minutes; this makes them begin now, and watches until every
-pair is proven in sync. Ctrl-C stops the watching, not the repair.
+The replicas of a partition compare Merkle trees and merge the records that differ. Each pair does so
+automatically about every ten minutes; this command starts a round now and waits until every pair is
+in sync. Ctrl-C stops waiting; the repair continues in the background.
 
-Exit codes: 0 all pairs are proven in sync, or it is no longer watched, 2 wrong usage or an unknown
-partition or node, 3 some could not be proven, or a node could not be asked, 6 some could not,
-because of rows that nobody can read.`;
+Exit codes: 0 all pairs are in sync or you stopped waiting, 2 usage error or unknown partition or
+node, 3 a node is unreachable or some pairs could not be verified, 6 some pairs have corrupt rows
+that no replica can repair.`;
 
 export function defineRepair(command: Command): void {
-  clusterFlags(command)
-    .option("-p, --partition <number>", "only this one", integerIn(0, 16_383))
-    .option("--at <node>", "only pairs of this node")
-    .option("--wait <ms>", "watch for so long at most", integerIn(1, WAIT_MS_MAX))
-    .option("--no-wait", "begin, and do not watch")
+  adminFlags(command)
+    .option("-p, --partition <number>", "repair only this partition", integerIn(0, 16_383))
+    .option("--replica <id>", "repair only the replica pairs that include this node")
+    .option("--wait <ms>", "maximum time to wait (default: no limit)", integerIn(1, WAIT_MS_MAX))
+    .option("--no-wait", "start the repair and return")
     .addHelpText("after", EXTRA_HELP);
   addExamples(command, [
     ["gramme repair", ""],
     ["gramme repair --partition 17", ""],
-    ["gramme repair --at n2", "after its disk was replaced"],
-    ["gramme repair --no-wait", "gramme status shows when it was proven"],
-    ["gramme repair --json", "for scripts"],
+    ["gramme repair --replica n2", "after replacing the disk of n2"],
+    ["gramme repair --no-wait", "follow the progress with gramme status"],
   ]);
-  command.action(async (flags: RepairFlags) => {
-    const timeoutMs = flags.timeout ?? RESPONSE_TIMEOUT_MS;
-    await withCluster({ ...flags, timeout: timeoutMs }, (client) =>
-      repair(client, flags, timeoutMs),
-    );
-  });
+  command.action((flags: RepairFlags) =>
+    withCluster(flags, (client) => repair(client, flags, flags.timeout)),
+  );
 }
 
 async function repair(client: RemoteClient, flags: RepairFlags, timeoutMs: number): Promise<void> {
@@ -87,16 +82,16 @@ async function repair(client: RemoteClient, flags: RepairFlags, timeoutMs: numbe
   }
 }
 
-function nodesOf(layout: Layout, { partition, at }: RepairFlags): readonly LayoutNode[] {
+function nodesOf(layout: Layout, { partition, replica }: RepairFlags): readonly LayoutNode[] {
   const { clusterId, partitionCount, nodes } = layout;
   if (partition !== undefined && partition >= partitionCount) {
     const problem = `--partition: cluster ${clusterId} has none of number ${partition}`;
     throw new CommandError(EXIT.usage, problem, `they are 0 to ${partitionCount - 1}`);
   }
-  if (at !== undefined) {
-    const node = nodes.find(({ id }) => id === at);
+  if (replica !== undefined) {
+    const node = nodes.find(({ id }) => id === replica);
     if (node !== undefined) return [node];
-    const problem = `--at: cluster ${clusterId} has no node ${JSON.stringify(at)}`;
+    const problem = `--replica: cluster ${clusterId} has no node ${JSON.stringify(replica)}`;
     const names = nodes.map(({ id }) => id).join(" ");
     throw new CommandError(EXIT.usage, problem, `its nodes are ${names}`);
   }

@@ -5,7 +5,7 @@
  *
  * It shows the layout that a node has told: a value, the same on every node of the epoch.
  */
-import { Option, type Command } from "commander";
+import type { Command } from "commander";
 import { balanceOf } from "../../core/model/ring/balance.ts";
 import { toFullKey } from "../../client/request/user-key.ts";
 import type { NodeLoad } from "../../core/model/ring/balance.ts";
@@ -13,10 +13,11 @@ import type { Layout } from "../../core/model/ring/layout.ts";
 import { resolveStrategy } from "../../core/model/ring/strategies.ts";
 import { slotOf } from "../../core/model/ring/slot.ts";
 import { withCluster } from "../shared/cluster.ts";
+import { CommandError, EXIT } from "../shared/exit-codes.ts";
 import { clusterFlags, addExamples, type ClusterFlags } from "../shared/flags.ts";
 import { formatChange } from "./layout-view.ts";
 import { colorize, print, printJson, formatTable } from "../shared/output.ts";
-import { BUCKET_DEFAULT } from "../kv/request-flags.ts";
+import { bucketFlag } from "../kv/request-flags.ts";
 import { letterOf, renderRing } from "./ring-diagram.ts";
 
 interface RingFlags extends ClusterFlags {
@@ -34,19 +35,17 @@ interface KeyLocation {
 }
 
 export function defineRing(command: Command): void {
-  clusterFlags(command)
-    .option("-k, --key <key>", "where this key belongs")
-    .addOption(
-      new Option("-b, --bucket <name>", "the key's bucket")
-        .env("GRAMME_BUCKET")
-        .default(BUCKET_DEFAULT),
-    );
+  clusterFlags(command, "connection timeout").option("-k, --key <key>", "mark this key's position");
+  bucketFlag(command, "bucket of --key");
   addExamples(command, [
     ["gramme ring", ""],
-    ["gramme ring --key greeting", "its slot, partition and owners"],
-    ["gramme ring --json", "with the owners of every partition"],
+    ["gramme ring --key user:1", "show the key's slot, partition and replicas"],
+    ["gramme ring --json", "list the owners of every partition"],
   ]);
   command.action(async (flags: RingFlags) => {
+    if (flags.key === undefined && command.getOptionValueSource("bucket") === "cli") {
+      throw new CommandError(EXIT.usage, "--bucket requires --key");
+    }
     await withCluster(flags, async (client) => {
       const layout = client.layout();
       const location =

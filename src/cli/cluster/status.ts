@@ -8,16 +8,11 @@ import type { Command } from "commander";
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
 import type { Layout, LayoutNode } from "../../core/model/ring/layout.ts";
 import { resolveStrategy } from "../../core/model/ring/strategies.ts";
-import type {
-  NodeStatus,
-  PeerStatus,
-  AntiEntropyStatus,
-  StorageStatus,
-} from "../../core/node/status.ts";
+import type { NodeStatus, AntiEntropyStatus } from "../../core/node/status.ts";
 import type { LoadReport } from "../../core/replication/admission/load-monitor.ts";
 import type { TombstoneGcReport } from "../../core/replication/tombstone-gc/tombstone-gc.ts";
 import { withCluster } from "../shared/cluster.ts";
-import { clusterFlags, addExamples, type ClusterFlags } from "../shared/flags.ts";
+import { adminFlags, addExamples, type AdminFlags } from "../shared/flags.ts";
 import {
   colorize,
   print,
@@ -30,57 +25,41 @@ import {
 import { ClusterLayoutView, printChangeProgress } from "./layout-view.ts";
 import { listPairs, type NodePair, pairDocument } from "./repair-view.ts";
 
-interface StatusFlags extends ClusterFlags {
+interface StatusFlags extends AdminFlags {
   readonly partitions?: true;
 }
 
-interface NodeDocument {
+/** Listed in place of the status of a node that did not respond. */
+interface DownNode {
   readonly id: string;
   readonly address: string;
-  readonly state: "up" | "waiting" | "down";
-  /** Why it is not up; empty for a node that is. */
+  readonly state: "down";
   readonly reason: string;
-  readonly pid: number | null;
-  readonly version: string | null;
-  readonly generation: number | null;
-  readonly layoutEpoch: number | null;
-  readonly keys: number | null;
-  readonly bytes: number | null;
-  readonly openRequests: number | null;
-  readonly hints: number | null;
-  readonly repair: AntiEntropyStatus | null;
-  readonly load: LoadReport | null;
-  readonly tombstones: TombstoneGcReport | null;
-  readonly casRecovering: boolean | null;
-  readonly certificateExpiresAt: string | null;
-  readonly uptimeMs: number | null;
-  readonly storage: StorageStatus | null;
-  readonly peers: readonly PeerStatus[];
 }
 
-const RESPONSE_TIMEOUT_MS = 1_000;
+type NodeEntry = NodeStatus | DownNode;
+
 /** Time enough to notice it, and to do it. */
 const RENEW_BEFORE_MS = 30 * 24 * 60 * 60 * 1_000;
 /** Of missing connections. */
 const MISSING_SHOWN = 20;
 
 export function defineStatus(command: Command): void {
-  clusterFlags(command).option("--partitions", "when each pair of owners was last proven in sync");
+  adminFlags(command).option("--partitions", "show when each replica pair was last verified");
   addExamples(command, [
     ["gramme status", ""],
-    ["gramme status --json", "for scripts"],
-    ["gramme status --partitions", ""],
+    ["gramme status --json", "print the full status of every node"],
+    ["gramme status --partitions", "include anti-entropy results per partition"],
   ]);
   command.action(async (flags: StatusFlags) => {
-    const bounded = { timeout: RESPONSE_TIMEOUT_MS, ...flags };
-    await withCluster(bounded, async (client) => {
+    await withCluster(flags, async (client) => {
       const first = client.layout();
       const isChanging = first.change !== undefined;
-      const view = isChanging ? await ClusterLayoutView.fetch(client, bounded.timeout) : undefined;
+      const view = isChanging ? await ClusterLayoutView.fetch(client, flags.timeout) : undefined;
       const layout = view?.layout ?? first;
-      const nodes = await Promise.all(layout.nodes.map((node) => toDocument(client, node)));
+      const nodes = await Promise.all(layout.nodes.map((node) => fetchEntry(client, node)));
       const pairs = flags.partitions
-        ? await listPairs(client, layout.nodes, undefined, bounded.timeout)
+        ? await listPairs(client, layout.nodes, undefined, flags.timeout)
         : undefined;
       const change = view?.changeDocument ?? null;
       if (flags.json) return printJson({ ...clusterDocument(layout, nodes, pairs), change });
@@ -91,82 +70,14 @@ export function defineStatus(command: Command): void {
   });
 }
 
-async function toDocument(client: RemoteClient, node: LayoutNode): Promise<NodeDocument> {
-  const status = await client.status(node.id);
-  if ("kind" in status) return downDocument(node, status.detail);
-  const {
-    pid,
-    version,
-    generation,
-    layoutEpoch,
-    keys,
-    bytes,
-    openRequests,
-    hints,
-    repair,
-    load,
-    tombstones,
-    casRecovering,
-    certificateExpiresAt,
-    uptimeMs,
-    storage,
-    peers,
-    restoreCheck,
-  } = status satisfies NodeStatus;
-  return {
-    id: node.id,
-    address: node.address,
-    // A node of an earlier release does not tell, and never waits.
-    state: typeof restoreCheck === "string" ? "waiting" : "up",
-    reason: restoreCheck ?? "",
-    pid,
-    version,
-    generation,
-    layoutEpoch,
-    keys,
-    bytes,
-    openRequests,
-    hints,
-    // A node of an earlier release does not tell.
-    repair: repair ?? null,
-    load,
-    tombstones,
-    casRecovering: casRecovering ?? null,
-    certificateExpiresAt: certificateExpiresAt ?? null,
-    uptimeMs,
-    storage,
-    peers,
-  };
-}
-
-function downDocument({ id, address }: LayoutNode, reason: string): NodeDocument {
-  return {
-    id,
-    address,
-    state: "down",
-    reason,
-    pid: null,
-    version: null,
-    generation: null,
-    layoutEpoch: null,
-    keys: null,
-    bytes: null,
-    openRequests: null,
-    hints: null,
-    repair: null,
-    load: null,
-    tombstones: null,
-    casRecovering: null,
-    certificateExpiresAt: null,
-    uptimeMs: null,
-    storage: null,
-    peers: [],
-  };
+async function fetchEntry(client: RemoteClient, { id, address }: LayoutNode): Promise<NodeEntry> {
+  const status = await client.status(id);
+  return "kind" in status ? { id, address, state: "down", reason: status.detail } : status;
 }
 
 function clusterDocument(
   layout: Layout,
-  nodes: readonly NodeDocument[],
+  nodes: readonly NodeEntry[],
   pairs: readonly NodePair[] | undefined,
 ): object {
   const { clusterId, epoch, strategy, replicas, partitionCount: partitions } = layout;
@@ -175,9 +86,9 @@ function clusterDocument(
   return pairs === undefined ? document : { ...document, pairs: pairs.map(pairDocument) };
 }
 
-function printCluster(layout: Layout, nodes: readonly NodeDocument[]): void {
+function printCluster(layout: Layout, nodes: readonly NodeEntry[]): void {
   const { clusterId, epoch, strategy, replicas, partitionCount } = layout;
-  const up = nodes.filter(({ state }) => state === "up").length;
+  const up = nodes.filter(isRunning).length;
   print(
     `cluster ${colorize("bold", clusterId)}, epoch ${epoch}: ${up} of ${nodes.length} nodes up, ` +
       `${replicas} replicas, ${partitionCount} partitions (${strategy})`,
@@ -192,44 +103,40 @@ function printCluster(layout: Layout, nodes: readonly NodeDocument[]): void {
       rows: nodes.map(tableRow),
     }),
   );
-  for (const {
-    id,
-    state,
-    reason,
-    load,
-    tombstones,
-    casRecovering,
-    certificateExpiresAt,
-  } of nodes) {
-    if (state === "down") printStderr(`${id} does not answer: ${reason}`);
-    if (state === "waiting") printStderr(`${id} waits: ${reason}`);
-    const busy = load === null ? "" : formatThrottling(load);
-    if (busy !== "") printStderr(`${id} is busy: ${busy}`);
-    if (load?.disk.isDegraded) printStderr(`${id} has a slow disk: ${formatSlowDisk(load)}`);
-    const blockedGc = tombstones === null ? "" : formatBlockedGc(tombstones);
-    if (blockedGc !== "") printStderr(`${id} ${blockedGc}`);
-    if (casRecovering === true) printStderr(`${id} ${CAS_RECOVERING}`);
-    if (expiresSoon(certificateExpiresAt)) {
-      printStderr(`${id} has a certificate that expires at ${certificateExpiresAt}: renew it`);
-    }
-  }
+  for (const node of nodes)
+    for (const warning of warningsOf(node)) printStderr(`${node.id} ${warning}`);
   const missing = missingConnections(nodes);
   for (const line of missing.slice(0, MISSING_SHOWN)) printStderr(line);
   const hidden = missing.length - MISSING_SHOWN;
   if (hidden > 0) printStderr(`… and ${hidden} more: see --json`);
 }
 
-const CAS_RECOVERING =
-  "has lost votes on registers of cas buckets, and learns them from the other owners: " +
-  "gramme registers says for whom it waits";
+function* warningsOf(node: NodeEntry): Iterable<string> {
+  if (node.state === "down") return yield `does not answer: ${node.reason}`;
+  const { restoreCheck, load, tombstones, casRecovering, certificateExpiresAt } = node;
+  if (restoreCheck !== null) yield `waits: ${restoreCheck}`;
+  const busy = formatThrottling(load);
+  if (busy !== "") yield `is busy: ${busy}`;
+  if (load.disk.isDegraded) yield `has a slow disk: ${formatSlowDisk(load)}`;
+  const blockedGc = formatBlockedGc(tombstones);
+  if (blockedGc !== "") yield blockedGc;
+  if (casRecovering) yield "is recovering its cas buckets: see gramme cas-recovery status";
+  if (expiresSoon(certificateExpiresAt)) {
+    yield `has a certificate that expires at ${certificateExpiresAt}: renew it`;
+  }
+}
+
+function isRunning(node: NodeEntry): node is NodeStatus {
+  return node.state === "running";
+}
 
 function expiresSoon(until: string | null): boolean {
   return until !== null && Date.parse(until) < Date.now() + RENEW_BEFORE_MS;
 }
 
 /** Why nodes that are up are not connected with others. */
-function missingConnections(nodes: readonly NodeDocument[]): readonly string[] {
-  const up = nodes.filter(({ state }) => state === "up");
+function missingConnections(nodes: readonly NodeEntry[]): readonly string[] {
+  const up = nodes.filter(isRunning);
   return up.flatMap(({ id, peers }) =>
     peers
       .filter(({ state }) => state !== "connected")
@@ -256,19 +163,19 @@ function formatThrottling({ inFlight, inFlightLimit, shares }: LoadReport): stri
   return `${inFlight} of ${inFlightLimit} requests in flight; ${slowed.join(", ")} of its pace`;
 }
 
-function tableRow(node: NodeDocument): readonly string[] {
+function tableRow(node: NodeEntry): readonly string[] {
+  if (node.state === "down") return [node.id, node.address, colorize("red", "down")];
   const { id, address, pid, uptimeMs, keys, bytes, openRequests, hints, repair, peers } = node;
-  if (node.state === "down") return [id, address, colorize("red", "down")];
   const connected = peers.filter(({ state }) => state === "connected").length;
   const connections = `${connected} of ${peers.length}`;
   return [
     id,
     address,
-    node.state === "up" ? colorize("green", "up") : colorize("yellow", "waiting"),
+    node.state === "running" ? colorize("green", "up") : colorize("yellow", node.state),
     String(pid),
-    formatDuration(uptimeMs ?? 0),
+    formatDuration(uptimeMs),
     String(keys),
-    formatBytes(bytes ?? 0),
+    formatBytes(bytes),
     String(openRequests),
     hints === 0 ? "0" : colorize("yellow", String(hints)),
     connected === peers.length ? connections : colorize("yellow", connections),
@@ -277,9 +184,7 @@ function tableRow(node: NodeDocument): readonly string[] {
 }
 
 /** How many pairs were proven in sync, and how old the oldest of these proofs is. */
-function syncCells(repair: AntiEntropyStatus | null): readonly string[] {
-  if (repair === null) return ["-", "-"];
-  const { pairs, verified, oldestVerifiedMs } = repair;
+function syncCells({ pairs, verified, oldestVerifiedMs }: AntiEntropyStatus): readonly string[] {
   const share = `${verified} of ${pairs}`;
   return [
     verified === pairs ? share : colorize("yellow", share),

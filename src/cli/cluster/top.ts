@@ -8,17 +8,11 @@ import type { RemoteClient } from "../../client/remote/remote-client.ts";
 import type { NodeStatus } from "../../core/node/status.ts";
 import { FIRST_BUCKET_MS } from "../../server/runtime/request-stats.ts";
 import { withCluster } from "../shared/cluster.ts";
-import {
-  type ClusterFlags,
-  clusterFlags,
-  addExamples,
-  integerIn,
-  numberIn,
-} from "../shared/flags.ts";
+import { type AdminFlags, adminFlags, addExamples, integerIn, numberIn } from "../shared/flags.ts";
 import { colorize, print, printJson, formatBytes, formatTable } from "../shared/output.ts";
 
-interface TopFlags extends ClusterFlags {
-  readonly every: number;
+interface TopFlags extends AdminFlags {
+  readonly interval: number;
   readonly count?: number;
 }
 
@@ -38,24 +32,23 @@ interface Row {
   readonly activity: Activity | null;
 }
 
-const RESPONSE_TIMEOUT_MS = 1_000;
 const CLEAR_SCREEN = "\u001b[H\u001b[J";
 const NUMERIC_COLUMNS = "READS/S WRITES/S FAILED/S P50 P99 OPEN CPU MEMORY ROWS HINTS".split(" ");
 
 export function defineTop(command: Command): void {
-  clusterFlags(command)
-    .option("--every <seconds>", "between two looks", numberIn(0.1, 3_600), 1)
-    .option("--count <count>", "end after so many, else with Ctrl-C", integerIn(1, 1_000_000));
+  adminFlags(command)
+    .option("--interval <seconds>", "time between updates", numberIn(0.1, 3_600), 1)
+    .option("--count <count>", "exit after this many updates", integerIn(1, 1_000_000));
   addExamples(command, [
     ["gramme top", ""],
-    ["gramme top --every 10 --count 1 --json", "ten seconds, for scripts"],
+    ["gramme top --interval 10 --count 1 --json", "print one ten-second sample"],
   ]);
-  command.action(({ every, count = Infinity, ...flags }: TopFlags) =>
-    withCluster({ timeout: RESPONSE_TIMEOUT_MS, ...flags }, async (client) => {
-      let before = await fetchStatuses(client);
+  command.action(({ interval, count = Infinity, ...flags }: TopFlags) =>
+    withCluster(flags, async (client) => {
+      let before = await fetchStatuses(client, flags.timeout);
       for (let shown = 0; shown < count; shown++) {
-        await sleep(every * 1_000);
-        const now = await fetchStatuses(client);
+        await sleep(interval * 1_000);
+        const now = await fetchStatuses(client, flags.timeout);
         const nodes = [...now].map(([id, status]) => ({
           id,
           activity: activityBetween(before.get(id), status),
@@ -68,9 +61,12 @@ export function defineTop(command: Command): void {
   );
 }
 
-async function fetchStatuses(client: RemoteClient): Promise<Map<string, NodeStatus | undefined>> {
+async function fetchStatuses(
+  client: RemoteClient,
+  timeoutMs: number,
+): Promise<Map<string, NodeStatus | undefined>> {
   // By that the client hears of members that have come.
-  await client.sendLayoutCommand(undefined, { kind: "status" }, RESPONSE_TIMEOUT_MS);
+  await client.sendLayoutCommand(undefined, { kind: "status" }, timeoutMs);
   const requests = client.layout().nodes.map(async ({ id }) => {
     const status = await client.status(id);
     return [id, "kind" in status ? undefined : status] as const;

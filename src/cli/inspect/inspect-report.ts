@@ -118,7 +118,7 @@ function printFindings({ findings, totals, loss, check }: LogDocument): void {
 }
 
 /** Also told by the help. */
-export const LOSS_EXPLANATION: string =
+const LOSS_EXPLANATION: string =
   "whatever lies before may be out of date, so it is answered as damaged";
 
 function printKeys(keys: readonly KeyDocument[], total: number): void {

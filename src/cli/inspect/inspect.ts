@@ -10,11 +10,11 @@ import type { LogPosition } from "../../core/storage/log/segment.ts";
 import type { DataDirectory } from "../../server/disk/data-directory.ts";
 import { DirectoryError } from "../../server/disk/directory-error.ts";
 import { CommandError, EXIT } from "../shared/exit-codes.ts";
-import { addExamples, integerIn } from "../shared/flags.ts";
+import { addExamples, integerIn, jsonFlag } from "../shared/flags.ts";
 import { print, printJson, printStderr } from "../shared/output.ts";
 import { Progress } from "../shared/progress.ts";
 import { storeDocument, type StoreDocument } from "./inspect-document.ts";
-import { LOSS_EXPLANATION, printReport } from "./inspect-report.ts";
+import { printReport } from "./inspect-report.ts";
 import { recover, withLog, inspectStore, type OnChecked, withDirectory } from "./inspect-store.ts";
 
 interface InspectFlags {
@@ -31,17 +31,16 @@ const LIMIT_MAX = 1_000_000_000;
 const MIB = 1024 * 1024;
 
 const EXTRA_HELP = `
-The node must be stopped: a running one has the lock of its directory. Nothing is changed but by
---accept-losses.
+The node must be stopped, because a running node locks its directory. Only --accept-losses modifies
+the directory.
 
-What it tells:
-  live      what compaction would keep; the rest was replaced by later records
-  damaged   the key is known and its row is not: never answered as "not found"
-  torn      the end of a write that was under way at a crash
-  lost      records that nobody can read, their keys unknown:
-            ${LOSS_EXPLANATION}
+Terms in the report:
+  live      records that compaction would keep; the rest were superseded
+  damaged   the key is known but its row is corrupt; it is never read as "not found"
+  torn      an incomplete write left by a crash
+  lost      unreadable records whose keys are unknown
 
-Exit codes: 0 nothing is damaged, 5 the directory cannot be used, 6 damage was found.`;
+Exit codes: 0 no corruption, 5 the directory cannot be used, 6 corruption was found.`;
 
 const ACCEPT_LOSSES_WARNING = `To accept the losses means:
   what is left is the truth from now on: a key whose newest record was lost reads as it was
@@ -52,19 +51,23 @@ it. There is no way back: copy the directory first.`;
 
 export function defineInspect(command: Command): void {
   command
-    .argument("<dir>", "the data directory of a node, its --data-dir")
+    .argument("<dir>", "data directory of the node")
     .option("--check", "read and verify every record")
     .option("--keys", "list the keys, by partition")
-    .option("--limit <count>", "of the keys, no more", integerIn(1, LIMIT_MAX), LIMIT_DEFAULT)
-    .option("--accept-losses", "make what is left readable where records are lost; needs --yes")
-    .option("--yes", "yes, accept the losses")
-    .option("--json", "print one JSON document")
-    .addHelpText("after", EXTRA_HELP);
+    .option(
+      "--limit <count>",
+      "maximum number of keys to list",
+      integerIn(1, LIMIT_MAX),
+      LIMIT_DEFAULT,
+    )
+    .option("--accept-losses", "discard lost records so that the rest can be read; requires --yes")
+    .option("--yes", "confirm --accept-losses");
+  jsonFlag(command).addHelpText("after", EXTRA_HELP);
   addExamples(command, [
     ["gramme inspect data/n1", ""],
-    ["gramme inspect data/n1 --check", "before it is relied on, as after a restored backup"],
-    ["gramme inspect data/n1 --keys --limit 20", "what is in there"],
-    ["gramme inspect data/n1 --json", "for scripts"],
+    ["gramme inspect data/n1 --check", "verify every checksum"],
+    ["gramme inspect data/n1 --keys --limit 20", "list 20 keys"],
+    ["gramme inspect data/n1 --json", ""],
   ]);
   command.action(async (dir: string, flags: InspectFlags) => {
     if (flags.acceptLosses === true) {

@@ -33,12 +33,11 @@ const IN_FLIGHT_MAX = 64;
 const PRINTED_ERRORS_MAX = 10;
 
 export function defineBatch(command: Command): void {
-  requestFlags(
-    command.argument("<key value...>", "pairs; - for one JSON document a line on stdin"),
-  );
+  command.argument("<key value...>", "key-value pairs, or - to read JSON lines from stdin");
+  requestFlags(command, ["write"]);
   addExamples(command, [
     ["gramme batch a 1 b 2 c 3", ""],
-    ["gramme batch - < lines", 'lines like {"key":"a","value":"1"}'],
+    ["gramme batch - < lines", 'each line is like {"key":"a","value":"1"}'],
   ]);
   command.action(async (args: readonly string[], flags: RequestFlags) => {
     const pairs =

@@ -20,12 +20,13 @@ interface CasFlags extends ClusterFlags {
 }
 
 export function defineCas(command: Command): void {
-  bucketFlag(clusterFlags(command.argument("<key>").argument("<value>", "- for stdin")));
-  command.option("--expect <value>", "what must be there, else nothing");
+  command.argument("<key>").argument("<value>", "the new value, or - to read it from stdin");
+  bucketFlag(clusterFlags(command));
+  command.option("--expect <value>", "required current value (default: the key has no value)");
   addExamples(command, [
-    ["gramme cas -b locks job:7 alice", "only one of many will have it"],
-    ["gramme cas -b locks job:7 bob --expect alice", "ends with 7 when it is not hers"],
-    ["gramme get -b locks -m cas job:7", "whose it is"],
+    ["gramme cas -b locks job:7 alice", "acquire a lock"],
+    ["gramme cas -b locks job:7 bob --expect alice", "exit with 7 unless alice holds it"],
+    ["gramme get -b locks -m cas job:7", "read the current holder"],
   ]);
   command.action(async (key: string, text: string, flags: CasFlags) => {
     const value = text === "-" ? await readInput() : utf8Encode(text);

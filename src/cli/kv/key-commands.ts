@@ -42,18 +42,18 @@ export interface OperationResult<Receipt extends object> {
 }
 
 export function definePut(command: Command): void {
-  const flagged = requestFlags(command.argument("<key>").argument("<value>", "- for stdin"));
-  ttlFlag(versionFlag(contextFlag(flagged)));
-  command.option("--if-absent", "with --mode cas: only if there is no value");
+  command.argument("<key>").argument("<value>", "the value, or - to read it from stdin");
+  ttlFlag(versionFlag(contextFlag(requestFlags(command, ["write"]))));
+  command.option("--if-absent", "with --mode cas: write only if the key has no value");
   addExamples(command, [
-    ["gramme put greeting hello", ""],
-    ["gramme put photo - < photo.jpg", "any bytes"],
-    ["gramme put -m siblings cart book", "beside what others put at the same time"],
-    ["gramme put cart book,pen --context TOKEN", "replace what a get --json saw"],
-    ["gramme put greeting hello -w all", "wait for all owners"],
-    ["gramme put session:7 alice --ttl 30m", "gone half an hour later"],
-    ["gramme put -b locks -m cas job:7 alice --if-absent", "only one of many will have it"],
-    ["gramme put -b locks -m cas job:7 bob --if-version V", "V is what a get --json told"],
+    ["gramme put user:1 alice", ""],
+    ["gramme put photo - < photo.jpg", "store binary data"],
+    ["gramme put -m siblings cart book", "keep concurrent writes as siblings"],
+    ["gramme put cart book,pen --context TOKEN", "resolve the siblings read by get --json"],
+    ["gramme put user:1 alice -w all", "wait for all replicas"],
+    ["gramme put session:7 alice --ttl 30m", "expire after 30 minutes"],
+    ["gramme put -b locks -m cas job:7 alice --if-absent", "acquire a lock"],
+    ["gramme put -b locks -m cas job:7 bob --if-version V", "V is printed by get --json"],
   ]);
   command.action(async (key: string, text: string, flags: RequestFlags) => {
     const value = text === "-" ? await readInput() : utf8Encode(text);
@@ -65,13 +65,13 @@ export function definePut(command: Command): void {
 }
 
 export function defineGet(command: Command): void {
-  requestFlags(command.argument("<key>"));
-  command.option("--raw", "the newest value's bytes, without a line break");
+  requestFlags(command.argument("<key>"), ["read"]);
+  command.option("--raw", "print only the newest value, without a trailing newline");
   addExamples(command, [
-    ["gramme get greeting", ""],
-    ["gramme get greeting -r all", "ask all owners"],
-    ["gramme get photo --raw > photo.jpg", "any bytes"],
-    ["gramme get cart --json", "with siblings, context and receipt"],
+    ["gramme get user:1", ""],
+    ["gramme get user:1 -r all", "read from all replicas"],
+    ["gramme get photo --raw > photo.jpg", "read binary data"],
+    ["gramme get cart --json", "include siblings, context and receipt"],
   ]);
   command.action(async (key: string, flags: GetFlags) => {
     const result = await runOperation("get", flags, { key });
@@ -86,10 +86,13 @@ export function defineGet(command: Command): void {
 }
 
 export function defineDelete(command: Command): void {
-  versionFlag(contextFlag(requestFlags(command.argument("<key>"))));
+  // A delete works the same way in every mode except cas.
+  requestFlags(command.argument("<key>"), ["read", "write"], ["overwrite", "cas"]);
+  versionFlag(contextFlag(command));
   addExamples(command, [
-    ["gramme delete greeting", ""],
-    ["gramme delete cart --context TOKEN", "only what a get --json saw"],
+    ["gramme delete user:1", ""],
+    ["gramme delete cart --context TOKEN", "delete only the versions read by get --json"],
+    ["gramme delete -b locks -m cas job:7", "delete from a cas bucket"],
   ]);
   command.action(async (key: string, flags: RequestFlags) => {
     const { done, receipt, context, elapsedMs } = await runOperation("delete", flags, { key });

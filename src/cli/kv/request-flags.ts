@@ -31,43 +31,54 @@ export interface RequestFlags extends ClusterFlags {
   readonly ttl?: number;
 }
 
-export const BUCKET_DEFAULT = "default";
+const BUCKET_DEFAULT = "default";
 
-export function bucketFlag(command: Command): Command {
+export function bucketFlag(command: Command, description = "bucket name"): Command {
   return command.addOption(
-    new Option("-b, --bucket <name>", "the key's bucket")
-      .env("GRAMME_BUCKET")
-      .default(BUCKET_DEFAULT),
+    new Option("-b, --bucket <name>", description).env("GRAMME_BUCKET").default(BUCKET_DEFAULT),
   );
 }
 
-export function requestFlags(command: Command): Command {
-  const levelFlag = (flags: string, description: string): Option =>
-    new Option(flags, description).argParser(parseLevel);
-  return bucketFlag(clusterFlags(command))
-    .addOption(
-      new Option("-m, --mode <mode>", "what a put does to values it has not seen")
-        .choices(["overwrite", "siblings", "lww", "merge", "cas"])
-        .default("overwrite"),
-    )
-    .addOption(
-      new Option("-c, --consistency <level>", "owners that must agree: sets r and w").choices([
-        "one",
-        "quorum",
-        "all",
-      ]),
-    )
-    .addOption(levelFlag("-r, --r <level>", "owners that must answer a read"))
-    .addOption(levelFlag("-w, --w <level>", "owners that must hold a write"))
-    .addOption(levelFlag("--pr <level>", "of those that answer, owners proper"))
-    .addOption(levelFlag("--pw <level>", "of those that hold, owners proper"))
-    .option("--session", "what was once read or written stays so for every later --session read");
+export function modeFlag(command: Command, modes: readonly BucketMode[]): Command {
+  return command.addOption(
+    new Option("-m, --mode <mode>", "conflict resolution mode of the bucket")
+      .choices(modes)
+      .default("overwrite"),
+  );
 }
+
+/** Adds the flags shared by all key commands, and the quorum flags for the accesses listed. */
+export function requestFlags(
+  command: Command,
+  accesses: readonly (keyof typeof QUORUM_FLAGS)[],
+  modes: readonly BucketMode[] = ["overwrite", "siblings", "lww", "merge", "cas"],
+): Command {
+  const level = new Option("-c, --consistency <level>", "consistency level (default: the node's)");
+  modeFlag(bucketFlag(clusterFlags(command)), modes);
+  command.addOption(level.choices(["one", "quorum", "all"]));
+  for (const access of accesses) {
+    for (const [flags, description] of QUORUM_FLAGS[access]) {
+      command.option(flags, description, parseLevel);
+    }
+  }
+  return command.option("--session", "use read-your-writes and monotonic reads");
+}
+
+const QUORUM_FLAGS = {
+  read: [
+    ["-r, --r <level>", "replicas that must respond: one, quorum, all or a number"],
+    ["--pr <level>", "primary replicas that must respond"],
+  ],
+  write: [
+    ["-w, --w <level>", "replicas that must acknowledge: one, quorum, all or a number"],
+    ["--pw <level>", "primary replicas that must acknowledge"],
+  ],
+} as const;
 
 /** For writes: what a get --json told. */
 export function contextFlag(command: Command): Command {
   return command.addOption(
-    new Option("--context <token>", "from a get: replace what it saw, nothing else").argParser(
+    new Option("--context <token>", "replace only the versions read by this get --json").argParser(
       (token) => {
         if (!/^[A-Za-z0-9_-]+$/.test(token)) {
           throw new InvalidArgumentError("It is the context that a get --json has printed.");
@@ -80,14 +91,14 @@ export function contextFlag(command: Command): Command {
 
 /** For writes with `--mode cas`. */
 export function versionFlag(command: Command): Command {
-  const description = "with --mode cas: only if this is still there";
+  const description = "with --mode cas: write only if this is the current version";
   return command.option("--if-version <version>", description);
 }
 
 /** For puts. */
 export function ttlFlag(command: Command): Command {
   return command.addOption(
-    new Option("--ttl <time>", "for how long the value lives: 500ms, 90s, 15m, 12h, 7d").argParser(
+    new Option("--ttl <time>", "time to live, such as 500ms, 90s, 15m, 12h or 7d").argParser(
       parseDuration,
     ),
   );

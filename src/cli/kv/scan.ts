@@ -7,7 +7,7 @@
  * Whoever reads slowly slows the scan, and who stops reading ends it.
  */
 import { once } from "node:events";
-import { Option, type Command } from "commander";
+import type { Command } from "commander";
 import type { Bucket } from "../../client/api/bucket.ts";
 import type { ConsistencyLevel } from "../../client/request/call-options.ts";
 import { bytes } from "../../client/request/codec.ts";
@@ -24,7 +24,7 @@ import {
   parseLevel,
   type ClusterFlags,
 } from "../shared/flags.ts";
-import { BUCKET_DEFAULT } from "./request-flags.ts";
+import { bucketFlag, modeFlag } from "./request-flags.ts";
 
 interface ScanFlags extends ClusterFlags {
   readonly bucket: string;
@@ -45,30 +45,17 @@ const TAB = Uint8Array.of(0x09);
 const LINE_END = Uint8Array.of(0x0a);
 
 export function defineScan(command: Command): void {
-  clusterFlags(command)
-    .addOption(
-      new Option("-b, --bucket <name>", "whose keys").env("GRAMME_BUCKET").default(BUCKET_DEFAULT),
-    )
-    .addOption(
-      new Option("-m, --mode <mode>", "cas for a bucket whose keys were put with it")
-        .choices(["overwrite", "siblings", "lww", "cas"])
-        .default("overwrite"),
-    )
-    .option("-p, --prefix <text>", "only keys that begin so")
-    .option("-k, --keys", "no values")
-    .addOption(
-      new Option("-r, --r <level>", "owners that are enough, though keys may be missing").argParser(
-        parseLevel,
-      ),
-    )
-    .addOption(
-      new Option("-l, --limit <count>", "end after so many").argParser(integerIn(1, 2 ** 48)),
-    );
+  bucketFlag(clusterFlags(command));
+  modeFlag(command, ["overwrite", "siblings", "lww", "cas"])
+    .option("-p, --prefix <text>", "list only keys with this prefix")
+    .option("-k, --keys", "list keys without their values")
+    .option("-r, --r <level>", "replicas to require; a low level may miss keys", parseLevel)
+    .option("-l, --limit <count>", "stop after this many keys", integerIn(1, 2 ** 48));
   addExamples(command, [
-    ["gramme scan", "all keys and values, in no order"],
-    ["gramme scan --keys | wc -l", "how many there are"],
-    ["gramme scan -b carts -p user: -l 10", "ten that begin so"],
-    ["gramme scan --json | gramme batch -b copy -", "into another bucket"],
+    ["gramme scan", "list all keys and values, unsorted"],
+    ["gramme scan --keys | wc -l", "count the keys"],
+    ["gramme scan -b carts -p user: -l 10", "list ten keys that start with user:"],
+    ["gramme scan --json | gramme batch -b copy -", "copy to another bucket"],
   ]);
   command.action(async (flags: ScanFlags) => {
     await withCluster(flags, async (client) => {

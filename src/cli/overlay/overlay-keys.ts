@@ -1,5 +1,5 @@
 /** `gramme overlay put`, `get` and `delete`: as without `overlay`, by way of one of its nodes. */
-import { Option, type Command } from "commander";
+import type { Command } from "commander";
 import { GrammeError } from "../../client/request/gramme-error.ts";
 import { bitCount } from "../../core/replication/coordinator/quorum.ts";
 import { utf8Encode } from "../../core/base/utf8.ts";
@@ -14,7 +14,8 @@ import { omitUndefined } from "../node/node-flags.ts";
 import { print, printJson, printStderr } from "../shared/output.ts";
 import { type OverlayNodeFlags, overlayNodeFlags, sendOverlayRequest } from "./overlay-node.ts";
 import {
-  BUCKET_DEFAULT,
+  bucketFlag,
+  modeFlag,
   contextFlag,
   buildRequest,
   type RequestFlags,
@@ -37,18 +38,12 @@ interface OverlayReceiptDocument {
 }
 
 export function defineOverlayPut(command: Command): void {
-  keyFlags(command.argument("<key>").argument("<value>", "- for stdin"));
-  contextFlag(command)
-    .addOption(new Option("-w, --w <level>", "nodes that must hold it").argParser(parseLevel))
-    .addOption(
-      new Option("-m, --mode <mode>", "what it does to values it has not seen")
-        .choices(["overwrite", "siblings"])
-        .default("overwrite"),
-    );
+  command.argument("<key>").argument("<value>", "the value, or - to read it from stdin");
+  modeFlag(writeFlags(command), ["overwrite", "siblings"]);
   addExamples(command, [
-    ["gramme overlay put greeting hello", ""],
-    ["gramme overlay put photo - < photo.jpg", "any bytes"],
-    ["gramme overlay put cart book,pen --context TOKEN", "replace what a get --json saw"],
+    ["gramme overlay put user:1 alice", ""],
+    ["gramme overlay put photo - < photo.jpg", "store binary data"],
+    ["gramme overlay put cart book,pen --context TOKEN", "resolve the siblings read by get --json"],
   ]);
   command.action(async (key: string, text: string, flags: KeyFlags) => {
     const value = text === "-" ? await readInput() : utf8Encode(text);
@@ -59,12 +54,12 @@ export function defineOverlayPut(command: Command): void {
 }
 
 export function defineOverlayGet(command: Command): void {
-  keyFlags(command.argument("<key>"))
-    .addOption(new Option("-r, --r <level>", "nodes that must answer").argParser(parseLevel))
-    .option("--raw", "the newest value's bytes, without a line break");
+  bucketFlag(overlayNodeFlags(command.argument("<key>")))
+    .option("-r, --r <level>", "nodes that must respond: one, quorum, all or a number", parseLevel)
+    .option("--raw", "print only the newest value, without a trailing newline");
   addExamples(command, [
-    ["gramme overlay get greeting", ""],
-    ["gramme overlay get cart --json", "with siblings, context and receipt"],
+    ["gramme overlay get user:1", ""],
+    ["gramme overlay get cart --json", "include siblings, context and receipt"],
   ]);
   command.action(async (key: string, flags: KeyFlags) => {
     const result = await runOperation("get", flags, { key });
@@ -77,10 +72,7 @@ export function defineOverlayGet(command: Command): void {
 }
 
 export function defineOverlayDelete(command: Command): void {
-  contextFlag(keyFlags(command.argument("<key>"))).addOption(
-    new Option("-w, --w <level>", "nodes that must hold the deletion").argParser(parseLevel),
-  );
-  addExamples(command, [["gramme overlay delete greeting", ""]]);
+  addExamples(writeFlags(command.argument("<key>")), [["gramme overlay delete user:1", ""]]);
   command.action(async (key: string, flags: KeyFlags) => {
     const { done, receipt, context, elapsedMs } = await runOperation("delete", flags, { key });
     const existed = done.kind === "deleted" && done.existed;
@@ -89,11 +81,11 @@ export function defineOverlayDelete(command: Command): void {
   });
 }
 
-function keyFlags(command: Command): Command {
-  return overlayNodeFlags(command).addOption(
-    new Option("-b, --bucket <name>", "the key's bucket")
-      .env("GRAMME_BUCKET")
-      .default(BUCKET_DEFAULT),
+function writeFlags(command: Command): Command {
+  return contextFlag(bucketFlag(overlayNodeFlags(command))).option(
+    "-w, --w <level>",
+    "nodes that must acknowledge: one, quorum, all or a number",
+    parseLevel,
   );
 }
 

@@ -17,7 +17,7 @@ import { clusterIdOf, OVERLAY_NAME_DEFAULT } from "../../overlay/overlay-setting
 import { type Address, parseAddress } from "../../net/tcp/address.ts";
 import { Tick } from "../../net/tcp/tick.ts";
 import { WriterPool } from "../../net/tcp/writer-pool.ts";
-import { integerIn, assertDialable } from "../shared/flags.ts";
+import { integerIn, jsonFlag, assertDialable } from "../shared/flags.ts";
 
 export const OVERLAY_NODE_DEFAULT = "127.0.0.1:7500";
 
@@ -32,25 +32,24 @@ export interface OverlayNodeFlags {
 const GRACE_MS = 1_000;
 
 export function overlayNodeFlags(command: Command): Command {
-  return nameFlag(command)
+  return nameFlag(jsonFlag(command))
     .addOption(
-      new Option("-n, --node <host:port>", "a node of the overlay")
+      new Option("-n, --node <host:port>", "overlay node to connect to")
         .env("GRAMME_OVERLAY_NODE")
         .default(OVERLAY_NODE_DEFAULT)
         .argParser(parseNodeAddress),
     )
     .addOption(
-      new Option("-t, --timeout <ms>", "for the whole request")
+      new Option("-t, --timeout <ms>", "request timeout")
         .env("GRAMME_TIMEOUT")
         .default(10_000)
         .argParser(integerIn(1, 600_000)),
-    )
-    .option("--json", "print one JSON document");
+    );
 }
 
 export function nameFlag(command: Command): Command {
   return command.addOption(
-    new Option("--name <overlay>", "of the overlay: nodes of others are refused")
+    new Option("--name <overlay>", "overlay name; nodes with another name are rejected")
       .env("GRAMME_OVERLAY_NAME")
       .default(OVERLAY_NAME_DEFAULT),
   );

@@ -28,37 +28,37 @@ interface OverlayStartFlags extends GrpcFlags {
   readonly dataDir?: string;
   readonly replicas?: number;
   /** Milliseconds. */
-  readonly lifetime?: number;
+  readonly ttl?: number;
 }
 
 export function defineOverlayStart(command: Command): void {
   nameFlag(command)
     .addOption(
-      new Option("--listen <host:port>", "where to listen for nodes and commands")
+      new Option("--listen <host:port>", "address to listen on for nodes and clients")
         .env("GRAMME_OVERLAY_LISTEN")
         .default(OVERLAY_NODE_DEFAULT),
     )
-    .option("--allow-insecure", "listen beyond this machine, for whoever can reach it")
-    .option("--advertise <host:port>", "how others reach it, where that differs")
+    .option("--allow-insecure", "allow unauthenticated connections from other machines")
+    .option("--advertise <host:port>", "address that other nodes use (default: --listen)")
     .option(
       "--seeds <host:port,...>",
-      "nodes that are there already; none for the first",
+      "existing nodes to join; omit for the first node",
       parseAddresses,
     )
-    .option("--data-dir <path>", "where its id is kept, so that it comes back to its place")
-    .option("--replicas <count>", "nodes that hold each record, else 3", integerIn(1, 16))
-    .option("--lifetime <time>", "of a record after its last write, else 24h", parseDuration);
+    .option("--data-dir <path>", "directory that keeps the node id across restarts")
+    .option("--replicas <count>", "nodes that store each record (default: 3)", integerIn(1, 16))
+    .option("--ttl <time>", "record lifetime after a write (default: 24h)", parseDuration);
   grpcFlags(command);
   addExamples(command, [
     ["gramme overlay start", "the first node"],
-    ["gramme overlay start --listen 127.0.0.1:7501 --seeds 127.0.0.1:7500", "another"],
+    ["gramme overlay start --listen 127.0.0.1:7501 --seeds 127.0.0.1:7500", "a second node"],
     [
       "gramme overlay start --allow-insecure --listen 0.0.0.0:7500 --advertise db1:7500 --seeds db0:7500",
       "",
     ],
   ]);
   command.action(async (flags: OverlayStartFlags) => {
-    const { name, listen, advertise, seeds, dataDir, replicas, lifetime: recordTtlMs } = flags;
+    const { name, listen, advertise, seeds, dataDir, replicas, ttl: recordTtlMs } = flags;
     const config = omitUndefined<Partial<OverlayConfig>>({ replicas, recordTtlMs });
     const settings = omitUndefined<OverlaySettings>({
       name,

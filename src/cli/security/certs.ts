@@ -1,7 +1,4 @@
-/**
- * `gramme certs`: certificates for the nodes and clients of one cluster, by an authority of its
- * own. Its orders: init, node, client, show.
- */
+/** `gramme certs`: creates a certificate authority, and certificates for nodes and clients. */
 import { X509Certificate } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { isIP } from "node:net";
@@ -17,8 +14,9 @@ import {
 } from "../../net/tls/certificate-store.ts";
 import { subjectAltNames } from "../../net/tls/certificate-identity.ts";
 import { CommandError, EXIT } from "../shared/exit-codes.ts";
-import { capitalize, addExamples, integerIn } from "../shared/flags.ts";
+import { capitalize, addExamples, integerIn, jsonFlag } from "../shared/flags.ts";
 import { print, printJson, printStderr } from "../shared/output.ts";
+import { addSubcommand } from "../shared/subcommands.ts";
 
 interface IssueFlags {
   readonly days: number;
@@ -33,34 +31,34 @@ const HOSTS_DEFAULT = ["localhost", "127.0.0.1"];
 const HOST = /^(?:\*\.)?[A-Za-z0-9_](?:[A-Za-z0-9._-]{0,251}[A-Za-z0-9_])?$/;
 
 const EXTRA_HELP = `
-A node is believed to be who its certificate says, wherever it is met; docs/reference/security.md says what
-that protects. To renew a certificate, make it again with --replace: nodes use it without a restart.
+A node is identified by its certificate, not by its address; see docs/reference/security.md. To renew
+a certificate, create it again with --replace. Nodes reload it without a restart.
 
-Exit codes: 0 done, 2 wrong usage, or a file is there already, 5 a file cannot be read or written.`;
+Exit codes: 0 success, 2 usage error or the file already exists, 5 a file cannot be read or written.`;
 
 export function defineCerts(command: Command): void {
-  defineInit(command.command("init").description("An authority, which signs all others."));
-  defineNode(command.command("node").description("A certificate for one node."));
-  defineClient(command.command("client").description("A certificate for a client."));
-  defineShow(command.command("show").description("Whom a certificate is for, and until when."));
+  defineInit(addSubcommand(command, "init", "Create a certificate authority (CA) for a cluster"));
+  defineNode(addSubcommand(command, "node", "Issue a node certificate"));
+  defineClient(addSubcommand(command, "client", "Issue a client certificate"));
+  defineShow(addSubcommand(command, "show", "Show a certificate's subject, issuer and expiry"));
   command.addHelpText("after", EXTRA_HELP);
   addExamples(command, [
     ["gramme certs init certs", ""],
-    ["gramme certs node certs --id n0 --host db0,10.0.0.5", "certs/node-n0.crt and its key"],
-    ["gramme certs client certs --name app", "certs/client-app.crt and its key"],
-    ["gramme certs show certs/node-n0.crt", ""],
+    ["gramme certs node certs --id n0", ""],
+    ["gramme certs client certs --name app", ""],
   ]);
 }
 
 function defineInit(command: Command): void {
   daysFlag(command, AUTHORITY_DAYS)
-    .argument("<dir>", "where to")
+    .argument("<dir>", "directory for the CA certificate and key")
     .addOption(
-      new Option("--cluster <name>", "whose nodes it signs for")
+      new Option("--cluster <name>", "name of the cluster")
         .env("GRAMME_CLUSTER")
         .default(CLUSTER_ID_DEFAULT)
         .argParser(name),
     );
+  addExamples(command, [["gramme certs init certs --cluster shop", ""]]);
   command.action((dir: string, { cluster, days }: { cluster: string; days: number }) => {
     const pair = orCommandError(() => createAuthority(dir, cluster, days));
     printIssued(`the authority of cluster ${cluster}`, pair);
@@ -70,12 +68,16 @@ function defineInit(command: Command): void {
 
 function defineNode(command: Command): void {
   issueFlags(command)
-    .addOption(new Option("--id <name>", "the node's id").makeOptionMandatory().argParser(name))
+    .addOption(new Option("--id <name>", "node id").makeOptionMandatory().argParser(name))
     .addOption(
-      new Option("--host <name,...>", "names and IP addresses, for browsers and Redis clients")
-        .default(HOSTS_DEFAULT)
+      new Option("--host <name,...>", "DNS names and IP addresses for gateway clients")
+        .default(HOSTS_DEFAULT, HOSTS_DEFAULT.join())
         .argParser(hosts),
     );
+  addExamples(command, [
+    ["gramme certs node certs --id n0 --host db0,10.0.0.5", "write certs/node-n0.crt and its key"],
+    ["gramme certs node certs --id n0 --replace", "renew it"],
+  ]);
   command.action((dir: string, flags: IssueFlags & { id: string; host: readonly string[] }) => {
     issue(dir, flags, { role: "node", name: flags.id, hosts: flags.host });
   });
@@ -83,15 +85,19 @@ function defineNode(command: Command): void {
 
 function defineClient(command: Command): void {
   issueFlags(command).addOption(
-    new Option("--name <name>", "what it goes by").makeOptionMandatory().argParser(name),
+    new Option("--name <name>", "client name").makeOptionMandatory().argParser(name),
   );
+  addExamples(command, [
+    ["gramme certs client certs --name app", "write certs/client-app.crt and its key"],
+  ]);
   command.action((dir: string, flags: IssueFlags & { name: string }) => {
     issue(dir, flags, { role: "client", name: flags.name, hosts: [] });
   });
 }
 
 function defineShow(command: Command): void {
-  command.argument("<file>", "a certificate").option("--json", "print one JSON document");
+  jsonFlag(command.argument("<file>", "certificate file"));
+  addExamples(command, [["gramme certs show certs/node-n0.crt", ""]]);
   command.action((file: string, { json }: { json?: true }) => {
     const certificate = orCommandError(() => new X509Certificate(readFileSync(file)));
     const { subject, issuer, validFrom, validTo, ca: isAuthority } = certificate;
@@ -134,13 +140,13 @@ function formatValidity(until: Date): string {
 
 function issueFlags(command: Command): Command {
   return daysFlag(command, CERTIFICATE_DAYS)
-    .argument("<dir>", "where the authority is")
-    .option("--replace", "renew: write over the one that is there");
+    .argument("<dir>", "directory created by gramme certs init")
+    .option("--replace", "overwrite an existing certificate, to renew it");
 }
 
 function daysFlag(command: Command, defaultDays: number): Command {
   return command.addOption(
-    new Option("--days <count>", "until it expires")
+    new Option("--days <count>", "validity period in days")
       .default(defaultDays)
       .argParser(integerIn(1, DAYS_MAX)),
   );

@@ -1,70 +1,84 @@
-/**
- * `gramme tokens`: who may do what, kept in a file that nodes read. It needs no running node.
- */
-import { Argument, Option, type Command } from "commander";
+/** `gramme tokens`: manages the token file that gateways read. It needs no running node. */
+import { InvalidArgumentError, Option, type Command } from "commander";
 import { formatGrant, type Grant, parseGrant } from "../../gateway/auth/grant.ts";
 import { generateToken, hashToken, isTokenName, type Token } from "../../gateway/auth/token.ts";
 import { TokenFileError, readTokensIfPresent, writeTokens } from "../../gateway/auth/token-file.ts";
 import { CommandError, EXIT } from "../shared/exit-codes.ts";
-import { addExamples, integerIn } from "../shared/flags.ts";
+import { addExamples, integerIn, jsonFlag } from "../shared/flags.ts";
 import { print, printJson, printStderr, formatTable } from "../shared/output.ts";
+import { addDefaultSubcommand, addSubcommand } from "../shared/subcommands.ts";
 import { parseDuration } from "../kv/request-flags.ts";
 
 interface TokensFlags {
   readonly file: string;
-  readonly allow?: readonly Grant[];
-  readonly for?: number;
-  readonly rate?: number;
   readonly json?: true;
 }
 
-type Subcommand = "list" | "create" | "revoke";
+interface CreateFlags extends TokensFlags {
+  readonly allow: readonly Grant[];
+  readonly ttl?: number;
+  readonly rate?: number;
+}
 
 const EXTRA_HELP = `
-  list      who may do what
-  create    draw a token, show it this once, and keep what proves it
-  revoke    let a token be good no more
-
-Nodes that were given the file read it again within a second.`;
+These commands edit the token file directly. Nodes that use the file reload it within a second.`;
 
 export function defineTokens(command: Command): void {
-  command
-    .addArgument(
-      new Argument("[order]", "what to do").choices(["list", "create", "revoke"]).default("list"),
-    )
-    .argument("[name]", "create, revoke: whose token")
-    .addOption(
-      new Option("--file <path>", "where they are kept")
-        .env("GRAMME_TOKENS")
-        .default("gramme.tokens"),
-    )
-    .addOption(
-      new Option(
-        "--allow <grant...>",
-        'create: "read carts/*", "write carts/user:7*", "admin"',
-      ).argParser(grants),
-    )
-    .addOption(
-      new Option("--for <time>", "create: how long it is good, as 90d").argParser(parseDuration),
-    )
-    .option("--rate <count>", "create: requests a second, at each door", integerIn(1, 1_000_000))
-    .option("--json", "for scripts")
-    .addHelpText("after", EXTRA_HELP);
+  defineList(addDefaultSubcommand(command, "list", "List tokens and their permissions"));
+  defineCreate(addSubcommand(command, "create", "Create a token and print its secret once"));
+  defineRevoke(addSubcommand(command, "revoke", "Revoke a token"));
+  command.addHelpText("after", EXTRA_HELP);
   addExamples(command, [
-    ['gramme tokens create shop --allow "read carts/*" --allow "write carts/*"', ""],
-    ['gramme tokens create report --allow "read *" --for 90d', ""],
+    ['gramme tokens create shop --allow "read carts/*"', ""],
+    ["gramme tokens list", ""],
     ["gramme tokens revoke shop", ""],
   ]);
-  command.action((subcommand: Subcommand, name: string | undefined, flags: TokensFlags) => {
-    try {
-      if (subcommand === "list") list(flags);
-      else if (subcommand === "create") create(requireName(subcommand, name), flags);
-      else revoke(requireName(subcommand, name), flags);
-    } catch (error) {
-      if (error instanceof TokenFileError) throw new CommandError(EXIT.storage, error.message);
-      throw error;
-    }
-  });
+}
+
+function defineList(command: Command): void {
+  addExamples(fileFlags(command), [["gramme tokens list --file /etc/gramme/tokens", ""]]);
+  command.action((flags: TokensFlags) => withFileErrors(() => list(flags)));
+}
+
+function defineCreate(command: Command): void {
+  fileFlags(command.argument("<name>", "token name", parseName))
+    .requiredOption(
+      "--allow <grant...>",
+      'permission, such as "read carts/*", "write carts/user:7*" or "admin"; repeatable',
+      grants,
+    )
+    .option("--ttl <time>", "validity period, such as 90d (default: no expiry)", parseDuration)
+    .option(
+      "--rate <count>",
+      "maximum requests per second at each gateway (default: no limit)",
+      integerIn(1, 1_000_000),
+    );
+  addExamples(command, [
+    ['gramme tokens create shop --allow "read carts/*" --allow "write carts/*"', ""],
+    ['gramme tokens create report --allow "read *" --ttl 90d', ""],
+  ]);
+  command.action((name: string, flags: CreateFlags) => withFileErrors(() => create(name, flags)));
+}
+
+function defineRevoke(command: Command): void {
+  fileFlags(command.argument("<name>", "token name", parseName));
+  addExamples(command, [["gramme tokens revoke shop", ""]]);
+  command.action((name: string, flags: TokensFlags) => withFileErrors(() => revoke(name, flags)));
+}
+
+function fileFlags(command: Command): Command {
+  return jsonFlag(command).addOption(
+    new Option("--file <path>", "token file").env("GRAMME_TOKENS").default("gramme.tokens"),
+  );
+}
+
+function withFileErrors(run: () => void): void {
+  try {
+    run();
+  } catch (error) {
+    if (error instanceof TokenFileError) throw new CommandError(EXIT.storage, error.message);
+    throw error;
+  }
 }
 
 function list({ file, json }: TokensFlags): void {
@@ -82,10 +96,7 @@ function list({ file, json }: TokensFlags): void {
   print(formatTable({ head: ["name", "may", "expires", "rate"], rows }));
 }
 
-function create(name: string, { file, allow = [], for: ttlMs, rate, json }: TokensFlags): void {
-  if (allow.length === 0) {
-    throw new CommandError(EXIT.usage, "a token that allows nothing", 'say what: --allow "read *"');
-  }
+function create(name: string, { file, allow, ttl: ttlMs, rate, json }: CreateFlags): void {
   const tokens = new Map(readTokensIfPresent(file));
   if (tokens.has(name)) {
     throw new CommandError(EXIT.usage, `${name} has a token`, `gramme tokens revoke ${name} first`);
@@ -115,11 +126,9 @@ function revoke(name: string, { file, json }: TokensFlags): void {
   else print(`${name} is not let in any more`);
 }
 
-function requireName(subcommand: Subcommand, name: string | undefined): string {
-  if (name !== undefined && isTokenName(name)) return name;
-  const problem =
-    name === undefined ? `${subcommand}: whose token?` : `${JSON.stringify(name)} is no name`;
-  throw new CommandError(EXIT.usage, problem, "letters, digits, dots and hyphens, at most 64");
+function parseName(name: string): string {
+  if (isTokenName(name)) return name;
+  throw new InvalidArgumentError("Use at most 64 letters, digits, dots and hyphens.");
 }
 
 function grants(line: string, before: readonly Grant[] = []): readonly Grant[] {

@@ -62,19 +62,42 @@ export interface ClusterFlags extends TlsFlags {
   readonly json?: true;
 }
 
-export function clusterFlags(command: Command): Command {
-  command
-    .addOption(
-      new Option("-n, --node <host:port>", `who to ask, may be repeated; else ${NODE_DEFAULT}`)
-        .env("GRAMME_NODE")
-        .argParser(parseAddresses),
-    )
-    .addOption(
-      new Option("-t, --timeout <ms>", "for the whole request, instead of the node's own limit")
-        .env("GRAMME_TIMEOUT")
-        .argParser(integerIn(1, 600_000)),
-    );
-  return tlsFlags(command).option("--json", "print one JSON document");
+/** The flags of a command that sets a default for `--timeout`. */
+export interface AdminFlags extends ClusterFlags {
+  readonly timeout: number;
+}
+
+const ADMIN_TIMEOUT_MS = 1_000;
+const CONNECTION_GROUP = "Connection options:";
+
+export function clusterFlags(
+  command: Command,
+  timeoutHelp = "request timeout (default: the node's request timeout)",
+  timeoutMs?: number,
+): Command {
+  const nodeHelp = `node to connect to; repeatable (default: ${NODE_DEFAULT})`;
+  const options = [
+    new Option("-n, --node <host:port>", nodeHelp).env("GRAMME_NODE").argParser(parseAddresses),
+    new Option("-t, --timeout <ms>", timeoutHelp)
+      .env("GRAMME_TIMEOUT")
+      .default(timeoutMs)
+      .argParser(integerIn(1, 600_000)),
+    new Option("--tls-ca <file>", "trusted CA certificates; enables TLS").env("GRAMME_TLS_CA"),
+    new Option("--tls-cert <file>", "client certificate").env("GRAMME_TLS_CERT"),
+    new Option("--tls-key <file>", "private key of the client certificate").env("GRAMME_TLS_KEY"),
+  ];
+  jsonFlag(command);
+  for (const option of options) command.addOption(option.helpGroup(CONNECTION_GROUP));
+  return command;
+}
+
+/** Cluster flags for a command that queries nodes individually. */
+export function adminFlags(command: Command, timeoutMs: number = ADMIN_TIMEOUT_MS): Command {
+  return clusterFlags(command, "time to wait for each node", timeoutMs);
+}
+
+export function jsonFlag(command: Command): Command {
+  return command.option("--json", "print JSON");
 }
 
 export function nodesOf(flags: ClusterFlags): readonly string[] {
@@ -107,13 +130,6 @@ export interface TlsFlags {
   readonly tlsCert?: string;
   readonly tlsKey?: string;
   readonly tlsCa?: string;
-}
-
-function tlsFlags(command: Command): Command {
-  return command
-    .addOption(new Option("--tls-ca <file>", "authorities to believe: TLS").env("GRAMME_TLS_CA"))
-    .addOption(new Option("--tls-cert <file>", "its own certificate").env("GRAMME_TLS_CERT"))
-    .addOption(new Option("--tls-key <file>", "the key of it").env("GRAMME_TLS_KEY"));
 }
 
 /** Nothing for plain TCP. */

@@ -8,7 +8,7 @@
  *     --elastic            the same, while members join, leave and are replaced
  *     --cas                with any of these, on `cas` buckets alone
  *     --shrink             the first that failed, made small
- *     --planted <name>     with a known bug in it: the judges must find it
+ *     --inject-bug <name>  with a known bug that the checkers must find
  *
  * The same seed is the same run, on every machine. The exit code tells a node that threw from a
  * broken promise from a cluster that did not recover.
@@ -22,7 +22,7 @@ import { shrink } from "../../sim/runner/shrink.ts";
 import { SweepTotals } from "../../sim/runner/sweep.ts";
 import { transcript } from "../../sim/runner/transcript.ts";
 import { EXIT, type ExitCode } from "../shared/exit-codes.ts";
-import { addExamples, integerIn, numberIn } from "../shared/flags.ts";
+import { addExamples, integerIn, jsonFlag, numberIn } from "../shared/flags.ts";
 import { print, printJson, printStderr, formatTable } from "../shared/output.ts";
 import { Progress } from "../shared/progress.ts";
 import { checkedRun, optionsOf, injectBug, type SimPlan } from "./sim-plan.ts";
@@ -38,11 +38,11 @@ interface SimFlags {
   readonly cas?: true;
   readonly nodes?: number;
   readonly virtualSeconds?: number;
-  readonly planted?: string;
-  readonly twice?: true;
+  readonly injectBug?: string;
+  readonly checkDeterminism?: true;
   readonly shrink?: true;
   readonly trace?: string | true;
-  readonly listPlanted?: true;
+  readonly listBugs?: true;
   readonly json?: true;
 }
 
@@ -56,68 +56,60 @@ const EXIT_BY_VERDICT: Readonly<Record<Verdict, ExitCode>> = {
 };
 
 export function defineSim(command: Command): void {
+  const bug = new Option("--inject-bug <name>", "inject a known bug that the checkers must find");
+  bug.choices([...INJECTED_BUGS.keys()]);
   command
+    .option("--seed <number>", "run one seed (default: a random seed)", integerIn(0, SEED_MAX))
     .addOption(
-      new Option("--seed <number>", "one run; any if left out").argParser(integerIn(0, SEED_MAX)),
-    )
-    .addOption(
-      new Option("--seeds <from..to>", "many runs, both ends included")
+      new Option("--seeds <from..to>", "run an inclusive range of seeds")
         .argParser(parseSeedRange)
         .conflicts("seed"),
     )
-    .addOption(
-      new Option("--jobs <count>", "threads for many runs")
-        .default(Math.min(2, availableParallelism()))
-        .argParser(integerIn(1, JOBS_MAX)),
+    .option(
+      "--jobs <count>",
+      "worker threads for --seeds",
+      integerIn(1, JOBS_MAX),
+      Math.min(2, availableParallelism()),
     )
-    .option("--full", "five nodes, 30 virtual seconds and 40 faults at least, skew, lost disks")
-    .option("--elastic", "the same, while members join, leave and are replaced")
-    .option("--cas", "on registers alone: one order of operations for each key")
-    .addOption(
-      new Option("--nodes <count>", "instead of as many as drawn").argParser(integerIn(2, 100)),
+    .option("--full", "use five nodes, clock skew, disk loss, and at least 30 s and 40 faults")
+    .option("--elastic", "like --full, while members join, leave and are replaced")
+    .option("--cas", "use only cas buckets and check linearizability")
+    .option("--nodes <count>", "cluster size (default: chosen by the seed)", integerIn(2, 100))
+    .option(
+      "--virtual-seconds <count>",
+      "duration of the fault phase (default: chosen by the seed)",
+      numberIn(0.1, 86_400),
     )
-    .addOption(
-      new Option("--virtual-seconds <count>", "how long there is trouble").argParser(
-        numberIn(0.1, 86_400),
-      ),
-    )
-    .addOption(
-      new Option("--planted <name>", "with a bug that must be found").choices([
-        ...INJECTED_BUGS.keys(),
-      ]),
-    )
-    .option("--list-planted", "the bugs that can be planted")
-    .option("--twice", "run each seed twice: the traces must be equal")
-    .option("--shrink", "make the first failing run small")
-    .addOption(
-      new Option("--trace [about]", "tell one run in lines, or those about a key, node or value"),
-    )
-    .option("--json", "print one JSON document");
-  addExamples(command, [
-    ["gramme sim --seed 7", "one run, told in numbers"],
-    ["gramme sim --seed 7 --trace n2", "all that n2 did, line by line"],
-    ["gramme sim --seeds 1..200", "many, in two threads"],
-    ["gramme sim --full --seeds 1..20000", "what a release is tried with"],
-    ["gramme sim --planted newest-only --seeds 1..50 --shrink", "watch a bug being found"],
-  ]);
-  command.addHelpText(
+    .addOption(bug)
+    .option("--list-bugs", "list the bugs that --inject-bug accepts")
+    .option("--check-determinism", "run each seed twice and compare the traces")
+    .option("--shrink", "reduce the first failing run to a minimal one")
+    .option("--trace [filter]", "print the events of one run, or those of a key, node or value");
+  jsonFlag(command).addHelpText(
     "after",
-    "\nExit codes: 0 all well, 10 a node threw, 11 a promise was broken, " +
-      "12 the cluster did not recover,\n  13 something that must happen never did.",
+    "\nExit codes: 0 success, 10 a node crashed, 11 safety violation, 12 liveness violation,\n" +
+      "13 an event required for coverage never occurred.",
   );
+  addExamples(command, [
+    ["gramme sim --seed 7", "run one seed"],
+    ["gramme sim --seed 7 --trace n2", "print every event of node n2"],
+    ["gramme sim --seeds 1..200", "run 200 seeds"],
+    ["gramme sim --full --seeds 1..20000", "run the release check"],
+    ["gramme sim --inject-bug newest-only --seeds 1..50 --shrink", "find and minimize a bug"],
+  ]);
   command.action(async (flags: SimFlags) => simulate(flags));
 }
 
 async function simulate(flags: SimFlags): Promise<void> {
-  if (flags.listPlanted) return listInjected(flags.json === true);
+  if (flags.listBugs) return listInjected(flags.json === true);
   const plan: SimPlan = {
     full: flags.full === true,
     elastic: flags.elastic === true,
     cas: flags.cas === true,
     nodes: flags.nodes,
     virtualSeconds: flags.virtualSeconds,
-    injected: flags.planted,
-    twice: flags.twice === true,
+    injected: flags.injectBug,
+    twice: flags.checkDeterminism === true,
   };
   if (flags.seeds !== undefined) return simulateMany(flags.seeds, plan, flags);
   return simulateOne(flags.seed ?? randomInt(SEED_MAX), plan, flags);
@@ -196,7 +188,7 @@ function replayCommand({ full, elastic, cas, nodes, virtualSeconds, injected }: 
   if (cas) args.push("--cas");
   if (nodes !== undefined) args.push(`--nodes ${nodes}`);
   if (virtualSeconds !== undefined) args.push(`--virtual-seconds ${virtualSeconds}`);
-  if (injected !== undefined) args.push(`--planted ${injected}`);
+  if (injected !== undefined) args.push(`--inject-bug ${injected}`);
   return args.join(" ");
 }
 

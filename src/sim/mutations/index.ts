@@ -2,7 +2,7 @@
  * Bugs to find: for every checker at least one that it must see.
  *
  * A checker that has never found anything has shown nothing. `apply` plants the bug in the classes
- * of this process, for every run until it is undone; `gramme sim --planted <name>` runs with one.
+ * of this process, for every run until it is undone; `gramme sim --inject-bug <name>` applies one.
  */
 import { CAS_BUGS, ACCEPTOR_BUGS } from "./cas-bugs.ts";
 import { REBALANCE_BUGS } from "./rebalance-bugs.ts";

@@ -23,7 +23,7 @@ export const UNSUPPORTED_COMMANDS: readonly (readonly [names: string, reason: st
   ],
   ["save bgsave bgrewriteaof dump restore", "rows are kept in another way; see gramme backup"],
   ["acl", "who may do what is said by gramme tokens"],
-  ["shutdown debug", "a node is run by its operator; see gramme status and gramme explain"],
+  ["shutdown debug", "a node is run by its operator; see gramme status and gramme locate"],
   ["object|freq object|idletime", "nothing is evicted, and reads leave no trace"],
 ];
 

@@ -1,7 +1,7 @@
 /**
- * `gramme explain KEY`: where a key belongs, what each node has of it, and what a read comes to.
+ * `gramme locate KEY`: shows the partition and replicas of a key, and compares their copies.
  */
-import { Option, type Command } from "commander";
+import type { Command } from "commander";
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
 import { toFullKey } from "../../client/request/user-key.ts";
 import { readReplica } from "../../client/scan/read-replica.ts";
@@ -14,12 +14,12 @@ import type { NodeId } from "../../core/model/ring/node-id.ts";
 import { slotOf } from "../../core/model/ring/slot.ts";
 import { clientRequest } from "../../core/protocol/requests.ts";
 import { sendRequest, withCluster } from "../shared/cluster.ts";
-import { clusterFlags, addExamples, type ClusterFlags } from "../shared/flags.ts";
+import { adminFlags, addExamples, type AdminFlags } from "../shared/flags.ts";
 import { colorize, print, printJson, formatTable } from "../shared/output.ts";
 import { receiptDocument } from "./outcome-document.ts";
-import { BUCKET_DEFAULT } from "./request-flags.ts";
+import { bucketFlag } from "./request-flags.ts";
 
-interface ExplainFlags extends ClusterFlags {
+interface LocateFlags extends AdminFlags {
   readonly bucket: string;
 }
 
@@ -34,20 +34,16 @@ const STATE_DESCRIPTIONS: { readonly [State in KeyReplicaState["state"]]: string
   unresponsive: "no answer",
 };
 
-export function defineExplain(command: Command): void {
-  clusterFlags(command.argument("<key>")).addOption(
-    new Option("-b, --bucket <name>", "the key's bucket")
-      .env("GRAMME_BUCKET")
-      .default(BUCKET_DEFAULT),
-  );
+export function defineLocate(command: Command): void {
+  bucketFlag(adminFlags(command.argument("<key>"), RESPONSE_TIMEOUT_MS));
   addExamples(command, [
-    ["gramme explain greeting", ""],
-    ["gramme explain -b carts user:7 --json", "for scripts"],
+    ["gramme locate user:1", ""],
+    ["gramme locate -b carts user:7 --json", ""],
   ]);
-  command.action(async (userKey: string, flags: ExplainFlags) => {
+  command.action(async (userKey: string, flags: LocateFlags) => {
     const key = toFullKey(flags.bucket, userKey);
     await withCluster(flags, async (client) => {
-      const replicas = await fetchKeyReplicas(client, key, flags.timeout ?? RESPONSE_TIMEOUT_MS);
+      const replicas = await fetchKeyReplicas(client, key, flags.timeout);
       const request = clientRequest({ operation: "query", key, value: new Uint8Array(2) });
       const { receipt } = await sendRequest(client, request);
       const layout = client.layout();

@@ -3,14 +3,14 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Dev } from "../support/cli.ts";
 
-test("explain: every owner has it, and one that is away says nothing", async () => {
+test("locate: shows the copy on each replica, and a replica that is down", async () => {
   const dev = await Dev.start(["--memory"]);
   try {
     await dev.run(["put", "greeting", "hello", "-w", "all"]);
-    const whole = await dev.run(["explain", "greeting"]);
+    const whole = await dev.run(["locate", "greeting"]);
     assert.match(whole.stdout, /^default\/greeting: slot \d+, partition \d+ since layout 1\n/);
     assert.equal(whole.stdout.match(/ 1 +all there is/g)?.length, 3, whole.stdout);
-    const { replicas } = JSON.parse((await dev.run(["explain", "nothing", "--json"])).stdout) as {
+    const { replicas } = JSON.parse((await dev.run(["locate", "nothing", "--json"])).stdout) as {
       readonly replicas: readonly { readonly versions: number }[];
     };
     assert.deepEqual(
@@ -19,7 +19,7 @@ test("explain: every owner has it, and one that is away says nothing", async () 
     );
     await dev.killNode("n1");
     await dev.run(["put", "greeting", "again"]);
-    const gone = await dev.run(["explain", "greeting"]);
+    const gone = await dev.run(["locate", "greeting"]);
     assert.match(gone.stdout, /n1 +\w+ +0 +no answer: /);
     assert.match(gone.stdout, /hint holder +1 +kept for owners that were away/);
   } finally {

@@ -21,18 +21,18 @@ const KEYS = Array.from({ length: 40 }, (_, index) => `lock-${index}`);
 const LOST = [3, 4];
 const WAITS_WITHIN_MS = 30_000;
 
-test("registers: what most owners have lost is given up with --yes alone, and the rest is there", async () => {
+test("cas-recovery: force requires --yes and keeps the surviving values", async () => {
   const cluster = await LocalCluster.start({ count: 5 });
   const store = await connect(cluster.addresses);
   const at = ["--node", cluster.addresses[0]!, "--timeout", "2000"];
   const nodes = async (): Promise<readonly VotesDocument[]> => {
-    const { stdout } = await gramme(["registers", "--json", ...at]);
+    const { stdout } = await gramme(["cas-recovery", "status", "--json", ...at]);
     return (JSON.parse(stdout) as { nodes: readonly VotesDocument[] }).nodes;
   };
   try {
     const locks = store.bucket("locks", text, { mode: "cas" });
     for (const key of KEYS) await locks.put(key, "taken");
-    const calm = await gramme(["registers", "give-up", ...at]);
+    const calm = await gramme(["cas-recovery", "force", ...at]);
     assert.equal(calm.code, 0, calm.stderr);
     assert.match(calm.stdout, /no node has lost votes/);
 
@@ -55,13 +55,13 @@ test("registers: what most owners have lost is given up with --yes alone, and th
       [false, false, false, true, true],
     );
 
-    const refused = await gramme(["registers", "give-up", ...at]);
+    const refused = await gramme(["cas-recovery", "force", ...at]);
     assert.equal(refused.code, 2);
     assert.match(refused.stdout, /^n4 .* n5 \(has lost all of \d+\)/m);
     assert.match(refused.stderr, /nothing was changed/);
     assert.ok((await nodes()).every(({ forced }) => forced === 0));
 
-    const given = await gramme(["registers", "give-up", "--yes", ...at]);
+    const given = await gramme(["cas-recovery", "force", "--yes", ...at]);
     assert.equal(given.code, 0, given.stdout + given.stderr);
     assert.ok((await nodes()).every(({ isRecovering }) => !isRecovering));
     for (const key of KEYS) assert.equal(await locks.get(key), "taken", key);
