@@ -85,7 +85,7 @@ export const SETTINGS: Readonly<Record<string, CoveringTest>> = byName([
   [
     "test/end-to-end/cli-tombstones",
     "tombstones: what is deleted is forgotten by all nodes, and does not come back",
-    ["config.purgeEveryMs", "config.eraMs"],
+    ["config.gcIntervalMs", "config.gcEpochMs"],
   ],
   [
     "test/end-to-end/host-cluster",

@@ -27,7 +27,7 @@ import { at, freePorts } from "../support/ports.ts";
 
 const ARGS = [
   ...SMALL_RESERVE,
-  ...["--set", "config.purgeEveryMs=200", "--set", "config.eraMs=100"],
+  ...["--set", "config.gcIntervalMs=200", "--set", "config.gcEpochMs=100"],
 ];
 const KEYS = 20;
 const WITHIN_MS = 30_000;

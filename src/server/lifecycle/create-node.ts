@@ -66,7 +66,8 @@ export function describeLayout(settings: ResolvedSettings): string {
     return `${id}${zone === "" ? "" : `@${zone}`}${weight === 1 ? "" : `*${weight}`}`;
   });
   const placement = strategy === "balanced" ? strategy : `${strategy} with ${virtualNodes} points`;
-  return `${replicas} replicas of ${partitions} partitions, placed ${placement}, on ${names.join(" ")}`;
+  const shape = `${replicas} replicas of ${partitions} partitions`;
+  return `${shape}, placed ${placement}, on ${names.join(" ")}`;
 }
 
 /** Says how this boot came to be. */
@@ -109,8 +110,9 @@ function detectNewerBoot(
   const isOwn =
     event.kind === "clone-detected" && event.member === id && event.generation > generation;
   if (!isOwn) return undefined;
-  const message = `boot ${generation} of ${id} is older than ${event.generation}, which members know`;
-  return { generation: event.generation, message };
+  const known = event.generation;
+  const message = `boot ${generation} of ${id} is older than ${known}, which members know`;
+  return { generation: known, message };
 }
 
 /** How others reach it, once it is known at which port it listens. */
