@@ -15,7 +15,7 @@ test("what cannot be an address or a setting is refused by name", async () => {
   const address = ["127.0.0.1:1"];
   await assert.rejects(
     connect(address, { reconnectDelayMs: 5 } as never),
-    /no setting redialMs of a client/,
+    /no setting reconnectDelayMs of a client/,
   );
   await assert.rejects(connect(address, { connectTimeoutMs: 0 }), /connectTimeoutMs must be/);
   await assert.rejects(connect(address, { clusterId: "a b" }), /clusterId must have/);

@@ -59,8 +59,8 @@ export class Nemesis {
   async inject(fault: Fault): Promise<void> {
     const { kind, forMs, nodes, amount, number } = fault;
     this.counts.set(kind, (this.counts.get(kind) ?? 0) + 1);
-    const caller = nodes.map((node) => `n${node}`);
-    this.#log.note("begin", { number, kind, forMs, nodes: caller, amount });
+    const targets = nodes.map((node) => `n${node}`);
+    this.#log.note("begin", { number, kind, forMs, nodes: targets, amount });
     await this.#applyFault(fault, this.#cluster.nodes[nodes[0]!]!);
     this.#log.note("end", { number, kind });
   }

@@ -78,7 +78,7 @@ test("copies: a member does not leave while an owner that stays lacks what it ha
   const keys = written(sim, "v", 1);
   sim.changeMembers([N1, N3], N2, () => {});
   sim.runFor(60_000);
-  assert.match(sim.layoutBlockers, /n2 giving/);
+  assert.match(sim.layoutBlockers, /n2 handing-off/);
   sim.node(N1).freeDisk();
   assert.ok(
     sim.runUntil(() => !sim.layout.node(N2), { within: 60_000 }),

@@ -109,7 +109,7 @@ export class Node {
       effects: {
         send: (to, payload) => deps.effects.send(to, membershipEnvelope(payload)),
         contact: (address, member) => deps.effects.contact(address, member),
-        note: (event) => this.#peerEvents.onMemberEvent(this.#now, event),
+        emit: (event) => this.#peerEvents.onMemberEvent(this.#now, event),
       },
     });
     this.#peers = new Reachability(this.#membership, (id) =>

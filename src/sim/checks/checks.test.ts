@@ -62,7 +62,7 @@ const ACTORS = new Map([
 /** Everything belongs to a, b and c. */
 const LAYOUT = new Layout({
   epoch: 1,
-  clusterId: "told",
+  clusterId: "scripted",
   strategy: "by-hand",
   replicas: 3,
   partitionCount: 16,
@@ -232,14 +232,14 @@ class ScriptedRun implements RunView {
     return entry;
   }
 
-  end(entry: HistoryEntry, answer: Partial<HistoryEntry>, held = 0b011): void {
+  end(entry: HistoryEntry, answer: Partial<HistoryEntry>, stored = 0b011): void {
     this.now += 1;
     const receipt = {
       coordinator: A,
       epoch: 1,
       needed: 2,
       answered: 3,
-      held,
+      stored,
       hinted: 0,
       siblings: 1,
     };
@@ -251,7 +251,7 @@ class ScriptedRun implements RunView {
     return recordOf(this.row(node, KEY)) ?? EMPTY_RECORD;
   }
 
-  /** A put that goes as it should: coordinated at `at`, held by it and by `to`, acknowledged. */
+  /** A put that goes as it should: coordinated at `at`, stored by it and by `to`, acknowledged. */
   put(value: string, at: NodeId, to: readonly NodeId[], covered: CausalContext, n: number): Dot {
     const entry = this.begin({ operation: "put", value, node: at });
     const dot = dotOf(at, n, value);
@@ -264,9 +264,9 @@ class ScriptedRun implements RunView {
     this.end(entry, { context: this.coordinate(at, to, covered).context }, 0);
   }
 
-  get(record: CausalRecord, returned: readonly string[], held = 0b011): void {
+  get(record: CausalRecord, returned: readonly string[], stored = 0b011): void {
     const entry = this.begin({ operation: "get" });
-    this.end(entry, { context: record.context, returned }, held);
+    this.end(entry, { context: record.context, returned }, stored);
   }
 }
 
@@ -423,7 +423,7 @@ test("S1: a value that an acknowledged deletion replaced may not be back", () =>
   fails(run, /one as .* is stored, though delete 1 replaced it/);
 });
 
-test("S1: a put that only its lost owner held is excused, one that another held is not", () => {
+test("S1: a put that only its lost owner stored is excused, one that another stored is not", () => {
   for (const others of [[], [B]]) {
     const run = new ScriptedRun(lostWrites);
     run.put("one", A, others, EMPTY_CONTEXT, 1);
@@ -440,7 +440,7 @@ test("S1: a value that nobody put is found", () => {
   fails(run, /made up as .* is stored, and nobody put it there/);
 });
 
-test("S1: a damaged row excuses the loss of what only it held, and of no other key", () => {
+test("S1: a damaged row excuses the loss of what only it stored, and of no other key", () => {
   for (const [damaged, violations] of [
     [KEY, 0],
     [OTHER, 1],
@@ -500,7 +500,7 @@ test("S3: a node does not forget what it knew", () => {
 });
 
 test("S3: a value that a read saw gone at enough owners is not read again", () => {
-  for (const [held, violations] of [
+  for (const [stored, violations] of [
     [0b011, 1],
     [0b001, 0],
   ] as const) {
@@ -508,7 +508,7 @@ test("S3: a value that a read saw gone at enough owners is not read again", () =
     run.put("one", A, [B, C], EMPTY_CONTEXT, 1);
     const before = run.recordAt(C);
     run.delete(A, [B, C], seen(A, 1));
-    run.get(run.recordAt(A), [], held);
+    run.get(run.recordAt(A), [], stored);
     run.get(before, ["one"]);
     assert.equal(run.findings().violations.length, violations);
   }
@@ -721,7 +721,7 @@ function putTwice(run: ScriptedRun, fields: Partial<HistoryEntry>): void {
 }
 
 test("S20: a put that says what it replaces is not carried out a second time", () => {
-  for (const fields of [{ fields: EMPTY_CONTEXT }, { mode: "siblings" }] as const) {
+  for (const fields of [{ inputContext: EMPTY_CONTEXT }, { mode: "siblings" }] as const) {
     const run = new ScriptedRun(replayedValues);
     putTwice(run, fields);
     const { violations } = run.findings();

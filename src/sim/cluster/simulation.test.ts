@@ -90,7 +90,7 @@ test("simulation: an observer sees the run and does not change it", () => {
     "send write",
     "receive write",
     "crash",
-    "restart kept",
+    "restart unclean",
     "fault crash",
   ]) {
     assert.ok(watched!.seen.has(item), `nobody saw ${item}`);

@@ -40,7 +40,7 @@ test("core: it proves what it cannot do", () => {
       assert.equal(subset.infeasibleReason(TARGET, "read"), `${left} of 2 copies are left`);
     }
   }
-  assert.deepEqual([...seen].toSorted(), ["0 undefined", "1 write", "2 read and write"]);
+  assert.deepEqual([...seen].toSorted(), ["0 undefined", "1 write", "2 read-write"]);
 });
 
 test("core: without a read nothing is written where it would stand beside the rest", () => {

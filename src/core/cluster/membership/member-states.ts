@@ -116,7 +116,7 @@ export class MemberStates {
     if (update.incarnation >= incarnation) {
       self.refute(update.incarnation);
       awareness.adjust(1);
-      effects.note({ kind: "accusation-refuted", incarnation: self.sender.incarnation });
+      effects.emit({ kind: "accusation-refuted", incarnation: self.sender.incarnation });
     }
     // An old accusation was refuted before, but whoever repeats it has not heard of that.
     this.#gossiper.broadcast(now, self.update);
@@ -148,7 +148,7 @@ export class MemberStates {
     if (state === "suspect") this.#suspect(now, member, update.accuser);
     this.#broadcast(now, member, update.accuser);
     if (isSame) return;
-    effects.note({
+    effects.emit({
       kind: "member-changed",
       member: id,
       before,

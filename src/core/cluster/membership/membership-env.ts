@@ -17,7 +17,7 @@ export interface MembershipEffects {
   send(to: NodeId, message: MembershipMessage): void;
   /** Connect to this member, or to whoever is at this address: `onLocated` says who it was. */
   contact(address: string, member: NodeId | undefined): void;
-  note(event: MembershipEvent): void;
+  emit(event: MembershipEvent): void;
 }
 
 export interface MembershipEnv {

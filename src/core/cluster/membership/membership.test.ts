@@ -43,7 +43,7 @@ class Harness {
         contact: (address, member) => {
           this.contacted.push(member === undefined ? address : `${member} at ${address}`);
         },
-        note: (event) => void this.events.push(event),
+        emit: (event) => void this.events.push(event),
       },
     });
     this.membership.start(0);
@@ -480,7 +480,7 @@ test("the table is bounded, and whoever does not fit is named once", () => {
     members: [],
     removed: [],
     seeds: [],
-    effects: { send: () => {}, contact: () => {}, note: (event) => void events.push(event) },
+    effects: { send: () => {}, contact: () => {}, emit: (event) => void events.push(event) },
   });
   const { cluster } = new Harness().self;
   for (let time = 0; time < 3; time++) {

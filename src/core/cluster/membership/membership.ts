@@ -83,7 +83,7 @@ export class Membership {
   constructor(deps: MembershipDeps) {
     const { config, random, effects } = deps;
     const awareness = new Awareness(config.awarenessMax, (score) =>
-      effects.note({ kind: "awareness-changed", score }),
+      effects.emit({ kind: "awareness-changed", score }),
     );
     const self = new LocalMember(deps, random.next());
     const deadlines = new DeadlineWheel();
@@ -277,7 +277,7 @@ export class Membership {
 
   #onStall(now: Instant, lateMs: number): void {
     const { config, deadlines, members, awareness, effects, self } = this.#env;
-    effects.note({ kind: "stall-detected", lateMs });
+    effects.emit({ kind: "stall-detected", lateMs });
     if (!self.hasLeft) {
       const { suspicionMult, probeIntervalMs } = config;
       awareness.adjust(1);

@@ -47,7 +47,7 @@ export class PeerFilter {
     if (reason === undefined) return true;
     const { effects, self } = this.#env;
     if (this.#shouldRaise(`refused ${reason} ${from}`)) {
-      effects.note({ kind: "member-rejected", from, reason });
+      effects.emit({ kind: "member-rejected", from, reason });
     }
     effects.send(from, memberRejection(self.sender, sender.boot, reason));
     return false;
@@ -56,7 +56,7 @@ export class PeerFilter {
   onRejectedBy(peer: NodeId, { boot, reason }: MemberRejection): void {
     if (boot !== this.#env.self.sender.boot) return;
     if (!this.#shouldRaise(`by ${reason} ${peer}`)) return;
-    this.#env.effects.note({ kind: "rejected-by", peer, reason });
+    this.#env.effects.emit({ kind: "rejected-by", peer, reason });
   }
 
   /** Two boots with one number: what is known of the first is kept. */
@@ -73,7 +73,7 @@ export class PeerFilter {
   onMemberLimit(member: NodeId): void {
     if (!this.#shouldRaise(`no room ${member}`)) return;
     const { membersMax } = this.#env.config;
-    this.#env.effects.note({ kind: "member-ignored", member, membersMax });
+    this.#env.effects.emit({ kind: "member-ignored", member, membersMax });
   }
 
   /** From now on every alarm is raised again. */
@@ -97,7 +97,7 @@ export class PeerFilter {
 
   #onClone(member: NodeId, generation: number, known: number): void {
     if (!this.#shouldRaise(`clone ${member}`)) return;
-    this.#env.effects.note({ kind: "clone-detected", member, generation, known });
+    this.#env.effects.emit({ kind: "clone-detected", member, generation, known });
   }
 
   #shouldRaise(alarm: string): boolean {

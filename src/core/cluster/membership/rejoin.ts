@@ -135,7 +135,7 @@ export class Rejoin implements DeadlineTarget {
       if (now - member.sinceMs < config.forgetAfterMs) continue;
       members.remove(member);
       this.#gossiper.drop(member.id);
-      effects.note({ kind: "member-reaped", member: member.id });
+      effects.emit({ kind: "member-reaped", member: member.id });
     }
   }
 }

@@ -39,7 +39,7 @@ function createCleanup(layout: Layout): { cleanup: PartitionCleanup; erased: () 
       putVital: (_name: string, _row: unknown, done: (...all: unknown[]) => void) =>
         done(0, "durable"),
     },
-    effects: { note: () => {} },
+    effects: { emit: () => {} },
     send: () => {},
     isUp: () => true,
     hasSent: () => true,

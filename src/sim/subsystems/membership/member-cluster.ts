@@ -95,7 +95,7 @@ export class MemberCluster {
           effects: {
             send: (to, message) => this.#send(index, to, message),
             contact: (to, member) => this.#contact(index, to, member),
-            note: (event) => this.onEvent({ at: this.now, by: index, event }),
+            emit: (event) => this.onEvent({ at: this.now, by: index, event }),
           },
           wake: (at) => this.#wake(index, at),
         }),
