@@ -291,7 +291,7 @@ async function hintsKept(client: RemoteClient, nodes: readonly NodeProcess[]): P
   let kept = 0;
   for (const { id } of client.layout().nodes) {
     if (!nodes.some((node) => node.id === id)) continue;
-    const report = await client.hints(id, { kind: "list" }, ASK_TIMEOUT_MS);
+    const report = await client.admin(id, "hints.list", {}, ASK_TIMEOUT_MS);
     if ("code" in report) throw new Error(`${id} does not tell its hints: ${report.detail}`);
     for (const { keys } of report.targets) kept += keys;
   }

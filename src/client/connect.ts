@@ -2,10 +2,10 @@
  * A store over sockets: `gramme/client` in one function, without any server code behind it.
  */
 import type { NodeStatus } from "../core/node/status.ts";
-import type { CallFailure } from "../core/retry/call-outcome.ts";
 import { loadTelemetry } from "../net/telemetry.ts";
 import { Store } from "./api/store.ts";
 import { ConnectError } from "./remote/connect-error.ts";
+import { queryAllNodes } from "./remote/query-all-nodes.ts";
 import { RemoteClient } from "./remote/remote-client.ts";
 import { checkRemoteOptions, type RemoteOptions } from "./remote/remote-options.ts";
 import { GrammeError } from "./request/gramme-error.ts";
@@ -57,14 +57,8 @@ function connectFailure(cause: ConnectError): GrammeError {
  * Of all members that answer. A member that does not is left out: its peers say how they see it.
  */
 async function statuses(client: RemoteClient): Promise<readonly NodeStatus[]> {
-  const requests = client.layout().nodes.map(({ id }) => client.status(id));
-  const responses = await Promise.all(requests);
-  const known = responses.filter((response): response is NodeStatus => !isFailed(response));
+  const replies = await queryAllNodes(client.layout().nodes, (id) => client.status(id));
+  const known = replies.flatMap(({ report }) => report ?? []);
   if (known.length > 0) return known;
-  const failure = responses.find(isFailed);
-  throw new GrammeError("UNAVAILABLE", failure?.detail ?? "no node answered", { retryable: true });
-}
-
-function isFailed(response: NodeStatus | CallFailure): response is CallFailure {
-  return "kind" in response;
+  throw new GrammeError("UNAVAILABLE", replies[0]?.reason ?? "no node answered", { retryable: true });
 }

@@ -3,12 +3,13 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { RemoteClient } from "#src/client/remote/remote-client.ts";
 import { nodeId } from "#src/core/model/ring/node-id.ts";
-import { decodeHintsResponse, encodeHintsRequest } from "#src/core/wire/admin-hints.ts";
-import { FRAME_KIND, beginFrame, endFrame } from "#src/core/wire/frame.ts";
+import { decodeAdmin, encodeAdmin } from "#src/core/wire/admin.ts";
+import { FRAME_KIND } from "#src/core/wire/frame.ts";
 import { LocalCluster, put, until } from "../support/local-cluster.ts";
 import { RawConnection } from "../support/raw-connection.ts";
 
 const BYTES = new Uint8Array(100);
+const LIST = { method: "hints.list", json: "{}" };
 const TIMEOUT_MS = 5_000;
 
 test("host: hints of each node, of one that is down, and of one that nobody knows", async () => {
@@ -18,14 +19,14 @@ test("host: hints of each node, of one that is down, and of one that nobody know
     await cluster.nodes[2]!.stop();
     await until("n3 is missed", () => cluster.eventsOf(0, "peer-lost").length > 0);
     for (let i = 0; i < 20; i++) await put(cluster.nodes[0]!.host, `k${i}`, BYTES);
-    const list = await client.hints(nodeId("n1"), { kind: "list" }, TIMEOUT_MS);
+    const list = await client.admin(nodeId("n1"), "hints.list", {}, TIMEOUT_MS);
     assert.ok(!("kind" in list));
     const kept = list.targets.find(({ target }) => target === nodeId("n3"));
     assert.ok(kept?.keys === 20 && kept.downMs !== undefined, JSON.stringify(list));
     assert.ok(cluster.nodes[0]!.status().hints >= 20);
-    const down = await client.hints(nodeId("n3"), { kind: "list" }, TIMEOUT_MS);
+    const down = await client.admin(nodeId("n3"), "hints.list", {}, TIMEOUT_MS);
     assert.ok("kind" in down && down.code === "UNAVAILABLE");
-    const unreachable = await client.hints(nodeId("n9"), { kind: "list" }, TIMEOUT_MS);
+    const unreachable = await client.admin(nodeId("n9"), "hints.list", {}, TIMEOUT_MS);
     assert.ok("kind" in unreachable && /no way to n9/.test(unreachable.detail));
     await cluster.startNode(2);
     await until("all is told", () => cluster.nodes[0]!.status().hints === 0);
@@ -35,19 +36,19 @@ test("host: hints of each node, of one that is down, and of one that nobody know
   }
 });
 
-test("host: a malformed order ends the connection, and is not obeyed", async () => {
+test("host: an invalid admin request closes the connection without a response", async () => {
   const cluster = await LocalCluster.start({ count: 1 });
-  const raw = new RawConnection(cluster.addresses[0]!);
-  raw.sendHandshake();
-  raw.send((writer) => {
-    const frame = beginFrame(writer, FRAME_KIND.hintsRequest);
-    writer.u64(7);
-    writer.u8(2);
-    writer.u8(0);
-    endFrame(writer, frame);
-  });
-  await until("closed", () => raw.isClosed);
-  assert.ok(!raw.frames.some(({ kind }) => kind === FRAME_KIND.hintsResponse));
+  for (const [method, json] of [
+    ["hints.drop", "{}"],
+    ["hints.list", "{"],
+    ["constructor", "{}"],
+  ] as const) {
+    const raw = new RawConnection(cluster.addresses[0]!);
+    raw.sendHandshake();
+    raw.send((writer) => encodeAdmin(writer, "adminRequest", { id: 7, method, json }));
+    await until("closed", () => raw.isClosed);
+    assert.ok(!raw.frames.some(({ kind }) => kind === FRAME_KIND.adminResponse));
+  }
   await put(cluster.nodes[0]!.host, "a", BYTES);
   await cluster.stop();
 });
@@ -61,16 +62,16 @@ test("host: who asks and does not read is not told for ever, and is told again l
   raw.socket.pause();
   const asked = 200_000;
   raw.send((writer) => {
-    for (let id = 1; id <= asked; id++) encodeHintsRequest(writer, { id, order: { kind: "list" } });
+    for (let id = 1; id <= asked; id++) encodeAdmin(writer, "adminRequest", { ...LIST, id });
   });
   await put(cluster.nodes[0]!.host, "a", BYTES);
   raw.socket.resume();
   const isNotified = (id: number): boolean => {
-    const last = raw.frames.findLast(({ kind }) => kind === FRAME_KIND.hintsResponse);
-    return last !== undefined && decodeHintsResponse(last.body, 0, last.body.length)?.id === id;
+    const last = raw.frames.findLast(({ kind }) => kind === FRAME_KIND.adminResponse);
+    return last !== undefined && decodeAdmin("adminResponse", last.body, 0, last.body.length)?.id === id;
   };
   for (let id = asked + 1; !isNotified(id - 1); id++) {
-    raw.send((writer) => encodeHintsRequest(writer, { id, order: { kind: "list" } }));
+    raw.send((writer) => encodeAdmin(writer, "adminRequest", { ...LIST, id }));
     await new Promise((resolve) => setTimeout(resolve, 50));
     assert.ok(id < asked + 200, "the node has not recovered");
   }

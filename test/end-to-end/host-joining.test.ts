@@ -44,8 +44,8 @@ test("joining: a member asks to be added, serves, and hears when it is one no mo
       const layout = cluster.nodes[0]!.host.layout();
       const goal = targetLayoutOf(layout);
       const nodes = goal.nodes.filter(({ id }) => id !== nodeId("n4"));
-      const change = { kind: "change", baseEpoch: layout.epoch, goal: { ...goal, nodes } } as const;
-      return client.sendLayoutCommand(nodeId("n1"), change, TIMEOUT_MS);
+      const change = { baseEpoch: layout.epoch, goal: { ...goal, nodes } };
+      return client.admin(nodeId("n1"), "layout.change", change, TIMEOUT_MS);
     };
     const answers = await Promise.all([order(), order()]);
     assert.ok(
@@ -127,8 +127,8 @@ test("joining: a client that was idle while all members were replaced finds the 
     const layout = cluster.nodes[0]!.host.layout();
     const goal = targetLayoutOf(layout);
     const nodes = goal.nodes.filter(({ id }) => id === nodeId("n4"));
-    const change = { kind: "change", baseEpoch: layout.epoch, goal: { ...goal, nodes } } as const;
-    const answer = await client.sendLayoutCommand(undefined, change, TIMEOUT_MS);
+    const change = { baseEpoch: layout.epoch, goal: { ...goal, nodes } };
+    const answer = await client.admin(undefined, "layout.change", change, TIMEOUT_MS);
     assert.equal(answer.kind, "agreed", JSON.stringify(answer));
     // The first has to know it itself: it is the one that tells its clients.
     const isAlone = ({ host }: RunningNode): boolean => host.layout().nodes.length === 1;

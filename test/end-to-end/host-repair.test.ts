@@ -4,24 +4,24 @@ import { test } from "node:test";
 import { RemoteClient } from "#src/client/remote/remote-client.ts";
 import { nodeId } from "#src/core/model/ring/node-id.ts";
 import {
-  type RepairCommand,
   type RepairReport,
   pendingPairCount,
 } from "#src/core/replication/anti-entropy/admin.ts";
-import { encodeRepairRequest } from "#src/core/wire/admin-repair.ts";
+import { encodeAdmin } from "#src/core/wire/admin.ts";
 import { FRAME_KIND } from "#src/core/wire/frame.ts";
+import type { AdminParams } from "#src/net/admin-methods.ts";
 import { LocalCluster, put, until } from "../support/local-cluster.ts";
 import { RawConnection } from "../support/raw-connection.ts";
 
+type RepairMethod = "repair.status" | "repair.compare" | "repair.list";
+
 const TIMEOUT_MS = 5_000;
-const LOOK: RepairCommand = { kind: "status", partition: undefined, from: 0 };
-const COMPARE: RepairCommand = { kind: "compare", partition: undefined, from: 0 };
 
 test("host: pairs are compared when somebody asks, and the status tells of their proofs", async () => {
   const cluster = await LocalCluster.start({ settings: { partitions: 16 } });
   const client = await RemoteClient.connect(cluster.addresses);
-  const repair = async (order: RepairCommand, node = "n1"): Promise<RepairReport> => {
-    const report = await client.repair(nodeId(node), order, TIMEOUT_MS);
+  const repair = async (method: RepairMethod, params: AdminParams<RepairMethod> = {}): Promise<RepairReport> => {
+    const report = await client.admin(nodeId("n1"), method, params, TIMEOUT_MS);
     assert.ok(!("kind" in report), JSON.stringify(report));
     return report;
   };
@@ -29,16 +29,16 @@ test("host: pairs are compared when somebody asks, and the status tells of their
     for (let i = 0; i < 20; i++) await put(cluster.nodes[0]!.host, `k${i}`, new Uint8Array(9));
     const proven = (index: number): number => cluster.nodes[index]!.status().repair.verified;
     await until("all is proven once", () => [0, 1, 2].every((index) => proven(index) === 32));
-    const asked = await repair(COMPARE);
+    const asked = await repair("repair.compare");
     assert.deepEqual([asked.pairs, asked.generation], [32, cluster.nodes[0]!.host.generation]);
     assert.equal(pendingPairCount(asked), 32);
     const end = performance.now() + 20_000;
-    while (pendingPairCount(await repair(LOOK)) > 0) {
+    while (pendingPairCount(await repair("repair.status")) > 0) {
       assert.ok(performance.now() < end, "it does not end");
     }
     const { oldestVerifiedMs, pairs } = cluster.nodes[0]!.status().repair;
     assert.ok(pairs === 32 && oldestVerifiedMs !== null && oldestVerifiedMs < 20_000);
-    const list = await repair({ kind: "list", partition: undefined, from: 15 });
+    const list = await repair("repair.list", { from: 15 });
     assert.deepEqual(
       list.pairStatuses.map(({ partition, peer, state, isPending }) => [
         partition,
@@ -54,9 +54,9 @@ test("host: pairs are compared when somebody asks, and the status tells of their
 
     await cluster.nodes[2]!.stop();
     await until("n3 is missed", () => cluster.eventsOf(0, "peer-lost").length > 0);
-    const away = await repair({ kind: "compare", partition: 3, from: 0 });
-    assert.deepEqual([pendingPairCount(away), away.pending.get("down")], [2, 1]);
-    const down = await client.repair(nodeId("n3"), LOOK, TIMEOUT_MS);
+    const away = await repair("repair.compare", { partition: 3 });
+    assert.deepEqual([pendingPairCount(away), away.pending.down], [2, 1]);
+    const down = await client.admin(nodeId("n3"), "repair.status", {}, TIMEOUT_MS);
     assert.ok("kind" in down && down.code === "UNAVAILABLE");
   } finally {
     await client.close();
@@ -68,17 +68,12 @@ test("host: a malformed repair-ask ends the connection, a stopped node tells not
   const cluster = await LocalCluster.start({ count: 1 });
   const raw = new RawConnection(cluster.addresses[0]!);
   raw.sendHandshake();
-  raw.send((writer) => encodeRepairRequest(writer, { id: 7, order: LOOK }));
-  await until("told", () => raw.frames.some(({ kind }) => kind === FRAME_KIND.repairResponse));
-  raw.send((writer) => {
-    const start = writer.length;
-    encodeRepairRequest(writer, { id: 8, order: LOOK });
-    const orderAt = start + 5 + 8;
-    writer.bytes[orderAt] = 3;
-  });
+  raw.send((writer) => encodeAdmin(writer, "adminRequest", { id: 7, method: "repair.status", json: "{}" }));
+  await until("told", () => raw.frames.some(({ kind }) => kind === FRAME_KIND.adminResponse));
+  raw.send((writer) => encodeAdmin(writer, "adminRequest", { id: 8, method: "repair.other", json: "{}" }));
   await until("closed", () => raw.isClosed);
-  assert.equal(raw.frames.filter(({ kind }) => kind === FRAME_KIND.repairResponse).length, 1);
+  assert.equal(raw.frames.filter(({ kind }) => kind === FRAME_KIND.adminResponse).length, 1);
   const { host } = cluster.nodes[0]!;
   await cluster.stop();
-  assert.equal(host.repair(COMPARE).pairs, 0);
+  assert.equal(host.repair({ kind: "compare", partition: undefined, from: 0 }).pairs, 0);
 });

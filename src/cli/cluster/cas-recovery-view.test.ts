@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import type { RemoteClient } from "../../client/remote/remote-client.ts";
 import { type CallFailure, unavailable } from "../../core/retry/call-outcome.ts";
 import { balancedPlacement } from "../../core/model/ring/balanced-placement.ts";
 import { Layout } from "../../core/model/ring/layout.ts";
@@ -27,10 +28,10 @@ async function viewOf(
     nodes: ids.map((id) => ({ id, address: "", weight: 1, zone: "" })),
   });
   assert.ok(layout instanceof Layout);
-  const lostVotes = (id: NodeId): Promise<CasRecoveryReport | CallFailure> => {
+  const admin = (id: NodeId): Promise<CasRecoveryReport | CallFailure> => {
     return Promise.resolve(answers[ids.indexOf(id)]!);
   };
-  return CasRecoveryView.fetch({ layout: () => layout, lostVotes }, "list", 10);
+  return CasRecoveryView.fetch({ layout: () => layout, admin: admin as RemoteClient["admin"] }, "list", 10);
 }
 
 test("registers view: a node that had lost votes has them again when it says so", async () => {

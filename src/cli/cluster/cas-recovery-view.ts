@@ -1,6 +1,7 @@
 /** The lost votes of a whole cluster, as its nodes tell them when all of them are asked at once. */
+import { queryAllNodes } from "../../client/remote/query-all-nodes.ts";
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
-import type { Layout, LayoutNode } from "../../core/model/ring/layout.ts";
+import type { Layout } from "../../core/model/ring/layout.ts";
 import type { CasRecoveryCommand, CasRecoveryReport } from "../../core/consensus/cas/admin.ts";
 import { EMPTY_CAS_RECOVERY_REPORT } from "../../core/consensus/cas/admin.ts";
 
@@ -24,13 +25,19 @@ export class CasRecoveryView {
 
   /** Gives the order to every node of the layout, and gathers what they say. */
   static async fetch(
-    client: Pick<RemoteClient, "layout" | "lostVotes">,
+    client: Pick<RemoteClient, "layout" | "admin">,
     command: CasRecoveryCommand,
     timeoutMs: number,
   ): Promise<CasRecoveryView> {
     const layout = client.layout();
-    const responses = layout.nodes.map((node) => queryNode(client, node, command, timeoutMs));
-    return new CasRecoveryView(layout, await Promise.all(responses));
+    const replies = await queryAllNodes(layout.nodes, (id) =>
+      client.admin(id, `cas-recovery.${command}`, {}, timeoutMs),
+    );
+    const nodes = replies.map(({ node: { id, address }, report, reason }): CasRecoveryDocument => {
+      const state = report === undefined ? "down" : "up";
+      return { id, address, state, reason, ...(report ?? EMPTY_CAS_RECOVERY_REPORT) };
+    });
+    return new CasRecoveryView(layout, nodes);
   }
 
   get recovering(): readonly CasRecoveryDocument[] {
@@ -57,15 +64,4 @@ export class CasRecoveryView {
     const { clusterId, epoch } = this.layout;
     return { clusterId, epoch, nodes: this.nodes };
   }
-}
-
-async function queryNode(
-  client: Pick<RemoteClient, "lostVotes">,
-  { id, address }: LayoutNode,
-  command: CasRecoveryCommand,
-  timeoutMs: number,
-): Promise<CasRecoveryDocument> {
-  const report = await client.lostVotes(id, command, timeoutMs);
-  if (!("kind" in report)) return { id, address, state: "up", reason: "", ...report };
-  return { id, address, state: "down", reason: report.detail, ...EMPTY_CAS_RECOVERY_REPORT };
 }

@@ -6,9 +6,10 @@
  *     n1 keeps  800 for n2 ├─▶ 2000 keys for n2
  *     n2 does not answer   ┘   what it keeps for others, nobody can say
  */
+import { type NodeReply, queryAllNodes } from "../../client/remote/query-all-nodes.ts";
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
-import type { HintCommand, TargetHints, HintState } from "../../core/replication/handoff/admin.ts";
-import type { Layout, LayoutNode } from "../../core/model/ring/layout.ts";
+import type { HintCommand, HintReport, TargetHints, HintState } from "../../core/replication/handoff/admin.ts";
+import type { Layout } from "../../core/model/ring/layout.ts";
 import { type NodeId, checkNodeId } from "../../core/model/ring/node-id.ts";
 import { CommandError, EXIT } from "../shared/exit-codes.ts";
 import { printStderr } from "../shared/output.ts";
@@ -48,21 +49,23 @@ export class HintsView {
   readonly nodes: readonly NodeHintsDocument[];
   readonly backlogs: readonly HintBacklog[];
 
-  private constructor(layout: Layout, responses: readonly NodeHints[]) {
+  private constructor(layout: Layout, replies: readonly NodeReply<HintReport>[]) {
     this.layout = layout;
-    this.nodes = responses.map(({ document }) => document);
-    this.backlogs = responses.flatMap(({ backlogs }) => backlogs);
+    this.nodes = replies.map(toDocument);
+    this.backlogs = replies.flatMap(({ node, report }) => (report?.targets ?? []).map((hints) => ({ ...hints, holder: node.id })));
   }
 
   /** Gives the order to every node of the layout, and gathers what they say. */
   static async fetch(
     client: RemoteClient,
-    command: HintCommand,
+    { kind, ...params }: HintCommand,
     timeoutMs: number,
   ): Promise<HintsView> {
     const layout = client.layout();
-    const responses = layout.nodes.map((node) => queryNode(client, node, command, timeoutMs));
-    return new HintsView(layout, await Promise.all(responses));
+    const replies = await queryAllNodes(layout.nodes, (id) =>
+      client.admin(id, `hints.${kind}`, params, timeoutMs),
+    );
+    return new HintsView(layout, replies);
   }
 
   get isCounted(): boolean {
@@ -123,33 +126,15 @@ export function resolveTarget(view: HintsView, name: string): NodeId {
   );
 }
 
-interface NodeHints {
-  readonly document: NodeHintsDocument;
-  readonly backlogs: readonly HintBacklog[];
-}
-
-async function queryNode(
-  client: RemoteClient,
-  { id, address }: LayoutNode,
-  command: HintCommand,
-  timeoutMs: number,
-): Promise<NodeHints> {
-  const report = await client.hints(id, command, timeoutMs);
-  if ("kind" in report) {
-    const reason = report.detail;
-    const empty = { isCounted: false, keys: 0, bytes: 0, targets: [] };
-    return { document: { id, address, state: "down", reason, ...empty }, backlogs: [] };
-  }
-  const { isCounted, targets } = report;
-  const backlogs = targets.map((hints) => ({ ...hints, holder: id }));
-  const document: NodeHintsDocument = {
-    id,
-    address,
-    state: "up",
-    reason: "",
+function toDocument({ node, report, reason }: NodeReply<HintReport>): NodeHintsDocument {
+  const { isCounted = false, targets = [] } = report ?? {};
+  return {
+    id: node.id,
+    address: node.address,
+    state: report === undefined ? "down" : "up",
+    reason,
     isCounted,
     ...totalsOf(targets),
     targets: targets.map((hints) => ({ ...hints, downMs: hints.downMs ?? null })),
   };
-  return { document, backlogs };
 }

@@ -11,7 +11,7 @@
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
-import type { LayoutCommandResult, LayoutCommand } from "../../core/cluster/rebalance/admin.ts";
+import type { LayoutCommandResult } from "../../core/cluster/rebalance/admin.ts";
 import { matchesTarget } from "../../core/model/ring/desired-layout.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import type { CallFailure } from "../../core/retry/call-outcome.ts";
@@ -65,7 +65,8 @@ export async function applyLayout(
     }
     // What is impossible is said without asking for it.
     planOrThrow(layout, desired);
-    const response = await sendCommand(client, { kind: "change", baseEpoch, goal: desired });
+    const change = { baseEpoch, goal: desired };
+    const response = await client.admin(undefined, "layout.change", change, COMMAND_TIMEOUT_MS);
     if (response.kind === "agreed") {
       return watchChange(client, flags, response.epoch, timeoutMs, isApplied);
     }
@@ -118,19 +119,11 @@ async function controlChange(
   client: RemoteClient,
   kind: "revert" | "pause" | "resume",
 ): Promise<number> {
-  const response = await sendCommand(client, { kind });
+  const response = await client.admin(undefined, `layout.${kind}`, {}, COMMAND_TIMEOUT_MS);
   if (response.kind === "agreed") return response.epoch;
   if (response.kind !== "outdated") throw failureOf(response);
   const problem = "the change takes its steps faster than that can be agreed on";
   throw new CommandError(EXIT.unavailable, problem, "nothing was changed: try again");
-}
-
-/** Any node plans and proposes as well as any other; one that has just left does not answer. */
-async function sendCommand(
-  client: RemoteClient,
-  command: LayoutCommand,
-): Promise<LayoutCommandResult | CallFailure> {
-  return client.sendLayoutCommand(undefined, command, COMMAND_TIMEOUT_MS);
 }
 
 /**

@@ -2,6 +2,7 @@
  * `gramme layout plan`: what a change would mean. The same plan that a node makes when it is
  * applied, for the layout of now; nothing is changed.
  */
+import { queryAllNodes } from "../../client/remote/query-all-nodes.ts";
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
 import {
   matchesTarget,
@@ -64,12 +65,10 @@ async function fetchStatuses(
   { nodes }: Layout,
 ): Promise<ReadonlyMap<NodeId, NodeStatus>> {
   const statuses = new Map<NodeId, NodeStatus>();
-  const requests = nodes.map(async ({ id }) => {
-    const status = await client.status(id);
-    if ("kind" in status) printStderr(`${id} does not answer, and what it holds is not counted`);
-    else statuses.set(id, status);
-  });
-  await Promise.all(requests);
+  for (const { node, report } of await queryAllNodes(nodes, (id) => client.status(id))) {
+    if (report !== undefined) statuses.set(node.id, report);
+    else printStderr(`${node.id} does not answer, and what it holds is not counted`);
+  }
   return statuses;
 }
 

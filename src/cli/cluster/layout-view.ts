@@ -7,6 +7,7 @@
  *     n3  does not answer
  */
 import { setTimeout as sleep } from "node:timers/promises";
+import { queryAllNodes } from "../../client/remote/query-all-nodes.ts";
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
 import type {
   LayoutTransfer,
@@ -17,6 +18,7 @@ import { balanceOf } from "../../core/model/ring/balance.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import { resolveStrategy } from "../../core/model/ring/strategies.ts";
+import { unavailable } from "../../core/retry/call-outcome.ts";
 import { colorize, print, printJson, printStderr, formatTable } from "../shared/output.ts";
 
 const LAYOUT_TIMEOUT_MS = 1_000;
@@ -43,13 +45,14 @@ export class ClusterLayoutView {
   static async fetch(client: RemoteClient, timeoutMs: number): Promise<ClusterLayoutView> {
     const reports = new Map<NodeId, LayoutReport>();
     const problems = new Map<NodeId, string>();
-    const { nodes } = client.layout();
-    const requests = nodes.map(async ({ id }) => {
-      const response = await client.sendLayoutCommand(id, { kind: "status" }, timeoutMs);
-      if (response.kind === "report") reports.set(id, response.report);
-      else problems.set(id, response.kind === "failed" ? response.detail : response.kind);
+    const replies = await queryAllNodes<LayoutReport>(client.layout().nodes, async (id) => {
+      const response = await client.admin(id, "layout.status", {}, timeoutMs);
+      return "problem" in response ? unavailable(response.problem) : response;
     });
-    await Promise.all(requests);
+    for (const { node, report, reason } of replies) {
+      if (report === undefined) problems.set(node.id, reason);
+      else reports.set(node.id, report);
+    }
     const epoch = Math.max(0, ...[...reports.values()].map((report) => report.epoch));
     // What is later than the client's own is on its way already.
     const endsAt = performance.now() + LAYOUT_TIMEOUT_MS;

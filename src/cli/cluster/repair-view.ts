@@ -9,18 +9,10 @@ import type { RemoteClient } from "../../client/remote/remote-client.ts";
 import type {
   PairState,
   PairStatus,
-  RepairCommand,
   RepairReport,
 } from "../../core/replication/anti-entropy/admin.ts";
 import type { LayoutNode } from "../../core/model/ring/layout.ts";
-
-/** What one node says, or why it says nothing. */
-export interface NodeRepairResponse {
-  readonly node: LayoutNode;
-  readonly report: RepairReport | undefined;
-  /** Empty when there is a report. */
-  readonly reason: string;
-}
+import type { CallFailure } from "../../core/retry/call-outcome.ts";
 
 /** A pair, and who tells of it. */
 export interface NodePair extends PairStatus {
@@ -35,15 +27,6 @@ export interface PairDocument {
   readonly state: PairState;
   /** Null when it was never proven in sync in this life of the node. */
   readonly verifiedMs: number | null;
-}
-
-export function queryNodes(
-  client: RemoteClient,
-  nodes: readonly LayoutNode[],
-  command: RepairCommand,
-  timeoutMs: number,
-): Promise<readonly NodeRepairResponse[]> {
-  return Promise.all(nodes.map((node) => queryNode(client, node, command, timeoutMs)));
 }
 
 /** All pairs of these nodes, or those of a partition: ascending, with the nodes in their order. */
@@ -72,21 +55,10 @@ async function listNodePairs(
   const pairs: NodePair[] = [];
   let from: number | undefined = 0;
   while (from !== undefined) {
-    const command: RepairCommand = { kind: "list", partition, from };
-    const { report }: NodeRepairResponse = await queryNode(client, node, command, timeoutMs);
-    for (const pair of report?.pairStatuses ?? []) pairs.push({ ...pair, node: node.id });
-    from = report?.next;
+    const page: RepairReport | CallFailure = await client.admin(node.id, "repair.list", { partition, from }, timeoutMs);
+    if ("kind" in page) break;
+    for (const pair of page.pairStatuses) pairs.push({ ...pair, node: node.id });
+    from = page.next;
   }
   return pairs;
-}
-
-async function queryNode(
-  client: RemoteClient,
-  node: LayoutNode,
-  command: RepairCommand,
-  timeoutMs: number,
-): Promise<NodeRepairResponse> {
-  const report = await client.repair(node.id, command, timeoutMs);
-  if ("kind" in report) return { node, report: undefined, reason: report.detail };
-  return { node, report, reason: "" };
 }

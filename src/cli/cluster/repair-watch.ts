@@ -7,17 +7,15 @@
  * then it is asked again.
  */
 import { setTimeout as sleep } from "node:timers/promises";
+import { type NodeReply, queryAllNodes } from "../../client/remote/query-all-nodes.ts";
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
 import type {
-  PairState,
-  RepairCommand,
+  PairCounts,
   RepairReport,
 } from "../../core/replication/anti-entropy/admin.ts";
 import { pendingPairCount } from "../../core/replication/anti-entropy/admin.ts";
 import type { LayoutNode } from "../../core/model/ring/layout.ts";
 import { Progress } from "../shared/progress.ts";
-import type { NodeRepairResponse } from "./repair-view.ts";
-import { queryNodes } from "./repair-view.ts";
 
 export interface RepairWatchOptions {
   readonly nodes: readonly LayoutNode[];
@@ -33,7 +31,7 @@ export interface NodeRepairProgress {
   /** Why it has not answered when it was asked last; empty when it has. */
   readonly reason: string;
   readonly requested: number;
-  readonly remaining: ReadonlyMap<PairState, number>;
+  readonly remaining: PairCounts;
   readonly keysMoved: number;
   readonly keysUnchanged: number;
 }
@@ -41,7 +39,7 @@ export interface NodeRepairProgress {
 const POLL_INTERVAL_MS = 250;
 /** So long without any change: longer than a pair that failed waits to be tried again. */
 const STALLED_MS = 60_000;
-const BLOCKED_STATES: readonly PairState[] = ["down", "stuck"];
+const BLOCKED_STATES: readonly string[] = ["down", "stuck"];
 
 export class RepairRun {
   readonly #client: RemoteClient;
@@ -112,14 +110,14 @@ export class RepairRun {
 
   get #isEnded(): boolean {
     for (const { remaining } of this.#runs.values()) {
-      for (const state of remaining.keys()) if (!BLOCKED_STATES.includes(state)) return false;
+      for (const state of Object.keys(remaining)) if (!BLOCKED_STATES.includes(state)) return false;
     }
     return true;
   }
 
   /** A tree is made of its rows: it takes as long as it takes. */
   get #isBuilding(): boolean {
-    return this.nodes.some(({ remaining }) => remaining.has("building"));
+    return this.nodes.some(({ remaining }) => "building" in remaining);
   }
 
   async #view(): Promise<void> {
@@ -134,11 +132,11 @@ export class RepairRun {
   }
 
   #send(
-    kind: RepairCommand["kind"],
+    kind: "status" | "compare",
     nodes: readonly LayoutNode[],
-  ): Promise<readonly NodeRepairResponse[]> {
+  ): Promise<readonly NodeReply<RepairReport>[]> {
     const { partition, timeoutMs } = this.#watch;
-    return queryNodes(this.#client, nodes, { kind, partition, from: 0 }, timeoutMs);
+    return queryAllNodes(nodes, (id) => this.#client.admin(id, `repair.${kind}`, { partition }, timeoutMs));
   }
 
   #sum(of: (run: NodeRepairTracker) => number): number {
@@ -152,7 +150,7 @@ class NodeRepairTracker implements NodeRepairProgress {
   readonly node: LayoutNode;
   readonly requested: number;
   reason: string;
-  remaining: ReadonlyMap<PairState, number>;
+  remaining: PairCounts;
   remainingCount: number;
   keysMoved = 0;
   keysUnchanged = 0;
@@ -162,11 +160,11 @@ class NodeRepairTracker implements NodeRepairProgress {
   #movedBefore = 0;
   #unchangedBefore = 0;
 
-  constructor({ node, report, reason }: NodeRepairResponse) {
+  constructor({ node, report, reason }: NodeReply<RepairReport>) {
     this.node = node;
     this.reason = reason;
     this.#first = report;
-    this.remaining = report?.pending ?? new Map();
+    this.remaining = report?.pending ?? {};
     this.remainingCount = report === undefined ? 0 : pendingPairCount(report);
     this.requested = this.remainingCount;
   }
@@ -177,7 +175,7 @@ class NodeRepairTracker implements NodeRepairProgress {
   }
 
   /** False when the node has forgotten that it was asked. */
-  onResponse({ report, reason }: NodeRepairResponse): boolean {
+  onResponse({ report, reason }: NodeReply<RepairReport>): boolean {
     this.reason = reason;
     if (report === undefined) return true;
     const first = this.#first!;
@@ -191,7 +189,7 @@ class NodeRepairTracker implements NodeRepairProgress {
     return true;
   }
 
-  onRestarted(response: NodeRepairResponse): void {
+  onRestarted(response: NodeReply<RepairReport>): void {
     this.reason = response.reason;
     if (response.report === undefined) return;
     this.#first = response.report;

@@ -100,7 +100,7 @@ function nodesOf(layout: Layout, { partition, replica }: RepairFlags): readonly 
 }
 
 function exitCodeOf(run: RepairRun, isWatched: boolean): ExitCode {
-  if (isWatched && run.nodes.some(({ remaining }) => remaining.has("stuck"))) return EXIT.damaged;
+  if (isWatched && run.nodes.some(({ remaining }) => "stuck" in remaining)) return EXIT.damaged;
   const hasUnreachable = run.nodes.some(({ reason }) => reason !== "");
   return hasUnreachable || (isWatched && run.remaining > 0) ? EXIT.unavailable : EXIT.ok;
 }
@@ -129,7 +129,7 @@ function toDocument(
       state: reason === "" ? "up" : "down",
       reason,
       requested: progress.requested,
-      remaining: Object.fromEntries(progress.remaining),
+      remaining: progress.remaining,
       keysMoved: progress.keysMoved,
       keysUnchanged: progress.keysUnchanged,
     })),

@@ -4,6 +4,7 @@
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Command } from "commander";
+import { queryAllNodes } from "../../client/remote/query-all-nodes.ts";
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
 import type { NodeStatus } from "../../core/node/status.ts";
 import { FIRST_BUCKET_MS } from "../../server/runtime/request-stats.ts";
@@ -66,12 +67,9 @@ async function fetchStatuses(
   timeoutMs: number,
 ): Promise<Map<string, NodeStatus | undefined>> {
   // By that the client hears of members that have come.
-  await client.sendLayoutCommand(undefined, { kind: "status" }, timeoutMs);
-  const requests = client.layout().nodes.map(async ({ id }) => {
-    const status = await client.status(id);
-    return [id, "kind" in status ? undefined : status] as const;
-  });
-  return new Map(await Promise.all(requests));
+  await client.admin(undefined, "layout.status", {}, timeoutMs);
+  const replies = await queryAllNodes(client.layout().nodes, (id) => client.status(id));
+  return new Map(replies.map(({ node, report }) => [node.id, report]));
 }
 
 function activityBetween(

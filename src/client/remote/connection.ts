@@ -9,36 +9,12 @@
  * answered with patience (backoff).
  */
 import { utf8Decode } from "../../core/base/utf8.ts";
-import type { LayoutCommand } from "../../core/cluster/rebalance/admin.ts";
 import { LAYOUT_REQUEST } from "../../core/cluster/rebalance/messages.ts";
-import type { CasRecoveryCommand } from "../../core/consensus/cas/admin.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { Message } from "../../core/node/messages.ts";
 import type { Outcome } from "../../core/protocol/outcomes.ts";
-import type { RepairCommand } from "../../core/replication/anti-entropy/admin.ts";
-import type { HintCommand } from "../../core/replication/handoff/admin.ts";
-import {
-  type CasRecoveryResponse,
-  decodeCasRecoveryResponse,
-  encodeCasRecoveryRequest,
-} from "../../core/wire/admin-cas-recovery.ts";
-import {
-  type HintsAdminResponse,
-  decodeHintsResponse,
-  encodeHintsRequest,
-} from "../../core/wire/admin-hints.ts";
-import {
-  type LayoutAdminResponse,
-  decodeLayoutAdminResponse,
-  encodeLayoutAdminRequest,
-} from "../../core/wire/admin-layout.ts";
-import {
-  type RepairAdminResponse,
-  decodeRepairResponse,
-  encodeRepairRequest,
-} from "../../core/wire/admin-repair.ts";
-import { decodeStatusResponse, encodeStatusRequest } from "../../core/wire/admin.ts";
+import { type AdminFrame, decodeAdmin, decodeStatusResponse, encodeAdmin, encodeStatusRequest } from "../../core/wire/admin.ts";
 import {
   type BulkResponse,
   type BulkRequestBody,
@@ -61,42 +37,17 @@ import {
 import { type CallCodec, CallTable } from "./call-table.ts";
 import { LatencyTracker } from "./latency-tracker.ts";
 
-/**
- * What a backup and a restore ask of a node, and what operators ask about its hints, lost votes,
- * anti-entropy and the layout: how it is written, and the answers read.
- */
-
 const COPY_CODEC: CallCodec<BulkRequestBody, BulkResponse> = {
   encode: (writer, id, request) => encodeBulk(writer, { ...request, id }),
   decode: decodeBulkResponse,
 };
 
-const HINTS_CODEC: CallCodec<HintCommand, HintsAdminResponse> = {
-  encode: (writer, id, command) => encodeHintsRequest(writer, { id, order: command }),
-  decode: (kind, bytes, start, end) =>
-    kind === FRAME_KIND.hintsResponse ? decodeHintsResponse(bytes, start, end) : undefined,
-};
+type AdminCall = Omit<AdminFrame, "id">;
 
-const REPAIR_CODEC: CallCodec<RepairCommand, RepairAdminResponse> = {
-  encode: (writer, id, command) => encodeRepairRequest(writer, { id, order: command }),
+const ADMIN_CODEC: CallCodec<AdminCall, AdminFrame> = {
+  encode: (writer, id, call) => encodeAdmin(writer, "adminRequest", { ...call, id }),
   decode: (kind, bytes, start, end) =>
-    kind === FRAME_KIND.repairResponse ? decodeRepairResponse(bytes, start, end) : undefined,
-};
-
-const VOTES_CODEC: CallCodec<CasRecoveryCommand, CasRecoveryResponse> = {
-  encode: (writer, id, command) => encodeCasRecoveryRequest(writer, { id, order: command }),
-  decode: (kind, bytes, start, end) =>
-    kind === FRAME_KIND.casRecoveryResponse
-      ? decodeCasRecoveryResponse(bytes, start, end)
-      : undefined,
-};
-
-const LAYOUT_CODEC: CallCodec<LayoutCommand, LayoutAdminResponse> = {
-  encode: (writer, id, command) => encodeLayoutAdminRequest(writer, { id, order: command }),
-  decode: (kind, bytes, start, end) =>
-    kind === FRAME_KIND.layoutAdminResponse
-      ? decodeLayoutAdminResponse(bytes, start, end)
-      : undefined,
+    kind === FRAME_KIND.adminResponse ? decodeAdmin("adminResponse", bytes, start, end) : undefined,
 };
 
 export interface ConnectionLimits {
@@ -137,10 +88,7 @@ export class Connection implements FrameHandler, HandshakeDelegate {
   readonly #backoff: Backoff;
   readonly #statusWaiters: ((json: string | undefined) => void)[] = [];
   readonly #copies: CallTable<BulkRequestBody, BulkResponse> = new CallTable(COPY_CODEC);
-  readonly #hints: CallTable<HintCommand, HintsAdminResponse> = new CallTable(HINTS_CODEC);
-  readonly #repairs: CallTable<RepairCommand, RepairAdminResponse> = new CallTable(REPAIR_CODEC);
-  readonly #votes: CallTable<CasRecoveryCommand, CasRecoveryResponse> = new CallTable(VOTES_CODEC);
-  readonly #layouts: CallTable<LayoutCommand, LayoutAdminResponse> = new CallTable(LAYOUT_CODEC);
+  readonly #adminCalls: CallTable<AdminCall, AdminFrame> = new CallTable(ADMIN_CODEC);
   #frames: FrameSocket | undefined = undefined;
   #isReady = false;
   #isLeaving = false;
@@ -266,36 +214,9 @@ export class Connection implements FrameHandler, HandshakeDelegate {
     return this.#call(this.#copies, request, onResponse);
   }
 
-  /** As `askCopy`. */
-  requestHints(
-    command: HintCommand,
-    onResponse: (response: HintsAdminResponse | undefined) => void,
-  ): () => void {
-    return this.#call(this.#hints, command, onResponse);
-  }
-
-  /** As `askCopy`. */
-  requestRepair(
-    command: RepairCommand,
-    onResponse: (response: RepairAdminResponse | undefined) => void,
-  ): () => void {
-    return this.#call(this.#repairs, command, onResponse);
-  }
-
-  /** As `askCopy`. */
-  requestVotes(
-    command: CasRecoveryCommand,
-    onResponse: (response: CasRecoveryResponse | undefined) => void,
-  ): () => void {
-    return this.#call(this.#votes, command, onResponse);
-  }
-
-  /** As `askCopy`. */
-  sendLayoutCommand(
-    command: LayoutCommand,
-    onResponse: (response: LayoutAdminResponse | undefined) => void,
-  ): () => void {
-    return this.#call(this.#layouts, command, onResponse);
+  /** Like `requestCopy`, for an admin method. */
+  requestAdmin(call: AdminCall, onResponse: (response: AdminFrame | undefined) => void): () => void {
+    return this.#call(this.#adminCalls, call, onResponse);
   }
 
   /**
@@ -351,10 +272,7 @@ export class Connection implements FrameHandler, HandshakeDelegate {
     this.node = peerHello.nodeId as NodeId;
     if (this.#statusWaiters.length > 0) encodeStatusRequest(frames.writer);
     this.#copies.sendAll(frames.writer);
-    this.#hints.sendAll(frames.writer);
-    this.#repairs.sendAll(frames.writer);
-    this.#votes.sendAll(frames.writer);
-    this.#layouts.sendAll(frames.writer);
+    this.#adminCalls.sendAll(frames.writer);
     this.#delegate.onReady(this, peerHello);
   }
 
@@ -395,10 +313,7 @@ export class Connection implements FrameHandler, HandshakeDelegate {
   #isCallResponse(kind: number, bytes: Uint8Array, start: number, end: number): boolean {
     return (
       this.#copies.onFrame(kind, bytes, start, end) ||
-      this.#hints.onFrame(kind, bytes, start, end) ||
-      this.#repairs.onFrame(kind, bytes, start, end) ||
-      this.#votes.onFrame(kind, bytes, start, end) ||
-      this.#layouts.onFrame(kind, bytes, start, end)
+      this.#adminCalls.onFrame(kind, bytes, start, end)
     );
   }
 
@@ -432,10 +347,7 @@ export class Connection implements FrameHandler, HandshakeDelegate {
     this.#retryAt = performance.now() + this.#backoff.next();
     for (const waiter of this.#statusWaiters.splice(0)) waiter(undefined);
     this.#copies.onLost();
-    this.#hints.onLost();
-    this.#repairs.onLost();
-    this.#votes.onLost();
-    this.#layouts.onLost();
+    this.#adminCalls.onLost();
     this.#delegate.onLost(this, reason);
   }
 }

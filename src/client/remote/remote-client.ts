@@ -20,16 +20,12 @@
 import { assert } from "../../core/base/assert.ts";
 import { type DeadlineTarget, Deadline, DeadlineWheel } from "../../core/base/deadlines.ts";
 import { IdTable } from "../../core/base/id-table.ts";
-import type { LayoutCommandResult, LayoutCommand } from "../../core/cluster/rebalance/admin.ts";
-import type { CasRecoveryCommand, CasRecoveryReport } from "../../core/consensus/cas/admin.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { NodeStatus } from "../../core/node/status.ts";
 import { forwardRequest } from "../../core/protocol/messages.ts";
 import { type Outcome, failed } from "../../core/protocol/outcomes.ts";
 import { type ClientRequest, isReadOnly, withEnvelope } from "../../core/protocol/requests.ts";
-import type { RepairCommand, RepairReport } from "../../core/replication/anti-entropy/admin.ts";
-import type { HintCommand, HintReport } from "../../core/replication/handoff/admin.ts";
 import {
   type CallFailure,
   unavailable,
@@ -38,9 +34,10 @@ import {
   lostResponse,
 } from "../../core/retry/call-outcome.ts";
 import { Throttle } from "../../core/retry/throttle.ts";
-import type { LayoutAdminResponse } from "../../core/wire/admin-layout.ts";
+import type { AdminFrame } from "../../core/wire/admin.ts";
 import type { BulkResponse, BulkRequestBody } from "../../core/wire/bulk-codec.ts";
 import { type HandshakeMessage, clientHandshake } from "../../core/wire/handshake.ts";
+import { type AdminMethod, type AdminParams, type AdminResult, parseAdminResult } from "../../net/admin-methods.ts";
 import { formatAddress, type Address, parseAddress } from "../../net/tcp/address.ts";
 import { DeadlineTimer } from "../../net/tcp/deadline-timer.ts";
 import { CallbackQueue } from "../../net/tcp/callback-queue.ts";
@@ -229,51 +226,25 @@ export class RemoteClient
     return response;
   }
 
-  /** What one node keeps for others, seen and steered. */
-  hints(node: NodeId, command: HintCommand, timeoutMs: number): Promise<HintReport | CallFailure> {
-    return fetchReport(node, this.#pool.connectionTo(node), timeoutMs, (at, settle) =>
-      at.requestHints(command, settle),
-    );
-  }
-
-  /** Anti-entropy of one node, seen and hurried. */
-  repair(
-    node: NodeId,
-    command: RepairCommand,
-    timeoutMs: number,
-  ): Promise<RepairReport | CallFailure> {
-    return fetchReport(node, this.#pool.connectionTo(node), timeoutMs, (at, settle) =>
-      at.requestRepair(command, settle),
-    );
-  }
-
-  /** Votes on registers that one node has lost, seen and given up. */
-  lostVotes(
-    node: NodeId,
-    command: CasRecoveryCommand,
-    timeoutMs: number,
-  ): Promise<CasRecoveryReport | CallFailure> {
-    return fetchReport(node, this.#pool.connectionTo(node), timeoutMs, (at, settle) =>
-      at.requestVotes(command, settle),
-    );
-  }
-
-  /** The layout of the cluster, seen and changed by way of one node; of any that is connected. */
-  async sendLayoutCommand(
+  /** Calls an admin method on a node, or on any connected node if `node` is undefined. */
+  async admin<Method extends AdminMethod>(
     node: NodeId | undefined,
-    command: LayoutCommand,
+    method: Method,
+    params: AdminParams<Method>,
     timeoutMs: number,
-  ): Promise<LayoutCommandResult | CallFailure> {
+  ): Promise<AdminResult<Method> | CallFailure> {
     const connection = node === undefined ? this.#pool.anyReady() : this.#pool.connectionTo(node);
     if (connection === undefined) return unavailable(`no way to ${node ?? "any node"} is known`);
-    const reply = await withTimeout<LayoutAdminResponse>(timeoutMs, (settle) =>
-      connection.sendLayoutCommand(command, settle),
+    const response = await withTimeout<AdminFrame>(timeoutMs, (settle) =>
+      connection.requestAdmin({ method, json: JSON.stringify(params) }, settle),
     );
-    if (reply === undefined) return noResponse(connection, timeoutMs);
-    const { answer: response } = reply;
-    const known = response.kind === "report" ? response.report : response;
-    if ("epoch" in known && this.#cache.isBehind(known.epoch)) connection.requestLayout();
-    return response;
+    if (response === undefined) return noResponse(connection, timeoutMs);
+    const result = parseAdminResult(method, response);
+    if (result === undefined) {
+      return unavailable(`${formatAddress(connection.address)}: invalid response to ${method}`);
+    }
+    if ("epoch" in result && this.#cache.isBehind(result.epoch)) connection.requestLayout();
+    return result;
   }
 
   close(): Promise<void> {
@@ -565,32 +536,6 @@ function parseSeed(text: string): Address {
   if (!("problem" in address) && address.port > 0) return address;
   const reason = "problem" in address ? address.problem : "port 0 cannot be dialled";
   throw new ConnectError("INVALID_ADDRESS", [{ address: text, reason }]);
-}
-
-/** What one node says of itself when an operator asks it, or why it has said nothing. */
-
-interface ReportResponse<Report> {
-  readonly report: Report;
-}
-
-/** Asks, and answers how to give the question up. */
-type Request<Report> = (
-  connection: Connection,
-  settle: (reply?: ReportResponse<Report>) => void,
-) => () => void;
-
-/** Without a connection there is no way to the node. */
-async function fetchReport<Report>(
-  node: NodeId,
-  connection: Connection | undefined,
-  timeoutMs: number,
-  request: Request<Report>,
-): Promise<Report | CallFailure> {
-  if (connection === undefined) return unavailable(`no way to ${node} is known`);
-  const reply = await withTimeout<ReportResponse<Report>>(timeoutMs, (settle) =>
-    request(connection, settle),
-  );
-  return reply?.report ?? noResponse(connection, timeoutMs);
 }
 
 function noResponse(connection: Connection, timeoutMs: number): CallFailure {

@@ -65,19 +65,14 @@ export const FRAME_KIND = {
   mergeRequest: 68,
   mergeResponse: 69,
   bulkRejected: 70,
-  hintsRequest: 71,
-  hintsResponse: 72,
-  repairRequest: 73,
-  repairResponse: 74,
-  layoutAdminRequest: 75,
-  layoutAdminResponse: 76,
+  // 71 to 76, 79 and 80 are retired.
   registerKeysRequest: 77,
   registerKeysResponse: 78,
-  casRecoveryRequest: 79,
-  casRecoveryResponse: 80,
   keysRequest: 81,
   changeFeedRequest: 82,
   changeFeedResponse: 83,
+  adminRequest: 84,
+  adminResponse: 85,
 } as const;
 
 type FrameKind = (typeof FRAME_KIND)[keyof typeof FRAME_KIND];

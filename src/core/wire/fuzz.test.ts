@@ -10,32 +10,10 @@ import { test } from "node:test";
 import { ByteWriter } from "../base/bytes.ts";
 import { Random } from "../base/random.ts";
 import {
-  decodeCasRecoveryRequest,
-  decodeCasRecoveryResponse,
-  encodeCasRecoveryRequest,
-  encodeCasRecoveryResponse,
-} from "./admin-cas-recovery.ts";
-import {
-  decodeHintsRequest,
-  decodeHintsResponse,
-  encodeHintsRequest,
-  encodeHintsResponse,
-} from "./admin-hints.ts";
-import {
-  decodeLayoutAdminRequest,
-  decodeLayoutAdminResponse,
-  encodeLayoutAdminRequest,
-  encodeLayoutAdminResponse,
-} from "./admin-layout.ts";
-import {
-  decodeRepairRequest,
-  decodeRepairResponse,
-  encodeRepairRequest,
-  encodeRepairResponse,
-} from "./admin-repair.ts";
-import {
+  decodeAdmin,
   decodeStatusRequest,
   decodeStatusResponse,
+  encodeAdmin,
   encodeStatusRequest,
   encodeStatusResponse,
 } from "./admin.ts";
@@ -80,6 +58,14 @@ function bulkReencoder(
   return (writer, bytes, start, end) => {
     const frame = decode(kind, bytes, start, end);
     if (frame !== undefined) encodeBulk(writer, frame);
+    return frame !== undefined;
+  };
+}
+
+function adminReencoder(kind: "adminRequest" | "adminResponse"): Reencode {
+  return (writer, bytes, start, end) => {
+    const frame = decodeAdmin(kind, bytes, start, end);
+    if (frame !== undefined) encodeAdmin(writer, kind, frame);
     return frame !== undefined;
   };
 }
@@ -143,46 +129,8 @@ const REENCODERS: Readonly<Record<keyof typeof FRAME_KIND, Reencode>> = {
   bulkRejected: bulkReencoder(FRAME_KIND.bulkRejected, decodeBulkResponse),
   registerKeysRequest: bulkReencoder(FRAME_KIND.registerKeysRequest, decodeBulkRequest),
   registerKeysResponse: bulkReencoder(FRAME_KIND.registerKeysResponse, decodeBulkResponse),
-  hintsRequest: (writer, bytes, start, end) => {
-    const request = decodeHintsRequest(bytes, start, end);
-    if (request !== undefined) encodeHintsRequest(writer, request);
-    return request !== undefined;
-  },
-  hintsResponse: (writer, bytes, start, end) => {
-    const response = decodeHintsResponse(bytes, start, end);
-    if (response !== undefined) encodeHintsResponse(writer, response);
-    return response !== undefined;
-  },
-  repairRequest: (writer, bytes, start, end) => {
-    const request = decodeRepairRequest(bytes, start, end);
-    if (request !== undefined) encodeRepairRequest(writer, request);
-    return request !== undefined;
-  },
-  repairResponse: (writer, bytes, start, end) => {
-    const response = decodeRepairResponse(bytes, start, end);
-    if (response !== undefined) encodeRepairResponse(writer, response);
-    return response !== undefined;
-  },
-  casRecoveryRequest: (writer, bytes, start, end) => {
-    const request = decodeCasRecoveryRequest(bytes, start, end);
-    if (request !== undefined) encodeCasRecoveryRequest(writer, request);
-    return request !== undefined;
-  },
-  casRecoveryResponse: (writer, bytes, start, end) => {
-    const response = decodeCasRecoveryResponse(bytes, start, end);
-    if (response !== undefined) encodeCasRecoveryResponse(writer, response);
-    return response !== undefined;
-  },
-  layoutAdminRequest: (writer, bytes, start, end) => {
-    const request = decodeLayoutAdminRequest(bytes, start, end);
-    if (request !== undefined) encodeLayoutAdminRequest(writer, request);
-    return request !== undefined;
-  },
-  layoutAdminResponse: (writer, bytes, start, end) => {
-    const response = decodeLayoutAdminResponse(bytes, start, end);
-    if (response !== undefined) encodeLayoutAdminResponse(writer, response);
-    return response !== undefined;
-  },
+  adminRequest: adminReencoder("adminRequest"),
+  adminResponse: adminReencoder("adminResponse"),
 };
 
 /** A greeting and a refusal may be longer than their reader knows. */

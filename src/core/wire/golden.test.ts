@@ -8,13 +8,11 @@ import { test } from "node:test";
 import { ByteWriter, EMPTY_BYTES } from "../base/bytes.ts";
 import { utf8Encode } from "../base/utf8.ts";
 import { membershipEnvelope, probeNack } from "../cluster/membership/messages.ts";
-import { emptyReport } from "../cluster/rebalance/admin.ts";
 import {
   rebalanceEnvelope,
   LAYOUT_REQUEST,
   layoutResponse,
 } from "../cluster/rebalance/messages.ts";
-import { EMPTY_CAS_RECOVERY_REPORT } from "../consensus/cas/admin.ts";
 import { casEnvelope } from "../consensus/cas/messages.ts";
 import { PING } from "../kademlia/messages.ts";
 import { overlayIdOfNode } from "../kademlia/overlay-id.ts";
@@ -27,42 +25,9 @@ import { NO_BALLOT } from "../protocol/ballot.ts";
 import * as messages from "../protocol/messages.ts";
 import { type CoreReceipt, failed } from "../protocol/outcomes.ts";
 import { clientRequest } from "../protocol/requests.ts";
-import { emptyRepairReport } from "../replication/anti-entropy/admin.ts";
 import { antiEntropyEnvelope } from "../replication/anti-entropy/messages.ts";
 import { gcEnvelope } from "../replication/tombstone-gc/messages.ts";
-import {
-  type CasRecoveryRequest,
-  type CasRecoveryResponse,
-  decodeCasRecoveryRequest,
-  decodeCasRecoveryResponse,
-  encodeCasRecoveryRequest,
-  encodeCasRecoveryResponse,
-} from "./admin-cas-recovery.ts";
-import {
-  type HintsAdminRequest,
-  type HintsAdminResponse,
-  decodeHintsRequest,
-  decodeHintsResponse,
-  encodeHintsRequest,
-  encodeHintsResponse,
-} from "./admin-hints.ts";
-import {
-  type LayoutAdminRequest,
-  type LayoutAdminResponse,
-  decodeLayoutAdminRequest,
-  decodeLayoutAdminResponse,
-  encodeLayoutAdminRequest,
-  encodeLayoutAdminResponse,
-} from "./admin-layout.ts";
-import {
-  type RepairAdminRequest,
-  type RepairAdminResponse,
-  decodeRepairRequest,
-  decodeRepairResponse,
-  encodeRepairRequest,
-  encodeRepairResponse,
-} from "./admin-repair.ts";
-import { decodeStatusResponse, encodeStatusRequest, encodeStatusResponse } from "./admin.ts";
+import { decodeAdmin, decodeStatusResponse, encodeAdmin, encodeStatusRequest, encodeStatusResponse } from "./admin.ts";
 import {
   type BulkResponse,
   type BulkRequest,
@@ -433,185 +398,12 @@ const BULK_FRAMES: readonly (readonly [name: string, frame: BulkRequest | BulkRe
   ],
 ];
 
-const HINTS_REQUESTS: readonly (readonly [name: string, ask: HintsAdminRequest])[] = [
-  ["hints-ask-list", { id: 7, order: { kind: "list" } }],
-  ["hints-ask-deliver", { id: 7, order: { kind: "deliver", target: undefined } }],
-  ["hints-ask-to", { id: 7, order: { kind: "deliver", target: nodeId("n1") } }],
-  ["hints-ask-drop", { id: ID, order: { kind: "drop", target: nodeId("n1") } }],
-];
-const CAS_RECOVERY_REQUESTS: readonly (readonly [name: string, ask: CasRecoveryRequest])[] = [
-  ["votes-ask-list", { id: 7, order: "list" }],
-  ["votes-ask-give-up", { id: ID, order: "force" }],
-];
-const CAS_RECOVERY_RESPONSES: readonly (readonly [name: string, response: CasRecoveryResponse])[] =
-  [
-    [
-      "votes-told",
-      {
-        id: ID,
-        report: {
-          isRecovering: true,
-          partitions: 300,
-          forced: 7,
-          waits: [
-            { node: nodeId("n1"), reason: "away", partitions: 300 },
-            { node: nodeId("n2"), reason: "none", partitions: 9 },
-          ],
-        },
-      },
-    ],
-    ["votes-told-none", { id: 7, report: EMPTY_CAS_RECOVERY_REPORT }],
-  ];
-
-const HINTS_RESPONSES: readonly (readonly [name: string, response: HintsAdminResponse])[] = [
-  [
-    "hints-told",
-    {
-      id: ID,
-      report: {
-        isCounted: true,
-        targets: [
-          {
-            target: nodeId("n1"),
-            keys: 1_200,
-            bytes: 300_000,
-            state: "waiting",
-            downMs: 9_000_000,
-            rowsPerSecond: 0,
-          },
-          {
-            target: nodeId("n2"),
-            keys: 1,
-            bytes: 70,
-            state: "delivering",
-            downMs: undefined,
-            rowsPerSecond: 2_000,
-          },
-        ],
-      },
-    },
-  ],
-  ["hints-told-none", { id: 7, report: { isCounted: false, targets: [] } }],
-];
-
-const REPAIR_REQUESTS: readonly (readonly [name: string, ask: RepairAdminRequest])[] = [
-  ["repair-ask-look", { id: 7, order: { kind: "status", partition: undefined, from: 0 } }],
-  ["repair-ask-compare", { id: ID, order: { kind: "compare", partition: 300, from: 0 } }],
-  ["repair-ask-list", { id: 7, order: { kind: "list", partition: undefined, from: 4_096 } }],
-];
-const REPAIR_RESPONSES: readonly (readonly [name: string, response: RepairAdminResponse])[] = [
-  [
-    "repair-told",
-    {
-      id: ID,
-      report: {
-        generation: 1_790_000_000_000,
-        pairs: 512,
-        verified: 300,
-        oldestMs: 9_000_000,
-        pending: new Map([
-          ["down", 200],
-          ["stuck", 1],
-        ]),
-        etaMs: 12_000,
-        keysMoved: 1_200,
-        keysUnchanged: 3,
-        pairStatuses: [
-          {
-            partition: 7,
-            peer: nodeId("n1"),
-            state: "verified",
-            isPending: false,
-            verifiedMs: 11_000,
-          },
-          {
-            partition: 8,
-            peer: nodeId("n2"),
-            state: "down",
-            isPending: true,
-            verifiedMs: undefined,
-          },
-        ],
-        next: 9,
-      },
-    },
-  ],
-  ["repair-told-nothing", { id: 7, report: emptyRepairReport(1) }],
-];
-
-const LAYOUT_ADMIN_REQUESTS: readonly (readonly [name: string, ask: LayoutAdminRequest])[] = [
-  ["change-ask-look", { id: 7, order: { kind: "status" } }],
-  [
-    "change-ask",
-    {
-      id: ID,
-      order: {
-        kind: "change",
-        baseEpoch: 300,
-        goal: {
-          replicas: 3,
-          strategy: "balanced",
-          virtualNodes: undefined,
-          nodes: smallLayout().nodes,
-          isForced: false,
-        },
-      },
-    },
-  ],
-  [
-    "change-ask-ring",
-    {
-      id: 7,
-      order: {
-        kind: "change",
-        baseEpoch: 1,
-        goal: { replicas: 1, strategy: "ring", virtualNodes: 300, nodes: [], isForced: false },
-      },
-    },
-  ],
-  [
-    "change-ask-forced",
-    {
-      id: 7,
-      order: {
-        kind: "change",
-        baseEpoch: 1,
-        goal: { replicas: 3, strategy: "xor", virtualNodes: undefined, nodes: [], isForced: true },
-      },
-    },
-  ],
-  ["change-ask-back", { id: 7, order: { kind: "revert" } }],
-  ["change-ask-pause", { id: 7, order: { kind: "pause" } }],
-  ["change-ask-resume", { id: 7, order: { kind: "resume" } }],
-];
-const LAYOUT_ADMIN_RESPONSES: readonly (readonly [name: string, response: LayoutAdminResponse])[] =
-  [
-    [
-      "change-told",
-      {
-        id: ID,
-        answer: {
-          kind: "report",
-          report: {
-            epoch: 300,
-            isChanging: true,
-            stages: [200, 16, 8, 32],
-            waits: [{ node: nodeId("n1"), reason: "receiving", partitions: 16 }],
-            transfers: [
-              { partition: 300, waitsFor: nodeId("n2"), rows: 1_200, bytes: 300_000 },
-              { partition: 7, waitsFor: undefined, rows: 0, bytes: 0 },
-            ],
-          },
-        },
-      },
-    ],
-    ["change-told-none", { id: 7, answer: { kind: "report", report: emptyReport(1) } }],
-    ["change-told-agreed", { id: 7, answer: { kind: "agreed", epoch: 300 } }],
-    ["change-told-outdated", { id: 7, answer: { kind: "outdated", epoch: 300 } }],
-    ["change-told-unavailable", { id: 7, answer: { kind: "unavailable", needed: 2, got: 1 } }],
-    ["change-told-unknown", { id: 7, answer: { kind: "unknown" } }],
-    ["change-told-refused", { id: 7, answer: { kind: "refused", problem: "n3 was removed" } }],
-  ];
+const ADMIN_FRAMES = [
+["admin-request", "adminRequest", { id: 7, method: "hints.list", json: '{}' }],
+["admin-request-params", "adminRequest", { id: ID, method: "hints.drop", json: '{"target":"n1"}' }],
+["admin-response", "adminResponse", { id: ID, method: "layout.pause", json: '{"kind":"agreed","epoch":300}' }],
+["admin-response-utf8", "adminResponse", { id: 7, method: "layout.change", json: '{"kind":"refused","problem":"é"}' }],
+] as const;
 
 const NODE_HANDSHAKE: HandshakeMessage = {
   protocolMin: 1,
@@ -739,99 +531,15 @@ for (const [name, frame] of BULK_FRAMES) {
   });
 }
 
-for (const [name, request] of HINTS_REQUESTS) {
+for (const [name, adminKind, frame] of ADMIN_FRAMES) {
   test(`golden bytes: ${name}`, () => {
     assert.equal(
-      hexOf((writer) => encodeHintsRequest(writer, request)),
+      hexOf((writer) => encodeAdmin(writer, adminKind, frame)),
       fixtures.get(name),
     );
     const { kind, bytes, start, end } = frameOf(name);
-    assert.equal(kind, FRAME_KIND.hintsRequest);
-    assert.deepEqual(decodeHintsRequest(bytes, start, end), request);
-  });
-}
-
-for (const [name, response] of HINTS_RESPONSES) {
-  test(`golden bytes: ${name}`, () => {
-    assert.equal(
-      hexOf((writer) => encodeHintsResponse(writer, response)),
-      fixtures.get(name),
-    );
-    const { kind, bytes, start, end } = frameOf(name);
-    assert.equal(kind, FRAME_KIND.hintsResponse);
-    assert.deepEqual(decodeHintsResponse(bytes, start, end), response);
-  });
-}
-
-for (const [name, request] of CAS_RECOVERY_REQUESTS) {
-  test(`golden bytes: ${name}`, () => {
-    assert.equal(
-      hexOf((writer) => encodeCasRecoveryRequest(writer, request)),
-      fixtures.get(name),
-    );
-    const { kind, bytes, start, end } = frameOf(name);
-    assert.equal(kind, FRAME_KIND.casRecoveryRequest);
-    assert.deepEqual(decodeCasRecoveryRequest(bytes, start, end), request);
-  });
-}
-
-for (const [name, response] of CAS_RECOVERY_RESPONSES) {
-  test(`golden bytes: ${name}`, () => {
-    assert.equal(
-      hexOf((writer) => encodeCasRecoveryResponse(writer, response)),
-      fixtures.get(name),
-    );
-    const { kind, bytes, start, end } = frameOf(name);
-    assert.equal(kind, FRAME_KIND.casRecoveryResponse);
-    assert.deepEqual(decodeCasRecoveryResponse(bytes, start, end), response);
-  });
-}
-
-for (const [name, request] of REPAIR_REQUESTS) {
-  test(`golden bytes: ${name}`, () => {
-    assert.equal(
-      hexOf((writer) => encodeRepairRequest(writer, request)),
-      fixtures.get(name),
-    );
-    const { kind, bytes, start, end } = frameOf(name);
-    assert.equal(kind, FRAME_KIND.repairRequest);
-    assert.deepEqual(decodeRepairRequest(bytes, start, end), request);
-  });
-}
-
-for (const [name, response] of REPAIR_RESPONSES) {
-  test(`golden bytes: ${name}`, () => {
-    assert.equal(
-      hexOf((writer) => encodeRepairResponse(writer, response)),
-      fixtures.get(name),
-    );
-    const { kind, bytes, start, end } = frameOf(name);
-    assert.equal(kind, FRAME_KIND.repairResponse);
-    assert.deepEqual(decodeRepairResponse(bytes, start, end), response);
-  });
-}
-
-for (const [name, request] of LAYOUT_ADMIN_REQUESTS) {
-  test(`golden bytes: ${name}`, () => {
-    assert.equal(
-      hexOf((writer) => encodeLayoutAdminRequest(writer, request)),
-      fixtures.get(name),
-    );
-    const { kind, bytes, start, end } = frameOf(name);
-    assert.equal(kind, FRAME_KIND.layoutAdminRequest);
-    assert.deepEqual(decodeLayoutAdminRequest(bytes, start, end), request);
-  });
-}
-
-for (const [name, response] of LAYOUT_ADMIN_RESPONSES) {
-  test(`golden bytes: ${name}`, () => {
-    assert.equal(
-      hexOf((writer) => encodeLayoutAdminResponse(writer, response)),
-      fixtures.get(name),
-    );
-    const { kind, bytes, start, end } = frameOf(name);
-    assert.equal(kind, FRAME_KIND.layoutAdminResponse);
-    assert.deepEqual(decodeLayoutAdminResponse(bytes, start, end), response);
+    assert.equal(kind, FRAME_KIND[adminKind]);
+    assert.deepEqual(decodeAdmin(adminKind, bytes, start, end), frame);
   });
 }
 

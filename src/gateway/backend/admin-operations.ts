@@ -1,9 +1,9 @@
 /**
- * The layout of the cluster, seen and changed by way of this node: the same plan and the same
- * agreement as with `gramme layout`.
+ * The admin calls of the HTTP and gRPC gateways. They run the same methods as the native protocol
+ * (`net/admin-methods.ts`). The gateways check the caller's token first.
  */
 import { GrammeError } from "../../client/request/gramme-error.ts";
-import type { LayoutCommandResult, LayoutCommand } from "../../core/cluster/rebalance/admin.ts";
+import type { LayoutCommandResult } from "../../core/cluster/rebalance/admin.ts";
 import {
   targetLayoutOf,
   matchesTarget,
@@ -11,11 +11,10 @@ import {
   planChange,
 } from "../../core/model/ring/desired-layout.ts";
 import type { Layout, LayoutNode } from "../../core/model/ring/layout.ts";
-import { checkNodeId, type NodeId } from "../../core/model/ring/node-id.ts";
 import { type PlanReport, planReport } from "../../core/model/ring/plan-report.ts";
 import { pendingPairCount } from "../../core/replication/anti-entropy/admin.ts";
-import type { HintReport } from "../../core/replication/handoff/admin.ts";
-import { LayoutService } from "../../server/admin/layout-service.ts";
+import { type AdminMethod, type AdminResult, checkAdminParams } from "../../net/admin-methods.ts";
+import { createAdminHandlers } from "../../server/admin/admin-handlers.ts";
 import { validateMember } from "../../server/config/member-settings.ts";
 import { SettingsError } from "../../server/config/settings-error.ts";
 import type { ServedNode } from "./gateway-backend.ts";
@@ -46,11 +45,20 @@ interface LayoutPlan {
   readonly risks: string[];
 }
 
-export const STEERINGS = ["revert", "pause", "resume"] as const;
-
 /** From this epoch on it is so, or on its way there. */
 interface CommittedEpoch {
   readonly epoch: number;
+}
+
+/** Validates the parameters and runs an admin method on the gateway's node. */
+export async function callAdmin<Method extends AdminMethod>(
+  { host }: ServedNode,
+  method: Method,
+  params: object,
+): Promise<AdminResult<Method>> {
+  const checked = checkAdminParams(method, params);
+  if ("problem" in checked) throw new GrammeError("INVALID_ARGUMENT", checked.problem);
+  return createAdminHandlers(host)[method](checked.params);
 }
 
 export function planLayout(node: ServedNode, desired: DesiredLayoutInput | undefined): LayoutPlan {
@@ -68,28 +76,34 @@ export function planLayout(node: ServedNode, desired: DesiredLayoutInput | undef
   return { epoch, isNoop, members, moved, movedMin, risks: [...risks] };
 }
 
-export function applyLayout(
+export async function applyLayout(
   node: ServedNode,
   desired: DesiredLayoutInput | undefined,
   baseEpoch: number,
 ): Promise<CommittedEpoch> {
-  return executeCommand(node, { kind: "change", baseEpoch, goal: toGoal(node.layout(), desired) });
+  const goal = toGoal(node.layout(), desired);
+  return committedEpoch(await callAdmin(node, "layout.change", { baseEpoch, goal }));
 }
 
-export function steerLayout(
+/** Pauses, resumes or reverts the layout change in progress. */
+export async function controlLayoutChange(
   node: ServedNode,
-  kind: (typeof STEERINGS)[number] | undefined,
+  action: "pause" | "resume" | "revert",
 ): Promise<CommittedEpoch> {
-  if (kind === undefined) throw invalidRequest("the call does not say where to steer");
-  return executeCommand(node, { kind });
+  return committedEpoch(await callAdmin(node, `layout.${action}`, {}));
 }
 
-async function executeCommand(node: ServedNode, command: LayoutCommand): Promise<CommittedEpoch> {
-  const response = await new Promise<LayoutCommandResult>((resolve) => {
-    new LayoutService(node.host).execute(command, resolve);
-  });
-  if (response.kind === "agreed") return { epoch: response.epoch };
-  throw toError(response);
+/** Starts a repair and returns the number of pairs that are not verified yet. */
+export async function startRepair(
+  node: ServedNode,
+  partition: number | undefined,
+): Promise<{ readonly remaining: number }> {
+  return { remaining: pendingPairCount(await callAdmin(node, "repair.compare", { partition })) };
+}
+
+function committedEpoch(result: LayoutCommandResult): CommittedEpoch {
+  if (result.kind === "agreed") return { epoch: result.epoch };
+  throw toError(result);
 }
 
 function toError(response: Exclude<LayoutCommandResult, { kind: "agreed" }>): GrammeError {
@@ -148,26 +162,4 @@ function toLayoutNode(
 
 function invalidRequest(problem: string): GrammeError {
   return new GrammeError("INVALID_REQUEST", problem);
-}
-
-/** Repair and hints of the node behind a door, as with `gramme repair` and `gramme hints`. */
-
-/** Answers how many pairs of a partition and another owner are not proven yet. */
-export function startRepair({ host }: ServedNode, partition: number | undefined): number {
-  return pendingPairCount(host.repair({ kind: "compare", partition, from: 0 }));
-}
-
-/** To all, when no target is named. */
-export function deliverHints({ host }: ServedNode, target: string): HintReport {
-  return host.hints({ kind: "deliver", target: target === "" ? undefined : parseNodeId(target) });
-}
-
-export function dropHints({ host }: ServedNode, target: string): HintReport {
-  return host.hints({ kind: "drop", target: parseNodeId(target) });
-}
-
-function parseNodeId(name: string): NodeId {
-  const problem = checkNodeId(name);
-  if (problem === undefined) return name as NodeId;
-  throw new GrammeError("INVALID_ARGUMENT", problem, { hint: "Name a node of the cluster" });
 }

@@ -2,27 +2,10 @@
 import type { JsonObject, MessageInitShape } from "@bufbuild/protobuf";
 import type { ServiceImpl } from "@connectrpc/connect";
 import { type LayoutView, layoutView } from "../../client/api/layout-view.ts";
-import {
-  applyLayout,
-  planLayout,
-  steerLayout,
-  startRepair,
-  deliverHints,
-  dropHints,
-} from "../backend/admin-operations.ts";
+import { applyLayout, callAdmin, controlLayoutChange, planLayout, startRepair } from "../backend/admin-operations.ts";
 import type { GatewayBackend, ServedNode } from "../backend/gateway-backend.ts";
-import {
-  type Admin,
-  type GetClusterResponseSchema,
-  Steering,
-} from "./generated/gramme/v1/admin_pb.ts";
+import type { Admin, GetClusterResponseSchema } from "./generated/gramme/v1/admin_pb.ts";
 import { roundToBigInt } from "./replica-service.ts";
-
-const STEERING_COMMANDS: Readonly<Partial<Record<Steering, "revert" | "pause" | "resume">>> = {
-  [Steering.BACK]: "revert",
-  [Steering.PAUSE]: "pause",
-  [Steering.RESUME]: "resume",
-};
 
 export function admin(backend: GatewayBackend): ServiceImpl<typeof Admin> {
   return {
@@ -46,14 +29,16 @@ export function admin(backend: GatewayBackend): ServiceImpl<typeof Admin> {
     getCluster: () => toClusterResponse(backend.node),
     planLayout: ({ desired }) => planLayout(backend.node, desired),
     applyLayout: ({ desired, epoch }) => applyLayout(backend.node, desired, epoch),
-    steerLayout: ({ steering }) => steerLayout(backend.node, STEERING_COMMANDS[steering]),
-    repair: ({ partition }) => ({ remaining: startRepair(backend.node, partition) }),
-    deliverHints: ({ target }) => {
-      deliverHints(backend.node, target);
+    pauseLayout: () => controlLayoutChange(backend.node, "pause"),
+    resumeLayout: () => controlLayoutChange(backend.node, "resume"),
+    revertLayout: () => controlLayoutChange(backend.node, "revert"),
+    repair: ({ partition }) => startRepair(backend.node, partition),
+    deliverHints: async ({ target }) => {
+      await callAdmin(backend.node, "hints.deliver", { target: target || undefined });
       return {};
     },
-    dropHints: ({ target }) => {
-      dropHints(backend.node, target);
+    dropHints: async ({ target }) => {
+      await callAdmin(backend.node, "hints.drop", { target });
       return {};
     },
   };

@@ -288,6 +288,9 @@ test("grpc: one replica shows what it holds, and an operator what the node is", 
   assert.equal((await admin.planLayout({ desired: { members: present } })).isNoop, true);
   const late = admin.applyLayout({ desired, epoch: epoch + 1 });
   assert.deepEqual((await toFailure(late)).slice(0, 2), [Code.Aborted, "CONFLICT"]);
+  for (const call of [admin.pauseLayout, admin.resumeLayout, admin.revertLayout]) {
+    assert.equal((await toFailure(call({})))[1], "INVALID_REQUEST", "no change is in progress");
+  }
 });
 
 test("grpc: a watch tells of what is written after its first message", async () => {

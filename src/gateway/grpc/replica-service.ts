@@ -43,7 +43,7 @@ export function replica(backend: GatewayBackend): ServiceImpl<typeof Replica> {
         pairs,
         verified,
         ...(oldestMs === undefined ? {} : { oldestVerifiedMs: roundToBigInt(oldestMs) }),
-        remaining: Object.fromEntries(pending),
+        remaining: pending,
         keysMoved: roundToBigInt(keysMoved),
       };
     },

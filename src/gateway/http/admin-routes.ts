@@ -5,12 +5,10 @@
 import * as v from "valibot";
 import {
   applyLayout,
+  callAdmin,
+  controlLayoutChange,
   planLayout,
-  STEERINGS,
-  steerLayout,
   startRepair,
-  deliverHints,
-  dropHints,
 } from "../backend/admin-operations.ts";
 import type { ServedNode } from "../backend/gateway-backend.ts";
 import { bodySchemaOf, readJsonBody } from "./json-body.ts";
@@ -55,21 +53,16 @@ export const ADMIN_ROUTES: readonly Route[] = [
     responses: EPOCH_DESCRIPTION,
     execute: (node, { desired, epoch }) => applyLayout(node, desired, epoch),
   }),
-  route({
-    path: "/v1/layout/steer",
-    name: "steerLayout",
-    description: "The change under way shall turn back, stay as it is, or go on",
-    requestBody: v.strictObject({ steering: v.picklist(STEERINGS) }),
-    responses: EPOCH_DESCRIPTION,
-    execute: (node, { steering }) => steerLayout(node, steering),
-  }),
+  layoutControlRoute("pause", "Pauses the layout change in progress"),
+  layoutControlRoute("resume", "Resumes a paused layout change"),
+  layoutControlRoute("revert", "Reverts the layout change in progress; a second call undoes the first"),
   route({
     path: "/v1/repair",
     name: "repair",
     description: "This node compares what it holds with the other owners, now",
     requestBody: v.strictObject({ partition: v.exactOptional(COUNT) }),
     responses: "How many comparisons are left",
-    execute: (node, { partition }) => ({ remaining: startRepair(node, partition) }),
+    execute: (node, { partition }) => startRepair(node, partition),
   }),
   route({
     path: "/v1/hints/deliver",
@@ -77,7 +70,7 @@ export const ADMIN_ROUTES: readonly Route[] = [
     description: "This node brings home what it keeps for others, now",
     requestBody: v.strictObject({ target: v.exactOptional(v.string()) }),
     responses: HINTS_DESCRIPTION,
-    execute: (node, { target = "" }) => deliverHints(node, target),
+    execute: (node, { target }) => callAdmin(node, "hints.deliver", { target: target || undefined }),
   }),
   route({
     path: "/v1/hints/drop",
@@ -85,9 +78,20 @@ export const ADMIN_ROUTES: readonly Route[] = [
     description: "This node gives up what it keeps for one owner",
     requestBody: v.strictObject({ target: v.string() }),
     responses: HINTS_DESCRIPTION,
-    execute: (node, { target }) => dropHints(node, target),
+    execute: (node, { target }) => callAdmin(node, "hints.drop", { target }),
   }),
 ];
+
+function layoutControlRoute(action: "pause" | "resume" | "revert", description: string): Route {
+  return route({
+    path: `/v1/layout/${action}`,
+    name: `${action}Layout`,
+    description,
+    requestBody: v.strictObject({}),
+    responses: EPOCH_DESCRIPTION,
+    execute: (node) => controlLayoutChange(node, action),
+  });
+}
 
 function route<Input>({ requestBody, responses, execute, ...named }: AdminRouteSpec<Input>): Route {
   return {

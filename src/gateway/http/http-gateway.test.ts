@@ -244,7 +244,10 @@ test("http: operators give orders, in documents that are as their schemas say", 
   );
   assert.match(await postCommand("layout/apply", { desired, epoch: 7 }), /^412 .*at epoch 1/);
   assert.match(await postCommand("layout/apply", { desired }), /^400 .*body.epoch is required/);
-  assert.match(await postCommand("layout/steer", { steering: "pause" }), /^400 .*INVALID_REQUEST/);
+  for (const action of ["pause", "resume", "revert"]) {
+    assert.match(await postCommand(`layout/${action}`, {}), /^400 .*INVALID_REQUEST/);
+  }
+  assert.match(await postCommand("hints/drop", { target: "n 1" }), /^400 .*target: a node id/);
   assert.match(await postCommand("repair", {}), /^200 {"remaining":0}/);
   assert.match(await postCommand("hints/deliver", {}), /^200 .*"targets"/);
   assert.match(await postCommand("hints/drop", { target: "n1", all: true }), /^400 .*no field/);

@@ -16,7 +16,7 @@ import { targetLayoutOf } from "../../core/model/ring/desired-layout.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import { type Address, parseAddress } from "../../net/tcp/address.ts";
 import { SettingsError } from "../config/settings-error.ts";
-import { LAYOUT_QUERY, layoutCommandQuery, STATUS_QUERY } from "../transport/one-shot-request.ts";
+import { adminQuery, LAYOUT_QUERY, STATUS_QUERY } from "../transport/one-shot-request.ts";
 import { pollMembers, queryNode } from "../transport/poll-members.ts";
 import { Bootstrap } from "./bootstrap.ts";
 import { type StartupContext, waitForNextPoll } from "./startup-context.ts";
@@ -168,12 +168,12 @@ async function requestJoin(
   const nodes = [...goal.nodes, localMember(context)];
   const { epoch: baseEpoch, clusterId } = layout;
   // Whoever comes leaves no key with fewer owners, and no zone with more of them.
-  const command = { kind: "change", baseEpoch, goal: { ...goal, nodes, isForced: true } } as const;
+  const query = adminQuery("layout.change", { baseEpoch, goal: { ...goal, nodes, isForced: true } });
   if (layout.change !== undefined) {
     return `it asks to be added when the change that cluster ${clusterId} is in has ended`;
   }
   const options = { ...context, timeoutMs: COMMAND_TIMEOUT_MS };
-  const response = await queryNode(layoutCommandQuery(command), endpoint, options);
+  const response = await queryNode(query, endpoint, options);
   const problem = "problem" in response ? response.problem : formatProblem(response.response);
   return problem === "" ? "" : `it asks cluster ${clusterId} to be added: ${problem}`;
 }

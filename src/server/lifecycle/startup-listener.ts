@@ -8,22 +8,16 @@
  */
 import { assert } from "../../core/base/assert.ts";
 import { utf8Encode } from "../../core/base/utf8.ts";
-import type { LayoutCommandResult, LayoutCommand } from "../../core/cluster/rebalance/admin.ts";
-import {
-  EMPTY_CAS_RECOVERY_REPORT,
-  type CasRecoveryReport,
-} from "../../core/consensus/cas/admin.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import { failed } from "../../core/protocol/outcomes.ts";
 import type { ClientRequest } from "../../core/protocol/requests.ts";
-import { emptyRepairReport, type RepairReport } from "../../core/replication/anti-entropy/admin.ts";
-import type { HintReport } from "../../core/replication/handoff/admin.ts";
 import { encodeStatusResponse } from "../../core/wire/admin.ts";
 import type { BulkRequest } from "../../core/wire/bulk-codec.ts";
 import { FRAME_KIND } from "../../core/wire/frame.ts";
 import { type HandshakeMessage, PROTOCOL_MAX, PROTOCOL_MIN } from "../../core/wire/handshake.ts";
 import type { ConnectionRejection } from "../../core/wire/rejection.ts";
 import type { FrameSocket } from "../../net/tcp/frame-socket.ts";
+import { type AdminHandlers, createSuspendedAdminHandlers } from "../admin/admin-handlers.ts";
 import type { BulkRequester } from "../admin/bulk-data-service.ts";
 import type { ServerLimits } from "../config/server-limits.ts";
 import type { NodeEvent } from "../runtime/events.ts";
@@ -134,23 +128,8 @@ export class StartupListener implements ListenerDelegate, ClientConnectionDelega
     requester.respond({ kind: "bulk-rejected", id, reason: "busy", epoch });
   }
 
-  hints(): HintReport {
-    return { isCounted: false, targets: [] };
-  }
-
-  casRecovery(): CasRecoveryReport {
-    return EMPTY_CAS_RECOVERY_REPORT;
-  }
-
-  repair(): RepairReport {
-    return emptyRepairReport(this.#host.generation);
-  }
-
-  executeLayoutCommand(
-    _command: LayoutCommand,
-    respond: (response: LayoutCommandResult) => void,
-  ): void {
-    respond({ kind: "refused", problem: this.#rejectionMessage });
+  get admin(): AdminHandlers {
+    return createSuspendedAdminHandlers(this.#host.generation, this.#rejectionMessage);
   }
 
   layout(): Layout {

@@ -8,26 +8,12 @@
  * tells it to wait. Requests of the chunk that was being read are held back until a write has left.
  */
 import { utf8Encode } from "../../core/base/utf8.ts";
-import type { LayoutCommandResult, LayoutCommand } from "../../core/cluster/rebalance/admin.ts";
 import { layoutResponse } from "../../core/cluster/rebalance/messages.ts";
-import type { CasRecoveryCommand, CasRecoveryReport } from "../../core/consensus/cas/admin.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import { forwardResponse } from "../../core/protocol/messages.ts";
 import { failed, type Outcome } from "../../core/protocol/outcomes.ts";
 import { type ClientRequest, withEnvelope } from "../../core/protocol/requests.ts";
-import type { RepairCommand, RepairReport } from "../../core/replication/anti-entropy/admin.ts";
-import type { HintCommand, HintReport } from "../../core/replication/handoff/admin.ts";
-import {
-  decodeCasRecoveryRequest,
-  encodeCasRecoveryResponse,
-} from "../../core/wire/admin-cas-recovery.ts";
-import { decodeHintsRequest, encodeHintsResponse } from "../../core/wire/admin-hints.ts";
-import {
-  decodeLayoutAdminRequest,
-  encodeLayoutAdminResponse,
-} from "../../core/wire/admin-layout.ts";
-import { decodeRepairRequest, encodeRepairResponse } from "../../core/wire/admin-repair.ts";
-import { decodeStatusRequest, encodeStatusResponse } from "../../core/wire/admin.ts";
+import { type AdminFrame, decodeAdmin, decodeStatusRequest, encodeAdmin, encodeStatusResponse } from "../../core/wire/admin.ts";
 import {
   type BulkResponse,
   type BulkRequest,
@@ -37,7 +23,9 @@ import {
 import { FRAME_KIND } from "../../core/wire/frame.ts";
 import { decodeMessage, encodeMessage } from "../../core/wire/message-codec.ts";
 import { CLOSING, encodeRejection } from "../../core/wire/rejection.ts";
+import { type AdminMethod, isAdminMethod, parseAdminParams } from "../../net/admin-methods.ts";
 import type { FrameHandler, FrameSocket } from "../../net/tcp/frame-socket.ts";
+import type { AdminHandlers } from "../admin/admin-handlers.ts";
 import type { BulkRequester } from "../admin/bulk-data-service.ts";
 import type { ServerLimits } from "../config/server-limits.ts";
 import type { Requester } from "../runtime/host.ts";
@@ -49,19 +37,9 @@ export interface ClientConnectionDelegate {
   readonly limits: ServerLimits;
   /** Of a request that does not say how long its client waits. */
   readonly requestTimeoutMs: number;
+  readonly admin: AdminHandlers;
   handleRequest(request: ClientRequest, requester: Requester, requestId: number): void;
   handleBulkRequest(handleRequest: BulkRequest, requester: BulkRequester): void;
-  /** Does what an operator asks about what is kept for others, and tells how things are then. */
-  hints(executeLayoutCommand: HintCommand): HintReport;
-  /** Does what an operator asks about anti-entropy, and tells how things are then. */
-  repair(executeLayoutCommand: RepairCommand): RepairReport;
-  /** Does what an operator asks about votes that it has lost, and tells how things are then. */
-  casRecovery(executeLayoutCommand: CasRecoveryCommand): CasRecoveryReport;
-  /** Does what an operator asks about the layout; told when it is agreed on, or cannot be. */
-  executeLayoutCommand(
-    executeLayoutCommand: LayoutCommand,
-    respond: (answer: LayoutCommandResult) => void,
-  ): void;
   layout(): Layout;
   /** A JSON document. */
   status(): string;
@@ -163,10 +141,11 @@ export class ClientConnection implements FrameHandler, Requester, BulkRequester 
       this.#sendStatus();
       return decodeStatusRequest(start, end);
     }
-    if (kind === FRAME_KIND.hintsRequest) return this.#handleHints(bytes, start, end);
-    if (kind === FRAME_KIND.repairRequest) return this.#handleRepair(bytes, start, end);
-    if (kind === FRAME_KIND.casRecoveryRequest) return this.#handleCasRecovery(bytes, start, end);
-    if (kind === FRAME_KIND.layoutAdminRequest) return this.#handleLayoutCommand(bytes, start, end);
+    if (kind === FRAME_KIND.adminRequest) {
+      const request = decodeAdmin("adminRequest", bytes, start, end);
+      if (request === undefined || !isAdminMethod(request.method)) return false;
+      return this.#handleAdmin(request.method, request);
+    }
     const copy = decodeBulkRequest(kind, bytes, start, end);
     if (copy !== undefined) {
       this.#handleBulkRequest(copy);
@@ -190,49 +169,24 @@ export class ClientConnection implements FrameHandler, Requester, BulkRequester 
     encodeStatusResponse(this.frames.writer, utf8Encode(this.#delegate.status()));
   }
 
-  /** Who does not take what it has asked for is obeyed, and not told: it asks again. */
-  #handleHints(bytes: Uint8Array, start: number, end: number): boolean {
-    const request = decodeHintsRequest(bytes, start, end);
-    if (request === undefined) return false;
-    const report = this.#delegate.hints(request.order);
-    if (!this.#isPaused) encodeHintsResponse(this.frames.writer, { id: request.id, report });
-    this.#pauseWhenFull();
-    return true;
-  }
-
-  /** As with hints. */
-  #handleRepair(bytes: Uint8Array, start: number, end: number): boolean {
-    const request = decodeRepairRequest(bytes, start, end);
-    if (request === undefined) return false;
-    const report = this.#delegate.repair(request.order);
-    if (!this.#isPaused) encodeRepairResponse(this.frames.writer, { id: request.id, report });
-    this.#pauseWhenFull();
-    return true;
-  }
-
-  /** As with hints. */
-  #handleCasRecovery(bytes: Uint8Array, start: number, end: number): boolean {
-    const request = decodeCasRecoveryRequest(bytes, start, end);
-    if (request === undefined) return false;
-    const report = this.#delegate.casRecovery(request.order);
-    if (!this.#isPaused) encodeCasRecoveryResponse(this.frames.writer, { id: request.id, report });
-    this.#pauseWhenFull();
-    return true;
-  }
-
-  /** As with hints, but that the answer may come much later. */
-  #handleLayoutCommand(bytes: Uint8Array, start: number, end: number): boolean {
-    const request = decodeLayoutAdminRequest(bytes, start, end);
-    if (request === undefined) return false;
-    this.#inFlightCount++;
-    this.#delegate.executeLayoutCommand(request.order, (response) => {
+  /**
+   * Returns false if the parameters are invalid. While the connection is paused, the method still
+   * runs but its response is dropped, so a client that does not read cannot fill our memory.
+   */
+  #handleAdmin<Method extends AdminMethod>(method: Method, request: AdminFrame): boolean {
+    const params = parseAdminParams(method, request);
+    if (params === undefined) return false;
+    const { id } = request;
+    const respond = (result: object): void => {
       this.#inFlightCount--;
-      if (!this.frames.isOpen) return;
-      if (!this.#isPaused) {
-        encodeLayoutAdminResponse(this.frames.writer, { id: request.id, answer: response });
-      }
+      if (!this.frames.isOpen || this.#isPaused) return;
+      encodeAdmin(this.frames.writer, "adminResponse", { id, method, json: JSON.stringify(result) });
       this.#pauseWhenFull();
-    });
+    };
+    this.#inFlightCount++;
+    const result = this.#delegate.admin[method](params);
+    if (result instanceof Promise) void result.then(respond);
+    else respond(result);
     return true;
   }
 

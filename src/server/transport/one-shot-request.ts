@@ -9,16 +9,13 @@
  */
 import type { ByteWriter } from "../../core/base/bytes.ts";
 import { utf8Decode } from "../../core/base/utf8.ts";
-import type { LayoutCommandResult, LayoutCommand } from "../../core/cluster/rebalance/admin.ts";
 import { LAYOUT_REQUEST } from "../../core/cluster/rebalance/messages.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import {
-  decodeLayoutAdminResponse,
-  encodeLayoutAdminRequest,
-} from "../../core/wire/admin-layout.ts";
-import {
+  decodeAdmin,
   decodeStatusResponse,
+  encodeAdmin,
   encodeStatusRequest,
   STATUS_BYTES_MAX,
 } from "../../core/wire/admin.ts";
@@ -26,6 +23,7 @@ import { FRAME_KIND, FRAME_OVERHEAD_BYTES } from "../../core/wire/frame.ts";
 import { type HandshakeMessage, clientHandshake } from "../../core/wire/handshake.ts";
 import { decodeMessage, encodeMessage } from "../../core/wire/message-codec.ts";
 import { decodeRejection, type ConnectionRejection } from "../../core/wire/rejection.ts";
+import { type AdminMethod, type AdminParams, type AdminResult, parseAdminResult } from "../../net/admin-methods.ts";
 import type { Address } from "../../net/tcp/address.ts";
 import type { FrameHandler, FrameSocket, SocketEnv } from "../../net/tcp/frame-socket.ts";
 import {
@@ -71,13 +69,18 @@ export const LAYOUT_QUERY: NodeQuery<Layout> = {
   },
 };
 
-export function layoutCommandQuery(command: LayoutCommand): NodeQuery<LayoutCommandResult> {
+export function adminQuery<Method extends AdminMethod>(
+  method: Method,
+  params: AdminParams<Method>,
+): NodeQuery<AdminResult<Method>> {
+  const request = { id: 1, method, json: JSON.stringify(params) };
   return {
-    encode: (writer) => encodeLayoutAdminRequest(writer, { id: 1, order: command }),
-    decode: (kind, bytes, start, end) =>
-      kind === FRAME_KIND.layoutAdminResponse
-        ? decodeLayoutAdminResponse(bytes, start, end)?.answer
-        : undefined,
+    encode: (writer) => encodeAdmin(writer, "adminRequest", request),
+    decode: (kind, bytes, start, end) => {
+      if (kind !== FRAME_KIND.adminResponse) return undefined;
+      const response = decodeAdmin("adminResponse", bytes, start, end);
+      return response && parseAdminResult(method, response);
+    },
   };
 }
 

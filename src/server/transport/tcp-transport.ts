@@ -11,24 +11,20 @@
  * move.
  */
 import type { LookupFunction } from "node:net";
-import type { LayoutCommandResult, LayoutCommand } from "../../core/cluster/rebalance/admin.ts";
 import { layoutResponse } from "../../core/cluster/rebalance/messages.ts";
-import type { CasRecoveryCommand, CasRecoveryReport } from "../../core/consensus/cas/admin.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { Message } from "../../core/node/messages.ts";
 import type { PeerStatus } from "../../core/node/status.ts";
 import type { ClientRequest } from "../../core/protocol/requests.ts";
-import type { RepairCommand, RepairReport } from "../../core/replication/anti-entropy/admin.ts";
-import type { HintCommand, HintReport } from "../../core/replication/handoff/admin.ts";
 import type { BulkRequest } from "../../core/wire/bulk-codec.ts";
 import { type HandshakeMessage, PROTOCOL_MAX, PROTOCOL_MIN } from "../../core/wire/handshake.ts";
 import type { ConnectionRejection } from "../../core/wire/rejection.ts";
 import { type Address, formatAddress } from "../../net/tcp/address.ts";
 import type { SocketEnv, FrameSocket } from "../../net/tcp/frame-socket.ts";
 import { DISCARD_HANDLER } from "../../net/tcp/handshake.ts";
+import { type AdminHandlers, createAdminHandlers } from "../admin/admin-handlers.ts";
 import { BULK_SENDER_ID, type BulkRequester, BulkDataService } from "../admin/bulk-data-service.ts";
-import { LayoutService } from "../admin/layout-service.ts";
 import type { ChangeFeed } from "../admin/change-feed.ts";
 import type { ServerLimits } from "../config/server-limits.ts";
 import type { NodeEvent } from "../runtime/events.ts";
@@ -78,10 +74,10 @@ export class TcpTransport
   readonly resolver: NameResolver;
   readonly lookup: LookupFunction;
   readonly traffic: TrafficStats = new TrafficStats();
+  readonly admin: AdminHandlers;
   readonly #deps: TcpTransportDeps;
   readonly #host: Host;
   readonly #bulkData: BulkDataService;
-  readonly #layouts: LayoutService;
   readonly #peers: Map<NodeId, Peer> = new Map();
   readonly #clients: Set<ClientConnection> = new Set();
   readonly #discovery: SeedDiscovery = new SeedDiscovery(this);
@@ -105,7 +101,7 @@ export class TcpTransport
     this.lookup = createLookup(deps.resolver);
     this.#host = deps.host;
     this.#bulkData = new BulkDataService(deps.host);
-    this.#layouts = new LayoutService(deps.host);
+    this.admin = createAdminHandlers(deps.host);
   }
 
   /** Answers whoever knocks, and dials the members. */
@@ -265,25 +261,6 @@ export class TcpTransport
 
   handleBulkRequest(request: BulkRequest, requester: BulkRequester): void {
     this.#bulkData.handle(request, requester);
-  }
-
-  hints(command: HintCommand): HintReport {
-    return this.#host.hints(command);
-  }
-
-  casRecovery(command: CasRecoveryCommand): CasRecoveryReport {
-    return this.#host.registers.executeRecoveryCommand(command);
-  }
-
-  repair(command: RepairCommand): RepairReport {
-    return this.#host.repair(command);
-  }
-
-  executeLayoutCommand(
-    command: LayoutCommand,
-    respond: (answer: LayoutCommandResult) => void,
-  ): void {
-    this.#layouts.execute(command, respond);
   }
 
   /** With the addresses as they are now, which clients dial. */

@@ -13,18 +13,13 @@
 import type { NodeId } from "../../model/ring/node-id.ts";
 import type { TargetLayout } from "../../model/ring/desired-layout.ts";
 
-/** Order is the wire's: append only. */
-export const LAYOUT_COMMANDS = ["status", "change", "revert", "pause", "resume"] as const;
+export interface LayoutChangeRequest {
+  /** The epoch that the change was planned for. At any other epoch, nothing is changed. */
+  readonly baseEpoch: number;
+  readonly goal: TargetLayout;
+}
 
-export type LayoutCommand =
-  | { readonly kind: "status" }
-  /** `baseEpoch`: of the layout that the wish was made for. With another one nothing is done. */
-  | { readonly kind: "change"; readonly baseEpoch: number; readonly goal: TargetLayout }
-  | { readonly kind: "revert" }
-  | { readonly kind: "pause" }
-  | { readonly kind: "resume" };
-
-/** Why a change does not go on. Order is the wire's: append only. */
+/** Why a change does not go on. */
 export const WAIT_REASONS = [
   "down",
   "behind",
@@ -58,8 +53,12 @@ export interface LayoutReport {
   readonly transfers: readonly LayoutTransfer[];
 }
 
+export interface LayoutRejection {
+  readonly kind: "refused";
+  readonly problem: string;
+}
+
 export type LayoutCommandResult =
-  | { readonly kind: "report"; readonly report: LayoutReport }
   /** It is so, or on its way to it, from this epoch on. */
   | { readonly kind: "agreed"; readonly epoch: number }
   /** Nothing was done: this is the epoch by now. */
@@ -68,7 +67,7 @@ export type LayoutCommandResult =
   | { readonly kind: "unavailable"; readonly needed: number; readonly got: number }
   /** Voters were asked and did not answer in time: it may be agreed on, or not. */
   | { readonly kind: "unknown" }
-  | { readonly kind: "refused"; readonly problem: string };
+  | LayoutRejection;
 
 /** Of a node that does not run. */
 export function emptyReport(epoch: number): LayoutReport {

@@ -9,16 +9,12 @@
  */
 import type { NodeId } from "../../model/ring/node-id.ts";
 
-/** Order is the wire's: append only. */
-export const CAS_RECOVERY_COMMANDS = ["list", "force"] as const;
-export type CasRecoveryCommand = (typeof CAS_RECOVERY_COMMANDS)[number];
+export type CasRecoveryCommand = "list" | "force";
 
 /**
  *     away   it has not told yet what it has: it cannot be reached, or not for long
  *     some   it has lost votes, and has others: what they are worth it cannot say
  *     none   it has lost votes, and has none of these partitions
- *
- * Order is the wire's: append only.
  */
 export const CAS_RECOVERY_WAIT_REASONS = ["away", "some", "none"] as const;
 

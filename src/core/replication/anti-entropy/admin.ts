@@ -12,11 +12,8 @@
 import type { AntiEntropyResult } from "./events.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 
-/** Order is the wire's: append only. */
-export const REPAIR_COMMANDS = ["status", "compare", "list"] as const;
-
 export interface RepairCommand {
-  readonly kind: (typeof REPAIR_COMMANDS)[number];
+  readonly kind: "status" | "compare" | "list";
   /** Only of this one; else of all. */
   readonly partition: number | undefined;
   /** Where a list goes on: pairs of lower partitions are not told. */
@@ -24,7 +21,7 @@ export interface RepairCommand {
 }
 
 /**
- * How it is with a pair. Order is the wire's: append only.
+ * How it is with a pair.
  *
  *     waiting    for its turn; comparing: it is
  *     away       the peer cannot be reached
@@ -52,6 +49,9 @@ export const PAIR_STATES = [
 ] as const;
 export type PairState = (typeof PAIR_STATES)[number];
 
+/** Pair counts by state. States without pairs are omitted. */
+export type PairCounts = Readonly<Partial<Record<PairState, number>>>;
+
 export interface PairStatus {
   readonly partition: number;
   readonly peer: NodeId;
@@ -70,7 +70,7 @@ export interface RepairReport {
   readonly verified: number;
   readonly oldestMs: number | undefined;
   /** Pairs that somebody asked to compare and that are not proven yet, by state. */
-  readonly pending: ReadonlyMap<PairState, number>;
+  readonly pending: PairCounts;
   /** Undefined while nothing tells. */
   readonly etaMs: number | undefined;
   /** That exchanges of these pairs have moved, in this life: those that this node began. */
@@ -87,9 +87,7 @@ export interface RepairReport {
 export const PAIRS_PER_PAGE_MAX = 4096;
 
 export function pendingPairCount({ pending }: RepairReport): number {
-  let count = 0;
-  for (const pairs of pending.values()) count += pairs;
-  return count;
+  return Object.values(pending).reduce((sum, pairs) => sum + pairs, 0);
 }
 
 /** Of a node that does not run. */
@@ -99,7 +97,7 @@ export function emptyRepairReport(generation: number): RepairReport {
     pairs: 0,
     verified: 0,
     oldestMs: undefined,
-    pending: new Map(),
+    pending: {},
     etaMs: undefined,
     keysMoved: 0,
     keysUnchanged: 0,

@@ -260,7 +260,7 @@ test("repair: who asked is told that no copy of a row can be read", () => {
   assert.deepEqual([requested.pairs, pendingPairCount(requested), requested.generation], [1, 1, 9]);
   cluster.run(10_000);
   const statuses = owner!.repair.execute(cluster.now, 9, { kind: "status", ...command });
-  assert.deepEqual([...statuses.pending], [["stuck", 1]]);
+  assert.deepEqual(statuses.pending, { stuck: 1 });
 });
 
 test("repair: damaged rows come back from the other owner", () => {

@@ -168,12 +168,7 @@ test("schedule: what is told of pairs, as numbers and one by one", () => {
   assert.deepEqual([report.pairs, report.verified, report.oldestMs], [6, 1, 100]);
   assert.deepEqual([report.keysMoved, report.keysUnchanged], [7, 1]);
   assert.deepEqual(
-    report.pending,
-    new Map([
-      ["repaired", 1],
-      ["building", 1],
-      ["down", 3],
-    ]),
+    report.pending, { repaired: 1, building: 1, down: 3 }
   );
   const one = schedule.report(104, 5, { kind: "status", partition: second.partition, from: 0 });
   assert.deepEqual([one.pairs, one.verified, pendingPairCount(one)], [2, 1, 1]);
@@ -191,9 +186,9 @@ test("schedule: what is told of pairs, as numbers and one by one", () => {
   down.delete(B);
   schedule.onPeerUp(10, B);
   const fourth = schedule.take(10)!;
-  assert.equal(schedule.report(104, 5, status).pending.get("comparing"), 1);
+  assert.equal(schedule.report(104, 5, status).pending.comparing, 1);
   schedule.onResult(10, fourth, "stuck");
-  assert.equal(schedule.report(104, 5, status).pending.get("stuck"), 1);
+  assert.equal(schedule.report(104, 5, status).pending.stuck, 1);
 });
 
 test("schedule: of many pairs whole partitions are told, and where to go on", () => {

@@ -310,7 +310,7 @@ function buildRepairReport(
   command: RepairCommand,
   view: PairsView,
 ): RepairReport {
-  const pending = new Map<PairState, number>();
+  const pending: Partial<Record<PairState, number>> = {};
   const statuses: PairStatus[] = [];
   let pairs = 0;
   let verified = 0;
@@ -330,7 +330,7 @@ function buildRepairReport(
     const isListed = command.kind === "list" && pair.partition >= command.from;
     if (!isPending && !isListed) continue;
     const state = pairStateIn(view, pair);
-    if (isPending) pending.set(state, (pending.get(state) ?? 0) + 1);
+    if (isPending) pending[state] = (pending[state] ?? 0) + 1;
     if (isListed) statuses.push(pairStatus(now, pair, state, isPending));
   }
   const oldestMs = verified === 0 ? undefined : wholeMs(now - oldestAt);

@@ -9,9 +9,6 @@
  */
 import type { NodeId } from "../../model/ring/node-id.ts";
 
-/** Order is the wire's: append only. */
-export const HINT_COMMANDS = ["list", "deliver", "drop"] as const;
-
 export type HintCommand =
   | { readonly kind: "list" }
   /** Without a target for all of them. */
@@ -20,7 +17,7 @@ export type HintCommand =
 
 /**
  * `waiting`: for the target, or until it has been left in peace. `resting`: the target has refused,
- * or did not answer. Order is the wire's: append only.
+ * or did not answer.
  */
 export const HINT_STATES = ["waiting", "delivering", "backing-off", "dropping"] as const;
 export type HintState = (typeof HINT_STATES)[number];

@@ -5,16 +5,16 @@
 // @generated from file gramme/v1/admin.proto (package gramme.v1, syntax proto3)
 /* eslint-disable */
 
-import type { GenEnum, GenFile, GenMessage, GenService } from "@bufbuild/protobuf/codegenv2";
-import { enumDesc, fileDesc, messageDesc, serviceDesc } from "@bufbuild/protobuf/codegenv2";
+import type { GenFile, GenMessage, GenService } from "@bufbuild/protobuf/codegenv2";
+import { fileDesc, messageDesc, serviceDesc } from "@bufbuild/protobuf/codegenv2";
 import { file_google_protobuf_struct } from "@bufbuild/protobuf/wkt";
-import type { JsonObject, Message, UnknownEnum } from "@bufbuild/protobuf";
+import type { JsonObject, Message } from "@bufbuild/protobuf";
 
 /**
  * Describes the file gramme/v1/admin.proto.
  */
 export const file_gramme_v1_admin: GenFile = /*@__PURE__*/
-  fileDesc("ChVncmFtbWUvdjEvYWRtaW4ucHJvdG8SCWdyYW1tZS52MSISChBHZXRIZWFsdGhSZXF1ZXN0ImgKEUdldEhlYWx0aFJlc3BvbnNlEhAKCGlzX3JlYWR5GAEgASgIEg8KB3JlYXNvbnMYAiADKAkSDAoEbm9kZRgDIAEoCRIPCgd2ZXJzaW9uGAQgASgJEhEKCXVwdGltZV9tcxgFIAEoBCIRCg9HZXRTdGF0c1JlcXVlc3QigwEKEEdldFN0YXRzUmVzcG9uc2USDAoEa2V5cxgBIAEoBBINCgVieXRlcxgCIAEoBBIaChJpbl9mbGlnaHRfcmVxdWVzdHMYAyABKA0SDQoFaGludHMYBCABKAQSJwoGc3RhdHVzGAUgASgLMhcuZ29vZ2xlLnByb3RvYnVmLlN0cnVjdCITChFHZXRDbHVzdGVyUmVxdWVzdCK8AQoSR2V0Q2x1c3RlclJlc3BvbnNlEhIKCmNsdXN0ZXJfaWQYASABKAkSDQoFZXBvY2gYAiABKA0SEAoIcmVwbGljYXMYAyABKA0SEgoKcGFydGl0aW9ucxgEIAEoDRIQCghzdHJhdGVneRgFIAEoCRIiCgdtZW1iZXJzGAYgAygLMhEuZ3JhbW1lLnYxLk1lbWJlchInCgZjaGFuZ2UYByABKAsyFy5ncmFtbWUudjEuTGF5b3V0Q2hhbmdlIowBCgZNZW1iZXISCgoCaWQYASABKAkSDwoHYWRkcmVzcxgCIAEoCRIOCgZ3ZWlnaHQYAyABKA0SDAoEem9uZRgEIAEoCRINCgVvd25lZBgFIAEoDRIRCglwcmVmZXJyZWQYBiABKA0SFAoMaXNfY29ubmVjdGVkGAcgASgIEg8KB3Byb2JsZW0YCCABKAkiUwoMTGF5b3V0Q2hhbmdlEg8KB2xlYXZpbmcYASADKAkSEAoIcmVwbGljYXMYAiABKA0SDQoFbW92ZWQYAyABKA0SEQoJaXNfcGF1c2VkGAQgASgIIl8KDURlc2lyZWRMYXlvdXQSKQoHbWVtYmVycxgBIAMoCzIYLmdyYW1tZS52MS5EZXNpcmVkTWVtYmVyEhAKCHJlcGxpY2FzGAIgASgNEhEKCWlzX2ZvcmNlZBgDIAEoCCJYCg1EZXNpcmVkTWVtYmVyEgoKAmlkGAEgASgJEg8KB2FkZHJlc3MYAiABKAkSDgoGd2VpZ2h0GAMgASgNEhEKBHpvbmUYBCABKAlIAIgBAUIHCgVfem9uZSI+ChFQbGFuTGF5b3V0UmVxdWVzdBIpCgdkZXNpcmVkGAEgASgLMhguZ3JhbW1lLnYxLkRlc2lyZWRMYXlvdXQikAEKElBsYW5MYXlvdXRSZXNwb25zZRINCgVlcG9jaBgBIAEoDRIPCgdpc19ub29wGAIgASgIEikKB21lbWJlcnMYAyADKAsyGC5ncmFtbWUudjEuUGxhbm5lZE1lbWJlchINCgVtb3ZlZBgEIAEoDRIRCgltb3ZlZF9taW4YBSABKA0SDQoFcmlza3MYBiADKAkiWAoNUGxhbm5lZE1lbWJlchIKCgJpZBgBIAEoCRIOCgZiZWZvcmUYAiABKA0SDQoFYWZ0ZXIYAyABKA0SDgoGZ2FpbmVkGAQgASgNEgwKBGxvc3QYBSABKA0iTgoSQXBwbHlMYXlvdXRSZXF1ZXN0EikKB2Rlc2lyZWQYASABKAsyGC5ncmFtbWUudjEuRGVzaXJlZExheW91dBINCgVlcG9jaBgCIAEoDSIkChNBcHBseUxheW91dFJlc3BvbnNlEg0KBWVwb2NoGAEgASgNIjsKElN0ZWVyTGF5b3V0UmVxdWVzdBIlCghzdGVlcmluZxgBIAEoDjITLmdyYW1tZS52MS5TdGVlcmluZyIkChNTdGVlckxheW91dFJlc3BvbnNlEg0KBWVwb2NoGAEgASgNIjUKDVJlcGFpclJlcXVlc3QSFgoJcGFydGl0aW9uGAEgASgNSACIAQFCDAoKX3BhcnRpdGlvbiIjCg5SZXBhaXJSZXNwb25zZRIRCglyZW1haW5pbmcYASABKA0iJQoTRGVsaXZlckhpbnRzUmVxdWVzdBIOCgZ0YXJnZXQYASABKAkiFgoURGVsaXZlckhpbnRzUmVzcG9uc2UiIgoQRHJvcEhpbnRzUmVxdWVzdBIOCgZ0YXJnZXQYASABKAkiEwoRRHJvcEhpbnRzUmVzcG9uc2UqYAoIU3RlZXJpbmcSGAoUU1RFRVJJTkdfVU5TUEVDSUZJRUQQABIRCg1TVEVFUklOR19CQUNLEAESEgoOU1RFRVJJTkdfUEFVU0UQAhITCg9TVEVFUklOR19SRVNVTUUQAzKyBQoFQWRtaW4SSwoJR2V0SGVhbHRoEhsuZ3JhbW1lLnYxLkdldEhlYWx0aFJlcXVlc3QaHC5ncmFtbWUudjEuR2V0SGVhbHRoUmVzcG9uc2UiA5ACARJICghHZXRTdGF0cxIaLmdyYW1tZS52MS5HZXRTdGF0c1JlcXVlc3QaGy5ncmFtbWUudjEuR2V0U3RhdHNSZXNwb25zZSIDkAIBEk4KCkdldENsdXN0ZXISHC5ncmFtbWUudjEuR2V0Q2x1c3RlclJlcXVlc3QaHS5ncmFtbWUudjEuR2V0Q2x1c3RlclJlc3BvbnNlIgOQAgESTgoKUGxhbkxheW91dBIcLmdyYW1tZS52MS5QbGFuTGF5b3V0UmVxdWVzdBodLmdyYW1tZS52MS5QbGFuTGF5b3V0UmVzcG9uc2UiA5ACARJMCgtBcHBseUxheW91dBIdLmdyYW1tZS52MS5BcHBseUxheW91dFJlcXVlc3QaHi5ncmFtbWUudjEuQXBwbHlMYXlvdXRSZXNwb25zZRJMCgtTdGVlckxheW91dBIdLmdyYW1tZS52MS5TdGVlckxheW91dFJlcXVlc3QaHi5ncmFtbWUudjEuU3RlZXJMYXlvdXRSZXNwb25zZRI9CgZSZXBhaXISGC5ncmFtbWUudjEuUmVwYWlyUmVxdWVzdBoZLmdyYW1tZS52MS5SZXBhaXJSZXNwb25zZRJPCgxEZWxpdmVySGludHMSHi5ncmFtbWUudjEuRGVsaXZlckhpbnRzUmVxdWVzdBofLmdyYW1tZS52MS5EZWxpdmVySGludHNSZXNwb25zZRJGCglEcm9wSGludHMSGy5ncmFtbWUudjEuRHJvcEhpbnRzUmVxdWVzdBocLmdyYW1tZS52MS5Ecm9wSGludHNSZXNwb25zZWIGcHJvdG8z", [file_google_protobuf_struct]);
+  fileDesc("ChVncmFtbWUvdjEvYWRtaW4ucHJvdG8SCWdyYW1tZS52MSISChBHZXRIZWFsdGhSZXF1ZXN0ImgKEUdldEhlYWx0aFJlc3BvbnNlEhAKCGlzX3JlYWR5GAEgASgIEg8KB3JlYXNvbnMYAiADKAkSDAoEbm9kZRgDIAEoCRIPCgd2ZXJzaW9uGAQgASgJEhEKCXVwdGltZV9tcxgFIAEoBCIRCg9HZXRTdGF0c1JlcXVlc3QigwEKEEdldFN0YXRzUmVzcG9uc2USDAoEa2V5cxgBIAEoBBINCgVieXRlcxgCIAEoBBIaChJpbl9mbGlnaHRfcmVxdWVzdHMYAyABKA0SDQoFaGludHMYBCABKAQSJwoGc3RhdHVzGAUgASgLMhcuZ29vZ2xlLnByb3RvYnVmLlN0cnVjdCITChFHZXRDbHVzdGVyUmVxdWVzdCK8AQoSR2V0Q2x1c3RlclJlc3BvbnNlEhIKCmNsdXN0ZXJfaWQYASABKAkSDQoFZXBvY2gYAiABKA0SEAoIcmVwbGljYXMYAyABKA0SEgoKcGFydGl0aW9ucxgEIAEoDRIQCghzdHJhdGVneRgFIAEoCRIiCgdtZW1iZXJzGAYgAygLMhEuZ3JhbW1lLnYxLk1lbWJlchInCgZjaGFuZ2UYByABKAsyFy5ncmFtbWUudjEuTGF5b3V0Q2hhbmdlIowBCgZNZW1iZXISCgoCaWQYASABKAkSDwoHYWRkcmVzcxgCIAEoCRIOCgZ3ZWlnaHQYAyABKA0SDAoEem9uZRgEIAEoCRINCgVvd25lZBgFIAEoDRIRCglwcmVmZXJyZWQYBiABKA0SFAoMaXNfY29ubmVjdGVkGAcgASgIEg8KB3Byb2JsZW0YCCABKAkiUwoMTGF5b3V0Q2hhbmdlEg8KB2xlYXZpbmcYASADKAkSEAoIcmVwbGljYXMYAiABKA0SDQoFbW92ZWQYAyABKA0SEQoJaXNfcGF1c2VkGAQgASgIIl8KDURlc2lyZWRMYXlvdXQSKQoHbWVtYmVycxgBIAMoCzIYLmdyYW1tZS52MS5EZXNpcmVkTWVtYmVyEhAKCHJlcGxpY2FzGAIgASgNEhEKCWlzX2ZvcmNlZBgDIAEoCCJYCg1EZXNpcmVkTWVtYmVyEgoKAmlkGAEgASgJEg8KB2FkZHJlc3MYAiABKAkSDgoGd2VpZ2h0GAMgASgNEhEKBHpvbmUYBCABKAlIAIgBAUIHCgVfem9uZSI+ChFQbGFuTGF5b3V0UmVxdWVzdBIpCgdkZXNpcmVkGAEgASgLMhguZ3JhbW1lLnYxLkRlc2lyZWRMYXlvdXQikAEKElBsYW5MYXlvdXRSZXNwb25zZRINCgVlcG9jaBgBIAEoDRIPCgdpc19ub29wGAIgASgIEikKB21lbWJlcnMYAyADKAsyGC5ncmFtbWUudjEuUGxhbm5lZE1lbWJlchINCgVtb3ZlZBgEIAEoDRIRCgltb3ZlZF9taW4YBSABKA0SDQoFcmlza3MYBiADKAkiWAoNUGxhbm5lZE1lbWJlchIKCgJpZBgBIAEoCRIOCgZiZWZvcmUYAiABKA0SDQoFYWZ0ZXIYAyABKA0SDgoGZ2FpbmVkGAQgASgNEgwKBGxvc3QYBSABKA0iTgoSQXBwbHlMYXlvdXRSZXF1ZXN0EikKB2Rlc2lyZWQYASABKAsyGC5ncmFtbWUudjEuRGVzaXJlZExheW91dBINCgVlcG9jaBgCIAEoDSIkChNBcHBseUxheW91dFJlc3BvbnNlEg0KBWVwb2NoGAEgASgNIhQKElBhdXNlTGF5b3V0UmVxdWVzdCIkChNQYXVzZUxheW91dFJlc3BvbnNlEg0KBWVwb2NoGAEgASgNIhUKE1Jlc3VtZUxheW91dFJlcXVlc3QiJQoUUmVzdW1lTGF5b3V0UmVzcG9uc2USDQoFZXBvY2gYASABKA0iFQoTUmV2ZXJ0TGF5b3V0UmVxdWVzdCIlChRSZXZlcnRMYXlvdXRSZXNwb25zZRINCgVlcG9jaBgBIAEoDSI1Cg1SZXBhaXJSZXF1ZXN0EhYKCXBhcnRpdGlvbhgBIAEoDUgAiAEBQgwKCl9wYXJ0aXRpb24iIwoOUmVwYWlyUmVzcG9uc2USEQoJcmVtYWluaW5nGAEgASgNIiUKE0RlbGl2ZXJIaW50c1JlcXVlc3QSDgoGdGFyZ2V0GAEgASgJIhYKFERlbGl2ZXJIaW50c1Jlc3BvbnNlIiIKEERyb3BIaW50c1JlcXVlc3QSDgoGdGFyZ2V0GAEgASgJIhMKEURyb3BIaW50c1Jlc3BvbnNlMtQGCgVBZG1pbhJLCglHZXRIZWFsdGgSGy5ncmFtbWUudjEuR2V0SGVhbHRoUmVxdWVzdBocLmdyYW1tZS52MS5HZXRIZWFsdGhSZXNwb25zZSIDkAIBEkgKCEdldFN0YXRzEhouZ3JhbW1lLnYxLkdldFN0YXRzUmVxdWVzdBobLmdyYW1tZS52MS5HZXRTdGF0c1Jlc3BvbnNlIgOQAgESTgoKR2V0Q2x1c3RlchIcLmdyYW1tZS52MS5HZXRDbHVzdGVyUmVxdWVzdBodLmdyYW1tZS52MS5HZXRDbHVzdGVyUmVzcG9uc2UiA5ACARJOCgpQbGFuTGF5b3V0EhwuZ3JhbW1lLnYxLlBsYW5MYXlvdXRSZXF1ZXN0Gh0uZ3JhbW1lLnYxLlBsYW5MYXlvdXRSZXNwb25zZSIDkAIBEkwKC0FwcGx5TGF5b3V0Eh0uZ3JhbW1lLnYxLkFwcGx5TGF5b3V0UmVxdWVzdBoeLmdyYW1tZS52MS5BcHBseUxheW91dFJlc3BvbnNlEkwKC1BhdXNlTGF5b3V0Eh0uZ3JhbW1lLnYxLlBhdXNlTGF5b3V0UmVxdWVzdBoeLmdyYW1tZS52MS5QYXVzZUxheW91dFJlc3BvbnNlEk8KDFJlc3VtZUxheW91dBIeLmdyYW1tZS52MS5SZXN1bWVMYXlvdXRSZXF1ZXN0Gh8uZ3JhbW1lLnYxLlJlc3VtZUxheW91dFJlc3BvbnNlEk8KDFJldmVydExheW91dBIeLmdyYW1tZS52MS5SZXZlcnRMYXlvdXRSZXF1ZXN0Gh8uZ3JhbW1lLnYxLlJldmVydExheW91dFJlc3BvbnNlEj0KBlJlcGFpchIYLmdyYW1tZS52MS5SZXBhaXJSZXF1ZXN0GhkuZ3JhbW1lLnYxLlJlcGFpclJlc3BvbnNlEk8KDERlbGl2ZXJIaW50cxIeLmdyYW1tZS52MS5EZWxpdmVySGludHNSZXF1ZXN0Gh8uZ3JhbW1lLnYxLkRlbGl2ZXJIaW50c1Jlc3BvbnNlEkYKCURyb3BIaW50cxIbLmdyYW1tZS52MS5Ecm9wSGludHNSZXF1ZXN0GhwuZ3JhbW1lLnYxLkRyb3BIaW50c1Jlc3BvbnNlYgZwcm90bzM", [file_google_protobuf_struct]);
 
 /**
  * @generated from message gramme.v1.GetHealthRequest
@@ -493,38 +493,100 @@ export const ApplyLayoutResponseSchema: GenMessage<ApplyLayoutResponse> = /*@__P
   messageDesc(file_gramme_v1_admin, 14);
 
 /**
- * @generated from message gramme.v1.SteerLayoutRequest
+ * @generated from message gramme.v1.PauseLayoutRequest
  */
-export type SteerLayoutRequest = Message<"gramme.v1.SteerLayoutRequest"> & {
-  /**
-   * @generated from field: gramme.v1.Steering steering = 1;
-   */
-  steering: Steering;
+export type PauseLayoutRequest = Message<"gramme.v1.PauseLayoutRequest"> & {
 };
 
 /**
- * Describes the message gramme.v1.SteerLayoutRequest.
- * Use `create(SteerLayoutRequestSchema)` to create a new message.
+ * Describes the message gramme.v1.PauseLayoutRequest.
+ * Use `create(PauseLayoutRequestSchema)` to create a new message.
  */
-export const SteerLayoutRequestSchema: GenMessage<SteerLayoutRequest> = /*@__PURE__*/
+export const PauseLayoutRequestSchema: GenMessage<PauseLayoutRequest> = /*@__PURE__*/
   messageDesc(file_gramme_v1_admin, 15);
 
 /**
- * @generated from message gramme.v1.SteerLayoutResponse
+ * @generated from message gramme.v1.PauseLayoutResponse
  */
-export type SteerLayoutResponse = Message<"gramme.v1.SteerLayoutResponse"> & {
+export type PauseLayoutResponse = Message<"gramme.v1.PauseLayoutResponse"> & {
   /**
+   * The epoch at which the pause takes effect.
+   *
    * @generated from field: uint32 epoch = 1;
    */
   epoch: number;
 };
 
 /**
- * Describes the message gramme.v1.SteerLayoutResponse.
- * Use `create(SteerLayoutResponseSchema)` to create a new message.
+ * Describes the message gramme.v1.PauseLayoutResponse.
+ * Use `create(PauseLayoutResponseSchema)` to create a new message.
  */
-export const SteerLayoutResponseSchema: GenMessage<SteerLayoutResponse> = /*@__PURE__*/
+export const PauseLayoutResponseSchema: GenMessage<PauseLayoutResponse> = /*@__PURE__*/
   messageDesc(file_gramme_v1_admin, 16);
+
+/**
+ * @generated from message gramme.v1.ResumeLayoutRequest
+ */
+export type ResumeLayoutRequest = Message<"gramme.v1.ResumeLayoutRequest"> & {
+};
+
+/**
+ * Describes the message gramme.v1.ResumeLayoutRequest.
+ * Use `create(ResumeLayoutRequestSchema)` to create a new message.
+ */
+export const ResumeLayoutRequestSchema: GenMessage<ResumeLayoutRequest> = /*@__PURE__*/
+  messageDesc(file_gramme_v1_admin, 17);
+
+/**
+ * @generated from message gramme.v1.ResumeLayoutResponse
+ */
+export type ResumeLayoutResponse = Message<"gramme.v1.ResumeLayoutResponse"> & {
+  /**
+   * The epoch at which the resume takes effect.
+   *
+   * @generated from field: uint32 epoch = 1;
+   */
+  epoch: number;
+};
+
+/**
+ * Describes the message gramme.v1.ResumeLayoutResponse.
+ * Use `create(ResumeLayoutResponseSchema)` to create a new message.
+ */
+export const ResumeLayoutResponseSchema: GenMessage<ResumeLayoutResponse> = /*@__PURE__*/
+  messageDesc(file_gramme_v1_admin, 18);
+
+/**
+ * @generated from message gramme.v1.RevertLayoutRequest
+ */
+export type RevertLayoutRequest = Message<"gramme.v1.RevertLayoutRequest"> & {
+};
+
+/**
+ * Describes the message gramme.v1.RevertLayoutRequest.
+ * Use `create(RevertLayoutRequestSchema)` to create a new message.
+ */
+export const RevertLayoutRequestSchema: GenMessage<RevertLayoutRequest> = /*@__PURE__*/
+  messageDesc(file_gramme_v1_admin, 19);
+
+/**
+ * @generated from message gramme.v1.RevertLayoutResponse
+ */
+export type RevertLayoutResponse = Message<"gramme.v1.RevertLayoutResponse"> & {
+  /**
+   * The epoch at which the revert takes effect.
+   *
+   * @generated from field: uint32 epoch = 1;
+   */
+  epoch: number;
+};
+
+/**
+ * Describes the message gramme.v1.RevertLayoutResponse.
+ * Use `create(RevertLayoutResponseSchema)` to create a new message.
+ */
+export const RevertLayoutResponseSchema: GenMessage<RevertLayoutResponse> = /*@__PURE__*/
+  messageDesc(file_gramme_v1_admin, 20);
 
 /**
  * @generated from message gramme.v1.RepairRequest
@@ -543,7 +605,7 @@ export type RepairRequest = Message<"gramme.v1.RepairRequest"> & {
  * Use `create(RepairRequestSchema)` to create a new message.
  */
 export const RepairRequestSchema: GenMessage<RepairRequest> = /*@__PURE__*/
-  messageDesc(file_gramme_v1_admin, 17);
+  messageDesc(file_gramme_v1_admin, 21);
 
 /**
  * @generated from message gramme.v1.RepairResponse
@@ -562,7 +624,7 @@ export type RepairResponse = Message<"gramme.v1.RepairResponse"> & {
  * Use `create(RepairResponseSchema)` to create a new message.
  */
 export const RepairResponseSchema: GenMessage<RepairResponse> = /*@__PURE__*/
-  messageDesc(file_gramme_v1_admin, 18);
+  messageDesc(file_gramme_v1_admin, 22);
 
 /**
  * @generated from message gramme.v1.DeliverHintsRequest
@@ -581,7 +643,7 @@ export type DeliverHintsRequest = Message<"gramme.v1.DeliverHintsRequest"> & {
  * Use `create(DeliverHintsRequestSchema)` to create a new message.
  */
 export const DeliverHintsRequestSchema: GenMessage<DeliverHintsRequest> = /*@__PURE__*/
-  messageDesc(file_gramme_v1_admin, 19);
+  messageDesc(file_gramme_v1_admin, 23);
 
 /**
  * @generated from message gramme.v1.DeliverHintsResponse
@@ -594,7 +656,7 @@ export type DeliverHintsResponse = Message<"gramme.v1.DeliverHintsResponse"> & {
  * Use `create(DeliverHintsResponseSchema)` to create a new message.
  */
 export const DeliverHintsResponseSchema: GenMessage<DeliverHintsResponse> = /*@__PURE__*/
-  messageDesc(file_gramme_v1_admin, 20);
+  messageDesc(file_gramme_v1_admin, 24);
 
 /**
  * @generated from message gramme.v1.DropHintsRequest
@@ -611,7 +673,7 @@ export type DropHintsRequest = Message<"gramme.v1.DropHintsRequest"> & {
  * Use `create(DropHintsRequestSchema)` to create a new message.
  */
 export const DropHintsRequestSchema: GenMessage<DropHintsRequest> = /*@__PURE__*/
-  messageDesc(file_gramme_v1_admin, 21);
+  messageDesc(file_gramme_v1_admin, 25);
 
 /**
  * @generated from message gramme.v1.DropHintsResponse
@@ -624,45 +686,7 @@ export type DropHintsResponse = Message<"gramme.v1.DropHintsResponse"> & {
  * Use `create(DropHintsResponseSchema)` to create a new message.
  */
 export const DropHintsResponseSchema: GenMessage<DropHintsResponse> = /*@__PURE__*/
-  messageDesc(file_gramme_v1_admin, 22);
-
-/**
- * @generated from enum gramme.v1.Steering
- */
-export const Steering = {
-  /**
-   * @generated from enum value: STEERING_UNSPECIFIED = 0;
-   */
-  UNSPECIFIED: 0,
-
-  /**
-   * To where it came from. Given twice, it goes forth again.
-   *
-   * @generated from enum value: STEERING_BACK = 1;
-   */
-  BACK: 1,
-
-  /**
-   * @generated from enum value: STEERING_PAUSE = 2;
-   */
-  PAUSE: 2,
-
-  /**
-   * @generated from enum value: STEERING_RESUME = 3;
-   */
-  RESUME: 3,
-} as const;
-
-/**
- * @generated from enum gramme.v1.Steering
- */
-export type Steering = (typeof Steering)[keyof typeof Steering] | UnknownEnum;
-
-/**
- * Describes the enum gramme.v1.Steering.
- */
-export const SteeringSchema: GenEnum<Steering> = /*@__PURE__*/
-  enumDesc(file_gramme_v1_admin, 0);
+  messageDesc(file_gramme_v1_admin, 26);
 
 /**
  * @generated from service gramme.v1.Admin
@@ -720,14 +744,34 @@ export const Admin: GenService<{
     output: typeof ApplyLayoutResponseSchema;
   },
   /**
-   * The change under way shall turn back, stay as it is, or go on.
+   * Pauses the layout change in progress. No data moves until it is resumed or reverted.
    *
-   * @generated from rpc gramme.v1.Admin.SteerLayout
+   * @generated from rpc gramme.v1.Admin.PauseLayout
    */
-  steerLayout: {
+  pauseLayout: {
     methodKind: "unary";
-    input: typeof SteerLayoutRequestSchema;
-    output: typeof SteerLayoutResponseSchema;
+    input: typeof PauseLayoutRequestSchema;
+    output: typeof PauseLayoutResponseSchema;
+  },
+  /**
+   * Resumes a paused layout change.
+   *
+   * @generated from rpc gramme.v1.Admin.ResumeLayout
+   */
+  resumeLayout: {
+    methodKind: "unary";
+    input: typeof ResumeLayoutRequestSchema;
+    output: typeof ResumeLayoutResponseSchema;
+  },
+  /**
+   * Reverts the layout change in progress. It is not idempotent: a second call undoes the first.
+   *
+   * @generated from rpc gramme.v1.Admin.RevertLayout
+   */
+  revertLayout: {
+    methodKind: "unary";
+    input: typeof RevertLayoutRequestSchema;
+    output: typeof RevertLayoutResponseSchema;
   },
   /**
    * This node compares what it holds with the other owners now. Replica.GetRepair shows how far.

@@ -178,7 +178,7 @@ export const ReceiptSchema: GenMessage<Receipt> = /*@__PURE__*/
  */
 export type Failure = Message<"gramme.v1.Failure"> & {
   /**
-   * QUORUM_NOT_MET, CONFLICT …: finer than the status. docs/grpc.md has them all.
+   * QUORUM_NOT_MET, CONFLICT …: finer than the status. docs/reference/grpc.md has them all.
    *
    * @generated from field: string code = 1;
    */

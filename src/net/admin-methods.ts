@@ -1,0 +1,232 @@
+/**
+ * The admin API of a node: the name, parameters and result of every method. The native protocol
+ * carries both as JSON (see `core/wire/admin.ts`), and the HTTP and gRPC gateways call the same
+ * methods.
+ *
+ * Parameters and results are untrusted input, so the receiver validates them. Unknown fields are
+ * rejected in parameters and ignored in results, which lets a newer node report more.
+ */
+import * as v from "valibot";
+import {
+  type LayoutChangeRequest,
+  type LayoutCommandResult,
+  type LayoutRejection,
+  type LayoutReport,
+  WAIT_REASONS,
+} from "../core/cluster/rebalance/admin.ts";
+import { CAS_RECOVERY_WAIT_REASONS, type CasRecoveryReport } from "../core/consensus/cas/admin.ts";
+import { VIRTUAL_NODES_MAX } from "../core/model/ring/desired-layout.ts";
+import { LAYOUT_NODES_MAX, REPLICAS_MAX } from "../core/model/ring/layout.ts";
+import { checkNodeId, type NodeId } from "../core/model/ring/node-id.ts";
+import { STRATEGIES } from "../core/model/ring/strategies.ts";
+import { ADDRESS_BYTES_MAX } from "../core/protocol/layout-codec.ts";
+import {
+  PAIR_STATES,
+  PAIRS_PER_PAGE_MAX,
+  type RepairReport,
+} from "../core/replication/anti-entropy/admin.ts";
+import { HINT_STATES, type HintReport } from "../core/replication/handoff/admin.ts";
+import type { AdminFrame } from "../core/wire/admin.ts";
+
+type NoParams = Record<string, never>;
+
+interface PartitionFilter {
+  /** Defaults to all partitions. */
+  readonly partition?: number | undefined;
+}
+
+interface AdminApi {
+  "hints.list": (params: NoParams) => HintReport;
+  "hints.deliver": (params: { readonly target?: NodeId | undefined }) => HintReport;
+  "hints.drop": (params: { readonly target: NodeId }) => HintReport;
+  "repair.status": (params: PartitionFilter) => RepairReport;
+  "repair.compare": (params: PartitionFilter) => RepairReport;
+  "repair.list": (params: PartitionFilter & { readonly from: number }) => RepairReport;
+  "cas-recovery.list": (params: NoParams) => CasRecoveryReport;
+  "cas-recovery.force": (params: NoParams) => CasRecoveryReport;
+  "layout.status": (params: NoParams) => LayoutReport | LayoutRejection;
+  "layout.change": (params: LayoutChangeRequest) => LayoutCommandResult;
+  "layout.revert": (params: NoParams) => LayoutCommandResult;
+  "layout.pause": (params: NoParams) => LayoutCommandResult;
+  "layout.resume": (params: NoParams) => LayoutCommandResult;
+}
+
+export type AdminMethod = keyof AdminApi;
+export type AdminParams<Method extends AdminMethod> = Parameters<AdminApi[Method]>[0];
+export type AdminResult<Method extends AdminMethod> = ReturnType<AdminApi[Method]>;
+
+/** The longest list in a result. A node truncates longer lists. */
+export const RESULT_ITEMS_MAX = 4_096;
+/** The longest rejection message in a result. A node truncates longer messages. */
+export const PROBLEM_LENGTH_MAX = 1_024;
+
+type Schema<Value> = v.GenericSchema<unknown, Value>;
+
+function list<Item>(item: Schema<Item>, lengthMax = RESULT_ITEMS_MAX): Schema<Item[]> {
+  return v.pipe(v.array(item), v.maxLength(lengthMax));
+}
+
+/** JSON omits a field that is undefined. This schema restores it. */
+function orUndefined<Value>(
+  schema: Schema<Value>,
+): v.OptionalSchema<Schema<Value>, () => undefined> {
+  return v.optional(schema, () => undefined);
+}
+
+const COUNT = v.pipe(v.number(), v.safeInteger(), v.minValue(0));
+const NODE_ID = v.custom<NodeId>(
+  (input) => typeof input === "string" && checkNodeId(input) === undefined,
+  "a node id has 1 to 64 characters from A-Z a-z 0-9 . _ -",
+);
+const NO_PARAMS = v.strictObject({});
+const PARTITION_FILTER = v.strictObject({ partition: v.optional(COUNT) });
+
+const LAYOUT_CHANGE = v.strictObject({
+  baseEpoch: COUNT,
+  goal: v.strictObject({
+    replicas: v.pipe(COUNT, v.maxValue(REPLICAS_MAX)),
+    strategy: v.picklist(STRATEGIES),
+    virtualNodes: orUndefined(v.pipe(COUNT, v.minValue(1), v.maxValue(VIRTUAL_NODES_MAX))),
+    nodes: list(
+      v.strictObject({
+        id: NODE_ID,
+        address: v.pipe(v.string(), v.maxBytes(ADDRESS_BYTES_MAX)),
+        weight: COUNT,
+        zone: v.pipe(v.string(), v.regex(/^[\w.-]{0,64}$/)),
+      }),
+      LAYOUT_NODES_MAX,
+    ),
+    isForced: v.boolean(),
+  }),
+});
+
+const HINT_REPORT = v.object({
+  isCounted: v.boolean(),
+  targets: list(
+    v.object({
+      target: NODE_ID,
+      keys: COUNT,
+      bytes: COUNT,
+      state: v.picklist(HINT_STATES),
+      downMs: orUndefined(COUNT),
+      rowsPerSecond: COUNT,
+    }),
+  ),
+});
+
+const REPAIR_REPORT = v.object({
+  generation: COUNT,
+  pairs: COUNT,
+  verified: COUNT,
+  oldestMs: orUndefined(COUNT),
+  pending: v.record(v.picklist(PAIR_STATES), COUNT),
+  etaMs: orUndefined(COUNT),
+  keysMoved: COUNT,
+  keysUnchanged: COUNT,
+  pairStatuses: list(
+    v.object({
+      partition: COUNT,
+      peer: NODE_ID,
+      state: v.picklist(PAIR_STATES),
+      isPending: v.boolean(),
+      verifiedMs: orUndefined(COUNT),
+    }),
+    PAIRS_PER_PAGE_MAX,
+  ),
+  next: orUndefined(COUNT),
+});
+
+const CAS_RECOVERY_REPORT = v.object({
+  isRecovering: v.boolean(),
+  partitions: COUNT,
+  forced: COUNT,
+  waits: list(
+    v.object({ node: NODE_ID, reason: v.picklist(CAS_RECOVERY_WAIT_REASONS), partitions: COUNT }),
+  ),
+});
+
+const LAYOUT_REPORT = v.object({
+  epoch: COUNT,
+  isChanging: v.boolean(),
+  stages: v.pipe(v.array(COUNT), v.length(4)),
+  waits: list(v.object({ node: NODE_ID, reason: v.picklist(WAIT_REASONS), partitions: COUNT })),
+  transfers: list(
+    v.object({ partition: COUNT, waitsFor: orUndefined(NODE_ID), rows: COUNT, bytes: COUNT }),
+  ),
+});
+
+const LAYOUT_REJECTION = v.object({
+  kind: v.literal("refused"),
+  problem: v.pipe(v.string(), v.maxLength(PROBLEM_LENGTH_MAX)),
+});
+
+const LAYOUT_RESULT = v.variant("kind", [
+  v.object({ kind: v.literal("agreed"), epoch: COUNT }),
+  v.object({ kind: v.literal("outdated"), epoch: COUNT }),
+  v.object({ kind: v.literal("unavailable"), needed: COUNT, got: COUNT }),
+  v.object({ kind: v.literal("unknown") }),
+  LAYOUT_REJECTION,
+]);
+
+const METHODS: {
+  readonly [Method in AdminMethod]: {
+    readonly params: Schema<AdminParams<Method>>;
+    readonly result: Schema<AdminResult<Method>>;
+  };
+} = {
+  "hints.list": { params: NO_PARAMS, result: HINT_REPORT },
+  "hints.deliver": { params: v.strictObject({ target: v.optional(NODE_ID) }), result: HINT_REPORT },
+  "hints.drop": { params: v.strictObject({ target: NODE_ID }), result: HINT_REPORT },
+  "repair.status": { params: PARTITION_FILTER, result: REPAIR_REPORT },
+  "repair.compare": { params: PARTITION_FILTER, result: REPAIR_REPORT },
+  "repair.list": {
+    params: v.strictObject({ ...PARTITION_FILTER.entries, from: COUNT }),
+    result: REPAIR_REPORT,
+  },
+  "cas-recovery.list": { params: NO_PARAMS, result: CAS_RECOVERY_REPORT },
+  "cas-recovery.force": { params: NO_PARAMS, result: CAS_RECOVERY_REPORT },
+  "layout.status": { params: NO_PARAMS, result: v.union([LAYOUT_REPORT, LAYOUT_REJECTION]) },
+  "layout.change": { params: LAYOUT_CHANGE, result: LAYOUT_RESULT },
+  "layout.revert": { params: NO_PARAMS, result: LAYOUT_RESULT },
+  "layout.pause": { params: NO_PARAMS, result: LAYOUT_RESULT },
+  "layout.resume": { params: NO_PARAMS, result: LAYOUT_RESULT },
+};
+
+export function isAdminMethod(name: string): name is AdminMethod {
+  return Object.hasOwn(METHODS, name);
+}
+
+/** Validates parameters. The problem names the first invalid field. */
+export function checkAdminParams<Method extends AdminMethod>(
+  method: Method,
+  input: unknown,
+): { readonly params: AdminParams<Method> } | { readonly problem: string } {
+  const parsed = v.safeParse(METHODS[method].params, input, { abortEarly: true });
+  if (parsed.success) return { params: parsed.output };
+  const [issue] = parsed.issues;
+  return { problem: `${v.getDotPath(issue) ?? "params"}: ${issue.message}` };
+}
+
+/** Returns the parameters in a request frame, or undefined if they are invalid. */
+export function parseAdminParams<Method extends AdminMethod>(
+  method: Method,
+  request: AdminFrame,
+): AdminParams<Method> | undefined {
+  return parseJson(METHODS[method].params, request.json);
+}
+
+/** Returns the result in a response frame, or undefined if it is not a valid result of `method`. */
+export function parseAdminResult<Method extends AdminMethod>(
+  method: Method,
+  response: AdminFrame,
+): AdminResult<Method> | undefined {
+  return response.method === method ? parseJson(METHODS[method].result, response.json) : undefined;
+}
+
+function parseJson<Value>(schema: Schema<Value>, json: string): Value | undefined {
+  try {
+    return v.parse(schema, JSON.parse(json), { abortEarly: true });
+  } catch {
+    return undefined;
+  }
+}

@@ -1,0 +1,135 @@
+/** Implements the admin methods (`net/admin-methods.ts`) for the native protocol and gateways. */
+import { setTimeout as sleep } from "node:timers/promises";
+import type {
+  LayoutChangeRequest,
+  LayoutCommandResult,
+  LayoutRejection,
+  LayoutReport,
+} from "../../core/cluster/rebalance/admin.ts";
+import type { LayoutAgreement } from "../../core/cluster/rebalance/layout-register.ts";
+import { type CasRecoveryReport, EMPTY_CAS_RECOVERY_REPORT } from "../../core/consensus/cas/admin.ts";
+import { startChange, revertChange, withPause } from "../../core/model/ring/change-steps.ts";
+import { matchesTarget, planChange } from "../../core/model/ring/desired-layout.ts";
+import type { Layout } from "../../core/model/ring/layout.ts";
+import { emptyRepairReport, type RepairReport } from "../../core/replication/anti-entropy/admin.ts";
+import type { HintReport } from "../../core/replication/handoff/admin.ts";
+import {
+  type AdminMethod,
+  type AdminParams,
+  type AdminResult,
+  PROBLEM_LENGTH_MAX,
+  RESULT_ITEMS_MAX,
+} from "../../net/admin-methods.ts";
+import type { Host } from "../runtime/host.ts";
+
+export type AdminHandlers = {
+  readonly [Method in AdminMethod]: (
+    params: AdminParams<Method>,
+  ) => AdminResult<Method> | Promise<AdminResult<Method>>;
+};
+
+/** Every step of a running change creates a new epoch, so a proposal often loses the race. */
+const CONTROL_RETRIES_MAX = 50;
+const CONTROL_RETRY_MS = 50;
+
+export function createAdminHandlers(host: Host): AdminHandlers {
+  return {
+    "hints.list": () => truncateHints(host.hints({ kind: "list" })),
+    "hints.deliver": ({ target }) => truncateHints(host.hints({ kind: "deliver", target })),
+    "hints.drop": ({ target }) => truncateHints(host.hints({ kind: "drop", target })),
+    "repair.status": ({ partition }) => host.repair({ kind: "status", partition, from: 0 }),
+    "repair.compare": ({ partition }) => host.repair({ kind: "compare", partition, from: 0 }),
+    "repair.list": ({ partition, from }) => host.repair({ kind: "list", partition, from }),
+    "cas-recovery.list": () => host.registers.executeRecoveryCommand("list"),
+    "cas-recovery.force": () => host.registers.executeRecoveryCommand("force"),
+    "layout.status": () => truncateLayoutReport(host.layoutReport()),
+    "layout.change": (request) => changeLayout(host, request),
+    "layout.revert": () => controlChange(host, "revert"),
+    "layout.pause": () => controlChange(host, "pause"),
+    "layout.resume": () => controlChange(host, "resume"),
+  };
+}
+
+/** Handlers for a node that has not started. They change nothing and reject layout methods. */
+export function createSuspendedAdminHandlers(generation: number, problem: string): AdminHandlers {
+  const hints = (): HintReport => ({ isCounted: false, targets: [] });
+  const repair = (): RepairReport => emptyRepairReport(generation);
+  const casRecovery = (): CasRecoveryReport => EMPTY_CAS_RECOVERY_REPORT;
+  const layout = (): LayoutRejection => rejection(problem);
+  return {
+    "hints.list": hints,
+    "hints.deliver": hints,
+    "hints.drop": hints,
+    "repair.status": repair,
+    "repair.compare": repair,
+    "repair.list": repair,
+    "cas-recovery.list": casRecovery,
+    "cas-recovery.force": casRecovery,
+    "layout.status": layout,
+    "layout.change": layout,
+    "layout.revert": layout,
+    "layout.pause": layout,
+    "layout.resume": layout,
+  };
+}
+
+/** Keeps the targets with the most keys. */
+function truncateHints(report: HintReport): HintReport {
+  if (report.targets.length <= RESULT_ITEMS_MAX) return report;
+  const largest = report.targets.toSorted((one, other) => other.keys - one.keys);
+  return { ...report, targets: largest.slice(0, RESULT_ITEMS_MAX) };
+}
+
+function truncateLayoutReport(report: LayoutReport): LayoutReport {
+  const waits = report.waits.slice(0, RESULT_ITEMS_MAX);
+  return { ...report, waits, transfers: report.transfers.slice(0, RESULT_ITEMS_MAX) };
+}
+
+function rejection(problem: string): LayoutRejection {
+  return { kind: "refused", problem: problem.slice(0, PROBLEM_LENGTH_MAX) };
+}
+
+/** Plans the change from this node's layout and proposes it. Repeating the call is safe. */
+async function changeLayout(
+  host: Host,
+  { baseEpoch, goal }: LayoutChangeRequest,
+): Promise<LayoutCommandResult> {
+  const layout = host.layout();
+  const { epoch } = layout;
+  if (matchesTarget(layout, goal)) return { kind: "agreed", epoch };
+  if (epoch !== baseEpoch) return { kind: "outdated", epoch };
+  const planned = planChange(layout, goal);
+  if ("problem" in planned) return rejection(planned.problem);
+  return propose(host, startChange(layout, planned));
+}
+
+/** Repeating a pause or a resume is safe. A second revert undoes the first. */
+async function controlChange(
+  host: Host,
+  action: "revert" | "pause" | "resume",
+): Promise<LayoutCommandResult> {
+  const isPause = action === "pause";
+  for (let retries = 0; ; retries++) {
+    const layout = host.layout();
+    const { change, epoch } = layout;
+    if (change === undefined) return rejection(`no change is under way, at epoch ${epoch}`);
+    if (action !== "revert" && change.isPaused === isPause) return { kind: "agreed", epoch };
+    const next = action === "revert" ? revertChange(layout) : withPause(layout, isPause);
+    const result = await propose(host, next);
+    if (result.kind !== "outdated" || retries === CONTROL_RETRIES_MAX) return result;
+    // Wait for the newer layout to reach this node.
+    await sleep(CONTROL_RETRY_MS, undefined, { ref: false });
+  }
+}
+
+async function propose(host: Host, next: Layout): Promise<LayoutCommandResult> {
+  const agreement = await new Promise<LayoutAgreement>((done) => host.changeLayout(next, done));
+  switch (agreement.kind) {
+    case "agreed":
+      return { kind: agreement.isOurs ? "agreed" : "outdated", epoch: agreement.layout.epoch };
+    case "unavailable":
+      return { kind: "unavailable", needed: agreement.needed, got: agreement.got };
+    case "unknown":
+      return { kind: "unknown" };
+  }
+}
