@@ -60,5 +60,7 @@ async function statuses(client: RemoteClient): Promise<readonly NodeStatus[]> {
   const replies = await queryAllNodes(client.layout().nodes, (id) => client.status(id));
   const known = replies.flatMap(({ report }) => report ?? []);
   if (known.length > 0) return known;
-  throw new GrammeError("UNAVAILABLE", replies[0]?.reason ?? "no node answered", { retryable: true });
+  throw new GrammeError("UNAVAILABLE", replies[0]?.reason ?? "no node answered", {
+    retryable: true,
+  });
 }

@@ -25,8 +25,21 @@ const NAME = "n".repeat(64);
 const BIG = Number.MAX_SAFE_INTEGER;
 const NODE = { id: NAME, address: "a".repeat(255), weight: WEIGHT_MAX, zone: NAME };
 const GOAL = { replicas: 3, strategy: "ring", virtualNodes: 5, nodes: [NODE], isForced: true };
-const HINTS = { target: NAME, keys: BIG, bytes: BIG, state: "backing-off", downMs: BIG, rowsPerSecond: BIG };
-const PAIR = { partition: BIG, peer: NAME, state: "unresponsive", isPending: false, verifiedMs: BIG };
+const HINTS = {
+  target: NAME,
+  keys: BIG,
+  bytes: BIG,
+  state: "backing-off",
+  downMs: BIG,
+  rowsPerSecond: BIG,
+};
+const PAIR = {
+  partition: BIG,
+  peer: NAME,
+  state: "unresponsive",
+  isPending: false,
+  verifiedMs: BIG,
+};
 const WAIT = { node: NAME, reason: "handing-off", partitions: BIG };
 const TRANSFER = { partition: BIG, waitsFor: NAME, rows: BIG, bytes: BIG };
 
@@ -48,7 +61,11 @@ function listSamples(lengthOf: (limit: number) => number): readonly Sample[] {
   return [
     change({ nodes: repeat(NODE, lengthOf(LAYOUT_NODES_MAX)) }),
     ["adminResponse", "hints.list", { isCounted: true, targets: repeat(HINTS, length) }],
-    ["adminResponse", "repair.list", { ...emptyRepairReport(3), pending: { down: 1 }, pairStatuses }],
+    [
+      "adminResponse",
+      "repair.list",
+      { ...emptyRepairReport(3), pending: { down: 1 }, pairStatuses },
+    ],
     ["adminResponse", "cas-recovery.list", { isRecovering: true, partitions: 3, forced: 1, waits }],
     ["adminResponse", "layout.status", { ...emptyReport(7), ...lists }],
     ["adminResponse", "layout.change", { kind: "refused", problem }],
@@ -57,7 +74,9 @@ function listSamples(lengthOf: (limit: number) => number): readonly Sample[] {
 
 function parse(kind: FrameKind, method: AdminMethod, json: string): unknown {
   const frame = { id: 7, method, json };
-  return kind === "adminRequest" ? parseAdminParams(method, frame) : parseAdminResult(method, frame);
+  return kind === "adminRequest"
+    ? parseAdminParams(method, frame)
+    : parseAdminResult(method, frame);
 }
 
 /** Passes a value through the frame codec and the schema, as its receiver does. */
@@ -69,7 +88,8 @@ function roundTrip([kind, method, value]: Sample): unknown {
 }
 
 test("admin methods: the longest lists fit in a frame, and longer lists are rejected", () => {
-  for (const sample of listSamples((limit) => limit)) assert.deepEqual(roundTrip(sample), sample[2]);
+  for (const sample of listSamples((limit) => limit))
+    assert.deepEqual(roundTrip(sample), sample[2]);
   for (const sample of listSamples((limit) => limit + 1)) {
     assert.equal(roundTrip(sample), undefined, sample[1]);
   }

@@ -68,7 +68,9 @@ test("host: who asks and does not read is not told for ever, and is told again l
   raw.socket.resume();
   const isNotified = (id: number): boolean => {
     const last = raw.frames.findLast(({ kind }) => kind === FRAME_KIND.adminResponse);
-    return last !== undefined && decodeAdmin("adminResponse", last.body, 0, last.body.length)?.id === id;
+    return (
+      last !== undefined && decodeAdmin("adminResponse", last.body, 0, last.body.length)?.id === id
+    );
   };
   for (let id = asked + 1; !isNotified(id - 1); id++) {
     raw.send((writer) => encodeAdmin(writer, "adminRequest", { ...LIST, id }));

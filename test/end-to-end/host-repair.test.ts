@@ -3,10 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { RemoteClient } from "#src/client/remote/remote-client.ts";
 import { nodeId } from "#src/core/model/ring/node-id.ts";
-import {
-  type RepairReport,
-  pendingPairCount,
-} from "#src/core/replication/anti-entropy/admin.ts";
+import { type RepairReport, pendingPairCount } from "#src/core/replication/anti-entropy/admin.ts";
 import { encodeAdmin } from "#src/core/wire/admin.ts";
 import { FRAME_KIND } from "#src/core/wire/frame.ts";
 import type { AdminParams } from "#src/net/admin-methods.ts";
@@ -20,7 +17,10 @@ const TIMEOUT_MS = 5_000;
 test("host: pairs are compared when somebody asks, and the status tells of their proofs", async () => {
   const cluster = await LocalCluster.start({ settings: { partitions: 16 } });
   const client = await RemoteClient.connect(cluster.addresses);
-  const repair = async (method: RepairMethod, params: AdminParams<RepairMethod> = {}): Promise<RepairReport> => {
+  const repair = async (
+    method: RepairMethod,
+    params: AdminParams<RepairMethod> = {},
+  ): Promise<RepairReport> => {
     const report = await client.admin(nodeId("n1"), method, params, TIMEOUT_MS);
     assert.ok(!("kind" in report), JSON.stringify(report));
     return report;
@@ -68,9 +68,13 @@ test("host: a malformed repair-ask ends the connection, a stopped node tells not
   const cluster = await LocalCluster.start({ count: 1 });
   const raw = new RawConnection(cluster.addresses[0]!);
   raw.sendHandshake();
-  raw.send((writer) => encodeAdmin(writer, "adminRequest", { id: 7, method: "repair.status", json: "{}" }));
+  raw.send((writer) =>
+    encodeAdmin(writer, "adminRequest", { id: 7, method: "repair.status", json: "{}" }),
+  );
   await until("told", () => raw.frames.some(({ kind }) => kind === FRAME_KIND.adminResponse));
-  raw.send((writer) => encodeAdmin(writer, "adminRequest", { id: 8, method: "repair.other", json: "{}" }));
+  raw.send((writer) =>
+    encodeAdmin(writer, "adminRequest", { id: 8, method: "repair.other", json: "{}" }),
+  );
   await until("closed", () => raw.isClosed);
   assert.equal(raw.frames.filter(({ kind }) => kind === FRAME_KIND.adminResponse).length, 1);
   const { host } = cluster.nodes[0]!;

@@ -31,7 +31,11 @@ async function viewOf(
   const admin = (id: NodeId): Promise<CasRecoveryReport | CallFailure> => {
     return Promise.resolve(answers[ids.indexOf(id)]!);
   };
-  return CasRecoveryView.fetch({ layout: () => layout, admin: admin as RemoteClient["admin"] }, "list", 10);
+  return CasRecoveryView.fetch(
+    { layout: () => layout, admin: admin as RemoteClient["admin"] },
+    "list",
+    10,
+  );
 }
 
 test("registers view: a node that had lost votes has them again when it says so", async () => {

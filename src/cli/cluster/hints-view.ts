@@ -8,7 +8,12 @@
  */
 import { type NodeReply, queryAllNodes } from "../../client/remote/query-all-nodes.ts";
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
-import type { HintCommand, HintReport, TargetHints, HintState } from "../../core/replication/handoff/admin.ts";
+import type {
+  HintCommand,
+  HintReport,
+  TargetHints,
+  HintState,
+} from "../../core/replication/handoff/admin.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import { type NodeId, checkNodeId } from "../../core/model/ring/node-id.ts";
 import { CommandError, EXIT } from "../shared/exit-codes.ts";
@@ -52,7 +57,9 @@ export class HintsView {
   private constructor(layout: Layout, replies: readonly NodeReply<HintReport>[]) {
     this.layout = layout;
     this.nodes = replies.map(toDocument);
-    this.backlogs = replies.flatMap(({ node, report }) => (report?.targets ?? []).map((hints) => ({ ...hints, holder: node.id })));
+    this.backlogs = replies.flatMap(({ node, report }) =>
+      (report?.targets ?? []).map((hints) => ({ ...hints, holder: node.id })),
+    );
   }
 
   /** Gives the order to every node of the layout, and gathers what they say. */

@@ -55,7 +55,12 @@ async function listNodePairs(
   const pairs: NodePair[] = [];
   let from: number | undefined = 0;
   while (from !== undefined) {
-    const page: RepairReport | CallFailure = await client.admin(node.id, "repair.list", { partition, from }, timeoutMs);
+    const page: RepairReport | CallFailure = await client.admin(
+      node.id,
+      "repair.list",
+      { partition, from },
+      timeoutMs,
+    );
     if ("kind" in page) break;
     for (const pair of page.pairStatuses) pairs.push({ ...pair, node: node.id });
     from = page.next;

@@ -9,10 +9,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { type NodeReply, queryAllNodes } from "../../client/remote/query-all-nodes.ts";
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
-import type {
-  PairCounts,
-  RepairReport,
-} from "../../core/replication/anti-entropy/admin.ts";
+import type { PairCounts, RepairReport } from "../../core/replication/anti-entropy/admin.ts";
 import { pendingPairCount } from "../../core/replication/anti-entropy/admin.ts";
 import type { LayoutNode } from "../../core/model/ring/layout.ts";
 import { Progress } from "../shared/progress.ts";
@@ -136,7 +133,9 @@ export class RepairRun {
     nodes: readonly LayoutNode[],
   ): Promise<readonly NodeReply<RepairReport>[]> {
     const { partition, timeoutMs } = this.#watch;
-    return queryAllNodes(nodes, (id) => this.#client.admin(id, `repair.${kind}`, { partition }, timeoutMs));
+    return queryAllNodes(nodes, (id) =>
+      this.#client.admin(id, `repair.${kind}`, { partition }, timeoutMs),
+    );
   }
 
   #sum(of: (run: NodeRepairTracker) => number): number {

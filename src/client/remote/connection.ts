@@ -14,7 +14,13 @@ import type { Layout } from "../../core/model/ring/layout.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { Message } from "../../core/node/messages.ts";
 import type { Outcome } from "../../core/protocol/outcomes.ts";
-import { type AdminFrame, decodeAdmin, decodeStatusResponse, encodeAdmin, encodeStatusRequest } from "../../core/wire/admin.ts";
+import {
+  type AdminFrame,
+  decodeAdmin,
+  decodeStatusResponse,
+  encodeAdmin,
+  encodeStatusRequest,
+} from "../../core/wire/admin.ts";
 import {
   type BulkResponse,
   type BulkRequestBody,
@@ -215,7 +221,10 @@ export class Connection implements FrameHandler, HandshakeDelegate {
   }
 
   /** Like `requestCopy`, for an admin method. */
-  requestAdmin(call: AdminCall, onResponse: (response: AdminFrame | undefined) => void): () => void {
+  requestAdmin(
+    call: AdminCall,
+    onResponse: (response: AdminFrame | undefined) => void,
+  ): () => void {
     return this.#call(this.#adminCalls, call, onResponse);
   }
 

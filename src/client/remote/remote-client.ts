@@ -37,7 +37,12 @@ import { Throttle } from "../../core/retry/throttle.ts";
 import type { AdminFrame } from "../../core/wire/admin.ts";
 import type { BulkResponse, BulkRequestBody } from "../../core/wire/bulk-codec.ts";
 import { type HandshakeMessage, clientHandshake } from "../../core/wire/handshake.ts";
-import { type AdminMethod, type AdminParams, type AdminResult, parseAdminResult } from "../../net/admin-methods.ts";
+import {
+  type AdminMethod,
+  type AdminParams,
+  type AdminResult,
+  parseAdminResult,
+} from "../../net/admin-methods.ts";
 import { formatAddress, type Address, parseAddress } from "../../net/tcp/address.ts";
 import { DeadlineTimer } from "../../net/tcp/deadline-timer.ts";
 import { CallbackQueue } from "../../net/tcp/callback-queue.ts";

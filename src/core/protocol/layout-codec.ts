@@ -162,7 +162,7 @@ function readIds(reader: ByteReader): readonly NodeId[] {
   return ids;
 }
 
-export function writeNodes(writer: ByteWriter, nodes: readonly LayoutNode[]): void {
+function writeNodes(writer: ByteWriter, nodes: readonly LayoutNode[]): void {
   writer.u16(nodes.length);
   for (const node of nodes) {
     writer.binary(node.id);
@@ -172,7 +172,7 @@ export function writeNodes(writer: ByteWriter, nodes: readonly LayoutNode[]): vo
   }
 }
 
-export function readNodes(reader: ByteReader): readonly LayoutNode[] | undefined {
+function readNodes(reader: ByteReader): readonly LayoutNode[] | undefined {
   const count = reader.u16();
   if (count > LAYOUT_NODES_MAX) return undefined;
   const nodes: LayoutNode[] = [];

@@ -27,7 +27,13 @@ import { type CoreReceipt, failed } from "../protocol/outcomes.ts";
 import { clientRequest } from "../protocol/requests.ts";
 import { antiEntropyEnvelope } from "../replication/anti-entropy/messages.ts";
 import { gcEnvelope } from "../replication/tombstone-gc/messages.ts";
-import { decodeAdmin, decodeStatusResponse, encodeAdmin, encodeStatusRequest, encodeStatusResponse } from "./admin.ts";
+import {
+  decodeAdmin,
+  decodeStatusResponse,
+  encodeAdmin,
+  encodeStatusRequest,
+  encodeStatusResponse,
+} from "./admin.ts";
 import {
   type BulkResponse,
   type BulkRequest,
@@ -399,10 +405,22 @@ const BULK_FRAMES: readonly (readonly [name: string, frame: BulkRequest | BulkRe
 ];
 
 const ADMIN_FRAMES = [
-["admin-request", "adminRequest", { id: 7, method: "hints.list", json: '{}' }],
-["admin-request-params", "adminRequest", { id: ID, method: "hints.drop", json: '{"target":"n1"}' }],
-["admin-response", "adminResponse", { id: ID, method: "layout.pause", json: '{"kind":"agreed","epoch":300}' }],
-["admin-response-utf8", "adminResponse", { id: 7, method: "layout.change", json: '{"kind":"refused","problem":"é"}' }],
+  ["admin-request", "adminRequest", { id: 7, method: "hints.list", json: "{}" }],
+  [
+    "admin-request-params",
+    "adminRequest",
+    { id: ID, method: "hints.drop", json: '{"target":"n1"}' },
+  ],
+  [
+    "admin-response",
+    "adminResponse",
+    { id: ID, method: "layout.pause", json: '{"kind":"agreed","epoch":300}' },
+  ],
+  [
+    "admin-response-utf8",
+    "adminResponse",
+    { id: 7, method: "layout.change", json: '{"kind":"refused","problem":"é"}' },
+  ],
 ] as const;
 
 const NODE_HANDSHAKE: HandshakeMessage = {

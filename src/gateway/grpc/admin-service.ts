@@ -2,7 +2,13 @@
 import type { JsonObject, MessageInitShape } from "@bufbuild/protobuf";
 import type { ServiceImpl } from "@connectrpc/connect";
 import { type LayoutView, layoutView } from "../../client/api/layout-view.ts";
-import { applyLayout, callAdmin, controlLayoutChange, planLayout, startRepair } from "../backend/admin-operations.ts";
+import {
+  applyLayout,
+  callAdmin,
+  controlLayoutChange,
+  planLayout,
+  startRepair,
+} from "../backend/admin-operations.ts";
 import type { GatewayBackend, ServedNode } from "../backend/gateway-backend.ts";
 import type { Admin, GetClusterResponseSchema } from "./generated/gramme/v1/admin_pb.ts";
 import { roundToBigInt } from "./replica-service.ts";

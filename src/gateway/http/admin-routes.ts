@@ -55,7 +55,10 @@ export const ADMIN_ROUTES: readonly Route[] = [
   }),
   layoutControlRoute("pause", "Pauses the layout change in progress"),
   layoutControlRoute("resume", "Resumes a paused layout change"),
-  layoutControlRoute("revert", "Reverts the layout change in progress; a second call undoes the first"),
+  layoutControlRoute(
+    "revert",
+    "Reverts the layout change in progress; a second call undoes the first",
+  ),
   route({
     path: "/v1/repair",
     name: "repair",
@@ -70,7 +73,8 @@ export const ADMIN_ROUTES: readonly Route[] = [
     description: "This node brings home what it keeps for others, now",
     requestBody: v.strictObject({ target: v.exactOptional(v.string()) }),
     responses: HINTS_DESCRIPTION,
-    execute: (node, { target }) => callAdmin(node, "hints.deliver", { target: target || undefined }),
+    execute: (node, { target }) =>
+      callAdmin(node, "hints.deliver", { target: target || undefined }),
   }),
   route({
     path: "/v1/hints/drop",

@@ -7,7 +7,10 @@ import type {
   LayoutReport,
 } from "../../core/cluster/rebalance/admin.ts";
 import type { LayoutAgreement } from "../../core/cluster/rebalance/layout-register.ts";
-import { type CasRecoveryReport, EMPTY_CAS_RECOVERY_REPORT } from "../../core/consensus/cas/admin.ts";
+import {
+  type CasRecoveryReport,
+  EMPTY_CAS_RECOVERY_REPORT,
+} from "../../core/consensus/cas/admin.ts";
 import { startChange, revertChange, withPause } from "../../core/model/ring/change-steps.ts";
 import { matchesTarget, planChange } from "../../core/model/ring/desired-layout.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";

@@ -168,7 +168,10 @@ async function requestJoin(
   const nodes = [...goal.nodes, localMember(context)];
   const { epoch: baseEpoch, clusterId } = layout;
   // Whoever comes leaves no key with fewer owners, and no zone with more of them.
-  const query = adminQuery("layout.change", { baseEpoch, goal: { ...goal, nodes, isForced: true } });
+  const query = adminQuery("layout.change", {
+    baseEpoch,
+    goal: { ...goal, nodes, isForced: true },
+  });
   if (layout.change !== undefined) {
     return `it asks to be added when the change that cluster ${clusterId} is in has ended`;
   }

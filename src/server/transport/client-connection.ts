@@ -13,7 +13,13 @@ import type { Layout } from "../../core/model/ring/layout.ts";
 import { forwardResponse } from "../../core/protocol/messages.ts";
 import { failed, type Outcome } from "../../core/protocol/outcomes.ts";
 import { type ClientRequest, withEnvelope } from "../../core/protocol/requests.ts";
-import { type AdminFrame, decodeAdmin, decodeStatusRequest, encodeAdmin, encodeStatusResponse } from "../../core/wire/admin.ts";
+import {
+  type AdminFrame,
+  decodeAdmin,
+  decodeStatusRequest,
+  encodeAdmin,
+  encodeStatusResponse,
+} from "../../core/wire/admin.ts";
 import {
   type BulkResponse,
   type BulkRequest,
@@ -180,7 +186,11 @@ export class ClientConnection implements FrameHandler, Requester, BulkRequester 
     const respond = (result: object): void => {
       this.#inFlightCount--;
       if (!this.frames.isOpen || this.#isPaused) return;
-      encodeAdmin(this.frames.writer, "adminResponse", { id, method, json: JSON.stringify(result) });
+      encodeAdmin(this.frames.writer, "adminResponse", {
+        id,
+        method,
+        json: JSON.stringify(result),
+      });
       this.#pauseWhenFull();
     };
     this.#inFlightCount++;

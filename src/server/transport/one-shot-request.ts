@@ -23,7 +23,12 @@ import { FRAME_KIND, FRAME_OVERHEAD_BYTES } from "../../core/wire/frame.ts";
 import { type HandshakeMessage, clientHandshake } from "../../core/wire/handshake.ts";
 import { decodeMessage, encodeMessage } from "../../core/wire/message-codec.ts";
 import { decodeRejection, type ConnectionRejection } from "../../core/wire/rejection.ts";
-import { type AdminMethod, type AdminParams, type AdminResult, parseAdminResult } from "../../net/admin-methods.ts";
+import {
+  type AdminMethod,
+  type AdminParams,
+  type AdminResult,
+  parseAdminResult,
+} from "../../net/admin-methods.ts";
 import type { Address } from "../../net/tcp/address.ts";
 import type { FrameHandler, FrameSocket, SocketEnv } from "../../net/tcp/frame-socket.ts";
 import {
