@@ -79,7 +79,16 @@ export interface RowReader {
   get(partition: number, key: Key): RowRead;
 }
 
-export interface Engine extends RowReader {
+export interface RowScanner {
+  /**
+   * About `limit` rows of a partition in an order of the engine's own. A row that was there before
+   * the first slice and is neither written nor removed meanwhile comes exactly once; a damaged one
+   * is only named.
+   */
+  scan(partition: number, from: ScanPosition | undefined, limit: number): ScanSlice;
+}
+
+export interface Engine extends RowReader, RowScanner {
   /** All or nothing. The token comes back, once, through `EngineEvents`. */
   write(writes: readonly RowWrite[], token: number): void;
   /**
@@ -87,12 +96,6 @@ export interface Engine extends RowReader {
    * it at the end of each of its turns: writers of one turn share a sync.
    */
   flush(): void;
-  /**
-   * About `limit` rows of a partition in an order of the engine's own. A row that was there before
-   * the first slice and is neither written nor removed meanwhile comes exactly once; a damaged one
-   * is only named.
-   */
-  scan(partition: number, from: ScanPosition | undefined, limit: number): ScanSlice;
   stats(): EngineStats;
   /** What was written before is completed first; then nothing is touched any more. */
   close(onClosed: () => void): void;

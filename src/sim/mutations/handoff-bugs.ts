@@ -38,15 +38,16 @@ function hintCountedAsDelete(): Undo {
 function hintDroppedOnSend(): Undo {
   return patchMethod(
     HintStore.prototype,
-    "slice",
+    "readKeys",
     (original) =>
-      function (this: HintStore, partition, from, target) {
-        const slice = original.call(this, partition, from, target);
-        for (const { key } of slice.hints) {
+      function (this: HintStore, cursor, target) {
+        const { partition } = cursor;
+        const keys = original.call(this, cursor, target);
+        for (const key of keys) {
           const matchesAny = (): boolean => true;
           this.removeTarget(partition, key, target, matchesAny, () => {});
         }
-        return slice;
+        return keys;
       },
   );
 }

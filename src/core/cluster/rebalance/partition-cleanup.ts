@@ -16,7 +16,7 @@ import type { Instant } from "../../base/instant.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import type { Effects } from "../../protocol/effects.ts";
-import type { ScanPosition } from "../../storage/engine.ts";
+import { PartitionCursor } from "../../storage/partition-cursor.ts";
 import type { DowntimeTracker } from "./downtime-tracker.ts";
 import type { LayoutEvent } from "./events.ts";
 import type { LayoutConfig } from "./layout-config.ts";
@@ -49,7 +49,7 @@ interface StalePartition {
   /** All others are gone, or about to go and silent for as long: no change waits for them. */
   isAckedByRemaining: boolean;
   erasedRows: number;
-  next: ScanPosition | undefined;
+  readonly cursor: PartitionCursor;
 }
 
 const NEVER = Number.POSITIVE_INFINITY;
@@ -184,18 +184,17 @@ export class PartitionCleanup {
       ackedAt: now,
       isAckedByRemaining: false,
       erasedRows: 0,
-      next: undefined,
+      cursor: new PartitionCursor(this.#deps.rows, partition),
     });
     if (state === "offered") this.#requestAt = Math.min(this.#requestAt, now);
   }
 
   #hasRows(partition: number): boolean {
-    let from: ScanPosition | undefined = undefined;
-    do {
-      const { entries, damaged, next } = this.#deps.rows.scan(partition, from, 1);
-      if (entries.length > 0 || damaged !== undefined) return true;
-      from = next;
-    } while (from !== undefined);
+    const cursor = new PartitionCursor(this.#deps.rows, partition);
+    while (!cursor.isDone) {
+      const { entries, damaged } = cursor.read(1);
+      if (entries.length + damaged.length > 0) return true;
+    }
     return false;
   }
 
@@ -244,12 +243,13 @@ export class PartitionCleanup {
 
   #erase(partition: number, stale: StalePartition): void {
     const { rows, systemRows, effects } = this.#deps;
-    const { entries, next, damaged = [] } = rows.scan(partition, stale.next, ROWS_PER_TICK);
+    const { entries, damaged } = stale.cursor.read(ROWS_PER_TICK);
     for (const { key } of entries) rows.erase(partition, key);
     for (const key of damaged) rows.erase(partition, key);
     stale.erasedRows += entries.length + damaged.length;
-    stale.next = next;
-    if (next !== undefined) return;
+    if (!stale.cursor.isDone) return;
+    // Another pass follows if any row survives this one.
+    stale.cursor.seek(partition);
     // Behind it, durably: rows that came back after a crash would be taken for new ones.
     stale.state = "erased";
     systemRows.putVital("erased", new Uint8Array(1), (at, result) => {

@@ -1,10 +1,8 @@
 /** What the moving of partitions needs of whoever holds the rows of this node. */
 import type { Key } from "../../model/ring/key.ts";
-import type { RowReader, RowWrite, ScanPosition, ScanSlice } from "../../storage/engine.ts";
+import type { RowReader, RowScanner, RowWrite } from "../../storage/engine.ts";
 
-export interface RowStore extends RowReader {
-  /** As `Engine.scan`. */
-  scan(partition: number, from: ScanPosition | undefined, limit: number): ScanSlice;
+export interface RowStore extends RowReader, RowScanner {
   /** The encoded record in a row: what others may know of it. */
   recordIn(row: Uint8Array): Uint8Array;
   /** Joins what another owner holds. False when that cannot be now. */

@@ -20,9 +20,9 @@ import {
   type Engine,
   type EngineStats,
   type RowWrite,
-  type ScanPosition,
   DAMAGED,
 } from "../../storage/engine.ts";
+import { PartitionCursor } from "../../storage/partition-cursor.ts";
 import type { RowStore } from "./row-store.ts";
 
 export const LAYOUT_PARTITION: number = 2 * PARTITION_COUNT_MAX + 1;
@@ -35,13 +35,12 @@ export type SignedRowName = "vote" | "witness" | "met";
 /** Of all that an engine holds, what is no note of the node's own. */
 export function statsWithoutSystemRows(engine: Pick<Engine, "scan" | "stats">): EngineStats {
   let { keys, bytes } = engine.stats();
-  let from: ScanPosition | undefined;
-  do {
-    const { entries, next, damaged = [] } = engine.scan(LAYOUT_PARTITION, from, SCAN_BATCH_ROWS);
+  const cursor = new PartitionCursor(engine, LAYOUT_PARTITION);
+  while (!cursor.isDone) {
+    const { entries, damaged } = cursor.read(SCAN_BATCH_ROWS);
     keys -= entries.length + damaged.length;
     for (const { key, row } of entries) bytes -= key.length + row.length;
-    from = next;
-  } while (from !== undefined);
+  }
   return { keys, bytes };
 }
 

@@ -9,7 +9,9 @@ import type { Key } from "../../model/ring/key.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import { NO_BALLOT } from "../../protocol/ballot.ts";
-import { DAMAGED, type ScanPosition } from "../../storage/engine.ts";
+import { PageServer } from "../../protocol/page-server.ts";
+import { DAMAGED } from "../../storage/engine.ts";
+import type { PartitionCursor } from "../../storage/partition-cursor.ts";
 import type { ListRegistersRequest, ListRegistersResponse } from "./messages.ts";
 import type { AcceptorStore } from "./acceptor-store.ts";
 
@@ -23,18 +25,8 @@ export interface LostPartitions {
   hasLost(partition: number): boolean;
 }
 
-interface Listing {
-  readonly partition: number;
-  readonly written: Set<Key>;
-  next: ScanPosition | undefined;
-  isAtEnd: boolean;
-  lastResponse: ListRegistersResponse | undefined;
-}
-
 const SLICE_ROWS = 16;
 const PAGE_KEYS = 256;
-/** Of one peer. */
-const LISTINGS_MAX = 32;
 /** Beyond that whoever asks has gone, or is too slow, and has to begin anew. */
 const WRITTEN_MAX = 16_384;
 
@@ -43,11 +35,8 @@ export class RegisterLister {
   readonly #layout: () => Layout;
   readonly #registry: VoterRegistryView;
   readonly #losses: LostPartitions;
-  /**
-   * By peer and number. A peer asks for one after the other, but what it has asked before may come
-   * late, and must not take the place of what it asks now.
-   */
-  readonly #listings: Map<NodeId, Map<number, Listing>> = new Map();
+  /** The state of a scan is the set of keys written since it started. */
+  readonly #pages: PageServer<Set<Key>, ListRegistersResponse>;
 
   constructor(
     rows: AcceptorStore,
@@ -58,83 +47,52 @@ export class RegisterLister {
     this.#registry = registry;
     this.#losses = losses;
     this.#rows = rows;
+    this.#pages = new PageServer(rows);
     this.#layout = layout;
   }
 
   /** A listing stays when all is told; what is written then is on the new owners as well. */
   onWritten(partition: number, key: Key): void {
-    for (const peerListings of this.#listings.values()) {
-      for (const [id, listing] of peerListings) {
-        if (listing.partition !== partition || listing.isAtEnd) continue;
-        listing.written.add(key);
-        if (listing.written.size > WRITTEN_MAX) peerListings.delete(id);
-      }
-    }
+    this.#pages.dropWhere((scan) => {
+      if (scan.partition !== partition || scan.cursor.isDone) return false;
+      scan.state.add(key);
+      return scan.state.size > WRITTEN_MAX;
+    });
   }
 
   removePeer(peer: NodeId): void {
-    this.#listings.delete(peer);
+    this.#pages.dropWhere((_, reader) => reader === peer);
   }
 
   /** Nothing, when it has to be asked for from the first page on, or later. */
   nextPage(
     now: Instant,
     from: NodeId,
-    { id, partition, epoch, page }: ListRegistersRequest,
+    request: ListRegistersRequest,
   ): ListRegistersResponse | undefined {
+    const { id, partition, epoch, page } = request;
     const layout = this.#layout();
     if (partition >= layout.partitionCount || layout.epochOf(partition) !== epoch) return undefined;
-    if (page === 0) this.#startListing(from, id, partition);
-    const listing = this.#listings.get(from)?.get(id);
-    if (listing === undefined) return undefined;
-    if (listing.lastResponse?.page === page) return listing.lastResponse;
-    if (page !== (listing.lastResponse?.page ?? -1) + 1) return undefined;
-    const keys = this.#readPage(listing);
-    const isLast = listing.isAtEnd;
-    const { isUsed } = this.#registry;
-    const isKnown = isUsed && this.#registry.isIntact(now, layout.owners(partition));
-    const hasLost = this.#losses.hasLost(partition) || !this.#rows.isComplete(partition);
-    const storedFloor = this.#rows.floor(partition);
-    const isIntact = isKnown && !hasLost && storedFloor !== DAMAGED;
-    const floor = storedFloor === DAMAGED ? NO_BALLOT : storedFloor;
-    listing.lastResponse = {
-      kind: "list-registers-response",
-      id,
-      page,
-      isLast,
-      isUsed,
-      isIntact,
-      floor,
-      keys,
-    };
-    return listing.lastResponse;
+    return this.#pages.serve(from, request, new Set(), (cursor, written) => {
+      const keys = readKeys(cursor, written);
+      const isLast = cursor.isDone;
+      const { isUsed } = this.#registry;
+      const isKnown = isUsed && this.#registry.isIntact(now, layout.owners(partition));
+      const hasLost = this.#losses.hasLost(partition) || !this.#rows.isComplete(partition);
+      const storedFloor = this.#rows.floor(partition);
+      const isIntact = isKnown && !hasLost && storedFloor !== DAMAGED;
+      const floor = storedFloor === DAMAGED ? NO_BALLOT : storedFloor;
+      return { kind: "list-registers-response", id, page, isLast, isUsed, isIntact, floor, keys };
+    });
   }
+}
 
-  #startListing(from: NodeId, id: number, partition: number): void {
-    const peerListings = this.#listings.get(from) ?? new Map<number, Listing>();
-    this.#listings.set(from, peerListings);
-    if (peerListings.has(id)) return;
-    const start = {
-      written: new Set<Key>(),
-      next: undefined,
-      isAtEnd: false,
-      lastResponse: undefined,
-    };
-    peerListings.set(id, { partition, ...start });
-    const [oldest] = peerListings.keys();
-    if (peerListings.size > LISTINGS_MAX) peerListings.delete(oldest!);
+function readKeys(cursor: PartitionCursor, written: ReadonlySet<Key>): readonly Key[] {
+  const keys: Key[] = [];
+  while (keys.length < PAGE_KEYS && !cursor.isDone) {
+    const { entries, damaged } = cursor.read(SLICE_ROWS);
+    keys.push(...entries.map(({ key }) => key), ...damaged);
   }
-
-  #readPage(listing: Listing): readonly Key[] {
-    const keys: Key[] = [];
-    while (keys.length < PAGE_KEYS && !listing.isAtEnd) {
-      const slice = this.#rows.scan(listing.partition, listing.next, SLICE_ROWS);
-      for (const { key } of slice.entries) keys.push(key);
-      keys.push(...(slice.damaged ?? []));
-      listing.next = slice.next;
-      listing.isAtEnd = slice.next === undefined;
-    }
-    if (listing.isAtEnd) keys.push(...listing.written);
-    return keys;
-  }
+  if (cursor.isDone) keys.push(...written);
+  return keys;
 }

@@ -8,7 +8,7 @@ import { decodeAcceptorState, isEmpty } from "../paxos/acceptor-state.ts";
 import type { Key } from "../../model/ring/key.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
-import type { ScanPosition } from "../../storage/engine.ts";
+import { PartitionCursor } from "../../storage/partition-cursor.ts";
 import type { AcceptorStore } from "./acceptor-store.ts";
 
 export interface EmptyRegister {
@@ -20,8 +20,7 @@ export class TombstoneScanner {
   readonly #self: NodeId;
   readonly #rows: AcceptorStore;
   readonly #layout: () => Layout;
-  #partition = 0;
-  #position: ScanPosition | undefined = undefined;
+  #cursor: PartitionCursor | undefined = undefined;
 
   constructor(self: NodeId, rows: AcceptorStore, layout: () => Layout) {
     this.#self = self;
@@ -31,35 +30,32 @@ export class TombstoneScanner {
 
   /** Nothing was looked at since the last end. */
   get isAtStart(): boolean {
-    return this.#partition === 0 && this.#position === undefined;
+    return this.#cursor === undefined;
   }
 
   /** After about so many rows it rests; a partition without any counts as one. */
   next(rowsMax: number): readonly EmptyRegister[] {
     const layout = this.#layout();
     const found: EmptyRegister[] = [];
+    const cursor = this.#cursor ?? new PartitionCursor(this.#rows, 0, layout.partitionCount);
     let remaining = rowsMax;
-    while (remaining > 0 && this.#partition < layout.partitionCount) {
-      if (layout.isHolder(this.#self, this.#partition)) {
-        remaining -= this.#scanSlice(remaining, found);
-      }
-      // It has gone to others in the middle of the walk.
-      else this.#position = undefined;
-      if (this.#position === undefined) this.#partition++;
+    while (remaining > 0 && !cursor.isDone) {
+      // A partition can move to other nodes in the middle of its scan.
+      if (!layout.isHolder(this.#self, cursor.partition)) cursor.seek(cursor.partition + 1);
+      else remaining -= this.#scanSlice(cursor, remaining, found);
     }
-    if (this.#partition >= layout.partitionCount) this.#partition = 0;
+    this.#cursor = cursor.isDone ? undefined : cursor;
     return found;
   }
 
-  #scanSlice(rowsMax: number, found: EmptyRegister[]): number {
-    const partition = this.#partition;
-    const { entries, damaged = [], next } = this.#rows.scan(partition, this.#position, rowsMax);
+  #scanSlice(cursor: PartitionCursor, rowsMax: number, found: EmptyRegister[]): number {
+    const { partition } = cursor;
+    const { entries, damaged } = cursor.read(rowsMax);
     for (const { key, row } of entries) {
       const vote = decodeAcceptorState(row);
       if (vote === undefined || isEmpty(vote)) found.push({ partition, key });
     }
     for (const key of damaged) found.push({ partition, key });
-    this.#position = next;
     return Math.max(1, entries.length + damaged.length);
   }
 }

@@ -10,8 +10,8 @@
  * four thousand of the partition.
  */
 import type { Key } from "../../model/ring/key.ts";
-import type { ScanPosition, ScanSlice } from "../../storage/engine.ts";
 import { DAMAGED } from "../../storage/engine.ts";
+import { type CursorSlice, PartitionCursor } from "../../storage/partition-cursor.ts";
 import type { KeyHasher } from "./key-hasher.ts";
 import type { DigestRead, RowScan } from "./store.ts";
 import { isAbsentDigest } from "./store.ts";
@@ -25,9 +25,8 @@ export class LeafListing {
   readonly #keysMax: number;
   /** The place of each leaf in the list; only those below `covered` are listed. */
   readonly #indexes: Map<number, number>;
-  #position: ScanPosition | undefined = undefined;
+  readonly #cursor: PartitionCursor;
   #covered: number;
-  #isComplete = false;
 
   constructor(
     partition: number,
@@ -40,6 +39,7 @@ export class LeafListing {
     this.leaves = leaves;
     this.#hasher = hasher;
     this.#rows = rows;
+    this.#cursor = new PartitionCursor(rows, partition);
     this.#keysMax = keysMax;
     this.#indexes = new Map(leaves.map((leaf, index) => [leaf, index]));
     this.#covered = leaves.length;
@@ -50,7 +50,7 @@ export class LeafListing {
   }
 
   get isComplete(): boolean {
-    return this.#isComplete;
+    return this.#cursor.isDone;
   }
 
   hasLeaves(leaves: readonly number[]): boolean {
@@ -60,11 +60,7 @@ export class LeafListing {
 
   /** The next slice; nothing when all is scanned. */
   work(sliceRows: number): void {
-    if (this.#isComplete) return;
-    const slice = this.#rows.scan(this.partition, this.#position, sliceRows);
-    this.#onSlice(slice);
-    this.#position = slice.next;
-    this.#isComplete = slice.next === undefined;
+    if (!this.isComplete) this.#onSlice(this.#cursor.read(sliceRows));
   }
 
   /** Whether the key lies in one of the first `covered` leaves. */
@@ -73,13 +69,13 @@ export class LeafListing {
     return index !== undefined && index < covered;
   }
 
-  #onSlice({ entries, damaged }: ScanSlice): void {
+  #onSlice({ entries, damaged }: CursorSlice): void {
     for (const { key, row } of entries) {
       if (!this.covers(key, this.#covered)) continue;
       const digest = this.#rows.rowDigest(row);
       if (!isAbsentDigest(digest)) this.states.set(key, digest);
     }
-    for (const key of damaged ?? []) {
+    for (const key of damaged) {
       if (this.covers(key, this.#covered)) this.states.set(key, DAMAGED);
     }
     while (this.states.size > this.#keysMax && this.#covered > 1) this.#dropUpperHalf();

@@ -6,11 +6,9 @@
 import type { RecordDigest } from "../../model/causality/record-codec.ts";
 import { digestOf } from "../../model/causality/record-codec.ts";
 import type { Key } from "../../model/ring/key.ts";
-import type { DAMAGED, ScanPosition, ScanSlice } from "../../storage/engine.ts";
+import type { DAMAGED, RowScanner } from "../../storage/engine.ts";
 
-export interface RowScan {
-  /** As `Engine.scan`. */
-  scan(partition: number, from: ScanPosition | undefined, limit: number): ScanSlice;
+export interface RowScan extends RowScanner {
   /** The digest of the record in a row. */
   rowDigest(row: Uint8Array): RecordDigest;
 }

@@ -25,7 +25,8 @@
 import type { SipHash } from "../../base/siphash.ts";
 import { ABSENT_DIGEST } from "../../model/causality/record-codec.ts";
 import type { Key } from "../../model/ring/key.ts";
-import { DAMAGED, type ScanPosition, type ScanSlice } from "../../storage/engine.ts";
+import { DAMAGED } from "../../storage/engine.ts";
+import { type CursorSlice, PartitionCursor } from "../../storage/partition-cursor.ts";
 import { type KeyHasher, leafOfHash } from "./key-hasher.ts";
 import { MerkleTree } from "./merkle-tree.ts";
 import { LEAVES } from "./messages.ts";
@@ -66,13 +67,11 @@ export class TreeBuild {
   *run(): Generator<void, void> {
     while (this.#from < LEAVES) {
       this.#passes++;
-      let position: ScanPosition | undefined = undefined;
-      do {
-        if (position !== undefined) yield;
-        const slice = this.#rows.scan(this.partition, position, this.#limits.sliceRows);
-        this.#onSlice(slice);
-        position = slice.next;
-      } while (position !== undefined);
+      const cursor = new PartitionCursor(this.#rows, this.partition);
+      while (!cursor.isDone) {
+        this.#onSlice(cursor.read(this.#limits.sliceRows));
+        if (!cursor.isDone) yield;
+      }
       const width = this.#to - this.#from;
       this.#from = this.#to;
       // Twice as many as last time: where leaves were full, the next ones may not be.
@@ -92,9 +91,9 @@ export class TreeBuild {
     }
   }
 
-  #onSlice({ entries, damaged }: ScanSlice): void {
+  #onSlice({ entries, damaged }: CursorSlice): void {
     for (const { key, row } of entries) this.#onScanned(key, this.#rows.rowDigest(row));
-    for (const key of damaged ?? []) this.#onScanned(key, DAMAGED);
+    for (const key of damaged) this.#onScanned(key, DAMAGED);
   }
 
   #onScanned(key: Key, state: DigestRead): void {

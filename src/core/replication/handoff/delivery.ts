@@ -25,7 +25,8 @@ import type { Layout } from "../../model/ring/layout.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import type { Effects } from "../../protocol/effects.ts";
 import { type RejectReason, write } from "../../protocol/messages.ts";
-import type { DiskWriteResult, ScanPosition } from "../../storage/engine.ts";
+import type { DiskWriteResult } from "../../storage/engine.ts";
+import type { PartitionCursor } from "../../storage/partition-cursor.ts";
 import type { HintState } from "./admin.ts";
 import type { HintStore } from "./hint-store.ts";
 
@@ -95,8 +96,7 @@ export class HintDelivery implements DeadlineTarget {
   #fastestMs = Number.POSITIVE_INFINITY;
   #state: Exclude<HintState, "dropping"> = "waiting";
   #queue: QueuedHint[] = [];
-  #partition = 0;
-  #from: ScanPosition | undefined = undefined;
+  readonly #cursor: PartitionCursor;
   /** What this walk has met, or what was kept while it went: another walk has to follow. */
   #foundCount = 0;
   /** Something could not be told now, and is tried again after a rest. */
@@ -109,6 +109,7 @@ export class HintDelivery implements DeadlineTarget {
   constructor(target: NodeId, deps: HintDeliveryDeps) {
     this.target = target;
     this.#deps = deps;
+    this.#cursor = deps.hints.createCursor();
   }
 
   get isActive(): boolean {
@@ -189,7 +190,7 @@ export class HintDelivery implements DeadlineTarget {
       const next = this.#queue.pop();
       if (next !== undefined) {
         this.#sendHint(now, next);
-      } else if (this.#partition < this.#deps.layout().partitionCount) {
+      } else if (!this.#cursor.isDone) {
         if (partitions-- === 0) return true;
         this.#scanNext();
       } else {
@@ -219,21 +220,20 @@ export class HintDelivery implements DeadlineTarget {
 
   #scanNext(): void {
     const deps = this.#deps;
-    const partition = this.#partition;
+    const { partition } = this.#cursor;
     const owners = deps.layout().holders(partition).all;
     if (owners.includes(this.target) && !deps.isConnected(this.target)) {
       this.#hasSkipped = true;
-      this.#partition++;
-      return;
+      return this.#cursor.seek(partition + 1);
     }
-    const { hints: found, next } = deps.hints.slice(partition, this.#from, this.target);
+    const found = deps.hints.readKeys(this.#cursor, this.target);
     this.#foundCount += found.length;
     // To begin what cannot be finished would hold up all that can.
-    const isDeferred = found.length > 0 && !this.#canDeliver(partition);
-    if (isDeferred) this.#hasDeferred = true;
-    else for (const { key } of found) this.#queue.push({ partition, key });
-    this.#from = isDeferred ? undefined : next;
-    if (this.#from === undefined) this.#partition++;
+    if (found.length > 0 && !this.#canDeliver(partition)) {
+      this.#hasDeferred = true;
+      return this.#cursor.seek(partition + 1);
+    }
+    for (const key of found) this.#queue.push({ partition, key });
   }
 
   #canDeliver(partition: number): boolean {
@@ -316,8 +316,7 @@ export class HintDelivery implements DeadlineTarget {
 
   #restart(): void {
     this.#queue = [];
-    this.#partition = 0;
-    this.#from = undefined;
+    this.#cursor.seek(0);
     this.#foundCount = 0;
     this.#hasDeferred = false;
     this.#hasSkipped = false;

@@ -19,7 +19,8 @@ import type { Layout } from "../../model/ring/layout.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import type { Effects } from "../../protocol/effects.ts";
 import type { HintMessage, RejectReason } from "../../protocol/messages.ts";
-import type { ScanPosition, DiskWriteResult } from "../../storage/engine.ts";
+import type { DiskWriteResult } from "../../storage/engine.ts";
+import type { PartitionCursor } from "../../storage/partition-cursor.ts";
 import type { HintCommand, HintReport, TargetHints } from "./admin.ts";
 import {
   type DeliveryConfig,
@@ -263,8 +264,7 @@ export class Handoff implements DeadlineTarget {
     if (isNone || this.#drops.has(target)) return;
     this.#deliveries.get(target)?.stop();
     const { deadlines } = this.#deps;
-    const partitions = this.#deps.layout().partitionCount;
-    const drop = new HintDrop(target, { hints: this.#hints, deadlines, partitions }, (at) => {
+    const drop = new HintDrop(target, { hints: this.#hints, deadlines }, (at) => {
       this.#drops.delete(target);
       if (this.#hints.mayHaveHintsFor(target)) this.#scheduleDelivery(at, target);
     });
@@ -319,7 +319,6 @@ export class Handoff implements DeadlineTarget {
 interface HintDropDeps {
   readonly hints: HintStore;
   readonly deadlines: DeadlineWheel;
-  readonly partitions: number;
 }
 
 const DROP_TICK_MS = 5;
@@ -331,13 +330,13 @@ class HintDrop implements DeadlineTarget {
   readonly #deps: HintDropDeps;
   readonly #deadline: Deadline = new Deadline(this);
   readonly #onEnd: (now: Instant) => void;
-  #partition = 0;
-  #from: ScanPosition | undefined = undefined;
+  readonly #cursor: PartitionCursor;
 
   constructor(target: NodeId, deps: HintDropDeps, onEnd: (now: Instant) => void) {
     this.#target = target;
     this.#deps = deps;
     this.#onEnd = onEnd;
+    this.#cursor = deps.hints.createCursor();
   }
 
   start(now: Instant): void {
@@ -345,10 +344,10 @@ class HintDrop implements DeadlineTarget {
   }
 
   onDeadline(now: Instant): void {
-    const { deadlines, partitions } = this.#deps;
+    const { deadlines } = this.#deps;
     let rows = 0;
     for (let i = 0; i < DROP_SLICES_PER_TICK && rows < ROWS_PER_TICK; i++) {
-      if (this.#partition === partitions) return this.#onEnd(now);
+      if (this.#cursor.isDone) return this.#onEnd(now);
       rows += this.#dropSlice();
     }
     deadlines.set(this.#deadline, now + DROP_TICK_MS);
@@ -356,12 +355,10 @@ class HintDrop implements DeadlineTarget {
 
   #dropSlice(): number {
     const { hints } = this.#deps;
-    const partition = this.#partition;
-    const { hints: found, next } = hints.slice(partition, this.#from, this.#target);
+    const { partition } = this.#cursor;
+    const found = hints.readKeys(this.#cursor, this.#target);
     const always = (): boolean => true;
-    for (const { key } of found) hints.removeTarget(partition, key, this.#target, always, () => {});
-    this.#from = next;
-    if (next === undefined) this.#partition++;
+    for (const key of found) hints.removeTarget(partition, key, this.#target, always, () => {});
     return found.length;
   }
 }

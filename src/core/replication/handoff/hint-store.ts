@@ -19,12 +19,13 @@ import type { NodeId } from "../../model/ring/node-id.ts";
 import { PARTITION_COUNT_MAX } from "../../model/ring/slot.ts";
 import type { Effects } from "../../protocol/effects.ts";
 import {
-  type ScanPosition,
   type DiskWriteResult,
   type Engine,
-  type ScanSlice,
+  type RowEntry,
+  type RowScanner,
   DAMAGED,
 } from "../../storage/engine.ts";
+import { PartitionCursor } from "../../storage/partition-cursor.ts";
 import { type HintRow, decodeHintRow, encodeHintRow, TARGETS_MAX } from "./hint-row.ts";
 
 /** The ring has no more partitions than this: hints lie behind. */
@@ -37,11 +38,6 @@ export interface HintStoreDeps {
   readonly partitions: number;
   readonly limits: HintLimits;
   readonly effects: Effects;
-}
-
-export interface StoredHint {
-  readonly key: Key;
-  readonly hint: HintRow;
 }
 
 type OnStored = (now: Instant, answer: DiskWriteResult) => void;
@@ -67,7 +63,10 @@ const SLICE_BYTES: number = 1024 * 1024;
 export class HintStore {
   readonly #deps: HintStoreDeps;
   readonly #usage: HintUsage;
-  readonly #count: StartupCount;
+  /** Scans the whole store once after a start, to count the hints of earlier boots. */
+  readonly #countCursor: PartitionCursor;
+  /** The keys already counted in the partition that `#countCursor` is scanning. */
+  readonly #countedKeys: Set<Key> = new Set();
   /** Replicas number their writes upwards, hints downwards. */
   readonly #pending: IdTable<Pending> = new IdTable();
   /** Some row could not be read: it may become readable, and nobody knows whom it is for. */
@@ -76,7 +75,7 @@ export class HintStore {
   constructor(deps: HintStoreDeps) {
     this.#deps = deps;
     this.#usage = new HintUsage(deps.limits);
-    this.#count = new StartupCount(deps.partitions);
+    this.#countCursor = this.createCursor();
   }
 
   get targets(): readonly NodeId[] {
@@ -95,20 +94,19 @@ export class HintStore {
 
   /** Whether what a start has found is counted. */
   get isCounted(): boolean {
-    return this.#count.isDone;
+    return this.#countCursor.isDone;
   }
 
   /** Counts what a start has found, a slice of it. Answers how many bytes of rows that were. */
   countNextSlice(): number {
-    const count = this.#count;
-    const { entries, next } = this.#scan(count.partition, count.from);
+    const { partition } = this.#countCursor;
     let bytes = 0;
-    for (const { key, row } of entries) {
+    for (const { key, row } of this.#readSlice(this.#countCursor)) {
       bytes += row.length;
       const hint = this.#decode(row);
-      if (hint !== undefined && count.visit(key)) this.#usage.add(key, hint);
+      if (hint !== undefined && this.#markCounted(key)) this.#usage.add(key, hint);
     }
-    count.advance(next);
+    if (this.#countCursor.partition !== partition) this.#countedKeys.clear();
     return bytes;
   }
 
@@ -159,19 +157,20 @@ export class HintStore {
     return row !== undefined;
   }
 
-  /** A slice of the hints of one partition for this target. */
-  slice(
-    partition: number,
-    from: ScanPosition | undefined,
-    target: NodeId,
-  ): { readonly hints: readonly StoredHint[]; readonly next: ScanPosition | undefined } {
-    const { entries, next } = this.#scan(partition, from);
-    const hints: StoredHint[] = [];
-    for (const { key, row } of entries) {
-      const hint = this.#decode(row);
-      if (hint?.targets.includes(target) === true) hints.push({ key, hint });
-    }
-    return { hints, next };
+  /** Returns a cursor over the hints of all partitions, numbered as on the ring. */
+  createCursor(): PartitionCursor {
+    const { rows, partitions } = this.#deps;
+    const hintRows: RowScanner = {
+      scan: (partition, from, limit) => rows.scan(HINT_PARTITIONS + partition, from, limit),
+    };
+    return new PartitionCursor(hintRows, 0, partitions);
+  }
+
+  /** Reads the cursor's next slice and returns the keys that have a hint for the target. */
+  readKeys(cursor: PartitionCursor, target: NodeId): readonly Key[] {
+    return this.#readSlice(cursor)
+      .filter(({ row }) => this.#decode(row)?.targets.includes(target) === true)
+      .map(({ key }) => key);
   }
 
   /**
@@ -209,11 +208,10 @@ export class HintStore {
     });
   }
 
-  #scan(partition: number, from: ScanPosition | undefined): ScanSlice {
-    const { rows } = this.#deps;
-    const slice = rows.scan(HINT_PARTITIONS + partition, from, this.#sliceRows());
-    if (slice.damaged !== undefined) this.#hasUnreadable = true;
-    return slice;
+  #readSlice(cursor: PartitionCursor): readonly RowEntry[] {
+    const { entries, damaged } = cursor.read(this.#sliceRows());
+    if (damaged.length > 0) this.#hasUnreadable = true;
+    return entries;
   }
 
   /** A hint that cannot be read is none: what it held is mended by anti-entropy. */
@@ -249,17 +247,31 @@ export class HintStore {
     this.#deps.effects.persist([{ partition: HINT_PARTITIONS + partition, key, row }], -number);
   }
 
-  /** False when it is for the count after a start to come to it. */
+  /**
+   * Applies a change to the usage counts, exactly once. Returns false if the startup count has not
+   * reached the partition yet, because it will find the changed row itself.
+   *
+   * In the partition being counted, the scan may return a changed row in either version or twice.
+   * The first to reach a key, the scan or a change, counts it; the scan then ignores that key.
+   */
   #recount(
     partition: number,
     key: Key,
     before: HintRow | undefined,
     after: HintRow | undefined,
   ): boolean {
-    const counts = this.#count.onChange(partition, key);
-    if (counts === "later") return false;
-    if (before !== undefined && counts === "before-and-after") this.#usage.remove(key, before);
+    const counting = this.#countCursor.partition;
+    if (partition > counting) return false;
+    const isFirst = partition === counting && this.#markCounted(key);
+    if (before !== undefined && !isFirst) this.#usage.remove(key, before);
     if (after !== undefined) this.#usage.add(key, after);
+    return true;
+  }
+
+  /** Returns false if the key was already counted. */
+  #markCounted(key: Key): boolean {
+    if (this.#countedKeys.has(key)) return false;
+    this.#countedKeys.add(key);
     return true;
   }
 }
@@ -275,63 +287,6 @@ function joinedWith(before: HintRow | undefined, record: Uint8Array): Uint8Array
 
 function targetsWith(targets: readonly NodeId[], added: NodeId): readonly NodeId[] {
   return targets.includes(added) ? targets : [...targets, added];
-}
-
-/**
- * Where the count of what a start has found stands, so that a change is counted once: by whoever
- * makes it where the count has been, by the count where it has not been yet.
- *
- *     partitions    counted  counted  │ in work │  to come  to come
- *                                       keys seen so far
- *
- * In the partition that is in work a scan may meet a row that is written meanwhile before, after,
- * or twice. There the keys are remembered; of a key that was not seen yet, what was there before
- * the change counts for nothing.
- */
-
-type CountEffect = "before-and-after" | "only-after" | "later";
-
-class StartupCount {
-  readonly #partitions: number;
-  readonly #seen: Set<Key> = new Set();
-  #partition = 0;
-  #from: ScanPosition | undefined = undefined;
-
-  constructor(partitions: number) {
-    this.#partitions = partitions;
-  }
-
-  get isDone(): boolean {
-    return this.#partition === this.#partitions;
-  }
-
-  get partition(): number {
-    return this.#partition;
-  }
-
-  get from(): ScanPosition | undefined {
-    return this.#from;
-  }
-
-  /** The scan has met this key: whether it is to be counted. */
-  visit(key: Key): boolean {
-    if (this.#seen.has(key)) return false;
-    this.#seen.add(key);
-    return true;
-  }
-
-  advance(next: ScanPosition | undefined): void {
-    this.#from = next;
-    if (next !== undefined) return;
-    this.#partition++;
-    this.#seen.clear();
-  }
-
-  onChange(partition: number, key: Key): CountEffect {
-    if (partition < this.#partition) return "before-and-after";
-    if (partition > this.#partition) return "later";
-    return this.visit(key) ? "only-after" : "before-and-after";
-  }
 }
 
 /**

@@ -1,11 +1,9 @@
 /** What purging needs of whoever holds the rows and the hints of this node. */
 import type { RecordDigest } from "../../model/causality/record-codec.ts";
 import type { Key } from "../../model/ring/key.ts";
-import type { RowReader, RowWrite, ScanPosition, ScanSlice } from "../../storage/engine.ts";
+import type { RowReader, RowScanner, RowWrite } from "../../storage/engine.ts";
 
-export interface TombstoneGcStore extends RowReader {
-  /** As `Engine.scan`. */
-  scan(partition: number, from: ScanPosition | undefined, limit: number): ScanSlice;
+export interface TombstoneGcStore extends RowReader, RowScanner {
   /** Whether nothing is alive in a row, or nothing will be at some time; quickly, so maybe. */
   mayBeDead(row: Uint8Array): boolean;
   /** The digest of a row in which nothing is alive: deleted, or expired; undefined of others. */

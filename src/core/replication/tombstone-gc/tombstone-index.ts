@@ -13,7 +13,7 @@
  * it had a tombstone: whoever takes it looks.
  */
 import type { Key } from "../../model/ring/key.ts";
-import type { ScanPosition } from "../../storage/engine.ts";
+import { PartitionCursor } from "../../storage/partition-cursor.ts";
 import type { TombstoneGcStore } from "./store.ts";
 
 type Rows = Pick<TombstoneGcStore, "scan" | "mayBeDead" | "tombstoneDigest">;
@@ -48,7 +48,8 @@ export class TombstoneIndex {
   #missed: Set<number> = new Set();
   /** Values in them will expire. */
   readonly #expiring: Set<number> = new Set();
-  #from: ScanPosition | undefined = undefined;
+  /** The scan of the first unscanned partition, once it has started. */
+  #cursor: PartitionCursor | undefined = undefined;
 
   constructor(store: Rows, trackedMax: number) {
     this.#store = store;
@@ -76,7 +77,7 @@ export class TombstoneIndex {
     }
     for (const partition of owned) if (!before.has(partition)) this.#unscanned.add(partition);
     // The first one is in the middle of its scan.
-    if (first === undefined || !owned.has(first)) this.#from = undefined;
+    if (first === undefined || !owned.has(first)) this.#cursor = undefined;
   }
 
   /** A row that may be over, now or at some time. */
@@ -105,13 +106,13 @@ export class TombstoneIndex {
     const [partition] = this.#unscanned;
     if (partition === undefined) return;
     // No more than there is room for, whatever they are: nothing is looked at twice.
-    const slice = Math.min(rows, capacity);
-    const { entries, next } = this.#store.scan(partition, this.#from, slice);
-    for (const { key, row } of entries) {
+    const limit = Math.min(rows, capacity);
+    const cursor = this.#cursor ?? new PartitionCursor(this.#store, partition);
+    for (const { key, row } of cursor.read(limit).entries) {
       if (this.#store.mayBeDead(row)) this.onRow(partition, key, row);
     }
-    this.#from = next;
-    if (next === undefined) this.#unscanned.delete(partition);
+    this.#cursor = cursor.isDone ? undefined : cursor;
+    if (cursor.isDone) this.#unscanned.delete(partition);
   }
 
   /** The next round tries what is ripe, as much as it may; what was found meanwhile is ripe. */
