@@ -1,152 +1,76 @@
 /**
- * What owners say about the registers of `cas` buckets, inside one kind of frame.
- *
- *     1 to 6           a message of a register: see `register-codec.ts`
- *     enrol            │ 16 │ high u32 │ low u32 │ since, unless it is 0 │
- *     enrolled         │ 17 │ high u32 │ low u32 │ known u8 │
- *     registers-ask    │ 18 │ id │ partition │ epoch │ page │
- *     registers-told   │ 19 │ id │ page │ flags u8 │ floor ballot │ count │ count × key │
- *                      flags: 1 last page, 2 registers are in use, 4 no votes are lost, 8 there is
- *                      a floor
- *     wanted-ask       │ 20 │ request u64 │ id u64 │
- *     wanted           │ 21 │ id u64 │ wanted u8 │
- *     enrol-ask        │ 22 │
+ * The wire format of the messages that replicas exchange about the registers of `cas` buckets.
  */
-import { unreachable } from "../base/assert.ts";
-import { NO_BALLOT, readBallot, writeBallot } from "../protocol/ballot.ts";
 import type { ByteReader, ByteWriter } from "../base/bytes.ts";
-import type { CasMessage, ListRegistersResponse } from "../consensus/cas/messages.ts";
-import type { Key } from "../model/ring/key.ts";
-import { readKey, writeKey } from "../protocol/key-codec.ts";
-import { readRegisterOf, writeRegister } from "./register-codec.ts";
+import type { CasMessage } from "../consensus/cas/messages.ts";
+import { type Ballot, NO_BALLOT } from "../protocol/ballot.ts";
+import { PAXOS_SCHEMAS, realBallot } from "./register-codec.ts";
+import {
+  type WireField,
+  MessageTable,
+  bool,
+  firstFlag,
+  inRange,
+  key,
+  list,
+  nextFlag,
+  u32,
+  u64,
+  varint,
+} from "./schema.ts";
 
-const ENROL = 16;
-const ENROLLED = 17;
-const REQUEST = 18;
-const RESPONSE = 19;
-const WANTED_REQUEST = 20;
-const WANTED = 21;
-const ENROL_REQUEST = 22;
-const LAST = 1;
-const USED = 2;
-const INTACT = 4;
-const FLOOR = 8;
-/** A key is its length, a bucket, a slash and a byte at least. */
+/** The shortest key has a length, a one-character bucket, a slash and one more byte. */
 const KEY_BYTES_MIN = 4;
 
+const positive = inRange(varint, 1, Infinity);
+/** The last field of its message. Zero is encoded as no bytes. */
+const omittedIfZero: WireField<number> = {
+  write(writer, value) {
+    if (value > 0) positive.write(writer, value);
+  },
+  read: (reader) => (reader.remaining === 0 ? 0 : positive.read(reader)),
+};
+
+const hasFloor = nextFlag(3);
+/** A flag, followed by the ballot if there is one. */
+const optionalFloor: WireField<Ballot> = {
+  write(writer, floor) {
+    hasFloor.write(writer, floor.counter > 0);
+    if (floor.counter > 0) realBallot.write(writer, floor);
+  },
+  read: (reader) => (hasFloor.read(reader) ? realBallot.read(reader) : NO_BALLOT),
+};
+
+const MESSAGES = new MessageTable<CasMessage>({
+  ...PAXOS_SCHEMAS,
+  "enroll-request": { code: 16, fields: { high: u32, low: u32, since: omittedIfZero } },
+  "enroll-response": { code: 17, fields: { high: u32, low: u32, isAccepted: bool } },
+  "list-registers-request": {
+    code: 18,
+    fields: { id: varint, partition: varint, epoch: varint, page: varint },
+  },
+  "list-registers-response": {
+    code: 19,
+    fields: {
+      id: varint,
+      page: varint,
+      isLast: firstFlag(4),
+      isUsed: nextFlag(1),
+      isIntact: nextFlag(2),
+      floor: optionalFloor,
+      keys: list(varint, key, KEY_BYTES_MIN),
+    },
+  },
+  "pending-check-request": { code: 20, fields: { request: u64, id: u64 } },
+  "pending-check-response": { code: 21, fields: { id: u64, isPending: bool } },
+  "enroll-solicit": { code: 22, fields: {} },
+});
+
 export function writeCas(writer: ByteWriter, message: CasMessage): void {
-  switch (message.kind) {
-    case "prepare":
-    case "promised":
-    case "accept":
-    case "accepted":
-    case "vote-rejected":
-    case "remove":
-      return writeRegister(writer, message);
-    case "enroll-request":
-    case "enroll-response":
-      writer.u8(message.kind === "enroll-request" ? ENROL : ENROLLED);
-      writer.u32(message.high);
-      writer.u32(message.low);
-      if (message.kind === "enroll-response") writer.u8(message.isAccepted ? 1 : 0);
-      else if (message.since > 0) writer.varint(message.since);
-      return;
-    case "enroll-solicit":
-      return writer.u8(ENROL_REQUEST);
-    case "list-registers-request":
-      writer.u8(REQUEST);
-      writer.varint(message.id);
-      writer.varint(message.partition);
-      writer.varint(message.epoch);
-      return writer.varint(message.page);
-    case "list-registers-response":
-      return writeResponse(writer, message);
-    case "pending-check-request":
-      writer.u8(WANTED_REQUEST);
-      writer.u64(message.request);
-      return writer.u64(message.id);
-    case "pending-check-response":
-      writer.u8(WANTED);
-      writer.u64(message.id);
-      return writer.u8(message.isPending ? 1 : 0);
-    default:
-      return unreachable(message);
-  }
+  MESSAGES.write(writer, message);
 }
 
-/** Takes the reader to its end. Nothing for malformed bytes. */
+/** Reads to the end of the frame. Returns undefined if the bytes are malformed. */
 export function readCas(reader: ByteReader): CasMessage | undefined {
-  const kind = reader.u8();
-  const message = readBody(reader, kind);
-  return message !== undefined && reader.finished ? message : undefined;
-}
-
-function readBody(reader: ByteReader, kind: number): CasMessage | undefined {
-  switch (kind) {
-    case ENROL: {
-      const [high, low] = [reader.u32(), reader.u32()];
-      if (reader.remaining === 0) return { kind: "enroll-request", high, low, since: 0 };
-      const since = reader.varint();
-      return since === 0 ? undefined : { kind: "enroll-request", high, low, since };
-    }
-    case ENROLLED: {
-      const [high, low, known] = [reader.u32(), reader.u32(), reader.u8()];
-      return known > 1
-        ? undefined
-        : { kind: "enroll-response", high, low, isAccepted: known === 1 };
-    }
-    case ENROL_REQUEST:
-      return { kind: "enroll-solicit" };
-    case REQUEST: {
-      const [id, partition] = [reader.varint(), reader.varint()];
-      return {
-        kind: "list-registers-request",
-        id,
-        partition,
-        epoch: reader.varint(),
-        page: reader.varint(),
-      };
-    }
-    case RESPONSE:
-      return readResponse(reader);
-    case WANTED_REQUEST:
-      return { kind: "pending-check-request", request: reader.u64(), id: reader.u64() };
-    case WANTED: {
-      const [id, isWanted] = [reader.u64(), reader.u8()];
-      return isWanted > 1
-        ? undefined
-        : { kind: "pending-check-response", id, isPending: isWanted === 1 };
-    }
-    default:
-      return readRegisterOf(reader, kind);
-  }
-}
-
-function writeResponse(writer: ByteWriter, response: ListRegistersResponse): void {
-  const { id, page, isLast, isUsed, isIntact, floor, keys } = response;
-  const hasFloor = floor.counter > 0;
-  writer.u8(RESPONSE);
-  writer.varint(id);
-  writer.varint(page);
-  const flags = (isLast ? LAST : 0) | (isUsed ? USED : 0) | (isIntact ? INTACT : 0);
-  writer.u8(flags | (hasFloor ? FLOOR : 0));
-  if (hasFloor) writeBallot(writer, floor);
-  writer.varint(keys.length);
-  for (const key of keys) writeKey(writer, key);
-}
-
-function readResponse(reader: ByteReader): ListRegistersResponse | undefined {
-  const id = reader.varint();
-  const page = reader.varint();
-  const flags = reader.u8();
-  const hasFloor = (flags & FLOOR) !== 0;
-  const floor = hasFloor ? readBallot(reader) : NO_BALLOT;
-  const count = reader.varint();
-  if (flags > (LAST | USED | INTACT | FLOOR) || hasFloor !== floor.counter > 0) return undefined;
-  if (count * KEY_BYTES_MIN > reader.remaining) return undefined;
-  const keys: Key[] = [];
-  while (keys.length < count && !reader.failed) keys.push(readKey(reader));
-  const [isLast, isUsed, isIntact] = [LAST, USED, INTACT].map((flag) => (flags & flag) !== 0);
-  const what = { isLast: isLast!, isUsed: isUsed!, isIntact: isIntact! };
-  return { kind: "list-registers-response", id, page, ...what, floor, keys };
+  return MESSAGES.read(reader);
 }

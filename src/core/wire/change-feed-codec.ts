@@ -1,13 +1,9 @@
 /**
- * How somebody asks a node what is new, over a client's connection. The core never sees it: the
- * host answers, as soon as there is something to tell.
- *
- *     news-ask    │ id u64 │ from │ under bytes │
- *     news-told   │ id u64 │ epoch │ next │ gap u8 │ topic bytes, body bytes │ …
+ * The change feed messages, which travel over a client connection like those of `bulk-codec.ts`.
+ * The host responds as soon as it has an item; the core never sees them.
  */
-import type { ByteReader, ByteWriter } from "../base/bytes.ts";
-import { readBytes } from "../protocol/field-codec.ts";
-import { FRAME_KIND, beginFrame, endFrame } from "./frame.ts";
+import { FRAME_KIND, type FrameKind } from "./frame.ts";
+import { type MessageSchema, binary, blob, bool, restList, struct, u64, varint } from "./schema.ts";
 
 export interface ChangeFeedItem {
   /** A binary string: the key that was written, or a channel behind a character that no key has. */
@@ -40,47 +36,14 @@ export const FROM_NOW = 0;
 /** More than a key has. */
 export const TOPIC_BYTES_MAX: number = 8 * 1024;
 
-export function encodeChangeFeedRequest(
-  writer: ByteWriter,
-  { id, from, prefix }: ChangeFeedRequest,
-): void {
-  const frame = beginFrame(writer, FRAME_KIND.changeFeedRequest);
-  writer.u64(id);
-  writer.varint(from);
-  writer.binary(prefix);
-  endFrame(writer, frame);
-}
+export const CHANGE_FEED_REQUEST: MessageSchema<ChangeFeedRequest, FrameKind> = {
+  code: FRAME_KIND.changeFeedRequest,
+  fields: { id: u64, from: varint, prefix: binary(TOPIC_BYTES_MAX) },
+};
 
-export function decodeChangeFeedRequest(reader: ByteReader): ChangeFeedRequest | undefined {
-  const id = reader.u64();
-  const from = reader.varint();
-  const prefix = reader.binary();
-  if (!reader.finished || prefix.length > TOPIC_BYTES_MAX) return undefined;
-  return { kind: "change-feed-request", id, from, prefix };
-}
+const item = struct<ChangeFeedItem>({ topic: binary(Infinity), body: blob });
 
-export function encodeChangeFeedResponse(writer: ByteWriter, response: ChangeFeedResponse): void {
-  const frame = beginFrame(writer, FRAME_KIND.changeFeedResponse);
-  writer.u64(response.id);
-  writer.varint(response.epoch);
-  writer.varint(response.next);
-  writer.u8(response.hasGap ? 1 : 0);
-  for (const { topic, body } of response.items) {
-    writer.binary(topic);
-    writer.blob(body);
-  }
-  endFrame(writer, frame);
-}
-
-export function decodeChangeFeedResponse(reader: ByteReader): ChangeFeedResponse | undefined {
-  const id = reader.u64();
-  const epoch = reader.varint();
-  const next = reader.varint();
-  const gap = reader.u8();
-  const items: ChangeFeedItem[] = [];
-  while (!reader.failed && reader.remaining > 0) {
-    items.push({ topic: reader.binary(), body: readBytes(reader) });
-  }
-  if (reader.failed || gap > 1) return undefined;
-  return { kind: "change-feed-response", id, epoch, next, hasGap: gap === 1, items };
-}
+export const CHANGE_FEED_RESPONSE: MessageSchema<ChangeFeedResponse, FrameKind> = {
+  code: FRAME_KIND.changeFeedResponse,
+  fields: { id: u64, epoch: varint, next: varint, hasGap: bool, items: restList(item, Infinity) },
+};

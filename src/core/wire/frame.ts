@@ -75,7 +75,7 @@ export const FRAME_KIND = {
   adminResponse: 85,
 } as const;
 
-type FrameKind = (typeof FRAME_KIND)[keyof typeof FRAME_KIND];
+export type FrameKind = (typeof FRAME_KIND)[keyof typeof FRAME_KIND];
 
 /**
  * Until the other side has said who it is, a frame is a greeting or a refusal, and those are short.

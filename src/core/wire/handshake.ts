@@ -18,10 +18,10 @@
 import { assert } from "../base/assert.ts";
 import { type ByteWriter, ByteReader } from "../base/bytes.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
-import { readNameOrNone, readText, writeText } from "../protocol/field-codec.ts";
 import { ADDRESS_BYTES_MAX } from "../protocol/layout-codec.ts";
 import { FRAME_KIND, beginFrame, endFrame } from "./frame.ts";
 import type { ConnectionRejection } from "./rejection.ts";
+import { nameOrEmpty, nodeNameOrEmpty, oneOf, struct, utf8Text, u16, varint } from "./schema.ts";
 
 /** The versions that this code speaks. */
 export const PROTOCOL_MIN = 1;
@@ -87,21 +87,25 @@ const MAGIC = 0x4752_4d4d;
 const NAME = /^[A-Za-z0-9._-]{1,64}$/;
 const ADDRESS = /^[\x21-\x7e]{1,255}$/;
 
+const FIELDS = struct<HandshakeMessage>({
+  protocolMin: u16,
+  protocolMax: u16,
+  role: oneOf(ROLES),
+  clusterId: nameOrEmpty,
+  nodeId: nodeNameOrEmpty,
+  generation: varint,
+  layoutEpoch: varint,
+  layoutFingerprint: nameOrEmpty,
+  address: utf8Text(ADDRESS_BYTES_MAX),
+  gcEpoch: varint,
+});
+
 export function encodeHandshake(writer: ByteWriter, handshake: HandshakeMessage): void {
   const problem = handshakeProblem(handshake);
   assert(problem === undefined, problem ?? "");
   const frame = beginFrame(writer, FRAME_KIND.handshake);
   writer.u32(MAGIC);
-  writer.u16(handshake.protocolMin);
-  writer.u16(handshake.protocolMax);
-  writer.u8(ROLES.indexOf(handshake.role));
-  writer.binary(handshake.clusterId);
-  writer.binary(handshake.nodeId);
-  writer.varint(handshake.generation);
-  writer.varint(handshake.layoutEpoch);
-  writer.binary(handshake.layoutFingerprint);
-  writeText(writer, handshake.address, ADDRESS_BYTES_MAX);
-  writer.varint(handshake.gcEpoch);
+  FIELDS.write(writer, handshake);
   endFrame(writer, frame);
 }
 
@@ -116,30 +120,8 @@ export function decodeHandshake(
 ): HandshakeMessage | undefined {
   const reader = new ByteReader(bytes, start, end);
   if (reader.u32() !== MAGIC) return undefined;
-  const protocolMin = reader.u16();
-  const protocolMax = reader.u16();
-  const role = ROLES[reader.u8()];
-  const clusterId = readNameOrNone(reader);
-  const nodeId = readNameOrNone(reader) as NodeId | "";
-  const generation = reader.varint();
-  const layoutEpoch = reader.varint();
-  const layoutFingerprint = readNameOrNone(reader);
-  const address = readText(reader, ADDRESS_BYTES_MAX);
-  const gcEpoch = reader.varint();
-  if (reader.failed || role === undefined) return undefined;
-  const handshake: HandshakeMessage = {
-    protocolMin,
-    protocolMax,
-    role,
-    clusterId,
-    nodeId,
-    generation,
-    layoutEpoch,
-    layoutFingerprint,
-    address,
-    gcEpoch,
-  };
-  return handshakeProblem(handshake) === undefined ? handshake : undefined;
+  const handshake = FIELDS.read(reader);
+  return !reader.failed && handshakeProblem(handshake) === undefined ? handshake : undefined;
 }
 
 /** The highest version that both speak, or undefined. */
@@ -161,11 +143,14 @@ export function checkHandshake(
 ): HandshakeRejection | undefined {
   const [localName, remoteName] = [displayName(local), displayName(remote)];
   if (!sameCluster(local, remote)) {
-    const message = `${localName} is of cluster ${local.clusterId}, ${remoteName} of ${remote.clusterId}`;
+    const message =
+      `${localName} is of cluster ${local.clusterId}, ` + `${remoteName} of ${remote.clusterId}`;
     return { code: "WRONG_CLUSTER", message };
   }
   if (commonProtocol(local, remote) === undefined) {
-    const message = `${localName} speaks protocol ${formatProtocolRange(local)}, ${remoteName} speaks ${formatProtocolRange(remote)}`;
+    const message =
+      `${localName} speaks protocol ${formatProtocolRange(local)}, ` +
+      `${remoteName} speaks ${formatProtocolRange(remote)}`;
     return { code: "WRONG_VERSION", message };
   }
   // A client's layout is a hint for its routing; between nodes it says who owns what.
@@ -174,7 +159,9 @@ export function checkHandshake(
     return { code: "SELF", message: `${local.nodeId} has found itself, at ${local.address}` };
   }
   if (local.nodeId === remote.nodeId) {
-    const message = `two nodes call themselves ${local.nodeId}: ${formatBoot(local)} and ${formatBoot(remote)}`;
+    const message =
+      `two nodes call themselves ${local.nodeId}: ` +
+      `${formatBoot(local)} and ${formatBoot(remote)}`;
     return { code: "SAME_NODE", message };
   }
   const unbootstrapped = [local, remote].find(({ generation }) => generation === 0);
@@ -186,7 +173,9 @@ export function checkHandshake(
     local.layoutEpoch === remote.layoutEpoch &&
     local.layoutFingerprint !== remote.layoutFingerprint
   ) {
-    const layouts = `${local.layoutFingerprint} at ${localName}, ${remote.layoutFingerprint} at ${remoteName}`;
+    const layouts =
+      `${local.layoutFingerprint} at ${localName}, ` +
+      `${remote.layoutFingerprint} at ${remoteName}`;
     return { code: "LAYOUT_DIFFERS", message: `layout epoch ${local.layoutEpoch} is ${layouts}` };
   }
   return undefined;

@@ -1,32 +1,18 @@
 /**
- * The messages of an overlay as bytes, inside one kind of frame.
+ * The wire format of overlay messages.
  *
- *     envelope      │ kind u8 │ number u32 │ node │ address │ and then
+ *     │ code u8 │ id u32 │ sender's node │ sender's address │ fields of the body … │
  *
- *     ping       1  │
- *     find-node  2  │ target 20 │
- *     find-value 3  │ target 20 │
- *     store      4  │ place 20 │ remainingMs │ record … │
- *     pong       5  │
- *     nodes      6  │ count u8 │ (node │ address) … │
- *     value      7  │ count u8 │ (node │ address) … │ remainingMs │ record … │
- *     stored     8  │ result u8 │
- *     farewell   9  │
- *
- * Where a node stands is not written: it follows from its name, and a claim would have to be
- * checked. A record goes on to the end of the frame and is not looked into here; none is no bytes.
+ * A contact's overlay id is not sent. The reader derives it from the node name, so a peer cannot
+ * claim a false one.
  */
-import { assert, unreachable } from "../base/assert.ts";
 import { type ByteWriter, ByteReader } from "../base/bytes.ts";
 import {
   type Contact,
   type KademliaBody,
   type KademliaMessage,
   CONTACTS_MAX,
-  LEAVE_NOTICE,
   OVERLAY_RECORD_BYTES_MAX,
-  PING,
-  PONG,
   STORE_RESULTS,
 } from "../kademlia/messages.ts";
 import {
@@ -35,26 +21,70 @@ import {
   overlayIdOfBytes,
   overlayIdOfNode,
 } from "../kademlia/overlay-id.ts";
-import type { NodeId } from "../model/ring/node-id.ts";
-import { readName, readRest } from "../protocol/field-codec.ts";
 import { FRAME_KIND, beginFrame, endFrame } from "./frame.ts";
-
-const KINDS = [
-  "ping",
-  "find-node",
-  "find-value",
-  "store",
-  "pong",
-  "nodes",
-  "value",
-  "stored",
-  "leave",
-] as const satisfies readonly KademliaBody["kind"][];
+import {
+  type WireField,
+  MessageTable,
+  assertMaxLength,
+  binary,
+  inRange,
+  list,
+  maxLength,
+  nodeName,
+  nonEmpty,
+  oneOf,
+  rest,
+  struct,
+  u8,
+  varint,
+  where,
+} from "./schema.ts";
 
 const ADDRESS_BYTES_MAX = 127;
-/** A node of one character that says where it is. */
+/** The size of a contact with a one-character name and a one-character address. */
 const CONTACT_BYTES_MIN = 4;
-const NO_CONTACTS: readonly Contact[] = [];
+/** Printable ASCII without spaces, as in the handshake. */
+const ADDRESS = /^[\x21-\x7e]*$/;
+const NO_ID = "" as OverlayId;
+
+const overlayId: WireField<OverlayId> = {
+  write(writer, id) {
+    for (let i = 0; i < OVERLAY_ID_BYTES; i++) writer.u8(id.charCodeAt(i));
+  },
+  read(reader) {
+    const bytes = reader.raw(OVERLAY_ID_BYTES);
+    return reader.failed ? NO_ID : overlayIdOfBytes(bytes);
+  },
+};
+
+/** Takes no bytes. It comes last, so that a malformed contact does not cost a hash. */
+const derivedId: WireField<OverlayId, Contact> = {
+  write: () => {},
+  read: (reader, contact) => (reader.failed ? NO_ID : overlayIdOfNode(contact!.node)),
+};
+
+const address = where(binary(ADDRESS_BYTES_MAX), (value) => ADDRESS.test(value));
+/** A sender may be a client, which has no address. */
+const senderContact = struct<Contact>({ node: nodeName, address, id: derivedId });
+const nodeContact = struct<Contact>({ node: nodeName, address: nonEmpty(address), id: derivedId });
+const contacts = assertMaxLength(
+  list(inRange(u8, 0, CONTACTS_MAX), nodeContact, CONTACT_BYTES_MIN),
+  CONTACTS_MAX,
+);
+/** Empty if there is no record. */
+const record = maxLength(rest, OVERLAY_RECORD_BYTES_MAX);
+
+const BODIES = new MessageTable<KademliaBody>({
+  ping: { code: 1, fields: {} },
+  "find-node": { code: 2, fields: { target: overlayId } },
+  "find-value": { code: 3, fields: { target: overlayId } },
+  store: { code: 4, fields: { keyId: overlayId, remainingMs: varint, record } },
+  pong: { code: 5, fields: {} },
+  nodes: { code: 6, fields: { contacts } },
+  value: { code: 7, fields: { contacts, remainingMs: varint, record } },
+  stored: { code: 8, fields: { result: oneOf(STORE_RESULTS) } },
+  leave: { code: 9, fields: {} },
+});
 
 /** As a whole frame. */
 export function encodeKademlia(writer: ByteWriter, message: KademliaMessage): void {
@@ -73,120 +103,18 @@ export function decodeKademlia(
 }
 
 export function writeKademlia(writer: ByteWriter, { id, sender, body }: KademliaMessage): void {
-  writer.u8(KINDS.indexOf(body.kind) + 1);
+  const encoding = BODIES.encodingOf(body);
+  writer.u8(encoding.code);
   writer.u32(id);
-  writeContact(writer, sender);
-  switch (body.kind) {
-    case "ping":
-    case "pong":
-    case "leave":
-      return;
-    case "find-node":
-    case "find-value":
-      return writeOverlayId(writer, body.target);
-    case "store":
-      writeOverlayId(writer, body.keyId);
-      writer.varint(body.remainingMs);
-      return writer.raw(body.record);
-    case "nodes":
-      return writeContacts(writer, body.contacts);
-    case "value":
-      writeContacts(writer, body.contacts);
-      writer.varint(body.remainingMs);
-      return writer.raw(body.record);
-    case "stored":
-      return writer.u8(STORE_RESULTS.indexOf(body.result));
-    default:
-      return unreachable(body);
-  }
+  senderContact.write(writer, sender);
+  encoding.body.write(writer, body);
 }
 
-/** Takes the reader to its end. Nothing for malformed bytes. */
+/** Reads to the end of the frame. Returns undefined if the bytes are malformed. */
 export function readKademlia(reader: ByteReader): KademliaMessage | undefined {
-  const kind = KINDS[reader.u8() - 1];
+  const code = reader.u8();
   const id = reader.u32();
-  const sender = readContact(reader, true);
-  const body = kind === undefined || reader.failed ? undefined : readBody(reader, kind);
-  return body !== undefined && reader.finished ? { id, sender, body } : undefined;
+  const sender = senderContact.read(reader);
+  const body = BODIES.readBody(reader, code);
+  return body === undefined ? undefined : { id, sender, body };
 }
-
-function readBody(reader: ByteReader, kind: KademliaBody["kind"]): KademliaBody | undefined {
-  switch (kind) {
-    case "ping":
-      return PING;
-    case "pong":
-      return PONG;
-    case "leave":
-      return LEAVE_NOTICE;
-    case "find-node":
-    case "find-value":
-      return { kind, target: readOverlayId(reader) };
-    case "store": {
-      const keyId = readOverlayId(reader);
-      const remainingMs = reader.varint();
-      return { kind, keyId, remainingMs, record: readRecord(reader) };
-    }
-    case "nodes":
-      return { kind, contacts: readContacts(reader) };
-    case "value": {
-      const contacts = readContacts(reader);
-      const remainingMs = reader.varint();
-      return { kind, contacts, remainingMs, record: readRecord(reader) };
-    }
-    case "stored": {
-      const result = STORE_RESULTS[reader.u8()];
-      return result === undefined ? undefined : { kind, result };
-    }
-    default:
-      return unreachable(kind);
-  }
-}
-
-function writeOverlayId(writer: ByteWriter, keyId: OverlayId): void {
-  for (let i = 0; i < OVERLAY_ID_BYTES; i++) writer.u8(keyId.charCodeAt(i));
-}
-
-function readOverlayId(reader: ByteReader): OverlayId {
-  const bytes = reader.raw(OVERLAY_ID_BYTES);
-  return reader.failed ? ("" as OverlayId) : overlayIdOfBytes(bytes);
-}
-
-function readRecord(reader: ByteReader): Uint8Array {
-  if (reader.remaining > OVERLAY_RECORD_BYTES_MAX) reader.fail();
-  return readRest(reader);
-}
-
-function writeContacts(writer: ByteWriter, contacts: readonly Contact[]): void {
-  assert(contacts.length <= CONTACTS_MAX, "{} contacts in a message", contacts.length);
-  writer.u8(contacts.length);
-  for (const contact of contacts) writeContact(writer, contact);
-}
-
-function readContacts(reader: ByteReader): readonly Contact[] {
-  const count = reader.u8();
-  if (count === 0) return NO_CONTACTS;
-  if (count > CONTACTS_MAX || count * CONTACT_BYTES_MIN > reader.remaining) {
-    reader.fail();
-    return NO_CONTACTS;
-  }
-  const contacts: Contact[] = [];
-  for (let i = 0; i < count && !reader.failed; i++) contacts.push(readContact(reader, false));
-  return contacts;
-}
-
-function writeContact(writer: ByteWriter, { node, address }: Contact): void {
-  writer.binary(node);
-  writer.binary(address);
-}
-
-/** The place is computed when everything is known to be well formed: a hash is not free. */
-function readContact(reader: ByteReader, mayBeClient: boolean): Contact {
-  const node = readName(reader) as NodeId;
-  const address = reader.binary();
-  const isGood = address.length <= ADDRESS_BYTES_MAX && ADDRESS.test(address);
-  if (!isGood && !(mayBeClient && address === "")) reader.fail();
-  return { id: reader.failed ? ("" as OverlayId) : overlayIdOfNode(node), node, address };
-}
-
-/** ASCII without blanks, as in a greeting. */
-const ADDRESS = /^[\x21-\x7e]+$/;

@@ -1,137 +1,69 @@
 /**
- * The messages of a register as bytes, inside one kind of frame.
- *
- *     prepare      │ 1 │ id u64 │ epoch │ key │ ballot │
- *     promised     │ 2 │ id u64 │ ballot │ accepted ballot │ floor ballot │ value … │
- *     accept       │ 3 │ id u64 │ epoch │ key │ ballot │ next │ value … │
- *     accepted     │ 4 │ id u64 │ ballot │
- *     vote-refused │ 5 │ id u64 │ ballot │ reason u8 │ promise ballot │ epoch │
- *     remove       │ 6 │ epoch │ key │ ballot │
- *
- * The first byte says which it is; `ballot.ts` draws a ballot. `next` is how far the next counter
- * is ahead of the ballot's. A value goes on to the end of the frame, and is a view of it.
+ * The wire format of Paxos messages. The `cas` and rebalance frames both carry them.
  */
-import { unreachable } from "../base/assert.ts";
 import type { ByteReader, ByteWriter } from "../base/bytes.ts";
-import { COUNTER_MAX, readBallot, writeBallot } from "../protocol/ballot.ts";
-import type {
-  Accept,
-  Promised,
-  PaxosMessage,
-  Remove,
-  VoteRejected,
+import {
+  type Accept,
+  type PaxosMessage,
+  VOTE_REJECTION_REASONS,
 } from "../consensus/paxos/messages.ts";
-import { VOTE_REJECTION_REASONS } from "../consensus/paxos/messages.ts";
-import { readRest } from "../protocol/field-codec.ts";
-import { readKey, writeKey } from "../protocol/key-codec.ts";
+import { type Ballot, COUNTER_MAX, readBallot, writeBallot } from "../protocol/ballot.ts";
+import {
+  type MessageSchemas,
+  type WireField,
+  MessageTable,
+  key,
+  oneOf,
+  rest,
+  u64,
+  varint,
+  where,
+} from "./schema.ts";
 
-const KINDS = [
-  "prepare",
-  "promised",
-  "accept",
-  "accepted",
-  "vote-rejected",
-  "remove",
-] as const satisfies readonly PaxosMessage["kind"][];
+const ballot: WireField<Ballot> = { write: writeBallot, read: readBallot };
+/** Any ballot except `NO_BALLOT`. */
+export const realBallot: WireField<Ballot> = where(ballot, ({ counter }) => counter > 0);
+
+/** Encoded as the distance from the counter of the message's ballot. */
+const nextCounter: WireField<number, Accept> = {
+  write: (writer, next, accept) => writer.varint(next - accept!.ballot.counter),
+  read: (reader, accept) => accept!.ballot.counter + reader.varint(),
+};
+
+export const PAXOS_SCHEMAS: MessageSchemas<PaxosMessage> = {
+  prepare: { code: 1, fields: { id: u64, epoch: varint, key, ballot } },
+  promised: {
+    code: 2,
+    fields: { id: u64, ballot, accepted: ballot, floor: ballot, value: rest },
+    // An accepted value is never empty, because even a delete has an envelope.
+    isValid: ({ accepted, value }) => (accepted.counter === 0) === (value.length === 0),
+  },
+  accept: {
+    code: 3,
+    fields: { id: u64, epoch: varint, key, ballot: realBallot, next: nextCounter, value: rest },
+    isValid: ({ next, value }) => next <= COUNTER_MAX && value.length > 0,
+  },
+  accepted: { code: 4, fields: { id: u64, ballot: realBallot } },
+  "vote-rejected": {
+    code: 5,
+    fields: {
+      id: u64,
+      ballot,
+      reason: oneOf(VOTE_REJECTION_REASONS),
+      promise: ballot,
+      epoch: varint,
+    },
+  },
+  remove: { code: 6, fields: { epoch: varint, key, ballot: realBallot } },
+};
+
+const MESSAGES = new MessageTable<PaxosMessage>(PAXOS_SCHEMAS);
 
 export function writeRegister(writer: ByteWriter, message: PaxosMessage): void {
-  writer.u8(KINDS.indexOf(message.kind) + 1);
-  if (message.kind !== "remove") writer.u64(message.id);
-  if ("key" in message) {
-    writer.varint(message.epoch);
-    writeKey(writer, message.key);
-  }
-  writeBallot(writer, message.ballot);
-  switch (message.kind) {
-    case "prepare":
-    case "accepted":
-    case "remove":
-      return;
-    case "promised":
-      writeBallot(writer, message.accepted);
-      writeBallot(writer, message.floor);
-      return writer.raw(message.value);
-    case "accept":
-      writer.varint(message.next - message.ballot.counter);
-      return writer.raw(message.value);
-    case "vote-rejected":
-      writer.u8(VOTE_REJECTION_REASONS.indexOf(message.reason));
-      writeBallot(writer, message.promise);
-      return writer.varint(message.epoch);
-    default:
-      return unreachable(message);
-  }
+  MESSAGES.write(writer, message);
 }
 
-/** Takes the reader to its end. Nothing for malformed bytes. */
+/** Reads to the end of the frame. Returns undefined if the bytes are malformed. */
 export function readRegister(reader: ByteReader): PaxosMessage | undefined {
-  return readRegisterOf(reader, reader.u8());
-}
-
-/** As `readRegister`, when the first byte was read. */
-export function readRegisterOf(reader: ByteReader, first: number): PaxosMessage | undefined {
-  const kind = KINDS[first - 1];
-  const message = kind === undefined ? undefined : readBody(reader, kind);
-  return message !== undefined && reader.finished ? message : undefined;
-}
-
-function readBody(reader: ByteReader, kind: PaxosMessage["kind"]): PaxosMessage | undefined {
-  if (kind === "remove") return readRemove(reader);
-  const id = reader.u64();
-  switch (kind) {
-    case "prepare": {
-      const epoch = reader.varint();
-      const key = readKey(reader);
-      return { kind, id, epoch, key, ballot: readBallot(reader) };
-    }
-    case "promised":
-      return readPromised(reader, id);
-    case "accept":
-      return readAccept(reader, id);
-    case "accepted": {
-      const ballot = readBallot(reader);
-      return ballot.counter === 0 ? undefined : { kind, id, ballot };
-    }
-    case "vote-rejected":
-      return readRefused(reader, id);
-    default:
-      return unreachable(kind);
-  }
-}
-
-function readPromised(reader: ByteReader, id: number): Promised | undefined {
-  const ballot = readBallot(reader);
-  const accepted = readBallot(reader);
-  const floor = readBallot(reader);
-  const value = readRest(reader);
-  // What was accepted is never nothing: also a deletion has an envelope.
-  if ((accepted.counter === 0) !== (value.length === 0)) return undefined;
-  return { kind: "promised", id, ballot, accepted, floor, value };
-}
-
-function readAccept(reader: ByteReader, id: number): Accept | undefined {
-  const epoch = reader.varint();
-  const key = readKey(reader);
-  const ballot = readBallot(reader);
-  const next = ballot.counter + reader.varint();
-  const value = readRest(reader);
-  if (ballot.counter === 0 || next > COUNTER_MAX || value.length === 0) return undefined;
-  return { kind: "accept", id, epoch, key, ballot, next, value };
-}
-
-function readRefused(reader: ByteReader, id: number): VoteRejected | undefined {
-  const ballot = readBallot(reader);
-  const reason = VOTE_REJECTION_REASONS[reader.u8()];
-  const promise = readBallot(reader);
-  const epoch = reader.varint();
-  return reason === undefined
-    ? undefined
-    : { kind: "vote-rejected", id, ballot, reason, promise, epoch };
-}
-
-function readRemove(reader: ByteReader): Remove | undefined {
-  const epoch = reader.varint();
-  const key = readKey(reader);
-  const ballot = readBallot(reader);
-  return ballot.counter === 0 ? undefined : { kind: "remove", epoch, key, ballot };
+  return MESSAGES.read(reader);
 }

@@ -10,8 +10,8 @@
  * follows is for later versions.
  */
 import { type ByteWriter, ByteReader } from "../base/bytes.ts";
-import { readName, readText, writeText } from "../protocol/field-codec.ts";
 import { FRAME_KIND, beginFrame, endFrame } from "./frame.ts";
+import { name, struct, utf8Text, where } from "./schema.ts";
 
 /** Room for two ids and two addresses, and still within the first frame's limit. */
 export const REJECTION_MESSAGE_BYTES_MAX = 768;
@@ -33,10 +33,14 @@ export interface ConnectionRejection {
   readonly knownGeneration?: number;
 }
 
+const FIELDS = struct<Omit<ConnectionRejection, "knownGeneration">>({
+  code: name,
+  message: where(utf8Text(REJECTION_MESSAGE_BYTES_MAX), (text) => !CONTROL_CHARACTER.test(text)),
+});
+
 export function encodeRejection(writer: ByteWriter, rejection: ConnectionRejection): void {
   const frame = beginFrame(writer, FRAME_KIND.rejection);
-  writer.binary(rejection.code);
-  writeText(writer, rejection.message, REJECTION_MESSAGE_BYTES_MAX);
+  FIELDS.write(writer, rejection);
   if (rejection.knownGeneration !== undefined) writer.varint(rejection.knownGeneration);
   endFrame(writer, frame);
 }
@@ -48,9 +52,8 @@ export function decodeRejection(
   end: number,
 ): ConnectionRejection | undefined {
   const reader = new ByteReader(bytes, start, end);
-  const code = readName(reader);
-  const message = readText(reader, REJECTION_MESSAGE_BYTES_MAX);
-  if (reader.failed || CONTROL_CHARACTER.test(message)) return undefined;
+  const { code, message } = FIELDS.read(reader);
+  if (reader.failed) return undefined;
   if (code !== OLDER_BOOT) return { code, message };
   const knownGeneration = reader.varint();
   // Earlier releases say no more than the message.
