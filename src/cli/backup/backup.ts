@@ -3,6 +3,7 @@
  */
 import { randomBytes } from "node:crypto";
 import { Option, type Command } from "commander";
+import { queryAllNodes } from "../../client/remote/query-all-nodes.ts";
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
 import { RetryingCalls } from "../../client/scan/retrying-calls.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
@@ -90,11 +91,10 @@ async function runBackup(dir: string, flags: BackupFlags): Promise<Manifest> {
 
 async function fetchRecoveryFindings(client: RemoteClient): Promise<ReadonlyMap<NodeId, string>> {
   const findings = new Map<NodeId, string>();
-  const fetchOne = async (id: NodeId): Promise<void> => {
-    const status = await client.status(id);
-    if (!("kind" in status)) findings.set(id, status.storage?.findings ?? "");
-  };
-  await Promise.all(client.layout().nodes.map(({ id }) => fetchOne(id)));
+  const replies = await queryAllNodes(client.layout().nodes, (id) => client.status(id));
+  for (const { node, report } of replies) {
+    if (report !== undefined) findings.set(node.id, report.storage?.findings ?? "");
+  }
   return findings;
 }
 

@@ -5,8 +5,9 @@
  * owns (law 5), so it stays in the list.
  */
 import type { Command } from "commander";
+import { queryAllNodes } from "../../client/remote/query-all-nodes.ts";
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
-import type { Layout, LayoutNode } from "../../core/model/ring/layout.ts";
+import type { Layout } from "../../core/model/ring/layout.ts";
 import { resolveStrategy } from "../../core/model/ring/strategies.ts";
 import type { NodeStatus, AntiEntropyStatus } from "../../core/node/status.ts";
 import type { LoadReport } from "../../core/replication/admission/load-monitor.ts";
@@ -57,7 +58,7 @@ export function defineStatus(command: Command): void {
       const isChanging = first.change !== undefined;
       const view = isChanging ? await ClusterLayoutView.fetch(client, flags.timeout) : undefined;
       const layout = view?.layout ?? first;
-      const nodes = await Promise.all(layout.nodes.map((node) => fetchEntry(client, node)));
+      const nodes = await fetchEntries(client, layout);
       const pairs = flags.partitions
         ? await listPairs(client, layout.nodes, undefined, flags.timeout)
         : undefined;
@@ -70,9 +71,11 @@ export function defineStatus(command: Command): void {
   });
 }
 
-async function fetchEntry(client: RemoteClient, { id, address }: LayoutNode): Promise<NodeEntry> {
-  const status = await client.status(id);
-  return "kind" in status ? { id, address, state: "down", reason: status.detail } : status;
+async function fetchEntries(client: RemoteClient, layout: Layout): Promise<readonly NodeEntry[]> {
+  const replies = await queryAllNodes(layout.nodes, (id) => client.status(id));
+  return replies.map(
+    ({ node: { id, address }, report, reason }) => report ?? { id, address, state: "down", reason },
+  );
 }
 
 function clusterDocument(
