@@ -98,11 +98,12 @@ test("acceptance 13: --timeout bounds the waiting for who is silent, whatever th
     "batch k v",
     "status",
     "ring",
-    "hints",
-    "layout",
+    ...["list", "deliver", "drop --target n1"].map((each) => `hints ${each}`),
+    ...["show", "plan", "apply", "revert", "pause", "resume"].map((each) => `layout ${each}`),
+    ...["status", "force"].map((each) => `cas-recovery ${each}`),
   ];
   const others = [
-    "cas-recovery",
+    "locate k",
     "repair",
     "bench",
     `backup ${join(tmpdir(), "gramme-never-made")}`,

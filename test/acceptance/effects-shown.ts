@@ -4,21 +4,6 @@
  */
 import { byName, type CoveringTest } from "./shown.ts";
 
-/**
- * Verbs that work on keys share their flags; these are taken and mean nothing to the verb. To be
- * refused one day: the list must not grow.
- */
-export const MEANINGLESS: readonly string[] = [
-  "put --r",
-  "put --pr",
-  "batch --r",
-  "batch --pr",
-  "get --w",
-  "get --pw",
-  "delete --mode",
-  "ring --bucket",
-];
-
 export const FLAGS: Readonly<Record<string, CoveringTest>> = byName([
   [
     "test/end-to-end/cli-tls",
@@ -33,15 +18,15 @@ export const FLAGS: Readonly<Record<string, CoveringTest>> = byName([
       "batch --tls-ca --tls-cert --tls-key",
       "status --tls-ca --tls-cert --tls-key",
       "ring --tls-ca --tls-cert --tls-key",
-      "hints --tls-ca --tls-cert --tls-key",
-      "registers --tls-ca --tls-cert --tls-key",
-      "layout --tls-ca --tls-cert --tls-key",
+      "hints list|deliver|drop --tls-ca --tls-cert --tls-key",
+      "cas-recovery status|force --tls-ca --tls-cert --tls-key",
+      "layout show|plan|apply|revert|pause|resume --tls-ca --tls-cert --tls-key",
       "repair --tls-ca --tls-cert --tls-key",
       "backup --tls-ca --tls-cert --tls-key",
       "restore --tls-ca --tls-cert --tls-key",
       "bench --tls-ca --tls-cert --tls-key",
       "scan --tls-ca --tls-cert --tls-key",
-      "explain --tls-ca --tls-cert --tls-key",
+      "locate --tls-ca --tls-cert --tls-key",
     ],
   ],
   [
@@ -97,7 +82,7 @@ export const FLAGS: Readonly<Record<string, CoveringTest>> = byName([
   [
     "test/end-to-end/cli-config",
     "cli: a node does what its --config says, and what is said beside it wins",
-    ["start --config"],
+    ["start --config", "config check|print|explain --json"],
   ],
   [
     "test/end-to-end/cli-faults",
@@ -137,17 +122,17 @@ export const FLAGS: Readonly<Record<string, CoveringTest>> = byName([
   [
     "test/end-to-end/cli-layout",
     "layout: flags say what shall be different, and a plan what that means",
-    ["layout --add --remove --replace --weight --zone --replicas --placement --virtual-nodes"],
+    ["layout plan|apply --add --remove --replace --weight --zone --replicas --placement --virtual-nodes"],
   ],
   [
     "test/end-to-end/cluster-members",
     "members: a change is turned back, and what cannot be is refused by name",
-    ["layout --epoch --force"],
+    ["layout apply --epoch", "layout plan|apply --force"],
   ],
   [
     "test/end-to-end/cli-layout",
     "layout: who stops watching leaves it going on, and who applies it again watches",
-    ["layout --no-wait --json"],
+    ["layout apply|revert|resume --no-wait", "layout show|plan|apply|revert|pause|resume --json"],
   ],
   [
     "test/end-to-end/cli",
@@ -164,11 +149,11 @@ export const FLAGS: Readonly<Record<string, CoveringTest>> = byName([
       "batch --timeout",
       "status --timeout --node",
       "scan --node",
-      "explain --node",
+      "locate --node",
       "ring --timeout --node",
-      "hints --timeout --node",
-      "registers --timeout --node",
-      "layout --timeout --node",
+      "hints list|deliver|drop --timeout --node",
+      "cas-recovery status|force --timeout --node",
+      "layout show|plan|apply|revert|pause|resume --timeout --node",
       "repair --timeout --node",
       "backup --timeout --node",
       "restore --timeout --node",
@@ -204,27 +189,27 @@ export const FLAGS: Readonly<Record<string, CoveringTest>> = byName([
   [
     "test/end-to-end/cli-repair",
     "repair: a node whose disk was lost holds everything again when it ends",
-    ["status --partitions", "repair --partition --at --json"],
+    ["status --partitions", "repair --partition --replica --json"],
   ],
   [
     "test/end-to-end/cli",
     "cli: ring tells who owns what, and where a key belongs",
-    ["ring --json --key"],
+    ["ring --json --key --bucket"],
   ],
   [
     "test/end-to-end/cli-hints",
     "hints: drop needs a name and a yes, and forgets what is kept for that node",
-    ["hints --to --yes"],
+    ["hints drop --target --yes"],
   ],
   [
     "test/end-to-end/cli-hints",
     "hints: deliver spares the patience, and says what it waits for",
-    ["hints --json"],
+    ["hints list|deliver|drop --json", "hints deliver --target"],
   ],
   [
-    "test/end-to-end/cli-registers",
-    "registers: what most owners have lost is given up with --yes alone, and the rest is there",
-    ["registers --yes --json"],
+    "test/end-to-end/cli-cas-recovery",
+    "cas-recovery: force requires --yes and keeps the surviving values",
+    ["cas-recovery force --yes", "cas-recovery status|force --json"],
   ],
   ["test/end-to-end/cli-repair", "repair: who stops watching", ["repair --wait --no-wait"]],
   [
@@ -240,7 +225,7 @@ export const FLAGS: Readonly<Record<string, CoveringTest>> = byName([
   [
     "test/end-to-end/cli-backup",
     "backup: into clusters of one and of five nodes, with other partitions",
-    ["backup --owners"],
+    ["backup --replicas"],
   ],
   [
     "test/end-to-end/cli-backup",
@@ -255,36 +240,36 @@ export const FLAGS: Readonly<Record<string, CoveringTest>> = byName([
   [
     "test/acceptance/effects-flags",
     "acceptance 13: flags of bench choose what is done, how, and to whom",
-    ["bench --operation --value-bytes --keys --seconds --warm-up --r --w --self --json"],
+    ["bench --operation --value-bytes --keys --seconds --warm-up --r --w --local --json"],
   ],
   [
     "test/end-to-end/cli-process",
     "bench: every door is loaded at a rate",
-    ["bench --door --rate --connections --report", "top --node --timeout --json --every --count"],
+    ["bench --protocol --rate --connections --report", "top --node --timeout --json --interval --count"],
   ],
   ["test/end-to-end/cli-process", "log: slow requests", ["start --log --log-slow"]],
   ["test/end-to-end/cli-process", "stop: systemd is told", ["start --shutdown-timeout"]],
   ["test/end-to-end/cli-process", "start: other machines are let in", ["start --allow-insecure"]],
-  ["test/end-to-end/gateway-tokens", "doors: a token has its rate", ["tokens --rate"]],
+  ["test/end-to-end/gateway-tokens", "doors: a token has its rate", ["tokens create --rate"]],
   ["test/end-to-end/cli", "cli: bench loads a cluster that runs", ["bench --in-flight"]],
   [
     "test/end-to-end/cli-scan",
     "scan: its flags choose whose keys, which, how many and how they are told",
     [
       "scan --bucket --keys --prefix --limit --r --json --mode --timeout",
-      "explain --bucket --timeout",
+      "locate --bucket --timeout",
       "dev --http-port",
     ],
   ],
   [
-    "test/end-to-end/cli-explain",
-    "explain: every owner has it, and one that is away says nothing",
-    ["explain --json"],
+    "test/end-to-end/cli-locate",
+    "locate: shows the copy on each replica, and a replica that is down",
+    ["locate --json"],
   ],
   [
     "test/end-to-end/cli-tokens",
     "tokens: one is shown once, and kept as what proves it",
-    ["tokens --file --allow --for --json"],
+    ["tokens create --allow --ttl", "tokens list|create|revoke --file --json"],
   ],
   [
     "test/end-to-end/http",
@@ -325,14 +310,14 @@ export const FLAGS: Readonly<Record<string, CoveringTest>> = byName([
   [
     "test/end-to-end/cli-sim",
     "cli: a planted bug is a broken promise, found, named and made small",
-    ["sim --planted --shrink"],
+    ["sim --inject-bug --shrink"],
   ],
   [
     "test/end-to-end/cli-sim",
     "cli: the bugs that can be planted are listed, with who finds them",
-    ["sim --list-planted"],
+    ["sim --list-bugs"],
   ],
-  ["test/end-to-end/cli-sim", "cli: a run that is not the same twice is found", ["sim --twice"]],
+  ["test/end-to-end/cli-sim", "cli: a run that is not the same twice is found", ["sim --check-determinism"]],
   [
     "test/end-to-end/cli-sim",
     "cli: full runs say how much hit them, and none is quieter than it should be",
@@ -341,9 +326,24 @@ export const FLAGS: Readonly<Record<string, CoveringTest>> = byName([
   ["test/end-to-end/cli-sim", "cli: members come and go in elastic runs", ["sim --elastic"]],
   ["test/end-to-end/cas", "cas: the simulator judges registers", ["sim --cas"]],
   [
+    "test/end-to-end/cli-certs",
+    "certs: flags set the names and validity of a certificate",
+    ["certs init --cluster --days", "certs node --id --host", "certs client --name", "certs node|client --days --replace", "certs show --json"],
+  ],
+  [
+    "test/end-to-end/cli-overlay",
+    "overlay: flags of the key commands take effect",
+    ["overlay put|get|delete|status --name --node --timeout --json", "overlay put|get|delete --bucket", "overlay put|delete --context --w", "overlay put --mode", "overlay get --r --raw"],
+  ],
+  [
+    "test/end-to-end/cli-overlay",
+    "overlay: flags of start take effect",
+    ["overlay start --name --listen --allow-insecure --advertise --seeds --data-dir --replicas --ttl", "overlay start --grpc --grpc-allow-anonymous --tokens"],
+  ],
+  [
     "test/end-to-end/cas",
     "cas: from the command line",
-    ["put --if-version --if-absent", "delete --if-version"],
+    ["put --if-version --if-absent", "delete --if-version --mode"],
   ],
   [
     "test/end-to-end/cas",

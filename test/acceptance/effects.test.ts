@@ -6,12 +6,13 @@
 import assert from "node:assert/strict";
 import { existsSync, readFileSync } from "node:fs";
 import { test } from "node:test";
+import type { NodeStatus } from "#src/core/node/status.ts";
 import { DEFAULT_CONFIG } from "#src/core/protocol/config.ts";
 import { STORAGE_DEFAULTS } from "#src/server/disk/storage-settings.ts";
 import { DEFAULT_LIMITS } from "#src/server/config/server-limits.ts";
-import { gramme } from "../support/cli.ts";
+import { gramme, helpPages } from "../support/cli.ts";
 import { DurableCluster, SMALL_RESERVE } from "../support/durable-cluster.ts";
-import { FLAGS, MEANINGLESS } from "./effects-shown.ts";
+import { FLAGS } from "./effects-shown.ts";
 import type { CoveringTest } from "./shown.ts";
 import { SETTINGS } from "./settings-shown.ts";
 import { STATUS_FIELDS } from "./status-shown.ts";
@@ -46,21 +47,20 @@ test("acceptance 13: every setting has an effect that a test shows", () => {
 });
 
 test("acceptance 13: every flag of every verb has an effect that a test shows", async () => {
-  const { stdout } = await gramme(["--help"]);
-  const commands = [...stdout.matchAll(/^ {2}([a-z]+) {2,}\S/gm)].map(([, command]) => command!);
-  const names: string[] = [];
-  for (const command of commands.filter((each) => each !== "help")) {
-    const help = await gramme([command, "--help"]);
-    for (const [, flag] of help.stdout.matchAll(/^ {2}(?:-\w, )?(--[a-z-]+)/gm)) {
-      if (flag !== "--help") names.push(`${command} ${flag}`);
-    }
+  const flags = new Map<string, readonly string[]>();
+  for (const [command, page] of await helpPages()) {
+    const listed = [...page.matchAll(/^ {2}(?:-\w, )?(--[a-z-]+)/gm)].map(([, flag]) => flag!);
+    flags.set(command, listed.filter((flag) => flag !== "--help"));
   }
+  const names = [...flags].flatMap(([command, listed]) => {
+    // These two resolve the flags of `start` with the same code as `start`.
+    const inherited = /^config (?:check|print)$/.test(command) ? flags.get("start")! : [];
+    return listed.filter((flag) => !inherited.includes(flag)).map((flag) => `${command} ${flag}`);
+  });
   assert.ok(names.length > 100, `only ${names.length} flags were found`);
-  const known = names.filter((name) => !MEANINGLESS.includes(name));
-  assert.equal(names.length - known.length, MEANINGLESS.length);
-  assertAll("flags", [...new Set(known)], FLAGS);
+  assertAll("flags", names, FLAGS);
   for (const [name, shown] of Object.entries(FLAGS)) {
-    const flag = name.slice(name.indexOf(" ") + 1);
+    const flag = name.slice(name.lastIndexOf(" ") + 1);
     // -r and -w have a short form that is as good.
     const word = flag.length === 3 ? `--?${flag.slice(2)}` : flag;
     assertShown(name, word, shown);
@@ -84,12 +84,12 @@ test("acceptance 13: every field of the status says what is so", async () => {
       ["gramme", 1, "balanced", 0, 3, 16],
     );
     for (const [index, node] of nodes.entries()) {
-      const { id, address, state, reason, pid, layoutEpoch, generation, storage } = node;
+      const { id, address, state, restoreCheck, pid, layoutEpoch, generation, storage } = node;
       assert.deepEqual(
-        [id, address, state, reason, pid, layoutEpoch],
-        [`n${index}`, cluster.addresses[index], "up", "", cluster.running(index).process.pid, 1],
+        [id, address, state, restoreCheck, pid, layoutEpoch],
+        [`n${index}`, cluster.addresses[index], "running", null, cluster.running(index).process.pid, 1],
       );
-      const { dir, engine, sync, boot, findings } = storage;
+      const { dir, engine, sync, boot, findings } = storage!;
       assert.ok(generation > 0);
       assert.deepEqual(
         [dir, engine, sync, boot, findings],
@@ -98,17 +98,27 @@ test("acceptance 13: every field of the status says what is so", async () => {
       assert.ok(node.uptimeMs > before.nodes[index]!.uptimeMs);
       assert.match(node.version, /^\d+\.\d+\.\d+/);
       assert.equal(node.repair.pairs, 32);
+      assert.equal(node.clusterId, clusterId);
+      assert.ok(node.cpuMs > 0 && node.residentBytes > 0);
+      assert.ok(node.clients >= 1, "the status command is a client");
+      assert.ok(node.log!.segments >= 1 && !node.log!.isFull);
     }
-    const sum = (of: (node: NodeDocument) => number, { nodes: all }: StatusDocument): number =>
+    const sum = (of: (node: NodeStatus) => number, { nodes: all }: StatusDocument): number =>
       all.reduce((total, node) => total + of(node), 0);
     assert.ok(sum(({ keys }) => keys, after) - sum(({ keys }) => keys, before) >= 40);
     assert.ok(sum(({ bytes }) => bytes, after) - sum(({ bytes }) => bytes, before) >= 40_000);
+    const growth = (of: (node: NodeStatus) => number): number => sum(of, after) - sum(of, before);
+    assert.ok(growth(({ log }) => log!.rowsWritten) >= 40);
+    assert.ok(growth(({ requests }) => requests.writes) >= 20);
+    assert.ok(growth(({ requests }) => requests.durations.reduce((all, each) => all + each)) >= 20);
+    assert.equal(growth(({ requests }) => requests.reads + requests.failed), 0);
 
     await cluster.kill(2);
     for (let i = 0; i < 20; i++) await store.put(`${i}`, "y", { w: 2 });
     const { nodes: left } = await ask();
-    assert.equal(left[2]!.state, "down");
-    assert.notEqual(left[2]!.reason, "");
+    const { reason, ...down } = left[2] as object as { readonly reason: string };
+    assert.deepEqual(down, { id: "n2", address: cluster.addresses[2], state: "down" });
+    assert.match(reason, /127\.0\.0\.1/);
     assert.ok(left[0]!.hints + left[1]!.hints >= 20);
     const lost = left[0]!.peers.find(({ id }) => id === "n2")!;
     assert.notEqual(lost.state, "connected");
@@ -117,12 +127,11 @@ test("acceptance 13: every field of the status says what is so", async () => {
     await store.close();
     await cluster.start(2);
     const again = (await ask()).nodes[2]!;
-    assert.equal(again.storage.boot, "unclean");
+    assert.equal(again.storage!.boot, "unclean");
     assert.ok(again.generation > nodes[2]!.generation);
 
-    assertAll("fields of the status", [...new Set([...pathsOf(before), ...pathsOf(after)])], {
-      ...STATUS_FIELDS,
-    });
+    const paths = [...pathsOf(before), ...pathsOf(after), ...pathsOf(left[2], "nodes[]")];
+    assertAll("fields of the status", [...new Set(paths)], STATUS_FIELDS);
     for (const [name, shown] of Object.entries(STATUS_FIELDS)) {
       assertShown(name, name.slice(name.lastIndexOf(".") + 1).replaceAll("[]", ""), shown);
     }
@@ -131,24 +140,6 @@ test("acceptance 13: every field of the status says what is so", async () => {
   }
 });
 
-interface NodeDocument {
-  readonly id: string;
-  readonly address: string;
-  readonly state: string;
-  readonly reason: string;
-  readonly pid: number;
-  readonly version: string;
-  readonly generation: number;
-  readonly layoutEpoch: number;
-  readonly keys: number;
-  readonly bytes: number;
-  readonly hints: number;
-  readonly uptimeMs: number;
-  readonly repair: { readonly pairs: number };
-  readonly storage: Readonly<Record<"dir" | "engine" | "sync" | "boot" | "findings", string>>;
-  readonly peers: readonly Readonly<Record<"id" | "address" | "state" | "problem", string>>[];
-}
-
 interface StatusDocument {
   readonly clusterId: string;
   readonly epoch: number;
@@ -156,11 +147,11 @@ interface StatusDocument {
   readonly virtualNodes: number;
   readonly replicas: number;
   readonly partitions: number;
-  readonly nodes: readonly NodeDocument[];
+  readonly nodes: readonly NodeStatus[];
 }
 
 /** What is nothing or empty at times, and counts as one. */
-const WHOLE = /\.(?:scrub|waiting|degraded)$/;
+const WHOLE = /\.(?:scrub|queuedBytes|degraded|log)$/;
 
 /** The names of all leaves: `nodes[].storage.dir`. What is empty or nothing is a leaf as well. */
 function pathsOf(value: unknown, path = ""): readonly string[] {

@@ -3,15 +3,21 @@ export type CoveringTest = readonly [file: string, title: string];
 
 type Row = readonly [file: string, title: string, names: readonly string[]];
 
-/** A verb may stand before several of its flags. */
+/** Expands a name such as "layout plan|apply --add --remove" into every subcommand and flag. */
 export function byName(rows: readonly Row[]): Readonly<Record<string, CoveringTest>> {
   const shown: Record<string, CoveringTest> = {};
   for (const [file, title, names] of rows) {
     for (const name of names) {
-      const [command = "", ...flags] = name.split(" ");
-      const each = flags.length === 0 ? [name] : flags.map((flag) => `${command} ${flag}`);
-      for (const one of each) shown[one] = [file, title];
+      for (const each of expand(name)) shown[each] = [file, title];
     }
   }
   return shown;
+}
+
+function expand(name: string): readonly string[] {
+  const [path = "", ...flags] = name.split(/ (?=--)/);
+  if (flags.length === 0) return [name];
+  const [command = "", subcommands] = path.split(" ");
+  const paths = subcommands?.split("|").map((each) => `${command} ${each}`) ?? [command];
+  return paths.flatMap((each) => flags.map((flag) => `${each} ${flag}`));
 }

@@ -16,7 +16,17 @@ export const STATUS_FIELDS: Readonly<Record<string, CoveringTest>> = byName([
       "nodes[].address",
       "nodes[].state",
       "nodes[].reason",
+      "nodes[].restoreCheck",
+      "nodes[].clusterId",
       "nodes[].pid",
+      "nodes[].cpuMs",
+      "nodes[].residentBytes",
+      "nodes[].clients",
+      "nodes[].log",
+      "nodes[].requests.reads",
+      "nodes[].requests.writes",
+      "nodes[].requests.failed",
+      "nodes[].requests.durations[]",
       "nodes[].version",
       "nodes[].generation",
       "nodes[].layoutEpoch",
@@ -39,7 +49,7 @@ export const STATUS_FIELDS: Readonly<Record<string, CoveringTest>> = byName([
   [
     "test/end-to-end/tls",
     "tls: a renewed certificate is used from the next connection on",
-    ["nodes[].certificateUntil"],
+    ["nodes[].certificateExpiresAt"],
   ],
   [
     "test/end-to-end/cluster-members",
@@ -47,26 +57,32 @@ export const STATUS_FIELDS: Readonly<Record<string, CoveringTest>> = byName([
     ["change"],
   ],
   [
+    "test/end-to-end/cluster-members",
+    "members: who came with --join, and who was there, is started again with the same flags",
+    ["nodes[].lastTransfer"],
+  ],
+  ["test/end-to-end/cli-process", "bench: every door is loaded at a rate", ["nodes[].listeners"]],
+  [
     "test/end-to-end/durable-restored-disk",
     "put back: an old copy of a directory",
-    ["nodes[].storage.givenUp"],
+    ["nodes[].storage.quarantined"],
   ],
   [
     "core/replication/tombstone-gc/participant",
     "witness: a member says what era it may still be led to",
-    ["nodes[].tombstones.eraAhead"],
+    ["nodes[].tombstones.gcEpochAhead"],
   ],
   [
     "test/end-to-end/cli-repair",
     "repair: a node whose disk was lost holds everything again when it ends",
     [
-      "nodes[].repair.proven",
-      "nodes[].repair.oldestProofMs",
+      "nodes[].repair.verified",
+      "nodes[].repair.oldestVerifiedMs",
       "pairs[].partition",
       "pairs[].node",
       "pairs[].peer",
       "pairs[].state",
-      "pairs[].provenMs",
+      "pairs[].verifiedMs",
     ],
   ],
   [
@@ -77,17 +93,17 @@ export const STATUS_FIELDS: Readonly<Record<string, CoveringTest>> = byName([
   [
     "test/end-to-end/cas",
     "cas: a node that has lost its disk votes again",
-    ["nodes[].hasLostVotes"],
+    ["nodes[].casRecovering"],
   ],
   [
     "test/end-to-end/cli-tombstones",
     "tombstones: they stay while a member is away, and status says for whom",
     [
-      "nodes[].tombstones.era",
+      "nodes[].tombstones.gcEpoch",
       "nodes[].tombstones.isScanned",
-      "nodes[].tombstones.purged",
+      "nodes[].tombstones.collected",
       "nodes[].tombstones.tombstones",
-      "nodes[].tombstones.waitsFor",
+      "nodes[].tombstones.waitingFor",
     ],
   ],
   [
@@ -98,12 +114,12 @@ export const STATUS_FIELDS: Readonly<Record<string, CoveringTest>> = byName([
   [
     "core/replication/admission/background-budget",
     "strain: latency counts against the own best",
-    ["nodes[].load.latencyMs", "nodes[].load.strain"],
+    ["nodes[].load.latencyMs", "nodes[].load.pressure"],
   ],
   [
     "core/replication/admission/background-budget",
     "background: with more in flight",
-    ["nodes[].load.repairsLeftOut", "nodes[].load.shares[].kind", "nodes[].load.shares[].share"],
+    ["nodes[].load.readRepairsSkipped", "nodes[].load.shares[].kind", "nodes[].load.shares[].share"],
   ],
   [
     "core/replication/admission/disk-health",
@@ -128,7 +144,7 @@ export const STATUS_FIELDS: Readonly<Record<string, CoveringTest>> = byName([
   [
     "server/transport/outbound-lanes",
     "lanes: what clients do not wait for has less room",
-    ["nodes[].peers[].waiting"],
+    ["nodes[].peers[].queuedBytes"],
   ],
   [
     "test/storage/log-scrub",

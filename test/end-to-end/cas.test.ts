@@ -95,7 +95,7 @@ test("cas: what such a bucket does not know is refused by name, and so is anothe
 });
 
 test("cas: from the command line", async () => {
-  const at = ["--node", cluster.addresses[0]!, "-b", "locks", "-m", "cas"];
+  const at = ["--node", cluster.addresses[0]!, "-b", "locks", "--mode", "cas"];
   const won = await gramme(["put", "lock", "alice", "--if-absent", ...at]);
   assert.equal(won.code, 0, won.stderr);
   const lost = await gramme(["put", "lock", "bob", "--if-absent", ...at]);

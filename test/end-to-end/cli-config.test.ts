@@ -67,6 +67,8 @@ test("cli: config check ends as a start would, and names the line", async (t) =>
   const good = await gramme(["config", "check", "--config", file]);
   assert.deepEqual([good.code, good.stderr], [0, ""]);
   assert.match(good.stdout, /^filed can start: 4 of \d+ settings are given/);
+  const checked = await gramme(["config", "check", "--config", file, "--json"]);
+  assert.equal((JSON.parse(checked.stdout) as { id: string }).id, "filed");
   writeFileSync(file, `${FILE}  requestTimeout: 5\n`);
   for (const command of [["config", "check"], ["start"]]) {
     const { code, stderr, stdout } = await gramme([...command, "--config", file]);
@@ -85,6 +87,8 @@ test("cli: config explain says what a setting is for, by any of its names", asyn
   const names = ["--replicas", "GRAMME_REPLICAS"];
   const result = await Promise.all(names.map((name) => gramme(["config", "explain", name])));
   for (const each of result) assert.match(each.stdout, /^replicas: owners of each key/);
+  const described = await gramme(["config", "explain", "replicas", "--json"]);
+  assert.match(described.stdout, /^\{"settings":\[\{"name":"replicas",/);
   const all = await gramme(["config", "explain"]);
   assert.match(all.stdout, /^limits\.drainMs +how long/m);
   const unknown = await gramme(["config", "explain", "speed"]);

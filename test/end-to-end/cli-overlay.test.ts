@@ -1,5 +1,8 @@
 /** `gramme overlay` as people run it: three nodes, one of them killed. */
 import assert from "node:assert/strict";
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
 import { test } from "node:test";
 import { openOverlay, text } from "gramme";
 import { gramme, grammeJson, RunningProcess } from "../support/cli.ts";
@@ -57,4 +60,55 @@ test("cli: a member tells an overlay where it is", async (context) => {
   await cluster.close();
   assert.equal(await nodes[1]!.stop(), 0);
   assert.equal(await nodes[0]!.stop(), 0);
+});
+
+test("overlay: flags of the key commands take effect", async (context) => {
+  const [address] = (await freePorts(1)).map(at) as [string];
+  const flags = ["--name", "lab", "--replicas", "1", "--listen", address];
+  const node = await RunningProcess.start(["overlay", "start", ...flags]);
+  context.after(() => node.kill("SIGKILL"));
+  const run = (args: string): ReturnType<typeof gramme> =>
+    gramme(["overlay", ...args.split(" "), "--node", address, "--name", "lab"]);
+
+  assert.match((await run("put key one --bucket two --json")).stdout, /"stored":true/);
+  assert.equal((await run("get key")).code, 1);
+  const seen = JSON.parse((await run("get key --bucket two --json")).stdout) as { context: string };
+  await run("put key other --bucket two --mode siblings");
+  for (const args of ["put key value -w 2", "get key -r 2", "delete key -w 2"]) {
+    assert.notEqual((await run(`${args} --bucket two`)).code, 0, args);
+  }
+  await run(`delete key --bucket two --context ${seen.context}`);
+  assert.equal((await run("get key --bucket two --raw")).stdout, "other");
+
+  node.kill("SIGSTOP");
+  const startedAt = performance.now();
+  assert.equal((await run("status --timeout 50")).code, 3);
+  assert.ok(performance.now() - startedAt < 10_000, "it does not wait for the default timeout");
+});
+
+test("overlay: flags of start take effect", async (context) => {
+  const dir = mkdtempSync(join(tmpdir(), "gramme-overlay-"));
+  context.after(() => rmSync(dir, { recursive: true }));
+  const [port = 0, grpcPort = 0] = await freePorts(2);
+  const exposed = ["--listen", `0.0.0.0:${port}`, "--advertise", at(port)];
+  const grpc = ["--listen", at(port), "--grpc", `0.0.0.0:${grpcPort}`];
+  const rejected: readonly (readonly [readonly string[], RegExp])[] = [
+    [exposed, /--allow-insecure/],
+    [grpc, /grpc/],
+    [["--listen", at(port), "--grpc", at(grpcPort), "--tokens", join(dir, "none")], /tokens/],
+    [["--ttl", "1m"], /recordTtlMs/],
+  ];
+  for (const [flags, problem] of rejected) {
+    const { code, stderr } = await gramme(["overlay", "start", ...flags]);
+    assert.equal(code, 2, stderr);
+    assert.match(stderr, problem);
+  }
+  const readyLine = async (...flags: readonly string[]): Promise<string> => {
+    const node = await RunningProcess.start(["overlay", "start", "--data-dir", dir, ...flags]);
+    await node.stop();
+    return node.readyLine;
+  };
+  const first = await readyLine(...exposed, "--allow-insecure");
+  assert.ok(first.includes(` at ${at(port)},`), first);
+  assert.equal(await readyLine(...grpc, "--grpc-allow-anonymous"), first, "it keeps its id");
 });

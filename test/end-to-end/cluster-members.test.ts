@@ -1,7 +1,8 @@
 /** Members that come and are started again, and changes that are turned back. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { gramme, RunningProcess } from "../support/cli.ts";
+import type { NodeStatus } from "#src/core/node/status.ts";
+import { gramme, grammeJson, RunningProcess } from "../support/cli.ts";
 import { GrowingCluster, putAndGet, output } from "../support/growing-cluster.ts";
 
 const FEW: readonly string[] = ["--partitions", "16"];
@@ -20,6 +21,9 @@ test("members: who came with --join, and who was there, is started again with th
     );
     await cluster.apply(["--replicas", "3", "--add", `n2=${cluster.addresses[2]}`]);
     await output(waiting, /^ready n2/m);
+    const status = await grammeJson(["status", "--node", cluster.addresses[2]!]);
+    const { lastTransfer } = (status["nodes"] as readonly NodeStatus[])[2]!;
+    assert.ok(lastTransfer!.partitions > 0 && lastTransfer!.bytes > 0);
     await putAndGet(cluster.addresses.slice(0, 1), 50);
     for (const index of [0, 1, 2]) {
       assert.equal(await cluster.running(index).stop(), 0);

@@ -61,7 +61,7 @@ export function requestFlags(
       command.option(flags, description, parseLevel);
     }
   }
-  return command.option("--session", "use read-your-writes and monotonic reads");
+  return command.option("--session", "make every later --session read see this result or a newer one");
 }
 
 const QUORUM_FLAGS = {

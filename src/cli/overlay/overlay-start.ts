@@ -52,10 +52,7 @@ export function defineOverlayStart(command: Command): void {
   addExamples(command, [
     ["gramme overlay start", "the first node"],
     ["gramme overlay start --listen 127.0.0.1:7501 --seeds 127.0.0.1:7500", "a second node"],
-    [
-      "gramme overlay start --allow-insecure --listen 0.0.0.0:7500 --advertise db1:7500 --seeds db0:7500",
-      "",
-    ],
+    ["gramme overlay start --allow-insecure --listen db1:7500 --seeds db0:7500", "on a network"],
   ]);
   command.action(async (flags: OverlayStartFlags) => {
     const { name, listen, advertise, seeds, dataDir, replicas, ttl: recordTtlMs } = flags;
