@@ -102,12 +102,7 @@ test("acceptance 13: --timeout bounds the waiting for who is silent, whatever th
     ...["show", "plan", "apply", "revert", "pause", "resume"].map((each) => `layout ${each}`),
     ...["status", "force"].map((each) => `cas-recovery ${each}`),
   ];
-  const others = [
-    "locate k",
-    "repair",
-    "bench",
-    `backup ${join(tmpdir(), "gramme-never-made")}`,
-  ];
+  const others = ["locate k", "repair", "bench", `backup ${join(tmpdir(), "gramme-never-made")}`];
   try {
     for (const command of [...commands, ...others]) {
       const args = [...command.split(" "), "--node", at(port), "--timeout", "50"];

@@ -122,7 +122,9 @@ export const FLAGS: Readonly<Record<string, CoveringTest>> = byName([
   [
     "test/end-to-end/cli-layout",
     "layout: flags say what shall be different, and a plan what that means",
-    ["layout plan|apply --add --remove --replace --weight --zone --replicas --placement --virtual-nodes"],
+    [
+      "layout plan|apply --add --remove --replace --weight --zone --replicas --placement --virtual-nodes",
+    ],
   ],
   [
     "test/end-to-end/cluster-members",
@@ -194,7 +196,7 @@ export const FLAGS: Readonly<Record<string, CoveringTest>> = byName([
   [
     "test/end-to-end/cli",
     "cli: ring tells who owns what, and where a key belongs",
-    ["ring --json --key --bucket"],
+    ["ring --json --key"],
   ],
   [
     "test/end-to-end/cli-hints",
@@ -245,7 +247,10 @@ export const FLAGS: Readonly<Record<string, CoveringTest>> = byName([
   [
     "test/end-to-end/cli-process",
     "bench: every door is loaded at a rate",
-    ["bench --protocol --rate --connections --report", "top --node --timeout --json --interval --count"],
+    [
+      "bench --protocol --rate --connections --report",
+      "top --node --timeout --json --interval --count",
+    ],
   ],
   ["test/end-to-end/cli-process", "log: slow requests", ["start --log --log-slow"]],
   ["test/end-to-end/cli-process", "stop: systemd is told", ["start --shutdown-timeout"]],
@@ -317,7 +322,11 @@ export const FLAGS: Readonly<Record<string, CoveringTest>> = byName([
     "cli: the bugs that can be planted are listed, with who finds them",
     ["sim --list-bugs"],
   ],
-  ["test/end-to-end/cli-sim", "cli: a run that is not the same twice is found", ["sim --check-determinism"]],
+  [
+    "test/end-to-end/cli-sim",
+    "cli: a run that is not the same twice is found",
+    ["sim --check-determinism"],
+  ],
   [
     "test/end-to-end/cli-sim",
     "cli: full runs say how much hit them, and none is quieter than it should be",
@@ -328,17 +337,32 @@ export const FLAGS: Readonly<Record<string, CoveringTest>> = byName([
   [
     "test/end-to-end/cli-certs",
     "certs: flags set the names and validity of a certificate",
-    ["certs init --cluster --days", "certs node --id --host", "certs client --name", "certs node|client --days --replace", "certs show --json"],
+    [
+      "certs init --cluster --days",
+      "certs node --id --host",
+      "certs client --name",
+      "certs node|client --days --replace",
+      "certs show --json",
+    ],
   ],
   [
     "test/end-to-end/cli-overlay",
     "overlay: flags of the key commands take effect",
-    ["overlay put|get|delete|status --name --node --timeout --json", "overlay put|get|delete --bucket", "overlay put|delete --context --w", "overlay put --mode", "overlay get --r --raw"],
+    [
+      "overlay put|get|delete|status --name --node --timeout --json",
+      "overlay put|get|delete --bucket",
+      "overlay put|delete --context --w",
+      "overlay put --mode",
+      "overlay get --r --raw",
+    ],
   ],
   [
     "test/end-to-end/cli-overlay",
     "overlay: flags of start take effect",
-    ["overlay start --name --listen --allow-insecure --advertise --seeds --data-dir --replicas --ttl", "overlay start --grpc --grpc-allow-anonymous --tokens"],
+    [
+      "overlay start --name --listen --allow-insecure --advertise --seeds --data-dir --replicas --ttl",
+      "overlay start --grpc --grpc-allow-anonymous --tokens",
+    ],
   ],
   [
     "test/end-to-end/cas",

@@ -50,7 +50,10 @@ test("acceptance 13: every flag of every verb has an effect that a test shows", 
   const flags = new Map<string, readonly string[]>();
   for (const [command, page] of await helpPages()) {
     const listed = [...page.matchAll(/^ {2}(?:-\w, )?(--[a-z-]+)/gm)].map(([, flag]) => flag!);
-    flags.set(command, listed.filter((flag) => flag !== "--help"));
+    flags.set(
+      command,
+      listed.filter((flag) => flag !== "--help"),
+    );
   }
   const names = [...flags].flatMap(([command, listed]) => {
     // These two resolve the flags of `start` with the same code as `start`.
@@ -87,7 +90,14 @@ test("acceptance 13: every field of the status says what is so", async () => {
       const { id, address, state, restoreCheck, pid, layoutEpoch, generation, storage } = node;
       assert.deepEqual(
         [id, address, state, restoreCheck, pid, layoutEpoch],
-        [`n${index}`, cluster.addresses[index], "running", null, cluster.running(index).process.pid, 1],
+        [
+          `n${index}`,
+          cluster.addresses[index],
+          "running",
+          null,
+          cluster.running(index).process.pid,
+          1,
+        ],
       );
       const { dir, engine, sync, boot, findings } = storage!;
       assert.ok(generation > 0);
@@ -111,7 +121,10 @@ test("acceptance 13: every field of the status says what is so", async () => {
     assert.ok(growth(({ log }) => log!.rowsWritten) >= 40);
     assert.ok(growth(({ requests }) => requests.writes) >= 20);
     assert.ok(growth(({ requests }) => requests.durations.reduce((all, each) => all + each)) >= 20);
-    assert.equal(growth(({ requests }) => requests.reads + requests.failed), 0);
+    assert.equal(
+      growth(({ requests }) => requests.reads + requests.failed),
+      0,
+    );
 
     await cluster.kill(2);
     for (let i = 0; i < 20; i++) await store.put(`${i}`, "y", { w: 2 });

@@ -119,7 +119,11 @@ export const STATUS_FIELDS: Readonly<Record<string, CoveringTest>> = byName([
   [
     "core/replication/admission/background-budget",
     "background: with more in flight",
-    ["nodes[].load.readRepairsSkipped", "nodes[].load.shares[].kind", "nodes[].load.shares[].share"],
+    [
+      "nodes[].load.readRepairsSkipped",
+      "nodes[].load.shares[].kind",
+      "nodes[].load.shares[].share",
+    ],
   ],
   [
     "core/replication/admission/disk-health",

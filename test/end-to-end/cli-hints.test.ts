@@ -117,7 +117,7 @@ test("hints: a node that dies under load misses nothing once it is back", async 
     const status = (await dev.json(["status"])) as unknown as { nodes: { hints: number }[] };
     assert.deepEqual(
       status.nodes.map(({ hints }) => hints),
-      [nodes[0]!.keys, nodes[1]!.keys, null],
+      [nodes[0]!.keys, nodes[1]!.keys, undefined],
     );
 
     again = await startAgain(dev, "n2");
@@ -139,7 +139,7 @@ test("hints: a node that dies under load misses nothing once it is back", async 
 });
 
 test("hints: deliver spares the patience, and says what it waits for", async () => {
-  const dev = await Dev.start([...QUORUM, "--set", "config.handoffAfterMs=600000"]);
+  const dev = await Dev.start([...QUORUM, "--set", "config.hintDeliveryDelayMs=600000"]);
   const store = await connect(dev.addresses);
   let again: RunningProcess | undefined = undefined;
   try {
@@ -173,7 +173,7 @@ test("hints: deliver spares the patience, and says what it waits for", async () 
 });
 
 test("hints: who stops watching a delivery leaves it running", async () => {
-  const slow = ["config.handoffAfterMs=600000", "config.handoffRowsPerSecond=40"];
+  const slow = ["config.hintDeliveryDelayMs=600000", "config.handoffRowsPerSecond=40"];
   const dev = await Dev.start([...QUORUM, ...slow.flatMap((each) => ["--set", each])]);
   const store = await connect(dev.addresses);
   let again: RunningProcess | undefined = undefined;

@@ -13,14 +13,14 @@ const WITHIN_MS = 30_000;
 
 interface NodeDocument {
   readonly id: string;
-  readonly keys: number | null;
-  readonly tombstones: {
+  readonly keys?: number;
+  readonly tombstones?: {
     readonly gcEpoch: number;
     readonly tombstones: number;
     readonly isScanned: boolean;
     readonly collected: number;
     readonly waitingFor: readonly string[];
-  } | null;
+  };
 }
 
 async function nodesOf(dev: Dev): Promise<readonly NodeDocument[]> {
@@ -75,7 +75,7 @@ test("tombstones: they stay while a member is away, and status says for whom", a
     for (let n = 0; n < KEYS; n++) await texts.delete(`k${n}`);
     await new Promise((later) => setTimeout(later, 3_000));
     const nodes = await nodesOf(dev);
-    assert.ok(nodes.every(({ keys }) => keys === null || keys >= KEYS));
+    assert.ok(nodes.every(({ keys }) => keys === undefined || keys >= KEYS));
     const reports = nodes.flatMap(({ tombstones }) => tombstones ?? []);
     assert.equal(reports.length, 2);
     for (const [index, { waitingFor, isScanned, collected }] of reports.entries()) {

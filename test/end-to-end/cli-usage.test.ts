@@ -31,7 +31,7 @@ const REFUSED: readonly (readonly [words: string, complaint: RegExp])[] = [
   ["batch key value --pr 1", /unknown option '--pr'/],
   ["get key -w 1", /unknown option '-w'/],
   ["delete key --mode lww", /--mode.*'lww' is invalid/],
-  ["ring --bucket carts", /--bucket requires --key/],
+  ["ring --bucket carts", /unknown option '--bucket'/],
   ["start", /id: the node needs a name\n.*--id, GRAMME_ID/],
   ["start --id a/b", /id: .*"a\/b"/],
   ["start --id n1 --listen here", /listen: .*"here"/],

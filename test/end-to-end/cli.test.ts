@@ -217,8 +217,6 @@ test("cli: ring tells who owns what, and where a key belongs", async () => {
   const { slot, partition, owners } = key as { slot: number; partition: number; owners: string[] };
   assert.equal(partition, slot >>> 6);
   assert.deepEqual(owners, (ring["owners"] as readonly string[][])[partition]);
-  const other = await dev.json(["ring", "--key", "cart", "--bucket", "other"]);
-  assert.notEqual((other["key"] as { slot: number }).slot, slot);
   const shown = await dev.run(["ring", "--key", "cart"]);
   assert.match(shown.stdout, /^slot 0 {6}[abc]{64}$/m);
   assert.match(shown.stdout, new RegExp(`home   [abc] ${owners[0]} `));

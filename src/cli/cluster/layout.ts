@@ -111,7 +111,7 @@ function defineResume(command: Command): void {
 
 /** The flags that describe a change, shared by `plan` and `apply`. */
 function changeFlags(command: Command): Command {
-  const strategy = new Option("--strategy <name>", "set the partition placement strategy");
+  const placement = new Option("--placement <name>", "set the partition placement strategy");
   return adminFlags(command)
     .option("--add <id=host:port,...>", "add members", parseAddedMembers)
     .option("--remove <id,...>", "remove members", parseIds)
@@ -127,7 +127,7 @@ function changeFlags(command: Command): Command {
       nodeValueParser(/^[A-Za-z0-9._-]{0,64}$/, "Write id=name, of A-Z a-z 0-9 . _ -"),
     )
     .option("--replicas <count>", "set the number of replicas per key", integerIn(1, 16))
-    .addOption(strategy.choices(STRATEGIES))
+    .addOption(placement.choices(STRATEGIES))
     .option(
       "--virtual-nodes <count>",
       "set the virtual nodes per member, for ring and xor placement",

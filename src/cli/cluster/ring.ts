@@ -13,16 +13,14 @@ import type { Layout } from "../../core/model/ring/layout.ts";
 import { resolveStrategy } from "../../core/model/ring/strategies.ts";
 import { slotOf } from "../../core/model/ring/slot.ts";
 import { withCluster } from "../shared/cluster.ts";
-import { CommandError, EXIT } from "../shared/exit-codes.ts";
 import { clusterFlags, addExamples, type ClusterFlags } from "../shared/flags.ts";
 import { formatChange } from "./layout-view.ts";
 import { colorize, print, printJson, formatTable } from "../shared/output.ts";
-import { bucketFlag } from "../kv/request-flags.ts";
+import { BUCKET_DEFAULT } from "../kv/request-flags.ts";
 import { letterOf, renderRing } from "./ring-diagram.ts";
 
 interface RingFlags extends ClusterFlags {
   readonly key?: string;
-  readonly bucket: string;
 }
 
 interface KeyLocation {
@@ -36,28 +34,24 @@ interface KeyLocation {
 
 export function defineRing(command: Command): void {
   clusterFlags(command, "connection timeout").option("-k, --key <key>", "mark this key's position");
-  bucketFlag(command, "bucket of --key");
   addExamples(command, [
     ["gramme ring", ""],
     ["gramme ring --key user:1", "show the key's slot, partition and replicas"],
     ["gramme ring --json", "list the owners of every partition"],
   ]);
   command.action(async (flags: RingFlags) => {
-    if (flags.key === undefined && command.getOptionValueSource("bucket") === "cli") {
-      throw new CommandError(EXIT.usage, "--bucket requires --key");
-    }
     await withCluster(flags, async (client) => {
       const layout = client.layout();
-      const location =
-        flags.key === undefined ? undefined : locateKey(layout, flags.bucket, flags.key);
+      const location = flags.key === undefined ? undefined : locateKey(layout, flags.key);
       if (flags.json) return printJson(ringDocument(layout, location));
       printRing(layout, location);
     });
   });
 }
 
-function locateKey(layout: Layout, bucket: string, userKey: string): KeyLocation {
-  const key = toFullKey(bucket, userKey);
+function locateKey(layout: Layout, userKey: string): KeyLocation {
+  // A key has the same slot in every bucket.
+  const key = toFullKey(BUCKET_DEFAULT, userKey);
   const partition = layout.partitioner.of(key);
   const { owners, coOwners } = layout.holders(partition);
   return { key: userKey, slot: slotOf(key), partition, owners, coOwners };

@@ -31,11 +31,11 @@ export interface RequestFlags extends ClusterFlags {
   readonly ttl?: number;
 }
 
-const BUCKET_DEFAULT = "default";
+export const BUCKET_DEFAULT = "default";
 
-export function bucketFlag(command: Command, description = "bucket name"): Command {
+export function bucketFlag(command: Command): Command {
   return command.addOption(
-    new Option("-b, --bucket <name>", description).env("GRAMME_BUCKET").default(BUCKET_DEFAULT),
+    new Option("-b, --bucket <name>", "bucket name").env("GRAMME_BUCKET").default(BUCKET_DEFAULT),
   );
 }
 
@@ -61,7 +61,10 @@ export function requestFlags(
       command.option(flags, description, parseLevel);
     }
   }
-  return command.option("--session", "make every later --session read see this result or a newer one");
+  return command.option(
+    "--session",
+    "make every later --session read see this result or a newer one",
+  );
 }
 
 const QUORUM_FLAGS = {
