@@ -14,9 +14,9 @@ import { OVERLAY_RECORD_BYTES_MAX } from "../core/kademlia/messages.ts";
 import type { NodeId } from "../core/model/ring/node-id.ts";
 import type { HandshakeMessage } from "../core/wire/handshake.ts";
 import { encodeKademlia } from "../core/wire/kademlia-codec.ts";
-import type { ConnectionRejection } from "../core/wire/rejection.ts";
+import type { DialDelegate } from "../net/tcp/dialer.ts";
 import type { FrameHandler, FrameSocket } from "../net/tcp/frame-socket.ts";
-import type { HandshakeDelegate, HandshakeFailure } from "../net/tcp/handshake.ts";
+import type { HandshakeFailure } from "../net/tcp/handshake.ts";
 
 export interface OverlayConnectionDelegate {
   localHandshake(): HandshakeMessage;
@@ -47,7 +47,7 @@ const OUTBOUND_BYTES_MAX: number = 1024 * 1024;
 /** All that a node holds may go to one neighbour when it leaves. Beyond that messages are lost. */
 const QUEUED_MAX = 65_536;
 
-export class OverlayConnection implements HandshakeDelegate, FrameHandler {
+export class OverlayConnection implements DialDelegate, FrameHandler {
   readonly frames: FrameSocket;
   /** Where it was dialled; empty for one that came in. */
   readonly address: string;
@@ -58,16 +58,17 @@ export class OverlayConnection implements HandshakeDelegate, FrameHandler {
   #queue: QueuedMessage[] = [];
   #isEstablished = false;
 
+  /** `connect` returns the socket: an accepted one, or one that it dials for this connection. */
   constructor(
-    frames: FrameSocket,
+    connect: (connection: OverlayConnection) => FrameSocket,
     address: string,
     delegate: OverlayConnectionDelegate,
     idleMs: number,
   ) {
-    this.frames = frames;
     this.address = address;
     this.#delegate = delegate;
     this.#idleMs = idleMs;
+    this.frames = connect(this);
   }
 
   get isIdle(): boolean {
@@ -89,11 +90,6 @@ export class OverlayConnection implements HandshakeDelegate, FrameHandler {
 
   localHandshake(): HandshakeMessage {
     return this.#delegate.localHandshake();
-  }
-
-  validatePeer({ role }: HandshakeMessage): ConnectionRejection | undefined {
-    if (role === "node") return undefined;
-    return { code: "WRONG_NODE", message: `expected a node, found a ${role}` };
   }
 
   onHandshakeComplete(_frames: FrameSocket, { nodeId }: HandshakeMessage): void {

@@ -20,9 +20,10 @@ import type { HandshakeMessage } from "../core/wire/handshake.ts";
 import { decodeKademlia } from "../core/wire/kademlia-codec.ts";
 import type { ConnectionRejection } from "../core/wire/rejection.ts";
 import { parseAddress } from "../net/tcp/address.ts";
+import { dialNode } from "../net/tcp/dialer.ts";
 import { Drain } from "../net/tcp/drain.ts";
 import type { FrameSocket, SocketEnv } from "../net/tcp/frame-socket.ts";
-import { dial, DISCARD_HANDLER, Handshake, type HandshakeFailure } from "../net/tcp/handshake.ts";
+import { DISCARD_HANDLER, type HandshakeFailure } from "../net/tcp/handshake.ts";
 import type { TransportEvent } from "../server/runtime/events.ts";
 import type { NodeListener, ListenerDelegate } from "../server/transport/listener.ts";
 import { emitHandshakeFailure } from "../server/transport/peer.ts";
@@ -166,7 +167,7 @@ export class OverlayTransport implements ListenerDelegate, OverlayConnectionDele
   }
 
   #accept(frames: FrameSocket, node: NodeId | undefined): void {
-    const connection = new OverlayConnection(frames, "", this, INBOUND_IDLE_MS);
+    const connection = new OverlayConnection(() => frames, "", this, INBOUND_IDLE_MS);
     this.#inbound.add(connection);
     connection.open(node);
   }
@@ -176,10 +177,9 @@ export class OverlayTransport implements ListenerDelegate, OverlayConnectionDele
     const address = parseAddress(text);
     if ("problem" in address || address.port === 0) return undefined;
     if (this.#outbound.size >= OUTBOUND_MAX) this.#closeOldest();
-    const frames = dial(this.#socketEnv, address);
-    const connection = new OverlayConnection(frames, text, this, OUTBOUND_IDLE_MS);
-    new Handshake(frames, connection, HANDSHAKE_TIMEOUT_MS);
-    return connection;
+    const dial = (connection: OverlayConnection): FrameSocket =>
+      dialNode(this.#socketEnv, address, connection, HANDSHAKE_TIMEOUT_MS);
+    return new OverlayConnection(dial, text, this, OUTBOUND_IDLE_MS);
   }
 
   /** One that has something to say is left alone: it may be all that a node gives away. */

@@ -10,58 +10,41 @@
  * What it keeps does not grow with the cluster: contacts, the notices that it used last, and
  * connections to their owners. Whoever is asked by an old notice hands the request on.
  */
-import { IdTable } from "../core/base/id-table.ts";
-import type { CallOutcome } from "../core/retry/call-outcome.ts";
-import { asConnectionLoss, lostResponse, unavailable } from "../core/retry/call-outcome.ts";
+import { unavailable } from "../core/retry/call-outcome.ts";
 import type { OwnerAnnouncement } from "../core/kademlia/owner-announcement.ts";
-import { forwardRequest } from "../core/protocol/messages.ts";
 import type { Outcome } from "../core/protocol/outcomes.ts";
-import { failed } from "../core/protocol/outcomes.ts";
 import type { ClientRequest } from "../core/protocol/requests.ts";
-import { isReadOnly, withEnvelope } from "../core/protocol/requests.ts";
 import type { Key } from "../core/model/ring/key.ts";
 import { Partitioner } from "../core/model/ring/slot.ts";
 import type { HandshakeMessage } from "../core/wire/handshake.ts";
 import { clientHandshake } from "../core/wire/handshake.ts";
-import { ClientAdmission } from "../client/remote/admission.ts";
 import { Connection, type ConnectionDelegate } from "../client/remote/connection.ts";
 import type { RequestBackend, OutcomeCallback } from "../client/request/backend.ts";
-import { DEFAULT_REMOTE_OPTIONS } from "../client/remote/remote-options.ts";
+import { DEFAULT_REMOTE_OPTIONS, type RemoteOptions } from "../client/remote/remote-options.ts";
+import {
+  CLIENT_CLOSED,
+  type PendingRequest,
+  RequestTable,
+} from "../client/remote/request-table.ts";
 import { parseAddress } from "../net/tcp/address.ts";
-import { CallbackQueue } from "../net/tcp/callback-queue.ts";
-import { Drain } from "../net/tcp/drain.ts";
 import type { SocketEnv } from "../net/tcp/frame-socket.ts";
-import { throwLater } from "../net/tcp/throw-later.ts";
-import { Tick, type TickTask } from "../net/tcp/tick.ts";
+import { Tick } from "../net/tcp/tick.ts";
 import { WriterPool } from "../net/tcp/writer-pool.ts";
 import type { OverlayHost } from "./overlay-host.ts";
 
-/** One request, and where it is. */
-interface PendingRequest {
-  readonly request: ClientRequest;
-  readonly settle: OutcomeCallback;
-  readonly deadlineAt: number;
-  readonly timer: NodeJS.Timeout;
+interface RouteState {
   readonly partition: number;
-  /** Where it has left for. */
-  connection: Connection | undefined;
-  sendCount: number;
   hasRetriedLookup: boolean;
 }
 
 /** For a request that does not say: a look-up, and then what a node allows it. */
 const TIMEOUT_MS = 10_000;
-/** The node answers in time by itself, and says more. */
-const GRACE_MS = 100;
 const CACHED_ANNOUNCEMENTS_MAX = 4_096;
 const CONNECTIONS_MAX = 256;
-/** A read whose owner is lost goes elsewhere so often, and no request is refused more often. */
-const SEND_COUNT_MAX = 3;
-const CLOSED = "the client is closed";
 
-export class RoutedClient implements RequestBackend, ConnectionDelegate, TickTask {
+export class RoutedClient implements RequestBackend, ConnectionDelegate {
   readonly socketEnv: SocketEnv = { tick: new Tick(), pool: new WriterPool() };
-  readonly limits: typeof DEFAULT_REMOTE_OPTIONS = DEFAULT_REMOTE_OPTIONS;
+  readonly limits: RemoteOptions = { ...DEFAULT_REMOTE_OPTIONS, requestTimeoutMs: TIMEOUT_MS };
   readonly #clusterId: string;
   readonly #partitioner: Partitioner;
   /** Any member hands on what it does not own: for partitions of which nobody says anything. */
@@ -71,12 +54,7 @@ export class RoutedClient implements RequestBackend, ConnectionDelegate, TickTas
   readonly #announcements: Map<number, OwnerAnnouncement> = new Map();
   readonly #lookups: Map<number, Promise<OwnerAnnouncement | undefined>> = new Map();
   readonly #connections: Map<string, Connection> = new Map();
-  readonly #pending: IdTable<PendingRequest> = new IdTable(0, 2 ** 30);
-  /** Those that no owner can take yet, since it is still being dialled. */
-  readonly #waiting: Set<number> = new Set();
-  readonly #admission: ClientAdmission = new ClientAdmission(this.limits);
-  readonly #callbacks: CallbackQueue<CallOutcome> = new CallbackQueue();
-  readonly #drain: Drain = new Drain();
+  readonly #requests: RequestTable<RouteState> = new RequestTable(this.limits, this.socketEnv.tick);
   #closing: Promise<void> | undefined = undefined;
 
   /** Undefined when none of its members has said anything. */
@@ -91,7 +69,7 @@ export class RoutedClient implements RequestBackend, ConnectionDelegate, TickTas
     this.#partitioner = new Partitioner(fallback.partitions);
     this.#fallback = fallback;
     this.#announcements.set(0, fallback);
-    this.socketEnv.tick.first = this;
+    this.socketEnv.tick.first = this.#requests;
   }
 
   /** As far as it was looked up already. */
@@ -101,33 +79,16 @@ export class RoutedClient implements RequestBackend, ConnectionDelegate, TickTas
   }
 
   submit(request: ClientRequest, settle: OutcomeCallback): number {
-    const id = this.#pending.nextId();
-    const rejection =
-      this.#closing === undefined ? this.#admission.rejection(request) : unavailable(CLOSED);
-    if (rejection !== undefined) {
-      this.#settle(id, settle, rejection);
-      return id;
-    }
-    const waitMs = request.timeoutMs || TIMEOUT_MS;
-    const pending: PendingRequest = {
-      request,
-      settle,
-      deadlineAt: performance.now() + waitMs,
-      timer: setTimeout(() => this.#expire(id, waitMs), waitMs + GRACE_MS),
-      partition: this.#partitioner.of(request.key),
-      connection: undefined,
-      sendCount: 0,
-      hasRetriedLookup: false,
-    };
-    this.#pending.set(id, pending);
-    this.#admission.add(request);
-    void this.#route(id, pending);
-    return id;
+    const rejection = this.#requests.rejection(request);
+    if (rejection !== undefined) return this.#requests.reject(settle, rejection);
+    const route = { partition: this.#partitioner.of(request.key), hasRetriedLookup: false };
+    const pending = this.#requests.add(request, settle, route, performance.now());
+    void this.#route(pending);
+    return pending.id;
   }
 
   cancel(id: number): void {
-    this.#removePending(id);
-    this.#callbacks.cancel(id);
+    this.#requests.cancel(id);
   }
 
   close(): Promise<void> {
@@ -146,76 +107,52 @@ export class RoutedClient implements RequestBackend, ConnectionDelegate, TickTas
   }
 
   onResponse(connection: Connection, id: number, outcome: Outcome): void {
-    const pending = this.#pending.get(id);
+    const pending = this.#requests.get(id);
     // What was sent elsewhere since is answered there.
     if (pending?.connection !== connection) return;
     if (outcome.kind !== "failed") {
-      this.#onEpoch(pending.partition, outcome.receipt.epoch);
+      this.#onEpoch(pending.route.partition, outcome.receipt.epoch);
     } else if (outcome.code === "STALE_EPOCH" || outcome.code === "NOT_OWNER") {
-      this.#announcements.delete(pending.partition);
-      if (pending.sendCount < SEND_COUNT_MAX) return void this.#route(id, pending);
+      this.#announcements.delete(pending.route.partition);
+      if (pending.canResend) return void this.#route(pending);
     }
-    this.#removePending(id);
-    // Now: its bytes are those of the frame.
-    try {
-      pending.settle(outcome);
-    } catch (error) {
-      throwLater(error);
-    }
+    this.#requests.complete(pending, outcome);
   }
 
   /** Nobody asks for it here. */
   onLayout(): void {}
 
   onLost(connection: Connection, reason: string): void {
-    for (const id of this.#pending.ids()) {
-      const pending = this.#pending.get(id);
-      if (pending?.connection !== connection) continue;
-      const isRead = isReadOnly(pending.request.operation);
-      if (isRead && pending.sendCount < SEND_COUNT_MAX) {
-        void this.#route(id, pending);
-      } else {
-        const detail = `the connection to ${connection.node ?? "an owner"} was lost: ${reason}`;
-        this.#finish(id, asConnectionLoss(lostResponse(isRead, detail)));
-      }
-    }
+    for (const pending of this.#requests.onLost(connection, reason)) void this.#route(pending);
     this.#routeWaiting();
   }
 
-  onTickEnd(): void {
-    this.#callbacks.run();
-    if (!this.#callbacks.isEmpty) this.socketEnv.tick.schedule();
-  }
-
   #routeWaiting(): void {
-    const waiting = [...this.#waiting];
-    this.#waiting.clear();
-    for (const id of waiting) void this.#route(id, this.#pending.get(id));
+    for (const pending of this.#requests.takeWaiting()) void this.#route(pending);
   }
 
   /** To the first owner that is connected; the others are dialled meanwhile. */
-  async #route(id: number, pending: PendingRequest | undefined): Promise<void> {
-    if (pending === undefined) return;
-    const { partition } = pending;
+  async #route(pending: PendingRequest<RouteState>): Promise<void> {
+    const { partition } = pending.route;
     pending.connection = undefined;
     const announcement = (await this.#announcementOf(partition)) ?? this.#fallback;
-    if (this.#pending.get(id) !== pending) return;
+    if (this.#requests.get(pending.id) !== pending) return;
     let isDialing = false;
     for (const { address } of announcement.owners) {
       const connection = this.#connectionTo(address);
-      if (connection?.isReady === true) return this.#send(id, pending, connection);
+      if (connection?.isReady === true) return this.#send(pending, connection);
       connection?.connect();
       isDialing ||= connection !== undefined && connection.retryAt === undefined;
     }
     if (isDialing) {
-      this.#waiting.add(id);
-    } else if (!pending.hasRetriedLookup) {
-      pending.hasRetriedLookup = true;
+      this.#requests.wait(pending);
+    } else if (!pending.route.hasRetriedLookup) {
+      pending.route.hasRetriedLookup = true;
       this.#announcements.delete(partition);
-      await this.#route(id, pending);
+      await this.#route(pending);
     } else {
       const detail = `no owner of partition ${partition} of ${this.#clusterId} can be reached`;
-      this.#finish(id, unavailable(detail));
+      this.#requests.fail(pending, unavailable(detail));
     }
   }
 
@@ -263,7 +200,7 @@ export class RoutedClient implements RequestBackend, ConnectionDelegate, TickTas
   }
 
   #closeOldest(): void {
-    const used = new Set(this.#pending.ids().map((id) => this.#pending.get(id)!.connection));
+    const used = new Set(this.#requests.values().map(({ connection }) => connection));
     for (const [address, connection] of this.#connections) {
       if (used.has(connection)) continue;
       this.#connections.delete(address);
@@ -271,56 +208,13 @@ export class RoutedClient implements RequestBackend, ConnectionDelegate, TickTas
     }
   }
 
-  #send(id: number, pending: PendingRequest, connection: Connection): void {
-    const { request, deadlineAt } = pending;
-    const remainingMs = Math.max(1, Math.round(deadlineAt - performance.now()));
-    const timeoutMs = request.timeoutMs === 0 ? 0 : remainingMs;
-    try {
-      connection.send(
-        forwardRequest(withEnvelope(request, { id, timeoutMs, wallMs: 0, forwarded: false })),
-      );
-    } catch (error) {
-      const detail = error instanceof Error ? error.message : String(error);
-      return this.#finish(id, failed("INVALID_REQUEST", detail));
-    }
-    pending.connection = connection;
-    pending.sendCount++;
-  }
-
-  #expire(id: number, waitedMs: number): void {
-    this.#abort(id, `no answer within ${waitedMs} ms`);
-  }
-
-  /** What has not left, or only reads, has changed nothing. */
-  #abort(id: number, reason: string): void {
-    const { connection, request } = this.#pending.get(id)!;
-    const hasNoEffect = isReadOnly(request.operation) || connection === undefined;
-    this.#finish(id, lostResponse(hasNoEffect, reason));
-  }
-
-  #finish(id: number, outcome: CallOutcome): void {
-    const pending = this.#removePending(id);
-    if (pending !== undefined) this.#settle(id, pending.settle, outcome);
-  }
-
-  #removePending(id: number): PendingRequest | undefined {
-    const pending = this.#pending.take(id);
-    if (pending === undefined) return undefined;
-    clearTimeout(pending.timer);
-    this.#waiting.delete(id);
-    this.#admission.remove(pending.request);
-    if (this.#admission.isEmpty) this.#drain.finish();
-    return pending;
-  }
-
-  #settle(id: number, settle: OutcomeCallback, outcome: CallOutcome): void {
-    this.#callbacks.push(id, settle, outcome);
-    this.socketEnv.tick.schedule();
+  #send(pending: PendingRequest<RouteState>, connection: Connection): void {
+    const remainingMs = Math.max(1, Math.round(pending.respondBy - performance.now()));
+    this.#requests.send(pending, connection, pending.request.timeoutMs === 0 ? 0 : remainingMs);
   }
 
   async #close(): Promise<void> {
-    if (!this.#admission.isEmpty) await this.#drain.wait(this.limits.drainMs);
-    for (const id of this.#pending.ids()) this.#abort(id, CLOSED);
-    for (const connection of this.#connections.values()) connection.end(CLOSED);
+    await this.#requests.close();
+    for (const connection of this.#connections.values()) connection.end(CLIENT_CLOSED);
   }
 }

@@ -14,7 +14,7 @@ import { nodeId } from "#src/core/model/ring/node-id.ts";
 import { clientHandshake, type HandshakeMessage } from "#src/core/wire/handshake.ts";
 import { decodeRejection } from "#src/core/wire/rejection.ts";
 import { type Address, parseAddress } from "#src/net/tcp/address.ts";
-import { dial, Handshake } from "#src/net/tcp/handshake.ts";
+import { dialNode } from "#src/net/tcp/dialer.ts";
 import { Tick } from "#src/net/tcp/tick.ts";
 import { WriterPool } from "#src/net/tcp/writer-pool.ts";
 import { Credentials, type TlsFiles } from "#src/net/tls/credentials.ts";
@@ -264,7 +264,6 @@ async function greeted(node: RunningNode, files: TlsFiles, id: string): Promise<
     address: "127.0.0.1:1",
   };
   return new Promise((resolve) => {
-    const frames = dial(socketEnv, parseAddress(node.address) as Address);
     const result = (kind: number, bytes: Uint8Array, start: number, end: number): boolean => {
       const rejection = decodeRejection(bytes, start, end);
       resolve(`${rejection?.code}: ${rejection?.message}`);
@@ -272,11 +271,11 @@ async function greeted(node: RunningNode, files: TlsFiles, id: string): Promise<
       return kind < 0;
     };
     const handler = { onFrame: result, onWritten: () => {}, onClose: resolve };
-    new Handshake(
-      frames,
+    const frames = dialNode(
+      socketEnv,
+      parseAddress(node.address) as Address,
       {
         localHandshake: () => handshake,
-        validatePeer: () => undefined,
         onHandshakeComplete: () => {
           frames.handler = handler;
         },

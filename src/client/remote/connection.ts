@@ -31,15 +31,10 @@ import { FRAME_KIND } from "../../core/wire/frame.ts";
 import type { HandshakeMessage } from "../../core/wire/handshake.ts";
 import { decodeMessage, encodeMessage } from "../../core/wire/message-codec.ts";
 import { type ConnectionRejection, CLOSING, decodeRejection } from "../../core/wire/rejection.ts";
-import { type Address, formatAddress } from "../../net/tcp/address.ts";
-import { Backoff } from "../../net/tcp/backoff.ts";
+import type { Address } from "../../net/tcp/address.ts";
+import { type DialDelegate, Dialer, type DialLimits } from "../../net/tcp/dialer.ts";
 import type { FrameHandler, FrameSocket, SocketEnv } from "../../net/tcp/frame-socket.ts";
-import {
-  dial,
-  type HandshakeDelegate,
-  type HandshakeFailure,
-  Handshake,
-} from "../../net/tcp/handshake.ts";
+import type { HandshakeFailure } from "../../net/tcp/handshake.ts";
 import { type CallCodec, CallTable } from "./call-table.ts";
 import { LatencyTracker } from "./latency-tracker.ts";
 
@@ -56,10 +51,7 @@ const ADMIN_CODEC: CallCodec<AdminCall, AdminFrame> = {
     kind === FRAME_KIND.adminResponse ? decodeAdmin("adminResponse", bytes, start, end) : undefined,
 };
 
-export interface ConnectionLimits {
-  readonly handshakeTimeoutMs: number;
-  readonly reconnectDelayMsMin: number;
-  readonly reconnectDelayMsMax: number;
+export interface ConnectionLimits extends DialLimits {
   readonly frameBytesMax: number;
 }
 
@@ -81,7 +73,7 @@ const STUCK_MS = 10_000;
 const ISOLATED_MS_MIN = 500;
 const ISOLATED_MS_MAX = 8_000;
 
-export class Connection implements FrameHandler, HandshakeDelegate {
+export class Connection implements FrameHandler, DialDelegate {
   readonly address: Address;
   /** Who answered there last. */
   node: NodeId | undefined = undefined;
@@ -91,7 +83,7 @@ export class Connection implements FrameHandler, HandshakeDelegate {
   rejectionCode: string | undefined = undefined;
   readonly latencyTracker: LatencyTracker = new LatencyTracker();
   readonly #delegate: ConnectionDelegate;
-  readonly #backoff: Backoff;
+  readonly #dialer: Dialer;
   readonly #statusWaiters: ((json: string | undefined) => void)[] = [];
   readonly #copies: CallTable<BulkRequestBody, BulkResponse> = new CallTable(COPY_CODEC);
   readonly #adminCalls: CallTable<AdminCall, AdminFrame> = new CallTable(ADMIN_CODEC);
@@ -99,7 +91,6 @@ export class Connection implements FrameHandler, HandshakeDelegate {
   #isReady = false;
   #isLeaving = false;
   #isLayoutRequested = false;
-  #retryAt = 0;
   #isolatedUntil = 0;
   #isolatedMs = ISOLATED_MS_MIN;
   #suspectBytes = -1;
@@ -110,11 +101,7 @@ export class Connection implements FrameHandler, HandshakeDelegate {
   constructor(address: Address, delegate: ConnectionDelegate) {
     this.address = address;
     this.#delegate = delegate;
-    const { reconnectDelayMsMin, reconnectDelayMsMax } = delegate.limits;
-    this.#backoff = new Backoff(
-      { msMin: reconnectDelayMsMin, msMax: reconnectDelayMsMax },
-      Math.random,
-    );
+    this.#dialer = new Dialer(delegate.socketEnv, delegate.limits, this);
   }
 
   /** It was given up by this side: its node may be there, and have too much to do. */
@@ -162,7 +149,7 @@ export class Connection implements FrameHandler, HandshakeDelegate {
    * ended.
    */
   get retryAt(): number | undefined {
-    return this.#frames === undefined ? this.#retryAt : undefined;
+    return this.#frames === undefined ? this.#dialer.retryAt : undefined;
   }
 
   get outboundBytes(): number {
@@ -175,9 +162,8 @@ export class Connection implements FrameHandler, HandshakeDelegate {
 
   /** Dials, unless it is there, under way, or failed a moment ago. */
   connect(): void {
-    if (this.#frames !== undefined || performance.now() < this.#retryAt) return;
-    this.#frames = dial(this.#delegate.socketEnv, this.address);
-    new Handshake(this.#frames, this, this.#delegate.limits.handshakeTimeoutMs);
+    if (this.#frames !== undefined || performance.now() < this.#dialer.retryAt) return;
+    this.#frames = this.#dialer.dial(this.address);
   }
 
   /** Only when ready. What cannot be encoded throws, and leaves no trace in the buffer. */
@@ -262,11 +248,6 @@ export class Connection implements FrameHandler, HandshakeDelegate {
     return this.#delegate.localHandshake();
   }
 
-  validatePeer(peerHello: HandshakeMessage): ConnectionRejection | undefined {
-    if (peerHello.role === "node") return undefined;
-    return { code: "WRONG_NODE", message: `${formatAddress(this.address)} is no node` };
-  }
-
   onHandshakeComplete(frames: FrameSocket, peerHello: HandshakeMessage): void {
     frames.handler = this;
     frames.reader.limit = this.#delegate.limits.frameBytesMax;
@@ -276,7 +257,7 @@ export class Connection implements FrameHandler, HandshakeDelegate {
     this.#suspectBytes = -1;
     this.#timedOut = false;
     this.#hasClosed = false;
-    this.#backoff.reset();
+    this.#dialer.resetBackoff();
     this.rejectionCode = undefined;
     this.node = peerHello.nodeId as NodeId;
     if (this.#statusWaiters.length > 0) encodeStatusRequest(frames.writer);
@@ -353,7 +334,7 @@ export class Connection implements FrameHandler, HandshakeDelegate {
     this.#isReady = false;
     this.latencyTracker.onLost();
     this.lossReason = reason;
-    this.#retryAt = performance.now() + this.#backoff.next();
+    this.#dialer.backOff();
     for (const waiter of this.#statusWaiters.splice(0)) waiter(undefined);
     this.#copies.onLost();
     this.#adminCalls.onLost();

@@ -12,27 +12,15 @@
  * and the node that it reaches sends it on. Only a read, or what was refused without effect, is
  * ever sent again, and only a few times: to repeat a write whose answer was lost is for the caller,
  * who knows what the write means.
- *
- * The node answers in time by itself and says more than we could, so our own deadline comes a
- * little after the one we ask it for. All deadlines are rows of one wheel behind one timer, and all
- * bounds are counted here (law 7).
  */
 import { assert } from "../../core/base/assert.ts";
-import { type DeadlineTarget, Deadline, DeadlineWheel } from "../../core/base/deadlines.ts";
-import { IdTable } from "../../core/base/id-table.ts";
+import { type DeadlineTarget, Deadline } from "../../core/base/deadlines.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { NodeStatus } from "../../core/node/status.ts";
-import { forwardRequest } from "../../core/protocol/messages.ts";
 import { type Outcome, failed } from "../../core/protocol/outcomes.ts";
-import { type ClientRequest, isReadOnly, withEnvelope } from "../../core/protocol/requests.ts";
-import {
-  type CallFailure,
-  unavailable,
-  type CallOutcome,
-  asConnectionLoss,
-  lostResponse,
-} from "../../core/retry/call-outcome.ts";
+import type { ClientRequest } from "../../core/protocol/requests.ts";
+import { type CallFailure, unavailable } from "../../core/retry/call-outcome.ts";
 import { Throttle } from "../../core/retry/throttle.ts";
 import type { AdminFrame } from "../../core/wire/admin.ts";
 import type { BulkResponse, BulkRequestBody } from "../../core/wire/bulk-codec.ts";
@@ -44,103 +32,34 @@ import {
   parseAdminResult,
 } from "../../net/admin-methods.ts";
 import { formatAddress, type Address, parseAddress } from "../../net/tcp/address.ts";
-import { DeadlineTimer } from "../../net/tcp/deadline-timer.ts";
-import { CallbackQueue } from "../../net/tcp/callback-queue.ts";
-import { Drain } from "../../net/tcp/drain.ts";
 import type { SocketEnv } from "../../net/tcp/frame-socket.ts";
 import type { TransportSecurity } from "../../net/tcp/security.ts";
-import { throwLater } from "../../net/tcp/throw-later.ts";
 import { type TickTask, Tick } from "../../net/tcp/tick.ts";
 import { WriterPool } from "../../net/tcp/writer-pool.ts";
 import type { TlsFiles } from "../../net/tls/credentials.ts";
 import type { OutcomeCallback, Backend } from "../request/backend.ts";
 import { GrammeError } from "../request/gramme-error.ts";
-import { ClientAdmission, OVERLOADED_RETRY_MS } from "./admission.ts";
+import { OVERLOADED_RETRY_MS } from "./admission.ts";
 import { ConnectError } from "./connect-error.ts";
 import { ConnectionPool, type PoolDelegate } from "./connection-pool.ts";
 import type { Connection } from "./connection.ts";
 import { LayoutCache } from "./layout-cache.ts";
 import { type RemoteOptions, DEFAULT_REMOTE_OPTIONS } from "./remote-options.ts";
+import { CLIENT_CLOSED, type PendingRequest, RequestTable } from "./request-table.ts";
 import { withTimeout } from "./with-timeout.ts";
 
-/**
- * A request of a remote client from `submit` to its outcome: what was asked, who waits, where it
- * was sent.
- *
- * `connection` is where it may have taken effect: set while an answer can come, and unset when it
- * is known that none was carried out, because it was refused or never left. That decides what a
- * loss or a deadline means for a write.
- */
-
-interface PendingDelegate {
-  onExpired(pending: PendingRequest): void;
-}
-
-class PendingRequest implements DeadlineTarget {
-  readonly id: number;
-  readonly request: ClientRequest;
-  readonly settle: OutcomeCallback;
-  readonly deadline: Deadline = new Deadline(this);
-  /** When the node should have answered; the deadline is a little later. */
-  readonly respondBy: number;
-  connection: Connection | undefined = undefined;
-  sendCount = 0;
-  /** The last time. */
-  sentAt = 0;
-  /** Of the connection, when it was sent there: if that stays, nothing at all came back. */
-  receivedBytesBefore = 0;
-  readonly #delegate: PendingDelegate;
-
-  constructor(
-    id: number,
-    request: ClientRequest,
-    settle: OutcomeCallback,
-    delegate: PendingDelegate,
-    respondBy: number,
-  ) {
-    this.id = id;
-    this.request = request;
-    this.settle = settle;
-    this.#delegate = delegate;
-    this.respondBy = respondBy;
-  }
-
-  get isRead(): boolean {
-    return isReadOnly(this.request.operation);
-  }
-
-  onDeadline(): void {
-    this.#delegate.onExpired(this);
-  }
-}
-
-/** A request is sent at most so often: where it failed first, elsewhere, and once more. */
-const SEND_COUNT_MAX = 3;
-/** How much later than the node we give up ourselves. */
-const GRACE_MS = 100;
 /** A node that is down fails again and again, and moves seldom. */
 const ADDRESS_REFRESH_INTERVAL_MS = 1_000;
-const REQUEST_ID_END = 2 ** 30;
-const CLOSED = "the client is closed";
 
-export class RemoteClient
-  implements Backend, PoolDelegate, PendingDelegate, DeadlineTarget, TickTask
-{
+export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget, TickTask {
   readonly socketEnv: SocketEnv;
   readonly limits: RemoteOptions;
-  readonly #admission: ClientAdmission;
+  readonly #requests: RequestTable;
   readonly #throttle: Throttle = new Throttle();
   readonly #cache: LayoutCache = new LayoutCache();
   readonly #pool: ConnectionPool;
-  readonly #wheel: DeadlineWheel = new DeadlineWheel();
-  readonly #alarm: DeadlineTimer = new DeadlineTimer(() => this.#onAlarm());
   readonly #reconnectTimer: Deadline = new Deadline(this);
-  readonly #pending: IdTable<PendingRequest> = new IdTable(0, REQUEST_ID_END);
-  /** Those of them that no connection could take. */
-  readonly #waiting: Set<PendingRequest> = new Set();
-  readonly #callbacks: CallbackQueue<CallOutcome> = new CallbackQueue();
   readonly #newlySlow: Connection[] = [];
-  readonly #drain: Drain = new Drain();
   #onStart: ((problem: ConnectError | undefined) => void) | undefined = undefined;
   #closing: Promise<void> | undefined = undefined;
   #addressesRequestedAt = Number.NEGATIVE_INFINITY;
@@ -162,7 +81,7 @@ export class RemoteClient
   private constructor(seeds: readonly Address[], options: RemoteOptions, socketEnv: SocketEnv) {
     this.limits = options;
     this.socketEnv = socketEnv;
-    this.#admission = new ClientAdmission(options);
+    this.#requests = new RequestTable(options, socketEnv.tick, onRequestTimeout);
     this.socketEnv.tick.first = this;
     this.#pool = new ConnectionPool(seeds, this.#cache, this);
   }
@@ -174,28 +93,18 @@ export class RemoteClient
   }
 
   submit(request: ClientRequest, settle: OutcomeCallback): number {
-    const id = this.#pending.nextId();
     const now = performance.now();
-    const rejection = this.#rejection(request, now);
-    if (rejection !== undefined) {
-      this.#settleLater(id, settle, rejection);
-      return id;
-    }
-    const respondBy = now + (request.timeoutMs || this.limits.requestTimeoutMs);
-    const pending = new PendingRequest(id, request, settle, this, respondBy);
-    this.#pending.set(id, pending);
-    this.#admission.add(request);
-    this.#wheel.set(pending.deadline, respondBy + GRACE_MS);
+    const rejection =
+      this.#requests.rejection(request) ?? this.#throttle.rejection(now, Math.random);
+    if (rejection !== undefined) return this.#requests.reject(settle, rejection);
+    const pending = this.#requests.add(request, settle, undefined, now);
     this.#dispatch(pending, undefined, now);
-    this.socketEnv.tick.schedule();
-    return id;
+    return pending.id;
   }
 
   cancel(id: number): void {
-    const pending = this.#pending.get(id);
-    pending?.connection?.latencyTracker.onAbandoned();
-    if (pending !== undefined) this.#remove(pending);
-    this.#callbacks.cancel(id);
+    this.#requests.get(id)?.connection?.latencyTracker.onAbandoned();
+    this.#requests.cancel(id);
   }
 
   /** How a node is; without an id, any. A node that cannot be asked is an outcome like others. */
@@ -272,14 +181,14 @@ export class RemoteClient
   }
 
   onReady(connection: Connection, peerHello: HandshakeMessage): void {
-    if (this.#closing !== undefined && this.#admission.isEmpty) return connection.end(CLOSED);
+    if (this.#closing !== undefined && this.#requests.isEmpty) return connection.end(CLIENT_CLOSED);
     this.#pool.onReady(connection);
     if (this.#cache.isBehind(peerHello.layoutEpoch)) connection.requestLayout();
     this.#dispatchWaiting();
   }
 
   onResponse(connection: Connection, id: number, outcome: Outcome): void {
-    const pending = this.#pending.get(id);
+    const pending = this.#requests.get(id);
     // What was sent elsewhere since is answered there.
     if (pending?.connection !== connection) return;
     this.#recordLatency(connection, pending, outcome);
@@ -296,17 +205,12 @@ export class RemoteClient
       }
       if (code === "STALE_EPOCH" || code === "NOT_OWNER") {
         connection.requestLayout();
-        if (pending.sendCount < SEND_COUNT_MAX) return this.#wait(pending);
+        if (pending.canResend) return this.#wait(pending);
       }
     } else if (this.#cache.isBehind(outcome.receipt.epoch)) {
       connection.requestLayout();
     }
-    this.#remove(pending);
-    try {
-      pending.settle(outcome);
-    } catch (error) {
-      throwLater(error);
-    }
+    this.#requests.complete(pending, outcome);
   }
 
   onLayout(layout: Layout): void {
@@ -333,40 +237,13 @@ export class RemoteClient
     if (this.#onStart !== undefined) return this.#checkStart();
     this.onAddressUnknown();
     const now = performance.now();
-    const name = connection.node ?? formatAddress(connection.address);
-    for (const id of this.#pending.ids()) {
-      const pending = this.#pending.get(id);
-      if (pending?.connection !== connection) continue;
-      const isRepeated = pending.isRead && pending.sendCount < SEND_COUNT_MAX;
-      if (connection.hasClosed || isRepeated) {
-        pending.connection = undefined;
-        this.#dispatch(pending, connection, now);
-      } else {
-        const detail = `the connection to ${name} was lost: ${reason}`;
-        const failure = lostResponse(pending.isRead, detail);
-        this.#finish(pending, connection.timedOut ? failure : asConnectionLoss(failure));
-      }
+    for (const pending of this.#requests.onLost(connection, reason)) {
+      this.#dispatch(pending, connection, now);
     }
     this.#dispatchWaiting();
   }
 
   // Deadlines
-
-  onExpired(pending: PendingRequest): void {
-    const { connection, receivedBytesBefore, request } = pending;
-    const waitedMs = request.timeoutMs || this.limits.requestTimeoutMs;
-    if (connection === undefined) {
-      this.#finish(pending, unavailable(`no node took the request within ${waitedMs} ms`));
-      return;
-    }
-    const now = performance.now();
-    connection.latencyTracker.onTimeout(now, now - pending.sentAt);
-    const name = connection.node ?? formatAddress(connection.address);
-    const detail = `${name} did not answer within ${waitedMs} ms`;
-    this.#finish(pending, lostResponse(pending.isRead, detail));
-    // A node answers in time, if only to say that it could not.
-    connection.suspect(receivedBytesBefore);
-  }
 
   /** Some requests have nowhere to go: time to dial again. */
   onDeadline(): void {
@@ -375,9 +252,7 @@ export class RemoteClient
 
   onTickEnd(): void {
     if (this.#newlySlow.length > 0) this.#rerouteReads(this.#newlySlow.splice(0));
-    this.#callbacks.run();
-    if (!this.#callbacks.isEmpty) this.socketEnv.tick.schedule();
-    this.#alarm.schedule(this.#wheel.earliest);
+    this.#requests.onTickEnd();
   }
 
   /** One that refuses says itself how long it would take. */
@@ -389,11 +264,6 @@ export class RemoteClient
     const now = performance.now();
     const retryAfterMs = outcome.kind === "failed" ? outcome.retryAfterMs : 0;
     latencyTracker.onResponse(now, Math.max(now - sentAt, retryAfterMs));
-  }
-
-  #rejection(request: ClientRequest, now: number): CallOutcome | undefined {
-    if (this.#closing !== undefined) return unavailable(CLOSED);
-    return this.#admission.rejection(request) ?? this.#throttle.rejection(now, Math.random);
   }
 
   #start(): Promise<void> {
@@ -430,98 +300,55 @@ export class RemoteClient
   }
 
   async #close(): Promise<void> {
-    if (!this.#admission.isEmpty) await this.#drain.wait(this.limits.drainMs);
-    for (const id of this.#pending.ids()) {
-      const pending = this.#pending.get(id)!;
-      const wasSent = pending.connection !== undefined;
-      this.#finish(pending, lostResponse(pending.isRead || !wasSent, CLOSED));
-    }
-    for (const connection of this.#pool.values()) connection.end(CLOSED);
-    this.#alarm.stop();
+    await this.#requests.close();
+    for (const connection of this.#pool.values()) connection.end(CLIENT_CLOSED);
   }
 
   #dispatch(pending: PendingRequest, avoided: Connection | undefined, now: number): void {
-    const { id, request } = pending;
-    const connection = this.#pool.pick(request.key, avoided, now);
+    const connection = this.#pool.pick(pending.request.key, avoided, now);
     if (connection === undefined) return this.#wait(pending);
     const { inFlightBytesMax } = this.limits;
     if (connection.outboundBytes >= inFlightBytesMax) {
       const numbers = { needed: 1, got: 0, retryAfterMs: OVERLOADED_RETRY_MS };
       const detail = "the node does not take what waits for it";
-      return this.#finish(pending, failed("OVERLOADED", detail, numbers));
+      return this.#requests.fail(pending, failed("OVERLOADED", detail, numbers));
     }
     const timeoutMs = Math.max(1, Math.round(pending.respondBy - now));
-    try {
-      connection.send(
-        forwardRequest(withEnvelope(request, { id, timeoutMs, wallMs: 0, forwarded: false })),
-      );
-    } catch (error) {
-      const detail = error instanceof Error ? error.message : String(error);
-      return this.#finish(pending, failed("INVALID_REQUEST", detail));
-    }
-    pending.connection = connection;
-    pending.sendCount++;
+    if (!this.#requests.send(pending, connection, timeoutMs)) return;
     pending.sentAt = now;
     connection.latencyTracker.onSent(now);
     pending.receivedBytesBefore = connection.receivedBytes;
   }
 
   #wait(pending: PendingRequest): void {
-    pending.connection = undefined;
-    this.#waiting.add(pending);
-    if (this.#waiting.size === 1) this.#dialForWaiting();
+    this.#requests.wait(pending);
+    if (this.#requests.waitingCount === 1) this.#dialForWaiting();
   }
 
   /** Reads that wait for nodes that are slow. */
   #rerouteReads(slow: readonly Connection[]): void {
     const now = performance.now();
-    for (const id of this.#pending.ids()) {
-      const pending = this.#pending.get(id);
-      const connection = pending?.connection;
+    for (const pending of this.#requests.values()) {
+      const { connection } = pending;
       if (connection === undefined || !slow.includes(connection)) continue;
-      if (!pending!.isRead || pending!.sendCount >= SEND_COUNT_MAX) continue;
+      if (!pending.isRead || !pending.canResend) continue;
       connection.latencyTracker.onAbandoned();
-      this.#dispatch(pending!, connection, now);
+      this.#dispatch(pending, connection, now);
     }
     this.socketEnv.tick.schedule();
   }
 
   #dispatchWaiting(): void {
-    if (this.#waiting.size === 0) return;
-    const waiting = [...this.#waiting];
-    this.#waiting.clear();
+    if (this.#requests.waitingCount === 0) return;
     const now = performance.now();
-    for (const pending of waiting) this.#dispatch(pending, undefined, now);
+    for (const pending of this.#requests.takeWaiting()) this.#dispatch(pending, undefined, now);
     this.socketEnv.tick.schedule();
   }
 
   #dialForWaiting(): void {
     this.#pool.dialAll();
     const { retryAt } = this.#pool;
-    if (retryAt !== undefined) this.#wheel.set(this.#reconnectTimer, retryAt);
-    this.socketEnv.tick.schedule();
-  }
-
-  #finish(pending: PendingRequest, outcome: CallOutcome): void {
-    this.#remove(pending);
-    this.#settleLater(pending.id, pending.settle, outcome);
-  }
-
-  #remove(pending: PendingRequest): void {
-    this.#pending.take(pending.id);
-    this.#waiting.delete(pending);
-    this.#admission.remove(pending.request);
-    this.#wheel.cancel(pending.deadline);
-    if (this.#admission.isEmpty) this.#drain.finish();
-  }
-
-  #settleLater(id: number, settle: OutcomeCallback, outcome: CallOutcome): void {
-    this.#callbacks.push(id, settle, outcome);
-    this.socketEnv.tick.schedule();
-  }
-
-  #onAlarm(): void {
-    this.#wheel.advance(performance.now());
+    if (retryAt !== undefined) this.#requests.wheel.set(this.#reconnectTimer, retryAt);
     this.socketEnv.tick.schedule();
   }
 
@@ -534,6 +361,13 @@ export class RemoteClient
       });
     });
   }
+}
+
+/** A live node responds before the client's deadline, so the connection may be dead. */
+function onRequestTimeout(pending: PendingRequest, connection: Connection): void {
+  const now = performance.now();
+  connection.latencyTracker.onTimeout(now, now - pending.sentAt);
+  connection.suspect(pending.receivedBytesBefore);
 }
 
 function parseSeed(text: string): Address {

@@ -11,7 +11,6 @@
  * a kilobyte, and a time after which it is cut off. One handshake has one end: `onGreeted` or
  * `onFailed`.
  */
-import { createConnection } from "node:net";
 import { FRAME_KIND } from "../../core/wire/frame.ts";
 import {
   type HandshakeMessage,
@@ -24,8 +23,7 @@ import {
   decodeRejection,
   encodeRejection,
 } from "../../core/wire/rejection.ts";
-import { FrameSocket, type SocketEnv, type FrameHandler } from "./frame-socket.ts";
-import type { DialTarget } from "./security.ts";
+import type { FrameHandler, FrameSocket } from "./frame-socket.ts";
 
 export type HandshakeFailure =
   | {
@@ -126,12 +124,3 @@ export const DISCARD_HANDLER: FrameHandler = {
   onWritten: () => {},
   onClose: () => {},
 };
-
-/**
- * A connection to an address, plain or secure as the process is, that nobody listens to yet.
- */
-
-export function dial(env: SocketEnv, { host, port, lookup }: DialTarget): FrameSocket {
-  const to = lookup === undefined ? { host, port } : { host, port, lookup };
-  return new FrameSocket(env.security?.dial(to) ?? createConnection(to), DISCARD_HANDLER, env);
-}

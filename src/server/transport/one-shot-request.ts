@@ -30,14 +30,9 @@ import {
   parseAdminResult,
 } from "../../net/admin-methods.ts";
 import type { Address } from "../../net/tcp/address.ts";
+import { type DialDelegate, dialNode } from "../../net/tcp/dialer.ts";
 import type { FrameHandler, FrameSocket, SocketEnv } from "../../net/tcp/frame-socket.ts";
-import {
-  dial,
-  DISCARD_HANDLER,
-  type HandshakeDelegate,
-  Handshake,
-  type HandshakeFailure,
-} from "../../net/tcp/handshake.ts";
+import { DISCARD_HANDLER, type HandshakeFailure } from "../../net/tcp/handshake.ts";
 import { formatHandshakeFailure } from "./peer.ts";
 
 /** What is asked, and how its answer is read: nothing of a frame that is none. */
@@ -99,7 +94,7 @@ export interface OneShotOptions {
   readonly timeoutMs: number;
 }
 
-export class OneShotRequest<Response> implements HandshakeDelegate, FrameHandler {
+export class OneShotRequest<Response> implements DialDelegate, FrameHandler {
   readonly result: Promise<QueryResult<Response>>;
   readonly #query: NodeQuery<Response>;
   readonly #options: OneShotOptions;
@@ -114,8 +109,7 @@ export class OneShotRequest<Response> implements HandshakeDelegate, FrameHandler
     this.result = new Promise((resolve) => {
       this.#resolve = resolve;
     });
-    this.#frames = dial(socketEnv, address);
-    new Handshake(this.#frames, this, timeoutMs);
+    this.#frames = dialNode(socketEnv, address, this, timeoutMs);
     this.#timer = setTimeout(() => this.cancel(`no answer within ${timeoutMs} ms`), timeoutMs);
   }
 
@@ -131,9 +125,8 @@ export class OneShotRequest<Response> implements HandshakeDelegate, FrameHandler
 
   validatePeer(remote: HandshakeMessage): ConnectionRejection | undefined {
     const { node = remote.nodeId } = this.#options;
-    if (remote.role === "node" && remote.nodeId === node) return undefined;
-    const found = remote.role === "node" ? remote.nodeId : `a ${remote.role}`;
-    return { code: "WRONG_NODE", message: `expected ${node || "a node"}, found ${found}` };
+    if (remote.nodeId === node) return undefined;
+    return { code: "WRONG_NODE", message: `expected ${node}, found ${remote.nodeId}` };
   }
 
   onHandshakeComplete(frames: FrameSocket): void {

@@ -27,15 +27,9 @@ import {
   OLDER_BOOT,
 } from "../../core/wire/rejection.ts";
 import { parseAddress } from "../../net/tcp/address.ts";
-import { Backoff } from "../../net/tcp/backoff.ts";
+import { type DialDelegate, Dialer } from "../../net/tcp/dialer.ts";
 import type { FrameHandler, FrameSocket, SocketEnv } from "../../net/tcp/frame-socket.ts";
-import {
-  dial,
-  type HandshakeDelegate,
-  type HandshakeFailure,
-  DISCARD_HANDLER,
-  Handshake,
-} from "../../net/tcp/handshake.ts";
+import { DISCARD_HANDLER, type HandshakeFailure } from "../../net/tcp/handshake.ts";
 import type { ServerLimits } from "../config/server-limits.ts";
 import type { NodeEvent } from "../runtime/events.ts";
 import type { TrafficStats } from "../runtime/traffic-stats.ts";
@@ -58,20 +52,17 @@ export interface PeerDelegate {
   emit(event: NodeEvent): void;
 }
 
-export class Peer implements FrameHandler, HandshakeDelegate {
+export class Peer implements FrameHandler, DialDelegate {
   readonly id: NodeId;
   /** Empty while nobody has told it. */
   address = "";
   /** Messages that found no connection or no room. */
   droppedCount = 0;
   readonly #delegate: PeerDelegate;
-  readonly #backoff: Backoff;
+  readonly #dialer: Dialer;
   readonly #lanes: OutboundLanes;
-  #state: PeerState = "down";
   #problem = "";
   #connection: FrameSocket | undefined = undefined;
-  #pendingDial: FrameSocket | undefined = undefined;
-  #reconnectTimer: NodeJS.Timeout | undefined = undefined;
   #isMember = false;
   #isDropping = false;
   /** The youngest boot of this node that we met. */
@@ -84,21 +75,19 @@ export class Peer implements FrameHandler, HandshakeDelegate {
   constructor(id: NodeId, delegate: PeerDelegate) {
     this.id = id;
     this.#delegate = delegate;
-    const { reconnectDelayMsMin, reconnectDelayMsMax, outboundBytesMax } = delegate.limits;
-    this.#lanes = new OutboundLanes(delegate.socketEnv.pool, outboundBytesMax);
-    this.#backoff = new Backoff(
-      { msMin: reconnectDelayMsMin, msMax: reconnectDelayMsMax },
-      Math.random,
-    );
+    const { limits, socketEnv } = delegate;
+    this.#lanes = new OutboundLanes(socketEnv.pool, limits.outboundBytesMax);
+    this.#dialer = new Dialer(socketEnv, limits, this);
   }
 
   get state(): PeerState {
-    return this.#state;
+    if (this.#connection !== undefined) return "connected";
+    return this.#dialer.isDialing ? "connecting" : "down";
   }
 
   /** Why there is no link, as far as is known; empty when there is one. */
   get problem(): string {
-    if (this.#state === "connected") return "";
+    if (this.state === "connected") return "";
     if (this.#problem !== "") return this.#problem;
     if (this.address === "") return "no address is known yet";
     return this.#delegate.id < this.id
@@ -132,7 +121,7 @@ export class Peer implements FrameHandler, HandshakeDelegate {
   addAsMember(address: string): void {
     if (this.address === "") this.address = address;
     this.#isMember = true;
-    if (this.#state === "down" && this.#reconnectTimer === undefined) this.#connect();
+    if (this.#connection === undefined && this.#dialer.isIdle) this.#connect();
   }
 
   /** It is said to be there now: whoever looks for it elsewhere looks there at once. */
@@ -140,31 +129,20 @@ export class Peer implements FrameHandler, HandshakeDelegate {
     if (this.address === address) return;
     this.address = address;
     this.#problem = "";
-    if (!this.#isMember || this.#state === "connected") return;
-    clearTimeout(this.#reconnectTimer);
-    this.#reconnectTimer = undefined;
-    this.#backoff.reset();
-    const pending = this.#pendingDial;
-    this.#pendingDial = undefined;
-    this.#state = "down";
-    if (pending !== undefined) {
-      pending.handler = DISCARD_HANDLER;
-      pending.destroy("it has moved");
-    }
+    if (!this.#isMember || this.state === "connected") return;
+    this.#dialer.reset("it has moved");
     this.#connect();
   }
 
   /** Somebody else's dial of it, in our name, came to nothing. */
   onProbeFailed(problem: string): void {
-    if (this.#state !== "connected") this.#problem = problem;
+    if (this.state !== "connected") this.#problem = problem;
   }
 
   /** The layout does not name it, or we are closing. Its dial of us may still be answered. */
   disconnect(reason: string): void {
     this.#isMember = false;
-    clearTimeout(this.#reconnectTimer);
-    this.#reconnectTimer = undefined;
-    this.#pendingDial?.destroy(reason);
+    this.#dialer.cancel(reason);
     const connection = this.#connection;
     if (connection?.isOpen === true) {
       this.#lanes.flushEssential(performance.now(), connection.writer);
@@ -250,11 +228,8 @@ export class Peer implements FrameHandler, HandshakeDelegate {
    */
   validatePeer(remote: HandshakeMessage): ConnectionRejection | undefined {
     if (remote.nodeId !== this.id) {
-      const found = remote.nodeId === "" ? "a client" : remote.nodeId;
-      return {
-        code: "WRONG_NODE",
-        message: `expected ${this.id} at ${this.address}, found ${found}`,
-      };
+      const message = `expected ${this.id} at ${this.address}, found ${remote.nodeId}`;
+      return { code: "WRONG_NODE", message };
     }
     if (remote.generation < this.#generation) {
       const boots = `generation ${remote.generation}, but ${this.#generation} is known`;
@@ -265,7 +240,6 @@ export class Peer implements FrameHandler, HandshakeDelegate {
   }
 
   onHandshakeComplete(frames: FrameSocket, remote: HandshakeMessage): void {
-    if (this.#pendingDial === frames) this.#pendingDial = undefined;
     if (this.#connection !== undefined) {
       const old = this.#connection;
       this.#onDisconnected("replaced by a newer connection");
@@ -273,7 +247,6 @@ export class Peer implements FrameHandler, HandshakeDelegate {
       old.destroy("replaced by a newer connection");
     }
     this.#connection = frames;
-    this.#state = "connected";
     this.#problem = "";
     this.#generation = remote.generation;
     this.#connectedAt = performance.now();
@@ -287,9 +260,7 @@ export class Peer implements FrameHandler, HandshakeDelegate {
     this.#delegate.receive(this.id, hello(remote.generation, remote.layoutEpoch, remote.gcEpoch));
   }
 
-  onFailed(frames: FrameSocket, failure: HandshakeFailure): void {
-    if (this.#pendingDial === frames) this.#pendingDial = undefined;
-    if (this.#state === "connecting") this.#state = "down";
+  onFailed(_frames: FrameSocket, failure: HandshakeFailure): void {
     this.#problem = formatHandshakeFailure(failure);
     emitHandshakeFailure(this.#delegate, `${this.id} at ${this.address}`, failure);
     this.#scheduleReconnect();
@@ -325,7 +296,7 @@ export class Peer implements FrameHandler, HandshakeDelegate {
     // A link that ends as soon as it was made is no success: the other side has refused us in its
     // second word.
     const { reconnectDelayMsMax } = this.#delegate.limits;
-    if (performance.now() - this.#connectedAt >= reconnectDelayMsMax) this.#backoff.reset();
+    if (performance.now() - this.#connectedAt >= reconnectDelayMsMax) this.#dialer.resetBackoff();
     this.#onDisconnected(reason);
     this.#scheduleReconnect();
   }
@@ -344,7 +315,6 @@ export class Peer implements FrameHandler, HandshakeDelegate {
 
   #onDisconnected(reason: string): void {
     this.#connection = undefined;
-    this.#state = "down";
     this.#problem = `lost: ${reason}`;
     this.droppedCount += this.#lanes.clear();
     this.#delegate.emit({ kind: "peer-connection-closed", peer: this.id, reason });
@@ -376,18 +346,14 @@ export class Peer implements FrameHandler, HandshakeDelegate {
       this.#problem = `${other} is at ${this.address}`;
       return this.#scheduleReconnect();
     }
-    this.#state = "connecting";
-    const { lookup, socketEnv } = this.#delegate;
-    this.#pendingDial = dial(socketEnv, { ...address, lookup });
-    new Handshake(this.#pendingDial, this, this.#delegate.limits.handshakeTimeoutMs);
+    this.#dialer.dial({ ...address, lookup: this.#delegate.lookup });
   }
 
   #scheduleReconnect(): void {
-    if (!this.#isMember || this.#reconnectTimer !== undefined || this.#state !== "down") return;
-    this.#reconnectTimer = setTimeout(() => {
-      this.#reconnectTimer = undefined;
-      if (this.#state === "down" && this.#isMember) this.#connect();
-    }, this.#backoff.next());
+    if (!this.#isMember || this.#connection !== undefined || !this.#dialer.isIdle) return;
+    this.#dialer.backOff(() => {
+      if (this.#connection === undefined) this.#connect();
+    });
   }
 }
 

@@ -14,14 +14,9 @@ import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { HandshakeMessage } from "../../core/wire/handshake.ts";
 import type { ConnectionRejection } from "../../core/wire/rejection.ts";
 import { type Address, formatAddress } from "../../net/tcp/address.ts";
+import { type DialDelegate, dialNode } from "../../net/tcp/dialer.ts";
 import type { FrameSocket, SocketEnv } from "../../net/tcp/frame-socket.ts";
-import {
-  dial,
-  DISCARD_HANDLER,
-  type HandshakeDelegate,
-  Handshake,
-  type HandshakeFailure,
-} from "../../net/tcp/handshake.ts";
+import { DISCARD_HANDLER, type HandshakeFailure } from "../../net/tcp/handshake.ts";
 import { parseSeed } from "../config/seed.ts";
 import type { NodeEvent } from "../runtime/events.ts";
 import { resolveSeed, type NameResolver } from "./dns-resolver.ts";
@@ -47,22 +42,20 @@ interface ProbeDelegate {
   validatePeer(remote: HandshakeMessage): ConnectionRejection | undefined;
 }
 
-class HandshakeProbe implements HandshakeDelegate {
+class HandshakeProbe implements DialDelegate {
   /** Who is there, or why nobody is known to be. */
   readonly result: Promise<HandshakeMessage | HandshakeFailure>;
   readonly #delegate: ProbeDelegate;
-  readonly #endpoint: Address;
   readonly #frames: FrameSocket;
   #resolve: (result: HandshakeMessage | HandshakeFailure) => void = () => {};
 
   constructor(endpoint: Address, delegate: ProbeDelegate) {
     this.#delegate = delegate;
-    this.#endpoint = endpoint;
     this.result = new Promise((resolve) => {
       this.#resolve = resolve;
     });
-    this.#frames = dial(delegate.socketEnv, endpoint);
-    new Handshake(this.#frames, this, delegate.limits.handshakeTimeoutMs);
+    const { socketEnv, limits } = delegate;
+    this.#frames = dialNode(socketEnv, endpoint, this, limits.handshakeTimeoutMs);
   }
 
   /** The report then says so. */
@@ -75,9 +68,7 @@ class HandshakeProbe implements HandshakeDelegate {
   }
 
   validatePeer(remote: HandshakeMessage): ConnectionRejection | undefined {
-    if (remote.role === "node") return this.#delegate.validatePeer(remote);
-    const message = `expected a node at ${formatAddress(this.#endpoint)}, found a ${remote.role}`;
-    return { code: "WRONG_NODE", message };
+    return this.#delegate.validatePeer(remote);
   }
 
   onHandshakeComplete(frames: FrameSocket, remote: HandshakeMessage): void {

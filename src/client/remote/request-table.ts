@@ -1,0 +1,276 @@
+/**
+ * Tracks a client's requests from `submit` to their outcome: ids, admission limits, deadlines and
+ * callbacks. The owner of the table chooses the connection for each request.
+ *
+ * All deadlines share one wheel and one timer. A deadline is slightly later than the timeout sent
+ * to the node, because the node's own timeout response is more informative.
+ */
+import { Deadline, type DeadlineTarget, DeadlineWheel } from "../../core/base/deadlines.ts";
+import { IdTable } from "../../core/base/id-table.ts";
+import { forwardRequest } from "../../core/protocol/messages.ts";
+import { failed, type Outcome } from "../../core/protocol/outcomes.ts";
+import { type ClientRequest, isReadOnly, withEnvelope } from "../../core/protocol/requests.ts";
+import {
+  asConnectionLoss,
+  type CallOutcome,
+  lostResponse,
+  unavailable,
+} from "../../core/retry/call-outcome.ts";
+import { formatAddress } from "../../net/tcp/address.ts";
+import { CallbackQueue } from "../../net/tcp/callback-queue.ts";
+import { DeadlineTimer } from "../../net/tcp/deadline-timer.ts";
+import { Drain } from "../../net/tcp/drain.ts";
+import { throwLater } from "../../net/tcp/throw-later.ts";
+import type { Tick, TickTask } from "../../net/tcp/tick.ts";
+import type { OutcomeCallback } from "../request/backend.ts";
+import { ClientAdmission } from "./admission.ts";
+import type { Connection } from "./connection.ts";
+import type { RemoteOptions } from "./remote-options.ts";
+
+const SEND_COUNT_MAX = 3;
+/** How much longer than the node's timeout the client waits. */
+const GRACE_MS = 100;
+const REQUEST_ID_END = 2 ** 30;
+export const CLIENT_CLOSED = "the client is closed";
+
+/** `Route` is any routing state that the owner of the table stores with a request. */
+export class PendingRequest<Route = undefined> implements DeadlineTarget {
+  readonly id: number;
+  readonly request: ClientRequest;
+  readonly settle: OutcomeCallback;
+  readonly route: Route;
+  readonly deadline: Deadline = new Deadline(this);
+  /** The time by which the node should respond. */
+  readonly respondBy: number;
+  /**
+   * The connection on which the request may have taken effect. It is unset if the request was never
+   * sent or was rejected, which decides the outcome of a write after a timeout.
+   */
+  connection: Connection | undefined = undefined;
+  sendCount = 0;
+  /** The time of the latest send. */
+  sentAt = 0;
+  /** The connection's received byte count at the latest send. */
+  receivedBytesBefore = 0;
+  readonly #table: RequestTable<Route>;
+
+  constructor(
+    id: number,
+    request: ClientRequest,
+    settle: OutcomeCallback,
+    route: Route,
+    table: RequestTable<Route>,
+    respondBy: number,
+  ) {
+    this.id = id;
+    this.request = request;
+    this.settle = settle;
+    this.route = route;
+    this.#table = table;
+    this.respondBy = respondBy;
+  }
+
+  get isRead(): boolean {
+    return isReadOnly(this.request.operation);
+  }
+
+  get canResend(): boolean {
+    return this.sendCount < SEND_COUNT_MAX;
+  }
+
+  onDeadline(): void {
+    this.#table.expire(this);
+  }
+}
+
+/** Called after a request that was sent on this connection has timed out. */
+type TimeoutListener<Route> = (pending: PendingRequest<Route>, connection: Connection) => void;
+
+export class RequestTable<Route = undefined> implements TickTask {
+  /** The owner may add its own deadlines. */
+  readonly wheel: DeadlineWheel = new DeadlineWheel();
+  readonly #limits: RemoteOptions;
+  readonly #tick: Tick;
+  readonly #onTimeout: TimeoutListener<Route> | undefined;
+  readonly #admission: ClientAdmission;
+  readonly #timer: DeadlineTimer = new DeadlineTimer(() => this.#onTimer());
+  readonly #pending: IdTable<PendingRequest<Route>> = new IdTable(0, REQUEST_ID_END);
+  /** Requests for which no connection is ready. */
+  readonly #waiting: Set<PendingRequest<Route>> = new Set();
+  readonly #callbacks: CallbackQueue<CallOutcome> = new CallbackQueue();
+  readonly #drain: Drain = new Drain();
+  #isClosing = false;
+
+  /** The owner must arrange for `onTickEnd` to run as the first task of `tick`. */
+  constructor(limits: RemoteOptions, tick: Tick, onTimeout?: TimeoutListener<Route>) {
+    this.#limits = limits;
+    this.#tick = tick;
+    this.#onTimeout = onTimeout;
+    this.#admission = new ClientAdmission(limits);
+  }
+
+  get isEmpty(): boolean {
+    return this.#admission.isEmpty;
+  }
+
+  get waitingCount(): number {
+    return this.#waiting.size;
+  }
+
+  get(id: number): PendingRequest<Route> | undefined {
+    return this.#pending.get(id);
+  }
+
+  values(): PendingRequest<Route>[] {
+    return this.#pending.ids().map((id) => this.#pending.get(id)!);
+  }
+
+  /** Returns the reason why this request cannot be added now, or undefined. */
+  rejection(request: ClientRequest): CallOutcome | undefined {
+    return this.#isClosing ? unavailable(CLIENT_CLOSED) : this.#admission.rejection(request);
+  }
+
+  /** Settles a request that was never added. Returns an id that can cancel the callback. */
+  reject(settle: OutcomeCallback, outcome: CallOutcome): number {
+    const id = this.#pending.nextId();
+    this.#settleLater(id, settle, outcome);
+    return id;
+  }
+
+  add(
+    request: ClientRequest,
+    settle: OutcomeCallback,
+    route: Route,
+    now: number,
+  ): PendingRequest<Route> {
+    const id = this.#pending.nextId();
+    const respondBy = now + (request.timeoutMs || this.#limits.requestTimeoutMs);
+    const pending = new PendingRequest(id, request, settle, route, this, respondBy);
+    this.#pending.set(id, pending);
+    this.#admission.add(request);
+    this.wheel.set(pending.deadline, respondBy + GRACE_MS);
+    this.#tick.schedule();
+    return pending;
+  }
+
+  cancel(id: number): void {
+    const pending = this.#pending.get(id);
+    if (pending !== undefined) this.#remove(pending);
+    this.#callbacks.cancel(id);
+  }
+
+  /** Returns false, and fails the request, if it cannot be encoded. */
+  send(pending: PendingRequest<Route>, connection: Connection, timeoutMs: number): boolean {
+    const { id, request } = pending;
+    try {
+      connection.send(
+        forwardRequest(withEnvelope(request, { id, timeoutMs, wallMs: 0, forwarded: false })),
+      );
+    } catch (error) {
+      const detail = error instanceof Error ? error.message : String(error);
+      this.fail(pending, failed("INVALID_REQUEST", detail));
+      return false;
+    }
+    pending.connection = connection;
+    pending.sendCount++;
+    return true;
+  }
+
+  /** Holds a request until the next `takeWaiting`. */
+  wait(pending: PendingRequest<Route>): void {
+    pending.connection = undefined;
+    this.#waiting.add(pending);
+  }
+
+  takeWaiting(): PendingRequest<Route>[] {
+    const waiting = [...this.#waiting];
+    this.#waiting.clear();
+    return waiting;
+  }
+
+  /** Calls the callback immediately, because the outcome's bytes are a view of the frame. */
+  complete(pending: PendingRequest<Route>, outcome: Outcome): void {
+    this.#remove(pending);
+    try {
+      pending.settle(outcome);
+    } catch (error) {
+      throwLater(error);
+    }
+  }
+
+  /** Calls the callback at the end of the tick. */
+  fail(pending: PendingRequest<Route>, outcome: CallOutcome): void {
+    this.#remove(pending);
+    this.#settleLater(pending.id, pending.settle, outcome);
+  }
+
+  /**
+   * Returns the requests of a lost connection that are safe to resend, and fails the others. A
+   * write is safe only after a graceful shutdown, in which the node completes all started writes.
+   */
+  onLost(connection: Connection, reason: string): PendingRequest<Route>[] {
+    const resendable: PendingRequest<Route>[] = [];
+    for (const pending of this.values()) {
+      if (pending.connection !== connection) continue;
+      if (connection.hasClosed || (pending.isRead && pending.canResend)) {
+        pending.connection = undefined;
+        resendable.push(pending);
+      } else {
+        const detail = `the connection to ${nameOf(connection)} was lost: ${reason}`;
+        const failure = lostResponse(pending.isRead, detail);
+        this.fail(pending, connection.timedOut ? failure : asConnectionLoss(failure));
+      }
+    }
+    return resendable;
+  }
+
+  expire(pending: PendingRequest<Route>): void {
+    const { connection, request } = pending;
+    const waitedMs = request.timeoutMs || this.#limits.requestTimeoutMs;
+    if (connection === undefined) {
+      return this.fail(pending, unavailable(`no node took the request within ${waitedMs} ms`));
+    }
+    const detail = `${nameOf(connection)} did not answer within ${waitedMs} ms`;
+    this.fail(pending, lostResponse(pending.isRead, detail));
+    this.#onTimeout?.(pending, connection);
+  }
+
+  onTickEnd(): void {
+    this.#callbacks.run();
+    if (!this.#callbacks.isEmpty) this.#tick.schedule();
+    this.#timer.schedule(this.wheel.earliest);
+  }
+
+  /** Rejects new requests, waits up to `drainMs` for the pending ones, and fails the rest. */
+  async close(): Promise<void> {
+    this.#isClosing = true;
+    if (!this.isEmpty) await this.#drain.wait(this.#limits.drainMs);
+    for (const pending of this.values()) {
+      const hasNoEffect = pending.isRead || pending.connection === undefined;
+      this.fail(pending, lostResponse(hasNoEffect, CLIENT_CLOSED));
+    }
+    this.#timer.stop();
+  }
+
+  #remove(pending: PendingRequest<Route>): void {
+    this.#pending.take(pending.id);
+    this.#waiting.delete(pending);
+    this.#admission.remove(pending.request);
+    this.wheel.cancel(pending.deadline);
+    if (this.#admission.isEmpty) this.#drain.finish();
+  }
+
+  #settleLater(id: number, settle: OutcomeCallback, outcome: CallOutcome): void {
+    this.#callbacks.push(id, settle, outcome);
+    this.#tick.schedule();
+  }
+
+  #onTimer(): void {
+    this.wheel.advance(performance.now());
+    this.#tick.schedule();
+  }
+}
+
+function nameOf({ node, address }: Connection): string {
+  return node ?? formatAddress(address);
+}
