@@ -20,7 +20,7 @@ import {
 } from "node:fs";
 import { basename, join } from "node:path";
 import { type Plugin, rolldown } from "rolldown";
-import { settingsSchema } from "#src/server/config/schema/settings-schema.ts";
+import { settingsJsonSchema } from "#src/server/config/json-schema.ts";
 
 const FOLDER = "dist/bin";
 const PACKAGE = /^.*[/\\]node_modules[/\\](@[^/\\]+[/\\])?[^/\\]+/;
@@ -81,4 +81,4 @@ for (const name of readdirSync(FOLDER)) {
 }
 // npm sets this bit when it links the command, but a rebuilt file loses it.
 chmodSync(join(FOLDER, "gramme.js"), 0o755);
-replace("dist/gramme.schema.json", `${JSON.stringify(settingsSchema(), undefined, 2)}\n`);
+replace("dist/gramme.schema.json", `${JSON.stringify(settingsJsonSchema(), undefined, 2)}\n`);

@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
-import { parseSettings } from "#src/server/config/schema/settings-file.ts";
-import { SETTINGS } from "#src/server/config/schema/table.ts";
+import { parseSettings } from "#src/server/config/settings-file.ts";
+import { SETTINGS } from "#src/server/config/process-settings.ts";
 import { PAGE, withSettings } from "./settings-page.ts";
 
 const page = readFileSync(PAGE, "utf8");

@@ -1,41 +1,42 @@
 /**
- * Writes the tables of docs/reference/configuration.md from the table of settings: `npm run docs`. A test
- * says when that was forgotten.
+ * Generates the tables of docs/reference/configuration.md from the settings schema. Run it with
+ * `npm run docs`. A test fails if the page is out of date.
  */
 import { readFileSync, writeFileSync } from "node:fs";
 import { pathToFileURL } from "node:url";
-import {
-  isForOneStart,
-  settingPath,
-  type Setting,
-  formatDefault,
-} from "#src/server/config/schema/setting.ts";
-import { SETTINGS } from "#src/server/config/schema/table.ts";
+import { SETTINGS } from "#src/server/config/process-settings.ts";
+import { formatDefault, type Setting } from "#src/server/config/setting.ts";
 
 export const PAGE = "docs/reference/configuration.md";
 
-const HEAD = ["| setting | what it is | usual | may be | said by |", "|---|---|---|---|---|"];
+const HEAD = [
+  "| Key | Description | Default | Allowed values | Flag and variable |",
+  "|---|---|---|---|---|",
+];
 
-/** The page with its tables as they should be: between `<!-- config -->` and `<!-- /config -->`. */
+/** Replaces the table between each pair of markers, such as `<!-- tls -->` and `<!-- /tls -->`. */
 export function withSettings(page: string): string {
-  return page.replace(/(<!-- (\w+) -->\n).*?(<!-- \/\2 -->)/gs, (_, begin, room, end) => {
-    const rows = SETTINGS.filter((setting) => (settingPath(setting)[0] || "node") === room).map(
-      rowOf,
-    );
+  return page.replace(/(<!-- (\w+) -->\n).*?(<!-- \/\2 -->)/gs, (_, begin, name, end) => {
+    const rows = SETTINGS.filter(({ section }) => (section || "node") === name).map(formatRow);
     return `${begin}${[...HEAD, ...rows].join("\n")}\n${end}`;
   });
 }
 
-function rowOf(setting: Setting): string {
-  const { about, flag, isAlike, kind, later, name, variable } = setting;
-  const remarks = [isAlike && "The same on all nodes.", later && `Change: ${later}.`];
-  const ways = [flag, variable].filter((way) => way !== undefined).map((way) => `\`${way}\``);
+function formatRow(setting: Setting): string {
+  const { allowed, description, flag, howToChange, name, variable } = setting;
+  const sentences = [
+    `${description}.`,
+    setting.isClusterWide && "Use the same value on all nodes.",
+    setting.isFlagOnly && "Applies to one start, so it cannot be set in a file.",
+    howToChange && `To change it: ${howToChange}.`,
+  ];
+  const sources = [flag, variable].filter((source) => source !== undefined);
   const cells = [
     `\`${name}\``,
-    [`${about}${remarks.some(Boolean) ? "." : ""}`, ...remarks.filter(Boolean)].join(" "),
-    formatDefault(setting),
-    isForOneStart(setting) ? "said for one start" : kind.allowed.replace(/, as a number of .*/, ""),
-    ways.join(", "),
+    sentences.filter(Boolean).join(" "),
+    formatDefault(setting) ?? "none",
+    allowed.replace(/, as a number of .*/, "").replace(/srv:\S+|\S+\*\d/g, "`$&`"),
+    sources.map((source) => `\`${source}\``).join(", "),
   ];
   return `| ${cells.join(" | ")} |`;
 }

@@ -25,6 +25,10 @@ export type { TlsSettings } from "./server/config/tls-settings.ts";
 export type { ServerLimits } from "./server/config/server-limits.ts";
 export type { NodeEvent, TransportEvent } from "./server/runtime/events.ts";
 export type { CoreEvent } from "./core/node/events.ts";
-export type { NodeConfig } from "./core/protocol/config.ts";
+export type {
+  HintSettings,
+  RequestSettings,
+  TombstoneSettings,
+} from "./server/config/replication-settings.ts";
 export type { Buckets } from "./client/api/buckets.ts";
 export * from "./client/index.ts";

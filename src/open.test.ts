@@ -14,18 +14,21 @@ test("open takes one way, and no option that does not exist", async () => {
     [{}, /one of four ways/],
     [{ memory: true, cluster: ["a:1"] }, /one of four ways/],
     [{ memory: "yes" }, /memory must be true/],
-    [{ memory: true, dir: "x" }, /one of four ways/],
+    [{ memory: true, dataDir: "x" }, /one of four ways/],
     [{ memory: true, engine: "log" }, /there is no option engine for open/],
-    [{ dir: "" }, /storage\.dir: must be a path/],
-    [{ dir: "x", engine: "paper" }, /storage\.engine: must be log, lmdb or level/],
-    [{ dir: "x", engine: "lmdb", sync: "never" }, /storage\.sync: the engine lmdb always syncs/],
-    [{ dir: "x", segmentBytes: 1 }, /storage\.segmentBytes/],
-    [{ dir: "x", cacheBytes: 1 }, /storage\.cacheBytes: there is no such setting/],
-    [{ memory: true, config: { r: 0 } }, /config\.r/],
-    [{ memory: true, config: { inFlight: 1 } }, /config\.inFlight/],
+    [{ dataDir: "" }, /dataDir: must be a path/],
+    [{ dataDir: "x", engine: "paper" }, /storage\.engine: must be log, lmdb or level/],
+    [
+      { dataDir: "x", engine: "lmdb", sync: "never" },
+      /storage\.sync: the engine lmdb always syncs/,
+    ],
+    [{ dataDir: "x", segmentBytes: 1 }, /storage\.segmentBytes/],
+    [{ dataDir: "x", cacheBytes: 1 }, /storage\.cacheBytes: there is no such setting/],
+    [{ memory: true, request: { r: 0 } }, /request\.r/],
+    [{ memory: true, request: { inFlight: 1 } }, /request\.inFlight/],
     [{ node: { id: "n 1", listen: "127.0.0.1:0" } }, /a node id is made of/],
     [{ node: { id: "n1", listen: "127.0.0.1:0", port: 1 } }, /port: there is no such setting/],
-    [{ node: { id: "n1", listen: "127.0.0.1:0" }, connectTimeoutMs: -1 }, /linkTimeoutMs/],
+    [{ node: { id: "n1", listen: "127.0.0.1:0" }, connectTimeoutMs: -1 }, /connectTimeoutMs/],
     [{ cluster: [] }, /no address/],
   ];
   for (const [options, message] of wrong) {
@@ -79,14 +82,17 @@ for (const engine of ["log", "lmdb", "level"] as const) {
     const dir = temporaryDirectory(t);
     let context: Context | undefined;
     {
-      await using db = await open({ dir, engine });
+      await using db = await open({ dataDir: dir, engine });
       await db.put("motto", "every node will do");
       await db.put("gone", 1);
       await db.delete("gone");
       ({ context } = await db.getSiblings("motto"));
-      await assert.rejects(open({ dir, engine }), /OPEN_FAILED: .*is in use by this process/);
+      await assert.rejects(
+        open({ dataDir: dir, engine }),
+        /OPEN_FAILED: .*is in use by this process/,
+      );
     }
-    await using db = await open({ dir, engine });
+    await using db = await open({ dataDir: dir, engine });
     assert.equal(await db.get("motto"), "every node will do");
     assert.equal(await db.get("gone"), undefined);
     await db.put("motto", "still", { context });
@@ -100,5 +106,8 @@ for (const engine of ["log", "lmdb", "level"] as const) {
 test("a directory that is none is refused by name", async (t) => {
   const file = join(temporaryDirectory(t), "file");
   writeFileSync(file, "x");
-  await assert.rejects(open({ dir: file }), /OPEN_FAILED: data directory .*file: it is not a dir/);
+  await assert.rejects(
+    open({ dataDir: file }),
+    /OPEN_FAILED: data directory .*file: it is not a dir/,
+  );
 });

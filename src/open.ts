@@ -2,7 +2,7 @@
  * The four ways to a store. What comes back is the same for all of them.
  *
  *     open({ memory: true })                  one node, in this process: no sockets, no files
- *     open({ dir: "data" })                   the same, and what it stores stays in that directory
+ *     open({ dataDir: "data" })               the same, and what it stores stays in that directory
  *     open({ node: { id: "n1", … } })         a member of a cluster, in this process
  *     open({ cluster: ["db1:7411", …] })      a cluster elsewhere
  */
@@ -12,7 +12,6 @@ import type { RemoteOptions } from "./client/remote/remote-options.ts";
 import type { Backend } from "./client/request/backend.ts";
 import { GrammeError } from "./client/request/gramme-error.ts";
 import { MemberRows } from "./client/remote/member-rows.ts";
-import type { NodeConfig } from "./core/protocol/config.ts";
 import { type GatewaySettings, gatewayTls } from "./gateway/backend/gateway-settings.ts";
 import type { HttpGateway } from "./gateway/http/http-gateway.ts";
 import type { RespSettings } from "./gateway/redis/resp-settings.ts";
@@ -22,11 +21,15 @@ import type { OverlaySettings } from "./overlay/overlay-settings.ts";
 import { OverlayStore } from "./overlay/overlay-store.ts";
 import { startOverlay } from "./overlay/start-overlay.ts";
 import type { NodeSettings } from "./server/config/node-settings.ts";
+import type { ReplicationOptions } from "./server/config/replication-settings.ts";
 import { SettingsError } from "./server/config/settings-error.ts";
 import type { StorageOptions } from "./server/config/storage-settings.ts";
 import { DirectoryError } from "./server/disk/directory-error.ts";
 import { MissingPackageError } from "./server/disk/engines/optional-package.ts";
-import { type StandaloneNode, startStandaloneNode } from "./server/lifecycle/standalone-node.ts";
+import {
+  type StandaloneSettings,
+  startStandaloneNode,
+} from "./server/lifecycle/standalone-node.ts";
 import {
   type RunningNode,
   type StartOptions,
@@ -35,10 +38,8 @@ import {
 } from "./server/lifecycle/start-node.ts";
 import type { NodeEvent } from "./server/runtime/events.ts";
 
-export interface MemoryOptions {
+export interface MemoryOptions extends ReplicationOptions {
   readonly memory: true;
-  /** Limits and times of the node. */
-  readonly config?: Partial<NodeConfig>;
   /**
    * Hears what the node observes, from the first fact on. It looks and records, and calls nothing
    * of the store.
@@ -47,8 +48,8 @@ export interface MemoryOptions {
 }
 
 /** One durable node in this process, without a server. */
-export interface DirOptions extends StorageOptions {
-  readonly config?: Partial<NodeConfig>;
+export interface DirOptions extends StorageOptions, ReplicationOptions {
+  readonly dataDir: string;
   readonly onEvent?: (event: NodeEvent) => void;
 }
 
@@ -79,16 +80,18 @@ export interface ClusterOptions extends Partial<RemoteOptions> {
 }
 
 export type OpenOptions =
-  | (MemoryOptions & { readonly dir?: never; readonly node?: never; readonly cluster?: never })
+  | (MemoryOptions & { readonly dataDir?: never; readonly node?: never; readonly cluster?: never })
   | (DirOptions & { readonly memory?: never; readonly node?: never; readonly cluster?: never })
-  | (NodeOptions & { readonly memory?: never; readonly dir?: never; readonly cluster?: never })
-  | (ClusterOptions & { readonly memory?: never; readonly dir?: never; readonly node?: never });
+  | (NodeOptions & { readonly memory?: never; readonly dataDir?: never; readonly cluster?: never })
+  | (ClusterOptions & { readonly memory?: never; readonly dataDir?: never; readonly node?: never });
 
 const CONNECT_TIMEOUT_MS_DEFAULT = 1_000;
 const CONNECT_TIMEOUT_MS_MAX = 600_000;
 const MEMORY_OPTION_NAMES: ReadonlySet<string> = new Set<keyof MemoryOptions>([
   "memory",
-  "config",
+  "request",
+  "hints",
+  "tombstones",
   "onEvent",
 ]);
 const NODE_OPTION_NAMES: ReadonlySet<string> = new Set<keyof NodeOptions>([
@@ -106,9 +109,9 @@ const NODE_OPTION_NAMES: ReadonlySet<string> = new Set<keyof NodeOptions>([
  * listen or connect.
  */
 export async function open(options: OpenOptions): Promise<Store> {
-  const modes = [options.memory, options.dir, options.node, options.cluster];
+  const modes = [options.memory, options.dataDir, options.node, options.cluster];
   if (modes.filter((mode) => mode !== undefined).length !== 1) {
-    const hint = "Pass { memory: true }, { dir: … }, { node: { … } } or { cluster: [ … ] }";
+    const hint = "Pass { memory: true }, { dataDir: … }, { node: { … } } or { cluster: [ … ] }";
     throw new GrammeError("INVALID_ARGUMENT", "open takes one of four ways", { hint });
   }
   if (options.cluster !== undefined) {
@@ -116,36 +119,39 @@ export async function open(options: OpenOptions): Promise<Store> {
     return connect(cluster, remote);
   }
   if (options.node !== undefined) return openNode(options);
-  return options.dir === undefined ? openMemory(options) : openDir(options);
+  return options.dataDir === undefined ? openMemory(options) : openDir(options);
 }
 
-async function openDir({ config = {}, onEvent, ...storage }: DirOptions): Promise<Store> {
-  try {
-    const node = await startStandaloneNode({ config, storage, onEvent });
-    return standaloneStore(node);
-  } catch (error) {
-    throw toOpenError(error);
-  }
+function openDir(options: DirOptions): Promise<Store> {
+  const { dataDir, request = {}, hints = {}, tombstones = {}, onEvent, ...storage } = options;
+  return openStandalone({
+    dataDir,
+    storage,
+    request,
+    hints,
+    tombstones,
+    ...(onEvent && { onEvent }),
+  });
 }
 
 async function openMemory(options: MemoryOptions): Promise<Store> {
   rejectUnknownOptions(options, MEMORY_OPTION_NAMES);
-  if (options.memory !== true) {
+  const { memory, ...settings } = options;
+  if (memory !== true) {
     const hint = "Pass { memory: true }";
     throw new GrammeError("INVALID_ARGUMENT", "memory must be true", { hint });
   }
+  return openStandalone(settings);
+}
+
+async function openStandalone(settings: StandaloneSettings): Promise<Store> {
   try {
-    const { config = {}, onEvent } = options;
-    const node = await startStandaloneNode({ config, storage: undefined, onEvent });
-    return standaloneStore(node);
+    const node = await startStandaloneNode(settings);
+    const rows = new MemberRows(node);
+    return new Store({ backend: node.host, rows, status: async () => [node.status()] });
   } catch (error) {
     throw toOpenError(error);
   }
-}
-
-function standaloneStore(node: StandaloneNode): Store {
-  const rows = new MemberRows(node);
-  return new Store({ backend: node.host, rows, status: async () => [node.status()] });
 }
 
 async function openNode(options: NodeOptions): Promise<Store> {
@@ -159,7 +165,7 @@ async function openNode(options: NodeOptions): Promise<Store> {
     signal,
   } = options;
   if (!(connectTimeoutMs >= 0 && connectTimeoutMs <= CONNECT_TIMEOUT_MS_MAX)) {
-    const problem = `linkTimeoutMs must be from 0 to ${CONNECT_TIMEOUT_MS_MAX}, got ${connectTimeoutMs}`;
+    const problem = `connectTimeoutMs must be from 0 to ${CONNECT_TIMEOUT_MS_MAX}, got ${connectTimeoutMs}`;
     throw new GrammeError("INVALID_ARGUMENT", problem);
   }
   const http = options.http && (await openHttp({ ...gatewayTls(node.tls), ...options.http }));

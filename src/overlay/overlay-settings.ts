@@ -6,15 +6,22 @@
  *
  * As everywhere, what cannot be or would do nothing is refused by name.
  */
+import * as v from "valibot";
 import type { OverlayConfig } from "../core/kademlia/overlay-config.ts";
 import { CLUSTER_OVERLAY, overlayConfig } from "../core/kademlia/overlay-config.ts";
 import { REPLICAS_MAX } from "../core/model/ring/layout.ts";
 import { advertisedAddress, validateAddress } from "../server/config/member-settings.ts";
+import { SEEDS_MAX } from "../server/config/node-settings.ts";
+import { section, validate } from "../server/config/setting.ts";
+import { SettingsError } from "../server/config/settings-error.ts";
 import {
-  rejectUnknownFields,
-  requireInteger,
-  SettingsError,
-} from "../server/config/settings-error.ts";
+  ADDRESS,
+  BOOLEAN,
+  integer,
+  listOf,
+  REMOTE_ADDRESS,
+  text,
+} from "../server/config/value-types.ts";
 import { type Address, formatAddress } from "../net/tcp/address.ts";
 import { isLoopback } from "../net/tcp/loopback.ts";
 
@@ -50,17 +57,18 @@ export const OVERLAY_NAME_DEFAULT = "open";
  * for: their machine refuses the connection.
  */
 const PROCESS_OVERLAY: OverlayConfig = { ...CLUSTER_OVERLAY, rpcTimeoutMs: 2_000 };
-const FIELDS: ReadonlySet<string> = new Set([
-  "name",
-  "listen",
-  "allowInsecure",
-  "advertise",
-  "seeds",
-  "dataDir",
-  "config",
-] satisfies (keyof OverlaySettings)[]);
-const NAME = /^[A-Za-z0-9._-]{1,48}$/;
-const SEEDS_MAX = 64;
+const OVERLAY = section<OverlaySettings>({
+  name: v.optional(
+    text("a name of 1 to 48 characters of A-Z a-z 0-9 . _ -", /^[A-Za-z0-9._-]{1,48}$/),
+  ),
+  listen: v.optional(ADDRESS),
+  allowInsecure: v.optional(BOOLEAN),
+  advertise: v.optional(ADDRESS),
+  seeds: v.optional(listOf(REMOTE_ADDRESS, "db1:7500, db2:7500", SEEDS_MAX)),
+  dataDir: v.optional(text("a path like /var/lib/gramme")),
+  // The core validates this section in `overlayConfig`.
+  config: v.optional(v.any()),
+});
 
 /** In a greeting, where no cluster has this name by accident. */
 export function clusterIdOf(name: string): string {
@@ -69,24 +77,30 @@ export function clusterIdOf(name: string): string {
 
 /** Throws a SettingsError for the first thing that cannot be. */
 export function resolveOverlaySettings(input: OverlaySettings): ResolvedOverlaySettings {
-  rejectUnknownFields("", input, FIELDS);
-  const { name = OVERLAY_NAME_DEFAULT, listen, advertise, seeds = [], dataDir } = input;
-  if (typeof name !== "string" || !NAME.test(name)) {
-    const problem = "a name has 1 to 48 characters of A-Z a-z 0-9 . _ -";
-    throw new SettingsError("name", name, problem, "all nodes of an overlay have the same");
-  }
-  const checked = { name, seeds: resolveSeeds(seeds), config: resolveConfig(input.config ?? {}) };
+  const {
+    name = OVERLAY_NAME_DEFAULT,
+    listen,
+    advertise,
+    seeds = [],
+    dataDir,
+  } = validate(OVERLAY, input);
+  const addresses = seeds.map((seed) => formatAddress(validateAddress("seeds", seed)));
+  const checked = {
+    name,
+    seeds: [...new Set(addresses)],
+    config: resolveConfig(input.config ?? {}),
+  };
   if (listen !== undefined) {
-    const addresses = { id: "", listen, ...(advertise !== undefined && { advertise }) };
-    const address = advertisedAddress({ ...addresses, peers: [], seeds: [] });
+    const own = { id: "", listen, ...(advertise !== undefined && { advertise }) };
+    const address = advertisedAddress({ ...own, peers: [], seeds: [] });
     const endpoint = { listen: validateAddress("listen", listen), advertise: address };
     if (input.allowInsecure !== true && !isLoopback(endpoint.listen.host)) {
-      const problem = "whoever reaches it could read and write all records of the overlay";
+      const problem = "any host that can connect could read and write all records of the overlay";
       throw new SettingsError(
         "listen",
         listen,
         problem,
-        "say --allow-insecure (allowInsecure) where that is meant",
+        "on a trusted network, set --allow-insecure (allowInsecure)",
       );
     }
     return { ...checked, endpoint, dataDir };
@@ -102,29 +116,12 @@ export function resolveOverlaySettings(input: OverlaySettings): ResolvedOverlayS
   return { ...checked, endpoint: undefined, dataDir: undefined };
 }
 
-function resolveSeeds(seeds: readonly string[]): readonly string[] {
-  const hint = "write them like db1:7500";
-  if (!Array.isArray(seeds)) throw new SettingsError("seeds", seeds, "must be a list", hint);
-  if (seeds.length > SEEDS_MAX) {
-    const problem = `there are at most ${SEEDS_MAX}: a few that are usually up are enough`;
-    throw new SettingsError("seeds", seeds.length, problem, "name fewer");
-  }
-  const texts = seeds.map((text: string, index) => {
-    const address = validateAddress(`seeds[${index}]`, text);
-    if (address.port !== 0) return formatAddress(address);
-    throw new SettingsError(`seeds[${index}]`, text, "nobody can be dialled at port 0", hint);
-  });
-  return [...new Set(texts)];
-}
-
 function resolveConfig(input: Partial<OverlayConfig>): OverlayConfig {
   const config = overlayConfig(input, PROCESS_OVERLAY);
   if ("problem" in config) {
     const field = /overlay\.(\w+)/.exec(config.problem)?.[1] as keyof OverlayConfig;
     throw new SettingsError(`config.${field}`, input[field], config.problem, "leave it out");
   }
-  const { replicas } = config;
-  const hint = "3 is usual, and 5 where nodes come and go";
-  requireInteger("config.replicas", replicas, { min: 1, max: REPLICAS_MAX, hint });
+  validate(integer(1, REPLICAS_MAX), config.replicas, "config.replicas");
   return config;
 }

@@ -130,7 +130,7 @@ test("acceptance 13: flags of sim choose how large and how long a run is", async
 });
 
 test("acceptance 13: recordBytesMax bounds all siblings of a key together", async () => {
-  await using store = await open({ memory: true, config: { recordBytesMax: 2_000 } });
+  await using store = await open({ memory: true, request: { recordBytesMax: 2_000 } });
   const bucket = store.bucket("siblings", text, { mode: "siblings" });
   for (let i = 0; i < 2; i++) await bucket.put("key", "x".repeat(900));
   await assert.rejects(bucket.put("key", "x".repeat(900)), (error) =>
@@ -163,7 +163,12 @@ test("acceptance 13: recentBytes of the log are read without the disk", async (t
     ] as const) {
       const dir = mkdtempSync(join(tmpdir(), "gramme-acceptance-"));
       t.after(() => rmSync(dir, { recursive: true }));
-      const store = await open({ dir, tailCacheBytes, reserveBytes: 65_536, sync: "never" });
+      const store = await open({
+        dataDir: dir,
+        tailCacheBytes,
+        reserveBytes: 65_536,
+        sync: "never",
+      });
       for (let i = 0; i < 100; i++) await store.put(`${i}`, "x".repeat(50_000));
       const before = read.mock.callCount();
       for (let i = 0; i < 100; i++) await store.get(`${i}`);

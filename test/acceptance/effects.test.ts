@@ -7,9 +7,7 @@ import assert from "node:assert/strict";
 import { existsSync, readFileSync } from "node:fs";
 import { test } from "node:test";
 import type { NodeStatus } from "#src/core/node/status.ts";
-import { DEFAULT_CONFIG } from "#src/core/protocol/config.ts";
-import { STORAGE_DEFAULTS } from "#src/server/disk/storage-settings.ts";
-import { DEFAULT_LIMITS } from "#src/server/config/server-limits.ts";
+import { SHARED_SETTINGS } from "#src/server/config/process-settings.ts";
 import { gramme, helpPages } from "../support/cli.ts";
 import { DurableCluster, SMALL_RESERVE } from "../support/durable-cluster.ts";
 import { FLAGS } from "./effects-shown.ts";
@@ -36,13 +34,15 @@ function assertAll(
 }
 
 test("acceptance 13: every setting has an effect that a test shows", () => {
-  const sections = { config: DEFAULT_CONFIG, limits: DEFAULT_LIMITS, storage: STORAGE_DEFAULTS };
-  const names = Object.entries(sections).flatMap(([section, fields]) =>
-    Object.keys(fields).map((field) => `${section}.${field}`),
+  const settings = SHARED_SETTINGS.filter(({ section }) => section !== "");
+  assertAll(
+    "settings",
+    settings.map(({ name }) => name),
+    SETTINGS,
   );
-  assertAll("settings", names, SETTINGS);
-  for (const [name, shown] of Object.entries(SETTINGS)) {
-    assertShown(name, name.slice(name.indexOf(".") + 1), shown);
+  for (const { name, field, configField } of settings) {
+    // Simulator tests use the name of the core's field.
+    assertShown(name, `(${field}|${configField ?? field})`, SETTINGS[name]!);
   }
 });
 

@@ -88,8 +88,8 @@ async function assertEverywhere(store: Store, value: string, count: number): Pro
 
 test("acceptance 8: hints are for the node that failed, survive a restart, and go one by one", async () => {
   // Who is silent for so long that a write may fail counts as failed: here nobody is to be.
-  const withRetries = ["--set", "config.standInAfterMs=30000"];
-  const cluster = await started([...withRetries, "--set", "config.handoffRowsPerSecond=5"]);
+  const withRetries = ["--set", "request.fallbackDelayMs=30000"];
+  const cluster = await started([...withRetries, "--set", "hints.rowsPerSecond=5"]);
   const store = await cluster.connect();
   try {
     await putAll(store, "before", KEYS, "all");
@@ -113,7 +113,7 @@ test("acceptance 8: hints are for the node that failed, survive a restart, and g
     const rest = (await hintsOf(cluster)).keys;
     assert.ok(rest > 0 && rest <= some, `${rest} of ${some}, of ${kept.keys}`);
     await cluster.kill(0, 1);
-    const quickly = ["--set", "config.handoffRowsPerSecond=1000"];
+    const quickly = ["--set", "hints.rowsPerSecond=1000"];
     await Promise.all(cluster.indices.map((index) => cluster.start(index, quickly)));
     await hintsBecome(cluster, (keys) => keys === 0);
     await assertEverywhere(store, "while it was away", KEYS);
@@ -168,12 +168,9 @@ test("acceptance 9: who stands still is suspected, dead after seconds, and alive
 
 test("acceptance 10: one round moves nothing between replicas that agree, and k keys where k differ", async () => {
   const differing = 15;
-  const none = ["hintBytesMax", "hintBytesPerTargetMax"].flatMap((name) => [
-    "--set",
-    `config.${name}=0`,
-  ]);
+  const none = ["bytesMax", "bytesPerTargetMax"].flatMap((name) => ["--set", `hints.${name}=0`]);
   // A comparison waits for twice the time that a write may take.
-  const shortTimeout = ["--set", "config.requestTimeoutMs=250", "--partitions", "16"];
+  const shortTimeout = ["--set", "request.timeoutMs=250", "--partitions", "16"];
   const cluster = await started([...none, ...shortTimeout]);
   const store = await cluster.connect();
   const repair = async (): Promise<RepairDocument> =>

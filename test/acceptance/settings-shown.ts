@@ -5,87 +5,87 @@ export const SETTINGS: Readonly<Record<string, CoveringTest>> = byName([
   [
     "test/cluster/admission",
     "admission: pr and pw raise what r and w ask for, and never lower it",
-    ["config.r", "config.w", "config.pr", "config.pw"],
+    ["request.r", "request.w", "request.pr", "request.pw"],
   ],
   [
     "test/cluster/admission",
     "admission: a time-out is kept within its bounds",
-    ["config.requestTimeoutMs", "config.requestTimeoutMsMax"],
+    ["request.timeoutMs", "request.timeoutMsMax"],
   ],
   [
     "test/cluster/get",
     "get: the others are asked when the first is silent for too long",
-    ["config.spareAfterMs"],
+    ["request.speculativeReadDelayMs"],
   ],
   [
     "test/cluster/hedge",
     "hedge: without a share it waits for spareAfterMs, as it does when the budget is spent",
-    ["config.hedgeShare"],
+    ["request.hedgeRatio"],
   ],
   [
     "test/acceptance/effects-flags",
     "acceptance 13: standInAfterMs is how long a silent owner is waited for",
-    ["config.standInAfterMs"],
+    ["request.fallbackDelayMs"],
   ],
   [
     "test/cluster/admission",
     "admission: more requests than allowed are refused at once, and only until some are answered",
-    ["config.inFlightMax"],
+    ["request.inFlightMax"],
   ],
   [
     "test/cluster/admission",
     "admission: more bytes than allowed are refused, but one request alone never is",
-    ["config.inFlightBytesMax"],
+    ["request.inFlightBytesMax"],
   ],
   [
     "test/end-to-end/cli-start",
     "cli: r, w and the other settings of a node have an effect",
-    ["config.valueBytesMax"],
+    ["request.valueBytesMax"],
   ],
   [
     "test/acceptance/effects-flags",
     "acceptance 13: recordBytesMax bounds all siblings of a key together",
-    ["config.recordBytesMax"],
+    ["request.recordBytesMax"],
   ],
   [
     "test/cluster/admission",
     "admission: siblings beyond the limit are refused, with a context that mends it",
-    ["config.siblingsMax"],
+    ["request.siblingsMax"],
   ],
   [
     "test/cluster/admission",
     "admission: a context with more entries than allowed is refused",
-    ["config.vectorEntriesMax"],
+    ["request.vectorEntriesMax"],
   ],
   [
     "core/replication/handoff/hint-store",
     "hints: a target has a cap, and what needs no more room passes under it",
-    ["config.hintBytesPerTargetMax"],
+    ["hints.bytesPerTargetMax"],
   ],
   [
     "core/replication/handoff/hint-store",
     "hints: all targets together have a cap",
-    ["config.hintBytesMax"],
+    ["hints.bytesMax"],
   ],
   [
     "core/replication/handoff/handoff",
     "handoff: for who is away too long nothing more is kept, from its loss on",
-    ["config.hintAwayMsMax"],
+    ["hints.windowMs"],
   ],
   [
     "test/end-to-end/cli-hints",
     "hints: deliver spares the patience, and says what it waits for",
-    ["config.handoffAfterMs"],
+    ["hints.deliveryDelayMs"],
   ],
   [
     "core/replication/handoff/delivery",
     "delivery: so many in a second, after a first burst",
-    ["config.handoffRowsPerSecond"],
+    ["hints.rowsPerSecond"],
   ],
   [
     "test/end-to-end/cli-tombstones",
     "tombstones: what is deleted is forgotten by all nodes, and does not come back",
-    ["config.gcIntervalMs", "config.gcEpochMs"],
+    ["tombstones.gcIntervalMs", "tombstones.gcEpochMs"],
   ],
   [
     "test/end-to-end/host-cluster",
@@ -120,17 +120,17 @@ export const SETTINGS: Readonly<Record<string, CoveringTest>> = byName([
   [
     "test/end-to-end/host-untrusted-input",
     "strangers: whoever does not greet in time is cut off",
-    ["limits.greetingTimeoutMs"],
+    ["limits.handshakeTimeoutMs"],
   ],
   [
     "test/end-to-end/host-cluster",
     "host: a peer that goes dead without a word is given up, and found again",
-    ["limits.peerSilenceMs"],
+    ["limits.peerTimeoutMs"],
   ],
   [
     "test/acceptance/effects-flags",
     "acceptance 13: redialMsMin and redialMsMax are how often a lost peer is dialled",
-    ["limits.redialMsMin", "limits.redialMsMax"],
+    ["limits.reconnectDelayMsMin", "limits.reconnectDelayMsMax"],
   ],
   [
     "server/runtime/host",
@@ -151,7 +151,7 @@ export const SETTINGS: Readonly<Record<string, CoveringTest>> = byName([
   [
     "test/acceptance/effects-flags",
     "acceptance 13: recentBytes of the log are read without the disk",
-    ["storage.recentBytes"],
+    ["storage.tailCacheBytes"],
   ],
   [
     "test/end-to-end/durable-loss",

@@ -8,10 +8,8 @@ import { createConnection } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
-import { GrammeError, open, type NodeConfig, type OpenOptions } from "gramme";
-import { DEFAULT_CONFIG } from "#src/core/protocol/config.ts";
-import { STORAGE_DEFAULTS } from "#src/server/disk/storage-settings.ts";
-import { DEFAULT_LIMITS } from "#src/server/config/server-limits.ts";
+import { GrammeError, open, type OpenOptions } from "gramme";
+import { SHARED_SETTINGS } from "#src/server/config/process-settings.ts";
 import { gramme, grammeJson, RunningProcess } from "../support/cli.ts";
 import { TcpProxy } from "../support/tcp-proxy.ts";
 import { at, freePorts } from "../support/ports.ts";
@@ -87,11 +85,11 @@ test("acceptance 14: a setting that cannot be stops the process, by name, before
   const root = mkdtempSync(join(tmpdir(), "gramme-acceptance-"));
   const [port = 0] = await freePorts(1);
   const wrong: readonly (readonly [words: string, complaint: RegExp])[] = [
-    ["--set config.inFlightMax=0", /config\.inFlightMax.*\(got 0\)/],
+    ["--set request.inFlightMax=0", /request\.inFlightMax.*\(got 0\)/],
     ["--set limits.drainMs=-1", /limits\.drainMs.*\(got -1\)/],
     ["--set storage.segmentBytes=1", /storage\.segmentBytes.*\(got 1\)/],
-    ["--set config.no=1", /config\.no/],
-    ["--w 2", /config\.w: a key has 1 owner \(got 2\)/],
+    ["--set request.no=1", /request\.no/],
+    ["--w 2", /request\.w: a key has only 1 replica \(got 2\)/],
     ["--engine lmdb --sync never", /storage\.sync.*lmdb/],
     ["--advertise 0.0.0.0:7400", /advertise.*0\.0\.0\.0/],
     ["--peers n1=127.0.0.1:1 --partitions 3", /partitions.*3/],
@@ -115,24 +113,20 @@ test("acceptance 14: a setting that cannot be stops the process, by name, before
 test("acceptance 14: every setting has values that cannot be, and is refused with its name", async () => {
   const dir = join(tmpdir(), `gramme-acceptance-${process.pid}-never-made`);
   const node = { id: "n0", listen: "127.0.0.1:0" };
-  const never = (text: string): never => text as never;
-  const config = Object.keys(DEFAULT_CONFIG).map((field): [string, OpenOptions] => {
-    const given: Partial<NodeConfig> = { [field]: never("perhaps") };
-    return [`config.${field}`, { memory: true, config: given }];
-  });
-  const limits = Object.keys(DEFAULT_LIMITS).map((field): [string, OpenOptions] => {
-    return [`limits.${field}`, { node: { ...node, limits: { [field]: never("perhaps") } } }];
-  });
-  const storage = Object.keys(STORAGE_DEFAULTS).map((field): [string, OpenOptions] => {
-    return [`storage.${field}`, { dir, [field]: never("perhaps") }];
-  });
-  const unknown: [string, OpenOptions][] = [
-    ["config.quickly", { memory: true, config: { quickly: 1 } as never }],
-    ["limits.quickly", { node: { ...node, limits: { quickly: 1 } as never } }],
-    ["storage.quickly", never({ dir, quickly: 1 } as never)],
-    ["quickly", { node: { ...node, quickly: 1 } as never }],
-  ];
-  for (const [name, options] of [...config, ...limits, ...storage, ...unknown]) {
+  const optionsWith = (section: string, fields: object): OpenOptions => {
+    if (section === "storage") return { dataDir: dir, ...fields };
+    if (section === "") return { node: { ...node, ...fields } };
+    if (section === "limits") return { node: { ...node, limits: fields } };
+    return { memory: true, [section]: fields };
+  };
+  const known = SHARED_SETTINGS.filter(({ section }) => section !== "");
+  const unknown = ["", "request", "hints", "tombstones", "limits", "storage"].map((section) => ({
+    section,
+    field: "quickly",
+  }));
+  for (const { section, field } of [...known, ...unknown]) {
+    const name = section === "" ? field : `${section}.${field}`;
+    const options = optionsWith(section, { [field]: "perhaps" });
     const refused: unknown = await open(options).then(
       async (store) => {
         await store.close();

@@ -61,9 +61,9 @@ function isCompacted(dir: string): boolean {
 
 const ENGINES: readonly (readonly [string, (dir: string) => OpenOptions])[] = [
   ["memory", () => ({ memory: true })],
-  ["log", (dir) => ({ dir, ...LOG_SIZES })],
-  ["lmdb", (dir) => ({ dir, engine: "lmdb" })],
-  ["level", (dir) => ({ dir, engine: "level" })],
+  ["log", (dir) => ({ dataDir: dir, ...LOG_SIZES })],
+  ["lmdb", (dir) => ({ dataDir: dir, engine: "lmdb" })],
+  ["level", (dir) => ({ dataDir: dir, engine: "level" })],
 ];
 
 for (const [engine, optionsIn] of ENGINES) {
@@ -124,7 +124,7 @@ function countSyncs(t: TestContext): () => number {
 test("acceptance 4: sync always syncs before it answers, interval soon after, never not at all", async (t) => {
   const syncs = countSyncs(t);
   const opened = async (options: object): Promise<Store> => {
-    const store = await open({ dir: directory(t), ...LOG_SIZES, ...options });
+    const store = await open({ dataDir: directory(t), ...LOG_SIZES, ...options });
     await store.put("first", 1);
     await sleep(QUIET_MS);
     return store;

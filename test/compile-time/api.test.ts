@@ -153,7 +153,7 @@ test("a mode and its resolver belong together", () => {
 
 test("open takes one way", () => {
   promises(
-    () => open({ memory: true, config: { r: "one" }, onEvent: (event: NodeEvent) => event.kind }),
+    () => open({ memory: true, request: { r: "one" }, onEvent: (event: NodeEvent) => event.kind }),
     () => open({ node: { id: "n1", listen: "127.0.0.1:0" }, connectTimeoutMs: 0 }),
     () => open({ cluster: ["127.0.0.1:7411"], requestTimeoutMs: 500 }),
     // @ts-expect-error none

@@ -72,12 +72,12 @@ test("backup: what a single owner has is in it, unless one owner is enough", asy
 });
 
 test("backup: rows that cannot be read are counted and named", async () => {
-  const storage = { dir: newDirectory() };
-  const cluster = await LocalCluster.start({ count: 1, settings: { partitions: 16, storage } });
+  const dataDir = newDirectory();
+  const cluster = await LocalCluster.start({ count: 1, settings: { partitions: 16, dataDir } });
   const { host } = cluster.nodes[0]!;
   for (const name of ["a", "b", "c"]) await put(host, name, Buffer.from(`the value of ${name}`));
   await cluster.stop();
-  const path = join(storage.dir, "log", "segment-0000000001.log");
+  const path = join(dataDir, "log", "segment-0000000001.log");
   const bytes = fs.readFileSync(path);
   bytes[bytes.indexOf("the value of b")]! ^= 1;
   fs.writeFileSync(path, bytes);
@@ -94,8 +94,8 @@ test("backup: rows that cannot be read are counted and named", async () => {
 });
 
 test("backup: a node that restarts in the middle of a partition is read again from its beginning", async () => {
-  const storage = { dir: newDirectory() };
-  const cluster = await LocalCluster.start({ count: 1, settings: { partitions: 16, storage } });
+  const dataDir = newDirectory();
+  const cluster = await LocalCluster.start({ count: 1, settings: { partitions: 16, dataDir } });
   const { host } = cluster.nodes[0]!;
   for (let i = 0; i < 30; i++) await put(host, `{same}${i}`, new Uint8Array(30_000));
   const client = await RemoteClient.connect(cluster.addresses);
@@ -178,7 +178,7 @@ test("backup: a value that is too long for the nodes there leaves out no other",
   const payload = new Uint8Array(19 * 1024 * 1024);
   const record = encodeRecord(putDelta(EMPTY_CONTEXT, { ...dot, payload }));
   const long = { key: keyOf("test", "{same}long"), record };
-  // As from a node with a larger `config.valueBytesMax`.
+  // As from a node with a larger `request.valueBytesMax`.
   const gateway = copyBackend(source, async (node, question, timeoutMs) => {
     const answer = await source.copy(node, question, timeoutMs);
     if (answer.kind !== "rows-response" || answer.records.length === 0) return answer;
@@ -195,7 +195,10 @@ test("backup: a value that is too long for the nodes there leaves out no other",
   });
   assert.deepEqual(report.byReplicaCount, [1, 0, 500]);
   for (const problem of report.unresponsive.values()) {
-    assert.match(problem, /a record of 199229\d\d bytes, and its config.valueBytesMax may be less/);
+    assert.match(
+      problem,
+      /a record of 199229\d\d bytes, and its request.valueBytesMax may be less/,
+    );
   }
   assert.equal(report.unresponsive.size, 2);
   for (const each of [source, target]) await each.close();

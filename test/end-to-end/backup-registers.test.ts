@@ -145,8 +145,8 @@ test("backup: registers come back, into other numbers of nodes and partitions", 
 });
 
 test("backup: registers of nodes that let no request take long are in it, and come back", async () => {
-  const config = { requestTimeoutMs: 500, requestTimeoutMsMax: 2_000 };
-  await withCluster({ settings: { partitions: 16, config } }, async (client) => {
+  const request = { timeoutMs: 500, timeoutMsMax: 2_000 };
+  await withCluster({ settings: { partitions: 16, request } }, async (client) => {
     const request = { mode: "cas", key: keyOf("locks", "a"), value: Buffer.from("x") } as const;
     const outcome = await done(client, { operation: "put", ...request, timeoutMs: 2_000 });
     assert.equal(outcome.kind, "stored", JSON.stringify(outcome));

@@ -18,7 +18,7 @@ const FILE = `
 id: filed
 clusterId: from-file
 partitions: 32
-config:
+request:
   valueBytesMax: 1 KiB
 `;
 
@@ -48,14 +48,14 @@ test("cli: a node does what its --config says, and what is said beside it wins",
     ["clusterId", "from-env", "GRAMME_CLUSTER"],
     ["secretFile", "(not shown)", "GRAMME_SECRET"],
     ["partitions", 64, "--partitions"],
-    ["config.valueBytesMax", 1_024, `${file}:7`],
+    ["request.valueBytesMax", 1_024, `${file}:7`],
     ["limits.drainMs", 5_000, "default"],
   ] as const) {
     assert.deepEqual(printed(name), { name, value, from });
   }
   assert.ok(!stdout.includes("swordfish"));
   const table = await gramme(["config", "print", ...args], { env });
-  assert.match(table.stdout, /^config\.valueBytesMax +1 KiB +.*gramme\.yaml:7$/m);
+  assert.match(table.stdout, /^request\.valueBytesMax +1 KiB +.*gramme\.yaml:7$/m);
   assert.ok(!table.stdout.includes("swordfish"));
 });
 
@@ -66,15 +66,15 @@ test("cli: config check ends as a start would, and names the line", async (t) =>
   writeFileSync(file, FILE);
   const good = await gramme(["config", "check", "--config", file]);
   assert.deepEqual([good.code, good.stderr], [0, ""]);
-  assert.match(good.stdout, /^filed can start: 4 of \d+ settings are given/);
+  assert.match(good.stdout, /^filed can start: 4 of \d+ settings are set/);
   const checked = await gramme(["config", "check", "--config", file, "--json"]);
   assert.equal((JSON.parse(checked.stdout) as { id: string }).id, "filed");
-  writeFileSync(file, `${FILE}  requestTimeout: 5\n`);
+  writeFileSync(file, `${FILE}  timeout: 5\n`);
   for (const command of [["config", "check"], ["start"]]) {
     const { code, stderr, stdout } = await gramme([...command, "--config", file]);
     assert.deepEqual([code, stdout], [2, ""]);
-    assert.match(stderr, /gramme\.yaml:8: config\.requestTimeout: there is no such setting\n/);
-    assert.match(stderr, /config\.requestTimeoutMs/);
+    assert.match(stderr, /gramme\.yaml:8: request\.timeout: there is no such setting\n/);
+    assert.match(stderr, /request\.timeoutMs/);
   }
   const { code, stderr } = await gramme(["start", "--config", join(folder, "none.yaml")]);
   assert.equal(code, 2);
@@ -82,15 +82,15 @@ test("cli: config check ends as a start would, and names the line", async (t) =>
 });
 
 test("cli: config explain says what a setting is for, by any of its names", async () => {
-  const { stdout } = await gramme(["config", "explain", "config.requestTimeoutMs"]);
-  assert.match(stdout, /^config\.requestTimeoutMs: .*\n +may be +from 1 ms to 10 min/);
+  const { stdout } = await gramme(["config", "explain", "request.timeoutMs"]);
+  assert.match(stdout, /^request\.timeoutMs: .*\n +allowed +from 1 ms to 10 min/);
   const names = ["--replicas", "GRAMME_REPLICAS"];
   const result = await Promise.all(names.map((name) => gramme(["config", "explain", name])));
-  for (const each of result) assert.match(each.stdout, /^replicas: owners of each key/);
+  for (const each of result) assert.match(each.stdout, /^replicas: Number of replicas of each key/);
   const described = await gramme(["config", "explain", "replicas", "--json"]);
   assert.match(described.stdout, /^\{"settings":\[\{"name":"replicas",/);
   const all = await gramme(["config", "explain"]);
-  assert.match(all.stdout, /^limits\.drainMs +how long/m);
+  assert.match(all.stdout, /^limits\.drainMs +Time that/m);
   const unknown = await gramme(["config", "explain", "speed"]);
   assert.equal(unknown.code, 2);
 });

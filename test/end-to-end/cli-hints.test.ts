@@ -139,7 +139,7 @@ test("hints: a node that dies under load misses nothing once it is back", async 
 });
 
 test("hints: deliver spares the patience, and says what it waits for", async () => {
-  const dev = await Dev.start([...QUORUM, "--set", "config.hintDeliveryDelayMs=600000"]);
+  const dev = await Dev.start([...QUORUM, "--set", "hints.deliveryDelayMs=600000"]);
   const store = await connect(dev.addresses);
   let again: RunningProcess | undefined = undefined;
   try {
@@ -173,7 +173,7 @@ test("hints: deliver spares the patience, and says what it waits for", async () 
 });
 
 test("hints: who stops watching a delivery leaves it running", async () => {
-  const slow = ["config.hintDeliveryDelayMs=600000", "config.handoffRowsPerSecond=40"];
+  const slow = ["hints.deliveryDelayMs=600000", "hints.rowsPerSecond=40"];
   const dev = await Dev.start([...QUORUM, ...slow.flatMap((each) => ["--set", each])]);
   const store = await connect(dev.addresses);
   let again: RunningProcess | undefined = undefined;

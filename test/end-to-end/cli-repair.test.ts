@@ -30,7 +30,7 @@ const PARTITIONS = 16;
 const PAIRS = PARTITIONS * 6;
 const KEYS = 400;
 /** A comparison waits for twice the time that a write may take. */
-const SHORT_TIMEOUT = ["--set", "config.requestTimeoutMs=250"];
+const SHORT_TIMEOUT = ["--set", "request.timeoutMs=250"];
 const ARGS = [...SMALL_RESERVE, ...SHORT_TIMEOUT, "--partitions", `${PARTITIONS}`];
 
 async function filled(): Promise<DurableCluster> {

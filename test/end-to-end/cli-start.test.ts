@@ -126,7 +126,7 @@ test("cli: contexts of one secret are refused under another", async () => {
 
 test("cli: r, w and the other settings of a node have an effect", async () => {
   const [port = 0] = await freePorts(1);
-  const settings = ["--set", "config.valueBytesMax=10", "--set", "limits.clientConnectionsMax=7"];
+  const settings = ["--set", "request.valueBytesMax=10", "--set", "limits.clientConnectionsMax=7"];
   const node = await RunningProcess.start([
     "start",
     "--id",

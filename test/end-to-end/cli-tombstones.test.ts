@@ -7,7 +7,7 @@ import { test } from "node:test";
 import { connect, text } from "gramme/client";
 import { Dev } from "../support/cli.ts";
 
-const QUICK = ["--set", "config.gcIntervalMs=200", "--set", "config.gcEpochMs=100"];
+const QUICK = ["--set", "tombstones.gcIntervalMs=200", "--set", "tombstones.gcEpochMs=100"];
 const KEYS = 50;
 const WITHIN_MS = 30_000;
 

@@ -32,26 +32,26 @@ const REFUSED: readonly (readonly [words: string, complaint: RegExp])[] = [
   ["get key -w 1", /unknown option '-w'/],
   ["delete key --mode lww", /--mode.*'lww' is invalid/],
   ["ring --bucket carts", /unknown option '--bucket'/],
-  ["start", /id: the node needs a name\n.*--id, GRAMME_ID/],
+  ["start", /id: is required\n.*--id, GRAMME_ID/],
   ["start --id a/b", /id: .*"a\/b"/],
   ["start --id n1 --listen here", /listen: .*"here"/],
   ["start --id n1 --listen 127.0.0.1:99999", /listen: .*99999/],
   ["start --id n1 --listen 0.0.0.0:7400", /listen: .*0\.0\.0\.0/],
-  ["start --id n1 --peers n2:7400", /--peers.*'n2:7400' is invalid.*like n1, n2=db2:7400/],
+  ["start --id n1 --peers n2:7400", /--peers.*like n1, n2=db2:7400.*"n2:7400"/],
   ["start --id n1 --replicas 2", /replicas: .*\(got 2\)/],
-  ["start --id n1 --replicas none", /--replicas.*'none' is invalid/],
+  ["start --id n1 --replicas none", /--replicas: .*from 1 to 16 \(got "none"\)/],
   ["start --id n1 --partitions 100", /partitions: .*100/],
   ["start --id n1 --placement chord", /--placement.*'chord' is invalid.*balanced, ring/],
   ["start --id n1 --virtual-nodes 8", /virtualNodes: .*\(got 8\)/],
   ["start --id n1 --weight 0", /weight: .*\(got 0\)/],
-  ["start --id n1 --r 17", /--r .*'17' is invalid/],
-  ["start --id n1 --set config.requestTimeoutMs=0", /config\.requestTimeoutMs.*\(got 0\)/],
-  ["start --id n1 --set config.quickly=1", /config\.quickly/],
+  ["start --id n1 --r 17", /--r: .*\(got 17\)/],
+  ["start --id n1 --set request.timeoutMs=0", /request\.timeoutMs.*\(got 0\)/],
+  ["start --id n1 --set request.quickly=1", /request\.quickly/],
   ["start --id n1 --set limits.frameBytesMax=5", /limits\.frameBytesMax: .*\(got 5\)/],
   ["start --id n1 --set speed=9", /--set.*'speed=9' is invalid/],
   ["start --id n1 --secret-file /nowhere/to/be/found", /--secret-file \/nowhere.*ENOENT/],
-  ["start --id n1 --redis 0.0.0.0:6379", /redis: whoever reaches it could read and write/],
-  ["start --id n1 --redis-allow-anonymous", /no door for Redis clients/],
+  ["start --id n1 --redis 0.0.0.0:6379", /redis: without tokens, .* could read and write/],
+  ["start --id n1 --redis-allow-anonymous", /requires --redis or --redis-cluster/],
   ["dev --nodes 0", /--nodes.*'0' is invalid/],
   ["dev --nodes 2 --replicas 3", /replicas: .*\(got 3\)/],
   ["dev --base-port 65535", /--base-port 65535/],
@@ -81,7 +81,7 @@ test("cli: an environment variable that cannot be is refused like a flag", async
     env: { GRAMME_ID: "n1", GRAMME_WEIGHT: "x" },
   });
   assert.equal(code, 2);
-  assert.match(stderr, /GRAMME_WEIGHT.*'x'|'x'.*GRAMME_WEIGHT/);
+  assert.match(stderr, /GRAMME_WEIGHT: .*"x"/);
 });
 
 test("cli: a secret that is too short is refused, and not shown", async () => {

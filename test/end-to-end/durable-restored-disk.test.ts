@@ -27,7 +27,7 @@ import { at, freePorts } from "../support/ports.ts";
 
 const ARGS = [
   ...SMALL_RESERVE,
-  ...["--set", "config.gcIntervalMs=200", "--set", "config.gcEpochMs=100"],
+  ...["--set", "tombstones.gcIntervalMs=200", "--set", "tombstones.gcEpochMs=100"],
 ];
 const KEYS = 20;
 const WITHIN_MS = 30_000;
@@ -296,21 +296,21 @@ test("put back: a member in a process waits until it is told not to, or that its
   const dir = join(root, "n1");
   const [own, other] = (await freePorts(2)).map(at);
   const peers = [{ id: "n2", address: other! }];
-  const member = { id: "n1", listen: own!, peers, replicas: 1, config: { r: 1, w: 1 } } as const;
-  const storage = { dir, reserveBytes: 65_536 };
+  const member = { id: "n1", listen: own!, peers, replicas: 1, request: { r: 1, w: 1 } } as const;
+  const storage = { reserveBytes: 65_536 };
   try {
-    const first = await open({ node: { ...member, storage }, connectTimeoutMs: 0 });
+    const first = await open({ node: { ...member, dataDir: dir, storage }, connectTimeoutMs: 0 });
     const name = Array.from({ length: 64 }, (_, n) => `k${n}`).find(
       (key) => first.bucket("texts", text).ownersOf(key)[0] === "n1",
     )!;
     await first.bucket("texts", text).put(name, "v");
     await first.close();
     cpSync(dir, `${dir}-copy`, { recursive: true });
-    const copied = { ...storage, dir: `${dir}-copy` };
+    const copied = { ...member, dataDir: `${dir}-copy`, storage };
     const events: string[] = [];
     const stopped = new AbortController();
     const opening = open({
-      node: { ...member, storage: copied },
+      node: copied,
       signal: stopped.signal,
       onEvent: (event) => {
         if (event.kind === "restore-check-waiting") events.push(event.reason);
@@ -324,16 +324,16 @@ test("put back: a member in a process waits until it is told not to, or that its
     stopped.abort();
     await assert.rejects(opening, { code: "OPEN_FAILED", message: /stopped while it waited/ });
     const kept = await open({
-      node: { ...member, storage: { ...copied, trustRestoredData: true } },
+      node: { ...copied, storage: { ...storage, trustRestoredData: true } },
       connectTimeoutMs: 0,
     });
     assert.equal(await kept.bucket("texts", text).get(name), "v");
-    const both = { ...copied, trustRestoredData: true, discardRestoredData: true };
-    const contradiction = open({ node: { ...member, storage: both } });
-    await assert.rejects(contradiction, /trustRestoredData says the opposite/);
+    const both = { ...storage, trustRestoredData: true, discardRestoredData: true };
+    const contradiction = open({ node: { ...copied, storage: both } });
+    await assert.rejects(contradiction, /conflicts with trustRestoredData/);
     await kept.close();
     // It was said once.
-    const again = await open({ node: { ...member, storage: copied }, connectTimeoutMs: 0 });
+    const again = await open({ node: copied, connectTimeoutMs: 0 });
     assert.equal(await again.bucket("texts", text).get(name), "v");
     await again.close();
   } finally {

@@ -42,7 +42,8 @@ class Trio {
           peers: this.#ports.map((port, each) => ({ id: `n${each}`, address: at(port) })),
           partitions: PARTITIONS,
           limits: QUICK_LIMITS,
-          storage: { dir: this.directory(index), engine: this.#engine },
+          dataDir: this.directory(index),
+          storage: { engine: this.#engine },
         },
         { onEvent: (event) => this.events[index]!.push(event) },
       );

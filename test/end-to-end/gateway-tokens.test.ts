@@ -54,11 +54,7 @@ function shownBy(caller: Caller | undefined): { readonly headers: Record<string,
 
 test("doors: over HTTP a token lets in to what it allows, and nobody comes without", async () => {
   const gateway = await HttpGateway.listen({ listen: "0.0.0.0:0", tokens });
-  const { host, ...node } = await startStandaloneNode({
-    config: {},
-    storage: undefined,
-    onEvent: undefined,
-  });
+  const { host, ...node } = await startStandaloneNode();
   gateway.serve({ host, ...node });
   const base = `http://127.0.0.1:${gateway.address.split(":")[1]}`;
   const status = async (caller: Caller | undefined, path: string, init = {}): Promise<number> => {
@@ -97,7 +93,7 @@ test("doors: over HTTP a token lets in to what it allows, and nobody comes witho
 
 test("doors: over gRPC a token lets in to what it allows, and nobody comes without", async () => {
   const gateway = await GrpcGateway.listen({ listen: "0.0.0.0:0", tokens });
-  const node = await startStandaloneNode({ config: {}, storage: undefined, onEvent: undefined });
+  const node = await startStandaloneNode();
   gateway.serve(node);
   const baseUrl = `http://127.0.0.1:${gateway.address.split(":")[1]}`;
   const codeOf = async (call: (options: CallOptions) => Promise<unknown>, caller?: Caller) => {

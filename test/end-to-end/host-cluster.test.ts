@@ -51,7 +51,7 @@ test("host: a node that is closed answers what was on its way to it", async () =
 });
 
 test("host: a put on one of two nodes waits for the other's disk, not for its own turn", async () => {
-  const cluster = await LocalCluster.start({ count: 2, settings: { config: { w: "all" } } });
+  const cluster = await LocalCluster.start({ count: 2, settings: { request: { w: "all" } } });
   await put(cluster.nodes[0]!.host, "a", BYTES);
   assert.equal(cluster.nodes[1]!.status().keys, 1);
   await cluster.stop();

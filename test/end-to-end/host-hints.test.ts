@@ -13,7 +13,7 @@ const LIST = { method: "hints.list", json: "{}" };
 const TIMEOUT_MS = 5_000;
 
 test("host: hints of each node, of one that is down, and of one that nobody knows", async () => {
-  const cluster = await LocalCluster.start({ settings: { config: { hintDeliveryDelayMs: 1 } } });
+  const cluster = await LocalCluster.start({ settings: { hints: { deliveryDelayMs: 1 } } });
   const client = await RemoteClient.connect(cluster.addresses);
   try {
     await cluster.nodes[2]!.stop();

@@ -30,7 +30,8 @@ import { encodeHandshake } from "#src/core/wire/handshake.ts";
 import { encodeMessage } from "#src/core/wire/message-codec.ts";
 import { Tick } from "#src/net/tcp/tick.ts";
 import { WriterPool } from "#src/net/tcp/writer-pool.ts";
-import { DEFAULT_LIMITS, type ServerLimits } from "#src/server/config/server-limits.ts";
+import { LIMITS, type ServerLimits } from "#src/server/config/server-limits.ts";
+import { validate } from "#src/server/config/setting.ts";
 import type { NodeEvent } from "#src/server/runtime/events.ts";
 import type { OutcomeHandler } from "#src/server/runtime/host.ts";
 import { TrafficStats } from "#src/server/runtime/traffic-stats.ts";
@@ -68,7 +69,7 @@ async function wire(changes: Partial<ServerLimits>): Promise<Wire> {
   const events: NodeEvent[] = [];
   const peer = new Peer(nodeId("n9"), {
     id: nodeId("n1"),
-    limits: { ...DEFAULT_LIMITS, ...changes },
+    limits: { ...validate(LIMITS, {}), ...changes },
     socketEnv: { tick: new Tick(), pool: new WriterPool() },
     lookup: createLookup(new DnsResolver()),
     traffic: new TrafficStats(),
@@ -267,7 +268,7 @@ test("peer: nobody looks for it where another member is, whose connection that w
   const events: NodeEvent[] = [];
   const peer = new Peer(nodeId("n9"), {
     id: nodeId("n1"),
-    limits: DEFAULT_LIMITS,
+    limits: validate(LIMITS, {}),
     socketEnv: { tick: new Tick(), pool: new WriterPool() },
     lookup: createLookup(new DnsResolver()),
     traffic: new TrafficStats(),

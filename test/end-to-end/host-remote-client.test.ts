@@ -178,7 +178,7 @@ test("remote client: a write that comes too late to a node that is closed is ask
 });
 
 test("remote client: a write that a node has begun when it is closed is unknown", async () => {
-  const settings = { config: { w: "all" }, limits: { drainMs: 20 } } as const;
+  const settings = { request: { w: "all" }, limits: { drainMs: 20 } } as const;
   const cluster = await LocalCluster.start({ count: 2, proxied: true, settings });
   const client = await RemoteClient.connect(cluster.addresses, QUICK);
   for (const { id } of client.layout().nodes) await client.status(id);
@@ -322,7 +322,7 @@ test("remote client: an answer longer than it takes ends the connection, not the
 test("remote client: a value beyond the node's own bound is refused by name, and the connection stays", async () => {
   const cluster = await LocalCluster.start({
     count: 1,
-    settings: { config: { valueBytesMax: 1_000 } },
+    settings: { request: { valueBytesMax: 1_000 } },
   });
   const client = await RemoteClient.connect(cluster.addresses, QUICK);
   const key = keyOf("test", "a");

@@ -230,7 +230,7 @@ test("seeds: a durable node finds its cluster again when all seeds are gone", as
     const n2 = await start("n2", { seeds: [at(port)], listen: at(second) });
     const durable: Given = {
       seeds: [at(port)],
-      settings: { storage: { dir: join(folder, "n3") } },
+      settings: { dataDir: join(folder, "n3") },
     };
     const n3 = await start("n3", durable);
     await whole([n1, n2, n3]);

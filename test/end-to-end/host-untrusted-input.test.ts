@@ -6,7 +6,7 @@ import { Random } from "#src/core/base/random.ts";
 import { LAYOUT_REQUEST } from "#src/core/cluster/rebalance/messages.ts";
 import { keyOf } from "#src/core/model/ring/key.ts";
 import type { Message } from "#src/core/node/messages.ts";
-import type { NodeConfig } from "#src/core/protocol/config.ts";
+import type { RequestSettings } from "#src/server/config/replication-settings.ts";
 import { forwardRequest } from "#src/core/protocol/messages.ts";
 import { clientRequest } from "#src/core/protocol/requests.ts";
 import { encodeStatusRequest } from "#src/core/wire/admin.ts";
@@ -240,7 +240,7 @@ test("strangers: of a client with too many open requests nothing more is read", 
     count: 2,
     proxied: true,
     settings: {
-      config: { w: "all", requestTimeoutMs: 150 },
+      request: { w: "all", timeoutMs: 150 },
       limits: { clientInFlightMax: 10, peerTimeoutMs: 60_000 },
     },
   });
@@ -264,7 +264,7 @@ test("strangers: of a client with too many open requests nothing more is read", 
 });
 
 test("strangers: what a client that is gone has asked makes room for others", async () => {
-  const { cluster, host } = await stuck({ r: "all", requestTimeoutMs: 30_000 }, 5);
+  const { cluster, host } = await stuck({ r: "all", timeoutMs: 30_000 }, 5);
   const raw = new RawConnection(cluster.nodes[0]!.address);
   raw.sendHandshake();
   await until("greeted", () => raw.frames.length === 1);
@@ -278,7 +278,7 @@ test("strangers: what a client that is gone has asked makes room for others", as
 });
 
 test("strangers: what was held back for too long is refused, and what has time left is begun", async () => {
-  const { cluster } = await stuck({ r: "all", requestTimeoutMs: 50 }, 5);
+  const { cluster } = await stuck({ r: "all", timeoutMs: 50 }, 5);
   const raw = new RawConnection(cluster.nodes[0]!.address);
   raw.sendHandshake();
   await until("greeted", () => raw.frames.length === 1);
@@ -302,13 +302,13 @@ test("strangers: what was held back for too long is refused, and what has time l
 
 /** The first of two nodes, which never hears from the other and takes so many of one client. */
 async function stuck(
-  config: Partial<NodeConfig>,
+  request: Partial<RequestSettings>,
   clientInFlightMax: number,
 ): Promise<{ readonly cluster: LocalCluster; readonly host: Host }> {
   const cluster = await LocalCluster.start({
     count: 2,
     proxied: true,
-    settings: { config, limits: { clientInFlightMax, peerTimeoutMs: 60_000 } },
+    settings: { request, limits: { clientInFlightMax, peerTimeoutMs: 60_000 } },
   });
   cluster.proxies[1]!.goDead();
   return { cluster, host: cluster.nodes[0]!.host };

@@ -69,6 +69,6 @@ test("other machines are served only when that was said", async () => {
   const opening = open({ node, redis: { listen: "0.0.0.0:0" } });
   await assert.rejects(
     opening,
-    /redis: whoever reaches it could read and write .*--redis-allow-anonymous/,
+    /redis: without tokens, any host that can connect could read and write .*--redis-allow-anonymous/,
   );
 });

@@ -56,7 +56,7 @@ test("who does not read his replies is not read from, and loses none", async () 
 });
 
 test("of more commands than a node takes at a time none is refused", async () => {
-  await using node = await redisNode({}, { config: { inFlightMax: 8 } });
+  await using node = await redisNode({}, { request: { inFlightMax: 8 } });
   const lines = Array.from({ length: 200 }, (_, index) => `SET k${index} v`);
   const conversations = [1, 2, 3].map(() => new RawRedisClient(node.port));
   const received = await Promise.all(conversations.map((payload) => payload.send(...lines)));

@@ -15,9 +15,15 @@ export interface RedisNode extends AsyncDisposable {
 
 export async function redisNode(
   settings: Partial<RespSettings> = {},
-  { limits = {}, config = {} }: Pick<NodeSettings, "limits" | "config"> = {},
+  { limits = {}, request = {} }: Pick<NodeSettings, "limits" | "request"> = {},
 ): Promise<RedisNode> {
-  const node = await startNode({ id: "n0", listen: "127.0.0.1:0", partitions: 16, limits, config });
+  const node = await startNode({
+    id: "n0",
+    listen: "127.0.0.1:0",
+    partitions: 16,
+    limits,
+    request,
+  });
   const server = await RespServer.start(node, node.host, { listen: "127.0.0.1:0", ...settings });
   return {
     port: server.port,

@@ -19,7 +19,7 @@ import { nodeId, type NodeId } from "#src/core/model/ring/node-id.ts";
 import type { CoreEvent } from "#src/core/node/events.ts";
 import type { Message } from "#src/core/node/messages.ts";
 import { Node } from "#src/core/node/node.ts";
-import { nodeConfig, type NodeConfig } from "#src/core/protocol/config.ts";
+import { DEFAULT_CONFIG, type NodeConfig } from "#src/core/protocol/config.ts";
 import type { Effects } from "#src/core/protocol/effects.ts";
 import { GOODBYE, hello } from "#src/core/protocol/messages.ts";
 import type { Outcome } from "#src/core/protocol/outcomes.ts";
@@ -81,8 +81,7 @@ export class Member {
     this.name = name;
     this.#cluster = cluster;
     this.#engine = new MemoryEngine({ completed: () => {}, failed: () => {} });
-    const config = nodeConfig({ ...OWNERS_ONLY, ...options.config });
-    assert.ok(!("problem" in config), "problem" in config ? config.problem : "");
+    const config = { ...DEFAULT_CONFIG, ...OWNERS_ONLY, ...options.config };
     this.node = new Node({
       id: nodeId(name),
       actor: { high: name.charCodeAt(0), low: -1 },

@@ -7,8 +7,7 @@ import { targetLayoutOf, type TargetLayout } from "../../core/model/ring/desired
 import type { Layout, LayoutNode } from "../../core/model/ring/layout.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { StrategyName } from "../../core/model/ring/strategies.ts";
-import type { MemberSettings } from "../../server/config/member-settings.ts";
-import { parseMember } from "../../server/config/schema/member-word.ts";
+import { type MemberSettings, parseMember } from "../../server/config/member-settings.ts";
 import { CommandError, EXIT } from "../shared/exit-codes.ts";
 import { type AdminFlags, assertDialable } from "../shared/flags.ts";
 

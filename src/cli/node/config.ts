@@ -1,35 +1,31 @@
 /**
- * `gramme config`: what can be said to a node, and what is. Its orders: check, print, explain,
- * schema.
- *
- * `check` and `print` take the words of `gramme start`, and come to the same as it would.
+ * `gramme config`: validates, prints and explains the settings of a node. `check` and `print` accept
+ * the flags of `gramme start` and resolve them in the same way.
  */
 import type { Command } from "commander";
+import { settingsJsonSchema } from "../../server/config/json-schema.ts";
+import { formatMember, type MemberSettings } from "../../server/config/member-settings.ts";
+import { CLUSTER_DEFINED_FIELDS } from "../../server/config/node-settings.ts";
+import { SETTINGS } from "../../server/config/process-settings.ts";
 import {
-  type ResolvedSettings,
-  CLUSTER_DEFINED_FIELDS,
-} from "../../server/config/node-settings.ts";
-import type { MemberSettings } from "../../server/config/member-settings.ts";
-import { suggestSetting } from "../../server/config/schema/likely-meant.ts";
-import { MEMBER_SETTINGS } from "../../server/config/schema/member-rows.ts";
-import { formatMember } from "../../server/config/schema/member-word.ts";
-import {
-  isForOneStart,
-  type Setting,
+  flagName,
   formatDefault,
-  settingPath,
   formatSettingValue,
-} from "../../server/config/schema/setting.ts";
-import { settingsSchema } from "../../server/config/schema/settings-schema.ts";
-import { SETTINGS } from "../../server/config/schema/table.ts";
+  type Setting,
+  suggestSetting,
+} from "../../server/config/setting.ts";
 import { CommandError, EXIT } from "../shared/exit-codes.ts";
 import { addExamples } from "../shared/flags.ts";
 import { colorize, print, printJson, formatTable } from "../shared/output.ts";
-import { nodeFlags, settingFlags } from "./node-flags.ts";
-import { settingsOf, type StartFlags } from "./start.ts";
-import { configFlag, type ResolvedConfig, resolveConfig } from "./resolved-config.ts";
+import {
+  addStartFlags,
+  checkSettings,
+  readSettings,
+  type ResolvedConfig,
+  variablesOf,
+} from "./resolved-config.ts";
 
-interface ConfigFlags extends StartFlags {
+interface ConfigFlags {
   readonly json?: true;
 }
 
@@ -40,174 +36,141 @@ interface EffectiveSetting {
   readonly from: string;
 }
 
+const JSON_HELP = "print JSON";
 const EXTRA_HELP = `
-A flag wins over the environment, that over the file of --config, and that over what is usual.
-docs/reference/configuration.md lists all settings; gramme config explain NAME says what one is for.
+Flags override environment variables, which override the --config file.
+docs/reference/configuration.md lists all settings.
 
-Exit codes: 0 a node would start with it, 2 it would not.`;
+Exit codes: 0 the configuration is valid, 2 it is invalid.`;
 
 export function defineConfig(command: Command): void {
-  defineCheck(command.command("check").description("Whether gramme start would take it."));
-  definePrint(command.command("print").description("What holds, and who said so."));
-  defineExplain(command.command("explain").description("What a setting is for."));
-  defineSchema(command.command("schema").description("What a file may say, for editors."));
+  defineCheck(command.command("check").description("Validate a configuration"));
+  definePrint(command.command("print").description("Print each setting's value and its source"));
+  defineExplain(command.command("explain").description("Describe one setting, or list all"));
+  defineSchema(command.command("schema").description("Print the JSON Schema of the file"));
   command.addHelpText("after", EXTRA_HELP);
   addExamples(command, [
-    ["gramme config check --config gramme.yaml --id n0", "before it is rolled out"],
-    ["gramme config print --config gramme.yaml --id n0", "all settings, and where each was said"],
-    ["gramme config explain requestTimeoutMs", "also by its flag or its variable"],
-    ["gramme config schema > gramme.schema.json", "names and bounds, while you write"],
+    ["gramme config check --config gramme.yaml --id n0", "validate before a rollout"],
+    ["gramme config print --config gramme.yaml --id n0", "show all values and their sources"],
+    ["gramme config explain request.timeoutMs", "also accepts a flag or a variable"],
+    ["gramme config schema > gramme.schema.json", "enable completion in an editor"],
   ]);
 }
 
 function defineCheck(command: Command): void {
-  startFlags(command);
+  addStartFlags(command).option("--json", JSON_HELP);
   addExamples(command, [["gramme config check --config gramme.yaml --id n0", ""]]);
   command.action(async (flags: ConfigFlags) => {
-    const resolved = await resolveConfig(command, flags);
-    const { id } = resolved.check(settingsOf(resolved.flags));
-    const count = resolved.configured.size;
-    if (flags.json) return printJson({ id, configured: count });
-    print(
-      `${id} can start: ${count} of ${SETTINGS.length} settings are given, the others are usual`,
-    );
+    const { configured, node } = checkSettings(await readSettings(command));
+    if (flags.json) return printJson({ id: node.id, configured: configured.size });
+    print(`${node.id} can start: ${configured.size} of ${SETTINGS.length} settings are set`);
   });
 }
 
 function definePrint(command: Command): void {
-  startFlags(command);
+  addStartFlags(command).option("--json", JSON_HELP);
   addExamples(command, [
     ["gramme config print --config gramme.yaml --id n0", ""],
-    ["gramme config print --id n0 | grep -v default", "only what was said"],
+    ["gramme config print --id n0 | grep -v default", "hide the defaults"],
   ]);
   command.action(async (flags: ConfigFlags) => {
-    const resolved = await resolveConfig(command, flags);
-    const checked = resolved.check(settingsOf(resolved.flags));
-    const lines = SETTINGS.flatMap((setting) => effectiveSetting(setting, resolved, checked));
+    const config = checkSettings(await readSettings(command));
+    const lines = SETTINGS.flatMap((setting) => effectiveSetting(setting, config));
     if (flags.json) return printJson({ settings: lines });
-    const rows = lines.map(({ name, value, from }) => {
-      const { kind } = SETTINGS.find((setting) => setting.name === name)!;
-      return [
-        name,
-        formatSettingValue(kind, formatList(value)),
-        from === "default" ? colorize("dim", from) : from,
-      ];
-    });
+    const rows = lines.map(({ name, value, from }) => [
+      name,
+      name === "peers"
+        ? (value as MemberSettings[]).map(formatMember).join(", ")
+        : formatSettingValue(findSetting(name), value),
+      from === "default" ? colorize("dim", from) : from,
+    ]);
     print(formatTable({ head: ["SETTING", "VALUE", "FROM"], rows }));
   });
 }
 
 function defineSchema(command: Command): void {
   addExamples(command, [["gramme config schema > gramme.schema.json", ""]]);
-  command.action(() => print(JSON.stringify(settingsSchema(), undefined, 2)));
+  command.action(() => print(JSON.stringify(settingsJsonSchema(), undefined, 2)));
 }
 
-/** Those of `gramme start`. */
-function startFlags(command: Command): void {
-  configFlag(command);
-  settingFlags(command, MEMBER_SETTINGS);
-  nodeFlags(command).option("--json", "print one JSON document");
-}
-
-/** Nothing for what has no value, or gets it from the cluster that the node joins. */
+/** Returns no line for a setting that has no value, is unused, or comes from the joined cluster. */
 function effectiveSetting(
   setting: Setting,
-  { configured }: ResolvedConfig<StartFlags>,
-  checked: ResolvedSettings,
+  { configured, resolved }: ResolvedConfig,
 ): readonly EffectiveSetting[] {
-  const { name, usual } = setting;
+  const { name } = setting;
   const entry = configured.get(name);
   if (entry !== undefined) {
     const { value = "(not shown)", source } = entry;
     return [{ name, value, from: source }];
   }
-  const isUnused = settingPath(setting)[0] === "storage" && checked.storage === undefined;
+  const isUnused = setting.section === "storage" && resolved.storage === undefined;
   const isFromCluster =
-    checked.join.length > 0 && CLUSTER_DEFINED_FIELDS.some((field) => field === name);
-  if (isUnused || isFromCluster || isForOneStart(setting)) return [];
-  // Some follow from others: a cluster of two has two owners of each key.
-  const value = valueIn(checked, name) ?? usual;
+    resolved.join.length > 0 && CLUSTER_DEFINED_FIELDS.some((field) => field === name);
+  if (isUnused || isFromCluster || setting.isFlagOnly) return [];
+  // These two defaults depend on other settings.
+  const value = name === "replicas" || name === "autoJoin" ? resolved[name] : setting.default;
   return value === undefined ? [] : [{ name, value, from: "default" }];
 }
 
-function valueIn(checked: ResolvedSettings, name: string): unknown {
-  const within = (value: unknown, part: string): unknown =>
-    (value as Record<string, unknown> | undefined)?.[part];
-  const value = name.split(".").reduce(within, checked);
-  return typeof value === "object" ? undefined : value;
-}
-
-function formatList(value: unknown): unknown {
-  const formatItem = (item: unknown): unknown =>
-    typeof item === "object" ? formatMember(item as MemberSettings) : item;
-  return Array.isArray(value) ? value.map(formatItem) : value;
-}
-
-/** `gramme config explain`: what a setting is for, what it may be, and how it is said. */
-
 function defineExplain(command: Command): void {
   command
-    .argument("[name]", "a setting, its flag or its variable; all of them without one")
-    .option("--json", "print one JSON document");
+    .argument("[name]", "key, flag or environment variable of a setting")
+    .option("--json", JSON_HELP);
   addExamples(command, [
-    ["gramme config explain config.hedgeShare", ""],
-    ["gramme config explain --replicas", "by its flag"],
-    ["gramme config explain GRAMME_ZONE", "by its variable"],
-    ["gramme config explain", "one line for each"],
+    ["gramme config explain request.hedgeRatio", ""],
+    ["gramme config explain --replicas", "look up a flag"],
+    ["gramme config explain GRAMME_ZONE", "look up a variable"],
+    ["gramme config explain", "list all settings"],
   ]);
-  // A flag is a name here, and none of this command.
+  // The argument may be the flag of a setting, which is not an option of this command.
   command.allowUnknownOption();
-  command.action((name: string | undefined, flags: { readonly json?: true }) => {
+  command.action((name: string | undefined, flags: ConfigFlags) => {
     const found = name === undefined ? SETTINGS : [findSetting(name)];
     if (flags.json) return printJson({ settings: found.map(toDocument) });
     if (name !== undefined) return print(formatExplanation(found[0]!));
     const columnWidth = Math.max(...SETTINGS.map((setting) => setting.name.length));
-    for (const { name: each, about } of found) print(`${each.padEnd(columnWidth)}  ${about}`);
+    for (const each of found) print(`${each.name.padEnd(columnWidth)}  ${each.description}`);
   });
 }
 
-/** `requestTimeoutMs` is as good as `config.requestTimeoutMs`. */
+/** The section may be omitted: `timeoutMs` finds `request.timeoutMs`. */
 function findSetting(name: string): Setting {
-  const found = SETTINGS.find(({ name: full, flag, variable, secretVariable }) => {
-    const last = full.slice(full.indexOf(".") + 1);
-    return [full, last, flag?.split(" ")[0], variable, secretVariable].includes(name);
-  });
+  const found = SETTINGS.find((setting) =>
+    [setting.name, setting.field, flagName(setting), ...variablesOf(setting)].includes(name),
+  );
   if (found !== undefined) return found;
-  throw new CommandError(EXIT.usage, `there is no setting ${name}`, suggestSetting(name));
+  throw new CommandError(EXIT.usage, `there is no setting ${name}`, suggestSetting(name, SETTINGS));
 }
 
 function formatExplanation(setting: Setting): string {
-  const { about, isAlike, kind, later, name } = setting;
-  const lines = [
-    ["may be", kind.allowed],
-    ["usual", formatDefault(setting)],
-    ["said by", sourcesOf(setting).join(", ")],
-    ["change", later ?? "start the node again with another value"],
-    ...(isAlike ? [["nodes", "all are told the same"]] : []),
-  ];
-  const rows = lines.map(([label = "", args = ""]) => `  ${label.padEnd(9)}${args}`);
-  return [`${colorize("bold", name)}: ${about}`, ...rows].join("\n");
-}
-
-function sourcesOf(setting: Setting): readonly string[] {
-  const { flag, name, secretVariable, variable } = setting;
-  return [
+  const { allowed, description, flag, howToChange, isClusterWide, isFlagOnly, name } = setting;
+  const sources = [
     flag ?? `--set ${name}=VALUE`,
-    ...[variable, secretVariable].filter((each) => each !== undefined),
-    ...(isForOneStart(setting) ? [] : [`${name} in a file`]),
+    ...variablesOf(setting),
+    ...(isFlagOnly ? [] : [`${name} in a file`]),
   ];
+  const lines = [
+    ["allowed", allowed],
+    ["default", formatDefault(setting) ?? "none"],
+    ["set with", sources.join(", ")],
+    ["to change", howToChange ?? "restart the node with the new value"],
+    ...(isClusterWide ? [["scope", "use the same value on all nodes"]] : []),
+  ];
+  const rows = lines.map(([label = "", value = ""]) => `  ${label.padEnd(11)}${value}`);
+  return [`${colorize("bold", name)}: ${description}`, ...rows].join("\n");
 }
 
 function toDocument(setting: Setting): object {
-  const { about, flag, isAlike, kind, later, name, usual, variable } = setting;
+  const { allowed, description, flag, howToChange, isClusterWide, name, variable } = setting;
   return {
     name,
-    description: about,
-    allowed: kind.allowed,
-    default: usual ?? null,
+    description,
+    allowed,
+    default: setting.default ?? null,
     flag: flag ?? null,
     variable: variable ?? null,
-    isClusterWide: isAlike === true,
-    howToChange: later ?? null,
+    isClusterWide: isClusterWide === true,
+    howToChange: howToChange ?? null,
   };
 }

@@ -7,7 +7,7 @@
  */
 import { join } from "node:path";
 import { Option, type Command } from "commander";
-import { resolveSettings } from "../../server/config/node-settings.ts";
+import { SHARED_SETTINGS } from "../../server/config/process-settings.ts";
 import { CommandError, EXIT } from "../shared/exit-codes.ts";
 import { BASE_PORT_DEFAULT, addExamples, integerIn, NODE_DEFAULT } from "../shared/flags.ts";
 import { colorize, print, printStderr } from "../shared/output.ts";
@@ -29,9 +29,10 @@ import {
   localMembers,
   type LocalClusterMember,
 } from "./local-cluster.ts";
-import { nodeFlags, sharedSettings, toArgs, type NodeFlags } from "./node-flags.ts";
+import { addSettingFlags, checkSettings, readSettings, toArgs } from "./resolved-config.ts";
 
-interface DevFlags extends NodeFlags, HttpPortFlags, GrpcPortFlags, RedisPortFlags {
+interface DevFlags extends HttpPortFlags, GrpcPortFlags, RedisPortFlags {
+  readonly dataDir: string;
   readonly memory?: true;
 }
 
@@ -42,45 +43,50 @@ const PORT_MAX = 65_535;
 export function defineDev(command: Command): void {
   command
     .addOption(
-      new Option("--nodes <count>", "how many, named n0, n1, n2 …")
+      new Option("--nodes <count>", "number of nodes, named n0, n1, n2 and so on")
         .env("GRAMME_NODES")
         .default(3)
         .argParser(integerIn(1, NODES_MAX)),
     )
     .addOption(
-      new Option("--base-port <port>", "n0 listens here, n1 at the next port, and so on")
+      new Option("--base-port <port>", "port of n0; each further node uses the next port")
         .env("GRAMME_BASE_PORT")
         .default(BASE_PORT_DEFAULT)
         .argParser(integerIn(1, PORT_MAX)),
     )
     .addOption(
-      new Option("--data-dir <path>", "the nodes keep their rows in n0, n1 … below it")
+      new Option("--data-dir <path>", "parent of the data directories of the nodes")
         .env("GRAMME_DATA_DIR")
         .default(DIR_DEFAULT),
     )
-    .addOption(new Option("--memory", "keep everything in memory").conflicts("engine"));
+    .addOption(new Option("--memory", "store all data in memory").conflicts("engine"));
   httpPortFlag(command);
   grpcPortFlag(command);
   redisPortFlag(command);
-  nodeFlags(command);
+  addSettingFlags(command, SHARED_SETTINGS);
   addExamples(command, [
     ["gramme dev", "three nodes at 127.0.0.1:7400, 7401 and 7402"],
-    ["gramme dev --nodes 5 --base-port 9000 --data-dir five", "other nodes, another directory"],
-    ["gramme dev --memory", "nothing is kept"],
-    ["gramme dev --placement ring --virtual-nodes 8", "see gramme ring"],
+    ["gramme dev --nodes 5 --base-port 9000 --data-dir five", "a second cluster"],
+    ["gramme dev --memory", "no data is written to disk"],
+    ["gramme dev --placement ring --virtual-nodes 8", "use another placement strategy"],
   ]);
   command.action(async (flags: DevFlags) => {
     const members = membersOf(flags);
+    const configured = await readSettings(command, SHARED_SETTINGS);
+    // Report an invalid setting once, before any node starts.
+    const { id, address: listen } = members[0]!;
+    const storage = flags.memory === true ? {} : { dataDir: flags.dataDir };
+    checkSettings(configured, { id, listen, peers: members, ...storage });
     const httpPorts = httpPortsOf(flags);
     const redisPorts = await redisPortsOf(flags);
     const argsFor = (member: LocalClusterMember): readonly string[] => {
       const index = members.indexOf(member);
-      const dir = flags.memory === true ? [] : ["--data-dir", join(flags.dataDir!, member.id)];
+      const dir = flags.memory === true ? [] : ["--data-dir", join(flags.dataDir, member.id)];
       const httpPort = httpPorts[index];
       const http = httpPort === undefined ? [] : ["--http", `127.0.0.1:${httpPort}`];
       const redisPort = redisPorts[index];
       const redis = redisPort === undefined ? [] : ["--redis", `127.0.0.1:${redisPort}`];
-      return [...toArgs(flags), ...dir, ...http, ...grpcArgs(flags, index), ...redis];
+      return [...toArgs(configured), ...dir, ...http, ...grpcArgs(flags, index), ...redis];
     };
     await dev(new LocalCluster(members, argsFor), dataDirOf(flags), { httpPorts, redisPorts });
   });
@@ -129,16 +135,7 @@ function membersOf(flags: DevFlags): readonly LocalClusterMember[] {
     const message = `--base-port ${basePort} leaves no ports for ${nodes} nodes`;
     throw new CommandError(EXIT.usage, message, `it is at most ${PORT_MAX - nodes + 1}`);
   }
-  const members = localMembers(Array.from({ length: nodes }, (_, index) => basePort + index));
-  // What the nodes would refuse is refused here, once and before anything runs.
-  const { id, address } = members[0]!;
-  const settings = sharedSettings(flags.memory === true ? withoutDir(flags) : flags);
-  resolveSettings({ ...settings, id, listen: address, peers: members });
-  return members;
-}
-
-function withoutDir({ dataDir: _dir, ...flags }: DevFlags): NodeFlags {
-  return flags;
+  return localMembers(Array.from({ length: nodes }, (_, index) => basePort + index));
 }
 
 function printReady(

@@ -10,13 +10,14 @@ import type { RespServer } from "../../gateway/redis/resp-server.ts";
 import { resolveRespConfig, type RespSettings } from "../../gateway/redis/resp-settings.ts";
 import { parseAddress } from "../../net/tcp/address.ts";
 import { isLoopback } from "../../net/tcp/loopback.ts";
+import type { ListenerSettings, ProcessSettings } from "../../server/config/process-settings.ts";
+import type { TlsSettings } from "../../server/config/tls-settings.ts";
 import type { RunningNode } from "../../server/lifecycle/start-node.ts";
 import type { NodeEvent } from "../../server/runtime/events.ts";
 import { CommandError, EXIT } from "../shared/exit-codes.ts";
 import { BASE_PORT_DEFAULT, integerIn } from "../shared/flags.ts";
 import { printStderr, print, printError } from "../shared/output.ts";
 import { areFree } from "./local-cluster.ts";
-import { type NodeTlsFlags, nodeTlsOf } from "./node-flags.ts";
 
 /**
  * The HTTP door on the command line: the flags of `start`, and the ports that `dev` gives out.
@@ -24,11 +25,13 @@ import { type NodeTlsFlags, nodeTlsOf } from "./node-flags.ts";
  * Its code is loaded only for a node that has one: to start the others takes no longer for it.
  */
 
-interface HttpFlags extends GatewayFlags {
-  readonly http?: string;
-  readonly httpAllowAnonymous?: true;
-  readonly shutdownDelay?: number;
+/** The access settings that all gateways of a process share. */
+interface GatewayAccess {
+  readonly tokens?: string | undefined;
+  readonly tls?: TlsSettings | undefined;
 }
+
+type AllGateways = GatewayAccess & Pick<ProcessSettings, "http" | "grpc" | "redis">;
 
 export interface HttpPortFlags {
   readonly nodes: number;
@@ -38,16 +41,12 @@ export interface HttpPortFlags {
 
 const HTTP_PORT_DEFAULT = 7480;
 
-async function openHttp(id: string, flags: HttpFlags): Promise<HttpGateway | undefined> {
-  const { http: listen, httpAllowAnonymous, shutdownDelay: shutdownDelayMs = 0 } = flags;
-  if (listen === undefined) {
-    if (httpAllowAnonymous === undefined && shutdownDelayMs === 0) return undefined;
-    const problem = "there is no HTTP door that this could be said of";
-    throw new CommandError(EXIT.usage, problem, "open one with --http host:port");
-  }
+async function openHttp(id: string, all: AllGateways): Promise<HttpGateway | undefined> {
+  const { listen, allowAnonymous, shutdownDelayMs } = all.http;
+  if (listen === undefined) return undefined;
   const { HttpGateway: Gateway } = await import("../../gateway/http/http-gateway.ts");
   try {
-    const settings = gatewaySettings(listen, httpAllowAnonymous === true, flags);
+    const settings = gatewaySettings(listen, allowAnonymous, all);
     const gateway = await Gateway.listen(settings, {
       limits: { shutdownDelayMs },
       onBug: onHttpBug,
@@ -71,7 +70,7 @@ export function httpPortsOf({ nodes, basePort, httpPort }: HttpPortFlags): reado
 
 export function httpPortFlag(command: Command): void {
   command.addOption(
-    new Option("--http-port <port>", "n0 answers HTTP here, n1 at the next port, and so on")
+    new Option("--http-port <port>", "HTTP port of n0; each further node uses the next port")
       .env("GRAMME_HTTP_PORT")
       .argParser(integerIn(1, 65_535)),
   );
@@ -89,12 +88,6 @@ function onHttpBug(error: unknown): void {
  * Its code is loaded only for a node that has one: to start the others takes no longer for it.
  */
 
-interface RedisFlags extends GatewayFlags {
-  readonly redis?: string;
-  readonly redisCluster?: string;
-  readonly redisAllowAnonymous?: true;
-}
-
 export interface RedisPortFlags {
   readonly nodes: number;
   readonly basePort: number;
@@ -105,15 +98,9 @@ export interface RedisPortFlags {
 const REDIS_PORT_DEFAULT = 6379;
 
 /** Refuses what cannot be, before anything is open. */
-function redisSettingsOf(flags: RedisFlags): readonly RespSettings[] {
-  const { redis, redisCluster, redisAllowAnonymous } = flags;
-  if (redis === undefined && redisCluster === undefined) {
-    if (redisAllowAnonymous === undefined) return [];
-    const problem = "there is no door for Redis clients that this could be said of";
-    throw new CommandError(EXIT.usage, problem, "open one with --redis host:port");
-  }
-  const at = (listen: string): RespSettings =>
-    gatewaySettings(listen, redisAllowAnonymous === true, flags);
+function redisSettingsOf(all: AllGateways): readonly RespSettings[] {
+  const { listen: redis, cluster: redisCluster, allowAnonymous } = all.redis;
+  const at = (listen: string): RespSettings => gatewaySettings(listen, allowAnonymous, all);
   const gateways: readonly RespSettings[] = [
     ...(redis === undefined ? [] : [at(redis)]),
     ...(redisCluster === undefined ? [] : [{ ...at(redisCluster), isCluster: true }]),
@@ -139,7 +126,7 @@ async function openRedis(node: RunningNode, redis: RespSettings): Promise<RespSe
 
 export function redisPortFlag(command: Command): void {
   command.addOption(
-    new Option("--redis-port <port>", "n0 serves Redis clients here, n1 at the next port …")
+    new Option("--redis-port <port>", "Redis port of n0; each further node uses the next port")
       .env("GRAMME_REDIS_PORT")
       .argParser(integerIn(1, 65_535)),
   );
@@ -157,8 +144,6 @@ export async function redisPortsOf(flags: RedisPortFlags): Promise<readonly numb
   return basePort === BASE_PORT_DEFAULT && (await areFree(ports)) ? ports : [];
 }
 
-export interface AllGatewayFlags extends HttpFlags, GrpcFlags, RedisFlags {}
-
 export class Gateways {
   #http: HttpGateway | undefined = undefined;
   #grpc: GrpcGateway | undefined = undefined;
@@ -166,15 +151,15 @@ export class Gateways {
   #redisSettings: readonly RespSettings[] = [];
 
   /** When one cannot be opened, close the others. */
-  async open(id: string, flags: AllGatewayFlags): Promise<void> {
-    const { http, grpc, redis, redisCluster, tokens } = flags;
-    const gateways = [http, grpc, redis, redisCluster];
-    if (tokens !== undefined && gateways.every((gateway) => gateway === undefined)) {
-      printStderr("warning: nobody is asked for tokens: that is for --http, --grpc and --redis");
+  async open(id: string, all: AllGateways): Promise<void> {
+    const { http, grpc, redis, tokens } = all;
+    const address = http.listen ?? grpc.listen ?? redis.listen ?? redis.cluster;
+    if (tokens !== undefined && address === undefined) {
+      printStderr("warning: --tokens has no effect without --http, --grpc or --redis");
     }
-    this.#redisSettings = redisSettingsOf(flags);
-    this.#http = await openHttp(id, flags);
-    this.#grpc = await openGrpc(id, flags);
+    this.#redisSettings = redisSettingsOf(all);
+    this.#http = await openHttp(id, all);
+    this.#grpc = await openGrpc(id, grpc, all);
   }
 
   onEvent(event: NodeEvent): void {
@@ -202,48 +187,23 @@ export class Gateways {
  * Its code is loaded only for a node that has one: to start the others takes no longer for it.
  */
 
-export interface GrpcFlags extends GatewayFlags {
-  readonly grpc?: string;
-  readonly grpcAllowAnonymous?: true;
-}
-
 export interface GrpcPortFlags {
   readonly grpcPort?: number;
 }
 
-export function grpcFlags(command: Command): void {
-  command
-    .addOption(
-      new Option("--grpc <host:port>", "where to answer gRPC, as 127.0.0.1:7490").env(
-        "GRAMME_GRPC",
-      ),
-    )
-    .addOption(
-      new Option(
-        "--grpc-allow-anonymous",
-        "where nobody is asked for a token, answer others too",
-      ).env("GRAMME_GRPC_ALLOW_ANONYMOUS"),
-    )
-    .addOption(new Option("--tokens <file>", "who may do what over gRPC").env("GRAMME_TOKENS"));
-}
-
 /** Before the node runs, so that probes can tell one that waits from one that is dead. */
-export async function openGrpc(id: string, flags: GrpcFlags): Promise<GrpcGateway | undefined> {
-  const { grpc: listen, grpcAllowAnonymous } = flags;
-  if (listen === undefined) {
-    if (grpcAllowAnonymous === undefined) return undefined;
-    const problem = "there is no gRPC door that this could be said of";
-    throw new CommandError(EXIT.usage, problem, "open one with --grpc host:port");
-  }
+export async function openGrpc(
+  id: string,
+  { listen, allowAnonymous }: ListenerSettings,
+  access: GatewayAccess,
+): Promise<GrpcGateway | undefined> {
+  if (listen === undefined) return undefined;
   const { GrpcGateway: Gateway } = await import("../../gateway/grpc/grpc-gateway.ts");
   try {
-    const gateway = await Gateway.listen(
-      gatewaySettings(listen, grpcAllowAnonymous === true, flags),
-      {
-        onBug: onGrpcBug,
-        onTokenReloadError: onTokenFileError,
-      },
-    );
+    const gateway = await Gateway.listen(gatewaySettings(listen, allowAnonymous, access), {
+      onBug: onGrpcBug,
+      onTokenReloadError: onTokenFileError,
+    });
     print(`grpc ${id} at ${gateway.address}`);
     return gateway;
   } catch (error) {
@@ -253,7 +213,7 @@ export async function openGrpc(id: string, flags: GrpcFlags): Promise<GrpcGatewa
 
 export function grpcPortFlag(command: Command): void {
   command.addOption(
-    new Option("--grpc-port <port>", "n0 answers gRPC here, n1 at the next port, and so on")
+    new Option("--grpc-port <port>", "gRPC port of n0; each further node uses the next port")
       .env("GRAMME_GRPC_PORT")
       .argParser(integerIn(1, 65_535)),
   );
@@ -269,21 +229,12 @@ function onGrpcBug(error: unknown): void {
   printStderr(error instanceof Error ? (error.stack ?? error.message) : String(error));
 }
 
-/**
- * What the doors for other protocols are told alike: who may come in, and by which certificate they
- * are known.
- */
-
-interface GatewayFlags extends NodeTlsFlags {
-  readonly tokens?: string;
-}
-
 function gatewaySettings(
   listen: string,
   allowAnonymous: boolean,
-  { tokens, ...flags }: GatewayFlags,
+  { tokens, tls: nodeTls }: GatewayAccess,
 ): GatewaySettings {
-  const { tls } = gatewayTls(nodeTlsOf(flags));
+  const { tls } = gatewayTls(nodeTls);
   if (tls === undefined && tokens !== undefined) warnPlaintextTokens(listen);
   return { listen, allowAnonymous, ...(tokens && { tokens }), ...(tls && { tls }) };
 }

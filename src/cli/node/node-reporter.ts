@@ -14,7 +14,6 @@ import type { PeerStatus } from "../../core/node/status.ts";
 import type { NodeConfig } from "../../core/protocol/config.ts";
 import { levelCount } from "../../core/replication/coordinator/quorum.ts";
 import { resolveSettings, type NodeSettings } from "../../server/config/node-settings.ts";
-import { SHUTDOWN_TIMEOUT_MS } from "../../server/config/schema/process-rows.ts";
 import type { NodeEvent, RestoreCheckEvent } from "../../server/runtime/events.ts";
 import { EXIT } from "../shared/exit-codes.ts";
 import { printStderr, printError, formatDuration, print } from "../shared/output.ts";
@@ -232,7 +231,7 @@ function notifySupervisor(state: "READY=1" | "STOPPING=1"): void {
 }
 
 /** To end before all is in order is as safe as a kill, and says why. */
-export function beginStopping(id: string, timeoutMs: number = SHUTDOWN_TIMEOUT_MS): void {
+export function beginStopping(id: string, timeoutMs: number): void {
   notifySupervisor("STOPPING=1");
   const forceExit = (): void => {
     const hint = "its next start is as after a kill; --shutdown-timeout gives it more time";

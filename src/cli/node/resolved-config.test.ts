@@ -1,6 +1,6 @@
 /**
- * Walks through everything that can be said to a node, in each of the ways in which it can be. What
- * the node makes of it is shown by the tests that test/acceptance/effects-shown.ts names.
+ * Sets every setting from each of its sources. test/acceptance/effects-shown.ts lists the tests that
+ * show the effect of each setting on a node.
  */
 import assert from "node:assert/strict";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
@@ -8,158 +8,171 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, test } from "node:test";
 import { Command } from "commander";
-import type { SettingJsonSchema } from "../../server/config/schema/kind.ts";
-import { isForOneStart, type Setting } from "../../server/config/schema/setting.ts";
-import { SETTINGS } from "../../server/config/schema/table.ts";
-import { attributeOf } from "./node-flags.ts";
-import { defineStart, settingsOf, type StartFlags } from "./start.ts";
-import { type ResolvedConfig, resolveConfig } from "./resolved-config.ts";
+import { settingsJsonSchema } from "../../server/config/json-schema.ts";
+import { SETTINGS, validateSetting } from "../../server/config/process-settings.ts";
+import { flagName, type Setting } from "../../server/config/setting.ts";
+import { checkSettings, type ConfiguredSettings, readSettings, toArgs } from "./resolved-config.ts";
+import { defineStart } from "./start.ts";
 
-const FOLDER = mkdtempSync(join(tmpdir(), "gramme-told-"));
+const FOLDER = mkdtempSync(join(tmpdir(), "gramme-settings-"));
 const FILE = join(FOLDER, "gramme.yaml");
 after(() => rmSync(FOLDER, { recursive: true }));
 
-/** What the command itself does something with: names, or rooms. */
-const BESIDE_NODE: ReadonlySet<string> = new Set([
-  "overlay",
-  "secretFile",
-  "http",
-  "grpc",
-  "redis",
-  "tokens",
-  "log",
-  "shutdownTimeoutMs",
-]);
-
-/** What must be said as well, for a setting of this room to mean something. */
-const BESIDES: Readonly<Record<string, Partial<StartFlags>>> = {
-  storage: { dataDir: "d" },
-  tls: { tlsCa: "ca", tlsCert: "cert", tlsKey: "key" },
-};
-
-/** What the command would be told, without doing it. */
-async function resolved(
+/** Returns the settings that `gramme start` would use, without starting a node. */
+async function read(
   args: readonly string[],
   variables: Readonly<Record<string, string>> = {},
-): Promise<ResolvedConfig<StartFlags>> {
+): Promise<ConfiguredSettings> {
   Object.assign(process.env, variables);
   try {
     const command = new Command();
     defineStart(command);
     command.action(() => {});
     await command.parseAsync(args, { from: "user" });
-    return await resolveConfig(command, command.opts<StartFlags>());
+    return await readSettings(command);
   } finally {
     for (const name of Object.keys(variables)) delete process.env[name];
   }
 }
 
-/** Three values for each: of the file, of the variable, of the flag. */
-function valuesOf({ name, kind }: Setting): readonly [string, string, string] {
-  const { schema } = kind;
-  if (name === "secretFile") return ["/a", "/b", "/c"];
-  if (name === "overlay") return ["a:1", "b:1", "c:1"];
-  if (kind.ofWord("one") === "one" && schema["anyOf"]) return ["one", "2", "all"];
-  if (Array.isArray(schema["enum"])) {
-    const [first, second, third = first] = schema["enum"] as [string, string, string?];
-    return [first, second, third];
-  }
-  if (schema["type"] === "boolean") return ["true", "true", "true"];
-  if (schema["type"] === "number") return ["0.25", "0.5", "0.75"];
-  const [number = schema] = (schema["anyOf"] as SettingJsonSchema[] | undefined) ?? [];
-  if (number["type"] !== "integer") return ["a", "b", "c"];
-  const least = Math.max(1, number["minimum"] as number);
-  return [`${least}`, `${2 * least}`, `${4 * least}`];
+/** Returns three valid values: for the file, the variable and the flag. */
+function samplesOf(setting: Setting): readonly string[] {
+  const candidates = [
+    ...(setting.choices ?? []),
+    ..."a b c a:1 b:1 c:1 true 1 2 4 16 32 64 1024 2048 4096 131072 262144 524288 0.25 0.5".split(
+      " ",
+    ),
+  ];
+  const valid = candidates.filter((text) => {
+    try {
+      return validateSetting(setting, setting.fromText(text)) !== undefined;
+    } catch {
+      return false;
+    }
+  });
+  if (valid[0] === "true") return ["true", "true", "true"];
+  return [valid[0]!, valid[1]!, valid[2] ?? valid[0]!];
 }
 
-/** As the node is told it, whatever the way. */
-function reached({ flags }: ResolvedConfig<StartFlags>, { name, flag }: Setting): unknown {
-  if (BESIDE_NODE.has(name.split(".")[0]!)) return flags[attributeOf(flag!) as keyof StartFlags];
-  let value: unknown = settingsOf({ ...BESIDES[name.split(".")[0]!], ...flags });
-  for (const part of name.split(".")) value = (value as Record<string, unknown>)[part];
-  if (flag !== undefined) assert.deepEqual(flags[attributeOf(flag) as keyof StartFlags], value);
-  return value;
-}
-
-for (const setting of SETTINGS) {
-  const { flag, kind, name, variable } = setting;
-  if (isForOneStart(setting)) continue;
-  test(`told: ${name} by file, by variable and by flag, each over the one before`, async () => {
-    const [first, second, third] = valuesOf(setting);
-    const isList = kind.schema["type"] === "array";
-    const [section, field] = name.includes(".") ? name.split(".") : ["", name];
-    const line = `${field}: ${isList ? `[${first}]` : first}`;
+for (const setting of SETTINGS.filter(({ isFlagOnly }) => !isFlagOnly)) {
+  const { field, flag, name, section, variable = "" } = setting;
+  test(`settings: the flag of ${name} overrides its variable, which overrides the file`, async () => {
+    const [first = "", second = "", third = ""] = samplesOf(setting);
+    const line = `${field}: ${JSON.stringify(setting.fromText(first))}`;
     writeFileSync(FILE, section === "" ? line : `${section}:\n  ${line}`);
     const file = ["--config", FILE];
-    const [long = "--set"] = flag?.split(" ") ?? [];
+    const long = flagName(setting) ?? "--set";
     const text = flag === undefined ? `${name}=${third}` : third;
     const args = flag?.includes("<") === false ? [long] : [long, text];
     const sources = [
-      [await resolved(file), first, `${FILE}:${section === "" ? 1 : 2}`],
-      [await resolved(file, { [variable!]: second }), second, variable],
-      [await resolved([...file, ...args], { [variable!]: second }), third, long],
+      [await read(file), first, `${FILE}:${section === "" ? 1 : 2}`],
+      [await read(file, { [variable]: second }), second, variable],
+      [await read([...file, ...args], { [variable]: second }), third, long],
     ] as const;
-    for (const [variant, value, source] of sources) {
-      assert.deepEqual(reached(variant, setting), kind.ofWord(value), source);
-      assert.equal(variant.configured.get(name)?.source, source);
+    for (const [configured, sample, source] of sources) {
+      const value = validateSetting(setting, setting.fromText(sample));
+      assert.deepEqual([...configured], [[name, { value, source }]]);
     }
   });
 }
 
-test("told: every flag of start is a setting, with its row in src/settings", () => {
+test("settings: values reach their section of the node or the process", async () => {
+  const { node, process: processSettings } = checkSettings(
+    await read([
+      ..."--id n0 --peers n0,n1=b:1 --peers n2=c:1 --cluster shop --placement ring --w 2".split(
+        " ",
+      ),
+      ..."--set request.timeoutMs=2s --set limits.drainMs=7 --data-dir d --restored".split(" "),
+      ..."--http a:1 --shutdown-delay 5s --tls-ca ca --tls-cert cert --tls-key key".split(" "),
+    ]),
+  );
+  assert.deepEqual(node, {
+    id: "n0",
+    listen: "127.0.0.1:7400",
+    secret: undefined,
+    peers: [{ id: "n0" }, { id: "n1", address: "b:1" }, { id: "n2", address: "c:1" }],
+    clusterId: "shop",
+    placement: "ring",
+    dataDir: "d",
+    request: { w: 2, timeoutMs: 2_000 },
+    limits: { drainMs: 7 },
+    storage: { restored: true },
+    tls: { ca: "ca", cert: "cert", key: "key" },
+  });
+  const http = { listen: "a:1", allowAnonymous: false, shutdownDelayMs: 5_000 };
+  assert.deepEqual(processSettings.http, http);
+});
+
+test("settings: toArgs returns the arguments that produce the same settings", async () => {
+  const args =
+    "--cluster shop --r one --w 2 --set limits.drainMs=7 --restored --trust-restored-data".split(
+      " ",
+    );
+  assert.deepEqual(toArgs(await read(args)), args);
+});
+
+test("settings: every flag of start is declared in the schema, and the help shows defaults", () => {
   const command = new Command();
   defineStart(command);
-  const flags = command.options.map(({ flags: args }) => args);
+  const flags = command.options.map((option) => option.flags);
   const known = SETTINGS.flatMap(({ flag }) => flag ?? []);
   assert.deepEqual(
     flags.toSorted(),
     [...known, "--config <path>", "--set <name=value>"].toSorted(),
   );
-});
-
-test("told: a file whose name is in the environment counts as well", async () => {
-  writeFileSync(FILE, "id: n7");
-  assert.equal((await resolved([], { GRAMME_CONFIG: FILE })).flags.id, "n7");
-});
-
-test("told: false is as good as nothing", async () => {
-  writeFileSync(FILE, "autoJoin: false");
-  assert.equal((await resolved(["--config", FILE])).flags.autoJoin, undefined);
-  assert.equal((await resolved([], { GRAMME_AUTO_JOIN: "false" })).flags.autoJoin, undefined);
-  await assert.rejects(
-    resolved([], { GRAMME_AUTO_JOIN: "perhaps" }),
-    /GRAMME_AUTO_JOIN: must be true or false/,
+  assert.match(
+    command.helpInformation(),
+    /\(default:\s+25\s+s,\s+env:\s+GRAMME_SHUTDOWN_TIMEOUT\)/,
   );
 });
 
-test("told: a secret of the environment wins over the file's, and is not repeated", async () => {
+test("settings: the JSON Schema has bounds and defaults, and no flag-only settings", () => {
+  const { weight, storage } = settingsJsonSchema().properties as Record<
+    string,
+    Record<string, unknown>
+  >;
+  assert.deepEqual([weight!["type"], weight!["minimum"], weight!["default"]], ["integer", 1, 1]);
+  assert.equal(storage!["additionalProperties"], false);
+  const fields = Object.keys(storage!["properties"] as object);
+  assert.ok(fields.includes("engine") && !fields.includes("restored"));
+});
+
+test("settings: GRAMME_CONFIG names the file", async () => {
+  writeFileSync(FILE, "id: n7");
+  assert.equal(checkSettings(await read([], { GRAMME_CONFIG: FILE })).node.id, "n7");
+});
+
+test("settings: a switch that is false counts as not set", async () => {
+  writeFileSync(FILE, "id: n0\nautoJoin: false");
+  const configured = await read(["--config", FILE], { GRAMME_TLS_OPTIONAL: "false" });
+  const { autoJoin, tls } = checkSettings(configured).node;
+  assert.deepEqual([autoJoin, tls], [undefined, undefined]);
+  const invalid = read([], { GRAMME_AUTO_JOIN: "perhaps" });
+  await assert.rejects(invalid, /GRAMME_AUTO_JOIN: autoJoin: must be true or false/);
+});
+
+test("settings: GRAMME_SECRET overrides the file's secretFile, and is not recorded", async () => {
   writeFileSync(FILE, "secretFile: /nowhere");
-  const { flags, configured } = await resolved(["--config", FILE], { GRAMME_SECRET: "swordfish" });
-  assert.equal(flags.secretFile, undefined);
+  const configured = await read(["--config", FILE], { GRAMME_SECRET: "swordfish" });
   assert.deepEqual(configured.get("secretFile"), { value: undefined, source: "GRAMME_SECRET" });
 });
 
-test("told: variables that mean nothing are refused, but not those of Kubernetes", async () => {
-  const wrong = resolved([], { GRAMME_CONFIG_REQUEST_TIMEOUT: "5" });
-  await assert.rejects(wrong, /GRAMME_CONFIG_REQUEST_TIMEOUT: there is no such setting/);
-  await assert.rejects(resolved([], { GRAMME_CONFIG_R: "1" }), { hint: "did you mean GRAMME_R?" });
+test("settings: unknown variables are rejected, except those of Kubernetes services", async () => {
+  const wrong = read([], { GRAMME_REQUEST_TIMEOUT: "5" });
+  await assert.rejects(wrong, /GRAMME_REQUEST_TIMEOUT: there is no such setting/);
+  await assert.rejects(read([], { GRAMME_REQUEST_R: "1" }), { hint: "did you mean GRAMME_R?" });
   const services = { GRAMME_STORAGE_PORT: "tcp://10.0.0.1:80", GRAMME_STORAGE_SERVICE_HOST: "h" };
-  assert.equal((await resolved([], services)).configured.size, 0);
+  assert.equal((await read([], services)).size, 0);
 });
 
-test("told: what cannot be is refused with the place where it was said", async () => {
-  writeFileSync(FILE, "id: n0\nconfig:\n  r: 3");
-  const { check, flags } = await resolveChecked(["--config", FILE]);
-  assert.throws(() => check(flags), /gramme\.yaml:3: config\.r: a key has 1 owner \(got 3\)/);
-  const other = await resolveChecked(["--id", "n0"], { GRAMME_SEEDS: "db1:0" });
-  assert.throws(() => other.check(other.flags), /^CommandError: GRAMME_SEEDS: seeds\[0\]: /);
-  const byFlag = await resolveChecked(["--id", "n0", "--weight", "0"]);
-  assert.throws(() => byFlag.check(byFlag.flags), /^SettingsError: weight: .*\(got 0\)/);
+test("settings: an error names the source of the invalid value", async () => {
+  const check = async (...input: Parameters<typeof read>): Promise<unknown> =>
+    checkSettings(await read(...input));
+  writeFileSync(FILE, "id: n0\nrequest:\n  r: 3");
+  await assert.rejects(check(["--config", FILE]), /yaml:3: request\.r: .* 1 replica \(got 3\)/);
+  await assert.rejects(check([], { GRAMME_SEEDS: "db1:0" }), /GRAMME_SEEDS: seeds\[0\]: /);
+  await assert.rejects(check(["--weight", "0"]), /--weight: weight: .*\(got 0\)/);
+  await assert.rejects(check(["--id", "n0", "--engine", "lmdb"]), { hint: /--data-dir/ });
+  await assert.rejects(check(["--id", "n0", "--tls-ca", "ca"]), { hint: /--tls-cert/ });
+  await assert.rejects(check(["--shutdown-delay", "1s"]), /--shutdown-delay: .*requires --http/);
 });
-
-async function resolveChecked(
-  ...cliFlags: Parameters<typeof resolved>
-): Promise<{ readonly flags: StartFlags; readonly check: (flags: StartFlags) => void }> {
-  const all = await resolved(...cliFlags);
-  return { flags: all.flags, check: (flags) => all.check(settingsOf(flags)) };
-}

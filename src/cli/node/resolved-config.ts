@@ -1,149 +1,238 @@
 /**
- * What is said to a node, and by whom: a flag wins over the environment, that over the file of
- * `--config`, and that over what is usual.
- *
- *     --listen 0.0.0.0:7400    GRAMME_LISTEN=…    listen: …     127.0.0.1:7400
- *
- * A file says nothing that flags could not say. So what it says is put among the flags, and nobody
- * further on has to know that there is one.
+ * Collects the settings of a node and records the source of each. A flag overrides an environment
+ * variable, which overrides the file named by `--config`, which overrides the default.
  */
 import { readFileSync } from "node:fs";
-import { Option, type Command } from "commander";
-import {
-  resolveSettings,
-  type ResolvedSettings,
-  type NodeSettings,
-} from "../../server/config/node-settings.ts";
+import { type Command, InvalidArgumentError, Option } from "commander";
 import { rejectInsecureListen } from "../../server/config/exposure.ts";
-import { suggestSetting } from "../../server/config/schema/likely-meant.ts";
-import type { Setting } from "../../server/config/schema/setting.ts";
-import { SettingsFileError, parseSettings } from "../../server/config/schema/settings-file.ts";
-import { SETTINGS } from "../../server/config/schema/table.ts";
+import {
+  type NodeSettings,
+  type ResolvedSettings,
+  resolveSettings,
+} from "../../server/config/node-settings.ts";
+import {
+  checkGateways,
+  PROCESS,
+  PROCESS_SETTINGS,
+  type ProcessSettings,
+  SETTINGS,
+  validateSetting,
+} from "../../server/config/process-settings.ts";
+import {
+  flagName,
+  formatDefault,
+  MISSING_SETTING,
+  type Setting,
+  suggestSetting,
+  UNKNOWN_SETTING,
+  validate,
+} from "../../server/config/setting.ts";
 import { SettingsError } from "../../server/config/settings-error.ts";
+import { parseSettings, SettingsFileError } from "../../server/config/settings-file.ts";
 import { CommandError, EXIT } from "../shared/exit-codes.ts";
-import { type SettingOverride, type NodeFlags, attributeOf } from "./node-flags.ts";
 
-export interface ConfigFlag {
-  readonly config?: string;
-}
-
-const SECTION_VARIABLE = /^GRAMME_(CONFIG|LIMITS|STORAGE)_/;
-/** In this way Kubernetes tells of services, and one may be named gramme-storage. */
-const SERVICE_VARIABLE = /_SERVICE_(HOST|PORT)|_PORT(_|$)/;
-
-export function configFlag(command: Command): void {
-  command.addOption(
-    new Option("--config <path>", "a file of settings; what is said beside it wins").env(
-      "GRAMME_CONFIG",
-    ),
-  );
-}
-
-/** What one setting was given, and where: `--listen`, `GRAMME_LISTEN` or `gramme.yaml:3`. */
-interface ConfiguredValue {
-  /** Nothing where it is a secret. */
+interface SourcedValue {
+  /** Undefined for a secret. */
   readonly value: unknown;
+  /** For example `--listen`, `GRAMME_LISTEN` or `gramme.yaml:3`. */
   readonly source: string;
 }
 
-/** Reads the file, if one is named. `given` are the flags of the command. */
-export async function resolveConfig<Flags extends NodeFlags & ConfigFlag>(
+/** The settings that the user has set, by name. */
+export type ConfiguredSettings = ReadonlyMap<string, SourcedValue>;
+
+export interface ResolvedConfig {
+  readonly configured: ConfiguredSettings;
+  /** The argument for `startNode`. */
+  readonly node: NodeSettings;
+  readonly resolved: ResolvedSettings;
+  readonly process: ProcessSettings;
+}
+
+type Override = readonly [name: string, text: string];
+
+const SECTION_VARIABLE = /^GRAMME_(REQUEST|HINTS|TOMBSTONES|LIMITS|STORAGE)_/;
+/** Kubernetes sets such variables for every service, and one may be named gramme-storage. */
+const SERVICE_VARIABLE = /_SERVICE_(HOST|PORT)|_PORT(_|$)/;
+/** A secret has no flag, because other users can list command lines. */
+const SECRET_VARIABLE = "GRAMME_SECRET";
+
+/** Adds the flags of `gramme start`. */
+export function addStartFlags(command: Command): Command {
+  const description = "YAML configuration file; flags and environment variables override it";
+  command.addOption(new Option("--config <path>", description).env("GRAMME_CONFIG"));
+  return addSettingFlags(command, SETTINGS);
+}
+
+export function addSettingFlags(command: Command, settings: readonly Setting[]): Command {
+  for (const setting of settings) {
+    if (setting.flag !== undefined) command.addOption(createOption(setting, setting.flag));
+  }
+  if (settings.every(({ flag }) => flag !== undefined)) return command;
+  return command.option(
+    "--set <name=value>",
+    "set any setting by its key, for example request.timeoutMs=500; can be repeated",
+    (text, previous: readonly Override[] = []) => [...previous, parseOverride(text, settings)],
+  );
+}
+
+/** Reads and validates each of the settings on its own. `checkSettings` validates them together. */
+export async function readSettings(
   command: Command,
-  cliFlags: Flags,
-): Promise<ResolvedConfig<Flags>> {
+  settings: readonly Setting[] = SETTINGS,
+): Promise<ConfiguredSettings> {
   rejectUnknownVariables();
-  const inFile = await readConfigFile(cliFlags.config);
-  const configured = new Map<string, ConfiguredValue>();
-  for (const setting of SETTINGS) {
-    const { name } = setting;
-    const entry =
-      fromFlags(command, cliFlags, setting) ?? fromEnvironment(setting) ?? inFile.get(name);
-    if (entry !== undefined) configured.set(name, entry);
+  const file = await readConfigFile(command.getOptionValue("config") as string | undefined);
+  const configured = new Map<string, SourcedValue>();
+  for (const setting of settings) {
+    const entry = fromFlags(command, setting) ?? fromEnvironment(setting) ?? file.get(setting.name);
+    if (entry !== undefined) configured.set(setting.name, entry);
   }
-  return new ResolvedConfig(cliFlags, configured);
+  return configured;
 }
 
-export class ResolvedConfig<Flags extends NodeFlags> {
-  /** By the name of the setting. What is not in here is as usual. */
-  readonly configured: ReadonlyMap<string, ConfiguredValue>;
-  /** As if all had been said by flags. */
-  readonly flags: Flags;
-
-  constructor(cliFlags: Flags, configured: ReadonlyMap<string, ConfiguredValue>) {
-    this.configured = configured;
-    const flags = { ...cliFlags } as Record<string, unknown>;
-    const set: SettingOverride[] = [];
-    for (const { name, flag } of SETTINGS) {
-      const entry = configured.get(name);
-      if (entry === undefined) continue;
-      const { value, source } = entry;
-      if (flag === undefined || source === "--set") {
-        set.push({ name, value: value as SettingOverride["value"] });
-      } else {
-        // A flag that is not given is not there, rather than false.
-        flags[attributeOf(flag)] = value === false ? undefined : value;
-      }
-    }
-    this.flags = { ...(flags as Flags), set };
-  }
-
-  /** What cannot be is refused together with the place where it was said. */
-  check(settings: NodeSettings): ResolvedSettings {
-    if (settings.id === undefined) {
-      const hint = "say it with --id, GRAMME_ID, or id in the file of --config";
-      throw new CommandError(EXIT.usage, "id: the node needs a name", hint);
-    }
-    try {
-      const checked = resolveSettings(settings);
-      rejectInsecureListen(settings);
-      return checked;
-    } catch (error) {
-      if (!(error instanceof SettingsError)) throw error;
-      const source = this.configured.get(error.field.replace(/\[.*/, ""))?.source ?? "--";
-      if (source.startsWith("--")) throw error;
-      throw new CommandError(EXIT.usage, `${source}: ${error.message}`, error.hint);
-    }
+/** Throws an error that names the source of an invalid setting. `extra` adds node settings. */
+export function checkSettings(
+  configured: ConfiguredSettings,
+  extra: Partial<NodeSettings> = {},
+): ResolvedConfig {
+  try {
+    const processSettings = toProcessSettings(configured);
+    const nodeSettings = SETTINGS.filter((setting) => !PROCESS_SETTINGS.includes(setting));
+    const node = {
+      listen: findSetting("listen")!.default,
+      secret: readSecret(processSettings.secretFile),
+      ...toObject(configured, nodeSettings),
+      ...extra,
+    } as NodeSettings;
+    const resolved = resolveSettings(node);
+    rejectInsecureListen(node);
+    return { configured, node, resolved, process: processSettings };
+  } catch (error) {
+    if (!(error instanceof SettingsError)) throw error;
+    const name = error.field.replace(/\[.*/, "");
+    const source = configured.get(name)?.source;
+    if (source !== undefined) throw withSource(source, error);
+    const setting = findSetting(name);
+    if (setting === undefined || !error.message.endsWith(MISSING_SETTING)) throw error;
+    const hint = `set it with ${flagName(setting)!}, ${setting.variable!}, or ${name} in the configuration file`;
+    throw new CommandError(EXIT.usage, error.message, hint);
   }
 }
 
-function fromFlags(
-  command: Command,
-  cliFlags: NodeFlags,
-  { name, flag }: Setting,
-): ConfiguredValue | undefined {
-  const override = cliFlags.set?.findLast((each) => each.name === name);
-  if (override !== undefined) return { value: override.value, source: "--set" };
-  if (flag === undefined) return undefined;
-  const attribute = attributeOf(flag);
+/** Throws a SettingsError if a gateway has options but no address. */
+export function toProcessSettings(configured: ConfiguredSettings): ProcessSettings {
+  const settings = validate(PROCESS, toObject(configured, PROCESS_SETTINGS));
+  checkGateways(settings);
+  return settings;
+}
+
+/** Converts settings with scalar values back to command-line arguments. */
+export function toArgs(configured: ConfiguredSettings): readonly string[] {
+  return [...configured].flatMap(([name, { value }]) => {
+    if (typeof value !== "string" && typeof value !== "number" && value !== true) return [];
+    const flag = flagName(findSetting(name)!);
+    if (flag === undefined) return ["--set", `${name}=${value}`];
+    return value === true ? [flag] : [flag, `${value}`];
+  });
+}
+
+/** Returns the environment variables that can set a setting. */
+export function variablesOf({ name, variable }: Setting): readonly string[] {
+  if (variable === undefined) return [];
+  return name === "secretFile" ? [variable, SECRET_VARIABLE] : [variable];
+}
+
+function findSetting(name: string): Setting | undefined {
+  return SETTINGS.find((setting) => setting.name === name);
+}
+
+/** Nests the values by section. A switch that is false counts as not set. */
+function toObject(configured: ConfiguredSettings, settings: readonly Setting[]): object {
+  const root: Record<string, unknown> = {};
+  for (const { name, section, field } of settings) {
+    const value = configured.get(name)?.value;
+    if (value === undefined || value === false) continue;
+    if (section === "") root[field] = value;
+    else root[section] = { ...(root[section] as object | undefined), [field]: value };
+  }
+  return root;
+}
+
+function createOption(setting: Setting, flag: string): Option {
+  const option = new Option(flag, setting.description.replace(/^./, (first) => first.toLowerCase()));
+  if (setting.variable !== undefined) option.env(setting.variable);
+  if (option.isBoolean()) return option;
+  // This default only appears in the help. The schema supplies the actual value.
+  const defaultText = formatDefault(setting);
+  if (defaultText !== undefined) option.default(defaultText, defaultText);
+  if (setting.choices !== undefined) return option.choices(setting.choices);
+  return option.argParser((text, previous: unknown) => {
+    const value = setting.fromText(text);
+    // Repeating the flag of a list extends the list.
+    return Array.isArray(value) && Array.isArray(previous) ? [...previous, ...value] : value;
+  });
+}
+
+function parseOverride(text: string, settings: readonly Setting[]): Override {
+  const [, name, value] = /^([^=]+)=(.+)$/.exec(text) ?? [];
+  if (name === undefined || value === undefined) {
+    throw new InvalidArgumentError("Write it as name=value, for example request.timeoutMs=500.");
+  }
+  if (settings.some((setting) => setting.name === name)) return [name, value];
+  throw new InvalidArgumentError(`There is no setting ${name}; ${suggestSetting(name, settings)}`);
+}
+
+function fromFlags(command: Command, setting: Setting): SourcedValue | undefined {
+  const overrides = command.getOptionValue("set") as readonly Override[] | undefined;
+  const text = overrides?.findLast(([name]) => name === setting.name)?.[1];
+  if (text !== undefined) return validated(setting, setting.fromText(text), "--set");
+  if (setting.flag === undefined) return undefined;
+  const attribute = new Option(setting.flag).attributeName();
   if (command.getOptionValueSource(attribute) !== "cli") return undefined;
-  return { value: cliFlags[attribute as keyof NodeFlags], source: flag.split(" ")[0]! };
+  return validated(setting, command.getOptionValue(attribute), flagName(setting)!);
 }
 
-function fromEnvironment({ variable, secretVariable, kind }: Setting): ConfiguredValue | undefined {
+function fromEnvironment(setting: Setting): SourcedValue | undefined {
+  const { name, variable } = setting;
   const text = variable === undefined ? undefined : process.env[variable];
-  if (variable !== undefined && text !== undefined) {
-    const value = kind.ofWord(text);
-    if (value !== undefined) return { value, source: variable };
-    const problem = `must be ${kind.allowed} (got ${JSON.stringify(text)})`;
-    throw new CommandError(EXIT.usage, `${variable}: ${problem}`);
+  if (text !== undefined) return validated(setting, setting.fromText(text), variable!);
+  if (name !== "secretFile" || process.env[SECRET_VARIABLE] === undefined) return undefined;
+  return { value: undefined, source: SECRET_VARIABLE };
+}
+
+function validated(setting: Setting, input: unknown, source: string): SourcedValue {
+  try {
+    return { value: validateSetting(setting, input), source };
+  } catch (error) {
+    throw error instanceof SettingsError ? withSource(source, error) : error;
   }
-  if (secretVariable === undefined || process.env[secretVariable] === undefined) return undefined;
-  return { value: undefined, source: secretVariable };
+}
+
+function withSource(source: string, { message, hint }: SettingsError): CommandError {
+  return new CommandError(EXIT.usage, `${source}: ${message}`, hint);
 }
 
 function rejectUnknownVariables(): void {
   const known = new Set(SETTINGS.map(({ variable }) => variable));
   for (const name of Object.keys(process.env)) {
     if (!SECTION_VARIABLE.test(name) || SERVICE_VARIABLE.test(name) || known.has(name)) continue;
-    const text = name.replace(SECTION_VARIABLE, "");
-    const hint = suggestSetting(text, (setting) => setting.variable ?? setting.name);
-    throw new CommandError(EXIT.usage, `${name}: there is no such setting`, hint);
+    const field = name.replace(SECTION_VARIABLE, "");
+    const hint = suggestSetting(field, SETTINGS, (setting) => setting.variable ?? setting.name);
+    throw new CommandError(EXIT.usage, `${name}: ${UNKNOWN_SETTING}`, hint);
   }
 }
 
-async function readConfigFile(
-  path: string | undefined,
-): Promise<ReadonlyMap<string, ConfiguredValue>> {
+function readSecret(path: string | undefined): string | undefined {
+  if (path === undefined) return process.env[SECRET_VARIABLE];
+  try {
+    return readFileSync(path, "utf8").trim();
+  } catch (error) {
+    throw new CommandError(EXIT.usage, `--secret-file ${path}: ${(error as Error).message}`);
+  }
+}
+
+async function readConfigFile(path: string | undefined): Promise<ConfiguredSettings> {
   if (path === undefined) return new Map();
   try {
     const parsed = await parseSettings(readFileSync(path, "utf8"));

@@ -13,11 +13,7 @@
  */
 import type { Command } from "commander";
 import { AnnouncedMember } from "../../overlay/announced-member.ts";
-import type { LogLevel } from "../../server/config/log-level.ts";
-import type { MemberSettings } from "../../server/config/member-settings.ts";
 import type { NodeSettings } from "../../server/config/node-settings.ts";
-import { SLOW_MS } from "../../server/config/schema/process-rows.ts";
-import { NODE_SETTINGS } from "../../server/config/schema/table.ts";
 import { drainHints } from "../../server/lifecycle/drain-hints.ts";
 import {
   startNode,
@@ -27,113 +23,53 @@ import {
 import type { NodeEvent } from "../../server/runtime/events.ts";
 import { DiskFailureError } from "../../server/runtime/host.ts";
 import { CommandError, EXIT } from "../shared/exit-codes.ts";
-import { addExamples, NODE_DEFAULT } from "../shared/flags.ts";
+import { addExamples } from "../shared/flags.ts";
 import { redirectStderrTo, print, printStderr, printError } from "../shared/output.ts";
 import { waitForParentExit, waitForStopSignal } from "../shared/stop-signal.ts";
-import { listenFailure, type AllGatewayFlags, Gateways } from "./gateways.ts";
-import {
-  omitUndefined,
-  nodeFlags,
-  sharedSettings,
-  type NodeFlags,
-  settingFlags,
-  type NodeTlsFlags,
-  nodeTlsOf,
-} from "./node-flags.ts";
+import { listenFailure, Gateways } from "./gateways.ts";
 import { NodeReporter, beginStopping } from "./node-reporter.ts";
-import { type ConfigFlag, configFlag, resolveConfig } from "./resolved-config.ts";
-
-export interface StartFlags extends NodeFlags, ConfigFlag, AllGatewayFlags, NodeTlsFlags, LogFlags {
-  readonly id: string;
-  readonly listen?: string;
-  readonly advertise?: string;
-  readonly peers?: readonly MemberSettings[];
-  readonly seeds?: readonly string[];
-  readonly join?: readonly string[];
-  readonly allowInsecure?: true;
-  readonly shutdownTimeout?: number;
-  readonly autoJoin?: true;
-  readonly bootstrapExpect?: number;
-  readonly zone?: string;
-  readonly weight?: number;
-  readonly overlay?: readonly string[];
-}
+import {
+  addStartFlags,
+  checkSettings,
+  readSettings,
+  type ResolvedConfig,
+} from "./resolved-config.ts";
 
 const WAITING_REPORT_INTERVAL_MS = 5_000;
 
 export function defineStart(command: Command): void {
-  configFlag(command);
-  settingFlags(command, NODE_SETTINGS);
-  nodeFlags(command);
+  addStartFlags(command);
   addExamples(command, [
-    [
-      "gramme start --id n0 --data-dir /var/lib/gramme",
-      "a cluster of one that keeps what it stores",
-    ],
-    ["gramme start --id n0", "the same in memory"],
+    ["gramme start --id n0 --data-dir /var/lib/gramme", "a durable single-node cluster"],
+    ["gramme start --id n0", "the same, in memory"],
     ["gramme start --id n0 --listen 0.0.0.0:7400 --allow-insecure --advertise db0:7400 \\", ""],
-    ["  --peers n0=db0:7400,n1=db1:7400,n2=db2:7400", "one of three, among friends"],
-    ["gramme start --id n0 … --peers n0,n1,n2 --seeds db0,db1", "who is where, seeds tell"],
-    ["gramme start --id n3 --advertise db3:7400 --join db0 …", "a fourth, to the three"],
-    [
-      "gramme start --id $HOSTNAME … --bootstrap-expect 3 --seeds db",
-      "the same words for every node",
-    ],
+    ["  --peers n0=db0:7400,n1=db1:7400,n2=db2:7400", "one of three, on a trusted network"],
+    ["gramme start --id n0 … --peers n0,n1,n2 --seeds db0,db1", "discover addresses via seeds"],
+    ["gramme start --id n3 --advertise db3:7400 --join db0 …", "join an existing cluster"],
+    ["gramme start --id $HOSTNAME … --bootstrap-expect 3 --seeds db", "same flags on all nodes"],
     ["gramme start … --peers n0=db0:7400@rack-a,n1=db1:7400@rack-b*2", "zones and weights"],
-    ["gramme start … --overlay db0:7500", "clients may know nothing but an overlay"],
-    ["gramme start … --http 127.0.0.1:7480", "values, probes and metrics over HTTP"],
-    ["gramme start … --redis 127.0.0.1:6379", "any Redis client"],
-    ["gramme start … --grpc 127.0.0.1:7490", "programs in other languages"],
-    ["gramme start … --set config.requestTimeoutMs=500", "any other setting"],
-    ["gramme start --config gramme.yaml", "or all of them in a file"],
+    ["gramme start … --overlay db0:7500", "publish the layout to an overlay"],
+    ["gramme start … --http 127.0.0.1:7480", "serve data, probes and metrics"],
+    ["gramme start … --redis 127.0.0.1:6379", "serve Redis clients"],
+    ["gramme start … --grpc 127.0.0.1:7490", "serve gRPC clients"],
+    ["gramme start … --set request.timeoutMs=500", "a setting that has no flag"],
+    ["gramme start --config gramme.yaml", "read the settings from a file"],
   ]);
-  command.action(async (cliFlags: StartFlags) => {
-    const resolved = await resolveConfig(command, cliFlags);
-    resolved.check(settingsOf(resolved.flags));
-    await start(resolved.flags);
-  });
+  command.action(async () => start(checkSettings(await readSettings(command))));
 }
 
-export function settingsOf(flags: StartFlags): NodeSettings {
-  const {
-    id,
-    listen = NODE_DEFAULT,
-    advertise,
-    peers,
-    seeds,
-    join,
-    autoJoin,
-    bootstrapExpect,
-  } = flags;
-  const { zone, weight } = flags;
-  const membership = { peers, seeds, join, autoJoin, bootstrapExpect };
-  return {
-    ...sharedSettings(flags),
-    ...omitUndefined<NodeSettings>({
-      id,
-      listen,
-      advertise,
-      ...membership,
-      zone,
-      weight,
-      allowInsecure: flags.allowInsecure,
-      tls: nodeTlsOf(flags),
-    }),
-  };
-}
-
-async function start(flags: StartFlags): Promise<void> {
-  const settings = settingsOf(flags);
+async function start(config: ResolvedConfig): Promise<void> {
+  const { id, tls } = config.node;
   const stop = Promise.race([waitForStopSignal(), waitForParentExit()]);
   const gateways = new Gateways();
-  void stop.then(() => beginStopping(settings.id, flags.shutdownTimeout));
-  const log = await createEventLog(settings.id, flags);
+  void stop.then(() => beginStopping(id, config.process.shutdownTimeoutMs));
+  const log = await createEventLog(config);
   try {
-    await gateways.open(settings.id, flags);
-    await run(settings, flags.overlay, gateways, { stop, log });
+    await gateways.open(id, { ...config.process, tls });
+    await run(config.node, config.process.overlay, gateways, { stop, log });
   } finally {
     await gateways.close();
-    // To listen for the end of the channel keeps the process alive.
+    // Listening for the end of the IPC channel keeps the process alive.
     if (process.connected) process.disconnect();
   }
 }
@@ -204,19 +140,13 @@ async function startOrAbort(
   }
 }
 
-/** The log of `gramme start`. Its library is loaded only for a node that writes one. */
-
-interface LogFlags {
-  readonly log?: LogLevel;
-  readonly logSlow?: number;
-}
-
-/** What hears the facts. Who asks for slow requests has asked for a log. */
-async function createEventLog(id: string, flags: LogFlags): Promise<(event: NodeEvent) => void> {
-  if (flags.log === undefined && flags.logSlow === undefined) return () => {};
+/** Returns the event listener that writes the JSON log. The logger is loaded only if enabled. */
+async function createEventLog(config: ResolvedConfig): Promise<(event: NodeEvent) => void> {
+  const { level, slowMs } = config.process.log;
+  if (level === undefined && !config.configured.has("log.slowMs")) return () => {};
   const { EventLog, stderrLogger } = await import("../../server/telemetry/event-log.ts");
-  const logger = stderrLogger(id, flags.log ?? "info");
+  const logger = stderrLogger(config.node.id, level ?? "info");
   redirectStderrTo(logger);
-  const events = new EventLog(logger, flags.logSlow ?? SLOW_MS);
+  const events = new EventLog(logger, slowMs);
   return (event) => events.onEvent(event);
 }

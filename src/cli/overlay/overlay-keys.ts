@@ -7,10 +7,9 @@ import { OVERLAY_RECORD_BYTES_MAX } from "../../core/kademlia/messages.ts";
 import type { BucketMode, Level, OperationKind } from "../../core/protocol/requests.ts";
 import { formatContext } from "../kv/outcome-document.ts";
 import { EXIT } from "../shared/exit-codes.ts";
-import { addExamples, parseLevel } from "../shared/flags.ts";
+import { addExamples, parseLevel, omitUndefined } from "../shared/flags.ts";
 import { readInput } from "../shared/input.ts";
 import { getDocument, printValues, type OperationResult } from "../kv/key-commands.ts";
-import { omitUndefined } from "../node/node-flags.ts";
 import { print, printJson, printStderr } from "../shared/output.ts";
 import { type OverlayNodeFlags, overlayNodeFlags, sendOverlayRequest } from "./overlay-node.ts";
 import {

@@ -12,14 +12,15 @@ import type { OverlayEvent } from "../../overlay/overlay-host.ts";
 import type { OverlaySettings } from "../../overlay/overlay-settings.ts";
 import { startOverlay } from "../../overlay/start-overlay.ts";
 import { parseDuration } from "../kv/request-flags.ts";
-import { omitUndefined } from "../node/node-flags.ts";
-import { listenFailure, grpcFlags, type GrpcFlags, openGrpc } from "../node/gateways.ts";
-import { parseAddresses, addExamples, integerIn } from "../shared/flags.ts";
+import { PROCESS_SETTINGS, type ProcessSettings } from "../../server/config/process-settings.ts";
+import { listenFailure, openGrpc } from "../node/gateways.ts";
+import { addSettingFlags, readSettings, toProcessSettings } from "../node/resolved-config.ts";
+import { parseAddresses, addExamples, integerIn, omitUndefined } from "../shared/flags.ts";
 import { print, printStderr } from "../shared/output.ts";
 import { waitForParentExit, waitForStopSignal } from "../shared/stop-signal.ts";
 import { nameFlag, OVERLAY_NODE_DEFAULT } from "./overlay-node.ts";
 
-interface OverlayStartFlags extends GrpcFlags {
+interface OverlayStartFlags {
   readonly name: string;
   readonly listen: string;
   readonly allowInsecure?: true;
@@ -30,6 +31,8 @@ interface OverlayStartFlags extends GrpcFlags {
   /** Milliseconds. */
   readonly ttl?: number;
 }
+
+const GRPC_SETTINGS = PROCESS_SETTINGS.filter(({ name }) => /^(grpc\.|tokens$)/.test(name));
 
 export function defineOverlayStart(command: Command): void {
   nameFlag(command)
@@ -48,7 +51,7 @@ export function defineOverlayStart(command: Command): void {
     .option("--data-dir <path>", "directory that keeps the node id across restarts")
     .option("--replicas <count>", "nodes that store each record (default: 3)", integerIn(1, 16))
     .option("--ttl <time>", "record lifetime after a write (default: 24h)", parseDuration);
-  grpcFlags(command);
+  addSettingFlags(command, GRPC_SETTINGS);
   addExamples(command, [
     ["gramme overlay start", "the first node"],
     ["gramme overlay start --listen 127.0.0.1:7501 --seeds 127.0.0.1:7500", "a second node"],
@@ -66,15 +69,19 @@ export function defineOverlayStart(command: Command): void {
       dataDir,
       config,
     });
-    await run(settings, listen, flags);
+    await run(settings, listen, toProcessSettings(await readSettings(command, GRPC_SETTINGS)));
   });
 }
 
-async function run(settings: OverlaySettings, listen: string, flags: GrpcFlags): Promise<void> {
+async function run(
+  settings: OverlaySettings,
+  listen: string,
+  gateways: ProcessSettings,
+): Promise<void> {
   const stop = Promise.race([waitForStopSignal(), waitForParentExit()]);
   let grpc: GrpcGateway | undefined;
   try {
-    grpc = await openGrpc("overlay", flags);
+    grpc = await openGrpc("overlay", gateways.grpc, gateways);
     const host = await startOverlay(settings, warnOnRejection).catch((error: unknown) => {
       throw listenFailure(error, listen);
     });

@@ -145,3 +145,12 @@ export function tlsOf({ tlsCert, tlsKey, tlsCa }: TlsFlags): TlsFiles | undefine
   const problem = "a certificate and its key go together";
   throw new CommandError(EXIT.usage, problem, "name both, with --tls-cert and --tls-key");
 }
+
+/** Returns a copy without the fields that are undefined. */
+export function omitUndefined<T extends object>(fields: {
+  [Field in keyof T]: T[Field] | undefined;
+}): T {
+  return Object.fromEntries(
+    Object.entries(fields).filter(([, value]) => value !== undefined),
+  ) as unknown as T;
+}

@@ -1,9 +1,6 @@
 /**
- * Every knob of the core: default, unit, bound. Impossible values are refused with the field's
- * name.
- *
- * All of these have an effect that a test shows (law 10); what the host, the engine or a client may
- * tune lives with them.
+ * The tunable values of the core and their defaults. The core does not validate them: the bounds are
+ * declared in `server/config/replication-settings.ts`.
  */
 export interface NodeConfig {
   /** Owners that must answer a read, and hold a write, when the request does not say. */
@@ -79,75 +76,3 @@ export const DEFAULT_CONFIG: NodeConfig = {
   gcIntervalMs: 30_000,
   gcEpochMs: 5_000,
 };
-
-const LEVEL_FIELDS = ["r", "w", "pr", "pw"] as const;
-type LevelField = (typeof LEVEL_FIELDS)[number];
-
-interface Bound {
-  readonly min: number;
-  readonly max: number;
-  readonly isRatio?: boolean;
-}
-
-export const CONFIG_BOUNDS: { readonly [Field in Exclude<keyof NodeConfig, LevelField>]: Bound } = {
-  requestTimeoutMs: { min: 1, max: 600_000 },
-  requestTimeoutMsMax: { min: 1, max: 600_000 },
-  speculativeReadDelayMs: { min: 1, max: 60_000 },
-  hedgeRatio: { min: 0, max: 1, isRatio: true },
-  fallbackDelayMs: { min: 1, max: 60_000 },
-  inFlightMax: { min: 1, max: 1_000_000 },
-  inFlightBytesMax: { min: 1_024, max: 16 * 1024 ** 3 },
-  valueBytesMax: { min: 1, max: 64 * 1024 * 1024 },
-  recordBytesMax: { min: 1_024, max: 64 * 1024 * 1024 },
-  siblingsMax: { min: 1, max: 1_000 },
-  vectorEntriesMax: { min: 1, max: 65_536 },
-  hintBytesPerTargetMax: { min: 0, max: 1024 ** 4 },
-  hintBytesMax: { min: 0, max: 1024 ** 4 },
-  hintWindowMs: { min: 1_000, max: 30 * 24 * 60 * 60 * 1000 },
-  hintDeliveryDelayMs: { min: 1, max: 600_000 },
-  handoffRowsPerSecond: { min: 1, max: 1_000_000 },
-  gcIntervalMs: { min: 10, max: 24 * 60 * 60 * 1000 },
-  gcEpochMs: { min: 10, max: 600_000 },
-};
-
-/**
- * The defaults with the given fields over them, or the sentence that says which field cannot be.
- */
-export function nodeConfig(
-  overrides: Partial<NodeConfig>,
-): NodeConfig | { readonly problem: string } {
-  const known: ReadonlySet<string> = new Set(Object.keys(DEFAULT_CONFIG));
-  for (const field of Object.keys(overrides)) {
-    if (!known.has(field)) return { problem: `config.${field} is not a known field` };
-  }
-  const config: NodeConfig = { ...DEFAULT_CONFIG, ...overrides };
-  for (const field of LEVEL_FIELDS) {
-    const problem = levelProblem(field, config[field]);
-    if (problem !== undefined) return { problem };
-  }
-  for (const field of Object.keys(CONFIG_BOUNDS) as (keyof typeof CONFIG_BOUNDS)[]) {
-    const { min, max, isRatio = false } = CONFIG_BOUNDS[field];
-    const value = config[field];
-    const isValid = isRatio ? Number.isFinite(value) : Number.isInteger(value);
-    if (!isValid || value < min || value > max) {
-      const expected = isRatio ? "a number" : "an integer";
-      return { problem: `config.${field} must be ${expected} from ${min} to ${max}, got ${value}` };
-    }
-  }
-  if (config.requestTimeoutMs > config.requestTimeoutMsMax) {
-    const { requestTimeoutMs, requestTimeoutMsMax } = config;
-    return {
-      problem:
-        `config.requestTimeoutMs ${requestTimeoutMs} is above ` +
-        `requestTimeoutMsMax ${requestTimeoutMsMax}`,
-    };
-  }
-  return config;
-}
-
-function levelProblem(field: string, level: NodeConfig["r"]): string | undefined {
-  if (level === "one" || level === "quorum" || level === "all") return undefined;
-  if (Number.isInteger(level) && level >= 1 && level <= 16) return undefined;
-  const expected = "one, quorum, all, or an integer from 1 to 16";
-  return `config.${field} must be ${expected}, got ${String(level)}`;
-}

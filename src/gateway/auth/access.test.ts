@@ -37,11 +37,7 @@ test("a token lets in whom it names, to what it allows, until it is taken back",
   const token = file.find(secret)!;
   assert.deepEqual(token, shop);
 
-  const { host } = await startStandaloneNode({
-    config: {},
-    storage: undefined,
-    onEvent: undefined,
-  });
+  const { host } = await startStandaloneNode();
   try {
     const db = new Buckets(new AuthorizedBackend(host, file, token), () => []);
     const carts = db.bucket("carts");

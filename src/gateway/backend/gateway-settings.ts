@@ -4,11 +4,18 @@
  * Who can reach a database that asks nobody owns what is in it. So a door without tokens is open to
  * this machine alone, and to others only when an operator says so.
  */
+import * as v from "valibot";
 import { Authenticator } from "../auth/authenticator.ts";
 import { TokenFile, TokenFileError } from "../auth/token-file.ts";
 import { validateAddress } from "../../server/config/member-settings.ts";
-import { rejectUnknownFields, SettingsError } from "../../server/config/settings-error.ts";
-import { loadCredentials, type TlsSettings } from "../../server/config/tls-settings.ts";
+import { section, validate } from "../../server/config/setting.ts";
+import { SettingsError } from "../../server/config/settings-error.ts";
+import {
+  loadCredentials,
+  TLS_FILE_ENTRIES,
+  type TlsSettings,
+} from "../../server/config/tls-settings.ts";
+import { ADDRESS, BOOLEAN, text } from "../../server/config/value-types.ts";
 import type { Address } from "../../net/tcp/address.ts";
 import { isLoopback } from "../../net/tcp/loopback.ts";
 import type { Credentials, TlsFiles } from "../../net/tls/credentials.ts";
@@ -43,12 +50,12 @@ export interface GatewayConfig {
   readonly isLocal: boolean;
 }
 
-const FIELDS: ReadonlySet<string> = new Set<keyof GatewaySettings>([
-  "listen",
-  "tokens",
-  "allowAnonymous",
-  "tls",
-]);
+const GATEWAY = section<GatewaySettings>({
+  listen: ADDRESS,
+  tokens: v.optional(text("the path of a token file")),
+  allowAnonymous: v.optional(BOOLEAN),
+  tls: v.optional(section(TLS_FILE_ENTRIES)),
+});
 
 /** Throws a SettingsError for what cannot be, or for an address that strangers could reach. */
 export function resolveGatewayConfig(
@@ -56,13 +63,12 @@ export function resolveGatewayConfig(
   settings: GatewaySettings,
   { onTokenReloadError }: GatewayOptions<object>,
 ): GatewayConfig {
-  rejectUnknownFields(`${name}.`, settings, FIELDS);
-  const { listen, tokens, allowAnonymous = false, tls } = settings;
+  const { listen, tokens, allowAnonymous = false, tls } = validate(GATEWAY, settings, name);
   const address = validateAddress(name, listen);
   const isLocal = !allowAnonymous && tokens === undefined;
   if (isLocal && !isLoopback(address.host)) {
-    const problem = "whoever reaches it could read and write everything";
-    const hint = `use --tokens, or 127.0.0.1; or --${name}-open where only friends can reach it`;
+    const problem = "without tokens, any host that can connect could read and write all data";
+    const hint = `set --tokens, listen on 127.0.0.1, or set --${name}-allow-anonymous`;
     throw new SettingsError(name, listen, problem, hint);
   }
   const authenticator = new Authenticator(

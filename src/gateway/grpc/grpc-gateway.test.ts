@@ -58,7 +58,7 @@ before(async () => {
   const health = createClient(Health, grpc);
   assert.equal((await health.check({})).status, Status.NOT_SERVING);
   await assert.rejects(createClient(KV, grpc).get({ key: text("a") }), { code: Code.Unavailable });
-  node = await startStandaloneNode({ config: {}, storage: undefined, onEvent: undefined });
+  node = await startStandaloneNode();
   gateway.serve(node);
   assert.equal((await health.check({ service: "gramme.v1.KV" })).status, Status.SERVING);
 });

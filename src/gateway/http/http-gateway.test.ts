@@ -28,7 +28,7 @@ before(async () => {
     onBug: (error) => bugs.push(error),
   });
   const onEvent = gateway.onEvent.bind(gateway);
-  node = await startStandaloneNode({ config: {}, storage: undefined, onEvent });
+  node = await startStandaloneNode({ onEvent });
   gateway.serve(node);
 });
 

@@ -8,7 +8,7 @@ test("exposure: plain TCP is refused where others can reach it, and nowhere else
     rejectInsecureListen({ listen });
   }
   for (const listen of ["0.0.0.0:7400", "[::]:7400", "db0:7400", "127.example.com:7400"]) {
-    assert.throws(() => rejectInsecureListen({ listen }), /listen: whoever reaches/, listen);
+    assert.throws(() => rejectInsecureListen({ listen }), /listen: without TLS/, listen);
     rejectInsecureListen({ listen, tls });
     rejectInsecureListen({ listen, allowInsecure: true });
     assert.throws(() => rejectInsecureListen({ listen, tls: { ...tls, optional: true } }));

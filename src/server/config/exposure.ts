@@ -19,8 +19,9 @@ export function rejectInsecureListen({ listen, tls, allowInsecure }: ExposureSet
   const isSecure = tls !== undefined && tls.optional !== true;
   if (allowInsecure === true || isSecure || "problem" in address || isLoopback(address.host))
     return;
-  const problem = "whoever reaches it could read and write everything, and nothing is encrypted";
+  const problem = "without TLS, any host that can connect could read and write all data";
   const hint =
-    "use TLS, as docs/reference/security.md says; or --allow-insecure (allowInsecure) where only friends can reach it";
+    "enable TLS (docs/reference/security.md), or on a trusted network set " +
+    "--allow-insecure (allowInsecure)";
   throw new SettingsError("listen", listen, problem, hint);
 }

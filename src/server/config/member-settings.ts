@@ -2,10 +2,20 @@
  * The members in the settings of a node, checked: each with an id, and an address of its own that
  * others can dial, or seeds at which it can be found.
  */
+import * as v from "valibot";
 import { type LayoutNode, WEIGHT_MAX } from "../../core/model/ring/layout.ts";
 import { checkNodeId, type NodeId } from "../../core/model/ring/node-id.ts";
 import { type Address, formatAddress, parseAddress } from "../../net/tcp/address.ts";
-import { rejectUnknownFields, requireInteger, SettingsError } from "./settings-error.ts";
+import { section, validate } from "./setting.ts";
+import { SettingsError } from "./settings-error.ts";
+import {
+  ADDRESS,
+  checkedText,
+  integer,
+  REMOTE_ADDRESS,
+  type SettingSchema,
+  text,
+} from "./value-types.ts";
 
 export interface MemberSettings {
   readonly id: string;
@@ -15,14 +25,35 @@ export interface MemberSettings {
   readonly zone?: string;
 }
 
-const MEMBER_FIELDS: ReadonlySet<string> = new Set([
-  "id",
-  "address",
-  "weight",
-  "zone",
-] satisfies (keyof MemberSettings)[]);
-const ZONE = /^[A-Za-z0-9._-]{0,64}$/;
-const WEIGHT = { min: 1, max: WEIGHT_MAX, hint: "twice the weight, twice the partitions" };
+export const NODE_ID: SettingSchema<string> = checkedText(
+  "a name like n1 or db-7.example.com",
+  checkNodeId,
+);
+export const WEIGHT: SettingSchema<number> = integer(1, WEIGHT_MAX);
+export const ZONE: SettingSchema<string> = text(
+  "a name like rack-4, with up to 64 characters of A-Z a-z 0-9 . _ -",
+  /^[A-Za-z0-9._-]{0,64}$/,
+);
+
+const MEMBER_OBJECT = section<MemberSettings>({
+  id: NODE_ID,
+  address: v.optional(REMOTE_ADDRESS),
+  weight: v.optional(WEIGHT),
+  zone: v.optional(ZONE),
+});
+
+/** A member as an object, or in the short form that `parseMember` reads. */
+export const MEMBER: SettingSchema<MemberSettings> = v.union(
+  [
+    MEMBER_OBJECT,
+    v.pipe(
+      v.string(),
+      v.transform((word): unknown => parseMember(word)),
+      MEMBER_OBJECT,
+    ),
+  ],
+  "must be a member like n1, n2=db2:7400 or n3=db3:7400@rack-a*2",
+);
 
 interface AddressSettings {
   readonly id: string;
@@ -38,23 +69,32 @@ export function validateMembers(
   peers: readonly MemberSettings[],
   seeds: readonly string[],
 ): readonly LayoutNode[] {
-  const members = new Map<string, LayoutNode>([[self.id, validateMember("", self)]]);
+  const members = new Map<string, LayoutNode>([[self.id, toLayoutNode(self)]]);
   for (const [index, peer] of peers.entries()) {
     if (peer.id === self.id) continue;
     const path = `peers[${index}].`;
-    rejectUnknownFields(path, peer, MEMBER_FIELDS);
-    const member = validateMember(path, peer);
+    const member = toLayoutNode(peer);
     if (member.address === "" && seeds.length === 0) {
-      const problem = `there are no seeds by which ${member.id} could be found`;
-      throw new SettingsError(`${path}address`, "", problem, "give its address, or seeds");
+      const problem = `there are no seeds through which to discover ${member.id}`;
+      throw new SettingsError(`${path}address`, "", problem, "set its address, or set seeds");
     }
     if (members.has(member.id)) {
-      throw new SettingsError(`${path}id`, peer.id, "two members have this id", "ids are unique");
+      throw new SettingsError(
+        `${path}id`,
+        peer.id,
+        "two members have this id",
+        "give each member its own id",
+      );
     }
     for (const { id, address } of members.values()) {
       if (address === "" || address !== member.address) continue;
       const problem = `${id} has the same address`;
-      throw new SettingsError(`${path}address`, address, problem, "addresses are unique");
+      throw new SettingsError(
+        `${path}address`,
+        address,
+        problem,
+        "give each member its own address",
+      );
     }
     members.set(member.id, member);
   }
@@ -74,52 +114,56 @@ export function advertisedAddress({
 }: AddressSettings): Address {
   const listed = peers.find((peer) => peer.id === id)?.address;
   if (advertise !== undefined && listed !== undefined && advertise !== listed) {
-    const problem = `peers name ${listed} as the address of this node`;
-    throw new SettingsError("advertise", advertise, problem, "all nodes must agree on it");
+    const problem = `peers lists ${listed} as the address of this node`;
+    throw new SettingsError("advertise", advertise, problem, "use the same address in both");
   }
   const field = advertise !== undefined ? "advertise" : listed !== undefined ? "peers" : "listen";
-  const text = advertise ?? listed ?? listen;
-  const address = validateAddress(field, text);
+  const input = advertise ?? listed ?? listen;
+  const address = validateAddress(field, input);
   // A node that is alone can say its port after it has found one; so can one that asks at seeds.
   const isAlone = peers.every((peer) => peer.id === id);
   const isPortDeferred = field === "listen" && (isAlone || seeds.length > 0);
   if (address.port === 0 && !isPortDeferred) {
-    throw new SettingsError(field, text, "others cannot dial port 0", "choose a port");
+    throw new SettingsError(field, input, "other nodes cannot connect to port 0", "choose a port");
   }
   if (address.host === "0.0.0.0" || address.host === "::") {
-    const problem = "others cannot dial an address that means all of this machine's";
-    throw new SettingsError(field, text, problem, "set advertise to a name or IP of this machine");
+    const problem = "other nodes cannot connect to a wildcard address";
+    throw new SettingsError(field, input, problem, "set advertise to a name or IP of this machine");
   }
   return address;
 }
 
-export function validateId(field: string, id: string): NodeId {
-  const problem = typeof id === "string" ? checkNodeId(id) : "a node id is a text";
-  if (problem === undefined) return id as NodeId;
-  throw new SettingsError(field, id, problem, "name the node like n1 or db-7.example.com");
+export function validateAddress(field: string, input: string): Address {
+  return parseAddress(validate(ADDRESS, input, field)) as Address;
 }
 
-export function validateAddress(field: string, text: string): Address {
-  const isText = typeof text === "string";
-  const address = isText ? parseAddress(text) : { problem: "an address is a text" };
-  if (!("problem" in address)) return address;
-  const hint = "write it like 127.0.0.1:7411 or [::1]:7411";
-  throw new SettingsError(field, text, address.problem, hint);
-}
-
+/** `path` is the prefix of the keys in errors, for example `members[0].`. */
 export function validateMember(path: string, member: MemberSettings): LayoutNode {
-  const { weight = 1, zone = "" } = member;
-  const id = validateId(`${path}id`, member.id);
-  const text = member.address;
-  const address = text === undefined ? undefined : validateAddress(`${path}address`, text);
-  if (path !== "" && address?.port === 0) {
-    const problem = "others cannot dial port 0";
-    throw new SettingsError(`${path}address`, text, problem, "choose a port");
-  }
-  requireInteger(`${path}weight`, weight, WEIGHT);
-  if (typeof zone !== "string" || !ZONE.test(zone)) {
-    const problem = "a zone has at most 64 characters of A-Z a-z 0-9 . _ -";
-    throw new SettingsError(`${path}zone`, zone, problem, "name what fails together, like rack-4");
-  }
-  return { id, address: address === undefined ? "" : formatAddress(address), weight, zone };
+  return toLayoutNode(validate(MEMBER_OBJECT, member, path.replace(/\.$/, "")));
+}
+
+/**
+ * Parses `n1=10.0.0.1:7400@rack-a*2`: an id, then an optional address, zone and weight. Returns
+ * undefined if the text has another form.
+ */
+export function parseMember(word: string): MemberSettings | undefined {
+  const match = /^([^=@*:]+)(?:=([^@*]+))?(?:@([^*]+))?(?:\*(-?[0-9]+))?$/.exec(word.trim());
+  if (match === null) return undefined;
+  const [, id = "", address, zone, weight] = match;
+  return {
+    id,
+    ...(address !== undefined && { address }),
+    ...(zone !== undefined && { zone }),
+    ...(weight !== undefined && { weight: Number(weight) }),
+  };
+}
+
+export function formatMember({ id, address, zone, weight }: MemberSettings): string {
+  const at = address === undefined ? "" : `=${address}`;
+  return `${id}${at}${zone ? `@${zone}` : ""}${weight === undefined ? "" : `*${weight}`}`;
+}
+
+function toLayoutNode({ id, address, weight = 1, zone = "" }: MemberSettings): LayoutNode {
+  const canonical = address === undefined ? "" : formatAddress(parseAddress(address) as Address);
+  return { id: id as NodeId, address: canonical, weight, zone };
 }

@@ -29,7 +29,7 @@ export function parseSeed(text: string): Seed | { readonly problem: string } {
   }
   const address = parseAddress(WITHOUT_PORT.test(text) ? `${text}:${PORT_DEFAULT}` : text);
   if ("problem" in address) return address;
-  if (address.port === 0) return { problem: "nobody can be dialled at port 0" };
+  if (address.port === 0) return { problem: "cannot connect to port 0" };
   return { kind: "host", address };
 }
 

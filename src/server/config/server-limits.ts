@@ -1,107 +1,104 @@
-/**
- * What a host grants the machines around it: default, unit, bound (law 7). What the node itself may
- * spend is in `core/config.ts`. Impossible values are refused with the field's name.
- */
+/** The section `limits`: bounds on the connections to peers and clients. */
+import type { NodeConfig } from "../../core/protocol/config.ts";
+import { FRAME_OVERHEAD_BYTES } from "../../core/wire/frame.ts";
+import { section, setting } from "./setting.ts";
+import { SettingsError } from "./settings-error.ts";
+import {
+  duration,
+  GIB,
+  integer,
+  KIB,
+  MIB,
+  MINUTE,
+  type SettingSchema,
+  size,
+} from "./value-types.ts";
+
 export interface ServerLimits {
-  /**
-   * Bytes waiting for one peer. From a quarter of it on anti-entropy is dropped, from three eighths
-   * on hints, from half of it on repairs, from all of it on what clients wait for; from an eighth
-   * more on everything. See `outbound-lanes.ts`.
-   */
   readonly outboundBytesMax: number;
-  /** The longest frame between nodes: it must hold a record with all its siblings. */
   readonly frameBytesMax: number;
-  /** Connections of native clients; one more is refused by name. */
   readonly clientConnectionsMax: number;
-  /** Open requests of one client connection; with more the host stops reading from it. */
   readonly clientInFlightMax: number;
-  /**
-   * Bytes of answers that one client has not taken: with more the host stops reading from it, and
-   * what it still has to answer with a value it answers with OVERLOADED.
-   */
   readonly clientOutboundBytesMax: number;
-  /** A client that says nothing for so long is disconnected; 0 for never. */
   readonly clientIdleMs: number;
-  /**
-   * From the first packet of a connection to its greeting, and from a dial to the greeting that
-   * answers it.
-   */
   readonly handshakeTimeoutMs: number;
-  /**
-   * A peer that owes an answer and says nothing for so long is asked, and after as long again given
-   * up.
-   */
   readonly peerTimeoutMs: number;
-  /** Between two dials of a peer that cannot be reached: the shortest and the longest wait. */
   readonly reconnectDelayMsMin: number;
   readonly reconnectDelayMsMax: number;
-  /** How long a stopping host waits for the requests that are open. */
   readonly drainMs: number;
 }
 
-const MIB = 1024 * 1024;
+export const LIMITS: SettingSchema<ServerLimits> = section<ServerLimits>({
+  outboundBytesMax: setting(
+    size(64 * KIB, GIB),
+    64 * MIB,
+    "Size of the send queue for one peer; as it fills, low-priority messages are dropped first",
+  ),
+  frameBytesMax: setting(
+    size(128 * KIB, GIB),
+    256 * MIB,
+    "Maximum size of a message between nodes; it must fit the largest record",
+    { isClusterWide: true },
+  ),
+  clientConnectionsMax: setting(
+    integer(1, 100_000),
+    1_024,
+    "Maximum number of native client connections; further connections are rejected",
+  ),
+  clientInFlightMax: setting(
+    integer(1, 100_000),
+    1_024,
+    "Number of open requests at which the node stops reading from a client connection",
+  ),
+  clientOutboundBytesMax: setting(
+    size(64 * KIB, GIB),
+    64 * MIB,
+    "Size of unread responses at which the node stops reading from a client connection",
+  ),
+  clientIdleMs: setting(
+    duration(0, 2 ** 31 - 1),
+    10 * MINUTE,
+    "Close a client connection that has been idle this long; 0 disables the timeout",
+  ),
+  handshakeTimeoutMs: setting(
+    duration(10, MINUTE),
+    5_000,
+    "Time allowed for a new connection to complete its handshake",
+  ),
+  peerTimeoutMs: setting(
+    duration(100, 10 * MINUTE),
+    3_000,
+    "Ping a peer that has been unresponsive this long, and disconnect after twice this time",
+  ),
+  reconnectDelayMsMin: setting(
+    duration(1, MINUTE),
+    50,
+    "Shortest delay before reconnecting to a peer",
+  ),
+  reconnectDelayMsMax: setting(
+    duration(1, 10 * MINUTE),
+    1_000,
+    "Longest delay before reconnecting to a peer",
+  ),
+  drainMs: setting(
+    duration(0, 10 * MINUTE),
+    5_000,
+    "Time that a stopping node waits for open requests to finish",
+  ),
+});
 
-export const DEFAULT_LIMITS: ServerLimits = {
-  outboundBytesMax: 64 * MIB,
-  frameBytesMax: 256 * MIB,
-  clientConnectionsMax: 1_024,
-  clientInFlightMax: 1_024,
-  clientOutboundBytesMax: 64 * MIB,
-  clientIdleMs: 600_000,
-  handshakeTimeoutMs: 5_000,
-  peerTimeoutMs: 3_000,
-  reconnectDelayMsMin: 50,
-  reconnectDelayMsMax: 1_000,
-  drainMs: 5_000,
-};
-
-interface Bound {
-  readonly min: number;
-  readonly max: number;
-}
-
-export const LIMIT_BOUNDS: { readonly [Field in keyof ServerLimits]: Bound } = {
-  outboundBytesMax: { min: 64 * 1024, max: 1024 * MIB },
-  frameBytesMax: { min: 128 * 1024, max: 1024 * MIB },
-  clientConnectionsMax: { min: 1, max: 100_000 },
-  clientInFlightMax: { min: 1, max: 100_000 },
-  clientOutboundBytesMax: { min: 64 * 1024, max: 1024 * MIB },
-  clientIdleMs: { min: 0, max: 2 ** 31 - 1 },
-  handshakeTimeoutMs: { min: 10, max: 60_000 },
-  peerTimeoutMs: { min: 100, max: 600_000 },
-  reconnectDelayMsMin: { min: 1, max: 60_000 },
-  reconnectDelayMsMax: { min: 1, max: 600_000 },
-  drainMs: { min: 0, max: 600_000 },
-};
-
-export interface LimitProblem {
-  readonly field: string;
-  readonly value: unknown;
-  readonly problem: string;
-}
-
-/** The defaults with the given fields over them, or which of them cannot be and why. */
-export function resolveLimits(input: Partial<ServerLimits>): ServerLimits | LimitProblem {
-  for (const [field, value] of Object.entries(input)) {
-    if (!Object.hasOwn(LIMIT_BOUNDS, field)) {
-      return {
-        field,
-        value,
-        problem: `there is no such limit; known are ${Object.keys(LIMIT_BOUNDS).join(", ")}`,
-      };
-    }
+/** Throws a SettingsError if a limit conflicts with another setting. */
+export function checkLimits(limits: ServerLimits, config: NodeConfig): void {
+  const { reconnectDelayMsMin, reconnectDelayMsMax, frameBytesMax } = limits;
+  if (reconnectDelayMsMin > reconnectDelayMsMax) {
+    const problem = `must not exceed limits.reconnectDelayMsMax, which is ${reconnectDelayMsMax}`;
+    const hint = "change one of the two";
+    throw new SettingsError("limits.reconnectDelayMsMin", reconnectDelayMsMin, problem, hint);
   }
-  const limits: ServerLimits = { ...DEFAULT_LIMITS, ...input };
-  for (const field of Object.keys(LIMIT_BOUNDS) as (keyof ServerLimits)[]) {
-    const { min, max } = LIMIT_BOUNDS[field];
-    const value = limits[field];
-    if (!Number.isInteger(value) || value < min || value > max) {
-      return { field, value, problem: `must be an integer from ${min} to ${max}` };
-    }
+  const bytesMin = Math.max(config.valueBytesMax, config.recordBytesMax) + FRAME_OVERHEAD_BYTES;
+  if (frameBytesMax < bytesMin) {
+    const problem = `must be at least ${bytesMin} bytes to fit the largest record and its key`;
+    const hint = "raise it, or lower request.recordBytesMax and request.valueBytesMax";
+    throw new SettingsError("limits.frameBytesMax", frameBytesMax, problem, hint);
   }
-  if (limits.reconnectDelayMsMin > limits.reconnectDelayMsMax) {
-    const problem = `must not be above redialMsMax ${limits.reconnectDelayMsMax}`;
-    return { field: "reconnectDelayMsMin", value: limits.reconnectDelayMsMin, problem };
-  }
-  return limits;
 }

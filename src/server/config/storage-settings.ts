@@ -1,104 +1,113 @@
-/** The storage among the settings of a node, checked. Without it rows are kept in memory alone. */
+/** The section `storage`. It applies only to a node that has a data directory. */
 import { resolve } from "node:path";
 import {
   ENGINE_KINDS,
-  STORAGE_DEFAULTS,
+  STORAGE_DEFAULTS as DEFAULTS,
   type StorageSettings,
   SYNC_KINDS,
 } from "../disk/storage-settings.ts";
-import { rejectUnknownFields, requireInteger, SettingsError } from "./settings-error.ts";
+import { section, setting } from "./setting.ts";
+import { SettingsError } from "./settings-error.ts";
+import {
+  BOOLEAN,
+  duration,
+  GIB,
+  KIB,
+  MINUTE,
+  oneOf,
+  type SettingSchema,
+  size,
+} from "./value-types.ts";
 
-export type StorageOptions = Partial<StorageSettings> & Pick<StorageSettings, "dir">;
+export type StorageSection = Omit<StorageSettings, "dir">;
+export type StorageOptions = Partial<StorageSection>;
 
-const KIB = 1024;
-const GIB = 1024 * 1024 * 1024;
-const FIELDS: ReadonlySet<string> = new Set<keyof StorageSettings>([
-  "dir",
-  "engine",
-  "sync",
-  "syncIntervalMs",
-  "segmentBytes",
-  "reserveBytes",
-  "tailCacheBytes",
-  "restored",
-  "trustRestoredData",
-  "discardRestoredData",
-]);
 const LOG_FIELDS = ["segmentBytes", "reserveBytes", "tailCacheBytes"] as const;
-type NumericField = "syncIntervalMs" | (typeof LOG_FIELDS)[number];
-interface Bound {
-  readonly min: number;
-  readonly max: number;
-  readonly hint: string;
-}
-export const STORAGE_BOUNDS: Readonly<Record<NumericField, Bound>> = {
-  syncIntervalMs: { min: 1, max: 600_000, hint: "1000 is usual: what a power failure may take" },
-  segmentBytes: { min: 64 * KIB, max: GIB, hint: "32 MiB is usual" },
-  reserveBytes: { min: 64 * KIB, max: 64 * GIB, hint: "64 MiB is usual: twice a segment" },
-  tailCacheBytes: { min: 64 * KIB, max: 64 * GIB, hint: "32 MiB is usual" },
-};
 
-export function validateStorage(input: StorageOptions): StorageSettings {
-  rejectUnknownFields("storage.", input, FIELDS);
-  const settings: StorageSettings = { ...STORAGE_DEFAULTS, ...input };
-  const { dir, engine, sync, restored, trustRestoredData, discardRestoredData } = settings;
-  if (typeof dir !== "string" || dir === "") {
-    throw new SettingsError("storage.dir", dir, "must be a path", "like /var/lib/gramme");
+export const STORAGE: SettingSchema<StorageSection> = section<StorageSection>({
+  engine: setting(oneOf(ENGINE_KINDS), DEFAULTS.engine, "Storage engine", {
+    flag: "--engine <name>",
+    howToChange: "start with an empty data directory; the other nodes refill it",
+  }),
+  sync: setting(
+    oneOf(SYNC_KINDS),
+    DEFAULTS.sync,
+    "When to sync writes to disk; only always syncs a write before acknowledging it",
+    { flag: "--sync <policy>" },
+  ),
+  syncIntervalMs: setting(
+    duration(1, 10 * MINUTE),
+    DEFAULTS.syncIntervalMs,
+    "Time between syncs when the sync policy is interval",
+  ),
+  segmentBytes: setting(
+    size(64 * KIB, GIB),
+    DEFAULTS.segmentBytes,
+    "Size of one segment file of the log engine",
+  ),
+  reserveBytes: setting(
+    size(64 * KIB, 64 * GIB),
+    DEFAULTS.reserveBytes,
+    "Disk space that the log engine reserves for deletes and compaction on a full disk",
+  ),
+  tailCacheBytes: setting(
+    size(64 * KIB, 64 * GIB),
+    DEFAULTS.tailCacheBytes,
+    "Amount of recently written data that the log engine caches in memory",
+  ),
+  restored: setting(
+    BOOLEAN,
+    DEFAULTS.restored,
+    "Declare that the data directory was restored from a backup, so the node takes a new identity",
+    { flag: "--restored", isFlagOnly: true },
+  ),
+  trustRestoredData: setting(
+    BOOLEAN,
+    DEFAULTS.trustRestoredData,
+    "Accept a restored data directory without checking with other nodes; deleted keys may reappear",
+    { flag: "--trust-restored-data", isFlagOnly: true },
+  ),
+  discardRestoredData: setting(
+    BOOLEAN,
+    DEFAULTS.discardRestoredData,
+    "Move restored data aside if it is too old, and refill the node from the other nodes",
+    { flag: "--discard-restored-data", isFlagOnly: true },
+  ),
+});
+
+/**
+ * Checks the rules that involve several settings. `provided` is the section before its defaults were
+ * filled in. Returns undefined for a node that stores its data in memory.
+ */
+export function resolveStorage(
+  dataDir: string | undefined,
+  storage: StorageSection,
+  provided: StorageOptions = {},
+): StorageSettings | undefined {
+  const reject = (field: keyof StorageSection, problem: string, hint: string): never => {
+    throw new SettingsError(`storage.${field}`, storage[field], problem, hint);
+  };
+  const fields = (Object.keys(provided) as (keyof StorageSection)[]).filter(
+    (field) => provided[field] !== undefined,
+  );
+  if (dataDir === undefined) {
+    if (fields[0] === undefined) return undefined;
+    return reject(fields[0], "requires a data directory", "set --data-dir (dataDir)");
   }
-  if (typeof restored !== "boolean") {
-    const hint = "true for a directory that comes from a backup";
-    throw new SettingsError("storage.restored", restored, "must be true or false", hint);
+  const { engine, sync } = storage;
+  if (storage.trustRestoredData && storage.discardRestoredData) {
+    reject("discardRestoredData", "conflicts with trustRestoredData", "remove one of the two");
   }
-  if (typeof trustRestoredData !== "boolean") {
-    const hint = "true for rows that were put back and are to count";
-    throw new SettingsError(
-      "storage.trustRestoredData",
-      trustRestoredData,
-      "must be true or false",
-      hint,
-    );
-  }
-  if (typeof discardRestoredData !== "boolean") {
-    const hint = "true for rows that were put back and may be moved aside";
-    throw new SettingsError(
-      "storage.discardRestoredData",
-      discardRestoredData,
-      "must be true or false",
-      hint,
-    );
-  }
-  if (trustRestoredData && discardRestoredData) {
-    const hint = "leave one of them out";
-    throw new SettingsError(
-      "storage.discardRestoredData",
-      discardRestoredData,
-      "trustRestoredData says the opposite",
-      hint,
-    );
-  }
-  requireOneOf("engine", engine, ENGINE_KINDS);
-  requireOneOf("sync", sync, SYNC_KINDS);
   if (engine === "lmdb" && sync !== "always") {
-    const hint = "leave it out: without syncs a power failure can make an LMDB file unreadable";
-    throw new SettingsError("storage.sync", sync, "the engine lmdb always syncs", hint);
+    const hint = "remove it: without syncs, a power failure can make an LMDB file unreadable";
+    reject("sync", "the engine lmdb always syncs", hint);
   }
   if (engine === "level" && sync === "interval") {
-    const hint = "choose always or never";
-    throw new SettingsError("storage.sync", sync, "the engine level does not sync by time", hint);
+    reject("sync", "the engine level cannot sync at an interval", "choose always or never");
   }
-  for (const field of LOG_FIELDS) {
-    if (engine === "log" || input[field] === undefined) continue;
-    const hint = "leave it out, or choose the engine log";
-    throw new SettingsError(`storage.${field}`, input[field], "is for the engine log only", hint);
+  const logField = LOG_FIELDS.find((field) => fields.includes(field));
+  if (engine !== "log" && logField !== undefined) {
+    reject(logField, "applies only to the engine log", "remove it, or choose the engine log");
   }
-  for (const [field, bound] of Object.entries(STORAGE_BOUNDS)) {
-    requireInteger(`storage.${field}`, settings[field as NumericField], bound);
-  }
-  return { ...settings, dir: resolve(dir) };
-}
-
-function requireOneOf(field: "engine" | "sync", value: string, known: readonly string[]): void {
-  if (known.includes(value)) return;
-  const problem = `must be ${known.slice(0, -1).join(", ")} or ${known.at(-1)!}`;
-  throw new SettingsError(`storage.${field}`, value, problem, `${known[0]!} is usual`);
+  return { ...storage, dir: resolve(dataDir) };
 }

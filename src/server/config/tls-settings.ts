@@ -6,9 +6,12 @@ import {
   Credentials,
   CredentialsError,
   type CredentialsListener,
+  type TlsFiles,
 } from "../../net/tls/credentials.ts";
 import { CLIENT_AUTH_MODES, type TlsPolicy } from "../../net/tls/tls-security.ts";
-import { rejectUnknownFields, SettingsError } from "./settings-error.ts";
+import { required, section, setting, type SettingEntries } from "./setting.ts";
+import { SettingsError } from "./settings-error.ts";
+import { BOOLEAN, oneOf, type SettingSchema, text } from "./value-types.ts";
 
 /** Paths of PEM files, which are read again when they change. */
 export interface TlsSettings extends TlsPolicy {
@@ -19,31 +22,31 @@ export interface TlsSettings extends TlsPolicy {
   readonly ca: string;
 }
 
-const FIELDS: ReadonlySet<string> = new Set([
-  "cert",
-  "key",
-  "ca",
-  "clients",
-  "optional",
-] satisfies (keyof TlsSettings)[]);
-export const CERTS_HINT = "gramme certs makes them: see docs/reference/security.md";
+export const CERTS_HINT = "create certificates with gramme certs; see docs/reference/security.md";
 
-export function validateTls(input: TlsSettings | undefined): TlsSettings | undefined {
-  if (input === undefined) return undefined;
-  rejectUnknownFields("tls.", input, FIELDS);
-  for (const field of ["cert", "key", "ca"] as const) {
-    const path: unknown = input[field];
-    if (typeof path === "string" && path !== "") continue;
-    throw new SettingsError(`tls.${field}`, path, "must be the path of a PEM file", CERTS_HINT);
-  }
-  const { clients, optional = false } = input;
-  if (typeof optional !== "boolean") {
-    throw new SettingsError("tls.optional", optional, "must be true or false", "leave it out");
-  }
-  if (clients === undefined || CLIENT_AUTH_MODES.includes(clients)) return input;
-  const problem = `must be one of ${CLIENT_AUTH_MODES.join(", ")}`;
-  throw new SettingsError("tls.clients", clients, problem, "leave it out for certified");
-}
+const PEM_FILE = text("the path of a PEM file, like /etc/gramme/n0.crt");
+
+export const TLS_FILE_ENTRIES: SettingEntries<Required<TlsFiles>> = {
+  ca: required(PEM_FILE, "Certificate authorities to trust; setting this enables TLS", {
+    flag: "--tls-ca <file>",
+    defaultText: "plain TCP",
+  }),
+  cert: required(PEM_FILE, "Certificate of this node", { flag: "--tls-cert <file>" }),
+  key: required(PEM_FILE, "Private key of the certificate", { flag: "--tls-key <file>" }),
+};
+
+export const TLS: SettingSchema<TlsSettings> = section<TlsSettings>({
+  ...TLS_FILE_ENTRIES,
+  clients: setting(
+    oneOf(CLIENT_AUTH_MODES),
+    "certified",
+    "Native clients to accept over TLS: only those with a certificate, or any",
+    { flag: "--tls-clients <which>" },
+  ),
+  optional: setting(BOOLEAN, false, "Also allow plain TCP while a cluster migrates to TLS", {
+    flag: "--tls-optional",
+  }),
+});
 
 /** Throws a SettingsError for files that cannot be used. */
 export function loadCredentials(

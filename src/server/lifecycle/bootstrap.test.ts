@@ -73,8 +73,8 @@ test("founding: what is said beside bootstrapExpect, and would do nothing, is re
   const rejected = (more: Partial<NodeSettings>, field: string, label: RegExp): void => {
     assert.throws(() => bootstrap(0, more), { field, message: label });
   };
-  rejected({ peers: [] }, "peers", /no effect beside bootstrapExpect/);
-  rejected({ join: ["db"] }, "join", /no effect beside bootstrapExpect/);
+  rejected({ peers: [] }, "peers", /cannot be combined with bootstrapExpect/);
+  rejected({ join: ["db"] }, "join", /cannot be combined with bootstrapExpect/);
   rejected({ seeds: [] }, "bootstrapExpect", /no seeds/);
   rejected({ bootstrapExpect: 0 }, "bootstrapExpect", /0/);
   rejected({ id: "db" }, "id", /numbers at the end/);

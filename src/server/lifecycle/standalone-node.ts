@@ -12,13 +12,12 @@ import type { Layout } from "../../core/model/ring/layout.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { Message } from "../../core/node/messages.ts";
 import type { NodeStatus } from "../../core/node/status.ts";
-import type { NodeConfig } from "../../core/protocol/config.ts";
 import type { BulkRequest } from "../../core/wire/bulk-codec.ts";
 import { Tick } from "../../net/tcp/tick.ts";
 import { loadTelemetry } from "../../net/telemetry.ts";
 import { BULK_SENDER_ID, BulkDataService, type BulkRequester } from "../admin/bulk-data-service.ts";
-import { resolveSettings } from "../config/node-settings.ts";
-import type { StorageOptions } from "../config/storage-settings.ts";
+import { type NodeSettings, resolveSettings } from "../config/node-settings.ts";
+import type { ReplicationOptions } from "../config/replication-settings.ts";
 import { NodeStorage } from "../disk/node-storage.ts";
 import type { NodeEvent } from "../runtime/events.ts";
 import type { Host, Transport } from "../runtime/host.ts";
@@ -33,10 +32,9 @@ export interface StandaloneNode {
   status(): NodeStatus;
 }
 
-export interface StandaloneSettings {
-  readonly config: Partial<NodeConfig>;
-  readonly storage: StorageOptions | undefined;
-  readonly onEvent: ((event: NodeEvent) => void) | undefined;
+export interface StandaloneSettings
+  extends ReplicationOptions, Pick<NodeSettings, "dataDir" | "storage"> {
+  readonly onEvent?: (event: NodeEvent) => void;
 }
 
 /** In the layout every node has an address; this one says that nobody can dial it. */
@@ -44,11 +42,10 @@ const ADDRESS = "127.0.0.1:0";
 const ID = "solo";
 
 export async function startStandaloneNode({
-  config,
-  storage,
   onEvent,
-}: StandaloneSettings): Promise<StandaloneNode> {
-  const input = { id: ID, listen: ADDRESS, config, ...(storage === undefined ? {} : { storage }) };
+  ...options
+}: StandaloneSettings = {}): Promise<StandaloneNode> {
+  const input = { ...options, id: ID, listen: ADDRESS };
   const settings = resolveSettings({ ...input, clusterId: `solo-${randomUUID()}` });
   await loadTelemetry();
   const owner = { clusterId: undefined, nodeId: ID, layout: describeLayout(settings) };

@@ -18,7 +18,7 @@ import { type NodeId, nodeId } from "../../core/model/ring/node-id.ts";
 import { planLayout } from "../../core/model/ring/placement.ts";
 import { PARTITION_COUNT_MIN } from "../../core/model/ring/slot.ts";
 import { createStrategy, type StrategyName } from "../../core/model/ring/strategies.ts";
-import { type NodeConfig, nodeConfig } from "../../core/protocol/config.ts";
+import { type NodeConfig, DEFAULT_CONFIG } from "../../core/protocol/config.ts";
 import {
   type TombstoneGcConfig,
   DEFAULT_TOMBSTONE_GC_CONFIG,
@@ -100,8 +100,7 @@ const TINY_LOG: LogSizes = {
 };
 
 export function resolveSettings(options: SimulationOptions): SimulationSettings {
-  const config = nodeConfig(options.config ?? {});
-  assert(!("problem" in config), "problem" in config ? config.problem : "");
+  const config = { ...DEFAULT_CONFIG, ...options.config };
   const nodes = options.nodes ?? 5;
   assert(nodes >= 1 && nodes <= 100, "a simulation has 1 to 100 nodes, got {}", nodes);
   return {

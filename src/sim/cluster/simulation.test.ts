@@ -268,7 +268,6 @@ test("simulation: runUntil stops when its condition holds, and says when it does
 
 test("simulation: settings that cannot be are refused by name", () => {
   assert.throws(() => new Simulation({ seed: 1, nodes: 0 }), /1 to 100 nodes/);
-  assert.throws(() => new Simulation({ seed: 1, config: { siblingsMax: 0 } }), /siblingsMax/);
   assert.throws(() => new Simulation({ seed: 1 }).node("n99"), /no node n99/);
 });
 

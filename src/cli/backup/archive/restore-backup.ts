@@ -262,7 +262,7 @@ class RecordSender {
   ): Promise<void> {
     await Promise.all(this.#inFlight);
     const { epoch } = this.#calls.backend.layout();
-    const description = `a record of ${bytes} bytes, and its config.valueBytesMax may be less`;
+    const description = `a record of ${bytes} bytes, and its request.valueBytesMax may be less`;
     const request = { kind: "merge-request", epoch, records } as const;
     dispatchResults(waiting, await this.#calls.requestLarge(this.#node, request, description));
   }

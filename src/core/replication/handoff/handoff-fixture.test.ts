@@ -16,7 +16,7 @@ import { Layout } from "../../model/ring/layout.ts";
 import { type NodeId, nodeId } from "../../model/ring/node-id.ts";
 import type { CoreEvent } from "../../node/events.ts";
 import type { Message } from "../../node/messages.ts";
-import { nodeConfig, type NodeConfig } from "../../protocol/config.ts";
+import { DEFAULT_CONFIG, type NodeConfig } from "../../protocol/config.ts";
 import { type RejectReason, type WriteMessage, hint } from "../../protocol/messages.ts";
 import type { DiskWriteResult, RowWrite } from "../../storage/engine.ts";
 import { MemoryEngine } from "../../storage/memory-engine.ts";
@@ -66,11 +66,9 @@ export class HandoffFixture {
   constructor({ owners = ["a", "b", "c"], config = {}, engine }: FixtureOptions = {}) {
     this.engine = engine ?? new MemoryEngine({ completed: () => {}, failed: () => {} });
     this.layout = layoutOf(1, owners);
-    const checked = nodeConfig({ hintDeliveryDelayMs: 100, ...config });
-    assert.ok(!("problem" in checked), "problem" in checked ? checked.problem : "");
     this.handoff = new Handoff({
       self: SELF,
-      config: checked,
+      config: { ...DEFAULT_CONFIG, hintDeliveryDelayMs: 100, ...config },
       rows: this.engine,
       random: new Random("handoff"),
       effects: {

@@ -1,20 +1,18 @@
 /**
- * A file of settings, read and held against the table:
+ * Reads a configuration file. The format is YAML, so JSON also works:
  *
  *     id: n0
  *     peers: [n0=db0:7400, n1=db1:7400, n2=db2:7400]
- *     config:
- *       requestTimeoutMs: 500 ms
+ *     request:
+ *       timeoutMs: 500 ms
  *
- * It is YAML, and so may be JSON. What the table does not know, or knows otherwise, is refused with
- * its line: a setting that silently does nothing is the dearest kind of mistake. The value of an
- * unknown setting is not repeated, since it may be a secret that stands in the wrong place.
+ * An unknown key or an invalid value is rejected with its line number. The value of an unknown key
+ * is not shown, because it may be a misplaced secret.
  */
 import type { Document } from "yaml";
-import { SettingsError } from "../settings-error.ts";
-import { suggestSetting } from "./likely-meant.ts";
-import { isForOneStart, settingPath } from "./setting.ts";
-import { SETTINGS } from "./table.ts";
+import { SETTINGS, validateSetting } from "./process-settings.ts";
+import { suggestSetting, UNKNOWN_SETTING } from "./setting.ts";
+import { SettingsError } from "./settings-error.ts";
 
 export interface ConfiguredValue {
   readonly value: unknown;
@@ -35,7 +33,7 @@ export class SettingsFileError extends Error {
 }
 
 const SECTIONS: ReadonlySet<string> = new Set(
-  SETTINGS.map((setting) => settingPath(setting)[0]).filter((section) => section !== ""),
+  SETTINGS.map((setting) => setting.section).filter((section) => section !== ""),
 );
 
 /** By name. Throws a FileProblem for the first thing that cannot be. */
@@ -48,7 +46,7 @@ export async function parseSettings(text: string): Promise<ReadonlyMap<string, C
     const { line } = lines.linePos(pos[0]);
     throw new SettingsFileError(
       line,
-      `this is no YAML: ${message}`,
+      `invalid YAML: ${message}`,
       "see docs/reference/configuration.md",
     );
   }
@@ -80,8 +78,8 @@ function contentOf(document: Document): unknown {
   } catch (error) {
     throw new SettingsFileError(
       1,
-      `this is no YAML: ${(error as Error).message}`,
-      "see its anchors",
+      `invalid YAML: ${(error as Error).message}`,
+      "check the anchors and aliases",
     );
   }
 }
@@ -92,26 +90,28 @@ function entriesOf(what: string, input: unknown, line: number): readonly [string
   if (typeof input === "object" && !Array.isArray(input)) return Object.entries(input);
   throw new SettingsFileError(
     line,
-    `${what} holds names and their values`,
-    "write them like id: n0",
+    `${what} must be a mapping of keys to values`,
+    "write each setting as key: value",
   );
 }
 
 function valueOf(name: string, input: unknown, line: number): unknown {
   const setting = SETTINGS.find((each) => each.name === name);
   if (setting === undefined) {
-    throw new SettingsFileError(line, `${name}: there is no such setting`, suggestSetting(name));
-  }
-  if (isForOneStart(setting)) {
-    const hint = `say it with ${setting.flag!} when it is needed`;
     throw new SettingsFileError(
       line,
-      `${name}: is said for one start, and a file is for all`,
-      hint,
+      `${name}: ${UNKNOWN_SETTING}`,
+      suggestSetting(name, SETTINGS),
     );
   }
-  const value = setting.kind.ofFile(input);
-  if (value !== undefined) return value;
-  const { message } = new SettingsError(name, input, `must be ${setting.kind.allowed}`, "");
-  throw new SettingsFileError(line, message, `gramme config explain ${name} says what it is for`);
+  if (setting.isFlagOnly) {
+    const problem = `${name}: applies to one start only, so it cannot be set in a file`;
+    throw new SettingsFileError(line, problem, `pass ${setting.flag!} when you need it`);
+  }
+  try {
+    return validateSetting(setting, input);
+  } catch (error) {
+    if (!(error instanceof SettingsError)) throw error;
+    throw new SettingsFileError(line, error.message, error.hint);
+  }
 }

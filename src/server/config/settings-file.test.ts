@@ -16,17 +16,17 @@ test("settings file: names with their values, units turned into numbers, and lin
   const text = `
 # of all nodes
 peers: [n0=db0:7400, n1]
-config: { r: 2, requestTimeoutMs: 1.5 s }
+request: { r: 2, timeoutMs: 1.5 s }
 limits:
 storage:
-  dir: &place /var/lib/gramme
+  engine: &engine log
   segmentBytes: 16777216
 `;
   assert.deepEqual(Object.fromEntries(await parseSettings(text)), {
     peers: { value: [{ id: "n0", address: "db0:7400" }, { id: "n1" }], line: 3 },
-    "config.r": { value: 2, line: 4 },
-    "config.requestTimeoutMs": { value: 1_500, line: 4 },
-    "storage.dir": { value: "/var/lib/gramme", line: 7 },
+    "request.r": { value: 2, line: 4 },
+    "request.timeoutMs": { value: 1_500, line: 4 },
+    "storage.engine": { value: "log", line: 7 },
     "storage.segmentBytes": { value: 16_777_216, line: 8 },
   });
   assert.equal((await parseSettings("# nothing yet\n")).size, 0);
@@ -35,34 +35,29 @@ storage:
 
 test("settings file: an unknown name is refused, with the likely one, and without its value", async () => {
   await rejected("id: n0\ncluster: shop", 2, /^cluster: there is no such/, /clusterId/);
-  await rejected(
-    "config:\n  requestTimeout: 5",
-    2,
-    /^config\.requestTimeout: /,
-    /requestTimeoutMs/,
-  );
-  await rejected("request-timeout-ms: 5", 1, /there is no such/, /config\.requestTimeoutMs/);
+  await rejected("request:\n  timeout: 5", 2, /^request\.timeout: /, /request\.timeoutMs/);
+  await rejected("request-timeout-ms: 5", 1, /there is no such/, /request\.timeoutMs/);
   await rejected("secret: hunter2hunter2", 1, /^secret: there is no such setting$/, /secretFile/);
   await rejected("__proto__: 1", 1, /^__proto__: there is no such/, /explain/);
-  await rejected("config: { constructor: 1 }", 1, /^config\.constructor: there is no such/);
+  await rejected("request: { constructor: 1 }", 1, /^request\.constructor: there is no such/);
 });
 
 test("settings file: a value that cannot be is refused with what may be", async () => {
-  await rejected("config:\n  eraMs: 20 min", 2, /from 10 ms to 10 min.*\(got "20 min"\)$/);
-  await rejected("config: { valueBytesMax: 1 MB }", 1, /like "64 MiB" \(got "1 MB"\)/);
-  await rejected("replicas: 17", 1, /^replicas: must be a whole number from 1 to 16 \(got 17\)/);
+  await rejected("tombstones:\n  gcEpochMs: 20 min", 2, /from 10 ms to 10 min.*\(got "20 min"\)$/);
+  await rejected("request: { valueBytesMax: 1 MB }", 1, /like "64 MiB" \(got "1 MB"\)/);
+  await rejected("replicas: 17", 1, /^replicas: must be an integer from 1 to 16 \(got 17\)/);
   await rejected("id: 7", 1, /^id: must be a name.*\(got 7\)/);
   await rejected("autoJoin: yes", 1, /true or false \(got "yes"\)/);
   await rejected("seeds: db1", 1, /^seeds: must be a list/);
-  await rejected("overlay: [db1:0]", 1, /^overlay: must be a list/);
+  await rejected("overlay: [db1:0]", 1, /^overlay\[0\]: cannot connect to port 0/);
   await rejected("id:", 1, /^id: must be a name.*\(got null\)/);
-  await rejected("config: 7", 1, /^config holds names/);
-  await rejected("- id", 1, /^the file holds names/);
+  await rejected("request: 7", 1, /^request must be a mapping/);
+  await rejected("- id", 1, /^the file must be a mapping/);
 });
 
 test("settings file: of what stands under an anchor the line is where it is asked for", async () => {
-  const text = "limits: &few\n  drainMs: 5 s\nconfig:\n  *few";
-  await rejected(text, 4, /^config\.drainMs: there is no such/, /limits\.drainMs/);
+  const text = "limits: &few\n  drainMs: 5 s\nrequest:\n  *few";
+  await rejected(text, 4, /^request\.drainMs: there is no such/, /limits\.drainMs/);
 });
 
 test("settings file: what is for one start is not for a file", async () => {

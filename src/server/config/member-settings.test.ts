@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { parseMember, formatMember } from "./member-word.ts";
+import { parseMember, formatMember } from "./member-settings.ts";
 
 const MEMBERS = {
   "n0=db0:7400": { id: "n0", address: "db0:7400" },

@@ -1,0 +1,29 @@
+/** The JSON Schema of the configuration file, which editors use for completion and validation. */
+import { type JsonSchema, toJsonSchema } from "@valibot/to-json-schema";
+import * as v from "valibot";
+import { SETTINGS } from "./process-settings.ts";
+import { formatDefault, type Setting } from "./setting.ts";
+
+export function settingsJsonSchema(): JsonSchema {
+  const settings = SETTINGS.filter((setting) => !setting.isFlagOnly);
+  const entriesOf = (name: string): v.ObjectEntries =>
+    Object.fromEntries(settings.filter(({ section }) => section === name).map(toEntry));
+  const entries = entriesOf("");
+  for (const { section } of settings) {
+    if (section !== "") entries[section] ??= v.optional(v.strictObject(entriesOf(section)));
+  }
+  const file = v.pipe(v.strictObject(entries), v.title("Settings of a Gramme node"));
+  // JSON Schema cannot express custom checks. The node still applies them when it reads the file.
+  return toJsonSchema(file, { typeMode: "input", ignoreActions: ["check", "metadata"] });
+}
+
+/** Every key is optional in a file, because a flag or a variable can supply it. */
+function toEntry(setting: Setting): [string, v.GenericSchema] {
+  const sentences = [
+    `${setting.description}.`,
+    `Default: ${formatDefault(setting) ?? "none"}.`,
+    ...(setting.isClusterWide ? ["Use the same value on all nodes."] : []),
+  ];
+  const schema = v.pipe(setting.schema, v.description(sentences.join(" ")));
+  return [setting.field, v.optional(schema, setting.default)];
+}

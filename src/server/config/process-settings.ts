@@ -1,0 +1,162 @@
+/**
+ * The settings of `gramme start` that belong to the process around the node (gateways, logging and
+ * shutdown), and the list of all settings.
+ */
+import * as v from "valibot";
+import { LOG_LEVELS, type LogLevel } from "./log-level.ts";
+import { LOCAL_ENTRIES, SHARED_ENTRIES } from "./node-settings.ts";
+import { listSettings, section, type Setting, setting, validate } from "./setting.ts";
+import { SettingsError } from "./settings-error.ts";
+import {
+  ADDRESS,
+  BOOLEAN,
+  duration,
+  listOf,
+  MINUTE,
+  oneOf,
+  REMOTE_ADDRESS,
+  type SettingSchema,
+  text,
+} from "./value-types.ts";
+
+export interface ListenerSettings {
+  readonly listen?: string;
+  readonly allowAnonymous: boolean;
+}
+
+export interface ProcessSettings {
+  readonly secretFile?: string;
+  readonly overlay?: readonly string[];
+  readonly tokens?: string;
+  readonly shutdownTimeoutMs: number;
+  readonly http: ListenerSettings & { readonly shutdownDelayMs: number };
+  readonly grpc: ListenerSettings;
+  readonly redis: ListenerSettings & { readonly cluster?: string };
+  readonly log: { readonly level?: LogLevel; readonly slowMs: number };
+}
+
+const DELAY = duration(0, 10 * MINUTE);
+
+const SECRET_FILE = setting(
+  text("a path like /etc/gramme/secret"),
+  undefined,
+  "File with the secret that protects contexts from forgery; GRAMME_SECRET may hold the secret instead",
+  { flag: "--secret-file <path>", isClusterWide: true },
+);
+
+const HTTP = section<ProcessSettings["http"]>({
+  listen: setting(ADDRESS, undefined, "Address of the HTTP gateway", {
+    flag: "--http <host:port>",
+  }),
+  allowAnonymous: allowAnonymous("HTTP"),
+  shutdownDelayMs: setting(
+    DELAY,
+    0,
+    "On shutdown, keep serving this long while /readyz reports that the node is not ready",
+    { flag: "--shutdown-delay <time>" },
+  ),
+});
+
+const GRPC = section<ProcessSettings["grpc"]>({
+  listen: setting(ADDRESS, undefined, "Address of the gRPC gateway", {
+    flag: "--grpc <host:port>",
+  }),
+  allowAnonymous: allowAnonymous("gRPC"),
+});
+
+const REDIS = section<ProcessSettings["redis"]>({
+  listen: setting(ADDRESS, undefined, "Address of the Redis gateway", {
+    flag: "--redis <host:port>",
+  }),
+  cluster: setting(ADDRESS, undefined, "Address of the gateway for Redis Cluster clients", {
+    flag: "--redis-cluster <host:port>",
+  }),
+  allowAnonymous: allowAnonymous("Redis"),
+});
+
+const LOG = section<ProcessSettings["log"]>({
+  level: setting(
+    oneOf(LOG_LEVELS),
+    undefined,
+    "Write JSON logs of this level and above to stderr",
+    { flag: "--log <level>", defaultText: "plain-text messages" },
+  ),
+  slowMs: setting(
+    DELAY,
+    500,
+    "Log a warning for each request that takes this long; setting this enables JSON logs",
+    { flag: "--log-slow <time>" },
+  ),
+});
+
+export const PROCESS: SettingSchema<ProcessSettings> = section<ProcessSettings>({
+  secretFile: SECRET_FILE,
+  overlay: setting(
+    listOf(REMOTE_ADDRESS, "db1:7500, db2:7500"),
+    undefined,
+    "Overlay nodes to which this node publishes the cluster layout",
+    { flag: "--overlay <host:port,...>" },
+  ),
+  tokens: setting(
+    text("a path like /etc/gramme/tokens"),
+    undefined,
+    "File of access tokens for HTTP, gRPC and Redis, created with gramme tokens",
+    { flag: "--tokens <file>", defaultText: "no authentication" },
+  ),
+  // The default is below the 30 s after which Kubernetes kills a process.
+  shutdownTimeoutMs: setting(
+    DELAY,
+    25_000,
+    "Exit after this time even if the shutdown has not finished",
+    { flag: "--shutdown-timeout <time>" },
+  ),
+  http: v.optional(HTTP, {}),
+  grpc: v.optional(GRPC, {}),
+  redis: v.optional(REDIS, {}),
+  log: v.optional(LOG, {}),
+});
+
+export const PROCESS_SETTINGS: readonly Setting[] = listSettings(PROCESS);
+
+/** Every setting of `gramme start` and of the configuration file. */
+export const SETTINGS: readonly Setting[] = [
+  ...listSettings(section({ ...LOCAL_ENTRIES, ...SHARED_ENTRIES })),
+  ...PROCESS_SETTINGS,
+];
+
+/** The settings that `gramme dev` passes on to each of its nodes. */
+export const SHARED_SETTINGS: readonly Setting[] = SETTINGS.filter(
+  (each) => (each.section || each.field) in SHARED_ENTRIES || each.name === "secretFile",
+);
+
+/** Validates the value of one setting from a flag, a variable or a file. */
+export function validateSetting({ name, schema }: Setting, input: unknown): unknown {
+  try {
+    return validate(schema, input, name);
+  } catch (error) {
+    if (!(error instanceof SettingsError)) throw error;
+    throw Object.assign(error, { hint: `run gramme config explain ${name} for details` });
+  }
+}
+
+/** Throws a SettingsError if a gateway has options but no address. */
+export function checkGateways({ http, grpc, redis }: ProcessSettings): void {
+  const orphans = {
+    "http.allowAnonymous": http.listen === undefined && http.allowAnonymous,
+    "http.shutdownDelayMs": http.listen === undefined && http.shutdownDelayMs,
+    "grpc.allowAnonymous": grpc.listen === undefined && grpc.allowAnonymous,
+    "redis.allowAnonymous": (redis.listen ?? redis.cluster) === undefined && redis.allowAnonymous,
+  };
+  for (const [name, value] of Object.entries(orphans)) {
+    if (!value) continue;
+    const gateway = name.split(".")[0]!;
+    const flags = gateway === "redis" ? "--redis or --redis-cluster" : `--${gateway}`;
+    throw new SettingsError(name, undefined, `requires ${flags}`, "set an address, or remove it");
+  }
+}
+
+function allowAnonymous(protocol: string): SettingSchema<boolean> {
+  const description = `Accept ${protocol} clients from other machines without a token`;
+  const flag = `--${protocol.toLowerCase()}-allow-anonymous`;
+  return setting(BOOLEAN, false, description, { flag });
+}
