@@ -147,8 +147,8 @@ test("hints: deliver spares the patience, and says what it waits for", async () 
     await writeAll(store, "while");
     const away = await dev.run(["hints", "deliver", "--target", "n2", "--json"]);
     assert.equal(away.code, 3, away.stderr);
-    const { left, delivered } = JSON.parse(away.stdout) as Record<string, number>;
-    assert.ok(left! >= KEYS && delivered === 0, away.stdout);
+    const { remaining, delivered } = JSON.parse(away.stdout) as Record<string, number>;
+    assert.ok(remaining! >= KEYS && delivered === 0, away.stdout);
     assert.match(away.stderr, /n2 cannot be reached: \d+ hints wait for it/);
 
     again = await startAgain(dev, "n2");

@@ -160,7 +160,10 @@ function toObject(configured: ConfiguredSettings, settings: readonly Setting[]):
 }
 
 function createOption(setting: Setting, flag: string): Option {
-  const option = new Option(flag, setting.description.replace(/^./, (first) => first.toLowerCase()));
+  const option = new Option(
+    flag,
+    setting.description.replace(/^./, (first) => first.toLowerCase()),
+  );
   if (setting.variable !== undefined) option.env(setting.variable);
   if (option.isBoolean()) return option;
   // This default only appears in the help. The schema supplies the actual value.

@@ -145,7 +145,9 @@ export function suggestSetting(
   const similar = settings.filter(
     (each) =>
       [each.field, flagName(each) ?? ""].map(normalize).some(isSimilar) ||
-      (each.section !== "" && input.length > each.section.length && isSimilar(normalize(each.name))),
+      (each.section !== "" &&
+        input.length > each.section.length &&
+        isSimilar(normalize(each.name))),
   );
   if (similar.length === 0) return "run gramme config explain to list all settings";
   return `did you mean ${similar.slice(0, 3).map(format).join(" or ")}?`;
