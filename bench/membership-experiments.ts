@@ -140,7 +140,7 @@ function slowRun(seed: number, cluster: MemberCluster, slowness: SlowMemberParam
     if (!slow.has(by)) atHealthy++;
   };
   for (let at = 0; at < SLOW_RUN_MS; at += stalledMs + runningMs) {
-    cluster.at(at, () => {
+    cluster.after(at, () => {
       for (const index of slow) cluster.delayMessages(index, stalledMs);
     });
   }
@@ -190,9 +190,9 @@ function stallRun(random: Random, cluster: MemberCluster): StallResult {
   };
   const stallLater = (index: number): void => {
     const stalledMs = random.between(200, 12_000);
-    cluster.at(random.between(1_000, 15_000), () => {
+    cluster.after(random.between(1_000, 15_000), () => {
       cluster.stall(index, stalledMs);
-      cluster.at(stalledMs, () => stallLater(index));
+      cluster.after(stalledMs, () => stallLater(index));
     });
   };
   for (const { index } of cluster.processes) stallLater(index);

@@ -205,7 +205,7 @@ test("overlay: all of it passes through its bytes (50 nodes)", () => {
       writeKademlia(writer, message);
       const frame = writer.finish();
       // A transport uses its buffers again: whoever keeps something has copied it by then.
-      cluster.at(1_000, () => frame.fill(0));
+      cluster.after(1_000, () => frame.fill(0));
       return readKademlia(new ByteReader(frame))!;
     },
   });

@@ -203,7 +203,7 @@ test("all die and come back", () => {
   const cluster = warm({ seed: 7, count: 5 });
   for (let index = 0; index < 5; index++) cluster.crash(index);
   cluster.runFor(3_600_000);
-  for (let index = 0; index < 5; index++) cluster.at(index * 3_000, () => cluster.boot(index));
+  for (let index = 0; index < 5; index++) cluster.after(index * 3_000, () => cluster.boot(index));
   cluster.runFor(12_100);
   assert.ok(cluster.runUntil(() => allAlive(cluster), 35_000));
   assert.equal(cluster.processes[0]!.membership.view(cluster.id(4))?.generation, 2);
@@ -339,7 +339,7 @@ test("all who know nothing but a seed go down, and come back elsewhere", () => {
   cluster.startAll();
   assert.ok(cluster.runUntil(() => isMet(cluster), 10_000));
   for (const index of range(0, 5)) cluster.crash(index);
-  for (const index of range(1, 5)) cluster.at(index * 1_000, () => cluster.move(index));
+  for (const index of range(1, 5)) cluster.after(index * 1_000, () => cluster.move(index));
   cluster.runFor(600_000);
   assert.ok(!allAlive(cluster));
   cluster.boot(0);

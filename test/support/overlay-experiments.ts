@@ -84,7 +84,7 @@ export function measureOverlay(params: OverlayExperiment): OverlayMetrics {
   const before = { ...cluster.traffic };
   const untilMs = seconds * 1_000;
   for (let at = 0; at < untilMs; at += 1_000 / lookupsPerSecond) {
-    cluster.at(at, () => lookupOnce(cluster, random, stats));
+    cluster.after(at, () => lookupOnce(cluster, random, stats));
   }
   cluster.runFor(untilMs);
   const nodeSeconds = count * seconds;
@@ -101,7 +101,7 @@ export function measureOverlay(params: OverlayExperiment): OverlayMetrics {
 
 function startCold(cluster: OverlayCluster, random: Random): void {
   for (const process of cluster.processes) {
-    cluster.at(random.fraction() * COLD_JOIN_MS, () => cluster.join(process));
+    cluster.after(random.fraction() * COLD_JOIN_MS, () => cluster.join(process));
   }
   cluster.runFor(COLD_SETTLE_MS);
 }
@@ -112,7 +112,7 @@ function scheduleChurn(
   random: Random,
   sessionMs: number,
 ): void {
-  cluster.at(random.exponential(sessionMs), () => {
+  cluster.after(random.exponential(sessionMs), () => {
     cluster.crash(process);
     cluster.join(process);
     scheduleChurn(cluster, process, random, sessionMs);

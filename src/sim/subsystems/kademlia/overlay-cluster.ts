@@ -24,7 +24,7 @@ import type { OverlayOutcome } from "../../../core/kademlia/overlay-outcomes.ts"
 import { Overlay } from "../../../core/kademlia/overlay.ts";
 import type { OverlayDestination } from "../../../core/kademlia/env.ts";
 import { nodeId } from "../../../core/model/ring/node-id.ts";
-import { Scheduler } from "../../cluster/scheduler.ts";
+import { EventLoop, WakeTimer } from "../event-loop.ts";
 import { MemberNetwork, type MemberNetworkOptions } from "../membership/member-network.ts";
 
 export interface OverlayClusterOptions {
@@ -49,7 +49,7 @@ const WAN_NETWORK: MemberNetworkOptions = {
 };
 const SEEDS = 3;
 
-export class OverlayCluster {
+export class OverlayCluster extends EventLoop {
   readonly config: OverlayConfig;
   readonly network: MemberNetwork;
   readonly processes: readonly OverlayProcess[];
@@ -60,12 +60,12 @@ export class OverlayCluster {
   /** Requests that have no answer yet. */
   readonly #pending: Map<number, (outcome: OverlayOutcome) => void> = new Map();
   readonly #options: OverlayClusterOptions;
-  readonly #scheduler: Scheduler = new Scheduler();
   readonly #byAddress: Map<string, OverlayProcess> = new Map();
   readonly #byNode: Map<string, OverlayProcess> = new Map();
   #requests = 0;
 
   constructor(options: OverlayClusterOptions) {
+    super();
     this.#options = options;
     this.config = { ...CLUSTER_OVERLAY, ...options.config };
     this.random = new Random(options.seed);
@@ -74,17 +74,9 @@ export class OverlayCluster {
     const { count, clients = 0 } = options;
     this.processes = Array.from(
       { length: count + clients },
-      (_, index) => new OverlayProcess(index, index >= count),
+      (_, index) => new OverlayProcess(this, index, index >= count),
     );
     for (const process of this.processes) this.#byAddress.set(process.contact.address, process);
-  }
-
-  get now(): Instant {
-    return this.#scheduler.now;
-  }
-
-  get events(): number {
-    return this.#scheduler.executed;
   }
 
   get pendingRequests(): number {
@@ -146,29 +138,7 @@ export class OverlayCluster {
   run(process: OverlayProcess, input: (overlay: Overlay, now: Instant) => void): void {
     if (!process.isUp) return;
     input(process.overlay, this.now);
-    const next = process.overlay.nextDeadline;
-    if (next === undefined || next >= process.wakeAt) return;
-    process.wakeAt = next;
-    const { bootCount } = process;
-    this.#scheduler.schedule(Math.max(next - this.now, 0), () => {
-      // An earlier deadline came up since, or another life.
-      if (process.bootCount !== bootCount || process.wakeAt !== next) return;
-      process.wakeAt = Number.POSITIVE_INFINITY;
-      this.run(process, (overlay, now) => overlay.advance(now));
-    });
-  }
-
-  at(delayMs: number, action: () => void): void {
-    this.#scheduler.schedule(delayMs, action);
-  }
-
-  runFor(ms: number): void {
-    const until = this.now + ms;
-    for (;;) {
-      const event = this.#scheduler.next(until);
-      if (event === undefined) return;
-      event.action!();
-    }
+    process.timer.wakeBy(process.overlay.nextDeadline);
   }
 
   /** The truth: the closest of all that are up. */
@@ -222,7 +192,7 @@ export class OverlayCluster {
     if (target === undefined || !this.network.passes(from.index, target.index)) return;
     const { contact, bootCount } = from;
     for (const delayMs of this.network.delaysMs()) {
-      this.#scheduler.schedule(delayMs, () => {
+      this.after(delayMs, () => {
         if (target.isUp) return this.#deliver(contact, target, to, message);
         if (this.#options.refusesConnections !== true || from.bootCount !== bootCount) return;
         this.run(from, (overlay, now) => overlay.onUnreachable(now, to.address));
@@ -320,17 +290,20 @@ function bitOf(id: OverlayId, bit: number): number {
 export class OverlayProcess {
   readonly index: number;
   readonly isClient: boolean;
+  readonly timer: WakeTimer;
   bootCount = 0;
   isUp = false;
   upSince: Instant = 0;
   /** Of the present life, or the last one. */
   contact: Contact;
-  wakeAt: Instant = Number.POSITIVE_INFINITY;
   #overlay: Overlay | undefined = undefined;
 
-  constructor(index: number, isClient: boolean) {
+  constructor(cluster: OverlayCluster, index: number, isClient: boolean) {
     this.index = index;
     this.isClient = isClient;
+    this.timer = new WakeTimer(cluster, () =>
+      cluster.run(this, (overlay, now) => overlay.advance(now)),
+    );
     this.contact = this.#contactOf(0);
   }
 
@@ -343,7 +316,7 @@ export class OverlayProcess {
     this.contact = this.#contactOf(this.bootCount);
     this.isUp = true;
     this.upSince = now;
-    this.wakeAt = Number.POSITIVE_INFINITY;
+    this.timer.cancel();
     this.#overlay = create(this.contact);
   }
 

@@ -112,7 +112,7 @@ class Scenario {
   run(): OverlayScenarioResult {
     const cluster = this.#cluster;
     for (const process of cluster.processes) {
-      cluster.at(this.#random.fraction() * 5_000, () => this.#join(process));
+      cluster.after(this.#random.fraction() * 5_000, () => this.#join(process));
     }
     cluster.runFor(BOOTSTRAP_MS);
     cluster.network.options = { ...cluster.network.options, lossRate: this.#lossRate };
@@ -135,7 +135,7 @@ class Scenario {
 
   /** Up for a while, away for a moment, and back as somebody else. */
   #scheduleChurn(process: OverlayProcess): void {
-    this.#cluster.at(this.#random.exponential(this.#sessionMs), () => {
+    this.#cluster.after(this.#random.exponential(this.#sessionMs), () => {
       if (this.#isQuiet) return;
       this.#crashes++;
       this.#checker.beforeCrash(process);
@@ -145,7 +145,7 @@ class Scenario {
         this.#pending.delete(pending);
         pending.onOutcome(undefined);
       }
-      this.#cluster.at(this.#random.between(1_000, 10_000), () => {
+      this.#cluster.after(this.#random.between(1_000, 10_000), () => {
         this.#join(process);
         this.#scheduleChurn(process);
       });
@@ -154,7 +154,7 @@ class Scenario {
 
   /** One thing after the other, for as long as there is trouble. */
   #runWorkload(key: KeyScenario): void {
-    this.#cluster.at(this.#random.exponential(5_000), () => {
+    this.#cluster.after(this.#random.exponential(5_000), () => {
       if (this.#isQuiet) return;
       const next = (): void => this.#runWorkload(key);
       if (this.#random.chance(0.4)) return this.#put(key, undefined, [], next);

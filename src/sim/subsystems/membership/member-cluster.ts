@@ -21,7 +21,7 @@ import {
   sync,
 } from "../../../core/cluster/membership/messages.ts";
 import { type NodeId, nodeId } from "../../../core/model/ring/node-id.ts";
-import { Scheduler } from "../../cluster/scheduler.ts";
+import { EventLoop } from "../event-loop.ts";
 import { MemberNetwork } from "./member-network.ts";
 import { MemberProcess, type MemberBootParams } from "./member-process.ts";
 
@@ -51,7 +51,7 @@ export interface MembershipTraffic {
   syncBytesMax: number;
 }
 
-export class MemberCluster {
+export class MemberCluster extends EventLoop {
   readonly network: MemberNetwork;
   readonly processes: readonly MemberProcess[];
   readonly traffic: MembershipTraffic = {
@@ -65,7 +65,6 @@ export class MemberCluster {
   /** As in force for all members; may change under them. */
   readonly config: { -readonly [Field in keyof MembershipConfig]: MembershipConfig[Field] };
   readonly #options: MemberClusterOptions;
-  readonly #scheduler: Scheduler = new Scheduler();
   readonly #members: readonly MemberAddress[];
   readonly #indexOf: ReadonlyMap<NodeId, number>;
   readonly #removed: Set<NodeId> = new Set();
@@ -75,6 +74,7 @@ export class MemberCluster {
   readonly #firstSyncs: Map<number, PushPullMessage> = new Map();
 
   constructor(options: MemberClusterOptions) {
+    super();
     const random = new Random(options.seed);
     this.#options = options;
     this.config = { ...LAN_MEMBERSHIP, ...options.config };
@@ -97,17 +97,9 @@ export class MemberCluster {
             contact: (to, member) => this.#contact(index, to, member),
             emit: (event) => this.onEvent({ at: this.now, by: index, event }),
           },
-          wake: (at) => this.#wake(index, at),
+          loop: this,
         }),
     );
-  }
-
-  get now(): Instant {
-    return this.#scheduler.now;
-  }
-
-  get events(): number {
-    return this.#scheduler.executed;
   }
 
   id(index: number): NodeId {
@@ -121,7 +113,7 @@ export class MemberCluster {
   /** Everybody, in the first milliseconds. */
   startAll(): void {
     for (const process of this.processes) {
-      this.at(process.index % 10, () => this.boot(process.index));
+      this.after(process.index % 10, () => this.boot(process.index));
     }
     this.runFor(10);
   }
@@ -188,19 +180,6 @@ export class MemberCluster {
     }
   }
 
-  at(delayMs: number, action: () => void): void {
-    this.#scheduler.schedule(delayMs, action);
-  }
-
-  runFor(ms: number): void {
-    const until = this.now + ms;
-    for (;;) {
-      const event = this.#scheduler.next(until);
-      if (event === undefined) return;
-      event.action!();
-    }
-  }
-
   /** Looks at every tenth of a second; true when it came true in time. */
   runUntil(condition: () => boolean, withinMs: number): boolean {
     const until = this.now + withinMs;
@@ -257,9 +236,7 @@ export class MemberCluster {
     const delivered = this.#options.intercept?.(message) ?? message;
     const extraDelayMs = Math.max(this.#delayedUntil[from]! - this.now, 0);
     for (const delayMs of this.network.delaysMs()) {
-      this.#scheduler.schedule(extraDelayMs + delayMs, () =>
-        this.#deliver(from, target, delivered),
-      );
+      this.after(extraDelayMs + delayMs, () => this.#deliver(from, target, delivered));
     }
   }
 
@@ -267,7 +244,7 @@ export class MemberCluster {
     if (!this.network.passes(from, target)) return;
     const extraDelayMs = this.#delayedUntil[target]! - this.now;
     if (extraDelayMs > 0) {
-      return this.#scheduler.schedule(extraDelayMs, () => this.#deliver(from, target, message));
+      return this.after(extraDelayMs, () => this.#deliver(from, target, message));
     }
     this.processes[target]!.receive(this.now, this.id(from), message);
   }
@@ -286,7 +263,7 @@ export class MemberCluster {
     }
     const other = this.processes.find((process) => process.address === address);
     if (other === undefined || other === one) return;
-    this.#scheduler.schedule(1, () => {
+    this.after(1, () => {
       if (!one.isUp || !other.isUp || other.address !== address) return;
       if (this.network.isConnected(one.index, other.index)) this.#connect(one, other);
     });
@@ -305,12 +282,6 @@ export class MemberCluster {
         }
       });
     }
-  }
-
-  #wake(index: number, at: Instant): void {
-    this.#scheduler.schedule(Math.max(at - this.now, 0), () =>
-      this.processes[index]!.onWake(this.now),
-    );
   }
 
   #count(message: MembershipMessage): void {

@@ -13,6 +13,7 @@ import { Membership } from "../../../core/cluster/membership/membership.ts";
 import type { MembershipMessage } from "../../../core/cluster/membership/messages.ts";
 import type { MembershipEffects } from "../../../core/cluster/membership/membership-env.ts";
 import type { NodeId } from "../../../core/model/ring/node-id.ts";
+import { type EventLoop, WakeTimer } from "../event-loop.ts";
 
 export interface MemberBootParams {
   readonly generation: number;
@@ -30,8 +31,7 @@ export interface MemberProcessDeps {
   readonly address: string;
   readonly random: Random;
   readonly effects: MembershipEffects;
-  /** To be woken at this instant. */
-  wake(at: Instant): void;
+  readonly loop: EventLoop;
 }
 
 export class MemberProcess {
@@ -46,12 +46,13 @@ export class MemberProcess {
   changedAt: Instant = 0;
   stalledUntil: Instant = Number.NEGATIVE_INFINITY;
   readonly #deps: MemberProcessDeps;
+  readonly #timer: WakeTimer;
   #membership: Membership | undefined = undefined;
   #inbox: ((now: Instant) => void)[] = [];
-  #wakeAt: Instant = Number.POSITIVE_INFINITY;
 
   constructor(deps: MemberProcessDeps) {
     this.#deps = deps;
+    this.#timer = new WakeTimer(deps.loop, () => this.#onWake());
     this.index = deps.index;
     this.id = deps.id;
     this.address = deps.address;
@@ -74,7 +75,7 @@ export class MemberProcess {
     this.changedAt = now;
     this.stalledUntil = Number.NEGATIVE_INFINITY;
     this.#inbox = [];
-    this.#wakeAt = Number.POSITIVE_INFINITY;
+    this.#timer.cancel();
     this.#membership = new Membership({
       ...boot,
       self: id,
@@ -83,7 +84,7 @@ export class MemberProcess {
       effects,
     });
     this.#membership.start(now);
-    this.#scheduleWake();
+    this.#timer.wakeBy(this.membership.nextDeadline);
   }
 
   crash(now: Instant): void {
@@ -96,7 +97,7 @@ export class MemberProcess {
     if (!this.isUp) return;
     this.stalledUntil = Math.max(this.stalledUntil, now + ms);
     this.changedAt = this.stalledUntil;
-    this.#deps.wake(this.stalledUntil);
+    this.#deps.loop.after(this.stalledUntil - now, () => this.#onWake());
   }
 
   receive(now: Instant, from: NodeId, message: MembershipMessage): void {
@@ -112,15 +113,15 @@ export class MemberProcess {
     }
     this.#catchUp(now);
     input(now);
-    this.#scheduleWake();
+    this.#timer.wakeBy(this.membership.nextDeadline);
   }
 
-  onWake(now: Instant): void {
+  #onWake(): void {
+    const { now } = this.#deps.loop;
     if (!this.isUp || this.isStalled(now)) return;
-    this.#wakeAt = Number.POSITIVE_INFINITY;
     this.membership.advance(now);
     this.#catchUp(now);
-    this.#scheduleWake();
+    this.#timer.wakeBy(this.membership.nextDeadline);
   }
 
   #catchUp(now: Instant): void {
@@ -129,12 +130,5 @@ export class MemberProcess {
     const inputs = this.#inbox;
     this.#inbox = [];
     for (const input of inputs) input(now);
-  }
-
-  #scheduleWake(): void {
-    const next = this.membership.nextDeadline;
-    if (next === undefined || next >= this.#wakeAt) return;
-    this.#wakeAt = next;
-    this.#deps.wake(next);
   }
 }

@@ -50,7 +50,7 @@ function runPartitionedStart(seed: number, random: Random): readonly MemberFindi
   checker.checkConverged();
   for (const index of indexes.filter((one) => !seeds.includes(one) && random.chance(0.5))) {
     cluster.crash(index);
-    cluster.at(random.between(0, 60_000), () => cluster.move(index));
+    cluster.after(random.between(0, 60_000), () => cluster.move(index));
   }
   cluster.runFor(RECOVERY_MS);
   checker.isLossy = false;
@@ -143,7 +143,7 @@ class MemberScenario {
     this.#stall(index, this.#random.between(3_000, 5_000));
     for (const other of this.#others(index)) {
       const afterMs = this.#random.between(1_500, 3_000);
-      this.#cluster.at(afterMs, () => this.#stall(other, STALL_MS_MAX));
+      this.#cluster.after(afterMs, () => this.#stall(other, STALL_MS_MAX));
     }
   }
 
@@ -151,14 +151,14 @@ class MemberScenario {
     const { now } = this.#cluster;
     this.#cluster.crash(index);
     this.#checker.onUnavailable(index, now, now + afterMs);
-    this.#cluster.at(afterMs, () => this.#cluster.boot(index));
+    this.#cluster.after(afterMs, () => this.#cluster.boot(index));
   }
 
   #leave(index: number): void {
     const process = this.#cluster.processes[index]!;
     if (!process.isUp || process.isStalled(this.#cluster.now)) return;
     this.#cluster.leave(index);
-    this.#cluster.at(2_000, () => this.#restart(index, this.#random.between(1, 60_000)));
+    this.#cluster.after(2_000, () => this.#restart(index, this.#random.between(1, 60_000)));
   }
 
   #partitionInHalves(): void {

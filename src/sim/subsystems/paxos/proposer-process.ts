@@ -4,7 +4,6 @@
  * It does what the caller of a proposal has to do: routes answers by the id of the proposal, wakes
  * it when it is due, and tells it of an epoch that it has heard of.
  */
-import type { Instant } from "../../../core/base/instant.ts";
 import type { PaxosResponse, PaxosRequest } from "../../../core/consensus/paxos/messages.ts";
 import type {
   RegisterOperation,
@@ -16,6 +15,7 @@ import { RegisterRemoval } from "../../../core/consensus/paxos/removal.ts";
 import type { PaxosTransport } from "../../../core/consensus/paxos/round.ts";
 import type { NodeId } from "../../../core/model/ring/node-id.ts";
 import { PROPOSER_ID_LIMIT } from "../../../core/protocol/ballot.ts";
+import { WakeTimer } from "../event-loop.ts";
 import type { AcceptorProcess } from "./acceptor-process.ts";
 import { REGISTER_KEY, type RegisterWorld } from "./register-world.ts";
 
@@ -26,8 +26,7 @@ const PREPARED_BYTES_MAX = 10_000;
 interface PendingProposal {
   readonly proposal: Proposal;
   readonly done: (outcome: RegisterOutcome) => void;
-  /** When it will be looked at next, at the latest. */
-  wakeAt: Instant;
+  readonly timer: WakeTimer;
 }
 
 export class ProposerProcess {
@@ -66,7 +65,12 @@ export class ProposerProcess {
       },
       this.#world.acceptorSet(this.epoch),
     );
-    this.#proposals.set(id, { proposal, done, wakeAt: Number.POSITIVE_INFINITY });
+    const timer = new WakeTimer(this.#world, () => {
+      if (!this.#proposals.has(id)) return;
+      proposal.onDeadline(this.#world.now);
+      this.#checkOutcome(id);
+    });
+    this.#proposals.set(id, { proposal, done, timer });
     proposal.start(now);
     this.#checkOutcome(id);
   }
@@ -151,22 +155,11 @@ export class ProposerProcess {
   #checkOutcome(id: number): void {
     const pending = this.#proposals.get(id);
     if (pending === undefined) return;
-    const { proposal, done } = pending;
+    const { proposal, done, timer } = pending;
     if (proposal.outcome !== undefined) {
       this.#proposals.delete(id);
       return done(proposal.outcome);
     }
-    const { dueAt } = proposal;
-    if (dueAt >= pending.wakeAt) return;
-    pending.wakeAt = dueAt;
-    this.#world.after(Math.max(0, dueAt - this.#world.now), () => this.#wake(id, dueAt));
-  }
-
-  #wake(id: number, wakeAt: Instant): void {
-    const pending = this.#proposals.get(id);
-    if (pending?.wakeAt !== wakeAt) return;
-    pending.wakeAt = Number.POSITIVE_INFINITY;
-    pending.proposal.onDeadline(this.#world.now);
-    this.#checkOutcome(id);
+    timer.wakeBy(proposal.dueAt);
   }
 }

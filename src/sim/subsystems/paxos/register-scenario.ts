@@ -77,11 +77,11 @@ class RegisterScenario {
     for (const client of this.#clients) client.start();
     this.#repeat(faultMsMean, () => this.#injectFault());
     this.#repeat(removalMsMean, () => this.#random.pick(this.#proposers).remove());
-    world.run(() => this.#clients.every(({ isDone }) => isDone), RUN_MS_MAX);
+    world.runFor(RUN_MS_MAX, () => this.#clients.every(({ isDone }) => isDone));
     world.isHealed = true;
     const [reader] = this.#clients;
     reader!.finalRead();
-    world.run(() => reader!.isDone, world.now + HEAL_MS);
+    world.runFor(HEAL_MS, () => reader!.isDone);
     const history = [...this.#history];
     return {
       verdict: checkLinearizability(history, CHECKER_STEPS_MAX),

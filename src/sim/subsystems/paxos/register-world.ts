@@ -6,24 +6,22 @@
  */
 import { assert } from "../../../core/base/assert.ts";
 import { ByteReader, ByteWriter } from "../../../core/base/bytes.ts";
-import type { Instant } from "../../../core/base/instant.ts";
 import { Random } from "../../../core/base/random.ts";
 import type { VoterSets } from "../../../core/consensus/paxos/joint-quorum.ts";
 import type { PaxosMessage } from "../../../core/consensus/paxos/messages.ts";
 import type { AcceptorSet } from "../../../core/consensus/paxos/round.ts";
 import { keyOf, type Key } from "../../../core/model/ring/key.ts";
 import { readRegister, writeRegister } from "../../../core/wire/register-codec.ts";
-import { Scheduler } from "../../cluster/scheduler.ts";
+import { EventLoop } from "../event-loop.ts";
 import type { RegisterScenarioOptions } from "./register-options.ts";
 
 export const REGISTER_KEY: Key = keyOf("sim", "register");
 
 const LATE_FACTOR = 50;
 
-export class RegisterWorld {
+export class RegisterWorld extends EventLoop {
   readonly options: RegisterScenarioOptions;
   readonly random: Random;
-  readonly #scheduler: Scheduler = new Scheduler();
   readonly #acceptorSets: AcceptorSet[];
   /** No faults from then on: messages arrive, and what is down comes up. */
   isHealed = false;
@@ -34,17 +32,10 @@ export class RegisterWorld {
     options: RegisterScenarioOptions,
     plan: (random: Random) => readonly VoterSets[],
   ) {
+    super();
     this.options = options;
     this.random = new Random(seed).fork("world");
     this.#acceptorSets = plan(this.random).map((sets, epoch) => ({ epoch, voters: sets }));
-  }
-
-  get now(): Instant {
-    return this.#scheduler.now;
-  }
-
-  get events(): number {
-    return this.#scheduler.executed;
   }
 
   acceptorSet(epoch: number): AcceptorSet {
@@ -63,10 +54,6 @@ export class RegisterWorld {
     return this.#acceptorSets.push({ epoch: this.#acceptorSets.length, voters }) - 1;
   }
 
-  after(delayMs: number, action: () => void): void {
-    this.#scheduler.schedule(delayMs, action);
-  }
-
   /** Now and then a message is lost, comes twice, or very late. */
   transmit<M extends PaxosMessage>(message: M, deliver: (message: M) => void): void {
     const { lossRate, duplicateRate, usesCodecs } = this.options;
@@ -74,14 +61,6 @@ export class RegisterWorld {
     const delivered = usesCodecs ? roundTrip(message) : message;
     const copies = !this.isHealed && this.random.chance(duplicateRate) ? 2 : 1;
     for (let copy = 0; copy < copies; copy++) this.after(this.#delayMs(), () => deliver(delivered));
-  }
-
-  run(until: () => boolean, limitMs: number): void {
-    while (!until()) {
-      const event = this.#scheduler.next(limitMs);
-      if (event === undefined) return;
-      event.action!();
-    }
   }
 
   #delayMs(): number {
