@@ -1,6 +1,6 @@
 /**
- * Measurements of membership, for docs/internals/membership.md: how soon a crash is known, how many are
- * wrongly declared dead while some members are slow, and what it costs in bytes.
+ * Measurements of membership, for docs/internals/membership.md: how soon a crash is known, how
+ * many are wrongly declared dead while some members are slow, and what it costs in bytes.
  *
  * The experiment with slow members is shaped after those of the Lifeguard paper: what such a member
  * sends and receives waits for a while, and its timers go on. A process that is absent does not run

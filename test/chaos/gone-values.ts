@@ -13,46 +13,36 @@
  */
 import { contains, descends } from "#src/core/model/causality/context.ts";
 import type { Checker, RunView } from "#src/sim/cluster/checker.ts";
+import { BaseChecker } from "#src/sim/checks/base-checker.ts";
 import { DataLossTracker } from "#src/sim/checks/data-loss-tracker.ts";
 import { type ObservedRead, ReadHistory } from "#src/sim/checks/read-history.ts";
 import { mergedRecord, valueOf } from "#src/sim/checks/stored-records.ts";
 import { executionsMax, type HistoryEntry } from "#src/sim/cluster/history.ts";
-import type { Observer } from "#src/sim/cluster/observer.ts";
 
 export function goneValues(run: RunView): Checker {
   return new GoneValues(run);
 }
 
-class GoneValues implements Checker {
+class GoneValues extends BaseChecker {
   readonly id = "S3";
   readonly rule = "a value that a read saw gone is not read again, and not there at the end";
-  readonly observer: Observer;
-  readonly #losses: DataLossTracker;
+  readonly #losses: DataLossTracker = this.track(new DataLossTracker(this.run));
   readonly #puts: Map<string, HistoryEntry> = new Map();
-  readonly #seen: ReadHistory;
-  readonly #problems: string[] = [];
-  #checked = 0;
+  readonly #seen: ReadHistory = new ReadHistory(this.run, this.#losses);
 
   constructor(run: RunView) {
-    this.#losses = new DataLossTracker(run);
-    this.#seen = new ReadHistory(run, this.#losses);
+    super(run);
     for (const entry of run.history) {
       if (entry.value !== undefined) this.#puts.set(entry.value, entry);
     }
-    this.observer = {
-      ...this.#losses.observer,
-      onInvoke: (entry) => this.#losses.onInvoke(entry),
+    this.observe({
       onReply: (entry) => {
         if (entry.operation === "get") this.#onRead(entry);
       },
-    };
+    });
   }
 
-  get checked(): number {
-    return this.#checked;
-  }
-
-  finish(run: RunView): readonly string[] {
+  protected override checkFinalState(run: RunView): void {
     for (const key of run.keys) {
       const earlier = this.#seen.sinceLastLoss(key);
       for (const dot of mergedRecord(run, key).dots) {
@@ -61,17 +51,16 @@ class GoneValues implements Checker {
           return contains(context, dot, dot.n) && !shows(read, value);
         });
         if (seen === undefined) continue;
-        this.#problems.push(
+        this.violations.push(
           `${key}: ${value.trim()} is there at the end, though ${nameOf(seen.read)} saw it gone`,
         );
       }
     }
-    return this.#problems;
   }
 
   #onRead(read: HistoryEntry): void {
     for (const seen of this.#seen.add(read)) {
-      this.#checked++;
+      this.checked++;
       this.#compare(seen, read);
     }
   }
@@ -83,7 +72,7 @@ class GoneValues implements Checker {
       if (!descends(seen.context, put.context)) continue;
       const isBlind = put.mode === "overwrite" && put.inputContext === undefined;
       if (isBlind && executionsMax(put) > 1) continue;
-      this.#problems.push(
+      this.violations.push(
         `${read.key}: ${nameOf(read)} returned ${value.trim()}, which ${nameOf(seen.read)}` +
           ` before it had seen gone at ${seen.replicaCount} owners`,
       );

@@ -24,49 +24,43 @@ import type { CausalContext } from "#src/core/model/causality/context.ts";
 import type { CausalRecord } from "#src/core/model/causality/record.ts";
 import type { Key } from "#src/core/model/ring/key.ts";
 import type { Checker, RunView } from "#src/sim/cluster/checker.ts";
+import { BaseChecker } from "#src/sim/checks/base-checker.ts";
 import { mergedRecord, valueOf } from "#src/sim/checks/stored-records.ts";
 import { executionsMax, type HistoryEntry } from "#src/sim/cluster/history.ts";
 
-export function lostAcks(_run: RunView): Checker {
-  return new LostAcks();
+export function lostAcks(run: RunView): Checker {
+  return new LostAcks(run);
 }
 
-class LostAcks implements Checker {
+class LostAcks extends BaseChecker {
   readonly id = "S1";
   readonly rule =
     "an acknowledged write is there at the end, unless somebody who saw it replaced it";
-  #checked = 0;
 
-  get checked(): number {
-    return this.#checked;
-  }
-
-  finish(run: RunView): readonly string[] {
+  protected override checkFinalState(run: RunView): void {
     const ofKeys = new Map<Key, HistoryEntry[]>();
     for (const key of run.keys) ofKeys.set(key, []);
     for (const entry of run.history) ofKeys.get(entry.key)!.push(entry);
-    return [...ofKeys].flatMap(([key, entries]) => {
-      return this.#checkKey(key, entries, mergedRecord(run, key));
-    });
+    for (const [key, entries] of ofKeys) this.#checkKey(key, entries, mergedRecord(run, key));
   }
 
-  #checkKey(key: Key, entries: readonly HistoryEntry[], final: CausalRecord): string[] {
+  #checkKey(key: Key, entries: readonly HistoryEntry[], final: CausalRecord): void {
     const shown = shownOf(entries);
     const live = new Set(final.dots.map(valueOf));
     const writes = entries.filter(({ operation, status }) => {
       return operation !== "get" && status !== "fail";
     });
-    if (final.context.length === 0 && isAllDeleted(writes)) return [];
-    const problems: string[] = [];
+    if (final.context.length === 0 && isAllDeleted(writes)) return;
     for (const write of writes) {
       if (write.status !== "ok" || write.context === undefined) continue;
-      this.#checked++;
+      this.checked++;
       const result = `${key}: ${write.operation} ${write.sequence} of ${nameOf(write)}`;
       if (!descends(final.context, write.context)) {
-        problems.push(`${result} was acknowledged, and its owners do not know of it`);
+        this.violations.push(`${result} was acknowledged, and its owners do not know of it`);
       } else if (write.value !== undefined && !live.has(write.value)) {
         const isEntitled = writes.some((other) => mayReplace(other, write, shown));
-        if (!isEntitled) problems.push(`${result} is gone, and nobody who saw it replaced it`);
+        if (isEntitled) continue;
+        this.violations.push(`${result} is gone, and nobody who saw it replaced it`);
       }
     }
     for (const dot of final.dots) {
@@ -76,9 +70,8 @@ class LostAcks implements Checker {
       });
       if (replacer === undefined) continue;
       const by = `${replacer.operation} ${replacer.sequence} of ${nameOf(replacer)}`;
-      problems.push(`${key}: ${valueOf(dot).trim()} is there, though ${by} has replaced it`);
+      this.violations.push(`${key}: ${valueOf(dot).trim()} is there, though ${by} has replaced it`);
     }
-    return problems;
   }
 }
 

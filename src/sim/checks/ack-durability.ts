@@ -21,7 +21,7 @@ import type { Key } from "../../core/model/ring/key.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { Checker, RunView } from "../cluster/checker.ts";
 import type { HistoryEntry } from "../cluster/history.ts";
-import type { Observer } from "../cluster/observer.ts";
+import { BaseChecker } from "./base-checker.ts";
 import { primariesRequired, writeQuorumOf } from "./quorum-sizes.ts";
 import { DataLossTracker } from "./data-loss-tracker.ts";
 import { CollectedTombstones } from "./collected-tombstones.ts";
@@ -31,26 +31,15 @@ export function ackDurability(run: RunView): Checker {
   return new AckDurabilityChecker(run);
 }
 
-class AckDurabilityChecker implements Checker {
+class AckDurabilityChecker extends BaseChecker {
   readonly id = "S6";
   readonly rule = "at the acknowledgement of a write, W distinct nodes hold it durably";
-  readonly observer: Observer;
-  readonly #run: RunView;
-  readonly #losses: DataLossTracker;
-  readonly #collected: CollectedTombstones = new CollectedTombstones();
-  readonly #violations: string[] = [];
-  #checked = 0;
+  readonly #losses: DataLossTracker = this.track(new DataLossTracker(this.run));
+  readonly #collected: CollectedTombstones = this.track(new CollectedTombstones());
 
   constructor(run: RunView) {
-    this.#run = run;
-    this.#losses = new DataLossTracker(run);
-    this.observer = {
-      ...this.#losses.observer,
-      onEvent: (_node, event) => {
-        this.#losses.onEvent(event);
-        this.#collected.onEvent(event);
-      },
-      onInvoke: (entry) => this.#losses.onInvoke(entry),
+    super(run);
+    this.observe({
       onReply: (entry) => {
         if (entry.operation === "get" || entry.status !== "ok") return;
         const isSloppy = (entry.receipt?.hinted ?? 0) !== 0;
@@ -59,37 +48,29 @@ class AckDurabilityChecker implements Checker {
           : this.#losses.durableLossSince(entry);
         if (!isLost) this.#check(entry);
       },
-    };
-  }
-
-  get checked(): number {
-    return this.#checked;
-  }
-
-  finish(): readonly string[] {
-    return this.#violations;
+    });
   }
 
   #check(entry: HistoryEntry): void {
     const { key, context, receipt } = entry;
     const label = `${key}: ${entry.operation} ${entry.sequence}`;
     if (context === undefined || receipt === undefined) {
-      this.#violations.push(`${label} was acknowledged without a context or a receipt`);
+      this.violations.push(`${label} was acknowledged without a context or a receipt`);
       return;
     }
     if (context.length === 0) return;
-    this.#checked++;
-    const { layout } = this.#run;
+    this.checked++;
+    const { layout } = this.run;
     if (receipt.epoch !== layout.epochOf(layout.partitioner.of(key))) {
       // The key has moved since, with all that was acknowledged: those who own it now have it.
-      const owners = this.#run.replicas(key);
+      const owners = this.run.replicas(key);
       const { length } = this.#fallbacksOf(owners, key, context);
       return this.#checkReplicaSet(entry, label, owners, length);
     }
-    const { owners, coOwners, all } = this.#run.holders(key);
+    const { owners, coOwners, all } = this.run.holders(key);
     for (const [index, node] of all.entries()) {
       if ((receipt.stored & (1 << index)) === 0 || this.#holds(node, key, context)) continue;
-      this.#violations.push(`${label}: its receipt names ${node}, which does not hold it`);
+      this.violations.push(`${label}: its receipt names ${node}, which does not hold it`);
     }
     // A hint that was delivered already is held by its owner.
     const missing = all.filter((replica, index) => {
@@ -98,7 +79,7 @@ class AckDurabilityChecker implements Checker {
     const fallbacks = missing.length === 0 ? [] : this.#fallbacksOf(all, key, context);
     for (const replica of missing) {
       if (fallbacks.some((names) => names.has(replica))) continue;
-      this.#violations.push(`${label}: nobody stands in for ${replica}, as its receipt says`);
+      this.violations.push(`${label}: nobody stands in for ${replica}, as its receipt says`);
     }
     // While the key moves, its old owners and its new ones must each hold it.
     for (const replicaSet of coOwners.length === 0 ? [owners] : [owners, coOwners]) {
@@ -115,20 +96,18 @@ class AckDurabilityChecker implements Checker {
     const holders = owners.filter((replica) =>
       this.#holds(replica, entry.key, entry.context!),
     ).length;
-    const needed = writeQuorumOf(this.#run, entry);
-    const primaries = Math.min(primariesRequired(this.#run, entry), needed);
+    const needed = writeQuorumOf(this.run, entry);
+    const primaries = Math.min(primariesRequired(this.run, entry), needed);
     if (holders < primaries) {
-      this.#violations.push(
-        `${label} was acknowledged for ${primaries} owners, ${holders} hold it`,
-      );
+      this.violations.push(`${label} was acknowledged for ${primaries} owners, ${holders} hold it`);
     }
     const nodes = holders + fallbacks;
     if (nodes >= needed) return;
-    this.#violations.push(`${label} was acknowledged for ${needed} nodes, and ${nodes} hold it`);
+    this.violations.push(`${label} was acknowledged for ${needed} nodes, and ${nodes} hold it`);
   }
 
   #holds(replica: NodeId, key: Key, context: CausalContext): boolean {
-    const record = recordOf(this.#run.durableRow(replica, key));
+    const record = recordOf(this.run.durableRow(replica, key));
     return record !== undefined && descends(this.#collected.with(key, record.context), context);
   }
 
@@ -139,8 +118,8 @@ class AckDurabilityChecker implements Checker {
     context: CausalContext,
   ): readonly ReadonlySet<NodeId>[] {
     const found: ReadonlySet<NodeId>[] = [];
-    for (const node of this.#run.nodes) {
-      const hint = owners.includes(node) ? undefined : hintOf(this.#run.durableHint(node, key));
+    for (const node of this.run.nodes) {
+      const hint = owners.includes(node) ? undefined : hintOf(this.run.durableHint(node, key));
       if (hint !== undefined && descends(hint.record.context, context)) found.push(hint.targets);
     }
     return found;

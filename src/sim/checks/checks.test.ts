@@ -21,6 +21,7 @@ import type { PartitionHolders } from "../../core/model/ring/layout-change.ts";
 import { type Key, keyOf } from "../../core/model/ring/key.ts";
 import { Layout } from "../../core/model/ring/layout.ts";
 import { type NodeId, nodeId } from "../../core/model/ring/node-id.ts";
+import type { CoreEvent } from "../../core/node/events.ts";
 import { DEFAULT_CONFIG, type NodeConfig } from "../../core/protocol/config.ts";
 import * as messages from "../../core/protocol/messages.ts";
 import { encodeHintRow } from "../../core/replication/handoff/hint-row.ts";
@@ -155,9 +156,9 @@ class ScriptedRun implements RunView {
     return undefined;
   }
 
-  readonly eventCounts: Map<string, number> = new Map();
+  readonly eventCounts: Map<CoreEvent["kind"], number> = new Map();
 
-  eventCount(kind: string): number {
+  eventCount(kind: CoreEvent["kind"]): number {
     return this.eventCounts.get(kind) ?? 0;
   }
 
@@ -827,16 +828,19 @@ test("B5: a loss is repeated beside that, once for each call", () => {
 });
 
 test("B5: hedges are a twentieth of the reads, and twenty for each life of a node", () => {
-  const run = new ScriptedRun(retryBudgets);
-  for (let count = 0; count < 100; count++) {
-    run.end(run.begin({ operation: "get" }), { context: EMPTY_CONTEXT });
-  }
-  run.eventCounts.set("hedge-sent", 85);
-  passes(run, 85);
-  run.eventCounts.set("hedge-sent", 86);
-  fails(run, /86 hedges of 100 reads, above 85/);
-  run.hooks.onRestart?.(A, "unclean", run.now);
-  passes(run, 86);
+  const withHedges = (hedges: number): ScriptedRun => {
+    const run = new ScriptedRun(retryBudgets);
+    for (let count = 0; count < 100; count++) {
+      run.end(run.begin({ operation: "get" }), { context: EMPTY_CONTEXT });
+    }
+    run.eventCounts.set("hedge-sent", hedges);
+    return run;
+  };
+  passes(withHedges(85), 85);
+  fails(withHedges(86), /86 hedges of 100 reads, above 85/);
+  const restarted = withHedges(86);
+  restarted.hooks.onRestart?.(A, "unclean", restarted.now);
+  passes(restarted, 86);
 });
 
 test("B2: a node has so many requests in flight, and three times as many open", () => {

@@ -9,16 +9,17 @@ import {
   joinContexts,
 } from "../../core/model/causality/context.ts";
 import type { Key } from "../../core/model/ring/key.ts";
-import type { CoreEvent } from "../../core/node/events.ts";
+import type { Observer } from "../cluster/observer.ts";
 
 export class CollectedTombstones {
   readonly #contexts: Map<Key, CausalContext> = new Map();
-
-  onEvent(event: CoreEvent): void {
-    if (event.kind !== "tombstone-collected") return;
-    const { key, context } = event;
-    this.#contexts.set(key, joinContexts(this.of(key), context));
-  }
+  readonly observer: Observer = {
+    onEvent: (_node, event) => {
+      if (event.kind !== "tombstone-collected") return;
+      const { key, context } = event;
+      this.#contexts.set(key, joinContexts(this.of(key), context));
+    },
+  };
 
   of(key: Key): CausalContext {
     return this.#contexts.get(key) ?? EMPTY_CONTEXT;

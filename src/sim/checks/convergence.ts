@@ -13,38 +13,35 @@ import { sameContext } from "../../core/model/causality/context.ts";
 import type { CausalRecord } from "../../core/model/causality/record.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import type { Checker, RunView } from "../cluster/checker.ts";
+import { BaseChecker } from "./base-checker.ts";
 import { recordOf, sameDot, valueOf } from "./stored-records.ts";
 
-export function convergence(_run: RunView): Checker {
-  return new ConvergenceChecker();
+export function convergence(run: RunView): Checker {
+  return new ConvergenceChecker(run);
 }
 
-class ConvergenceChecker implements Checker {
+class ConvergenceChecker extends BaseChecker {
   readonly id = "S5";
   readonly rule = "after heal all owners of a key hold the same record";
-  #checked = 0;
 
-  get checked(): number {
-    return this.#checked;
+  protected override checkFinalState(run: RunView): void {
+    for (const key of run.keys) this.#compareReplicas(run, key);
   }
 
-  finish(run: RunView): readonly string[] {
-    return run.keys.flatMap((key) => this.#compareReplicas(run, key));
-  }
-
-  #compareReplicas(run: RunView, key: Key): string[] {
+  #compareReplicas(run: RunView, key: Key): void {
     const [first, ...others] = run.replicas(key);
     const reference = recordOf(run.row(first!, key));
-    if (reference === undefined) return [`${key}: the row at ${first} is still damaged`];
-    const violations: string[] = [];
+    if (reference === undefined) {
+      this.violations.push(`${key}: the row at ${first} is still damaged`);
+      return;
+    }
     for (const other of others) {
-      this.#checked++;
+      this.checked++;
       const copy = recordOf(run.row(other, key));
       const difference = copy === undefined ? "is still damaged" : differenceOf(reference, copy);
       if (difference === undefined) continue;
-      violations.push(`${key}: the row at ${other} ${difference}, compared with ${first}`);
+      this.violations.push(`${key}: the row at ${other} ${difference}, compared with ${first}`);
     }
-    return violations;
   }
 }
 
@@ -52,7 +49,8 @@ function differenceOf(reference: CausalRecord, copy: CausalRecord): string | und
   if (!sameContext(reference.context, copy.context)) return "has seen other writes";
   const referenceValues = reference.dots.map(valueOf).join(", ");
   if (reference.dots.length !== copy.dots.length) {
-    return `has seen the same writes and keeps ${copy.dots.map(valueOf).join(", ")}, not ${referenceValues}`;
+    const copyValues = copy.dots.map(valueOf).join(", ");
+    return `has seen the same writes and keeps ${copyValues}, not ${referenceValues}`;
   }
   for (let i = 0; i < reference.dots.length; i++) {
     const left = reference.dots[i]!;

@@ -11,41 +11,38 @@ import { siblingsOf } from "../../core/model/causality/register.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import type { Checker, RunView } from "../cluster/checker.ts";
 import type { ClientOperation } from "../cluster/client-operation.ts";
+import { BaseChecker } from "./base-checker.ts";
 import { recordOf } from "./stored-records.ts";
 
 /** In order: the first is 1, the next 2, then 4. */
 export type Additions = ReadonlyMap<Key, readonly ClientOperation[]>;
 
-export function counters(additions: Additions): Checker {
-  return new CountersChecker(additions);
+export function counters(run: RunView, additions: Additions): Checker {
+  return new CountersChecker(run, additions);
 }
 
-class CountersChecker implements Checker {
+class CountersChecker extends BaseChecker {
   readonly id = "S22";
   readonly rule = "an acknowledged addition counts, and none counts twice";
   readonly #additions: Additions;
 
-  constructor(additions: Additions) {
+  constructor(run: RunView, additions: Additions) {
+    super(run);
     this.#additions = additions;
   }
 
-  get checked(): number {
-    return [...this.#additions.values()].reduce((sum, { length }) => sum + length, 0);
-  }
-
-  finish(run: RunView): readonly string[] {
-    const violations: string[] = [];
+  protected override checkFinalState(run: RunView): void {
     for (const [key, additions] of this.#additions) {
+      this.checked += additions.length;
       for (const node of run.replicas(key)) {
         const record = recordOf(run.row(node, key));
         const value = record && siblingsOf(record, run.wallMs(node))[0]?.value;
         const sum = value === undefined ? 0 : Number(utf8Decode(value));
-        violations.push(
+        this.violations.push(
           ...findMiscounts(sum, additions).map((problem) => `${key} at ${node}: ${problem}`),
         );
       }
     }
-    return violations;
   }
 }
 

@@ -32,9 +32,13 @@ interface LossCounts {
   readonly anyLosses: number;
 }
 
+/** Returns true if a restart of this kind finds less data than was durable before the stop. */
+export function losesDurableData(kind: RestartKind): boolean {
+  return kind !== "unclean" && kind !== "clean";
+}
+
 export class DataLossTracker {
-  /** For a checker that does nothing of its own when a node stops, starts or is harmed. */
-  readonly observer: Pick<Observer, "onCrash" | "onRestart" | "onFault" | "onEvent">;
+  readonly observer: Observer;
   readonly #run: RunView;
   /** By partition. */
   readonly #wipes: Map<number, number> = new Map();
@@ -51,10 +55,11 @@ export class DataLossTracker {
     this.#run = run;
     this.#layout = run.layout;
     this.observer = {
-      onCrash: (node) => this.onCrash(node),
-      onRestart: (node, kind) => void this.onRestart(node, kind),
-      onFault: (kind, node, key) => void this.onFault(kind, node, key),
-      onEvent: (_node, event) => this.onEvent(event),
+      onInvoke: (entry) => this.#onInvoke(entry),
+      onCrash: (node) => this.#onCrash(node),
+      onRestart: (node, kind) => this.#onRestart(node, kind),
+      onFault: (kind, node, key) => this.#onFault(kind, node, key),
+      onEvent: (_node, event) => this.#onEvent(event),
     };
   }
 
@@ -85,7 +90,7 @@ export class DataLossTracker {
     return this.anyLosses(entry.key) !== this.#countsAtInvokeOf(entry).anyLosses;
   }
 
-  onInvoke(entry: HistoryEntry): void {
+  #onInvoke(entry: HistoryEntry): void {
     const { key } = entry;
     const durableLossesAnywhere = this.#durableLossesAnywhere(key);
     this.#countsAtInvoke.set(entry, {
@@ -95,11 +100,11 @@ export class DataLossTracker {
     });
   }
 
-  onCrash(node: NodeId): void {
+  #onCrash(node: NodeId): void {
     this.#countFor(node, this.#stopped);
   }
 
-  onEvent(event: CoreEvent): void {
+  #onEvent(event: CoreEvent): void {
     if (event.kind === "layout-adopted") this.#onLayout();
     if (event.kind !== "partition-received" || event.without.length === 0) return;
     const { partition } = event;
@@ -107,23 +112,19 @@ export class DataLossTracker {
     this.#wipes.set(partition, (this.#wipes.get(partition) ?? 0) + 1);
   }
 
-  /** True when this restart found less than was durable before the stop. */
-  onRestart(node: NodeId, kind: RestartKind): boolean {
+  #onRestart(node: NodeId, kind: RestartKind): void {
     // Also after a stop in order: a disk without room may have kept it from storing the rest.
-    if (kind === "unclean") this.onCrash(node);
-    if (kind === "unclean" || kind === "clean") return false;
+    if (kind === "unclean") this.#onCrash(node);
+    if (!losesDurableData(kind)) return;
     this.#wipesAnywhere++;
     this.#countFor(node, this.#wipes);
-    return true;
   }
 
-  /** True when this fault took the durable row of the key away from an owner. */
-  onFault(kind: FaultKind, node: NodeId | undefined, key: Key | undefined): boolean {
-    if (kind !== "row-damaged" || node === undefined || key === undefined) return false;
+  #onFault(kind: FaultKind, node: NodeId | undefined, key: Key | undefined): void {
+    if (kind !== "row-damaged" || node === undefined || key === undefined) return;
     const isOwner = this.#run.holders(key).all.includes(node);
     const counts = isOwner ? this.#damaged : this.#damagedElsewhere;
     counts.set(key, (counts.get(key) ?? 0) + 1);
-    return isOwner;
   }
 
   #durableLossesAnywhere(key: Key): number {

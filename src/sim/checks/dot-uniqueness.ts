@@ -22,7 +22,7 @@ import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { Checker, RunView } from "../cluster/checker.ts";
 import type { HistoryEntry } from "../cluster/history.ts";
 import { executionsMax } from "../cluster/history.ts";
-import type { Observer } from "../cluster/observer.ts";
+import { BaseChecker } from "./base-checker.ts";
 import { deltaOf, recordOf, valueOf } from "./stored-records.ts";
 
 interface DotBinding {
@@ -30,23 +30,21 @@ interface DotBinding {
   readonly dot: Dot;
 }
 
-export function dotUniqueness(_run: RunView): Checker {
-  return new DotUniquenessChecker();
+export function dotUniqueness(run: RunView): Checker {
+  return new DotUniquenessChecker(run);
 }
 
-class DotUniquenessChecker implements Checker {
+class DotUniquenessChecker extends BaseChecker {
   readonly id = "S4";
   readonly rule = "one dot names one value of one key, for ever and everywhere";
-  readonly observer: Observer;
   readonly #minters: Map<string, NodeId> = new Map();
   readonly #bindings: Map<string, DotBinding> = new Map();
   readonly #names: Map<string, string[]> = new Map();
   readonly #puts: Map<string, HistoryEntry> = new Map();
-  readonly #violations: string[] = [];
-  #checked = 0;
 
-  constructor() {
-    this.observer = {
+  constructor(run: RunView) {
+    super(run);
+    this.observe({
       onInvoke: (entry) => {
         if (entry.value !== undefined) this.#puts.set(entry.value, entry);
       },
@@ -55,30 +53,25 @@ class DotUniquenessChecker implements Checker {
         const name = `${formatActor(event)}#${event.n}`;
         const minter = this.#minters.get(name);
         if (minter === undefined) this.#minters.set(name, node);
-        else this.#violations.push(`${event.key}: ${node} minted ${name}, as ${minter} had before`);
+        else this.violations.push(`${event.key}: ${node} minted ${name}, as ${minter} had before`);
       },
       onSend: (_from, _to, message) => {
         if (message.kind !== "write" && message.kind !== "hint") return;
         for (const dot of deltaOf(message.delta).dots) this.#onDot(message.key, dot);
       },
-    };
+    });
   }
 
-  get checked(): number {
-    return this.#checked;
-  }
-
-  finish(run: RunView): readonly string[] {
+  protected override checkFinalState(run: RunView): void {
     for (const node of run.nodes) {
       for (const { key, row } of run.contents(node)) {
         for (const dot of recordOf(row)?.dots ?? []) this.#onDot(key, dot);
       }
     }
-    return this.#violations;
   }
 
   #onDot(key: Key, dot: Dot): void {
-    this.#checked++;
+    this.checked++;
     const name = `${formatActor(dot)}#${dot.n}`;
     const before = this.#bindings.get(name);
     if (before === undefined) {
@@ -87,7 +80,7 @@ class DotUniquenessChecker implements Checker {
       return;
     }
     if (before.key === key && bytesEqual(before.dot.payload, dot.payload)) return;
-    this.#violations.push(
+    this.violations.push(
       `${name} names ${valueOf(before.dot)} of ${before.key} and ${valueOf(dot)} of ${key}`,
     );
   }
@@ -100,6 +93,6 @@ class DotUniquenessChecker implements Checker {
     const dotsMax = put === undefined ? 1 : executionsMax(put);
     if (names.length <= dotsMax) return;
     const times = dotsMax === 1 ? "once" : `${dotsMax} times`;
-    this.#violations.push(`${key}: ${value} was put ${times} and is ${names.join(" and ")}`);
+    this.violations.push(`${key}: ${value} was put ${times} and is ${names.join(" and ")}`);
   }
 }

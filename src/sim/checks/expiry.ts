@@ -14,29 +14,25 @@ import { expiryOf } from "../../core/model/causality/register.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { Checker, RunView } from "../cluster/checker.ts";
 import type { HistoryEntry } from "../cluster/history.ts";
-import type { Observer } from "../cluster/observer.ts";
+import { BaseChecker } from "./base-checker.ts";
 import { deltaOf, recordOf, valueOf } from "./stored-records.ts";
 
 export function expiry(run: RunView): Checker {
   return new ExpiryChecker(run);
 }
 
-class ExpiryChecker implements Checker {
+class ExpiryChecker extends BaseChecker {
   readonly id = "S21";
   readonly rule = "a read does not return what had expired for its coordinator when it began";
-  readonly observer: Observer;
-  readonly #run: RunView;
   /** By value, how long it was to live at most, and when it ends. */
   readonly #ttls: Map<string, number> = new Map();
   readonly #expiries: Map<string, number> = new Map();
   /** By read under way, what each node goes by when it begins. */
   readonly #wallTimes: Map<HistoryEntry, ReadonlyMap<NodeId, number>> = new Map();
-  readonly #violations: string[] = [];
-  #checked = 0;
 
   constructor(run: RunView) {
-    this.#run = run;
-    this.observer = {
+    super(run);
+    this.observe({
       onPersist: (node, writes) => {
         for (const { row } of writes) this.#trackExpiries(node, recordOf(row)!);
       },
@@ -57,15 +53,7 @@ class ExpiryChecker implements Checker {
           this.#wallTimes.set(entry, new Map([...wallTimes].filter(([each]) => each !== node)));
         }
       },
-    };
-  }
-
-  get checked(): number {
-    return this.#checked;
-  }
-
-  finish(): readonly string[] {
-    return this.#violations;
+    });
   }
 
   #trackExpiries(node: NodeId, { dots }: CausalRecord): void {
@@ -84,11 +72,12 @@ class ExpiryChecker implements Checker {
   #checkExpiry(node: NodeId, value: string, expiresAt: number): void {
     const ttlMs = this.#ttls.get(value);
     if (ttlMs === undefined) return;
-    this.#checked++;
-    const remainingMs = expiresAt - this.#run.wallMs(node);
+    this.checked++;
+    const remainingMs = expiresAt - this.run.wallMs(node);
     if (remainingMs <= ttlMs) return;
-    this.#violations.push(
-      `${value}: put for ${ttlMs} ms, and ${node} lets it live for ${remainingMs} (${this.#run.now} ms)`,
+    this.violations.push(
+      `${value}: put for ${ttlMs} ms,` +
+        ` and ${node} lets it live for ${remainingMs} (${this.run.now} ms)`,
     );
   }
 
@@ -98,13 +87,13 @@ class ExpiryChecker implements Checker {
     const coordinator = read.receipt?.coordinator;
     const wallMs = coordinator === undefined ? undefined : wallTimes?.get(coordinator);
     if (wallMs === undefined) return;
-    this.#checked++;
+    this.checked++;
     for (const value of read.returned ?? []) {
       const expiresAt = this.#expiries.get(value);
       if (expiresAt === undefined || expiresAt > wallMs) continue;
-      this.#violations.push(
+      this.violations.push(
         `${read.key}: get ${read.sequence} at ${coordinator} returned ${value},` +
-          ` which had expired ${wallMs - expiresAt} ms before (${this.#run.now} ms)`,
+          ` which had expired ${wallMs - expiresAt} ms before (${this.run.now} ms)`,
       );
     }
   }

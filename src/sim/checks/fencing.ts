@@ -14,16 +14,15 @@ import type { CoreEvent } from "../../core/node/events.ts";
 import type { Message } from "../../core/node/messages.ts";
 import type { Hello } from "../../core/protocol/messages.ts";
 import type { Checker, RunView } from "../cluster/checker.ts";
-import type { Observer } from "../cluster/observer.ts";
+import { BaseChecker } from "./base-checker.ts";
 
-export function fencing(_run: RunView): Checker {
-  return new FencingChecker();
+export function fencing(run: RunView): Checker {
+  return new FencingChecker(run);
 }
 
-class FencingChecker implements Checker {
+class FencingChecker extends BaseChecker {
   readonly id = "S14";
   readonly rule = "nobody believes two boots of one node, and layouts only get younger";
-  readonly observer: Observer;
   /** By who believes it, then by peer: the youngest boot. */
   readonly #knownGenerations: Map<NodeId, Map<NodeId, number>> = new Map();
   /** By who was told, then by who told it: the last layout. */
@@ -33,24 +32,15 @@ class FencingChecker implements Checker {
   /** Of each epoch that was seen, and where. */
   readonly #layouts: Map<number, { readonly node: NodeId; readonly fingerprint: string }> =
     new Map();
-  readonly #violations: string[] = [];
-  #checked = 0;
 
-  constructor() {
-    this.observer = {
+  constructor(run: RunView) {
+    super(run);
+    this.observe({
       onEvent: (node, event) => this.#onEvent(node, event),
       onReceive: (from, to, message) => this.#onReceive(from, to, message),
       onCrash: (node) => this.#onProcessEnd(node),
       onRestart: (node) => this.#onProcessEnd(node),
-    };
-  }
-
-  get checked(): number {
-    return this.#checked;
-  }
-
-  finish(): readonly string[] {
-    return this.#violations;
+    });
   }
 
   #onEvent(node: NodeId, event: CoreEvent): void {
@@ -58,16 +48,16 @@ class FencingChecker implements Checker {
       const before = this.#adopted.get(node) ?? 0;
       this.#adopted.set(node, event.epoch);
       if (event.epoch > before) return;
-      this.#violations.push(`${node} went from the layout of epoch ${before} to ${event.epoch}`);
+      this.violations.push(`${node} went from the layout of epoch ${before} to ${event.epoch}`);
     }
     if (event.kind !== "peer-connected") return;
     const { peer, generation } = event;
     const boots = innerMap(this.#knownGenerations, node);
     const known = boots.get(peer) ?? 0;
-    this.#checked++;
+    this.checked++;
     boots.set(peer, Math.max(known, generation));
     if (generation >= known) return;
-    this.#violations.push(`${node} talks to boot ${generation} of ${peer}, and has met ${known}`);
+    this.violations.push(`${node} talks to boot ${generation} of ${peer}, and has met ${known}`);
   }
 
   #onReceive(from: NodeId, to: NodeId, message: Message): void {
@@ -78,7 +68,7 @@ class FencingChecker implements Checker {
       const { generation, layoutEpoch } = message;
       if (before?.generation !== generation || layoutEpoch >= before.layoutEpoch) return;
       const epochs = `${before.layoutEpoch}, then of ${layoutEpoch}`;
-      this.#violations.push(`${from} told ${to} of layout ${epochs}`);
+      this.violations.push(`${from} told ${to} of layout ${epochs}`);
     }
     if (message.kind !== "layout-response") return;
     const { epoch } = message.layout;
@@ -86,7 +76,7 @@ class FencingChecker implements Checker {
     const known = this.#layouts.get(epoch);
     if (known === undefined) this.#layouts.set(epoch, { node: from, fingerprint });
     else if (known.fingerprint !== fingerprint) {
-      this.#violations.push(`${from} and ${known.node} have different layouts of epoch ${epoch}`);
+      this.violations.push(`${from} and ${known.node} have different layouts of epoch ${epoch}`);
     }
   }
 

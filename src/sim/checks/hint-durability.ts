@@ -19,7 +19,7 @@ import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { RowWrite } from "../../core/storage/engine.ts";
 import { DAMAGED } from "../../core/storage/engine.ts";
 import type { Checker, RunView } from "../cluster/checker.ts";
-import type { Observer } from "../cluster/observer.ts";
+import { BaseChecker } from "./base-checker.ts";
 import { DataLossTracker } from "./data-loss-tracker.ts";
 import { CollectedTombstones } from "./collected-tombstones.ts";
 import { type DecodedHint, hintOf, recordOf } from "./stored-records.ts";
@@ -37,45 +37,23 @@ interface StoredHint {
 /** No count of losses. */
 const UNKNOWN = -1;
 
-class HintDurabilityChecker implements Checker {
+class HintDurabilityChecker extends BaseChecker {
   readonly id = "S7";
   readonly rule = "what is kept for an owner is taken off when that owner holds it durably";
-  readonly observer: Observer;
-  readonly #run: RunView;
-  readonly #losses: DataLossTracker;
-  readonly #collected: CollectedTombstones = new CollectedTombstones();
+  readonly #losses: DataLossTracker = this.track(new DataLossTracker(this.run));
+  readonly #collected: CollectedTombstones = this.track(new CollectedTombstones());
   readonly #hints: Map<NodeId, Map<Key, StoredHint>> = new Map();
-  readonly #violations: string[] = [];
-  #checked = 0;
 
   constructor(run: RunView) {
-    this.#run = run;
-    this.#losses = new DataLossTracker(run);
-    this.observer = {
-      ...this.#losses.observer,
-      onEvent: (_node, event) => {
-        this.#losses.onEvent(event);
-        this.#collected.onEvent(event);
-      },
+    super(run);
+    this.observe({
       onHint: (node, write) => this.#onHint(node, write),
       // What was not durable may be back or gone, and what was durable was maybe lost.
-      onRestart: (node, kind) => {
-        this.#losses.onRestart(node, kind);
-        this.#reload(node);
-      },
-      onFault: (kind, node, key) => {
-        this.#losses.onFault(kind, node, key);
+      onRestart: (node) => this.#reload(node),
+      onFault: (kind, node) => {
         if (kind === "row-damaged") this.#reload(node!);
       },
-    };
-  }
-
-  get checked(): number {
-    return this.#checked;
-  }
-
-  finish(): readonly string[] {
-    return this.#violations;
+    });
   }
 
   #onHint(node: NodeId, { key, row }: RowWrite): void {
@@ -101,8 +79,8 @@ class HintDurabilityChecker implements Checker {
   /** Since when the node keeps what it finds is not known: nothing is said of it. */
   #reload(node: NodeId): void {
     const nodeHints = new Map<Key, StoredHint>();
-    for (const key of this.#run.keys) {
-      const row = this.#run.durableHint(node, key);
+    for (const key of this.run.keys) {
+      const row = this.run.durableHint(node, key);
       const hint = row === DAMAGED ? undefined : hintOf(row);
       if (hint !== undefined) nodeHints.set(key, { hint, lossCount: UNKNOWN });
     }
@@ -110,17 +88,17 @@ class HintDurabilityChecker implements Checker {
   }
 
   #check(node: NodeId, key: Key, target: NodeId, { record }: DecodedHint): void {
-    this.#checked++;
+    this.checked++;
     const holds = (replica: NodeId): boolean => {
-      const stored = recordOf(this.#run.durableRow(replica, key));
+      const stored = recordOf(this.run.durableRow(replica, key));
       const known = this.#collected.with(key, stored?.context ?? EMPTY_CONTEXT);
       return descends(known, record.context);
     };
     if (holds(target)) return;
-    const { owners } = this.#run.holders(key);
+    const { owners } = this.run.holders(key);
     const isOwner = owners.includes(target);
     if (!isOwner && owners.filter(holds).length * 2 > owners.length) return;
-    this.#violations.push(`${key}: ${node} gave up what it kept for ${target}, which lacks it`);
+    this.violations.push(`${key}: ${node} gave up what it kept for ${target}, which lacks it`);
   }
 }
 

@@ -8,46 +8,36 @@
  * Where it holds: always.
  */
 import type { NodeId } from "../../core/model/ring/node-id.ts";
-import type { Checker } from "../cluster/checker.ts";
-import type { Observer } from "../cluster/observer.ts";
+import type { Checker, RunView } from "../cluster/checker.ts";
+import { BaseChecker } from "./base-checker.ts";
 
 const PER_SECOND_MAX = 500;
 const SECOND_MS = 1_000;
 
-export function layoutTraffic(): Checker {
-  return new LayoutTrafficChecker();
+export function layoutTraffic(run: RunView): Checker {
+  return new LayoutTrafficChecker(run);
 }
 
-class LayoutTrafficChecker implements Checker {
+class LayoutTrafficChecker extends BaseChecker {
   readonly id = "B4";
   readonly rule = `in a second a node tells another of the layout ${PER_SECOND_MAX} times at most`;
-  readonly observer: Observer;
   readonly #countsByPair: Map<string, number> = new Map();
-  readonly #violations: string[] = [];
   #second = 0;
-  #checked = 0;
 
-  constructor() {
-    this.observer = {
+  constructor(run: RunView) {
+    super(run);
+    this.observe({
       onSend: (from, to, message, at) => {
         const isLayoutMessage =
           message.kind === "layout-response" ||
           (message.kind === "rebalance" && message.payload.kind === "progress-report");
         if (isLayoutMessage) this.#count(from, to, Math.floor(at / SECOND_MS));
       },
-    };
-  }
-
-  get checked(): number {
-    return this.#checked;
-  }
-
-  finish(): readonly string[] {
-    return this.#violations;
+    });
   }
 
   #count(from: NodeId, to: NodeId, second: number): void {
-    this.#checked++;
+    this.checked++;
     if (second !== this.#second) this.#countsByPair.clear();
     this.#second = second;
     const pair = `${from} → ${to}`;
@@ -55,6 +45,6 @@ class LayoutTrafficChecker implements Checker {
     this.#countsByPair.set(pair, count);
     // Once for each pair and second.
     if (count !== PER_SECOND_MAX + 1) return;
-    this.#violations.push(`${pair}: more than ${PER_SECOND_MAX} times in second ${second}`);
+    this.violations.push(`${pair}: more than ${PER_SECOND_MAX} times in second ${second}`);
   }
 }

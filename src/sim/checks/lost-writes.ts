@@ -23,8 +23,8 @@ import type { Dot, CausalRecord } from "../../core/model/causality/record.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import type { Checker, RunView } from "../cluster/checker.ts";
 import type { HistoryEntry } from "../cluster/history.ts";
-import type { Observer } from "../cluster/observer.ts";
-import { DataLossTracker } from "./data-loss-tracker.ts";
+import { BaseChecker } from "./base-checker.ts";
+import { losesDurableData } from "./data-loss-tracker.ts";
 import { durableRecord, isSuperseded, mergedRecord, valueOf } from "./stored-records.ts";
 import type { MintedDot } from "./write-evidence.ts";
 import { WriteEvidence } from "./write-evidence.ts";
@@ -41,63 +41,46 @@ export function lostWrites(run: RunView): Checker {
   return new LostWritesChecker(run);
 }
 
-class LostWritesChecker implements Checker {
+class LostWritesChecker extends BaseChecker {
   readonly id = "S1";
   readonly rule =
     "an acknowledged put that nothing may replace is there at the end, a replaced one is not";
-  readonly observer: Observer;
-  readonly #run: RunView;
-  readonly #evidence: WriteEvidence;
-  readonly #losses: DataLossTracker;
+  readonly #evidence: WriteEvidence = this.track(new WriteEvidence(this.run));
   readonly #survivors: Map<Key, Survivors[]> = new Map();
-  #checked = 0;
 
   constructor(run: RunView) {
-    this.#run = run;
-    this.#evidence = new WriteEvidence(run);
-    this.#losses = new DataLossTracker(run);
-    this.observer = {
-      ...this.#evidence.observer,
-      onRestart: (node, kind) => {
-        if (!this.#losses.onRestart(node, kind)) return;
+    super(run);
+    this.observe({
+      onRestart: (_node, kind) => {
+        if (!losesDurableData(kind)) return;
         for (const key of run.keys) this.#onLoss(key);
       },
-      onFault: (kind, node, key) => {
-        this.#losses.onFault(kind, node, key);
+      onFault: (kind, _node, key) => {
         if (kind === "row-damaged" && key !== undefined) this.#onLoss(key);
       },
-    };
+    });
   }
 
-  get checked(): number {
-    return this.#checked;
-  }
-
-  finish(run: RunView): readonly string[] {
+  protected override checkFinalState(run: RunView): void {
     const writes = new Map<Key, HistoryEntry[]>();
     for (const key of run.keys) writes.set(key, []);
     for (const entry of run.history) {
       if (entry.operation !== "get") writes.get(entry.key)!.push(entry);
     }
-    const violations: string[] = [];
     for (const [key, keyWrites] of writes) {
       const final = mergedRecord(run, key);
-      violations.push(
-        ...this.#findLost(key, keyWrites, final),
-        ...this.#findResurrected(key, keyWrites, final),
-      );
+      this.#findLost(key, keyWrites, final);
+      this.#findResurrected(key, keyWrites, final);
     }
-    return violations;
   }
 
   /** Rule (a). */
-  #findLost(key: Key, writes: readonly HistoryEntry[], final: CausalRecord): string[] {
+  #findLost(key: Key, writes: readonly HistoryEntry[], final: CausalRecord): void {
     const live = new Set(final.dots.map(valueOf));
     const replaceable = this.#evidence.replaceableOf(key, writes);
-    const violations: string[] = [];
     for (const put of writes) {
       if (put.operation !== "put" || put.status !== "ok" || put.ttlMs > 0) continue;
-      this.#checked++;
+      this.checked++;
       const value = put.value!;
       if (live.has(value)) continue;
       const prefix = `${key}: put ${put.sequence} of ${value} was acknowledged to ${put.client}`;
@@ -105,36 +88,33 @@ class LostWritesChecker implements Checker {
         .mintedOf(put)
         .findLast(({ dot }) => contains(put.context!, dot, dot.n));
       if (minted === undefined) {
-        violations.push(`${prefix} and never stored`);
+        this.violations.push(`${prefix} and never stored`);
       } else if (!replaceable.has(value, minted.dot) && !this.#isExcusedByLoss(key, minted)) {
-        violations.push(
+        this.violations.push(
           `${prefix} as ${describeDot(minted.dot)}, nobody who saw it replaced it, and it is gone`,
         );
       }
     }
-    return violations;
   }
 
   /** Rule (b). */
-  #findResurrected(key: Key, writes: readonly HistoryEntry[], final: CausalRecord): string[] {
-    const violations: string[] = [];
+  #findResurrected(key: Key, writes: readonly HistoryEntry[], final: CausalRecord): void {
     for (const dot of final.dots) {
       const value = valueOf(dot);
       const put = writes.find((write) => write.value === value);
       if (put === undefined || put.status === "fail") {
-        violations.push(
+        this.violations.push(
           `${key}: ${value} as ${describeDot(dot)} is stored, and nobody put it there`,
         );
         continue;
       }
       const replacer = writes.find((write) => this.#replaced(write, put, dot));
       if (replacer === undefined) continue;
-      violations.push(
+      this.violations.push(
         `${key}: ${value} as ${describeDot(dot)} is stored, though ${replacer.operation}` +
           ` ${replacer.sequence} replaced it and was acknowledged`,
       );
     }
-    return violations;
   }
 
   #replaced(write: HistoryEntry, put: HistoryEntry, dot: Dot): boolean {
@@ -156,8 +136,8 @@ class LostWritesChecker implements Checker {
   #onLoss(key: Key): void {
     const loss = {
       order: this.#evidence.order,
-      invokedCount: this.#run.history.length,
-      record: durableRecord(this.#run, key),
+      invokedCount: this.run.history.length,
+      record: durableRecord(this.run, key),
     };
     const survivors = this.#survivors.get(key);
     if (survivors === undefined) this.#survivors.set(key, [loss]);

@@ -16,7 +16,7 @@ import { formatActor } from "../../core/model/causality/actor.ts";
 import type { NodeIdentity } from "../../core/cluster/identity/identity.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { Checker, RunView } from "../cluster/checker.ts";
-import type { Observer } from "../cluster/observer.ts";
+import { BaseChecker } from "./base-checker.ts";
 
 interface Progress {
   readonly identity: NodeIdentity;
@@ -28,39 +28,27 @@ export function monotonicIdentity(run: RunView): Checker {
   return new MonotonicIdentityChecker(run);
 }
 
-class MonotonicIdentityChecker implements Checker {
+class MonotonicIdentityChecker extends BaseChecker {
   readonly id = "S17";
   readonly rule = "generations, leases and floors only grow, and no epoch is taken twice";
-  readonly observer: Observer;
-  readonly #run: RunView;
   readonly #progress: Map<string, Progress> = new Map();
   readonly #actors: Map<NodeId, string> = new Map();
-  readonly #violations: string[] = [];
-  #checked = 0;
 
   constructor(run: RunView) {
-    this.#run = run;
-    this.observer = {
+    super(run);
+    this.observe({
       onBoot: (node, identity) => this.#onBoot(node, identity),
       onEvent: (node, event) => {
         if (event.kind === "epoch-allocated") this.#onEpoch(node, event.epoch);
       },
-    };
-  }
-
-  get checked(): number {
-    return this.#checked;
-  }
-
-  finish(): readonly string[] {
-    return this.#violations;
+    });
   }
 
   #onBoot(node: NodeId, identity: NodeIdentity): void {
     const { generation, leaseEnd, bootFloor } = identity;
     const name = formatActor({ ...identity.actor, epoch: 0 });
     const before = this.#progress.get(name);
-    this.#checked++;
+    this.checked++;
     this.#actors.set(node, name);
     this.#progress.set(name, { identity, epoch: before?.epoch ?? 0 });
     if (before === undefined) return;
@@ -68,7 +56,7 @@ class MonotonicIdentityChecker implements Checker {
     const isForward =
       generation > last.generation && leaseEnd >= last.leaseEnd && bootFloor >= last.bootFloor;
     if (isForward && last.nodeId === node) return;
-    this.#violations.push(
+    this.violations.push(
       `${node} booted as ${name} with generation ${generation}, lease end ${leaseEnd} and floor` +
         ` ${bootFloor}, after ${last.nodeId} with ${last.generation}, ${last.leaseEnd} and` +
         ` ${last.bootFloor}`,
@@ -79,14 +67,14 @@ class MonotonicIdentityChecker implements Checker {
     const name = this.#actors.get(node);
     const progress = name === undefined ? undefined : this.#progress.get(name);
     if (name === undefined || progress === undefined) return;
-    this.#checked++;
+    this.checked++;
     if (epoch <= progress.epoch) {
-      this.#violations.push(`${node} took epoch ${epoch} of ${name} after ${progress.epoch}`);
+      this.violations.push(`${node} took epoch ${epoch} of ${name} after ${progress.epoch}`);
     }
     this.#progress.set(name, { ...progress, epoch: Math.max(epoch, progress.epoch) });
-    const stored = this.#run.storedIdentity(node);
+    const stored = this.run.storedIdentity(node);
     if (stored?.kind !== "found" || stored.identity.leaseEnd > epoch) return;
-    this.#violations.push(
+    this.violations.push(
       `${node} took epoch ${epoch} of ${name}, and its durable lease ends at` +
         ` ${stored.identity.leaseEnd}`,
     );

@@ -10,67 +10,60 @@
  */
 import type { Checker, RunView } from "../cluster/checker.ts";
 import type { HistoryEntry } from "../cluster/history.ts";
+import { BaseChecker } from "./base-checker.ts";
 import { recordOf, valueOf } from "./stored-records.ts";
 
-export function phantomValues(_run: RunView): Checker {
-  return new PhantomValuesChecker();
+export function phantomValues(run: RunView): Checker {
+  return new PhantomValuesChecker(run);
 }
 
-class PhantomValuesChecker implements Checker {
+class PhantomValuesChecker extends BaseChecker {
   readonly id = "S2";
   readonly rule =
     "every value that is read or stored was put to that key by a write that did not fail";
-  #checked = 0;
 
-  get checked(): number {
-    return this.#checked;
-  }
-
-  finish(run: RunView): readonly string[] {
+  protected override checkFinalState(run: RunView): void {
     const puts = new Map<string, HistoryEntry>();
     for (const entry of run.history) if (entry.value !== undefined) puts.set(entry.value, entry);
-    return [...this.#checkReads(run, puts), ...this.#checkStored(run, puts)];
+    this.#checkReads(run, puts);
+    this.#checkStored(run, puts);
   }
 
-  #checkReads(run: RunView, puts: ReadonlyMap<string, HistoryEntry>): string[] {
-    const violations: string[] = [];
+  #checkReads(run: RunView, puts: ReadonlyMap<string, HistoryEntry>): void {
     for (const read of run.history) {
       if (read.operation !== "get" || read.status !== "ok") continue;
       const returned = read.returned ?? [];
-      this.#checked += returned.length;
+      this.checked += returned.length;
       const where = `${read.key}: get ${read.sequence}`;
       if (new Set(returned).size < returned.length) {
-        violations.push(`${where} returned a value twice: ${returned.join(", ")}`);
+        this.violations.push(`${where} returned a value twice: ${returned.join(", ")}`);
       }
       for (const value of returned) {
         const put = puts.get(value);
         if (put === undefined || put.key !== read.key) {
-          violations.push(`${where} returned ${value}, which nobody put to this key`);
+          this.violations.push(`${where} returned ${value}, which nobody put to this key`);
         } else if (put.status === "fail") {
-          violations.push(`${where} returned ${value}, whose put failed with ${put.code}`);
+          this.violations.push(`${where} returned ${value}, whose put failed with ${put.code}`);
         } else if (put.invokedAt > read.completedAt!) {
-          violations.push(`${where} returned ${value} before anybody put it`);
+          this.violations.push(`${where} returned ${value} before anybody put it`);
         }
       }
     }
-    return violations;
   }
 
-  #checkStored(run: RunView, puts: ReadonlyMap<string, HistoryEntry>): string[] {
-    const violations: string[] = [];
+  #checkStored(run: RunView, puts: ReadonlyMap<string, HistoryEntry>): void {
     for (const node of run.nodes) {
       for (const { key, row } of run.contents(node)) {
         for (const dot of recordOf(row)?.dots ?? []) {
-          this.#checked++;
+          this.checked++;
           const value = valueOf(dot);
           const put = puts.get(value);
           if (put !== undefined && put.key === key && put.status !== "fail") continue;
           const reason =
             put?.status === "fail" ? `whose put failed with ${put.code}` : "which nobody put";
-          violations.push(`${key}: ${node} holds ${value}, ${reason}`);
+          this.violations.push(`${key}: ${node} holds ${value}, ${reason}`);
         }
       }
     }
-    return violations;
   }
 }

@@ -8,29 +8,23 @@
  * does hold the key is convergence (S5).
  */
 import type { Checker, RunView } from "../cluster/checker.ts";
+import { BaseChecker } from "./base-checker.ts";
 
-export function placement(_run: RunView): Checker {
-  return new PlacementChecker();
+export function placement(run: RunView): Checker {
+  return new PlacementChecker(run);
 }
 
-class PlacementChecker implements Checker {
+class PlacementChecker extends BaseChecker {
   readonly id = "S13";
   readonly rule = "a key is stored at its owners only";
-  #checked = 0;
 
-  get checked(): number {
-    return this.#checked;
-  }
-
-  finish(run: RunView): readonly string[] {
-    const violations: string[] = [];
+  protected override checkFinalState(run: RunView): void {
     for (const node of run.members) {
       for (const { key } of run.contents(node)) {
-        this.#checked++;
+        this.checked++;
         if (run.replicas(key).includes(node)) continue;
-        violations.push(`${key}: stored at ${node}, owned by ${run.replicas(key).join(", ")}`);
+        this.violations.push(`${key}: stored at ${node}, owned by ${run.replicas(key).join(", ")}`);
       }
     }
-    return violations;
   }
 }

@@ -19,7 +19,7 @@ import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { CoreEvent } from "../../core/node/events.ts";
 import type { RowWrite } from "../../core/storage/engine.ts";
 import type { Checker, RunView } from "../cluster/checker.ts";
-import type { Observer } from "../cluster/observer.ts";
+import { BaseChecker } from "./base-checker.ts";
 import { DataLossTracker } from "./data-loss-tracker.ts";
 import { recordOf } from "./stored-records.ts";
 
@@ -29,13 +29,11 @@ export function recordGrowth(run: RunView): Checker {
   return new RecordGrowthChecker(run);
 }
 
-class RecordGrowthChecker implements Checker {
+class RecordGrowthChecker extends BaseChecker {
   readonly id = "B1";
   readonly rule =
     "siblings stay under their limit, and a context grows with stops, not with writes";
-  readonly observer: Observer;
-  readonly #run: RunView;
-  readonly #losses: DataLossTracker;
+  readonly #losses: DataLossTracker = this.track(new DataLossTracker(this.run));
   readonly #minting: Map<NodeId, DotMinted> = new Map();
   /** Boots after stops that were not clean. */
   readonly #restarts: Map<NodeId, number> = new Map();
@@ -43,50 +41,39 @@ class RecordGrowthChecker implements Checker {
   /** By partition: who has held it, and how often it came to that. */
   readonly #ownershipCounts: readonly Map<NodeId, number>[];
   #layout: Layout;
-  readonly #violations: string[] = [];
-  #checked = 0;
 
   constructor(run: RunView) {
-    this.#run = run;
-    this.#losses = new DataLossTracker(run);
+    super(run);
     const { layout } = run;
     this.#layout = layout;
     this.#ownershipCounts = Array.from({ length: layout.partitionCount }, (_, partition) => {
       return new Map(layout.owners(partition).map((replica) => [replica, 1]));
     });
-    this.observer = {
+    this.observe({
       onEvent: (node, event) => {
         if (event.kind === "layout-adopted") this.#onLayout();
-        this.#losses.onEvent(event);
         if (event.kind === "dot-minted") this.#minting.set(node, event);
         if (event.kind === "tombstone-collected") this.#onCollected(event.key);
       },
       onPersist: (node, writes) => this.#onPersist(node, writes),
       onRestart: (node, kind) => {
-        this.#losses.onRestart(node, kind);
         if (kind !== "clean") this.#restarts.set(node, (this.#restarts.get(node) ?? 0) + 1);
       },
-      onFault: (kind, node, key) => {
-        this.#losses.onFault(kind, node, key);
+      onFault: (kind, node) => {
         // What the disk refused is in no row: the next one of this key is another write.
         if (kind === "write-rejected") this.#minting.delete(node!);
       },
-    };
+    });
   }
 
-  get checked(): number {
-    return this.#checked;
-  }
-
-  finish(run: RunView): readonly string[] {
+  protected override checkFinalState(run: RunView): void {
     for (const node of run.members) {
       for (const { key, row } of run.contents(node)) this.#checkContext(run, node, key, row);
     }
-    return this.#violations;
   }
 
   #checkContext(run: RunView, node: NodeId, key: Key, row: Uint8Array): void {
-    this.#checked++;
+    this.checked++;
     const entries = recordOf(row)?.context.length ?? 0;
     let bound = this.#losses.durableLosses(key) + (this.#collections.get(key) ?? 0);
     const partition = run.layout.partitioner.of(key);
@@ -94,7 +81,7 @@ class RecordGrowthChecker implements Checker {
       bound += times + (this.#restarts.get(replica) ?? 0);
     }
     if (entries <= bound) return;
-    this.#violations.push(
+    this.violations.push(
       `${key}: the context at ${node} has ${entries} entries,` +
         ` owners, stops, losses and purges explain ${bound}`,
     );
@@ -102,7 +89,7 @@ class RecordGrowthChecker implements Checker {
 
   /** Who holds a partition now and did not before. */
   #onLayout(): void {
-    const { layout } = this.#run;
+    const { layout } = this.run;
     if (layout.epoch === this.#layout.epoch) return;
     for (const [partition, ownershipCounts] of this.#ownershipCounts.entries()) {
       for (const node of layout.holders(partition).all) {
@@ -123,11 +110,11 @@ class RecordGrowthChecker implements Checker {
     for (const { key, row } of writes) {
       if (key !== minted.key) continue;
       this.#minting.delete(node);
-      this.#checked++;
+      this.checked++;
       const siblings = recordOf(row)?.dots.length ?? 0;
-      const { siblingsMax } = this.#run.config;
+      const { siblingsMax } = this.run.config;
       if (siblings <= siblingsMax) continue;
-      this.#violations.push(
+      this.violations.push(
         `${key}: ${node} put a value beside others, ${siblings} in all,` +
           ` the limit is ${siblingsMax}`,
       );

@@ -13,47 +13,41 @@
 import type { Key } from "../../core/model/ring/key.ts";
 import type { Checker, RunView } from "../cluster/checker.ts";
 import type { HistoryEntry } from "../cluster/history.ts";
+import { BaseChecker } from "./base-checker.ts";
 import { checkLinearizability, type RegisterEvent, type RegisterState } from "./linearizability.ts";
 
 const STEPS_MAX = 1_000_000;
 
-export function registers(): Checker {
-  return new RegistersChecker();
+export function registers(run: RunView): Checker {
+  return new RegistersChecker(run);
 }
 
-class RegistersChecker implements Checker {
+class RegistersChecker extends BaseChecker {
   readonly id = "S10";
   readonly rule = "the operations on a key of a cas bucket happen one after the other";
-  #checked = 0;
 
-  get checked(): number {
-    return this.#checked;
-  }
-
-  finish({ registerHistory }: RunView): readonly string[] {
+  protected override checkFinalState({ registerHistory }: RunView): void {
     const values = new Map<number, string>();
     for (const { casOptions, value } of registerHistory) {
       if (casOptions !== undefined && value !== undefined) values.set(casOptions.operation, value);
     }
-    return [...new Set(registerHistory.map(({ key }) => key))].flatMap((key) => {
+    for (const key of new Set(registerHistory.map((entry) => entry.key))) {
       const entries = registerHistory.filter((entry) => entry.key === key);
-      return this.#checkKey(key, entries, values);
-    });
+      this.#checkKey(key, entries, values);
+    }
   }
 
-  #checkKey(
-    key: Key,
-    entries: readonly HistoryEntry[],
-    values: ReadonlyMap<number, string>,
-  ): readonly string[] {
+  #checkKey(key: Key, entries: readonly HistoryEntry[], values: ReadonlyMap<number, string>): void {
     const events = entries.flatMap((entry) => eventOf(entry, values));
-    this.#checked += events.length;
+    this.checked += events.length;
     const verdict = checkLinearizability(events, STEPS_MAX);
-    if (verdict === "linearizable") return [];
+    if (verdict === "linearizable") return;
     const description = `the ${events.length} operations on ${key}`;
-    return verdict === "violated"
-      ? [`there is no order in which ${description} can have happened`]
-      : [`the search for an order of ${description} was cut off after ${STEPS_MAX} steps`];
+    this.violations.push(
+      verdict === "violated"
+        ? `there is no order in which ${description} can have happened`
+        : `the search for an order of ${description} was cut off after ${STEPS_MAX} steps`,
+    );
   }
 }
 

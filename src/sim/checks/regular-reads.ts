@@ -15,7 +15,7 @@ import { descends, EMPTY_CONTEXT, joinContexts } from "../../core/model/causalit
 import type { Key } from "../../core/model/ring/key.ts";
 import type { Checker, RunView } from "../cluster/checker.ts";
 import type { HistoryEntry } from "../cluster/history.ts";
-import type { Observer } from "../cluster/observer.ts";
+import { BaseChecker } from "./base-checker.ts";
 import { hintedCount, minReplicasWritten, readQuorumOf } from "./quorum-sizes.ts";
 import { DataLossTracker } from "./data-loss-tracker.ts";
 import { CollectedTombstones } from "./collected-tombstones.ts";
@@ -30,30 +30,19 @@ export function regularReads(run: RunView): Checker {
   return new RegularReadsChecker(run);
 }
 
-class RegularReadsChecker implements Checker {
+class RegularReadsChecker extends BaseChecker {
   readonly id = "S9";
   readonly rule = "when R + W > N, a read knows every write acknowledged before it began";
-  readonly observer: Observer;
-  readonly #run: RunView;
-  readonly #losses: DataLossTracker;
+  readonly #losses: DataLossTracker = this.track(new DataLossTracker(this.run));
   readonly #acknowledged: Map<Key, Acknowledged> = new Map();
   /** What a read that is under way has to know. */
   readonly #expected: Map<HistoryEntry, CausalContext> = new Map();
-  readonly #collected: CollectedTombstones = new CollectedTombstones();
-  readonly #violations: string[] = [];
-  #checked = 0;
+  readonly #collected: CollectedTombstones = this.track(new CollectedTombstones());
 
   constructor(run: RunView) {
-    this.#run = run;
-    this.#losses = new DataLossTracker(run);
-    this.observer = {
-      ...this.#losses.observer,
-      onEvent: (_node, event) => {
-        this.#losses.onEvent(event);
-        this.#collected.onEvent(event);
-      },
+    super(run);
+    this.observe({
       onInvoke: (entry) => {
-        this.#losses.onInvoke(entry);
         if (entry.operation === "get") this.#expected.set(entry, this.#expectedOf(entry));
       },
       onReply: (entry) => {
@@ -64,22 +53,14 @@ class RegularReadsChecker implements Checker {
         if (entry.operation !== "get") this.#recordContext(entry);
         else if (hintedCount(entry) === 0) this.#check(entry, expected!);
       },
-    };
-  }
-
-  get checked(): number {
-    return this.#checked;
-  }
-
-  finish(): readonly string[] {
-    return this.#violations;
+    });
   }
 
   #check(read: HistoryEntry, expected: CausalContext): void {
     if (expected.length === 0) return;
-    this.#checked++;
+    this.checked++;
     if (descends(this.#collected.with(read.key, read.context!), expected)) return;
-    this.#violations.push(
+    this.violations.push(
       `${read.key}: get ${read.sequence} at ${read.node} with r ${read.r} does not know` +
         ` everything that was acknowledged before ${read.invokedAt} ms`,
     );
@@ -88,7 +69,7 @@ class RegularReadsChecker implements Checker {
   #expectedOf(read: HistoryEntry): CausalContext {
     const acknowledged = this.#acknowledged.get(read.key);
     if (acknowledged?.lost !== this.#losses.durableLosses(read.key)) return EMPTY_CONTEXT;
-    const overlapMin = this.#run.replicas(read.key).length + 1 - readQuorumOf(this.#run, read);
+    const overlapMin = this.run.replicas(read.key).length + 1 - readQuorumOf(this.run, read);
     let expected = EMPTY_CONTEXT;
     for (
       let replicaCount = overlapMin;
@@ -108,7 +89,7 @@ class RegularReadsChecker implements Checker {
       this.#acknowledged.set(write.key, acknowledged);
     }
     const { contexts } = acknowledged;
-    const replicaCount = minReplicasWritten(this.#run, write);
+    const replicaCount = minReplicasWritten(this.run, write);
     while (contexts.length <= replicaCount) contexts.push(EMPTY_CONTEXT);
     contexts[replicaCount] = joinContexts(contexts[replicaCount]!, write.context!);
   }

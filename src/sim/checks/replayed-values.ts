@@ -21,7 +21,7 @@ import { type CausalContext, descends } from "../../core/model/causality/context
 import type { Key } from "../../core/model/ring/key.ts";
 import type { Checker, RunView } from "../cluster/checker.ts";
 import { type HistoryEntry, executionsMax } from "../cluster/history.ts";
-import type { Observer } from "../cluster/observer.ts";
+import { BaseChecker } from "./base-checker.ts";
 import { hintedCount, minReplicasWritten, readQuorumOf } from "./quorum-sizes.ts";
 import { DataLossTracker } from "./data-loss-tracker.ts";
 import { mergedRecord, valueOf } from "./stored-records.ts";
@@ -48,31 +48,21 @@ export function replayedValues(run: RunView): Checker {
   return new ReplayedValuesChecker(run);
 }
 
-class ReplayedValuesChecker implements Checker {
+class ReplayedValuesChecker extends BaseChecker {
   readonly id = "S20";
   readonly rule = "a value that an acknowledged write replaced does not come back under a new dot";
-  readonly observer: Observer;
-  readonly #run: RunView;
-  readonly #losses: DataLossTracker;
+  readonly #losses: DataLossTracker = this.track(new DataLossTracker(this.run));
   readonly #values: Map<Key, Map<string, TrackedValue>> = new Map();
-  readonly #violations: string[] = [];
-  #checked = 0;
 
   constructor(run: RunView) {
-    this.#run = run;
-    this.#losses = new DataLossTracker(run);
-    this.observer = {
-      ...this.#losses.observer,
+    super(run);
+    this.observe({
       onInvoke: (entry) => this.#onInvoke(entry),
       onReply: (entry) => this.#onReply(entry),
-    };
+    });
   }
 
-  get checked(): number {
-    return this.#checked;
-  }
-
-  finish(run: RunView): readonly string[] {
+  protected override checkFinalState(run: RunView): void {
     for (const key of run.keys) {
       const lossCount = this.#losses.durableLosses(key);
       for (const dot of mergedRecord(run, key).dots) {
@@ -81,17 +71,15 @@ class ReplayedValuesChecker implements Checker {
         if (value === undefined || mayReappear(value.put)) continue;
         const replaced = value.replaced.find((each) => each.lossCount === lossCount);
         if (replaced === undefined) continue;
-        this.#violations.push(
+        this.violations.push(
           `${key}: ${name} is stored at the end, though write ${replaced.by} had replaced it`,
         );
       }
     }
-    return this.#violations;
   }
 
   #onInvoke(entry: HistoryEntry): void {
     const { key, value } = entry;
-    this.#losses.onInvoke(entry);
     if (value !== undefined) {
       this.#valuesOf(key).set(value, { put: entry, contexts: [], replaced: [] });
     }
@@ -117,14 +105,14 @@ class ReplayedValuesChecker implements Checker {
   }
 
   #check(read: HistoryEntry, name: string, value: TrackedValue, lossCount: number): void {
-    const overlapMin = this.#run.replicas(read.key).length + 1 - readQuorumOf(this.#run, read);
+    const overlapMin = this.run.replicas(read.key).length + 1 - readQuorumOf(this.run, read);
     const replaced = value.replaced.find((each) => {
       return (
         each.lossCount === lossCount && each.replicaCount >= overlapMin && each.at < read.invokedAt
       );
     });
     if (replaced === undefined || mayReappear(value.put)) return;
-    this.#violations.push(
+    this.violations.push(
       `${read.key}: get ${read.sequence} returned ${name}, which write ${replaced.by}` +
         ` had replaced at ${replaced.replicaCount} owners`,
     );
@@ -132,14 +120,14 @@ class ReplayedValuesChecker implements Checker {
 
   /** What an acknowledged write covers, it has replaced, but for its own value. */
   #replace(write: HistoryEntry, context: CausalContext, lossCount: number): void {
-    const replicaCount = minReplicasWritten(this.#run, write);
+    const replicaCount = minReplicasWritten(this.run, write);
     for (const value of this.#valuesOf(write.key).values()) {
       if (value.put === write || value.contexts.length === 0) continue;
       const latest = value.replaced.at(-1);
       const isKnown = latest !== undefined && latest.lossCount === lossCount;
       if (isKnown && latest.replicaCount >= replicaCount) continue;
       if (!value.contexts.some((valueContext) => descends(context, valueContext))) continue;
-      this.#checked++;
+      this.checked++;
       if (!isKnown) value.replaced = [];
       value.replaced.push({ by: write.sequence, at: write.completedAt!, replicaCount, lossCount });
     }

@@ -11,7 +11,7 @@
  */
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { Checker, RunView } from "../cluster/checker.ts";
-import type { Observer } from "../cluster/observer.ts";
+import { BaseChecker } from "./base-checker.ts";
 
 const OPEN_FACTOR = 3;
 /** One node says the same again and again. */
@@ -21,18 +21,14 @@ export function requestBounds(run: RunView): Checker {
   return new RequestBoundsChecker(run);
 }
 
-class RequestBoundsChecker implements Checker {
+class RequestBoundsChecker extends BaseChecker {
   readonly id = "B2";
   readonly rule =
     "the requests of a node in flight, and those it has open, stay under their limits";
-  readonly observer: Observer;
-  readonly #run: RunView;
-  readonly #violations: string[] = [];
-  #checked = 0;
 
   constructor(run: RunView) {
-    this.#run = run;
-    this.observer = {
+    super(run);
+    this.observe({
       onSend: (from, _to, message) => {
         if (
           message.kind === "read" ||
@@ -42,25 +38,17 @@ class RequestBoundsChecker implements Checker {
           this.#check(from);
         }
       },
-    };
-  }
-
-  get checked(): number {
-    return this.#checked;
-  }
-
-  finish(): readonly string[] {
-    return this.#violations;
+    });
   }
 
   #check(node: NodeId): void {
-    this.#checked++;
-    const { inFlightMax } = this.#run.config;
-    const inFlight = this.#run.requestsInFlight(node);
-    const open = this.#run.openRequests(node);
+    this.checked++;
+    const { inFlightMax } = this.run.config;
+    const inFlight = this.run.requestsInFlight(node);
+    const open = this.run.openRequests(node);
     if (inFlight <= inFlightMax && open <= OPEN_FACTOR * inFlightMax) return;
-    if (this.#violations.length >= VIOLATIONS_MAX) return;
-    this.#violations.push(
+    if (this.violations.length >= VIOLATIONS_MAX) return;
+    this.violations.push(
       `${node} has ${inFlight} requests in flight and ${open} open, ` +
         `${inFlightMax} and ${OPEN_FACTOR * inFlightMax} are the most`,
     );

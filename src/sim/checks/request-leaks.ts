@@ -8,34 +8,28 @@
  * Where it holds: at the end.
  */
 import type { Checker, RunView } from "../cluster/checker.ts";
+import { BaseChecker } from "./base-checker.ts";
 
-export function requestLeaks(_run: RunView): Checker {
-  return new RequestLeaksChecker();
+export function requestLeaks(run: RunView): Checker {
+  return new RequestLeaksChecker(run);
 }
 
-class RequestLeaksChecker implements Checker {
+class RequestLeaksChecker extends BaseChecker {
   readonly id = "B3";
   readonly rule = "at rest no request is open, at any node or client";
-  #checked = 0;
 
-  get checked(): number {
-    return this.#checked;
-  }
-
-  finish(run: RunView): readonly string[] {
-    const violations: string[] = [];
+  protected override checkFinalState(run: RunView): void {
     for (const node of run.nodes) {
       const open = run.openRequests(node);
-      if (open > 0) violations.push(`${node} still has ${open} requests open`);
+      if (open > 0) this.violations.push(`${node} still has ${open} requests open`);
     }
     for (const entry of run.history) {
-      this.#checked++;
+      this.checked++;
       if (entry.status !== "open") continue;
       const { key, operation, sequence, node, client } = entry;
-      violations.push(
+      this.violations.push(
         `${key}: ${operation} ${sequence} of ${client} at ${node} was never answered`,
       );
     }
-    return violations;
   }
 }

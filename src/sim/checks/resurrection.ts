@@ -21,7 +21,7 @@ import type { Message } from "../../core/node/messages.ts";
 import type { RowWrite } from "../../core/storage/engine.ts";
 import type { Checker, RunView } from "../cluster/checker.ts";
 import { type HistoryEntry, executionsMax } from "../cluster/history.ts";
-import type { Observer } from "../cluster/observer.ts";
+import { BaseChecker } from "./base-checker.ts";
 import { DataLossTracker } from "./data-loss-tracker.ts";
 import { CollectedTombstones } from "./collected-tombstones.ts";
 import { type ObservedRead, ReadHistory } from "./read-history.ts";
@@ -31,57 +31,37 @@ export function resurrection(run: RunView): Checker {
   return new ResurrectionChecker(run);
 }
 
-class ResurrectionChecker implements Checker {
+class ResurrectionChecker extends BaseChecker {
   readonly id = "S3";
   readonly rule = "a value that was seen replaced or deleted is never seen again";
-  readonly observer: Observer;
-  readonly #run: RunView;
-  readonly #losses: DataLossTracker;
+  readonly #losses: DataLossTracker = this.track(new DataLossTracker(this.run));
   readonly #known: Map<NodeId, Map<Key, CausalRecord>> = new Map();
   readonly #dots: Map<string, Dot> = new Map();
   readonly #puts: Map<string, HistoryEntry> = new Map();
-  readonly #seen: ReadHistory;
-  readonly #violations: string[] = [];
-  readonly #collected: CollectedTombstones = new CollectedTombstones();
-  #checked = 0;
+  readonly #seen: ReadHistory = new ReadHistory(this.run, this.#losses);
+  readonly #collected: CollectedTombstones = this.track(new CollectedTombstones());
 
   constructor(run: RunView) {
-    this.#run = run;
-    this.#losses = new DataLossTracker(run);
-    this.#seen = new ReadHistory(run, this.#losses);
-    this.observer = {
+    super(run);
+    this.observe({
       onInvoke: (entry) => {
-        this.#losses.onInvoke(entry);
         if (entry.value !== undefined) this.#puts.set(entry.value, entry);
       },
       onReply: (entry) => {
         if (entry.operation === "get") this.#onRead(entry);
       },
-      onEvent: (_node, event) => {
-        this.#losses.onEvent(event);
-        this.#collected.onEvent(event);
-      },
       onSend: (_from, _to, message) => this.#onSend(message),
       onPersist: (node, writes) => this.#onPersist(node, writes),
-      onCrash: (node) => {
-        this.#losses.onCrash(node);
-        this.#reload(node);
-      },
-      onRestart: (node, kind) => {
-        this.#losses.onRestart(node, kind);
-        this.#reload(node);
-      },
+      onCrash: (node) => this.#reload(node),
+      onRestart: (node) => this.#reload(node),
       onFault: (kind, node, key) => {
-        if (this.#losses.onFault(kind, node, key)) this.#rowsOf(node!).delete(key!);
+        if (kind !== "row-damaged" || node === undefined || key === undefined) return;
+        if (run.holders(key).all.includes(node)) this.#rowsOf(node).delete(key);
       },
-    };
+    });
   }
 
-  get checked(): number {
-    return this.#checked;
-  }
-
-  finish(run: RunView): readonly string[] {
+  protected override checkFinalState(run: RunView): void {
     for (const key of run.keys) {
       const earlier = this.#seen.sinceLastLoss(key);
       for (const dot of mergedRecord(run, key).dots) {
@@ -89,12 +69,11 @@ class ResurrectionChecker implements Checker {
         if (dot.kind === EXPIRING) continue;
         const seen = earlier.find((each) => sawRemoved(each, dot, value));
         if (seen === undefined) continue;
-        this.#violations.push(
+        this.violations.push(
           `${key}: ${value} is stored at the end, though get ${seen.read.sequence} saw it gone`,
         );
       }
     }
-    return this.#violations;
   }
 
   #onSend(message: Message): void {
@@ -115,15 +94,13 @@ class ResurrectionChecker implements Checker {
       this.#checkCollected(node, key, after);
       rows.set(key, after);
       if (before === undefined) continue;
-      this.#checked++;
+      this.checked++;
       for (const dot of after.dots) {
         if (!isSuperseded(before, dot)) continue;
-        this.#violations.push(
-          `${key}: ${valueOf(dot)} was gone at ${node} and is live there again`,
-        );
+        this.violations.push(`${key}: ${valueOf(dot)} was gone at ${node} and is live there again`);
       }
       if (descends(after.context, before.context)) continue;
-      this.#violations.push(`${key}: ${node} stored a record that knows less than the one before`);
+      this.violations.push(`${key}: ${node} stored a record that knows less than the one before`);
     }
   }
 
@@ -134,17 +111,17 @@ class ResurrectionChecker implements Checker {
   #onRemoved(node: NodeId, key: Key, before: CausalRecord | undefined): void {
     this.#rowsOf(node).delete(key);
     if (before === undefined || before.isTombstone) return;
-    if (!this.#run.holders(key).all.includes(node)) return;
-    this.#violations.push(`${key}: ${node} removed a row that is live`);
+    if (!this.run.holders(key).all.includes(node)) return;
+    this.violations.push(`${key}: ${node} removed a row that is live`);
   }
 
   #checkCollected(node: NodeId, key: Key, after: CausalRecord): void {
     const collected = this.#collected.of(key);
     if (collected.length === 0) return;
-    this.#checked++;
+    this.checked++;
     for (const dot of after.dots) {
       if (!contains(collected, dot, dot.n)) continue;
-      this.#violations.push(`${key}: ${valueOf(dot)} was purged, and is live at ${node}`);
+      this.violations.push(`${key}: ${valueOf(dot)} was purged, and is live at ${node}`);
     }
   }
 
@@ -152,7 +129,7 @@ class ResurrectionChecker implements Checker {
     const returnsAllSiblings = read.mode === "overwrite" || read.mode === "siblings";
     if (!returnsAllSiblings) return;
     for (const seen of this.#seen.add(read)) {
-      this.#checked++;
+      this.checked++;
       this.#compare(seen, read);
     }
   }
@@ -163,7 +140,7 @@ class ResurrectionChecker implements Checker {
       if (dot === undefined || !sawRemoved(seen, dot, value)) continue;
       const put = this.#puts.get(value)!;
       if (executionsMax(put) > 1 || put.ttlMs > 0) continue;
-      this.#violations.push(
+      this.violations.push(
         `${read.key}: get ${read.sequence} returned ${value}, which get ${seen.read.sequence}` +
           ` before it had seen gone at ${seen.replicaCount} owners`,
       );
@@ -183,7 +160,7 @@ class ResurrectionChecker implements Checker {
   #reload(node: NodeId): void {
     const rows = this.#rowsOf(node);
     rows.clear();
-    for (const { key, row } of this.#run.contents(node)) rows.set(key, recordOf(row)!);
+    for (const { key, row } of this.run.contents(node)) rows.set(key, recordOf(row)!);
   }
 }
 

@@ -13,7 +13,7 @@
  */
 import type { Checker, RunView } from "../cluster/checker.ts";
 import type { HistoryEntry } from "../cluster/history.ts";
-import type { Observer } from "../cluster/observer.ts";
+import { BaseChecker } from "./base-checker.ts";
 
 const HEDGE_BURST = 20;
 const RETRY_RATIO = 0.1;
@@ -23,47 +23,42 @@ export function retryBudgets(run: RunView): Checker {
   return new RetryBudgetsChecker(run);
 }
 
-class RetryBudgetsChecker implements Checker {
+class RetryBudgetsChecker extends BaseChecker {
   readonly id = "B5";
   readonly rule = "hedges and repetitions are a small share of the requests, and so many once";
-  readonly observer: Observer;
   #boots: number;
   #forwarded = 0;
-  #checked = 0;
 
   constructor(run: RunView) {
+    super(run);
     this.#boots = run.nodes.length;
-    this.observer = {
+    this.observe({
       onRestart: () => void this.#boots++,
       onSend: (_from, _to, message) => {
         if (message.kind === "forward-request" && message.request.operation === "get") {
           this.#forwarded++;
         }
       },
-    };
+    });
   }
 
-  get checked(): number {
-    return this.#checked;
-  }
-
-  finish(run: RunView): readonly string[] {
-    const violations: string[] = [];
+  protected override checkFinalState(run: RunView): void {
     const reads = this.#forwarded + countAttempts(run.history.filter(isRead));
     const hedges = run.eventCount("hedge-sent");
     const hedgesMax = run.config.hedgeRatio * reads + HEDGE_BURST * this.#boots;
-    this.#checked = hedges;
+    this.checked = hedges;
     if (hedges > hedgesMax) {
-      violations.push(`${hedges} hedges of ${reads} reads, above ${hedgesMax}`);
+      this.violations.push(`${hedges} hedges of ${reads} reads, above ${hedgesMax}`);
     }
     for (const [client, entries] of byClient(run.history)) {
       const retries = countAttempts(entries) - entries.length - countFailoverRetries(entries);
-      this.#checked += retries;
+      this.checked += retries;
       const retriesMax = RETRY_RATIO * entries.length + RETRY_BURST;
       if (retries <= retriesMax) continue;
-      violations.push(`${client} repeated ${retries} of ${entries.length}, above ${retriesMax}`);
+      this.violations.push(
+        `${client} repeated ${retries} of ${entries.length}, above ${retriesMax}`,
+      );
     }
-    return violations;
   }
 }
 

@@ -20,7 +20,7 @@ import { descends, EMPTY_CONTEXT, joinContexts } from "../../core/model/causalit
 import type { Key } from "../../core/model/ring/key.ts";
 import type { Checker, RunView } from "../cluster/checker.ts";
 import type { HistoryEntry } from "../cluster/history.ts";
-import type { Observer } from "../cluster/observer.ts";
+import { BaseChecker } from "./base-checker.ts";
 import { storedCount, hintedCount, minReplicasWritten, readQuorumOf } from "./quorum-sizes.ts";
 import { DataLossTracker } from "./data-loss-tracker.ts";
 import { CollectedTombstones } from "./collected-tombstones.ts";
@@ -53,51 +53,32 @@ export function sessions(run: RunView): Checker {
   return new SessionsChecker(run);
 }
 
-class SessionsChecker implements Checker {
+class SessionsChecker extends BaseChecker {
   readonly id = "S8";
   readonly rule =
     "a client's read knows its own acknowledged writes and what it read before;" +
     " a session read, what any had returned";
-  readonly observer: Observer;
-  readonly #run: RunView;
-  readonly #losses: DataLossTracker;
+  readonly #losses: DataLossTracker = this.track(new DataLossTracker(this.run));
   readonly #written: Map<string, ClientView> = new Map();
   readonly #read: Map<string, ClientView> = new Map();
   readonly #sessionState: Map<Key, SessionReadState> = new Map();
   readonly #expected: Map<HistoryEntry, Expectation> = new Map();
-  readonly #collected: CollectedTombstones = new CollectedTombstones();
-  readonly #violations: string[] = [];
-  #checked = 0;
+  readonly #collected: CollectedTombstones = this.track(new CollectedTombstones());
 
   constructor(run: RunView) {
-    this.#run = run;
-    this.#losses = new DataLossTracker(run);
-    this.observer = {
-      ...this.#losses.observer,
-      onEvent: (_node, event) => {
-        this.#losses.onEvent(event);
-        this.#collected.onEvent(event);
-      },
+    super(run);
+    this.observe({
       onInvoke: (entry) => this.#onInvoke(entry),
       onReply: (entry) => this.#onReply(entry),
-    };
-  }
-
-  get checked(): number {
-    return this.#checked;
-  }
-
-  finish(): readonly string[] {
-    return this.#violations;
+    });
   }
 
   #onInvoke(entry: HistoryEntry): void {
-    this.#losses.onInvoke(entry);
     const lost = this.#losses.durableLosses(entry.key);
     const anyLosses = this.#losses.anyLosses(entry.key);
-    const replicas = this.#run.replicas(entry.key).length;
+    const replicas = this.run.replicas(entry.key).length;
     const overlapMin =
-      entry.operation === "get" ? replicas + 1 - readQuorumOf(this.#run, entry) : Infinity;
+      entry.operation === "get" ? replicas + 1 - readQuorumOf(this.run, entry) : Infinity;
     this.#expected.set(entry, {
       writes: requiredContext(this.#written, entry, lost, overlapMin),
       reads: requiredContext(this.#read, entry, anyLosses, overlapMin),
@@ -119,7 +100,7 @@ class SessionsChecker implements Checker {
         this.#written,
         entry,
         { losses, epoch: ANY_EPOCH },
-        minReplicasWritten(this.#run, entry),
+        minReplicasWritten(this.run, entry),
       );
       return;
     }
@@ -128,7 +109,7 @@ class SessionsChecker implements Checker {
     if (!isLost) this.#expect(entry, expected.writes, "a write of its own");
     if (this.#losses.anyLossSince(entry)) return;
     const { epoch } = entry.receipt!;
-    const replicaCount = storedCount(this.#run, entry);
+    const replicaCount = storedCount(this.run, entry);
     if (epoch === expected.readsEpoch) {
       this.#expect(entry, expected.reads, "what it had read before");
     }
@@ -156,10 +137,11 @@ class SessionsChecker implements Checker {
 
   #expect(read: HistoryEntry, context: CausalContext, description: string): void {
     if (context.length === 0) return;
-    this.#checked++;
+    this.checked++;
     if (descends(this.#collected.with(read.key, read.context!), context)) return;
-    this.#violations.push(
-      `${read.key}: get ${read.sequence} of ${read.client} at ${read.node} does not know ${description}`,
+    this.violations.push(
+      `${read.key}: get ${read.sequence} of ${read.client} at ${read.node}` +
+        ` does not know ${description}`,
     );
   }
 }

@@ -23,8 +23,8 @@ import type { NodeId } from "../../core/model/ring/node-id.ts";
 import { type RowRead, type RowWrite, DAMAGED } from "../../core/storage/engine.ts";
 import type { Checker, RunView } from "../cluster/checker.ts";
 import type { FaultKind } from "../cluster/faults.ts";
-import type { Observer } from "../cluster/observer.ts";
 import type { RestartKind } from "../storage/model-identity.ts";
+import { BaseChecker } from "./base-checker.ts";
 
 /** Also of these a disk may lose what was durable. */
 const CORRUPTING_FAULTS: ReadonlySet<FaultKind> = new Set<FaultKind>([
@@ -64,18 +64,14 @@ export function storageDurability(run: RunView): Checker {
   return new StorageDurabilityChecker(run);
 }
 
-class StorageDurabilityChecker implements Checker {
+class StorageDurabilityChecker extends BaseChecker {
   readonly id = "S15";
   readonly rule = "after a restart, what was durable is there or damaged, never absent or other";
-  readonly observer: Observer;
-  readonly #run: RunView;
   readonly #ledgers: Map<NodeId, NodeLedger> = new Map();
-  readonly #violations: string[] = [];
-  #checked = 0;
 
   constructor(run: RunView) {
-    this.#run = run;
-    this.observer = {
+    super(run);
+    this.observe({
       onPersist: (node, writes, token) => this.#onPersist(node, writes, token),
       onDurable: (node, token) => this.#onDurable(node, token),
       onRead: (node, key, row) => this.#onRead(node, key, row),
@@ -85,15 +81,7 @@ class StorageDurabilityChecker implements Checker {
           this.#ledgerOf(node).isCorrupted = true;
         }
       },
-    };
-  }
-
-  get checked(): number {
-    return this.#checked;
-  }
-
-  finish(): readonly string[] {
-    return this.#violations;
+    });
   }
 
   #onPersist(node: NodeId, writes: readonly RowWrite[], token: number): void {
@@ -110,7 +98,7 @@ class StorageDurabilityChecker implements Checker {
     const ledger = this.#ledgerOf(node);
     const first = ledger.pending.shift();
     if (first?.token !== token) {
-      this.#violations.push(`${node} completed ${token}, and ${first?.token} was its turn`);
+      this.violations.push(`${node} completed ${token}, and ${first?.token} was its turn`);
       return;
     }
     for (const { key, row } of first.writes) ledger.completed.set(key, row);
@@ -118,7 +106,7 @@ class StorageDurabilityChecker implements Checker {
 
   #onRead(node: NodeId, key: Key, row: RowRead): void {
     const { visible, candidates, unknown, completed, isCorrupted } = this.#ledgerOf(node);
-    this.#checked++;
+    this.checked++;
     const last = visible.get(key);
     if (row === DAMAGED ? isCorrupted : isSame(row, last)) return;
     const possible = [completed.get(key), ...(candidates.get(key) ?? [])];
@@ -126,7 +114,7 @@ class StorageDurabilityChecker implements Checker {
       visible.set(key, row);
       return;
     }
-    this.#violations.push(`${key}: ${node} reads ${describe(row)}, and wrote ${describe(last)}`);
+    this.violations.push(`${key}: ${node} reads ${describe(row)}, and wrote ${describe(last)}`);
   }
 
   #onRestart(node: NodeId, kind: RestartKind, at: Instant): void {
@@ -137,7 +125,7 @@ class StorageDurabilityChecker implements Checker {
     const mayLackTail = ledger.isCorrupted && kind === "unclean";
     if (kind === "lost") written.clear();
     for (const key of visible.keys()) {
-      const row = this.#run.row(node, key);
+      const row = this.run.row(node, key);
       if (isDataIntact) this.#checkRow(key, row, ledger, { node, kind, at });
       const possible = mayLackTail ? (written.get(key) ?? []) : rowsOf(key, pending);
       ledger.candidates.set(key, row === DAMAGED ? [...possible] : []);
@@ -151,17 +139,17 @@ class StorageDurabilityChecker implements Checker {
 
   #checkRow(key: Key, row: RowRead, ledger: NodeLedger, { node, kind, at }: Restart): void {
     const { completed, pending, isCorrupted } = ledger;
-    this.#checked++;
+    this.checked++;
     const last = completed.get(key);
     if (row === DAMAGED) {
       const wasDamaged = last === DAMAGED || ledger.visible.get(key) === DAMAGED;
-      if (isCorrupted || wasDamaged || this.#run.storage === "model") return;
+      if (isCorrupted || wasDamaged || this.run.storage === "model") return;
     } else if (isSame(row, last) || rowsOf(key, pending).some((each) => isSame(row, each))) {
       return;
     } else if (isCorrupted && kind === "unclean") {
       return;
     }
-    this.#violations.push(
+    this.violations.push(
       `${key}: ${node} restarted at ${at} with ${describe(row)}, and ${describe(last)} was durable`,
     );
   }
@@ -180,7 +168,7 @@ class StorageDurabilityChecker implements Checker {
       for (const { key } of writes) last.set(key, index);
     }
     for (const key of last.keys()) {
-      const found = this.#run.row(node, key);
+      const found = this.run.row(node, key);
       if (found === DAMAGED) continue;
       const positions = pending.flatMap(({ writes }, index) =>
         writes.some((write) => write.key === key) ? [index] : [],
@@ -199,7 +187,7 @@ class StorageDurabilityChecker implements Checker {
       if (next !== undefined) to = Math.min(to, next - 1);
     }
     if (from <= to) return;
-    this.#violations.push(
+    this.violations.push(
       `${node}: write ${from + 1} of ${pending.length} is there and write ${to + 2} is not`,
     );
   }

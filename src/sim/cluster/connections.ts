@@ -2,7 +2,7 @@
  * Who has a connection to whom, as the transport of each node tells it: with `hello` and `goodbye`.
  *
  *     both up, link not cut ──connectMs──▶ hello to both
- *     one stops ──disconnectMs──▶ goodbye to the survivor, unless it died silently or the link is cut
+ *     one stops ──disconnectMs──▶ goodbye to the survivor, unless death is silent or the link cut
  *     link cut, or silent death ──▶ nothing; with `timeoutMs`, goodbye when it lasts so long
  *     heal, restart ──▶ connects again; a goodbye that could not pass is delivered now
  *

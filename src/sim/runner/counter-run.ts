@@ -34,7 +34,7 @@ export function runCounters(seed: number): RunResult {
   const additions = new Map<Key, ClientOperation[]>();
   return runSeed(seed, options, {
     prepare: (sim) => addAtRandom(sim, new Random(seed).fork("counts"), additions),
-    checkers: [() => counters(additions)],
+    checkers: [(run) => counters(run, additions)],
   });
 }
 

@@ -119,7 +119,8 @@ function describeCompletion(entry: HistoryEntry, outcome: CallOutcome): string {
   const values = entry.returned === undefined ? "" : ` [${entry.returned.join(", ")}]`;
   const { sequence, operation, key, status, attempts } = entry;
   const result = `${status}${attempts.length > 1 ? ` after ${attempts.length} tries` : ""}`;
-  return `#${sequence} ${operation} ${key} ${result}: ${describeOutcome(outcome)}${values}${context}`;
+  const details = `${describeOutcome(outcome)}${values}${context}`;
+  return `#${sequence} ${operation} ${key} ${result}: ${details}`;
 }
 
 function describeOutcome(outcome: CallOutcome): string {
