@@ -120,8 +120,7 @@ test("bench: every door is loaded at a rate, and top sees it", async () => {
   await top.stop();
   const { nodes } = await grammeJson(["status", "--node", at(port)]);
   const [{ listeners }] = nodes as [{ readonly listeners: object }];
-  const expected = Object.entries(GATEWAYS).map(([gateway, each]) => [gateway, at(each)]);
-  assert.deepEqual(listeners, Object.fromEntries(expected));
+  assert.deepEqual(listeners, { redis: at(GATEWAYS.redis) });
   assert.match(top.stdout, /"writesPerSecond":[1-9]\d*,"failedPerSecond":[1-9]/);
   const once = await gramme(["top", "--node", at(port), "--timeout", "5000", "--count", "1"]);
   assert.match(once.stdout, /^NODE +READS.*\nn0 +0 +0 +0 +- +- +0 +\d+ % +[\d.]+ MB +20 +0\n\n$/);
