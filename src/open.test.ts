@@ -26,7 +26,7 @@ test("open takes one way, and no option that does not exist", async () => {
     [{ dataDir: "x", cacheBytes: 1 }, /storage\.cacheBytes: there is no such setting/],
     [{ memory: true, request: { r: 0 } }, /request\.r/],
     [{ memory: true, request: { inFlight: 1 } }, /request\.inFlight/],
-    [{ node: { id: "n 1", listen: "127.0.0.1:0" } }, /a node id is made of/],
+    [{ node: { id: "n 1", listen: "127.0.0.1:0" } }, /a node id may contain only/],
     [{ node: { id: "n1", listen: "127.0.0.1:0", port: 1 } }, /port: there is no such setting/],
     [{ node: { id: "n1", listen: "127.0.0.1:0" }, connectTimeoutMs: -1 }, /connectTimeoutMs/],
     [{ cluster: [] }, /no address/],

@@ -26,7 +26,7 @@ test("layout: flags say what shall be different, and a plan what that means", as
     assert.equal(await after("--replicas 2 --zone n0=a,n1=a,n2=b"), "n0 8, n1 8, n2 16");
     const ring = "--replicas 1 --placement ring";
     assert.notEqual(await after(`${ring} --virtual-nodes 1`), await after(ring));
-    assert.match((await plan("--replicas 2")).risks.join(), /two owners/);
+    assert.match((await plan("--replicas 2")).risks.join(), /two replicas/);
     const { stdout } = await dev.run([
       "layout",
       "plan",

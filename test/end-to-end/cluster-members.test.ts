@@ -54,12 +54,12 @@ test("members: a change is turned back, and what cannot be is refused by name", 
       assert.equal(ended.code, code, ended.stderr);
       assert.match(ended.stderr, description);
     };
-    await refused(["apply", "--remove", "n1"], 2, /2 nodes cannot be 3 owners/);
+    await refused(["apply", "--remove", "n1"], 2, /2 nodes cannot hold 3 replicas/);
     await refused(["apply", "--remove", "n9"], 2, /no node "n9"\n.*n0 n1 n2/);
     await refused(["apply"], 2, /what shall be different/);
     await refused(["show", "--force"], 2, /unknown option '--force'/);
     const forced = await cluster.layoutJson(["plan", "--remove", "n1", "--force"]);
-    assert.match(String(forced["risks"]), /2 owners afterwards, and 3 now/);
+    assert.match(String(forced["risks"]), /2 replicas instead of 3/);
     for (const order of ["revert", "pause", "resume"]) {
       await refused([order], 2, /no change is under way/);
     }

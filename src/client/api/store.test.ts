@@ -48,7 +48,7 @@ test("a bucket that cannot be is refused by name", () => {
   const store = createStore(new ScriptedBackend(() => NOT_FOUND));
   const merge = resolver<string>("longest", (siblings) => siblings[0]!);
   const open = (name: string, options: object): unknown => store.bucket(name, text, options);
-  assert.throws(() => open("a/b", {}), /a bucket name is made of/);
+  assert.throws(() => open("a/b", {}), /a bucket name may contain only/);
   assert.throws(() => open("a", { ttl: 1 }), /there is no bucket option ttl/);
   assert.throws(() => open("a", { mode: "crdt" }), /there is no mode crdt/);
   assert.throws(() => open("a", { mode: "merge" }), /mode merge needs a resolver/);

@@ -13,6 +13,6 @@ test("what cannot be a key is refused", () => {
   for (const key of wrong) {
     assert.throws(() => toFullKey("b", key as never), { code: "INVALID_ARGUMENT" });
   }
-  assert.throws(() => toFullKey("a/b", "k"), /a bucket name is made of/);
+  assert.throws(() => toFullKey("a/b", "k"), /a bucket name may contain only/);
   assert.equal(toFullKey("b", "x".repeat(4096)).length, 4098);
 });

@@ -2,8 +2,8 @@ import assertStrict from "node:assert/strict";
 import { test } from "node:test";
 import { assert, AssertionFailure, unreachable } from "./assert.ts";
 
-test("assert: a broken promise throws, with its name and its message", () => {
-  assert(true, "never said");
+test("assert: a false condition throws an AssertionFailure with the message", () => {
+  assert(true, "not thrown");
   assertStrict.throws(
     () => assert(false, "two owners with one dot"),
     (error) =>
@@ -13,6 +13,6 @@ test("assert: a broken promise throws, with its name and its message", () => {
   );
 });
 
-test("unreachable: says which case was reached", () => {
+test("unreachable: reports the case that was reached", () => {
   assertStrict.throws(() => unreachable("surprise" as never), /unreachable case: surprise/);
 });

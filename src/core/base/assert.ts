@@ -1,17 +1,19 @@
 /**
- * Assertions: the line between a bug and an expected outcome.
+ * Assertions, which separate bugs from expected failures.
  *
- * A failed assertion means the program is wrong, so the node that meets one stops and says why (law
- * 9). They stay on in production: a node that carries on with unknown state is worse than one that
- * is down. Anything a peer, a client or a disk can cause is an outcome, never an assertion.
+ * A failed assertion means that the program is wrong, so the node stops and reports the reason.
+ * Assertions stay enabled in production, because a node that continues in an unknown state is worse
+ * than one that is down. Any condition that a peer, client or disk can cause must be handled as an
+ * outcome and never asserted.
  */
 export class AssertionFailure extends Error {
   override readonly name = "AssertionFailure";
 }
 
 /**
- * The values stand for the `{}` of the message. A template would put it together at every call, and
- * to spell numbers takes longer than most of what is asserted about.
+ * Throws an `AssertionFailure` if the condition is false. `values` replace the `{}` placeholders in
+ * the message. A template literal would be built on every call, and formatting numbers costs more
+ * than most checks.
  */
 export function assert(
   condition: boolean,
@@ -29,8 +31,8 @@ function createFailure(message: string, ...values: unknown[]): AssertionFailure 
 }
 
 /**
- * The end of a switch over a union: the compiler proves it is never reached, this stops us if it
- * was wrong.
+ * Ends an exhaustive switch. The compiler proves that it is unreachable, and it throws if it is
+ * reached anyway.
  */
 export function unreachable(value: never): never {
   throw new AssertionFailure(`unreachable case: ${String(value)}`);

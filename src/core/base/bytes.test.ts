@@ -6,13 +6,15 @@ import { Random } from "./random.ts";
 
 const MAX = Number.MAX_SAFE_INTEGER;
 
-/** Both sides of every power of two, where an encoder that mixes 32 bits and doubles goes wrong. */
+/**
+ * Values around every power of two, where mixing 32-bit and double arithmetic tends to go wrong.
+ */
 const EDGES = Array.from({ length: 53 }, (_, bit) => 2 ** bit)
   .flatMap((power) => [power - 1, power, power + 1])
   .filter((value) => value <= MAX)
   .concat(MAX - 1, MAX);
 
-test("varint: writes seven bits a byte, low bits first", () => {
+test("varint: writes seven bits per byte, low bits first", () => {
   assert.deepEqual([...varint(0)], [0]);
   assert.deepEqual([...varint(127)], [0x7f]);
   assert.deepEqual([...varint(128)], [0x80, 0x01]);
@@ -21,7 +23,7 @@ test("varint: writes seven bits a byte, low bits first", () => {
   assert.deepEqual([...varint(MAX)], [0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x0f]);
 });
 
-test("varint: agrees with bigint arithmetic and comes back, on both sides of every power of two", () => {
+test("varint: matches bigint arithmetic and round-trips around every power of two", () => {
   for (const value of EDGES) {
     const bytes = varint(value);
     assert.deepEqual([...bytes], varintOfBigint(BigInt(value)), `${value}`);
@@ -31,7 +33,7 @@ test("varint: agrees with bigint arithmetic and comes back, on both sides of eve
   }
 });
 
-test("varint: any safe integer comes back", () => {
+test("varint: round-trips any non-negative safe integer", () => {
   fc.assert(
     fc.property(fc.maxSafeNat(), (value) => {
       const reader = new ByteReader(varint(value));
@@ -41,13 +43,13 @@ test("varint: any safe integer comes back", () => {
   );
 });
 
-test("varint: what is not an integer of the range is a bug of the writer", () => {
+test("varint: the writer throws on a value out of range", () => {
   for (const value of [-1, MAX + 1, Number.NaN, Number.POSITIVE_INFINITY]) {
     assert.throws(() => new ByteWriter().varint(value), /varint out of range/, `${value}`);
   }
 });
 
-test("varint: only the shortest form is read, and nothing above 2^53 - 1", () => {
+test("varint: the reader rejects non-minimal encodings and values above 2^53 - 1", () => {
   const rejected = [
     [0x80, 0x00],
     [0xff, 0x80, 0x00],
@@ -66,7 +68,7 @@ test("varint: only the shortest form is read, and nothing above 2^53 - 1", () =>
   }
 });
 
-test("varint: whatever is read is written back as the very bytes that were read", () => {
+test("varint: any accepted input re-encodes to the same bytes", () => {
   const random = new Random("varint");
   for (let round = 0; round < 50_000; round++) {
     const bytes = Uint8Array.from({ length: 9 }, () =>
@@ -79,7 +81,7 @@ test("varint: whatever is read is written back as the very bytes that were read"
   }
 });
 
-test("bytes: fixed integers are big-endian and come back", () => {
+test("bytes: fixed-width integers are big-endian and round-trip", () => {
   const writer = new ByteWriter(1);
   writer.u8(0xab);
   writer.u16(0xfffe);
@@ -102,7 +104,7 @@ test("bytes: fixed integers are big-endian and come back", () => {
   assert.ok(reader.finished);
 });
 
-test("bytes: a u64 above 2^53 - 1 is refused", () => {
+test("bytes: rejects a u64 above 2^53 - 1", () => {
   for (const bytes of ["0020000000000000", "ffffffffffffffff"]) {
     const reader = new ByteReader(Buffer.from(bytes, "hex"));
     assert.equal(reader.u64(), 0);
@@ -110,7 +112,7 @@ test("bytes: a u64 above 2^53 - 1 is refused", () => {
   }
 });
 
-test("bytes: blobs and binary strings of every length come back, however small the writer began", () => {
+test("bytes: blobs and binary strings round-trip while the writer grows", () => {
   for (const length of [0, 1, 47, 48, 49, 127, 128, 4095, 4096, 4097, 20_000]) {
     const content = Uint8Array.from({ length }, (_, index) => (index * 7) & 0xff);
     const text = String.fromCharCode(...content);
@@ -126,7 +128,7 @@ test("bytes: blobs and binary strings of every length come back, however small t
   }
 });
 
-test("bytes: a length that promises more than there is fails and allocates nothing", () => {
+test("bytes: a length beyond the input fails without allocating", () => {
   for (const claimed of [4, 2 ** 31, 2 ** 32, MAX]) {
     const writer = new ByteWriter();
     writer.varint(claimed);
@@ -142,7 +144,7 @@ test("bytes: a length that promises more than there is fails and allocates nothi
   assert.ok(reader.failed);
 });
 
-test("reader: once failed, every later read answers zero or empty and stays failed", () => {
+test("reader: stays failed and returns zero or empty values after a failure", () => {
   const reader = new ByteReader(Uint8Array.of(1, 2, 3));
   reader.u32();
   assert.ok(reader.failed);
@@ -155,7 +157,7 @@ test("reader: once failed, every later read answers zero or empty and stays fail
   assert.ok(reader.failed && !reader.finished);
 });
 
-test("reader: never throws and never leaves its range, whatever it is asked", () => {
+test("reader: never throws or leaves its range for any sequence of reads", () => {
   const random = new Random("reader");
   const reads = ["u8", "u16", "u32", "i32", "u64", "varint", "blob", "binary"] as const;
   for (let round = 0; round < 20_000; round++) {
@@ -173,14 +175,14 @@ test("reader: never throws and never leaves its range, whatever it is asked", ()
   }
 });
 
-test("reader: a range outside of the bytes is a bug of the caller", () => {
+test("reader: the constructor throws on a range outside the bytes", () => {
   const bytes = new Uint8Array(4);
   assert.throws(() => new ByteReader(bytes, 0, 5), /bad range/);
   assert.throws(() => new ByteReader(bytes, 3, 2), /bad range/);
   assert.throws(() => new ByteReader(bytes, -1), /bad range/);
 });
 
-test("reader: raw bytes are a view, finish is a copy", () => {
+test("bytes: raw returns a view and finish returns a copy", () => {
   const writer = new ByteWriter();
   writer.raw(Uint8Array.of(1, 2, 3));
   const copy = writer.finish();
@@ -191,7 +193,7 @@ test("reader: raw bytes are a view, finish is a copy", () => {
   assert.equal(view[0], 7);
 });
 
-test("writer: a place that was passed can be patched, one that was not is a bug", () => {
+test("writer: patches written bytes and throws beyond them", () => {
   const writer = new ByteWriter();
   writer.u32(0);
   writer.u8(5);
@@ -202,7 +204,7 @@ test("writer: a place that was passed can be patched, one that was not is a bug"
   assert.equal(writer.finish().length, 0);
 });
 
-test("bytesEqual: length and every byte count", () => {
+test("bytesEqual: compares the length and every byte", () => {
   assert.ok(bytesEqual(Uint8Array.of(1, 2), Uint8Array.of(1, 2)));
   assert.ok(bytesEqual(new Uint8Array(0), new Uint8Array(0)));
   assert.ok(!bytesEqual(Uint8Array.of(1, 2), Uint8Array.of(1, 3)));

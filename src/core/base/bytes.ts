@@ -1,14 +1,14 @@
 /**
- * A writer and a reader over raw bytes, used by every codec.
+ * The byte writer and reader that all codecs use.
  *
- * Integers are big-endian. A varint carries seven bits a byte, low bits first, and reaches 2^53 -
- * 1:
+ * Fixed-width integers are big-endian. A varint has seven bits per byte, low bits first, and a
+ * maximum of 2^53 - 1:
  *
  *     300 = 0b1_0010_1100  ->  1010_1100 0000_0010
  *
- * The reader meets bytes of strangers. It never throws and never allocates by a length it has not
- * checked: the first read past the end, or the first varint out of range, sets `failed`, and every
- * later read answers zero or empty. A decoder reads a whole structure straight through and looks at
+ * The reader handles untrusted input. Reads never throw and never allocate from an unchecked
+ * length. The first read past the end, or the first invalid varint, sets `failed`, and all later
+ * reads return zero or an empty value. A decoder can therefore read a whole structure and check
  * `failed` once.
  */
 import { assert } from "./assert.ts";
@@ -20,9 +20,9 @@ let slab = new ArrayBuffer(SLAB_BYTES);
 let slabUsed = 0;
 
 /**
- * Zeroed bytes for a moment: a payload on its way into a row, a message on its way into a socket.
- * Cutting them from a slab costs a fifth of an allocation of their own, but whoever keeps one keeps
- * its slab: what lasts is copied.
+ * Allocates zeroed bytes for short-lived data, such as a payload about to be stored or a message
+ * about to be sent. Slicing a shared slab costs a fifth of a separate allocation, but a retained
+ * slice keeps the whole slab alive. Copy any data that must last.
  */
 export function allocTransient(count: number): Uint8Array {
   if (count > SLAB_BYTES / 8) return new Uint8Array(count);
@@ -36,29 +36,26 @@ export function allocTransient(count: number): Uint8Array {
 }
 
 const U32 = 0x1_0000_0000;
-/** To take floating point numbers apart. */
+/** Scratch space for converting between floats and bytes. */
 const FLOAT = new DataView(new ArrayBuffer(8));
-/** Below this many bytes a loop beats the fixed cost of TypedArray.prototype.set. */
+/** Up to this many bytes, a loop is faster than the fixed cost of `TypedArray.prototype.set`. */
 const LOOP_COPY_MAX = 48;
 
 export class ByteWriter {
   bytes: Uint8Array;
   length = 0;
 
-  /**
-   * Grows from this many bytes, or from this array when the caller knows the size and keeps the
-   * array.
-   */
+  /** Takes an initial capacity, or an array to write into if the caller knows the exact size. */
   constructor(target: number | Uint8Array = 256) {
     this.bytes = typeof target === "number" ? new Uint8Array(target) : target;
   }
 
-  /** A copy of what was written, owned by the caller. */
+  /** Returns a copy of the written bytes. */
   finish(): Uint8Array {
     return this.bytes.slice(0, this.length);
   }
 
-  /** The array given at the start, filled to the last byte: a wrong size is a bug, not a copy. */
+  /** Returns the underlying array without copying, and asserts that it is exactly full. */
   finishExact(): Uint8Array {
     assert(
       this.length === this.bytes.length,
@@ -92,14 +89,14 @@ export class ByteWriter {
     this.bytes[this.length++] = value;
   }
 
-  /** Takes signed and unsigned values alike: only the low 32 bits are written. */
+  /** Accepts signed and unsigned values, and writes the low 32 bits. */
   u32(value: number): void {
     this.reserve(4);
     this.#u32At(this.length, value);
     this.length += 4;
   }
 
-  /** An integer below 2^48, in six bytes. */
+  /** Writes an integer below 2^48 in six bytes. */
   u48(value: number): void {
     this.u16(Math.floor(value / U32));
     this.u32(value);
@@ -111,7 +108,7 @@ export class ByteWriter {
     this.u32(FLOAT.getUint32(4));
   }
 
-  /** An integer below 2^53, in eight bytes. */
+  /** Writes an integer below 2^53 in eight bytes. */
   u64(value: number): void {
     this.reserve(8);
     this.#u32At(this.length, Math.floor(value / U32));
@@ -152,13 +149,13 @@ export class ByteWriter {
     this.length += count;
   }
 
-  /** Bytes behind their length. */
+  /** Writes a varint length, then the bytes. */
   blob(source: Uint8Array): void {
     this.varint(source.length);
     this.raw(source);
   }
 
-  /** A binary string (one char, one byte) behind its length. */
+  /** Writes a varint length, then a binary string with one byte per character. */
   binary(text: string): void {
     const count = text.length;
     this.varint(count);
@@ -169,7 +166,7 @@ export class ByteWriter {
     this.length += count;
   }
 
-  /** Writes a length that was not known when its place was passed. */
+  /** Overwrites four bytes written earlier, for example a length that was not known then. */
   patchU32(at: number, value: number): void {
     assert(at + 4 <= this.length, "patch at {} beyond {}", at, this.length);
     this.#u32At(at, value);
@@ -197,7 +194,7 @@ export class ByteReader {
     this.end = end;
   }
 
-  /** To read something else from here on, without a reader of its own. */
+  /** Reuses this reader for other bytes, to avoid an allocation. */
   reset(bytes: Uint8Array, offset: number): void {
     this.bytes = bytes;
     this.offset = offset;
@@ -209,7 +206,7 @@ export class ByteReader {
     return this.end - this.offset;
   }
 
-  /** True when everything was read, and read well. */
+  /** True if all bytes were consumed and no read failed. */
   get finished(): boolean {
     return !this.failed && this.offset === this.end;
   }
@@ -235,7 +232,7 @@ export class ByteReader {
     return this.i32() >>> 0;
   }
 
-  /** The same four bytes as u32, signed: small integers without boxing. */
+  /** Reads four bytes as a signed integer, which V8 can keep unboxed. */
   i32(): number {
     const at = this.offset;
     if (at + 4 > this.end) {
@@ -278,7 +275,7 @@ export class ByteReader {
       byte = this.u8();
       value += (byte & 0x7f) * scale;
       if (byte < 0x80) {
-        // One value has one encoding: no zero byte at the end, nothing above 2^53 - 1.
+        // The encoding is canonical: reject a trailing zero byte and values above 2^53 - 1.
         if (byte === 0 || value > Number.MAX_SAFE_INTEGER) break;
         return value;
       }
@@ -288,7 +285,7 @@ export class ByteReader {
     return 0;
   }
 
-  /** A view of the next bytes, not a copy: whoever keeps it copies it. */
+  /** Returns a view of the next bytes. Copy it if you need to keep it. */
   raw(count: number): Uint8Array {
     const at = this.offset;
     if (count < 0 || count > this.end - at) {
@@ -320,16 +317,16 @@ export class ByteReader {
   }
 }
 
-/** Longer strings are put together of pieces of this length. */
+/** Longer strings are built from chunks of this length. */
 const CHUNK_LENGTH = 64;
-/** For every length of a piece the list of its characters, used again and again. */
+/** A reusable array of character codes for each chunk length. */
 const CHUNK_BUFFERS: readonly number[][] = Array.from({ length: CHUNK_LENGTH + 1 }, (_, length) =>
   new Array<number>(length).fill(0),
 );
 
 /**
- * A binary string of the bytes. Whatever is as short as a key is made in one piece: a string that
- * grows by appending has to be put together before its first look-up, which takes twice as long.
+ * Converts bytes to a binary string. A string of typical key length is built in one piece, because
+ * a concatenated string must be flattened before its first lookup, which takes twice as long.
  */
 export function decodeBinaryString(bytes: Uint8Array, start: number, end: number): string {
   let text = "";
@@ -341,7 +338,7 @@ export function decodeBinaryString(bytes: Uint8Array, start: number, end: number
   return text;
 }
 
-/** How many bytes `ByteWriter.varint` takes for this value. */
+/** Returns the number of bytes that `ByteWriter.varint` writes for this value. */
 export function varintBytes(value: number): number {
   let count = 1;
   for (let rest = value; rest > 0x7f; rest = Math.floor(rest / 128)) count++;

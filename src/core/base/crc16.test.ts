@@ -2,23 +2,25 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { crc16OfString } from "./crc16.ts";
 
-test("crc16: the check value of the catalogue", () => {
+test("crc16: matches the standard check value", () => {
   assert.equal(crc16OfString("123456789", 0, 9), 0x31c3);
 });
 
-test("crc16: an empty range is zero, and a range ignores its surroundings", () => {
+test("crc16: is zero for an empty range and ignores characters outside the range", () => {
   assert.equal(crc16OfString("", 0, 0), 0);
   assert.equal(crc16OfString("<<123456789>>", 2, 11), 0x31c3);
 });
 
-test("crc16: equals division bit by bit, for every byte value", () => {
+test("crc16: matches bitwise division for every byte value", () => {
   for (let byte = 0; byte < 256; byte++) {
     const text = `a${String.fromCharCode(byte)}z`;
     assert.equal(crc16OfString(text, 0, 3), crcBitByBit(text));
   }
 });
 
-/** Shifts the message through the register one bit at a time, as the definition says. */
+/**
+ * The reference implementation, which shifts the message through the register one bit at a time.
+ */
 function crcBitByBit(text: string): number {
   let register = 0;
   for (const character of text) {

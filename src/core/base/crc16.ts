@@ -1,10 +1,11 @@
 /**
- * CRC-16/XMODEM: polynomial x^16 + x^12 + x^5 + 1, first bit high, start 0, nothing reflected.
+ * CRC-16/XMODEM: polynomial x^16 + x^12 + x^5 + 1, most significant bit first, initial value 0, no
+ * reflection.
  *
- * It is the checksum that cluster-aware Redis clients use to choose a slot, which is the one reason
- * it is here: a key must fall into the same slot on their side and on ours. It protects nothing.
+ * Redis Cluster clients use this checksum to map a key to a slot, and Gramme must compute the same
+ * slot. It is not used to detect corruption.
  *
- * One table look-up a byte: the table holds the remainder of each possible top byte.
+ * It takes one lookup per byte, in a table of the remainders of all possible top bytes.
  */
 
 export function crc16OfString(text: string, start: number, end: number): number {

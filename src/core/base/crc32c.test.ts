@@ -18,7 +18,7 @@ test("crc32c: agrees with the published values", () => {
   assert.equal(checksum(Uint8Array.from({ length: 32 }, (_, index) => 31 - index)), 0x113fdb5c);
 });
 
-test("crc32c: in pieces of any length it is the checksum of the whole", () => {
+test("crc32c: an incremental checksum equals the checksum of the whole input", () => {
   const random = new Random("crc32c pieces");
   const bytes = Uint8Array.from({ length: 200 }, () => random.integer(256));
   for (let cut = 0; cut <= bytes.length; cut++) {
@@ -27,7 +27,7 @@ test("crc32c: in pieces of any length it is the checksum of the whole", () => {
   }
 });
 
-test("crc32c: every single wrong bit changes it", () => {
+test("crc32c: detects every single-bit error", () => {
   const bytes = utf8Encode("a row on a disk, and a bit that turned");
   const right = checksum(bytes);
   for (let bit = 0; bit < bytes.length * 8; bit++) {

@@ -1,15 +1,16 @@
 /**
- * CRC-32C (Castagnoli): the checksum of everything that is kept on a disk. It finds every burst of
- * up to 32 wrong bits, and misses other damage once in four billion times. It is no protection
- * against malice.
+ * CRC-32C (Castagnoli), the checksum for data on disk. It detects every error burst of up to 32
+ * bits, and misses other corruption about once in four billion cases. It does not protect against
+ * tampering.
  *
- * Eight bytes a step: each table holds what a byte leaves behind when so many zero bytes follow it,
- * and the remainders of eight bytes add up without carries. A third of the time of one byte a step.
+ * The implementation is slicing-by-8: table k holds the remainder of a byte followed by k zero
+ * bytes, and the eight remainders are combined with XOR. This takes a third of the time of a
+ * bytewise loop.
  */
 
 /**
- * Unsigned, over bytes[start, end). With the checksum of earlier bytes as `seed` it is the checksum
- * of all of them; 0 begins.
+ * Returns the unsigned checksum of bytes[start, end). Pass 0 as `seed` to start, or the checksum of
+ * the preceding bytes to continue.
  */
 export function crc32c(bytes: Uint8Array, start: number, end: number, seed: number): number {
   let crc = ~seed;
@@ -31,7 +32,7 @@ export function crc32c(bytes: Uint8Array, start: number, end: number, seed: numb
   return ~crc >>> 0;
 }
 
-/** x^32 + x^28 + …: the polynomial 0x1edc6f41, its bits reversed. */
+/** The polynomial 0x1edc6f41 (x^32 + x^28 + …) with its bits reversed. */
 const POLYNOMIAL = 0x82f63b78;
 const TABLE_0: Int32Array = buildTable();
 const TABLE_1: Int32Array = nextSliceTable(TABLE_0);

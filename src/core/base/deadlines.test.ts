@@ -6,12 +6,12 @@ import { Deadline, DeadlineWheel } from "./deadlines.ts";
 interface Row {
   readonly id: number;
   readonly deadline: Deadline;
-  /** When it was asked for, and in which turn; undefined while it is not set. */
+  /** The requested time, or undefined while unset. `turn` records the order of setting. */
   at: number | undefined;
   turn: number;
 }
 
-/** The wheel beside a plain list: told the same, both must call the same in the same order. */
+/** Applies each operation to the wheel and to a plain list. Both must fire in the same order. */
 class Pair {
   readonly wheel = new DeadlineWheel();
   readonly rows: Row[] = [];
@@ -42,7 +42,10 @@ class Pair {
     this.wheel.cancel(entry.deadline);
   }
 
-  /** What the list says is called up to `now`: by due millisecond, then in order of setting. */
+  /**
+   * Returns the ids that should fire by `now`, ordered by due millisecond and then by order of
+   * setting.
+   */
   due(now: number): number[] {
     return this.rows
       .filter(({ at }) => at !== undefined && Math.ceil(at) <= Math.floor(now))
@@ -55,8 +58,8 @@ class Pair {
   }
 
   #called(entry: Row, now: number): void {
-    assert.ok(entry.at !== undefined, `row ${entry.id} was called and is not set`);
-    assert.ok(now >= entry.at, `row ${entry.id} was called at ${now}, before ${entry.at}`);
+    assert.ok(entry.at !== undefined, `deadline ${entry.id} fired but was not set`);
+    assert.ok(now >= entry.at, `deadline ${entry.id} fired at ${now}, before ${entry.at}`);
     entry.at = undefined;
     this.called.push(entry.id);
     this.onCall(entry, now);
@@ -93,7 +96,7 @@ function advance(pair: Pair, random: Random, from: number, span: number): number
   return now;
 }
 
-test("deadlines: waking at `earliest`, again and again, reaches every deadline in few steps", () => {
+test("deadlines: repeatedly waking at `earliest` fires every deadline in few steps", () => {
   const random = new Random("progress");
   for (let round = 0; round < 200; round++) {
     const pair = new Pair(30);
@@ -111,7 +114,7 @@ test("deadlines: waking at `earliest`, again and again, reaches every deadline i
   }
 });
 
-test("deadlines: a fraction of a millisecond is rounded up, never early", () => {
+test("deadlines: round a fractional time up and never fire early", () => {
   const pair = new Pair(1);
   pair.set(pair.rows[0]!, 10.25);
   pair.wheel.advance(10.9);
@@ -121,14 +124,14 @@ test("deadlines: a fraction of a millisecond is rounded up, never early", () => 
   assert.deepEqual(pair.called, [0]);
 });
 
-test("deadlines: one that is already past is called at the next millisecond", () => {
+test("deadlines: a time in the past fires at the next millisecond", () => {
   const pair = new Pair(1);
   pair.wheel.advance(500);
   pair.wheel.set(pair.rows[0]!.deadline, 20);
   assert.equal(pair.wheel.earliest, 501);
 });
 
-test("deadlines: a target may set and cancel others, also of the same millisecond", () => {
+test("deadlines: a target may set and cancel other deadlines, even in the same millisecond", () => {
   const random = new Random("re-entrancy");
   for (let round = 0; round < 500; round++) {
     const pair = new Pair(12);
@@ -140,14 +143,14 @@ test("deadlines: a target may set and cancel others, also of the same millisecon
         if (other.at !== undefined) cancelled.add(other.id);
         pair.cancel(other);
       } else if (pair.called.length < 60) {
-        // A deadline that is past already may not run at this very millisecond again.
+        // A deadline set in the past must not fire again in the current millisecond.
         const at = random.pick([1, now, now + 1, now + 1024]);
         other.at = at;
         pair.wheel.set(other.deadline, at);
       }
     };
     for (let now = 1; pair.wheel.count > 0; now += 512) {
-      assert.ok(now < 200_000, "it never ends");
+      assert.ok(now < 200_000, "the wheel never became empty");
       pair.wheel.advance(now);
     }
     const missing = pair.rows.filter(({ id }) => !pair.called.includes(id));
@@ -156,7 +159,7 @@ test("deadlines: a target may set and cancel others, also of the same millisecon
   }
 });
 
-test("deadlines: one that sets itself again and again is called, and does not hold up the wheel", () => {
+test("deadlines: a deadline that keeps rescheduling itself does not block the wheel", () => {
   const wheel = new DeadlineWheel();
   let calls = 0;
   const again: Deadline = new Deadline({
@@ -171,7 +174,7 @@ test("deadlines: one that sets itself again and again is called, and does not ho
   assert.equal(wheel.earliest, 101);
 });
 
-test("deadlines: set again, the earlier time is forgotten; cancelled twice, nothing happens", () => {
+test("deadlines: setting again replaces the earlier time, and canceling twice is harmless", () => {
   const pair = new Pair(2);
   const [one, other] = pair.rows as [Row, Row];
   pair.set(one, 10);

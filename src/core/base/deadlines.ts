@@ -1,16 +1,16 @@
 /**
- * The deadlines of a node: rows in a wheel, not timers of the platform. The host keeps one timer
- * for the earliest.
+ * A timing wheel that holds all deadlines of a node. The host keeps a single platform timer for the
+ * earliest one.
  *
- * Nearly every deadline is cancelled long before it is due (its request was answered), so setting
- * and cancelling are what must be cheap: both relink one row, and a cancelled row is unreachable at
- * once. A heap with late removal would keep the values of a second's worth of finished requests
- * alive, and that is what a garbage collector hates most.
+ * Nearly every deadline is canceled long before it is due, because its request completes. Setting
+ * and canceling must therefore be cheap: each relinks one list entry, and the wheel releases a
+ * canceled entry immediately. A heap with lazy deletion would keep a second's worth of completed
+ * requests and their values alive, which is expensive for the garbage collector.
  *
- *     slot = due millisecond mod 1024        a row that is rounds away stays until its own round
+ *     slot = due millisecond mod 1024        an entry due in a later rotation stays until then
  *
- * `earliest` is a lower bound: cancelling does not raise it. A node woken early finds nothing due
- * and looks ahead.
+ * `earliest` is a lower bound, because canceling does not raise it. A node that wakes early finds
+ * nothing due and computes the next deadline.
  */
 import { assert } from "./assert.ts";
 import type { Instant } from "./instant.ts";
@@ -21,10 +21,10 @@ export interface DeadlineTarget {
   onDeadline(now: Instant): void;
 }
 
-/** A row of the wheel. Its owner keeps it and sets it again as often as it likes. */
+/** An entry in the wheel. It can be set and canceled any number of times. */
 export class Deadline {
   readonly target: DeadlineTarget;
-  /** Whole milliseconds, rounded up: never early. */
+  /** Rounded up to whole milliseconds, so that a deadline never fires early. */
   dueMs = 0;
   prev: Deadline | undefined = undefined;
   next: Deadline | undefined = undefined;
@@ -40,7 +40,7 @@ export class DeadlineWheel {
   readonly #last: (Deadline | undefined)[] = new Array<undefined>(SLOTS).fill(undefined);
   #count = 0;
   #earliest = Number.POSITIVE_INFINITY;
-  /** Every deadline up to here has been called. */
+  /** All deadlines up to this time have fired. */
   #firedUpToMs = 0;
 
   get count(): number {
@@ -80,7 +80,7 @@ export class DeadlineWheel {
     this.#count--;
   }
 
-  /** Calls everything that is due, in order of due time, then of setting. */
+  /** Fires all due deadlines, ordered by due time and then by the order in which they were set. */
   advance(now: Instant): void {
     const nowMs = Math.floor(now);
     while (this.#count > 0 && this.#earliest <= nowMs) {
@@ -93,13 +93,12 @@ export class DeadlineWheel {
   }
 
   #fireSlot(tick: number, now: Instant): void {
-    // A target may set and cancel deadlines, also in this slot: start over from the first after
-    // every call.
+    // A target may set or cancel deadlines in this slot, so restart from the head after each call.
     for (;;) {
       let entry = this.#first[tick % SLOTS];
       while (entry !== undefined && entry.dueMs > tick) entry = entry.next;
       if (entry === undefined) return;
-      assert(entry.dueMs === tick, "deadline {} was passed over before {}", entry.dueMs, tick);
+      assert(entry.dueMs === tick, "deadline {} was skipped before tick {}", entry.dueMs, tick);
       this.cancel(entry);
       entry.target.onDeadline(now);
     }

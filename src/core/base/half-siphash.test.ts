@@ -4,7 +4,7 @@ import type { HashSecret } from "./half-siphash.ts";
 import { halfSipHash } from "./half-siphash.ts";
 import { Random } from "./random.ts";
 
-/** The algorithm as its paper has it, for any number of rounds. */
+/** A reference implementation of the published algorithm, for any number of rounds. */
 function plainHash(
   secret: HashSecret,
   bytes: number[],
@@ -40,9 +40,9 @@ function plainHash(
   return v[1]! ^ v[3]!;
 }
 
-test("half-siphash: is the published algorithm with one and three rounds", () => {
+test("half-siphash: matches the reference implementation with one and three rounds", () => {
   const secret = { high: 0x07060504, low: 0x03020100 };
-  // The published value of the variant with two and four rounds ties the plain form to the paper.
+  // Check the reference implementation against the published HalfSipHash-2-4 vector.
   assert.equal(plainHash(secret, [], 2, 4) >>> 0, 0x5b9f35a9);
   const random = new Random("half siphash");
   for (let length = 0; length < 80; length++) {
@@ -52,7 +52,7 @@ test("half-siphash: is the published algorithm with one and three rounds", () =>
   }
 });
 
-test("half-siphash: another secret is another hash, and its low bits are spread", () => {
+test("half-siphash: depends on the secret and has evenly distributed low bits", () => {
   const one = { high: 1, low: 2 };
   const other = { high: 1, low: 3 };
   const counts = new Uint32Array(64);

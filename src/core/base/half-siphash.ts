@@ -1,12 +1,13 @@
 /**
- * HalfSipHash-1-3: a keyed 32-bit hash for tables whose keys strangers choose. Without the secret
- * nobody can name keys that all collide.
+ * HalfSipHash-1-3, a keyed 32-bit hash for tables with untrusted keys. Without the secret, an
+ * attacker cannot choose keys that collide.
  *
- *     message words:  4 characters little-endian; the last: 0-3 left-over ones, the length on top
+ *     message words:  4 characters, little-endian; the last has 0-3 characters and the length on top
  *     each word:      v3 ^= m, one round, v0 ^= m
- *     at the end:     v2 ^= 0xff, three rounds, v1 ^ v3
+ *     finalization:   v2 ^= 0xff, three rounds, v1 ^ v3
  *
- * Over a binary string, one character a byte. Signed: a table masks it anyway.
+ * The input is a binary string with one character per byte. The result is signed, because tables
+ * mask it anyway.
  */
 export interface HashSecret {
   readonly high: number;
@@ -21,7 +22,7 @@ export function halfSipHash(secret: HashSecret, text: string): number {
   let v2 = secret.low ^ 0x6c796765;
   let v3 = secret.high ^ 0x74656462;
   const wholeEnd = text.length & ~3;
-  // The rounds stand in one loop, so that the state stays in registers.
+  // All rounds run in one loop, so that the state stays in registers.
   for (let at = 0; at <= wholeEnd + 4 * FINAL_ROUNDS; at += 4) {
     const word = at < wholeEnd ? wordAt(text, at) : at === wholeEnd ? lastWord(text, at) : 0;
     if (at === wholeEnd + 4) v2 ^= 0xff;

@@ -37,7 +37,7 @@ test("hash32: agrees with the published vectors", () => {
   }
 });
 
-test("hash32: a range of bytes and a binary string hash alike", () => {
+test("hash32: a byte range and the equivalent binary string have the same hash", () => {
   fc.assert(
     fc.property(
       fc.uint8Array({ maxLength: 40 }),
@@ -64,6 +64,6 @@ test("hash32: two seeds give two independent halves", () => {
     const low = hash32OfString(text, 2) >>> 28;
     buckets[high * 16 + low]! += 1;
   }
-  // 256 of each expected; six standard deviations are 96.
+  // Each bucket expects 256, and six standard deviations are 96.
   for (const count of buckets) assert.ok(Math.abs(count - 256) < 96, `${count}`);
 });

@@ -1,14 +1,14 @@
 /**
- * MurmurHash3, the 32-bit x86 variant: a fast, well-mixed hash for tables, tokens and fingerprints.
+ * MurmurHash3 (x86, 32-bit), a fast, well-mixed hash for tables, tokens and fingerprints.
  *
- * Whoever can choose the input can choose the hash: where strangers pick keys and collisions would
- * hurt, use SipHash with a secret key. For 64 bits, call twice with two seeds.
+ * It is not collision resistant. Use SipHash with a secret key if the input is untrusted and
+ * collisions would cause harm. For 64 bits, call it twice with different seeds.
  *
- * The same bytes give the same number as a Uint8Array range and as a binary string (one character a
- * byte), and the same number as every other implementation of the algorithm.
+ * A `Uint8Array` range and a binary string (one character per byte) with the same bytes have the
+ * same hash, which matches other implementations of the algorithm.
  */
 
-/** Unsigned, 32 bits. Every character of `text` must be 0 to 255. */
+/** Returns the unsigned 32-bit hash of a binary string, whose characters must be 0 to 255. */
 export function hash32OfString(text: string, seed: number): number {
   const length = text.length;
   const wholeEnd = length & ~3;
@@ -28,7 +28,7 @@ export function hash32OfString(text: string, seed: number): number {
   return finish(hash, tail, length);
 }
 
-/** Unsigned, 32 bits, over bytes[start, end). */
+/** Returns the unsigned 32-bit hash of bytes[start, end). */
 export function hash32(bytes: Uint8Array, start: number, end: number, seed: number): number {
   const length = end - start;
   const wholeEnd = start + (length & ~3);
@@ -54,8 +54,8 @@ function absorb(hash: number, word: number): number {
 }
 
 /**
- * The last one to three bytes take no part in a round, and the length is folded in so that zeros
- * count.
+ * Mixes in the trailing bytes without a full round, and the length so that trailing zeros affect
+ * the hash.
  */
 function finish(hash: number, tail: number, length: number): number {
   let mixed = hash ^ scramble(tail) ^ length;

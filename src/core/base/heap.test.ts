@@ -3,11 +3,11 @@ import { test } from "node:test";
 import { Heap } from "./heap.ts";
 import { Random } from "./random.ts";
 
-test("heap: gives back in order whatever went in, in any mixture of pushes and pops", () => {
+test("heap: pops items in order for any mix of pushes and pops", () => {
   const random = new Random("heap");
   const heap = new Heap<number>((left, right) => left < right);
   const model: number[] = [];
-  // Phases of growth and of decline, so that both ends are reached often.
+  // Alternate growing and shrinking phases, so that the heap is often large and often empty.
   for (let step = 0; step < 40_000; step++) {
     const growth = step % 1000 < 500 ? 0.7 : 0.3;
     if (random.chance(growth)) {
@@ -29,7 +29,7 @@ test("heap: gives back in order whatever went in, in any mixture of pushes and p
   assert.deepEqual([heap.size, heap.peek(), heap.pop()], [0, undefined, undefined]);
 });
 
-test("heap: equal parts of an order are separated by the rest of it", () => {
+test("heap: breaks ties with the rest of the comparison", () => {
   const heap = new Heap<readonly [time: number, turn: number]>(
     (left, right) => left[0] < right[0] || (left[0] === right[0] && left[1] < right[1]),
   );

@@ -1,8 +1,8 @@
 /**
- * A binary heap: the smallest item first, by a total order given once.
+ * A binary min-heap, ordered by the comparison passed to the constructor.
  *
- * The order must be total (no two different items compare as equal), or two engines could disagree
- * on which comes first and a seed would no longer mean one run.
+ * The order must be total: no two different items may compare as equal. Otherwise the order of ties
+ * would be unspecified, and a seed might no longer reproduce a run.
  */
 export class Heap<Item> {
   readonly #items: Item[] = [];

@@ -1,17 +1,15 @@
-/**
- * A table of things under way, against a Map.
- */
+/** Tests `IdTable`, including a comparison with `Map`. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
 import { IdTable } from "./id-table.ts";
 
-test("numbers go up from the first", () => {
+test("id table: issues ascending ids from 1", () => {
   const table = new IdTable<object>();
   assert.deepEqual([table.nextId(), table.nextId(), table.nextId()], [1, 2, 3]);
 });
 
-test("a number whose place is taken is passed over", () => {
+test("id table: skips an id whose slot is occupied", () => {
   const table = new IdTable<{ name: string }>();
   const first = table.nextId();
   table.set(first, { name: "long" });
@@ -27,14 +25,14 @@ test("a number whose place is taken is passed over", () => {
   assert.equal(table.get(first)?.name, "long");
 });
 
-test("the last number before the end is followed by 1, and 0 is never handed out", () => {
+test("id table: wraps around to 1 and never issues 0", () => {
   const table = new IdTable<object>(97, 100);
   const ids: number[] = [];
   for (let i = 0; i < 4; i++) ids.push(table.nextId());
   assert.deepEqual(ids, [98, 99, 1, 2]);
 });
 
-test("nothing is found by a number that was not handed out", () => {
+test("id table: finds nothing for an id that was not issued", () => {
   const table = new IdTable<object>();
   assert.deepEqual(
     [table.get(0), table.take(0), table.take(1), table.size],
@@ -42,7 +40,7 @@ test("nothing is found by a number that was not handed out", () => {
   );
 });
 
-test("large numbers keep apart", () => {
+test("id table: distinguishes ids above 2^32", () => {
   const table = new IdTable<{ number: number }>(2 ** 48 - 500);
   const ids: number[] = [];
   for (let i = 0; i < 1_000; i++) {
@@ -56,14 +54,14 @@ test("large numbers keep apart", () => {
   assert.equal(table.get(ids[0]! + 2 ** 32), undefined);
 });
 
-test("a place that is taken is not taken twice", () => {
+test("id table: throws when an occupied slot is set", () => {
   const table = new IdTable<object>();
   const id = table.nextId();
   table.set(id, {});
   assert.throws(() => table.set(id, {}), /is taken/);
 });
 
-test("it holds what a Map holds", () => {
+test("id table: behaves like a Map", () => {
   const anyStep = fc.oneof(fc.constant("add" as const), fc.nat());
   fc.assert(
     fc.property(fc.array(anyStep, { maxLength: 2_000 }), (steps) => {

@@ -1,22 +1,21 @@
 /**
- * Things under way, each by a number that whoever answers will name.
+ * A table of pending operations, keyed by the id that their responses carry.
  *
- * Numbers go up one by one and are handed out once; 0 is not, it is free to mean "nobody". Where a
- * thing stands follows from its number, so finding it costs one look; a number whose place is still
- * taken is passed over:
+ * Ids increase and are issued once. Id 0 is never issued, so callers can use it to mean "none". An
+ * id determines its slot, so a lookup takes one probe. An id whose slot is occupied is skipped:
  *
- *     places      0    1    2    3    4    5    6    7
- *     under way        9        11                           two of eight
- *     handed out next: 12, 13, 14, 15, 16, 18 …              17 would stand where 9 stands
+ *     slots       0    1    2    3    4    5    6    7
+ *     pending          9        11                           two of eight
+ *     next ids:   12, 13, 14, 15, 16, 18 …                   17 would collide with 9
  *
- * A `Map` would do the same and cost more than all else: every few dozen insertions it moves to a
- * new table, the old one goes on pointing to what was under way then, and so what lived for a
- * millisecond is carried into the old generation, again and again.
+ * A `Map` would work but is far more expensive. It moves to a new backing table every few dozen
+ * insertions, and the old table still references its entries. Objects that lived for a millisecond
+ * are then constantly promoted to the garbage collector's old generation.
  */
 import { assert } from "./assert.ts";
 
 const CAPACITY_MIN = 64;
-/** No number. */
+/** Marks an empty slot. */
 const FREE = -1;
 
 export class IdTable<Value extends object> {
@@ -28,8 +27,8 @@ export class IdTable<Value extends object> {
   #count = 0;
 
   /**
-   * The first number is the one behind `last`. The one before `end` is followed by 1; by then the
-   * first ones must be long forgotten by everybody.
+   * The first id is `last + 1`. After `end - 1`, ids wrap around to 1, so the range must be large
+   * enough that no response to an old id can still arrive.
    */
   constructor(last = 0, end: number = Number.MAX_SAFE_INTEGER) {
     this.#last = last;
@@ -40,7 +39,7 @@ export class IdTable<Value extends object> {
     return this.#count;
   }
 
-  /** The next number, for a thing to be `set` before the next one is asked for; or for nothing. */
+  /** Returns the next id. Either `set` it before calling this again, or leave it unused. */
   nextId(): number {
     if (this.#count * 2 > this.#mask) this.#grow();
     do this.#last = this.#last + 1 < this.#end ? this.#last + 1 : 1;
@@ -50,7 +49,7 @@ export class IdTable<Value extends object> {
 
   set(id: number, value: Value): void {
     const slot = id & this.#mask;
-    assert(this.#ids[slot] === FREE, "the place of number {} is taken", id);
+    assert(this.#ids[slot] === FREE, "the slot for id {} is taken", id);
     this.#ids[slot] = id;
     this.#values[slot] = value;
     this.#count++;
@@ -61,7 +60,7 @@ export class IdTable<Value extends object> {
     return this.#ids[slot] === id ? this.#values[slot] : undefined;
   }
 
-  /** The thing, if it was still there. */
+  /** Removes and returns the value, if it is present. */
   take(id: number): Value | undefined {
     const slot = id & this.#mask;
     if (this.#ids[slot] !== id) return undefined;
@@ -72,14 +71,14 @@ export class IdTable<Value extends object> {
     return value;
   }
 
-  /** Of all that are there now, in no order that means anything. */
+  /** Returns the current ids in no particular order. */
   ids(): number[] {
     const ids: number[] = [];
     for (const id of this.#ids) if (id !== FREE) ids.push(id);
     return ids;
   }
 
-  /** Two things whose places differ stand apart in a table of twice the size too. */
+  /** Doubles the capacity. Ids in different slots cannot collide in the larger table. */
   #grow(): void {
     const ids = this.#ids;
     const values = this.#values;

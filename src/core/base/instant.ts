@@ -1,4 +1,4 @@
-/** Moved declarations. */
+/** The core's type for monotonic time. */
 
-/** Monotonic milliseconds. Where zero lies is the host's business. */
+/** Monotonic milliseconds since an origin that the host chooses. */
 export type Instant = number;

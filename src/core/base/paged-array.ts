@@ -1,8 +1,8 @@
 /**
- * A long column of unsigned 32-bit numbers, outside the heap that the garbage collector walks.
+ * A large array of unsigned 32-bit integers, stored outside the garbage-collected heap.
  *
- * It grows by pages, so growing never copies what is there: with millions of entries that would
- * stop everything for as long as a frame takes.
+ * It grows by adding pages and never copies existing data. With millions of entries, a copy would
+ * cause a noticeable pause.
  */
 const PAGE_LOG2 = 14;
 const PAGE_LENGTH = 1 << PAGE_LOG2;
@@ -10,7 +10,7 @@ const PAGE_LENGTH = 1 << PAGE_LOG2;
 export class PagedUint32Array {
   readonly #pages: Uint32Array[] = [];
 
-  /** Of a place below the highest one that was ever set; zero where nothing was. */
+  /** `index` must not exceed the highest index set so far. Entries that were never set are zero. */
   get(index: number): number {
     return this.#pages[index >>> PAGE_LOG2]![index & (PAGE_LENGTH - 1)]!;
   }

@@ -16,7 +16,7 @@ test("random: the first draws of a seed never change", () => {
   );
 });
 
-test("random: seeds, labels and kinds of seed give different streams", () => {
+test("random: different seeds, labels and seed types give different streams", () => {
   const streams = [
     new Random(0),
     new Random(1),
@@ -32,7 +32,7 @@ test("random: seeds, labels and kinds of seed give different streams", () => {
   assert.equal(new Set(streams).size, streams.length);
 });
 
-test("random: a fork does not depend on what was drawn, and draws nothing", () => {
+test("random: a fork is independent of earlier draws and consumes none", () => {
   const random = new Random(7);
   const before = draws(random.fork("disk"), 5);
   draws(random, 100);
@@ -40,14 +40,14 @@ test("random: a fork does not depend on what was drawn, and draws nothing", () =
   assert.deepEqual(draws(new Random(7), 105).slice(100), draws(random, 5));
 });
 
-test("random: every bit of a draw is a fair coin, also between neighbouring seeds", () => {
+test("random: every output bit is unbiased across adjacent seeds", () => {
   const ones = new Uint32Array(32);
   for (let seed = 0; seed < 2000; seed++) {
     for (const draw of draws(new Random(seed), 5)) {
       for (let bit = 0; bit < 32; bit++) ones[bit]! += (draw >>> bit) & 1;
     }
   }
-  // 5000 of 10000 expected, standard deviation 50.
+  // Each bit expects 5000 ones in 10000 draws, with a standard deviation of 50.
   for (const count of ones) assert.ok(Math.abs(count - 5000) < 250, `${count}`);
 });
 
@@ -57,7 +57,7 @@ test("random: integers are evenly spread and within bounds", () => {
     assertEven(120_000, max, () => random.integer(max));
   }
   assertEven(110_000, 11, () => random.between(-5, 5) + 5);
-  // Two thirds of 2^32: without redrawing, the lower half would come up twice as often.
+  // Two thirds of 2^32. Without rejection sampling, the lower half would be twice as likely.
   const wide = 0xaaaaaaaa;
   assertEven(60_000, 2, () => (random.integer(wide) < wide / 2 ? 0 : 1));
   const wider = 2 ** 53 - 1;
@@ -73,7 +73,7 @@ test("random: fractions lie in [0, 1) with mean 1/2 and variance 1/12", () => {
   assert.ok(Math.abs(variance - 1 / 12) < 0.002, `${variance}`);
 });
 
-test("random: chance follows its probability, and its edges are certain", () => {
+test("random: chance follows its probability and is exact for 0 and 1", () => {
   const random = new Random("chance");
   let hits = 0;
   for (let round = 0; round < 100_000; round++) {
@@ -84,7 +84,7 @@ test("random: chance follows its probability, and its edges are certain", () => 
   assert.ok(Math.abs(hits - 3000) < 300, `${hits}`);
 });
 
-test("random: exponential waiting times have the mean, the variance and the tail they should", () => {
+test("random: exponential values have the expected mean, variance and tail", () => {
   const random = new Random("exponential");
   const beyond = [0, 0, 0, 0];
   const { mean, variance, min } = moments(200_000, () => {
@@ -106,7 +106,7 @@ test("random: exponential waiting times have the mean, the variance and the tail
   }
 });
 
-test("random: shuffle reaches every order equally often, and pick every item", () => {
+test("random: shuffle and pick are uniform", () => {
   const random = new Random("shuffle");
   const orders = ["abc", "acb", "bac", "bca", "cab", "cba"];
   assertEven(60_000, 6, () => {
@@ -117,7 +117,7 @@ test("random: shuffle reaches every order equally often, and pick every item", (
   assertEven(60_000, 6, () => orders.indexOf(random.pick(orders)));
 });
 
-test("random: impossible requests are bugs", () => {
+test("random: throws on invalid arguments", () => {
   const random = new Random(1);
   assert.throws(() => random.integer(0));
   assert.throws(() => random.integer(1.5));
@@ -131,7 +131,7 @@ function draws(random: Random, count: number): number[] {
   return Array.from({ length: count }, () => random.next());
 }
 
-/** Each of `kinds` values comes up its share of the time, within five standard deviations. */
+/** Asserts that each of `kinds` values occurs equally often, within five standard deviations. */
 function assertEven(rounds: number, kinds: number, draw: () => number): void {
   const counts = new Uint32Array(kinds);
   for (let round = 0; round < rounds; round++) {

@@ -1,12 +1,12 @@
 /**
- * A seeded generator: the only source of chance in the core and in the simulator.
+ * A seeded random number generator, the only source of randomness in the core and the simulator.
  *
- * The same seed gives the same draws in every JavaScript engine, so only integer arithmetic and
- * exact floating point (add, multiply, compare) is used: Math.log and its kind may differ in the
- * last bit between engines.
+ * A seed must give the same sequence in every JavaScript engine, so the code uses only integer
+ * arithmetic and exactly specified floating-point operations (add, multiply, compare). Functions
+ * such as `Math.log` may differ in the last bit between engines.
  *
- * The engine is sfc32 ("small fast counter"): three words that chase each other and a counter that
- * guarantees a period of at least 2^32. It is not for secrets.
+ * The algorithm is sfc32 ("small fast counter"): three state words and a counter that guarantees a
+ * period of at least 2^32. It is not cryptographically secure.
  */
 import { assert } from "./assert.ts";
 import { hash32OfString } from "./hash.ts";
@@ -16,7 +16,7 @@ const U32 = 0x1_0000_0000;
 const U53 = 0x20_0000_0000_0000;
 const NUMBER_SEED = 1;
 const TEXT_SEED = 2;
-/** As many rounds as make two neighbouring seeds forget each other. */
+/** Enough rounds to decorrelate adjacent seeds. */
 const WARM_UP_ROUNDS = 15;
 
 export class Random {
@@ -24,13 +24,13 @@ export class Random {
   #b: number;
   #c: number;
   #counter = 1;
-  /** What the seed was, kept for `fork`. */
+  /** The original seed, kept for `fork`. */
   readonly #seedLo: number;
   readonly #seedHi: number;
 
   constructor(seed: number | string) {
     if (typeof seed === "number") {
-      assert(Number.isSafeInteger(seed), "a numeric seed is an integer below 2^53");
+      assert(Number.isSafeInteger(seed), "a numeric seed must be a safe integer");
       this.#seedLo = seed >>> 0;
       this.#seedHi = Math.floor(seed / U32) >>> 0;
       this.#c = NUMBER_SEED;
@@ -46,17 +46,17 @@ export class Random {
   }
 
   /**
-   * A generator of its own for one part of the program.
+   * Returns an independent generator for one component.
    *
-   * It depends on the seed and the label, not on what was drawn so far: one part that draws more
-   * often leaves the others as they were. So the same label gives the same draws again; number the
-   * labels of equal parts.
+   * It depends only on the seed and the label, so extra draws in one component do not affect the
+   * others. The same label always gives the same sequence, so give each instance of a component its
+   * own label.
    */
   fork(label: string): Random {
     return new Random(`${this.#seedHi}.${this.#seedLo}/${label}`);
   }
 
-  /** An unsigned 32-bit integer. */
+  /** Returns an unsigned 32-bit integer. */
   next(): number {
     const sum = (((this.#a + this.#b) | 0) + this.#counter) | 0;
     this.#counter = (this.#counter + 1) | 0;
@@ -66,14 +66,13 @@ export class Random {
     return sum >>> 0;
   }
 
-  /** An integer in [0, max), each as likely as any other; max is at most 2^53 - 1. */
+  /** Returns a uniformly distributed integer in [0, max). `max` is at most 2^53 - 1. */
   integer(max: number): number {
     assert(
       Number.isSafeInteger(max) && max > 0,
       "a random integer needs a bound from 1 to 2^53 - 1",
     );
-    // Draws fall into blocks of max. The last block is incomplete and would favour small answers:
-    // draw again.
+    // Rejection sampling: the last, incomplete block of `max` values would favor small results.
     if (max < U32) {
       const bound = max >>> 0;
       for (;;) {
@@ -89,28 +88,28 @@ export class Random {
     }
   }
 
-  /** An integer from min to max, both included. */
+  /** Returns an integer from `min` to `max`, inclusive. */
   between(min: number, max: number): number {
     assert(min <= max, "a random integer needs min <= max");
     return min + this.integer(max - min + 1);
   }
 
-  /** A number in [0, 1), a multiple of 2^-53. */
+  /** Returns a multiple of 2^-53 in [0, 1). */
   fraction(): number {
     return this.#next53() / U53;
   }
 
-  /** True with the given probability. Draws as much for 0 and 1 as for anything between. */
+  /** Returns true with the given probability. It consumes the same draws even for 0 and 1. */
   chance(probability: number): boolean {
     return this.fraction() < probability;
   }
 
   pick<T>(items: readonly T[]): T {
-    assert(items.length > 0, "nothing to pick from");
+    assert(items.length > 0, "cannot pick from an empty list");
     return items[this.integer(items.length)]!;
   }
 
-  /** In place; every order is equally likely. */
+  /** Shuffles in place. Every permutation is equally likely. */
   shuffle(items: unknown[]): void {
     for (let last = items.length - 1; last > 0; last--) {
       const other = this.integer(last + 1);
@@ -121,13 +120,13 @@ export class Random {
   }
 
   /**
-   * An exponentially distributed waiting time.
+   * Returns an exponentially distributed value, such as a waiting time.
    *
-   * Von Neumann's method, which only compares: draw u1, then go on while each draw is smaller than
-   * the one before. Given u1 = x the run has length n or more with probability x^(n-1)/(n-1)!, so
-   * its length is odd with probability 1 - x + x^2/2! - ... = e^-x: then x is the fractional part
-   * of the answer. An even run, which happens with probability 1/e, adds one to the whole part and
-   * starts again.
+   * It uses von Neumann's method, which needs only comparisons. Draw u1, then continue while each
+   * draw is smaller than the previous one. Given u1 = x, the run has length n or more with
+   * probability x^(n-1)/(n-1)!, so its length is odd with probability 1 - x + x^2/2! - ... = e^-x.
+   * In that case x is the fractional part of the result. An even run, which has probability 1/e,
+   * adds one to the integer part and starts over.
    */
   exponential(mean: number): number {
     for (let whole = 0; ; whole++) {

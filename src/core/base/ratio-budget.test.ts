@@ -8,7 +8,7 @@ function taken(budget: RatioBudget, tries: number): number {
   return count;
 }
 
-test("share budget: the burst at once, and then the share", () => {
+test("ratio budget: allows the burst immediately, then only the ratio", () => {
   const budget = new RatioBudget(0.05, 10);
   assert.equal(taken(budget, 100), 10);
   for (let i = 0; i < 19; i++) budget.deposit();
@@ -17,24 +17,24 @@ test("share budget: the burst at once, and then the share", () => {
   assert.equal(taken(budget, 2), 1);
 });
 
-test("share budget: however many requests, no more than the burst is saved", () => {
+test("ratio budget: never accumulates more than the burst", () => {
   const budget = new RatioBudget(0.1, 5);
   for (let i = 0; i < 1_000; i++) budget.deposit();
   assert.equal(taken(budget, 100), 5);
 });
 
-test("share budget: a storm of extras is the share of the requests, and the burst once", () => {
+test("ratio budget: limits sustained demand to the ratio plus one burst", () => {
   const budget = new RatioBudget(0.05, 10);
   let extraRequests = 0;
   for (let i = 0; i < 10_000; i++) {
     budget.deposit();
     extraRequests += taken(budget, 3);
   }
-  // The first of them earns nothing: there is no room for more.
+  // The first deposit adds nothing, because the budget is still full.
   assert.equal(extraRequests, 509);
 });
 
-test("share budget: no share, no burst", () => {
+test("ratio budget: a ratio of zero disables the burst", () => {
   const budget = new RatioBudget(0, 10);
   budget.deposit();
   assert.deepEqual([budget.isDisabled, budget.take()], [true, false]);

@@ -1,12 +1,12 @@
 /**
- * Extra work as a share of the ordinary: for every hundred requests so many more, and a few saved
- * up for a bad moment.
+ * A token bucket that limits extra requests, such as hedges and retries, to a ratio of normal
+ * requests plus a small burst.
  *
- *     share 0.05, burst 10      starts with 10; each request adds 1/20, up to 10; an extra takes 1
+ *     ratio 0.05, burst 10      starts at 10; each request adds 1/20, up to 10; an extra costs 1
  *
- * Whatever goes wrong, extras are at most the share of the requests, and the burst once: what is
- * meant to help cannot become the load (law 7). It counts in whole thousandths, so that twenty
- * times a twentieth is one.
+ * Extra requests never exceed that ratio plus one burst, so they cannot overload a cluster that is
+ * already failing. The balance is kept in integer thousandths, so that twenty deposits of 1/20 add
+ * up to exactly 1.
  */
 import { assert } from "./assert.ts";
 
@@ -18,24 +18,24 @@ export class RatioBudget {
   #balance: number;
 
   constructor(ratio: number, burst: number) {
-    assert(ratio >= 0 && ratio <= 1, "a share of {}", ratio);
+    assert(ratio >= 0 && ratio <= 1, "the ratio must be 0 to 1, got {}", ratio);
     this.#depositUnits = Math.round(ratio * TOKEN_UNITS);
-    // Without a share there is nothing to save.
+    // A ratio of zero also disables the burst.
     this.#max = this.#depositUnits === 0 ? 0 : burst * TOKEN_UNITS;
     this.#balance = this.#max;
   }
 
-  /** Nothing will ever be to spend. */
+  /** True if `take` can never succeed. */
   get isDisabled(): boolean {
     return this.#depositUnits === 0;
   }
 
-  /** An ordinary request. */
+  /** Records one normal request. */
   deposit(): void {
     this.#balance = Math.min(this.#max, this.#balance + this.#depositUnits);
   }
 
-  /** True when there is enough for one extra, which is spent then. */
+  /** Spends one token for an extra request. Returns false if none is available. */
   take(): boolean {
     if (this.#balance < TOKEN_UNITS) return false;
     this.#balance -= TOKEN_UNITS;

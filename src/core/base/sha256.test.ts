@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { Random } from "./random.ts";
 import { sha256 } from "./sha256.ts";
 
-test("sha256: the same as the platform's, at every length around a block", () => {
+test("sha256: matches node:crypto for every length from 0 to 200", () => {
   const random = new Random(1);
   for (let length = 0; length <= 200; length++) {
     const bytes = Uint8Array.from({ length }, () => random.integer(256));

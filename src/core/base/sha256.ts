@@ -1,16 +1,17 @@
 /**
- * SHA-256, for places that strangers must not be able to choose: an overlay asks who is close to a
- * hash, and with a hash that can be turned around anybody could sit next to any key.
+ * SHA-256 (FIPS 180-4, sections 5 and 6), for positions that an attacker must not be able to
+ * choose. The Kademlia overlay routes by distance between hashes, and an invertible hash would let
+ * an attacker place a node next to any key.
  *
- * It is for short texts, one at a time, and not for data: the platform has a faster one, and the
- * core has no platform. FIPS 180-4, sections 5 and 6.
+ * It is meant for short strings and not for bulk data. The platform's implementation is faster, but
+ * the core cannot use platform APIs.
  */
 
 const BLOCK_BYTES = 64;
-/** The end of the text (one bit) and its length, behind the text. */
+/** The minimum padding: one byte for the terminating bit and eight for the length. */
 const TAIL_BYTES = 9;
 
-/** The first 32 bits of the fractions of the cube roots of the first 64 primes. */
+/** The first 32 bits of the fractional parts of the cube roots of the first 64 primes. */
 const ROUND_CONSTANTS: Int32Array = Int32Array.of(
   0x428a2f98,
   0x71374491,
@@ -78,7 +79,7 @@ const ROUND_CONSTANTS: Int32Array = Int32Array.of(
   0xc67178f2,
 );
 
-/** The same of the square roots of the first eight. */
+/** The first 32 bits of the fractional parts of the square roots of the first 8 primes. */
 const INITIAL_STATE: Int32Array = Int32Array.of(
   0x6a09e667,
   0xbb67ae85,
@@ -90,7 +91,7 @@ const INITIAL_STATE: Int32Array = Int32Array.of(
   0x5be0cd19,
 );
 
-/** The 32 bytes that stand for a binary string. */
+/** Returns the 32-byte digest of a binary string. */
 export function sha256(text: string): Uint8Array {
   const state = INITIAL_STATE.slice();
   const words = new Int32Array(BLOCK_BYTES);

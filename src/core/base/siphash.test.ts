@@ -4,8 +4,8 @@ import fc from "fast-check";
 import { sipHash, parseSipKey } from "./siphash.ts";
 
 /**
- * The authors' vectors: key 00..0f, message 00..(n-1) for n = 0..63, the hash as little-endian
- * bytes.
+ * The reference vectors: key 00..0f and message 00..(n-1) for n = 0..63, with each hash as
+ * little-endian bytes.
  */
 const VECTORS = `
   310e0edd47db6f72 fd67dc93c539f874 5a4fa9d909806c0d 2d7efbd796666785 b7877127e09427cf 8da699cd64557618
@@ -24,7 +24,7 @@ const VECTORS = `
 
 const KEY = parseSipKey(Uint8Array.from({ length: 16 }, (_, index) => index));
 
-test("sipHash: agrees with all 64 vectors of its authors", () => {
+test("sipHash: matches all 64 reference vectors", () => {
   const message = Uint8Array.from({ length: 64 }, (_, index) => index);
   assert.equal(VECTORS.length, 64);
   for (const [length, expected] of VECTORS.entries()) {
@@ -32,7 +32,7 @@ test("sipHash: agrees with all 64 vectors of its authors", () => {
   }
 });
 
-test("sipHash: equals 64-bit arithmetic done with bigint, wherever the range lies", () => {
+test("sipHash: matches a bigint implementation at any offset", () => {
   const key = fc.uint8Array({ minLength: 16, maxLength: 16 });
   fc.assert(
     fc.property(key, fc.uint8Array({ maxLength: 80 }), fc.nat(9), (keyBytes, bytes, margin) => {
@@ -44,7 +44,7 @@ test("sipHash: equals 64-bit arithmetic done with bigint, wherever the range lie
   );
 });
 
-test("sipHash: a key of another length is a bug", () => {
+test("sipHash: throws on a key of the wrong length", () => {
   assert.throws(() => parseSipKey(new Uint8Array(15)), /16 bytes, got 15/);
 });
 

@@ -1,14 +1,14 @@
 /**
- * SipHash-2-4: a keyed 64-bit hash that cannot be predicted without the key.
+ * SipHash-2-4, a keyed 64-bit hash that is unpredictable without the key.
  *
- * Merkle sums and opaque contexts use it, because there a stranger who could make two inputs
- * collide could hide a difference or forge a token. The state is four 64-bit words; JavaScript has
- * no such integer that is fast, so each word is two 32-bit halves, and the carry of an addition is
- * "the sum is smaller than a summand".
+ * Merkle tree hashes and sealed contexts use it, because an attacker able to create collisions
+ * could hide a difference between replicas or forge a token. The state is four 64-bit words.
+ * JavaScript has no fast 64-bit integers, so each word is two 32-bit halves, and an addition
+ * carries when the low sum is smaller than a summand.
  *
- *     message words:  8 bytes little-endian; the last: 0-7 left-over bytes, the length on top
+ *     message words:  8 bytes, little-endian; the last has 0-7 bytes and the length on top
  *     each word:      v3 ^= m, two rounds, v0 ^= m
- *     at the end:     v2 ^= 0xff, four rounds, v0 ^ v1 ^ v2 ^ v3
+ *     finalization:   v2 ^= 0xff, four rounds, v0 ^ v1 ^ v2 ^ v3
  */
 import { assert } from "./assert.ts";
 
@@ -19,7 +19,7 @@ export interface SipKey {
   readonly k1Lo: number;
 }
 
-/** Both halves unsigned. */
+/** A 64-bit hash as two unsigned halves. */
 export interface SipHash {
   readonly hi: number;
   readonly lo: number;
@@ -28,7 +28,12 @@ export interface SipHash {
 const KEY_BYTES = 16;
 
 export function parseSipKey(bytes: Uint8Array): SipKey {
-  assert(bytes.length === KEY_BYTES, "a SipHash key has {} bytes, got {}", KEY_BYTES, bytes.length);
+  assert(
+    bytes.length === KEY_BYTES,
+    "a SipHash key must have {} bytes, got {}",
+    KEY_BYTES,
+    bytes.length,
+  );
   return {
     k0Hi: wordAt(bytes, 4, KEY_BYTES),
     k0Lo: wordAt(bytes, 0, KEY_BYTES),
@@ -37,7 +42,7 @@ export function parseSipKey(bytes: Uint8Array): SipKey {
   };
 }
 
-/** Over bytes[start, end). The rounds stand in one loop, so that the state stays in registers. */
+/** Hashes bytes[start, end). All rounds run in one loop, so that the state stays in registers. */
 export function sipHash(key: SipKey, bytes: Uint8Array, start: number, end: number): SipHash {
   let v0h = key.k0Hi ^ 0x736f6d65;
   let v0l = key.k0Lo ^ 0x70736575;
@@ -96,11 +101,11 @@ export function sipHash(key: SipKey, bytes: Uint8Array, start: number, end: numb
 }
 
 function carryOf(sum: number, summand: number): number {
-  // Without a branch: every second one would be guessed wrong.
+  // Branch-free, because a branch would be mispredicted half of the time.
   return ((~sum & summand) | (~(sum ^ summand) & (sum - summand))) >>> 31;
 }
 
-/** Four bytes little-endian; those at or past `end` count as zero. */
+/** Reads four little-endian bytes. Bytes at or past `end` count as zero. */
 function wordAt(bytes: Uint8Array, at: number, end: number): number {
   if (at + 4 <= end) {
     return bytes[at]! | (bytes[at + 1]! << 8) | (bytes[at + 2]! << 16) | (bytes[at + 3]! << 24);

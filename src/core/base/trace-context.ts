@@ -1,6 +1,6 @@
 /**
- * What a request is a part of, as the W3C's `traceparent` says it. It travels with the request and
- * stands in the facts about it; nothing here depends on it.
+ * Validates the W3C `traceparent` of a request. The value travels with the request and appears in
+ * its events, but does not affect the core's behavior.
  *
  *     00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01      version, trace, parent, flags
  */

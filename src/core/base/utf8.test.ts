@@ -14,7 +14,7 @@ const encoder = new TextEncoder();
 const strict = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 const lenient = new TextDecoder("utf-8", { ignoreBOM: true });
 
-/** Any UTF-16, lone surrogates and the borders of each encoded length included. */
+/** Arbitrary UTF-16, including lone surrogates and the boundaries of each encoded length. */
 const anyText = fc
   .array(
     fc.oneof(
@@ -27,7 +27,9 @@ const anyText = fc
   )
   .map((units) => String.fromCharCode(...units));
 
-/** Bytes that are often nearly UTF-8: leading bytes, borders of the second byte, continuations. */
+/**
+ * Bytes that are often almost valid UTF-8: lead bytes, second-byte boundaries and continuations.
+ */
 const anyBytes = fc.oneof(
   fc.uint8Array({ maxLength: 30 }),
   fc
@@ -43,7 +45,7 @@ const anyBytes = fc.oneof(
     .map((bytes) => Uint8Array.from(bytes)),
 );
 
-test("utf8: encodes as TextEncoder does, whatever the text", () => {
+test("utf8: encodes any text like TextEncoder", () => {
   fc.assert(
     fc.property(anyText, (text) => {
       assert.deepEqual(utf8Encode(text), encoder.encode(text));
@@ -52,7 +54,7 @@ test("utf8: encodes as TextEncoder does, whatever the text", () => {
   );
 });
 
-test("utf8: decodes and refuses as TextDecoder does, whatever the bytes", () => {
+test("utf8: decodes or rejects any bytes like TextDecoder", () => {
   fc.assert(
     fc.property(anyBytes, fc.nat(3), (bytes, margin) => {
       const framed = new Uint8Array(bytes.length + 2 * margin).fill(0xbf);
@@ -64,7 +66,7 @@ test("utf8: decodes and refuses as TextDecoder does, whatever the bytes", () => 
   );
 });
 
-test("utf8: every first and second byte, alone and completed, decodes as in TextDecoder", () => {
+test("utf8: matches TextDecoder for every first and second byte, with and without continuations", () => {
   for (let first = 0; first < 256; first++) {
     for (let second = 0; second < 256; second++) {
       for (const rest of [[], [0x80], [0x80, 0xbf], [0x80, 0xbf, 0x41]]) {
@@ -76,7 +78,7 @@ test("utf8: every first and second byte, alone and completed, decodes as in Text
   }
 });
 
-test("utf8: text to binary and back", () => {
+test("utf8: round-trips text through a binary string", () => {
   fc.assert(
     fc.property(anyText, (text) => {
       const binary = toBinary(text);
@@ -88,7 +90,7 @@ test("utf8: text to binary and back", () => {
   assert.equal(toBinary("user:7"), "user:7");
 });
 
-test("utf8: bytes to binary and back, beyond the length of an argument list", () => {
+test("utf8: round-trips input longer than the argument limit", () => {
   const bytes = Uint8Array.from({ length: 300_000 }, (_, index) => (index * 7) % 251);
   assert.deepEqual(binaryToBytes(bytesToBinary(bytes)), bytes);
   assert.equal(bytesToBinary(bytes, 5, 9), String.fromCharCode(35, 42, 49, 56));
@@ -96,7 +98,7 @@ test("utf8: bytes to binary and back, beyond the length of an argument list", ()
   assert.equal(utf8Decode(utf8Encode(text)), text);
 });
 
-test("utf8: a character that is no byte is a bug, and so is a range outside the bytes", () => {
+test("utf8: throws on a character above 255 or a range outside the bytes", () => {
   assert.throws(() => binaryToBytes("a\u0100"), /0 to 255/);
   assert.throws(() => utf8Decode(new Uint8Array(4), 2, 5), /inside/);
   assert.throws(() => bytesToBinary(new Uint8Array(4), 3, 2), /inside/);

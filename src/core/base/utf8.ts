@@ -1,24 +1,21 @@
 /**
- * Text, UTF-8 bytes, and binary strings: strings in which every character stands for one byte, 0 to
- * 255.
+ * Conversions between text, UTF-8 bytes and binary strings. In a binary string, each character is
+ * one byte from 0 to 255.
  *
- *     text     "né"            what people type (UTF-16 inside JavaScript)
- *     bytes    6e c3 a9        what travels and is stored
+ *     text     "né"            a normal JavaScript string (UTF-16)
+ *     bytes    6e c3 a9        the form that is sent and stored
  *     binary   "n\xc3\xa9"     the bytes as a string, so that a Map can compare them by content
  *
- * ASCII text is its own binary string, which is why the common key costs no conversion at all.
+ * ASCII text is its own binary string, so typical keys need no conversion.
  *
- * Half of a surrogate pair cannot be written in UTF-8 and becomes U+FFFD. Bytes that are not UTF-8
- * are refused by `utf8Decode` and replaced by `fromBinary`: one U+FFFD for each longest prefix of a
- * character that broke off, as the Unicode standard recommends and as browsers do.
+ * A lone surrogate cannot be encoded in UTF-8 and becomes U+FFFD. `utf8Decode` rejects invalid
+ * UTF-8. `fromBinary` replaces each maximal invalid subsequence with one U+FFFD, as the Unicode
+ * standard recommends and browsers do.
  */
 import { assert } from "./assert.ts";
 
 const REPLACEMENT = 0xfffd;
-/**
- * Characters handed to String.fromCharCode at once: more could exceed an engine's limit on
- * arguments.
- */
+/** Characters per call to `String.fromCharCode`. More could exceed an engine's argument limit. */
 const CHUNK = 4096;
 
 export function utf8Encode(text: string): Uint8Array {
@@ -50,7 +47,7 @@ export function utf8Encode(text: string): Uint8Array {
   return bytes;
 }
 
-/** The text of bytes[start, end), or undefined when they are not valid UTF-8. */
+/** Decodes bytes[start, end). Returns undefined if they are not valid UTF-8. */
 export function utf8Decode(
   bytes: Uint8Array,
   start = 0,
@@ -61,12 +58,12 @@ export function utf8Decode(
   return decode(bytes, start, end, "reject");
 }
 
-/** The UTF-8 bytes of a text as a binary string; ASCII text comes back as it is. */
+/** Returns the UTF-8 bytes of a text as a binary string. ASCII text is returned unchanged. */
 export function toBinary(text: string): string {
   return NOT_ASCII.test(text) ? bytesToBinary(utf8Encode(text)) : text;
 }
 
-/** The text whose UTF-8 bytes these are; what is not UTF-8 becomes U+FFFD. */
+/** Decodes a binary string as UTF-8, replacing invalid sequences with U+FFFD. */
 export function fromBinary(binary: string): string {
   if (!NOT_ASCII.test(binary)) return binary;
   const bytes = binaryToBytes(binary);
@@ -83,7 +80,7 @@ export function binaryToBytes(binary: string): Uint8Array {
   const bytes = new Uint8Array(binary.length);
   for (let index = 0; index < binary.length; index++) {
     const unit = binary.charCodeAt(index);
-    assert(unit <= 0xff, "a binary string has characters 0 to 255 only");
+    assert(unit <= 0xff, "a binary string must contain only characters 0 to 255");
     bytes[index] = unit;
   }
   return bytes;
@@ -107,14 +104,18 @@ function utf8Length(text: string): number {
       length += 1;
     } else {
       length += 2;
-      // Four bytes for a pair of units: two for the first were just added, none for the second.
+      // A surrogate pair takes four bytes: its two units plus the two just added. Skip the second
+      // unit.
       if (scalarAt(text, index) > 0xffff) index++;
     }
   }
   return length;
 }
 
-/** The code point at this index, U+FFFD for half a pair. Above 0xffff it took two units. */
+/**
+ * Returns the code point at this index, or U+FFFD for a lone surrogate. A result above 0xffff spans
+ * two units.
+ */
 function scalarAt(text: string, index: number): number {
   const unit = text.charCodeAt(index);
   if (unit < 0xd800 || unit > 0xdfff) return unit;
@@ -125,8 +126,8 @@ function scalarAt(text: string, index: number): number {
 }
 
 /**
- * The first byte says how many follow, and narrows what the second may be, so that there is one
- * spelling of each character and none for surrogates or beyond U+10FFFF:
+ * The first byte determines the sequence length and restricts the second byte. That rules out
+ * overlong encodings, surrogates and code points above U+10FFFF:
  *
  *     c2..df  80..bf    e0     a0..bf 80..bf    f0     90..bf 80..bf 80..bf
  *                       e1-ec  80..bf 80..bf    f1-f3  80..bf 80..bf 80..bf
@@ -176,9 +177,9 @@ function decode(
 }
 
 /**
- * Not one character at a time: a string that grows by appending is a tree of pieces, which a Map
- * must flatten before it can look it up. And a plain array spreads into arguments faster than a
- * typed one.
+ * Builds the string in chunks. Appending single characters would create a rope, which a `Map` must
+ * flatten before a lookup. The chunk is a plain array, which is faster to pass as arguments than a
+ * typed array.
  */
 function stringOfUnits(units: Uint8Array | Uint16Array, start: number, end: number): string {
   let text = "";
@@ -191,5 +192,8 @@ function stringOfUnits(units: Uint8Array | Uint16Array, start: number, end: numb
 }
 
 function assertRange(bytes: Uint8Array, start: number, end: number): void {
-  assert(start >= 0 && start <= end && end <= bytes.length, "a range lies inside its bytes");
+  assert(
+    start >= 0 && start <= end && end <= bytes.length,
+    "the range must be inside the byte array",
+  );
 }

@@ -1,11 +1,11 @@
 /**
- * Wall time as far as a node goes by it: it never goes back. What has expired would be alive again
- * else, whenever a clock is set right.
+ * A node's view of wall-clock time, which never moves backward. Otherwise expired values would
+ * reappear when the clock is corrected.
  */
 export class WallTime {
   #ms = 0;
 
-  /** What a clock says. */
+  /** Records a clock reading. */
   observe(ms: number): void {
     if (ms > this.#ms) this.#ms = ms;
   }

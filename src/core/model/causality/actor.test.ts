@@ -5,7 +5,7 @@ import { compareActors, formatActor, sameIdentity } from "./actor.ts";
 
 const HALVES = [-(2 ** 31), -1, 0, 1, 2 ** 31 - 1];
 
-test("actor: the order is total, by high, low, then epoch", () => {
+test("actor: is totally ordered by high, low, then epoch", () => {
   const actors: Actor[] = HALVES.flatMap((high) =>
     HALVES.flatMap((low) => [1, 2, 2 ** 48 - 1].map((epoch) => ({ high, low, epoch }))),
   );
@@ -18,6 +18,6 @@ test("actor: the order is total, by high, low, then epoch", () => {
   }
 });
 
-test("actor: is written as sixteen digits and its epoch", () => {
+test("actor: is formatted as 16 hex digits and the epoch", () => {
   assert.equal(formatActor({ high: -1, low: 0x1f, epoch: 7 }), "ffffffff0000001f/7");
 });

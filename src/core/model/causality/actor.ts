@@ -1,14 +1,15 @@
 /**
- * Who hands out dots: an actor is an identity of a node's data and an epoch.
+ * Actors, which issue dots (version identifiers). An actor is the identity of a node's data plus an
+ * epoch.
  *
- * The identity is 64 random bits, drawn when the data directory is made and drawn again whenever
- * the node cannot prove that it still has everything it stored. It is not the node's name: a node
- * keeps its name and its place in the layout when it loses its disk, but never its dots (law 6).
- * The epoch is per key and taken from a counter that is leased ahead, so that also a single
- * forgotten key cannot make a dot come back (see `replica/replica.ts`).
+ * The identity is 64 random bits. It is generated when the data directory is created, and again
+ * whenever the node cannot prove that it still has everything it stored. It is not the node id: a
+ * node that loses its disk keeps its id and its place in the layout, but must never issue the same
+ * dot twice. The epoch is chosen per key from a leased counter (`epoch-lease.ts`), so that a dot is
+ * not reused even if the node loses the record of a single key.
  *
- * The halves are signed 32-bit integers: V8 keeps those unboxed. The order between actors means
- * nothing but must be total, because the encoding of a record is canonical.
+ * The two halves of the identity are signed 32-bit integers, which V8 keeps unboxed. The order of
+ * actors has no meaning, but it must be total because records have a canonical encoding.
  */
 export interface ActorId {
   readonly high: number;

@@ -16,7 +16,7 @@ import {
   withDot,
 } from "./context.ts";
 
-/** The model of a context: the set of its dots, each as "actor number, dot number". */
+/** The reference model of a context: a set of dots, each written as "actor index,dot number". */
 type Dots = ReadonlySet<string>;
 
 const A: Actor = { high: -5, low: 9, epoch: 1 };
@@ -24,15 +24,15 @@ const A2: Actor = { high: -5, low: 9, epoch: 7 };
 const B: Actor = { high: 3, low: -1, epoch: 2 };
 const ACTORS = [A, A2, B];
 
-test("context: every set of six dots of one actor has one form, and every pair joins as sets do", () => {
+test("context: is canonical and joins like a set for all subsets of six dots of one actor", () => {
   checkUniverse([A], 6);
 });
 
-test("context: the same for two actors with three dots each", () => {
+test("context: is canonical and joins like a set for two actors with three dots each", () => {
   checkUniverse([A, B], 3);
 });
 
-test("context: the same for an identity under two epochs, beside another", () => {
+test("context: is canonical and joins like a set when one identity has two epochs", () => {
   checkUniverse(ACTORS, 2);
 });
 
@@ -56,14 +56,14 @@ function checkUniverse(actors: readonly Actor[], highest: number): void {
       assert.equal(descends(left, right), covers);
       assert.equal(sameContext(left, right), i === j);
       const joined = joinContexts(left, right);
-      if (covers) assert.equal(joined, left, "answers its argument");
-      else if ((i & j) === i) assert.equal(joined, right, "answers its argument");
+      if (covers) assert.equal(joined, left, "the join must return its argument");
+      else if ((i & j) === i) assert.equal(joined, right, "the join must return its argument");
       else assert.deepEqual(joined, contexts[i | j]);
     }
   }
 }
 
-test("context: any sets, built in any order, agree with sets of dots", () => {
+test("context: agrees with a set of dots for random dots added in any order", () => {
   const dots = fc.array(
     fc.tuple(fc.nat(2), fc.integer({ min: 1, max: 14 })).map(([actor, n]) => `${actor},${n}`),
     { maxLength: 30 },
@@ -87,7 +87,7 @@ test("context: any sets, built in any order, agree with sets of dots", () => {
   );
 });
 
-test("context: arguments are never changed", () => {
+test("context: operations do not modify their arguments", () => {
   const left = deepFreeze([createEntry(A, 4, [6, 7, 9, 9]), createEntry(B, 1)]);
   const right = deepFreeze([createEntry(A, 0, [5, 5, 8, 8]), createEntry(A2, 3)]);
   assert.deepEqual(joinContexts(left, right), [
@@ -99,26 +99,26 @@ test("context: arguments are never changed", () => {
   assert.deepEqual(withDot(left, B, 2), [createEntry(A, 4, [6, 7, 9, 9]), createEntry(B, 2)]);
 });
 
-test("context: a dot that was seen already changes nothing", () => {
+test("context: adding a known dot returns the same context", () => {
   const context = [createEntry(A, 4, [6, 7])];
   for (const n of [1, 4, 6, 7]) assert.equal(withDot(context, A, n), context);
 });
 
-test("context: a long gap is one range, whatever was written after it", () => {
+test("context: stores any number of dots after a gap as one range", () => {
   let context = withDot(EMPTY_CONTEXT, A, 2);
   for (let n = 3; n <= 5000; n++) context = withDot(context, A, n);
   assert.deepEqual(context, [createEntry(A, 0, [2, 5000])]);
   assert.deepEqual(withDot(context, A, 1), [createEntry(A, 5000)]);
 });
 
-test("context: numbers go up to 2^53 - 1", () => {
+test("context: supports dot numbers up to 2^53 - 1", () => {
   const top = Number.MAX_SAFE_INTEGER;
   const context = withDot(withDot(EMPTY_CONTEXT, A, top), A, top - 1);
   assert.deepEqual(context, [createEntry(A, 0, [top - 1, top])]);
   assert.ok(contains(context, A, top) && !contains(context, A, top - 2));
 });
 
-test("highestOwn: the latest epoch of an identity and the highest number in it", () => {
+test("highestDotOf: returns the highest number in the latest epoch of an identity", () => {
   const context = [createEntry(A, 90), createEntry(A2, 0, [4, 6]), createEntry(B, 5)];
   assert.deepEqual(highestDotOf(context, A), { epoch: 7, n: 6 });
   assert.deepEqual(highestDotOf(context, B), { epoch: 2, n: 5 });
@@ -159,16 +159,16 @@ function checkContent(
   }
 }
 
-/** Sorted by actor, no empty entry, no range that touches what stands before it. */
+/** Checks the normal form: sorted by actor, no empty entry, and no ranges that touch. */
 function checkForm(context: CausalContext): void {
   for (const [index, entry] of context.entries()) {
     if (index > 0) assert.equal(compareActors(context[index - 1]!, entry), -1);
-    assert.ok(entry.n > 0 || entry.ahead.length > 0, "an empty entry");
+    assert.ok(entry.n > 0 || entry.ahead.length > 0, "an entry is empty");
     assert.equal(entry.ahead.length % 2, 0);
     let before = entry.n;
     for (let i = 0; i < entry.ahead.length; i += 2) {
-      assert.ok(entry.ahead[i]! >= before + 2, "a range that touches");
-      assert.ok(entry.ahead[i + 1]! >= entry.ahead[i]!, "a range that ends before it begins");
+      assert.ok(entry.ahead[i]! >= before + 2, "a range touches the previous one");
+      assert.ok(entry.ahead[i + 1]! >= entry.ahead[i]!, "a range ends before it starts");
       before = entry.ahead[i + 1]!;
     }
   }

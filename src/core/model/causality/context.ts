@@ -1,28 +1,29 @@
 /**
- * A causal context: the set of all dots that somebody has seen, said shortly.
+ * Causal contexts. A context is a compact representation of the set of dots that a replica or
+ * client has seen.
  *
- * Dots of one actor are numbered 1, 2, 3 … and mostly seen in order, so an entry says "all up to
- * n". What was seen beyond a gap stands in `ahead`, as closed ranges:
+ * The dots of one actor are numbered 1, 2, 3 … and are usually seen in order, so an entry stores
+ * "all dots up to n". Dots beyond a gap are stored in `ahead` as inclusive ranges:
  *
  *     n = 4, ahead = [6, 7, 9, 9]      seen   1 2 3 4 · 6 7 · 9
  *     + dot 5                          n = 7, ahead = [9, 9]
  *
- * Ranges instead of single dots keep this bounded by the number of gaps, not by the number of
- * writes after a gap. To round a gap up ("seen up to 9") would claim a value that was never seen,
- * and the next write would delete it unread.
+ * With ranges, the size depends on the number of gaps and not on the number of writes after a gap.
+ * Rounding a gap up ("all up to 9") would claim a value that was never seen, and the next write
+ * would delete that value unread.
  *
- * Contexts are values: sorted by actor, normalised (no empty entry, no range that touches another),
- * never changed.
+ * Contexts are immutable, sorted by actor and normalized: no entry is empty and no two ranges
+ * touch.
  */
 import type { Actor, ActorId } from "./actor.ts";
 import { compareActors, sameIdentity } from "./actor.ts";
 
 export interface ContextEntry extends Actor {
-  /** All dots from 1 to n are seen. */
+  /** All dots from 1 to n have been seen. */
   readonly n: number;
   /**
-   * Further seen dots, as from, to, from, to …; every `from` is at least two above what stands
-   * before it.
+   * Further seen dots, as a flat list of `from, to` pairs. Each `from` is at least 2 above the
+   * preceding `to`, or above `n`.
    */
   readonly ahead: readonly number[];
 }
@@ -50,7 +51,7 @@ export function contains(context: CausalContext, actor: Actor, n: number): boole
   return false;
 }
 
-/** True when everything in `right` is in `left`. */
+/** Returns true if `left` contains every dot of `right`. */
 export function descends(left: CausalContext, right: CausalContext): boolean {
   let at = 0;
   for (let i = 0; i < right.length; i++) {
@@ -67,7 +68,9 @@ export function sameContext(left: CausalContext, right: CausalContext): boolean 
   return left.length === right.length && descends(left, right) && descends(right, left);
 }
 
-/** Everything in either. Answers one of its arguments whenever that says it all. */
+/**
+ * Returns the union. If one argument already contains the other, it is returned without copying.
+ */
 export function joinContexts(left: CausalContext, right: CausalContext): CausalContext {
   if (left === right || descends(left, right)) return left;
   if (descends(right, left)) return right;
@@ -85,13 +88,13 @@ export function joinContexts(left: CausalContext, right: CausalContext): CausalC
   return joined;
 }
 
-/** The context with one more dot. */
+/** Returns the context with one dot added. */
 export function withDot(context: CausalContext, actor: Actor, n: number): CausalContext {
   for (let i = 0; i < context.length; i++) {
     const entry = context[i]!;
     if (compareActors(entry, actor) !== 0) continue;
     if (entry.n !== n - 1 || entry.ahead.length > 0) break;
-    // The usual case: the next dot of an actor that was seen without gaps.
+    // Common case: the next dot of an actor whose entry has no gaps.
     const next = context.slice();
     next[i] = createEntry(actor, n);
     return next;
@@ -99,7 +102,7 @@ export function withDot(context: CausalContext, actor: Actor, n: number): Causal
   return joinContexts(context, [n === 1 ? createEntry(actor, 1) : createEntry(actor, 0, [n, n])]);
 }
 
-/** Exactly these dots. */
+/** Returns the context that contains exactly these dots. */
 export function contextOf(dots: readonly (Actor & { readonly n: number })[]): CausalContext {
   const sorted = [...dots].sort((left, right) => compareActors(left, right) || left.n - right.n);
   const context: ContextEntry[] = [];
@@ -115,14 +118,14 @@ export function contextOf(dots: readonly (Actor & { readonly n: number })[]): Ca
 }
 
 /**
- * The highest dot of one identity, as the epoch it belongs to and its number; undefined when there
- * is none.
+ * Returns the highest dot in the latest epoch of an identity, or undefined if the context has no
+ * dot of that identity.
  */
 export function highestDotOf(
   context: CausalContext,
   identity: ActorId,
 ): { readonly epoch: number; readonly n: number } | undefined {
-  // Sorted by actor: the entries of one identity stand together, the latest epoch last.
+  // Entries are sorted by actor, so those of one identity are adjacent, with the latest epoch last.
   for (let i = context.length - 1; i >= 0; i--) {
     const entry = context[i]!;
     if (!sameIdentity(entry, identity)) continue;
@@ -163,7 +166,7 @@ function joinEntries(left: ContextEntry, right: ContextEntry): ContextEntry {
   return normalizeEntry(left, Math.max(left.n, right.n), mergeRanges(left.ahead, right.ahead));
 }
 
-/** Two sorted lists of ranges as one sorted list; ranges may still touch or overlap. */
+/** Merges two sorted range lists. Ranges in the result may still touch or overlap. */
 function mergeRanges(left: readonly number[], right: readonly number[]): number[] {
   const merged: number[] = [];
   let i = 0;
@@ -176,7 +179,7 @@ function mergeRanges(left: readonly number[], right: readonly number[]): number[
   return merged;
 }
 
-/** Ranges that the run reaches are swallowed by it; ranges that touch each other become one. */
+/** Extends the contiguous run by the ranges that it reaches, and merges ranges that touch. */
 function normalizeEntry(actor: Actor, run: number, ranges: readonly number[]): ContextEntry {
   let n = run;
   const ahead: number[] = [];

@@ -1,23 +1,24 @@
 /**
- * Counters: the view of a record's counts at one path.
+ * Counters: the view over the `COUNT` dots of a record at one path.
  *
- * What an actor adds makes a chain: each dot stands for all since the first of it (`since`) and
- * covers the one before. So adding costs a dot, however often it is done, and the counter is the
- * sum over the chains:
+ * The increments of one actor form a chain. Each dot holds the running sum since the first dot of
+ * the chain (`since`) and replaces the previous dot. Any number of increments therefore costs one
+ * live dot per actor, and the counter's value is the sum over all chains:
  *
  *     a adds 3, 4     a2 {since a1, 7}
  *     b adds 1        b1 {since b1, 1}      8
  *
- * Who removes the counter covers the dots that it sees. An actor that adds meanwhile does not know
- * that, and its next dot still has the old sum in it, so the removal also leaves a `Reset`:
+ * Removing the counter covers the dots that the remover has seen. An actor that increments
+ * concurrently still includes the old sum in its next dot, so the removal also records a
+ * `CounterReset`:
  *
  *     c removes       a2 at 7, b1 at 1
- *     a adds 5        a3 {since a1, 12}     5: of a's 12 seven were removed
+ *     a adds 5        a3 {since a1, 12}     5, because 7 of a's 12 were removed
  *
- * An actor begins another chain when its last one was removed, and when it lacks one of its own
- * dots since then, for which its disk had no room: what it had come to with that it cannot know.
+ * An actor starts a new chain when its last chain was removed. It also does so when it lacks one of
+ * its own later dots because its disk was full, since it cannot know the sum in that dot.
  *
- *     payload of a count       since varint | sum f64
+ *     payload of a COUNT dot       since varint | sum f64
  */
 import { ByteReader, ByteWriter } from "../../base/bytes.ts";
 import { utf8Decode, utf8Encode } from "../../base/utf8.ts";
@@ -29,7 +30,7 @@ import type { Dot, CausalRecord, CounterReset } from "./record.ts";
 import { compareResets, COUNT, isLaterReset } from "./record.ts";
 
 export interface CounterChain {
-  /** The number of the dot that the actor began with. */
+  /** The number of the first dot of the chain. */
   readonly since: number;
   readonly sum: number;
 }
@@ -45,7 +46,7 @@ export function encodeCount({ since, sum }: CounterChain): Uint8Array {
   return writer.finish();
 }
 
-/** What cannot be read has counted nothing. */
+/** Decodes a `COUNT` dot. A malformed payload counts as zero. */
 export function decodeCount({ payload, n }: Dot): CounterChain {
   const reader = new ByteReader(payload);
   const since = reader.varint();
@@ -53,25 +54,26 @@ export function decodeCount({ payload, n }: Dot): CounterChain {
   return reader.failed ? { since: n, sum: 0 } : { since, sum };
 }
 
-/** What the counter at this path has come to; undefined when nobody has counted there. */
+/** Returns the value of the counter at `path`, or undefined if there is no counter. */
 export function counterValueAt({ dots, resets }: CausalRecord, path: string): number | undefined {
   let total: number | undefined = undefined;
   for (const [index, dot] of dots.entries()) {
     if (dot.kind !== COUNT || dot.path !== path) continue;
     const { since, sum } = decodeCount(dot);
-    // Where a write was missed an earlier dot of the chain is live still: the last stands for all.
+    // If this replica missed a write, an earlier dot of the chain is still live. Only the last dot
+    // counts, because it includes the earlier ones.
     const isLast = dots.slice(index + 1).every((later) => !isInChain(later, dot, since));
     if (!isLast) continue;
     const reset = findReset(resets, dot);
     const isReset = reset?.since === since;
-    // And where it was the last that was missed, all of this one was removed, and more.
+    // If this replica missed the last write instead, the reset covers this whole dot.
     if (isReset && reset.n >= dot.n) continue;
     total = (total ?? 0) + sum - (isReset ? reset.sum : 0);
   }
   return total;
 }
 
-/** A number as people write it; undefined for any other text. */
+/** Parses a decimal number. Returns undefined for any other text. */
 export function parseNumber(value: Uint8Array): number | undefined {
   if (value.length > DIGITS_MAX) return undefined;
   const text = utf8Decode(value);
@@ -82,7 +84,10 @@ export function encodeNumber(number: number): Uint8Array {
   return utf8Encode(String(number));
 }
 
-/** The chain that the next dot of this author goes on with; nothing when it begins another one. */
+/**
+ * Returns the last dot of the chain that the author's next increment continues, or undefined if the
+ * author must start a new chain.
+ */
 export function activeChain(
   record: CausalRecord,
   dots: readonly Dot[],
@@ -96,8 +101,8 @@ export function activeChain(
 }
 
 /**
- * What a write that covers these dots leaves behind for the next of their actors that does not know
- * of it.
+ * Returns the resets that a write must record when it covers these dots, so that a concurrent
+ * increment does not bring back the removed sums.
  */
 export function resetsFor(dots: readonly Dot[]): readonly CounterReset[] {
   const resets: CounterReset[] = [];
@@ -113,7 +118,10 @@ export function resetsFor(dots: readonly Dot[]): readonly CounterReset[] {
   });
 }
 
-/** The same for those of the dots whose actor is not just this author, who knows what it does. */
+/**
+ * Like `resetsFor`, but skips the author's own chains if it has seen all its dots since. The author
+ * cannot be concurrent with itself, so those need no reset.
+ */
 export function resetsForOtherActors(
   { context }: CausalRecord,
   dots: readonly Dot[],
@@ -122,16 +130,18 @@ export function resetsForOtherActors(
   return resetsFor(dots.filter((dot) => !hasAllOwnDotsSince(context, dot, author)));
 }
 
-/** An actor with the number of its next dot. */
+/** An actor and the number of its next dot. */
 type ActorDot = Actor & { readonly n: number };
 
-/** Whether this dot is the author's, and the context has all that it has written since. */
+/**
+ * Returns true if the dot is the author's and the context contains all of the author's later dots.
+ */
 function hasAllOwnDotsSince(context: CausalContext, dot: Dot, author: ActorDot): boolean {
   if (compareActors(dot, author) !== 0) return false;
   return dot.n >= author.n - 1 || descends(context, [createEntry(dot, 0, [dot.n, author.n - 1])]);
 }
 
-/** They are sorted, and may be as many as there are parts. */
+/** Uses binary search, because a record may have as many resets as parts. */
 function findReset(resets: readonly CounterReset[], dot: Dot): CounterReset | undefined {
   let from = 0;
   let to = resets.length;

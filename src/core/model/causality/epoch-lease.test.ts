@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { EPOCH_MAX } from "./actor.ts";
 import { EpochLease, LEASE_BLOCK } from "./epoch-lease.ts";
 
-test("epochs: every leased one is handed out once, then none until the lease is extended", () => {
+test("epoch lease: issues each epoch once, then none until the lease is extended", () => {
   const lease = new EpochLease({ next: 5, end: 8, bootFloor: 4 });
   assert.deepEqual([lease.take(), lease.take(), lease.take(), lease.take()], [5, 6, 7, undefined]);
   lease.extend(10);
@@ -11,7 +11,7 @@ test("epochs: every leased one is handed out once, then none until the lease is 
   assert.deepEqual([lease.take(), lease.take(), lease.take()], [8, 9, undefined]);
 });
 
-test("epochs: the next block is asked for at four fifths of this one", () => {
+test("epoch lease: runs low when 80% of the block is used", () => {
   const lease = new EpochLease({ next: 1, end: 1 + LEASE_BLOCK, bootFloor: 0 });
   for (let taken = 0; taken < LEASE_BLOCK * 0.8; taken++) {
     assert.ok(!lease.runsLow, `after ${taken}`);
@@ -22,12 +22,12 @@ test("epochs: the next block is asked for at four fifths of this one", () => {
   assert.ok(!lease.runsLow);
 });
 
-test("epochs: a lease for one process has no floor and no end that matters", () => {
+test("epoch lease: a per-process lease has no boot floor and does not run low", () => {
   const lease = EpochLease.forProcess();
   assert.deepEqual([lease.bootFloor, lease.take(), lease.take(), lease.runsLow], [0, 1, 2, false]);
 });
 
-test("epochs: a lease that could repeat an epoch is a bug", () => {
+test("epoch lease: throws on a lease that could repeat an epoch", () => {
   const impossible = [
     { next: 0, end: 5, bootFloor: -1 },
     { next: 6, end: 5, bootFloor: 0 },

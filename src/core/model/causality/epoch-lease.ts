@@ -1,15 +1,16 @@
 /**
- * Where a node's epochs come from: a counter leased in blocks.
+ * The source of a node's actor epochs: a counter that is leased in blocks.
  *
- * The end of the lease is durable before any epoch below it is handed out, and after a restart the
- * counter goes on at the leased end: epochs of a forgotten run are skipped, never repeated. At 80 %
- * of a block the node asks for the next; without one it stops minting, because an epoch that is not
- * leased may have been handed out in another life.
+ * The end of the lease is made durable before any epoch below it is issued. After a restart the
+ * counter continues from that end, so epochs of an earlier boot may be skipped but are never
+ * repeated. The node persists the next block when 80% of the current one is used. If the lease runs
+ * out, the node stops issuing epochs, because an epoch outside the lease could be issued again in
+ * another boot.
  *
- * `bootFloor` is the leased end as found at boot when the stop before it was not proven clean: the
- * tail of what was stored may be gone, so dots of epochs up to there may exist elsewhere and none
- * of those epochs is used again. It is kept with the lease and never goes down: a clean stop later
- * does not bring back what an earlier one lost.
+ * `bootFloor` is set at boot if the previous shutdown was not provably clean, and marks the end of
+ * the lease found then. The last writes may have been lost locally while their dots exist on other
+ * nodes, so no epoch up to the floor is used again. The floor is persisted with the lease and never
+ * decreases: a later clean shutdown does not restore the lost writes.
  */
 import { assert } from "../../base/assert.ts";
 import { EPOCH_MAX } from "./actor.ts";
@@ -21,19 +22,29 @@ export class EpochLease {
   #next: number;
   #end: number;
 
-  /** Epochs `next` up to but not including `end` are this run's to hand out. */
+  /** This boot may issue the epochs from `next` up to, but not including, `end`. */
   constructor(lease: { readonly next: number; readonly end: number; readonly bootFloor: number }) {
-    assert(lease.next > 0 && lease.next <= lease.end, "bad lease {}..{}", lease.next, lease.end);
-    assert(lease.end <= EPOCH_MAX, "lease end {} beyond {}", lease.end, EPOCH_MAX);
-    assert(lease.bootFloor < lease.next, "boot floor {} not below {}", lease.bootFloor, lease.next);
+    assert(
+      lease.next > 0 && lease.next <= lease.end,
+      "invalid epoch lease {}..{}",
+      lease.next,
+      lease.end,
+    );
+    assert(lease.end <= EPOCH_MAX, "epoch lease end {} exceeds {}", lease.end, EPOCH_MAX);
+    assert(
+      lease.bootFloor < lease.next,
+      "boot floor {} must be below the next epoch {}",
+      lease.bootFloor,
+      lease.next,
+    );
     this.bootFloor = lease.bootFloor;
     this.#next = lease.next;
     this.#end = lease.end;
   }
 
   /**
-   * A lease for a node whose identity lives as long as its process: nothing to persist, nothing to
-   * exhaust.
+   * Returns a lease for a node whose identity lasts only as long as its process. It needs no
+   * persistence and spans all epochs.
    */
   static forProcess(): EpochLease {
     return new EpochLease({ next: 1, end: EPOCH_MAX, bootFloor: 0 });
@@ -48,7 +59,7 @@ export class EpochLease {
     return this.#end;
   }
 
-  /** Time to make a further block durable and then call `extend`. */
+  /** True when the caller should persist another block and then call `extend`. */
   get runsLow(): boolean {
     return this.#end - this.#next <= LEASE_BLOCK / 5;
   }

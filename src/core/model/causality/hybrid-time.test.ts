@@ -7,7 +7,7 @@ import { compareTimes, TIME_ZERO, timeAfter } from "./hybrid-time.ts";
 const MS_MAX = 2 ** 48 - 1;
 const TICK_MAX = 0xffff;
 
-test("hybrid time: follows the wall while the wall is ahead, else counts ticks", () => {
+test("hybrid time: follows the wall clock when it is ahead, and otherwise increments the tick", () => {
   assert.deepEqual(timeAfter(1000, TIME_ZERO), { ms: 1000, tick: 0 });
   assert.deepEqual(timeAfter(1000, { ms: 999, tick: 7 }), { ms: 1000, tick: 0 });
   assert.deepEqual(timeAfter(1000, { ms: 1000, tick: 7 }), { ms: 1000, tick: 8 });
@@ -15,11 +15,11 @@ test("hybrid time: follows the wall while the wall is ahead, else counts ticks",
   assert.deepEqual(timeAfter(1000.9, TIME_ZERO), { ms: 1000, tick: 0 });
 });
 
-test("hybrid time: when the ticks of a millisecond run out, the next millisecond begins", () => {
+test("hybrid time: advances to the next millisecond when the tick overflows", () => {
   assert.deepEqual(timeAfter(10, { ms: 10, tick: TICK_MAX }), { ms: 11, tick: 0 });
 });
 
-test("hybrid time: a clock far in the future can be overwritten by one that is right", () => {
+test("hybrid time: a correct clock can overwrite a timestamp far in the future", () => {
   let time = timeAfter(MS_MAX - 1, TIME_ZERO);
   for (let write = 0; write < 3 * TICK_MAX && time.ms < MS_MAX; write++) {
     const next = timeAfter(1_700_000_000_000, time);
@@ -29,7 +29,7 @@ test("hybrid time: a clock far in the future can be overwritten by one that is r
   assert.deepEqual(time, { ms: MS_MAX, tick: 0 });
 });
 
-test("hybrid time: stays within 48 and 16 bits whatever the wall says, and is always after", () => {
+test("hybrid time: always increases and fits in 48 and 16 bits for any wall clock", () => {
   const walls = fc.oneof(
     fc.double(),
     fc.integer(),
@@ -46,7 +46,7 @@ test("hybrid time: stays within 48 and 16 bits whatever the wall says, and is al
   );
 });
 
-test("hybrid time: the order is total", () => {
+test("hybrid time: is totally ordered", () => {
   const times: HybridTime[] = [0, 1, 2 ** 32, MS_MAX].flatMap((ms) =>
     [0, 1, TICK_MAX].map((tick) => ({ ms, tick })),
   );

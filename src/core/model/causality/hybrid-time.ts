@@ -1,15 +1,16 @@
 /**
- * Hybrid logical time: wall milliseconds that never stand still and never run backwards.
+ * Hybrid logical time: wall-clock milliseconds plus a counter, so that successive timestamps always
+ * increase.
  *
- * It decides which of two concurrent values is shown first (and, in `lww` buckets, which is shown
- * at all). It never decides whether a write happened after another: that is what dots and contexts
- * are for. A write's time is above that of everything its coordinator saw for the key, so however
- * wrong a wall clock is, it cannot make a value that nobody can overwrite.
+ * It decides which of two concurrent values is listed first and, in `lww` buckets, which one is
+ * returned. It never decides whether one write happened after another; dots and contexts do that. A
+ * write's timestamp is above every timestamp that its coordinator has seen for the key, so a wrong
+ * wall clock cannot create a value that is impossible to overwrite.
  */
 export interface HybridTime {
   /** Milliseconds, 48 bits. */
   readonly ms: number;
-  /** Orders events inside one millisecond, 16 bits. */
+  /** Orders events within one millisecond, 16 bits. */
   readonly tick: number;
 }
 
@@ -21,7 +22,7 @@ export function compareTimes(left: HybridTime, right: HybridTime): number {
   return left.ms !== right.ms ? left.ms - right.ms : left.tick - right.tick;
 }
 
-/** The first time that is not before the wall clock and after everything in `seen`. */
+/** Returns the earliest time that is after `seen` and not before the wall clock. */
 export function timeAfter(wallMs: number, seen: HybridTime): HybridTime {
   const wall = Math.min(Math.max(0, Math.floor(wallMs)), MS_MAX);
   if (wall > seen.ms) return { ms: wall, tick: 0 };

@@ -36,7 +36,7 @@ import { ttlPayload, expiringPayload, isDead, registerPayload } from "./register
 
 const A: Actor = { high: 1, low: 2, epoch: 3 };
 
-test("record codec: the example of its opening comment", () => {
+test("record codec: encodes the example in the file header", () => {
   const dot: Dot = { ...A, n: 1, kind: REGISTER, path: "", payload: Uint8Array.of(0x68, 0x69) };
   assert.equal(
     hex(encodeRecord(putDelta(EMPTY_CONTEXT, dot))),
@@ -44,18 +44,18 @@ test("record codec: the example of its opening comment", () => {
   );
 });
 
-test("record codec: the usual record costs 28 bytes beside its value", () => {
-  // One dot of one actor: 19 of frame and identity, then a length and the register's time.
+test("record codec: a typical record has 28 bytes of overhead", () => {
+  // One dot of one actor: 19 bytes of header and identity, then a length and the timestamp.
   const payload = registerPayload({ ms: 1_700_000_000_000, tick: 0 }, new Uint8Array(100));
   const dot: Dot = { ...A, n: 1, kind: REGISTER, path: "", payload };
   assert.equal(encodeRecord(putDelta(EMPTY_CONTEXT, dot)).length, 100 + 28);
-  // Each further owner that once coordinated adds 11; a gap before the dot adds a range.
+  // Each other replica that has coordinated a write adds 11 bytes. A gap adds a range.
   const known = [createEntry({ ...A, low: 3 }, 1), createEntry({ ...A, low: 4 }, 1)];
   assert.equal(encodeRecord(putDelta(known, dot)).length, 100 + 28 + 2 * 11);
   assert.equal(encodeRecord(putDelta(EMPTY_CONTEXT, { ...dot, n: 200 })).length, 100 + 28 + 4);
 });
 
-test("record codec: every record comes back as it was, from anywhere inside of other bytes", () => {
+test("record codec: round-trips every record, also at an offset in a larger buffer", () => {
   const random = new Random("round trip");
   for (let round = 0; round < 2_000; round++) {
     const record = randomRecord(random);
@@ -68,7 +68,7 @@ test("record codec: every record comes back as it was, from anywhere inside of o
   }
 });
 
-test("record codec: one record has one form, whatever joins it came from", () => {
+test("record codec: the encoding does not depend on the order of joins", () => {
   const random = new Random("canonical");
   for (let round = 0; round < 2_000; round++) {
     const parts = Array.from({ length: 4 }, () => randomRecord(random));
@@ -79,7 +79,7 @@ test("record codec: one record has one form, whatever joins it came from", () =>
   }
 });
 
-test("digest: two records have one digest exactly when context, dots, kinds and paths agree", () => {
+test("digest: is equal exactly when context, dots, kinds and paths are equal", () => {
   const random = new Random("digest");
   const seen = new Map<string, string>();
   for (let round = 0; round < 8_000; round++) {
@@ -95,13 +95,17 @@ test("digest: two records have one digest exactly when context, dots, kinds and 
       digestText(digestOf(encodeRecord(new CausalRecord(context, other, resets)))),
       digest,
     );
-    assert.equal(seen.get(digest) ?? identity, identity, "two identities with one digest");
+    assert.equal(
+      seen.get(digest) ?? identity,
+      identity,
+      "two different identities have the same digest",
+    );
     assert.equal(digest === digestText(ABSENT_DIGEST), context.length === 0);
     seen.set(digest, identity);
   }
 });
 
-test("digest: each single thing that a copy can differ in shows", () => {
+test("digest: changes when any single field of the identity changes", () => {
   const dot: Dot = { ...A, n: 2, kind: REGISTER, path: "", payload: Uint8Array.of(1) };
   const context = [createEntry(A, 2)];
   const records = [
@@ -122,18 +126,18 @@ test("digest: each single thing that a copy can differ in shows", () => {
   assert.equal(new Set(digests).size, records.length);
 });
 
-test("record codec: strangers' bytes never throw, and what is taken is written back the same", () => {
+test("record codec: random input never throws, and accepted input re-encodes identically", () => {
   const random = new Random("strangers");
   for (let round = 0; round < 40_000; round++) {
     const bytes = Uint8Array.from({ length: random.integer(30) }, () => hostileByte(random));
-    // Most random bytes fail at the first; these get past the version and the length.
+    // Most random inputs fail at the first byte. Help them past the version and length checks.
     if (bytes.length > 1 && random.chance(0.9)) bytes[0] = random.between(1, 2);
     if (bytes.length > 2 && random.chance(0.9)) bytes[1] = random.integer(bytes.length);
     checkHostile(bytes);
   }
 });
 
-test("record codec: records with flipped, cut, grown and exchanged bytes too", () => {
+test("record codec: mutated records never throw, and accepted ones re-encode identically", () => {
   const random = new Random("mutants");
   const originals = Array.from({ length: 500 }, () => encodeRecord(randomRecord(random, 3)));
   let taken = 0;
@@ -143,25 +147,25 @@ test("record codec: records with flipped, cut, grown and exchanged bytes too", (
   assert.ok(taken > 10_000 && taken < 90_000, `${taken} taken`);
 });
 
-test("record codec: what no encoder writes is refused", () => {
+test("record codec: rejects input that the encoder never produces", () => {
   const entry = "01" + "00000001" + "00000002" + "0301";
   const rejected: { readonly [label: string]: string } = {
-    "no bytes": "",
-    "another version": "02" + "11" + entry + "00" + "0100010100" + "026869",
-    "bytes after the end": "01" + "11" + entry + "00" + "0100010100" + "02686900",
-    "a payload too few": "01" + "11" + entry + "00" + "0100010100",
-    "an identity that ends early": "01" + "10" + entry + "00" + "0100010100" + "026869",
-    "an identity that ends late": "01" + "12" + entry + "00" + "0100010100" + "026869",
-    "an entry of nothing": "01" + "0d" + "01" + "00000001" + "00000002" + "030000" + "00",
-    "a dot that was not seen": "01" + "11" + entry + "00" + "0100020100" + "026869",
+    "empty input": "",
+    "wrong version": "02" + "11" + entry + "00" + "0100010100" + "026869",
+    "trailing bytes": "01" + "11" + entry + "00" + "0100010100" + "02686900",
+    "missing payload": "01" + "11" + entry + "00" + "0100010100",
+    "identity length too short": "01" + "10" + entry + "00" + "0100010100" + "026869",
+    "identity length too long": "01" + "12" + entry + "00" + "0100010100" + "026869",
+    "empty entry": "01" + "0d" + "01" + "00000001" + "00000002" + "030000" + "00",
+    "dot outside the context": "01" + "11" + entry + "00" + "0100020100" + "026869",
     "dot number zero": "01" + "11" + entry + "00" + "0100000100" + "026869",
-    "a dot of no entry": "01" + "11" + entry + "00" + "0101010100" + "026869",
-    "a dot twice": "01" + "15" + entry + "00" + "02" + "00010100".repeat(2) + "01680169",
-    "a range that touches the run": "01" + "0f" + entry + "010100" + "00",
-    "a length in two bytes": "01" + "9100" + entry + "00" + "0100010100" + "026869",
+    "dot with an invalid entry index": "01" + "11" + entry + "00" + "0101010100" + "026869",
+    "duplicate dot": "01" + "15" + entry + "00" + "02" + "00010100".repeat(2) + "01680169",
+    "range adjacent to the run": "01" + "0f" + entry + "010100" + "00",
+    "non-minimal length varint": "01" + "9100" + entry + "00" + "0100010100" + "026869",
     "entries out of order":
       "01" + "18" + "02" + "0000000100000002" + "030100" + "0000000100000001" + "030100" + "00",
-    "an entry twice": "01" + "18" + "02" + ("0000000100000002" + "030100").repeat(2) + "00",
+    "duplicate entry": "01" + "18" + "02" + ("0000000100000002" + "030100").repeat(2) + "00",
     "more entries than bytes": "01" + "03" + "ffff7f",
     "more dots than bytes": "01" + "0f" + entry + "00" + "ffff03",
   };
@@ -170,7 +174,7 @@ test("record codec: what no encoder writes is refused", () => {
   }
 });
 
-test("record codec: numbers reach their limits, and nothing goes beyond", () => {
+test("record codec: accepts numbers up to their limits and rejects larger ones", () => {
   const top = Number.MAX_SAFE_INTEGER;
   const edge = { high: -(2 ** 31), low: 2 ** 31 - 1, epoch: EPOCH_MAX };
   const context = [createEntry(edge, 0, [2, 2, 9, top])];
@@ -185,7 +189,7 @@ test("record codec: numbers reach their limits, and nothing goes beyond", () => 
   }
 });
 
-test("record codec: what concurrent writes leave together is read, however many parts it has", () => {
+test("record codec: decodes a record with any number of dots", () => {
   const payload = new Uint8Array(0);
   const dots = Array.from({ length: 70_000 }, (_, index): Dot => {
     return { ...A, n: index + 1, kind: REGISTER, path: "p", payload };
@@ -194,7 +198,7 @@ test("record codec: what concurrent writes leave together is read, however many 
   assert.equal(decodeRecord(encodeRecord(record))?.dots.length, dots.length);
 });
 
-test("record codec: whatever will be over at some time may be over", () => {
+test("record codec: mayBeDead is true for every record that can become dead", () => {
   const time = { ms: 1, tick: 0 };
   const payload = expiringPayload(time, 2, new Uint8Array(0));
   const value: Dot = { ...A, n: 2, kind: EXPIRING, path: "", payload };
@@ -211,7 +215,7 @@ test("record codec: whatever will be over at some time may be over", () => {
   assert.ok(!mayBeDead(encodeRecord(lasting)));
 });
 
-test("contexts: come back, and are refused above the allowed number of entries", () => {
+test("context codec: round-trips a context and rejects too many entries", () => {
   const context = Array.from({ length: 5 }, (_, low) => createEntry({ ...A, low }, low + 1));
   const writer = new ByteWriter();
   writeEntries(writer, context);
@@ -219,12 +223,15 @@ test("contexts: come back, and are refused above the allowed number of entries",
   assert.equal(readContext(new ByteReader(writer.finish()), 4), undefined);
 });
 
-/** True when the bytes were taken for a record. */
+/** Returns true if the bytes decode as a record. */
 function checkHostile(bytes: Uint8Array): boolean {
   digestOf(bytes);
   const record = decodeRecord(bytes);
   if (record === undefined) return false;
-  assert.ok(bytesEqual(encodeRecord(record), bytes), `another form of ${hex(bytes)}`);
+  assert.ok(
+    bytesEqual(encodeRecord(record), bytes),
+    `accepted a non-canonical encoding: ${hex(bytes)}`,
+  );
   assert.equal(record.join(record), record);
   return true;
 }
@@ -284,14 +291,14 @@ function randomRecord(random: Random, actors = 4): CausalRecord {
   return new CausalRecord(context, dots.sort(compareDots), resets.sort(compareResets));
 }
 
-/** A dot always stands for the same thing. */
+/** Derives the content from the dot, because equal dots must always have equal content. */
 function dotOf({ high, low, epoch }: Actor, n: number): Dot {
   const path = ["", "a", "\x00\xff", "field:".repeat(30)][(n + low + 2) % 4]!;
   const payload = Uint8Array.from({ length: (n + high + 2) % 5 }, (_, index) => n * 7 + index);
   return { high, low, epoch, n, kind: 1 + (n % 4), path, payload };
 }
 
-/** A record of these entries and no dots, as a stranger may write it. */
+/** Encodes a record with these entries and no dots, bypassing the real encoder. */
 function encodeByHand(context: CausalContext): Uint8Array {
   const identity = new ByteWriter();
   identity.varint(context.length);

@@ -1,30 +1,30 @@
 /**
- * A record as bytes: what is stored, what travels, and what is compared.
+ * The binary encoding of a record, which is used on disk, on the wire and for digests.
  *
- *     version    u8       1, or 2 where there are resets or a life
- *     identity   varint   length in bytes of the next part
+ *     version    u8       1, or 2 if the record has counter resets or a key TTL
+ *     identity   varint   length in bytes of the bracketed section
  *     ┌ entries  varint   count, then each: high u32, low u32, epoch varint, n varint,
- *     │                   ranges varint, then each: gap to what is before varint, length - 1 varint
+ *     │                   ranges varint, then each: gap from the previous varint, length - 1 varint
  *     │ dots     varint   count, then each: entry index varint, n varint, kind u8,
  *     │                   path (varint length, bytes)
- *     │ resets   varint   in version 2: count, then each: entry index varint, since varint,
+ *     │ resets   varint   version 2 only: count, then each: entry index varint, since varint,
  *     │                   n varint, sum f64, path (varint length, bytes)
- *     └ ends     u8       in version 2: 1 when one of the dots is a life or expires, else 0
+ *     └ expires  u8       version 2 only: 1 if any dot is KEY_TTL or EXPIRING, else 0
  *     payloads            per dot: varint length, bytes
  *
- * The encoding is canonical: one record has one form. So the *identity* part decides whether two
- * copies are the same, and the digest is a hash over it, taken without decoding. Payloads are left
- * out: a dot names its payload, and a payload that expires on one copy before the other must not
- * make them differ. The version vector alone would not do: two copies can have seen the same dots
- * and kept different ones.
+ * The encoding is canonical, so the identity section decides whether two copies are equal. The
+ * digest is a hash of that section and needs no decoding. It excludes payloads: a dot already
+ * identifies its payload, and a payload that expires earlier on one replica must not make the
+ * copies differ. The context alone would not be enough, because two copies can have seen the same
+ * dots but kept different ones.
  *
- * Example: actor 00000001 00000002 in epoch 3, one dot numbered 1, value "hi" (2 bytes of payload):
+ * Example: actor 00000001 00000002 in epoch 3, with one dot numbered 1 and the payload "hi":
  *
  *     01 | 11 | 01 00000001 00000002 03 01 00 | 01 00 01 01 00 | 02 6869
  *     version, 17 bytes of identity, one entry, one dot, its payload
  *
- * Decoding never trusts: order, ranges, indexes and counts are checked, a malformed record is
- * `undefined`.
+ * The decoder treats its input as untrusted. It checks order, ranges, indexes and counts, and
+ * returns `undefined` for a malformed record.
  */
 import { ByteReader, ByteWriter, allocTransient, varintBytes } from "../../base/bytes.ts";
 import { hash32 } from "../../base/hash.ts";
@@ -41,14 +41,14 @@ import {
   CausalRecord,
 } from "./record.ts";
 
-/** Of a record of plain values, and of one that says more. */
+/** The version of a record without counter resets or a key TTL. Others use `EXTENDED_VERSION`. */
 export const RECORD_VERSION = 1;
 const EXTENDED_VERSION = 2;
-/** No record of ours comes near; a count above it is not worth an allocation. */
+/** Far above the context size of any real record. A larger count is rejected before allocating. */
 export const ENTRIES_MAX = 65_536;
 /**
- * What one takes at least. Of dots there may be as many as there is room for: each side of a join
- * kept its bounds, and what they are together has to be readable.
+ * Minimum encoded sizes, used to check counts against the remaining bytes. There is no fixed limit
+ * on dots: a join of two records that were each within the write limits must stay decodable.
  */
 const DOT_BYTES_MIN = 5;
 const RESET_BYTES_MIN = 12;
@@ -59,12 +59,12 @@ export interface RecordDigest {
 }
 
 /**
- * The digest of a key that is not held, and of a record that has seen nothing, which is the same.
- * No other record has it but by chance of 2^-64.
+ * The digest of a missing key, and of the equivalent empty record. Any other record has this digest
+ * with probability 2^-64.
  */
 export const ABSENT_DIGEST: RecordDigest = { high: 0, low: 0 };
 
-/** No entries, no dots. */
+/** The identity section of a record with no entries and no dots. */
 const EMPTY_IDENTITY_BYTES = 2;
 const DIGEST_SEED_HIGH = 0x6772616d;
 const DIGEST_SEED_LOW = 0x6d652d31;
@@ -85,7 +85,7 @@ export function writeRecord(writer: ByteWriter, record: CausalRecord): void {
   for (const dot of record.dots) writer.blob(dot.payload);
 }
 
-/** The exact size of the encoding: it is allocated once. */
+/** Returns the exact encoded size, so that the buffer is allocated only once. */
 export function recordBytes(record: CausalRecord): number {
   const identity = identitySize(record);
   let bytes = 1 + varintBytes(identity) + identity;
@@ -93,7 +93,7 @@ export function recordBytes(record: CausalRecord): number {
   return bytes;
 }
 
-/** Whether the plain form does not say it all. */
+/** Returns true if the record needs version 2 of the encoding. */
 function needsExtension({ dots, resets }: CausalRecord): boolean {
   return resets.length > 0 || hasTtl(dots);
 }
@@ -103,7 +103,7 @@ function hasTtl(dots: readonly Dot[]): boolean {
   return false;
 }
 
-/** Whether something in it has an end, so that it may be over without being changed. */
+/** Returns true if any dot has an expiry, so that the record may become dead without a write. */
 function hasExpiry(dots: readonly Dot[]): boolean {
   return dots.some(({ kind }) => kind === KEY_TTL || kind === EXPIRING);
 }
@@ -169,8 +169,8 @@ export function decodeRecord(
 }
 
 /**
- * The digest of an encoded record, read off its identity part. Malformed bytes digest to something,
- * never throw.
+ * Returns the digest of an encoded record by hashing its identity section. Malformed input yields
+ * an arbitrary digest and never throws.
  */
 export function digestOf(bytes: Uint8Array, start = 0, end: number = bytes.length): RecordDigest {
   const reader = new ByteReader(bytes, start, end);
@@ -186,10 +186,10 @@ export function digestOf(bytes: Uint8Array, start = 0, end: number = bytes.lengt
 }
 
 /**
- * Whether an encoded record may be over, now or at some time: it knows something, and ends with its
- * identity, or its last dot is one that expires, or it says that something ends. (Or has a path
- * that looks like it: who wants to know decodes it.) Every row that is stored is asked, so no
- * reader is made.
+ * Returns true if an encoded record may be dead, now or in the future. That is the case if its
+ * context is not empty and it has no payloads, or its last dot is `EXPIRING`, or its `expires` flag
+ * is set. Path bytes can cause a false positive, so decode the record to be sure. This runs for
+ * every stored row and therefore allocates no reader.
  */
 export function mayBeDead(bytes: Uint8Array, start = 0): boolean {
   let identityBytes = 0;
@@ -225,14 +225,11 @@ export function writeEntries(writer: ByteWriter, context: CausalContext): void {
   }
 }
 
-/**
- * A context at the reader's place; undefined when it is malformed or has more entries than
- * `entriesMax`.
- */
+/** Reads a context. Returns undefined if it is malformed or has more than `entriesMax` entries. */
 export function readContext(reader: ByteReader, entriesMax: number): CausalContext | undefined {
   const count = reader.varint();
   if (reader.failed || count > entriesMax || count > reader.remaining) return undefined;
-  // Of the right length from the start: a list that grows starts with room for seventeen.
+  // Preallocate the exact length, because a growing array starts with capacity for 17 elements.
   const context = new Array<ContextEntry>(count);
   for (let i = 0; i < count; i++) {
     const entry = readEntry(reader);
@@ -290,7 +287,10 @@ function writeExtension(writer: ByteWriter, { context, dots, resets }: CausalRec
   writer.u8(hasExpiry(dots) ? 1 : 0);
 }
 
-/** The resets. Undefined when they are malformed, or when the plain form would have said it all. */
+/**
+ * Reads the version 2 extension and returns its resets. Returns undefined if it is malformed, or if
+ * the record should have been encoded as version 1.
+ */
 function readExtension(
   reader: ByteReader,
   context: CausalContext,
@@ -316,7 +316,7 @@ function readExtension(
   return count === 0 ? NO_RESETS : resets;
 }
 
-/** Identities and payloads stand apart; two readers walk them side by side. */
+/** Dot metadata and payloads are in separate sections, so two readers advance in step. */
 function readDots(
   reader: ByteReader,
   context: CausalContext,

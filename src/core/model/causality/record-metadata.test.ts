@@ -13,7 +13,7 @@ function put(n: number, kind: number, payload: Uint8Array): CausalRecord {
   return putDelta(EMPTY_CONTEXT, { high: 1, low: n, epoch: 1, n, kind, path: "", payload });
 }
 
-test("outline: it is the record without what it holds, and joins as that does", () => {
+test("record metadata: drops the payloads and joins like the full record", () => {
   const one = put(1, REGISTER, registerPayload(TIME, VALUE));
   const other = put(2, REGISTER, registerPayload(TIME, VALUE));
   const metadata = recordMetadataAt(encodeRecord(one.join(other)), 0);
@@ -24,7 +24,7 @@ test("outline: it is the record without what it holds, and joins as that does", 
   assert.ok(left.join(deleteDelta(other.context)).isTombstone);
 });
 
-test("outline: what has expired is as deleted, and what is no record stays none", () => {
+test("record metadata: an expired record becomes a tombstone, and malformed input is unchanged", () => {
   const record = encodeRecord(put(1, EXPIRING, expiringPayload(TIME, 100, VALUE)));
   assert.equal(decodeRecord(recordMetadataAt(record, 99))!.dots.length, 1);
   assert.ok(decodeRecord(recordMetadataAt(record, 100))!.isTombstone);

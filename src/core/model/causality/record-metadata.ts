@@ -1,18 +1,18 @@
 /**
- * The outline of a record: what it has seen and which dots are alive, without what they hold.
+ * Record metadata: a record's context and live dots, with all payloads emptied.
  *
- *     record    identity │ 5 bytes of payload │ 90,000 bytes of payload
- *     outline   identity │ 0 bytes            │ 0 bytes
+ *     record     identity │ 5 bytes of payload │ 90,000 bytes of payload
+ *     metadata   identity │ 0 bytes            │ 0 bytes
  *
- * It is a record itself and joins like one. So from the outlines of a few copies follows whether
- * the key has a value, and no value has to travel for it.
+ * Metadata is itself a valid record and joins like one. Joining the metadata of several replicas
+ * therefore shows whether a key has a value, without transferring the value.
  */
 import { ByteReader } from "../../base/bytes.ts";
 import { decodeRecord, encodeRecord, mayBeDead } from "./record-codec.ts";
 import { CausalRecord } from "./record.ts";
 import { isDead } from "./register.ts";
 
-/** Of an encoded record; what is malformed stays so. */
+/** Returns the metadata of an encoded record. Malformed input stays malformed. */
 export function recordMetadata(record: Uint8Array): Uint8Array {
   const reader = new ByteReader(record);
   reader.u8();
@@ -26,7 +26,7 @@ export function recordMetadata(record: Uint8Array): Uint8Array {
   return metadata;
 }
 
-/** The same, where what has expired is as deleted. */
+/** Like `recordMetadata`, but returns a tombstone if the record has expired at `wallMs`. */
 export function recordMetadataAt(record: Uint8Array, wallMs: number): Uint8Array {
   if (!mayBeDead(record)) return recordMetadata(record);
   const decoded = decodeRecord(record);

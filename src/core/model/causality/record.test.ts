@@ -22,30 +22,30 @@ const ACTORS: readonly Actor[] = [
   { high: 7, low: 7, epoch: 2 },
 ];
 
-/** More than any replica of a history here mints. */
+/** More dots than any replica issues in these histories. */
 const ALL_DOTS = ACTORS.flatMap((actor) =>
   Array.from({ length: 40 }, (_, index) => dotOf(actor, index + 1)),
 );
 
-/** What one write did, by the dots themselves: the oracle knows no contexts and no join. */
+/** One write, described by explicit sets of dots, so that the oracle needs no contexts or joins. */
 interface Event {
   readonly dot: string | undefined;
   readonly covered: ReadonlySet<string>;
   readonly delta: CausalRecord;
 }
 
-/** A replica, and beside it the events that it has heard of, directly or inside of states. */
+/** A replica's record, and the events that it has received directly or through full states. */
 interface Copy {
   record: CausalRecord;
   received: Set<Event>;
 }
 
-/** Three replicas whose deltas are lost, doubled, reordered, and overtaken by whole states. */
+/** Three replicas whose deltas are lost, duplicated, reordered, and overtaken by full states. */
 class History {
   readonly random: Random;
   readonly copies: Copy[] = ACTORS.map(() => ({ record: EMPTY_RECORD, received: new Set() }));
   readonly events: Event[] = [];
-  /** Contexts that clients took from a replica earlier, with the dots that these stand for. */
+  /** Contexts that clients read earlier, with the dots that each one contains. */
   readonly #taken: { context: CausalContext; covered: ReadonlySet<string> }[] = [];
 
   constructor(seed: string, steps: number) {
@@ -102,7 +102,7 @@ class History {
   }
 }
 
-test("record: whatever was lost, doubled or reordered, a replica holds what its history says", () => {
+test("record: a replica matches the oracle despite lost, duplicated and reordered deltas", () => {
   for (let seed = 0; seed < 800; seed++) {
     const { copies } = new History(`history ${seed}`, 40);
     for (const copy of copies) {
@@ -128,7 +128,7 @@ test("record: the join of reachable states is commutative, associative and idemp
   }
 });
 
-test("record: the laws hold for well-formed states that no history reaches", () => {
+test("record: the join laws also hold for well-formed but unreachable states", () => {
   const random = new Random("unreachable");
   for (let round = 0; round < 10_000; round++) {
     const [a, b, c] = [randomRecord(random), randomRecord(random), randomRecord(random)];
@@ -136,7 +136,7 @@ test("record: the laws hold for well-formed states that no history reaches", () 
   }
 });
 
-test("record: deltas in any order, some of them twice, make the state that whole states make", () => {
+test("record: reordered and duplicated deltas give the same result as joining full states", () => {
   for (let seed = 0; seed < 500; seed++) {
     const { copies, events, random } = new History(`order ${seed}`, 30);
     const whole = copies.map(({ record }) => record).reduce((left, right) => left.join(right));
@@ -149,7 +149,7 @@ test("record: deltas in any order, some of them twice, make the state that whole
   }
 });
 
-test("record: a join answers one of its arguments whenever that is the result", () => {
+test("record: a join returns one of its arguments if the result equals it", () => {
   const random = new Random("arguments");
   const records = Array.from({ length: 4000 }, () => randomRecord(random));
   for (let seed = 0; seed < 200; seed++) {
@@ -168,7 +168,7 @@ test("record: a join answers one of its arguments whenever that is the result", 
   }
 });
 
-test("record: joining a deletion that was heard of, and what it deleted, is the deletion", () => {
+test("record: joining a write with the delete that covers it returns the delete", () => {
   const dot = dotOf(ACTORS[0]!, 1);
   const put = putDelta(EMPTY_CONTEXT, dot);
   const deletion = deleteDelta(put.context);
@@ -178,7 +178,7 @@ test("record: joining a deletion that was heard of, and what it deleted, is the 
   assert.ok(deletion.absorbs(put) && !put.absorbs(deletion));
 });
 
-test("record: a concurrent value survives a deletion, and a value that comes late does not rise", () => {
+test("record: a concurrent value survives a delete, and a late deleted value stays deleted", () => {
   const [first, second] = [dotOf(ACTORS[0]!, 1), dotOf(ACTORS[1]!, 1)];
   const put = putDelta(EMPTY_CONTEXT, first);
   const concurrent = putDelta(EMPTY_CONTEXT, second);
@@ -186,7 +186,7 @@ test("record: a concurrent value survives a deletion, and a value that comes lat
   assert.deepEqual(deletion.join(concurrent).join(put).dots.map(nameOf), [nameOf(second)]);
 });
 
-test("record: a blind put does not claim what was not seen of its own actor", () => {
+test("record: a blind put does not cover earlier dots of its own actor", () => {
   const [actor] = ACTORS as [Actor];
   const blind = putDelta(EMPTY_CONTEXT, dotOf(actor, 5));
   const earlier = putDelta(EMPTY_CONTEXT, dotOf(actor, 4));
@@ -223,7 +223,7 @@ function checkWellFormed(record: CausalRecord): void {
   }
 }
 
-/** The oracle: a dot is live when no event that was heard of covers it. */
+/** The oracle: a dot is live if no received event covers it. */
 function liveBy({ received }: Copy): Set<string> {
   const live = new Set<string>();
   for (const { dot } of received) if (dot !== undefined) live.add(dot);
@@ -258,7 +258,7 @@ function randomRecord(random: Random): CausalRecord {
   return new CausalRecord(context, dots, resets);
 }
 
-/** The later one may be of an earlier chain. */
+/** The reset with the highest `n` belongs to an earlier chain. */
 function resetOf(actor: Actor, path: string, n: number): CounterReset {
   return { ...actor, path, since: n === 4 ? 1 : n, n, sum: n };
 }
@@ -272,7 +272,7 @@ function nameOf(dot: Dot): string {
   return `${dot.epoch},${dot.n}`;
 }
 
-/** The canonical encoding as text: records are equal exactly when these are. */
+/** Returns the canonical encoding as a string, for comparing records. */
 function formOf(record: CausalRecord): string {
   return Buffer.from(encodeRecord(record)).toString("latin1");
 }

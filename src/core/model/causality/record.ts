@@ -1,57 +1,59 @@
 /**
- * The one record that is stored for a key, and its one join (DESIGN: "one record, one type-blind
- * join").
+ * The record that is stored for each key, and the join that merges two copies of it. All data types
+ * share this record and this join. See docs/internals/causality.md.
  *
- * A record is a context, everything that this copy has seen, and the live dots among it. A dot that
- * is in the context and not among the live ones has been overwritten or deleted. That is the whole
- * rule of the join:
+ * A record consists of a context, which holds every dot that this copy has seen, and the live dots
+ * among them. A dot that is in the context but not live was overwritten or deleted. The join has
+ * one rule:
  *
- *     keep a dot that both have; keep a dot of one side unless the other side has seen it
+ *     keep a dot that is live on both sides, or live on one side and unseen by the other
  *
- *     A  seen {a1, b1}   live a1            join: seen {a1, b1, b2}, live b2
- *     B  seen {a1, b2}   live b2            (B saw a1 and no longer has it, so it is gone)
+ *     A  seen {a1, b1}       live a1, b1        join: seen {a1, b1, b2}, live b1, b2
+ *     B  seen {a1, b2}       live b2            (B saw a1 and no longer has it, so a1 is dropped)
  *
- * The join knows no types: a dot's path and kind say which view reads it, its payload is opaque
- * here. It is commutative, associative and idempotent, so deltas may be lost, doubled and reordered
- * on the way. A delta is a record too: new dots and the context they cover. A record without live
- * dots is the tombstone.
+ * The join ignores data types: a dot's path and kind select the view that reads it, and its payload
+ * is opaque here. The join is commutative, associative and idempotent, so deltas may be lost,
+ * duplicated and reordered in transit. A delta is also a record: the new dots plus the context that
+ * they cover. A record without live dots is a tombstone.
  *
- * Counters need one thing more, since a dot of theirs stands for all that its actor has ever added:
- * what was removed of it (`Reset`), of which the join keeps the latest of each actor and path.
+ * Counters need extra state, because a counter dot holds the running sum of its actor. A
+ * `CounterReset` records how much of that sum was removed, and the join keeps the latest reset for
+ * each actor and path.
  *
- * A hybrid of a dotted version vector set (Almeida et al., "Scalable and Accurate Causality
- * Tracking") and a causal delta store with dots at paths.
+ * The design combines a dotted version vector set (Almeida et al., "Scalable and Accurate Causality
+ * Tracking") with a causal delta store whose dots have paths.
  */
 import type { Actor } from "./actor.ts";
 import { compareActors } from "./actor.ts";
 import type { CausalContext } from "./context.ts";
 import { contains, descends, EMPTY_CONTEXT, joinContexts, withDot } from "./context.ts";
 
-/**
- * What a dot means. Plain values are registers at the empty path; further kinds come with their
- * views.
- */
+/** Dot kind: a value. A plain value is a register at the empty path (see `register.ts`). */
 export const REGISTER = 1;
-/** A register whose value is gone from a moment on that its payload names. */
+/** Dot kind: a register whose payload includes the time at which its value expires. */
 export const EXPIRING = 2;
-/** What one actor has added to a counter: see `count.ts`. */
+/** Dot kind: the running sum of one actor's increments to a counter (see `counter.ts`). */
 export const COUNT = 3;
-/** Until when all that stands beside it lives: see `life.ts`. */
+/** Dot kind: the expiry time of the whole key (see `keyExpiryOf` in `register.ts`). */
 export const KEY_TTL = 4;
 
+/** One live write. The actor and `n` identify it uniquely within its key. */
 export interface Dot extends Actor {
   readonly n: number;
   readonly kind: number;
-  /** A binary string: the field, member or element inside the key; empty for the key itself. */
+  /**
+   * A binary string that names a field, member or element within the key. It is empty for the key's
+   * own value.
+   */
   readonly path: string;
   readonly payload: Uint8Array;
 }
 
 /**
- * What was taken off a counter: the chain of counts that this actor began with its dot `since` was
- * removed when it had come to `sum` with dot `n`. A later dot of it may have been written without
- * knowing of that. Who has begun another chain knew, so of earlier ones nothing is kept: a key that
- * is counted at and deleted for ever stays as short as it is.
+ * Records the removal of a counter: the chain that this actor started at dot `since` was removed
+ * when it had reached `sum` at dot `n`. The actor may have extended the chain concurrently. An
+ * actor that starts a new chain no longer extends earlier ones, so only the latest reset is kept,
+ * and a key that is repeatedly incremented and deleted does not grow.
  */
 export interface CounterReset extends Actor {
   readonly path: string;
@@ -62,11 +64,12 @@ export interface CounterReset extends Actor {
 
 export const NO_RESETS: readonly CounterReset[] = [];
 
+/** An immutable copy of a key's state, or a delta to it. */
 export class CausalRecord {
   readonly context: CausalContext;
-  /** Sorted by actor, then number. Every one of them is in the context. */
+  /** The live dots, sorted by actor and then number. All of them are in the context. */
   readonly dots: readonly Dot[];
-  /** Sorted by actor and path, one of each. */
+  /** Sorted by actor and path, with at most one reset for each pair. */
   readonly resets: readonly CounterReset[];
 
   constructor(
@@ -83,7 +86,7 @@ export class CausalRecord {
     return this.dots.length === 0;
   }
 
-  /** Everything that both know; answers one of the two whenever that is the result. */
+  /** Merges two records. If the result equals one of them, that record is returned. */
   join(other: CausalRecord): CausalRecord {
     if (this === other || other.context.length === 0) return this;
     if (this.context.length === 0) return other;
@@ -93,14 +96,15 @@ export class CausalRecord {
     const context = joinContexts(this.context, other.context);
     const isThis = context === this.context && resets === this.resets;
     if (isThis && sameDots(dots, this.dots)) return this;
-    // Of two equal contexts the join keeps the first, and the other record may still say it all.
+    // If the contexts are equal, `joinContexts` returns the first, but the result may still equal
+    // `other`.
     const isOther = context === other.context || descends(other.context, context);
     const isOtherComplete =
       isOther && sameResets(resets, other.resets) && sameDots(dots, other.dots);
     return isOtherComplete ? other : new CausalRecord(context, dots, resets);
   }
 
-  /** True when joining `other` would change nothing. */
+  /** Returns true if joining `other` would change nothing. */
   absorbs(other: CausalRecord): boolean {
     return descends(this.context, other.context) && this.join(other) === this;
   }
@@ -108,7 +112,7 @@ export class CausalRecord {
 
 export const EMPTY_RECORD: CausalRecord = new CausalRecord(EMPTY_CONTEXT, []);
 
-/** A write: one new dot, and everything it replaces. */
+/** Returns the delta of a write: one new dot, and the context that it replaces. */
 export function putDelta(
   covered: CausalContext,
   dot: Dot,
@@ -117,7 +121,7 @@ export function putDelta(
   return new CausalRecord(withDot(covered, dot, dot.n), [dot], resets);
 }
 
-/** A deletion: everything it covers, and nothing new. */
+/** Returns the delta of a delete: the context that it removes, and no new dot. */
 export function deleteDelta(
   covered: CausalContext,
   resets?: readonly CounterReset[],
@@ -128,7 +132,7 @@ export function deleteDelta(
 type ResetKey = Actor & Pick<CounterReset, "path">;
 type ResetVersion = Pick<CounterReset, "since" | "n">;
 
-/** Zero for two about the same counts, of which the later one holds. */
+/** Orders resets by actor and path. Of two resets that compare equal, the later one wins a join. */
 export function compareResets(left: ResetKey, right: ResetKey): number {
   const order = compareActors(left, right);
   if (order !== 0 || left.path === right.path) return order;
@@ -145,8 +149,8 @@ export function compareDots(left: Dot, right: Dot): number {
 }
 
 /**
- * The usual write, found without joining anything: `later` has seen all that `earlier` has, and
- * each of its dots is new to it.
+ * Detects a plain overwrite without joining: `later` has seen everything in `earlier`, and
+ * `earlier` has seen none of the live dots of `later`.
  */
 function replaces(later: CausalRecord, earlier: CausalRecord): boolean {
   if (later.dots.length === 0 || !descends(later.context, earlier.context)) return false;
@@ -154,7 +158,10 @@ function replaces(later: CausalRecord, earlier: CausalRecord): boolean {
   return true;
 }
 
-/** Of two about the same the later one. Answers one of its arguments whenever that says it all. */
+/**
+ * Keeps the later reset for each actor and path. If the result equals one of the arguments, that
+ * argument is returned.
+ */
 function joinResets(
   left: readonly CounterReset[],
   right: readonly CounterReset[],

@@ -22,7 +22,7 @@ import {
 const A: Actor = { high: 1, low: 1, epoch: 1 };
 const B: Actor = { high: 2, low: 2, epoch: 1 };
 
-test("register: time and value come back from a payload", () => {
+test("register: round-trips the time and value through a payload", () => {
   const values = fc.uint8Array({ maxLength: 50 });
   fc.assert(
     fc.property(fc.nat({ max: 2 ** 48 - 2 }), fc.nat(0xffff), values, (ms, tick, value) => {
@@ -43,7 +43,7 @@ test("register: time and value come back from a payload", () => {
   });
 });
 
-test("register: a payload that is too short for a time is the beginning of time and no value", () => {
+test("register: a truncated payload reads as time zero and an empty value", () => {
   for (let length = 0; length < 8; length++) {
     assert.deepEqual(registerTime(new Uint8Array(length).fill(9)), { ms: 0, tick: 0 });
     assert.equal(registerValue(dotOf(REGISTER, new Uint8Array(length))).length, 0);
@@ -51,7 +51,7 @@ test("register: a payload that is too short for a time is the beginning of time 
   }
 });
 
-test("siblings: newest first, and of the same time always in the same order", () => {
+test("siblings: are sorted newest first, with a deterministic order for ties", () => {
   const dots = [
     dot(A, 1, { ms: 5, tick: 0 }, "old"),
     dot(A, 2, { ms: 9, tick: 1 }, "newest"),
@@ -60,7 +60,7 @@ test("siblings: newest first, and of the same time always in the same order", ()
   ];
   const expected = ["newest", "tie of b", "tie of a", "old"];
   assert.deepEqual(total(recordOf(dots)), expected);
-  // However it was joined together, the winner is the same: an `lww` bucket shows only the first.
+  // The winner must not depend on the join order, because an `lww` bucket returns only the first.
   for (const order of [[3, 2, 1, 0] as const, [1, 3, 0, 2] as const]) {
     let record = EMPTY_RECORD;
     for (const index of order) record = record.join(putDelta(EMPTY_CONTEXT, dots[index]!));
@@ -72,7 +72,7 @@ test("siblings: newest first, and of the same time always in the same order", ()
   );
 });
 
-test("siblings: equal values are shown once, by the newest, and both dots stay in the record", () => {
+test("siblings: equal values are shown once with the newest time, and both dots are kept", () => {
   const left = putDelta(EMPTY_CONTEXT, dot(A, 1, { ms: 5, tick: 0 }, "same"));
   const right = putDelta(EMPTY_CONTEXT, dot(B, 1, { ms: 6, tick: 0 }, "same"));
   const joined = left.join(right);
@@ -83,17 +83,21 @@ test("siblings: equal values are shown once, by the newest, and both dots stay i
   assert.deepEqual(total(joined.join(next)), ["next"], "the context covers both");
 });
 
-test("siblings: an empty value is a value, and other kinds and paths are not values", () => {
+test("siblings: include empty values and exclude other kinds and paths", () => {
   const value = dot(A, 1, { ms: 1, tick: 0 }, "");
   const member = { ...dot(A, 2, { ms: 9, tick: 0 }, "member"), path: "p" };
   const other = { ...dot(A, 3, { ms: 9, tick: 0 }, "other"), kind: 9 };
   const record = recordOf([value, member, other]);
   assert.deepEqual(total(record), [""]);
-  assert.deepEqual(nextTime(record, 0), { ms: 9, tick: 1 }, "all of a key has one time");
+  assert.deepEqual(
+    nextTime(record, 0),
+    { ms: 9, tick: 1 },
+    "timestamps are ordered across all paths of a key",
+  );
   assert.deepEqual(total(EMPTY_RECORD), []);
 });
 
-test("register: a write's time is after everything its coordinator sees", () => {
+test("register: a new timestamp is after all timestamps in the record", () => {
   const record = recordOf([
     dot(A, 1, { ms: 900, tick: 3 }, "x"),
     dot(B, 1, { ms: 900, tick: 8 }, "y"),
@@ -103,7 +107,7 @@ test("register: a write's time is after everything its coordinator sees", () => 
   assert.deepEqual(nextTime(EMPTY_RECORD, 5), { ms: 5, tick: 0 });
 });
 
-test("remainder: what would stay beside a write with this context", () => {
+test("survivingSiblings: counts the dots that a context does not cover", () => {
   const record = recordOf([dot(A, 2, { ms: 1, tick: 0 }, "x"), dot(B, 1, { ms: 1, tick: 0 }, "y")]);
   assert.deepEqual(survivingSiblings(record, EMPTY_CONTEXT), { count: 2, bytes: 18 });
   assert.equal(survivingSiblings(record, [createEntry(A, 1)]).count, 2);
@@ -111,7 +115,7 @@ test("remainder: what would stay beside a write with this context", () => {
   assert.deepEqual(survivingSiblings(record, record.context), { count: 0, bytes: 0 });
 });
 
-test("siblings: what has expired is not shown, and is over when nothing else is there", () => {
+test("siblings: expired values are hidden, and a record with only expired values is dead", () => {
   const payload = expiringPayload({ ms: 5, tick: 0 }, 100, bytes("for a while"));
   const brief: Dot = { ...A, n: 1, kind: EXPIRING, path: "", payload };
   const stays = dot(B, 1, { ms: 4, tick: 0 }, "stays");
@@ -122,10 +126,10 @@ test("siblings: what has expired is not shown, and is over when nothing else is 
   const alone = recordOf([brief]);
   assert.ok(!isDead(alone, 99) && isDead(alone, 100));
   assert.ok(isDead(new CausalRecord(alone.context, []), 0), "a deletion");
-  assert.ok(!isDead(EMPTY_RECORD, 0), "nothing is known");
+  assert.ok(!isDead(EMPTY_RECORD, 0), "the empty record is not dead");
 });
 
-test("siblings: a write covers what has expired, and nothing else", () => {
+test("withExpired: adds only the expired dots to the context", () => {
   const payload = expiringPayload({ ms: 5, tick: 0 }, 100, bytes("for a while"));
   const brief: Dot = { ...A, n: 1, kind: EXPIRING, path: "", payload };
   const record = recordOf([brief, dot(B, 1, { ms: 4, tick: 0 }, "stays")]);

@@ -1,20 +1,20 @@
 /**
- * Plain values: the view of a record's registers at the empty path.
+ * Plain values and expiry: the view over the register dots of a record, and the TTL of a key.
  *
- *     payload of a register             milliseconds u48 | tick u16 | value bytes
- *     payload of one that expires       milliseconds u48 | tick u16 | expires u48 | value bytes
+ *     payload of a REGISTER dot      milliseconds u48 | tick u16 | value bytes
+ *     payload of an EXPIRING dot     milliseconds u48 | tick u16 | expires u48 | value bytes
  *
- * Concurrent registers are siblings. They are listed newest first. Two siblings with equal bytes
- * are shown as one (a retried put may have left both); the context covers both dots, so the next
- * write replaces both. Folding happens only here, in the view: a join that folded would not be a
- * join (two copies with equal vectors could keep different dots).
+ * Concurrent registers are siblings and are listed newest first. Siblings with equal bytes, which a
+ * retried put can create, are shown once. The context still covers both dots, so the next write
+ * replaces both. Only this view removes duplicates: if the join did, two copies with equal contexts
+ * could keep different dots and would not converge.
  *
- * A value expires at a moment that its coordinator has fixed, and in the same way: it is not shown
- * any more, and its dot stays. A payload is in no digest, so owners whose clocks differ hold the
- * same all the time.
+ * Expiry also affects only the view. The coordinator fixes the expiry time, and after that time the
+ * value is hidden while its dot stays. Digests exclude payloads, so replicas with different clocks
+ * still have equal digests.
  *
- * A key that was counted at (`count.ts`) has one value: the newest number there, and on top of it
- * what was added, written with digits.
+ * A key with counter dots (`counter.ts`) has a single value: its newest register, parsed as a
+ * number, plus all increments, formatted as decimal text.
  */
 import { ByteReader, ByteWriter, bytesEqual, allocTransient } from "../../base/bytes.ts";
 import { type CausalContext, contains, contextOf, joinContexts } from "./context.ts";
@@ -32,7 +32,7 @@ import {
 
 export interface Sibling {
   readonly value: Uint8Array;
-  /** When the coordinator of its write stamped it: milliseconds of the hybrid time. */
+  /** The time at which the coordinator stamped the write: the milliseconds of its hybrid time. */
   readonly writtenMs: number;
 }
 
@@ -68,10 +68,10 @@ export function registerValue({ kind, payload }: Dot): Uint8Array {
   return payload.subarray(kind === EXPIRING ? EXPIRING_HEAD_BYTES : TIME_BYTES);
 }
 
-/** When the value of this dot is gone; Infinity when it stays. */
+/** Returns the time at which the value of this dot expires, or Infinity if it does not. */
 export function expiryOf({ kind, payload }: Dot): number {
   if (kind !== EXPIRING) return Number.POSITIVE_INFINITY;
-  // Too short to say: gone at once, since it can hold no value either.
+  // A payload that is too short for an expiry cannot hold a value either, so it counts as expired.
   return payload.length < EXPIRING_HEAD_BYTES ? 0 : millisecondsAt(payload, TIME_BYTES);
 }
 
@@ -79,7 +79,7 @@ export function isExpired(dot: Dot, wallMs: number): boolean {
   return dot.kind === EXPIRING && expiryOf(dot) <= wallMs;
 }
 
-/** Whether nothing in it is, or will be, alive. A record that knows nothing is not over. */
+/** Returns true if the record is a tombstone or has fully expired. The empty record is not dead. */
 export function isDead(record: CausalRecord, wallMs: number): boolean {
   if (record.context.length === 0) return false;
   const isEmpty = record.dots.every((dot) => dot.kind === KEY_TTL || isExpired(dot, wallMs));
@@ -87,8 +87,8 @@ export function isDead(record: CausalRecord, wallMs: number): boolean {
 }
 
 /**
- * The context, and whatever has expired in the record. Also how long it was to live: a value that
- * is put beside others says that for itself.
+ * Returns `context` plus the record's expired dots, so that a put replaces them. The key TTL is
+ * included too, because a put sets the expiry of its own value.
  */
 export function withExpired(
   context: CausalContext,
@@ -102,7 +102,7 @@ export function withExpired(
   return expired.length === 0 ? context : joinContexts(context, contextOf(expired));
 }
 
-/** The time for a write that replaces or joins what this record holds. */
+/** Returns the timestamp for a new write, which is after those of all registers in the record. */
 export function nextTime(record: CausalRecord, wallMs: number): HybridTime {
   let seen = TIME_ZERO;
   for (const dot of record.dots) {
@@ -113,7 +113,7 @@ export function nextTime(record: CausalRecord, wallMs: number): HybridTime {
   return timeAfter(wallMs, seen);
 }
 
-/** The live values, newest first, equal ones once: of the key itself, or of a part of it. */
+/** Returns the live values at `path`, newest first and without duplicates. */
 export function siblingsOf(record: CausalRecord, wallMs: number, path = ""): readonly Sibling[] {
   const { dots } = record;
   if (dots.length > 1 && keyExpiryOf(record) <= wallMs) return [];
@@ -121,7 +121,10 @@ export function siblingsOf(record: CausalRecord, wallMs: number, path = ""): rea
   return dots.some(({ kind }) => kind === COUNT) ? applyCounter(record, siblings, path) : siblings;
 }
 
-/** What was added at a place belongs to its value, as far as that is a number. */
+/**
+ * Adds the counter at `path` to the newest value. If that value is not a number, the counter is
+ * ignored.
+ */
 function applyCounter(
   record: CausalRecord,
   siblings: readonly Sibling[],
@@ -148,7 +151,9 @@ function valuesAt(record: CausalRecord, wallMs: number, path: string): readonly 
   return siblings;
 }
 
-/** What would stay beside a write that covers this context. */
+/**
+ * Returns the count and size of the dots that would remain after a write that covers this context.
+ */
 export function survivingSiblings(
   record: CausalRecord,
   covered: CausalContext,
@@ -196,13 +201,12 @@ function millisecondsAt(payload: Uint8Array, at: number): number {
 }
 
 /**
- * How long all of a key lives together: its text, its fields, its members.
+ * The payload of a `KEY_TTL` dot is the expiry time of the whole key, as a u48 of wall-clock
+ * milliseconds.
  *
- * A plain value that expires says so itself (`EXPIRING`). What has many parts has one dot beside
- * them that says it for all. Of concurrent ones the longest life counts; who takes the limit away
- * removes the dots that it sees.
- *
- *     payload of a life       until u48, in wall milliseconds
+ * A plain value carries its own expiry (`EXPIRING`), but a key with many parts has one extra dot
+ * that applies to all of them. Among concurrent TTL dots the latest expiry wins. Clearing the TTL
+ * removes the TTL dots that the coordinator has seen.
  */
 
 const TTL_BYTES = 6;
@@ -214,7 +218,7 @@ export function ttlPayload(expiresMs: number): Uint8Array {
   return writer.finish();
 }
 
-/** Infinity when nothing is said. */
+/** Returns the latest expiry among the record's `KEY_TTL` dots, or Infinity if it has none. */
 export function keyExpiryOf({ dots }: CausalRecord): number {
   let endMs = Number.NEGATIVE_INFINITY;
   for (const dot of dots) {

@@ -13,7 +13,7 @@ const A = { high: -7, low: 8, epoch: 3 };
 const B = { high: 1, low: 2, epoch: 2 ** 48 - 1 };
 const CONTEXT = [createEntry(A, 5, [7, 9]), createEntry(B, Number.MAX_SAFE_INTEGER)];
 
-test("sealed context: opens with its secret and key, as what was sealed", () => {
+test("sealed context: round-trips with the same secret and key", () => {
   for (const context of [EMPTY_CONTEXT, CONTEXT, [createEntry(A, 1)], bigContext(256)]) {
     const token = sealContext(SECRET, KEY, context);
     assert.deepEqual(openContext(SECRET, KEY, token, 256), context);
@@ -24,12 +24,12 @@ test("sealed context: the same context gives the same token", () => {
   assert.deepEqual(sealContext(SECRET, KEY, CONTEXT), sealContext(SECRET, KEY, CONTEXT));
 });
 
-test("sealed context: the usual token is small", () => {
-  // 8 of code, 1 of version, 1 of count, 11 of the one entry.
+test("sealed context: a token with one entry is 21 bytes", () => {
+  // 8 bytes of MAC, 1 of version, 1 of count and 11 for the entry.
   assert.equal(sealContext(SECRET, KEY, [createEntry(A, 1)]).length, 21);
 });
 
-test("sealed context: another key or another secret does not open it", () => {
+test("sealed context: is rejected with a different key or secret", () => {
   const token = sealContext(SECRET, KEY, CONTEXT);
   for (const key of ["carts/user:8", "carts/user:", "carts/user:77", "Carts/user:7", ""]) {
     assert.equal(openContext(SECRET, key, token, 256), undefined, key);
@@ -37,7 +37,7 @@ test("sealed context: another key or another secret does not open it", () => {
   assert.equal(openContext(OTHER_SECRET, KEY, token, 256), undefined);
 });
 
-test("sealed context: no single flipped bit survives, and no cut or grown token", () => {
+test("sealed context: is rejected after any bit flip, truncation or extension", () => {
   const token = sealContext(SECRET, KEY, CONTEXT);
   for (let bit = 0; bit < token.length * 8; bit++) {
     const changed = token.slice();
@@ -52,8 +52,8 @@ test("sealed context: no single flipped bit survives, and no cut or grown token"
   assert.equal(openContext(SECRET, KEY, grown, 256), undefined);
 });
 
-test("sealed context: bytes of the key cannot be passed off as bytes of the token", () => {
-  // The code covers the token followed by the key; the border between the two must not move.
+test("sealed context: key bytes cannot be moved into the token", () => {
+  // The MAC covers the token followed by the key, so the boundary between them must be unambiguous.
   const token = sealContext(SECRET, "ab/cd", CONTEXT);
   const grown = Uint8Array.of(...token, 5, ...new TextEncoder().encode("ab/cd"));
   for (const key of ["", "d", "cd", "/cd", "b/cd"]) {
@@ -63,13 +63,13 @@ test("sealed context: bytes of the key cannot be passed off as bytes of the toke
   }
 });
 
-test("sealed context: more entries than allowed are refused, although sealed by us", () => {
+test("sealed context: is rejected with too many entries, even if the MAC is valid", () => {
   const token = sealContext(SECRET, KEY, bigContext(9));
   assert.equal(openContext(SECRET, KEY, token, 9)?.length, 9);
   assert.equal(openContext(SECRET, KEY, token, 8), undefined);
 });
 
-test("sealed context: strangers' bytes are refused and nothing throws", () => {
+test("sealed context: rejects random bytes without throwing", () => {
   const random = new Random("tokens");
   for (let round = 0; round < 20_000; round++) {
     const token = Uint8Array.from({ length: random.integer(40) }, () => random.integer(256));

@@ -1,12 +1,13 @@
 /**
- * The causal context as clients carry it: opaque, bound to its key, and authenticated.
+ * Sealed contexts: the opaque, authenticated form of a causal context that clients receive. Each
+ * one is bound to its key.
  *
- *     mac u64 | version u8 | entries (as in a record)
+ *     mac u64 | version u8 | entries (encoded as in a record)
  *     mac = SipHash-2-4 (secret, version, entries, key)
  *
- * A context says "I have seen these, replace them". Unsealed, anybody could claim to have seen
- * everything, and a put would delete values unread; moved to another key it would do the same by
- * accident. So what does not verify is refused.
+ * A put replaces every value that its context covers. Without the MAC, a client could forge a
+ * context that covers everything and delete values unread. A context used with the wrong key would
+ * do the same by accident. A token that fails verification is therefore rejected.
  */
 import { ByteReader, ByteWriter, allocTransient } from "../../base/bytes.ts";
 import type { SipKey } from "../../base/siphash.ts";
@@ -24,8 +25,7 @@ export function sealContext(secret: SipKey, key: string, context: CausalContext)
   writer.u32(0);
   writer.u8(VERSION);
   writeEntries(writer, context);
-  // The key is authenticated, not carried: it stands behind the token only while the code is
-  // computed.
+  // The key is authenticated but is not part of the token. It is appended only to compute the MAC.
   writer.binary(key);
   const mac = sipHash(secret, writer.bytes, MAC_BYTES, writer.length);
   writer.patchU32(0, mac.hi);
@@ -34,8 +34,8 @@ export function sealContext(secret: SipKey, key: string, context: CausalContext)
 }
 
 /**
- * The context inside a token; undefined when it was not sealed for this key, or has too many
- * entries.
+ * Verifies a token and returns its context. Returns undefined if it was not sealed with this secret
+ * and key, or has more than `entriesMax` entries.
  */
 export function openContext(
   secret: SipKey,
@@ -57,7 +57,7 @@ export function openContext(
   return reader.finished ? context : undefined;
 }
 
-/** Whether it was sealed of a record that has seen nothing. */
+/** Returns true if the token holds the empty context. It does not verify the MAC. */
 export function isEmptySealedContext(token: Uint8Array): boolean {
   return token.length === MAC_BYTES + 2 && token[MAC_BYTES + 1] === 0;
 }

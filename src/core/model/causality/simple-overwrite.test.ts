@@ -1,6 +1,4 @@
-/**
- * The shortcut against the long way: decode, join, encode.
- */
+/** Compares the fast path with the full decode, join and encode. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { bytesEqual } from "../../base/bytes.ts";
@@ -22,7 +20,7 @@ const ACTORS: readonly Actor[] = [
   { high: 9, low: 0, epoch: 4 },
 ];
 
-test("usual delta: the next write of an owner over what it replaces", () => {
+test("simple overwrite: accepts a write that replaces the whole record", () => {
   const [a, b] = [ACTORS[0]!, ACTORS[1]!];
   const stored = putDelta([createEntry(a, 7), createEntry(b, 2)], dotOf(b, 3));
   const next = putDelta([createEntry(a, 7), createEntry(b, 3)], dotOf(a, 8));
@@ -34,7 +32,7 @@ test("usual delta: the next write of an owner over what it replaces", () => {
   );
 });
 
-test("usual delta: what is not one goes the long way", () => {
+test("simple overwrite: rejects other deltas", () => {
   const [a, b] = [ACTORS[0]!, ACTORS[1]!];
   const stored = putDelta([createEntry(a, 7)], dotOf(b, 1));
   const no = (delta: CausalRecord, record: CausalRecord): void =>
@@ -48,7 +46,7 @@ test("usual delta: what is not one goes the long way", () => {
   no(putDelta([createEntry(OWN, 3)], dotOf(a, 1)), putDelta(EMPTY_CONTEXT, dotOf(OWN, 1)));
 });
 
-test("usual delta: whenever it says yes, the long way ends in the same bytes", () => {
+test("simple overwrite: accepts a delta only if the full join yields the same bytes", () => {
   const random = new Random("usual delta");
   let simple = 0;
   for (let round = 0; round < 20_000; round++) {
@@ -65,10 +63,10 @@ test("usual delta: whenever it says yes, the long way ends in the same bytes", (
     );
     if (isExpected) simple++;
   }
-  assert.ok(simple > 2_000, `${simple} usual deltas`);
+  assert.ok(simple > 2_000, `only ${simple} simple overwrites`);
 });
 
-test("usual delta: it takes nothing that does not decode", () => {
+test("simple overwrite: never accepts input that the decoder rejects", () => {
   const random = new Random("malformed");
   let taken = 0;
   for (let round = 0; round < 20_000; round++) {
@@ -85,7 +83,7 @@ test("usual delta: it takes nothing that does not decode", () => {
   assert.ok(taken > 1_000, `${taken} taken`);
 });
 
-test("usual delta: it takes no more entries than the decoder does", () => {
+test("simple overwrite: has the same entry limit as the decoder", () => {
   const entries = Array.from({ length: 65_537 }, (_, index) =>
     createEntry({ high: 1, low: index, epoch: 1 }, 1),
   );
@@ -131,7 +129,9 @@ function isPlain({ context }: CausalRecord): boolean {
   return context.every(({ ahead }) => ahead.length === 0);
 }
 
-/** One dot, which the record has not seen, and of this node nothing that it has not seen. */
+/**
+ * Returns true if the delta has one dot, which is new to the record, and no unseen dots of `OWN`.
+ */
 function addsOneDot(record: CausalRecord, delta: CausalRecord): boolean {
   const seen = (actor: Actor): number =>
     record.context.find((entry) => entry.epoch === actor.epoch && sameIdentity(entry, actor))?.n ??

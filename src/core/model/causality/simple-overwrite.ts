@@ -1,14 +1,14 @@
 /**
- * The usual delta, recognised by its bytes: one new dot that replaces everything the record has.
+ * A fast path that recognizes the most common delta from its encoding: one new dot that replaces
+ * everything in the stored record.
  *
  *     record   seen a1..7 b1..3      live a7
- *     delta    seen a1..7 b1..4      live b4      the join is the delta: its bytes are the new row
+ *     delta    seen a1..7 b1..4      live b4      the join equals the delta, which becomes the new row
  *
- * An owner meets little else as long as nobody writes at the same time, and to decode two records,
- * join them, and find that the answer is one of them costs as much as all else it does for a write.
- * So the two encodings are walked side by side, and only numbers are made. Whatever is not plainly
- * this case (gaps in what was seen, several dots, malformed bytes) is answered with no, and goes
- * the long way.
+ * Without concurrent writers, nearly every delta that a replica receives has this form. Decoding
+ * and joining two records only to get one of them back costs as much as the rest of the write. This
+ * code instead scans both encodings in step without allocating. For any other case (gaps in a
+ * context, several dots, malformed bytes) it returns false, and the caller does the full join.
  */
 import { ByteReader } from "../../base/bytes.ts";
 import type { Actor, ActorId } from "./actor.ts";
@@ -16,13 +16,13 @@ import { compareActors, EPOCH_MAX, sameIdentity } from "./actor.ts";
 import { encodeRecord, ENTRIES_MAX, RECORD_VERSION } from "./record-codec.ts";
 import { EMPTY_RECORD } from "./record.ts";
 
-// A copy: what an encoder answers is for a moment.
+// Copied because the encoder returns transient bytes (see `allocTransient`).
 const EMPTY_RECORD_BYTES = encodeRecord(EMPTY_RECORD).slice();
 
 /**
- * True when `delta` is a well-formed record, joining it to the record at `start` of `row` gives
- * just `delta`, and it says nothing new of the dots of `own`, which has rules of its own for that.
- * Without a row: joining it to nothing.
+ * Returns true if `delta` is well formed and joining it with the record at offset `start` of `row`
+ * yields exactly `delta`. A missing row counts as the empty record. Returns false if the delta has
+ * unseen dots of `own`, the local identity, because the replica handles those separately.
  */
 export function isSimpleOverwrite(
   delta: Uint8Array,
@@ -45,9 +45,7 @@ export function isSimpleOverwrite(
   return DELTA_CURSOR.isPlain && STORED_CURSOR.isPlain && !hasStoredEntry;
 }
 
-/**
- * The one dot of a record without gaps goes into `DOT`; no for every other record, and for none.
- */
+/** Stores the only dot of a gap-free record in `DOT`. Returns false for any other input. */
 function findOnlyDot(delta: Uint8Array): boolean {
   DELTA_CURSOR.reset(delta, 0);
   while (DELTA_CURSOR.next());
@@ -63,7 +61,9 @@ function findOnlyDot(delta: Uint8Array): boolean {
   return reader.finished;
 }
 
-/** The entries of an encoded record, one after the other, each in place of the one before. */
+/**
+ * Iterates over the context entries of an encoded record. Each step overwrites the cursor's fields.
+ */
 class EntryCursor implements Actor {
   readonly reader: ByteReader = new ByteReader(EMPTY_RECORD_BYTES);
   identityEnd = 0;
@@ -72,7 +72,7 @@ class EntryCursor implements Actor {
   low = 0;
   epoch = 0;
   n = 0;
-  /** False as soon as something is malformed, or seen with gaps. */
+  /** Becomes false if the record is not version 1, is malformed, or has an entry with gaps. */
   isPlain = false;
   #remaining = 0;
 
@@ -108,8 +108,8 @@ function isBefore(high: number, low: number, epoch: number, actor: Actor): boole
   return low !== actor.low ? low < actor.low : epoch < actor.epoch;
 }
 
-// Used again by every call: this runs for every write of every owner, and makes nothing.
+// Shared by all calls, because this runs for every write on every replica and must not allocate.
 const DELTA_CURSOR = new EntryCursor();
 const STORED_CURSOR = new EntryCursor();
-/** `entry` is the index of the entry of the dot's actor. */
+/** `entry` is the index of the context entry for the dot's actor. */
 const DOT = { entry: 0, n: 0 };

@@ -14,16 +14,18 @@ import { effectiveExpiryOf, visibleParts, visibleText } from "./query.ts";
 
 const NOW = 1_000_000;
 
-/** Three replicas; each takes changes as their coordinator. */
+/** Three replicas, each of which can coordinate mutations. */
 class Replicas {
   readonly records: CausalRecord[] = [EMPTY_RECORD, EMPTY_RECORD, EMPTY_RECORD];
   wallMs = NOW;
-  /** Disks without room: what their nodes coordinate only others have. */
+  /** Replicas with a full disk. They do not store the deltas that they coordinate. */
   readonly full: Set<number> = new Set();
-  /** The last dot of each, also one that its disk had no room for. */
+  /** The last dot number of each replica, including dots that it could not store. */
   readonly #last: number[] = [0, 0, 0];
 
-  /** Answers the delta, which nobody else has yet. */
+  /**
+   * Applies a mutation on one replica and returns the delta without delivering it to the others.
+   */
   change(
     at: number,
     dataType: DataType | undefined,
@@ -66,7 +68,7 @@ class Replicas {
   }
 }
 
-test("crdt: of a text that is set and counted at the same time nothing is lost", () => {
+test("crdt: a concurrent set and increment of a text both take effect", () => {
   const copies = new Replicas();
   copies.change(0, "text", put("", "10"));
   copies.sync();
@@ -75,10 +77,10 @@ test("crdt: of a text that is set and counted at the same time nothing is lost",
   assert.equal(copies.text(), "13");
   copies.change(0, "text", put("", "100"));
   copies.change(1, "text", add("", 1));
-  assert.equal(copies.text(), "101", "who added did not know of the new value");
+  assert.equal(copies.text(), "101", "the concurrent increment is added to the new value");
 });
 
-test("crdt: a member that is added while it is removed stays, and so does a field", () => {
+test("crdt: a concurrent add wins over the removal of a set member", () => {
   const copies = new Replicas();
   copies.change(0, "set", put("ma"), put("mb"));
   copies.sync();
@@ -87,7 +89,7 @@ test("crdt: a member that is added while it is removed stays, and so does a fiel
   assert.deepEqual(copies.parts("set"), ["a"]);
 });
 
-test("crdt: what was counted before a removal does not come back by who did not know of it", () => {
+test("crdt: a concurrent increment does not bring back a removed count", () => {
   const copies = new Replicas();
   copies.change(0, "hash", add("fx", 5));
   copies.sync();
@@ -99,7 +101,7 @@ test("crdt: what was counted before a removal does not come back by who did not 
   assert.deepEqual(copies.parts("hash"), ["x6"]);
 });
 
-test("crdt: who has missed the last of some counts shows nothing of them once they are removed", () => {
+test("crdt: a removal hides a counter even on a replica that missed the last increment", () => {
   const copies = new Replicas();
   copies.change(0, "hash", add("fx", 5), put("fy"));
   copies.sync();
@@ -108,7 +110,7 @@ test("crdt: who has missed the last of some counts shows nothing of them once th
   assert.equal(visibleParts(copies.records[2]!, "hash", NOW).get("x"), undefined);
 });
 
-test("crdt: a full disk takes nothing from a counter, whatever else its node writes", () => {
+test("crdt: increments coordinated with a full disk are not lost", () => {
   const copies = new Replicas();
   copies.receive(1, copies.change(0, "hash", add("fx", 5)));
   copies.full.add(0);
@@ -119,7 +121,7 @@ test("crdt: a full disk takes nothing from a counter, whatever else its node wri
   assert.deepEqual(copies.parts("hash"), ["x14", "y1"]);
 });
 
-test("crdt: what a full disk has not removed is not counted on", () => {
+test("crdt: a counter removed with a full disk restarts from zero", () => {
   const copies = new Replicas();
   copies.receive(1, copies.change(0, "hash", add("fx", 5), put("fy")));
   copies.full.add(0);
@@ -128,7 +130,7 @@ test("crdt: what a full disk has not removed is not counted on", () => {
   assert.deepEqual(copies.parts("hash"), ["x1", "y"]);
 });
 
-test("crdt: a counter that is removed again and again stays as short as it is", () => {
+test("crdt: repeatedly removing a counter does not grow the record", () => {
   const copies = new Replicas();
   for (let round = 0; round < 100; round++) {
     copies.receive(1, copies.change(0, "text", add("", 1)));
@@ -137,7 +139,7 @@ test("crdt: a counter that is removed again and again stays as short as it is", 
   assert.ok(encodeRecord(copies.sync()).length < 100);
 });
 
-test("crdt: of two shapes the first shows, and the next write is all there is", () => {
+test("crdt: of two concurrent data types the first is visible, and the next write drops the other", () => {
   const copies = new Replicas();
   copies.change(0, "hash", put("fa", "1"));
   copies.change(1, "set", put("ma"));
@@ -145,10 +147,10 @@ test("crdt: of two shapes the first shows, and the next write is all there is", 
   assert.deepEqual(copies.parts("set"), []);
   assert.equal(copies.rejection("set", put("mb")), "WRONG_TYPE");
   copies.change(2, "hash", { kind: "remove", path: "fa" });
-  assert.deepEqual(copies.parts("set"), [], "the hidden one went with the write to the other");
+  assert.deepEqual(copies.parts("set"), [], "the write to the hash also removed the hidden set");
 });
 
-test("crdt: a key with a life is gone with all its parts, and what comes later is new", () => {
+test("crdt: a key TTL expires all parts, and a later write starts an empty key", () => {
   const copies = new Replicas();
   copies.change(0, "hash", put("fa", "1"), add("fn", 4));
   copies.change(0, undefined, { kind: "expire-at", untilMs: NOW + 100 });
@@ -163,7 +165,7 @@ test("crdt: a key with a life is gone with all its parts, and what comes later i
   assert.equal(effectiveExpiryOf(copies.sync(), copies.wallMs), Number.POSITIVE_INFINITY);
 });
 
-test("crdt: who says how long means from now on, and no end is too far to be written down", () => {
+test("crdt: a relative TTL starts now, and the expiry is capped at 2^48 - 1", () => {
   const copies = new Replicas();
   copies.change(0, "set", put("ma"), { kind: "expire-after", ms: 100 });
   assert.equal(effectiveExpiryOf(copies.sync(), NOW), NOW + 100);
@@ -171,7 +173,7 @@ test("crdt: who says how long means from now on, and no end is too far to be wri
   assert.equal(effectiveExpiryOf(copies.sync(), NOW), 2 ** 48 - 1);
 });
 
-test("crdt: only numbers are counted at, and only as far as they are exact", () => {
+test("crdt: rejects an increment of a non-number or beyond the safe integer range", () => {
   const copies = new Replicas();
   copies.change(0, "text", put("", "word"));
   assert.equal(copies.rejection("text", add("", 1)), "NOT_A_NUMBER");
@@ -183,7 +185,7 @@ test("crdt: only numbers are counted at, and only as far as they are exact", () 
   assert.equal(copies.rejection("text", add("", 1)), "NOT_A_NUMBER");
 });
 
-test("crdt: what cannot be written down is not counted to", () => {
+test("crdt: rejects an increment that overflows, and clamps concurrent ones", () => {
   const copies = new Replicas();
   const more = { kind: "add", path: "", amount: 1.7e308, isInteger: false } as const;
   copies.change(0, "text", put("", "-1.7e308"));
@@ -194,7 +196,7 @@ test("crdt: what cannot be written down is not counted to", () => {
   assert.equal(copies.text(), String(Number.MAX_VALUE));
 });
 
-test("crdt: whatever is lost, doubled and late, a counter is what nobody has removed", () => {
+test("crdt: a counter sums the unremoved increments despite lost, duplicated and late deltas", () => {
   for (let seed = 0; seed < 1_000; seed++) checkCounter(seed);
 });
 
@@ -204,8 +206,8 @@ interface Added {
 }
 
 /**
- * The oracle knows who has heard of which addition, and what each removal has seen. An addition
- * brings along those that its actor has made before.
+ * The oracle tracks the increments that each replica has received and each removal has seen.
+ * Delivering an increment also delivers all earlier increments of its actor.
  */
 function checkCounter(seed: number): void {
   const random = new Random(seed);
@@ -237,7 +239,7 @@ function checkCounter(seed: number): void {
       for (const added of deliveries) received[at]!.add(added);
     }
   }
-  // Whatever was lost on the way is mended at last.
+  // Finally deliver every delta, including the lost ones.
   for (const { delta } of deltas) copies.receive(random.integer(3), delta);
   const all = own.flat();
   const left = all.filter((added) => !removed.has(added));
@@ -260,7 +262,7 @@ function actorOf(at: number): Actor {
   return { high: at, low: 7, epoch: 1 };
 }
 
-test("crdt: a condition on the key holds for all steps behind it", () => {
+test("crdt: a condition on the key applies to all following steps", () => {
   const copies = new Replicas();
   const lock = (value: string): readonly MutationStep[] => [
     { kind: "require", when: "if-absent" },

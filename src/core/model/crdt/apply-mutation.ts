@@ -1,11 +1,13 @@
 /**
- * What becomes of a record by a change: the delta, which goes to all owners like that of a put.
+ * Turns a CRDT mutation into a delta on the coordinator. The delta is then replicated like the
+ * delta of a put.
  *
- *     record   f.name a1 "Ada"   f.age a2 36
- *     change   put f.name "Eve", add f.age 1
- *     delta    covers a1         f.name a3 "Eve"   f.age a4 {count 1}
+ *     record     f.name a1 "Ada"   f.age a2 36
+ *     mutation   put f.name "Eve", add f.age 1
+ *     delta      covers a1         f.name a3 "Eve"   f.age a4 {count 1}
  *
- * It covers exactly the dots that it replaces, so whatever others write elsewhere in the key stays.
+ * The delta covers exactly the dots that it replaces, so concurrent writes to other parts of the
+ * key survive.
  */
 import { bytesEqual } from "../../base/bytes.ts";
 import type { Actor } from "../causality/actor.ts";
@@ -49,7 +51,7 @@ import {
 import { versionTagOf, selectParts } from "./query.ts";
 import { type DataType, dataTypeOf, dataTypeOfPath, checkDataType } from "./data-type.ts";
 
-/** Who makes the change, and from which dot on. */
+/** The actor that applies the mutation, the number of its next dot, and its wall-clock time. */
 export interface MutationAuthor extends Actor {
   readonly n: number;
   readonly wallMs: number;
@@ -57,7 +59,7 @@ export interface MutationAuthor extends Actor {
 
 export interface MutationResult {
   readonly delta: CausalRecord;
-  /** What there was of the parts that the change names. */
+  /** The state, before the mutation, of the parts that it names. */
   readonly before: CausalRecord;
 }
 
@@ -66,9 +68,10 @@ export interface MutationError {
   readonly detail: string;
 }
 
-/** Where a life is kept: no shape has this path. */
+/** The path of the `KEY_TTL` dot. No data type uses this prefix. */
 const TTL_PATH = "!";
 
+/** Runs the steps in order and returns their delta. A failed `require` skips the remaining steps. */
 export function applyMutation(
   record: CausalRecord,
   { dataType, steps }: CrdtMutation,
@@ -95,7 +98,7 @@ function isConditionMet(when: MutationCondition, record: CausalRecord, wallMs: n
   return when === "always" || exists === (when === "if-present");
 }
 
-/** The parts as they are after each step, and what the steps have made of dots. */
+/** Tracks the dots at each path as steps are applied, and the dots covered and created so far. */
 class DeltaBuilder {
   readonly #record: CausalRecord;
   readonly #author: MutationAuthor;
@@ -117,7 +120,7 @@ class DeltaBuilder {
     }
   }
 
-  /** What shows is of one shape: the others are written over. */
+  /** Covers the parts of all other data types, which concurrent writes may have left hidden. */
   coverHidden(dataType: DataType): void {
     for (const path of this.#parts.keys()) {
       if (path !== TTL_PATH && dataTypeOfPath(path) !== dataType) this.#cover(path);
@@ -146,12 +149,14 @@ class DeltaBuilder {
   }
 
   /**
-   * Exactly what is replaced: to say more, of what others have replaced, would take that away from
-   * an owner that has not heard of what came instead. Where nothing stays there is nothing else,
-   * and all that was ever seen is said shortly.
+   * Returns the delta. Its context holds only the replaced and new dots. Including dots that other
+   * writes replaced would delete those values on a replica that has not yet received their
+   * replacements. If no existing dot survives, that cannot happen, and the delta carries the
+   * record's whole context, which is more compact.
    *
-   * A mere removal takes a number too. Should the own disk have no room for it, the author knows by
-   * that number that it lacks something, and does not count on from what was removed.
+   * A pure removal also consumes a dot number. If the author's disk is full and cannot store the
+   * delta, the gap shows the author that it missed one of its own writes, so it does not continue a
+   * counter chain that was removed.
    */
   delta(): CausalRecord {
     const { context, dots } = this.#record;
@@ -190,8 +195,8 @@ class DeltaBuilder {
       (isInteger && !isSafe(before!, after))
     ) {
       const detail = isInteger
-        ? "the value is not an integer, or leaves the range of ±9007199254740991"
-        : "the value is not a number, or leaves the range of numbers";
+        ? "the value is not an integer, or the result is outside ±9007199254740991"
+        : "the value is not a number, or the result is not finite";
       return { code: "NOT_A_NUMBER", detail };
     }
     if (last !== undefined) this.#coverDot(path, last);
@@ -207,7 +212,10 @@ class DeltaBuilder {
     this.#mint(TTL_PATH, KEY_TTL, ttlPayload(Math.min(untilMs, EXPIRY_MS_MAX)));
   }
 
-  /** A value that expires by itself does so with its key from now on, and keeps its time. */
+  /**
+   * Rewrites expiring values as plain registers with the same timestamps, and moves their expiry to
+   * the key TTL unless the key already has one.
+   */
   #promoteValueTtl(): void {
     const texts = this.#dotsAt("").filter(({ kind }) => kind === EXPIRING);
     if (texts.length === 0) return;

@@ -1,21 +1,21 @@
 /**
- * What a key can hold, and how its parts are called inside its record.
+ * The data types that a key can hold, and the paths of their parts within the record.
  *
- *     text          one part, ""           a value, or a number that is counted at
- *     hash          "f" + field            each as a text
- *     set           "m" + member           with an empty value
- *     sorted set    "s" + member           its score
- *     list          "l" + place            an element; places sort as bytes do
+ *     text          one part, ""           a value or a counter
+ *     hash          "f" + field            a value or a counter for each field
+ *     set           "m" + member           an empty value
+ *     sorted set    "s" + member           the score
+ *     list          "l" + position         an element; positions sort bytewise
  *
- * Nobody says what a key holds: it is what its parts are. Who writes at the same time may leave two
- * shapes in one record. Then the first in this list is the one that shows, everywhere, and the next
- * write covers the others.
+ * The type of a key is not stored but derived from the paths of its parts. Concurrent writes can
+ * leave parts of two types in one record. Every replica then shows the type that comes first in
+ * this list, and the next write covers the other parts.
  */
 import { isExpired, isDead } from "../causality/register.ts";
 import type { CausalRecord } from "../causality/record.ts";
 import { KEY_TTL } from "../causality/record.ts";
 
-/** Order is the wire's, and that in which they show: append only. */
+/** The order defines both the wire codes and the precedence of types. Append only. */
 export const DATA_TYPES = ["text", "hash", "set", "sorted-set", "list"] as const;
 export type DataType = (typeof DATA_TYPES)[number];
 
@@ -27,7 +27,10 @@ const PREFIXES: Readonly<{ [Each in DataType]: string }> = {
   list: "l",
 };
 
-/** `name` is a binary string: a field, a member; empty for a text. */
+/**
+ * Returns the path of a part. `name` is a binary string, such as a field or member, and is empty
+ * for a text.
+ */
 export function partPath(dataType: DataType, name: string): string {
   return PREFIXES[dataType] + name;
 }
@@ -36,12 +39,12 @@ export function partName(path: string): string {
   return path.slice(1);
 }
 
-/** Undefined for a path that no shape has. */
+/** Returns undefined if the path belongs to no data type. */
 export function dataTypeOfPath(path: string): DataType | undefined {
   return DATA_TYPES.find((dataType) => PREFIXES[dataType] === path.slice(0, 1));
 }
 
-/** Undefined when there is nothing. */
+/** Returns the visible data type of a record, or undefined if it has no live parts. */
 export function dataTypeOf(record: CausalRecord, wallMs: number): DataType | undefined {
   if (isDead(record, wallMs)) return undefined;
   let first: number = DATA_TYPES.length;
@@ -53,7 +56,7 @@ export function dataTypeOf(record: CausalRecord, wallMs: number): DataType | und
   return DATA_TYPES[first];
 }
 
-/** What is wrong when the key has to hold this shape, if it holds anything. */
+/** Returns an error message if the key exists and holds a type other than `dataType`. */
 export function checkDataType(
   record: CausalRecord,
   dataType: DataType | undefined,

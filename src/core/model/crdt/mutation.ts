@@ -1,24 +1,24 @@
 /**
- * A change of some parts of a key, as its coordinator is asked for it.
+ * CRDT mutations and their encoding. A mutation asks the coordinator to change some parts of a key.
  *
- * It says what shall happen and not what shall be: what there is, only the coordinator knows, and
- * by whom else it is changed meanwhile, nobody. So of two who add at the same time both have added.
+ * It describes operations and not the resulting state, because the client knows neither the current
+ * state nor the concurrent writes. Two concurrent increments therefore both take effect.
  *
- *     shape u8 │ count varint │ count × step
+ *     data type u8 │ count varint │ count × step
  *
- *     0 put      when u8 │ path │ value         replaces what is seen there
- *     1 add      whole u8 │ amount f64 │ path   counts
- *     2 remove   path                           what is seen there
- *     3 clear                                   all that is seen
- *     4 live     until varint                   0: for ever
- *     5 last     ms varint                      the same from now on, by the coordinator's clock
- *     6 only     when u8                        the steps behind it, if the key is there, or not
- *     7 still    seen                           the same, if the parts that they name are as seen
+ *     0 put                when u8 │ path │ value           replaces the dots seen at the path
+ *     1 add                integer u8 │ amount f64 │ path   increments a counter
+ *     2 remove             path                             removes the dots seen at the path
+ *     3 clear                                               removes all seen dots
+ *     4 expire-at          until varint                     sets the key TTL; 0 clears it
+ *     5 expire-after       ms varint                        sets it from the coordinator's clock
+ *     6 require            when u8                          stops unless the key exists, or is absent
+ *     7 require-unchanged  version tag                      stops if the named parts have changed
  */
 import { ByteReader, ByteWriter } from "../../base/bytes.ts";
 import { type DataType, DATA_TYPES } from "./data-type.ts";
 
-/** Of a put: only when there is something there, or nothing. */
+/** Conditions on the existence of a part (for `put`) or of the key (for `require`). */
 export const MUTATION_CONDITIONS = ["always", "if-absent", "if-present"] as const;
 export type MutationCondition = (typeof MUTATION_CONDITIONS)[number];
 
@@ -33,7 +33,7 @@ export type MutationStep =
       readonly kind: "add";
       readonly path: string;
       readonly amount: number;
-      /** Only between integers. */
+      /** Requires both the current value and the result to be safe integers. */
       readonly isInteger: boolean;
     }
   | { readonly kind: "remove"; readonly path: string }
@@ -41,16 +41,16 @@ export type MutationStep =
   | { readonly kind: "expire-at"; readonly untilMs: number }
   | { readonly kind: "expire-after"; readonly ms: number }
   | { readonly kind: "require"; readonly when: MutationCondition }
-  /** `seen` is the `markOf` the parts. */
+  /** `versionTag` is the `versionTagOf` the parts that the steps name. */
   | { readonly kind: "require-unchanged"; readonly versionTag: Uint8Array };
 
 export interface CrdtMutation {
-  /** What the key has to hold, if it holds anything; undefined when that does not matter. */
+  /** The type that the key must have if it exists, or undefined to accept any type. */
   readonly dataType: DataType | undefined;
   readonly steps: readonly MutationStep[];
 }
 
-/** Order is the wire's: append only. */
+/** The index is the wire code. Append only. */
 const KINDS = [
   "put",
   "add",
@@ -62,7 +62,7 @@ const KINDS = [
   "require-unchanged",
 ] as const satisfies readonly MutationStep["kind"][];
 
-/** The parts that the steps name; undefined when one of them is about the whole key. */
+/** Returns the paths that the steps name, or undefined if any step applies to the whole key. */
 export function pathsOf(steps: readonly MutationStep[]): readonly string[] | undefined {
   const paths: string[] = [];
   for (const step of steps) {
@@ -95,7 +95,7 @@ export function encodeMutation({ dataType, steps }: CrdtMutation): Uint8Array {
   return writer.finish();
 }
 
-/** Nothing for malformed bytes. Values are views. */
+/** Returns undefined for malformed input. Decoded values are views into `bytes`. */
 export function decodeMutation(bytes: Uint8Array): CrdtMutation | undefined {
   const reader = new ByteReader(bytes);
   const dataType = readDataType(reader);
@@ -145,7 +145,7 @@ function readStep(reader: ByteReader): MutationStep | undefined {
   }
 }
 
-/** 0 for any. */
+/** Writes 0 for any type, and otherwise the index in `DATA_TYPES` plus 1. */
 export function writeDataType(writer: ByteWriter, dataType: DataType | undefined): void {
   writer.u8(dataType === undefined ? 0 : DATA_TYPES.indexOf(dataType) + 1);
 }

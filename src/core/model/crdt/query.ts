@@ -1,7 +1,8 @@
 /**
- * A look at some parts of a key, or at all of them.
+ * CRDT queries, which read some or all parts of a key, and the views that turn a record into
+ * visible values and an expiry time.
  *
- *     shape u8 │ count varint │ count × path        no path at all: everything
+ *     data type u8 │ count varint │ count × path        a count of 0 selects all parts
  */
 import { ByteReader, ByteWriter } from "../../base/bytes.ts";
 import { contextOf } from "../causality/context.ts";
@@ -12,9 +13,9 @@ import { partName, type DataType, dataTypeOf, dataTypeOfPath } from "./data-type
 import { readDataType, writeDataType } from "./mutation.ts";
 
 export interface CrdtQuery {
-  /** What the key has to hold, if it holds anything; undefined when that does not matter. */
+  /** The type that the key must have if it exists, or undefined to accept any type. */
   readonly dataType: DataType | undefined;
-  /** Undefined for all. */
+  /** Undefined selects all parts. */
   readonly paths: readonly string[] | undefined;
 }
 
@@ -26,7 +27,7 @@ export function encodeQuery({ dataType, paths = [] }: CrdtQuery): Uint8Array {
   return writer.finish();
 }
 
-/** Nothing for malformed bytes. */
+/** Returns undefined for malformed input. */
 export function decodeQuery(bytes: Uint8Array): CrdtQuery | undefined {
   const reader = new ByteReader(bytes);
   const dataType = readDataType(reader);
@@ -41,8 +42,8 @@ export function decodeQuery(bytes: Uint8Array): CrdtQuery | undefined {
 }
 
 /**
- * The record as far as these paths go, and how long it lives. What is over is not in it: whoever
- * gets it may have another clock.
+ * Returns the record restricted to `paths`, plus its key TTL. Expired dots are dropped here,
+ * because the receiver's clock may differ.
  */
 export function selectParts(
   record: CausalRecord,
@@ -61,17 +62,18 @@ export function selectParts(
   );
 }
 
-/** The same bytes for the same parts, and others when one was written, added or removed. */
+/**
+ * Returns a tag that identifies the live dots. It changes when any part is written, added or
+ * removed.
+ */
 export function versionTagOf({ dots }: CausalRecord): Uint8Array {
   return encodeRecord(new CausalRecord(contextOf(dots), []));
 }
 
 /**
- * What a record shows: the text of a key, the fields of a hash, members with their scores, and how
- * long all of it lives.
+ * Returns the newest value of each part by name, in no particular order. The map is empty if the
+ * key holds another data type.
  */
-
-/** The parts by their names, in no order that means anything; none when it is of another shape. */
 export function visibleParts(
   record: CausalRecord,
   dataType: DataType,
@@ -98,7 +100,7 @@ export function visibleText(record: CausalRecord, wallMs: number): Uint8Array | 
   return visibleParts(record, "text", wallMs).get("");
 }
 
-/** When the key is gone; Infinity when it stays, or is not there. */
+/** Returns the time at which the key expires, or Infinity if it has no expiry or does not exist. */
 export function effectiveExpiryOf(record: CausalRecord, wallMs: number): number {
   const keyExpiry = keyExpiryOf(record);
   if (keyExpiry !== Number.POSITIVE_INFINITY) return keyExpiry;

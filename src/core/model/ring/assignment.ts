@@ -1,13 +1,14 @@
 /**
- * A placement under construction: who owns what, who owned what before, and which exchanges the
- * rules allow.
+ * The working state of the balanced placement strategy: current owners, previous owners, and the
+ * moves that the zone rule allows.
  *
- * Exchanges prefer what costs least to move. A node that takes back a partition it owned before
- * fetches nothing; a node that gives away a partition it was only just given never fetched it:
+ * `find` prefers the move that transfers the least data. A node that gets back a partition it owned
+ * before fetches nothing, and a node that gives up a newly assigned partition no longer has to
+ * fetch it:
  *
- *     giver was just given it, taker owned it before     one fetch less than without
- *     one of the two                                     as many
- *     neither                                            one more
+ *     new on the source, and previously owned by the target     one transfer fewer
+ *     only one of the two                                       no change
+ *     neither                                                   one transfer more
  */
 import type { PartitionMover } from "./balance-counts.ts";
 import type { Zones } from "./zones.ts";
@@ -17,12 +18,12 @@ export class Assignment implements PartitionMover {
   readonly #owned: readonly PartitionSet[];
   readonly #before: readonly PartitionSet[];
   readonly #zones: Zones;
-  /** Owners of each partition in each zone. */
+  /** The number of owners of each partition in each zone. */
   readonly #zoneOwnerCounts: Uint8Array;
   readonly #ownerCounts: Uint16Array;
   /**
-   * Where the last search ended. The next starts there, so that moves are taken from all around the
-   * ring.
+   * The word at which the last search ended. The next search starts there, which spreads moves
+   * around the ring.
    */
   #cursor = 0;
 
@@ -35,7 +36,7 @@ export class Assignment implements PartitionMover {
     this.#ownerCounts = new Uint16Array(partitionCount);
   }
 
-  /** What the node owns now. */
+  /** Returns the partitions currently assigned to the node. */
   owned(node: number): PartitionSet {
     return this.#owned[node]!;
   }
@@ -44,9 +45,7 @@ export class Assignment implements PartitionMover {
     return this.#ownerCounts[partition]!;
   }
 
-  /**
-   * Notes that the node owned the partition before. It does not own it now, until it is given it.
-   */
+  /** Records that the node owned the partition in the previous layout. This does not assign it. */
   markPreviousOwner(partition: number, node: number): void {
     this.#before[node]!.add(partition);
   }
@@ -69,7 +68,7 @@ export class Assignment implements PartitionMover {
     return !this.#owned[node]!.has(partition) && this.#zoneHasCapacity(partition, node);
   }
 
-  /** Whether the node's zone holds more owners of the partition than the zone rule allows. */
+  /** Returns true if the node's zone has more owners of the partition than the zone rule allows. */
   isZoneOverfull(partition: number, node: number): boolean {
     return this.#zoneOwnerCounts[this.#zoneSlot(partition, node)]! > this.#zones.limit;
   }
@@ -79,7 +78,10 @@ export class Assignment implements PartitionMover {
     this.assign(partition, to);
   }
 
-  /** The exchanges without a further fetch. Chains of them are better than one step that is not. */
+  /**
+   * A mover limited to moves that add no transfer. A chain of these is cheaper than a single move
+   * that adds one.
+   */
   get freeMoves(): PartitionMover {
     return {
       counts: this.counts,
@@ -134,16 +136,16 @@ export class Assignment implements PartitionMover {
 }
 
 /**
- * A set of partitions, one bit each.
+ * A bit set of partitions.
  *
- * Balancing asks again and again "is there a partition that this node owns and that one does not":
- * with 32 partitions to a word the answer takes a few instructions.
+ * Balancing repeatedly looks for a partition that one node owns and another does not. With 32
+ * partitions per word, that takes only a few instructions.
  */
 
 export class PartitionSet {
   readonly words: Uint32Array;
 
-  /** `partitionCount` is a power of two; the bits beyond it in the last word stay zero. */
+  /** `partitionCount` is a power of two. Unused bits of the last word stay zero. */
   constructor(partitionCount: number) {
     this.words = new Uint32Array(Math.ceil(partitionCount / 32));
   }
@@ -160,7 +162,7 @@ export class PartitionSet {
     this.words[partition >>> 5]! &= ~(1 << (partition & 31));
   }
 
-  /** Ascending. */
+  /** Yields the partitions in ascending order. */
   *[Symbol.iterator](): Generator<number, void> {
     for (const [index, word] of this.words.entries()) {
       for (let rest = word; rest !== 0; rest &= rest - 1) yield lowestIn(rest, index);
@@ -168,7 +170,7 @@ export class PartitionSet {
   }
 }
 
-/** The lowest partition in a non-zero word of a set. */
+/** Returns the lowest partition in a non-zero word of a `PartitionSet`. */
 export function lowestIn(word: number, wordIndex: number): number {
   return wordIndex * 32 + (31 - Math.clz32(word & -word));
 }

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { balanceCounts, type PartitionMover } from "./balance-counts.ts";
 
-/** Partitions by owner, one owner each, and who may own which. */
+/** A mover with one owner per partition and a list of allowed owners for each. */
 class FakeMover implements PartitionMover {
   readonly counts: Uint32Array;
   readonly moves: string[] = [];
@@ -40,14 +40,14 @@ const exactly = (...counts: number[]): { low: Uint32Array; high: Uint32Array } =
   high: Uint32Array.from(counts),
 });
 
-test("settle: gives directly where it can", () => {
+test("balanceCounts: moves partitions directly where possible", () => {
   const fakeMover = new FakeMover(2, [0, 0, 0, 0], [[0], [0, 1], [0, 1], [0]]);
   balanceCounts(fakeMover, exactly(2, 2));
   assert.deepEqual([...fakeMover.counts], [2, 2]);
   assert.deepEqual(fakeMover.moves, ["1:0->1", "2:0->1"]);
 });
 
-test("settle: passes on through others where it must, by the shortest chain", () => {
+test("balanceCounts: uses the shortest chain when no direct move exists", () => {
   const allowed = [[0, 2], [0], [2, 3], [1, 3], [2, 1]];
   const fakeMover = new FakeMover(4, [0, 0, 2, 1, 2], allowed);
   balanceCounts(fakeMover, exactly(1, 1, 2, 1));
@@ -55,7 +55,7 @@ test("settle: passes on through others where it must, by the shortest chain", ()
   assert.deepEqual(fakeMover.moves, ["2:2->3", "0:0->2"]);
 });
 
-test("settle: between bounds nothing moves, and too few are helped even if nobody has too many", () => {
+test("balanceCounts: moves nothing within bounds, and fills a deficit even without a surplus", () => {
   const everywhere = Array.from({ length: 5 }, () => [0, 1, 2]);
   const balanced = new FakeMover(3, [0, 0, 1, 1, 2], everywhere);
   balanceCounts(balanced, { low: Uint32Array.of(1, 1, 1), high: Uint32Array.of(2, 2, 2) });
@@ -66,7 +66,7 @@ test("settle: between bounds nothing moves, and too few are helped even if nobod
   assert.equal(underloaded.counts[2], 1);
 });
 
-test("settle: does what it can where the bounds cannot be met", () => {
+test("balanceCounts: terminates when the bounds cannot be met", () => {
   const fakeMover = new FakeMover(2, [0, 0], [[0], [0]]);
   balanceCounts(fakeMover, exactly(1, 1));
   assert.deepEqual(fakeMover.moves, []);

@@ -1,22 +1,21 @@
 /**
- * Moving partitions between nodes until every count lies within its bounds.
+ * Moves partitions between nodes until each node's count is between its `low` and `high` bound.
  *
- * Each node has a number of partitions and should have between `low` and `high`. One exchange moves
- * one partition from one node to another; which exchanges are possible is the business of whoever
- * calls. Where a node with too many cannot give to one with too few, others pass something on
- * between them:
+ * A move takes one partition from one node to another, and the caller's `PartitionMover` decides
+ * which moves are possible. If an overloaded node cannot give directly to an underloaded one, the
+ * move goes through intermediate nodes:
  *
  *     a has 1 too many, d too few; a cannot give to d, but  a -> c  and  c -> d  are possible
  *
- * The shortest such chain is taken, because each of its steps moves data. This is the augmenting
- * path of network flow, on the small graph of nodes: when no chain is left, no other sequence of
- * exchanges would do better.
+ * The shortest chain is used, because each step moves data. This is the augmenting path algorithm
+ * of network flow on the small graph of nodes: when no chain remains, no other sequence of moves
+ * can improve the result.
  */
 
 export interface PartitionMover {
-  /** Partitions each node has; `move` keeps it up to date. */
+  /** The number of partitions of each node. `move` keeps it up to date. */
   readonly counts: Uint32Array;
-  /** A partition that can go from one node to the other, or -1. Asked often. */
+  /** Returns a partition that can move between the two nodes, or -1. It is called often. */
   find(from: number, to: number): number;
   move(partition: number, from: number, to: number): void;
 }
@@ -32,7 +31,7 @@ export function balanceCounts(mover: PartitionMover, { low, high }: CountBounds)
   const hasTooFew = (node: number): boolean => counts[node]! < low[node]!;
   const canGive = (node: number): boolean => counts[node]! > low[node]!;
   const canTake = (node: number): boolean => counts[node]! < high[node]!;
-  // Nodes in want go first, so that what one has too many of goes where it is missing.
+  // Serve underloaded nodes first, so that a surplus goes where it is needed.
   drain(mover, hasTooMany, hasTooFew);
   drain(mover, hasTooMany, canTake);
   drain(mover, canGive, hasTooFew);
@@ -41,8 +40,8 @@ export function balanceCounts(mover: PartitionMover, { low, high }: CountBounds)
 type NodePredicate = (node: number) => boolean;
 
 /**
- * Chains that were blocked half-way could in theory chase each other for ever; no useful run is
- * that long.
+ * Applies chains until none remains. The loop is bounded because partly applied chains could in
+ * theory undo each other forever. No useful run reaches the bound.
  */
 function drain(mover: PartitionMover, isSource: NodePredicate, isSink: NodePredicate): void {
   let left = mover.counts.reduce((sum, count) => sum + count, 0);
@@ -52,7 +51,9 @@ function drain(mover: PartitionMover, isSource: NodePredicate, isSink: NodePredi
   }
 }
 
-/** Breadth first from all sources at once: source, nodes between, sink. */
+/**
+ * Searches breadth first from all sources at once. Returns the nodes from the source to the sink.
+ */
 function shortestChain(
   mover: PartitionMover,
   isSource: NodePredicate,
@@ -92,9 +93,9 @@ function chainTo(last: number, sink: number, reachedFrom: Int32Array): readonly 
 }
 
 /**
- * From the sink backwards, so that a node has given before it takes. A step can, rarely, block the
- * one before it: then the rest of the chain stays undone, and the search goes on from there as long
- * as anything moved.
+ * Applies the moves from the sink backward, so that each node gives before it takes. Rarely, a move
+ * blocks the preceding one, and the rest of the chain is skipped. Returns true if anything moved,
+ * in which case the search continues.
  */
 function applyChain(mover: PartitionMover, chain: readonly number[]): boolean {
   for (let step = chain.length - 1; step > 0; step--) {

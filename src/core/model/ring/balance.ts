@@ -1,19 +1,22 @@
-/** How evenly a layout shares out its partitions, weighed by capacity. */
+/** Measures how evenly a layout distributes its partitions, relative to node weights. */
 import type { Layout } from "./layout.ts";
 import type { NodeId } from "./node-id.ts";
 
 export interface NodeLoad {
-  /** Partitions this node owns, and those of them it is the home of. */
+  /**
+   * The number of partitions that the node owns. `coordinated` counts those for which it is the
+   * preferred coordinator.
+   */
   readonly partitions: number;
   readonly coordinated: number;
-  /** What it owns over what its weight entitles it to: 1 is exactly fair. */
+  /** Owned partitions divided by the node's fair share by weight. 1 is exactly fair. */
   readonly share: number;
   readonly coordinatorShare: number;
 }
 
 export interface LayoutBalance {
   readonly perNode: ReadonlyMap<NodeId, NodeLoad>;
-  /** The largest share: max/mean of the weighted load. */
+  /** The largest `share`, which is the max/mean ratio of the weighted load. */
   readonly maxOverMean: number;
   readonly coordinatorMaxOverMean: number;
 }

@@ -1,14 +1,14 @@
 /**
- * Placement with equal shares and little movement: the default.
+ * The default placement strategy, which gives nodes fair shares while moving little data.
  *
- *     1  how many partitions each node should own       fair-shares.ts
- *     2  everyone keeps what they own                   except where that breaks a rule
- *     3  partitions that lack an owner get one          vacancies.ts
- *     4  nodes with too many give to those with too few settle.ts, at first what costs nothing
- *     5  homes are shared out in the same way           homes.ts
+ *     1  compute each node's target partition count     fair-shares.ts
+ *     2  keep the previous owners                       unless that breaks a rule
+ *     3  assign owners to partitions that lack some     vacancies.ts
+ *     4  move partitions from surplus to deficit        balance-counts.ts, free moves first
+ *     5  balance the preferred coordinators             chooseCoordinators
  *
- * A node that joins takes its share from all the others and nothing moves between them; when one
- * leaves, only what it owned moves.
+ * A joining node takes its share from all other nodes, and nothing moves between those. When a node
+ * leaves, only its partitions move.
  */
 import { Assignment, lowestIn, PartitionSet } from "./assignment.ts";
 import { fairShares } from "./fair-shares.ts";
@@ -41,10 +41,7 @@ function place(request: PlacementRequest): Uint16Array {
   return Uint16Array.from(lists.flat());
 }
 
-/**
- * For each partition the owners it has in the previous layout, as far as they are still in the
- * cluster.
- */
+/** Returns each partition's owners in the previous layout, without nodes that have left. */
 function ownersBefore({ nodes, partitionCount, previous }: PlacementRequest): number[][] {
   const indexOf = new Map(nodes.map((node, index) => [node.id, index]));
   return Array.from({ length: partitionCount }, (_, partition) => {
@@ -59,7 +56,10 @@ function countEach(lists: readonly (readonly number[])[], nodeCount: number): Ui
   return counts;
 }
 
-/** Where there are too many owners in a zone, or altogether, those with the most to spare leave. */
+/**
+ * Keeps the previous owners. If a partition has too many, in one zone or in total, the nodes with
+ * the largest surplus are dropped.
+ */
 function retainOwners(
   assignment: Assignment,
   before: readonly (readonly number[])[],
@@ -84,7 +84,7 @@ function retainOwners(
   }
 }
 
-/** Owners in their old order, then those that are new. */
+/** Returns each partition's owners: the retained ones in their old order, then the new ones. */
 function ownerLists(
   assignment: Assignment,
   before: readonly (readonly number[])[],
@@ -107,17 +107,13 @@ function ownerLists(
 }
 
 /**
- * Choosing the home of every partition among its owners.
+ * Chooses the preferred coordinator of each partition and moves it to the front of its owner list
+ * in `rows`. `keep` selects the partitions that start with their current first owner.
  *
- * The home coordinates, so homes are what balances work. A node that owns a share of the partitions
- * is home of the N-th part of them, up to rounding; that is always possible, since every partition
- * could give each of its N owners an N-th of its home. Changing a home moves no data: the other
- * owners hold the partition already.
- */
-
-/**
- * Puts the home first in each of `rows`, the owners of each partition; `keep` says which first
- * owner should stay.
+ * Balancing coordinators balances request load. With N owners per partition, each node coordinates
+ * 1/N of the partitions that it owns, up to rounding. That is always achievable, because giving
+ * each owner 1/N of every partition is a fractional solution. Changing a coordinator moves no data,
+ * because all owners already hold the partition.
  */
 function chooseCoordinators(
   rows: readonly number[][],
@@ -131,7 +127,7 @@ function chooseCoordinators(
   }
   for (const [partition, owners] of rows.entries()) {
     if (keep(partition)) continue;
-    // The owner that would still have the fewest homes for its share.
+    // Pick the owner that would coordinate the fewest partitions relative to its share.
     const load = (node: number): number => (coordinators.counts[node]! + 1) / shares[node]!;
     coordinators.assign(
       partition,

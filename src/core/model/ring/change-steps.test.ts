@@ -37,12 +37,12 @@ function allTo(layout: Layout, stage: MoveStage): Layout {
   return withStages(layout, steps);
 }
 
-/** Everything moves. */
+/** Runs a started change to completion. */
 function stable(started: Layout): Layout {
   return completeChange(allTo(allTo(allTo(started, TRANSFERRING), DRAINING), MOVED));
 }
 
-test("change: a partition is read where it was, then where it goes, and written in both", () => {
+test("layout change: reads switch from the old to the new owners while writes go to both", () => {
   const from = planned(["a", "b", "c"]);
   const to = planned(["a", "b", "c", "d"], from);
   const started = startChange(from, to);
@@ -52,7 +52,7 @@ test("change: a partition is read where it was, then where it goes, and written 
   assert.notDeepEqual(before, after);
   assert.deepEqual(started.owners(moving), before);
   assert.deepEqual(started.holders(moving).coOwners, []);
-  assert.equal(started.epochOf(moving), from.epoch, "nothing has happened to it yet");
+  assert.equal(started.epochOf(moving), from.epoch, "a waiting partition keeps its epoch");
 
   const transferring = allTo(started, TRANSFERRING);
   assert.deepEqual(transferring.owners(moving), before);
@@ -72,11 +72,11 @@ test("change: a partition is read where it was, then where it goes, and written 
   }
 });
 
-test("change: who leaves is removed at the end, and no member ever again", () => {
+test("layout change: a leaving node is removed at the end and cannot rejoin", () => {
   const from = planned(["a", "b", "c", "d"]);
   const started = startChange(from, planned(["a", "b", "d"], from));
   assert.deepEqual(started.change!.leaving, ["c"]);
-  assert.throws(() => stable(started), /the voter c is no member/);
+  assert.throws(() => stable(started), /the voter c is not a member/);
   const after = stable(withVoters(started, [[A, B, D]]));
   assert.deepEqual(
     after.nodes.map(({ id }) => id),
@@ -87,7 +87,7 @@ test("change: who leaves is removed at the end, and no member ever again", () =>
   assert.throws(again, /a was removed and cannot be a member again/);
 });
 
-test("change: turned back it ends where it began, whatever had moved", () => {
+test("layout change: a revert from any stage restores the original owners", () => {
   const from = planned(["a", "b", "c"]);
   const started = startChange(from, planned(["b", "c", "d"], from));
   for (const stage of [WAITING, TRANSFERRING, DRAINING, MOVED]) {
@@ -96,7 +96,11 @@ test("change: turned back it ends where it began, whatever had moved", () => {
     const moving = started.change!.stages.indexOf(WAITING);
     const owners = layout.owners(moving);
     layout = revertChange(layout);
-    assert.deepEqual(layout.owners(moving), owners, "nobody is read who was not before");
+    assert.deepEqual(
+      layout.owners(moving),
+      owners,
+      "a revert does not change the owners that serve reads",
+    );
     assert.deepEqual(layout.change!.leaving, ["d"]);
     for (let at = TRANSFERRING; at <= MOVED; at++) layout = allTo(layout, at as MoveStage);
     layout = completeChange(layout);
@@ -107,7 +111,7 @@ test("change: turned back it ends where it began, whatever had moved", () => {
   }
 });
 
-test("change: turned back it sends nobody away who was there before, and owns nothing", () => {
+test("layout change: a revert keeps an existing member that owns no partitions", () => {
   const from = planned(["a", "b", "c"]);
   const idle = { id: nodeId("z"), address: "", weight: 1, zone: "" };
   const nodes = [...from.nodes, idle];
@@ -122,7 +126,7 @@ test("change: turned back it sends nobody away who was there before, and owns no
   assert.deepEqual(revertChange(revertChange(started)).change!.leaving, []);
 });
 
-test("change: from one node to three, and back to one", () => {
+test("layout change: grows from one node to three and shrinks back to one", () => {
   const one = planned(["a"]);
   const started = startChange(one, planned(["a", "b", "c"], one));
   assert.equal(started.ownersEach, 1);
@@ -135,7 +139,7 @@ test("change: from one node to three, and back to one", () => {
   assert.deepEqual(stable(back).owners(0), ["b"]);
 });
 
-test("change steps: a fence begins an epoch for all that a node holds, and changes nothing else", () => {
+test("layout change: a fence starts a new epoch for a node's partitions and keeps their holders", () => {
   const before = planned(["a", "b", "c", "d"]);
   const after = withFence(before, nodeId("a"));
   assert.equal(after.epoch, before.epoch + 1);

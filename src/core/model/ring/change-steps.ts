@@ -1,12 +1,12 @@
 /**
- * The steps of a change, each of which makes the next layout of the last one:
+ * The steps of a layout change. Each function derives the next layout from the current one:
  *
- *     beginChange ─▶ withStages ─▶ withStages … ─▶ settle
- *                        ├─ turnBack: the same change, from there to here
- *                        └─ withPause: nothing moves before the next one
+ *     startChange ─▶ withStages ─▶ withStages … ─▶ completeChange
+ *                        ├─ revertChange: reverses the direction of the change
+ *                        └─ withPause: pauses or resumes the change
  *
- * Every step is one epoch further. They say what is possible, not when it is right: that is known
- * to whoever has heard what the nodes hold.
+ * Every step increments the epoch. These functions define which steps are possible. The rebalance
+ * leader decides when a step is safe, based on the progress that nodes report.
  */
 import { assert } from "../../base/assert.ts";
 import type { LayoutChange, MoveStage } from "./layout-change.ts";
@@ -16,15 +16,21 @@ import { Layout } from "./layout.ts";
 import type { NodeId } from "./node-id.ts";
 import type { LayoutVoters } from "./voters.ts";
 
-/** From one settled layout to the next, which was planned as if nothing had to be moved. */
+/** Starts a change from a stable layout to the planned layout `to`. */
 export function startChange(from: Layout, to: Layout): Layout {
   return new Layout(changeFrom(from, to));
 }
 
-/** Not a layout yet: more may have to hold a partition on the way than can. */
+/**
+ * Returns the data for the first layout of a change. It is not yet validated: a moving partition
+ * may have more holders than a layout allows.
+ */
 export function changeFrom(from: Layout, to: Layout): LayoutData {
-  assert(from.change === undefined, "one change at a time");
-  assert(from.partitionCount === to.partitionCount, "a cluster keeps its partition count");
+  assert(from.change === undefined, "a layout change is already in progress");
+  assert(
+    from.partitionCount === to.partitionCount,
+    "a layout change must keep the partition count",
+  );
   const epoch = from.epoch + 1;
   const nodes = unionOf(from.nodes, to.nodes);
   const indexes = new Map(nodes.map(({ id }, index) => [id, index]));
@@ -34,7 +40,7 @@ export function changeFrom(from: Layout, to: Layout): LayoutData {
     const before = from.owners(partition);
     const after = to.owners(partition);
     if (before.join() === after.join()) continue;
-    // The same owners in another order have nothing to bring each other.
+    // If only the order of the owners changes, there is no data to transfer.
     if (isSameSet(before, after)) epochs[partition] = epoch;
     else stages[partition] = WAITING;
   }
@@ -51,35 +57,35 @@ export function changeFrom(from: Layout, to: Layout): LayoutData {
   return { ...from.data, epoch, nodes, ownerIndexes, epochs, change };
 }
 
-/** Partitions that go to another stage. */
+/** Moves each given partition to an adjacent stage. */
 export function withStages(layout: Layout, steps: ReadonlyMap<number, MoveStage>): Layout {
   const change = changeOf(layout);
   const epoch = layout.epoch + 1;
   const stages = change.stages.slice();
   const epochs = layout.epochs.slice();
   for (const [partition, stage] of steps) {
-    assert(Math.abs(stage - stages[partition]!) === 1, "a partition leaves out no stage");
+    assert(Math.abs(stage - stages[partition]!) === 1, "a partition must not skip a stage");
     stages[partition] = stage;
     epochs[partition] = epoch;
   }
   return new Layout({ ...layout.data, epoch, epochs, change: { ...change, stages } });
 }
 
-/** Nothing else is different: every partition is read and written as before. */
+/** Pauses or resumes the change. Every partition is read and written as before. */
 export function withPause(layout: Layout, isPaused: boolean): Layout {
   const change = { ...changeOf(layout), isPaused };
   return new Layout({ ...layout.data, epoch: layout.epoch + 1, change });
 }
 
-/** Others agree on layouts from now on, or two sets of them do. */
+/** Replaces the layout voters, with one set or with two during a handover. */
 export function withVoters(layout: Layout, voters: LayoutVoters): Layout {
   const epoch = layout.epoch + 1;
   return new Layout({ ...layout.data, epoch, voters, votersSince: epoch });
 }
 
 /**
- * The same layout, with an epoch that begins now for all that a node holds: nothing that it has
- * said of it in an earlier one counts any more.
+ * Starts a new epoch for every partition that the node holds, which invalidates its responses from
+ * earlier epochs. Ownership does not change.
  */
 export function withFence(layout: Layout, node: NodeId): Layout {
   const epoch = layout.epoch + 1;
@@ -90,9 +96,10 @@ export function withFence(layout: Layout, node: NodeId): Layout {
 }
 
 /**
- * Back to where it came from. What has moved moves back, what was on its way goes home: whoever was
- * to come is to leave, and who was to leave stays. What was only being filled is home at once: next
- * owners that nobody has ever read need not be waited for, and may be why it is turned back.
+ * Reverses the change: moved partitions move back, joining nodes leave, and leaving nodes stay. A
+ * partition that is still transferring returns to its old owners immediately. Its new owners have
+ * never served reads, so there is no need to wait for them, and their failure may be the reason for
+ * the revert.
  */
 export function revertChange(layout: Layout): Layout {
   const change = changeOf(layout);
@@ -120,12 +127,12 @@ export function revertChange(layout: Layout): Layout {
   });
 }
 
-/** Everything has moved: the change is over, and who was to leave is no member any more. */
+/** Ends the change once every partition has moved, and removes the leaving nodes. */
 export function completeChange(layout: Layout): Layout {
   const { strategy, replicas, stages, leaving } = changeOf(layout);
   assert(
     stages.every((stage) => stage === MOVED),
-    "a change is over when all has moved",
+    "all partitions must have moved before a change completes",
   );
   const nodes = layout.nodes.filter(({ id }) => !leaving.includes(id));
   const indexes = new Map(nodes.map(({ id }, index) => [id, index]));
@@ -137,16 +144,16 @@ export function completeChange(layout: Layout): Layout {
 }
 
 function changeOf({ change }: Layout): LayoutChange {
-  assert(change !== undefined, "no change is under way");
+  assert(change !== undefined, "no layout change is in progress");
   return change;
 }
 
-/** Nodes of the one that are none of the other. */
+/** Returns the ids of the first layout's nodes that are not in `other`. */
 function idsNotIn({ nodes }: Layout, other: Layout): readonly NodeId[] {
   return nodes.map(({ id }) => id).filter((id) => other.node(id) === undefined);
 }
 
-/** The owners of now, as a table of other indexes. */
+/** Returns the layout's current owner table, translated to the given node indexes. */
 function reindexed(layout: Layout, indexes: ReadonlyMap<NodeId, number>): Uint16Array {
   const rows: number[] = [];
   for (let partition = 0; partition < layout.partitionCount; partition++) {
@@ -155,7 +162,7 @@ function reindexed(layout: Layout, indexes: ReadonlyMap<NodeId, number>): Uint16
   return Uint16Array.from(rows);
 }
 
-/** Ascending by id. What the later one says of a node holds. */
+/** Returns the union, sorted by id. For a node in both lists, the entry in `after` wins. */
 function unionOf(before: readonly LayoutNode[], after: readonly LayoutNode[]): LayoutNode[] {
   const byId = new Map([...before, ...after].map((node) => [node.id, node]));
   return [...byId.values()].sort((left, right) => (left.id < right.id ? -1 : 1));

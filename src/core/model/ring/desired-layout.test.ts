@@ -41,7 +41,7 @@ function problemOf(result: Layout | { readonly problem: string }): string {
   return "problem" in result ? result.problem : "";
 }
 
-test("planned change: a wish is for all of the cluster, and is reached when it is on its way", () => {
+test("planChange: a target matches while its change is in progress and after it completes", () => {
   const before = clusterOf("n1", "n2", "n3");
   const target = { ...targetLayoutOf(before), nodes: named("n1", "n2", "n3", "n4") };
   assert.ok(matchesTarget(before, targetLayoutOf(before)));
@@ -52,14 +52,14 @@ test("planned change: a wish is for all of the cluster, and is reached when it i
   const elsewhere = target.nodes.map((node) => ({ ...node, address: "" }));
   assert.ok(
     matchesTarget(changingLayout, { ...target, nodes: elsewhere }),
-    "nodes move by themselves",
+    "addresses are ignored",
   );
   assert.ok(!matchesTarget(changingLayout, { ...target, virtualNodes: 16 }));
   const heavier = target.nodes.map((node) => ({ ...node, weight: 2 }));
   assert.ok(!matchesTarget(changingLayout, { ...target, nodes: heavier }));
 });
 
-test("planned change: how many virtual nodes there are is kept, and a wish that nobody repeats", () => {
+test("planChange: later changes keep the number of virtual nodes", () => {
   const before = clusterOf("n1", "n2", "n3");
   const few = { ...targetLayoutOf(before), strategy: "ring", virtualNodes: 16 } as const;
   const ring = planChange(before, few) as Layout;
@@ -74,10 +74,10 @@ test("planned change: how many virtual nodes there are is kept, and a wish that 
   assert.deepEqual([next.strategy, next.ownerIndexes], ["ring-16", fresh.ownerIndexes]);
 });
 
-test("planned change: what cannot be is refused by name", () => {
+test("planChange: rejects an invalid target with the reason", () => {
   const before = clusterOf("n1", "n2", "n3", "n4");
   const fewer = { ...targetLayoutOf(before), nodes: named("n1", "n2") };
-  assert.match(problemOf(planChange(before, fewer)), /^2 nodes cannot be 3 owners/);
+  assert.match(problemOf(planChange(before, fewer)), /^2 nodes cannot hold 3 replicas/);
   assert.equal(problemOf(planChange(before, { ...fewer, replicas: 2 })), "");
   const forced = planChange(before, { ...fewer, isForced: true });
   assert.ok(forced instanceof Layout);
@@ -87,16 +87,16 @@ test("planned change: what cannot be is refused by name", () => {
     /1 to 1024 nodes, got 0/,
   );
   const changing = startChange(before, planned(before, "n1", "n2", "n3"));
-  assert.match(problemOf(planChange(changing, targetLayoutOf(before))), /under way, at epoch 2/);
+  assert.match(problemOf(planChange(changing, targetLayoutOf(before))), /in progress at epoch 2/);
   const after = settled(before, "n1", "n2", "n3");
   assert.match(problemOf(planChange(after, targetLayoutOf(before))), /^n4 was removed/);
   const tokens = { ...targetLayoutOf(before), virtualNodes: 16 };
   assert.match(problemOf(planChange(before, tokens)), /no effect with strategy balanced/);
   const twice = { ...targetLayoutOf(before), nodes: named("n1", "n2", "n2", "n3") };
-  assert.match(problemOf(planChange(before, twice)), /ascend by id/);
+  assert.match(problemOf(planChange(before, twice)), /sorted by id/);
 });
 
-test("planned change: no zone gets more than its share of the owners, unless that is forced", () => {
+test("planChange: rejects too many replicas in one zone unless forced", () => {
   const before = clusterOf("n1", "n2", "n3", "n4", "n5");
   const inZones = (zones: string): TargetLayout => {
     const nodes = before.nodes.map((node, index) => ({ ...node, zone: zones[index]! }));
@@ -106,15 +106,19 @@ test("planned change: no zone gets more than its share of the owners, unless tha
   const crowded = inZones("aaaab");
   assert.match(
     problemOf(planChange(before, crowded)),
-    /^3 of the 4 owners of a key would be in zone a, and of 2 zones none should have more than 2/,
+    /^3 of the 4 replicas of a key would be in zone a, but with 2 zones the limit is 2 per zone/,
   );
   const forced = planChange(before, { ...crowded, isForced: true });
   assert.ok(forced instanceof Layout);
-  assert.equal(checkZones(forced), undefined, "as few as there can be");
+  assert.equal(
+    checkZones(forced),
+    undefined,
+    "a forced layout still follows the relaxed zone limit",
+  );
   assert.equal(problemOf(planChange(before, { ...crowded, replicas: 3 })), "");
 });
 
-test("planned change: sixteen owners are not all replaced at once", () => {
+test("planChange: rejects replacing all 16 owners of a partition at once", () => {
   const ids = Array.from({ length: 32 }, (_, index) => `n${index + 10}`);
   const head = { epoch: 1, clusterId: "test", replicas: 16, partitionCount: 16 };
   const before = planLayout(balancedPlacement, { ...head, nodes: named(...ids.slice(0, 16)) });
@@ -122,7 +126,7 @@ test("planned change: sixteen owners are not all replaced at once", () => {
   const others = { ...targetLayoutOf(before), nodes: named(...ids.slice(16)) };
   assert.match(
     problemOf(planChange(before, others)),
-    /32 nodes would hold partition 0, and 31 can/,
+    /32 nodes would hold partition 0, but the limit is 31/,
   );
   const fewer = { ...others, nodes: named(...ids.slice(15, 31)) };
   assert.ok(planChange(before, fewer) instanceof Layout);

@@ -1,11 +1,11 @@
 /**
- * From what an operator wants a cluster to be to the layout that it goes over to: planned by
- * whoever is asked, from the layout that it goes by.
+ * Plans a layout change: computes the target owners from the operator's desired layout. The node
+ * that receives the request plans it against its own current layout.
  *
- *     layout 7 of n0 n1 n2, and a wish for n0 n1 n2 n3  ──▶  who owns what among four
+ *     layout 7 of n0 n1 n2 + desired nodes n0 n1 n2 n3  ──▶  an owner table for four nodes
  *
- * What cannot be granted is refused with the reason. Nothing is changed here: `change-steps.ts`
- * makes the first step of it.
+ * An impossible or unsafe request is rejected with a reason. Planning changes nothing;
+ * `change-steps.ts` turns the plan into the first step of a change.
  */
 import { changeFrom } from "./change-steps.ts";
 import { type Layout, layoutFrom, type LayoutNode } from "./layout.ts";
@@ -13,21 +13,23 @@ import { planLayout } from "./placement.ts";
 import { parseStrategy, type StrategyName, createStrategy, tokenCountOf } from "./strategies.ts";
 import { checkZoneCrowding } from "./zones.ts";
 
-/** What a cluster shall be: all of it, not what is different. */
+/** The complete desired state of a cluster, as opposed to a difference from the current state. */
 export interface TargetLayout {
   readonly replicas: number;
   readonly strategy: StrategyName;
-  /** Tokens of each node, where the strategy has any; nothing for the usual number. */
+  /** Tokens per node for token-based strategies, or undefined for the default. */
   readonly virtualNodes: number | undefined;
   /** In any order. */
   readonly nodes: readonly LayoutNode[];
-  /** Also where a key has fewer owners than it should, or a zone too many of them. */
+  /**
+   * Accepts the layout even if keys get fewer replicas than configured, or too many in one zone.
+   */
   readonly isForced: boolean;
 }
 
 export const VIRTUAL_NODES_MAX = 4_096;
 
-/** Who would own what. An outcome, since a wish may be impossible. */
+/** Returns the planned layout, or the reason why the target is rejected. */
 export function planChange(
   from: Layout,
   target: TargetLayout,
@@ -36,17 +38,19 @@ export function planChange(
   const { nodes, replicas, strategy, virtualNodes } = target;
   if (from.change !== undefined) {
     return {
-      problem: `a change is under way, at epoch ${epoch}: wait for its end, or turn it back`,
+      problem: `a layout change is in progress at epoch ${epoch}: wait for it to finish, or revert it`,
     };
   }
   const former = nodes.find(({ id }) => removed.includes(id));
   if (former !== undefined) {
-    return { problem: `${former.id} was removed, and an id is used once: choose another one` };
+    return {
+      problem: `${former.id} was removed, and node ids cannot be reused: choose another id`,
+    };
   }
   const unsafe = target.isForced || nodes.length === 0 ? undefined : checkSafety(target);
   if (unsafe !== undefined) return { problem: unsafe };
   if (virtualNodes !== undefined && strategy === "balanced") {
-    return { problem: "virtual nodes have no effect with strategy balanced: leave them out" };
+    return { problem: "virtual nodes have no effect with strategy balanced: omit them" };
   }
   const placement = createStrategy(strategy, virtualNodes);
   const spec = { epoch: epoch + 1, clusterId, replicas, partitionCount, nodes };
@@ -56,18 +60,21 @@ export function planChange(
   return "problem" in started ? started : planned;
 }
 
-/** What a cluster should not be, though it can. */
+/** Returns the reason why a valid target is unsafe, or undefined if it is safe. */
 function checkSafety({ nodes, replicas }: TargetLayout): string | undefined {
   if (nodes.length < replicas) {
     const left = nodes.length === 1 ? "1 node" : `${nodes.length} nodes`;
-    return `${left} cannot be ${replicas} owners of each key: keep more, lower that, or force it`;
+    return (
+      `${left} cannot hold ${replicas} replicas of each key: keep more nodes, lower the ` +
+      "replica count, or force the change"
+    );
   }
   const crowded = checkZoneCrowding(nodes, replicas);
   if (crowded === undefined) return undefined;
-  return `${crowded}: add nodes in the other zones, lower the replicas, or force it`;
+  return `${crowded}: add nodes in the other zones, lower the replica count, or force the change`;
 }
 
-/** What the cluster is, or is on its way to. */
+/** Returns the state that the layout describes, or will reach when its change completes. */
 export function targetLayoutOf(layout: Layout): TargetLayout {
   const { change, nodes } = layout;
   const { replicas, strategy } = change ?? layout;
@@ -80,12 +87,12 @@ export function targetLayoutOf(layout: Layout): TargetLayout {
   };
 }
 
-/** It is so already, or on its way to it. */
+/** Returns true if the layout already matches the target or is changing to it. */
 export function matchesTarget(layout: Layout, target: TargetLayout): boolean {
   return canonicalForm(targetLayoutOf(layout)) === canonicalForm(target);
 }
 
-/** Addresses do not matter: nodes move by themselves. */
+/** Excludes addresses, because a node's address can change without a layout change. */
 function canonicalForm({ replicas, strategy, virtualNodes, nodes }: TargetLayout): string {
   const names = nodes.map(({ id, weight, zone }) => `${id} ${weight} ${zone}`).sort();
   return [replicas, strategy, tokenCountOf(strategy, virtualNodes), ...names].join("\n");

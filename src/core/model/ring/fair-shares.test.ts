@@ -29,18 +29,18 @@ function weighing(...weights: readonly number[]): Member[] {
   return weights.map((weight) => ({ weight, zone: "", owned: 0 }));
 }
 
-test("fair shares: equal weights, equal shares, and the remainder one each", () => {
+test("fair shares: equal weights give shares that differ by at most one", () => {
   assert.deepEqual(shares(weighing(1, 1, 1, 1), 256, 3), [192, 192, 192, 192]);
   assert.deepEqual(shares(weighing(1, 1, 1, 1, 1), 256, 3), [154, 154, 154, 153, 153]);
 });
 
-test("fair shares: in proportion to weight, but nobody owns a partition twice", () => {
+test("fair shares: are proportional to weight and capped at the partition count", () => {
   assert.deepEqual(shares(weighing(2, 1, 1), 256, 1), [128, 64, 64]);
   assert.deepEqual(shares(weighing(1, 1, 1, 5), 256, 3), [171, 171, 170, 256]);
   assert.deepEqual(shares(weighing(1, 2, 1_000_000), 256, 3), [256, 256, 256]);
 });
 
-test("fair shares: a full zone leaves the rest to the others", () => {
+test("fair shares: the excess of a full zone goes to the other zones", () => {
   const zoned = ["a", "b", "b", "b", "b"].map((zone) => ({ weight: 1, zone, owned: 0 }));
   assert.deepEqual(shares(zoned, 256, 2), [256, 64, 64, 64, 64]);
   const heavy = [
@@ -50,7 +50,7 @@ test("fair shares: a full zone leaves the rest to the others", () => {
   assert.deepEqual(shares([...heavy, ...zoned.slice(1)], 256, 2), [128, 128, 64, 64, 64, 64]);
 });
 
-test("fair shares: the remainder stays where it is held", () => {
+test("fair shares: the rounding remainder stays with its current owners", () => {
   const members = weighing(1, 1, 1, 1, 1).map((member, index) => ({
     ...member,
     owned: [153, 153, 154, 154, 154][index]!,
@@ -58,7 +58,7 @@ test("fair shares: the remainder stays where it is held", () => {
   assert.deepEqual(shares(members, 256, 3), [153, 153, 154, 154, 154]);
 });
 
-test("fair shares: exact, within all limits, and no transfer would make them fairer", () => {
+test("fair shares: sum exactly, respect all limits, and cannot be improved by a move", () => {
   const member = fc.record({
     weight: fc.oneof(fc.constant(1), fc.integer({ min: 1, max: 20 }), fc.constant(1_000_000)),
     zone: fc.constantFrom("a", "b", "c", "d"),
@@ -91,7 +91,7 @@ function assertFair(members: readonly Member[], partitionCount: number, replicas
     for (const [otherIndex, other] of members.entries()) {
       const zoneAllows = one.zone === other.zone || zoneTotal(one.zone) < zoneMax;
       if (!canGrow || !zoneAllows) continue;
-      // One level lies between "one partition less for the other" and "one more for this one".
+      // Moving one partition from `other` to `one` must not improve fairness.
       const otherLess = (result[otherIndex]! - 1) * one.weight;
       const oneMore = (result[index]! + 1) * other.weight;
       assert.ok(otherLess < oneMore, `${result.join()} at ${index}, ${otherIndex}`);

@@ -1,19 +1,18 @@
 /**
- * How many partitions each node should own.
+ * Computes how many partitions each node should own.
  *
- * In proportion to weight, as far as two limits allow: a node owns a partition at most once, so no
- * more than all of them, and a zone holds at most `limit` owners of each. What a full node or zone
- * cannot take is shared by the others, again by weight, like water that rises in the open vessels
- * when one is full.
+ * Shares are proportional to weight, subject to two limits: a node owns each partition at most
+ * once, and a zone holds at most `limit` owners of each partition. The excess of a full node or
+ * zone is redistributed among the others by weight (water filling).
  *
  *     256 partitions, 3 replicas, weights 1 1 1 5:  5/8 of 768 is 480, more than 256
- *     the heavy node gets 256; three share the other 512: 170.67 each, in whole 171 171 170
+ *     the heavy node gets 256; the others share 512: 170.67 each, rounded to 171 171 170
  *
- * Whole numbers: everyone gets the quota rounded down, and the remaining partitions go, one each,
- * first to nodes that hold them already (so that nothing moves for the sake of rounding), then to
- * the largest fractions.
+ * Each node gets its quota rounded down. The remaining partitions are handed out one per node:
+ * first to nodes that already own more than that, so that rounding causes no movement, and then by
+ * largest fraction.
  *
- * All arithmetic is exact: partitions * replicas * total weight stays below 2^53.
+ * All arithmetic is exact, because partitions * replicas * total weight stays below 2^53.
  */
 import type { LayoutNode } from "./layout.ts";
 import type { Zones } from "./zones.ts";
@@ -21,10 +20,10 @@ import type { Zones } from "./zones.ts";
 export interface ShareRequest {
   readonly nodes: readonly LayoutNode[];
   readonly partitionCount: number;
-  /** Owners of each partition: not more than there are nodes. */
+  /** Owners per partition, at most the number of nodes. */
   readonly ownersEach: number;
   readonly zones: Zones;
-  /** Partitions each node owns now. */
+  /** The number of partitions that each node owns now. */
   readonly owned: Uint32Array;
 }
 
@@ -50,8 +49,8 @@ export function fairShares(request: ShareRequest): Uint32Array {
 }
 
 /**
- * The quota of a node with room left is budget * its weight / weight; the nodes in `full` own every
- * partition.
+ * The nodes in `full` own every partition. The quota of any other node is `budget` * its weight /
+ * `weight`.
  */
 interface WaterLevel {
   readonly budget: number;
@@ -78,7 +77,7 @@ function waterLevel(request: ShareRequest, members: readonly number[], total: nu
   return { budget, weight, full };
 }
 
-/** Zones whose nodes would together be entitled to more than the zone rule allows. */
+/** Returns the zones whose total quota would exceed the zone limit. */
 function fullZones(
   request: ShareRequest,
   members: readonly number[],
@@ -101,7 +100,7 @@ function fullZones(
 }
 
 /**
- * Shares `budget` partitions out among the members in whole numbers, within the room of each zone.
+ * Distributes `budget` partitions among the members in whole numbers, within each zone's capacity.
  */
 function apportion(
   request: ShareRequest,

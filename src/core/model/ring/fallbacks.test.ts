@@ -21,7 +21,7 @@ function layout(zones: readonly string[], partitionCount = 16): Layout {
   });
 }
 
-test("stand-ins: everybody else, and the same order everywhere", () => {
+test("fallbacks: include all non-owners, in the same order on every node", () => {
   const one = layout(["", "", "", "", "", "", ""]);
   const other = layout(["", "", "", "", "", "", ""]);
   for (let partition = 0; partition < 16; partition++) {
@@ -31,7 +31,7 @@ test("stand-ins: everybody else, and the same order everywhere", () => {
   }
 });
 
-test("stand-ins: what one dead node is spared is spread over all others", () => {
+test("fallbacks: spread the first choice over all non-owners", () => {
   const first = new Set<string>();
   const fallbacks = new Fallbacks();
   const wide = layout(["", "", "", "", "", "", ""], 64);
@@ -41,7 +41,7 @@ test("stand-ins: what one dead node is spared is spread over all others", () => 
   assert.equal(first.size, 4);
 });
 
-test("stand-ins: nodes of a zone without an owner come first", () => {
+test("fallbacks: prefer nodes in zones without an owner", () => {
   const zoned = layout(["a", "a", "b", "a", "c", "b", "c"]);
   for (let partition = 0; partition < 16; partition++) {
     const order = new Fallbacks().of(zoned, partition);
@@ -49,6 +49,6 @@ test("stand-ins: nodes of a zone without an owner come first", () => {
   }
 });
 
-test("stand-ins: none where everybody is an owner", () => {
+test("fallbacks: are empty when every node is an owner", () => {
   assert.deepEqual(new Fallbacks().of(layout(["", "", ""]), 0), []);
 });

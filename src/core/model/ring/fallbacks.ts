@@ -1,12 +1,12 @@
 /**
- * Who may keep a write for an owner that cannot be reached, in the order of asking.
+ * The order in which fallback nodes are chosen to store a hint for an unreachable replica.
  *
  *     owners of the partition     a (zone 1)  b (zone 2)  c (zone 2)
- *     others, drawn by lot        e (zone 2)  d (zone 3)  f (zone 1)
- *     order                       d           e           f            zones without an owner first
+ *     other nodes, by hash        e (zone 2)  d (zone 3)  f (zone 1)
+ *     fallback order              d           e           f            zones without an owner first
  *
- * The lot is the same on every node and another one for every partition: all who look for the
- * hint of an owner ask the same node first, and the partitions of a dead node spread over all.
+ * The hash order is the same on every node, so all coordinators try the same fallback first. It
+ * differs between partitions, so the hints for a dead node are spread over the cluster.
  */
 import { hash32OfString } from "../../base/hash.ts";
 import type { Layout } from "./layout.ts";
@@ -16,7 +16,10 @@ export class Fallbacks {
   #layout: Layout | undefined = undefined;
   #orders: Map<number, readonly NodeId[]> = new Map();
 
-  /** Made when it is asked for: owners are reachable most of the time. */
+  /**
+   * Returns the fallbacks of a partition. The order is computed lazily, because replicas are
+   * usually reachable.
+   */
   of(layout: Layout, partition: number): readonly NodeId[] {
     if (layout !== this.#layout) {
       this.#layout = layout;

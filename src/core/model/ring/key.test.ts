@@ -4,7 +4,7 @@ import fc from "fast-check";
 import { bucketOf, checkKey, keyOf, userKeyOf } from "./key.ts";
 import { checkNodeId, nodeId } from "./node-id.ts";
 
-test("key: bucket and user key come back, whatever bytes the key has", () => {
+test("key: round-trips the bucket and any user key bytes", () => {
   const bucket = fc.stringMatching(/^[A-Za-z0-9._-]{1,64}$/);
   const userKey = fc
     .uint8Array({ minLength: 1, maxLength: 200 })
@@ -19,14 +19,14 @@ test("key: bucket and user key come back, whatever bytes the key has", () => {
   );
 });
 
-test("key: a slash in the user key is part of it", () => {
+test("key: a user key may contain slashes", () => {
   const key = keyOf("carts", "/a/b");
   assert.equal(key, "carts//a/b");
   assert.equal(bucketOf(key), "carts");
   assert.equal(userKeyOf(key), "/a/b");
 });
 
-test("key: refusals name both numbers", () => {
+test("key: errors report the limit and the actual value", () => {
   assert.equal(checkKey("b".repeat(64), "k".repeat(4096)), undefined);
   const rejections: readonly [string, string, RegExp][] = [
     ["", "k", /1 to 64 characters, got 0/],
@@ -44,13 +44,13 @@ test("key: refusals name both numbers", () => {
   }
 });
 
-test("node id: letters, digits, dot, underscore and dash, 1 to 64 of them", () => {
+test("node id: accepts 1 to 64 letters, digits, dots, underscores and dashes", () => {
   assert.equal(nodeId("Node-1.eu_west"), "Node-1.eu_west");
   assert.equal(checkNodeId("n".repeat(64)), undefined);
   assert.match(checkNodeId("") ?? "", /got 0/);
   assert.match(checkNodeId("n".repeat(65)) ?? "", /at most 64 characters, got 65/);
   for (const text of ["a b", "a/b", "a\n", "é", "a:1"]) {
-    assert.match(checkNodeId(text) ?? "", /is made of/);
-    assert.throws(() => nodeId(text), /is made of/);
+    assert.match(checkNodeId(text) ?? "", /may contain only/);
+    assert.throws(() => nodeId(text), /may contain only/);
   }
 });

@@ -1,12 +1,12 @@
 /**
- * A key as the core carries it: bucket and user key in one string.
+ * The core's representation of a key: the bucket and the user key in one string.
  *
  *     "carts/user:7"        bucket "carts", user key "user:7"
  *     "carts/a/b"           bucket "carts", user key "a/b": the first slash ends the bucket
  *
- * User keys are bytes. They travel as *binary strings*, one character for each byte, because a
- * string is the one byte sequence that a Map compares by content. The character order of binary
- * strings is their byte order, and two keys are equal exactly when bucket and bytes are.
+ * User keys are bytes. They are held as binary strings, with one character per byte, because a
+ * `Map` compares strings by content but arrays by identity. Binary strings sort in byte order, and
+ * two keys are equal exactly when their buckets and bytes are equal.
  */
 import { assert } from "../../base/assert.ts";
 
@@ -18,14 +18,17 @@ export const USER_KEY_BYTES_MAX = 4096;
 const BUCKET = /^[A-Za-z0-9._-]{1,64}$/;
 const NOT_A_BYTE = /[^\x00-\xff]/;
 
-/** A key of parts that were checked at a door: a wrong one here is a bug. */
+/** Builds a key from parts that were already validated. Invalid parts fail an assertion. */
 export function keyOf(bucket: string, userKey: string): Key {
   const problem = checkKey(bucket, userKey);
   assert(problem === undefined, problem ?? "");
   return `${bucket}/${userKey}` as Key;
 }
 
-/** What is wrong with this bucket or this binary user key, or undefined when nothing is. */
+/**
+ * Validates a bucket name and a binary user key. Returns an error message, or undefined if both are
+ * valid.
+ */
 export function checkKey(bucket: string, userKey: string): string | undefined {
   if (!BUCKET.test(bucket)) return bucketProblem(bucket);
   if (userKey.length === 0) return `a key needs 1 to ${USER_KEY_BYTES_MAX} bytes, got 0`;
@@ -35,7 +38,7 @@ export function checkKey(bucket: string, userKey: string): string | undefined {
   const wideAt = userKey.search(NOT_A_BYTE);
   if (wideAt >= 0) {
     const character = userKey.charCodeAt(wideAt);
-    return `a key is made of bytes 0 to 255, got ${character} at position ${wideAt}`;
+    return `a key must consist of bytes 0 to 255, got ${character} at position ${wideAt}`;
   }
   return undefined;
 }
@@ -53,5 +56,5 @@ function bucketProblem(bucket: string): string {
   if (bucket.length > BUCKET_LENGTH_MAX) {
     return `a bucket name has at most ${BUCKET_LENGTH_MAX} characters, got ${bucket.length}`;
   }
-  return `a bucket name is made of A-Z a-z 0-9 . _ -, got ${JSON.stringify(bucket)}`;
+  return `a bucket name may contain only A-Z a-z 0-9 . _ -, got ${JSON.stringify(bucket)}`;
 }

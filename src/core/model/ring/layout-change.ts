@@ -1,19 +1,20 @@
 /**
- * A layout on its way to another one: partition by partition, while clients read and write.
+ * The state of a layout change in progress. Partitions move individually while clients keep reading
+ * and writing.
  *
- *     stage       reads and coordinates   writes must be held by     and meanwhile
- *     waiting     old owners              old owners
- *     filling     old owners              old and new owners         new ones are brought the rest
- *     draining    new owners              new and old owners         nobody goes by the old row
- *     moved       new owners              new owners
+ *     stage          reads and coordination   writes need a quorum of   meanwhile
+ *     waiting        old owners               old owners
+ *     transferring   old owners               old and new owners        data is copied to new owners
+ *     draining       new owners               new and old owners        nodes stop reading old owners
+ *     moved          new owners               new owners
  *
- * A write of the two middle stages is held by W of the old owners *and* by W of the new ones. With
- * one of the two left out, or the other order of steps, acknowledged writes were lost.
+ * In the two middle stages, a write needs W of the old owners and also W of the new owners.
+ * Omitting either quorum, or reordering the stages, loses acknowledged writes.
  *
- * The same change backwards is a change too: old and new trade places, and so do the stages, but
- * what was only filling is home at once. That is how one is called off.
+ * A change is canceled by reversing it: old and new owners swap roles and the stages are mirrored,
+ * except that a transferring partition returns to its old owners immediately.
  *
- * One that is paused stays as it is: no partition takes a step, and nobody is brought anything.
+ * While a change is paused, no partition changes stage and no data is transferred.
  */
 import type { NodeId } from "./node-id.ts";
 
@@ -24,27 +25,29 @@ export const MOVED = 3;
 export type MoveStage = typeof WAITING | typeof TRANSFERRING | typeof DRAINING | typeof MOVED;
 
 export interface LayoutChange {
-  /** What the layout will say of itself when everything has moved. */
+  /** The layout's strategy and replica count after the change. */
   readonly strategy: string;
   readonly replicas: number;
-  /** The row of each partition then: as `LayoutData.ownerIndexes`, all of one length. */
+  /** The owner table after the change, in the format of `LayoutData.ownerIndexes`. */
   readonly ownerIndexes: Uint16Array;
-  /** How far each partition has come. */
+  /** The `MoveStage` of each partition. */
   readonly stages: Uint8Array;
-  /** Members that are none any more when everything has moved. */
+  /** Members that are removed when the change completes. */
   readonly leaving: readonly NodeId[];
-  /** Members that were none before: those who leave when it is turned back. */
+  /** Members that the change adds. They leave if it is reverted. */
   readonly joining: readonly NodeId[];
   readonly isPaused: boolean;
 }
 
-/** Who has to do with a partition at the moment. */
+/** The nodes that currently hold a partition. */
 export interface PartitionHolders {
-  /** The preference list: they are read, and they coordinate. Home first. */
+  /** The preference list, preferred coordinator first. These nodes serve reads and coordinate. */
   readonly owners: readonly NodeId[];
-  /** Writes must be held by enough of these too. Empty but for partitions on the move. */
+  /**
+   * A second set from which writes also need a quorum. It is empty unless the partition is moving.
+   */
   readonly coOwners: readonly NodeId[];
-  /** Owners, then those who are only co-owners: everybody who is told a write. */
+  /** All nodes that receive writes: the owners, then the remaining co-owners. */
   readonly all: readonly NodeId[];
 }
 

@@ -11,7 +11,10 @@ const A = nodeId("a");
 const B = nodeId("b");
 const C = nodeId("c");
 
-/** Three nodes, two replicas; partition p belongs to p mod 3 and the next. Node c counts double. */
+/**
+ * Three nodes and two replicas. Partition p belongs to node p mod 3 and the next node. Node c has
+ * weight 2.
+ */
 function sample(changes: Partial<LayoutData> = {}): LayoutData {
   const table = Array.from({ length: 16 }, (_, partition) => [partition % 3, (partition + 1) % 3]);
   return {
@@ -35,12 +38,12 @@ function problemOf(data: LayoutData): string {
   return layout instanceof Layout ? "" : layout.problem;
 }
 
-test("layout: look-ups by partition, by key and by node", () => {
+test("layout: supports lookups by partition, key and node", () => {
   const layout = new Layout(sample());
   assert.deepEqual(layout.owners(0), [A, B]);
   assert.deepEqual(layout.owners(2), [C, A]);
-  assert.equal(layout.owners(5), layout.owners(5), "the same list each time, not a new one");
-  // "foo" has slot 12182, and 1024 slots make a partition of sixteen.
+  assert.equal(layout.owners(5), layout.owners(5), "the preference list is cached");
+  // "foo" is in slot 12182, and each of the 16 partitions has 1024 slots.
   assert.equal(layout.ownersOf(keyOf("b", "foo")), layout.owners(11));
   assert.equal(layout.isOwner(B, 0), true);
   assert.equal(layout.isOwner(C, 0), false);
@@ -56,9 +59,10 @@ test("layout: with fewer nodes than replicas every node owns everything", () => 
   assert.deepEqual(layout.owners(15), [C, A, B]);
 });
 
-test("layout: balance is weighed by capacity", () => {
+test("layout: balance is relative to node weights", () => {
   const { perNode, maxOverMean, coordinatorMaxOverMean } = balanceOf(new Layout(sample()));
-  // 32 entries for a total weight of 4: a and b are entitled to 8, c to 16. Homes: 4, 4 and 8.
+  // With 32 entries and a total weight of 4, the fair shares of a, b and c are 8, 8 and 16. For
+  // coordinators they are 4, 4 and 8.
   assert.deepEqual(perNode.get(A), {
     partitions: 11,
     coordinated: 6,
@@ -75,7 +79,7 @@ test("layout: balance is weighed by capacity", () => {
   assert.equal(coordinatorMaxOverMean, 6 / 4);
 });
 
-test("layout: keeps nothing of the arrays it was made from", () => {
+test("layout: copies its input arrays", () => {
   const data = sample();
   const layout = new Layout(data);
   const fingerprint = layout.fingerprint();
@@ -85,7 +89,7 @@ test("layout: keeps nothing of the arrays it was made from", () => {
   assert.equal(new Layout(layout).fingerprint(), fingerprint);
 });
 
-test("layout: the fingerprint is stable, and every field counts but where nodes are", () => {
+test("layout: the fingerprint is stable and covers every field except addresses", () => {
   assert.equal(new Layout(sample()).fingerprint(), "d9a3ef32d1b27617");
   const [first, ...others] = sample().nodes;
   const variants: Partial<LayoutData>[] = [
@@ -110,15 +114,15 @@ test("layout: the fingerprint is stable, and every field counts but where nodes 
   }
 });
 
-test("layout: data of strangers is refused by name, with both numbers", () => {
+test("layout: rejects invalid data and reports the limit and the actual value", () => {
   const [a, b, c] = sample().nodes as [LayoutNode, LayoutNode, LayoutNode];
   const rejections: readonly [Partial<LayoutData>, RegExp][] = [
-    [{ epoch: 0 }, /epoch is an integer from 1, got 0/],
+    [{ epoch: 0 }, /epoch must be an integer of at least 1, got 0/],
     [{ epoch: 2 ** 53 }, /epoch/],
     [{ epoch: NaN }, /epoch/],
     [{ clusterId: "" }, /cluster id ""/],
     [{ clusterId: "a\nb" }, /cluster id/],
-    [{ strategy: "x".repeat(1000) }, /bad strategy name "x{80}"$/],
+    [{ strategy: "x".repeat(1000) }, /invalid strategy name "x{80}"$/],
     [{ replicas: 0 }, /1 to 16, got 0/],
     [{ replicas: 17 }, /1 to 16, got 17/],
     [{ replicas: 1.5 }, /1 to 16, got 1.5/],
@@ -126,12 +130,12 @@ test("layout: data of strangers is refused by name, with both numbers", () => {
     [{ partitionCount: 2 ** 40 }, /power of two/],
     [{ nodes: [] }, /1 to 1024 nodes, got 0/],
     [{ nodes: Array<LayoutNode>(1025).fill(a) }, /1 to 1024 nodes, got 1025/],
-    [{ nodes: [a, a, c] }, /ascend by id, got a after a/],
-    [{ nodes: [b, a, c] }, /ascend by id, got a after b/],
+    [{ nodes: [a, a, c] }, /sorted by id, got a after a/],
+    [{ nodes: [b, a, c] }, /sorted by id, got a after b/],
     [{ nodes: [{ ...a, id: "a b" as NodeId }, b, c] }, /node id/],
-    [{ nodes: [{ ...a, address: "a b" }, b, c] }, /bad address/],
-    [{ nodes: [{ ...a, address: "x".repeat(256) }, b, c] }, /bad address/],
-    [{ nodes: [{ ...a, zone: "a/b" }, b, c] }, /bad zone/],
+    [{ nodes: [{ ...a, address: "a b" }, b, c] }, /invalid address/],
+    [{ nodes: [{ ...a, address: "x".repeat(256) }, b, c] }, /invalid address/],
+    [{ nodes: [{ ...a, zone: "a/b" }, b, c] }, /invalid zone/],
     [{ nodes: [{ ...a, weight: 0 }, b, c] }, /1 to 1000000, got 0 for node a/],
     [{ nodes: [{ ...a, weight: 0.5 }, b, c] }, /1 to 1000000, got 0.5/],
     [{ nodes: [{ ...a, weight: 1e9 }, b, c] }, /1 to 1000000, got 1000000000/],
@@ -146,15 +150,15 @@ test("layout: data of strangers is refused by name, with both numbers", () => {
   assert.equal(problemOf(sample()), "");
 });
 
-test("layout: a change of strangers that could not end is refused", () => {
+test("layout: rejects a change that could never complete", () => {
   const stages = new Uint8Array(16).fill(MOVED);
   const defaults = { strategy: "by-hand", replicas: 2, ownerIndexes: rowsOf([0, 1]), stages };
   const rejections: readonly [Partial<LayoutChange>, RegExp][] = [
-    [{ leaving: [nodeId("x")] }, /x is no member, and can neither come nor leave/],
-    [{ leaving: [C, C] }, /c is no member/],
+    [{ leaving: [nodeId("x")] }, /x is not a member, so it cannot be joining or leaving/],
+    [{ leaving: [C, C] }, /c is not a member/],
     [{ leaving: [A, B, C] }, /members before and after/],
-    [{ leaving: [B] }, /b owns what it cannot/],
-    [{ joining: [C] }, /c owns what it cannot/],
+    [{ leaving: [B] }, /b owns a partition before joining or after leaving/],
+    [{ joining: [C] }, /c owns a partition before joining or after leaving/],
     [{ ownerIndexes: rowsOf([0]) }, /needs 32 entries, got 16/],
   ];
   for (const [changes, problem] of rejections) {
@@ -167,7 +171,7 @@ test("layout: a change of strangers that could not end is refused", () => {
   );
 });
 
-test("layout: any table is either refused or has distinct owners in every row", () => {
+test("layout: accepts a table only if every partition has distinct, valid owners", () => {
   const table = fc.uint16Array({ minLength: 32, maxLength: 32, max: 3 });
   fc.assert(
     fc.property(table, (ownerIndexes) => {
@@ -180,7 +184,7 @@ test("layout: any table is either refused or has distinct owners in every row", 
   );
 });
 
-/** The same row sixteen times. */
+/** Returns an owner table with the same owners for all 16 partitions. */
 function rowsOf(row: readonly number[]): Uint16Array {
   return Uint16Array.from(Array.from({ length: 16 }, () => row).flat());
 }

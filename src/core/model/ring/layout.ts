@@ -1,19 +1,20 @@
 /**
- * A layout: which nodes own which partition, at one epoch.
+ * The layout: the owners of every partition at one epoch.
  *
  *     partition      0        1        2      ...
- *     owners      [c a d]  [a b d]  [d c b]   ...     home first, then in order of preference
+ *     owners      [c a d]  [a b d]  [d c b]   ...     preferred coordinator first
  *
- * It is a value: computed once by a placement strategy, agreed on, stored, sent around, and never
- * changed. Two nodes with the same epoch and fingerprint agree on every owner (law 5: liveness is
- * not ownership, so nothing here knows who is up). The owners are a table of node indexes; the
- * preference lists are made once, and reading one allocates nothing.
+ * A layout is immutable. A placement strategy computes it once, and it is then agreed on, stored
+ * and distributed. Two nodes with the same epoch and fingerprint agree on every owner. Liveness
+ * never affects ownership, so a layout has no information about which nodes are up. Owners are
+ * stored as a table of node indexes. Preference lists are built once, and reading one does not
+ * allocate.
  *
- * It may be on its way to another one: see `change.ts`. Each partition has an epoch of its own, in
- * which it last came to other owners or another stage. Messages about its keys bear that one, so
- * that a step of one partition disturbs no other.
+ * A layout may include a change in progress (see `layout-change.ts`). Each partition has its own
+ * epoch, which advances when its owners or stage change. Messages about a key carry the epoch of
+ * its partition, so that a step of one partition does not disturb the others.
  *
- * Layouts come from peers and disks too: `layoutFrom` checks every bound before it believes a word.
+ * Layouts also arrive from peers and from disk. `layoutFrom` validates such data before using it.
  */
 import { assert } from "../../base/assert.ts";
 import { hash32, hash32OfString } from "../../base/hash.ts";
@@ -31,47 +32,52 @@ import { checkPartitionCount, Partitioner } from "./slot.ts";
 
 export interface LayoutNode {
   readonly id: NodeId;
-  /** Where it was when the layout was made; empty when only the node itself can tell. */
+  /** The node's address when the layout was created, or empty if it was unknown. */
   readonly address: string;
-  /** Capacity relative to the other nodes: twice the weight, twice the partitions. */
+  /** Capacity relative to other nodes. Twice the weight means twice as many partitions. */
   readonly weight: number;
-  /** What fails together, for example a rack. Nodes that name no zone share the zone "". */
+  /** The failure domain, such as a rack. Nodes without a zone share the zone "". */
   readonly zone: string;
 }
 
 /**
- * What a layout is made of, without its owners. `nodes` ascend by id: equal layouts, equal bytes.
+ * A layout without its owner table. `nodes` is sorted by id, so that equal layouts have equal
+ * encodings.
  */
 export interface LayoutHeader {
   readonly epoch: number;
   readonly clusterId: string;
-  /** Name of the placement strategy that chose the owners. */
+  /** The name of the placement strategy that chose the owners. */
   readonly strategy: string;
-  /** The number of owners each partition should have; fewer while there are fewer nodes. */
+  /** The desired number of owners per partition. A cluster with fewer nodes has fewer owners. */
   readonly replicas: number;
   readonly partitionCount: number;
   readonly nodes: readonly LayoutNode[];
 }
 
-/** All there is to a layout. `Layout` adds the look-ups. */
+/** The complete data of a layout. `Layout` adds lookup methods. */
 export interface LayoutData extends LayoutHeader {
   /**
-   * One row for each partition: indexes into `nodes`, home first, min(replicas, nodes) of them;
-   * fewer while a change adds nodes.
+   * The owner table: for each partition, min(replicas, nodes) indexes into `nodes`, with the
+   * preferred coordinator first. Joining nodes do not count toward that number.
    */
   readonly ownerIndexes: Uint16Array;
-  /** The epoch of each partition; that of the layout when nothing is said. */
+  /** The epoch of each partition. Defaults to the layout's epoch. */
   readonly epochs?: Float64Array | undefined;
   readonly change?: LayoutChange | undefined;
-  /** Who agrees on the next layout, and since when. Those who should, when nothing is said. */
+  /**
+   * The members that vote on the next layout; `votersSince` is the epoch at which they were set.
+   * Defaults to the result of `selectVoters`.
+   */
   readonly voters?: LayoutVoters | undefined;
   readonly votersSince?: number | undefined;
-  /** Who was a member once and will never be one again, ascending: an id is used once. */
+  /** The sorted ids of removed members. These ids cannot be reused. */
   readonly removed?: readonly NodeId[] | undefined;
 }
 
 export const LAYOUT_NODES_MAX = 1024;
 export const REPLICAS_MAX = 16;
+/** The limit on old plus new owners of a moving partition (see `checkHolders`). */
 const HOLDERS_MAX = 31;
 export const WEIGHT_MAX = 1_000_000;
 export const REMOVED_MAX = 16_384;
@@ -89,15 +95,17 @@ export class Layout implements LayoutData {
   readonly voters: LayoutVoters;
   readonly votersSince: number;
   readonly removed: readonly NodeId[];
-  /** Owners each partition really has, and so the length of a row of `ownerIndexes`. */
+  /** The actual number of owners per partition, which is the row width of `ownerIndexes`. */
   readonly ownersEach: number;
   readonly partitioner: Partitioner;
-  /** Made when they are first asked for: many a layout is only passed on, or known already. */
+  /** Built lazily, because many layouts are only forwarded or are already known. */
   #holders: readonly PartitionHolders[] | undefined = undefined;
   readonly #nodeById: ReadonlyMap<NodeId, LayoutNode>;
   #fingerprint: string | undefined = undefined;
 
-  /** From data of our own making: a wrong layout here is a bug. */
+  /**
+   * Takes trusted data, and fails an assertion if it is invalid. Use `layoutFrom` for other input.
+   */
   constructor(data: LayoutData) {
     const problem = checkLayout(data);
     assert(problem === undefined, problem ?? "");
@@ -119,20 +127,23 @@ export class Layout implements LayoutData {
   }
 
   /**
-   * The preference list of a partition: its home, then the other owners. Shared: not to be changed.
+   * Returns the preference list of a partition, preferred coordinator first. The array is shared
+   * and must not be modified.
    */
   owners(partition: number): readonly NodeId[] {
     return this.holders(partition).owners;
   }
 
-  /** Owners, and who else must hold what is written while the partition moves. */
+  /**
+   * Returns the owners of a partition, and the other nodes that receive its writes while it moves.
+   */
   holders(partition: number): PartitionHolders {
     const holders = (this.#holders ??= holdersByPartition(this))[partition];
-    assert(holders !== undefined, "a partition lies within the layout");
+    assert(holders !== undefined, "the partition must be within the layout");
     return holders;
   }
 
-  /** Whose the partition will be when the change under way is over. */
+  /** Returns the owners that the partition will have when the current change completes. */
   nextOwners(partition: number): readonly NodeId[] {
     if (this.change === undefined) return this.owners(partition);
     return ownerListOf(this, this.change.ownerIndexes, partition);
@@ -147,7 +158,7 @@ export class Layout implements LayoutData {
     return false;
   }
 
-  /** Those of a layout that was never changed. */
+  /** True if `voters` and `votersSince` equal their defaults, as in a newly created layout. */
   get hasDefaultVoters(): boolean {
     const defaults = selectVoters(this.nodes.map(({ id }) => id));
     const [first, second] = this.voters;
@@ -156,7 +167,7 @@ export class Layout implements LayoutData {
     );
   }
 
-  /** The epoch that messages about keys of this partition bear. */
+  /** Returns the epoch that messages about this partition's keys carry. */
   epochOf(partition: number): number {
     return this.epochs[partition]!;
   }
@@ -177,7 +188,7 @@ export class Layout implements LayoutData {
     return this.#nodeById.get(id);
   }
 
-  /** The same, with nodes where they are now; an empty answer leaves a node where it was. */
+  /** Returns a copy with updated addresses. A node keeps its address if `addressOf` returns "". */
   withAddresses(addressOf: (node: NodeId) => string): Layout {
     const nodes = this.nodes.map((node) => {
       const address = addressOf(node.id);
@@ -186,7 +197,7 @@ export class Layout implements LayoutData {
     return new Layout({ ...this.data, nodes });
   }
 
-  /** All that it is made of, to make the next one of it. */
+  /** The layout's data, from which the next layout can be derived. */
   get data(): LayoutData {
     const { epoch, clusterId, strategy, replicas, partitionCount, nodes } = this;
     const { ownerIndexes, epochs, change, voters, votersSince, removed } = this;
@@ -195,8 +206,8 @@ export class Layout implements LayoutData {
   }
 
   /**
-   * 16 hexadecimal digits over all that ownership follows from: everything but addresses, since
-   * nodes move and keys do not. It detects difference, it is no proof against forgery.
+   * Returns a hash, as 16 hex digits, of everything except addresses, which do not affect
+   * ownership. It detects differences but does not protect against forgery.
    */
   fingerprint(): string {
     this.#fingerprint ??= fingerprintOf(this);
@@ -204,21 +215,21 @@ export class Layout implements LayoutData {
   }
 }
 
-/** From data of strangers. */
+/** Validates untrusted data and returns the layout or the problem. */
 export function layoutFrom(data: LayoutData): Layout | { readonly problem: string } {
   const problem = checkLayout(data);
   return problem === undefined ? new Layout(data) : { problem };
 }
 
-/** What is wrong with a layout-to-be, before anybody chooses its owners. */
+/** Validates a layout before its owners are chosen. Returns an error message or undefined. */
 export function checkLayoutHeader(header: LayoutHeader): string | undefined {
   if (!isIntegerIn(header.epoch, 1, Number.MAX_SAFE_INTEGER)) {
-    return `the epoch is an integer from 1, got ${header.epoch}`;
+    return `the epoch must be an integer of at least 1, got ${header.epoch}`;
   }
-  if (!NAME.test(header.clusterId)) return `bad cluster id ${quote(header.clusterId)}`;
-  if (!NAME.test(header.strategy)) return `bad strategy name ${quote(header.strategy)}`;
+  if (!NAME.test(header.clusterId)) return `invalid cluster id ${quote(header.clusterId)}`;
+  if (!NAME.test(header.strategy)) return `invalid strategy name ${quote(header.strategy)}`;
   if (!isIntegerIn(header.replicas, 1, REPLICAS_MAX)) {
-    return `the number of replicas is 1 to ${REPLICAS_MAX}, got ${header.replicas}`;
+    return `the number of replicas must be 1 to ${REPLICAS_MAX}, got ${header.replicas}`;
   }
   return checkPartitionCount(header.partitionCount) ?? checkNodes(header.nodes);
 }
@@ -257,26 +268,29 @@ function checkEpochs(data: LayoutData): string | undefined {
   const { epoch, epochs, partitionCount } = data;
   if (epochs === undefined) return undefined;
   if (epochs.length !== partitionCount) {
-    return `there are ${partitionCount} partitions, and epochs of ${epochs.length}`;
+    return `expected ${partitionCount} partition epochs, got ${epochs.length}`;
   }
   const { votersSince = epoch } = data;
   if (!isIntegerIn(votersSince, 1, epoch)) {
-    return `the voters are of an epoch from 1 to ${epoch}, got ${votersSince}`;
+    return `the epoch of the voters must be 1 to ${epoch}, got ${votersSince}`;
   }
   const bad = epochs.find((each) => !isIntegerIn(each, 1, epoch));
-  return bad === undefined ? undefined : `the epoch of a partition is 1 to ${epoch}, got ${bad}`;
+  return bad === undefined
+    ? undefined
+    : `the epoch of a partition must be 1 to ${epoch}, got ${bad}`;
 }
 
 function checkRemoved({ nodes, removed = [] }: LayoutData): string | undefined {
   if (removed.length > REMOVED_MAX) {
-    return `at most ${REMOVED_MAX} removed nodes are remembered, got ${removed.length}`;
+    return `a layout can list at most ${REMOVED_MAX} removed nodes, got ${removed.length}`;
   }
   const members = new Set(nodes.map(({ id }) => id));
   let previous = "";
   for (const id of removed) {
     const problem = checkNodeId(id);
     if (problem !== undefined) return problem;
-    if (id <= previous) return `removed nodes ascend by id, got ${id} after ${previous}`;
+    if (id <= previous)
+      return `removed nodes must be unique and sorted by id, got ${id} after ${previous}`;
     if (members.has(id)) return `${id} was removed and cannot be a member again`;
     previous = id;
   }
@@ -285,19 +299,19 @@ function checkRemoved({ nodes, removed = [] }: LayoutData): string | undefined {
 
 function checkChange(data: LayoutData, change: LayoutChange): string | undefined {
   const { strategy, replicas, stages, leaving } = change;
-  if (!NAME.test(strategy)) return `bad strategy name ${quote(strategy)}`;
+  if (!NAME.test(strategy)) return `invalid strategy name ${quote(strategy)}`;
   if (!isIntegerIn(replicas, 1, REPLICAS_MAX)) {
-    return `the number of replicas is 1 to ${REPLICAS_MAX}, got ${replicas}`;
+    return `the number of replicas must be 1 to ${REPLICAS_MAX}, got ${replicas}`;
   }
   if (stages.length !== data.partitionCount) {
-    return `there are ${data.partitionCount} partitions, and stages of ${stages.length}`;
+    return `expected ${data.partitionCount} partition stages, got ${stages.length}`;
   }
   const bad = stages.find((stage) => stage > MOVED);
-  if (bad !== undefined) return `a stage is ${WAITING} to ${MOVED}, got ${bad}`;
+  if (bad !== undefined) return `a stage must be ${WAITING} to ${MOVED}, got ${bad}`;
   return checkTable(data, change, leaving) ?? checkHolders(data, change);
 }
 
-/** While it moves a partition has old and new owners, and each is a bit in a `Tally`. */
+/** A moving partition has both old and new owners, and each needs one bit in a `QuorumTracker`. */
 function checkHolders(data: LayoutData, change: LayoutChange): string | undefined {
   const { partitionCount, ownerIndexes: before } = data;
   const after = change.ownerIndexes;
@@ -309,13 +323,16 @@ function checkHolders(data: LayoutData, change: LayoutChange): string | undefine
     });
     const { size } = new Set(indexes);
     if (size <= HOLDERS_MAX) continue;
-    const problem = `${size} nodes would hold partition ${partition}, and ${HOLDERS_MAX} can`;
-    return `${problem}: change less at once`;
+    const problem = `${size} nodes would hold partition ${partition}, but the limit is ${HOLDERS_MAX}`;
+    return `${problem}: split the change into smaller ones`;
   }
   return undefined;
 }
 
-/** Owners before or after a change: who comes owns nothing before it, who leaves nothing after. */
+/**
+ * Validates the owner table before or after a change. `excluded` lists the nodes that must own
+ * nothing: joining nodes before the change, and leaving nodes after it.
+ */
 function checkTable(
   data: LayoutData,
   { replicas, ownerIndexes }: Pick<LayoutData, "replicas" | "ownerIndexes">,
@@ -323,30 +340,33 @@ function checkTable(
 ): string | undefined {
   const members = new Set(data.nodes.map(({ id }) => id));
   const nonMember = excluded.find((id) => !members.delete(id));
-  if (nonMember !== undefined) return `${nonMember} is no member, and can neither come nor leave`;
-  if (members.size === 0) return "a cluster has members before and after a change";
+  if (nonMember !== undefined)
+    return `${nonMember} is not a member, so it cannot be joining or leaving`;
+  if (members.size === 0) return "a cluster must have members before and after a change";
   const problem = checkOwners(data, ownerIndexes, Math.min(replicas, members.size));
   if (problem !== undefined) return problem;
   const invalidOwner = data.nodes.find(
     ({ id }, index) => !members.has(id) && ownerIndexes.includes(index),
   );
-  return invalidOwner === undefined ? undefined : `${invalidOwner.id} owns what it cannot`;
+  return invalidOwner === undefined
+    ? undefined
+    : `${invalidOwner.id} owns a partition before joining or after leaving`;
 }
 
 function checkNodes(nodes: readonly LayoutNode[]): string | undefined {
   if (nodes.length < 1 || nodes.length > LAYOUT_NODES_MAX) {
-    return `a layout has 1 to ${LAYOUT_NODES_MAX} nodes, got ${nodes.length}`;
+    return `a layout must have 1 to ${LAYOUT_NODES_MAX} nodes, got ${nodes.length}`;
   }
   let previous = "";
   for (const { id, address, weight, zone } of nodes) {
     const problem = checkNodeId(id);
     if (problem !== undefined) return problem;
-    if (id <= previous) return `nodes ascend by id, got ${id} after ${previous}`;
+    if (id <= previous) return `nodes must be unique and sorted by id, got ${id} after ${previous}`;
     previous = id;
-    if (!ADDRESS.test(address)) return `bad address ${quote(address)} of node ${id}`;
-    if (!ZONE.test(zone)) return `bad zone ${quote(zone)} of node ${id}`;
+    if (!ADDRESS.test(address)) return `invalid address ${quote(address)} for node ${id}`;
+    if (!ZONE.test(zone)) return `invalid zone ${quote(zone)} for node ${id}`;
     if (!isIntegerIn(weight, 1, WEIGHT_MAX)) {
-      return `a weight is an integer from 1 to ${WEIGHT_MAX}, got ${weight} for node ${id}`;
+      return `a weight must be an integer from 1 to ${WEIGHT_MAX}, got ${weight} for node ${id}`;
     }
   }
   return undefined;
@@ -365,7 +385,7 @@ function checkOwners(
     const index = ownerIndexes[entry]!;
     if (index >= nodes.length) {
       const partition = Math.floor(entry / width);
-      return `an owner index is below ${nodes.length}, got ${index} in partition ${partition}`;
+      return `an owner index must be below ${nodes.length}, got ${index} in partition ${partition}`;
     }
     for (let earlier = entry - (entry % width); earlier < entry; earlier++) {
       if (ownerIndexes[earlier] === index) {
@@ -377,7 +397,8 @@ function checkOwners(
 }
 
 /**
- * Partitions that rest with the same owners share one object: a few dozen in place of thousands.
+ * Partitions that are not moving and have the same owners share one object, which typically leaves
+ * a few dozen objects instead of thousands.
  */
 function holdersByPartition(layout: Layout): readonly PartitionHolders[] {
   const { ownerIndexes, change, partitionCount } = layout;
@@ -396,7 +417,10 @@ function holdersByPartition(layout: Layout): readonly PartitionHolders[] {
   });
 }
 
-/** Its indexes as digits, behind a 1 that tells how many they are. */
+/**
+ * Encodes an owner list as a number whose digits are the node indexes. A leading 1 distinguishes
+ * lists of different lengths.
+ */
 function ownerListKey(layout: Layout, ownerIndexes: Uint16Array, partition: number): number {
   const width = widthOf(ownerIndexes, layout.partitionCount);
   let number = 1;
@@ -419,7 +443,7 @@ function ownerListOf(
   return row;
 }
 
-/** No field can contain a line break, so the lines say unambiguously what each field is. */
+/** No field can contain a line break, so joining the fields with line breaks is unambiguous. */
 function fingerprintOf(layout: Layout): string {
   const { epoch, clusterId, strategy, replicas, partitionCount, nodes } = layout;
   const lines = [`${epoch}`, clusterId, strategy, `${replicas}`, `${partitionCount}`];
@@ -455,7 +479,7 @@ function isIntegerIn(value: number, min: number, max: number): boolean {
   return Number.isInteger(value) && value >= min && value <= max;
 }
 
-/** Cut short: a stranger's text must not fill our logs. */
+/** Truncates the text so that untrusted input cannot flood the logs. */
 function quote(text: string): string {
   return JSON.stringify(text.slice(0, 80));
 }

@@ -1,9 +1,9 @@
 /**
- * The name of a cluster member.
+ * The id of a cluster member.
  *
- * A node is known by its id for as long as it lives; its address may change under it. The alphabet
- * is the part of ASCII that needs no escaping in a URL, a file name, a log line or a metric label,
- * so an id is written the same way everywhere.
+ * A node keeps its id permanently, while its address may change. Ids use only ASCII characters that
+ * need no escaping in URLs, file names, log lines or metric labels, so they look the same
+ * everywhere.
  */
 import { assert } from "../../base/assert.ts";
 
@@ -13,7 +13,8 @@ const NODE_ID_LENGTH_MAX = 64;
 const NODE_ID = /^[A-Za-z0-9._-]{1,64}$/;
 
 /**
- * An id from our own configuration or data: a wrong one is a bug. Check what strangers send first.
+ * Converts a trusted string, and fails an assertion if it is invalid. Validate untrusted input with
+ * `checkNodeId` first.
  */
 export function nodeId(text: string): NodeId {
   const problem = checkNodeId(text);
@@ -21,12 +22,12 @@ export function nodeId(text: string): NodeId {
   return text as NodeId;
 }
 
-/** What is wrong with this id, or undefined when nothing is. */
+/** Returns an error message if the id is invalid, and otherwise undefined. */
 export function checkNodeId(text: string): string | undefined {
   if (text.length === 0) return `a node id needs 1 to ${NODE_ID_LENGTH_MAX} characters, got 0`;
   if (text.length > NODE_ID_LENGTH_MAX) {
     return `a node id has at most ${NODE_ID_LENGTH_MAX} characters, got ${text.length}`;
   }
   if (NODE_ID.test(text)) return undefined;
-  return `a node id is made of A-Z a-z 0-9 . _ -, got ${JSON.stringify(text)}`;
+  return `a node id may contain only A-Z a-z 0-9 . _ -, got ${JSON.stringify(text)}`;
 }

@@ -45,7 +45,7 @@ interface Change {
   readonly left: Layout;
 }
 
-/** One cluster, the same with one node more, and the same with one node less. */
+/** Plans a cluster, and the same cluster after one node joins and after one node leaves. */
 function changes(strategy: PlacementStrategy, count: number, shape: Shape): Change {
   const nodes = nodesOf(count + 1);
   const layout = plan(strategy, shape, nodes.slice(0, count));
@@ -64,13 +64,14 @@ function report(t: TestContext, { layout, joined, left }: Change): void {
     return `${moved} (minimum ${minimum})`;
   });
   t.diagnostic(
-    `${strategy}, ${nodes.length} nodes, ${partitionCount} partitions: ` +
-      `replicas max/mean ${maxOverMean.toFixed(3)}, homes ${coordinatorMaxOverMean.toFixed(3)}; ` +
-      `moved on join ${moves[0]}, on leave ${moves[1]}`,
+    `${strategy}, ${nodes.length} nodes, ${partitionCount} partitions: replicas ` +
+      `max/mean ${maxOverMean.toFixed(3)}, coordinators ` +
+      `${coordinatorMaxOverMean.toFixed(3)}; moved on join ${moves[0]}, on leave ` +
+      `${moves[1]}`,
   );
 }
 
-test("placement, balanced: shares are as equal as whole partitions allow, and moves minimal", (t) => {
+test("placement, balanced: shares differ by at most one partition and movement is near minimal", (t) => {
   for (const count of [3, 10, 100]) {
     for (const partitionCount of [256, 4096]) {
       const change = changes(balancedPlacement, count, { partitionCount, replicas: 3 });
@@ -79,7 +80,7 @@ test("placement, balanced: shares are as equal as whole partitions allow, and mo
       for (const layout of [change.joined, change.left]) {
         assert.ok(movement(change.layout, layout).ratio <= 1.1);
       }
-      // Not only few moves for these counts: few moves for one node of this many.
+      // Movement is also low in absolute terms: at most the fair share of the new node.
       const fair = Math.ceil((partitionCount * 3) / (count + 1));
       assert.ok(movement(change.layout, change.joined).moved <= fair);
     }
@@ -93,7 +94,7 @@ test("placement, balanced: shares are as equal as whole partitions allow, and mo
 for (const strategy of BY_TOKENS) {
   const { name } = strategy;
 
-  test(`placement, ${name}: within 15 % of the mean with 100 partitions a node, and moves minimal`, (t) => {
+  test(`placement, ${name}: is within 15% of the mean at 100 partitions per node and moves the minimum`, (t) => {
     for (const [count, partitionCount] of [
       [3, 256],
       [3, 1024],
@@ -111,7 +112,7 @@ for (const strategy of BY_TOKENS) {
     }
   });
 
-  test(`placement, ${name}: too few partitions a node make it uneven, as chance does`, (t) => {
+  test(`placement, ${name}: is uneven with too few partitions per node`, (t) => {
     const change = changes(strategy, 100, { partitionCount: 256, replicas: 3 });
     report(t, change);
     const { maxOverMean } = balanceOf(change.layout);
@@ -132,7 +133,7 @@ test("placement, xor: the owners are the nodes with the nearest tokens", () => {
   }
 });
 
-test("placement, balanced: when a node fails, many take over a little", (t) => {
+test("placement, balanced: spreads the load of a failed node evenly over the others", (t) => {
   const layout = plan(balancedPlacement, { partitionCount: 256, replicas: 3 }, nodesOf(10));
   const together = new Map<string, number>();
   for (let partition = 0; partition < 256; partition++) {
@@ -144,7 +145,7 @@ test("placement, balanced: when a node fails, many take over a little", (t) => {
   }
   const mean = (256 * 3 * 2) / (10 * 9);
   const worst = Math.max(...together.values()) / mean;
-  t.diagnostic(`partitions two nodes share: max/mean ${worst.toFixed(3)}`);
+  t.diagnostic(`partitions shared by a pair of nodes: max/mean ${worst.toFixed(3)}`);
   assert.equal(together.size, 90);
   assert.ok(worst < 1.2);
 });
@@ -163,7 +164,7 @@ test("placement: weights are respected", (t) => {
   }
 });
 
-test("placement: fewer nodes than replicas, and one node alone", () => {
+test("placement: handles fewer nodes than replicas, including a single node", () => {
   for (const strategy of STRATEGIES) {
     const pair = plan(strategy, { partitionCount: 16, replicas: 3 }, nodesOf(2));
     assert.equal(pair.ownersEach, 2);
@@ -177,10 +178,10 @@ test("placement: fewer nodes than replicas, and one node alone", () => {
   }
 });
 
-test("placement: the order in which nodes are named does not matter, nor does the day", () => {
+test("placement: is deterministic and independent of node order", () => {
   const nodes = nodesOf(7).map((one, index) => ({ ...one, zone: `z${index % 3}` }));
   const shape = { partitionCount: 256, replicas: 3 };
-  // They change when the strategy does, and with no engine and no machine.
+  // These values change only if a strategy changes. They are the same on every engine and machine.
   const golden = {
     balanced: "0cc95abbf8e119dd",
     ring: "7055a1bbac8f246d",
@@ -193,15 +194,15 @@ test("placement: the order in which nodes are named does not matter, nor does th
   }
 });
 
-test("placement: a wish that cannot be granted is refused with both numbers", () => {
+test("placement: rejects an invalid spec and reports the limit and the actual value", () => {
   const header = { epoch: 1, clusterId: "test", replicas: 3, partitionCount: 256 };
   const previous = plan(balancedPlacement, header, nodesOf(3));
   const rejections = [
     [{ ...header, nodes: [] }, /1 to 1024 nodes, got 0/],
     [{ ...header, nodes: nodesOf(1025) }, /got 1025/],
-    [{ ...header, nodes: [node(1), node(1)] }, /ascend by id/],
+    [{ ...header, nodes: [node(1), node(1)] }, /sorted by id/],
     [{ ...header, nodes: nodesOf(3), replicas: 0 }, /1 to 16, got 0/],
-    [{ ...header, nodes: nodesOf(3), partitionCount: 512, previous }, /stays 256, got 512/],
+    [{ ...header, nodes: nodesOf(3), partitionCount: 512, previous }, /fixed at 256, got 512/],
   ] as const;
   for (const strategy of STRATEGIES) {
     for (const [spec, problem] of rejections) {
@@ -211,7 +212,7 @@ test("placement: a wish that cannot be granted is refused with both numbers", ()
   }
 });
 
-test("placement: rows are distinct and zones respected, whatever the cluster goes through", () => {
+test("placement: keeps owners distinct and respects zones through any sequence of changes", () => {
   const member = fc.record({
     weight: fc.oneof(fc.constant(1), fc.integer({ min: 1, max: 8 }), fc.constant(1000)),
     zone: fc.constantFrom("a", "b", "c"),
@@ -246,7 +247,7 @@ test("placement: rows are distinct and zones respected, whatever the cluster goe
   );
 });
 
-/** Where the last of these leave, a tenth more moved than must, when each move was chosen alone. */
+/** When moves were chosen one at a time, the last removals here moved 10% more than the minimum. */
 const COMPLEX_HISTORY = [
   { join: true, pick: 0 },
   { join: false, pick: 46 },
@@ -258,7 +259,7 @@ const COMPLEX_HISTORY = [
   { join: false, pick: 0 },
 ];
 
-test("placement, balanced: stays even and moves little through a long life without zones", () => {
+test("placement, balanced: stays even and moves little over many changes without zones", () => {
   const step = fc.record({ join: fc.boolean(), pick: fc.nat(100) });
   fc.assert(
     fc.property(fc.array(step, { minLength: 1, maxLength: 12 }), (steps) => {
@@ -280,7 +281,10 @@ test("placement, balanced: stays even and moves little through a long life witho
   );
 });
 
-/** Equal weights, no zones: nobody owns or is home of more than one partition more than another. */
+/**
+ * Asserts that the nodes' owned and coordinated partition counts each differ by at most one. It
+ * assumes equal weights and no zones.
+ */
 function assertEvenSplit(layout: Layout): void {
   const loads = [...balanceOf(layout).perNode.values()];
   for (const count of [
@@ -291,7 +295,9 @@ function assertEvenSplit(layout: Layout): void {
   }
 }
 
-/** Every node owns exactly what fair-shares.ts says it should, however tangled the start was. */
+/**
+ * Asserts that every node owns exactly its `fairShares` count, regardless of the previous layout.
+ */
 function assertSharesReached(layout: Layout, previous: Layout | undefined): void {
   const { nodes, partitionCount, ownersEach } = layout;
   const before = previous === undefined ? undefined : balanceOf(previous).perNode;
@@ -302,7 +308,7 @@ function assertSharesReached(layout: Layout, previous: Layout | undefined): void
   assert.deepEqual(counts, [...shares]);
 }
 
-/** A node is home of the N-th part of what it owns, rounded up or down. */
+/** Asserts that each node coordinates 1/N of the partitions that it owns, rounded up or down. */
 function assertCoordinatorsFollowShares(layout: Layout): void {
   for (const { partitions, coordinated } of balanceOf(layout).perNode.values()) {
     assert.ok(coordinated >= Math.floor(partitions / layout.ownersEach));

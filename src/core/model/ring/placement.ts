@@ -1,12 +1,12 @@
 /**
- * Placement: choosing the owners of every partition.
+ * The interface of placement strategies, which choose the owners of every partition.
  *
- * A strategy runs once for each change of the cluster, on one node; its result is stored and
- * spread. So it must be deterministic, but different versions of it need not agree, and it may take
- * its time: well under a second for a hundred nodes, a few seconds for a thousand.
+ * A strategy runs on one node, once per cluster change, and its result is stored and distributed.
+ * It must be deterministic, but different versions need not agree. It may also be slow: well under
+ * a second for 100 nodes, and a few seconds for 1,000.
  *
- * Every table a strategy returns has min(replicas, nodes) distinct owners in each row, home first,
- * and respects the zone rule (see zones.ts).
+ * A strategy must return min(replicas, nodes) distinct owners for each partition, with the
+ * preferred coordinator first, and must respect the zone rule (see `zones.ts`).
  */
 import { assert } from "../../base/assert.ts";
 import { checkLayoutHeader, Layout, type LayoutNode } from "./layout.ts";
@@ -14,20 +14,23 @@ import type { NodeId } from "./node-id.ts";
 
 export interface PlacementStrategy {
   readonly name: string;
-  /** The owner table, as in `LayoutData.ownerIndexes`: indexes into `request.nodes`. */
+  /**
+   * Returns the owner table in the format of `LayoutData.ownerIndexes`, with indexes into
+   * `request.nodes`.
+   */
   place(request: PlacementRequest): Uint16Array;
 }
 
 export interface PlacementRequest {
-  /** Ascending by id. */
+  /** Sorted by id. */
   readonly nodes: readonly LayoutNode[];
   readonly partitionCount: number;
   readonly replicas: number;
-  /** What holds now: a strategy may keep as much of it as it can. */
+  /** The current layout, which a strategy may use to minimize movement. */
   readonly previous: Layout | undefined;
 }
 
-/** What the next layout should be made of; the nodes in any order. */
+/** The input for planning a layout. The nodes may be in any order. */
 export interface LayoutSpec {
   readonly epoch: number;
   readonly clusterId: string;
@@ -38,7 +41,8 @@ export interface LayoutSpec {
 }
 
 /**
- * A wish comes from whoever runs the cluster: one that cannot be granted is an outcome, not a bug.
+ * Plans a layout with the given strategy. The spec comes from an operator, so an invalid one
+ * returns a problem instead of failing an assertion.
  */
 export function planLayout(
   strategy: PlacementStrategy,
@@ -47,7 +51,9 @@ export function planLayout(
   const { epoch, clusterId, replicas, partitionCount, previous } = spec;
   if (previous !== undefined && previous.partitionCount !== partitionCount) {
     const { partitionCount: fixed } = previous;
-    return { problem: `the partition count of a cluster stays ${fixed}, got ${partitionCount}` };
+    return {
+      problem: `the partition count of a cluster is fixed at ${fixed}, got ${partitionCount}`,
+    };
   }
   const nodes = spec.nodes.toSorted((one, other) => compareIds(one.id, other.id));
   const header = { epoch, clusterId, strategy: strategy.name, replicas, partitionCount, nodes };
@@ -58,18 +64,18 @@ export function planLayout(
 }
 
 export interface LayoutMovement {
-  /** Partitions a node must fetch because it did not own them before, summed over the nodes. */
+  /** The number of partitions that nodes must fetch, summed over all nodes. */
   readonly moved: number;
-  /** The least that any layout with the same number of partitions on each node would have moved. */
+  /** The lower bound on `moved` for any layout with the same partition count per node. */
   readonly minimum: number;
-  /** moved / minimum: 1 is perfect, Infinity when all of it was needless. */
+  /** `moved / minimum`. It is 1 if movement is optimal, and Infinity if none was necessary. */
   readonly ratio: number;
 }
 
 export function movement(from: Layout, to: Layout): LayoutMovement {
   assert(
     from.partitionCount === to.partitionCount,
-    "layouts of one cluster have equally many partitions",
+    "both layouts must have the same partition count",
   );
   const growth = new Map<NodeId, number>();
   let moved = 0;

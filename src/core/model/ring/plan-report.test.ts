@@ -7,7 +7,7 @@ import { targetLayoutOf, planChange } from "./desired-layout.ts";
 
 const PARTITIONS = 16;
 
-/** `a@zone` */
+/** Parses space-separated nodes of the form `name` or `name@zone`. */
 function nodesOf(text: string): readonly LayoutNode[] {
   return text.split(" ").map((word) => {
     const [name = "", zone = ""] = word.split("@");
@@ -32,7 +32,7 @@ function layoutOf(text: string, previous?: Layout, replicas = 3): Layout {
   return layout;
 }
 
-test("plan report: a fourth node fetches its share, and the others give it up", () => {
+test("plan report: a fourth node gains its share from the other nodes", () => {
   const from = layoutOf("a b c");
   const to = layoutOf("a b c d", from);
   const report = planReport(from, to, () => PARTITIONS * 1_000);
@@ -54,13 +54,16 @@ test("plan report: a fourth node fetches its share, and the others give it up", 
   assert.deepEqual(report.risks, []);
 });
 
-test("plan report: what a cluster does not bear any more is said", () => {
+test("plan report: warns about reduced fault tolerance", () => {
   const from = layoutOf("a b c d");
   const risks = (to: Layout): string => planReport(from, to, () => 0).risks.join("; ");
   assert.match(risks(layoutOf("a b c", from)), /every node owns every key/);
-  assert.match(risks(layoutOf("a b", from, 2)), /two owners.*2 owners afterwards, and 3 now/);
-  assert.match(risks(layoutOf("a", from, 1)), /one owner/);
-  assert.match(risks(layoutOf("a@x b@x c@y d@y", from)), /up to 2 are in one zone/);
+  assert.match(risks(layoutOf("a b", from, 2)), /two replicas.*2 replicas instead of 3/);
+  assert.match(risks(layoutOf("a", from, 1)), /one replica/);
+  assert.match(
+    risks(layoutOf("a@x b@x c@y d@y", from)),
+    /up to 2 of the 3 replicas of a key are in one zone/,
+  );
   assert.equal(risks(layoutOf("a@x b@y c@z d@x", from)), "");
   assert.equal(planReport(from, layoutOf("a b", from, 2), () => 0).downMaxAfter, 0);
 });

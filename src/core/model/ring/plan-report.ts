@@ -1,11 +1,11 @@
 /**
- * What a planned change means, before anybody does it: what moves, how evenly it ends, and what the
- * cluster bears then.
+ * The preview of a planned layout change: the data that moves, the resulting balance, and the
+ * failures that the cluster tolerates.
  *
- *     n3   0 ─▶ 192 partitions   192 to fetch, 0 to give up
+ *     n3   0 ─▶ 192 partitions   192 gained, 0 lost
  *
- * Sizes come from outside: what a partition holds is taken for the mean of what its owners hold of
- * each of theirs, as far as they can be asked.
+ * Sizes are estimates based on the total bytes of each node, which the caller supplies. The size of
+ * a partition is taken as the average bytes per partition of those owners whose total is known.
  */
 import { balanceOf } from "./balance.ts";
 import type { Layout } from "./layout.ts";
@@ -16,32 +16,35 @@ import { zonesOf } from "./zones.ts";
 
 export interface PlannedNode {
   readonly id: NodeId;
-  /** Partitions that it owns, before and after. */
+  /** The number of partitions that the node owns before and after the change. */
   readonly before: number;
   readonly after: number;
-  /** Partitions that it has to fetch, and those that it does not keep. */
+  /** The number of partitions that the node must fetch. `lost` counts those that it gives up. */
   readonly gained: number;
   readonly lost: number;
-  /** Of what it has to fetch: about. */
+  /** The estimated size of the partitions that the node must fetch. */
   readonly incomingBytes: number;
 }
 
 export interface PlanReport {
-  /** Ascending by id: all that are members before or after. */
+  /** All nodes that are members before or after the change, sorted by id. */
   readonly nodes: readonly PlannedNode[];
-  /** Partitions that a node has to fetch, summed over the nodes, and the least it could be. */
+  /** The number of partitions to fetch, summed over all nodes. `movedMin` is its lower bound. */
   readonly moved: number;
   readonly movedMin: number;
   readonly movedBytes: number;
-  /** The largest share over the mean: 1 is perfectly even. */
+  /** The largest weighted load divided by the mean. 1 is perfectly even. */
   readonly maxOverMeanBefore: number;
   readonly maxOverMeanAfter: number;
-  /** How many owners of a key may be away at once, so that its quorum is there: before, after. */
+  /**
+   * How many replicas of a key can be down without losing a majority quorum, before and after the
+   * change.
+   */
   readonly downMaxBefore: number;
   readonly downMaxAfter: number;
-  /** Whom it may lose now, on the way, and then. */
+  /** The failures that the cluster tolerates before, during and after the change. */
   readonly steps: readonly StepRisk[];
-  /** In words, for whoever has to agree to it. */
+  /** Warnings for the operator to review before approving the change. */
   readonly risks: readonly string[];
 }
 
@@ -108,7 +111,7 @@ function bytesByPartition(
   });
 }
 
-/** Most of the owners have to be there. */
+/** A quorum needs a majority of the replicas. */
 function downMax({ ownersEach }: Layout): number {
   return ownersEach - (Math.floor(ownersEach / 2) + 1);
 }
@@ -116,20 +119,22 @@ function downMax({ ownersEach }: Layout): number {
 function risksOf(from: Layout, to: Layout): readonly string[] {
   const risks: string[] = [];
   const { ownersEach, nodes, replicas } = to;
-  if (ownersEach === 1) risks.push("each key has one owner: what that loses is lost");
-  else if (ownersEach === 2) risks.push("each key has two owners: without one there is no quorum");
+  if (ownersEach === 1)
+    risks.push("each key has one replica: if that node loses data, the data is gone");
+  else if (ownersEach === 2)
+    risks.push("each key has two replicas: if one is down, there is no quorum");
   if (ownersEach < from.ownersEach) {
-    risks.push(`each key has ${ownersEach} owners afterwards, and ${from.ownersEach} now`);
+    risks.push(`each key will have ${ownersEach} replicas instead of ${from.ownersEach}`);
   }
   if (ownersEach > 2 && nodes.length === ownersEach) {
-    risks.push("every node owns every key: while one is away, nobody stands in for it");
+    risks.push("every node owns every key: there is no fallback for a node that is down");
   }
   const { count, limit } = zonesOf(nodes, replicas);
   const quorum = Math.floor(ownersEach / 2) + 1;
   if (count > 1 && ownersEach - limit < quorum) {
     risks.push(
-      `of the ${ownersEach} owners of a key up to ${limit} are in one zone: without that zone ` +
-        "there is no quorum",
+      `up to ${limit} of the ${ownersEach} replicas of a key are in one zone: if that ` +
+        "zone is down, there is no quorum",
     );
   }
   return risks;

@@ -6,7 +6,7 @@ import { checkPartitionCount, Partitioner, SLOT_COUNT, slotOf } from "./slot.ts"
 
 const slot = (userKey: string): number => slotOf(keyOf("b", userKey));
 
-test("slot: the slots of the Redis Cluster specification", () => {
+test("slot: matches the Redis Cluster specification", () => {
   assert.equal(slot("123456789"), 0x31c3);
   assert.equal(slot("foo"), 12182);
   assert.equal(slot("bar"), 5061);
@@ -14,7 +14,7 @@ test("slot: the slots of the Redis Cluster specification", () => {
   assert.equal(slot("{user1000}.followers"), 3443);
 });
 
-test("slot: the first { and the next } after it, if anything is between, make the hash tag", () => {
+test("slot: the hash tag is the non-empty text between the first { and the next }", () => {
   assert.equal(slot("foo{bar}{zap}"), slot("bar"));
   assert.equal(slot("foo{{bar}}zap"), slot("{bar"));
   assert.equal(slot("foo}x{bar}"), slot("bar"));
@@ -25,11 +25,11 @@ test("slot: the first { and the next } after it, if anything is between, make th
   }
 });
 
-test("slot: the bucket does not count", () => {
+test("slot: ignores the bucket", () => {
   assert.equal(slotOf(keyOf("carts", "foo")), slotOf(keyOf("users", "foo")));
 });
 
-test("partitioner: partitions are equal runs of slots, in order", () => {
+test("partitioner: partitions are equal, ordered ranges of slots", () => {
   for (const count of [16, 256, 1024, 16_384]) {
     const partitioner = new Partitioner(count);
     assert.equal(partitioner.slotsPerPartition * count, SLOT_COUNT);
@@ -43,7 +43,7 @@ test("partitioner: partitions are equal runs of slots, in order", () => {
   }
 });
 
-test("partitioner: sequential keys spread over the partitions at least as evenly as chance", () => {
+test("partitioner: spreads sequential keys at least as evenly as random placement", () => {
   const partitioner = new Partitioner(256);
   const counts = new Uint32Array(256);
   for (let user = 0; user < 200_000; user++) {
@@ -53,7 +53,7 @@ test("partitioner: sequential keys spread over the partitions at least as evenly
   assert.ok(Math.max(...counts) / mean < 1.11, `${Math.max(...counts) / mean}`);
 });
 
-test("partitioner: only powers of two from 16 to 16384", () => {
+test("partitioner: accepts only powers of two from 16 to 16384", () => {
   for (const count of [0, 8, 17, 255, 1000, 32_768, -256, 256.5, 2 ** 32 + 256, NaN, Infinity]) {
     assert.match(checkPartitionCount(count) ?? "", /power of two from 16 to 16384, got/);
     assert.throws(() => new Partitioner(count));

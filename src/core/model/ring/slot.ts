@@ -1,17 +1,17 @@
 /**
- * From a key to its place on the ring.
+ * Maps a key to its hash slot and partition.
  *
- *     key "carts/{user:7}:items"         the bucket does not count
+ *     key "carts/{user:7}:items"         the bucket is ignored
  *     hash tag "user:7"                  between the first { and the next }, if not empty
- *     slot = CRC16("user:7") & 16383     the same slot in every Redis Cluster client
+ *     slot = CRC16("user:7") & 16383     the same slot as in every Redis Cluster client
  *     partition = top bits of the slot   256 partitions: slot >> 6
  *
- * So a partition is a run of neighbouring slots, a client that knows slots knows partitions, and
- * keys with equal tags stay together. The number of partitions is a power of two and never changes
- * in the life of a cluster.
+ * A partition is therefore a contiguous range of slots, a slot-aware client can route by partition,
+ * and keys with the same hash tag stay together. The partition count is a power of two and is fixed
+ * when the cluster is created.
  *
- * A slot says nothing but the place: there are only 16384, and anybody can aim at one. Hash tables
- * and Merkle segments use a hash of their own.
+ * Slots are used only for placement: there are just 16384, and a client can easily target one. Hash
+ * tables and Merkle segments use separate hashes.
  */
 import { assert } from "../../base/assert.ts";
 import { crc16OfString } from "../../base/crc16.ts";
@@ -24,7 +24,7 @@ export const PARTITION_COUNT_DEFAULT = 256;
 
 const SLOT_BITS = 14;
 
-/** Splits the slots into `count` equal runs. */
+/** Splits the slots into `count` equal, contiguous ranges. */
 export class Partitioner {
   readonly count: number;
   readonly slotsPerPartition: number;
@@ -57,7 +57,7 @@ export function slotOf(key: Key): number {
   return crc16OfString(key, start, key.length) & (SLOT_COUNT - 1);
 }
 
-/** What is wrong with this number of partitions, or undefined when nothing is. */
+/** Returns an error message if the partition count is invalid, and otherwise undefined. */
 export function checkPartitionCount(count: number): string | undefined {
   const allowed =
     Number.isInteger(count) &&
@@ -66,5 +66,5 @@ export function checkPartitionCount(count: number): string | undefined {
     (count & (count - 1)) === 0;
   if (allowed) return undefined;
   const range = `${PARTITION_COUNT_MIN} to ${PARTITION_COUNT_MAX}`;
-  return `the partition count is a power of two from ${range}, got ${count}`;
+  return `the partition count must be a power of two from ${range}, got ${count}`;
 }

@@ -4,7 +4,9 @@ import { Layout } from "./layout.ts";
 import { nodeId } from "./node-id.ts";
 import { stepRisks } from "./step-risks.ts";
 
-/** `a@x b@y c@z: a b c | b c a`: nodes, then the owners of each partition, again and again. */
+/**
+ * Parses `a@x b@y c@z: a b c | b c a`: the nodes, then owner lists that repeat over the partitions.
+ */
 function layoutOf(text: string): Layout {
   const [head = "", table = ""] = text.split(": ");
   const nodes = head.split(" ").map((word) => {
@@ -33,7 +35,7 @@ function summarize(from: Layout, to: Layout, ...down: readonly string[]): readon
   });
 }
 
-test("step risks: three owners bear the loss of any node, and of a zone that has one of them", () => {
+test("step risks: three replicas tolerate the loss of any node, or of a zone with one replica", () => {
   const from = layoutOf("a@x b@y c@z d@x: a b c | b c d");
   const to = layoutOf("a@x b@y c@z d@x: a b c | a b d");
   assert.deepEqual(summarize(from, to), [
@@ -43,7 +45,7 @@ test("step risks: three owners bear the loss of any node, and of a zone that has
   ]);
 });
 
-test("step risks: while a dead node is replaced none of the others may fail", () => {
+test("step risks: the remaining owners are all needed while a dead node is replaced", () => {
   const from = layoutOf("a b c: a b c");
   const to = layoutOf("a b d: a b d");
   assert.deepEqual(summarize(from, to, "c"), [
@@ -54,7 +56,7 @@ test("step risks: while a dead node is replaced none of the others may fail", ()
   assert.deepEqual(summarize(from, to, "b", "c")[1], "16, 16 without; a d; ; 3");
 });
 
-test("step risks: with two owners each of them is needed", () => {
+test("step risks: with two replicas both are needed", () => {
   const pair = layoutOf("a@x b@y: a b");
   assert.equal(summarize(pair, pair)[2], "16, 0 without; a b; x y; 1");
   assert.equal(summarize(pair, pair)[1], "0, 0 without; ; ; 0");

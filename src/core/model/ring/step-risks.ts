@@ -1,34 +1,40 @@
 /**
- * What a cluster bears at each step of a change: whom it may lose, a node alone or a zone as a
- * whole, so that every partition still takes writes at quorum.
+ * Computes the fault tolerance at each step of a layout change: which single nodes or whole zones
+ * are needed for every partition to keep its write quorum.
  *
- *     now       most of the owners must hold a write
- *     moving    most of the old and most of the new ones, where they differ
- *     then      most of the new ones
+ *     now       a write needs a majority of the current owners
+ *     moving    a majority of the old owners and of the new owners, where they differ
+ *     then      a majority of the new owners
  *
- * Whoever is away already is lost already: while one of three owners is replaced since it died,
- * none of the other two may fail.
+ * Nodes that are already down count as failed. For example, while a dead node is being replaced,
+ * neither of the other two owners of its partitions may fail.
  */
 import type { Layout, LayoutNode } from "./layout.ts";
 import type { NodeId } from "./node-id.ts";
 
 export interface StepRisk {
   readonly step: "now" | "moving" | "then";
-  /** That are as this step says. */
+  /** The number of partitions to which this step applies. */
   readonly partitions: number;
-  /** Of these, without a write quorum as it is. */
+  /** How many of those partitions already lack a write quorum. */
   readonly withoutQuorum: number;
-  /** Without any one of them a partition would have no write quorum. Ascending. */
+  /**
+   * The sorted nodes and zones whose individual loss would leave a partition without a write
+   * quorum.
+   */
   readonly neededNodes: readonly NodeId[];
   readonly neededZones: readonly string[];
-  /** That there are at this step, and are not away. */
+  /** The number of nodes and zones that are available at this step. */
   readonly nodes: number;
   readonly zones: number;
-  /** The most owners of a partition in one zone, of old and new ones apart. */
+  /**
+   * The largest number of owners of one partition in one zone. Old and new owners are counted
+   * separately.
+   */
   readonly inZoneMax: number;
 }
 
-/** Each must hold a write by most of its members. */
+/** The sets of nodes from each of which a write needs a majority. */
 type QuorumSets = readonly (readonly NodeId[])[];
 
 export function stepRisks(

@@ -1,22 +1,24 @@
-/** The ways to share out partitions, by the names that settings, layouts and the wire know. */
+/** The placement strategies, by the names used in configuration, in layouts and on the wire. */
 import { balancedPlacement } from "./balanced-placement.ts";
 import type { PlacementStrategy } from "./placement.ts";
 import { ringPlacement, TOKENS_PER_NODE_DEFAULT, xorPlacement } from "./token-placement.ts";
 
-/** Order is the wire's: append only. */
+/** The index is the wire code. Append only. */
 export const STRATEGIES = ["balanced", "ring", "xor"] as const;
 export type StrategyName = (typeof STRATEGIES)[number];
 
-/** Virtual nodes are the tokens of a node; those that are balanced throw none. */
+/** `virtualNodes` is the number of tokens per node. The `balanced` strategy uses no tokens. */
 export function createStrategy(name: StrategyName, virtualNodes?: number): PlacementStrategy {
   if (name === "ring") return ringPlacement(virtualNodes);
   return name === "xor" ? xorPlacement(virtualNodes) : balancedPlacement;
 }
 
-/** What a layout says of its strategy, taken apart: `ring-64` throws 64 tokens for each node. */
+/**
+ * Parses the strategy name of a layout. For example, `ring-64` is `ring` with 64 tokens per node.
+ */
 export function parseStrategy(text: string): {
   readonly strategy: StrategyName;
-  /** Nothing for the usual number. */
+  /** Undefined for the default. */
   readonly virtualNodes: number | undefined;
 } {
   const [, baseName = "", count] = /^([a-z]+)(?:-([1-9][0-9]{0,3}))?$/.exec(text) ?? [];
@@ -24,15 +26,15 @@ export function parseStrategy(text: string): {
   return { strategy, virtualNodes: count === undefined ? undefined : Number(count) };
 }
 
-/** Whether two wishes for tokens mean the same. */
+/** Returns the effective number of tokens per node, with the default applied. */
 export function tokenCountOf(strategy: StrategyName, virtualNodes: number | undefined): number {
   return virtualNodes ?? (strategy === "balanced" ? 0 : TOKENS_PER_NODE_DEFAULT);
 }
 
-/** For those who look at a layout: both told, none left out. */
+/** Like `parseStrategy`, but applies the default token count, for display. */
 export function resolveStrategy(text: string): {
   readonly strategy: StrategyName;
-  /** 0 where a strategy has none. */
+  /** 0 if the strategy uses no tokens. */
   readonly virtualNodes: number;
 } {
   const { strategy, virtualNodes } = parseStrategy(text);

@@ -1,14 +1,14 @@
 /**
- * Placement by tokens: every node throws some on a line of 2^32 positions, and a partition, which
- * begins at a position of its own, belongs to the first N distinct nodes that it meets from there,
- * leaving out those whose zone is full. In which order it meets them is all that strategies of this
- * kind differ in.
+ * The token-based placement strategies, `ring` and `xor`. Each node hashes tokens onto 2^32
+ * positions. A partition has a fixed position and belongs to the first N distinct nodes found by a
+ * walk from there, skipping nodes whose zone is full. The strategies differ only in the order of
+ * the walk.
  *
- * No memory is needed: the same nodes always give the same layout, and a node that joins or leaves
- * only changes the stretches its tokens cut. The price is balance. A node's share is a matter of
- * luck, whose spread falls with the square root of the number of tokens and of partitions: 100
- * nodes on 256 partitions own 8 each on average but up to 15, because a partition is won as a
- * whole. Take at least 100 partitions a node.
+ * Placement is stateless: the same nodes always give the same layout, and a node that joins or
+ * leaves affects only the ranges next to its tokens. The cost is balance. A node's share is random,
+ * and its spread shrinks with the square root of the number of tokens and of partitions. Because
+ * partitions are assigned whole, 100 nodes with 256 partitions own 8 each on average but up to 15.
+ * Use at least 100 partitions per node.
  */
 import { assert } from "../../base/assert.ts";
 import { hash32OfString } from "../../base/hash.ts";
@@ -20,13 +20,16 @@ export const TOKENS_PER_NODE_DEFAULT = 256;
 
 const POSITIONS = 0x1_0000_0000;
 const TOKEN_SEED = 0x746f6b65;
-/** A token is position * NODES + node, one number, so that sorting numbers sorts tokens. */
+/**
+ * A token is encoded as `position * NODES + node`, so that a numeric sort orders tokens by
+ * position.
+ */
 const NODES = 0x400;
 
-/** Tokens as they are met from a position, nearest first; `tokens` ascend. */
+/** Yields the tokens in order of distance from a position, nearest first. `tokens` is sorted. */
 export type TokenWalk = (tokens: Float64Array, position: number) => Iterable<number>;
 
-/** The index of the first token at or after the position; there may be none. */
+/** Returns the index of the first token at or after the position, or `high` if there is none. */
 export function firstTokenFrom(
   tokens: Float64Array,
   position: number,
@@ -42,28 +45,32 @@ export function firstTokenFrom(
 }
 
 /**
- * Nodes of weight 1 among their like throw `tokensPerNode` tokens each. An unusual number stands
- * in the name, and so in the layout: the next change throws as many.
+ * Creates a strategy in which nodes of weight 1, in a cluster of equal weights, get `tokensPerNode`
+ * tokens each. A non-default count becomes part of the strategy name and thus of the layout, so
+ * that later changes use the same count.
  */
 export function tokenPlacement(
   kind: string,
   walk: TokenWalk,
   tokensPerNode: number,
 ): PlacementStrategy {
-  assert(Number.isInteger(tokensPerNode) && tokensPerNode > 0, "a node throws at least one token");
+  assert(
+    Number.isInteger(tokensPerNode) && tokensPerNode > 0,
+    "a node must have at least one token",
+  );
   const name = tokensPerNode === TOKENS_PER_NODE_DEFAULT ? kind : `${kind}-${tokensPerNode}`;
   return { name, place: (request) => place(request, walk, tokensPerNode) };
 }
 
 function place(request: PlacementRequest, walk: TokenWalk, tokensPerNode: number): Uint16Array {
   const { nodes, partitionCount, replicas } = request;
-  assert(nodes.length <= NODES, "a token has room for the index of its node");
+  assert(nodes.length <= NODES, "the node index must fit in a token");
   const width = Math.min(replicas, nodes.length);
   const zones = zonesOf(nodes, replicas);
   const tokens = generateTokens(nodes, tokensPerNode);
   const table = new Uint16Array(partitionCount * width);
   const zoneOwnerCounts = new Uint16Array(zones.count);
-  /** The partition that chose this node last: tells at once whether the current one has. */
+  /** The last partition that chose each node, for a constant-time duplicate check. */
   const chosenBy = new Int32Array(nodes.length).fill(-1);
   for (let partition = 0; partition < partitionCount; partition++) {
     zoneOwnerCounts.fill(0);
@@ -82,9 +89,9 @@ function place(request: PlacementRequest, walk: TokenWalk, tokensPerNode: number
 }
 
 /**
- * Tokens in proportion to weight. The unit is the power of two at or below the largest weight, not
- * the mean: it almost never changes when a node joins or leaves, and as long as it stays, the
- * tokens of all other nodes do.
+ * Generates tokens in proportion to weight. The unit of weight is the largest power of two at or
+ * below the maximum weight. Unlike the mean, it rarely changes when a node joins or leaves, so the
+ * other nodes keep their tokens.
  */
 function generateTokens(nodes: readonly LayoutNode[], tokensPerNode: number): Float64Array {
   const heaviest = nodes.reduce((weight, node) => Math.max(weight, node.weight), 1);
@@ -100,8 +107,8 @@ function generateTokens(nodes: readonly LayoutNode[], tokensPerNode: number): Fl
 }
 
 /**
- * Placement by consistent hashing, as in the Dynamo paper: the line is bent to a circle, and a
- * partition meets the tokens clockwise.
+ * Consistent hashing as in the Dynamo paper: the positions form a ring, which is walked clockwise
+ * from the partition.
  *
  *          0 ── b ───── a ── c ──── a ── b ────── c ── 2^32        tokens
  *                   ^ partition 5: owners a, c, b
@@ -117,21 +124,21 @@ function* clockwise(tokens: Float64Array, position: number): Generator<number> {
 }
 
 /**
- * Placement by the distance of Kademlia: a partition meets first the tokens whose position, XOR its
- * own, is the smallest number.
+ * Placement by Kademlia distance: tokens are visited in ascending order of their position XOR the
+ * partition's position.
  *
  *          0 ── b ───── a ── c ──|── a ── b ────── c ── 2^32       tokens
- *                   ^ partition 5: the half that it lies in, then the other
+ *                   ^ partition 5: its own half first, then the other
  *
- * Whoever knows only some of the nodes can find owners by asking those who are nearer, as
- * `core/kademlia` does.
+ * With this metric, a node that knows only part of the cluster can find owners by querying closer
+ * nodes, as `core/kademlia` does.
  */
 
 export function xorPlacement(tokensPerNode: number = TOKENS_PER_NODE_DEFAULT): PlacementStrategy {
   return tokenPlacement("xor", nearestFirst, tokensPerNode);
 }
 
-/** Halves the line again and again, and leaves the half further away for later. */
+/** Halves the range repeatedly and visits the nearer half first. */
 function* nearestFirst(tokens: Float64Array, position: number): Generator<number> {
   const stack = [{ low: 0, high: tokens.length, start: 0, size: 0x1_0000_0000 }];
   for (let range = stack.pop(); range !== undefined; range = stack.pop()) {

@@ -1,13 +1,13 @@
 /**
- * Finding owners for partitions that lack some.
+ * Assigns owners to partitions that have too few, as a step of the balanced placement strategy.
  *
- * Two wishes. Pace: after `filled` of all vacancies, a node that needs `need` of them should have
- * got need * filled / vacancies, so that nobody is left at the end with partitions it owns already.
- * And company: two nodes should own few partitions together, so that when one fails many others
- * each take over a little.
+ * There are two goals. The first is even progress: after `filled` vacancies, a node that needs
+ * `need` partitions should have received need * filled / vacancies. Otherwise the last vacancies
+ * could all be in partitions that the node already owns. The second is low overlap: any two nodes
+ * should share few partitions, so that the load of a failed node is spread over many others.
  *
- * So of the nodes furthest behind, within WINDOW partitions of the last, the one is taken that has
- * been with the other owners least often. What pace then lacks at the end, settle.ts puts right.
+ * Among the nodes within `WINDOW` partitions of the largest lag, the one that shares the fewest
+ * partitions with the other owners is chosen. `balance-counts.ts` corrects any remaining imbalance.
  */
 import { assert } from "../../base/assert.ts";
 import { hash32OfString } from "../../base/hash.ts";
@@ -22,7 +22,7 @@ export interface Vacancies {
 }
 
 const WINDOW = 2;
-/** More than any lag, so that it separates the two groups. */
+/** Larger than any lag, so that nodes that have reached their share always rank last. */
 const SATISFIED_PENALTY = 1e6;
 
 export function fillVacancies(assignment: Assignment, vacancies: Vacancies): void {
@@ -39,7 +39,7 @@ class VacancyAssigner {
   readonly #order: TieOrder;
   readonly #need: readonly number[];
   readonly #assigned: Uint32Array;
-  /** Partitions that two nodes own together, as a square matrix. */
+  /** A square matrix with the number of partitions that each pair of nodes shares. */
   readonly #sharedCounts: Uint16Array;
   readonly #vacancies: number;
   #filled = 0;
@@ -56,7 +56,7 @@ class VacancyAssigner {
     this.#vacancies = this.#need.reduce((sum, need) => sum + need, 0);
   }
 
-  /** Every partition is to be filled, in any order, those without a vacancy too. */
+  /** Must be called for every partition, in any order, even if it has no vacancy. */
   fill(partition: number): void {
     const assignment = this.#assignment;
     const owners: number[] = [];
@@ -83,7 +83,7 @@ class VacancyAssigner {
       candidates.push(node);
       lagMax = Math.max(lagMax, this.#lag(node));
     }
-    assert(candidates.length > 0, "the zone rule leaves room for every owner");
+    assert(candidates.length > 0, "the zone rule must leave a candidate for every vacancy");
     let best = -1;
     let bestOverlap = Infinity;
     for (const node of candidates) {
@@ -99,7 +99,8 @@ class VacancyAssigner {
   }
 
   /**
-   * Partitions the node is behind its pace. Who has its share already comes after all who have not.
+   * Returns how many partitions the node is behind even progress. Nodes that have reached their
+   * share rank after all others.
    */
   #lag(node: number): number {
     const lag = (this.#need[node]! * this.#filled) / this.#vacancies - this.#assigned[node]!;
@@ -113,15 +114,12 @@ class VacancyAssigner {
   }
 }
 
-/**
- * An order of the nodes that is different for each partition.
- *
- * Where a placement has a free choice, "the first in the list" would favour the same nodes
- * everywhere and put the same few together. This order looks random and is the same on every run.
- */
-
 const SEED = 0x62616c61;
 
+/**
+ * A pseudo-random but deterministic order of the nodes, which differs for each partition. Breaking
+ * ties by list position would favor the same nodes everywhere and keep pairing them up.
+ */
 export class TieOrder {
   readonly #hashes: readonly number[];
 
@@ -129,7 +127,7 @@ export class TieOrder {
     this.#hashes = nodes.map(({ id }) => hash32OfString(id, SEED));
   }
 
-  /** Position of a node, by index: the smallest comes first. */
+  /** Returns the rank of a node index for a partition. The lowest rank comes first. */
   rank(partition: number, node: number): number {
     let mixed = this.#hashes[node]! ^ Math.imul(partition + 1, 0x9e3779b1);
     mixed = Math.imul(mixed ^ (mixed >>> 16), 0x85ebca6b);

@@ -11,7 +11,7 @@ const [A, B, C, D, E] = ["a", "b", "c", "d", "e"].map(nodeId) as [
   NodeId,
 ];
 
-test("voters: who leaves is replaced, in two steps", () => {
+test("voters: a leaving voter is replaced in two steps", () => {
   const both = nextVoters([[A, B, C]], [A, B, D]);
   assert.deepEqual(both, [
     [A, B, C],
@@ -21,13 +21,13 @@ test("voters: who leaves is replaced, in two steps", () => {
   assert.equal(nextVoters([[A, B, D]], [A, B, D]), undefined);
 });
 
-test("voters: they do not become fewer because somebody is not ready yet", () => {
+test("voters: the set does not shrink because a member is not ready yet", () => {
   assert.equal(nextVoters([[A, B, C]], [A, B, D], [A, B]), undefined);
   assert.deepEqual(nextVoters([[A, B, C]], [A, B], [A, B]), [[A, B, C], [A]]);
   assert.equal(nextVoters([[A]], [B], []), undefined);
 });
 
-test("voters: one who is gone takes a seat that nobody else can, but not most of them", () => {
+test("voters: unavailable members fill open positions, but never a majority", () => {
   assert.deepEqual(nextVoters([[A, B, C]], [A, B, D], [A, B], [D])?.[1], [A, B, D]);
   assert.equal(nextVoters([[A, B, C]], [A, B, D, E], [A, B, E], [D])?.[1]?.includes(D), false);
   assert.equal(nextVoters([[A, B, C]], [A, D, E], [A], [D, E]), undefined);

@@ -1,20 +1,24 @@
 /**
- * Who agrees on layouts: one, three or five of the members. Everybody else is told.
+ * Selects the layout voters: the one, three or five members that agree on each new layout. Other
+ * members only receive the result.
  *
  *     members a b c d          voters {a b c}
  *     c leaves                 {a b c} and {a b d}, a majority of each, then {a b d}
  *
- * The data path needs none of them: without a majority of the voters the layout stays as it is, and
- * every partition goes on.
+ * Reads and writes do not depend on the voters. Without a majority of them the layout cannot
+ * change, but every partition stays available.
  */
 import type { NodeId } from "./node-id.ts";
 
-/** One set of voters, or two while the second takes over from the first. */
+/** One set of voters, or two during a handover from the first set to the second. */
 export type LayoutVoters = readonly (readonly NodeId[])[];
 
 const VOTERS_MAX = 5;
 
-/** As many as there should be: an odd number, those of before first, then in the order given. */
+/**
+ * Returns the largest odd number of members, up to five. Previous voters are preferred, and the
+ * rest are taken in the given order.
+ */
 export function selectVoters(
   members: readonly NodeId[],
   before: readonly NodeId[] = [],
@@ -27,10 +31,12 @@ export function selectVoters(
 }
 
 /**
- * What comes next, if those that there are should not stay: never more than one step at a time.
- * Only who is ready is elected. Where that would make fewer than before, though there are members
- * enough, it is waited for the others: a single voter that is lost takes the layout with it. Those
- * who are gone take the seats that nobody else can, but never most of them.
+ * Returns the next step of a voter handover, or undefined if the voters should stay as they are for
+ * now.
+ *
+ * Voters are chosen from the `ready` members. If that would shrink the set although there are
+ * enough members, the handover waits, because losing a sole voter would block all layout changes.
+ * Members in `gone` fill the positions that no ready member can, but never a majority of them.
  */
 export function nextVoters(
   voters: LayoutVoters,
@@ -52,15 +58,15 @@ export function checkVoters(
   members: ReadonlySet<NodeId>,
 ): string | undefined {
   if (voters.length < 1 || voters.length > 2) {
-    return `there are one or two sets of voters, got ${voters.length}`;
+    return `a layout must have one or two sets of voters, got ${voters.length}`;
   }
   for (const set of voters) {
     if (set.length < 1 || set.length > VOTERS_MAX || set.length % 2 === 0) {
-      return `there are 1, 3 or ${VOTERS_MAX} voters, got ${set.length}`;
+      return `a voter set must have 1, 3 or ${VOTERS_MAX} voters, got ${set.length}`;
     }
-    if (new Set(set).size < set.length) return `a voter is named twice: ${set.join(" ")}`;
+    if (new Set(set).size < set.length) return `a voter is listed twice: ${set.join(" ")}`;
     const nonMember = set.find((voter) => !members.has(voter));
-    if (nonMember !== undefined) return `the voter ${nonMember} is no member`;
+    if (nonMember !== undefined) return `the voter ${nonMember} is not a member`;
   }
   return undefined;
 }

@@ -4,7 +4,7 @@ import { Layout, type LayoutNode } from "./layout.ts";
 import { nodeId } from "./node-id.ts";
 import { checkZones, zonesOf } from "./zones.ts";
 
-/** One letter a node: its zone. */
+/** Creates one node per letter, with that letter as its zone. */
 function nodesIn(zones: string): LayoutNode[] {
   return Array.from(zones, (zone, index) => ({
     id: nodeId(`n${10 + index}`),
@@ -14,7 +14,7 @@ function nodesIn(zones: string): LayoutNode[] {
   }));
 }
 
-test("zones: the limit is the replicas over the zones, rounded up, if the zones are big enough", () => {
+test("zones: the limit is ceil(replicas / zones) unless some zones are too small", () => {
   const cases: readonly [string, number, number][] = [
     ["aaaa", 3, 3],
     ["aabb", 3, 2],
@@ -31,7 +31,7 @@ test("zones: the limit is the replicas over the zones, rounded up, if the zones 
   }
 });
 
-test("zones: a layout that crowds a zone is found out", () => {
+test("zones: detects a layout with too many owners in one zone", () => {
   const nodes = nodesIn("aabb");
   const head = {
     epoch: 1,
@@ -48,6 +48,6 @@ test("zones: a layout that crowds a zone is found out", () => {
   const bad = good.with(11, 1);
   assert.equal(
     checkZones(new Layout({ ...head, nodes, ownerIndexes: Uint16Array.from(bad.with(10, 0)) })),
-    'partition 5 has 2 owners in zone "a", not 1',
+    'partition 5 has 2 owners in zone "a", but the limit is 1',
   );
 });

@@ -1,9 +1,9 @@
 /**
- * The zone rule: the owners of a partition are spread over what fails separately.
+ * The zone rule, which spreads the owners of a partition over failure domains.
  *
- * With Z zones no zone should hold more than ceil(N / Z) of a partition's N owners. Where zones are
- * too small for that (five replicas, zones of 1, 1 and 10 nodes), the limit is the smallest that
- * still leaves room for all:
+ * With Z zones, no zone should hold more than ceil(N / Z) of a partition's N owners. If some zones
+ * are too small for that, the limit is the smallest one that still allows N owners. For five
+ * replicas and zones of 1, 1 and 10 nodes:
  *
  *     limit 2:  1 + 1 + 2 = 4 owners at most, too few        limit 3:  1 + 1 + 3 = 5, enough
  */
@@ -11,9 +11,9 @@ import type { Layout, LayoutNode } from "./layout.ts";
 
 export interface Zones {
   readonly count: number;
-  /** Zone number of each node. */
+  /** The zone number of each node. */
   readonly ofNode: Uint16Array;
-  /** The most owners of one partition that one zone may hold. */
+  /** The maximum number of owners of one partition in one zone. */
   readonly limit: number;
 }
 
@@ -36,8 +36,8 @@ export function zonesOf(nodes: readonly LayoutNode[], replicas: number): Zones {
 }
 
 /**
- * Why a zone would hold more owners of a partition than the first rule allows, in words: zones that
- * are too small leave more to the others than those should have.
+ * Returns a message if small zones force another zone to hold more than ceil(N / Z) owners of a
+ * partition, and otherwise undefined.
  */
 export function checkZoneCrowding(
   nodes: readonly LayoutNode[],
@@ -51,12 +51,14 @@ export function checkZoneCrowding(
   const [zone = ""] = [...sizes].find(([, size]) => size >= limit) ?? [];
   const where = zone === "" ? "without a zone" : `in zone ${zone}`;
   return (
-    `${limit} of the ${replicas} owners of a key would be ${where}, and of ${count} zones none ` +
-    `should have more than ${fair}`
+    `${limit} of the ${replicas} replicas of a key would be ${where}, but with ` +
+    `${count} zones the limit is ${fair} per zone`
   );
 }
 
-/** The first partition that breaks the zone rule, in words, or undefined when none does. */
+/**
+ * Returns a message for the first partition that breaks the zone rule, or undefined if none does.
+ */
 export function checkZones(layout: Layout): string | undefined {
   const zones = zonesOf(layout.nodes, layout.replicas);
   const width = layout.ownersEach;
@@ -69,7 +71,10 @@ export function checkZones(layout: Layout): string | undefined {
       ownerCounts[zone]! += 1;
       if (ownerCounts[zone]! > zones.limit) {
         const where = `zone "${layout.nodes[index]!.zone}"`;
-        return `partition ${partition} has ${ownerCounts[zone]} owners in ${where}, not ${zones.limit}`;
+        return (
+          `partition ${partition} has ${ownerCounts[zone]} owners in ${where}, but the ` +
+          `limit is ${zones.limit}`
+        );
       }
     }
   }
