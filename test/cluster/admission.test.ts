@@ -15,7 +15,10 @@ test("admission: more owners than there are is refused, and never lowered", () =
       for (const level of [4, 16, 2 ** 40]) {
         const refused = refusedAtOnce({ operation, [name]: level });
         assert.deepEqual([refused.needed, refused.got], [level, 3]);
-        assert.match(refused.detail, new RegExp(`^${name} ${level} cannot be met by the 3 owners`));
+        assert.match(
+          refused.detail,
+          new RegExp(`^${name} ${level} cannot be met by the 3 replicas`),
+        );
       }
     }
   }

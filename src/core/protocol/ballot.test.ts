@@ -13,7 +13,7 @@ const ascending: readonly Ballot[] = [
   { counter: COUNTER_MAX, proposer: 0 },
 ];
 
-test("ballots: a total order, the counter first", () => {
+test("ballot: ballots are totally ordered, by counter first", () => {
   for (const [index, left] of ascending.entries()) {
     for (const [other, right] of ascending.entries()) {
       assert.equal(isHigherBallot(left, right), index > other);
@@ -23,7 +23,7 @@ test("ballots: a total order, the counter first", () => {
   }
 });
 
-test("ballots: each comes back, and none is one byte", () => {
+test("ballot: encoding round-trips, and NO_BALLOT takes one byte", () => {
   for (const ballot of ascending) {
     const writer = new ByteWriter();
     writeBallot(writer, ballot);

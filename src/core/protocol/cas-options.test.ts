@@ -12,7 +12,7 @@ import { encodeVersion, decodeVersion } from "./cas-options.ts";
 const VERSION_TAG = { operationId: 2 ** 52 + 7, counter: 300 };
 const FIRST = encodeCasOptions({ operation: 9, since: 0, expected: VERSION_TAG });
 
-test("terms: what was written is read, and nothing else is", () => {
+test("cas options: encoding round-trips, and malformed bytes are rejected", () => {
   assert.deepEqual(decodeCasOptions(FIRST), { operation: 9, since: 0, expected: VERSION_TAG });
   assert.deepEqual(decodeCasOptions(new Uint8Array(0))?.operation, 0);
   assert.deepEqual(decodeCasOptions(encodeVersion(ABSENT))?.expected, ABSENT);
@@ -26,11 +26,11 @@ test("terms: what was written is read, and nothing else is", () => {
   assert.equal(decodeCasOptions(encodeSince(7)), undefined);
 });
 
-test("terms: another try says since when the operation may have been done", () => {
+test("cas options: a retry carries the earliest counter at which the operation may have applied", () => {
   const sinceAfter = (responseContext: Uint8Array, options = FIRST): number | undefined =>
     decodeCasOptions(casOptionsForRetry(options, responseContext))?.since;
   assert.equal(sinceAfter(encodeSince(320)), 320);
-  // No answer came: no earlier than what it was made in view of.
+  // Without a response, the counter of the expected version is the lower bound.
   assert.equal(sinceAfter(new Uint8Array(0)), 300);
   const blind = encodeCasOptions({ operation: 9, since: 0, expected: undefined });
   assert.equal(sinceAfter(new Uint8Array(0), blind), 1);

@@ -6,7 +6,7 @@ import type { Key } from "../model/ring/key.ts";
 import { checkKey, keyOf } from "../model/ring/key.ts";
 import { readKey, writeKey } from "./key-codec.ts";
 
-/** The key that is read from these bytes, or undefined. */
+/** Returns the key that `readKey` decodes from these bytes, or undefined. */
 function readBack(text: string): Key | undefined {
   const writer = new ByteWriter();
   writer.binary(text);
@@ -15,7 +15,7 @@ function readBack(text: string): Key | undefined {
   return reader.finished ? key : undefined;
 }
 
-/** The same question, asked of the definition. */
+/** The reference implementation, based on `checkKey`. */
 function byDefinition(text: string): Key | undefined {
   const slash = text.indexOf("/");
   if (slash < 0) return undefined;
@@ -23,7 +23,7 @@ function byDefinition(text: string): Key | undefined {
   return checkKey(bucket, userKey) === undefined ? keyOf(bucket, userKey) : undefined;
 }
 
-test("what is read as a key is what checkKey takes for one", () => {
+test("key codec: readKey accepts exactly the keys that checkKey accepts", () => {
   const byte = fc.oneof(
     fc.constantFrom("/", "a", "Z", "0", ".", "_", "-"),
     fc.nat({ max: 255 }).map((code) => String.fromCharCode(code)),
@@ -40,7 +40,7 @@ test("what is read as a key is what checkKey takes for one", () => {
   );
 });
 
-test("every byte may be in a user key", () => {
+test("key codec: a user key may contain any byte", () => {
   for (let length = 1; length <= 40; length++) {
     for (let start = 0; start < 256; start += 16) {
       const codes = Array.from({ length }, (_, i) => (start + i) & 0xff);
@@ -52,7 +52,7 @@ test("every byte may be in a user key", () => {
   }
 });
 
-test("a key that ends beyond its frame is none", () => {
+test("key codec: a key that extends beyond its frame is rejected", () => {
   const bytes = Uint8Array.of(3, 0x62, 0x2f, 0x6b);
   assert.equal(readKey(new ByteReader(bytes)), "b/k");
   const cut = new ByteReader(bytes, 0, 3);

@@ -32,7 +32,7 @@ function planned(names: readonly string[], previous?: Layout): Layout {
   return layout;
 }
 
-/** One step further, of those that are possible; the same when this one is not. */
+/** Applies one layout transition, or returns the same layout if that transition is not possible. */
 function stepped(layout: Layout, step: number, members: readonly string[]): Layout {
   const { change, removed } = layout;
   const allowed = members.filter((name) => !removed.includes(nodeId(name)));
@@ -56,7 +56,7 @@ function stepped(layout: Layout, step: number, members: readonly string[]): Layo
   return isDone && !isVoter ? completeChange(layout) : layout;
 }
 
-test("layout codec: whatever a cluster goes through, every layout comes back as it was sent", () => {
+test("layout codec: every layout in a random sequence of changes round-trips", () => {
   const members = fc.uniqueArray(fc.constantFrom(...NAMES), { minLength: 1 });
   const steps = fc.array(fc.tuple(fc.nat(4), members), { maxLength: 30 });
   fc.assert(

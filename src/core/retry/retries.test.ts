@@ -12,14 +12,14 @@ import { isRetryable, Retries, retryBudget } from "./retries.ts";
 const KEY = keyOf("users", "ada@example.com");
 const GET = clientRequest({ operation: "get", key: KEY });
 const PUT = clientRequest({ operation: "put", key: KEY });
-const UNAVAILABLE = unavailable("nobody is there");
+const UNAVAILABLE = unavailable("no node is reachable");
 const UNKNOWN = failed("OUTCOME_UNKNOWN", "no answer in time");
 
 function retriesOf(request: ClientRequest, retries: number, deadlineAt = Infinity): Retries {
   return new Retries(request, retries, deadlineAt, retryBudget());
 }
 
-test("it is asked as often as it may be, and then the failure is told", () => {
+test("retries: retries up to the limit, then reports the failure", () => {
   const retries = retriesOf(GET, 2);
   assert.equal(retries.waitMsAfter(UNAVAILABLE, 0, 0), 0);
   assert.equal(retries.waitMsAfter(UNAVAILABLE, 0, 0), 0);
@@ -27,14 +27,14 @@ test("it is asked as often as it may be, and then the failure is told", () => {
   assert.equal(retries.failure, UNAVAILABLE);
 });
 
-test("the wait is drawn below a bound that doubles up to a second, on top of what is asked for", () => {
+test("retries: the delay is retryAfterMs plus a jittered backoff that doubles up to one second", () => {
   const retries = retriesOf(GET, 20);
   const busy = failed("OVERLOADED", "full", { retryAfterMs: 100 });
   const waits = Array.from({ length: 9 }, () => retries.waitMsAfter(busy, 0, 0.5));
   assert.deepEqual(waits, [105, 110, 120, 140, 180, 260, 420, 600, 600]);
 });
 
-test("a repetition has what is left of the time, and none is made without", () => {
+test("retries: a retry gets the remaining timeout, and none is made after the deadline", () => {
   const retries = retriesOf(clientRequest({ operation: "get", key: KEY, timeoutMs: 50 }), 5, 50);
   assert.equal(retries.waitMsAfter(UNAVAILABLE, 20, 0.5), 5);
   assert.equal(retries.next(25.5)?.timeoutMs, 24);
@@ -42,11 +42,11 @@ test("a repetition has what is left of the time, and none is made without", () =
   assert.equal(retries.waitMsAfter(UNAVAILABLE, 45, 0.5), undefined);
 });
 
-test("without a time limit every try leaves it to the node", () => {
+test("retries: without a timeout, each attempt uses the node's default", () => {
   assert.equal(retriesOf(GET, 1).next(1e9)?.timeoutMs, 0);
 });
 
-test("calls that share a budget ask a tenth again and no more, and say why", () => {
+test("retries: a shared budget limits retries to 10% of calls, and the failure reports it", () => {
   const budget = retryBudget();
   let repeated = 0;
   for (let call = 0; call < 5_000; call++) {
@@ -59,7 +59,7 @@ test("calls that share a budget ask a tenth again and no more, and say why", () 
   assert.ok(repeated > 5_000 / 10 && repeated <= 5_000 / 10 + 100, `${repeated}`);
 });
 
-test("what a node that is gone has left open is asked again without a budget, once", () => {
+test("retries: one retry after a lost connection is exempt from the budget", () => {
   const budget = retryBudget();
   while (budget.take());
   const lost = asConnectionLoss(UNKNOWN);
@@ -71,11 +71,11 @@ test("what a node that is gone has left open is asked again without a budget, on
   }
 });
 
-test("nobody asks again for a loss who would not have asked again", () => {
+test("retries: a lost connection is not retried if retries are disabled", () => {
   assert.equal(retriesOf(PUT, 0).waitMsAfter(asConnectionLoss(UNKNOWN), 0, 0), undefined);
 });
 
-test("who would not have been asked again anyway is not held back", () => {
+test("retries: a call without retries is not reported as throttled", () => {
   const budget = retryBudget();
   while (budget.take());
   const retries = new Retries(GET, 0, Infinity, budget);
@@ -83,14 +83,14 @@ test("who would not have been asked again anyway is not held back", () => {
   assert.equal(retries.failure.throttled, undefined);
 });
 
-test("a later failure does not hide that a try may have been done", () => {
+test("retries: a later failure does not hide an earlier OUTCOME_UNKNOWN", () => {
   const retries = retriesOf(PUT, 2);
   retries.waitMsAfter(UNKNOWN, 0, 0);
   retries.waitMsAfter(UNAVAILABLE, 0, 0);
   assert.equal(retries.failure, UNKNOWN);
 });
 
-test("what changed nothing may be repeated, whatever it was", () => {
+test("isRetryable: a failure without effect is retryable for any operation", () => {
   for (const code of ["QUORUM_NOT_MET", "OVERLOADED", "UNAVAILABLE", "DAMAGED"] as const) {
     for (const operation of ["get", "put", "delete"] as const) {
       assert.equal(isRetryable(code, clientRequest({ operation, key: KEY })), true, code);
@@ -98,7 +98,7 @@ test("what changed nothing may be repeated, whatever it was", () => {
   }
 });
 
-test("what will fail again is not repeated", () => {
+test("isRetryable: a permanent failure is not retryable", () => {
   const request = clientRequest({ operation: "get", key: KEY });
   const codes = [
     "INVALID_REQUEST",
@@ -109,7 +109,7 @@ test("what will fail again is not repeated", () => {
   for (const code of codes) assert.equal(isRetryable(code, request), false, code);
 });
 
-test("after an unknown outcome only what replaces whatever there is is repeated", () => {
+test("isRetryable: after OUTCOME_UNKNOWN, only deletes and blind overwrites are retryable", () => {
   const table: readonly [OperationKind, BucketMode, string, boolean][] = [
     ["put", "overwrite", "", true],
     ["put", "lww", "", true],
@@ -132,7 +132,7 @@ test("after an unknown outcome only what replaces whatever there is is repeated"
   }
 });
 
-test("a change of a register is asked again with its id, and what is certain is told at last", () => {
+test("retries: a cas write is retried with its operation ID, and a definite result is reported", () => {
   const context = encodeCasOptions({ operation: 9, since: 0, expected: undefined });
   const request = clientRequest({ operation: "put", key: KEY, mode: "cas", context });
   const retries = retriesOf(request, 3);
@@ -145,7 +145,7 @@ test("a change of a register is asked again with its id, and what is certain is 
   assert.equal(isRetryable("OUTCOME_UNKNOWN", { ...request, context: new Uint8Array(0) }), false);
 });
 
-test("what a sleeping node may yet do to a register is not asked of another, but with a version", () => {
+test("retries: a cas write that may still be queued is retried only if it expects a version", () => {
   const timeout = lostResponse(false, "no answer in time");
   const isRepeated = (operationId: number | undefined, failure = timeout): boolean => {
     const expected = operationId === undefined ? undefined : { operationId, counter: 3 };
@@ -153,7 +153,10 @@ test("what a sleeping node may yet do to a register is not asked of another, but
     return retriesOf({ ...PUT, mode: "cas", context }, 1).waitMsAfter(failure, 0, 0) !== undefined;
   };
   assert.deepEqual([isRepeated(undefined), isRepeated(0), isRepeated(5)], [false, false, true]);
-  assert.ok(!isRepeated(undefined, asConnectionLoss(timeout)), "it may have been sent on");
-  assert.ok(!isRepeated(undefined, UNKNOWN), "who has sent it on does not know how far it is");
+  assert.ok(!isRepeated(undefined, asConnectionLoss(timeout)), "the write may have been forwarded");
+  assert.ok(
+    !isRepeated(undefined, UNKNOWN),
+    "the forwarding node does not know how far the write got",
+  );
   assert.ok(isRepeated(undefined, { ...UNKNOWN, context: encodeSince(7) }));
 });

@@ -26,7 +26,7 @@ test("throttle: p is max(0, (requests - 2 accepted) / (requests + 1))", () => {
   }
 });
 
-test("throttle: a request is kept back when the draw is below p, and nothing is drawn without need", () => {
+test("throttle: drops a request if the draw is below p, and draws only when p is positive", () => {
   const throttle = throttleAfter(100, 300);
   assert.equal(
     throttle.rejection(1, () => 0.5),
@@ -37,17 +37,17 @@ test("throttle: a request is kept back when the draw is below p, and nothing is 
     [rejection?.code, rejection?.throttled, rejection?.needed, rejection?.got],
     ["OVERLOADED", "throttle", 400, 100],
   );
-  const never = (): number => assert.fail("nothing is to be drawn");
+  const never = (): number => assert.fail("unexpected random draw");
   assert.equal(throttleAfter(1, 1).rejection(1, never), undefined);
 });
 
-test("throttle: what was kept back counts as refused", () => {
+test("throttle: a dropped request counts as rejected", () => {
   const throttle = throttleAfter(0, 1);
   throttle.rejection(1, always);
   assert.equal(throttle.requests, 2);
 });
 
-test("throttle: what is older than 24 seconds does not count, slot by slot", () => {
+test("throttle: counts expire slot by slot after 24 seconds", () => {
   const throttle = throttleAfter(0, 50);
   throttle.rejection(13_000, () => 1);
   for (let i = 0; i < 10; i++) throttle.onRejected();
@@ -59,7 +59,7 @@ test("throttle: what is older than 24 seconds does not count, slot by slot", () 
   assert.equal(throttle.requests, 0);
 });
 
-/** A client that asks every five milliseconds, of nodes that take one request in so many. */
+/** A client that sends a request every 5 ms to nodes that accept one per `msPerRequest`. */
 class Load {
   readonly throttle: Throttle = new Throttle();
   #now = 0;
@@ -92,15 +92,15 @@ class Load {
   };
 }
 
-test("throttle: nodes are sent about twice what they take", () => {
+test("throttle: sends about twice as many requests as the nodes accept", () => {
   const load = new Load();
   load.run(120, 50);
   const { sent, taken, demand } = load.run(60, 50);
-  assert.ok(sent > 1.7 * taken && sent < 2.4 * taken, `${sent} sent, ${taken} taken`);
+  assert.ok(sent > 1.7 * taken && sent < 2.4 * taken, `${sent} sent, ${taken} accepted`);
   assert.ok(sent < demand / 5, `${sent} of ${demand}`);
 });
 
-test("throttle: nodes that take a third get all again when they take all, a short time later", () => {
+test("throttle: stops dropping requests soon after the nodes recover", () => {
   const short = new Load();
   short.run(10, 15);
   short.run(15, 0);

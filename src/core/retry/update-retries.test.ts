@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { UpdateRetries, writeKindFor } from "./update-retries.ts";
 
-test("only too many siblings start an update over, and only so often", () => {
+test("update retries: TOO_MANY_SIBLINGS is retried up to the limit, and OUTCOME_UNKNOWN is not", () => {
   const rounds = new UpdateRetries(2);
   assert.equal(rounds.shouldRetry("OUTCOME_UNKNOWN"), false);
   assert.equal(rounds.shouldRetry("TOO_MANY_SIBLINGS"), true);
@@ -10,7 +10,7 @@ test("only too many siblings start an update over, and only so often", () => {
   assert.equal(rounds.shouldRetry("TOO_MANY_SIBLINGS"), false);
 });
 
-test("a value is put, none is deleted where there was one, and nothing stays nothing", () => {
+test("writeKindFor: puts a value, deletes an existing one, and otherwise writes nothing", () => {
   assert.deepEqual([writeKindFor(true, 0), writeKindFor(true, 2)], ["put", "put"]);
   assert.deepEqual([writeKindFor(false, 0), writeKindFor(false, 2)], ["none", "delete"]);
 });

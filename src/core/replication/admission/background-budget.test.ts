@@ -18,7 +18,7 @@ function fixture(): { requests: Requests; pressure: LoadPressure; budget: Backgr
   return { requests, pressure, budget: new BackgroundBudget(pressure) };
 }
 
-/** Of 10 s, how many slices of 5 ms with a pause of 5 ms are done. */
+/** Counts the slices that run in 10 s, if each takes 5 ms and is followed by a 5 ms pause. */
 function slices(budget: BackgroundBudget): number {
   let done = 0;
   for (let now = 0; now < 10_000; now += 10) {
@@ -29,17 +29,17 @@ function slices(budget: BackgroundBudget): number {
   return done;
 }
 
-test("background: a node with nothing to do works at its usual pace", () => {
+test("background budget: an idle node runs background work at full speed", () => {
   const { budget } = fixture();
   for (const kind of BACKGROUND_KINDS) assert.equal(budget.share(0, kind), 1, kind);
   assert.equal(slices(budget), 1_000);
   assert.equal(budget.mayRepair(0) && budget.mayRepair(0), true);
 });
 
-test("background: with more in flight anti-entropy gives way first, read repair last", () => {
+test("background budget: as requests pile up, anti-entropy yields first and read repair last", () => {
   const { budget, requests } = fixture();
   const yieldedAt = new Map<string, number>();
-  // Beside any client at all they go slowly.
+  // Hints and transfers slow down as soon as there is any client request.
   const kinds = BACKGROUND_KINDS.filter((kind) => kind !== "hints" && kind !== "transfers");
   for (let inFlight = 0; inFlight <= 256; inFlight++) {
     requests.inFlight = inFlight;
@@ -52,7 +52,7 @@ test("background: with more in flight anti-entropy gives way first, read repair 
   assert.equal(Math.max(...others), yieldedAt.get("read-repair"));
 });
 
-test("background: hints and moved rows go slowly while clients are served, and a second after", () => {
+test("background budget: hints and transfers stay slow for one second after a client request", () => {
   const { budget, requests } = fixture();
   requests.requestedAt = 5_000;
   assert.equal(budget.share(5_000, "hints"), 1 / 4);
@@ -62,7 +62,7 @@ test("background: hints and moved rows go slowly while clients are served, and a
   assert.equal(budget.share(6_000, "transfers"), 1);
 });
 
-test("background: hints give way to clients that wait for long, and to an event loop that is late", () => {
+test("background budget: hints yield to long-running requests and to event loop lag", () => {
   const { budget, requests, pressure } = fixture();
   requests.requestedAt = 0;
   requests.inFlight = 1;
@@ -73,33 +73,33 @@ test("background: hints give way to clients that wait for long, and to an event 
   assert.equal(budget.share(10_000, "hints"), 1 / 4);
 });
 
-test("background: however busy the node is, everything goes on", () => {
+test("background budget: no kind of work stops, however busy the node is", () => {
   const { budget, requests } = fixture();
   requests.inFlight = 100_000;
   requests.latencyMs = 10_000;
   for (const kind of BACKGROUND_KINDS) assert.ok(budget.share(0, kind) > 0, kind);
   const done = slices(budget);
-  assert.ok(done >= 60 && done <= 70, `${done} slices, a sixteenth of the usual`);
+  assert.ok(done >= 60 && done <= 70, `${done} slices, expected a sixteenth of the normal number`);
   const repairs = Array.from({ length: 1_000 }, () => budget.mayRepair(0)).filter(Boolean);
   assert.equal(repairs.length, 250);
   assert.equal(repairs.length + budget.report(0).readRepairsSkipped, 1_000);
 });
 
-test("strain: latency counts against the own best, when there is anybody to wait", () => {
+test("load pressure: latency is relative to the node's best, and counts only with requests in flight", () => {
   const { pressure, requests } = fixture();
   requests.latencyMs = 40;
   requests.bestLatencyMs = 10;
-  assert.equal(pressure.value(0), 0, "nobody waits");
+  assert.equal(pressure.value(0), 0, "no request is in flight");
   requests.inFlight = 1;
   assert.equal(pressure.value(0), 1 / 3);
   requests.latencyMs = 4;
   requests.bestLatencyMs = 0.1;
-  assert.ok(pressure.value(0) < 0.01, "a few milliseconds are no reason");
+  assert.ok(pressure.value(0) < 0.01, "a latency of a few milliseconds is ignored");
   requests.bestLatencyMs = Infinity;
   assert.ok(pressure.value(0) < 0.01);
 });
 
-test("strain: a late event loop is remembered for a second", () => {
+test("load pressure: event loop lag decays over one second", () => {
   const { pressure } = fixture();
   pressure.onEventLoopLag(1_000, 9);
   assert.equal(pressure.value(1_000), 0);
@@ -107,6 +107,10 @@ test("strain: a late event loop is remembered for a second", () => {
   assert.equal(pressure.value(1_000), 1);
   assert.equal(pressure.value(1_500), 0.5);
   pressure.onEventLoopLag(1_600, 20);
-  assert.equal(pressure.value(1_600), 0.4, "less than what is left of the one before");
+  assert.equal(
+    pressure.value(1_600),
+    0.4,
+    "the new lag is below the remainder of the previous one",
+  );
   assert.equal(pressure.value(2_000), 0);
 });

@@ -1,27 +1,28 @@
 /**
- * What may be done that no client waits for: one budget for all of it, which yields to the clients
- * and never stops anything for good.
+ * One budget for all background work. Background work yields to client requests as the load
+ * pressure rises, but never stops completely.
  *
- *     strain          0 ──── 0.2 ──── 0.4 ──── 0.6 ──── 0.8 ──── 1
+ *     pressure        0 ──── 0.2 ──── 0.4 ──── 0.6 ──── 0.8 ──── 1
  *     anti-entropy    ██████████▇▇▆▅▅▄▃▃▂▂▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁   down to 1/16
  *     storage         ███████████████████▇▇▆▆▅▅▄▄▃▃▃▂▂▂▂▂▂▂▂▂▂▂▂▂▂   down to 1/4: compaction, scrub
  *     read repair     ███████████████████████████▇▇▆▅▅▄▄▃▂▂▂▂▂▂▂▂▂   down to 1/4
  *     hints           ███████████████████▇▇▆▅▅▄▄▃▂▂▂▂▂▂▂▂▂▂▂▂▂▂   down to 1/4, and no more than
- *                                                                 that while clients are served
- *     moves           ██████████████▇▇▆▆▅▅▄▄▃▃▂▂▂▁▁▁▁▁▁▁▁▁▁▁▁▁   down to 1/8, and no more than
- *                                                                 that while clients are served
+ *                                                                 that while serving clients
+ *     transfers       ██████████████▇▇▆▆▅▅▄▄▃▃▂▂▂▁▁▁▁▁▁▁▁▁▁▁▁▁   down to 1/8, and no more than
+ *                                                                 that while serving clients
  *
- * A share is how much of its usual pace a kind of work has. Who works in slices rests longer
- * between them; who has a rate has so much of it; who may be left out is left out so often.
+ * A share is the fraction of its normal speed at which a kind of work may run. Work that runs in
+ * slices pauses longer between them, rate-limited work scales its rate, and optional work is
+ * skipped in proportion.
  *
- *     slice of 5 ms, share 1     ▇▁▇▁▇▁▇▁▇▁      the usual pause
- *     share 1/4                  ▇▁▁▁▁▇▁▁▁▁      four of them
+ *     slice of 5 ms, share 1     ▇▁▇▁▇▁▇▁▇▁      the normal pause
+ *     share 1/4                  ▇▁▁▁▁▇▁▁▁▁      four times the pause
  *
- * What is least missed gives way first: what anti-entropy finds, a read may mend before. Hints
- * and moved rows are many at once, and each is a durable write at one node and a read or a write at
- * another: clients notice that long before anything here is strained, so beside them both go at one
- * pace. That even the last keeps a floor is what lets a cluster that is always busy converge (law 7
- * bounds the work, it does not end it).
+ * The least urgent work yields first: read repair may fix a difference before anti-entropy finds
+ * it. Hints and transferred rows come in bulk, and each costs a durable write on one node and a
+ * read or write on another. Clients notice that long before the pressure rises, so both run at
+ * their minimum share whenever clients are active. Every kind keeps a minimum share, which lets a
+ * cluster converge even if it is always busy.
  */
 import type { Instant } from "../../base/instant.ts";
 import { type LoadPressure, ramp } from "./load-pressure.ts";
@@ -36,7 +37,7 @@ export const BACKGROUND_KINDS = [
 export type BackgroundKind = (typeof BACKGROUND_KINDS)[number];
 
 interface ThrottleCurve {
-  /** Up to this strain it has all, from that on the floor. */
+  /** The share is 1 up to the pressure `from`, and `floor` from the pressure `to` on. */
   readonly from: number;
   readonly to: number;
   readonly floor: number;
@@ -50,27 +51,27 @@ const THROTTLE_CURVES: Readonly<Record<BackgroundKind, ThrottleCurve>> = {
   transfers: { from: 0.3, to: 0.7, floor: 1 / 8 },
 };
 
-/** They have no more than the floor while clients are served. */
+/** These kinds run at their minimum share whenever the node is serving clients. */
 const MINIMAL_WHILE_SERVING: ReadonlySet<BackgroundKind> = new Set(["hints", "transfers"]);
 
 export interface BackgroundShare {
   readonly kind: BackgroundKind;
-  /** Of its usual pace: above 0, at most 1. */
+  /** The fraction of normal speed, in (0, 1]. */
   readonly share: number;
 }
 
 export interface BackgroundReport {
   readonly pressure: number;
   readonly shares: readonly BackgroundShare[];
-  /** Read repairs that were left out, to be found by another read or by anti-entropy. */
+  /** Read repairs skipped because of load. A later read or anti-entropy makes up for them. */
   readonly readRepairsSkipped: number;
 }
 
 export class BackgroundBudget {
   readonly #pressure: LoadPressure;
-  /** Anti-entropy does nothing before. */
+  /** Anti-entropy is paused until this time. */
   #pausedUntil: Instant = Number.NEGATIVE_INFINITY;
-  /** Of the next read repair, what has been saved up for it. */
+  /** Credit accumulated toward the next read repair, which costs 1. */
   #repairCredit = 1;
   #readRepairsSkipped = 0;
 
@@ -78,7 +79,7 @@ export class BackgroundBudget {
     this.#pressure = pressure;
   }
 
-  /** The event loop came to a deadline so late. */
+  /** Records that the event loop handled a deadline `lagMs` late. */
   onEventLoopLag(now: Instant, lagMs: number): void {
     this.#pressure.onEventLoopLag(now, lagMs);
   }
@@ -89,18 +90,18 @@ export class BackgroundBudget {
     return Math.max(floor, 1 - ramp(this.#pressure.value(now), from, to));
   }
 
-  /** Whether the rest after the last slice of anti-entropy is over. */
+  /** Whether the pause after the last anti-entropy slice has ended. */
   mayRunAntiEntropy(now: Instant): boolean {
     return now >= this.#pausedUntil;
   }
 
-  /** A slice of it was done, which with its usual pause takes so long. */
+  /** Records an anti-entropy slice that, including its pause, takes `typicalMs` at full speed. */
   onAntiEntropySlice(now: Instant, typicalMs: number): void {
     const share = this.share(now, "anti-entropy");
     this.#pausedUntil = now + typicalMs * (1 / share - 1);
   }
 
-  /** Whether this read repair is sent; of those that are not there is another chance. */
+  /** Whether to send this read repair. A skipped repair is retried by a later read. */
   mayRepair(now: Instant): boolean {
     this.#repairCredit = Math.min(1, this.#repairCredit + this.share(now, "read-repair"));
     if (this.#repairCredit < 1) {

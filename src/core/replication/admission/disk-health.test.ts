@@ -13,7 +13,7 @@ const [A, B, C] = ["a", "b", "c"].map(nodeId) as [
   ReturnType<typeof nodeId>,
 ];
 
-/** Node `a` of three, whose disk takes as long as a test says. */
+/** Node `a` in a cluster of three, with a disk latency that the test controls. */
 class Fixture {
   readonly deadlines = new DeadlineWheel();
   readonly events: CoreEvent[] = [];
@@ -31,14 +31,14 @@ class Fixture {
       effects: {
         send: (_to, message) => this.sent.push(message),
         emit: (event) => this.events.push(event),
-        contact: () => assert.fail("it looks for nobody"),
-        persist: () => assert.fail("it writes nothing"),
-        reply: () => assert.fail("nobody asked"),
+        contact: () => assert.fail("unexpected contact"),
+        persist: () => assert.fail("unexpected persist"),
+        reply: () => assert.fail("unexpected reply"),
       },
     });
   }
 
-  /** One write after the other, for so long. */
+  /** Runs writes back to back for `forMs`. */
   write(forMs: number, latencyMs: number): void {
     for (const end = this.now + forMs; this.now < end;) {
       const token = ++this.#token;
@@ -59,31 +59,35 @@ class Fixture {
   }
 }
 
-test("disk health: a quick disk has nothing to say, and nothing to wake for", () => {
+test("disk health: a fast disk sends no messages and sets no timer", () => {
   const fixture = new Fixture();
   fixture.write(30_000, 2);
   assert.deepEqual([fixture.sent, fixture.events, fixture.deadlines.count], [[], [], 0]);
 });
 
-test("disk health: a disk that is slow for ten seconds steps back, and says so to all", () => {
+test("disk health: a disk that is slow for ten seconds is degraded, and the node broadcasts it", () => {
   const fixture = new Fixture();
   fixture.write(5_000, 1);
   fixture.write(9_000, 300);
-  assert.deepEqual(fixture.events, [], "not yet");
+  assert.deepEqual(fixture.events, [], "not degraded yet");
   fixture.write(5_000, 300);
   assert.deepEqual(fixture.kinds, ["disk-degraded"]);
   assert.equal(fixture.health.isDegraded(fixture.now, A), true);
   const reported = fixture.sent.at(-1) as DiskHealthMessage;
   assert.equal(reported.isDegraded, true);
   assert.ok(Math.abs(reported.latencyMs - 300) < 20);
-  assert.ok(fixture.sent.length < 12, "every two seconds, to the one that is linked");
+  assert.ok(fixture.sent.length < 12, "one message every two seconds, to the connected peer only");
 });
 
-test("disk health: it comes back once it was well for ten seconds, and not on the edge", () => {
+test("disk health: a disk recovers after ten seconds below half of the threshold", () => {
   const fixture = new Fixture();
   fixture.write(20_000, 300);
   fixture.write(30_000, 40);
-  assert.deepEqual(fixture.kinds, ["disk-degraded"], "below the bound, but not by half");
+  assert.deepEqual(
+    fixture.kinds,
+    ["disk-degraded"],
+    "below the threshold, but not below half of it",
+  );
   fixture.write(8_000, 3);
   assert.deepEqual(fixture.kinds, ["disk-degraded"]);
   fixture.write(8_000, 3);
@@ -93,7 +97,7 @@ test("disk health: it comes back once it was well for ten seconds, and not on th
   assert.equal(fixture.deadlines.count, 0);
 });
 
-test("disk health: where all are as slow nobody steps back", () => {
+test("disk health: no node is degraded if all disks are equally slow", () => {
   const fixture = new Fixture();
   for (let second = 0; second < 30; second++) {
     for (const peer of [B, C]) {
@@ -105,7 +109,7 @@ test("disk health: where all are as slow nobody steps back", () => {
   assert.ok(fixture.sent.length > 0);
 });
 
-test("disk health: what another said holds for ten seconds", () => {
+test("disk health: a peer's report expires after ten seconds", () => {
   const fixture = new Fixture();
   fixture.health.onPeerReport(fixture.now, B, diskHealthMessage(300, true));
   assert.deepEqual(fixture.health.report(fixture.now).degraded, [B]);
@@ -113,13 +117,13 @@ test("disk health: what another said holds for ten seconds", () => {
   assert.equal(fixture.health.isDegraded(fixture.now, B), false);
 });
 
-test("disk health: a stall counts before it is over; what nobody writes to is not slow", () => {
+test("disk health: a pending write counts before it completes, and an idle disk is not slow", () => {
   const latency = new DiskLatency();
   latency.onSubmitted(0, 1);
   assert.equal(latency.latencyMs(4_000), 500);
   latency.onSubmitted(4_000, 2);
   latency.onDurable(5_000, 2);
-  assert.equal(latency.latencyMs(5_000), 625, "one is watched at a time");
+  assert.equal(latency.latencyMs(5_000), 625, "only one write is timed at a time");
   latency.onDurable(5_000, 1);
   assert.equal(latency.latencyMs(5_000), 625);
   assert.equal(latency.latencyMs(15_001), 0);

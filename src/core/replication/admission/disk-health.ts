@@ -1,14 +1,15 @@
 /**
- * Is this node's disk slow, compared with the disks of the others? Then it says so, and steps back:
- * it coordinates nothing that another owner can, and stands in for nobody.
+ * Detects whether this node's disk is slow compared with the disks of the other nodes. If so, the
+ * node announces that it is degraded. It then coordinates requests and acts as a fallback only when
+ * no other node can.
  *
- *     well ──above the bound for 10 s──▶ degraded ──below half of it for 10 s──▶ well
+ *     healthy ──above the threshold for 10 s──▶ degraded ──below half of it for 10 s──▶ healthy
  *
- *     bound = ten times the median of all disks, 50 ms at least
+ *     threshold = ten times the median of all disks, and at least 50 ms
  *
- * Nodes whose writes take 5 ms or more tell all others every two seconds how long, and whether they
- * have stepped back. Who says nothing is quick: a cluster that is well has nothing to say. A slow
- * disk is not a dead node (law 5): it goes on owning, and holds what it owns.
+ * A node whose writes take 5 ms or more broadcasts its latency and state every two seconds. A node
+ * that sends nothing is assumed to be fast, so a healthy cluster sends no messages. A slow disk
+ * does not affect ownership: the node keeps its partitions and stores their writes.
  */
 import { type DeadlineTarget, Deadline, type DeadlineWheel } from "../../base/deadlines.ts";
 import type { Instant } from "../../base/instant.ts";
@@ -20,7 +21,7 @@ export interface DiskHealthDeps {
   readonly self: NodeId;
   readonly effects: Effects;
   readonly deadlines: DeadlineWheel;
-  /** All nodes, this one among them. */
+  /** All members, including this node. */
   readonly members: () => readonly NodeId[];
   readonly isConnected: (node: NodeId) => boolean;
 }
@@ -28,7 +29,7 @@ export interface DiskHealthDeps {
 export interface DiskReport {
   readonly latencyMs: number;
   readonly isDegraded: boolean;
-  /** Others that have stepped back. */
+  /** The other nodes that are degraded. */
   readonly degraded: readonly NodeId[];
 }
 
@@ -44,7 +45,7 @@ const RECOVERY_RATIO = 1 / 2;
 const SUSTAINED_MS = 10_000;
 const CHECK_INTERVAL_MS = 1_000;
 const BROADCAST_INTERVAL_MS = 2_000;
-/** Who takes longer than this tells the others. */
+/** A node broadcasts its disk latency from this value on. */
 const BROADCAST_THRESHOLD_MS = 5;
 const STALE_AFTER_MS = 10_000;
 
@@ -54,7 +55,7 @@ export class DiskHealth implements DeadlineTarget {
   readonly #deadline: Deadline = new Deadline(this);
   readonly #peerStates: Map<NodeId, PeerDiskState> = new Map();
   #isDegraded = false;
-  /** Since when it is on the other side of the bound; Infinity while it is not. */
+  /** When the latency crossed the threshold for a state change, or Infinity if it has not. */
   #crossedAt: Instant = Number.POSITIVE_INFINITY;
   #broadcastAt: Instant = Number.NEGATIVE_INFINITY;
 
@@ -72,12 +73,12 @@ export class DiskHealth implements DeadlineTarget {
     this.#scheduleCheck(now);
   }
 
-  /** Another node says how its disk is. */
+  /** Records another node's disk report. */
   onPeerReport(now: Instant, from: NodeId, { latencyMs, isDegraded }: DiskHealthMessage): void {
     this.#peerStates.set(from, { latencyMs, isDegraded, at: now });
   }
 
-  /** It has stepped back, and said so of late; or this node has. */
+  /** Whether a node is degraded. For a peer, only a recent report counts. */
   isDegraded(now: Instant, node: NodeId): boolean {
     if (node === this.#deps.self) return this.#isDegraded;
     return this.#peerStates.size > 0 && this.#fresh(now, node)?.isDegraded === true;
@@ -100,7 +101,7 @@ export class DiskHealth implements DeadlineTarget {
     if (!isFast) this.#deps.deadlines.set(this.#deadline, now + CHECK_INTERVAL_MS);
   }
 
-  /** Looks at it every second from now on, if there is anything to see. */
+  /** Starts checking once per second, unless the disk is fast. */
   #scheduleCheck(now: Instant): void {
     if (this.#deadline.isSet || this.#latency.latencyMs(now) < BROADCAST_THRESHOLD_MS) return;
     this.#deps.deadlines.set(this.#deadline, now + CHECK_INTERVAL_MS);
@@ -146,24 +147,24 @@ export class DiskHealth implements DeadlineTarget {
   }
 }
 
-/**
- * How long the own disk takes to make a write durable, of late.
- *
- *     given ──────── 3 ms ──────▶ durable      one write at a time is watched: that is enough, and
- *     given ──────────────── 40 ms and still waiting: it counts already           costs nothing
- *
- * An eighth of each sample, so that the last dozen decide. What was not written to for ten seconds
- * is not known to be slow.
- */
-
 const SAMPLE_WEIGHT = 0.125;
 const SAMPLE_STALE_AFTER_MS = 10_000;
 const NO_TOKEN = 0;
 
+/**
+ * Tracks the recent latency of durable writes on this node's disk.
+ *
+ *     submitted ──────── 3 ms ──────▶ durable
+ *     submitted ──────────────── 40 ms and still pending: it already counts
+ *
+ * Only one write is timed at a time, which is sufficient and cheap. Each sample has a weight of
+ * 1/8, so about the last dozen determine the result. The estimate resets after ten seconds without
+ * a write.
+ */
 export class DiskLatency {
   #latencyMs = 0;
   #sampledAt: Instant = Number.NEGATIVE_INFINITY;
-  /** Of the write that is watched. */
+  /** The token of the write being timed. */
   #token = NO_TOKEN;
   #submittedAt: Instant = 0;
 

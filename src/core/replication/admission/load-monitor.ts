@@ -1,6 +1,6 @@
 /**
- * How much there is to do for a node, and what follows from it: what waits for clients, and what is
- * not begun any more.
+ * Combines a node's load signals. They determine how much background work may run, which queued
+ * messages have expired, and whether the disk is degraded.
  */
 import type { Instant } from "../../base/instant.ts";
 import type { Effects } from "../../protocol/effects.ts";
@@ -11,9 +11,9 @@ import { type ForegroundLoad, LoadPressure } from "./load-pressure.ts";
 
 export interface LoadReport extends BackgroundReport {
   readonly inFlight: number;
-  /** So many it takes now. */
+  /** The current adaptive limit on requests in flight. */
   readonly inFlightLimit: number;
-  /** What a request takes of late. */
+  /** The recent mean request latency. */
   readonly latencyMs: number;
   readonly disk: DiskReport;
 }
@@ -30,13 +30,13 @@ export class LoadMonitor {
     this.background = new BackgroundBudget(new LoadPressure(foreground));
   }
 
-  /** The event loop came to a deadline so late. */
+  /** Records that the event loop handled a deadline `lagMs` late. */
   onEventLoopLag(now: Instant, lagMs: number): void {
     this.background.onEventLoopLag(now, lagMs);
     this.#backlog.onEventLoopLag(now, lagMs);
   }
 
-  /** Whether the time of a message that is read now is over, with so much left when it was sent. */
+  /** Whether a message read now has expired, given the time that it had left when it was sent. */
   hasExpired(now: Instant, remainingMs: number): boolean {
     return this.#backlog.hasExpired(now, remainingMs);
   }
@@ -48,7 +48,9 @@ export class LoadMonitor {
   }
 }
 
-/** The same effects, with an eye on the disk; `now` is the instant of the input that is run. */
+/**
+ * Wraps effects so that `DiskHealth` sees each write. `now` returns the time of the current input.
+ */
 export function withDiskMonitoring<M, E>(
   effects: Effects<M, E>,
   now: () => Instant,

@@ -1,23 +1,26 @@
 /**
- * How hard it is for clients right now, as one number from 0 (nobody notices anything) to 1.
+ * Load pressure: one number from 0 (clients are unaffected) to 1 that shows how busy a node is.
  *
- *     in flight   0 ────────── 256      or as many as the node takes, if that is fewer
- *     latency     twice ─ eight times   the node's own best of late, from 5 ms on
- *     lateness    10 ──────── 50 ms     that the event loop came late to a deadline; fades in 1 s
- *                 0            1
+ *     in flight        0 ────────── 256     or the in-flight limit, if that is lower
+ *     latency          2× ────────── 8×     the node's recent best; ignored below 5 ms
+ *     event loop lag   10 ─────── 50 ms     decays over 1 s
+ *                      0            1
  *
- * The worst of the three counts. All are what the node sees of itself, by the time that it is told:
- * the same inputs make the same strain.
+ * The pressure is the highest of the three. All of them are local measurements that use the time
+ * passed in by the host, so the same inputs produce the same pressure.
  */
 import type { Instant } from "../../base/instant.ts";
 
-/** What the coordinator knows of the requests it serves. */
+/** The coordinator's statistics about client requests. */
 export interface ForegroundLoad {
   readonly inFlight: number;
-  /** When the last request came. */
+  /** When the last request arrived. */
   readonly requestedAt: Instant;
   readonly inFlightLimit: number;
-  /** Of the answers of late, and the best of some seconds; Infinity when nobody knows. */
+  /**
+   * The recent mean latency. `bestLatencyMs` is the best of the last seconds, or Infinity if
+   * unknown.
+   */
   readonly latencyMs: number;
   readonly bestLatencyMs: number;
 }
@@ -38,7 +41,7 @@ export class LoadPressure {
     this.#foreground = foreground;
   }
 
-  /** The event loop came to a deadline so late. */
+  /** Records that the event loop handled a deadline `lagMs` late. */
   onEventLoopLag(now: Instant, lagMs: number): void {
     if (lagMs <= LAG_MS.from) return;
     const lag = ramp(lagMs, LAG_MS.from, LAG_MS.to);
@@ -47,7 +50,7 @@ export class LoadPressure {
     this.#lagAt = now;
   }
 
-  /** Whether clients wait, or asked for something of late, hard or not. */
+  /** Whether a client request is in flight or arrived recently, regardless of the pressure. */
   isServing(now: Instant): boolean {
     const { inFlight, requestedAt } = this.#foreground;
     return inFlight > 0 || now - requestedAt < SERVING_WINDOW_MS;
@@ -62,7 +65,7 @@ export class LoadPressure {
     return Math.min(1, inFlight / Math.min(IN_FLIGHT_FULL, inFlightLimit));
   }
 
-  /** Old answers say nothing of now: with nothing in flight nobody waits. */
+  /** Zero if no request is in flight, because old latencies do not describe the current load. */
   get #latencyPressure(): number {
     const { inFlight, latencyMs, bestLatencyMs } = this.#foreground;
     if (inFlight === 0 || latencyMs < LATENCY_MS_MIN) return 0;
@@ -74,7 +77,7 @@ export class LoadPressure {
   }
 }
 
-/** 0 up to `from`, 1 from `to` on, and even in between. */
+/** Returns 0 up to `from`, 1 from `to` on, and interpolates linearly in between. */
 export function ramp(value: number, from: number, to: number): number {
   return Math.min(1, Math.max(0, (value - from) / (to - from)));
 }

@@ -1,38 +1,39 @@
 /**
- * What an operator may ask of a node about anti-entropy, and what the node says.
+ * The admin commands for anti-entropy (`gramme repair`) and their result.
  *
- *     look      how far it is: numbers
- *     compare   all pairs, or those of a partition, are compared now, and each is left to do until
- *               it is proven in sync; the same numbers
- *     list      the same numbers, and pair by pair what is known of it
+ *     status    returns the progress counters
+ *     compare   schedules all pairs, or those of one partition, immediately; each stays pending
+ *               until it is verified to be in sync. Returns the same counters
+ *     list      returns the counters and the status of each pair
  *
- * A pair is a partition that the node owns and another owner of it. Each order is answered at once:
- * to follow a comparison is to look again.
+ * A pair consists of a partition that this node owns and another replica of that partition. Every
+ * command returns immediately, so a caller polls `status` to follow a comparison.
  */
 import type { AntiEntropyResult } from "./events.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 
 export interface RepairCommand {
   readonly kind: "status" | "compare" | "list";
-  /** Only of this one; else of all. */
+  /** Restricts the command to one partition. */
   readonly partition: number | undefined;
-  /** Where a list goes on: pairs of lower partitions are not told. */
+  /** The first partition to include in a list, for pagination. */
   readonly from: number;
 }
 
 /**
- * How it is with a pair.
+ * The state of a pair.
  *
- *     waiting    for its turn; comparing: it is
- *     away       the peer cannot be reached
- *     building   one of the two still makes its tree from its rows
- *     busy       the peer has others to answer first
- *     unsettled  what differed did not hold still
- *     repaired   records moved; another comparison has to prove it
- *     stuck      what differs cannot be read here or there, or cannot be mended
- *     silent     the peer did not answer in time
- *     moved      the layout or the peer changed meanwhile
- *     proven     in sync, when it was last compared
+ *     waiting        queued for comparison
+ *     comparing      a round is running
+ *     down           the peer is unreachable
+ *     building       one side is still building its Merkle tree
+ *     busy           the peer is serving other rounds
+ *     unstable       the differences changed during the round
+ *     repaired       records were transferred; another round has to verify the result
+ *     stuck          the differing rows are unreadable or cannot be repaired
+ *     unresponsive   the peer did not respond in time
+ *     moved          the layout or the peer changed during the round
+ *     verified       the pair was in sync when it was last compared
  */
 export const PAIR_STATES = [
   "waiting",
@@ -56,41 +57,41 @@ export interface PairStatus {
   readonly partition: number;
   readonly peer: NodeId;
   readonly state: PairState;
-  /** A comparison was asked for that has not proven it yet. */
+  /** A comparison was requested and has not verified the pair yet. */
   readonly isPending: boolean;
-  /** How long ago it was last proven in sync; nothing if never in this life of the node. */
+  /** The time since the pair was last verified, or undefined if it has not been since this boot. */
   readonly verifiedMs: number | undefined;
 }
 
 export interface RepairReport {
-  /** Of the node: another life knows nothing of what was asked before. */
+  /** The node's generation. Pending comparisons are lost when it changes, that is, on a restart. */
   readonly generation: number;
   readonly pairs: number;
-  /** Pairs proven in sync in this life, and how long ago the oldest of those proofs was. */
+  /** Pairs verified since this boot. `oldestMs` is the age of the oldest of these verifications. */
   readonly verified: number;
   readonly oldestMs: number | undefined;
-  /** Pairs that somebody asked to compare and that are not proven yet, by state. */
+  /** Pairs that were requested and are not verified yet, by state. */
   readonly pending: PairCounts;
-  /** Undefined while nothing tells. */
+  /** The estimated time remaining, or undefined if there is no estimate yet. */
   readonly etaMs: number | undefined;
-  /** That exchanges of these pairs have moved, in this life: those that this node began. */
+  /** Keys transferred since this boot by the rounds that this node initiated for these pairs. */
   readonly keysMoved: number;
-  /** Of those: moved for nothing. */
+  /** The transferred keys that changed nothing on either side. */
   readonly keysUnchanged: number;
-  /** Of a list, ascending by partition. */
+  /** The result of `list`, in ascending partition order. */
   readonly pairStatuses: readonly PairStatus[];
-  /** The partition to list on from; undefined when all were told. */
+  /** The `from` of the next page, or undefined on the last page. */
   readonly next: number | undefined;
 }
 
-/** Of one answer. */
+/** The maximum number of pairs in one response. */
 export const PAIRS_PER_PAGE_MAX = 4096;
 
 export function pendingPairCount({ pending }: RepairReport): number {
   return Object.values(pending).reduce((sum, pairs) => sum + pairs, 0);
 }
 
-/** Of a node that does not run. */
+/** The report of a node that is not running. */
 export function emptyRepairReport(generation: number): RepairReport {
   return {
     generation,

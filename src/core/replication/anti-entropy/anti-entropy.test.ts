@@ -17,8 +17,14 @@ import { RELIABLE, Cluster, LOSSY, taggedKey } from "./cluster-fixture.test.ts";
 
 const MINUTE_MS = 60_000;
 
-/** Everybody holds the same `keys` keys, and is left in peace until the trees are built. */
-function alike(seed: number | string, keys: number, options: ClusterOptions = {}): Cluster {
+/**
+ * Creates a cluster whose replicas store the same `keys` keys, and runs until the trees are built.
+ */
+function identicalCluster(
+  seed: number | string,
+  keys: number,
+  options: ClusterOptions = {},
+): Cluster {
   const cluster = new Cluster(seed, options);
   const [first, ...others] = cluster.owners;
   for (let n = 0; n < keys; n++) {
@@ -29,7 +35,7 @@ function alike(seed: number | string, keys: number, options: ClusterOptions = {}
   return cluster;
 }
 
-function moved(cluster: Cluster): number {
+function movedKeys(cluster: Cluster): number {
   let keys = 0;
   for (const owner of cluster.owners) {
     for (const { keysMoved } of owner.finished()) keys += keysMoved;
@@ -37,7 +43,7 @@ function moved(cluster: Cluster): number {
   return keys;
 }
 
-function repairedNothing(cluster: Cluster): number {
+function unchangedKeys(cluster: Cluster): number {
   let keys = 0;
   for (const owner of cluster.owners) {
     for (const { keysUnchanged } of owner.finished()) keys += keysUnchanged;
@@ -45,12 +51,12 @@ function repairedNothing(cluster: Cluster): number {
   return keys;
 }
 
-test("repair: replicas that are the same move no keys, for one small message each way", () => {
-  const cluster = alike("same", 10_000, { owners: 2, config: { gapMs: 5 } });
+test("anti-entropy: identical replicas transfer no keys and exchange one small message each way", () => {
+  const cluster = identicalCluster("same", 10_000, { owners: 2, config: { gapMs: 5 } });
   cluster.run(5_000);
-  // Sixteen partitions, each compared once: the other side takes the answer for its own.
+  // Each of the 16 partitions is compared once, because the result counts for both sides.
   assert.ok(cluster.sent <= 2 * 2 * 16, `${cluster.sent} messages`);
-  assert.equal(moved(cluster), 0);
+  assert.equal(movedKeys(cluster), 0);
   assert.ok(cluster.sentBytes / cluster.sent <= 15, `${cluster.sentBytes / cluster.sent} bytes`);
   for (const owner of cluster.owners) {
     for (const { result, keysCompared } of owner.finished()) {
@@ -62,10 +68,13 @@ test("repair: replicas that are the same move no keys, for one small message eac
   }
   const { sent } = cluster;
   cluster.run(10 * MINUTE_MS);
-  assert.ok(cluster.sent > sent && cluster.sent <= sent * 2, `then ${cluster.sent - sent} a round`);
+  assert.ok(
+    cluster.sent > sent && cluster.sent <= sent * 2,
+    `${cluster.sent - sent} messages in the next interval`,
+  );
 });
 
-/** Makes `count` keys of the first `of` differ between two owners, in every way there is. */
+/** Makes `count` of the first `of` keys differ between two replicas, in every possible way. */
 function differ(cluster: Cluster, count: number, of: number): void {
   const [left, right] = cluster.owners;
   const numbers = Array.from({ length: of }, (_, n) => n);
@@ -92,15 +101,15 @@ function differ(cluster: Cluster, count: number, of: number): void {
         there.put(key, "survives");
         break;
       default:
-        // Known to one of the two only.
+        // Only one of the two replicas has this key.
         here.put(taggedKey(of + n), "new");
     }
   }
 }
 
-test("repair: of 10,000 keys exactly those that differ are moved, tombstones among them", () => {
+test("anti-entropy: of 10,000 keys, exactly the differing ones are transferred, including tombstones", () => {
   for (const count of [1, 7, 60, 150]) {
-    const cluster = alike(`differ ${count}`, 10_000, { owners: 2 });
+    const cluster = identicalCluster(`differ ${count}`, 10_000, { owners: 2 });
     cluster.run(5_000);
     differ(cluster, count, 10_000);
     cluster.run(10_000);
@@ -108,8 +117,8 @@ test("repair: of 10,000 keys exactly those that differ are moved, tombstones amo
     cluster.owners[0]!.repair.requestRepair(cluster.now, cluster.partition);
     cluster.run(30_000);
     assert.ok(cluster.areEqual, `${count}`);
-    assert.equal(moved(cluster), count);
-    assert.equal(repairedNothing(cluster), 0);
+    assert.equal(movedKeys(cluster), count);
+    assert.equal(unchangedKeys(cluster), 0);
     cluster.assertTreesMatchRows();
     const bytes = cluster.sentBytes - sentBytes;
     assert.ok(cluster.sent - sent < 30, `${cluster.sent - sent} messages`);
@@ -122,21 +131,21 @@ test("repair: of 10,000 keys exactly those that differ are moved, tombstones amo
   }
 });
 
-test("repair: more differences than one exchange looks at are mended by several", () => {
-  const cluster = alike("many", 10_000, { owners: 2, config: { listingKeysMax: 200 } });
+test("anti-entropy: differences that exceed one round are repaired over several rounds", () => {
+  const cluster = identicalCluster("many", 10_000, { owners: 2, config: { listingKeysMax: 200 } });
   cluster.run(5_000);
   differ(cluster, 2_000, 10_000);
   cluster.run(10_000);
   cluster.owners[0]!.repair.requestRepair(cluster.now);
   cluster.run(20 * MINUTE_MS);
   assert.ok(cluster.areEqual);
-  assert.equal(moved(cluster), 2_000);
-  assert.equal(repairedNothing(cluster), 0);
+  assert.equal(movedKeys(cluster), 2_000);
+  assert.equal(unchangedKeys(cluster), 0);
   const { done, total } = cluster.owners[0]!.repair.progress(cluster.now);
   assert.deepEqual([done, total], [16, 16]);
 });
 
-test("repair: large records go in messages of their own, so many keys a second", () => {
+test("anti-entropy: large records are sent in separate messages, within the key rate limit", () => {
   for (const keysPerSecond of [20, 1_000]) {
     const config = { messageBytesMax: 1_000, keysPerSecond };
     const cluster = new Cluster("large", { owners: 2, config });
@@ -147,7 +156,7 @@ test("repair: large records go in messages of their own, so many keys a second",
     cluster.build();
     cluster.run(MINUTE_MS);
     assert.ok(cluster.areEqual);
-    assert.equal(moved(cluster), 200);
+    assert.equal(movedKeys(cluster), 200);
     assert.ok(cluster.largest.get("leaf-keys-response")! <= 1_100);
     assert.ok(cluster.largest.get("sync-request")! <= 1_300);
     assert.ok(cluster.largest.get("sync-response")! <= 2_000);
@@ -160,7 +169,7 @@ test("repair: large records go in messages of their own, so many keys a second",
   }
 });
 
-test("repair: messages that are doubled and overtake each other do nothing twice", () => {
+test("anti-entropy: duplicated and reordered messages transfer no key twice", () => {
   for (let seed = 0; seed < 10; seed++) {
     const network = { ...RELIABLE, duplication: 0.7, delayMs: 400 };
     const config = { messageBytesMax: 100, gapMs: 60_000, resendMs: 100 };
@@ -170,8 +179,8 @@ test("repair: messages that are doubled and overtake each other do nothing twice
     cluster.build();
     cluster.run(40 * MINUTE_MS);
     assert.ok(cluster.areEqual, `seed ${seed}`);
-    assert.equal(moved(cluster), 60, `seed ${seed}`);
-    assert.equal(repairedNothing(cluster), 0, `seed ${seed}`);
+    assert.equal(movedKeys(cluster), 60, `seed ${seed}`);
+    assert.equal(unchangedKeys(cluster), 0, `seed ${seed}`);
     const results = cluster.owners.flatMap((owner) => {
       return owner.finished().map(({ result }) => result);
     });
@@ -184,8 +193,8 @@ test("repair: messages that are doubled and overtake each other do nothing twice
   }
 });
 
-test("repair: keys that cannot be mended do not hold up those that can", () => {
-  const cluster = alike("held up", 4_000, { owners: 2 });
+test("anti-entropy: keys that cannot be repaired do not block the others", () => {
+  const cluster = identicalCluster("held up", 4_000, { owners: 2 });
   cluster.run(20_000);
   const [left, right] = cluster.owners;
   for (let n = 0; n < 2_000; n++) {
@@ -200,7 +209,7 @@ test("repair: keys that cannot be mended do not hold up those that can", () => {
   }
 });
 
-test("repair: an exchange that takes too long ends, and the next one goes on", () => {
+test("anti-entropy: a round that takes too long ends, and the next round continues", () => {
   const config = { keysPerSecond: 5, roundTimeoutMs: 4_000, retryMs: 1_000 };
   const cluster = new Cluster("late", { owners: 2, config });
   for (let n = 0; n < 40; n++) cluster.owners[n % 2]!.put(taggedKey(n), `${n}`);
@@ -212,8 +221,8 @@ test("repair: an exchange that takes too long ends, and the next one goes on", (
   assert.ok(cluster.areEqual);
 });
 
-test("repair: when all is mended nothing is left open", () => {
-  const cluster = alike("open", 500, { owners: 3 });
+test("anti-entropy: no round stays open after the replicas converge", () => {
+  const cluster = identicalCluster("open", 500, { owners: 3 });
   cluster.run(20_000);
   for (let n = 0; n < 50; n++) cluster.random.pick(cluster.owners).put(taggedKey(n), "new");
   for (const { repair } of cluster.owners) repair.requestRepair(cluster.now, cluster.partition);
@@ -222,14 +231,14 @@ test("repair: when all is mended nothing is left open", () => {
     cluster.run(10);
     for (const { repair } of cluster.owners) mostOpen = Math.max(mostOpen, repair.openRounds);
   }
-  // Sooner than an exchange is forgotten whose initiator has said nothing.
+  // This is shorter than the idle timeout of a responder session.
   cluster.run(8_000);
   assert.ok(mostOpen >= 1 && mostOpen <= 3, `${mostOpen} open`);
   for (const { repair } of cluster.owners) assert.equal(repair.openRounds, 0);
 });
 
-test("repair: trees kept over a stop hold the last writes, and follow those of the next life", () => {
-  const cluster = alike("kept", 300, { owners: 2 });
+test("anti-entropy: a tree snapshot includes the last writes and stays current after a restart", () => {
+  const cluster = identicalCluster("kept", 300, { owners: 2 });
   cluster.run(5_000);
   const [left, right] = cluster.owners;
   for (let n = 0; n < 20; n++) left!.put(taggedKey(n), "just before the stop");
@@ -245,11 +254,11 @@ test("repair: trees kept over a stop hold the last writes, and follow those of t
   assert.ok(kinds.has("trees-restored") && !kinds.has("tree-built"), [...kinds].join(" "));
 
   right!.restart(undefined);
-  assert.equal(right!.repair.snapshot(), undefined, "nothing is built yet");
+  assert.equal(right!.repair.snapshot(), undefined, "no tree is built yet");
 });
 
-test("repair: who asked is told that no copy of a row can be read", () => {
-  const cluster = alike("no copy", 100, { owners: 2 });
+test("anti-entropy: a requested repair reports a pair as stuck if no copy of a row is readable", () => {
+  const cluster = identicalCluster("no copy", 100, { owners: 2 });
   cluster.run(5_000);
   for (const owner of cluster.owners) owner.damage(taggedKey(3));
   for (const owner of cluster.owners) owner.repair.rebuildTree(cluster.now, cluster.partition);
@@ -263,8 +272,8 @@ test("repair: who asked is told that no copy of a row can be read", () => {
   assert.deepEqual(statuses.pending, { stuck: 1 });
 });
 
-test("repair: damaged rows come back from the other owner", () => {
-  const cluster = alike("damaged", 500, { owners: 2 });
+test("anti-entropy: damaged rows are restored from the other replica", () => {
+  const cluster = identicalCluster("damaged", 500, { owners: 2 });
   cluster.run(5_000);
   const [left, right] = cluster.owners;
   for (let n = 0; n < 20; n++) (n % 2 === 0 ? left! : right!).damage(taggedKey(n));
@@ -277,11 +286,11 @@ test("repair: damaged rows come back from the other owner", () => {
   cluster.run(MINUTE_MS);
   assert.ok(cluster.areEqual);
   cluster.assertTreesMatchRows();
-  assert.equal(moved(cluster), 20);
+  assert.equal(movedKeys(cluster), 20);
 });
 
-test("repair: a row that nobody can read is no proof of being in sync, and no endless work", () => {
-  const cluster = alike("stuck", 100, { owners: 2 });
+test("anti-entropy: a row that no replica can read prevents verification, but causes bounded work", () => {
+  const cluster = identicalCluster("stuck", 100, { owners: 2 });
   cluster.run(5_000);
   for (const owner of cluster.owners) {
     owner.damage(taggedKey(3));
@@ -300,7 +309,7 @@ test("repair: a row that nobody can read is no proof of being in sync, and no en
   assert.deepEqual(cluster.owners[0]!.repair.progress(cluster.now).done, 15);
 });
 
-/** Clients write at every owner, and every write reaches the others before it times out. */
+/** Writes at random replicas. Every write reaches the other replicas before its timeout. */
 function busyWriting(cluster: Cluster, forMs: number, everyMs: number): void {
   for (const end = cluster.now + forMs; cluster.now < end; cluster.run(everyMs)) {
     const owner = cluster.random.pick(cluster.owners);
@@ -312,28 +321,28 @@ function busyWriting(cluster: Cluster, forMs: number, everyMs: number): void {
 function inFlightWrites(config: ClusterOptions["config"]): Cluster {
   const network = { ...RELIABLE, delayMs: 20, writeDelayMs: 950 };
   const options = { network, config: { intervalMs: 1_000, ...config } };
-  const cluster = alike("on their way", 300, options);
+  const cluster = identicalCluster("on their way", 300, options);
   busyWriting(cluster, MINUTE_MS, 20);
   return cluster;
 }
 
-test("repair: writes on their way are not repaired", () => {
+test("anti-entropy: writes in flight are not repaired", () => {
   const cluster = inFlightWrites({});
   const results = cluster.owners.flatMap((owner) => owner.finished().map(({ result }) => result));
-  assert.ok(results.filter((result) => result === "unstable").length > 20, "it has compared");
-  assert.equal(moved(cluster), 0);
+  assert.ok(results.filter((result) => result === "unstable").length > 20, "rounds have run");
+  assert.equal(movedKeys(cluster), 0);
 });
 
-test("repair: comparing once would repair them, and is found", () => {
+test("anti-entropy: without the settle delay and the recent-write filter, writes in flight are repaired", () => {
   const cluster = inFlightWrites({ settleMs: 0, recentMs: 1 });
-  assert.ok(moved(cluster) > 0);
+  assert.ok(movedKeys(cluster) > 0);
 });
 
-test("repair: two comparisons alone keep writes on their way from being repaired", () => {
-  assert.equal(moved(inFlightWrites({ recentMs: 1 })), 0);
+test("anti-entropy: comparing twice is enough to leave writes in flight alone", () => {
+  assert.equal(movedKeys(inFlightWrites({ recentMs: 1 })), 0);
 });
 
-/** Writes that get lost, owners that are away, rows that rot; then peace. */
+/** Injects lost writes, replica outages and corrupted rows, then lets the cluster recover. */
 function chaos(seed: number, bugs: Bugs = {}): Cluster {
   const config = { retryMs: 2_000, intervalMs: 60_000, roundTimeoutMs: 60_000 };
   const cluster = new Cluster(`turmoil ${seed}`, { network: LOSSY, config, bugs });
@@ -371,7 +380,7 @@ function recover(cluster: Cluster): void {
   }
 }
 
-/** Keys whose every copy was damaged at one time have no copy left to come back from. */
+/** Keys whose copies were all damaged are exempt, because no copy is left to restore them from. */
 function isRepaired(cluster: Cluster): boolean {
   const keys = new Set(cluster.owners.flatMap(({ rows }) => [...rows.keys()]));
   return [...keys].every((key) => {
@@ -385,7 +394,7 @@ function isRepaired(cluster: Cluster): boolean {
   });
 }
 
-test("repair: whatever was lost on the way, all owners come to hold the same", () => {
+test("anti-entropy: replicas converge after message loss, outages and corruption", () => {
   for (let seed = 0; seed < 40; seed++) {
     const cluster = chaos(seed);
     assert.ok(isRepaired(cluster), `seed ${seed}`);
@@ -397,15 +406,15 @@ test("repair: whatever was lost on the way, all owners come to hold the same", (
   }
 });
 
-/** How many of a few runs the check above objects to. */
+/** Counts the runs, out of eight, in which the replicas do not converge. */
 function violations(bugs: Bugs): number {
   let count = 0;
   for (let seed = 0; seed < 8; seed++) if (!isRepaired(chaos(seed, bugs))) count++;
   return count;
 }
 
-test("planted: a digest without the sibling dots hides differences, and is found", () => {
-  // Two copies may have seen the same and kept different dots, if one was merged wrongly.
+test("injected bug: a digest without sibling dots hides differences, and is detected", () => {
+  // After a faulty merge, two copies can have the same version vector but different dots.
   const vectorOnly = (row: Uint8Array): ReturnType<typeof digestOf> => {
     return digestOf(encodeRecord(new CausalRecord(decodeRecord(row)!.context, [])));
   };
@@ -413,7 +422,7 @@ test("planted: a digest without the sibling dots hides differences, and is found
     [digestOf, true],
     [vectorOnly, false],
   ] as const) {
-    const cluster = alike("dots", 50, { owners: 2, bugs: { digest } });
+    const cluster = identicalCluster("dots", 50, { owners: 2, bugs: { digest } });
     const [left] = cluster.owners;
     const row = left!.get(taggedKey(7));
     left!.rows.set(taggedKey(7), encodeRecord(new CausalRecord(row.context, [])));
@@ -425,17 +434,17 @@ test("planted: a digest without the sibling dots hides differences, and is found
   }
 });
 
-test("planted: tombstones that are skipped are found", () => {
+test("injected bug: skipping tombstones is detected", () => {
   const digest = (row: Uint8Array): ReturnType<typeof digestOf> => {
     return decodeRecord(row)!.isTombstone ? ABSENT_DIGEST : digestOf(row);
   };
   assert.ok(violations({ digest }) > 0);
 });
 
-test("planted: a damaged row that passes for an absent one is found", () => {
-  // It would be mended all the same, but the other owner would not be told what it lacks; and a
-  // tree that counts it as nothing calls equal what is not.
-  const cluster = alike("rotten", 50, { owners: 2, bugs: { isDamagedAbsent: true } });
+test("injected bug: treating a damaged row as absent is detected", () => {
+  // The row would still be repaired, but the other replica would not learn that it is missing, and
+  // trees that ignore it would report a match that has not been verified.
+  const cluster = identicalCluster("rotten", 50, { owners: 2, bugs: { isDamagedAbsent: true } });
   for (const owner of cluster.owners) {
     owner.damage(taggedKey(7));
     owner.repair.rebuildTree(cluster.now, cluster.partition);
@@ -445,16 +454,16 @@ test("planted: a damaged row that passes for an absent one is found", () => {
   cluster.owners[0]!.repair.requestRepair(cluster.now);
   cluster.run(MINUTE_MS);
   const verified = cluster.owners[0]!.repair.verifiedAt(cluster.partition, cluster.owners[1]!.id)!;
-  assert.ok(verified > since, "proven in sync, though nobody can read the key");
+  assert.ok(verified > since, "verified as in sync, although no replica can read the key");
 });
 
-test("planted: records that go one way only are found", () => {
+test("injected bug: transferring records in one direction only is detected", () => {
   const tamper = (message: AntiEntropyMessage): AntiEntropyMessage => {
     if (message.kind !== "sync-response") return message;
     const results = message.results.map(({ changed }) => ({ changed, record: new Uint8Array() }));
     return { ...message, results };
   };
-  const cluster = alike("one way", 100, { owners: 2, bugs: { tamper } });
+  const cluster = identicalCluster("one way", 100, { owners: 2, bugs: { tamper } });
   cluster.run(5_000);
   const [left, right] = cluster.owners;
   left!.put(taggedKey(1), "left");
@@ -465,10 +474,10 @@ test("planted: records that go one way only are found", () => {
   assert.ok(!cluster.areEqual);
 });
 
-test("repair: what was just written at one of the two is left for another time", () => {
+test("anti-entropy: a key recently written on either side is left for a later round", () => {
   for (const writer of [0, 1]) {
     const config = { recentMs: 5_000 };
-    const cluster = alike(`recent ${writer}`, 200, { owners: 2, config });
+    const cluster = identicalCluster(`recent ${writer}`, 200, { owners: 2, config });
     cluster.run(20_000);
     cluster.owners[writer]!.put(taggedKey(7), "just now");
     cluster.owners[0]!.repair.requestRepair(cluster.now, cluster.partition);
@@ -480,8 +489,8 @@ test("repair: what was just written at one of the two is left for another time",
   }
 });
 
-test("repair: an initiator that scans for long keeps the exchange open", () => {
-  const cluster = alike("long scan", 200, { owners: 2, config: { sliceRows: 20 } });
+test("anti-entropy: an initiator with a long scan keeps the round open", () => {
+  const cluster = identicalCluster("long scan", 200, { owners: 2, config: { sliceRows: 20 } });
   cluster.run(20_000);
   const [left, right] = cluster.owners;
   right!.put(taggedKey(7), "new");
@@ -489,7 +498,7 @@ test("repair: an initiator that scans for long keeps the exchange open", () => {
   left!.repair.requestRepair(cluster.now, cluster.partition);
   cluster.run(1_990);
   for (let step = 0; step < 100 && left!.finished().at(-1)!.keysMoved === 0; step++) {
-    // Busy as soon as both comparisons are done.
+    // The initiator becomes busy as soon as both comparisons are done.
     cluster.run(1);
     if (cluster.largest.has("leaf-keys-request")) left!.isBusy = true;
   }
@@ -502,8 +511,8 @@ test("repair: an initiator that scans for long keeps the exchange open", () => {
   assert.ok(cluster.areEqual);
 });
 
-test("repair: a peer that comes back is compared with at once", () => {
-  const cluster = alike("back", 200, { owners: 2 });
+test("anti-entropy: a peer that reconnects is compared immediately", () => {
+  const cluster = identicalCluster("back", 200, { owners: 2 });
   cluster.run(30_000);
   const [left, right] = cluster.owners;
   cluster.down.add(right!.id);
@@ -513,11 +522,11 @@ test("repair: a peer that comes back is compared with at once", () => {
   recover(cluster);
   cluster.run(5_000);
   assert.ok(cluster.areEqual);
-  assert.equal(moved(cluster), 10);
+  assert.equal(movedKeys(cluster), 10);
 });
 
-test("repair: a busy node begins nothing, and goes on when it has time", () => {
-  const cluster = alike("busy", 100, { owners: 2 });
+test("anti-entropy: a busy node starts no round, and resumes when it is idle", () => {
+  const cluster = identicalCluster("busy", 100, { owners: 2 });
   const [left, right] = cluster.owners;
   left!.isBusy = true;
   right!.isBusy = true;
@@ -531,8 +540,8 @@ test("repair: a busy node begins nothing, and goes on when it has time", () => {
   assert.ok(cluster.areEqual);
 });
 
-test("repair: whoever paces it is told of every slice, of every exchange and of every trade", () => {
-  const cluster = alike("paced", 2_000, { owners: 2 });
+test("anti-entropy: scan slices, rounds and record transfers are reported to the background budget", () => {
+  const cluster = identicalCluster("paced", 2_000, { owners: 2 });
   cluster.run(MINUTE_MS);
   const [left, right] = cluster.owners;
   assert.ok(left!.pausedMs >= 5 * (2_000 / 256), `${left!.pausedMs} ms for the scan`);
@@ -543,8 +552,8 @@ test("repair: whoever paces it is told of every slice, of every exchange and of 
   assert.ok(left!.pausedMs + right!.pausedMs >= before + 2 * 20);
 });
 
-test("repair: owners of different layouts refuse each other, and a new layout ends what is open", () => {
-  const cluster = alike("epochs", 100, { owners: 2 });
+test("anti-entropy: a stale layout epoch is rejected, and a new layout ends open rounds", () => {
+  const cluster = identicalCluster("epochs", 100, { owners: 2 });
   cluster.run(5_000);
   const [left] = cluster.owners;
   left!.put(taggedKey(1), "new");
@@ -573,8 +582,8 @@ test("repair: owners of different layouts refuse each other, and a new layout en
   assert.ok(cluster.areEqual);
 });
 
-test("repair: a responder has few exchanges open, one for a peer, and forgets those that end", () => {
-  const cluster = alike("few", 50, { owners: 5 });
+test("anti-entropy: a responder limits its sessions, keeps one per peer, and drops finished ones", () => {
+  const cluster = identicalCluster("few", 50, { owners: 5 });
   cluster.run(30_000);
   const [first, ...others] = cluster.owners;
   const request = (from: number, id: number): void => {
@@ -598,14 +607,14 @@ test("repair: a responder has few exchanges open, one for a peer, and forgets th
   assert.equal(declined(), before);
   request(2, 1);
   assert.equal(declined(), before + 1);
-  // Their initiators know nothing of these, and say so.
+  // The initiators do not know these rounds and respond with `round-done`.
   cluster.run(1_000);
   request(2, 2);
   assert.equal(declined(), before + 1);
 });
 
-test("repair: a responder answers the questions of its own exchanges and epoch, as often as asked", () => {
-  const cluster = alike("questions", 50, { owners: 2 });
+test("anti-entropy: a responder serves only its open rounds and its epoch, and responds to duplicates", () => {
+  const cluster = identicalCluster("questions", 50, { owners: 2 });
   cluster.run(30_000);
   const [first, second] = cluster.owners;
   const { partition } = cluster;
@@ -644,13 +653,13 @@ test("repair: a responder answers the questions of its own exchanges and epoch, 
     step: 1,
     offers: [{ key: taggedKey(1), record }],
   });
-  assert.equal(cluster.sent, sent, "a trade that came late");
-  const nonMember = [{ key: keyOf("b", "another tag"), record }];
+  assert.equal(cluster.sent, sent, "a stale sync request is ignored");
+  const foreignOffers = [{ key: keyOf("b", "another tag"), record }];
   assert.deepEqual(
-    responseTo({ kind: "sync-request", gcEpoch: 0, id, step: 3, offers: nonMember }),
+    responseTo({ kind: "sync-request", gcEpoch: 0, id, step: 3, offers: foreignOffers }),
     ended,
   );
-  assert.equal(first!.rows.has(nonMember[0]!.key), false);
+  assert.equal(first!.rows.has(foreignOffers[0]!.key), false);
   cluster.setLayout(2);
   const stale = { kind: "round-rejected", id, reason: "stale-epoch", epoch: 2 } as const;
   assert.deepEqual(responseTo({ kind: "leaves-request", id, pass: 1, branches: [3] }), stale);
@@ -659,8 +668,8 @@ test("repair: a responder answers the questions of its own exchanges and epoch, 
   assert.deepEqual(responseTo(elsewhere), { ...stale, reason: "not-owner" });
 });
 
-test("repair: a responder forgets an exchange in which nothing is asked any more", () => {
-  const cluster = alike("idle", 50, { owners: 2, network: { ...RELIABLE, loss: 1 } });
+test("anti-entropy: a responder drops an idle session", () => {
+  const cluster = identicalCluster("idle", 50, { owners: 2, network: { ...RELIABLE, loss: 1 } });
   cluster.owners[1]!.isBusy = true;
   const [first, second] = cluster.owners;
   const { partition } = cluster;
@@ -682,8 +691,8 @@ test("repair: a responder forgets an exchange in which nothing is asked any more
   assert.deepEqual(lastSent, { kind: "round-rejected", id: 9, reason: "ended", epoch: 1 });
 });
 
-test("repair: an answer to another question, or of another peer, proves nothing", () => {
-  const cluster = alike("stray", 50, { owners: 3, network: { ...RELIABLE, loss: 1 } });
+test("anti-entropy: a response with another round ID or from another peer is ignored", () => {
+  const cluster = identicalCluster("stray", 50, { owners: 3, network: { ...RELIABLE, loss: 1 } });
   const [left, ...others] = cluster.owners;
   cluster.run(100);
   const finished = left!.finished().length;
@@ -696,8 +705,11 @@ test("repair: an answer to another question, or of another peer, proves nothing"
   assert.equal(left!.repair.openRounds, 1);
 });
 
-test("repair: a silent peer ends the exchange, and the pair is tried again less and less", () => {
-  const cluster = alike("unresponsive", 50, { owners: 2, network: { ...RELIABLE, loss: 1 } });
+test("anti-entropy: an unresponsive peer ends the round, and the pair is retried with backoff", () => {
+  const cluster = identicalCluster("unresponsive", 50, {
+    owners: 2,
+    network: { ...RELIABLE, loss: 1 },
+  });
   cluster.run(10 * MINUTE_MS);
   const results = cluster.owners[0]!.finished();
   assert.ok(results.length > 10 && results.length < 70, `${results.length} tries`);

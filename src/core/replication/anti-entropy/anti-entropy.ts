@@ -1,15 +1,15 @@
 /**
- * Anti-entropy of a node: finds out what its partitions lack, here or at the other owners, without
- * being told, and mends it.
+ * A node's anti-entropy service. It finds differences between the replicas of a partition in the
+ * background, and repairs them in both directions.
  *
- *     writes ──▶ trees ◀── rows        sums of every partition, always true
+ *     writes ──▶ Merkle trees ◀── rows        one per partition, always current
  *                  │
- *     schedule ─▶ exchange ⇄ responder of a peer
+ *     schedule ─▶ round ⇄ the peer's responder
  *                  └── records, merged on both sides
  *
- * It begins one exchange at a time and answers a few. All that it does by itself is paced: scans
- * come in slices, keys out of a budget, and nothing of it happens while the node says that it is
- * busy. It decides nothing that a lost message could make wrong: what it does is merging.
+ * A node initiates one round at a time and responds to a few. Its own work is paced: scans run in
+ * slices, key transfers are rate-limited, and both wait while the background budget is exhausted.
+ * The only change that it makes is to merge records, so a lost message cannot affect correctness.
  */
 import { unreachable } from "../../base/assert.ts";
 import type { Instant } from "../../base/instant.ts";
@@ -41,25 +41,28 @@ export interface AntiEntropyEffects {
 
 export interface AntiEntropyDeps {
   readonly self: NodeId;
-  /** The cluster's: all owners must agree. */
+  /** The cluster secret. All replicas must use the same one. */
   readonly secret: SipKey;
   readonly config: AntiEntropyConfig;
   readonly random: Random;
   readonly store: AntiEntropyStore;
   readonly effects: AntiEntropyEffects;
   readonly isUp: (peer: NodeId) => boolean;
-  /** Whether there is time for background work. */
+  /** Whether the background budget allows work now. */
   readonly mayWork: (now: Instant) => boolean;
-  /** Some was done, after which it usually pauses for so long. */
+  /** Reports a unit of work that is normally followed by a pause of `typicalMs`. */
   readonly onWorked: (now: Instant, typicalMs: number) => void;
   readonly layout: () => Layout;
   readonly gcEpoch: () => number;
-  /** Whether nobody listens any more to what bears this era; who sent it learns why. */
+  /** Whether messages from this GC epoch are no longer accepted. If so, the sender is notified. */
   readonly isGcEpochExpired: (from: NodeId, gcEpoch: number) => boolean;
 }
 
 const NEVER = Number.POSITIVE_INFINITY;
-/** Trees are told of writes after so long, in slices of so many; at once of more than so many. */
+/**
+ * Writes are applied to the trees after this delay, in batches of `FLUSH_BATCH`. Above
+ * `PENDING_UPDATES_MAX` pending updates, a batch is applied immediately.
+ */
 const FLUSH_DELAY_MS = 2_000;
 const FLUSH_BATCH = 256;
 const PENDING_UPDATES_MAX = 65_536;
@@ -74,15 +77,15 @@ export class AntiEntropy {
   readonly #budget: KeyBudget;
   #round: AntiEntropyRound | undefined = undefined;
   #nextId: number;
-  /** No exchange begins before. */
+  /** The earliest start of the next round. */
   #startAt: Instant = 0;
-  /** No slice of a scan before. */
+  /** The earliest time for the next slice of a scan. */
   #sliceAt: Instant = 0;
-  /** Whose turn it is among those that scan. */
+  /** The round-robin position among the active scans. */
   #scanCursor = 0;
   readonly #pendingUpdates: PendingTreeUpdates;
   #flushAt: Instant = 0;
-  /** Of the input that is being run. */
+  /** The time of the input being processed. */
   #now: Instant = 0;
 
   constructor(deps: AntiEntropyDeps) {
@@ -127,14 +130,14 @@ export class AntiEntropy {
     });
   }
 
-  /** A row is about to be stored in place of another, or to be removed. */
+  /** Call this just before a row is replaced or removed. */
   onRow(now: Instant, partition: number, key: Key, before: RowRead): void {
     if (this.#pendingUpdates.count === 0) this.#flushAt = now + FLUSH_DELAY_MS;
     this.#pendingUpdates.add(partition, key, before);
     if (this.#pendingUpdates.count > PENDING_UPDATES_MAX) this.#flushSome(now);
   }
 
-  /** To be called at the start, after `restore`, and whenever the layout has changed. */
+  /** Call this at startup, after `restore`, and after every layout change. */
   onLayout(now: Instant): void {
     const layout = this.#deps.layout();
     const pairs: Pair[] = [];
@@ -153,13 +156,15 @@ export class AntiEntropy {
     }
   }
 
-  /** An exchange of an earlier era has read what others may have forgotten since. */
+  /**
+   * Aborts rounds from earlier GC epochs. They may hold records whose tombstones are now collected.
+   */
   abortBefore(now: Instant, gcEpoch: number): void {
     this.#responder.abortBefore(gcEpoch);
     if (this.#round !== undefined && this.#round.gcEpoch < gcEpoch) this.#endRound(now, "late");
   }
 
-  /** A peer can be reached, for the first time or again. */
+  /** Handles a peer becoming reachable, for the first time or after an outage. */
   onPeerUp(now: Instant, peer: NodeId): void {
     this.#schedule.onPeerUp(now, peer);
   }
@@ -202,7 +207,7 @@ export class AntiEntropy {
     if (now >= this.#nextSlice) this.#slice(now, mayWork);
   }
 
-  /** When to call `advance` next; early is harmless. */
+  /** When to call `advance` next. An early call is harmless. */
   get nextDeadline(): Instant | undefined {
     const own = this.#round?.nextDeadline ?? this.#nextStart;
     const background = Math.min(this.#nextSlice, this.#nextFlush);
@@ -210,20 +215,17 @@ export class AntiEntropy {
     return at === NEVER ? undefined : at;
   }
 
-  /** Begun here or answered here. Zero when the node is at rest. */
+  /** The rounds in progress, as initiator or responder. Zero when the node is idle. */
   get openRounds(): number {
     return (this.#round === undefined ? 0 : 1) + this.#responder.openCount;
   }
 
-  /**
-   * Compares one partition, or all, as soon as may be, and answers how many pairs of a partition
-   * and a peer that are.
-   */
+  /** Schedules one partition, or all, for immediate comparison. Returns the number of pairs. */
   requestRepair(now: Instant, partition?: number): number {
     return this.#schedule.request(now, partition);
   }
 
-  /** Does what an operator asks, and tells how things are then. */
+  /** Executes an admin command and returns the resulting status. */
   execute(now: Instant, generation: number, command: RepairCommand): RepairReport {
     if (command.kind === "compare") this.requestRepair(now, command.partition);
     return this.#schedule.report(now, generation, command);
@@ -242,12 +244,12 @@ export class AntiEntropy {
     return this.#trees.get(partition);
   }
 
-  /** Builds a tree anew, to find rows that have rotted. */
+  /** Rebuilds a tree from the rows, which detects corrupted rows. */
   rebuildTree(now: Instant, partition: number): void {
     this.#trees.rebuild(now, partition);
   }
 
-  /** Undefined when there are none. */
+  /** Serializes the trees for a clean shutdown. Returns undefined if there are none. */
   snapshot(): Uint8Array | undefined {
     this.#pendingUpdates.flushSome(Infinity, this.#applyUpdate);
     return this.#trees.snapshot();
@@ -326,7 +328,8 @@ export class AntiEntropy {
     const index = this.#scanCursor++ % (listings.length + (isBuilding ? 1 : 0));
     const listing = listings[index];
     if (listing === undefined) {
-      // Whoever speaks of a key first counts it: the scan, or the write that came before it.
+      // A build counts a key when it first sees it, so earlier writes must reach it before the
+      // scan.
       this.#pendingUpdates.flushSome(Infinity, this.#applyUpdate);
       const built = this.#trees.work(now);
       if (built !== undefined) this.#schedule.onTree(now, built);
@@ -345,7 +348,7 @@ export class AntiEntropy {
       if (response.kind === "sync-response") this.#deps.onWorked(now, this.#deps.config.gapMs);
       return this.#finishRound(now);
     }
-    // An exchange that a late question has opened again: nobody here will ever ask it anything.
+    // A delayed request reopened a finished round on the peer. Close it, since nothing will follow.
     if (response.kind === "root-match" || response.kind === "round-rejected") return;
     this.#deps.effects.send(from, { kind: "round-done", id: response.id });
   }
@@ -379,7 +382,7 @@ export class AntiEntropy {
     else this.#schedule.onResult(now, round, result);
   }
 
-  /** Equal sums prove nothing about rows that could not be read. */
+  /** Equal hashes do not verify a partition that has unreadable rows. */
   #onInSync(now: Instant, pair: Pair, at: Instant): void {
     const { partition, peer } = pair;
     if (!this.#trees.isFullyReadable(partition)) return this.#schedule.onResult(now, pair, "stuck");
@@ -387,7 +390,9 @@ export class AntiEntropy {
     this.#schedule.onInSync(now, pair, at);
   }
 
-  /** Two owners that ask each other at one time would move records twice: the lesser id goes on. */
+  /**
+   * Simultaneous rounds in both directions would transfer records twice, so the lower node ID wins.
+   */
   #hasPriority(partition: number, peer: NodeId): boolean {
     const round = this.#round;
     const isSame = round?.partition === partition && round.peer === peer;

@@ -1,7 +1,6 @@
 /**
- * A few owners of one partition, for the tests of this room: records are real, messages go through
- * their codec and over a network that loses, doubles, delays and reorders. Time is that of the
- * events.
+ * A test fixture with a few replicas of one partition. Records are real, and messages pass through
+ * their codec and a network that can lose, duplicate, delay and reorder them. Time is simulated.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -39,12 +38,12 @@ import { AntiEntropy } from "./anti-entropy.ts";
 
 const SECRET = parseSipKey(new Uint8Array(16).fill(5));
 
-/** What an owner may get wrong: each of these must be found. */
+/** Bugs that can be injected into a replica. The tests must detect each of them. */
 export interface Bugs {
-  /** The digest of a record, as the trees and listings take it. */
+  /** Replaces the record digest that trees and listings use. */
   readonly digest?: (record: Uint8Array) => RecordDigest;
   readonly isDamagedAbsent?: boolean;
-  /** What becomes of a message on its way. */
+  /** Modifies a message in transit. */
   readonly tamper?: (message: AntiEntropyMessage) => AntiEntropyMessage;
 }
 
@@ -53,7 +52,7 @@ export interface NetworkConditions {
   readonly duplication: number;
   readonly delayMs: number;
   readonly writeDelayMs: number;
-  /** How many arrive after half a minute. */
+  /** The fraction of messages that are delayed by 30 seconds. */
   readonly veryLate: number;
 }
 
@@ -84,7 +83,7 @@ interface Delivery {
   readonly payload: Payload;
 }
 
-/** Every key of these tests lies in the partition of its tag. */
+/** Returns a test key. All test keys share a hash tag, and therefore a partition. */
 export function taggedKey(n: number): Key {
   return keyOf("b", `{tag}${n}`);
 }
@@ -98,9 +97,9 @@ export class TestReplica implements AntiEntropyStore {
   readonly #actor: ActorId;
   #epoch = 1;
   isBusy = false;
-  /** What it pauses after its work, at the usual pace. */
+  /** The total pause that this replica's work would incur at full speed. */
   pausedMs = 0;
-  /** Keys that there is no room for. */
+  /** Keys whose writes are rejected, as if the disk were full. */
   readonly rejected: Set<Key> = new Set();
 
   constructor(cluster: Cluster, id: NodeId, index: number) {
@@ -110,7 +109,7 @@ export class TestReplica implements AntiEntropyStore {
     this.repair = this.#newRepair();
   }
 
-  /** Its process ends, and another begins on the same rows. */
+  /** Simulates a process restart that keeps the rows. */
   restart(snapshot: Uint8Array | undefined): void {
     this.repair = this.#newRepair();
     if (snapshot !== undefined) assert.ok(this.repair.restore(snapshot));
@@ -144,9 +143,9 @@ export class TestReplica implements AntiEntropyStore {
     return decodeRecord(row)!;
   }
 
-  /** A client's write here; the delta is what the others are to be told. */
+  /** Applies a client write locally and returns the delta to replicate. */
   put(key: Key, value: string, context: CausalContext = this.get(key).context): Uint8Array {
-    // A new epoch each time: rows rot here, and a dot must never be made twice.
+    // Each write uses a new epoch, because rows get corrupted here and a dot must never repeat.
     const dot = {
       ...this.#actor,
       epoch: ++this.#epoch,
@@ -189,7 +188,7 @@ export class TestReplica implements AntiEntropyStore {
     const isAbsent = this.digest(partition, key) === ABSENT_DIGEST;
     this.repair.onRow(this.#cluster.now, partition, key, isAbsent ? undefined : this.rows.get(key));
     const joined = this.get(key).join(decodeRecord(record)!);
-    // A record that has seen nothing is the same as none.
+    // A record with an empty context is equivalent to no record.
     if (joined.context.length > 0) this.rows.set(key, encodeRecord(joined));
   }
 
@@ -230,11 +229,11 @@ export class Cluster {
   readonly down: Set<NodeId> = new Set();
   network: NetworkConditions;
   now = 0;
-  /** Of exchanges: how many messages, and their bytes. */
+  /** The number of anti-entropy messages sent. `sentBytes` is their total size. */
   sent = 0;
   sentBytes = 0;
   lastSent: AntiEntropyMessage | undefined = undefined;
-  /** Bytes of the largest message of each kind. */
+  /** The size in bytes of the largest message of each kind. */
   readonly largest: Map<AntiEntropyMessage["kind"], number> = new Map();
   readonly #inFlight: Heap<Delivery> = new Heap((left, right) => {
     return left.at !== right.at ? left.at < right.at : left.number < right.number;
@@ -276,7 +275,7 @@ export class Cluster {
     this.#transmit(from, to, { exchange });
   }
 
-  /** Tells the other owners of a write, as far as the weather lets it. */
+  /** Sends a write to the other replicas, subject to the network conditions. */
   replicate(from: TestReplica, key: Key, delta: Uint8Array): void {
     for (const { id } of this.owners) {
       if (id !== from.id) this.#transmit(from.id, id, { key, delta });
@@ -300,7 +299,7 @@ export class Cluster {
     this.now = end;
   }
 
-  /** Runs until every owner's trees are built. */
+  /** Runs until every replica has built its tree. */
   build(): void {
     this.start();
     while (this.owners.some(({ repair }) => repair.tree(this.partition) === undefined)) {
@@ -367,7 +366,7 @@ function layoutOf(replicas: number, epoch: number): Layout {
   });
 }
 
-test("owners: what is told to all of them is the same everywhere", () => {
+test("cluster fixture: a replicated write reaches every replica", () => {
   const cluster = new Cluster(1);
   cluster.build();
   const [first] = cluster.owners;

@@ -1,43 +1,41 @@
-/**
- * The paces and bounds of anti-entropy.
- */
+/** The timing and size limits of anti-entropy. */
 export interface AntiEntropyConfig {
   /**
-   * Between the two comparisons: twice the time that a write may take, so that whatever was on its
-   * way at the first has arrived at the second or never will.
+   * The delay between the two comparisons of a round. It is twice the write timeout, so a write
+   * that was in flight at the first comparison has either arrived by the second or is lost.
    */
   readonly settleMs: number;
-  /** A key written so recently is not looked at. */
+  /** Keys written within this time are skipped. */
   readonly recentMs: number;
-  /** A question without an answer is asked again after so long. */
+  /** The interval at which a request is resent until its response arrives. */
   readonly resendMs: number;
-  /** A peer that says nothing for so long ends the exchange. */
+  /** A round ends if the peer does not respond for this long. */
   readonly responseTimeoutMs: number;
-  /** No exchange lasts longer. */
+  /** The maximum duration of a round. */
   readonly roundTimeoutMs: number;
-  /** Every pair of a partition and a peer is compared about once in this time … */
+  /** Each pair of a partition and a peer is compared about once per interval. */
   readonly intervalMs: number;
-  /** … or in so many rounds, when it has been in sync again and again. */
+  /** A pair that is repeatedly in sync backs off to at most this many intervals. */
   readonly intervalsMax: number;
-  /** From one exchange to the next, at least. */
+  /** The minimum delay between two rounds. */
   readonly gapMs: number;
-  /** A pair that could not be proven in sync is tried again after so long, or longer. */
+  /** The initial delay before retrying a pair that could not be verified. */
   readonly retryMs: number;
-  /** Exchanges that other nodes may have open with this one. */
+  /** The maximum number of rounds that other nodes may have open with this node. */
   readonly respondersMax: number;
   readonly keysPerSecond: number;
-  /** Keys of one listing. */
+  /** The maximum number of keys in one leaf listing. */
   readonly listingKeysMax: number;
-  /** About so many bytes of keys or records in one message. A single record may be larger. */
+  /** The approximate limit on keys or records per message, in bytes. One record may exceed it. */
   readonly messageBytesMax: number;
-  /** Rows that are scanned at once, and the pause after them. */
+  /** The number of rows per scan slice. A pause of `slicePauseMs` follows each slice. */
   readonly sliceRows: number;
   readonly slicePauseMs: number;
-  /** How long to wait while the node is busy. */
+  /** The delay before checking again whether the node is still busy. */
   readonly busyPauseMs: number;
   readonly rebuildMs: number;
   readonly suspectRebuildMs: number;
-  /** Keys that the building of a tree remembers. */
+  /** The maximum number of keys that a tree build tracks in memory. */
   readonly seenMax: number;
 }
 

@@ -1,6 +1,4 @@
-/**
- * What both sides of an exchange need of their node.
- */
+/** The node services that both sides of an anti-entropy round use. */
 import type { Instant } from "../../base/instant.ts";
 import type { Key } from "../../model/ring/key.ts";
 import type { KeyHasher } from "./key-hasher.ts";
@@ -13,7 +11,7 @@ export interface AntiEntropyEnv {
   readonly store: AntiEntropyStore;
   readonly config: AntiEntropyConfig;
   tree(partition: number): MerkleTree | undefined;
-  /** Written in the last seconds: its record is probably on its way to other owners. */
+  /** Whether the key was written in the last few seconds, so that it may still be replicating. */
   isRecent(now: Instant, key: Key): boolean;
   partitionOf(key: Key): number;
 }

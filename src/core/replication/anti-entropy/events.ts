@@ -1,19 +1,20 @@
 /**
- * What anti-entropy observes of itself. `keysUnchanged` of an exchange should tend to zero: those
- * are records that travelled and changed nothing.
+ * The events that anti-entropy emits. A round's `keysUnchanged` should tend to zero, because it
+ * counts records that were transferred without changing anything.
  */
 import type { RoundRejectReason } from "./messages.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 
 /**
- * How an exchange ended for the node that began it. Only `in-sync` proves anything.
+ * How a round ended for its initiator. Only `in-sync` verifies the pair.
  *
- *     in-sync    the sums of the whole partition were equal
- *     repaired   records moved
- *     unsettled  what differed did not hold still, or is younger than what is looked at
- *     stuck      what differs cannot be read, or moved and changed nothing
- *     silent     the peer did not answer; `late`: it did, but it took too long
- *     moved      the layout, or the peer, or the own tree went away
+ *     in-sync        the root hashes were equal
+ *     repaired       records were transferred
+ *     unstable       the differences changed during the round, or were too recent
+ *     stuck          the differing rows are unreadable, or transferring them changed nothing
+ *     unresponsive   the peer did not respond
+ *     late           the round exceeded its time limit, or its GC epoch expired
+ *     moved          the layout changed, the peer disconnected, or the local tree was dropped
  */
 export type AntiEntropyResult =
   | "in-sync"
@@ -26,7 +27,7 @@ export type AntiEntropyResult =
   | RoundRejectReason;
 
 export type AntiEntropyEvent =
-  /** The last life has left them. */
+  /** Trees were loaded from the snapshot of a clean shutdown. */
   | { readonly kind: "trees-restored"; readonly partitions: number }
   | {
       readonly kind: "tree-built";
@@ -34,7 +35,7 @@ export type AntiEntropyEvent =
       readonly damaged: number;
       readonly passes: number;
     }
-  /** A rebuilt tree is not what the writes had made of it: rot, or a bug. */
+  /** A rebuilt tree differs from the incrementally updated one, because of corruption or a bug. */
   | { readonly kind: "tree-mismatch"; readonly partition: number; readonly leaves: number }
   | {
       readonly kind: "anti-entropy-finished";
@@ -44,9 +45,9 @@ export type AntiEntropyEvent =
       readonly keysCompared: number;
       readonly keysMoved: number;
       readonly keysUnchanged: number;
-      /** Changed too recently to be looked at. */
+      /** Keys that were skipped because they were written recently. */
       readonly keysRecent: number;
-      /** Unreadable here and not to be had from the peer, or the other way round. */
+      /** Keys that are unreadable on one side and have no readable copy on the other. */
       readonly keysStuck: number;
       readonly elapsedMs: number;
     }

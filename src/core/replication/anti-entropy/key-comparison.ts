@@ -1,15 +1,15 @@
 /**
- * The keys of a few leaves, as the peer tells them page by page and as a scan finds them here:
- * which of them need to move?
+ * Compares the keys of a few leaves to decide which records to sync. The peer's keys arrive in
+ * pages, and the local keys come from a scan.
  *
- *     here           there         moves
+ *     local          peer          sync?
  *     a digest       another one   yes
- *     some record    none          yes      and the other way round
- *     damaged        some record   yes      and the other way round
- *     damaged        none          no: nobody can help nobody
- *     written in the last seconds, here or there      no: it is on its way
+ *     a record       none          yes (and vice versa)
+ *     damaged        a record      yes (and vice versa)
+ *     damaged        none          no: there is no copy to repair from
+ *     written recently on either side      no: the write may still be in flight
  *
- * Only leaves that both sides listed in full are compared.
+ * Only leaves that both sides have listed completely are compared.
  */
 import type { Instant } from "../../base/instant.ts";
 import type { Key } from "../../model/ring/key.ts";
@@ -19,16 +19,16 @@ import { LeafListing } from "./leaf-listing.ts";
 import type { LeafKeysResponse, KeyState } from "./messages.ts";
 import { type DigestRead, isAbsentDigest, isSameDigest } from "./store.ts";
 
-/** A peer may tell so many times the keys that it should. */
+/** A peer's listing may exceed `listingKeysMax` by this factor before it is rejected. */
 const OVERSIZE_FACTOR = 4;
 
 export class KeyComparison {
   readonly partition: number;
-  /** To be worked on by whoever paces the scans. */
+  /** The local scan. `AntiEntropy` advances it in paced slices. */
   readonly listing: LeafListing;
   comparedCount = 0;
   recentCount = 0;
-  /** Keys that are unreadable on one side and not to be had from the other. */
+  /** Keys that are unreadable on one side and have no readable copy on the other. */
   stuckCount = 0;
   readonly #node: AntiEntropyEnv;
   readonly #theirs: Map<Key, KeyState> = new Map();
@@ -42,7 +42,7 @@ export class KeyComparison {
     this.#node = node;
   }
 
-  /** How many keys the peer has told. */
+  /** The number of keys received from the peer. */
   get receivedCount(): number {
     return this.#theirs.size;
   }
@@ -56,8 +56,9 @@ export class KeyComparison {
   }
 
   /**
-   * Takes a page. `known`: it was told before, or says that the peer still scans. `wrong`: no
-   * honest peer tells that, and pages without anything new would have no end.
+   * Adds a page. Returns `known` for a duplicate, or if the peer is still scanning. Returns `wrong`
+   * for a page that no correct peer would send, such as one that makes no progress and could
+   * therefore repeat forever.
    */
   add({ from, covered, isLast, keys }: LeafKeysResponse): "added" | "known" | "wrong" {
     if (this.#hasAllPages || from !== this.#theirs.size || covered === 0) return "known";
@@ -70,7 +71,7 @@ export class KeyComparison {
     return "added";
   }
 
-  /** The keys whose records have to move, when it is complete. */
+  /** Returns the keys to sync. Call this once the comparison is complete. */
   keysToSync(now: Instant): readonly Key[] {
     const { listing } = this;
     const covered = Math.min(this.#theirCovered, listing.covered);
@@ -91,9 +92,9 @@ export class KeyComparison {
     return keysToSync;
   }
 
-  /** `undefined`: the peer holds nothing. */
+  /** `theirs` is undefined if the peer has no record. */
   #needsSync(now: Instant, key: Key, theirs: KeyState | undefined): boolean {
-    // Read again: it may have changed since it was listed.
+    // Read the digest again, because the row may have changed since it was listed.
     const ours = this.#node.store.digest(this.partition, key);
     if (isSameState(ours, theirs)) return false;
     if (theirs === "recent" || this.#node.isRecent(now, key)) {

@@ -1,13 +1,14 @@
 /**
- * Which leaf a key belongs to, and what it adds to that leaf.
+ * Computes the Merkle leaf of a key, and the value that the key adds to that leaf.
  *
- *     hash of a key      SipHash(secret 1, key)                    its top 12 bits are the leaf
- *     hash of an entry   SipHash(secret 2, hash of key ‖ digest)   64 bits, summed up in the leaf
+ *     key hash     SipHash(secret 1, key)                 the top 12 bits select the leaf
+ *     entry hash   SipHash(secret 2, key hash ‖ digest)   64 bits, summed in the leaf
  *
- * Both secrets come of the cluster's, so all owners agree and strangers know nothing: nobody can
- * aim keys at one leaf, nor choose two changes whose sums cancel. The digest covers vector and
- * sibling dots. The key is hashed once for both, and stands for itself in the second hash, so that
- * equal records of two keys differ, and swapping them shows.
+ * Both secrets are derived from the cluster secret. All replicas therefore agree on the hashes,
+ * while a client can neither direct keys to one leaf nor choose two changes whose hashes cancel
+ * out. The digest covers the version vector and the sibling dots. The key is hashed once, and that
+ * hash is part of the entry hash, so equal records under different keys have different entries and
+ * swapping two records changes the tree.
  */
 import type { SipHash, SipKey } from "../../base/siphash.ts";
 import { sipHash } from "../../base/siphash.ts";
@@ -15,7 +16,7 @@ import type { RecordDigest } from "../../model/causality/record-codec.ts";
 import type { Key } from "../../model/ring/key.ts";
 import { BUCKET_LENGTH_MAX, USER_KEY_BYTES_MAX } from "../../model/ring/key.ts";
 
-/** 64 times 64. */
+/** 64 branches of 64 leaves. */
 const LEAF_BITS = 12;
 const KEY_BYTES_MAX = BUCKET_LENGTH_MAX + 1 + USER_KEY_BYTES_MAX;
 const ENTRY_BYTES = 16;
@@ -50,7 +51,7 @@ export class KeyHasher {
     return leafOfHash(this.of(key));
   }
 
-  /** Tells the trees of one secret from those of another. */
+  /** Identifies the secret, so that trees built with another secret can be recognized. */
   get fingerprint(): number {
     return this.entry({ hi: 0, lo: 0 }, { high: 0, low: 0 }).lo;
   }

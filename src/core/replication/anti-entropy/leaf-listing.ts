@@ -1,13 +1,13 @@
 /**
- * The keys of a few leaves, and their digests, found by a scan of the partition.
+ * Lists the keys and digests of a few Merkle leaves by scanning the partition.
  *
- * There is no index from leaves to keys: it would cost every key some memory at all times, for
- * something that is rarely asked. The scan goes on slice by slice while rows are written; what it
- * misses then was written, and so is left for another time anyway.
+ * There is no index from leaves to keys, because it would permanently cost memory per key for a
+ * rare query. The scan runs in slices while writes continue. It can miss only rows that are being
+ * written, and a round skips those anyway.
  *
- * Too many keys: the later half of the leaves is given up, as often as needed. `covered` says how
- * many leaves, from the first, are listed in full. A single leaf is never cut: it holds one key of
- * four thousand of the partition.
+ * If there are too many keys, the listing drops the second half of its leaves, repeatedly if
+ * needed. `covered` is the number of leaves, counted from the first, that are listed completely. A
+ * single leaf is never truncated; it holds about 1/4,096 of the partition's keys.
  */
 import type { Key } from "../../model/ring/key.ts";
 import { DAMAGED } from "../../storage/engine.ts";
@@ -23,7 +23,7 @@ export class LeafListing {
   readonly #hasher: KeyHasher;
   readonly #rows: RowScan;
   readonly #keysMax: number;
-  /** The place of each leaf in the list; only those below `covered` are listed. */
+  /** The index of each leaf in `leaves`. Only indexes below `covered` are listed. */
   readonly #indexes: Map<number, number>;
   readonly #cursor: PartitionCursor;
   #covered: number;
@@ -58,12 +58,12 @@ export class LeafListing {
     return this.leaves.every((leaf, index) => leaf === leaves[index]);
   }
 
-  /** The next slice; nothing when all is scanned. */
+  /** Scans the next slice, unless the scan is complete. */
   work(sliceRows: number): void {
     if (!this.isComplete) this.#onSlice(this.#cursor.read(sliceRows));
   }
 
-  /** Whether the key lies in one of the first `covered` leaves. */
+  /** Whether the key belongs to one of the first `covered` leaves. */
   covers(key: Key, covered: number): boolean {
     const index = this.#indexes.get(this.#hasher.leafOf(key));
     return index !== undefined && index < covered;

@@ -24,7 +24,7 @@ function digest(random: Random): RecordDigest {
   return { high: random.next(), low: random.next() };
 }
 
-test("tree: the order of writes does not matter, and what is overwritten is gone", () => {
+test("merkle tree: write order does not matter, and overwritten entries leave no trace", () => {
   const random = new Random(1);
   const data = Array.from({ length: 500 }, (_, n) => [key(n), digest(random)] as const);
   const shuffled = [...data];
@@ -39,7 +39,7 @@ test("tree: the order of writes does not matter, and what is overwritten is gone
   assert.deepEqual(tree.root, { hi: 0, lo: 0 });
 });
 
-test("tree: after any writes it is the tree of what is held, at every size", () => {
+test("merkle tree: incremental updates match a tree built from the data, at every size", () => {
   const random = new Random(2);
   for (const keys of [3, 30, 300, 3000]) {
     const data = new Map<Key, RecordDigest>();
@@ -60,7 +60,7 @@ test("tree: after any writes it is the tree of what is held, at every size", () 
   }
 });
 
-test("tree: branches add up leaves, the root adds up branches", () => {
+test("merkle tree: a branch is the sum of its leaves, and the root is the sum of the branches", () => {
   const random = new Random(3);
   const tree = treeOf(Array.from({ length: 2000 }, (_, n) => [key(n), digest(random)] as const));
   const all = Array.from({ length: BRANCHES }, (_, branch) => branch);
@@ -80,7 +80,7 @@ function hashAt(hashes: Uint32Array, at: number): bigint {
   return (BigInt(hashes[at * 2]!) << 32n) | BigInt(hashes[at * 2 + 1]!);
 }
 
-test("tree: the trees of two halves make the tree of all", () => {
+test("merkle tree: merging the trees of two halves gives the tree of the whole", () => {
   const random = new Random(4);
   const data = Array.from({ length: 1000 }, (_, n) => [key(n), digest(random)] as const);
   const merged = treeOf(data.slice(0, 300));
@@ -89,7 +89,7 @@ test("tree: the trees of two halves make the tree of all", () => {
   assert.deepEqual(merged.root, treeOf(data).root);
 });
 
-test("tree: what is counted twice does not vanish, as it would with an exclusive or", () => {
+test("merkle tree: a key counted twice does not cancel out, as it would with XOR", () => {
   const tree = treeOf([
     [key(1), { high: 1, low: 1 }],
     [key(1), { high: 1, low: 1 }],
@@ -97,7 +97,7 @@ test("tree: what is counted twice does not vanish, as it would with an exclusive
   assert.ok(!tree.equals(new MerkleTree(hasher)));
 });
 
-test("tree: two keys that swap their records differ, and so does every single change", () => {
+test("merkle tree: swapping two records or flipping one digest bit changes the tree", () => {
   const a = { high: 1, low: 1 };
   const b = { high: 2, low: 2 };
   const tree = treeOf([
@@ -123,7 +123,7 @@ test("tree: two keys that swap their records differ, and so does every single ch
   }
 });
 
-test("tree: a key counts in its leaf and nowhere else", () => {
+test("merkle tree: a key affects only its own leaf", () => {
   for (let n = 0; n < 50; n++) {
     const tree = treeOf([[key(n), { high: 1, low: 1 }]]);
     const leaf = hasher.leafOf(key(n));
@@ -133,7 +133,7 @@ test("tree: a key counts in its leaf and nowhere else", () => {
   }
 });
 
-test("tree: keys that aim at one leaf of one cluster are spread over those of another", () => {
+test("merkle tree: keys that share a leaf under one secret are spread out under another", () => {
   const other = new KeyHasher(parseSipKey(new Uint8Array(16).fill(8)));
   const aimed: Key[] = [];
   for (let n = 0; aimed.length < 40; n++) if (hasher.leafOf(key(n)) === 9) aimed.push(key(n));
@@ -142,17 +142,17 @@ test("tree: keys that aim at one leaf of one cluster are spread over those of an
   assert.notEqual(hasher.fingerprint, other.fingerprint);
 });
 
-test("tree: leaves are used evenly", () => {
+test("merkle tree: keys are distributed evenly over the leaves", () => {
   const counts = new Uint32Array(LEAVES);
   const perLeaf = 16;
   for (let n = 0; n < LEAVES * perLeaf; n++) counts[hasher.leafOf(key(n))]! += 1;
   let chiSquare = 0;
   for (const count of counts) chiSquare += (count - perLeaf) ** 2 / perLeaf;
-  // 4095 degrees of freedom: mean 4095, deviation 90.
+  // With 4095 degrees of freedom, the mean is 4095 and the standard deviation is about 90.
   assert.ok(Math.abs(chiSquare - 4095) < 6 * 90.5, `${chiSquare}`);
 });
 
-test("tree: as bytes and back, and nothing else is a tree", () => {
+test("merkle tree: encoding round-trips, and malformed bytes are rejected", () => {
   const random = new Random(5);
   for (const keys of [0, 1, 100, 5000]) {
     const data = Array.from({ length: keys }, (_, n) => [key(n), digest(random)] as const);
@@ -173,7 +173,7 @@ test("tree: as bytes and back, and nothing else is a tree", () => {
   assert.equal(decode(one, [0, 1, 0, 0, 0, 0, 0, 0, 0, 0]), undefined);
 });
 
-test("sums: they wrap at 2^64, and memory grows with the leaves in use", () => {
+test("leaf hashes: sums wrap at 2^64, and memory grows with the leaves in use", () => {
   const hashes = new LeafHashes();
   assert.equal(hashes.bytes, 0);
   hashes.add(5, 0xffff_ffff, 0xffff_ffff);

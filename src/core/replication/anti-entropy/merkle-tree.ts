@@ -1,20 +1,20 @@
 /**
- * What one owner holds of one partition, as sums: two owners compare a few numbers instead of their
- * keys.
+ * The Merkle tree of one partition on one replica. Two replicas compare a few hashes instead of all
+ * their keys.
  *
- *     root        the sum of the branches
- *     64 branches the sum of 64 leaves each
- *     4096 leaves the sum, modulo 2^64, of the entries of their keys (see key-hasher.ts)
+ *     root          the sum of the branches
+ *     64 branches   each the sum of 64 leaves
+ *     4096 leaves   each the sum, modulo 2^64, of its keys' entry hashes (see key-hasher.ts)
  *
- * A sum, not an exclusive or: of those, a key that came to be counted twice would vanish, and so
- * would two equal changes. Order does not matter, and what is no longer true is subtracted, so a
- * write costs the same in a tree of ten keys and of ten million. Leaves are kept, everything above
- * is added up when somebody asks.
+ * Hashes are combined by addition, not XOR, because with XOR a key counted twice would cancel out,
+ * and so would two equal changes. Addition is commutative and an old entry can be subtracted, so a
+ * write costs the same with ten keys as with ten million. The leaves and the root are stored, and
+ * branches are computed on demand.
  *
- * An absent key and a record that has seen nothing add zero. A tombstone is a record like any
- * other.
+ * An absent key and a record with an empty context add zero. A tombstone counts like any other
+ * record.
  *
- *     bytes    version u8 │ count │ count × (leaf u16 │ sum u64)      ascending, none of them zero
+ *     encoding   version u8 │ count │ count × (leaf u16 │ hash u64)     ascending, nonzero only
  */
 import { assert } from "../../base/assert.ts";
 import { ByteReader, ByteWriter } from "../../base/bytes.ts";
@@ -35,7 +35,7 @@ export class MerkleTree {
     this.#hasher = hasher;
   }
 
-  /** Memory of the sums. */
+  /** The memory used by the leaf hashes. */
   get bytes(): number {
     return this.#leaves.bytes;
   }
@@ -44,7 +44,7 @@ export class MerkleTree {
     this.updateHashed(this.#hasher.of(key), before, after);
   }
 
-  /** For who has hashed the key already. */
+  /** Like `update`, for a caller that has already hashed the key. */
   updateHashed(key: SipHash, before: RecordDigest, after: RecordDigest): void {
     const leaf = leafOfHash(key);
     if (!isAbsent(before)) {
@@ -61,7 +61,7 @@ export class MerkleTree {
     return this.#leaves.total;
   }
 
-  /** High and low half of each branch, in turn. */
+  /** Returns the high and low half of each branch hash, interleaved. */
   branchHashes(): Uint32Array {
     const hashes = new Uint32Array(BRANCHES * 2);
     for (let branch = 0; branch < BRANCHES; branch++) {
@@ -74,7 +74,7 @@ export class MerkleTree {
     return hashes;
   }
 
-  /** High and low half of each leaf of these branches, in turn. */
+  /** Returns the high and low half of each leaf hash of these branches, interleaved. */
   leafHashes(branches: readonly number[]): Uint32Array {
     const hashes = new Uint32Array(branches.length * LEAVES_PER_BRANCH * 2);
     let at = 0;
@@ -88,7 +88,9 @@ export class MerkleTree {
     return hashes;
   }
 
-  /** Adds what another tree counts: of two trees of different keys it makes the tree of both. */
+  /**
+   * Adds another tree to this one. For disjoint key sets, the result is the tree of their union.
+   */
   merge(other: MerkleTree): void {
     for (let leaf = 0; leaf < LEAVES; leaf++) {
       const high = other.#leaves.high(leaf);
@@ -162,36 +164,35 @@ function isAbsent({ high, low }: RecordDigest): boolean {
   return high === 0 && low === 0;
 }
 
-/**
- * The sums of the leaves of one tree, modulo 2^64, as halves of 32 bits.
- *
- * A node has as many trees as it owns partitions, up to sixteen thousand, and most of a large ring
- * is nearly empty. So a tree begins as nothing, then is a small table with open addressing, and
- * only with some eight hundred leaves in use a column of all 4,096:
- *
- *     small   [leaf + 1 | high | low] × 8, 16, … 1024     the slot is leaf mod size: leaves are
- *                                                         hashes already
- *     full    [high | low] × 4096
- *
- * A leaf that was used once keeps its slot, also when its sum comes back to zero.
- */
-
 const SLOT_WORDS = 3;
 const SLOTS_MIN = 8;
 const SLOTS_MAX = 1024;
 const NO_WORDS: Uint32Array = new Uint32Array(0);
 const NO_SLOT = -1;
 
+/**
+ * The leaf hashes of one tree, modulo 2^64, each stored as two 32-bit halves.
+ *
+ * A node has one tree per owned partition, up to about 16,000, and on a large ring most of them are
+ * nearly empty. A tree therefore starts without storage, then uses a small open-addressing table,
+ * and switches to a dense array of all 4,096 leaves once more than 768 are in use:
+ *
+ *     sparse   [leaf + 1 | high | low] × 8, 16, … 1024    the slot is leaf mod size, because
+ *                                                         leaf numbers are already hashes
+ *     dense    [high | low] × 4096
+ *
+ * A leaf keeps its slot even if its hash returns to zero.
+ */
 export class LeafHashes {
   #words: Uint32Array = NO_WORDS;
-  /** Of the small form; zero slots when there is nothing, or when it is full. */
+  /** The size of the sparse table, or zero if the tree is empty or dense. */
   #slots = 0;
   #used = 0;
   #isFull = false;
   #totalHigh = 0;
   #totalLow = 0;
 
-  /** The sum of all leaves: nobody adds them up to compare two trees that are the same. */
+  /** The sum of all leaves. It is updated incrementally, so comparing two equal trees is O(1). */
   get total(): SipHash {
     return { hi: this.#totalHigh, lo: this.#totalLow };
   }
@@ -236,7 +237,7 @@ export class LeafHashes {
     this.subtract(leaf, this.high(leaf), this.low(leaf));
   }
 
-  /** Where the sum of a leaf stands, if it has a place. */
+  /** Returns the offset of a leaf's hash in `#words`, or `NO_SLOT`. */
   #find(leaf: number): number {
     if (this.#isFull) return leaf * 2;
     if (this.#slots === 0) return NO_SLOT;
@@ -245,7 +246,7 @@ export class LeafHashes {
   }
 
   #index(leaf: number): number {
-    assert(leaf >= 0 && leaf < LEAVES, "leaf {} of {}", leaf, LEAVES);
+    assert(leaf >= 0 && leaf < LEAVES, "leaf {} is out of range for {} leaves", leaf, LEAVES);
     const found = this.#find(leaf);
     if (found !== NO_SLOT) return found;
     if (this.#used >= this.#slots * (3 / 4)) this.#grow();
@@ -256,7 +257,7 @@ export class LeafHashes {
     return slot + 1;
   }
 
-  /** The slot of a leaf, or the free one where it would go. */
+  /** Returns the offset of the leaf's slot, or of the free slot in which to insert it. */
   #probe(leaf: number): number {
     const mask = this.#slots - 1;
     for (let slot = leaf & mask; ; slot = (slot + 1) & mask) {

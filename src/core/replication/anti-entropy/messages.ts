@@ -1,23 +1,24 @@
 /**
- * What two owners of a partition say to each other to find out whether they hold the same, and to
- * mend it where they do not.
+ * The messages of an anti-entropy round, in which two replicas of a partition find and repair their
+ * differences.
  *
- *     initiator                              responder
- *        │── roots-ask (sum of all) ─────────▶│
- *        │◀──────── roots-same │ branches-told│   equal: this is all
- *        │── leaves-ask ─────────────────────▶│   of the branches that differ
- *        │◀──────────────────── leaves-told ──│
- *        │        … what is on its way arrives …
- *        │── leaves-ask ─────────────────────▶│   the same again
- *        │◀──────────────────── leaves-told ──│
- *        │── keys-ask ───────────────────────▶│   of the leaves that differ in the same way
- *        │◀────────────────────── keys-told ──│   page by page
- *        │── trade (records) ────────────────▶│   merges, and answers what is still different
- *        │◀───────────────────────── traded ──│
- *        │── exchange-done ──────────────────▶│
+ *     initiator                                  responder
+ *        │── root-request (root hash) ───────────▶│
+ *        │◀────── root-match │ branches-response ─│   a match ends the round
+ *        │── leaves-request ─────────────────────▶│   for the branches that differ
+ *        │◀───────────────────── leaves-response ─│
+ *        │        … writes in flight arrive …
+ *        │── leaves-request ─────────────────────▶│   the second comparison
+ *        │◀───────────────────── leaves-response ─│
+ *        │── leaf-keys-request ──────────────────▶│   for leaves with an unchanged difference
+ *        │◀────────────────── leaf-keys-response ─│   paginated
+ *        │── sync-request (records) ─────────────▶│   merges, and returns records that still differ
+ *        │◀─────────────────────── sync-response ─│
+ *        │── round-done ─────────────────────────▶│
  *
- * Every message names its exchange. The initiator repeats a question until it is answered, and
- * every question may be answered twice: messages may be lost, doubled, reordered and very late.
+ * Every message carries its round's ID. Messages may be lost, duplicated, reordered or long
+ * delayed, so the initiator resends each request until a response arrives, and every request is
+ * idempotent.
  */
 import type { RecordDigest } from "../../model/causality/record-codec.ts";
 import type { Key } from "../../model/ring/key.ts";
@@ -25,17 +26,20 @@ import type { Key } from "../../model/ring/key.ts";
 export const BRANCHES = 64;
 export const LEAVES_PER_BRANCH = 64;
 export const LEAVES: number = BRANCHES * LEAVES_PER_BRANCH;
-/** Differing leaves that one exchange looks into. */
+/** The maximum number of differing leaves that one round examines. */
 export const ROUND_LEAVES_MAX = 256;
 export const PAGE_KEYS_MAX = 1024;
 export const SYNC_KEYS_MAX = 128;
 
 export interface RootRequest {
   readonly kind: "root-request";
-  /** Never used twice by a node: a random beginning at every boot, then one more each time. */
+  /**
+   * The round ID. It starts at a random value on each boot and then increments, so it is not
+   * reused.
+   */
   readonly id: number;
   readonly epoch: number;
-  /** In which the exchange began. */
+  /** The GC epoch in which the round started. */
   readonly gcEpoch: number;
   readonly partition: number;
   readonly rootHigh: number;
@@ -50,7 +54,7 @@ export interface RootMatch {
 export interface BranchesResponse {
   readonly kind: "branches-response";
   readonly id: number;
-  /** High and low half of each branch, in turn. */
+  /** The high and low half of each branch hash, interleaved. */
   readonly hashes: Uint32Array;
 }
 
@@ -59,7 +63,7 @@ export interface LeavesRequest {
   readonly id: number;
   /** Which of the two comparisons this is: 1 or 2. */
   readonly pass: number;
-  /** Ascending. */
+  /** In ascending order. */
   readonly branches: readonly number[];
 }
 
@@ -68,20 +72,23 @@ export interface LeavesResponse {
   readonly id: number;
   readonly pass: number;
   readonly branches: readonly number[];
-  /** High and low half of each leaf of each branch, in turn. */
+  /** The high and low half of each leaf hash of each branch, interleaved. */
   readonly hashes: Uint32Array;
 }
 
 export interface LeafKeysRequest {
   readonly kind: "leaf-keys-request";
   readonly id: number;
-  /** How many keys were told before. */
+  /** The number of keys already received, which is the offset of the requested page. */
   readonly from: number;
-  /** In any order; when they hold too many keys, only the first of them are told. */
+  /** In any order. If they hold too many keys, only the first leaves are listed. */
   readonly leaves: readonly number[];
 }
 
-/** A key whose record is still on its way to other owners, or one whose row cannot be read. */
+/**
+ * A key's digest, or `recent` if it may still be replicating, or `damaged` if its row is
+ * unreadable.
+ */
 export type KeyState = RecordDigest | "recent" | "damaged";
 
 export interface ListedKey {
@@ -93,7 +100,9 @@ export interface LeafKeysResponse {
   readonly kind: "leaf-keys-response";
   readonly id: number;
   readonly from: number;
-  /** So many of the leaves asked for are told of in full; zero while the responder still scans. */
+  /**
+   * How many of the requested leaves are listed completely. Zero while the responder is scanning.
+   */
   readonly covered: number;
   readonly isLast: boolean;
   readonly keys: readonly ListedKey[];
@@ -101,24 +110,24 @@ export interface LeafKeysResponse {
 
 export interface SyncOffer {
   readonly key: Key;
-  /** No bytes: nothing is held here, or it cannot be read. */
+  /** Empty if the initiator has no record or cannot read it. */
   readonly record: Uint8Array;
 }
 
 export interface SyncRequest {
   readonly kind: "sync-request";
   readonly id: number;
-  /** In which the exchange began. */
+  /** The GC epoch in which the round started. */
   readonly gcEpoch: number;
-  /** 1 for the first trade of an exchange. */
+  /** The sequence number of this request within the round, starting at 1. */
   readonly step: number;
   readonly offers: readonly SyncOffer[];
 }
 
 export interface SyncOfferResult {
-  /** Whether the offer changed anything. */
+  /** Whether merging the offer changed the responder's record. */
   readonly changed: boolean;
-  /** What the responder holds now, where it is not what was offered. */
+  /** The responder's record after the merge, or empty if it equals the offer. */
   readonly record: Uint8Array;
 }
 
@@ -126,11 +135,14 @@ export interface SyncResponse {
   readonly kind: "sync-response";
   readonly id: number;
   readonly step: number;
-  /** For the first of the offers, at least one of them, in their order. */
+  /** The results for a nonempty prefix of the offers, in the same order. */
   readonly results: readonly SyncOfferResult[];
 }
 
-/** Order is the wire's: append only. `no-tree`: it is being built. `ended`: no such exchange. */
+/**
+ * The index is sent on the wire, so only append. `no-tree` means that the tree is still being
+ * built, and `ended` that the round is unknown.
+ */
 export const ROUND_REJECT_REASONS = [
   "busy",
   "not-owner",
@@ -144,7 +156,7 @@ export interface RoundRejected {
   readonly kind: "round-rejected";
   readonly id: number;
   readonly reason: RoundRejectReason;
-  /** The layout epoch of the refuser. */
+  /** The layout epoch of the rejecting node. */
   readonly epoch: number;
 }
 
@@ -163,7 +175,7 @@ export type AntiEntropyResponse =
   | RoundRejected;
 export type AntiEntropyMessage = AntiEntropyRequest | AntiEntropyResponse | RoundDone;
 
-/** What owners differ in: what they tell each other to find out. */
+/** Wraps an anti-entropy message as a node-to-node message. */
 export interface AntiEntropyEnvelope {
   readonly kind: "anti-entropy";
   readonly payload: AntiEntropyMessage;

@@ -32,8 +32,9 @@ function rowOf({ high, low }: RecordDigest): Uint8Array {
 }
 
 /**
- * Rows whose scan keeps the promise of the port and nothing more: those that are written or removed
- * after it began come never, once or twice, as they are or as they once were.
+ * Rows whose scan provides only the minimum guarantee of the engine interface. A row that is
+ * written or removed during the scan is returned zero or more times, in a current or an old
+ * version.
  */
 class AdversarialRows implements RowScan {
   readonly data: Map<Key, DigestRead> = new Map();
@@ -124,7 +125,7 @@ function write({ random, rows, trees }: Fixture, now: number, n: number): void {
   trees.onWrite(now, PARTITION, key(n), before, after);
 }
 
-test("trees: rebuilt while rows are written, a tree is exactly that of the rows", () => {
+test("partition trees: a tree built during concurrent writes matches the rows exactly", () => {
   let passesMax = 0;
   for (let seed = 0; seed < 2000; seed++) {
     const b = bench(seed, [3, 10, 1000][seed % 3], 1 + (seed % 9));
@@ -137,7 +138,7 @@ test("trees: rebuilt while rows are written, a tree is exactly that of the rows"
     const writes = random.integer(6);
     let slices = 0;
     while (trees.get(PARTITION) === undefined) {
-      assert.ok(++slices < 4000, `seed ${seed}: it does not end`);
+      assert.ok(++slices < 4000, `seed ${seed}: the build does not finish`);
       for (let left = random.integer(writes + 1); left > 0; left--) {
         write(b, 0, random.integer(KEYS));
       }
@@ -150,7 +151,7 @@ test("trees: rebuilt while rows are written, a tree is exactly that of the rows"
       if (event.kind === "tree-built") passesMax = Math.max(passesMax, event.passes);
       assert.notEqual(event.kind, "tree-mismatch", `seed ${seed}`);
     }
-    // Built again beside the one in use, while writes go on: the two agree.
+    // A rebuild during further writes must agree with the tree in use.
     trees.rebuild(1, PARTITION);
     for (let slice = 0; slice < 2000 && trees.nextDue <= 1; slice++) {
       if (random.integer(3) === 0) write(b, 1, random.integer(KEYS));
@@ -162,9 +163,8 @@ test("trees: rebuilt while rows are written, a tree is exactly that of the rows"
   assert.ok(passesMax > 10, `${passesMax} passes`);
 });
 
-test("trees: believing every row of a scan is found by the same check", () => {
-  // Writes told only to the tree in use, and not to the one being built: what a rebuild does that
-  // takes a scan for the truth.
+test("partition trees: the same check detects a build that trusts the scan alone", () => {
+  // These writes bypass the build, which models a build that ignores concurrent writes.
   let wrong = 0;
   for (let seed = 0; seed < 50; seed++) {
     const b = bench(seed);
@@ -179,7 +179,7 @@ test("trees: believing every row of a scan is found by the same check", () => {
   assert.ok(wrong > 40, `${wrong} of 50`);
 });
 
-test("trees: a partition that is not owned any more has none, also when it is being built", () => {
+test("partition trees: a partition that is no longer owned loses its tree, even during a build", () => {
   const b = bench("lost");
   for (let n = 0; n < KEYS; n++) b.rows.data.set(key(n), { high: n, low: 1 });
   b.trees.setPartitions(0, [PARTITION]);
@@ -193,7 +193,7 @@ test("trees: a partition that is not owned any more has none, also when it is be
   assert.equal(b.trees.get(PARTITION), undefined);
 });
 
-test("trees: rot is found by building again, named, and not counted", () => {
+test("partition trees: a rebuild detects and reports corrupted rows, and leaves them out", () => {
   const b = bench("rot");
   for (let n = 0; n < KEYS; n++) b.rows.data.set(key(n), { high: n, low: 1 });
   b.trees.setPartitions(0, [PARTITION]);
@@ -210,14 +210,14 @@ test("trees: rot is found by building again, named, and not counted", () => {
     { kind: "tree-mismatch", partition: PARTITION, leaves: 2 },
   ]);
   assert.ok(!b.trees.isFullyReadable(PARTITION));
-  // Replaced by a peer's copy: counted again.
+  // The row counts again once a peer's copy replaces it.
   const before = b.rows.write(key(4), { high: 4, low: 1 });
   b.trees.onWrite(due, PARTITION, key(4), before, { high: 4, low: 1 });
   assert.ok(b.trees.get(PARTITION)!.equals(b.rows.tree()));
   assert.ok(b.trees.isFullyReadable(PARTITION));
 });
 
-test("trees: a row that rotted unnoticed and is replaced leaves a doubt, and a new tree", () => {
+test("partition trees: replacing a row with undetected corruption triggers a rebuild", () => {
   const b = bench("doubt");
   for (let n = 0; n < KEYS; n++) b.rows.data.set(key(n), { high: n, low: 1 });
   b.trees.setPartitions(0, [PARTITION]);
@@ -233,7 +233,7 @@ test("trees: a row that rotted unnoticed and is replaced leaves a doubt, and a n
   assert.ok(b.trees.get(PARTITION)!.equals(b.rows.tree()));
 });
 
-test("trees: a row that could not be read for a while is counted right when it is written", () => {
+test("partition trees: a temporarily unreadable row is counted correctly when it is written", () => {
   const b = bench("for a while");
   for (let n = 0; n < KEYS; n++) b.rows.data.set(key(n), { high: n, low: 1 });
   b.rows.data.set(key(4), DAMAGED);
@@ -246,7 +246,7 @@ test("trees: a row that could not be read for a while is counted right when it i
   assert.ok(b.trees.isFullyReadable(PARTITION));
 });
 
-test("trees: kept over a clean stop, and nothing else is believed", () => {
+test("partition trees: a snapshot restores the trees, and an invalid snapshot is rejected", () => {
   const b = bench("kept");
   for (let n = 0; n < KEYS; n++) b.rows.data.set(key(n), { high: n, low: 1 });
   b.trees.setPartitions(0, [PARTITION, 6, 7]);
@@ -256,13 +256,16 @@ test("trees: kept over a clean stop, and nothing else is believed", () => {
   assert.ok(next.trees.restore(snapshot));
   next.trees.setPartitions(0, [PARTITION, 6]);
   assert.ok(next.trees.get(PARTITION)!.equals(b.trees.get(PARTITION)!));
-  assert.equal(next.trees.get(7), undefined, "not owned any more");
+  assert.equal(next.trees.get(7), undefined, "no longer owned");
   const { nextDue } = next.trees;
-  assert.ok(nextDue > 0 && nextDue <= 1_000, "no hurry to build what is known, whatever its age");
+  assert.ok(
+    nextDue > 0 && nextDue <= 1_000,
+    "a restored tree is rebuilt later within the interval",
+  );
   for (let at = 0; at < snapshot.length; at++) {
     const damaged = snapshot.with(at, snapshot[at]! ^ 1);
     assert.ok(!bench("x").trees.restore(damaged), `byte ${at}`);
-    assert.ok(!bench("x").trees.restore(snapshot.subarray(0, at)), `cut at ${at}`);
+    assert.ok(!bench("x").trees.restore(snapshot.subarray(0, at)), `truncated at ${at}`);
   }
   const otherCluster = new PartitionTrees({
     hasher: new KeyHasher(parseSipKey(new Uint8Array(16))),
@@ -274,10 +277,10 @@ test("trees: kept over a clean stop, and nothing else is believed", () => {
     recentMs: 1,
     emit: () => {},
   });
-  assert.ok(!otherCluster.restore(snapshot), "of another secret");
+  assert.ok(!otherCluster.restore(snapshot), "the snapshot was made with another secret");
 });
 
-test("trees: a tree with unreadable rows is not kept over a stop", () => {
+test("partition trees: a snapshot omits a tree with unreadable rows", () => {
   const b = bench("damaged");
   b.rows.data.set(key(1), DAMAGED);
   b.trees.setPartitions(0, [PARTITION]);
@@ -286,14 +289,14 @@ test("trees: a tree with unreadable rows is not kept over a stop", () => {
   assert.equal(b.trees.snapshot(), undefined);
 });
 
-test("trees: a write is recent for one to two windows", () => {
+test("partition trees: a write is recent for one to two windows", () => {
   const { trees } = bench("recent");
   const after = { high: 1, low: 1 };
   assert.ok(!trees.isRecent(1000, key(1)));
   trees.onWrite(1000, PARTITION, key(1), ABSENT_DIGEST, after);
   trees.onWrite(1000, PARTITION, key(2), after, after);
   assert.ok(trees.isRecent(1000, key(1)));
-  assert.ok(!trees.isRecent(1000, key(2)), "nothing was changed");
+  assert.ok(!trees.isRecent(1000, key(2)), "the write changed nothing");
   assert.ok(trees.isRecent(1099, key(1)));
   assert.ok(!trees.isRecent(1300, key(1)));
   for (let now = 2000; now < 3000; now += 7) {

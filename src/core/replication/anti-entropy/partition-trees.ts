@@ -1,13 +1,14 @@
 /**
- * The trees of a node: which partitions have one, which is being built, and when each is built
- * again.
+ * Manages a node's Merkle trees: which partitions have one, which one is being built, and when each
+ * is rebuilt.
  *
- * A tree is true from the moment it is built, because every write is told. It is kept over a clean
- * stop (`snapshot`, `restore`) and built from the rows after any other, so it is never ahead of
- * them. Now and then each is built anew beside the one in use: when the two differ, rows have
- * rotted or there is a bug; a fact says so, and the one made of the rows is taken.
+ * A tree stays accurate once it is built, because every write is applied to it. It survives a clean
+ * shutdown (`snapshot`, `restore`) and is rebuilt from the rows after a crash, so it is never ahead
+ * of them. Each tree is also rebuilt periodically while the old one stays in use. A difference
+ * between the two indicates corruption or a bug: a `tree-mismatch` event reports it, and the
+ * rebuilt tree replaces the old one.
  *
- *     snapshot   version u8 │ secret's fingerprint u32 │ count
+ *     snapshot   version u8 │ fingerprint of the secret u32 │ count
  *                count × (partition │ tree bytes) │ CRC-32C u32
  */
 import { ByteReader, ByteWriter } from "../../base/bytes.ts";
@@ -28,11 +29,11 @@ export interface PartitionTreesDeps {
   readonly rows: RowScan;
   readonly random: Random;
   readonly limits: BuildLimits;
-  /** A tree is built again after so long, or half of it. */
+  /** A tree is rebuilt after a random time between half of this interval and all of it. */
   readonly rebuildMs: number;
-  /** A tree in doubt is built again after so long. */
+  /** A tree that may be inaccurate is rebuilt after this delay. */
   readonly suspectRebuildMs: number;
-  /** A write counts as recent for so long, or twice as long. */
+  /** A write counts as recent for one to two times this duration. */
   readonly recentMs: number;
   readonly emit: (event: AntiEntropyEvent) => void;
 }
@@ -49,16 +50,16 @@ interface Building {
 
 const SNAPSHOT_VERSION = 1;
 const CHECKSUM_BYTES = 4;
-/** About two thousand full trees: a stop must not take long. */
+/** Enough for about 2,000 full trees. The limit keeps shutdown fast. */
 const SNAPSHOT_BYTES_MAX: number = 64 * 1024 * 1024;
 
 export class PartitionTrees {
   readonly #deps: PartitionTreesDeps;
   readonly #recent: RecentWrites;
   readonly #known: Map<number, CountedTree> = new Map();
-  /** When each owned partition is built next; others are in no hurry. */
+  /** The next build time of each owned partition. */
   readonly #dueAt: Map<number, Instant> = new Map();
-  /** Entries that no longer say what `dueAt` says are passed over. */
+  /** The builds by due time. Entries that no longer match `#dueAt` are skipped. */
   readonly #queue: Heap<DueEntry> = new Heap(isBefore);
   #building: Building | undefined = undefined;
 
@@ -67,12 +68,12 @@ export class PartitionTrees {
     this.#recent = new RecentWrites(deps.recentMs);
   }
 
-  /** The tree of a partition, when there is one that can be believed. */
+  /** Returns the partition's tree, or undefined if it is not built yet. */
   get(partition: number): MerkleTree | undefined {
     return this.#known.get(partition)?.tree;
   }
 
-  /** Whether every row that the tree stands for could be read. */
+  /** Whether the tree is accurate and all of its rows were readable. */
   isFullyReadable(partition: number): boolean {
     const counted = this.#known.get(partition);
     return counted !== undefined && counted.damaged.size === 0 && !counted.isSuspect;
@@ -83,9 +84,9 @@ export class PartitionTrees {
   }
 
   /**
-   * Every write of a row, at once: what `digest` said before it and what it says after, also when
-   * that is the same: a scan may miss a row that was written. A removal is a write too, and leaves
-   * the absent digest.
+   * Applies a write, given the row's digest before and after it. Call this for every write, even if
+   * the digest is unchanged, because a scan may miss a written row. A removal is a write that
+   * leaves the absent digest.
    */
   onWrite(now: Instant, partition: number, key: Key, before: DigestRead, after: DigestRead): void {
     const hash = this.#deps.hasher.of(key);
@@ -100,7 +101,7 @@ export class PartitionTrees {
     if (known.isSuspect && !wasSuspect) this.#setDue(partition, now + this.#deps.suspectRebuildMs);
   }
 
-  /** Which partitions need a tree from now on: the owned ones that somebody else owns too. */
+  /** Sets the partitions that need a tree: those that this node owns together with other nodes. */
   setPartitions(now: Instant, partitions: readonly number[]): void {
     const owned = new Set(partitions);
     for (const partition of [...this.#dueAt.keys()]) {
@@ -119,12 +120,12 @@ export class PartitionTrees {
     }
   }
 
-  /** To be built again now, whatever its age. */
+  /** Schedules an immediate rebuild, regardless of the tree's age. */
   rebuild(now: Instant, partition: number): void {
     if (this.#dueAt.has(partition)) this.#setDue(partition, now);
   }
 
-  /** When there is something to do for `work`. */
+  /** When `work` next has something to do. */
   get nextDue(): Instant {
     if (this.#building !== undefined) return Number.NEGATIVE_INFINITY;
     for (let due = this.#queue.peek(); due !== undefined; due = this.#queue.peek()) {
@@ -134,7 +135,7 @@ export class PartitionTrees {
     return Number.POSITIVE_INFINITY;
   }
 
-  /** One slice of a build, if one is due. Answers the partition whose tree is done with it. */
+  /** Runs one slice of a build, if one is due. Returns the partition if that completes its tree. */
   work(now: Instant): number | undefined {
     if (this.nextDue > now) return undefined;
     this.#building ??= this.#startBuild(this.#queue.pop()!.partition);
@@ -146,8 +147,8 @@ export class PartitionTrees {
   }
 
   /**
-   * Trees that cannot be trusted in every leaf are left out, and those that there is no room for:
-   * they are built again.
+   * Serializes the trees. Trees with unreadable rows or doubtful hashes, and those beyond the size
+   * limit, are omitted and will be rebuilt.
    */
   snapshot(): Uint8Array | undefined {
     const trees: (readonly [partition: number, tree: Uint8Array])[] = [];
@@ -173,9 +174,9 @@ export class PartitionTrees {
   }
 
   /**
-   * The trees of a snapshot, for a new node whose rows are those that it was taken of: after a
-   * clean stop, and before the first write. Call it before `own`. False when it is not one, or of
-   * another secret; nothing is taken then.
+   * Loads the trees from a snapshot. The rows must be unchanged since it was taken, so call this
+   * only after a clean shutdown, before the first write and before `setPartitions`. Returns false
+   * and loads nothing if the snapshot is malformed or was made with another secret.
    */
   restore(bytes: Uint8Array): boolean {
     const trees = this.#decode(bytes);
@@ -227,7 +228,7 @@ export class PartitionTrees {
     return now + half + this.#deps.random.integer(half + 1);
   }
 
-  /** For a tree that a clean stop has left: it may be of any age. */
+  /** A restored tree has an unknown age, so its rebuild may be due at any point in the interval. */
   #randomRebuildAt(now: Instant): Instant {
     const { random, rebuildMs } = this.#deps;
     return now + random.integer(rebuildMs + 1);
@@ -243,18 +244,17 @@ function isBefore(left: DueEntry, right: DueEntry): boolean {
   return left.at !== right.at ? left.at < right.at : left.partition < right.partition;
 }
 
-/**
- * Which keys were written in the last few seconds. Their records are probably still on their way to
- * the other owners, so a difference there is not one to repair.
- *
- * Two bitmaps over a hash of the key: one is filled, the other is what was filled before, and every
- * `windowMs` they change places. A key counts as recent for one to two windows. Now and then one
- * counts that was not written; it is looked at another time. 128 KiB each, whatever the load.
- */
-
 const BITS_LOG2 = 20;
 const WORDS: number = 1 << (BITS_LOG2 - 5);
 
+/**
+ * Tracks the keys written in the last few seconds. They are probably still replicating, so
+ * anti-entropy should not repair them.
+ *
+ * There are two bitmaps indexed by key hash, one for the current window and one for the previous
+ * one, and they rotate every `windowMs`. A key counts as recent for one to two windows. A false
+ * positive only defers a key to a later round. Each bitmap takes 128 KiB, regardless of the load.
+ */
 class RecentWrites {
   readonly #windowMs: number;
   #filling: Uint32Array = new Uint32Array(WORDS);
@@ -287,7 +287,7 @@ class RecentWrites {
   }
 }
 
-/** The low half: the leaf is made of the high one. */
+/** Uses the low half of the hash, because the high half selects the leaf. */
 function bitOf({ lo }: SipHash): number {
   return lo & ((1 << BITS_LOG2) - 1);
 }

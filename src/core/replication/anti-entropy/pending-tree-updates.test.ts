@@ -11,7 +11,7 @@ import { PendingTreeUpdates } from "./pending-tree-updates.ts";
 
 const PARTITIONS = 4;
 
-/** A row is its version, in one byte. */
+/** A test row consists of a one-byte version. */
 function rowOf(version: number): Uint8Array {
   return Uint8Array.of(version);
 }
@@ -27,7 +27,7 @@ function pending(): PendingTreeUpdates {
   });
 }
 
-test("untold writes: of every key what it was before the first of them, once", () => {
+test("pending tree updates: each key is flushed once, with its digest before the first write", () => {
   const writes = pending();
   const [a, b, c] = [keyOf("b", "a"), keyOf("b", "b"), keyOf("b", "c")];
   writes.add(0, a, undefined);
@@ -55,7 +55,7 @@ test("untold writes: of every key what it was before the first of them, once", (
   assert.equal(writes.count, 0);
 });
 
-test("untold writes: whoever is told in any order and slices, knows every row as it is", () => {
+test("pending tree updates: flushing in any order and batch size yields the current digests", () => {
   const random = new Random("untold");
   const writes = pending();
   const rows = new Map<Key, Uint8Array>();

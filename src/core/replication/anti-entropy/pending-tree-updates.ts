@@ -1,13 +1,13 @@
 /**
- * Writes that the trees have not been told of yet.
+ * Buffers writes that have not been applied to the Merkle trees yet.
  *
- *     write a, write b, write a, write a   ──a while later──▶   a: what it was ─▶ what it is
- *                                                               b: what it was ─▶ what it is
+ *     write a, write b, write a, write a   ──later──▶   a: old digest ─▶ current digest
+ *                                                       b: old digest ─▶ current digest
  *
- * A tree is moved by the difference of two digests, and to hash them costs more than the write
- * itself. So a write only leaves what was there before it, and only the first of a key does; the
- * trees are told later, of all of them at once, in slices. Whoever looks at a tree has it told
- * first, so nobody sees the difference.
+ * A tree update hashes two digests, which costs more than the write itself. A write therefore only
+ * records the previous digest, and only the first write of a key does. The updates are applied
+ * later in batches. Every reader of a tree flushes that partition first, so the delay is not
+ * observable.
  */
 import type { Key } from "../../model/ring/key.ts";
 import type { RowRead } from "../../storage/engine.ts";
@@ -20,7 +20,7 @@ export type ApplyTreeUpdate = (partition: number, key: Key, before: DigestRead) 
 export class PendingTreeUpdates {
   readonly #rows: RowScan;
   readonly #byPartition: (Map<Key, DigestRead> | undefined)[] = [];
-  /** Partitions that have some, and maybe some that have none any more. */
+  /** The partitions with pending updates. Some of them may have been flushed already. */
   #touched: number[] = [];
   #count = 0;
 
@@ -32,7 +32,7 @@ export class PendingTreeUpdates {
     return this.#count;
   }
 
-  /** A row is about to be stored in place of `before`. */
+  /** Records that a row is about to replace `before`. */
   add(partition: number, key: Key, before: RowRead): void {
     let writes = this.#byPartition[partition];
     if (writes === undefined) {
@@ -46,7 +46,7 @@ export class PendingTreeUpdates {
     this.#count++;
   }
 
-  /** Of one partition, all. */
+  /** Applies all pending updates of one partition. */
   flushPartition(partition: number, apply: ApplyTreeUpdate): void {
     const writes = this.#byPartition[partition];
     if (writes === undefined) return;
@@ -55,7 +55,7 @@ export class PendingTreeUpdates {
     for (const [key, before] of writes) apply(partition, key, before);
   }
 
-  /** Of all partitions, about so many. */
+  /** Applies about `count` updates, one whole partition at a time. */
   flushSome(count: number, apply: ApplyTreeUpdate): void {
     let left = count;
     while (left > 0) {

@@ -1,11 +1,11 @@
 /**
- * The side that is asked. It answers from its tree and its rows, and keeps little: per open
- * exchange the keys of the leaves that were asked for, found by one scan, and the flags of the last
- * trade, so that a question that is asked twice has the same answer twice.
+ * The responding side of anti-entropy rounds. It serves requests from its tree and rows, and keeps
+ * little state per round: the keys of the requested leaves, found by one scan, and the `changed`
+ * flags of the last sync request, so that a duplicate request gets the same response.
  *
- * An exchange is open from a `roots-ask` that differs to its `exchange-done`, or until nothing was
- * asked for a while. Few are open at one time and one for each peer; others are refused politely,
- * and come back. Equal roots need none.
+ * A session lasts from a `root-request` with a different hash until `round-done` or an idle
+ * timeout. There is at most one session per peer, and `respondersMax` in total. Further initiators
+ * are rejected as `busy` and retry later. Equal roots need no session.
  */
 import { unreachable } from "../../base/assert.ts";
 import { EMPTY_BYTES } from "../../base/bytes.ts";
@@ -32,18 +32,18 @@ import {
 import { isSameDigest, mergeInto } from "./store.ts";
 
 export interface ResponderDeps extends AntiEntropyEnv {
-  /** Of the layout in force, and of one of its partitions. */
+  /** The epoch of the current layout. `epochOf` returns the epoch of one partition. */
   epoch(): number;
   epochOf(partition: number): number;
-  /** Whether nobody listens any more to what bears this era; who sent it learns why. */
+  /** Whether messages from this GC epoch are no longer accepted. If so, the sender is notified. */
   isGcEpochExpired(from: NodeId, gcEpoch: number): boolean;
   /** Whether both this node and the peer own the partition. */
   areReplicas(partition: number, peer: NodeId): boolean;
-  /** Whether this node is asking the peer about the same partition, and goes first. */
+  /** Whether this node has initiated a round for the same pair, and that round takes precedence. */
   hasPriority(partition: number, peer: NodeId): boolean;
   send(to: NodeId, response: AntiEntropyResponse): void;
   emit(event: AntiEntropyEvent): void;
-  /** The sums of the whole partition are those of the peer. */
+  /** Called when the partition's root hash equals the peer's. */
   onInSync(now: Instant, partition: number, peer: NodeId): void;
 }
 
@@ -51,21 +51,21 @@ interface ResponderSession {
   readonly peer: NodeId;
   readonly id: number;
   readonly epoch: number;
-  /** In which it began. */
+  /** The GC epoch in which the round started. */
   readonly gcEpoch: number;
   readonly partition: number;
   lastRequestAt: Instant;
   listing: LeafListing | undefined;
-  /** To be answered when the listing is complete. */
+  /** The request to respond to once the listing is complete. */
   waiting: LeafKeysRequest | undefined;
-  /** Keys in the order of the scan, when it is complete. */
+  /** The listed keys in scan order, once the listing is complete. */
   keys: readonly Key[];
   step: number;
-  /** What the offers of that step changed when they first came. */
+  /** Which offers of that step changed a record when they first arrived. */
   changed: readonly boolean[];
 }
 
-/** Of a listed key: its state and the length of its length. */
+/** The encoded size of a listed key's state and length prefix. */
 const KEY_OVERHEAD_BYTES = 11;
 
 const NO_LISTINGS: readonly LeafListing[] = [];
@@ -82,7 +82,7 @@ export class AntiEntropyResponder {
     return this.#sessions.size;
   }
 
-  /** Scans to be worked on by whoever paces them. */
+  /** The incomplete scans. `AntiEntropy` advances them in paced slices. */
   listings(): readonly LeafListing[] {
     if (this.#sessions.size === 0) return NO_LISTINGS;
     const open: LeafListing[] = [];
@@ -101,7 +101,7 @@ export class AntiEntropyResponder {
   }
 
   onRequest(now: Instant, from: NodeId, request: AntiEntropyRequest): void {
-    // What it offers, or what its answer would ask for, may have been forgotten meanwhile.
+    // A round from an expired GC epoch could transfer values whose tombstones were collected since.
     const hasGcEpoch = request.kind === "root-request" || request.kind === "sync-request";
     if (hasGcEpoch && this.#deps.isGcEpochExpired(from, request.gcEpoch)) {
       return this.#reject(from, request.id, "ended");
@@ -130,7 +130,7 @@ export class AntiEntropyResponder {
     }
   }
 
-  /** The listings have got further: whoever waits for one that is complete is answered. */
+  /** Responds to the waiting requests whose listings are now complete. */
   onListed(now: Instant): void {
     for (const session of this.#sessions.values()) {
       const { waiting, listing } = session;
@@ -160,7 +160,7 @@ export class AntiEntropyResponder {
     }
   }
 
-  /** Longer than an initiator is silent: between its questions it waits for writes to settle. */
+  /** Longer than an initiator's longest pause, which is the wait for writes to settle. */
   get #idleMs(): number {
     const { settleMs, responseTimeoutMs } = this.#deps.config;
     return settleMs + responseTimeoutMs;
@@ -179,7 +179,7 @@ export class AntiEntropyResponder {
       return this.#deps.onInSync(now, partition, from);
     }
     const open = this.#sessions.get(from);
-    // Numbers of a peer ascend: this question is older than the exchange that is open.
+    // A peer's round IDs increase, so this request is older than the open session.
     if (open !== undefined && open.id > id) return;
     if (this.#deps.hasPriority(partition, from)) return this.#decline(from, request, "busy");
     const isFull = this.#sessions.size >= this.#deps.config.respondersMax;
@@ -235,7 +235,7 @@ export class AntiEntropyResponder {
   }
 
   #onSyncRequest(session: ResponderSession, { id, step, offers }: SyncRequest): void {
-    // An older trade was answered already, or nobody would have made this one.
+    // The initiator sends a step only after the previous one's response, so an older step is stale.
     if (step < session.step) return;
     const before = step === session.step ? session.changed : [];
     const results: SyncOfferResult[] = [];
@@ -255,7 +255,7 @@ export class AntiEntropyResponder {
     this.#deps.send(session.peer, { kind: "sync-response", id, step, results });
   }
 
-  /** What is held here, where it is not what was offered. */
+  /** Returns the local record if it differs from the offer, and empty bytes otherwise. */
   #recordToReturn(partition: number, key: Key, offered: Uint8Array): Uint8Array {
     const { store } = this.#deps;
     const digest = store.digest(partition, key);

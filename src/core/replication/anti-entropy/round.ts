@@ -1,30 +1,30 @@
 /**
- * One exchange, on the side that began it: is what we hold of a partition the same, and if not,
- * which keys differ?
+ * The initiator's side of one anti-entropy round. It checks whether a peer stores the same data for
+ * a partition, and syncs the keys that differ.
  *
- *     roots ─▶ first ─▶ settling ─▶ second ─▶ keys ─▶ trade ─▶ done
+ *     roots ─▶ first ─▶ settling ─▶ second ─▶ keys ─▶ sync-request ─▶ done
  *       └─ equal: in sync
  *
- * Most differences between two owners are writes on their way, and repairing those would double the
- * traffic of every write. So leaves are compared twice, with time for every write to arrive in
- * between, and only those are looked into whose two sums are the same as before and still not
- * equal. Keys that were written in the last seconds, here or there, are left out even then.
+ * Most differences between two replicas are writes in flight, and repairing those would double the
+ * write traffic. The round therefore compares the leaves twice, with enough time in between for any
+ * write to arrive, and examines only leaves that differ with the same two hashes both times. Even
+ * then, it skips keys that either side wrote in the last few seconds.
  *
- * Records go both ways and are merged by who receives them. The initiator offers what it holds, the
- * responder merges that and answers what it holds then, where that is something else:
+ * Records flow in both directions, and the receiver merges them. The initiator offers its record.
+ * The responder merges it, and returns its own record if that still differs:
  *
- *     here   there               offer      answer
- *     newer  older, or nothing   record     same
- *     older  newer               record     record
- *     none   some                —          record
- *     damaged, and there is some —          record
- *     some   damaged             record     same
+ *     initiator   responder        offer      response
+ *     newer       older, or none   record     —
+ *     older       newer            record     record
+ *     none        a record         —          record
+ *     damaged     a record         —          record
+ *     a record    damaged          record     —
  *
- * A damaged row counts as needing the other's copy, never as absent, and a tombstone is a record.
+ * A damaged row needs the other side's copy and never counts as absent. A tombstone is a record
+ * like any other.
  *
- * Questions are repeated until they are answered, and an answer that is not to the question of the
- * moment is ignored. The exchange ends, whatever happens: by its deadline, or by the silence of the
- * peer.
+ * Each request is resent until its response arrives, and other responses are ignored. A round
+ * always ends, at the latest at its deadline or when the peer stops responding.
  */
 import { unreachable } from "../../base/assert.ts";
 import { EMPTY_BYTES } from "../../base/bytes.ts";
@@ -57,7 +57,7 @@ export interface AntiEntropyRoundDeps extends AntiEntropyEnv {
   readonly peer: NodeId;
   readonly partition: number;
   readonly epoch: number;
-  /** In which it begins. */
+  /** The GC epoch in which the round starts. */
   readonly gcEpoch: number;
   readonly budget: KeyBudget;
   send(request: AntiEntropyRequest): void;
@@ -77,13 +77,13 @@ export class AntiEntropyRound {
   keysUnchanged = 0;
   keysRecent = 0;
   keysStuck = 0;
-  /** Set when it is over. */
+  /** Set when the round has ended. */
   result: AntiEntropyResult | undefined = undefined;
   readonly #deps: AntiEntropyRoundDeps;
   #phase: Phase = "roots";
-  /** What the peer is to answer; nothing while this side is the one to speak. */
+  /** The request that awaits a response, or undefined if the next step is local. */
   #request: AntiEntropyRequest | undefined = undefined;
-  /** When to ask again, or else to go on. */
+  /** When to resend the request or take the next step. */
   #wakeAt: Instant = Number.POSITIVE_INFINITY;
   #lastResponseAt: Instant;
   #branches: readonly number[] = [];
@@ -119,12 +119,12 @@ export class AntiEntropyRound {
     return Math.min(this.#wakeAt, this.#responseDeadline, this.#roundDeadline);
   }
 
-  /** To be worked on by whoever paces the scans. */
+  /** The local scan. `AntiEntropy` advances it in paced slices. */
   get listing(): LeafListing | undefined {
     return this.#keys?.listing;
   }
 
-  /** Ends it for a reason from outside. */
+  /** Ends the round, unless it has already ended. */
   end(result: AntiEntropyResult): void {
     this.result ??= result;
   }
@@ -150,7 +150,7 @@ export class AntiEntropyRound {
     }
   }
 
-  /** `mayWork`: whether the node has time for more than to listen. */
+  /** If `mayWork` is false, the round handles timeouts and resends but starts no new step. */
   advance(now: Instant, mayWork: boolean): void {
     if (this.result !== undefined) return;
     if (now >= this.#roundDeadline) return this.end("late");
@@ -163,7 +163,7 @@ export class AntiEntropyRound {
     else this.#syncNext(now);
   }
 
-  /** The own listing has got further. */
+  /** Call this after the local listing has advanced. */
   onListed(now: Instant): void {
     if (this.#keys?.isComplete === true) this.#startSync(now, this.#keys);
   }
@@ -186,7 +186,7 @@ export class AntiEntropyRound {
     this.#deps.send(request);
   }
 
-  /** It is for this side to go on. */
+  /** Stops waiting for a response and schedules the next local step. */
   #pauseUntil(at: Instant): void {
     this.#request = undefined;
     this.#wakeAt = at;
@@ -211,7 +211,10 @@ export class AntiEntropyRound {
     else this.#onSecondPass(now, differing);
   }
 
-  /** Of too many, the next exchange takes others: what cannot be mended holds up nothing else. */
+  /**
+   * If too many leaves differ, each round selects a different subset, so that leaves that cannot be
+   * repaired do not starve the others.
+   */
   #onFirstPass(now: Instant, differing: readonly LeafDifference[]): void {
     if (differing.length === 0) return this.end("unstable");
     const start = ((this.id % differing.length) * ROUND_LEAVES_MAX) % differing.length;
@@ -246,14 +249,14 @@ export class AntiEntropyRound {
     this.onListed(now);
   }
 
-  /** The own scan takes longer than that of the peer, which is to know that we are still here. */
+  /** Keeps the peer's session open while the local scan is still running. */
   #keepAlive(now: Instant): void {
     if (this.#keys !== undefined) this.#deps.send(this.#keysRequest(this.#keys));
     this.#pauseUntil(now + this.#deps.config.resendMs);
   }
 
-  #keysRequest({ receivedCount: responseCount, listing }: KeyComparison): LeafKeysRequest {
-    return { kind: "leaf-keys-request", id: this.id, from: responseCount, leaves: listing.leaves };
+  #keysRequest({ receivedCount, listing }: KeyComparison): LeafKeysRequest {
+    return { kind: "leaf-keys-request", id: this.id, from: receivedCount, leaves: listing.leaves };
   }
 
   #startSync(now: Instant, keys: KeyComparison): void {
@@ -312,7 +315,7 @@ export class AntiEntropyRound {
     return this.keysMoved + this.keysStuck > 0 ? "stuck" : "unstable";
   }
 
-  /** The tree may be gone by now, with the partition. */
+  /** Returns the tree, or ends the round if this node has lost the partition. */
   #tree(): MerkleTree | undefined {
     const tree = this.#deps.tree(this.partition);
     if (tree === undefined) this.end("moved");
@@ -325,8 +328,8 @@ function isSameList(left: readonly number[], right: readonly number[]): boolean 
 }
 
 /**
- * How many keys anti-entropy may move: so many a second, and after a rest as many at once as
- * `burst`. Clients come first.
+ * A token bucket that limits the keys that anti-entropy transfers, to protect client traffic. It
+ * allows `perSecond` keys per second and bursts of up to `burst`.
  */
 
 export class KeyBudget {
@@ -341,7 +344,7 @@ export class KeyBudget {
     this.#keys = burst;
   }
 
-  /** Takes up to `wanted` keys; answers how many. */
+  /** Takes up to `requested` keys and returns the number granted. */
   take(now: Instant, requested: number): number {
     this.#refill(now);
     const taken = Math.min(requested, Math.floor(this.#keys));
@@ -349,12 +352,12 @@ export class KeyBudget {
     return taken;
   }
 
-  /** For what was taken and not used. */
+  /** Returns unused keys to the budget. */
   release(count: number): void {
     this.#keys = Math.min(this.#burst, this.#keys + count);
   }
 
-  /** When there is a whole key to take. */
+  /** Returns when the next key becomes available. */
   nextAt(now: Instant): Instant {
     this.#refill(now);
     return this.#keys >= 1 ? now : now + Math.ceil(((1 - this.#keys) * 1000) / this.#perSecond);
@@ -368,20 +371,20 @@ export class KeyBudget {
 }
 
 /**
- * Leaves whose sums are not the same here and there.
+ * A leaf whose local hash differs from the peer's.
  *
- * A difference that is still the same after a while, on both sides, is not a write on its way: one
- * of the two would have changed when it arrived.
+ * If both hashes are unchanged after a delay, the difference is not a write in flight, because its
+ * arrival would have changed one of them.
  */
 
 interface LeafDifference {
   readonly leaf: number;
-  /** High and low half. */
+  /** The high and low half of the hash. */
   readonly ours: readonly [number, number];
   readonly theirs: readonly [number, number];
 }
 
-/** The places at which two lists of sums, each in two halves, differ. */
+/** Returns the indexes at which two lists of hashes differ. Each hash takes two words. */
 function differingIndexes(ours: Uint32Array, theirs: Uint32Array): readonly number[] {
   const indexes: number[] = [];
   for (let index = 0; index * 2 < ours.length; index++) {
@@ -391,7 +394,7 @@ function differingIndexes(ours: Uint32Array, theirs: Uint32Array): readonly numb
   return indexes;
 }
 
-/** Of the leaves of these branches. */
+/** Returns the differing leaves of these branches. */
 function leafDifferences(
   branches: readonly number[],
   ours: Uint32Array,
@@ -404,7 +407,7 @@ function leafDifferences(
   });
 }
 
-/** The leaves that differed before and differ now, by the same pair of sums. */
+/** Returns the leaves that differ in both comparisons, with the same pair of hashes. */
 function persistentLeaves(
   before: readonly LeafDifference[],
   now: readonly LeafDifference[],
@@ -418,7 +421,7 @@ function persistentLeaves(
   return persistent.map(({ leaf }) => leaf);
 }
 
-/** The branches that these leaves are on, ascending. */
+/** Returns the branches that contain these leaves, in ascending order. */
 function branchesOf(differences: readonly LeafDifference[]): readonly number[] {
   const branches = new Set(differences.map(({ leaf }) => Math.floor(leaf / LEAVES_PER_BRANCH)));
   return [...branches].sort((left, right) => left - right);

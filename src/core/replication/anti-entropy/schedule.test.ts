@@ -33,7 +33,7 @@ function pairs(partitions: number): Pair[] {
   return all;
 }
 
-test("schedule: every pair once in a round, then less and less while all is well", () => {
+test("schedule: each pair is compared once per interval, and less often while it stays in sync", () => {
   const schedule = createSchedule(10);
   const gaps: number[] = [];
   const before = new Map<string, number>();
@@ -52,7 +52,7 @@ test("schedule: every pair once in a round, then less and less while all is well
   assert.ok(gaps.slice(-40).every((gap) => gap >= 3000 && gap <= 4000));
 });
 
-test("schedule: what was repaired is proven soon, what failed is tried less and less", () => {
+test("schedule: a repaired pair is verified soon, and a failing pair backs off", () => {
   const schedule = createSchedule(1);
   const pair = schedule.take(0)!;
   const other = schedule.take(0)!;
@@ -76,7 +76,7 @@ test("schedule: what was repaired is proven soon, what failed is tried less and 
   }
 });
 
-test("schedule: pairs of a peer that is away rest, and come first when it is back", () => {
+test("schedule: pairs of a down peer are skipped, and are due immediately when it returns", () => {
   const schedule = createSchedule(3);
   down.add(A);
   const taken: Pair[] = [];
@@ -90,7 +90,7 @@ test("schedule: pairs of a peer that is away rest, and come first when it is bac
   assert.equal(schedule.take(5)!.peer, A);
 });
 
-test("schedule: the pairs of a new layout are due at once, those that stay are left alone", () => {
+test("schedule: new pairs are due immediately, and existing pairs keep their schedule", () => {
   const schedule = createSchedule(2);
   for (let pair = schedule.take(0); pair !== undefined; pair = schedule.take(0)) {
     schedule.onInSync(0, pair, 0);
@@ -108,7 +108,7 @@ test("schedule: the pairs of a new layout are due at once, those that stay are l
   assert.equal(schedule.verifiedAt(0, A), undefined);
 });
 
-test("schedule: repair that was asked for has a beginning, an end and an estimate", () => {
+test("schedule: a requested repair reports its progress and an estimate until it completes", () => {
   const schedule = createSchedule(4);
   for (let pair = schedule.take(0); pair !== undefined; pair = schedule.take(0)) {
     schedule.onInSync(0, pair, 0);
@@ -120,7 +120,7 @@ test("schedule: repair that was asked for has a beginning, an end and an estimat
   down.add(B);
   for (let now = 100; now < 300; now += 50) {
     const pair = schedule.take(now)!;
-    // A proof from before is none.
+    // A verification from before the request does not count.
     if (now === 100) schedule.onInSync(now, pair, 99);
     else schedule.onInSync(now, pair, now);
   }
@@ -137,7 +137,7 @@ test("schedule: repair that was asked for has a beginning, an end and an estimat
   assert.deepEqual(schedule.progress(330), { done: 4, total: 4, waiting: 0, etaMs: 0 });
 });
 
-test("schedule: a second wish is not met by a comparison from before it", () => {
+test("schedule: a second request is not satisfied by a round that started before it", () => {
   const schedule = createSchedule(1);
   for (let pair = schedule.take(0); pair !== undefined; pair = schedule.take(0)) {
     schedule.onInSync(0, pair, 0);
@@ -150,7 +150,7 @@ test("schedule: a second wish is not met by a comparison from before it", () => 
   assert.equal(schedule.verifiedAt(pair.partition, pair.peer), 100);
 });
 
-test("schedule: what is told of pairs, as numbers and one by one", () => {
+test("schedule: a report has counters and the status of each pair", () => {
   const schedule = createSchedule(3);
   const status = { kind: "status", partition: undefined, from: 0 } as const;
   const list = { kind: "list", partition: undefined, from: 1 } as const;
@@ -189,7 +189,7 @@ test("schedule: what is told of pairs, as numbers and one by one", () => {
   assert.equal(schedule.report(104, 5, status).pending.stuck, 1);
 });
 
-test("schedule: of many pairs whole partitions are told, and where to go on", () => {
+test("schedule: a long list is paginated by whole partitions", () => {
   const count = PAIRS_PER_PAGE_MAX / 2 + 3;
   const schedule = createSchedule(count);
   const seen: number[] = [];
@@ -206,7 +206,7 @@ test("schedule: of many pairs whole partitions are told, and where to go on", ()
   );
 });
 
-test("budget: a burst, then so many a second", () => {
+test("key budget: allows a burst, then a fixed rate", () => {
   const budget = new KeyBudget(100, 20);
   assert.equal(budget.take(1000, 50), 20);
   assert.equal(budget.take(1000, 1), 0);

@@ -1,20 +1,20 @@
 /**
- * Whom to compare what with next.
+ * Decides which partition to compare with which peer next.
  *
- * Every pair of an owned partition and another owner has a time when it is due. The first is at
- * once, and at once again when the peer comes back after it was away. Then it depends on how the
- * last exchange ended:
+ * Each pair of an owned partition and another replica has a due time. A pair is due immediately
+ * when it is created and when its peer reconnects. After that, the due time depends on the last
+ * result:
  *
- *     in sync               after a round; after twice, four, … times as long when that repeats
- *     repaired              soon: to prove it, and to find what there was no room for
- *     unsettled, busy       soon: it says nothing of the pair but that somebody writes
- *     anything else         soon, then after twice, four, … times as long
+ *     in-sync           after one interval, then 2, 4, … intervals while it stays in sync
+ *     repaired          soon, to verify the repair and to find differences beyond the round's limits
+ *     unstable, busy    soon, without backoff, because neither indicates a problem with the pair
+ *     any other         soon, with exponential backoff
  *
- * Pairs of a peer that is away rest. When the peer compared with us and found no difference, that
- * counts as if we had asked: in a quiet cluster every pair is compared once, not from both ends.
+ * Pairs whose peer is down are not scheduled. A match in a round that the peer initiated counts for
+ * this node too, so an idle cluster compares each pair once and not from both ends.
  *
- * Somebody may ask for repair: then all pairs concerned are due at once, and each is done when it
- * is proven in sync. Done, total and the time per pair so far make the estimate.
+ * A requested repair makes all affected pairs due immediately, and each is done once it is
+ * verified. The estimated time remaining is extrapolated from the time per pair so far.
  */
 import { Heap } from "../../base/heap.ts";
 import type { Instant } from "../../base/instant.ts";
@@ -36,25 +36,25 @@ export interface Pair {
   readonly peer: NodeId;
 }
 
-/** Of the repair that was asked for; zero of zero when none was. */
+/** The progress of a requested repair. `done` and `total` are zero if none was requested. */
 export interface RepairProgress {
   readonly done: number;
   readonly total: number;
-  /** Pairs left whose peer is away. */
+  /** The remaining pairs whose peer is down. */
   readonly waiting: number;
   /** Undefined until the first pair is done. */
   readonly etaMs: number | undefined;
 }
 
 interface ScheduledPair extends TrackedPair {
-  /** Breaks ties: the order in which pairs came to be. */
+  /** The creation order, which breaks ties between due times. */
   readonly sequence: number;
   dueAt: Instant;
-  /** How often in a row it was in sync, or was not. */
+  /** The number of consecutive in-sync results. `failedCount` counts consecutive failures. */
   cleanCount: number;
   failedCount: number;
   verifiedAt: Instant | undefined;
-  /** When somebody last asked to compare it. */
+  /** When a repair of this pair was last requested. */
   requestedAt: Instant;
   result: AntiEntropyResult | undefined;
   keysMoved: number;
@@ -66,7 +66,7 @@ interface DueEntry {
   readonly pair: ScheduledPair;
 }
 
-/** Failed pairs are tried again after retryMs × 2^3 at the latest, if that is within a round. */
+/** The retry delay of a failing pair grows to retryMs × 2^3, but never beyond `intervalMs`. */
 const DOUBLINGS_MAX = 3;
 
 export class RepairSchedule {
@@ -74,7 +74,7 @@ export class RepairSchedule {
   readonly #random: Random;
   readonly #isUp: (peer: NodeId) => boolean;
   readonly #pairs: Map<NodeId, Map<number, ScheduledPair>> = new Map();
-  /** Entries that no longer say what their pair says are passed over. */
+  /** The pairs by due time. Entries that no longer match their pair's `dueAt` are skipped. */
   readonly #queue: Heap<DueEntry> = new Heap(isBefore);
   #nextSequence = 0;
   /** The pair that is being compared. */
@@ -89,11 +89,12 @@ export class RepairSchedule {
     this.#isUp = isUp;
   }
 
-  /** All pairs there are from now on. Those that there were stay as they are. */
+  /** Replaces the set of pairs. Pairs that already exist keep their state. */
   setPairs(now: Instant, pairs: readonly Pair[]): void {
     const before = new Map(this.#pairs);
     this.#pairs.clear();
-    // Each node in an order of its own, or two would always ask each other at one time.
+    // Each node uses its own order. Otherwise two nodes would always initiate the same pair at
+    // once.
     const shuffled = [...pairs];
     this.#random.shuffle(shuffled);
     for (const { partition, peer } of shuffled) {
@@ -119,7 +120,7 @@ export class RepairSchedule {
     }
   }
 
-  /** The partition has a tree now, so it can be compared. */
+  /** Handles a newly built tree, which makes the partition ready for comparison. */
   onTree(now: Instant, partition: number): void {
     for (const byPartition of this.#pairs.values()) {
       const pair = byPartition.get(partition);
@@ -127,7 +128,10 @@ export class RepairSchedule {
     }
   }
 
-  /** The pair that has been due for longest, if its peer is up. It is not due again until told. */
+  /**
+   * Takes the most overdue pair whose peer is up. The pair is rescheduled when its result is
+   * reported.
+   */
   take(now: Instant): Pair | undefined {
     const due = this.#peek();
     if (due === undefined || due.at > now) return undefined;
@@ -157,7 +161,7 @@ export class RepairSchedule {
     this.#setDue(pair, now + this.#jitter(Math.min(retryMs * (1 << doublings), intervalMs)));
   }
 
-  /** `at`: of when the sums were that were equal. */
+  /** Records a verification. `at` is the time at which the equal hashes were read. */
   onInSync(now: Instant, { partition, peer }: Pair, at: Instant): void {
     const pair = this.#find(partition, peer);
     if (pair === undefined) return;
@@ -168,12 +172,12 @@ export class RepairSchedule {
     pair.result = "in-sync";
     if (this.#current === pair) this.#current = undefined;
     if (at >= pair.requestedAt) this.#requested.delete(pair);
-    // A proof from before somebody asked is not what was asked for.
+    // A verification from before the request does not satisfy it.
     const isStillRequested = this.#requested.has(pair);
     this.#setDue(pair, isStillRequested ? now : now + this.#jitter(intervalMs * rounds));
   }
 
-  /** An exchange that this node began has moved so many keys, some of them for nothing. */
+  /** Records the keys transferred by a round that this node initiated. */
   onMoved({ partition, peer }: Pair, keysMoved: number, keysUnchanged: number): void {
     const pair = this.#find(partition, peer);
     if (pair === undefined) return;
@@ -181,12 +185,12 @@ export class RepairSchedule {
     pair.keysUnchanged += keysUnchanged;
   }
 
-  /** When the partition was last proven to be the same here and there. */
+  /** Returns when the partition was last verified to be in sync with the peer. */
   verifiedAt(partition: number, peer: NodeId): Instant | undefined {
     return this.#find(partition, peer)?.verifiedAt;
   }
 
-  /** Compares one partition, or all of them, now. Answers how many pairs that are. */
+  /** Makes one partition, or all, due now. Returns the number of pairs. */
   request(now: Instant, partition: number | undefined): number {
     if (this.#requested.size === 0) {
       this.#requestedTotal = 0;
@@ -228,7 +232,7 @@ export class RepairSchedule {
     });
   }
 
-  /** The first entry that is still true, of a peer that is up. Those of others rest till it is. */
+  /** Returns the first valid entry whose peer is up. Pairs of other peers wait for `onPeerUp`. */
   #peek(): DueEntry | undefined {
     for (let due = this.#queue.peek(); due !== undefined; due = this.#queue.peek()) {
       const { at, pair } = due;
@@ -261,7 +265,7 @@ export class RepairSchedule {
     this.#queue.push({ at, pair });
   }
 
-  /** Three quarters to all of it, so that pairs that became due together do not stay together. */
+  /** Returns 75% to 100% of the interval, so that pairs that were due together spread out. */
   #jitter(intervalMs: number): number {
     const quarter = Math.floor(intervalMs / 4);
     return intervalMs - this.#random.integer(quarter + 1);
@@ -280,16 +284,12 @@ function isBefore(left: DueEntry, right: DueEntry): boolean {
   return left.at !== right.at ? left.at < right.at : left.pair.sequence < right.pair.sequence;
 }
 
-/**
- * What is told of pairs: numbers of all that are asked about, and some of them one by one.
- */
-
-/** What a schedule knows of a pair. */
+/** The state of a pair from which a `RepairReport` is built. */
 interface TrackedPair {
   readonly partition: number;
   readonly peer: NodeId;
   readonly verifiedAt: Instant | undefined;
-  /** Of the last exchange, since somebody asked if somebody did. */
+  /** The result of the last round. A repair request resets it. */
   readonly result: AntiEntropyResult | undefined;
   readonly keysMoved: number;
   readonly keysUnchanged: number;
@@ -355,7 +355,7 @@ function pairStateIn({ current, isUp }: PairsView, pair: TrackedPair): PairState
   return pair.result === undefined ? "waiting" : pairStateOf(pair.result);
 }
 
-/** Whole partitions, as many as may be told at once. */
+/** Returns as many whole partitions as fit in one page. */
 function firstPage(statuses: PairStatus[]): Pick<RepairReport, "pairStatuses" | "next"> {
   statuses.sort(comparePairs);
   const next = statuses[PAIRS_PER_PAGE_MAX]?.partition;
@@ -367,7 +367,7 @@ function comparePairs(one: PairStatus, other: PairStatus): number {
   return one.partition - other.partition || (one.peer < other.peer ? -1 : 1);
 }
 
-/** A proof may be of a moment that a coarser reading of the time has not come to yet. */
+/** Clamps to zero, because a verification time can be slightly ahead of a coarser clock reading. */
 function wholeMs(ms: number): number {
   return Math.max(0, Math.round(ms));
 }

@@ -1,7 +1,6 @@
 /**
- * What anti-entropy needs of whoever holds the rows of this node.
- *
- * A row that cannot be read is not an absent one: it needs the other's copy, and says so.
+ * The storage interface that anti-entropy uses. An unreadable row is reported as `DAMAGED`, not as
+ * absent, because it needs another replica's copy.
  */
 import type { RecordDigest } from "../../model/causality/record-codec.ts";
 import { digestOf } from "../../model/causality/record-codec.ts";
@@ -9,18 +8,20 @@ import type { Key } from "../../model/ring/key.ts";
 import type { DAMAGED, RowScanner } from "../../storage/engine.ts";
 
 export interface RowScan extends RowScanner {
-  /** The digest of the record in a row. */
+  /** Returns the digest of the record in a row. */
   rowDigest(row: Uint8Array): RecordDigest;
 }
 
-/** A readable record, or the word that it cannot be read. An absent one has the absent digest. */
+/**
+ * A record's digest, or `DAMAGED` if its row is unreadable. An absent key has the absent digest.
+ */
 export type DigestRead = RecordDigest | typeof DAMAGED;
 
 export interface AntiEntropyStore extends RowScan {
   digest(partition: number, key: Key): DigestRead;
-  /** The encoded record. */
+  /** Returns the encoded record. */
   record(partition: number, key: Key): Uint8Array | undefined | typeof DAMAGED;
-  /** Joins a record of a peer with what is held; visible to `digest` at once. */
+  /** Merges a peer's record into the local row. The result is visible to `digest` immediately. */
   merge(partition: number, key: Key, record: Uint8Array): void;
 }
 
@@ -33,7 +34,7 @@ export function isAbsentDigest({ high, low }: RecordDigest): boolean {
   return high === 0 && low === 0;
 }
 
-/** Merges a record that came, if it is one; whether it changed anything. */
+/** Merges a received record, unless it is empty. Returns whether the local record changed. */
 export function mergeInto(
   store: AntiEntropyStore,
   partition: number,

@@ -1,26 +1,25 @@
 /**
- * A tree made of the rows, while they are written to. When it is done it is exactly the tree of
- * what is held then.
+ * Builds a Merkle tree from a partition's rows while writes continue. The finished tree matches the
+ * rows at that moment exactly.
  *
- * All that a scan promises is: a row that was there before it began and is not written meanwhile
- * comes exactly once. Of a row that is written, or removed, it says nothing: it may come in any
- * version, twice, or not at all. So the first to speak of a key, the scan or a write, counts it,
- * and from then on only writes are believed:
+ * A scan guarantees only that a row that existed before the scan and is not written during it is
+ * returned exactly once. A row that is written or removed may be returned in any version, twice, or
+ * not at all. Each key is therefore counted by the scan or a write, whichever reaches it first, and
+ * only writes affect it after that:
  *
- *     first a row of the scan      + entry of the row          the key is seen
- *     first a write                + entry of what it left     the key is seen
- *     a row of a seen key          nothing
- *     a write to a seen key        − entry before, + entry after
+ *     the scan comes first      + the row's entry                the key is now seen
+ *     a write comes first       + the entry after the write      the key is now seen
+ *     a scan of a seen key      ignored
+ *     a write to a seen key     − entry before, + entry after
  *
- * Seen keys take memory. When there are too many of them, the upper half of the leaves is given up,
- * with all keys that lie there, and is left to another scan; leaves that are done follow the writes
- * like those of any tree:
+ * Seen keys take memory. If there are too many, the build drops the upper half of its leaves, with
+ * their keys, and leaves them to a later scan. Completed leaves follow the writes as in any tree:
  *
  *     leaves   0 ········ from ············ to ·············· 4096
  *                 done         this scan        a later scan
  *
- * So every scan finishes at least one leaf, however much is written, and a partition of n keys
- * takes one to two times n / seenMax scans. Only a single leaf may have more than `seenMax` keys.
+ * Every scan thus completes at least one leaf at any write rate, and a partition of n keys takes
+ * one to two times n / seenMax scans. `seenMax` is exceeded only if a single leaf has more keys.
  */
 import type { SipHash } from "../../base/siphash.ts";
 import { ABSENT_DIGEST } from "../../model/causality/record-codec.ts";
@@ -33,9 +32,9 @@ import { LEAVES } from "./messages.ts";
 import type { DigestRead, RowScan } from "./store.ts";
 
 export interface BuildLimits {
-  /** Rows of a slice. */
+  /** The number of rows per scan slice. */
   readonly sliceRows: number;
-  /** Keys that are remembered. */
+  /** The maximum number of seen keys in memory. */
   readonly seenMax: number;
 }
 
@@ -58,12 +57,14 @@ export class TreeBuild {
     this.#limits = limits;
   }
 
-  /** How many scans it has begun. */
+  /** The number of scans started so far. */
   get passes(): number {
     return this.#passes;
   }
 
-  /** Yields after every slice. When it ends, the tree is to be used at once. */
+  /**
+   * Yields after each slice. When it returns, the tree must be put to use before the next write.
+   */
   *run(): Generator<void, void> {
     while (this.#from < LEAVES) {
       this.#passes++;
@@ -74,7 +75,7 @@ export class TreeBuild {
       }
       const width = this.#to - this.#from;
       this.#from = this.#to;
-      // Twice as many as last time: where leaves were full, the next ones may not be.
+      // Try twice as many leaves next, because they may hold fewer keys than the last ones.
       this.#to = Math.min(LEAVES, this.#from + width * 2);
       this.#seen.clear();
       if (this.#from < LEAVES) yield;
@@ -121,21 +122,20 @@ export class TreeBuild {
   }
 }
 
-/**
- * A tree, and which of its keys are counted as nothing because their rows could not be read.
- *
- * To subtract what a key has added, one must know what that was. The row that is replaced says it,
- * unless it cannot be read:
- *
- *     was unreadable when it was counted       added nothing; its key is remembered
- *     was read then, and has rotted since      added something that nobody knows any more
- *
- * After the second the tree is in doubt: at worst one leaf differs from the other owners' for no
- * reason, which makes them compare the keys of that leaf and find nothing. It is built again.
- */
-
 const DAMAGED_KEYS_MAX = 4096;
 
+/**
+ * A tree, together with the keys that contribute nothing to it because their rows are unreadable.
+ *
+ * Subtracting a key's entry requires its old digest. That comes from the row being replaced, unless
+ * the row is unreadable:
+ *
+ *     already unreadable when counted    it added nothing, and its key is in `damaged`
+ *     corrupted after it was counted     it added an entry that is now unknown
+ *
+ * The second case makes the tree suspect, and it is rebuilt. Until then, one leaf may differ from
+ * the other replicas for no reason, which at worst makes them compare that leaf's keys in vain.
+ */
 export class CountedTree {
   readonly tree: MerkleTree;
   readonly damaged: Set<Key> = new Set();
@@ -145,13 +145,13 @@ export class CountedTree {
     this.tree = tree;
   }
 
-  /** A key that was not counted before. */
+  /** Adds a key that was not counted before. */
   count(key: Key, hash: SipHash, state: DigestRead): void {
     if (state === DAMAGED) this.#remember(key);
     else this.tree.updateHashed(hash, ABSENT_DIGEST, state);
   }
 
-  /** A key that was counted as `before`. */
+  /** Updates a key that was counted as `before`. */
   recount(key: Key, hash: SipHash, before: DigestRead, after: DigestRead): void {
     const wasDamaged = this.damaged.delete(key);
     if (before === DAMAGED && !wasDamaged) this.isSuspect = true;

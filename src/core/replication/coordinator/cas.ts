@@ -1,19 +1,21 @@
 /**
- * A request to a `cas` bucket: an operation on the one register of its key.
+ * Coordinates a request to a `cas` bucket, as one operation on the key's Paxos register.
  *
- *     get                     found · not-found
- *     put, delete             stored · deleted
- *       if it is still …      CONFLICT, with the version that is there
- *     no majority             QUORUM_NOT_MET, nothing was changed
- *     it may have been done   OUTCOME_UNKNOWN; to try again with the same terms is safe
+ *     get                      found · not-found
+ *     put, delete              stored · deleted
+ *     version mismatch         CONFLICT, with the current version
+ *     no majority              QUORUM_NOT_MET; nothing was changed
+ *     possibly applied         OUTCOME_UNKNOWN; a retry with the same options is safe
  *
- * One that another node has sent on may come long after that node gave it up, and after it was done
- * elsewhere and forgotten. So before a change is tried for the first time, that node has to say
- * that it is still wanted. In the same way a client may have turned to another node, while what it
- * had asked of this one was on its way: of whoever is gone nothing is proposed any more.
+ * A forwarded request can arrive long after the forwarder gave up, when the operation has already
+ * completed elsewhere and its state was collected. Before the first attempt of a write, this node
+ * therefore checks with the forwarder that the request is still pending. Similarly, a client may
+ * have switched to another node while its request was in transit, so no change is proposed for a
+ * client that has disconnected.
  *
- * The value is kept behind the id of the operation that made it, which is its version. A key that
- * holds a value in the ordinary way is refused, as the other way round: see `docs/internals/cas-buckets.md`.
+ * The stored value is prefixed with the ID of the operation that wrote it, which serves as its
+ * version. A key that holds an ordinary value is rejected, and vice versa. See
+ * `docs/internals/cas-buckets.md`.
  */
 import { ByteReader, ByteWriter, EMPTY_BYTES } from "../../base/bytes.ts";
 import type { Instant } from "../../base/instant.ts";
@@ -42,7 +44,7 @@ const HEADER_BYTES = 8;
 
 export class CasOperation extends CoordinatorOperation {
   #options: CasOptions = { operation: 0, since: 0, expected: undefined };
-  /** What came in a frame is gone when others have answered. */
+  /** A copy of the value, because the receive buffer is reused before the acceptors respond. */
   #value: Uint8Array = EMPTY_BYTES;
   #isStarted = false;
   #isAbandoned = false;
@@ -78,9 +80,9 @@ export class CasOperation extends CoordinatorOperation {
     this.#isStarted = true;
     deadlines.cancel(this.deadline);
     const { operation: id, since } = this.#options;
-    const operationId = (current: Uint8Array | undefined): Uint8Array | undefined | "keep" =>
+    const change = (current: Uint8Array | undefined): Uint8Array | undefined | "keep" =>
       this.#change(current);
-    const operation = { id, change: operationId, ...(since === 0 ? {} : { since }) };
+    const operation = { id, change, ...(since === 0 ? {} : { since }) };
     registers.submit(now, {
       ...rowId,
       deadlineAt,
@@ -89,28 +91,34 @@ export class CasOperation extends CoordinatorOperation {
     });
   }
 
-  /** Its register follows the layout by itself, and ends at its deadline. */
+  /** Never outdated: the register follows layout changes itself, and ends at its deadline. */
   override get isOutdated(): boolean {
     return false;
   }
 
-  /** Until it has begun; then its register ends it. */
+  /**
+   * Applies only until the operation is proposed. After that, the register enforces the deadline.
+   */
   onDeadline(now: Instant): void {
     if (this.#isStarted) return;
-    const detail = "the node that sent it on does not say that it is still wanted";
+    const detail = "the forwarding node did not confirm that the request is still pending";
     this.#finish(now, failed("QUORUM_NOT_MET", detail, { needed: 1, got: 0 }));
   }
 
-  /** One that is tried again knows since when: what is forgotten cannot mislead it. */
+  /**
+   * A retry is not abandoned. It carries `since`, so collected state cannot make it apply twice.
+   */
   override abandon(_now: Instant): void {
     this.#isAbandoned = this.#options.since === 0;
   }
 
   expire(_now: Instant): void {}
-  onLost(_now: Instant, _owner: number): void {}
+  onLost(_now: Instant, _replica: number): void {}
   protected abandonPending(_now: Instant): void {}
 
-  /** As far as this node can read: as `Registers.hasValue`, the other way round. */
+  /**
+   * Whether the local row holds an ordinary value. This is the counterpart of `Registers.hasValue`.
+   */
   #hasNonCasValue(): boolean {
     const { partition, key } = this.admitted.rowId;
     const bytes = this.env.localReplica.recordBytes(partition, key);
@@ -139,15 +147,18 @@ export class CasOperation extends CoordinatorOperation {
     const { operation } = this.admitted.request;
     if (outcome.kind === "unavailable") {
       const { needed, got } = outcome;
-      const detail = "no majority of the owners answered for the register of this key";
+      const detail = "fewer than a majority of the key's replicas responded";
       return failed("QUORUM_NOT_MET", detail, { needed, got });
     }
     if (outcome.kind === "unknown") {
-      const detail = "the change was sent, and no majority has confirmed it";
+      const detail = "the change was sent, but a majority of the replicas did not confirm it";
       return failed("OUTCOME_UNKNOWN", detail, { context: encodeSince(outcome.since) });
     }
     if (this.#isAbandoned && outcome.kind === "kept") {
-      return failed("QUORUM_NOT_MET", "its client is gone", { needed: 1, got: 0 });
+      return failed("QUORUM_NOT_MET", "the client disconnected or canceled the request", {
+        needed: 1,
+        got: 0,
+      });
     }
     const receipt = this.#receipt(result);
     if (outcome.kind === "changed") {
@@ -162,7 +173,7 @@ export class CasOperation extends CoordinatorOperation {
     const context = encodeVersion(present);
     const { expected = ABSENT } = this.#options;
     const isMet = this.#options.expected === undefined || expected.operationId === operationId;
-    // An earlier try of a put may have been refused for what is not there any more.
+    // An earlier attempt of a put may have been rejected because of a value that no longer exists.
     if (operation === "put" || (operation === "delete" && !isMet)) {
       return conflict(expected, present);
     }
@@ -190,25 +201,33 @@ export class CasOperation extends CoordinatorOperation {
   }
 }
 
-/** What a request to such a bucket cannot ask for: a majority of the owners it is, always. */
+/**
+ * Rejects options that a `cas` bucket does not support. It always uses a majority of the replicas.
+ */
 export function checkCasRequest(request: ClientRequest): Failed | undefined {
   const { r, w, pr, pw, session, ttlMs } = request;
   const hasLevel = [r, w, pr, pw].some((level) => level !== "default");
   if (hasLevel || session || ttlMs !== 0) {
-    return failed("INVALID_REQUEST", "a cas bucket takes no r, w, pr, pw, session or ttlMs");
+    return failed(
+      "INVALID_REQUEST",
+      "a cas bucket does not support r, w, pr, pw, session or ttlMs",
+    );
   }
   if (request.operation === "query" || request.operation === "mutate") {
-    return failed("INVALID_REQUEST", "a cas bucket holds values alone, which have no parts");
+    return failed(
+      "INVALID_REQUEST",
+      "a cas bucket stores plain values and does not support collections",
+    );
   }
   if (decodeCasOptions(request.context) !== undefined) return undefined;
-  return failed("CONTEXT_INVALID", "this is no version of a value in a cas bucket");
+  return failed("CONTEXT_INVALID", "the context is not a version from a cas bucket");
 }
 
-/** One key is used in one way: what the other way has stored would be neither seen nor replaced. */
+/** A key is either ordinary or `cas`, because neither mode can see or replace the other's value. */
 export function modeMismatch({ mode }: ClientRequest, description: string): Failed {
   return failed(
     "INVALID_REQUEST",
-    `the key holds ${description}, and cannot be used as ${mode} too`,
+    `the key holds ${description}, and cannot be used in ${mode} mode`,
   );
 }
 

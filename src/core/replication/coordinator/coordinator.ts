@@ -1,9 +1,10 @@
 /**
- * The open operations of a node: admission, start, and the way of each reply to its operation.
+ * The coordinator of client requests. It admits each request, starts an operation for it, and
+ * routes replica responses to that operation.
  *
- * Admission is where a node says no while it still can: a request that is malformed, asks for more
- * owners than there are, or would push the node beyond its bounds is answered at once and nothing
- * of it stays.
+ * Admission rejects a request before it can have any effect. A request that is malformed, requires
+ * more replicas than exist, or would exceed the node's limits fails immediately and leaves no
+ * state.
  */
 import { assert } from "../../base/assert.ts";
 import type { DeadlineWheel } from "../../base/deadlines.ts";
@@ -48,7 +49,7 @@ import { resolveReplicaSet } from "./replica-set.ts";
 import { PutOperation } from "./put.ts";
 import { SessionGetOperation } from "./session-get.ts";
 
-/** All that a desk has but what the coordinator itself is. */
+/** The members of `CoordinatorEnv` that the coordinator does not implement itself. */
 export interface CoordinatorDeps extends Omit<
   CoordinatorEnv,
   | "fallbacks"
@@ -64,7 +65,7 @@ export interface CoordinatorDeps extends Omit<
   readonly gcEpoch: () => number;
 }
 
-/** Hedges that a node has saved up when an owner begins to stall. */
+/** The burst size of the hedge budget: the hedges available when a replica starts to stall. */
 const HEDGES_MAX = 20;
 
 export class Coordinator implements CoordinatorEnv {
@@ -90,7 +91,9 @@ export class Coordinator implements CoordinatorEnv {
   #inFlight = 0;
   #requestedAt: Instant = Number.NEGATIVE_INFINITY;
   #inFlightBytes = 0;
-  /** Bytes of all operations, also of those that are answered and wait for late owners. */
+  /**
+   * The bytes of all open operations, including those that have responded and await late replicas.
+   */
   #openBytes = 0;
 
   constructor(deps: CoordinatorDeps) {
@@ -111,32 +114,31 @@ export class Coordinator implements CoordinatorEnv {
     this.mayRepair = deps.mayRepair;
     this.mayBeBehind = deps.mayBeBehind;
     this.#limit = new InFlightLimit(deps.config.inFlightMax);
-    // Replies may arrive after a restart. A random start of 48 bits keeps the numbers of two lives
-    // apart.
+    // Responses may arrive after a restart. A random 48-bit start keeps the IDs of two boots apart.
     this.#operations = new IdTable(deps.random.next() * 0x1_0000 + deps.random.integer(0x1_0000));
   }
 
-  /** Requests without an answer yet. */
+  /** The number of requests that have no response yet. */
   get inFlight(): number {
     return this.#inFlight;
   }
 
-  /** Operations that somebody is still waited for, answered or not. */
+  /** The number of open operations, including those that have responded and await late replicas. */
   get openCount(): number {
     return this.#operations.size;
   }
 
-  /** When the last came. */
+  /** When the last request arrived. */
   get requestedAt(): Instant {
     return this.#requestedAt;
   }
 
-  /** So many of them the node takes now. */
+  /** The current adaptive limit on requests in flight. */
   get inFlightLimit(): number {
     return this.#limit.value;
   }
 
-  /** What a request takes of late, and what it took at best. */
+  /** The recent mean request latency. */
   get latencyMs(): number {
     return this.#limit.latencyMs;
   }
@@ -170,7 +172,9 @@ export class Coordinator implements CoordinatorEnv {
     operation.start(now);
   }
 
-  /** The clients of these requests are gone. Whoever forwarded one still waits for it. */
+  /**
+   * Abandons requests whose clients are gone. Forwarded requests continue, as the forwarder waits.
+   */
   abandon(now: Instant, requests: ReadonlySet<number>): void {
     for (const id of this.#operations.ids()) {
       const operation = this.#operations.get(id);
@@ -222,7 +226,7 @@ export class Coordinator implements CoordinatorEnv {
     operation.onForwardResponse(now, from, outcome);
   }
 
-  /** This peer does a request for this node: whether anybody waits for that. */
+  /** Whether this node is still waiting for a request that it forwarded to the peer. */
   isForwardedTo(peer: NodeId, id: number): boolean {
     return this.#operations.get(id)?.isForwardedTo(peer) ?? false;
   }
@@ -232,13 +236,15 @@ export class Coordinator implements CoordinatorEnv {
     if (operation?.admitted.forwarder === from) operation.onPendingCheck(now, isWanted);
   }
 
-  /** Everybody who waits for this peer learns that it will not answer. */
+  /** Notifies all open operations that this peer will not respond. */
   onPeerLost(now: Instant, peer: NodeId): void {
-    // What one of them does may close another.
+    // One operation may close another, so look each one up again.
     for (const id of this.#operations.ids()) this.#operations.get(id)?.onPeerLost(now, peer);
   }
 
-  /** What began in an earlier era knows what others may have forgotten since: it is over. */
+  /**
+   * Expires operations from earlier GC epochs. They may hold values whose tombstones are collected.
+   */
   abortBefore(now: Instant, gcEpoch: number): void {
     for (const id of this.#operations.ids()) {
       const operation = this.#operations.get(id);
@@ -247,8 +253,8 @@ export class Coordinator implements CoordinatorEnv {
   }
 
   /**
-   * The layout is another one. What has to do with a partition that has come to other owners, or to
-   * another stage, goes on there: nobody listens any more to what it has asked.
+   * Handles a layout change. If a partition has new replicas or a new transfer stage, its pending
+   * operations are rerouted, because replicas reject messages with the old epoch.
    */
   onLayout(now: Instant): void {
     const layout = this.layout();
@@ -275,16 +281,19 @@ export class Coordinator implements CoordinatorEnv {
 
   close(id: number): void {
     const operation = this.#operations.take(id);
-    assert(operation !== undefined, "operation {} closed twice", id);
+    assert(operation !== undefined, "operation {} was closed twice", id);
     this.#openBytes -= operation.admitted.bytes;
   }
 
   onResponded(now: Instant, { startedAt, deadlineAt, bytes }: RequestSpan): void {
     this.#inFlight--;
     this.#inFlightBytes -= bytes;
-    // What is refused at once says nothing of how long anything takes.
+    // An immediate rejection is not a latency sample.
     if (now > startedAt) this.#limit.onCompleted(now, now - startedAt, deadlineAt - startedAt);
-    assert(this.#inFlight >= 0 && this.#inFlightBytes >= 0, "more answers than requests");
+    assert(
+      this.#inFlight >= 0 && this.#inFlightBytes >= 0,
+      "the coordinator has counted more responses than requests",
+    );
   }
 
   #reroute(now: Instant, before: CoordinatorOperation): void {
@@ -308,7 +317,10 @@ export class Coordinator implements CoordinatorEnv {
   }
 
   #notOwner(epoch: number): Failed {
-    return failed("NOT_OWNER", `${this.self} does not own this key at layout epoch ${epoch}`);
+    return failed(
+      "NOT_OWNER",
+      `${this.self} is not a replica of this key at layout epoch ${epoch}`,
+    );
   }
 
   #operationFor(now: Instant, admitted: AdmittedRequest): CoordinatorOperation | undefined {
@@ -342,11 +354,14 @@ export class Coordinator implements CoordinatorEnv {
     }
   }
 
-  /** With a slow disk it leaves what it owns to an owner that is well, unless one has asked it. */
+  /**
+   * Whether this replica should forward a request to another one, for example because its own disk
+   * is degraded. A request is never forwarded twice.
+   */
   #shouldForward({ replicas, request }: AdmittedRequest): boolean {
     const { liveness, self } = this;
     if (request.forwarded) return false;
-    // One node after the other is quicker than several that meet each other, and knows the others.
+    // Serializing these on one replica avoids contention, and lets each see the previous result.
     if (request.mode === "cas" || request.operation === "mutate") {
       return (
         replicas.find((replica) => replica === self || liveness.isResponsive(replica)) !== self
@@ -381,7 +396,7 @@ export class Coordinator implements CoordinatorEnv {
       id: this.#operations.nextId(),
       request,
       rowId: { partition, key },
-      // Field by field: behind a spread every field is added to an object that grows.
+      // Copied field by field for speed: after a spread, each further field makes the object grow.
       replicas: replicaSet.replicas,
       writeReplicas: replicaSet.writeReplicas,
       quorumSets: replicaSet.quorumSets,
@@ -403,7 +418,8 @@ export class Coordinator implements CoordinatorEnv {
     const { inFlightMax, inFlightBytesMax } = this.config;
     const { value } = this.#limit;
     if (this.#inFlight >= value) {
-      const limitText = value === inFlightMax ? `${value}` : `${value} of ${inFlightMax} for now`;
+      const limitText =
+        value === inFlightMax ? `${value}` : `${value} (temporarily reduced from ${inFlightMax})`;
       const detail = `${this.#inFlight} requests in flight, at most ${limitText}`;
       return this.#overloaded(detail, value, this.#inFlight);
     }
@@ -422,11 +438,11 @@ export class Coordinator implements CoordinatorEnv {
     const { valueBytesMax, requestTimeoutMsMax } = this.config;
     const { value, timeoutMs } = request;
     if (value.length > valueBytesMax) {
-      const detail = `the value has ${value.length} bytes, at most ${valueBytesMax}`;
+      const detail = `the value has ${value.length} bytes, but request.valueBytesMax is ${valueBytesMax}`;
       return failed("VALUE_TOO_LARGE", detail, { needed: valueBytesMax, got: value.length });
     }
     if (!(timeoutMs >= 0 && timeoutMs <= requestTimeoutMsMax)) {
-      const detail = `timeoutMs ${timeoutMs} is not from 1 to ${requestTimeoutMsMax}`;
+      const detail = `timeoutMs must be from 1 to ${requestTimeoutMsMax}, got ${timeoutMs}`;
       return failed("INVALID_REQUEST", detail, { needed: requestTimeoutMsMax, got: timeoutMs });
     }
     return request.mode === "cas"
@@ -440,8 +456,8 @@ export class Coordinator implements CoordinatorEnv {
     const context = openContext(this.secret, request.key, request.context, vectorEntriesMax);
     if (context !== undefined) return context;
     const detail =
-      "the context is not one of this cluster for this key, " +
-      `or has more than ${vectorEntriesMax} entries`;
+      "the context was not issued by this cluster for this key, or has more than " +
+      `${vectorEntriesMax} entries`;
     return failed("CONTEXT_INVALID", detail);
   }
 
@@ -462,9 +478,7 @@ export class Coordinator implements CoordinatorEnv {
     else this.effects.send(forwarder, forwardResponse(request.id, outcome));
   }
 
-  /**
-   * The operation that an owner's reply belongs to; a reply to nothing, or of nobody, is dropped.
-   */
+  /** Returns the operation for a response. Drops the response if its ID or sender is unexpected. */
   #operationOf(from: NodeId, id: number): CoordinatorOperation | undefined {
     const operation = this.#operations.get(id);
     if (operation !== undefined) {
@@ -475,7 +489,7 @@ export class Coordinator implements CoordinatorEnv {
     return undefined;
   }
 
-  /** Too late for its operation, but it has spoken. */
+  /** Drops a late response, which still shows that the peer is responsive. */
   #dropLateReply(from: NodeId): void {
     this.liveness.onLateResponse(from);
     this.effects.emit({ kind: "message-dropped", from, reason: "unknown-id" });
@@ -485,14 +499,17 @@ export class Coordinator implements CoordinatorEnv {
 function checkTtl({ operation, ttlMs }: ClientRequest): Failed | undefined {
   if (ttlMs === 0) return undefined;
   if (operation !== "put") {
-    return failed("INVALID_REQUEST", `ttlMs ${ttlMs} with a ${operation}: only a value expires`);
+    return failed(
+      "INVALID_REQUEST",
+      `ttlMs applies only to a put, got ttlMs ${ttlMs} with a ${operation}`,
+    );
   }
   if (Number.isInteger(ttlMs) && ttlMs > 0 && ttlMs <= TTL_MS_MAX) return undefined;
-  const detail = `ttlMs ${ttlMs} is not an integer from 1 to ${TTL_MS_MAX}`;
+  const detail = `ttlMs must be an integer from 1 to ${TTL_MS_MAX}, got ${ttlMs}`;
   return failed("INVALID_REQUEST", detail, { needed: TTL_MS_MAX, got: ttlMs });
 }
 
-/** All four, also those that this operation does not look at: a forwarded request carries them. */
+/** Checks all four levels, even unused ones, because a forwarded request has to encode them. */
 function checkLevels(request: ClientRequest): Failed | undefined {
   for (const name of ["r", "w", "pr", "pw"] as const) {
     const level = request[name];

@@ -13,7 +13,7 @@ function started(): { deadlines: DeadlineWheel; outcomes: string[]; learn: () =>
   const env = {
     deadlines,
     mayBeBehind: () => isBehind,
-    restart: () => outcomes.push("begun anew"),
+    restart: () => outcomes.push("restarted"),
     effects: {
       emit: () => {},
       reply: (_id: number, outcome: Outcome) => {
@@ -32,16 +32,16 @@ function started(): { deadlines: DeadlineWheel; outcomes: string[]; learn: () =>
   return { deadlines, outcomes, learn: () => (isBehind = false) };
 }
 
-test("early read: it begins as soon as the later layout is here", () => {
+test("deferred read: restarts as soon as the newer layout arrives", () => {
   const { deadlines, outcomes, learn } = started();
   deadlines.advance(150);
   assert.deepEqual(outcomes, []);
   learn();
   deadlines.advance(160);
-  assert.deepEqual(outcomes, ["begun anew"]);
+  assert.deepEqual(outcomes, ["restarted"]);
 });
 
-test("early read: nothing is said of a key that may have come to others", () => {
+test("deferred read: fails at its deadline if the layout may still be out of date", () => {
   const { deadlines, outcomes } = started();
   for (let now = 105; now <= 210; now += 5) deadlines.advance(now);
   assert.deepEqual(outcomes, ["QUORUM_NOT_MET"]);

@@ -1,9 +1,9 @@
 /**
- * A read that this owner would answer alone, while the others may go by a later layout than it
- * does. Nobody would contradict it if the key has come to other owners since, so it waits.
+ * Delays a read with R = 1 while this node's layout may be out of date. Such a read involves no
+ * other replica, so nothing would reveal that the key has moved.
  *
- *     a later layout is known of, and not here yet ──adopted──▶ read, here or at who owns it now
- *     just started, and has heard nobody ──────────heard─────▶
+ *     a newer layout exists but is not here yet ──adopted──▶ read, locally or at the new replicas
+ *     just started, no member contacted yet ──────contact──▶
  */
 import type { Instant } from "../../base/instant.ts";
 import { failed } from "../../protocol/outcomes.ts";
@@ -24,11 +24,15 @@ export class DeferredRead extends CoordinatorOperation {
   }
 
   expire(now: Instant): void {
-    this.#fail(now, "this node must hear from another member who owns the key: start one");
+    this.#fail(
+      now,
+      "this node must reach another member to confirm that it still owns the key: start " +
+        "another member",
+    );
   }
 
   override abandon(now: Instant): void {
-    this.#fail(now, "its client is gone");
+    this.#fail(now, "the client disconnected or canceled the request");
   }
 
   onLost(): void {}

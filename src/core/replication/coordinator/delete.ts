@@ -1,12 +1,13 @@
 /**
- * A deletion: a delta that covers the dots it saw and adds none. What it did not see survives it.
+ * Coordinates a delete. Its delta covers the dots that it has seen and adds none, so concurrent
+ * writes survive it.
  *
- *     with a context      ──▶ spreading ──▶ as a put
- *     without             ──▶ gathering ──R owners answered──▶ never written: answered
- *                                                         └──▶ spreading what was seen
+ *     with a context   ──▶ writing, like a put
+ *     without one      ──▶ reading ──R replicas responded──▶ never written: respond
+ *                                                        └──▶ writing a tombstone for the dots read
  *
- * A delete without a context means "whatever there is now", so it first reads R owners: to trust
- * the own row alone would leave standing what this node happened to miss.
+ * A delete without a context means "delete the current value", so it first reads R replicas.
+ * Relying on the local row alone would leave any value that this node has missed.
  */
 import type { Instant } from "../../base/instant.ts";
 import { type CausalContext, contains } from "../../model/causality/context.ts";
@@ -29,7 +30,7 @@ export class DeleteOperation extends CoordinatorOperation {
   #isWriting = false;
   #existed = false;
   #delta: CausalRecord = EMPTY_RECORD;
-  /** It began when others owned the key. */
+  /** Whether this continues a delete that started writing under an earlier layout. */
   readonly #isResumed: boolean;
 
   constructor(env: CoordinatorEnv, admitted: AdmittedRequest, before?: DeleteOperation) {
@@ -47,7 +48,7 @@ export class DeleteOperation extends CoordinatorOperation {
     const reachable = QuorumWrite.reachable(env, admitted);
     if (reachable < admitted.writeNeeded && !this.#isResumed) {
       const counts = { needed: admitted.writeNeeded, got: reachable };
-      const detail = "too few nodes can be reached; nothing was deleted";
+      const detail = "too few nodes are reachable; nothing was deleted";
       this.respond(now, failed("QUORUM_NOT_MET", detail, counts));
       return this.close(now);
     }
@@ -106,13 +107,13 @@ export class DeleteOperation extends CoordinatorOperation {
     this.#proceed(now);
   }
 
-  /** Also when it comes late: that something is kept does not say that the deletion is. */
+  /** A late response to the read must not count as an acknowledgment of the tombstone. */
   override onHintReadResponse(now: Instant, node: NodeId, record: Uint8Array): void {
     if (!this.#isWriting) this.#quorumRead.onHintReadResponse(now, node, record);
     this.#proceed(now);
   }
 
-  /** That nothing is kept is an answer to the reading, which may be over. */
+  /** `not-owner` means that the fallback has no hint. It belongs to the read, which may be over. */
   override onFallbackRejected(now: Instant, node: NodeId, reason: RejectReason): void {
     if (this.#isWriting && reason === "not-owner") return;
     super.onFallbackRejected(now, node, reason);
@@ -141,13 +142,14 @@ export class DeleteOperation extends CoordinatorOperation {
   }
 
   expire(now: Instant): void {
-    if (!this.hasResponded) this.respond(now, this.#failure("owners did not answer in time"));
+    if (!this.hasResponded)
+      this.respond(now, this.#failure("too few replicas responded before the timeout"));
     this.close(now);
   }
 
   override abandon(now: Instant): void {
     if (this.#isWriting) return;
-    this.respond(now, this.#failure("its client is gone"));
+    this.respond(now, this.#failure("the client disconnected or canceled the request"));
     this.#proceed(now);
   }
 
@@ -172,12 +174,11 @@ export class DeleteOperation extends CoordinatorOperation {
     const { tracker } = this.#quorumRead;
     if (tracker.isMet) {
       const merged = this.#quorumRead.merged();
-      // Also over a tombstone: that a deletion was seen somewhere does not mean that W owners hold
-      // it.
+      // Write even over a tombstone: reading it somewhere does not mean that W replicas store it.
       if (merged.context.length > 0) return this.#writeTombstone(now, merged.context);
       this.respond(now, this.#deleted(this.#quorumRead.upToDateMask()));
     } else if (tracker.isImpossible) {
-      this.respond(now, this.#failure("too few owners can be reached"));
+      this.respond(now, this.#failure("too few replicas are reachable"));
     }
   }
 
@@ -190,7 +191,7 @@ export class DeleteOperation extends CoordinatorOperation {
     this.#proceed(now);
   }
 
-  /** What there is to delete. */
+  /** Builds the tombstone, and records whether it deletes a live value. */
   #buildDelta(covered: CausalContext): void {
     const deleted = this.#observed().dots.filter((dot) => contains(covered, dot, dot.n));
     this.#existed =
@@ -198,7 +199,7 @@ export class DeleteOperation extends CoordinatorOperation {
     this.#delta = deleteDelta(covered, resetsFor(deleted));
   }
 
-  /** What the deletion may have found: the joined answers, or with a context just the own row. */
+  /** Returns the merged read responses, or only the local row if the delete has a context. */
   #observed(): CausalRecord {
     if (this.admitted.context === undefined) return this.#quorumRead.merged();
     const { partition, key } = this.admitted.rowId;
@@ -212,7 +213,10 @@ export class DeleteOperation extends CoordinatorOperation {
     else if (tracker.isImpossible) {
       this.respond(
         now,
-        this.#failure("too few owners stored it: others were lost meanwhile, or have no room"),
+        this.#failure(
+          "too few replicas stored the write; the others disconnected or rejected it " +
+            "(for example, because of a full disk)",
+        ),
       );
     }
   }

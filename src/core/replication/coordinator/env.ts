@@ -1,7 +1,7 @@
 /**
- * What every operation of a coordinator has at hand, and the narrow interfaces that the coordinator
- * needs of its neighbours. It imports neither the replica nor the membership: `node.ts` introduces
- * them to each other.
+ * The environment of a coordinator's operations, and the narrow interfaces through which they use
+ * other components. The coordinator imports neither the replica nor membership; `node.ts` connects
+ * them.
  */
 import type { DeadlineWheel } from "../../base/deadlines.ts";
 import type { Instant } from "../../base/instant.ts";
@@ -20,42 +20,50 @@ import type { Effects } from "../../protocol/effects.ts";
 import type { ReplicationMessage, RejectReason } from "../../protocol/messages.ts";
 import type { DAMAGED } from "../../storage/engine.ts";
 
+/** This node's view of its peers' availability and latency, used to choose replicas. */
 export interface Liveness {
   isConnected(node: NodeId): boolean;
-  /** Its disk is slow: it coordinates, and stands in, where nobody else can. */
+  /**
+   * Whether the node's disk is slow. It then coordinates or acts as a fallback only as a last
+   * resort.
+   */
   isDegraded(node: NodeId): boolean;
-  /** It has answered since it last left a request that was all its own, or a probe, unanswered. */
+  /** Whether the node has responded since it last missed a forwarded request, a hint or a ping. */
   isResponsive(node: NodeId): boolean;
-  /** And its disk is not slow. */
+  /** Whether the node is responsive and not degraded. */
   isHealthy(node: NodeId): boolean;
-  /** Expected wait for an answer; the lower, the sooner asked. */
+  /** The expected response time. Nodes with a lower cost are queried first. */
   cost(node: NodeId): number;
   onRequestSent(node: NodeId): void;
   onResponse(node: NodeId, elapsedMs: number): void;
-  /** It was there at this time, or later: it has answered what it was sent then. */
+  /**
+   * Records that the node was alive at or after `at`, because it responded to a message sent then.
+   */
   onConfirmed(node: NodeId, at: Instant): void;
-  /** Whether it is known to have been there at this time, or later. */
+  /** Whether the node is known to have been alive at or after `at`. */
   isConfirmedSince(node: NodeId, at: Instant): boolean;
-  /** Nobody waits for it any longer. */
+  /** Records that the coordinator stopped waiting for the node's response. */
   onAbandoned(node: NodeId, elapsedMs: number): void;
-  /** It has answered after all, too late for anybody. */
+  /** Records a response that is not timed, such as one that arrived after its operation ended. */
   onLateResponse(node: NodeId): void;
-  /** It was asked to stand in, or whether it is there, and nothing was heard of it. */
+  /** Records that the node did not respond to a fallback request or a ping. */
   onUnresponsive(node: NodeId): void;
-  /** As `onGivenUp`, and it had all the time that there was. */
+  /** Like `onAbandoned`, for a request that used up its whole timeout. */
   onTimeout(node: NodeId, elapsedMs: number): void;
-  /** As `onAnswered`, for a question to an owner about what it holds. */
+  /** Like `onResponse`, for a replica read. */
   onRead(node: NodeId, elapsedMs: number): void;
-  /** Within this time 95 of 100 such questions are answered; Infinity when nobody knows. */
+  /** The 95th percentile of the node's read latency, or Infinity if unknown. */
   p95Ms(node: NodeId): number;
 }
 
-/** What this node keeps for owners that cannot be reached. */
+/** This node's store of hints for unavailable replicas. */
 export interface LocalHints {
   storeLocalHint(now: Instant, key: Key, target: NodeId, record: Uint8Array): void;
 }
 
-/** As `register/operation.ts` and `cas/task.ts` say it. */
+/**
+ * The result of a register operation. It mirrors the types in `core/consensus`, a separate module.
+ */
 export interface RegisterTaskResult {
   readonly outcome:
     | { readonly kind: "changed"; readonly value: Uint8Array | undefined }
@@ -96,13 +104,15 @@ export interface RowId {
   readonly key: Key;
 }
 
-/** A record and its encoding, made once and used for the row, the digest and the wire. */
+/**
+ * A record and its encoding, which is computed once and used for the row, the digest and the wire.
+ */
 export interface EncodedRecord {
   readonly record: CausalRecord;
   readonly bytes: Uint8Array;
 }
 
-/** The owner's part of this very node. */
+/** This node's replica role, as implemented by `Replica`. */
 export interface LocalReplica {
   load(partition: number, key: Key): LocalRow | typeof DAMAGED;
   recordBytes(partition: number, key: Key): Uint8Array | undefined | typeof DAMAGED;
@@ -125,7 +135,7 @@ export interface LocalReplica {
   repair(rowId: RowId, incoming: EncodedRecord): boolean;
 }
 
-/** A request that was admitted: since when, until when, and how large. */
+/** The start time, deadline and size of an admitted request. */
 export interface RequestSpan {
   readonly startedAt: Instant;
   readonly deadlineAt: Instant;
@@ -134,7 +144,7 @@ export interface RequestSpan {
 
 export interface CoordinatorEnv {
   readonly self: NodeId;
-  /** This node's half of an actor; the other half is the epoch of the dot. */
+  /** This node's part of an actor. The other part is the epoch of the dot. */
   readonly identity: { readonly high: number; readonly low: number };
   readonly config: NodeConfig;
   readonly secret: SipKey;
@@ -145,25 +155,28 @@ export interface CoordinatorEnv {
   readonly registers: LocalRegisters;
   readonly fallbacks: Fallbacks;
   readonly deadlines: DeadlineWheel;
-  /** What reads may ask beyond what they need. */
+  /** The budget for hedged reads. */
   readonly hedges: RatioBudget;
-  /** This node has so much to do that it asks nobody twice. */
+  /** Whether the node is too busy to hedge reads. */
   readonly isBusy: boolean;
   layout(): Layout;
-  /** What has expired is gone for this node. */
+  /** The wall clock that determines which values have expired on this node. */
   readonly wall: WallTime;
-  /** So many answered operations still wait for late owners that further ones do not. */
+  /** Whether too many operations are open. If so, operations close as soon as they respond. */
   readonly hasTooManyOpen: boolean;
-  /** The key has other owners than when it came, and nothing was done yet. */
+  /**
+   * Starts the request again under the current layout, with the operation's successor if it has
+   * one.
+   */
   restart(now: Instant, id: number): void;
-  /** No other owner takes this request, and none was given it: this node, which is one, does it. */
+  /** Coordinates the request on this replica, because no other replica has taken it. */
   runLocally(now: Instant, id: number): void;
-  /** The operation is over: nothing will be waited for any more. */
+  /** Removes an operation that waits for no more responses. */
   close(id: number): void;
-  /** The operation has answered: it no longer counts as in flight. */
+  /** Records that the operation has responded and no longer counts as in flight. */
   onResponded(now: Instant, request: RequestSpan): void;
-  /** Whether there is time to mend an owner that a read has found behind. */
+  /** Whether the background budget allows a read repair now. */
   mayRepair(now: Instant): boolean;
-  /** Others may go by a later layout than this node does. */
+  /** Whether other nodes may have a newer layout than this node. */
   mayBeBehind(now: Instant): boolean;
 }

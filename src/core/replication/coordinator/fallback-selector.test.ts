@@ -24,7 +24,7 @@ interface Faults {
 
 class Fixture {
   readonly reach: Reachability;
-  /** Who may stand in, as all nodes know it. */
+  /** The fallback order that all nodes share. */
   readonly order: readonly NodeId[];
   readonly fallbackSelector: FallbackSelector;
 
@@ -56,7 +56,7 @@ class Fixture {
     );
   }
 
-  /** Everybody, in the order in which they are asked. */
+  /** All fallbacks, in the order in which a write selects them. */
   get chosen(): readonly NodeId[] {
     return this.order.map(() => this.fallbackSelector.next(2)!);
   }
@@ -64,35 +64,31 @@ class Fixture {
 
 const [FIRST, SECOND, THIRD, FOURTH] = new Fixture().order as [NodeId, NodeId, NodeId, NodeId];
 
-test("stand-ins: who is well, then with a slow disk, then silent or suspected", () => {
+test("fallbacks: a write prefers healthy nodes, then degraded, then unresponsive or suspected", () => {
   const fixture = new Fixture({ degraded: [FIRST], suspects: [SECOND] });
   fixture.reach.onUnresponsive(THIRD);
   assert.deepEqual(fixture.chosen, [FOURTH, FIRST, SECOND, THIRD]);
 });
 
-test("stand-ins: of several with slow disks one of a zone without an owner comes first", () => {
+test("fallbacks: among degraded nodes, one in a zone without a replica comes first", () => {
   const zones = { a: "1", b: "2", c: "3", p: "4", q: "1", r: "2", s: "3" };
   const fixture = new Fixture({ zones, degraded: OTHERS.map(nodeId) });
   assert.equal(fixture.order[0], "p");
-  // A twentieth of a millisecond more than the others.
+  // This makes its cost 0.05 ms higher than that of the others.
   fixture.reach.onResponse(nodeId("p"), 0.3);
   assert.equal(fixture.chosen[0], "p");
 });
 
-test("stand-ins: who reads goes by the order, whatever it knows of those in it", () => {
-  const {
-    order: command,
-    reach,
-    fallbackSelector,
-  } = new Fixture({ degraded: [FIRST], suspects: [SECOND] });
+test("fallbacks: a read follows the shared order, regardless of node health", () => {
+  const { order, reach, fallbackSelector } = new Fixture({ degraded: [FIRST], suspects: [SECOND] });
   reach.onUnresponsive(THIRD);
   assert.deepEqual(
-    command.map(() => fallbackSelector.nextInOrder(2)),
-    command,
+    order.map(() => fallbackSelector.nextInOrder(2)),
+    order,
   );
 });
 
-test("stand-ins: one that is late still counts for its owner, once", () => {
+test("fallbacks: a late acknowledgment still counts for its replica, once", () => {
   const { fallbackSelector } = new Fixture();
   const [first, second] = [fallbackSelector.next(2)!, fallbackSelector.next(2)!];
   assert.ok(fallbackSelector.isAwaited(first) && fallbackSelector.isAwaited(second));

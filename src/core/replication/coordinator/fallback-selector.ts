@@ -1,17 +1,16 @@
 /**
- * Who stands in for which owner in one operation.
+ * Assigns fallback nodes to unavailable replicas for one operation (the sloppy quorum).
  *
- *     owners       a      b (out)      c (out)
- *     stands in    -      e            d            one node for each, and each for one
+ *     replicas     a      b (down)     c (down)
+ *     fallback     -      e            d            one node per replica, one replica per node
  *
- * Each of them is another node, so what they hold counts like what owners hold: on so many distinct
- * machines. One that refuses, is lost or is silent makes way for the next; nobody is asked twice.
- * Who was only late counts all the same.
+ * Each fallback is a distinct node, so a quorum that includes fallbacks still spans that many
+ * machines. If a fallback rejects the request, disconnects or does not respond, the next one is
+ * tried. No node is tried twice, and a late acknowledgment still counts.
  *
- * For each partition all nodes have them in one order, so that who reads looks where others wrote.
- * Who writes passes over nodes with a slow disk while there are others, and before all over those
- * that were silent the last time or are suspected: that is what this node knows, and who reads goes
- * by the order alone.
+ * All nodes use the same fallback order for a partition, so reads look where writes went. A write
+ * prefers healthy nodes, then nodes with a degraded disk, and finally unresponsive or suspected
+ * nodes. That knowledge is local to this node, so a read follows the plain order.
  */
 import { assert } from "../../base/assert.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
@@ -21,10 +20,10 @@ import type { AdmittedRequest } from "./operation.ts";
 export class FallbackSelector {
   readonly #env: CoordinatorEnv;
   readonly #admitted: AdmittedRequest;
-  /** By owner, who was asked last. */
+  /** The most recent fallback of each replica. */
   readonly #nodes: (NodeId | undefined)[];
   readonly #tried: Set<NodeId> = new Set();
-  /** For which owner each of those was asked who have not said anything yet. */
+  /** The fallbacks that have not responded yet, each with the index of its replica. */
   readonly #awaited: Map<NodeId, number> = new Map();
 
   constructor(env: CoordinatorEnv, admitted: AdmittedRequest) {
@@ -33,20 +32,20 @@ export class FallbackSelector {
     this.#nodes = new Array<NodeId | undefined>(admitted.writeReplicas.length).fill(undefined);
   }
 
-  /** How many nodes could stand in now. */
+  /** Returns the number of fallbacks that are currently connected. */
   static available(env: CoordinatorEnv, { rowId }: AdmittedRequest): number {
-    const command = env.fallbacks.of(env.layout(), rowId.partition);
+    const order = env.fallbacks.of(env.layout(), rowId.partition);
     let count = 0;
-    for (const node of command) if (env.liveness.isConnected(node)) count++;
+    for (const node of order) if (env.liveness.isConnected(node)) count++;
     return count;
   }
 
-  /** It was asked, and has not said anything yet. */
+  /** Whether a request to this fallback is pending. */
   isAwaited(node: NodeId): boolean {
     return this.#awaited.has(node);
   }
 
-  /** Somebody who was asked for this owner has not said anything yet. */
+  /** Whether a request to any fallback of this replica is pending. */
   isAnyAwaited(replica: number): boolean {
     for (const each of this.#awaited.values()) if (each === replica) return true;
     return false;
@@ -56,20 +55,17 @@ export class FallbackSelector {
     return this.#nodes[replica] !== undefined;
   }
 
-  /** There is one that was not asked yet. */
+  /** Whether an untried fallback remains. */
   get hasMore(): boolean {
     return this.#candidates().length > 0;
   }
 
-  /**
-   * The next node to keep something for this owner, in place of the one before; undefined when
-   * nobody is left.
-   */
+  /** Selects the next fallback for a write to this replica. Returns undefined if none is left. */
   next(replica: number): NodeId | undefined {
     return this.#choose(replica, this.#best());
   }
 
-  /** The next node that may keep something for this owner, whatever this one knows of it. */
+  /** Selects the next fallback for a read, in the shared order and regardless of its health. */
   nextInOrder(replica: number): NodeId | undefined {
     return this.#choose(replica, this.#candidates()[0]);
   }
@@ -89,21 +85,23 @@ export class FallbackSelector {
     return node;
   }
 
-  /** It keeps what it was asked for; answers for which owner. */
+  /** Records a fallback's successful response and returns the index of its replica. */
   onAck(node: NodeId): number {
     this.#env.liveness.onLateResponse(node);
     return this.onLost(node);
   }
 
-  /** It keeps nothing, or will not say; answers for which owner it was asked. */
+  /**
+   * Stops waiting for a fallback, for example after a rejection. Returns the index of its replica.
+   */
   onLost(node: NodeId): number {
     const replica = this.#awaited.get(node);
-    assert(replica !== undefined, "{} was not asked to stand in, or has answered", node);
+    assert(replica !== undefined, "no fallback request to {} is pending", node);
     this.#awaited.delete(node);
     return replica;
   }
 
-  /** Who was asked last for this owner has said nothing in all the time that it had. */
+  /** Marks the most recent fallback of this replica as unresponsive. */
   onTimeout(replica: number): void {
     const node = this.#nodes[replica];
     if (node !== undefined) this.#env.liveness.onUnresponsive(node);
@@ -122,9 +120,9 @@ export class FallbackSelector {
   #candidates(): NodeId[] {
     const { fallbacks, liveness } = this.#env;
     const { rowId, writeReplicas } = this.#admitted;
-    const command = fallbacks.of(this.#env.layout(), rowId.partition);
-    return command.filter((node) => {
-      // By a layout that came meanwhile an owner may be none, but it answers here as an owner.
+    const order = fallbacks.of(this.#env.layout(), rowId.partition);
+    return order.filter((node) => {
+      // A newer layout may list a former replica as a fallback, but it is still a replica here.
       return !this.#tried.has(node) && !writeReplicas.includes(node) && liveness.isConnected(node);
     });
   }

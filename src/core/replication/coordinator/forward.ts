@@ -1,17 +1,18 @@
 /**
- * A request at a node that does not own its key: sent on, once, to an owner, whose answer goes
- * back.
+ * Forwards a request from a node that is not a replica of its key to a replica, and relays the
+ * response. A request travels at most one hop.
  *
- *     heard of it lately ───────────────▶ ask ──▶ answer
- *     not ──▶ ping ──▶ pong ────────────▶ ask ──▶ answer
- *              └─ silence ──▶ ping the next as well: whoever speaks first is asked
+ *     replica seen recently ────────────▶ forward ──▶ response
+ *     otherwise ──▶ ping ──▶ pong ──────▶ forward ──▶ response
+ *                    └─ no pong ──▶ also ping the next replica; the first to respond is used
  *
- * An owner with a slow disk leaves requests to others in the same way, and does itself what none of
- * them takes.
+ * A replica also forwards if its disk is degraded, or if it is not the preferred coordinator of a
+ * `cas` request or mutation. It runs the request itself if no other replica takes it.
  *
- * A read whose owner is lost is sent to the next one. A write is not: the lost owner may have done
- * it, and only the client can say whether doing it again is right. So an owner is given nothing
- * before it is known to be there: one that is silent takes no more from a request than a moment.
+ * If the connection to the replica is lost, a read moves on to the next replica. A write does not,
+ * because it may have been applied, and only the client can decide whether to repeat it. A request
+ * is therefore sent only to a replica that is known to be alive, and an unresponsive replica costs
+ * just a short delay.
  */
 import type { Instant } from "../../base/instant.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
@@ -20,9 +21,11 @@ import { type FailureCode, type Outcome, failed } from "../../protocol/outcomes.
 import { isReadOnly, withEnvelope } from "../../protocol/requests.ts";
 import { requiredReplicas, CoordinatorOperation } from "./operation.ts";
 
-/** Who was there so lately is taken to be there still. */
+/** A replica that was confirmed alive within this time is not pinged first. */
 const RECENTLY_SEEN_MS = 1_000;
-/** Refusals that promise the owner did nothing and that another owner may not share. */
+/**
+ * Failures that guarantee that the request had no effect, and that another replica may not have.
+ */
 const NO_EFFECT_CODES: ReadonlySet<FailureCode> = new Set<FailureCode>([
   "DAMAGED",
   "OVERLOADED",
@@ -31,12 +34,15 @@ const NO_EFFECT_CODES: ReadonlySet<FailureCode> = new Set<FailureCode>([
 ]);
 
 export class ForwardOperation extends CoordinatorOperation {
-  /** Owners that were tried, as bits; and of those, who has not said yet whether it is there. */
+  /** A bitmask of the replicas tried so far. `#pinged` holds those whose pong is still pending. */
   #tried = 0;
   #pinged = 0;
   #current = -1;
   #sentAt: Instant = 0;
-  /** What an owner said last that did nothing: the answer when no other one speaks. */
+  /**
+   * The last no-effect failure from a replica. It is returned if no other replica takes the
+   * request.
+   */
   #rejection: Outcome | undefined = undefined;
   #isAbandoned = false;
 
@@ -66,7 +72,7 @@ export class ForwardOperation extends CoordinatorOperation {
     this.env.liveness.onResponse(from, now - this.#sentAt);
     this.env.liveness.onConfirmed(from, this.#sentAt);
     if (outcome.kind === "failed" && NO_EFFECT_CODES.has(outcome.code)) {
-      // Those who own the key now are others than were tried.
+      // The layout has changed, so the key may have replicas that were not tried.
       if (this.#hasMoved && this.#isAwaited(now)) return this.env.restart(now, this.admitted.id);
       this.#rejection = outcome;
       return this.#tryNext(now);
@@ -75,7 +81,7 @@ export class ForwardOperation extends CoordinatorOperation {
   }
 
   override isForwardedTo(node: NodeId): boolean {
-    // A node that was asleep hears of a request only after its client has asked another one.
+    // A paused node may process the request only after the client has retried on another node.
     if (this.hasResponded || this.#isAbandoned) return false;
     return this.admitted.replicas[this.#current] === node;
   }
@@ -88,7 +94,7 @@ export class ForwardOperation extends CoordinatorOperation {
       now,
       failed(
         "OUTCOME_UNKNOWN",
-        `${this.admitted.replicas[replica]} was lost while it coordinated`,
+        `the connection to the coordinator ${this.admitted.replicas[replica]} was lost`,
         {
           needed: this.admitted.writeNeeded,
         },
@@ -99,10 +105,19 @@ export class ForwardOperation extends CoordinatorOperation {
   override abandon(now: Instant): void {
     this.#isAbandoned = true;
     if (!isReadOnly(this.admitted.request.operation) && this.#current >= 0) return;
-    this.#finish(now, failed("QUORUM_NOT_MET", "its client is gone", this.#quorumCounts()));
+    this.#finish(
+      now,
+      failed(
+        "QUORUM_NOT_MET",
+        "the client disconnected or canceled the request",
+        this.#quorumCounts(),
+      ),
+    );
   }
 
-  /** An owner that runs a write goes on with it by itself, and answers. */
+  /**
+   * A forwarded write is not rerouted, because its coordinator handles the layout change itself.
+   */
   override get isOutdated(): boolean {
     return isReadOnly(this.admitted.request.operation) || this.#current < 0;
   }
@@ -115,7 +130,7 @@ export class ForwardOperation extends CoordinatorOperation {
   onDeadline(now: Instant): void {
     if (now >= this.admitted.deadlineAt) return this.expire(now);
     this.#markUnresponsive();
-    // The others had their moment.
+    // One replica has rejected the request, and the grace period for the others has ended.
     if (this.#rejection !== undefined && this.#nextReplica() < 0) this.#pinged = 0;
     this.#tryNext(now);
   }
@@ -124,13 +139,20 @@ export class ForwardOperation extends CoordinatorOperation {
     const current = this.#takeCurrent();
     if (current === undefined) {
       this.#markUnresponsive();
-      const none = failed("QUORUM_NOT_MET", "no owner is heard", this.#quorumCounts());
+      const none = failed(
+        "QUORUM_NOT_MET",
+        "no replica responded before the timeout",
+        this.#quorumCounts(),
+      );
       return this.#finish(now, this.#rejection ?? none);
     }
     this.env.liveness.onTimeout(current, now - this.#sentAt);
     const { operation } = this.admitted.request;
     const code = isReadOnly(operation) ? "QUORUM_NOT_MET" : "OUTCOME_UNKNOWN";
-    this.#finish(now, failed(code, "the coordinator did not answer in time", this.#quorumCounts()));
+    this.#finish(
+      now,
+      failed(code, "the coordinator did not respond before the timeout", this.#quorumCounts()),
+    );
   }
 
   #onPingLost(now: Instant, replica: number): void {
@@ -140,26 +162,31 @@ export class ForwardOperation extends CoordinatorOperation {
     if (this.#current < 0) this.#tryNext(now);
   }
 
-  /** Later requests begin with others. */
+  /**
+   * Marks the replicas with a pending ping as unresponsive, so that later requests try others
+   * first.
+   */
   #markUnresponsive(): void {
     for (const [replica, target] of this.admitted.replicas.entries()) {
       if ((this.#pinged & (1 << replica)) !== 0) this.env.liveness.onUnresponsive(target);
     }
   }
 
-  /** Who is waited for, and no longer. */
+  /** Stops waiting for the current replica and returns it. */
   #takeCurrent(): NodeId | undefined {
     const current = this.admitted.replicas[this.#current];
     this.#current = -1;
     return current;
   }
 
-  /** Somebody waits for it still: a node that was asleep hears answers before its own deadlines. */
+  /**
+   * Whether the client is still waiting. After a pause, responses can arrive before overdue timers.
+   */
   #isAwaited(now: Instant): boolean {
     return !this.#isAbandoned && now < this.admitted.deadlineAt;
   }
 
-  /** Also by the layout of now: it may be another than when the request came. */
+  /** Whether this node is a replica, and the partition has not moved since the request arrived. */
   #isLocalReplica(): boolean {
     return !this.#hasMoved && this.admitted.replicas.includes(this.env.self);
   }
@@ -179,7 +206,7 @@ export class ForwardOperation extends CoordinatorOperation {
         return env.runLocally(now, admitted.id);
       }
       if (isAwaited && this.#pinged !== 0) return this.#awaitPongs(now);
-      const none = failed("QUORUM_NOT_MET", "no owner can be reached", this.#quorumCounts());
+      const none = failed("QUORUM_NOT_MET", "no replica is reachable", this.#quorumCounts());
       return this.#finish(now, this.#rejection ?? none);
     }
     this.#tried |= 1 << replica;
@@ -193,7 +220,10 @@ export class ForwardOperation extends CoordinatorOperation {
     env.deadlines.set(deadline, Math.min(nextAt, admitted.deadlineAt));
   }
 
-  /** Everybody was spoken to: as long as there is time, or for a moment once one has refused. */
+  /**
+   * Waits for pongs after all replicas were tried: until the deadline, or briefly after a
+   * rejection.
+   */
   #awaitPongs(now: Instant): void {
     const { deadlines, config } = this.env;
     const { deadlineAt } = this.admitted;
@@ -220,7 +250,10 @@ export class ForwardOperation extends CoordinatorOperation {
     effects.emit({ kind: "request-forwarded", key: rowId.key, to: target });
   }
 
-  /** Home first while it is as good as the others; a busy or silent home gives way. */
+  /**
+   * Selects the cheapest untried replica. The preferred coordinator's cost is halved if it
+   * responds.
+   */
   #nextReplica(): number {
     const { liveness } = this.env;
     const { mode, operation } = this.admitted.request;
@@ -241,8 +274,8 @@ export class ForwardOperation extends CoordinatorOperation {
   }
 
   /**
-   * Those who change a register, or parts of a key, should meet at one node: none behind this one,
-   * if it owns it. A silent one is asked when there is no other.
+   * Selects the first untried, responsive replica, so that `cas` operations and mutations of a key
+   * meet on one node. Returns -1 on reaching this node. An unresponsive replica is the last resort.
    */
   #firstInOrder(): number {
     const { liveness, self } = this.env;

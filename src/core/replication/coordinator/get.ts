@@ -1,16 +1,15 @@
 /**
- * A read.
+ * Coordinates a read.
  *
- *     gathering ──R owners answered──▶ answered: found │ not found ──last asked spoke──▶ closed
- *         │                                                      └─ late answers are mended
- *         ├─ silent for longer than usual ──▶ one more owner is asked, if the budget allows it
- *         ├─ silent for spareAfterMs ──▶ all others are asked
- *         ├─ too few owners can still answer ──▶ QUORUM_NOT_MET, at once
+ *     reading ──R replicas responded──▶ responded: found │ not found ──last response──▶ closed
+ *         │                                                  └─ late responses feed read repair
+ *         ├─ slower than the replicas' p95 ──▶ hedge: query one more replica, budget permitting
+ *         ├─ after speculativeReadDelayMs ──▶ query all other replicas
+ *         ├─ too few replicas can still respond ──▶ QUORUM_NOT_MET, immediately
  *         └─ deadline ──▶ QUORUM_NOT_MET
  *
- * The further question (a hedge) goes out when the asked owners have taken longer than they do 95
- * times of 100. It cuts the long tail of a read whose owner has just paused; it is paid from a
- * budget, and a node with much to do asks nobody twice.
+ * A hedge cuts the tail latency of a read whose replica has just paused. Hedges are limited by a
+ * budget, and a busy node sends none.
  */
 import type { Instant } from "../../base/instant.ts";
 import { encodeRecord } from "../../model/causality/record-codec.ts";
@@ -25,7 +24,7 @@ import type { CoordinatorEnv } from "./env.ts";
 import { QuorumRead } from "./quorum-read.ts";
 import { CoordinatorOperation, type AdmittedRequest } from "./operation.ts";
 
-/** However quick the owners are, so long is no reason to ask another. */
+/** The minimum delay before a hedge, however fast the replicas normally are. */
 const HEDGE_DELAY_MS_MIN = 1;
 
 export class GetOperation extends CoordinatorOperation {
@@ -91,12 +90,12 @@ export class GetOperation extends CoordinatorOperation {
   }
 
   expire(now: Instant): void {
-    if (!this.hasResponded) this.fail(now, "owners did not answer in time");
+    if (!this.hasResponded) this.fail(now, "too few replicas responded before the timeout");
     this.close(now);
   }
 
   override abandon(now: Instant): void {
-    this.fail(now, "its client is gone");
+    this.fail(now, "the client disconnected or canceled the request");
     this.proceed(now);
   }
 
@@ -104,7 +103,7 @@ export class GetOperation extends CoordinatorOperation {
     this.quorumRead.abandonPending(now);
   }
 
-  /** The asked owners are silent: one more is asked, and later everybody. */
+  /** Handles slow replicas: first sends a hedge, and later queries all remaining replicas. */
   protected onSpeculationDue(now: Instant): void {
     const { env, admitted } = this;
     const speculateAt = admitted.startedAt + env.config.speculativeReadDelayMs;
@@ -119,14 +118,14 @@ export class GetOperation extends CoordinatorOperation {
     const { tracker } = this.quorumRead;
     if (!this.hasResponded) {
       if (tracker.isMet) this.onQuorum(now);
-      else if (tracker.isImpossible) this.fail(now, "too few owners can be reached");
+      else if (tracker.isImpossible) this.fail(now, "too few replicas are reachable");
     }
     if (!this.hasResponded) return;
     if (tracker.isImpossible && this.quorumRead.isComplete) this.quorumRead.repairWithoutQuorum();
     this.linger(now, this.isComplete);
   }
 
-  /** Enough owners have answered. */
+  /** Called once the read quorum is met. */
   protected onQuorum(now: Instant): void {
     this.succeed(now, this.quorumRead.merged(), this.quorumRead.upToDateMask());
   }
@@ -135,7 +134,7 @@ export class GetOperation extends CoordinatorOperation {
     return this.quorumRead.isComplete;
   }
 
-  /** `held` are the owners that hold exactly this record, as bits. */
+  /** `stored` is a bitmask of the replicas that store exactly this record. */
   protected succeed(now: Instant, record: CausalRecord, stored: number): void {
     const isQuery = this.admitted.request.operation === "query";
     this.respond(
@@ -145,10 +144,13 @@ export class GetOperation extends CoordinatorOperation {
     this.quorumRead.startReadRepair(now, 0);
   }
 
-  /** The parts that were asked for, as they are kept: who asked makes of them what they show. */
+  /**
+   * Returns the requested parts of a collection in their stored form. The client interprets them.
+   */
   #partsOutcome(record: CausalRecord, stored: number): Outcome {
     const query = decodeQuery(this.admitted.request.value);
-    if (query === undefined) return failed("INVALID_REQUEST", "the value names no parts");
+    if (query === undefined)
+      return failed("INVALID_REQUEST", "the request does not contain a valid collection query");
     const wallMs = this.env.wall.ms;
     const problem = checkDataType(record, query.dataType, wallMs);
     if (problem !== undefined) return failed("WRONG_TYPE", problem);
@@ -176,13 +178,13 @@ export class GetOperation extends CoordinatorOperation {
     this.respond(now, failed("QUORUM_NOT_MET", detail, { needed, got }));
   }
 
-  /** When to look whether somebody else should be asked. */
+  /** Returns the delay before the first hedge or speculative read. */
   #firstSpeculationMs(): number {
     const { env } = this;
     const { speculativeReadDelayMs } = env.config;
     if (env.hedges.isDisabled) return speculativeReadDelayMs;
     return Math.min(
-      Math.max(this.quorumRead.usualMaxMs(), HEDGE_DELAY_MS_MIN),
+      Math.max(this.quorumRead.pendingP95Ms(), HEDGE_DELAY_MS_MIN),
       speculativeReadDelayMs,
     );
   }

@@ -4,7 +4,7 @@ import { InFlightLimit } from "./in-flight-limit.ts";
 
 const TIMEOUT_MS = 1_000;
 
-/** So many windows of answers that take so long, with as many in flight as are let in. */
+/** Drives the limit with windows of a given demand and latency. */
 class LoadModel {
   readonly limit: InFlightLimit;
   now = 0;
@@ -26,24 +26,24 @@ class LoadModel {
   }
 }
 
-test("in-flight limit: a burst at a cluster that is well is let in, up to what is configured", () => {
+test("in-flight limit: a healthy cluster admits a burst up to the configured maximum", () => {
   const load = new LoadModel(4_096);
   assert.equal(load.limit.value, 4_096);
   load.windows(100, 1_024, () => 20);
   assert.equal(load.limit.value, 4_096);
 });
 
-test("in-flight limit: when answers take long because there are many, fewer are let in", () => {
+test("in-flight limit: falls when concurrency makes requests slow", () => {
   const load = new LoadModel();
-  const served = (inFlight: number): number => inFlight; // a request a millisecond
+  const served = (inFlight: number): number => inFlight; // one request per millisecond
   load.windows(10, 50, served);
   load.windows(100, 4_000, served);
   assert.ok(load.limit.value < 700, `${load.limit.value}`);
   assert.ok(load.limit.value >= 300, `${load.limit.value}`);
-  assert.ok(load.limit.latencyMs < 700, "and they are answered before their time is over");
+  assert.ok(load.limit.latencyMs < 700, "requests complete before their timeout");
 });
 
-test("in-flight limit: when it is over, the limit rises to what it was within seconds", () => {
+test("in-flight limit: recovers within seconds after an overload", () => {
   const load = new LoadModel();
   load.windows(10, 50, () => 2);
   load.windows(50, 4_000, (inFlight) => inFlight);
@@ -52,15 +52,15 @@ test("in-flight limit: when it is over, the limit rises to what it was within se
   assert.equal(load.limit.value, 4_096);
 });
 
-test("in-flight limit: what is slow however few there are, is not made better by fewer", () => {
+test("in-flight limit: recovers if latency does not depend on concurrency", () => {
   const load = new LoadModel();
   load.windows(20, 50, () => 2);
-  // A disk that stalls: everybody waits for the same sync.
+  // A stalling disk: all requests wait for the same sync.
   load.windows(600, 1_000, () => 600);
   assert.ok(load.limit.value >= 1_000, `${load.limit.value}`);
 });
 
-test("in-flight limit: late is who takes half of the time that it has, however long that is", () => {
+test("in-flight limit: a request is slow if it uses half of its timeout, however short that is", () => {
   const load = new LoadModel();
   load.windows(10, 50, () => 2);
   for (let window = 0; window < 20; window++) {
@@ -71,7 +71,7 @@ test("in-flight limit: late is who takes half of the time that it has, however l
   assert.ok(load.limit.value < 100, `${load.limit.value}`);
 });
 
-test("in-flight limit: it never falls below its floor, nor below what is configured", () => {
+test("in-flight limit: never falls below its floor, or below a smaller configured maximum", () => {
   const low = new LoadModel();
   low.windows(5, 10, () => 1);
   low.windows(80, 5_000, () => 900);
@@ -82,12 +82,12 @@ test("in-flight limit: it never falls below its floor, nor below what is configu
   assert.equal(tiny.limit.value, 3);
 });
 
-test("in-flight limit: who is refused is told how long those in front will take", () => {
+test("in-flight limit: retryAfterMs estimates how long the requests ahead will take", () => {
   const load = new LoadModel();
   load.windows(2, 40, () => 40);
   assert.equal(load.limit.retryAfterMs, 40);
   for (let rejected = 0; rejected < 2 * 4_096; rejected++) load.limit.onRejected();
-  assert.equal(load.limit.retryAfterMs, 120, "two more rounds of as many come first");
+  assert.equal(load.limit.retryAfterMs, 120, "two full batches of rejected requests are ahead");
   load.windows(3, 4_096, () => 0.1);
   assert.equal(load.limit.retryAfterMs, 5);
 });

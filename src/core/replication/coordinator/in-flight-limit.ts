@@ -1,25 +1,27 @@
 /**
- * How many requests a node has in flight at most: as many as it can answer in time, found out by
- * trying, and never more than it was configured with.
+ * The adaptive limit on requests in flight. It converges on the number that the node can serve in
+ * time, and never exceeds the configured maximum.
  *
- *     limit  4096 ┐                                       ┌── …  an eighth more in each window,
- *                 └ 900 ┐            ┌ 570 ── 641 ── 721 ─┘      while they are asked for
+ *     limit  4096 ┐                                       ┌── …  up by 1/8 per window,
+ *                 └ 900 ┐            ┌ 570 ── 641 ── 721 ─┘      while there is demand
  *                       └ 675 ─ 506 ─┘
- *                    late   late   late   in time              a quarter less when it is late
+ *                    slow   slow   slow   in time              down by 1/4 after a slow window
  *
- * A window is a tenth of a second. Its answers are late when they took more than half of their time
- * limits, on average, and more than four times the best window of the last 10 to 20 s. The first
- * keeps a quick cluster out of this: 20 ms at a thousand in flight is what the clients asked for.
- * The second is for latency with another cause than the number in flight: where few are as slow as
- * many, as with a slow disk, few become the best there is, and the limit rises again.
+ * A window lasts 100 ms. It is slow if its requests used more than half of their timeouts on
+ * average, and also took more than four times as long as the best window of the last 10 to 20 s.
+ * The first condition leaves a fast cluster alone: 20 ms with 1,000 requests in flight is the load
+ * that the clients chose. The second handles latency that is not caused by concurrency. If few
+ * requests are as slow as many, as with a slow disk, that latency becomes the new best and the
+ * limit rises again.
  *
- * It begins at its most (decision 13): a burst at a cluster that is well is no overload.
+ * The limit starts at its maximum, because a burst on a healthy cluster is not an overload. See
+ * `docs/internals/decisions/0013-in-flight-limit.md`.
  */
 import type { Instant } from "../../base/instant.ts";
 
 const WINDOW_MS = 100;
 const BEST_PERIOD_MS = 10_000;
-/** Fewer answers than this say nothing of what is usual. */
+/** A window with fewer samples does not count toward the best latency. */
 const SAMPLES_MIN = 8;
 const SLOW_FACTOR = 4;
 const SLOW_TIMEOUT_RATIO = 1 / 2;
@@ -28,18 +30,18 @@ const INCREASE_RATIO = 1 / 8;
 const FLOOR = 32;
 const RETRY_MS_MIN = 5;
 const RETRY_MS_MAX = 1_000;
-/** What a client is told before anything was answered. */
+/** The latency assumed for `retryAfterMs` before any request has completed. */
 const LATENCY_MS_INITIAL = 20;
 
 export class InFlightLimit {
-  /** Whole requests. */
+  /** The current limit, an integer. */
   value: number;
   readonly #max: number;
   readonly #floor: number;
   #windowEndsAt: Instant = 0;
   #samples = 0;
   #sumMs = 0;
-  /** Of the time that each had, what it took. */
+  /** The sum of the fractions of their timeouts that the requests used. */
   #sumRatios = 0;
   #peak = 0;
   #rejected = 0;
@@ -54,12 +56,12 @@ export class InFlightLimit {
     this.value = max;
   }
 
-  /** A request was admitted, and so many are in flight with it. */
+  /** Records an admission. `inFlight` includes the new request. */
   onAdmitted(inFlight: number): void {
     if (inFlight > this.#peak) this.#peak = inFlight;
   }
 
-  /** After so long, of so long that the request had. */
+  /** Records a request that took `elapsedMs` and had a timeout of `limitMs`. */
   onCompleted(now: Instant, elapsedMs: number, limitMs: number): void {
     if (now >= this.#windowEndsAt) this.#closeWindow(now);
     this.#samples++;
@@ -72,20 +74,20 @@ export class InFlightLimit {
   }
 
   /**
-   * When there may be room: those in flight are gone after the time that an answer takes, and who
-   * was refused before in this window comes first.
+   * Estimates when there will be capacity: after the requests in flight, and those rejected earlier
+   * in this window, have completed.
    */
   get retryAfterMs(): number {
     const ms = Math.ceil(this.#meanMs * (1 + this.#rejected / this.value));
     return Math.min(Math.max(ms, RETRY_MS_MIN), RETRY_MS_MAX);
   }
 
-  /** Of the last window with answers. */
+  /** The mean latency of the last window that had samples. */
   get latencyMs(): number {
     return this.#meanMs;
   }
 
-  /** What a window with this load has at best; Infinity before the first. */
+  /** The lowest mean latency of the recent windows, or Infinity if there is none. */
   get bestMs(): number {
     return Math.min(this.#bestMs, this.#bestMsBefore);
   }

@@ -1,9 +1,11 @@
 /**
- * A change of some parts of a key: a write like a put, whose delta is what the change makes of the
- * own row. Its answer shows what there was before, so that whoever asked can tell what it has done.
+ * Coordinates a mutation of a collection. It is a write like a put, whose delta comes from applying
+ * the mutation to the local row. The response contains the previous state of the affected parts,
+ * from which the client derives the result.
  *
- * Owners that take turns in coordinating count right, but each shows what it knows itself. So all
- * changes of a key go through its home while that is there (`coordinator.ts`).
+ * Mutations that different replicas coordinate still merge correctly, but each response reflects
+ * only its coordinator's row. All mutations of a key therefore go through its preferred coordinator
+ * while that node is available (see `coordinator.ts`).
  */
 import { EMPTY_BYTES } from "../../base/bytes.ts";
 import type { Instant } from "../../base/instant.ts";
@@ -39,7 +41,8 @@ export class MutateOperation extends PutOperation {
 
   override buildDelta(row: LocalRow): CausalRecord | Outcome {
     const mutation = decodeMutation(this.admitted.request.value);
-    if (mutation === undefined) return failed("INVALID_REQUEST", "the value is no change of parts");
+    if (mutation === undefined)
+      return failed("INVALID_REQUEST", "the request does not contain a valid collection mutation");
     const next = this.nextDot(row);
     if ("kind" in next) return next;
     const changed = applyMutation(row.record, mutation, { ...next, wallMs: this.wallMs });
@@ -54,7 +57,7 @@ export class MutateOperation extends PutOperation {
     this.respond(now, { kind: "parts", parts: this.#before, context, receipt });
   }
 
-  /** Nothing is written, so nobody else needs to hold anything. */
+  /** The outcome of a mutation that changes nothing, and therefore needs no replication. */
   #unchanged({ context }: CausalRecord): Outcome {
     const { env, admitted } = this;
     const zeroCounts = { needed: 0, answered: 0, stored: 0, hinted: 0, siblings: 0 };
@@ -66,25 +69,27 @@ export class MutateOperation extends PutOperation {
     };
   }
 
-  /** What removes parts is never refused: nothing else makes room. */
+  /**
+   * A mutation that only removes parts is never rejected, because it is the only way to free space.
+   */
   #checkSize(record: CausalRecord, delta: CausalRecord): Outcome | undefined {
     const { recordBytesMax } = this.env.config;
     const isSmall = recordBytes(record) + recordBytes(delta) <= recordBytesMax;
     if (isSmall || delta.isTombstone) return undefined;
     const bytes = recordBytes(record.join(delta));
     if (bytes <= recordBytesMax) return undefined;
-    const detail = `the key would have ${bytes} bytes, the limit is ${recordBytesMax}`;
+    const detail = `the key would have ${bytes} bytes, but request.recordBytesMax is ${recordBytesMax}`;
     return failed("VALUE_TOO_LARGE", detail, { needed: recordBytesMax, got: bytes });
   }
 }
 
 /**
- * What comes before a change that depends on what there is: as a deletion, it reads R owners first.
- * To trust the own row alone would leave standing what this node happened to miss.
+ * The read that precedes a mutation that depends on the current state. As for a delete, it reads R
+ * replicas first, because the local row alone may have missed writes.
  *
- *     gathering ──R owners answered──▶ the own row has what they have ──▶ the change begins
+ *     reading ──R replicas responded──▶ merge into the local row ──▶ start the mutation
  *
- * Who adds, or sets a part whatever it was, needs none of that.
+ * Additions and unconditional puts skip this read.
  */
 
 export class MutationRead extends GetOperation {

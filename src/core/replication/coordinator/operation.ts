@@ -1,10 +1,10 @@
 /**
- * One request at its coordinator, from admission until nobody is waited for.
+ * The base class of a request at its coordinator, from admission until no response is pending.
  *
- *     open ──answer──▶ answered ──last owner spoke, or deadline──▶ closed
+ *     open ──respond──▶ responded ──last replica response, or deadline──▶ closed
  *
- * Answering the client and being finished are two moments: what owners say after the answer still
- * feeds read repair and still tells how fast they are. The answer is given exactly once.
+ * An operation responds to the client exactly once, but can stay open after that. Late replica
+ * responses still feed read repair and the latency estimates.
  */
 import { assert } from "../../base/assert.ts";
 import { Deadline, type DeadlineTarget } from "../../base/deadlines.ts";
@@ -18,36 +18,36 @@ import { type ClientRequest, isReadOnly } from "../../protocol/requests.ts";
 import type { CoordinatorEnv, RowId } from "./env.ts";
 import { type QuorumSet, QuorumTracker } from "./quorum.ts";
 
-/** A request as admitted: validated numbers in place of words, and who wants the answer. */
+/** A validated request, with its consistency levels resolved to replica counts. */
 export interface AdmittedRequest {
   readonly id: number;
   readonly request: ClientRequest;
   readonly rowId: RowId;
-  /** They are asked, and coordinate. */
+  /** The key's replicas, in preference order. They serve reads and coordinate. */
   readonly replicas: readonly NodeId[];
-  /** The owners, and behind them who else must hold what is written while the partition moves. */
+  /** The replicas, followed by the other nodes that must store writes while the partition moves. */
   readonly writeReplicas: readonly NodeId[];
-  /** Of a partition on the move: the two sets that must each hold it. */
+  /** While the partition moves, the two replica sets that must each reach the write quorum. */
   readonly quorumSets: readonly QuorumSet[] | undefined;
-  /** Epoch of the partition that they are of. */
+  /** The partition epoch to which these replicas belong. */
   readonly epoch: number;
-  /** In which it began: what it sends bears that one. */
+  /** The GC epoch in which the request started. Its messages carry this epoch. */
   readonly gcEpoch: number;
-  /** Owners that must answer the reading part and hold the writing part. */
+  /** R and W: the number of responses that the read phase and the write phase need. */
   readonly readNeeded: number;
   readonly writeNeeded: number;
-  /** Of those, owners primaries: nobody may stand in for them. */
+  /** PR and PW: how many of those responses must come from primary replicas, not fallbacks. */
   readonly readPrimaries: number;
   readonly writePrimaries: number;
   readonly context: CausalContext | undefined;
-  /** The peer that forwarded the request; undefined when it came through this node's own door. */
+  /** The peer that forwarded the request, or undefined if a client sent it to this node. */
   readonly forwarder: NodeId | undefined;
   readonly startedAt: Instant;
   readonly deadlineAt: Instant;
   readonly bytes: number;
 }
 
-/** Who of the holders has the write. */
+/** Creates the tracker of the write quorum. */
 export function writeTracker({
   writeReplicas,
   writeNeeded,
@@ -57,12 +57,12 @@ export function writeTracker({
   return new QuorumTracker(writeReplicas.length, writeNeeded, writePrimaries, quorumSets);
 }
 
-/** Owners without whom it cannot be answered: to read, or to hold what it writes. */
+/** Returns R for a read and W for a write. */
 export function requiredReplicas({ request, readNeeded, writeNeeded }: AdmittedRequest): number {
   return isReadOnly(request.operation) ? readNeeded : writeNeeded;
 }
 
-/** What is left of its time, in whole milliseconds, as messages carry it. */
+/** Returns the time until the deadline in whole milliseconds, as messages carry it. */
 export function remainingMs({ deadlineAt }: AdmittedRequest, now: Instant): number {
   return Math.max(0, Math.ceil(deadlineAt - now));
 }
@@ -82,48 +82,48 @@ export abstract class CoordinatorOperation implements DeadlineTarget {
 
   abstract start(now: Instant): void;
   abstract onDeadline(now: Instant): void;
-  /** Its time is over: it is answered, if it is not yet, and nobody is waited for any longer. */
+  /** Ends the operation now. It responds with a failure if it has not responded yet. */
   abstract expire(now: Instant): void;
-  /** Nobody is waited for any longer: a silence so far counts as an answer that took this long. */
+  /** Stops waiting for pending responses. The time waited so far counts as their latency. */
   protected abstract abandonPending(now: Instant): void;
-  /** The connection to an owner ended, or its answer will not come. */
+  /** Handles a replica that will not respond, for example because its connection closed. */
   abstract onLost(now: Instant, replica: number): void;
 
   /**
-   * Nobody waits for the answer any more. A write that was sent goes on, since owners may hold it;
-   * what has only asked asks nobody else.
+   * Handles a client that no longer waits. A write that was sent continues, because replicas may
+   * have stored it. A read queries no further replicas.
    */
   abandon(_now: Instant): void {}
 
-  onWriteAck(_now: Instant, _owner: number): void {}
-  onDigestMatch(_now: Instant, _owner: number): void {}
-  onReadResponse(_now: Instant, _owner: number, _record: Uint8Array): void {}
+  onWriteAck(_now: Instant, _replica: number): void {}
+  onDigestMatch(_now: Instant, _replica: number): void {}
+  onReadResponse(_now: Instant, _replica: number, _record: Uint8Array): void {}
   onRejected(now: Instant, replica: number, _reason: RejectReason): void {
     this.onLost(now, replica);
   }
-  onPong(_now: Instant, _owner: number): void {}
+  onPong(_now: Instant, _replica: number): void {}
   onForwardResponse(_now: Instant, _from: NodeId, _outcome: Outcome): void {}
 
-  /** It was sent on to this node, and somebody waits for its answer still. */
+  /** Whether the request was forwarded to this node and its response is still awaited. */
   isForwardedTo(_node: NodeId): boolean {
     return false;
   }
-  /** Whether somebody waits for what this node does for another one. */
+  /** Handles the forwarder's response to a check of whether the request is still pending. */
   onPendingCheck(_now: Instant, _isWanted: boolean): void {}
 
-  /** This node was asked to stand in for an owner, and has not said anything yet. */
+  /** Whether a fallback request to this node is pending. */
   hasFallback(_node: NodeId): boolean {
     return false;
   }
-  /** It keeps the write for that owner. */
+  /** Handles a fallback's acknowledgment that it has stored the hint. */
   onHintAck(_now: Instant, _node: NodeId): void {}
-  /** What it keeps for that owner. */
+  /** Handles the hinted record that a fallback returned. */
   onHintReadResponse(_now: Instant, _node: NodeId, _record: Uint8Array): void {}
   onFallbackRejected(now: Instant, node: NodeId, _reason: RejectReason): void {
     this.env.liveness.onLateResponse(node);
     this.onFallbackLost(now, node);
   }
-  /** It keeps nothing, or will not say. */
+  /** Handles a fallback that rejected the request or will not respond. */
   onFallbackLost(_now: Instant, _node: NodeId): void {}
 
   onPeerLost(now: Instant, peer: NodeId): void {
@@ -149,7 +149,7 @@ export abstract class CoordinatorOperation implements DeadlineTarget {
   }
 
   protected respond(now: Instant, outcome: Outcome): void {
-    assert(!this.#hasResponded, "request {} answered twice", this.admitted.id);
+    assert(!this.#hasResponded, "request {} responded twice", this.admitted.id);
     this.#hasResponded = true;
     const { forwarder, request, startedAt, replicas } = this.admitted;
     const { effects } = this.env;
@@ -169,34 +169,41 @@ export abstract class CoordinatorOperation implements DeadlineTarget {
     else effects.send(forwarder, forwardResponse(request.id, outcome));
   }
 
-  /** Whoever was asked does not listen to it any more, once the layout is another one. */
+  /**
+   * Whether to reroute the operation when its partition's epoch changes. Replicas reject the old
+   * one.
+   */
   get isOutdated(): boolean {
     return true;
   }
 
   /**
-   * The partition has come to other owners or another stage, and this is not answered yet: what is
-   * to go on there in its place. Nothing, when it may begin anew as it came.
+   * Returns the operation that continues this one after a reroute, or undefined if the request can
+   * start again from the beginning.
    */
   successor(_admitted: AdmittedRequest): CoordinatorOperation | undefined {
     return undefined;
   }
 
-  /** Another one goes on in its place, and will answer. */
+  /** Closes the operation without a response, because a successor will respond. */
   retire(now: Instant): void {
-    assert(!this.#hasResponded, "request {} was answered and needs no successor", this.admitted.id);
+    assert(
+      !this.#hasResponded,
+      "request {} has already responded and cannot be retired",
+      this.admitted.id,
+    );
     this.#hasResponded = true;
     this.close(now);
   }
 
-  /** Answered: nobody is waited for any longer. */
+  /** Closes an operation that has responded, without waiting for late replicas. */
   stopWaiting(now: Instant): void {
     this.close(now);
   }
 
   protected close(now: Instant): void {
     if (this.#isClosed) return;
-    assert(this.#hasResponded, "request {} closed without an answer", this.admitted.id);
+    assert(this.#hasResponded, "request {} was closed without a response", this.admitted.id);
     this.#isClosed = true;
     this.abandonPending(now);
     this.env.deadlines.cancel(this.deadline);
@@ -204,7 +211,7 @@ export abstract class CoordinatorOperation implements DeadlineTarget {
   }
 
   /**
-   * Answered: stay for the late ones, unless everybody has spoken or the desk is full of waiting.
+   * After responding, stays open for late replicas, unless none is pending or too many are open.
    */
   protected linger(now: Instant, isComplete: boolean): void {
     if (isComplete || this.env.hasTooManyOpen) this.close(now);

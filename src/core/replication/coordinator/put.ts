@@ -1,14 +1,14 @@
 /**
- * A write.
+ * Coordinates a put.
  *
- *     ──too few nodes reachable──▶ QUORUM_NOT_MET, nothing stored anywhere
- *     ──dot minted──▶ spreading ──W owners hold it──▶ answered: stored ──last owner spoke──▶ closed
- *                         ├─ too few can still hold it ──▶ OUTCOME_UNKNOWN
+ *     ──too few nodes reachable──▶ QUORUM_NOT_MET, nothing is stored anywhere
+ *     ──dot minted──▶ writing ──W nodes stored it──▶ responded: stored ──last response──▶ closed
+ *                         ├─ too few nodes can still store it ──▶ OUTCOME_UNKNOWN
  *                         └─ deadline ──▶ OUTCOME_UNKNOWN
  *
- * Once a delta has left, the write may surface at any later time, so "failed" would be a lie (law
- * 4). What a put covers, that is replaces, depends on the bucket's mode and on whether it brings a
- * context; see `coveredBy`.
+ * Once the delta is sent, the write may become visible at any later time, so reporting a definite
+ * failure would be wrong. The values that a put covers (replaces) depend on the bucket's mode and
+ * on the put's context; see `coveredBy`.
  */
 import { unreachable } from "../../base/assert.ts";
 import type { Instant } from "../../base/instant.ts";
@@ -45,10 +45,10 @@ import { QuorumWrite } from "./quorum-write.ts";
 
 export class PutOperation extends CoordinatorOperation {
   readonly #quorumWrite: QuorumWrite;
-  /** The dot with what it covers, once it is minted. */
+  /** The new dot and the context that it covers, once the dot is minted. */
   #delta: EncodedRecord | undefined;
 
-  /** `delta`: of a put that began when others owned the key. */
+  /** `delta` is set when continuing a put that started under an earlier layout. */
   constructor(env: CoordinatorEnv, admitted: AdmittedRequest, delta?: EncodedRecord) {
     super(env, admitted);
     this.#quorumWrite = new QuorumWrite(env, admitted);
@@ -118,7 +118,8 @@ export class PutOperation extends CoordinatorOperation {
   }
 
   expire(now: Instant): void {
-    if (!this.hasResponded) this.#unknown(now, "owners did not confirm in time");
+    if (!this.hasResponded)
+      this.#unknown(now, "too few replicas acknowledged the write before the timeout");
     this.close(now);
   }
 
@@ -132,11 +133,11 @@ export class PutOperation extends CoordinatorOperation {
     const reachable = QuorumWrite.reachable(env, admitted);
     if (reachable < writeNeeded) {
       const counts = { needed: writeNeeded, got: reachable };
-      return failed("QUORUM_NOT_MET", "too few nodes can be reached; nothing was written", counts);
+      return failed("QUORUM_NOT_MET", "too few nodes are reachable; nothing was written", counts);
     }
     const row = env.localReplica.load(rowId.partition, rowId.key);
     if (row === DAMAGED) {
-      return failed("DAMAGED", `the row of this key at ${env.self} is unreadable`);
+      return failed("DAMAGED", `the row of this key on ${env.self} is unreadable`);
     }
     const delta = this.buildDelta(row);
     if ("kind" in delta) return delta;
@@ -150,7 +151,7 @@ export class PutOperation extends CoordinatorOperation {
     return undefined;
   }
 
-  /** What is written over the own row, with a dot of its own; or the answer, when nothing is. */
+  /** Returns the delta to apply to the local row, or the outcome if nothing is to be written. */
   buildDelta(row: LocalRow): CausalRecord | Outcome {
     const { request, context } = this.admitted;
     const covered = withExpired(
@@ -163,7 +164,7 @@ export class PutOperation extends CoordinatorOperation {
     const next = this.nextDot(row);
     if ("kind" in next) return next;
     const replaced = row.record.dots.filter((dot) => contains(covered, dot, dot.n));
-    // Field by field: to spread them took a tenth of a coordinator's time.
+    // Copied field by field, because a spread took a tenth of the coordinator's CPU time.
     const { high, low, epoch, n } = next;
     const { kind, payload } = this.#dotPayload(row);
     return putDelta(
@@ -174,8 +175,8 @@ export class PutOperation extends CoordinatorOperation {
   }
 
   /**
-   * What has expired is in nobody's way any more; what a clock that was ahead for a moment calls
-   * expired, may be.
+   * The time up to which expired values are replaced. It is the earlier of two readings, because a
+   * clock that briefly ran ahead would make the put replace live values.
    */
   protected get wallMs(): number {
     return Math.min(this.env.wall.ms, this.admitted.request.wallMs);
@@ -186,7 +187,9 @@ export class PutOperation extends CoordinatorOperation {
     const next = env.localReplica.nextDot(admitted.rowId.key, row, admitted.context);
     const { high, low } = env.identity;
     if (next !== undefined) return { high, low, epoch: next.epoch, n: next.n };
-    const detail = `${env.self} can hand out no dot: no epoch is leased, or its disk is full`;
+    const detail =
+      `${env.self} cannot assign a version to the write: it has no leased epoch, or its ` +
+      "disk is full";
     return failed("OVERLOADED", detail, { retryAfterMs: 50 });
   }
 
@@ -194,7 +197,7 @@ export class PutOperation extends CoordinatorOperation {
     this.respond(now, { kind: "stored", context, receipt });
   }
 
-  /** The dot is out already: nothing of it may be refused any more. */
+  /** Resends the delta without checking limits, because replicas may already have its dot. */
   #resumeWrite(now: Instant, delta: EncodedRecord): undefined {
     this.#quorumWrite.storeLocal(delta);
     this.#quorumWrite.start(now, delta.bytes);
@@ -208,8 +211,8 @@ export class PutOperation extends CoordinatorOperation {
   }
 
   /**
-   * The siblings that the put would leave together; replication is never refused, so it is refused
-   * here.
+   * Checks the number and size of the siblings that the put would leave. Replicas never reject a
+   * write for these limits, so the coordinator has to.
    */
   #checkSiblingLimits(current: CausalRecord, covered: CausalContext): Outcome | undefined {
     const { siblingsMax, recordBytesMax } = this.env.config;
@@ -223,8 +226,8 @@ export class PutOperation extends CoordinatorOperation {
         : (["bytes of siblings", bytes, recordBytesMax] as const);
     return failed(
       "TOO_MANY_SIBLINGS",
-      `the put would leave ${got} ${unit}, the limit is ${needed}; ` +
-        "read, merge, and put with the context",
+      `the put would leave ${got} ${unit}, but the limit is ${needed}; read the key, ` +
+        "merge its siblings, and put the result with the context",
       { needed, got, context: this.seal(current.context) },
     );
   }
@@ -232,7 +235,9 @@ export class PutOperation extends CoordinatorOperation {
   #proceed(now: Instant): void {
     const { tracker } = this.#quorumWrite;
     if (!this.hasResponded) {
-      const lost = "too few owners stored it: others were lost meanwhile, or have no room";
+      const lost =
+        "too few replicas stored the write; the others disconnected or rejected it (for " +
+        "example, because of a full disk)";
       if (tracker.isMet) this.#succeed(now);
       else if (tracker.isImpossible) this.#unknown(now, lost);
     }
@@ -251,7 +256,7 @@ export class PutOperation extends CoordinatorOperation {
   }
 }
 
-/** What a put replaces of `current`, and of what others may hold. */
+/** Returns the context that a put replaces, both in `current` and on other replicas. */
 export function coveredBy(
   mode: BucketMode,
   current: CausalRecord,

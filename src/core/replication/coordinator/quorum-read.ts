@@ -1,17 +1,19 @@
 /**
- * The reading part of an operation: ask owners until enough have answered, join what they hold,
- * mend who is behind.
+ * The read phase of an operation. It queries replicas until the quorum is met, merges their
+ * records, and repairs stale replicas.
  *
- *     own row ──digest──▶ needed − 1 others    same: counts    held: counts, and is joined
- *                         └─ silent, lost or refusing: ask others too
+ *     local row ──digest──▶ R − 1 other replicas    digest-match: counts
+ *                           │                       read-response: counts, and is merged
+ *                           └─ slow, lost or rejecting: query further replicas
  *
- * Only the digest travels when everybody agrees. Owners that turn out to hold less than the joined
- * record are sent it, also on answers that come after the client was served. Repairs carry joined
- * state, never a new dot. An owner whose row is damaged does not count, and is mended like one that
- * is behind.
+ * If the replicas agree, only the digest is sent. A replica that is behind the merged record
+ * receives it as a read repair, even if its response arrives after the client was served. Repairs
+ * carry merged state and never a new dot. A replica with a damaged row does not count toward the
+ * quorum, and is repaired too.
  *
- * When too few owners can be reached, those who may have kept writes for the others are asked. One
- * that has something counts in place of its owner; one that has nothing says nothing about the key.
+ * If too few replicas are reachable, the read queries the fallbacks that may hold hints for them. A
+ * fallback with a hint counts in place of its replica. One without a hint does not count, because
+ * that is no evidence about the key.
  */
 import type { Instant } from "../../base/instant.ts";
 import {
@@ -30,7 +32,9 @@ import { type AdmittedRequest, remainingMs } from "./operation.ts";
 import { bitCount, QuorumTracker } from "./quorum.ts";
 import { FallbackSelector } from "./fallback-selector.ts";
 
-/** Of one read: whoever is first in line has what there is, but for changes of who is there. */
+/**
+ * The limit per read. The first fallbacks in order hold the hints, unless availability has changed.
+ */
 const FALLBACK_READS_MAX = 4;
 
 export class QuorumRead {
@@ -38,21 +42,23 @@ export class QuorumRead {
   readonly #env: CoordinatorEnv;
   readonly #admitted: AdmittedRequest;
   readonly #self: number;
-  /** Made when the first is needed. */
+  /** Created when the first fallback is needed. */
   #fallbackSelector: FallbackSelector | undefined = undefined;
   #fallbackReadsLeft = FALLBACK_READS_MAX;
-  /** What was kept for owners that cannot be reached. */
+  /** The merged records that fallbacks returned. */
   #hinted: CausalRecord | undefined = undefined;
-  /** Owners that were sent a read, as bits. */
+  /** A bitmask of the replicas that were queried. */
   #queried = 0;
-  /** When each of them was, by owner; undefined while that was when the operation began. */
+  /**
+   * When each replica was queried. Undefined while all were queried at the start of the operation.
+   */
   #queriedAt: Instant[] | undefined = undefined;
-  /** The owner that was asked because others took longer than usual; -1 when none was. */
+  /** The replica that received the hedge, or -1. */
   #hedge = -1;
   #damaged = 0;
   #digest: RecordDigest = ABSENT_DIGEST;
   #local: CausalRecord = EMPTY_RECORD;
-  /** What owners other than this node hold, by owner; undefined until the first that differs. */
+  /** The records that other replicas returned, by replica. Undefined until one differs. */
   #others: (CausalRecord | undefined)[] | undefined = undefined;
   #merged: CausalRecord | undefined = undefined;
   #isRepairing = false;
@@ -69,8 +75,7 @@ export class QuorumRead {
   }
 
   /**
-   * Reads the own row and asks the most promising owners; those without a connection are out at
-   * once.
+   * Reads the local row and queries the cheapest replicas. Disconnected replicas fail immediately.
    */
   start(now: Instant): void {
     const { replicas } = this.#admitted;
@@ -84,8 +89,8 @@ export class QuorumRead {
     this.#queryMissing(now);
   }
 
-  /** The longest that the asked owners usually take; Infinity when one of them is unknown. */
-  usualMaxMs(): number {
+  /** Returns the highest p95 latency of the pending replicas, or Infinity if one is unknown. */
+  pendingP95Ms(): number {
     const { replicas } = this.#admitted;
     let longest = 0;
     for (let replica = 0; replica < replicas.length; replica++) {
@@ -95,7 +100,7 @@ export class QuorumRead {
     return longest;
   }
 
-  /** They take longer than that: ask one more, the most promising, if there is budget for it. */
+  /** Sends a hedge to the cheapest remaining replica, if the budget allows it. */
   hedge(now: Instant): void {
     const replica = this.#cheapest();
     if (replica < 0 || !this.#env.hedges.take()) return;
@@ -105,10 +110,7 @@ export class QuorumRead {
     this.#query(now, replica);
   }
 
-  /**
-   * Those who were asked are silent for too long: ask all other owners as well, and in place of one
-   * that was to have kept something the next that may have.
-   */
+  /** Queries all remaining replicas, and the next fallback for each one that has not responded. */
   speculate(now: Instant): void {
     const { replicas, rowId } = this.#admitted;
     for (let replica = 0; replica < replicas.length; replica++) {
@@ -135,7 +137,7 @@ export class QuorumRead {
 
   onReadResponse(now: Instant, replica: number, bytes: Uint8Array): void {
     const record = bytes.length === 0 ? EMPTY_RECORD : decodeRecord(bytes.slice());
-    // What is no record stands in a row that its owner cannot read either.
+    // Undecodable bytes mean that the replica's row is damaged.
     if (record === undefined) return this.onRejected(now, replica, "damaged");
     this.#onReply(now, replica);
     const { effects } = this.#env;
@@ -155,9 +157,9 @@ export class QuorumRead {
     if (this.#isRepairing) this.#repairDamaged(true);
   }
 
-  /** This owner will not answer; another is asked in its place. */
+  /** Handles a replica that will not respond, and queries another in its place. */
   onLost(now: Instant, replica: number): void {
-    // Who only holds what is written while the partition moves is not asked.
+    // Nodes that only receive writes during a partition move are not part of the read.
     if (replica >= this.tracker.replicaCount) return;
     this.tracker.reject(replica);
     if (!this.tracker.isMet) this.#queryMissing(now);
@@ -192,12 +194,12 @@ export class QuorumRead {
     }
   }
 
-  /** This owner was asked and is silent. */
+  /** Whether this replica was queried and has not responded. */
   isAwaited(replica: number): boolean {
     return (this.#queried & (1 << replica)) !== 0 && this.tracker.isPending(replica);
   }
 
-  /** Nobody who was asked is still silent. */
+  /** Whether no query is pending. */
   get isComplete(): boolean {
     return (
       this.tracker.awaitingFallback === 0 &&
@@ -205,7 +207,7 @@ export class QuorumRead {
     );
   }
 
-  /** Everything that the owners who answered hold, joined. */
+  /** Returns the merge of all records received. The result is cached. */
   merged(): CausalRecord {
     if (this.#merged !== undefined) return this.#merged;
     let merged = this.#local;
@@ -214,7 +216,7 @@ export class QuorumRead {
     return (this.#merged = merged);
   }
 
-  /** Owners that hold exactly the joined record. */
+  /** Returns a bitmask of the replicas that store exactly the merged record. */
   upToDateMask(): number {
     const merged = this.merged();
     const local = this.#local;
@@ -227,14 +229,14 @@ export class QuorumRead {
   }
 
   /**
-   * The quorum is met: mend whoever is known to be behind, but for those who are told otherwise.
-   * From now on every late answer is compared as well.
+   * Repairs the stale replicas that are not in `skipMask`. Call this once the quorum is met. Late
+   * responses are compared from then on too.
    */
   startReadRepair(now: Instant, skipMask: number): void {
     if (this.#isRepairing) return;
     this.#isRepairing = true;
     this.#emitHedgeWon();
-    // Everybody agreed: nothing is decoded for the sake of repair.
+    // All replicas agreed, so there is nothing to repair.
     if (this.#others === undefined && this.#hinted === undefined && this.#damaged === 0) return;
     const merged = this.merged();
     const local = this.#local;
@@ -249,17 +251,19 @@ export class QuorumRead {
   }
 
   /**
-   * The quorum cannot be met. If all that is missing is unreadable rows, nobody knows more than
-   * those who answered: mend from them now, or the key would stay unreadable for ever.
+   * Repairs damaged rows although the quorum cannot be met. If only damaged rows are missing, no
+   * replica has more data than those that responded, and without this the key would stay
+   * unreadable.
    */
   repairWithoutQuorum(): void {
     this.#repairDamaged(false);
   }
 
   /**
-   * A row that cannot be read is replaced by what a majority of the owners hold, or everybody else:
-   * mended from fewer it would count as an answer again, and might miss an acknowledged write. With
-   * nobody who can read a copy it stays as it is: what was there is unknown, not absent.
+   * Replaces damaged rows with the merged record, if it comes from a majority or from all other
+   * replicas. A row repaired from fewer would count toward quorums again, but might lack an
+   * acknowledged write. If no copy is readable, the row stays damaged, because its value is unknown
+   * and not absent.
    */
   #repairDamaged(late: boolean): void {
     const { replicas } = this.#admitted;
@@ -280,7 +284,7 @@ export class QuorumRead {
     if (!record.absorbs(this.#merged)) this.#repairIfAllowed(now, replica, true);
     this.#repairDamaged(true);
     if (this.#merged === before) return;
-    // The late one knew more: now everybody who answered before is behind.
+    // The late replica had newer data, so all replicas that responded earlier are stale.
     for (let other = 0; other < this.#admitted.replicas.length; other++) {
       if (other === replica || (this.tracker.acked & (1 << other)) === 0) continue;
       this.#repairIfAllowed(now, other, true);
@@ -291,7 +295,9 @@ export class QuorumRead {
     if (!theirs.absorbs(this.merged())) this.#repairIfAllowed(now, replica, true);
   }
 
-  /** Who is behind is found behind again; who cannot read its row is mended in any case. */
+  /**
+   * Skips the repair under load, as a later read finds it again. Damaged rows bypass this check.
+   */
   #repairIfAllowed(now: Instant, replica: number, late: boolean): void {
     if (this.#env.mayRepair(now)) this.#repair(replica, this.merged(), late);
   }
@@ -306,7 +312,7 @@ export class QuorumRead {
     effects.emit({ kind: "read-repaired", key: rowId.key, target, late });
   }
 
-  /** False when the own row cannot be read; bytes that are no record are no row either. */
+  /** Returns false if the local row is damaged or does not decode. */
   #readLocal(): boolean {
     const { rowId } = this.#admitted;
     const bytes = this.#env.localReplica.recordBytes(rowId.partition, rowId.key);
@@ -333,7 +339,7 @@ export class QuorumRead {
     }
   }
 
-  /** Everybody else is asked already: those who keep writes for the owners that are out. */
+  /** Queries fallbacks for the unavailable replicas, once no other replica is left to query. */
   #queryFallbacks(now: Instant): void {
     const { tracker } = this;
     const waiting = this.#queried & ~(tracker.acked | tracker.failed);
@@ -410,7 +416,7 @@ export class QuorumRead {
     return this.#queriedAt?.[replica] ?? this.#admitted.startedAt;
   }
 
-  /** Without the answer of the further owner the quorum would not be met yet. */
+  /** Emits `hedge-won` if the hedged replica's response is part of the quorum. */
   #emitHedgeWon(): void {
     if (this.#hedge < 0 || (this.tracker.acked & (1 << this.#hedge)) === 0) return;
     const { rowId, replicas } = this.#admitted;

@@ -1,13 +1,14 @@
 /**
- * The writing part of an operation: send a delta to the other owners, count who holds it durably.
+ * The write phase of an operation. It sends a delta to the other replicas and counts the durable
+ * acknowledgments.
  *
- * Every owner is sent the write, whatever W is; W only says when the client is answered. The
- * operation stores the own row itself; it is counted when it is durable, like everybody else's.
+ * Every replica receives the write. W determines only when the client gets its response. The
+ * operation stores the local row itself, and that row counts once it is durable, like any other.
  *
- * For an owner that is out, another node is asked to keep the write until it is back. Out is who
- * has no connection, or loses it, or refuses; one that is only slow is not, unless the write would
- * fail without it. Where nobody can stand in, this node keeps the write itself, which counts for
- * nothing here.
+ * If a replica is disconnected, loses its connection or rejects the write, a fallback node stores
+ * the write as a hint. A slow replica gets a fallback only if the quorum is still not met after
+ * `fallbackDelayMs`. If no fallback is available, this node stores the hint itself, which does not
+ * count toward the quorum.
  */
 import { EMPTY_BYTES } from "../../base/bytes.ts";
 import type { Instant } from "../../base/instant.ts";
@@ -22,11 +23,11 @@ export class QuorumWrite {
   readonly tracker: QuorumTracker;
   readonly #env: CoordinatorEnv;
   readonly #admitted: AdmittedRequest;
-  /** Made when the first is needed. */
+  /** Created when the first fallback is needed. */
   #fallbackSelector: FallbackSelector | undefined = undefined;
-  /** Owners that were sent the write, as bits. */
+  /** A bitmask of the replicas to which the write was sent. */
   #sent = 0;
-  /** Owners for which this node keeps it itself, as bits. */
+  /** A bitmask of the replicas for which this node stores the hint itself. */
   #hintedLocally = 0;
   #delta: Uint8Array = EMPTY_BYTES;
 
@@ -37,8 +38,9 @@ export class QuorumWrite {
   }
 
   /**
-   * Nodes that could take the write now. Fewer than needed: refuse before anything is stored
-   * anywhere. On the move: of the set that lacks most.
+   * Returns how many nodes could store the write now, so that the caller can reject it before
+   * anything is stored. While the partition moves, the replica set with the largest shortfall
+   * counts.
    */
   static reachable(env: CoordinatorEnv, admitted: AdmittedRequest): number {
     const { writeReplicas, quorumSets, writeNeeded, writePrimaries } = admitted;
@@ -83,9 +85,9 @@ export class QuorumWrite {
   }
 
   /**
-   * Joins what others are sent into the own row, where this node is to hold it. Not `storeOwn` of
-   * the replica: no dot is minted here, and a context may know more of this node's dots than its
-   * row does.
+   * Merges the delta into the local row, if this node is a write replica. It does not use
+   * `LocalReplica.storeLocal`, because no dot is minted here and the context may contain dots of
+   * this node that the row lacks.
    */
   storeLocal(delta: EncodedRecord): void {
     const { localReplica, self } = this.#env;
@@ -99,7 +101,7 @@ export class QuorumWrite {
   abandonPending(now: Instant): void {
     if (this.tracker.isComplete) return;
     const { writeReplicas, startedAt, deadlineAt } = this.#admitted;
-    // What ends early, to make way for others, says nothing of who was asked just now.
+    // An operation that closes early is no evidence that its fallbacks are unresponsive.
     const isExpired = now >= deadlineAt;
     for (let replica = 0; replica < writeReplicas.length; replica++) {
       if (isExpired && this.tracker.isAwaitingFallback(replica)) {
@@ -111,9 +113,9 @@ export class QuorumWrite {
   }
 
   /**
-   * Owners are silent for so long that the write may fail: others stand in for them. One that is
-   * asked to and is silent itself makes way for the next, if there is one: a node that hears and is
-   * not heard would hold up every write that it is the first to stand in for.
+   * Assigns fallbacks to replicas that are so slow that the write may fail. An unresponsive
+   * fallback is replaced too, if another is available. Otherwise a node that can receive but not
+   * send would stall every write for which it is the first fallback.
    */
   replaceUnresponsive(now: Instant): void {
     for (let replica = 0; replica < this.#admitted.writeReplicas.length; replica++) {

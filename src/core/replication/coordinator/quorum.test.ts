@@ -2,36 +2,36 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { bitCount, levelCount, QuorumTracker } from "./quorum.ts";
 
-test("tally: what follows from who said yes and who said no, for every combination up to five owners", () => {
+test("quorum tracker: is correct for every combination of responses from up to five replicas", () => {
   for (let replicas = 1; replicas <= 5; replicas++) {
     for (let needed = 1; needed <= replicas; needed++) {
       for (let responses = 0; responses < 3 ** replicas; responses++) {
         const tracker = new QuorumTracker(replicas, needed);
-        const tokens = Array.from(
+        const states = Array.from(
           { length: replicas },
           (_, replica) => Math.floor(responses / 3 ** replica) % 3,
         );
-        for (const [replica, token] of tokens.entries()) {
-          if (token === 1) tracker.accept(replica);
-          if (token === 2) tracker.reject(replica);
+        for (const [replica, state] of states.entries()) {
+          if (state === 1) tracker.accept(replica);
+          if (state === 2) tracker.reject(replica);
         }
-        const yes = tokens.filter((token) => token === 1).length;
-        const no = tokens.filter((token) => token === 2).length;
-        const label = `${needed} of ${replicas}: ${tokens.join()}`;
+        const yes = states.filter((state) => state === 1).length;
+        const no = states.filter((state) => state === 2).length;
+        const label = `${needed} of ${replicas}: ${states.join()}`;
         assert.equal(tracker.got, yes, label);
         assert.equal(tracker.isMet, yes >= needed, label);
         assert.equal(tracker.isImpossible, replicas - no < needed, label);
         assert.equal(tracker.isComplete, yes + no === replicas, label);
         assert.ok(!(tracker.isMet && tracker.isImpossible), label);
-        for (const [replica, token] of tokens.entries()) {
-          assert.equal(tracker.isPending(replica), token === 0, label);
+        for (const [replica, state] of states.entries()) {
+          assert.equal(tracker.isPending(replica), state === 0, label);
         }
       }
     }
   }
 });
 
-test("tally: an owner that says yes twice is one owner", () => {
+test("quorum tracker: a duplicate acknowledgment counts once", () => {
   const tracker = new QuorumTracker(3, 2);
   tracker.accept(1);
   tracker.accept(1);
@@ -40,7 +40,7 @@ test("tally: an owner that says yes twice is one owner", () => {
   assert.deepEqual([tracker.got, tracker.isMet], [2, true]);
 });
 
-test("tally: a yes after a no stands, a no after a yes does not", () => {
+test("quorum tracker: an acknowledgment overrides a failure, but not the reverse", () => {
   const tracker = new QuorumTracker(3, 3);
   tracker.reject(0);
   assert.ok(tracker.isImpossible);
@@ -49,20 +49,20 @@ test("tally: a yes after a no stands, a no after a yes does not", () => {
   assert.deepEqual([tracker.acked, tracker.failed, tracker.isImpossible], [1, 0, false]);
 });
 
-test("tally: up to thirty-one owners, the last of them too", () => {
+test("quorum tracker: supports up to 31 replicas and rejects invalid sizes", () => {
   const tracker = new QuorumTracker(31, 31);
   for (let replica = 0; replica < 31; replica++) {
     assert.ok(!tracker.isMet && tracker.isPending(replica));
     tracker.accept(replica);
   }
   assert.ok(tracker.isMet && tracker.isComplete);
-  assert.throws(() => new QuorumTracker(32, 1), /32 owners do not fit/);
-  assert.throws(() => new QuorumTracker(0, 0), /0 owners/);
-  assert.throws(() => new QuorumTracker(3, 4), /needed 4 of 3/);
-  assert.throws(() => new QuorumTracker(3, 0), /needed 0 of 3/);
+  assert.throws(() => new QuorumTracker(32, 1), /1 to 31 replicas, got 32/);
+  assert.throws(() => new QuorumTracker(0, 0), /1 to 31 replicas, got 0/);
+  assert.throws(() => new QuorumTracker(3, 4), /quorum: 4 of 3 replicas/);
+  assert.throws(() => new QuorumTracker(3, 0), /quorum: 0 of 3 replicas/);
 });
 
-test("levels: words and numbers for any number of owners", () => {
+test("levelCount: resolves named and numeric levels for any replica count", () => {
   const table = [
     [1, 1, 1, 1],
     [2, 1, 2, 2],
@@ -84,7 +84,7 @@ test("levels: words and numbers for any number of owners", () => {
   }
 });
 
-test("bitCount: counts the bits of all words that masks can be", () => {
+test("bitCount: counts the bits of any 32-bit mask", () => {
   for (let bit = 0; bit < 32; bit++) {
     assert.equal(bitCount(1 << bit), 1);
     assert.equal(bitCount((1 << bit) - 1), bit);

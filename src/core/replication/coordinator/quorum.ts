@@ -1,27 +1,27 @@
 /**
- * The arithmetic of a quorum, apart from every message and timer: who of the owners said yes, who
- * said no, and what follows from it. It counts *owners*, never replies: a reply that came twice is
- * one owner (counting replies is the bug that every model of this protocol had first).
+ * Quorum arithmetic, independent of messages and timers: which replicas succeeded, which failed,
+ * and whether the quorum is met. It counts replicas and never responses, so a duplicate response
+ * counts once. (Every early model of this protocol had the bug of counting responses.)
  *
- *     needed 2 of 3      yes no  open     yes yes  met     no no  impossible
+ *     2 of 3 needed      ack fail: open      ack ack: met      fail fail: impossible
  *
- * A yes after a no stands: the owner was thought lost and turned out to have done it.
+ * An acknowledgment overrides an earlier failure: the replica seemed lost, but did the work.
  *
- * For an owner that is out, another node may stand in. It counts for that owner once, whoever else
- * says what; but so many owners proper must be among those who said yes:
+ * A fallback may take the place of an unavailable replica. Each replica counts at most once,
+ * directly or through a fallback, and at least `primaries` acknowledgments must be direct:
  *
- *     needed 2 of 3, 1 proper      yes no(stood in) no         met
- *                                  no(stood in) no(stood in) open      not yet
+ *     2 of 3 needed, 1 primary      ack  fallback  fail            met
+ *                                   fallback  fallback  pending    not yet
  *
- * While a partition moves, two sets of owners must each hold what is written. They overlap, and an
- * owner in both counts in both:
+ * While a partition moves, two replica sets must each reach the write quorum. A replica that
+ * belongs to both counts in both:
  *
- *     a b c ─▶ a b d, needed 2 of each      a c: 2 and 1, not yet      a b: 2 and 2, met
+ *     a b c ─▶ a b d, 2 of each needed      a c: 2 and 1, not yet      a b: 2 and 2, met
  */
 import { assert } from "../../base/assert.ts";
 import type { Level } from "../../protocol/requests.ts";
 
-/** A set of owners as bits, and how many of it are needed. */
+/** A set of replicas as a bitmask, with the quorum that it must reach. */
 export interface QuorumSet {
   readonly mask: number;
   readonly needed: number;
@@ -31,15 +31,17 @@ export interface QuorumSet {
 export class QuorumTracker {
   readonly replicaCount: number;
   readonly needed: number;
-  /** Of those, owners proper. */
+  /** How many of the `needed` responses must come from primary replicas. */
   readonly primaries: number;
-  /** Bit i is the i-th owner of the preference list. */
+  /** Bit i stands for replica i of the preference list. */
   acked = 0;
   failed = 0;
-  /** Owners for whom another node said yes, and for whom one has been asked. */
+  /**
+   * The replicas whose fallback succeeded. `awaitingFallback` holds those with a pending fallback.
+   */
   hinted = 0;
   awaitingFallback = 0;
-  /** Of a partition on the move: the owners proper, and those of the other set. */
+  /** While the partition moves, the two replica sets that must each reach the quorum. */
   readonly #quorumSets: readonly QuorumSet[] | undefined;
 
   constructor(
@@ -48,9 +50,18 @@ export class QuorumTracker {
     primaries = 1,
     quorumSets?: readonly QuorumSet[],
   ) {
-    assert(replicaCount >= 1 && replicaCount <= 31, "{} owners do not fit a tally", replicaCount);
-    assert(needed >= 1 && needed <= replicaCount, "needed {} of {} owners", needed, replicaCount);
-    assert(primaries <= needed, "{} owners proper of {}", primaries, needed);
+    assert(
+      replicaCount >= 1 && replicaCount <= 31,
+      "a quorum tracker supports 1 to 31 replicas, got {}",
+      replicaCount,
+    );
+    assert(
+      needed >= 1 && needed <= replicaCount,
+      "invalid quorum: {} of {} replicas",
+      needed,
+      replicaCount,
+    );
+    assert(primaries <= needed, "invalid quorum: {} primaries of {} needed", primaries, needed);
     this.replicaCount = replicaCount;
     this.needed = needed;
     this.primaries = primaries;
@@ -66,7 +77,7 @@ export class QuorumTracker {
     if ((this.acked & (1 << replica)) === 0) this.failed |= 1 << replica;
   }
 
-  /** Somebody was asked in place of this owner. */
+  /** Records that a fallback request was sent for this replica. */
   expectFallback(replica: number): void {
     this.awaitingFallback |= 1 << replica;
   }
@@ -76,12 +87,15 @@ export class QuorumTracker {
     this.hinted |= 1 << replica;
   }
 
-  /** Nobody stands in for this owner any more. */
+  /** Records that no fallback request is pending for this replica. */
   cancelFallback(replica: number): void {
     this.awaitingFallback &= ~(1 << replica);
   }
 
-  /** On the move: of the set that lacks most. */
+  /**
+   * The responses that count. While the partition moves, the set with the largest shortfall
+   * decides.
+   */
   get got(): number {
     const counted = this.acked | this.hinted;
     if (this.#quorumSets === undefined) return bitCount(counted);
@@ -108,12 +122,14 @@ export class QuorumTracker {
     return this.replicaCount - bitCount(this.failed) < this.primaries;
   }
 
-  /** Every owner has said something, and so has everybody who stands in. */
+  /** Whether every replica has succeeded or failed, and no fallback is pending. */
   get isComplete(): boolean {
     return this.awaitingFallback === 0 && bitCount(this.acked | this.failed) === this.replicaCount;
   }
 
-  /** Somebody was asked to stand in for this owner, and neither of them has said anything. */
+  /**
+   * Whether a fallback is pending for this replica, and the replica has not acknowledged either.
+   */
   isAwaitingFallback(replica: number): boolean {
     return (this.awaitingFallback & ~this.acked & (1 << replica)) !== 0;
   }
@@ -128,7 +144,7 @@ export class QuorumTracker {
   }
 }
 
-/** How many owners a level means, or undefined when there are not that many. */
+/** Converts a consistency level to a replica count. Returns undefined if it is out of range. */
 export function levelCount(level: Exclude<Level, "default">, replicas: number): number | undefined {
   if (level === "one") return 1;
   if (level === "quorum") return (replicas >> 1) + 1;

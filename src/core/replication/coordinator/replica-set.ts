@@ -1,9 +1,8 @@
 /**
- * What a request means for the owners of its key: who they are at this moment, and how many of them
- * it needs.
+ * Resolves a request's replicas and quorum sizes under the current layout.
  *
- *     w quorum, three owners            2 of a b c
- *     the same while the key moves      2 of a b c, and 2 of a b d
+ *     w = quorum, three replicas         2 of a b c
+ *     the same while the key moves       2 of a b c, and 2 of a b d
  */
 import type { NodeConfig } from "../../protocol/config.ts";
 import type { Failed } from "../../protocol/outcomes.ts";
@@ -27,7 +26,7 @@ export type ReplicaSet = Pick<
   | "writePrimaries"
 >;
 
-/** How many must answer or hold, and how many of those must be owners proper. */
+/** The number of responses needed, and how many of them must come from primary replicas. */
 interface QuorumSize {
   readonly all: number;
   readonly primaries: number;
@@ -35,7 +34,7 @@ interface QuorumSize {
 
 const ONE: QuorumSize = { all: 1, primaries: 1 };
 
-/** Fails when it asks for more owners than there are. */
+/** Fails if the request requires more replicas than the key has. */
 export function resolveReplicaSet(
   layout: Layout,
   partition: number,
@@ -74,7 +73,7 @@ function quorumSetsOf(
     let mask = 0;
     for (const replica of quorumSet) mask |= 1 << writeReplicas.indexOf(replica);
     const needed = writeQuorumSize(config, request, quorumSet.length);
-    // Where fewer own it than the request asks for, all of them.
+    // If the set has fewer replicas than the request requires, all of them are needed.
     const { all, primaries } =
       "kind" in needed ? { all: quorumSet.length, primaries: quorumSet.length } : needed;
     return { mask, needed: all, primaries };
@@ -90,7 +89,7 @@ function writeQuorumSize(
   return session && !("kind" in needed) ? majority(needed.all, replicas) : needed;
 }
 
-/** Who demands more owners proper than owners demands as many owners. */
+/** An explicit PR or PW above R or W raises R or W to match. A default one is capped instead. */
 function quorumSize(
   config: NodeConfig,
   name: "r" | "w",
@@ -110,14 +109,14 @@ function quorumSize(
   return { all: Math.max(all, primaries), primaries };
 }
 
-/** What a session needs: so many, but a majority at least, and all of them owners proper. */
+/** The quorum of a session request: at least a majority, and primary replicas only. */
 function majority(requested: number, replicas: number): QuorumSize {
   const all = Math.max(requested, levelCount("quorum", replicas) ?? replicas);
   return { all, primaries: all };
 }
 
 function levelTooHigh(name: string, level: Level, replicas: number): Failed {
-  const detail = `${name} ${level} cannot be met by the ${replicas} owners of a key`;
+  const detail = `${name} ${level} cannot be met by the ${replicas} replicas of a key`;
   return failed("INVALID_REQUEST", detail, {
     needed: typeof level === "number" ? level : 0,
     got: replicas,

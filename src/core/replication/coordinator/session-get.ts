@@ -1,17 +1,19 @@
 /**
- * A read whose answer stays: whoever reads in a session after it ended sees at least as much.
+ * Coordinates a session read, which is monotonic: any session read that starts after it has ended
+ * returns data that is at least as new.
  *
- *     gathering ──R owners proper answered──▶ a majority holds exactly that ──▶ answered
- *                                        └──▶ writing back ──a majority holds it──▶ answered
- *                                                 ├─ too few can hold it ──▶ QUORUM_NOT_MET
- *                                                 └─ deadline ──▶ QUORUM_NOT_MET
+ *     reading ──R primaries responded──▶ a majority stores the result ──▶ respond
+ *                                   └──▶ writing back ──a majority stores it──▶ respond
+ *                                            ├─ too few replicas can store it ──▶ QUORUM_NOT_MET
+ *                                            └─ deadline ──▶ QUORUM_NOT_MET
  *
- * An ordinary read may return what a single owner holds, and the next one may miss that owner. Here
- * the answer waits until a majority holds it: any later majority has one of them in it. (Mending
- * after the answer, as an ordinary read does, is too late: the next read may be quicker.)
+ * An ordinary read may return a value that only one replica stores, and the next read may miss that
+ * replica. A session read responds only once a majority stores its result, and every later majority
+ * overlaps with that one. Ordinary read repair runs after the response, which is too late, because
+ * the next read may overtake it.
  *
- * An owner that says that it holds the same may have it on its way to the disk still. What it says
- * stands as long as no owner stops; what is written back is durable.
+ * A replica that reports a matching digest may not have synced that row yet, so a crash can still
+ * lose it. Records that are written back are durable.
  */
 import type { Instant } from "../../base/instant.ts";
 import { encodeRecord } from "../../model/causality/record-codec.ts";
@@ -31,7 +33,9 @@ export class SessionGetOperation extends GetOperation {
     this.proceed(now);
   }
 
-  /** One number stands for both questions: what is asked last is answered last. */
+  /**
+   * The read and the write-back share an ID. If both are pending, the read's response comes first.
+   */
   override onRejected(now: Instant, replica: number, reason: RejectReason): void {
     if (this.#writeBack === undefined || this.quorumRead.isAwaited(replica)) {
       return super.onRejected(now, replica, reason);
@@ -62,7 +66,8 @@ export class SessionGetOperation extends GetOperation {
     if (writeBack === undefined || this.hasResponded) return;
     const { tracker, record } = writeBack;
     if (tracker.isMet) this.succeed(now, record, tracker.acked);
-    else if (tracker.isImpossible) this.fail(now, "too few owners can hold what was read");
+    else if (tracker.isImpossible)
+      this.fail(now, "too few replicas are available to store the result of the session read");
   }
 
   protected override fail(now: Instant, detail: string): void {
@@ -75,7 +80,7 @@ export class SessionGetOperation extends GetOperation {
     return super.isComplete && (this.#writeBack?.isComplete ?? true);
   }
 
-  /** Answers at once when there is nothing to write back. */
+  /** Starts the write-back, or responds immediately if none is needed. */
   #startWriteBack(now: Instant): WriteBack | undefined {
     const { quorumRead, env, admitted } = this;
     const merged = quorumRead.merged();
@@ -88,39 +93,39 @@ export class SessionGetOperation extends GetOperation {
     const { fallbackDelayMs } = env.config;
     env.deadlines.set(this.deadline, Math.min(now + fallbackDelayMs, admitted.deadlineAt));
     writeBack.start(now, stored, quorumRead.tracker.acked);
-    // Who is to own it has not been asked, and must hold it too.
+    // The partition's other replica set was not read, but must store the record too.
     if (admitted.quorumSets !== undefined) writeBack.sendToOthers(now);
-    // Those are sent the record already; late answers are compared from now on.
+    // The write-back covers the replicas that responded. Read repair handles late responses.
     quorumRead.startReadRepair(now, quorumRead.tracker.acked);
     return writeBack;
   }
 }
 
 /**
- * The writing part of a session read: what it is about to return is brought to owners that lack it,
- * until enough hold it durably.
+ * The write phase of a session read. It sends the result to replicas that lack it, until enough of
+ * them store it.
  *
- *     holds exactly that ──▶ counts
- *     has answered and lacks some ──write──▶ counts when it has written it
- *     all others ──write──▶ the same, once one of those is lost, refuses, or is slow
+ *     already stores the record ──▶ counts
+ *     responded with older data ──write──▶ counts once it acknowledges
+ *     all others ──write──▶ the same, but only after a replica is lost, rejects or is slow
  *
- * It carries joined state and never a new dot, so it may arrive late, twice, or in vain. Nobody
- * stands in for an owner here: the next session read asks owners alone.
+ * The write carries merged state and never a new dot, so a late, duplicate or redundant write is
+ * harmless. It uses no fallbacks, because the next session read queries primary replicas only.
  */
 
 export class WriteBack {
   readonly tracker: QuorumTracker;
-  /** What the read returns: answers that come meanwhile add nothing to it. */
+  /** The result of the read. Responses that arrive during the write-back do not change it. */
   readonly record: CausalRecord;
   readonly #env: CoordinatorEnv;
   readonly #admitted: AdmittedRequest;
   readonly #encoded: EncodedRecord;
   readonly #startedAt: Instant;
-  /** Owners that were sent it, as bits. */
+  /** A bitmask of the replicas to which the record was sent. */
   #sent = 0;
 
   constructor(env: CoordinatorEnv, admitted: AdmittedRequest, record: CausalRecord, now: Instant) {
-    // As many owners proper as owners: nobody stands in.
+    // Every acknowledgment must come from a primary replica.
     const quorumSets = admitted.quorumSets?.map((quorumSet) => ({
       ...quorumSet,
       primaries: quorumSet.needed,
@@ -133,7 +138,10 @@ export class WriteBack {
     this.#startedAt = now;
   }
 
-  /** Masks of owners: those that hold exactly the record, and all that have answered the read. */
+  /**
+   * `stored` is a bitmask of the replicas that store the record, and `answered` of all that
+   * responded.
+   */
   start(now: Instant, stored: number, answered: number): void {
     for (let replica = 0; replica < this.tracker.replicaCount; replica++) {
       const bit = 1 << replica;
@@ -142,7 +150,7 @@ export class WriteBack {
     }
   }
 
-  /** Somebody who was told is lost, or slow: everybody is told. */
+  /** Sends the record to all remaining replicas, for example because one is lost or slow. */
   sendToOthers(now: Instant): void {
     for (let replica = 0; replica < this.tracker.replicaCount; replica++) {
       if ((this.#sent & (1 << replica)) === 0 && this.tracker.isPending(replica)) {
@@ -173,7 +181,7 @@ export class WriteBack {
     }
   }
 
-  /** Nobody who was told is still silent. */
+  /** Whether no write is pending. */
   get isComplete(): boolean {
     return (this.#sent & ~(this.tracker.acked | this.tracker.failed)) === 0;
   }

@@ -1,43 +1,43 @@
 /**
- * What an operator may ask of a node about the hints it keeps, and what the node says.
+ * The admin commands for a node's hints (`gramme hints`) and their result.
  *
- *     list      how much for whom, and what is being done about it
- *     deliver   those who can be reached are told now, whoever was to be left in peace for a while
- *     drop      what is kept for one target is forgotten, for ever
+ *     list      returns the amount of hints and the delivery state for each target
+ *     deliver   starts delivery to reachable targets now, skipping any delay or backoff
+ *     drop      permanently deletes the hints for one target
  *
- * Each is answered at once, with a list: to follow a delivery or a drop is to ask again.
+ * Every command returns the list immediately, so a caller polls to follow a delivery or a drop.
  */
 import type { NodeId } from "../../model/ring/node-id.ts";
 
 export type HintCommand =
   | { readonly kind: "list" }
-  /** Without a target for all of them. */
+  /** Without a target, the command applies to all targets. */
   | { readonly kind: "deliver"; readonly target: NodeId | undefined }
   | { readonly kind: "drop"; readonly target: NodeId };
 
 /**
- * `waiting`: for the target, or until it has been left in peace. `resting`: the target has refused,
- * or did not answer.
+ * `waiting`: the target is down, or the delivery delay is running. `backing-off`: the target
+ * rejected a hint or did not respond.
  */
 export const HINT_STATES = ["waiting", "delivering", "backing-off", "dropping"] as const;
 export type HintState = (typeof HINT_STATES)[number];
 
-/** What is kept for one target. */
+/** The hints stored for one target. */
 export interface TargetHints {
   readonly target: NodeId;
   readonly keys: number;
-  /** Of keys and records. */
+  /** The total size of the keys and records. */
   readonly bytes: number;
   readonly state: HintState;
-  /** How long it could not be reached, in this life of the node that says so; nothing if it can. */
+  /** How long the target has been unreachable during this boot, or undefined if it is reachable. */
   readonly downMs: number | undefined;
-  /** Hints that the target has acknowledged, in about the last second. */
+  /** The hints that the target acknowledged in about the last second. */
   readonly rowsPerSecond: number;
 }
 
 export interface HintReport {
-  /** What a start has found is counted; before, there may be more than it says. */
+  /** Whether the startup count has finished. Until then, the numbers may be too low. */
   readonly isCounted: boolean;
-  /** Ascending by id. */
+  /** In ascending order of node ID. */
   readonly targets: readonly TargetHints[];
 }

@@ -1,4 +1,4 @@
-/** How hints come home: at what pace, what a refusal or silence does, and what ends a delivery. */
+/** Tests of hint delivery: pacing, rejections, timeouts and termination. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { HandoffFixture, joined, SELF, recordOf, type Sent } from "./handoff-fixture.test.ts";
@@ -8,7 +8,7 @@ const MORE = recordOf(2, 10);
 const BOTH = joined(RECORD, MORE);
 const WINDOW = 32;
 
-/** So many hints for a, which is away. */
+/** Creates a fixture with `count` hints for node `a`, which is down. */
 function withHints(count: number, options = {}): HandoffFixture {
   const fixture = HandoffFixture.ready(options);
   for (let i = 0; i < count; i++) fixture.store(`k${i}`, "a", RECORD);
@@ -19,10 +19,10 @@ function targetsOf(sent: readonly Sent[]): string[] {
   return sent.map(({ to }) => to).sort();
 }
 
-test("delivery: a target that is back is left in peace, then told, then all is over", () => {
+test("hint delivery: waits for the delay after a reconnect, delivers, and then stops", () => {
   const fixture = withHints(3);
   fixture.pass(60_000);
-  assert.deepEqual(fixture.take(), [], "it is away");
+  assert.deepEqual(fixture.take(), [], "the target is down");
   fixture.connect("a");
   fixture.pass(99);
   assert.deepEqual(fixture.take(), []);
@@ -32,7 +32,7 @@ test("delivery: a target that is back is left in peace, then told, then all is o
   assert.equal(fixture.deadlines.count, 0);
 });
 
-test("delivery: no more are under way than a window holds", () => {
+test("hint delivery: the window limits the hints in flight", () => {
   const fixture = withHints(100);
   fixture.connect("a");
   fixture.deliver();
@@ -45,7 +45,7 @@ test("delivery: no more are under way than a window holds", () => {
   assert.equal(fixture.take().length, 5);
 });
 
-test("delivery: to one that answers ever more slowly fewer are under way, and more again after", () => {
+test("hint delivery: the window shrinks while the target is slow, and grows again afterward", () => {
   const fixture = withHints(2_000);
   fixture.connect("a");
   fixture.deliver();
@@ -65,7 +65,7 @@ test("delivery: to one that answers ever more slowly fewer are under way, and mo
   assert.ok(quick.at(-1)! > 20, quick.join(" "));
 });
 
-test("delivery: large records are told a few at a time", () => {
+test("hint delivery: the byte limit restricts large records to a few at a time", () => {
   const fixture = HandoffFixture.ready();
   const large = recordOf(1, 1024 * 1024);
   for (let i = 0; i < 20; i++) fixture.store(`k${i}`, "a", large);
@@ -78,23 +78,23 @@ test("delivery: large records are told a few at a time", () => {
   fixture.disconnect("a");
   fixture.store("huge", "a", huge);
   fixture.connect("a");
-  assert.equal(fixture.serve(1_000).length, 1, "one that is longer than all of them goes too");
+  assert.equal(fixture.serve(1_000).length, 1, "a record larger than the byte limit is sent too");
 });
 
-test("delivery: so many in a second, after a first burst", () => {
+test("hint delivery: keeps to the configured rate after an initial burst", () => {
   const fixture = withHints(600, { config: { handoffRowsPerSecond: 100 } });
   fixture.connect("a");
   fixture.deliver();
   const first = fixture.serve(1_000).length;
   assert.ok(first >= 100 && first <= 100 + WINDOW, `${first} in the first second`);
   const second = fixture.serve(1_000).length;
-  assert.ok(Math.abs(second - 100) <= 3, `${second} in the second`);
+  assert.ok(Math.abs(second - 100) <= 3, `${second} in the next second`);
   const rate = fixture.hintsFor("a")!.rowsPerSecond;
-  assert.ok(Math.abs(rate - 100) <= 5, `it says ${rate} a second`);
+  assert.ok(Math.abs(rate - 100) <= 5, `reported ${rate} per second`);
   assert.ok(fixture.hintsFor("a")!.keys > 0);
 });
 
-test("delivery: with less time for it there are fewer in a second, and never none", () => {
+test("hint delivery: the rate scales with the background share", () => {
   const fixture = withHints(300, { config: { handoffRowsPerSecond: 100 } });
   fixture.connect("a");
   fixture.deliver();
@@ -106,7 +106,7 @@ test("delivery: with less time for it there are fewer in a second, and never non
   assert.ok(fixture.serve(1_000).length >= 97);
 });
 
-test("delivery: who does not answer in time is left alone, and told again later", () => {
+test("hint delivery: backs off after a timeout, and retries later", () => {
   const fixture = withHints(3);
   fixture.connect("a");
   fixture.deliver();
@@ -117,13 +117,13 @@ test("delivery: who does not answer in time is left alone, and told again later"
   assert.equal(fixture.hintsFor("a")?.state, "backing-off");
   fixture.pass(9_000);
   assert.deepEqual(fixture.take(), []);
-  assert.equal(fixture.accept(first[0]!), false, "a late answer is nobody's");
+  assert.equal(fixture.accept(first[0]!), false, "a late acknowledgment is ignored");
   assert.equal(fixture.hintsFor("a")?.keys, 3);
   assert.equal(fixture.serve(3_000).length, 3);
   assert.deepEqual(fixture.count("a"), [0, 0]);
 });
 
-test("delivery: after a refusal it rests, with whatever was under way", () => {
+test("hint delivery: backs off after a rejection, and abandons the hints in flight", () => {
   for (const reason of ["full", "stale-epoch", "epochs-exhausted", "not-owner"] as const) {
     const fixture = withHints(3);
     fixture.connect("a");
@@ -139,7 +139,7 @@ test("delivery: after a refusal it rests, with whatever was under way", () => {
   }
 });
 
-test("delivery: a damaged row of the target holds up none but itself", () => {
+test("hint delivery: a damaged row on the target delays only its own hint", () => {
   const fixture = withHints(100);
   fixture.connect("a");
   fixture.deliver();
@@ -152,7 +152,7 @@ test("delivery: a damaged row of the target holds up none but itself", () => {
   assert.deepEqual(fixture.count("a"), [0, 0]);
 });
 
-test("delivery: what grew while it was under way is told again", () => {
+test("hint delivery: a hint that changed while in flight is sent again", () => {
   const fixture = withHints(1);
   fixture.connect("a");
   fixture.deliver();
@@ -169,18 +169,18 @@ test("delivery: what grew while it was under way is told again", () => {
   assert.deepEqual(fixture.count("a"), [0, 0]);
 });
 
-test("delivery: what is kept behind the walk is not forgotten when the walk ends", () => {
+test("hint delivery: hints stored behind the scan are delivered by another pass", () => {
   const fixture = withHints(1);
   fixture.connect("a");
   fixture.deliver();
   fixture.pass(100);
-  // All partitions are behind: nothing of this one is met any more.
+  // The scan has passed all partitions, so this pass does not find the new hints.
   for (let i = 0; i < 40; i++) fixture.store(`late ${i}`, "a", RECORD);
   assert.equal(fixture.serve(5_000).length, 41);
   assert.deepEqual(fixture.count("a"), [0, 0]);
 });
 
-test("delivery: answers that come twice, or from others, are harmless", () => {
+test("hint delivery: duplicate responses and responses from other nodes are ignored", () => {
   const fixture = withHints(2);
   fixture.connect("a");
   fixture.deliver();
@@ -201,7 +201,7 @@ test("delivery: answers that come twice, or from others, are harmless", () => {
   );
 });
 
-test("delivery: a target that is lost stops it, and what was under way is told again", () => {
+test("hint delivery: stops when the target disconnects, and resends after it reconnects", () => {
   const fixture = withHints(2);
   fixture.connect("a");
   fixture.deliver();
@@ -211,14 +211,14 @@ test("delivery: a target that is lost stops it, and what was under way is told a
   assert.equal(fixture.accept(first!), false);
   fixture.pass(60_000);
   assert.deepEqual(fixture.take(), []);
-  assert.equal(fixture.deadlines.count, 0, "nothing goes on for one that is away");
+  assert.equal(fixture.deadlines.count, 0, "no timer runs for a target that is down");
   assert.equal(fixture.hintsFor("a")?.state, "waiting");
   fixture.connect("a");
   assert.equal(fixture.serve(1_000).length, 2);
   assert.deepEqual(fixture.count("a"), [0, 0]);
 });
 
-test("delivery: with a disk too full to take a hint off, it is not told at once for ever", () => {
+test("hint delivery: backs off if the disk is too full to remove a delivered hint", () => {
   const fixture = withHints(1);
   fixture.connect("a");
   fixture.disk = "full";
@@ -229,7 +229,7 @@ test("delivery: with a disk too full to take a hint off, it is not told at once 
   assert.deepEqual(fixture.count("a"), [0, 0]);
 });
 
-test("delivery: who owns nothing any more is not told: most owners of now are enough", () => {
+test("hint delivery: if the target is no longer a replica, a majority of the new replicas suffices", () => {
   const fixture = withHints(1);
   fixture.follow(["b", "c", "d"], ["a", "b", "c", "d"]);
   for (const name of ["a", "b", "c", "d"]) fixture.connect(name);
@@ -244,7 +244,7 @@ test("delivery: who owns nothing any more is not told: most owners of now are en
   assert.deepEqual(fixture.count("a"), [0, 0]);
 });
 
-test("delivery: a target that has left for ever holds nothing up", () => {
+test("hint delivery: a target that has left the cluster does not block delivery", () => {
   const fixture = withHints(5);
   for (const name of ["b", "c", "d"]) fixture.connect(name);
   fixture.follow(["b", "c", "d"]);
@@ -253,7 +253,7 @@ test("delivery: a target that has left for ever holds nothing up", () => {
   assert.equal(fixture.deadlines.count, 0);
 });
 
-test("delivery: hints of one that left are brought home after a start, too", () => {
+test("hint delivery: hints for a removed member are also delivered after a restart", () => {
   const before = withHints(5);
   const owners = ["b", "c", "d"];
   const after = new HandoffFixture({ engine: before.engine, owners });
@@ -262,7 +262,7 @@ test("delivery: hints of one that left are brought home after a start, too", () 
   assert.deepEqual(after.count("a"), [0, 0]);
 });
 
-test("delivery: without most owners it waits, and tells nobody in vain", () => {
+test("hint delivery: sends nothing until a majority of the new replicas is reachable", () => {
   const fixture = withHints(50);
   fixture.connect("b");
   fixture.follow(["b", "c", "d"]);
@@ -273,7 +273,7 @@ test("delivery: without most owners it waits, and tells nobody in vain", () => {
   assert.deepEqual(fixture.count("a"), [0, 0]);
 });
 
-test("delivery: an owner of now counts itself when its own row is durable, not before", () => {
+test("hint delivery: the local replica counts only once its row is durable", () => {
   const fixture = withHints(1);
   fixture.connect("b");
   fixture.follow(["b", "c", SELF], ["a", "b", "c", SELF]);
@@ -288,7 +288,7 @@ test("delivery: an owner of now counts itself when its own row is durable, not b
   assert.deepEqual(fixture.count("a"), [0, 0]);
 });
 
-test("delivery: the only owner of now is this node, and its own row is enough", () => {
+test("hint delivery: the local row suffices if this node is the only replica", () => {
   const fixture = withHints(1);
   fixture.follow([SELF], ["a", SELF]);
   fixture.pass(1_000);
@@ -297,7 +297,7 @@ test("delivery: the only owner of now is this node, and its own row is enough", 
   assert.deepEqual(fixture.count("a"), [0, 0]);
 });
 
-test("delivery: an own row that cannot take it does not count", () => {
+test("hint delivery: a local replica that rejects the hint does not count", () => {
   const fixture = withHints(1);
   fixture.ownRejection = "damaged";
   fixture.follow([SELF], ["a", SELF]);

@@ -1,20 +1,19 @@
 /**
- * Brings the hints of one target home, when it is back.
+ * Delivers the hints for one target once it is reachable again.
  *
- *     linked ──stable for a while──▶ walking all partitions ──nothing met──▶ over
- *                    ▲                    │ refused, or no answer in time
- *                    └───── resting ◀─────┘
+ *     connected ──delivery delay──▶ scanning all partitions ──no hint found──▶ done
+ *                    ▲                    │ rejected, or timed out
+ *                    └──── backoff ◀──────┘
  *
- * A hint leaves this node only after the target has said that it holds it durably, one by one; a
- * delivery that is repeated is harmless. A few are under way at a time, and so many in a second as
- * the node allows: a node that comes back has enough to do. The slower it answers, the fewer are
- * under way; one that does not answer is left alone for a while, or its own hints would keep it
- * slow.
+ * A hint is removed only after the target has acknowledged that hint as durable, and delivering it
+ * twice is harmless. A window and a rate limit protect the target, which is busy after a restart.
+ * The window shrinks as the target slows down. If the target stops responding, delivery backs off,
+ * because the hints themselves could otherwise keep it overloaded.
  *
- * A target that does not own the key any more is not told, and not waited for: the owners of now
- * are told, this node among them if it is one, and the hint is done when most of them hold it.
- * While a partition moves, all who hold it are told, and all must have it: what the target says it
- * has may have come too late to be brought to the next owners.
+ * If the target no longer owns the key, the hint goes to the current replicas instead, which may
+ * include this node, and is done once a majority stores it. While a partition moves, all old and
+ * new replicas must store it, because a write that only the target has may have missed the transfer
+ * to the new replicas.
  */
 import { bytesEqual } from "../../base/bytes.ts";
 import { Deadline, type DeadlineWheel, type DeadlineTarget } from "../../base/deadlines.ts";
@@ -35,52 +34,60 @@ export interface HintDeliveryDeps {
   readonly hints: HintStore;
   readonly effects: Effects;
   readonly deadlines: DeadlineWheel;
-  /** Numbers of writes: the replies name them. */
+  /** The hints in flight, by the write ID that their responses carry. */
   readonly inFlightById: IdTable<InFlightHint>;
   readonly config: DeliveryConfig;
   layout(): Layout;
   gcEpoch(): number;
   isConnected(node: NodeId): boolean;
-  /** Of the pace, what there is time for: above 0, at most 1. */
+  /** The fraction of the delivery rate that the background budget allows, in (0, 1]. */
   share(now: Instant): number;
-  /** Joins a record into the own row: answers why not, or says so later, as a peer would. */
+  /**
+   * Merges a record into the local row. Returns a rejection, or acknowledges later as a peer would.
+   */
   storeLocal(id: number, key: Key, record: Uint8Array): RejectReason | "malformed" | undefined;
 }
 
 export interface DeliveryConfig {
-  /** A target that is back is left in peace for so long. */
+  /** The minimum delay between a target reconnecting and the start of delivery. */
   readonly hintDeliveryDelayMs: number;
   readonly handoffRowsPerSecond: number;
 }
 
-/** A hint that was sent. */
+/** A hint that was sent and is not fully acknowledged yet. */
 export interface InFlightHint {
   readonly delivery: HintDelivery;
   readonly partition: number;
   readonly key: Key;
   readonly record: Uint8Array;
   readonly sentAt: Instant;
-  /** Who may still say yes; when `needed` of them have, the hint is done. */
+  /**
+   * The recipients that have not responded. The hint is done after `needed` more acknowledgments.
+   */
   readonly awaiting: Set<NodeId>;
   needed: number;
 }
 
-/** A hint that was met and not sent yet. */
+/** A hint that the scan has found and that has not been sent yet. */
 interface QueuedHint {
   readonly partition: number;
   readonly key: Key;
 }
 
 const WINDOW_ROWS = 32;
-/** A target that takes so many times as long as at its best, and so long, has enough to do. */
+/**
+ * An acknowledgment is slow if it exceeds both this multiple of the fastest one and `SLOW_ACK_MS`.
+ */
 const SLOW_FACTOR = 4;
 const SLOW_ACK_MS = 10;
-/** Under way, but for a record that is longer by itself: what peers take is bounded too. */
+/**
+ * No more hints are sent once this many bytes are in flight, because peers limit their input too.
+ */
 const WINDOW_BYTES: number = 4 * 1024 * 1024;
 const TICK_MS = 20;
 const ACK_TIMEOUT_MS = 5_000;
 const BACKOFF_MS = 10_000;
-/** Partitions that are looked into in one tick. */
+/** The maximum number of partition scan steps per tick. */
 const PARTITIONS_PER_TICK = 64;
 const BURST_ROWS = 32;
 
@@ -91,17 +98,17 @@ export class HintDelivery implements DeadlineTarget {
   readonly #inFlight: Map<number, InFlightHint> = new Map();
   readonly #rate: RateMeter = new RateMeter();
   #inFlightBytes = 0;
-  /** So many may be under way: one more with every quick answer, half as many with a slow one. */
+  /** The window size. It grows by one after a fast acknowledgment and halves after a slow one. */
   #windowRows = WINDOW_ROWS;
   #fastestMs = Number.POSITIVE_INFINITY;
   #state: Exclude<HintState, "dropping"> = "waiting";
   #queue: QueuedHint[] = [];
   readonly #cursor: PartitionCursor;
-  /** What this walk has met, or what was kept while it went: another walk has to follow. */
+  /** Hints found by this pass or stored during it. If there are any, another pass follows. */
   #foundCount = 0;
-  /** Something could not be told now, and is tried again after a rest. */
+  /** Some hint could not be delivered in this pass, and is retried after a backoff. */
   #hasDeferred = false;
-  /** Partitions were passed over in which the target is waited for. */
+  /** This pass skipped partitions that the target owns, because the target is disconnected. */
   #hasSkipped = false;
   #tokens = BURST_ROWS;
   #tickedAt: Instant = 0;
@@ -124,19 +131,19 @@ export class HintDelivery implements DeadlineTarget {
     return this.#rate.perSecond(now);
   }
 
-  /** The target is back, or somebody asks for it now. */
+  /** Schedules delivery to start after `afterMs`. */
   start(now: Instant, afterMs: number): void {
     this.#wait(now + afterMs, "waiting");
   }
 
-  /** What is under way may have arrived: it will be told again. */
+  /** Stops delivery. Hints in flight are sent again later, although they may have arrived. */
   stop(): void {
     this.#deps.deadlines.cancel(this.#deadline);
     this.#clearInFlight();
     this.#restart();
   }
 
-  /** The walk may have passed it already. */
+  /** Forces another pass, because the scan may already be past the new hint. */
   onHintStored(): void {
     this.#foundCount++;
   }
@@ -158,11 +165,11 @@ export class HintDelivery implements DeadlineTarget {
     this.#untrack(id, inFlight);
     this.#rate.add(now);
     const { partition, key, record } = inFlight;
-    // More may have been joined to it meanwhile: then it is told once more.
+    // If a newer write was merged into the hint meanwhile, it stays and is delivered again.
     const isSame = (hinted: Uint8Array): boolean => bytesEqual(hinted, record);
     const { hints, effects, deadlines } = this.#deps;
-    hints.removeTarget(partition, key, this.target, isSame, (at, answer) =>
-      this.#onDone(at, answer),
+    hints.removeTarget(partition, key, this.target, isSame, (at, result) =>
+      this.#onDone(at, result),
     );
     effects.emit({ kind: "hint-delivered", key, target: this.target });
     if (this.#deadline.isSet) deadlines.set(this.#deadline, now);
@@ -178,12 +185,12 @@ export class HintDelivery implements DeadlineTarget {
     inFlight.awaiting.delete(from);
     if (inFlight.awaiting.size >= inFlight.needed) return;
     this.#untrack(id, inFlight);
-    // Of a damaged row others have to mend first what was in it; the other rows go on.
+    // A damaged row must first be repaired from other replicas. Delivery of other rows continues.
     if (reason === "damaged") this.#hasDeferred = true;
     else this.#backOff(now);
   }
 
-  /** Answers whether there is more to do. */
+  /** Sends as many hints as the limits allow. Returns whether work remains. */
   #pump(now: Instant): boolean {
     let partitions = PARTITIONS_PER_TICK;
     while (this.#hasCapacity()) {
@@ -194,7 +201,7 @@ export class HintDelivery implements DeadlineTarget {
         if (partitions-- === 0) return true;
         this.#scanNext();
       } else {
-        // Those under way may have to be told again.
+        // Wait for the hints in flight, because they may have to be sent again.
         return this.#inFlight.size > 0 || this.#finishPass(now);
       }
     }
@@ -206,7 +213,7 @@ export class HintDelivery implements DeadlineTarget {
     return size < this.#windowRows && this.#inFlightBytes < WINDOW_BYTES && this.#tokens >= 1;
   }
 
-  /** A walk is over. What is kept for the target was met, or waits for it. */
+  /** Ends a pass. Returns false if it found no hints, so that delivery can stop. */
   #finishPass(now: Instant): boolean {
     if (this.#hasDeferred) {
       this.#backOff(now);
@@ -228,7 +235,7 @@ export class HintDelivery implements DeadlineTarget {
     }
     const found = deps.hints.readKeys(this.#cursor, this.target);
     this.#foundCount += found.length;
-    // To begin what cannot be finished would hold up all that can.
+    // Skip the partition, because hints that cannot complete would block those that can.
     if (found.length > 0 && !this.#canDeliver(partition)) {
       this.#hasDeferred = true;
       return this.#cursor.seek(partition + 1);
@@ -243,7 +250,7 @@ export class HintDelivery implements DeadlineTarget {
     return reachable.length >= needed;
   }
 
-  /** Who is told what is kept for the target, and how many must have it. */
+  /** Returns the recipients of this partition's hints, and how many of them must acknowledge. */
   #recipients(partition: number): {
     readonly recipients: readonly NodeId[];
     readonly needed: number;
@@ -256,7 +263,7 @@ export class HintDelivery implements DeadlineTarget {
 
   #sendHint(now: Instant, { partition, key }: QueuedHint): void {
     const { inFlightById, effects, self, hints } = this.#deps;
-    // As it is now: what nobody keeps any more must not be told either.
+    // Read the hint again: one that was removed since the scan must not be sent.
     const hinted = hints.recordFor(partition, key, this.target);
     if (hinted === undefined) return;
     const { recipients, needed } = this.#recipients(partition);
@@ -292,9 +299,11 @@ export class HintDelivery implements DeadlineTarget {
     else this.#windowRows = Math.min(this.#windowRows + 1, WINDOW_ROWS);
   }
 
-  /** Without room to take it off it would be told again at once, for ever. */
-  #onDone(now: Instant, answer: DiskWriteResult): void {
-    if (answer === "full") this.#backOff(now);
+  /**
+   * If the disk is too full to remove the hint, back off. Otherwise it would be resent in a loop.
+   */
+  #onDone(now: Instant, result: DiskWriteResult): void {
+    if (result === "full") this.#backOff(now);
   }
 
   #hasTimedOut(now: Instant): boolean {
@@ -339,16 +348,15 @@ function majorityOf(owners: readonly NodeId[]): number {
   return (owners.length >> 1) + 1;
 }
 
-/**
- * How many in about the last second: all of this one, and of the one before what is not a second
- * ago, as if they had come evenly.
- *
- *     ├─ 40 in the second before ─┼─ 10 so far ─┤
- *                      └──── a second ──────────┘      half of 40, and 10: 30 a second
- */
-
 const SECOND_MS = 1_000;
 
+/**
+ * Estimates the events in the last second from the current and the previous whole second. It
+ * assumes that the events of the previous second were evenly spread.
+ *
+ *     ├─ 40 in the second before ─┼─ 10 so far ─┤
+ *                      └──── a second ──────────┘      half of 40, plus 10: 30 per second
+ */
 export class RateMeter {
   #second = 0;
   #count = 0;

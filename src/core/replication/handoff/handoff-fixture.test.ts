@@ -1,7 +1,6 @@
 /**
- * A hand-off by itself: its disk, its links, its time and the answers of others are the test's.
- *
- *     me keeps hints      a, b, c, … own every key, as the layout says
+ * A `Handoff` in isolation. The test controls its disk, connections, clock and peer responses. Node
+ * `me` stores the hints, and by default `a`, `b` and `c` own every key.
  */
 import assert from "node:assert/strict";
 import { DeadlineWheel } from "../../base/deadlines.ts";
@@ -39,7 +38,7 @@ export interface OwnStored {
 export interface FixtureOptions {
   readonly owners?: readonly string[];
   readonly config?: Partial<NodeConfig>;
-  /** What an earlier life has left. */
+  /** The storage left by a previous boot. */
   readonly engine?: MemoryEngine;
 }
 
@@ -49,15 +48,15 @@ export class HandoffFixture {
   readonly deadlines: DeadlineWheel = new DeadlineWheel();
   readonly connected: Set<string> = new Set();
   readonly events: CoreEvent[] = [];
-  /** What a coordinator was told, by its number. */
+  /** The results reported to the coordinator, by request ID. */
   readonly stored: Map<number, DiskWriteResult> = new Map();
   readonly ownStored: OwnStored[] = [];
   layout: Layout;
   sent: Sent[] = [];
-  /** What the disk says of what it is given from now on. */
+  /** The result of subsequent disk writes. */
   disk: DiskWriteResult = "durable";
   ownRejection: RejectReason | undefined = undefined;
-  /** Of the pace, what there is time for. */
+  /** The background share of hint delivery. */
   share = 1;
   readonly handoff: Handoff;
   #completions: { readonly token: number; readonly answer: DiskWriteResult }[] = [];
@@ -74,7 +73,7 @@ export class HandoffFixture {
       effects: {
         send: (to, message) => this.sent.push({ to, message: writeOf(message) }),
         persist: (writes, token) => this.#persist(writes, token),
-        reply: () => assert.fail("nobody asked"),
+        reply: () => assert.fail("unexpected reply"),
         emit: (event) => this.events.push(event),
         contact: () => {},
       },
@@ -84,7 +83,7 @@ export class HandoffFixture {
       onHintStored: () => {},
       isConnected: (node) => this.connected.has(node),
       share: () => this.share,
-      onStored: (_now, _to, id, answer) => this.stored.set(id, answer),
+      onStored: (_now, _to, id, result) => this.stored.set(id, result),
       storeLocal: (id, key) => {
         this.ownStored.push({ id, key });
         return this.ownRejection;
@@ -93,7 +92,7 @@ export class HandoffFixture {
     this.handoff.start(this.now);
   }
 
-  /** Started, and what was found is counted. */
+  /** Creates a fixture whose startup count has finished. */
   static ready(options: FixtureOptions = {}): HandoffFixture {
     const fixture = new HandoffFixture(options);
     fixture.pass(1_000);
@@ -115,7 +114,7 @@ export class HandoffFixture {
     this.handoff.onLayout(this.now);
   }
 
-  /** A coordinator hands over a hint; the disk answers by itself. */
+  /** Stores a hint as if a coordinator had sent it, and completes the disk write. */
   store(key: string, target: string, record: Uint8Array): string {
     const id = ++this.#lastId;
     const message = hint(id, this.layout.epoch, 0, 100, nodeId(target), keyOf("b", key), record);
@@ -124,16 +123,16 @@ export class HandoffFixture {
     return rejection ?? this.stored.get(id)!;
   }
 
-  /** The disk finishes what it was given. */
+  /** Completes all pending disk writes. */
   complete(): void {
     while (this.#completions.length > 0) {
-      for (const { token, answer } of this.#completions.splice(0)) {
-        this.handoff.completed(this.now, token, answer);
+      for (const { token, answer: result } of this.#completions.splice(0)) {
+        this.handoff.completed(this.now, token, result);
       }
     }
   }
 
-  /** Time passes, with every deadline at its instant; the disk keeps up. */
+  /** Advances time, running each deadline when it is due and completing disk writes immediately. */
   pass(ms: number): void {
     const until = this.now + ms;
     for (;;) {
@@ -146,22 +145,22 @@ export class HandoffFixture {
     this.now = until;
   }
 
-  /** Takes what was sent. */
+  /** Removes and returns the sent messages. */
   take(): Sent[] {
     return this.sent.splice(0);
   }
 
   accept({ to, message }: Sent): boolean {
-    const isHints = this.handoff.onWriteAck(this.now, nodeId(to), message.id);
+    const isHintAck = this.handoff.onWriteAck(this.now, nodeId(to), message.id);
     this.complete();
-    return isHints;
+    return isHintAck;
   }
 
   reject({ to, message }: Sent, reason: RejectReason): void {
     this.handoff.onRejected(this.now, nodeId(to), message.id, reason);
   }
 
-  /** Everybody says yes to everything at once, for so long. */
+  /** Runs for `ms`, acknowledging every hint immediately. */
   serve(ms: number): Sent[] {
     const all: Sent[] = [];
     for (const end = this.now + ms; this.now < end; this.pass(1)) {
@@ -192,7 +191,7 @@ export class HandoffFixture {
     return this.execute({ kind: "list" }).targets.find((hints) => hints.target === target);
   }
 
-  /** Keys and bytes. */
+  /** Returns the number of keys and bytes stored for a target. */
   count(target: string): readonly [keys: number, bytes: number] {
     const hints = this.hintsFor(target);
     return [hints?.keys ?? 0, hints?.bytes ?? 0];
@@ -204,7 +203,10 @@ export class HandoffFixture {
   }
 }
 
-/** What a writer has put beside what others put: a value of so many bytes. */
+/**
+ * Returns a record from one writer with a value of `valueBytes`. It is concurrent with other
+ * writers.
+ */
 export function recordOf(writer: number, valueBytes = 0): Uint8Array {
   const dot = { high: writer, low: 0, epoch: 1, n: 1, kind: REGISTER, path: "" };
   const payload = registerPayload({ ms: writer, tick: 0 }, new Uint8Array(valueBytes));

@@ -1,4 +1,4 @@
-/** What is kept and for how long, and what operators see of it and change. */
+/** Tests of the hint window and the admin commands for hints. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { keyOf } from "../../model/ring/key.ts";
@@ -9,7 +9,7 @@ import { HandoffFixture, recordOf } from "./handoff-fixture.test.ts";
 const RECORD = recordOf(1, 10);
 const HINT_WINDOW_MS = 60_000;
 
-test("handoff: for who is away too long nothing more is kept, from its loss on", () => {
+test("handoff: stores no new hints once the target has been down for longer than the hint window", () => {
   const fixture = HandoffFixture.ready({ config: { hintWindowMs: HINT_WINDOW_MS } });
   fixture.connect("a");
   fixture.disconnect("a");
@@ -20,14 +20,14 @@ test("handoff: for who is away too long nothing more is kept, from its loss on",
   fixture.pass(1);
   assert.equal(fixture.store("m", "a", RECORD), "full");
   assert.equal(fixture.store("k", "a", RECORD), "full");
-  assert.equal(fixture.hintsFor("a")?.keys, 2, "what is kept stays");
+  assert.equal(fixture.hintsFor("a")?.keys, 2, "existing hints are kept");
   fixture.connect("a");
   assert.equal(fixture.serve(1_000).length, 2);
   fixture.disconnect("a");
   assert.equal(fixture.store("m", "a", RECORD), "durable");
 });
 
-test("handoff: an absence that is noticed twice began the first time", () => {
+test("handoff: downtime counts from the first of several disconnects", () => {
   const fixture = HandoffFixture.ready();
   fixture.connect("a");
   fixture.disconnect("a");
@@ -35,14 +35,14 @@ test("handoff: an absence that is noticed twice began the first time", () => {
   fixture.pass(5_000);
   fixture.disconnect("a");
   assert.equal(fixture.hintsFor("a")?.downMs, 5_000);
-  // Somebody says that it lives, and there is no way to it yet.
+  // Membership reports the node as alive, but there is no connection yet.
   fixture.handoff.onConnected(fixture.now, nodeId("a"));
   assert.equal(fixture.hintsFor("a")?.downMs, 5_000);
   fixture.connect("a");
   assert.equal(fixture.hintsFor("a")?.downMs, undefined);
 });
 
-test("handoff: after a start an absence begins with the start", () => {
+test("handoff: after a restart, downtime counts from the restart", () => {
   const before = HandoffFixture.ready();
   before.store("k", "a", RECORD);
   const after = HandoffFixture.ready({ engine: before.engine });
@@ -51,7 +51,7 @@ test("handoff: after a start an absence begins with the start", () => {
   assert.ok(downMs >= 5_000 && downMs <= 6_000, `${downMs}`);
 });
 
-test("handoff: a list is in order, and says when it is not whole", () => {
+test("handoff: list is sorted by target and reports an unfinished startup count", () => {
   const fixture = HandoffFixture.ready();
   for (const target of ["c", "a", "b"]) fixture.store("k", target, RECORD);
   const { isCounted, targets } = fixture.execute({ kind: "list" });
@@ -64,7 +64,7 @@ test("handoff: a list is in order, and says when it is not whole", () => {
   assert.equal(again.execute({ kind: "list" }).isCounted, false);
 });
 
-test("handoff: deliver begins at once, for all or for the one that is named", () => {
+test("handoff: deliver starts immediately, for all targets or for one", () => {
   const fixture = HandoffFixture.ready({ config: { hintDeliveryDelayMs: 60_000 } });
   for (const target of ["a", "b", "c"]) fixture.store("k", target, RECORD);
   for (const target of ["a", "b"]) fixture.connect(target);
@@ -79,10 +79,10 @@ test("handoff: deliver begins at once, for all or for the one that is named", ()
     fixture.serve(1_000).map(({ to }) => to),
     ["b"],
   );
-  assert.equal(fixture.hintsFor("c")?.keys, 1, "who is away is waited for");
+  assert.equal(fixture.hintsFor("c")?.keys, 1, "hints for a down target are kept");
 });
 
-test("handoff: deliver ends a rest, and does not disturb a delivery", () => {
+test("handoff: deliver ends a backoff and does not disturb a running delivery", () => {
   const fixture = HandoffFixture.ready();
   fixture.store("k", "a", RECORD);
   fixture.connect("a");
@@ -96,7 +96,7 @@ test("handoff: deliver ends a rest, and does not disturb a delivery", () => {
   assert.equal(fixture.serve(100).length, 1);
 });
 
-test("handoff: drop forgets what is kept for one target, and nothing else", () => {
+test("handoff: drop deletes the hints of one target only", () => {
   const fixture = HandoffFixture.ready();
   for (let i = 0; i < 1_000; i++) fixture.store(`k${i}`, "a", RECORD);
   for (let i = 0; i < 10; i++) fixture.store(`k${i}`, "b", RECORD);
@@ -111,7 +111,7 @@ test("handoff: drop forgets what is kept for one target, and nothing else", () =
   assert.equal(fixture.deadlines.count, 0);
 });
 
-test("handoff: drop ends a delivery that is under way, and late answers change nothing", () => {
+test("handoff: drop stops a running delivery, and late acknowledgments are ignored", () => {
   const fixture = HandoffFixture.ready();
   for (let i = 0; i < 100; i++) fixture.store(`k${i}`, "a", RECORD);
   fixture.connect("a");
@@ -126,7 +126,7 @@ test("handoff: drop ends a delivery that is under way, and late answers change n
   assert.deepEqual(fixture.count("a"), [0, 0]);
 });
 
-test("handoff: a drop before all is counted drops all", () => {
+test("handoff: a drop during the startup count deletes all hints of the target", () => {
   const before = HandoffFixture.ready();
   for (let i = 0; i < 100; i++) before.store(`k${i}`, "a", RECORD);
   const after = new HandoffFixture({ engine: before.engine });
@@ -136,7 +136,7 @@ test("handoff: a drop before all is counted drops all", () => {
   assert.equal(after.engine.stats().keys, 0);
 });
 
-test("handoff: what a full disk does not let go of stays listed", () => {
+test("handoff: hints that a full disk cannot remove stay listed", () => {
   const fixture = HandoffFixture.ready();
   fixture.store("k", "a", RECORD);
   fixture.disk = "full";
@@ -145,14 +145,14 @@ test("handoff: what a full disk does not let go of stays listed", () => {
   assert.deepEqual([fixture.hintsFor("a")?.keys, fixture.hintsFor("a")?.state], [1, "waiting"]);
 });
 
-test("handoff: to drop or deliver what nobody keeps does nothing", () => {
+test("handoff: drop and deliver do nothing for a target without hints", () => {
   const fixture = HandoffFixture.ready();
   assert.deepEqual(fixture.drop("a").targets, []);
   assert.deepEqual(fixture.deliver("a").targets, []);
   assert.equal(fixture.deadlines.count, 0);
 });
 
-test("rate: of about the last second", () => {
+test("rate meter: estimates the rate over the last second", () => {
   const rate = new RateMeter();
   assert.equal(rate.perSecond(10_000), 0);
   for (let at = 10_000; at < 11_000; at += 25) rate.add(at);

@@ -1,13 +1,13 @@
 /**
- * Hinted hand-off: this node keeps writes for owners that cannot be reached, and brings them home.
+ * Hinted handoff: this node stores writes for unavailable replicas and delivers them later.
  *
- *     coordinator ──hint──▶ stand-in: keeps, durable ──written──▶ coordinator
- *                                  └─ the owner is back: Delivery ──write──▶ owner
+ *     coordinator ──hint──▶ fallback: stores it durably ──write-ack──▶ coordinator
+ *                               └─ the replica returns: HintDelivery ──write──▶ replica
  *
- * A coordinator without a stand-in keeps the hint itself; it does not count towards W then, since
- * the coordinator's own row does.
+ * If there is no fallback, the coordinator stores the hint itself. That hint does not count toward
+ * W, because the coordinator's own row already does.
  *
- * An operator may look at what is kept, have it delivered at once, and have it forgotten.
+ * An operator can list the hints, trigger their delivery, or drop them (see `admin.ts`).
  */
 import { Deadline, type DeadlineWheel, type DeadlineTarget } from "../../base/deadlines.ts";
 import { IdTable } from "../../base/id-table.ts";
@@ -31,7 +31,7 @@ import {
 import { type HintLimits, HintStore, type HintRejectReason, type HintRows } from "./hint-store.ts";
 
 export interface HandoffConfig extends DeliveryConfig, HintLimits {
-  /** For who is away longer nothing more is kept. */
+  /** No new hints are stored for a target that has been down for longer than this. */
   readonly hintWindowMs: number;
 }
 
@@ -45,20 +45,20 @@ export interface HandoffDeps {
   layout(): Layout;
   gcEpoch(): number;
   isConnected(node: NodeId): boolean;
-  /** Something is kept of this key, or was: it may be gone again soon. */
+  /** Called when a hint is stored for this key, however briefly it will exist. */
   onHintStored(key: Key): void;
-  /** Of its usual pace, what there is time for. */
+  /** The fraction of the delivery rate that the background budget allows. */
   share(now: Instant): number;
-  /** The hint with this number of that coordinator is durable, or there was no room. */
-  onStored(now: Instant, to: NodeId, id: number, answer: DiskWriteResult): void;
+  /** Reports to the coordinator `to` that its hint is durable, or that the disk was full. */
+  onStored(now: Instant, to: NodeId, id: number, result: DiskWriteResult): void;
   /**
-   * Joins a record into the own row: answers why not, or says so later with `onWritten` or
-   * `onRefused`, as a peer would.
+   * Merges a record into the local row. Returns a rejection, or responds later through `onWriteAck`
+   * or `onRejected` as a peer would.
    */
   storeLocal(id: number, key: Key, record: Uint8Array): RejectReason | "malformed" | undefined;
 }
 
-/** Slices and bytes that are counted in one tick after a start. */
+/** The limits per tick of the startup count, in slices and in bytes. */
 const SLICES_PER_TICK = 64;
 const COUNTED_BYTES_PER_TICK: number = 1024 * 1024;
 const COUNT_TICK_MS = 5;
@@ -71,7 +71,7 @@ export class Handoff implements DeadlineTarget {
   readonly #inFlight: IdTable<InFlightHint>;
   readonly #deliveryDeps: HintDeliveryDeps;
   readonly #counting: Deadline = new Deadline(this);
-  /** Since when peers cannot be reached; in this life of the node. */
+  /** When each unreachable peer was first seen down during this boot. */
   readonly #downSince: Map<NodeId, Instant> = new Map();
 
   constructor(deps: HandoffDeps) {
@@ -99,31 +99,31 @@ export class Handoff implements DeadlineTarget {
     };
   }
 
-  /** Looks what an earlier life has left. */
+  /** Starts counting the hints left by previous boots. */
   start(now: Instant): void {
     this.#deps.deadlines.set(this.#counting, now);
   }
 
-  /** Does what an operator asks, and tells how things are then. */
+  /** Executes an admin command and returns the resulting status. */
   execute(now: Instant, command: HintCommand): HintReport {
     if (command.kind === "deliver") this.#deliver(now, command.target);
     if (command.kind === "drop") this.#drop(now, command.target);
     const { isCounted } = this.#hints;
-    // What is being dropped may not be counted yet.
+    // A target that is being dropped may not have been counted yet.
     const targets = [...new Set([...this.#hints.targets, ...this.#drops.keys()])].sort();
     return { isCounted, targets: targets.map((target) => this.#targetHints(now, target)) };
   }
 
-  /** Keeps what a coordinator sends, and tells it when that is durable. */
+  /** Stores a hint from a coordinator. `onStored` is called once it is durable. */
   acceptHint(now: Instant, from: NodeId, hint: HintMessage): HintRejectReason | undefined {
     const { id, target, key, delta } = hint;
     if (!this.#isHolder(target, key) || this.#isLeaving) return "not-owner";
-    return this.#store(now, key, target, delta, (at, answer) => {
-      this.#deps.onStored(at, from, id, answer);
+    return this.#store(now, key, target, delta, (at, result) => {
+      this.#deps.onStored(at, from, id, result);
     });
   }
 
-  /** Keeps what this node coordinates and has no stand-in for. Nobody waits. */
+  /** Stores a hint for a locally coordinated write that has no fallback. It is not acknowledged. */
   storeLocalHint(now: Instant, key: Key, target: NodeId, record: Uint8Array): void {
     this.#store(now, key, target, record, () => {});
   }
@@ -133,8 +133,9 @@ export class Handoff implements DeadlineTarget {
   }
 
   /**
-   * Keys of which something is kept for others; more than none while that is not counted, or a full
-   * disk may refuse what was taken off, and fewer than none are counted for a target.
+   * The number of stored hints, which is zero only if there are certainly none. It is positive
+   * during the startup count, and while a target's count is negative because a full disk is about
+   * to reject a removal.
    */
   get hintCount(): number {
     const { targets, isCounted } = this.#hints;
@@ -142,7 +143,7 @@ export class Handoff implements DeadlineTarget {
     return targets.reduce((sum, target) => sum + Math.abs(this.#hints.countFor(target).keys), 0);
   }
 
-  /** Whether something is kept of this key, for whomever. */
+  /** Whether a hint exists for this key, for any target. */
   hasHint(partition: number, key: Key): boolean {
     return this.#hints.hasHint(partition, key);
   }
@@ -150,7 +151,7 @@ export class Handoff implements DeadlineTarget {
   onConnected(now: Instant, peer: NodeId): void {
     if (!this.#deps.isConnected(peer)) return;
     this.#downSince.delete(peer);
-    // A walk that is under way has passed over all that waits for it.
+    // Restart a running pass, because it has skipped the partitions that this peer owns.
     this.#deliveries.get(peer)?.stop();
     if (this.#hints.mayHaveHintsFor(peer)) this.#scheduleDelivery(now, peer);
   }
@@ -161,7 +162,7 @@ export class Handoff implements DeadlineTarget {
     if (this.#hints.countFor(peer).keys > 0) this.#scheduleDelivery(now, peer);
   }
 
-  /** Others may own now what is kept for those who did. */
+  /** Restarts all deliveries, because the hinted keys may have new replicas. */
   onLayout(now: Instant): void {
     for (const target of this.#hints.targets) {
       this.#deliveries.get(target)?.stop();
@@ -169,7 +170,7 @@ export class Handoff implements DeadlineTarget {
     }
   }
 
-  /** Whether the number is one of a hint under way. */
+  /** Returns whether the ID belongs to a hint in flight. */
   onWriteAck(now: Instant, from: NodeId, id: number): boolean {
     const inFlight = this.#inFlight.get(id);
     inFlight?.delivery.onWriteAck(now, from, id, inFlight);
@@ -182,11 +183,11 @@ export class Handoff implements DeadlineTarget {
     return inFlight !== undefined;
   }
 
-  completed(now: Instant, token: number, answer: DiskWriteResult): void {
-    this.#hints.completed(now, token, answer);
+  completed(now: Instant, token: number, result: DiskWriteResult): void {
+    this.#hints.completed(now, token, result);
   }
 
-  /** Counts what a start has found, then begins. */
+  /** Continues the startup count, and schedules the deliveries when it finishes. */
   onDeadline(now: Instant): void {
     let bytes = 0;
     for (let i = 0; i < SLICES_PER_TICK && bytes < COUNTED_BYTES_PER_TICK; i++) {
@@ -207,7 +208,7 @@ export class Handoff implements DeadlineTarget {
     key: Key,
     target: NodeId,
     record: Uint8Array,
-    stored: (now: Instant, answer: DiskWriteResult) => void,
+    stored: (now: Instant, result: DiskWriteResult) => void,
   ): HintRejectReason | undefined {
     if (this.#isPastHintWindow(now, target)) return "full";
     const partition = this.#partitionOf(key);
@@ -222,13 +223,13 @@ export class Handoff implements DeadlineTarget {
     return undefined;
   }
 
-  /** By this node's own time: what a clock says may jump. */
+  /** Uses the monotonic clock, because the wall clock may jump. */
   #isPastHintWindow(now: Instant, target: NodeId): boolean {
     const since = this.#trackDown(now, target);
     return since !== undefined && now - since > this.#deps.config.hintWindowMs;
   }
 
-  /** Answers since when the target is away; nothing when it is not. */
+  /** Returns since when the target has been down, or undefined if it is connected. */
   #trackDown(now: Instant, target: NodeId): Instant | undefined {
     if (this.#deps.isConnected(target)) return undefined;
     const since = this.#downSince.get(target) ?? now;
@@ -237,8 +238,9 @@ export class Handoff implements DeadlineTarget {
   }
 
   /**
-   * After a while, and not all of those who kept something at the same moment. For a target that is
-   * away too: what it does not own any more does not wait for it.
+   * Schedules delivery after a jittered delay, so that the nodes with hints do not all start at
+   * once. This also applies to a target that is down, because hints for keys that it no longer owns
+   * can be delivered without it.
    */
   #scheduleDelivery(now: Instant, target: NodeId): void {
     const { config, random } = this.#deps;
@@ -293,8 +295,8 @@ export class Handoff implements DeadlineTarget {
   }
 
   /**
-   * All has moved: as soon as it has said that it keeps nothing any more, it is removed, and what
-   * it took after that would be lost with it.
+   * Whether this node is leaving and all partitions have moved. It is removed as soon as it reports
+   * having no hints, so a hint accepted after that would be lost.
    */
   get #isLeaving(): boolean {
     const { change } = this.#deps.layout();
@@ -311,11 +313,6 @@ export class Handoff implements DeadlineTarget {
   }
 }
 
-/**
- * Forgets what is kept for one target, because an operator says so: some rows, a pause for
- * everything else, some more. What a full disk does not let go of stays, and is still listed.
- */
-
 interface HintDropDeps {
   readonly hints: HintStore;
   readonly deadlines: DeadlineWheel;
@@ -325,6 +322,10 @@ const DROP_TICK_MS = 5;
 const DROP_SLICES_PER_TICK = 64;
 const ROWS_PER_TICK = 256;
 
+/**
+ * Deletes the hints for one target at an operator's request, in paced batches. Hints that a full
+ * disk cannot remove remain, and are still listed.
+ */
 class HintDrop implements DeadlineTarget {
   readonly #target: NodeId;
   readonly #deps: HintDropDeps;

@@ -5,7 +5,7 @@ import { decodeHintRow, encodeHintRow, TARGETS_MAX } from "./hint-row.ts";
 
 const RECORD = Uint8Array.of(1, 2, 3);
 
-test("hint row: what is kept comes back, for as many targets as there are", () => {
+test("hint row: round-trips with up to the maximum number of targets", () => {
   for (const count of [1, 2, TARGETS_MAX]) {
     const targets = Array.from({ length: count }, (_, i) => nodeId(`n${i}`));
     const row = encodeHintRow({ targets, record: RECORD });
@@ -13,7 +13,7 @@ test("hint row: what is kept comes back, for as many targets as there are", () =
   }
 });
 
-test("hint row: bytes that are none are none", () => {
+test("hint row: malformed bytes are rejected", () => {
   const row = encodeHintRow({ targets: [nodeId("n1")], record: RECORD });
   for (let end = 0; end < 4; end++) assert.equal(decodeHintRow(row.subarray(0, end)), undefined);
   assert.equal(decodeHintRow(Uint8Array.of(0, 1, 2)), undefined);

@@ -1,13 +1,13 @@
 /**
- * A hint: what owners that could not be reached must still be told of one key, as a row of the node
- * that keeps it for them.
+ * The stored form of a hint: the writes to one key that unavailable replicas have missed.
  *
  *     02 │ 02 6e 31 │ 02 6e 33 │ record …
- *     two targets: n1, n3        one joined record
+ *     two targets: n1, n3        one merged record
  *
- * There is one for each key, whatever was written and for however many targets: all of them own the
- * key, so each may have the join of what any of them missed. Order does not matter then, nor how
- * often it is delivered, and a million writes to one key take no more room than one.
+ * There is one row per key, regardless of the number of writes and targets. All targets are
+ * replicas of the key, so each may receive the merge of the writes that any of them missed.
+ * Delivery order and duplicates therefore do not matter, and a million overwrites of a key take no
+ * more space than one.
  */
 import { ByteReader, ByteWriter, allocTransient } from "../../base/bytes.ts";
 import { REPLICAS_MAX } from "../../model/ring/layout.ts";
@@ -15,11 +15,11 @@ import { type NodeId, checkNodeId } from "../../model/ring/node-id.ts";
 
 export interface HintRow {
   readonly targets: readonly NodeId[];
-  /** Encoded. */
+  /** The encoded record. */
   readonly record: Uint8Array;
 }
 
-/** Owners of several layouts may be waiting for one key. */
+/** The replicas of several successive layouts may be waiting for the same key. */
 export const TARGETS_MAX: number = 4 * REPLICAS_MAX;
 
 export function encodeHintRow({ targets, record }: HintRow): Uint8Array {
@@ -32,7 +32,7 @@ export function encodeHintRow({ targets, record }: HintRow): Uint8Array {
   return writer.finishExact();
 }
 
-/** Undefined when it is none. The record is a view. */
+/** Returns undefined if the bytes are malformed. The record is a view into `bytes`. */
 export function decodeHintRow(bytes: Uint8Array): HintRow | undefined {
   const reader = new ByteReader(bytes);
   const count = reader.u8();

@@ -1,4 +1,4 @@
-/** What is counted of the hints that a node keeps, and when there is room for no more. */
+/** Tests of hint accounting and the size limits. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Random } from "../../base/random.ts";
@@ -20,7 +20,7 @@ function sizes(...records: readonly Uint8Array[]): number {
   return records.reduce((sum, { length }) => sum + KEY_BYTES + length, 0);
 }
 
-test("hints: a count is of keys and records, for each target", () => {
+test("hint store: counts keys and bytes per target", () => {
   const fixture = HandoffFixture.ready();
   assert.equal(fixture.store("k", "a", SMALL), "durable");
   assert.equal(fixture.store("l", "a", LARGE), "durable");
@@ -30,7 +30,7 @@ test("hints: a count is of keys and records, for each target", () => {
   assert.deepEqual(fixture.count("c"), [0, 0]);
 });
 
-test("hints: what is joined counts once, for all who wait for the key", () => {
+test("hint store: a merged record counts once for each of its targets", () => {
   const fixture = HandoffFixture.ready();
   for (const target of ["a", "b"]) fixture.store("k", target, SMALL);
   for (let i = 0; i < 100; i++) fixture.store("k", "a", SMALL);
@@ -40,18 +40,18 @@ test("hints: what is joined counts once, for all who wait for the key", () => {
   assert.deepEqual(fixture.count("b"), [1, sizes(BOTH)]);
 });
 
-test("hints: a target has a cap, and what needs no more room passes under it", () => {
+test("hint store: enforces the per-target limit, but accepts a write that does not grow the hint", () => {
   const fixture = HandoffFixture.ready({ config: { hintBytesPerTargetMax: sizes(SMALL, SMALL) } });
   assert.equal(fixture.store("k", "a", SMALL), "durable");
   assert.equal(fixture.store("l", "a", SMALL), "durable");
   assert.equal(fixture.store("m", "a", SMALL), "full");
   assert.equal(fixture.store("k", "a", OTHER), "full");
   assert.equal(fixture.store("k", "a", SMALL), "durable");
-  assert.equal(fixture.store("m", "b", SMALL), "durable", "another target has its own");
+  assert.equal(fixture.store("m", "b", SMALL), "durable", "each target has its own limit");
   assert.deepEqual(fixture.count("a"), [2, sizes(SMALL, SMALL)]);
 });
 
-test("hints: a further target of a record that is kept already needs room as well", () => {
+test("hint store: adding a target to an existing hint counts against that target's limit", () => {
   const config = { hintBytesPerTargetMax: sizes(LARGE) };
   const fixture = HandoffFixture.ready({ config });
   assert.equal(fixture.store("k", "a", LARGE), "durable");
@@ -60,15 +60,15 @@ test("hints: a further target of a record that is kept already needs room as wel
   assert.deepEqual(fixture.count("b"), [1, sizes(SMALL)]);
 });
 
-test("hints: what grows for one target grows for all, and each must have the room", () => {
+test("hint store: a growing record must fit the limit of every target", () => {
   const fixture = HandoffFixture.ready({ config: { hintBytesPerTargetMax: sizes(SMALL, SMALL) } });
   for (const target of ["a", "b"]) fixture.store("k", target, SMALL);
   fixture.store("l", "a", SMALL);
-  assert.equal(fixture.store("k", "b", OTHER), "full", "a has no room for more");
+  assert.equal(fixture.store("k", "b", OTHER), "full", "target a is at its limit");
   assert.deepEqual(fixture.count("b"), [1, sizes(SMALL)]);
 });
 
-test("hints: all targets together have a cap", () => {
+test("hint store: enforces the total limit", () => {
   const fixture = HandoffFixture.ready({ config: { hintBytesMax: sizes(SMALL, SMALL) } });
   assert.equal(fixture.store("k", "a", SMALL), "durable");
   assert.equal(fixture.store("k", "b", SMALL), "durable");
@@ -77,16 +77,16 @@ test("hints: all targets together have a cap", () => {
   fixture.connect("a");
   fixture.serve(1_000);
   assert.deepEqual(fixture.count("a"), [0, 0]);
-  assert.equal(fixture.store("k", "c", SMALL), "durable", "what was told has made room");
+  assert.equal(fixture.store("k", "c", SMALL), "durable", "delivery has freed space");
 });
 
-test("hints: with a cap of nothing, nothing is kept", () => {
+test("hint store: a limit of zero disables hints", () => {
   for (const config of [{ hintBytesMax: 0 }, { hintBytesPerTargetMax: 0 }]) {
     assert.equal(HandoffFixture.ready({ config }).store("k", "a", SMALL), "full");
   }
 });
 
-test("hints: a row has no more targets than can be read", () => {
+test("hint store: rejects more targets than a row can hold", () => {
   const names = Array.from({ length: TARGETS_MAX + 1 }, (_, i) => `n${i}`);
   const { hints, engine } = smallHints();
   for (const name of names.slice(0, TARGETS_MAX)) {
@@ -101,18 +101,18 @@ test("hints: a row has no more targets than can be read", () => {
   assert.equal(row instanceof Uint8Array && decodeHintRow(row)?.targets.length, TARGETS_MAX);
 });
 
-test("hints: bytes that are no record are none to keep", () => {
+test("hint store: rejects a malformed record", () => {
   const fixture = HandoffFixture.ready();
   assert.equal(fixture.store("k", "a", Uint8Array.of(0xff, 1)), "malformed");
   assert.deepEqual(fixture.count("a"), [0, 0]);
 });
 
-test("hints: who owns nothing of a key is no target", () => {
+test("hint store: rejects a target that is not a replica of the key", () => {
   const fixture = HandoffFixture.ready();
   assert.equal(fixture.store("k", "z", SMALL), "not-owner");
 });
 
-test("hints: a full disk leaves the count as it was", () => {
+test("hint store: a write rejected by a full disk leaves the counts unchanged", () => {
   const fixture = HandoffFixture.ready();
   fixture.store("k", "a", SMALL);
   fixture.disk = "full";
@@ -123,7 +123,7 @@ test("hints: a full disk leaves the count as it was", () => {
   assert.deepEqual(fixture.count("b"), [0, 0]);
 });
 
-test("hints: a start finds what an earlier life has left, and counts it exactly", () => {
+test("hint store: the startup count finds exactly the hints of the previous boot", () => {
   const before = HandoffFixture.ready();
   for (let i = 0; i < 300; i++) before.store(`k${i}`, i % 3 === 0 ? "a" : "b", SMALL);
   for (let i = 0; i < 20; i++) before.store(`k${i}`, "c", OTHER);
@@ -132,7 +132,7 @@ test("hints: a start finds what an earlier life has left, and counts it exactly"
   for (const target of ["a", "b", "c"]) assert.deepEqual(after.count(target), before.count(target));
 });
 
-test("hints: what is kept, told and refused while a start is counted is counted once", () => {
+test("hint store: writes, removals and rejections during the startup count are counted once", () => {
   for (let seed = 0; seed < 50; seed++) {
     const random = new Random(seed);
     const { hints: before, engine, world } = smallHints();
@@ -152,7 +152,7 @@ test("hints: what is kept, told and refused while a start is counted is counted 
   }
 });
 
-test("hints: a walk that meets nothing leaves alone what a full disk has yet to refuse", () => {
+test("hint store: resetCount has no effect while a write for the target is pending", () => {
   const { hints, engine, world } = smallHints();
   const [a, key] = [TARGETS[0]!, KEYS[0]!];
   world.disk = "full";
@@ -165,7 +165,7 @@ test("hints: a walk that meets nothing leaves alone what a full disk has yet to 
   assert.deepEqual(hints.countFor(a), counted(engine, a));
 });
 
-test("hints: a row that rotted after it was counted is forgotten when a walk meets nothing", () => {
+test("hint store: a row corrupted after counting leaves the count when a scan finds nothing", () => {
   const fixture = HandoffFixture.ready();
   fixture.store("k", "a", SMALL);
   const partition = HINT_PARTITIONS + fixture.layout.partitioner.of(keyOf("b", "k"));
@@ -176,7 +176,7 @@ test("hints: a row that rotted after it was counted is forgotten when a walk mee
   assert.deepEqual(fixture.count("a"), [0, 0]);
 });
 
-test("hints: a row that can be read only after it was counted comes home with the next link", () => {
+test("hint store: a row that becomes readable after the count is delivered on the next connect", () => {
   const before = HandoffFixture.ready();
   before.store("k", "a", SMALL);
   const partition = HINT_PARTITIONS + before.layout.partitioner.of(keyOf("b", "k"));
@@ -193,7 +193,7 @@ test("hints: a row that can be read only after it was counted comes home with th
   assert.equal(fixture.serve(1_000).length, 1);
 });
 
-test("hints: a walk that meets nothing forgets nothing that a full disk has yet to take back", () => {
+test("hint store: a reset before a full disk rejects a write does not hide later hints", () => {
   const { hints, world } = smallHints();
   while (!hints.isCounted) hints.countNextSlice();
   const [target] = TARGETS;
@@ -203,11 +203,13 @@ test("hints: a walk that meets nothing forgets nothing that a full disk has yet 
     undefined,
   );
   hints.resetCount(target!);
-  for (const { token, answer } of world.completions.splice(0)) hints.completed(0, token, answer);
+  for (const { token, answer: result } of world.completions.splice(0))
+    hints.completed(0, token, result);
   world.disk = "durable";
   hints.store(0, KEYS[1]!, target!, SMALL, () => {});
-  assert.equal(hints.countFor(target!).keys, 1, "or nobody would bring it home");
-  for (const { token, answer } of world.completions.splice(0)) hints.completed(0, token, answer);
+  assert.equal(hints.countFor(target!).keys, 1, "otherwise the hint would never be delivered");
+  for (const { token, answer: result } of world.completions.splice(0))
+    hints.completed(0, token, result);
   assert.equal(hints.mayHaveHintsFor(target!), true);
 });
 
@@ -259,10 +261,11 @@ function change(random: Random, hints: HintStore, world: World, count: number): 
 }
 
 function complete(hints: HintStore, world: World): void {
-  for (const { token, answer } of world.completions.splice(0)) hints.completed(1, token, answer);
+  for (const { token, answer: result } of world.completions.splice(0))
+    hints.completed(1, token, result);
 }
 
-/** What a look at everything finds. */
+/** Counts a target's hints with a full scan. */
 function counted(engine: MemoryEngine, target: string): { keys: number; bytes: number } {
   let keys = 0;
   let bytes = 0;

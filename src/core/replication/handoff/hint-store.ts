@@ -1,15 +1,14 @@
 /**
- * The hints that this node keeps for others: rows of its engine like any other, in partitions
- * behind those of the ring.
+ * Stores this node's hints as ordinary engine rows, in partitions numbered after those of the ring.
  *
- *     a key of partition p  ──▶  its hint lies in HINT_PARTITIONS + p
+ *     a key of partition p  ──▶  its hint is in partition HINT_PARTITIONS + p
  *
- * A hint that counts towards W must be as durable as data, so it takes the same way to the disk. In
- * memory is only how much there is for whom, found out after a start, a slice at a time. Until that
- * is done the caps know only what was counted so far.
+ * A hint that counts toward W must be as durable as data, so it uses the same write path. Only the
+ * usage per target is kept in memory. It is counted in slices after a start, and until then the
+ * limits apply only to the hints counted so far.
  *
- * What does not fit is refused: the write that needed it fails then, the write that did not is
- * mended by anti-entropy.
+ * A hint that exceeds a limit is rejected. A write that needed it for its quorum fails; otherwise
+ * anti-entropy repairs the replica later.
  */
 import { IdTable } from "../../base/id-table.ts";
 import type { Instant } from "../../base/instant.ts";
@@ -28,7 +27,7 @@ import {
 import { PartitionCursor } from "../../storage/partition-cursor.ts";
 import { type HintRow, decodeHintRow, encodeHintRow, TARGETS_MAX } from "./hint-row.ts";
 
-/** The ring has no more partitions than this: hints lie behind. */
+/** The first hint partition. Ring partitions always have lower numbers. */
 export const HINT_PARTITIONS: number = PARTITION_COUNT_MAX;
 
 export type HintRows = Pick<Engine, "get" | "scan">;
@@ -40,24 +39,26 @@ export interface HintStoreDeps {
   readonly effects: Effects;
 }
 
-type OnStored = (now: Instant, answer: DiskWriteResult) => void;
+type OnStored = (now: Instant, result: DiskWriteResult) => void;
 
-/** A change on its way to the disk. */
+/** A change that is not durable yet. */
 interface Pending {
   readonly partition: number;
   readonly key: Key;
   readonly before: HintRow | undefined;
   readonly after: HintRow | undefined;
-  /** Or the count after a start will come to it, and see what the disk has made of it. */
+  /**
+   * Whether the usage includes the change. If not, the startup count will find the resulting row.
+   */
   readonly isCounted: boolean;
   readonly stored: OnStored;
 }
 
-/** Why a hint is not taken. */
+/** Why a hint was rejected. */
 export type HintRejectReason = "full" | "malformed" | "not-owner";
 
 const SLICE_ROWS_MAX = 64;
-/** Rows of a slice are in memory together. */
+/** The target size of a scan slice, whose rows are all in memory at once. */
 const SLICE_BYTES: number = 1024 * 1024;
 
 export class HintStore {
@@ -67,9 +68,9 @@ export class HintStore {
   readonly #countCursor: PartitionCursor;
   /** The keys already counted in the partition that `#countCursor` is scanning. */
   readonly #countedKeys: Set<Key> = new Set();
-  /** Replicas number their writes upwards, hints downwards. */
+  /** The pending writes. Their tokens are negated, because `Replica` uses the positive ones. */
   readonly #pending: IdTable<Pending> = new IdTable();
-  /** Some row could not be read: it may become readable, and nobody knows whom it is for. */
+  /** Whether some row was unreadable. It may become readable again, and its targets are unknown. */
   #hasUnreadable = false;
 
   constructor(deps: HintStoreDeps) {
@@ -82,22 +83,22 @@ export class HintStore {
     return this.#usage.targets;
   }
 
-  /** Whether a walk may meet something for this target. */
+  /** Whether a scan might find a hint for this target. */
   mayHaveHintsFor(target: NodeId): boolean {
     return this.#hasUnreadable || this.countFor(target).keys !== 0;
   }
 
-  /** Exact once `isCounted`, but for rows that could not be read. */
+  /** Exact once `isCounted` is true, except for unreadable rows. */
   countFor(target: NodeId): HintCount {
     return this.#usage.of(target);
   }
 
-  /** Whether what a start has found is counted. */
+  /** Whether the startup count has finished. */
   get isCounted(): boolean {
     return this.#countCursor.isDone;
   }
 
-  /** Counts what a start has found, a slice of it. Answers how many bytes of rows that were. */
+  /** Runs one slice of the startup count and returns the bytes read. */
   countNextSlice(): number {
     const { partition } = this.#countCursor;
     let bytes = 0;
@@ -111,18 +112,17 @@ export class HintStore {
   }
 
   /**
-   * A walk through everything has met nothing for this target. While a full disk may still refuse
-   * what is counted already, and what was made nothing here would be taken off once more, it is
-   * left as it is: another walk will come to the same.
+   * Resets a target's count after a full scan found no hints for it. If a write for the target is
+   * pending, the count is left for a later scan to reset.
    */
   resetCount(target: NodeId): void {
-    // A full disk undoes what it refuses: that must still be counted then.
+    // A full disk may reject the pending write, and undoing it needs the unmodified count.
     if (!this.#isPendingFor(target)) this.#usage.clear(target);
   }
 
   /**
-   * Keeps the record for a target, joined with what is kept already, and tells when it is durable,
-   * or that there was no room.
+   * Merges the record into the key's hint and adds the target. Calls `stored` once the hint is
+   * durable or the disk turns out to be full.
    */
   store(
     partition: number,
@@ -140,15 +140,15 @@ export class HintStore {
     return undefined;
   }
 
-  /** What is kept of a key for this target. */
+  /** Returns the key's hinted record, if the hint includes this target. */
   recordFor(partition: number, key: Key, target: NodeId): Uint8Array | undefined {
     const hint = this.#read(partition, key);
     return hint?.targets.includes(target) === true ? hint.record : undefined;
   }
 
   /**
-   * Whether something is kept of this key, for whomever. What cannot be read is kept too, since it
-   * may become readable; so it is removed, and is gone when this is asked again.
+   * Whether a hint exists for this key, for any target. An unreadable row counts, because it may
+   * become readable. It is also removed, so the next call returns false.
    */
   hasHint(partition: number, key: Key): boolean {
     const row = this.#deps.rows.get(HINT_PARTITIONS + partition, key);
@@ -174,9 +174,8 @@ export class HintStore {
   }
 
   /**
-   * The target has it, or nobody will tell it: it is taken off the hint. `isStillAt` looks at the
-   * record that is kept now, since more may have been joined to it meanwhile. False when there is
-   * nothing to take off.
+   * Removes a target from a hint after delivery or for a drop. `isUnchanged` checks the current
+   * record, into which newer writes may have been merged. Returns false if nothing was removed.
    */
   removeTarget(
     partition: number,
@@ -194,11 +193,11 @@ export class HintStore {
     return true;
   }
 
-  completed(now: Instant, token: number, answer: DiskWriteResult): void {
+  completed(now: Instant, token: number, result: DiskWriteResult): void {
     const pending = this.#pending.take(-token)!;
     const { partition, key, before, after, isCounted, stored } = pending;
-    if (answer === "full" && isCounted) this.#recount(partition, key, after, before);
-    stored(now, answer);
+    if (result === "full" && isCounted) this.#recount(partition, key, after, before);
+    stored(now, result);
   }
 
   #isPendingFor(target: NodeId): boolean {
@@ -214,7 +213,7 @@ export class HintStore {
     return entries;
   }
 
-  /** A hint that cannot be read is none: what it held is mended by anti-entropy. */
+  /** Treats an unreadable hint as absent. Anti-entropy repairs the writes that it held. */
   #read(partition: number, key: Key): HintRow | undefined {
     const row = this.#deps.rows.get(HINT_PARTITIONS + partition, key);
     return row === undefined ? undefined : this.#decode(row);
@@ -226,7 +225,7 @@ export class HintStore {
     return hint;
   }
 
-  /** As many as there is room for, if they are like the others; the first is looked at alone. */
+  /** Sizes a slice from the mean hint size. While that is unknown, it reads one row at a time. */
   #sliceRows(): number {
     const { meanBytes } = this.#usage;
     if (meanBytes === undefined) return 1;
@@ -289,19 +288,10 @@ function targetsWith(targets: readonly NodeId[], added: NodeId): readonly NodeId
   return targets.includes(added) ? targets : [...targets, added];
 }
 
-/**
- * How much is kept for whom, and whether there is room for more.
- *
- *     key of 6 bytes, record of 100, for n1 and n3      n1: 1 key, 106 bytes    n3: the same
- *                                                       together: 212 bytes
- *
- * A hint for two targets counts for both of them, and twice in all: whichever is told first, what
- * is left is still within the caps. When a record grows it grows for all its targets, so the caps
- * of those that nothing was asked for are looked at as well.
- */
+/** The size limits that `HintUsage` enforces. */
 
 export interface HintLimits {
-  /** For one target, and for all of them. */
+  /** The limit per target. `hintBytesMax` is the limit for all targets together. */
   readonly hintBytesPerTargetMax: number;
   readonly hintBytesMax: number;
 }
@@ -313,6 +303,16 @@ interface HintCount {
 
 const ZERO_COUNT: HintCount = { keys: 0, bytes: 0 };
 
+/**
+ * Tracks the size of the stored hints per target, and checks it against the limits.
+ *
+ *     key of 6 bytes, record of 100, for n1 and n3      n1: 1 key, 106 bytes    n3: the same
+ *                                                       total: 212 bytes
+ *
+ * A hint with two targets counts for each of them, and twice in the total, so the remainder is
+ * within the limits whichever target is served first. A record grows for all of its targets, so a
+ * write for one target is checked against the limits of the others too.
+ */
 class HintUsage {
   readonly #limits: HintLimits;
   readonly #counts: Map<NodeId, HintCount> = new Map();
@@ -327,7 +327,7 @@ class HintUsage {
     return [...this.#counts.keys()];
   }
 
-  /** Bytes of a hint as they usually are; nothing when there is none. */
+  /** The mean size of a hint, or undefined if there are none. */
   get meanBytes(): number | undefined {
     return this.#keys > 0 && this.#bytes > 0 ? this.#bytes / this.#keys : undefined;
   }
@@ -336,7 +336,9 @@ class HintUsage {
     return this.#counts.get(target) ?? ZERO_COUNT;
   }
 
-  /** Whether there is room for one hint in place of the other. What takes no more always fits. */
+  /**
+   * Whether `after` may replace `before` within the limits. A hint that does not grow always fits.
+   */
   fits(key: Key, before: HintRow | undefined, after: HintRow): boolean {
     const { hintBytesPerTargetMax, hintBytesMax } = this.#limits;
     let added = 0;
@@ -368,8 +370,8 @@ class HintUsage {
   }
 
   /**
-   * Below nothing for a moment, when a full disk is about to refuse the same removal twice: both
-   * are undone then, so it must not be made nothing here.
+   * Counts are not clamped at zero. They go negative briefly when a full disk is about to reject
+   * the same removal twice, and both removals are then undone.
    */
   #set(target: NodeId, keys: number, bytes: number): void {
     const before = this.of(target);

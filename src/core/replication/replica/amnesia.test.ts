@@ -1,7 +1,7 @@
 /**
- * The rules of epochs, one by one: a model of one key on three replicas that forget, go back in
- * time, and lose single rows, run on the replica as it is. With all the rules no acknowledged write
- * is lost. Without any one of them some are, so none of them is there for nothing.
+ * Tests each epoch rule of `Replica` with a model of one key on three replicas, which lose rows,
+ * roll back and suffer corruption. With all rules, no acknowledged write is lost. Without any one
+ * of them, writes are lost, which shows that every rule is necessary.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -25,13 +25,13 @@ const STEPS = 22;
 
 type FaultKind = "forget" | "damage" | "roll-back-and-restart" | "roll-back-silently" | "restart";
 
-/** What happens to the replicas, how their clients behave, and which rules are switched off. */
+/** The faults to inject, the behavior of the clients, and the rules to disable. */
 interface World {
   readonly faults: readonly FaultKind[];
-  /** Every put reads all three replicas first, and no message is late. */
+  /** Every put first reads all three replicas, and no message is delayed. */
   readonly isCareful?: boolean;
   readonly without?: EpochReason;
-  /** A clean restart takes the floor back that an unclean one before it has raised. */
+  /** A clean restart resets the boot floor that an earlier crash has raised. */
   readonly lowersFloor?: boolean;
 }
 
@@ -42,7 +42,7 @@ class Site {
   readonly index: number;
   readonly #world: World;
   row: RowRead = undefined;
-  /** Every row that ever stood here, oldest first. */
+  /** Every version of the row so far, oldest first. */
   past: RowRead[] = [undefined];
   replica!: Replica;
   #lastToken = 0;
@@ -96,7 +96,7 @@ class Site {
     });
   }
 
-  /** The disk is quick here: what was written is durable before anything else happens. */
+  /** Makes the last write durable. In this model that happens before any other step. */
   complete(): void {
     this.replica.completed(0, this.#lastToken, "durable");
   }
@@ -110,7 +110,7 @@ class Site {
     const { without } = this.#world;
     const isSwitchedOff = without !== undefined && this.#lastReason === without;
     this.#lastReason = undefined;
-    // The rule takes an epoch and keeps it for the next dot: without the rule it is not kept.
+    // The rule reserves an epoch for the next dot. Disabling the rule discards the reservation.
     this.row = isSwitchedOff ? encodeRow(0, decodeRow(row)!.record) : row;
     this.past.push(this.row);
   }
@@ -133,7 +133,7 @@ class Model {
   readonly #sites: readonly Site[];
   readonly #sent: Sent[] = [];
   readonly #puts: Put[] = [];
-  /** Values that some write has seen and replaced, so that nobody needs to find them again. */
+  /** Values that a write has seen and replaced, so they need not survive. */
   readonly #replaced = new Set<number>();
   readonly #dots = new Map<string, number>();
   #clientKnows: CausalRecord = EMPTY_RECORD;
@@ -147,7 +147,7 @@ class Model {
     while (this.#sent.length > 0) this.#deliver(this.#sent.length - 1);
   }
 
-  /** Acknowledged values that nobody replaced and that all three together do not have any more. */
+  /** Counts the acknowledged values that were not replaced and that no replica has. */
   lost(): number {
     const live = valuesOf(this.#joined(this.#sites));
     return this.#expected().filter((value) => !live.has(value)).length;
@@ -169,8 +169,8 @@ class Model {
     const row = site.replica.load(ROW_ID.partition, ROW_ID.key);
     if (row === DAMAGED) return;
     const seen = this.#seenBy(row.record);
-    const contacted = "without" in seen ? undefined : seen.record.context;
-    const assumed = this.#world.without === "context-ahead" ? undefined : contacted;
+    const clientContext = "without" in seen ? undefined : seen.record.context;
+    const assumed = this.#world.without === "context-ahead" ? undefined : clientContext;
     const next = site.replica.nextDot(ROW_ID.key, row, assumed);
     if (next === undefined) return;
     const put: Put = { value: this.#puts.length, holders: new Set([site.index]) };
@@ -185,7 +185,9 @@ class Model {
     this.#replicate(site, delta, put);
   }
 
-  /** What a put replaces: all, what its client knows, what its coordinator holds, or nothing. */
+  /**
+   * Chooses the state that a put replaces: all replicas', the client's, the coordinator's, or none.
+   */
   #seenBy(own: CausalRecord): { record: CausalRecord; without?: true } {
     if (this.#world.isCareful === true) return { record: this.#joined(this.#sites) };
     const dice = this.#random.fraction();
@@ -226,7 +228,7 @@ class Model {
 
   #fault(site: Site, fault: FaultKind): void {
     if (fault === "restart") return site.restart();
-    // The last copy of an acknowledged value is never taken away: no rule could bring it back.
+    // Never destroy the last copy of an acknowledged value, because no rule could restore it.
     const others = valuesOf(this.#joined(this.#sites.filter((other) => other !== site)));
     if (this.#expected().some((value) => !others.has(value))) return;
     if (fault === "forget") site.row = undefined;
@@ -256,7 +258,7 @@ class Model {
   }
 }
 
-test("amnesia: with all the rules no acknowledged write is lost and no dot is handed out twice", () => {
+test("amnesia: with all rules, no acknowledged write is lost and no dot is reused", () => {
   for (let seed = 0; seed < 20_000; seed++) {
     const model = new Model(seed, HARSH);
     assert.equal(model.lost(), 0, `seed ${seed}`);
@@ -264,7 +266,7 @@ test("amnesia: with all the rules no acknowledged write is lost and no dot is ha
   }
 });
 
-test("amnesia: nor where rows go back in time unnoticed, while clients bring what they have seen", () => {
+test("amnesia: an undetected rollback loses no write if clients send up-to-date contexts", () => {
   for (let seed = 0; seed < 2_000; seed++) {
     const model = new Model(seed, CAREFUL);
     assert.equal(model.lost(), 0, `seed ${seed}`);
@@ -278,27 +280,27 @@ for (const [without, world] of [
   ["damaged", HARSH],
   ["context-ahead", CAREFUL],
 ] as const) {
-  test(`amnesia: without the rule "${without}" acknowledged writes are lost`, () => {
-    assert.equal(broken({ ...world, without }, 5_000, 1), 1);
+  test(`amnesia: without the rule "${without}", acknowledged writes are lost`, () => {
+    assert.equal(countLossySeeds({ ...world, without }, 5_000, 1), 1);
   });
 }
 
-test("amnesia: where a clean restart lowers the floor of an unclean one, writes are lost", () => {
-  assert.equal(broken({ ...HARSH, lowersFloor: true }, 5_000, 1), 1);
+test("amnesia: if a clean restart lowers the boot floor of a crash, writes are lost", () => {
+  assert.equal(countLossySeeds({ ...HARSH, lowersFloor: true }, 5_000, 1), 1);
 });
 
-test("amnesia: without epochs, as with one number for the life of a node, many are lost", () => {
+test("amnesia: with one fixed epoch per node, many writes are lost", () => {
   const take = Object.getOwnPropertyDescriptor(EpochLease.prototype, "take")!;
   EpochLease.prototype.take = () => 1;
   try {
-    assert.equal(broken({ faults: ["forget"], without: "boot-floor" }, 1_000, 100), 100);
+    assert.equal(countLossySeeds({ faults: ["forget"], without: "boot-floor" }, 1_000, 100), 100);
   } finally {
     Object.defineProperty(EpochLease.prototype, "take", take);
   }
 });
 
-/** How many of the seeds lose a write, counted up to `enough`. */
-function broken(world: World, seeds: number, enough: number): number {
+/** Counts the seeds that lose a write, stopping at `enough`. */
+function countLossySeeds(world: World, seeds: number, enough: number): number {
   let count = 0;
   for (let seed = 0; seed < seeds && count < enough; seed++) {
     if (new Model(seed, world).lost() > 0) count++;

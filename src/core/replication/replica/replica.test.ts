@@ -27,7 +27,7 @@ const ROW_ID = { partition: 3, key: KEY };
 const EMPTY_ROW: Row = { reservedEpoch: 0, record: EMPTY_RECORD };
 const WAITER = { to: nodeId("asker"), id: 77 };
 
-/** One replica of one key over a row that the test may change behind its back. */
+/** One replica of one key, with a row that the test can modify directly. */
 class Fixture {
   row: RowRead = undefined;
   lease: EpochLease;
@@ -44,10 +44,10 @@ class Fixture {
   boot(lease: EpochLease): void {
     this.lease = lease;
     const effects: Effects = {
-      send: () => assert.fail("a replica sends nothing itself"),
-      reply: () => assert.fail("a replica answers no client"),
+      send: () => assert.fail("unexpected send"),
+      reply: () => assert.fail("unexpected reply"),
       emit: (event) => void this.events.push(event),
-      contact: () => assert.fail("a replica looks for nobody"),
+      contact: () => assert.fail("unexpected contact"),
       persist: (writes, token) => {
         assert.equal(writes.length, 1);
         assert.equal(writes[0]!.partition, ROW_ID.partition);
@@ -61,11 +61,11 @@ class Fixture {
       rows: { get: () => this.row },
       effects,
       onRow: () => {},
-      acknowledger: { onStored: (_now, to, id, answer) => void this.acks.push([to, id, answer]) },
+      acknowledger: { onStored: (_now, to, id, result) => void this.acks.push([to, id, result]) },
     });
   }
 
-  /** A put that this node coordinates, covering what it sees. Answers its dot. */
+  /** Coordinates a put that replaces the local values or those of `context`. Returns its dot. */
   put(context?: CausalContext): { epoch: number; n: number } {
     const row = this.loaded();
     const next = this.replica.nextDot(KEY, row, context);
@@ -98,7 +98,7 @@ class Fixture {
   }
 }
 
-test("replica: the first put of a key takes an epoch, the next go on in it", () => {
+test("replica: the first put of a key takes an epoch, and later puts reuse it", () => {
   const fixture = new Fixture();
   assert.deepEqual(
     [fixture.put(), fixture.put(), fixture.put()],
@@ -108,7 +108,7 @@ test("replica: the first put of a key takes an epoch, the next go on in it", () 
   assert.deepEqual(fixture.stored.record.context, [createEntry({ ...SELF, epoch: 1 }, 3)]);
 });
 
-test("replica: a row of only other nodes' dots is a first put too", () => {
+test("replica: a put on a row with only other nodes' dots takes a new epoch", () => {
   const fixture = new Fixture();
   fixture.replica.apply(ROW_ID, encoded(peerDelta(1)), WAITER);
   assert.equal(fixture.stored.reservedEpoch, 0);
@@ -116,7 +116,7 @@ test("replica: a row of only other nodes' dots is a first put too", () => {
   assert.deepEqual(fixture.reasons, ["first"]);
 });
 
-test("replica: a client that has seen more of this node than its row means a new epoch", () => {
+test("replica: a client context that is ahead of the row forces a new epoch", () => {
   const cases: readonly [seen: CausalContext, expected: { epoch: number; n: number }][] = [
     [[createEntry({ ...SELF, epoch: 1 }, 2)], dot(1, 3)],
     [[createEntry({ ...SELF, epoch: 1 }, 1)], dot(1, 3)],
@@ -135,17 +135,21 @@ test("replica: a client that has seen more of this node than its row means a new
   }
 });
 
-test("replica: after a stop that was not clean no epoch from before it is used", () => {
+test("replica: epochs from before a crash are not reused", () => {
   const fixture = new Fixture();
   fixture.put();
   fixture.boot(new EpochLease({ next: 100, end: 200, bootFloor: 99 }));
   assert.deepEqual([fixture.put(), fixture.put()], [dot(100, 1), dot(100, 2)]);
   fixture.boot(new EpochLease({ next: 200, end: 300, bootFloor: 99 }));
-  assert.deepEqual(fixture.put(), dot(100, 3), "after a clean one those since then are");
+  assert.deepEqual(
+    fixture.put(),
+    dot(100, 3),
+    "a clean restart keeps using the epochs taken since the crash",
+  );
   assert.deepEqual(fixture.reasons, ["first", "boot-floor"]);
 });
 
-test("replica: what a peer knows of this node and its row does not, reserves an epoch at once", () => {
+test("replica: a peer record with an unknown dot of this node reserves an epoch immediately", () => {
   for (const path of ["apply", "repair"] as const) {
     const fixture = new Fixture();
     fixture.put();
@@ -154,11 +158,11 @@ test("replica: what a peer knows of this node and its row does not, reserves an 
     else fixture.replica.repair(ROW_ID, encoded(ahead));
     assert.deepEqual(fixture.reasons, ["first", "replica-ahead"]);
     assert.equal(fixture.stored.reservedEpoch, 2);
-    assert.equal(fixture.stored.record.dots.length, 2, "and what came is joined all the same");
+    assert.equal(fixture.stored.record.dots.length, 2, "the record is still merged");
   }
 });
 
-test("replica: a reserved epoch lives through joins, restarts and further sightings", () => {
+test("replica: a reserved epoch survives merges, restarts and further unknown dots", () => {
   const fixture = new Fixture(new EpochLease({ next: 10, end: 20, bootFloor: 0 }));
   fixture.replica.apply(ROW_ID, encoded(putDelta(EMPTY_CONTEXT, ownDot(4, 5))), WAITER);
   assert.equal(fixture.stored.reservedEpoch, 10);
@@ -171,14 +175,14 @@ test("replica: a reserved epoch lives through joins, restarts and further sighti
     encoded(deleteDelta([createEntry({ ...SELF, epoch: 4 }, 9)])),
     WAITER,
   );
-  assert.equal(fixture.stored.reservedEpoch, 10, "nothing of those was above it");
+  assert.equal(fixture.stored.reservedEpoch, 10, "none of these dots is above the reservation");
   assert.deepEqual(fixture.put(), dot(10, 1));
   assert.equal(fixture.stored.reservedEpoch, 0);
   assert.deepEqual([fixture.put(), fixture.put()], [dot(10, 2), dot(10, 3)]);
   assert.deepEqual(fixture.reasons, ["replica-ahead"]);
 });
 
-test("replica: a reserved epoch that was used and forgotten is not used twice", () => {
+test("replica: a reserved epoch is not reused after the row rolls back", () => {
   const fixture = new Fixture(new EpochLease({ next: 10, end: 20, bootFloor: 0 }));
   fixture.replica.apply(ROW_ID, encoded(putDelta(EMPTY_CONTEXT, ownDot(4, 5))), WAITER);
   const before = fixture.row;
@@ -191,7 +195,7 @@ test("replica: a reserved epoch that was used and forgotten is not used twice", 
   assert.deepEqual(fixture.put(), dot(11, 1));
 });
 
-test("replica: a reserved epoch from before an unclean stop is not used either", () => {
+test("replica: an epoch reserved before a crash is not used", () => {
   const fixture = new Fixture(new EpochLease({ next: 10, end: 20, bootFloor: 0 }));
   fixture.replica.apply(ROW_ID, encoded(putDelta(EMPTY_CONTEXT, ownDot(4, 5))), WAITER);
   fixture.boot(new EpochLease({ next: 20, end: 30, bootFloor: 19 }));
@@ -199,13 +203,13 @@ test("replica: a reserved epoch from before an unclean stop is not used either",
   assert.equal(fixture.stored.reservedEpoch, 0);
 });
 
-test("replica: a damaged row is never taken for an absent one", () => {
+test("replica: a damaged row is never treated as absent", () => {
   const fixture = new Fixture();
   for (const damage of [DAMAGED, Uint8Array.of(0, 9, 9)] as const) {
     fixture.row = damage;
     assert.equal(fixture.replica.load(ROW_ID.partition, KEY), DAMAGED);
     assert.equal(fixture.replica.apply(ROW_ID, encoded(peerDelta(1)), WAITER), "damaged");
-    assert.equal(fixture.row, damage, "nothing was written over it");
+    assert.equal(fixture.row, damage, "the row was not overwritten");
   }
   fixture.row = DAMAGED;
   assert.equal(fixture.replica.recordBytes(ROW_ID.partition, KEY), DAMAGED);
@@ -214,23 +218,23 @@ test("replica: a damaged row is never taken for an absent one", () => {
   assert.ok(fixture.events.length >= 4);
 });
 
-test("replica: a damaged row is replaced by a peer's, under a new epoch", () => {
+test("replica: a repair replaces a damaged row and takes a new epoch", () => {
   const fixture = new Fixture(new EpochLease({ next: 10, end: 20, bootFloor: 0 }));
   fixture.row = DAMAGED;
   fixture.replica.repair(ROW_ID, encoded(peerDelta(1)));
   assert.deepEqual(fixture.stored, { reservedEpoch: 10, record: peerDelta(1) });
   assert.deepEqual(fixture.reasons, ["damaged"]);
-  assert.deepEqual(fixture.put(), dot(11, 1), "the peer knew nothing of this identity");
+  assert.deepEqual(fixture.put(), dot(11, 1), "the peer's record has no dot of this identity");
 });
 
-test("replica: an epoch that another identity of this node has reserved is not its own", () => {
+test("replica: an epoch reserved under a previous identity is ignored", () => {
   const fixture = new Fixture(new EpochLease({ next: 10, end: 20, bootFloor: 0 }));
   fixture.row = encodeRow(12, peerDelta(1));
   assert.deepEqual(fixture.put(), dot(10, 1));
   assert.equal(fixture.stored.reservedEpoch, 0);
 });
 
-test("replica: without a leased epoch nothing is minted, and nothing stored that would need one", () => {
+test("replica: without a leased epoch, dots and merges that need one are rejected", () => {
   const lease = new EpochLease({ next: 1, end: 1, bootFloor: 0 });
   const fixture = new Fixture(lease);
   const ahead = encoded(putDelta(EMPTY_CONTEXT, ownDot(4, 5)));
@@ -243,7 +247,7 @@ test("replica: without a leased epoch nothing is minted, and nothing stored that
   assert.deepEqual(fixture.put(), dot(1, 1));
 });
 
-test("replica: every apply is persisted and acknowledged when durable, also one that changes nothing", () => {
+test("replica: every apply is persisted and acknowledged when durable, even if it changes nothing", () => {
   const fixture = new Fixture();
   fixture.replica.apply(ROW_ID, encoded(peerDelta(1)), { to: nodeId("x"), id: 1 });
   fixture.replica.apply(ROW_ID, encoded(peerDelta(1)), { to: nodeId("y"), id: 2 });
@@ -259,7 +263,7 @@ test("replica: every apply is persisted and acknowledged when durable, also one 
   assert.equal(fixture.replica.waitingCount, 0);
 });
 
-test("replica: a repair that changes nothing is not written, and nobody is told of one that does", () => {
+test("replica: a repair is written only if it changes the row, and is never acknowledged", () => {
   const fixture = new Fixture();
   fixture.replica.repair(ROW_ID, encoded(peerDelta(1)));
   fixture.replica.repair(ROW_ID, encoded(peerDelta(1)));
@@ -269,7 +273,7 @@ test("replica: a repair that changes nothing is not written, and nobody is told 
   assert.deepEqual([fixture.acks, fixture.replica.waitingCount], [[], 0]);
 });
 
-test("replica: a dot that the disk had no room for and a peer brings back costs no epoch", () => {
+test("replica: a dot that a full disk rejected and a peer returns needs no new epoch", () => {
   const fixture = new Fixture();
   fixture.put();
   const before = fixture.row;
@@ -282,7 +286,7 @@ test("replica: a dot that the disk had no room for and a peer brings back costs 
   assert.deepEqual(fixture.reasons, ["first"]);
 });
 
-test("replica: after too many full disks no key gets a dot until one of them is durable", () => {
+test("replica: at the limit of unpersisted dots, other keys get no dot until one is durable", () => {
   const fixture = new Fixture(new EpochLease({ next: 1, end: 2 * UNPERSISTED_MAX, bootFloor: 0 }));
   const other = keyOf("b", "other");
   for (let i = 0; i < UNPERSISTED_MAX; i++) {
@@ -299,10 +303,10 @@ test("replica: after too many full disks no key gets a dot until one of them is 
   assert.equal(fixture.replica.nextDot(other, EMPTY_ROW, undefined), undefined);
   fixture.replica.completed(0, fixture.tokens.at(-1)!, "durable");
   assert.ok(fixture.replica.nextDot(other, EMPTY_ROW, undefined) !== undefined);
-  assert.equal(fixture.acks.length, acks, "nobody waited for the repair");
+  assert.equal(fixture.acks.length, acks, "the repair is not acknowledged");
 });
 
-test("replica: what is stored shares no bytes with what came", () => {
+test("replica: the stored row does not alias the incoming bytes", () => {
   const fixture = new Fixture();
   const incoming = encoded(peerDelta(1));
   fixture.replica.apply(ROW_ID, incoming, WAITER);
@@ -310,7 +314,7 @@ test("replica: what is stored shares no bytes with what came", () => {
   assert.deepEqual(fixture.stored.record, peerDelta(1));
 });
 
-test("replica: the digest is that of the record, and an absent row has the absent one", () => {
+test("replica: digest returns the record's digest, or the absent digest for a missing row", () => {
   const fixture = new Fixture();
   assert.deepEqual(fixture.replica.digest(ROW_ID.partition, KEY), { high: 0, low: 0 });
   assert.equal(fixture.replica.recordBytes(ROW_ID.partition, KEY), undefined);

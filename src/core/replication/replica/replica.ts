@@ -1,21 +1,20 @@
 /**
- * A node's part as an owner: it loads, joins and stores the rows of its keys, and it alone hands
- * out its dots.
+ * A node's replica role. It loads, merges and stores the rows of its keys, and is the only source
+ * of this node's dots.
  *
- * A dot that is handed out twice loses an acknowledged write: the second value looks already seen
- * to everybody who saw the first. So the number of the next dot comes from what is stored, and
- * whenever the stored row might be older than what this node once handed out, the node goes on
- * under a new epoch, which nobody has seen anything of. The cases, and every one of them is needed
- * (each variant without one of them lost acknowledged writes):
+ * Reusing a dot loses an acknowledged write, because every replica that saw the first value treats
+ * the second as already seen. The next dot is therefore derived from the stored row. Whenever that
+ * row might be older than a dot that this node once issued, the node switches to a new, unused
+ * epoch. Each of these cases is necessary; `amnesia.test.ts` shows that writes are lost otherwise:
  *
- *     first           the row holds no dot of this node
- *     context-ahead   a client has seen a dot of this node that the row does not hold
- *     boot-floor      the epoch is from before an unclean stop: the row's tail may be gone
- *     replica-ahead   a peer's record holds a dot of this node that the row does not: an epoch is
- *                     reserved now, and used at the next put
- *     damaged         the row could not be read and was replaced by a peer's
+ *     first           the row contains no dot of this node
+ *     context-ahead   a client has seen a dot of this node that the row lacks
+ *     boot-floor      the epoch predates a crash, so the row's last writes may be lost
+ *     replica-ahead   a peer's record contains a dot of this node that the row lacks; an epoch
+ *                     is reserved now and used by the next put
+ *     damaged         the row was unreadable and was replaced by a peer's record
  *
- * Acknowledgements leave in `completed`, attached to the write that earned them (law 1).
+ * A write is acknowledged only from `completed`, once it is durable.
  */
 import { assert } from "../../base/assert.ts";
 import type { Instant } from "../../base/instant.ts";
@@ -56,9 +55,9 @@ import {
 } from "./row.ts";
 import { type LocalDot, UnpersistedDots } from "./unpersisted-dots.ts";
 
-/** Who is told when a write is durable. */
+/** Receives the result of a write once it is durable or the disk has rejected it. */
 export interface Acknowledger {
-  onStored(now: Instant, to: NodeId, id: number, answer: DiskWriteResult): void;
+  onStored(now: Instant, to: NodeId, id: number, result: DiskWriteResult): void;
 }
 
 export interface ReplicaDeps {
@@ -67,7 +66,7 @@ export interface ReplicaDeps {
   readonly rows: RowReader;
   readonly effects: Effects;
   readonly acknowledger: Acknowledger;
-  /** A row is about to be stored in place of another, or to be removed. */
+  /** Called just before a row is replaced or removed. */
   readonly onRow: (rowId: RowId, before: RowRead, row: Uint8Array | undefined) => void;
 }
 
@@ -76,7 +75,7 @@ interface RowId {
   readonly key: Key;
 }
 
-/** A record and the bytes it came in. */
+/** A record together with its encoding. */
 interface EncodedRecord {
   readonly record: CausalRecord;
   readonly bytes: Uint8Array;
@@ -88,9 +87,9 @@ interface Waiter {
 }
 
 const EMPTY_ROW: Row = { reservedEpoch: 0, record: EMPTY_RECORD };
-/** The token of writes that nobody waits for. */
+/** The token of writes whose completion needs no action. */
 const NO_TOKEN = 0;
-/** A write on its way to the disk: who waits for it, and which unstored dot it would store. */
+/** A write that is not durable yet, with its waiter and the unpersisted dot that it contains. */
 interface Pending {
   readonly waiter: Waiter | undefined;
   readonly key: Key;
@@ -106,7 +105,7 @@ export class Replica {
   readonly #onRow: ReplicaDeps["onRow"];
   readonly #pending: IdTable<Pending> = new IdTable();
   readonly #unpersisted: UnpersistedDots;
-  /** What was read last: a row is stored in the same input that has read it. */
+  /** Caches the last row read, because a row is usually written in the same input that reads it. */
   #lastKey: Key | undefined = undefined;
   #lastRow: RowRead = undefined;
 
@@ -120,7 +119,7 @@ export class Replica {
     this.#onRow = deps.onRow;
   }
 
-  /** Writes that are not durable yet and whose completion means something. */
+  /** The number of pending writes whose completion needs action. */
   get waitingCount(): number {
     return this.#pending.size;
   }
@@ -134,7 +133,7 @@ export class Replica {
     return DAMAGED;
   }
 
-  /** The encoded record, without decoding it; no bytes when nothing is held. */
+  /** Returns the encoded record without decoding it, or undefined if there is no row. */
   recordBytes(partition: number, key: Key): Uint8Array | undefined | typeof DAMAGED {
     const bytes = this.#rows.get(partition, key);
     return bytes === undefined || bytes === DAMAGED ? bytes : recordBytesOf(bytes);
@@ -147,8 +146,8 @@ export class Replica {
   }
 
   /**
-   * The dot for a write that this node coordinates. `context` is what the client says it has seen.
-   * Undefined when no epoch is leased, or when the disk has been full for too many keys.
+   * Returns the dot for a write that this node coordinates. `context` is the client's context.
+   * Returns undefined if no epoch is leased, or if a full disk has left too many dots unpersisted.
    */
   nextDot(key: Key, row: Row, context: CausalContext | undefined): LocalDot | undefined {
     if (this.#unpersisted.isFull && this.#unpersisted.get(key) === undefined) return undefined;
@@ -163,24 +162,24 @@ export class Replica {
   }
 
   /**
-   * Stores this node's own write, and tells `to` when it is durable. Answers the encoded delta,
-   * which the other owners are sent: when the delta says it all it is a view of the stored row,
-   * encoded once.
+   * Stores a write that this node coordinates, and notifies the waiter once it is durable. Returns
+   * the encoded delta for the other replicas. If the delta is the whole new record, the result is a
+   * view of the stored row, so it is encoded only once.
    */
   storeLocal(rowId: RowId, row: Row, delta: CausalRecord, waiter: Waiter): Uint8Array {
     const joined = row.record.join(delta);
     const dot = highestDotOf(delta.context, this.#identity);
-    assert(dot !== undefined, "an own write without a dot of its own");
+    assert(dot !== undefined, "a locally coordinated write has no dot of this node");
     this.#unpersisted.set(rowId.key, dot);
-    // The new dot is of the reserved epoch or of a later one: the reservation is used up.
+    // The new dot uses the reserved epoch or a later one, so the reservation is cleared.
     const bytes = encodeRow(0, joined);
     this.#persist(rowId, bytes, waiter, dot);
     return joined === delta ? recordBytesOf(bytes) : encodeRecord(delta);
   }
 
   /**
-   * Joins what another node coordinated, as it came. The usual delta is what is stored afterwards:
-   * nothing is decoded then.
+   * Merges an encoded delta from another coordinator. In the common case the delta simply replaces
+   * the row, and nothing is decoded.
    */
   receive(rowId: RowId, delta: Uint8Array, waiter: Waiter): RejectReason | "malformed" | undefined {
     if (this.#replacesRow(rowId, delta)) {
@@ -192,9 +191,9 @@ export class Replica {
   }
 
   /**
-   * Joins what another node coordinated. Answers why not, or nothing; an acknowledgement comes when
-   * it is durable, also for a record that changes nothing: the first copy of it may be on its way
-   * to the disk still.
+   * Merges a record from another coordinator, or returns the reason for rejecting it. The waiter is
+   * notified once the row is durable. The row is written even if it is unchanged, because an
+   * earlier copy of the record may not be durable yet.
    */
   apply(rowId: RowId, incoming: EncodedRecord, waiter: Waiter): RejectReason | undefined {
     const row = this.load(rowId.partition, rowId.key);
@@ -207,8 +206,8 @@ export class Replica {
   }
 
   /**
-   * Joins what was found elsewhere. Nobody waits, and what changes nothing is not written. False
-   * when this node cannot join it now, for want of an epoch.
+   * Merges a record from read repair or another background source, without an acknowledgment. An
+   * unchanged row is not written. Returns false if the merge needs a new epoch and none is leased.
    */
   repair(rowId: RowId, incoming: EncodedRecord): boolean {
     const loaded = this.load(rowId.partition, rowId.key);
@@ -226,7 +225,7 @@ export class Replica {
     return true;
   }
 
-  /** Whether the row of this key is that tombstone: nothing is alive in it. */
+  /** Whether the key's row has this digest and contains no live value. */
   isTombstone({ partition, key }: RowId, digest: RecordDigest, wallMs: number): boolean {
     const row = this.#rows.get(partition, key);
     if (row === undefined || row === DAMAGED || !isDeadRow(row, wallMs)) return false;
@@ -235,9 +234,10 @@ export class Replica {
   }
 
   /**
-   * Nobody remembers what was deleted: nobody needs to remember that it was. What has expired is
-   * still remembered, by its dot, so it is deleted first; a later round removes that. A row that
-   * cannot be read is removed when somebody vouches that it was that tombstone.
+   * Removes a tombstone after tombstone GC has established that no node has the deleted values. A
+   * row of expired values still has their dots, so it is first replaced by a real tombstone, which
+   * a later round removes. An unreadable row is removed only if `isConfirmed`, which means that
+   * this node confirmed the tombstone earlier in the round.
    */
   collectTombstone(rowId: RowId, digest: RecordDigest, isConfirmed: boolean, wallMs: number): void {
     const row = this.load(rowId.partition, rowId.key);
@@ -255,17 +255,17 @@ export class Replica {
     this.#effects.emit({ kind: "tombstone-collected", key: rowId.key, context });
   }
 
-  /** Others own it now, and have all that there is. */
+  /** Removes a row that this node no longer owns, once the new replicas have its data. */
   erase(rowId: RowId): void {
     this.#persist(rowId, undefined, undefined, undefined);
   }
 
-  completed(now: Instant, token: number, answer: DiskWriteResult): void {
+  completed(now: Instant, token: number, result: DiskWriteResult): void {
     const pending = this.#pending.take(token);
     if (pending === undefined) return;
     const { waiter, key, dot } = pending;
-    if (dot !== undefined && answer === "durable") this.#unpersisted.onDurable(key, dot);
-    if (waiter !== undefined) this.#acknowledger.onStored(now, waiter.to, waiter.id, answer);
+    if (dot !== undefined && result === "durable") this.#unpersisted.onDurable(key, dot);
+    if (waiter !== undefined) this.#acknowledger.onStored(now, waiter.to, waiter.id, result);
   }
 
   #replacesRow({ partition, key }: RowId, delta: Uint8Array): boolean {
@@ -298,7 +298,7 @@ export class Replica {
     this.#effects.persist([{ partition, key, row }], token);
   }
 
-  /** When the joined record is the incoming one, the bytes that came are copied, not encoded. */
+  /** If the merged record is the incoming one, its bytes are copied instead of encoded again. */
   #persistJoined(
     rowId: RowId,
     reserved: number,
@@ -314,8 +314,8 @@ export class Replica {
   }
 
   /**
-   * What to reserve after joining a peer's record: a new epoch when it knows more of this node than
-   * the row does.
+   * Returns the epoch to reserve after merging a peer's record. It is a new epoch if the record has
+   * a later dot of this node than the row, or undefined if that is needed and none is leased.
    */
   #reservedAfter(key: Key, row: Row, incoming: CausalRecord): number | undefined {
     const theirs = highestDotOf(incoming.context, this.#identity);
@@ -325,7 +325,7 @@ export class Replica {
     return this.#startEpoch(key, "replica-ahead")?.epoch;
   }
 
-  /** The highest dot of this node that it remembers, also one that the disk had no room for. */
+  /** Returns this node's highest known dot for the key, including one that is not persisted. */
   #highestKnown(key: Key, row: Row): LocalDot | undefined {
     const stored = this.#highestStored(row);
     const unpersisted = this.#unpersisted.get(key);
@@ -335,8 +335,7 @@ export class Replica {
   }
 
   /**
-   * The highest dot of this node that the row accounts for; a reserved epoch counts as its dot
-   * zero.
+   * Returns this node's highest dot according to the row. A reserved epoch counts as its dot zero.
    */
   #highestStored(row: Row): LocalDot | undefined {
     const own = highestDotOf(row.record.context, this.#identity);
@@ -345,9 +344,10 @@ export class Replica {
   }
 
   /**
-   * What this node has reserved. An epoch that was reserved before it took another identity is not
-   * its own, and its lease may hand out the same number for another key: where the record knows
-   * nothing of this identity it is passed over, and a new epoch is as good.
+   * Returns the epoch that this node has reserved in the row, or 0. A reservation made under a
+   * previous identity is invalid, because the current lease may assign the same number to another
+   * key. It is therefore ignored if the record has no dot of this identity, and a new epoch is used
+   * instead.
    */
   #reservedIn({ reservedEpoch, record }: Row): number {
     if (reservedEpoch === 0) return 0;

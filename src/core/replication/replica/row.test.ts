@@ -14,7 +14,7 @@ const RECORDS = [
   putDelta(EMPTY_CONTEXT, { ...A, n: 4, kind: REGISTER, path: "p", payload: Uint8Array.of(1, 2) }),
 ];
 
-test("row: the reserved epoch and the record come back, and both ways of writing agree", () => {
+test("row: the reserved epoch and the record round-trip, and both encoders agree", () => {
   for (const record of RECORDS) {
     const bytes = encodeRecord(record);
     for (const reservedEpoch of [0, 1, 127, 128, 2 ** 31, EPOCH_MAX]) {
@@ -22,19 +22,23 @@ test("row: the reserved epoch and the record come back, and both ways of writing
       assert.deepEqual(wrapRecord(reservedEpoch, bytes), row);
       assert.deepEqual(decodeRow(row), { reservedEpoch, record });
       assert.deepEqual(recordBytesOf(row), bytes);
-      assert.deepEqual(rowDigest(row), digestOf(bytes), "what is reserved does not show");
+      assert.deepEqual(
+        rowDigest(row),
+        digestOf(bytes),
+        "the reserved epoch does not affect the digest",
+      );
     }
   }
 });
 
-test("row: a wrapped record is a copy", () => {
+test("row: wrapRecord copies the record", () => {
   const bytes = encodeRecord(RECORDS[2]!);
   const row = wrapRecord(0, bytes);
   bytes.fill(0);
   assert.deepEqual(decodeRow(row)?.record, RECORDS[2]);
 });
 
-test("row: bytes that are no row are refused, and looking at them never throws", () => {
+test("row: malformed bytes are rejected and never cause an exception", () => {
   const random = new Random("rows");
   const rows = RECORDS.map((record) => encodeRow(300, record));
   for (const row of rows) {

@@ -1,6 +1,6 @@
 /**
- * A row: what one node stores for a key. It is the record, which is the same on every owner, behind
- * what is this node's own business and never leaves it:
+ * The row that a node stores for a key. It consists of a local header, which never leaves the node,
+ * and the record, which is the same on every replica:
  *
  *     reserved epoch   varint   the epoch this node must use for its next dot of the key, or 0
  *     record           bytes    to the end of the row
@@ -25,7 +25,7 @@ export function encodeRow(reservedEpoch: number, record: CausalRecord): Uint8Arr
   return writer.finishExact();
 }
 
-/** A row around a record that is already encoded. */
+/** Builds a row from an already encoded record. */
 export function wrapRecord(reservedEpoch: number, record: Uint8Array): Uint8Array {
   const head = varintBytes(reservedEpoch);
   const row = allocTransient(head + record.length);
@@ -42,15 +42,15 @@ export function decodeRow(row: Uint8Array): Row | undefined {
   return record === undefined ? undefined : { reservedEpoch, record };
 }
 
-/** Where the record of a row begins that reserves no epoch. */
+/** The offset of the record in a row without a reserved epoch. */
 export const UNRESERVED_HEAD_BYTES = 1;
 
-/** Whether an epoch is reserved, or the row is not one. */
+/** Whether the row has a reserved epoch. Also true for an empty, malformed row. */
 export function hasReservation(row: Uint8Array): boolean {
   return row[0] !== 0;
 }
 
-/** The encoded record inside a row, as a view. */
+/** Returns a view of the encoded record in a row. */
 export function recordBytesOf(row: Uint8Array): Uint8Array {
   return row.subarray(recordStart(row));
 }
@@ -59,12 +59,12 @@ export function rowDigest(row: Uint8Array): RecordDigest {
   return digestOf(row, recordStart(row));
 }
 
-/** Whether nothing is alive in it, or nothing will be at some time: maybe, but quickly said. */
+/** A fast, conservative check of whether the row is a tombstone or will expire completely. */
 export function mayBeDeadRow(row: Uint8Array): boolean {
   return mayBeDead(row, recordStart(row));
 }
 
-/** Whether nothing is alive in it: deleted, or expired. */
+/** Whether all values in the row are deleted or expired. */
 export function isDeadRow(row: Uint8Array, wallMs: number): boolean {
   if (!mayBeDeadRow(row)) return false;
   const decoded = decodeRow(row);

@@ -8,7 +8,7 @@ import { UNPERSISTED_MAX, UnpersistedDots } from "./unpersisted-dots.ts";
 const SELF = { high: 1, low: 2 };
 const KEY = keyOf("b", "k");
 
-test("unstored dots: a dot is here until a row that has seen it is durable", () => {
+test("unpersisted dots: a dot is tracked until a row that covers it is durable", () => {
   const dots = new UnpersistedDots(SELF);
   const dot = { epoch: 3, n: 4 };
   dots.set(KEY, dot);
@@ -23,7 +23,7 @@ test("unstored dots: a dot is here until a row that has seen it is durable", () 
   assert.equal(dots.get(KEY), undefined);
 });
 
-test("unstored dots: a later dot outlives the writing of an earlier one", () => {
+test("unpersisted dots: a later dot stays when an earlier one becomes durable", () => {
   const dots = new UnpersistedDots(SELF);
   const [first, second] = [
     { epoch: 1, n: 1 },
@@ -35,7 +35,7 @@ test("unstored dots: a later dot outlives the writing of an earlier one", () => 
   assert.equal(dots.get(KEY), second);
 });
 
-test("unstored dots: they are bounded", () => {
+test("unpersisted dots: the number of tracked keys is bounded", () => {
   const dots = new UnpersistedDots(SELF);
   for (let i = 0; i < UNPERSISTED_MAX; i++) {
     assert.ok(!dots.isFull);

@@ -1,25 +1,25 @@
 /**
- * Dots that this node handed out and that its own disk is not known to hold.
+ * Tracks the dots that this node has issued but not yet persisted.
  *
- *     minted ──own write durable──▶ forgotten
- *        └──no room──▶ kept ──a row that has seen it is durable──▶ forgotten
+ *     minted ──local write durable──▶ removed
+ *        └──disk full──▶ kept ──a row that covers the dot is durable──▶ removed
  *
- * Owners elsewhere may hold such a dot, so as long as the own row does not know it, the next dot of
- * the key must go on behind it. Normally one is here for as long as its write takes; after a full
- * disk it is until the key is written again, by anybody.
+ * Other replicas may already store such a dot, so the key's next dot must come after it even though
+ * the local row lacks it. An entry normally lasts as long as its write. After a full disk, it lasts
+ * until any node writes the key again.
  */
 import type { ActorId } from "../../model/causality/actor.ts";
 import { contains } from "../../model/causality/context.ts";
 import type { CausalRecord } from "../../model/causality/record.ts";
 import type { Key } from "../../model/ring/key.ts";
 
-/** The number of a dot of this node. */
+/** The epoch and counter of one of this node's dots. */
 export interface LocalDot {
   readonly epoch: number;
   readonly n: number;
 }
 
-/** Of more keys than this none is kept, so none is handed out. */
+/** The maximum number of tracked keys. At the limit, no dots are issued for other keys. */
 export const UNPERSISTED_MAX = 10_000;
 
 export class UnpersistedDots {
@@ -30,7 +30,7 @@ export class UnpersistedDots {
     this.#identity = identity;
   }
 
-  /** True when no dot can be kept but those of keys that have one here. */
+  /** Whether the limit is reached, so that only keys that are already tracked can get a dot. */
   get isFull(): boolean {
     return this.#dots.size >= UNPERSISTED_MAX;
   }
@@ -39,12 +39,12 @@ export class UnpersistedDots {
     return this.#dots.get(key);
   }
 
-  /** In place of an earlier one of the key: this one is behind it. */
+  /** Replaces the key's entry with a later dot. */
   set(key: Key, dot: LocalDot): void {
     this.#dots.set(key, dot);
   }
 
-  /** The dot of this key, if it is here and the record has seen it. */
+  /** Returns the key's unpersisted dot if the record covers it. */
   seenBy(record: CausalRecord, key: Key): LocalDot | undefined {
     if (this.#dots.size === 0) return undefined;
     const dot = this.#dots.get(key);
@@ -53,7 +53,7 @@ export class UnpersistedDots {
     return contains(record.context, actor, dot.n) ? dot : undefined;
   }
 
-  /** A row that has seen this dot is durable; a later one of the key stays. */
+  /** Removes the dot once a row that covers it is durable. A later dot of the key stays. */
   onDurable(key: Key, dot: LocalDot): void {
     if (this.#dots.get(key) === dot) this.#dots.delete(key);
   }

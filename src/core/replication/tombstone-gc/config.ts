@@ -1,23 +1,25 @@
-/** How the purging of tombstones paces itself. */
+/** The timing and size limits of tombstone GC. */
 export interface TombstoneGcConfig {
-  /** From one round of a leader to its next; a tombstone rests as long before its first. */
+  /**
+   * The delay between a leader's rounds. A new tombstone also waits one round before it is tried.
+   */
   readonly intervalMs: number;
   /**
-   * An era lasts so long at least. What takes two of them is given up, so it is longer than
-   * requests usually take.
+   * The minimum duration of a GC epoch. Work that spans two epoch changes is aborted, so this is
+   * longer than a typical request.
    */
   readonly gcEpochMs: number;
-  /** A round that takes longer is given up. */
+  /** A round is aborted if it takes longer than this plus two GC epochs. */
   readonly roundTimeoutMs: number;
-  /** A question is asked again after so long. */
+  /** The interval at which a request is resent until its response arrives. */
   readonly resendMs: number;
-  /** Tombstones of one round. */
+  /** The maximum number of tombstones per round. */
   readonly keysMax: number;
-  /** Keys that are remembered as deleted; beyond that their partitions are scanned. */
+  /** The maximum number of tombstones tracked in memory. Further ones are found by scanning. */
   readonly trackedMax: number;
-  /** Partitions with values that expire are scanned so often for those that have. */
+  /** The interval at which partitions with TTL values are scanned for expired ones. */
   readonly expiryScanMs: number;
-  /** Rows that are scanned at once, and the pause after them. */
+  /** The number of rows per scan slice. A pause of `slicePauseMs` follows each slice. */
   readonly sliceRows: number;
   readonly slicePauseMs: number;
 }

@@ -1,12 +1,12 @@
-/** What the purging of tombstones observes of itself. */
+/** The events that tombstone GC emits. */
 import type { NodeId } from "../../model/ring/node-id.ts";
 
 /**
- * How a round ended.
+ * How a GC round ended.
  *
- *     purged    every owner was told to forget what every member had found clear
- *     silent    somebody did not answer in time
- *     refused   somebody did not know of the round: it has started anew, or the layout has changed
+ *     collected      the replicas removed the tombstones, if any, that no member had blocked
+ *     unresponsive   a member did not respond in time
+ *     rejected       a member did not know the round, because it restarted or the layout changed
  */
 export type GcResult = "collected" | "unresponsive" | "rejected";
 
@@ -17,7 +17,7 @@ export type GcEvent =
       readonly result: GcResult;
       readonly candidates: number;
       readonly collected: number;
-      /** Who did not answer, or refused. */
+      /** The member that did not respond or rejected the round. */
       readonly waitedFor: NodeId | undefined;
       readonly elapsedMs: number;
     };

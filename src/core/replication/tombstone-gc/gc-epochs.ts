@@ -1,20 +1,20 @@
 /**
- * Eras: how long anything lasts that knows what a key was.
+ * GC epochs, which bound the lifetime of in-flight work that may hold a deleted value.
  *
- *     era        6          7          8
+ *     GC epoch   6          7          8
  *            ────┼──────────┼──────────┼────────
- *     an operation of era 6: what it sends bears a 6
- *                                      └─ from here on nobody listens to a 6, and it is given up
+ *     an operation that starts in epoch 6 stamps its messages with 6
+ *                                      └─ from here on, epoch 6 is rejected and its work is aborted
  *
- * To forget a deletion is safe when nobody remembers what was deleted. Rows and hints can be looked
- * at; what is on its way cannot, and it may be on its way for very long. So time is cut into eras
- * that all members begin one after the other: whatever one of them does for a client or a peer
- * bears the era in which it began, and of eras before the last nothing is listened to, carried on
- * or kept. When all members have begun two further eras, nothing is left of what was under way
- * before. No clock is compared with another's.
+ * A tombstone can be removed safely once no node has the deleted value. Rows and hints can be
+ * inspected, but messages and operations in flight cannot, and they can be delayed indefinitely.
+ * Time is therefore divided into GC epochs, through which all members advance in order. All work
+ * for a client or a peer carries the epoch in which it started, and work from before the previous
+ * epoch is rejected or aborted. Once all members have advanced twice, no earlier work remains. No
+ * clocks are compared.
  *
- * An era is made durable when it is begun, and is put on nothing before: so a restart that falls
- * back to an earlier one hands out no number for a second time.
+ * A node persists an epoch before it stamps any message with it, so a restart never falls back
+ * behind an epoch that it has used.
  */
 import { ByteReader, ByteWriter } from "../../base/bytes.ts";
 import type { Instant } from "../../base/instant.ts";
@@ -22,7 +22,7 @@ import type { Key } from "../../model/ring/key.ts";
 import { PARTITION_COUNT_MAX } from "../../model/ring/slot.ts";
 import { type RowReader, type RowWrite, DAMAGED } from "../../storage/engine.ts";
 
-/** Behind the partitions of the ring, and of the hints. */
+/** The partition that stores the GC epoch. It comes after the ring and hint partitions. */
 export const GC_EPOCH_PARTITION: number = 2 * PARTITION_COUNT_MAX;
 const GC_EPOCH_KEY = "era" as Key;
 const ROW_VERSION = 1;
@@ -35,12 +35,12 @@ export class GcEpochs {
 
   constructor(rows: RowReader) {
     const row = rows.get(GC_EPOCH_PARTITION, GC_EPOCH_KEY);
-    // One that cannot be read is learned from the others, as one that was never begun.
+    // An unreadable row counts as epoch 0. The node then learns the current epoch from its peers.
     this.#current = row === undefined || row === DAMAGED ? 0 : decodeGcEpoch(row);
     this.#durable = this.#current;
   }
 
-  /** What begins now bears it. */
+  /** The latest persisted epoch. New work carries this one. */
   get durable(): number {
     return this.#durable;
   }
@@ -53,17 +53,19 @@ export class GcEpochs {
     return this.#durable === this.#current;
   }
 
-  /** The one before the present is listened to: not all begin one at the same moment. */
+  /**
+   * The oldest accepted epoch. It is the previous one, because members advance at different times.
+   */
   get oldest(): number {
     return this.#current - 1;
   }
 
-  /** For how long the present one has lasted. */
+  /** Returns how long the current epoch has lasted. */
   ageMs(now: Instant): number {
     return now - this.#startedAt;
   }
 
-  /** False when it is not a later one. */
+  /** Returns false if `gcEpoch` is not newer than the current epoch. */
   advanceTo(now: Instant, gcEpoch: number): boolean {
     if (gcEpoch <= this.#current) return false;
     this.#current = gcEpoch;
@@ -75,7 +77,9 @@ export class GcEpochs {
     if (gcEpoch > this.#durable) this.#durable = gcEpoch;
   }
 
-  /** What makes the present one durable, and with it all that was written before. */
+  /**
+   * Returns the row for the current epoch. Once it is durable, all earlier writes are durable too.
+   */
   row(): RowWrite {
     const writer = new ByteWriter(ROW_BYTES);
     writer.u8(ROW_VERSION);

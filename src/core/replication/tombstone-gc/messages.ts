@@ -1,19 +1,19 @@
 /**
- * What members say to each other to be able to forget deletions.
+ * The messages of a tombstone GC round.
  *
- *     leader (home of the keys)              every member
- *        │── purge-watch (tombstones) ──────────▶│  has exactly these, keeps no hint of them?
- *        │── purge-step 2 ──────────────────────▶│  in which era are you?
- *        │── purge-step 3 (era + 1) ────────────▶│  begins that era
- *        │── purge-step 4 (era + 2) ────────────▶│  and that one
- *        │◀────────────── purge-told, each time ─│  which of them are not clear
- *        │── purge-now (tombstones) ────────────▶│  owners alone: removes those it still has
- *        │◀─────────────────────── purge-told 5 ─│
- *        │◀─────────────────────── purge-refused │  no such round
- *        │◀── era-told ─────────────────────────▶│  to whom is behind
+ *     leader (preferred coordinator)          every member
+ *        │── gc-watch (tombstones) ─────────────▶│  checks its rows and hints, starts watching
+ *        │── gc-step 2 ─────────────────────────▶│  reports its GC epoch
+ *        │── gc-step 3 (epoch + 1) ─────────────▶│  advances to that epoch
+ *        │── gc-step 4 (epoch + 2) ─────────────▶│  advances again, and checks again
+ *        │◀─────────── gc-response, at each step │  lists the blocked tombstones
+ *        │── gc-collect (tombstones) ───────────▶│  replicas only: removes the unchanged ones
+ *        │◀─────────────────────── gc-response 5 │
+ *        │◀───────────────────────── gc-rejected │  the round is unknown
+ *        │◀── gc-epoch-notice ──────────────────▶│  sent to a node that is behind
  *
- * The leader repeats a question until it is answered. Any of these may be lost, doubled or late:
- * each names its round, `purge-now` names exactly what is to be removed.
+ * The leader resends each request until its response arrives. Messages may be lost, duplicated or
+ * delayed, so those of a round carry its ID, and `gc-collect` lists the exact tombstones to remove.
  */
 import type { Key } from "../../model/ring/key.ts";
 
@@ -37,21 +37,21 @@ export type GcStepNumber = 2 | 3 | 4;
 export interface GcStepRequest {
   readonly kind: "gc-step";
   readonly id: number;
-  /** Of the member's answer to the watch: from then on it has watched. */
+  /** The watch ID from the member's first response. It proves that the member has watched since. */
   readonly watch: number;
   readonly step: GcStepNumber;
-  /** To be reached before it is answered. */
+  /** The GC epoch that the member must reach before it responds. */
   readonly gcEpoch: number;
 }
 
 export interface GcResponse {
   readonly kind: "gc-response";
   readonly id: number;
-  /** Another one each time that the member begins to watch. */
+  /** The watch ID, which changes each time that the member starts watching. */
   readonly watch: number;
   readonly step: 1 | GcStepNumber | 5;
   readonly gcEpoch: number;
-  /** Places in the list of tombstones, ascending. */
+  /** The tombstones that must not be collected, as ascending indexes into the round's list. */
   readonly blocked: readonly number[];
 }
 
@@ -80,7 +80,7 @@ export type GcMessage =
   | GcCollectRequest
   | GcEpochNotice;
 
-/** What is deleted everywhere: what members tell each other to be able to forget it. */
+/** Wraps a tombstone GC message as a node-to-node message. */
 export interface GcEnvelope {
   readonly kind: "tombstone-gc";
   readonly payload: GcMessage;

@@ -37,7 +37,7 @@ class Fixture {
         tombstoneDigest: () => undefined,
         isTombstone: (_partition, key) => this.tombstones.has(key),
         hasHint: (_partition, key) => this.hints.has(key),
-        remove: () => assert.fail("a witness removes nothing"),
+        remove: () => assert.fail("unexpected remove"),
         persist: (write, token) => this.persisted.push({ write, token }),
       },
       layout: () => LAYOUT,
@@ -64,7 +64,7 @@ class Fixture {
     });
   }
 
-  /** The first three questions of a round that begins in era 0. */
+  /** Runs the first three steps of a round that starts in GC epoch 0. */
   respondThroughStep3(): void {
     this.watch();
     this.durable();
@@ -73,7 +73,7 @@ class Fixture {
     this.durable();
   }
 
-  /** As it was told last. */
+  /** Returns the watch ID of the latest response. */
   watchOf(): number {
     for (const message of this.sent) {
       if (message.kind === "gc-response") this.#watch = message.watch;
@@ -85,7 +85,7 @@ class Fixture {
     for (const { token } of this.persisted.splice(0)) this.participant.completed(token, "durable");
   }
 
-  /** What it has said since the last time: step, era and what is unclear. */
+  /** Returns the responses since the last call, each as step, GC epoch and blocked indexes. */
   response(): unknown[] {
     this.watchOf();
     return this.sent.splice(0).map((message) => {
@@ -105,13 +105,13 @@ const LAYOUT = new Layout({
   ownerIndexes: Uint16Array.from(Array.from({ length: 16 }, () => [0, 1]).flat()),
 });
 
-test("witness: of what it cannot read any more it knows what it was, to the end of the round", () => {
+test("gc participant: a key stays confirmed from step 4 until it changes or the round ends", () => {
   const fixture = new Fixture();
   const isConfirmed = (key: Key, id = 1): boolean =>
     fixture.participant.hasConfirmed(LEADER, id, key);
   fixture.watch();
   fixture.durable();
-  assert.equal(isConfirmed(X), false, "before the last question is answered");
+  assert.equal(isConfirmed(X), false, "step 4 has not completed");
   fixture.step(1_000, 2, 0);
   fixture.step(2_000, 3, 1);
   fixture.durable();
@@ -124,19 +124,23 @@ test("witness: of what it cannot read any more it knows what it was, to the end 
   assert.equal(isConfirmed(Y), false);
 });
 
-test("witness: what it vouches for is durable first", () => {
+test("gc participant: responds only after its state is durable", () => {
   const fixture = new Fixture();
   fixture.watch();
   assert.deepEqual(fixture.response(), []);
   fixture.watch();
-  assert.equal(fixture.persisted.length, 1, "asked again, it is still at it");
+  assert.equal(fixture.persisted.length, 1, "a duplicate request starts no second write");
   fixture.durable();
   assert.deepEqual(fixture.response(), [[1, 0]]);
   fixture.watch();
-  assert.deepEqual(fixture.response(), [[1, 0]], "the answer may have been lost");
+  assert.deepEqual(
+    fixture.response(),
+    [[1, 0]],
+    "the response is resent, since it may have been lost",
+  );
 });
 
-test("witness: a row that is something else and a hint that is kept are unclear", () => {
+test("gc participant: a different row or a stored hint blocks a tombstone", () => {
   const fixture = new Fixture();
   fixture.tombstones.delete(X);
   fixture.hints.add(Y);
@@ -145,7 +149,7 @@ test("witness: a row that is something else and a hint that is kept are unclear"
   assert.deepEqual(fixture.response(), [[1, 0, 0, 1]]);
 });
 
-test("witness: a hint that was kept for a moment makes its key unclear", () => {
+test("gc participant: a short-lived hint blocks its key", () => {
   const fixture = new Fixture();
   fixture.watch();
   fixture.participant.onChange(Y);
@@ -153,11 +157,11 @@ test("witness: a hint that was kept for a moment makes its key unclear", () => {
   assert.deepEqual(fixture.response(), [[1, 0, 1]]);
 });
 
-test("witness: it begins an era when the present one has lasted, durably, and looks again", () => {
+test("gc participant: advances the GC epoch durably after the minimum duration, and checks again", () => {
   const fixture = new Fixture();
   fixture.respondThroughStep3();
   fixture.step(1_000 + GC_EPOCH_MS - 1, 4, 2);
-  assert.equal(fixture.gcEpochs.current, 1, "too soon");
+  assert.equal(fixture.gcEpochs.current, 1, "the epoch is too young");
   assert.equal(fixture.persisted.length, 0);
   fixture.tombstones.delete(X);
   fixture.step(1_000 + GC_EPOCH_MS, 4, 2);
@@ -172,18 +176,18 @@ test("witness: it begins an era when the present one has lasted, durably, and lo
   assert.equal(new Fixture(row).gcEpochs.current, 2);
 });
 
-test("witness: a round that it does not know, and one of another layout, are refused", () => {
+test("gc participant: rejects an unknown round and a round from another layout epoch", () => {
   const fixture = new Fixture();
   fixture.step(0, 2, 0);
   assert.deepEqual(fixture.response(), ["gc-rejected"]);
   fixture.watch();
   fixture.step(0, 3, 1);
-  assert.deepEqual(fixture.response(), ["gc-rejected"], "it has not vouched yet");
+  assert.deepEqual(fixture.response(), ["gc-rejected"], "step 1 has not completed");
   fixture.participant.onWatch(LEADER, { kind: "gc-watch", id: 9, epoch: 2, tombstones: [] });
   assert.deepEqual(fixture.response(), ["gc-rejected"]);
 });
 
-test("witness: a disk without room vouches for nothing, and may be asked again", () => {
+test("gc participant: confirms nothing on a full disk, and accepts a retry", () => {
   const fixture = new Fixture();
   fixture.watch();
   fixture.participant.completed(fixture.persisted.splice(0)[0]!.token, "full");
@@ -193,7 +197,7 @@ test("witness: a disk without room vouches for nothing, and may be asked again",
   assert.deepEqual(fixture.response(), [[1, 0]]);
 });
 
-test("witness: a newer round of the same leader takes the place of the older", () => {
+test("gc participant: a newer round replaces an older one from the same leader", () => {
   const fixture = new Fixture();
   fixture.watch(1);
   fixture.watch(2);
@@ -203,7 +207,7 @@ test("witness: a newer round of the same leader takes the place of the older", (
   assert.ok(response?.kind === "gc-response" && response.id === 2);
 });
 
-test("witness: a first question that comes twice does not vouch for the time before", () => {
+test("gc participant: a duplicate gc-watch does not cover the time before it", () => {
   const fixture = new Fixture();
   fixture.watch();
   fixture.durable();
@@ -212,7 +216,7 @@ test("witness: a first question that comes twice does not vouch for the time bef
   again.watch();
   again.durable();
   again.sent.length = 0;
-  // Another life, or the same after a newer round: its watch has another number.
+  // After a restart or a newer round, the watch has a different ID.
   again.participant.onStep(0, LEADER, {
     kind: "gc-step",
     id: 1,
@@ -223,7 +227,7 @@ test("witness: a first question that comes twice does not vouch for the time bef
   assert.deepEqual(again.response(), ["gc-rejected"]);
 });
 
-test("witness: an era that it was not asked for is kept too, and is on nothing before", () => {
+test("gc participant: an epoch learned outside a round is persisted before it is used", () => {
   const fixture = new Fixture();
   fixture.gcEpochs.advanceTo(0, 3);
   fixture.participant.persistGcEpoch();
@@ -233,7 +237,7 @@ test("witness: an era that it was not asked for is kept too, and is on nothing b
   assert.deepEqual(fixture.response(), []);
 });
 
-test("witness: a member says what era it may still be led to, while a round waits for its last answer alone", () => {
+test("gc participant: gcEpochAhead includes a round that awaits only step 4", () => {
   const fixture = new Fixture();
   const { participant } = fixture;
   fixture.watch();
@@ -250,12 +254,12 @@ test("witness: a member says what era it may still be led to, while a round wait
   assert.ok(participant.gcEpochAhead >= 2);
   fixture.durable();
   assert.equal(participant.gcEpochAhead, 2);
-  // Another round of the same leader: its watch begins anew.
+  // Another round from the same leader starts a new watch.
   fixture.watch(2);
   assert.equal(participant.gcEpochAhead, 2);
 });
 
-test("witness: the era ahead is the one in which the round ends, whatever its own disk says", () => {
+test("gc participant: gcEpochAhead is the round's final epoch, even if the disk is full", () => {
   const fixture = new Fixture();
   fixture.respondThroughStep3();
   assert.equal(fixture.participant.gcEpochAhead, 2);
@@ -263,5 +267,9 @@ test("witness: the era ahead is the one in which the round ends, whatever its ow
   for (const { token } of fixture.persisted.splice(0)) fixture.participant.completed(token, "full");
   assert.equal(fixture.participant.gcEpochAhead, 2);
   fixture.gcEpochs.advanceTo(5_000, 8);
-  assert.equal(fixture.participant.gcEpochAhead, 8, "that round ended long ago, if at all");
+  assert.equal(
+    fixture.participant.gcEpochAhead,
+    8,
+    "the current epoch is past the end of that round",
+  );
 });

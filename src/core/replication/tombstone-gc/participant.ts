@@ -1,13 +1,12 @@
 /**
- * A member's part in the rounds of others: it says which tombstones it cannot vouch for, and goes
- * from era to era with the rest.
+ * A member's role in tombstone GC rounds. It reports the tombstones that it cannot confirm, and
+ * advances its GC epoch together with the other members.
  *
- * From the first question of a round on it watches the keys: a row that is stored or a hint that is
- * kept meanwhile, be it for a moment, makes a key unclear. What it vouches for is durable when it
- * says so: a crash must not bring back the row before the tombstone, nor a hint that was delivered.
- * A round that it does not know, since it has started anew, it refuses. The leader repeats the
- * number of the watch, which is another one each time: a first question that comes twice vouches
- * for no time in which nobody watched.
+ * From a round's first request on, the member watches the keys. Any row write or hint for a key
+ * blocks its tombstone, even if the hint exists only briefly. The member confirms only durable
+ * state, because a crash must not restore a pre-delete row or a delivered hint. It rejects rounds
+ * that it does not know, for example after a restart. Each watch has a new ID, which the leader
+ * echoes, so a duplicate `gc-watch` cannot hide a period in which the member was not watching.
  */
 import type { Instant } from "../../base/instant.ts";
 import { IdTable } from "../../base/id-table.ts";
@@ -44,20 +43,22 @@ interface WatchedRound {
   readonly tombstones: readonly Tombstone[];
   readonly indexes: ReadonlyMap<Key, number>;
   readonly blocked: Set<number>;
-  /** The last that was answered. */
+  /** The last step to which this member responded. */
   step: 0 | 1 | GcStepNumber;
-  /** The one that the third question has begun. */
+  /** The GC epoch requested in step 3. */
   gcEpoch: number;
 }
 
 interface Pending {
   readonly gcEpoch: number;
-  /** What to say then, and of which round; nothing of an era that nobody asked for. */
+  /**
+   * The round to respond to once the write is durable, or undefined if it only persists an epoch.
+   */
   readonly watched: WatchedRound | undefined;
   readonly step: 1 | GcStepNumber;
 }
 
-/** Tokens of writes: replicas count upwards from zero, hints downwards. */
+/** The first write token of tombstone GC. `Replica` counts up from zero, and hints count down. */
 export const GC_TOKENS_MIN: number = 2 ** 52;
 
 const WATCH_MAX: number = 2 ** 32;
@@ -108,8 +109,8 @@ export class GcParticipant {
   }
 
   /**
-   * The era that a round may have ended in by the time that anybody hears of this: one that only
-   * waits for the fourth answer of this member is as good as over.
+   * The highest GC epoch in which a round may have ended by the time that a peer reads this value.
+   * A round that awaits only this member's step 4 response counts as finished.
    */
   get gcEpochAhead(): number {
     let ahead = this.#deps.gcEpochs.current;
@@ -120,8 +121,8 @@ export class GcParticipant {
   }
 
   /**
-   * Whether it has answered all questions of that round, and since the first of them nothing has
-   * come to this key: what it cannot read now is what it has vouched for.
+   * Whether this member has completed step 4 of the round without blocking the key. If so, a row
+   * that has since become unreadable is known to be the confirmed tombstone.
    */
   hasConfirmed(leader: NodeId, id: number, key: Key): boolean {
     const watched = this.#rounds.get(leader);
@@ -130,7 +131,7 @@ export class GcParticipant {
     return index !== undefined && !watched.blocked.has(index);
   }
 
-  /** A row of this key was stored, or a hint was kept. */
+  /** Blocks the key in all rounds, because its row was written or a hint was stored for it. */
   onChange(key: Key): void {
     for (const { indexes, blocked } of this.#rounds.values()) {
       const index = indexes.get(key);
@@ -138,7 +139,7 @@ export class GcParticipant {
     }
   }
 
-  /** The round is over, or what its leader says is not to be relied upon any more. */
+  /** Stops watching for a leader whose round has ended or is no longer valid. */
   endRound(leader: NodeId): void {
     this.#rounds.delete(leader);
   }
@@ -147,19 +148,19 @@ export class GcParticipant {
     this.#rounds.clear();
   }
 
-  /** An era was begun that nobody here was asked for. */
+  /** Persists the current GC epoch, independently of any round. */
   persistGcEpoch(): void {
     this.#respondDurably(undefined, 1);
   }
 
-  completed(token: number, answer: DiskWriteResult): void {
+  completed(token: number, result: DiskWriteResult): void {
     const pending = this.#pending.take(token);
     if (pending === undefined) return;
     const { gcEpoch, watched, step } = pending;
-    if (answer === "durable") this.#deps.gcEpochs.onDurable(gcEpoch);
+    if (result === "durable") this.#deps.gcEpochs.onDurable(gcEpoch);
     if (watched === undefined) return;
     if (this.#rounds.get(watched.leader) !== watched) return;
-    if (answer === "durable") this.#respond(watched, step);
+    if (result === "durable") this.#respond(watched, step);
     else if (step === 1) this.endRound(watched.leader);
   }
 
@@ -170,8 +171,8 @@ export class GcParticipant {
       if (blocked.has(index)) continue;
       const { key } = tombstone;
       const partition = partitioner.of(key);
-      // Who does not hold it any more may still have what was deleted; what it cannot read it will
-      // never tell anybody.
+      // A former replica may still store the deleted value. An unreadable row is harmless there,
+      // because it is never sent to another node.
       const isHeld = layout().isHolder(self, partition)
         ? store.isTombstone(partition, key, tombstone)
         : typeof store.get(partition, key) !== "object";
@@ -179,7 +180,7 @@ export class GcParticipant {
     }
   }
 
-  /** Once everything is durable that was written before. */
+  /** Responds once all earlier writes are durable. */
   #respondDurably(watched: WatchedRound | undefined, step: 1 | GcStepNumber): void {
     const { store, gcEpochs } = this.#deps;
     const token = this.#pending.nextId();

@@ -9,7 +9,7 @@ import { GcRound } from "./round.ts";
 const [A, B, C] = [nodeId("a"), nodeId("b"), nodeId("c")];
 const TOMBSTONES = ["x", "y", "z"].map((key) => ({ key: keyOf("b", key), high: 1, low: 2 }));
 
-/** A and B own everything. */
+/** A and B own all partitions. */
 const LAYOUT = new Layout({
   epoch: 7,
   clusterId: "c",
@@ -28,7 +28,7 @@ function response(
   return { kind: "gc-response", id: 1, watch: 9, step, gcEpoch, blocked };
 }
 
-test("purge round: all members are asked four times, the owners a fifth, and eras go up twice", () => {
+test("gc round: runs four steps on all members and a fifth on the replicas, and advances two epochs", () => {
   const round = new GcRound(0, 1, LAYOUT, TOMBSTONES);
   const gcEpochs: number[] = [];
   for (const step of [1, 2, 3, 4] as const) {
@@ -41,7 +41,7 @@ test("purge round: all members are asked four times, the owners a fifth, and era
     assert.equal(round.onResponse(B, response(step, 6)), false);
     assert.equal(round.onResponse(C, response(step, 5)), true);
   }
-  assert.deepEqual(gcEpochs.slice(1), [7, 8], "behind the last that anybody was in");
+  assert.deepEqual(gcEpochs.slice(1), [7, 8], "the epochs follow the highest reported one");
   assert.deepEqual(round.requestFor(A), {
     kind: "gc-collect",
     id: 1,
@@ -55,7 +55,7 @@ test("purge round: all members are asked four times, the owners a fifth, and era
   assert.ok(round.isDone);
 });
 
-test("purge round: what anybody finds unclear, at any time, stays", () => {
+test("gc round: a tombstone that any member blocks at any step is kept", () => {
   const round = new GcRound(0, 1, LAYOUT, TOMBSTONES);
   for (const node of [A, B, C]) round.onResponse(node, response(1, 0, node === C ? [0, 9] : []));
   for (const node of [A, B, C]) round.onResponse(node, response(2, 0));
@@ -64,20 +64,20 @@ test("purge round: what anybody finds unclear, at any time, stays", () => {
   assert.deepEqual(round.collectable, [TOMBSTONES[1]]);
 });
 
-test("purge round: when nothing is clear it is over, and nothing is removed", () => {
+test("gc round: ends without collecting if all tombstones are blocked", () => {
   const round = new GcRound(0, 1, LAYOUT, TOMBSTONES);
   assert.equal(round.onResponse(B, response(1, 0, [0, 1, 2])), false);
   assert.ok(round.isDone);
   assert.deepEqual(round.collectable, []);
 });
 
-test("purge round: an answer to another question says nothing", () => {
+test("gc round: ignores a response to another step", () => {
   const round = new GcRound(0, 1, LAYOUT, TOMBSTONES);
   assert.equal(round.onResponse(A, response(4, 9, [1])), false);
   assert.deepEqual(round.waiting, [A, B, C]);
 });
 
-test("purge round: an answer of another watch is none", () => {
+test("gc round: ignores a response with another watch ID", () => {
   const round = new GcRound(0, 1, LAYOUT, TOMBSTONES);
   for (const node of [A, B, C]) round.onResponse(node, response(1, 0));
   const request = round.requestFor(B);

@@ -1,20 +1,21 @@
 /**
- * One round of a leader: are these tombstones the last that anybody knows of their keys?
+ * The leader's side of one GC round. It establishes that no node has an older state of some deleted
+ * keys than their tombstones.
  *
- *     1  all owners hold exactly them, nobody keeps a hint, and from now on all watch
- *     2  everything that was under way before is of an era that is over by then, or that one
- *     3  all have begun the next era
- *     4  all have begun the one behind it: nobody listens any more to what was under way
- *        and still: all owners hold exactly them, and nobody has kept a hint meanwhile
- *     5  the owners remove them
+ *     1  all replicas store exactly these tombstones, no member has a hint, and all start watching
+ *     2  all members report their GC epoch; earlier work carries at most the highest of these
+ *     3  all members advance to the next epoch
+ *     4  all members advance again, so earlier work is now rejected everywhere; the replicas
+ *        still store exactly these tombstones, and no member has stored a hint meanwhile
+ *     5  the replicas remove the tombstones
  *
- * What was under way when the last member answered the first question may still have known an older
- * state of a key. It bears an era that the second answers tell the last of. What began later saw
- * tombstones only, since nothing else was there to be seen. So behind the fourth answer nobody
- * knows what was deleted, and the owners may forget that it was, in any order, and also if some of
- * them never hear of it.
+ * Work that was in flight when step 1 completed may still hold an older state of a key, and step 2
+ * bounds its epoch. Work that started later can have seen only the tombstones. After step 4, no
+ * node therefore has the deleted values. The replicas may then remove the tombstones in any order,
+ * and it is safe if some never do.
  *
- * All members must answer, also those that own none of the keys: they may keep hints.
+ * Every member must respond, including those that own none of the keys, because they may store
+ * hints.
  */
 import type { Instant } from "../../base/instant.ts";
 import type { Layout } from "../../model/ring/layout.ts";
@@ -28,12 +29,12 @@ export class GcRound {
   readonly #layout: Layout;
   readonly #waiting: Set<NodeId>;
   readonly #blocked: Set<number> = new Set();
-  /** What each member calls its watch. */
+  /** The watch ID of each member. */
   readonly #watches: Map<NodeId, number> = new Map();
-  /** Set when everybody has answered the fourth question. */
+  /** Set once all members have completed step 4. */
   #collectable: readonly Tombstone[] = [];
   #step: GcResponse["step"] = 1;
-  /** The last that anybody was in, and after step 2 the one to go to. */
+  /** The highest GC epoch reported in steps 1 and 2, and after that the epoch to advance to. */
   #gcEpoch = 0;
 
   constructor(now: Instant, id: number, layout: Layout, tombstones: readonly Tombstone[]) {
@@ -44,12 +45,12 @@ export class GcRound {
     this.#waiting = new Set(layout.nodes.map((node) => node.id));
   }
 
-  /** Who is still to answer the question of the moment. */
+  /** The members that have not responded to the current step. */
   get waiting(): readonly NodeId[] {
     return [...this.#waiting];
   }
 
-  /** Those that the owners were told to remove. */
+  /** The tombstones that the replicas were instructed to remove. */
   get collectable(): readonly Tombstone[] {
     return this.#collectable;
   }
@@ -81,7 +82,7 @@ export class GcRound {
     }
   }
 
-  /** Answers whether there is a new question. */
+  /** Returns whether the round has moved to the next step. */
   onResponse(from: NodeId, { watch, step, gcEpoch, blocked }: GcResponse): boolean {
     if (step !== this.#step) return false;
     if (step > 1 && step < 5 && this.#watches.get(from) !== watch) return false;

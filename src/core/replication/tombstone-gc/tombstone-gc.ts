@@ -1,14 +1,15 @@
 /**
- * Deletions that nobody needs to remember any more: the home of a key finds out that nothing of
- * what was deleted is left anywhere, and has the tombstone removed.
+ * Tombstone garbage collection. A key's preferred coordinator leads a round that verifies that no
+ * copy of the deleted value remains, and then has the tombstone removed.
  *
- *     tombstone stored ─▶ graves ─▶ round: all members vouch for it ─▶ owners remove it
- *                            ▲               └── not clear, or somebody is away ──┘
+ *     tombstone stored ─▶ TombstoneIndex ─▶ round: all members confirm ─▶ replicas remove it
+ *                            ▲                    └── blocked, or a member is down ──┐
+ *                            └───────────────────────────────────────────────────────┘
  *
- * There is no time after which a tombstone goes: it goes when all members have said so, and while
- * one of them is away it stays: an owner that comes back late would bring back what was deleted.
- * See `eras.ts` for what is under way, `purge-round.ts` for the questions, `witness.ts` for the
- * answers.
+ * There is no grace period. A tombstone is removed only after all members have confirmed it, and
+ * stays while any member is down, because a replica that returns late would resurrect the value.
+ * See `gc-epochs.ts` for work in flight, `round.ts` for the leader and `participant.ts` for the
+ * members.
  */
 import { unreachable } from "../../base/assert.ts";
 import type { Instant } from "../../base/instant.ts";
@@ -43,32 +44,34 @@ export interface TombstoneGcDeps {
   readonly effects: Pick<Effects<GcEnvelope, GcEvent>, "send" | "emit">;
   readonly layout: () => Layout;
   readonly isUp: (peer: NodeId) => boolean;
-  /** Whether there is time for background work. */
+  /** Whether the background budget allows work now. */
   readonly mayWork: (now: Instant) => boolean;
-  /** Some was done, after which it usually rests so long. */
+  /** Reports a unit of work that is normally followed by a pause of `typicalMs`. */
   readonly onWorked: (now: Instant, typicalMs: number) => void;
-  /** What began before this era is to be given up. */
+  /** Aborts work that started before the GC epoch `oldest`. */
   readonly onGcEpoch: (now: Instant, oldest: number) => void;
 }
 
-/** How tombstones fare, for an operator. */
+/** The status of tombstone GC on one node. */
 export interface TombstoneGcReport {
   readonly gcEpoch: number;
-  /** The era in which a round under way may end: for those whose rows were put back. */
+  /** The GC epoch in which a running round may end. The restore check of other nodes uses it. */
   readonly gcEpochAhead: number;
-  /** Tombstones that this node leads and knows of; more while it still scans. */
+  /**
+   * The known tombstones for which this node is the leader. There may be more until `isScanned`.
+   */
   readonly tombstones: number;
   readonly isScanned: boolean;
   readonly collected: number;
-  /** Who must come back before any can go. */
+  /** The down members that block collection. */
   readonly waitingFor: readonly NodeId[];
 }
 
 const NEVER = Number.POSITIVE_INFINITY;
 const ID_START_MAX: number = 2 ** 48;
-/** Of a question: the smallest frame that a host may be set to has room for it. */
+/** The size limit of a round's tombstone list. It fits the smallest configurable frame size. */
 const WATCH_BYTES_MAX: number = 96 * 1024;
-/** After rounds that failed: everyMs × 2^3 at the latest. */
+/** After failed rounds, the delay grows to at most intervalMs × 2^3. */
 const DOUBLINGS_MAX = 3;
 
 export class TombstoneGc {
@@ -82,11 +85,11 @@ export class TombstoneGc {
   #resendAt: Instant = NEVER;
   #scanAt: Instant = NEVER;
   #expireAt: Instant = NEVER;
-  /** The disk had no room for the present era: it is tried again. */
+  /** When to retry persisting the current GC epoch, for example after the disk was full. */
   #persistGcEpochAt: Instant = NEVER;
   #failures = 0;
   #collectedCount = 0;
-  /** What this node says to itself: heard when the present input is done. */
+  /** Messages from this node to itself. They are handled at the end of the current input. */
   readonly #loopback: GcMessage[] = [];
 
   constructor(deps: TombstoneGcDeps) {
@@ -107,15 +110,15 @@ export class TombstoneGc {
     });
   }
 
-  /** What begins now bears this era. */
+  /** The GC epoch that new work carries. */
   get gcEpoch(): number {
     return this.#gcEpochs.durable;
   }
 
   /**
-   * Whether what bears this era is not listened to any more: it may have been under way for so long
-   * that what it says was forgotten meanwhile. Who sent it learns the present era; a later one is
-   * begun.
+   * Whether a message from this GC epoch must be rejected, because it may be old enough to contain
+   * a value whose tombstone was collected. If so, the sender is notified of the current epoch. If
+   * the message's epoch is newer, this node advances to it.
    */
   isGcEpochExpired(now: Instant, from: NodeId, gcEpoch: number): boolean {
     this.#advanceGcEpoch(now, gcEpoch);
@@ -124,7 +127,7 @@ export class TombstoneGc {
     return true;
   }
 
-  /** At the start, and whenever the layout has changed. */
+  /** Call this at startup and after every layout change. */
   onLayout(now: Instant): void {
     const { self, config } = this.#deps;
     const layout = this.#deps.layout();
@@ -140,18 +143,18 @@ export class TombstoneGc {
     this.#expireAt = now + config.expiryScanMs;
   }
 
-  /** A row was stored in which nothing is alive, or nothing will be at some time. */
+  /** Handles a stored row that is a tombstone or may expire completely. */
   onRow(partition: number, key: Key, row: Uint8Array): void {
     const { self, layout } = this.#deps;
     if (layout().owners(partition)[0] === self) this.#tombstones.onRow(partition, key, row);
   }
 
-  /** A row of this key is stored, or a hint is kept. */
+  /** Handles a row write or a stored hint for this key. */
   onChange(key: Key): void {
     this.#participant.onChange(key);
   }
 
-  /** It is in this era: what comes from it was sent by somebody who knew. */
+  /** Adopts the GC epoch from a peer's handshake, if it is newer. */
   onPeerUp(now: Instant, gcEpoch: number): void {
     this.#advanceGcEpoch(now, gcEpoch);
   }
@@ -165,9 +168,9 @@ export class TombstoneGc {
     this.#drainLoopback(now);
   }
 
-  completed(now: Instant, token: number, answer: DiskWriteResult): void {
-    this.#participant.completed(token, answer);
-    // Until it is durable nobody listens to what this node begins.
+  completed(now: Instant, token: number, result: DiskWriteResult): void {
+    this.#participant.completed(token, result);
+    // New work carries the old epoch until the current one is durable, and peers may reject it.
     if (!this.#gcEpochs.isDurable) this.#persistGcEpochAt = now + this.#deps.config.resendMs;
     this.#drainLoopback(now);
   }
@@ -228,7 +231,7 @@ export class TombstoneGc {
     }
   }
 
-  /** When to call `advance` next; early is harmless. */
+  /** When to call `advance` next. An early call is harmless. */
   get nextDeadline(): Instant | undefined {
     const own = Math.min(this.#scanAt, this.#expireAt, this.#persistGcEpochAt);
     const at = Math.min(own, this.#round === undefined ? this.#startAt : this.#resendAt);
@@ -319,7 +322,7 @@ export class TombstoneGc {
     this.#collectedCount += collected;
     const { partitioner } = this.#deps.layout();
     for (const { key } of round.collectable) {
-      // A value that had expired is only deleted by now.
+      // An expired value has only been replaced by a tombstone so far, and needs another round.
       if (this.#tombstoneAt(partitioner.of(key), key) === undefined) this.#tombstones.done(key);
     }
   }
@@ -329,7 +332,8 @@ export class TombstoneGc {
     const { partitioner, epoch: current } = layout();
     for (const tombstone of epoch === current ? tombstones : []) {
       const { key } = tombstone;
-      // One that was damaged meanwhile nobody could mend: the others have none any more.
+      // A row damaged during the round could never be repaired, as the other replicas remove
+      // theirs.
       const isConfirmed = this.#participant.hasConfirmed(from, id, key);
       store.remove(partitioner.of(key), key, tombstone, isConfirmed);
     }

@@ -8,7 +8,7 @@ import type { TombstoneGcStore } from "./store.ts";
 const DIGEST = { high: 1, low: 2 };
 const keys = Array.from({ length: 9 }, (_, index) => keyOf("b", `k${index}`));
 
-/** The rows of one partition, in the order of the keys, without those that are gone. */
+/** The rows of one partition in key order, without those in `gone`. */
 function rowsOf(
   all: readonly Key[],
   gone: ReadonlySet<Key> = new Set(),
@@ -26,7 +26,7 @@ function rowsOf(
   };
 }
 
-/** Of nine rows in one partition, those with even numbers are tombstones. */
+/** Creates an index over nine rows in one partition. The even-numbered rows are tombstones. */
 function tombstones(trackedMax: number): TombstoneIndex {
   const tombstoneDigest = (row: Uint8Array): RecordDigest | undefined =>
     row[0]! % 2 === 0 ? DIGEST : undefined;
@@ -37,7 +37,7 @@ const TOMBSTONE = Uint8Array.of(0);
 const ANY: RoundSize = { keysMax: 100, bytesMax: 1_000_000 };
 const TWO: RoundSize = { ...ANY, keysMax: 2 };
 
-test("graves: tombstones of an earlier life are found by a scan, and are ripe a round later", () => {
+test("tombstone index: a scan finds tombstones of earlier boots, which are eligible one round later", () => {
   const all = tombstones(100);
   all.setPartitions([3]);
   while (!all.isScanned) all.scan(2);
@@ -51,7 +51,7 @@ test("graves: tombstones of an earlier life are found by a scan, and are ripe a 
   assert.equal(all.count, 0);
 });
 
-test("graves: another layout changes nothing for partitions that are kept", () => {
+test("tombstone index: a layout change does not affect partitions that are still tracked", () => {
   const all = tombstones(100);
   all.setPartitions([3, 4]);
   all.scan(5);
@@ -67,7 +67,7 @@ test("graves: another layout changes nothing for partitions that are kept", () =
   assert.equal(all.count, 0);
 });
 
-test("graves: more than can be remembered are scanned for again when there is room", () => {
+test("tombstone index: tombstones beyond the capacity are found by a later scan", () => {
   const few = tombstones(2);
   few.setPartitions([3]);
   const found: string[] = [];
@@ -83,7 +83,7 @@ test("graves: more than can be remembered are scanned for again when there is ro
   }
 });
 
-test("graves: what is stored where a full scan has been is scanned for again", () => {
+test("tombstone index: a partition that overflowed the index is scanned again", () => {
   const full = tombstones(2);
   full.setPartitions([3]);
   full.scan(6);
@@ -94,7 +94,7 @@ test("graves: what is stored where a full scan has been is scanned for again", (
   assert.ok(!full.isScanned);
 });
 
-test("graves: one that is found again is not remembered twice", () => {
+test("tombstone index: a key that is found again is tracked once", () => {
   const some = tombstones(100);
   some.onRow(1, keys[0]!, TOMBSTONE);
   some.takeBatch(ANY);
@@ -105,7 +105,7 @@ test("graves: one that is found again is not remembered twice", () => {
   assert.equal(some.count, 1);
 });
 
-test("graves: those that cannot go leave room for others, though a scan finds them first", () => {
+test("tombstone index: blocked tombstones leave capacity for others, even if scanned first", () => {
   const few = tombstones(2);
   few.setPartitions([3]);
   const found = new Set<string>();
@@ -119,7 +119,7 @@ test("graves: those that cannot go leave room for others, though a scan finds th
   assert.equal(found.size, 5);
 });
 
-test("graves: a round is as large as its question may be, and the rest comes in the next", () => {
+test("tombstone index: a batch respects the key and byte limits, and the rest follows later", () => {
   const all = tombstones(100);
   for (let index = 0; index < 6; index++) all.onRow(1, keys[index]!, TOMBSTONE);
   all.takeBatch(ANY);
@@ -129,7 +129,7 @@ test("graves: a round is as large as its question may be, and the rest comes in 
   assert.equal(all.takeBatch({ keysMax: 2, bytesMax: 1 }).length, 1);
 });
 
-test("graves: however many cannot go, the others go", () => {
+test("tombstone index: no number of blocked tombstones starves the others", () => {
   for (const [capacity, keysMax, slice] of [
     [1, 1, 2],
     [2, 1, 2],
@@ -154,7 +154,7 @@ test("graves: however many cannot go, the others go", () => {
           all.done(key);
         }
       }
-      assert.equal(gone.size, 3, `room for ${capacity}, rounds of ${keysMax}, ${stuck} that stay`);
+      assert.equal(gone.size, 3, `capacity ${capacity}, batches of ${keysMax}, ${stuck} blocked`);
     }
   }
 });

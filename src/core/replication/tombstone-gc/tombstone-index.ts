@@ -1,16 +1,17 @@
 /**
- * Where the tombstones of the keys lie that this node leads: those that were stored in this life
- * are remembered, those of earlier lives are found by one scan of each partition.
+ * Tracks the tombstones of the keys for which this node leads GC. Tombstones written during this
+ * boot are tracked as they are stored, and older ones are found by one scan of each partition.
  *
- *     stored ─▶ fresh ──a round later──▶ ripe ─▶ tried in a round ─▶ done
- *                                         ▲                       └─ not clear: the next but one
+ *     stored ─▶ fresh ──one round later──▶ eligible ─▶ in a round ─▶ done
+ *                                             ▲                   └─ blocked: skips one round
  *
- * What was tried takes nobody's room until the next round begins, found again or not, and later not
- * all of the room: those that cannot go for long leave some to others.
+ * Keys in a round do not count toward the capacity until the next round starts, even if a scan
+ * finds them again. Retried keys then get only part of the capacity, so tombstones that stay
+ * blocked cannot starve the others.
  *
- * Values that will expire become tombstones by themselves: their partitions are scanned again now
- * and then. More than can be remembered is left to another scan. That a key is here says only that
- * it had a tombstone: whoever takes it looks.
+ * Values with a TTL expire without a write, so their partitions are rescanned periodically.
+ * Tombstones beyond the capacity are also left to a later scan. An entry means only that the key
+ * once had a tombstone, so the caller must check the row.
  */
 import type { Key } from "../../model/ring/key.ts";
 import { PartitionCursor } from "../../storage/partition-cursor.ts";
@@ -23,16 +24,16 @@ export interface TombstoneRef {
   readonly key: Key;
 }
 
-/** What a question of a round has room for. */
+/** The limits on the tombstones of one round. */
 export interface RoundSize {
   readonly keysMax: number;
   readonly bytesMax: number;
 }
 
-/** What was tried takes so much of the room at most. */
+/** Retried keys may fill at most this fraction of the capacity. */
 const RETRY_RATIO = 3 / 4;
 
-/** Of one in a question, besides its key. */
+/** The encoded size of a tombstone in a request, excluding its key. */
 const TOMBSTONE_BYTES = 10;
 
 export class TombstoneIndex {
@@ -42,11 +43,11 @@ export class TombstoneIndex {
   #fresh: Map<Key, number> = new Map();
   #eligible: Map<Key, number> = new Map();
   readonly #inRound: Map<Key, number> = new Map();
-  /** To be scanned; the first of them from there on. */
+  /** The partitions to scan. `#cursor` is the position in the first one. */
   #unscanned: Set<number> = new Set();
-  /** There was no room for something of them: to be scanned again. */
+  /** The partitions to scan again, for example because a tombstone did not fit in the index. */
   #missed: Set<number> = new Set();
-  /** Values in them will expire. */
+  /** The partitions that contain values with a TTL. */
   readonly #expiring: Set<number> = new Set();
   /** The scan of the first unscanned partition, once it has started. */
   #cursor: PartitionCursor | undefined = undefined;
@@ -64,7 +65,7 @@ export class TombstoneIndex {
     return this.#unscanned.size === 0 && this.#missed.size === 0;
   }
 
-  /** Which partitions to look after. Of those that it has looked after before it knows the rest. */
+  /** Sets the partitions to track. Only those that are new need a scan. */
   setPartitions(partitions: readonly number[]): void {
     const before = this.#owned;
     const owned = (this.#owned = new Set(partitions));
@@ -76,27 +77,27 @@ export class TombstoneIndex {
       for (const partition of some) if (!owned.has(partition)) some.delete(partition);
     }
     for (const partition of owned) if (!before.has(partition)) this.#unscanned.add(partition);
-    // The first one is in the middle of its scan.
+    // Keep the cursor only if the partition that it is scanning is still tracked.
     if (first === undefined || !owned.has(first)) this.#cursor = undefined;
   }
 
-  /** A row that may be over, now or at some time. */
+  /** Tracks a row that is a tombstone or may expire completely. */
   onRow(partition: number, key: Key, row: Uint8Array): void {
     if (!this.#track(partition, key, row)) this.#missed.add(partition);
   }
 
-  /** Of what was to expire, some may have. */
+  /** Schedules a scan of the partitions with TTL values, some of which may have expired. */
   rescanExpiring(): void {
     for (const partition of this.#expiring) this.#missed.add(partition);
     this.#expiring.clear();
   }
 
-  /** It was tried, and is no tombstone any more. */
+  /** Removes a key of the current round that no longer has a tombstone. */
   done(key: Key): void {
     this.#inRound.delete(key);
   }
 
-  /** Looks at the next rows that may be tombstones of an earlier life. */
+  /** Scans up to `rows` more rows for untracked tombstones. */
   scan(rows: number): void {
     const capacity = this.#trackedMax - this.count;
     if (capacity <= 0) return;
@@ -105,7 +106,7 @@ export class TombstoneIndex {
     }
     const [partition] = this.#unscanned;
     if (partition === undefined) return;
-    // No more than there is room for, whatever they are: nothing is looked at twice.
+    // Read no more rows than the index can take, so that no row has to be read twice.
     const limit = Math.min(rows, capacity);
     const cursor = this.#cursor ?? new PartitionCursor(this.#store, partition);
     for (const { key, row } of cursor.read(limit).entries) {
@@ -115,7 +116,7 @@ export class TombstoneIndex {
     if (cursor.isDone) this.#unscanned.delete(partition);
   }
 
-  /** The next round tries what is ripe, as much as it may; what was found meanwhile is ripe. */
+  /** Returns the next round's batch of eligible keys, and makes the fresh keys eligible. */
   takeBatch({ keysMax, bytesMax }: RoundSize): readonly TombstoneRef[] {
     const tried: TombstoneRef[] = [];
     let bytes = 0;
