@@ -14,15 +14,19 @@ const HEADING = "\n## Commands\n";
 export function withCommands(page: string): string {
   const groups = COMMAND_GROUPS.flatMap(({ name, commands }) => [
     `\n### ${name[0]!.toUpperCase()}${name.slice(1)}\n`,
-    "| | | when others write at the same time |\n|---|---|---|",
+    "| Command | Description | Concurrent writes |\n|---|---|---|",
     ...commands.map(({ name: command, summary, concurrencyNote = "" }) => {
       return `| ${shown(command)} | ${summary} | ${concurrencyNote} |`.replace("|  |", "| |");
     }),
   ]);
-  const refused = UNSUPPORTED_COMMANDS.map(
+  const unsupported = UNSUPPORTED_COMMANDS.map(
     ([names, why]) => `| ${names.split(" ").map(shown).join(" ")} | ${why} |`,
   );
-  const lines = [...groups, "\n### Refused\n\n| | why |\n|---|---|", ...refused];
+  const lines = [
+    ...groups,
+    "\n### Unsupported commands\n\n| Commands | Reason |\n|---|---|",
+    ...unsupported,
+  ];
   return `${page.slice(0, page.indexOf(HEADING))}${HEADING}${lines.join("\n")}\n`;
 }
 

@@ -1,4 +1,7 @@
-/** The same drawn commands go to a node and to a real Redis, and the same bytes must come back. */
+/**
+ * A differential test: it sends the same random commands to a node and to a real Redis server, and
+ * expects identical reply bytes.
+ */
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { tmpdir } from "node:os";
@@ -13,7 +16,7 @@ import { redisNode, RawRedisClient } from "../support/raw-redis-client.ts";
 const COMMANDS = 25 * Number(process.env["GRAMME_TEST_SEEDS"] ?? 200);
 const { path, skip } = redisProgram("redis-server");
 
-/** Of an error the first word counts. Redis has a zero with a sign. */
+/** Reduces an error to its first word, and normalizes the negative zero that Redis can return. */
 function normal(reply: string): string {
   return reply
     .replace(/^(-\w+).*/, "$1")
@@ -23,7 +26,7 @@ function normal(reply: string): string {
 
 for (const protocol of [2, 3]) {
   test(
-    `redis: ${COMMANDS} commands in RESP${protocol} are answered as Redis does`,
+    `redis: replies to ${COMMANDS} random commands in RESP${protocol} as Redis does`,
     { skip },
     async (t) => {
       const [port = 0] = await freePorts(1);
@@ -33,11 +36,11 @@ for (const protocol of [2, 3]) {
       t.after(() => redis.kill());
       let output = "";
       redis.stdout.on("data", (chunk) => (output += String(chunk)));
-      await until("Redis is there", () => output.includes("Ready to accept"));
+      await until("redis-server is ready", () => output.includes("Ready to accept"));
       await using node = await redisNode();
       using ours = new RawRedisClient(node.port);
       using theirs = new RawRedisClient(port);
-      for (const payload of [ours, theirs]) await payload.send(`HELLO ${protocol}`);
+      for (const client of [ours, theirs]) await client.send(`HELLO ${protocol}`);
       const random = new Random(protocol);
       for (let count = 0; count < COMMANDS; count++) {
         const command = drawCommand(random);

@@ -1,6 +1,6 @@
 /**
- * The two clients that most programs have, as they come: what they send by themselves is answered
- * so that they go on.
+ * Tests ioredis and node-redis, the two most common Node.js clients, including the commands that
+ * they send automatically when they connect.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -10,7 +10,7 @@ import { Redis } from "ioredis";
 import { freePorts } from "../support/ports.ts";
 import { redisNode } from "../support/raw-redis-client.ts";
 
-test("ioredis", async () => {
+test("ioredis: connects, pipelines and runs transactions", async () => {
   await using node = await redisNode();
   const redis = new Redis(node.port, { connectionName: "shop", db: 2 });
   try {
@@ -30,7 +30,7 @@ test("ioredis", async () => {
   }
 });
 
-test("node-redis", async () => {
+test("node-redis: connects, runs transactions and reports errors", async () => {
   await using node = await redisNode();
   const redis = createClient({ url: `redis://127.0.0.1:${node.port}/1` });
   await redis.connect();
@@ -45,7 +45,7 @@ test("node-redis", async () => {
   }
 });
 
-test("a program and its Redis clients see the same keys", async () => {
+test("redis: an embedding application and its Redis clients see the same keys", async () => {
   const [port = 0] = await freePorts(1);
   const node = { id: "n0", listen: "127.0.0.1:0" };
   await using db = await open({ node, redis: { listen: `127.0.0.1:${port}` } });
@@ -64,7 +64,7 @@ test("a program and its Redis clients see the same keys", async () => {
   }
 });
 
-test("other machines are served only when that was said", async () => {
+test("redis: rejects a public listen address unless anonymous access is allowed", async () => {
   const node = { id: "n0", listen: "127.0.0.1:0" };
   const opening = open({ node, redis: { listen: "0.0.0.0:0" } });
   await assert.rejects(

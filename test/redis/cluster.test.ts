@@ -1,4 +1,7 @@
-/** The door for clients that know slots: each key is asked for at its home, also when one dies. */
+/**
+ * Tests the Redis Cluster listener: clients route each key to its preferred coordinator, and keep
+ * working after a node stops.
+ */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Cluster } from "ioredis";
@@ -7,7 +10,7 @@ import { RespServer } from "#src/gateway/redis/resp-server.ts";
 import { freePorts } from "../support/ports.ts";
 import { RawRedisClient } from "../support/raw-redis-client.ts";
 
-test("redis cluster: an ioredis cluster client, before and after a member is gone", async () => {
+test("redis cluster: serves an ioredis cluster client before and after a node stops", async () => {
   const ports = await freePorts(3);
   const peers = ports.map((port, index) => ({ id: `n${index}`, address: `127.0.0.1:${port}` }));
   const nodes: RunningNode[] = await Promise.all(
@@ -21,10 +24,13 @@ test("redis cluster: an ioredis cluster client, before and after a member is gon
     const keys = Array.from({ length: 60 }, (_, index) => `k${index}`);
     await Promise.all(keys.map((key) => redis.set(key, key)));
     const counted = servers.map(({ commandCount }) => commandCount);
-    assert.ok(Math.min(...counted) > 10, `each is asked for its own: ${counted.join()}`);
-    using payload = new RawRedisClient(servers[0]!.port);
-    assert.match(await payload.send("CLUSTER INFO"), /cluster_state:ok[^]*cluster_slots_ok:16384/);
-    assert.match(await payload.send("SELECT 1"), /not allowed in cluster mode/);
+    assert.ok(
+      Math.min(...counted) > 10,
+      `every node should receive commands for its slots: ${counted.join()}`,
+    );
+    using client = new RawRedisClient(servers[0]!.port);
+    assert.match(await client.send("CLUSTER INFO"), /cluster_state:ok[^]*cluster_slots_ok:16384/);
+    assert.match(await client.send("SELECT 1"), /not allowed in cluster mode/);
     const parts = await Promise.all(redis.nodes("master").map((node) => node.dbsize()));
     assert.equal(
       parts.reduce((sum, part) => sum + part, 0),

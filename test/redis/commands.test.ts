@@ -1,6 +1,6 @@
 /**
- * Commands with their replies, as a person would note them: bulk strings without their lengths, a
- * line break as a space.
+ * Scenarios of commands and their expected replies. For readability, replies omit the lengths of
+ * bulk strings and use a space in place of CRLF.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -8,20 +8,20 @@ import { redisNode, RawRedisClient } from "../support/raw-redis-client.ts";
 
 const WRONG = "-WRONGTYPE Operation against a key holding the wrong kind of value";
 
-async function holds(scenario: string): Promise<void> {
+async function assertScenario(scenario: string): Promise<void> {
   await using node = await redisNode();
-  using payload = new RawRedisClient(node.port);
+  using client = new RawRedisClient(node.port);
   for (const line of scenario.trim().split("\n")) {
     const [command = "", reply = ""] = line.trim().split(/ +→ ?/);
-    const received = (await payload.send(...command.split("; ")))
+    const received = (await client.send(...command.split("; ")))
       .replaceAll(/\$\d+\r\n/g, "")
       .replaceAll("\r\n", " ");
     assert.equal(received.trimEnd(), reply, command);
   }
 }
 
-test("SET and its relatives", async () => {
-  await holds(`
+test("redis commands: SET and its variants honor conditions and expiry", async () => {
+  await assertScenario(`
     SET lock a NX EXAT 4000000000 → +OK
     SET lock b NX PX 900000      → $-1
     SET lock b XX GET KEEPTTL    → a
@@ -56,8 +56,8 @@ test("SET and its relatives", async () => {
   `);
 });
 
-test("numbers", async () => {
-  await holds(`
+test("redis commands: increments update numbers and reject other strings", async () => {
+  await assertScenario(`
     INCR n                       → :1
     INCRBY n 41                  → :42
     DECR n                       → :41
@@ -75,8 +75,8 @@ test("numbers", async () => {
   `);
 });
 
-test("keys and how long they live", async () => {
-  await holds(`
+test("redis commands: key commands report type, existence and expiry", async () => {
+  await assertScenario(`
     SET a 1                      → +OK
     HSET h f 1                   → :1
     TYPE a                       → +string
@@ -105,8 +105,8 @@ test("keys and how long they live", async () => {
   `);
 });
 
-test("hashes", async () => {
-  await holds(`
+test("redis commands: hashes support field reads, writes and increments", async () => {
+  await assertScenario(`
     HSET h a 1 b 2               → :2
     HSET h a 3 c 4               → :1
     HMSET h d 5                  → +OK
@@ -139,8 +139,8 @@ test("hashes", async () => {
   `);
 });
 
-test("sets", async () => {
-  await holds(`
+test("redis commands: sets support membership, pops and set algebra", async () => {
+  await assertScenario(`
     SADD s a a b                 → :2
     SADD s b c                   → :1
     SCARD s                      → :3
@@ -165,8 +165,8 @@ test("sets", async () => {
   `);
 });
 
-test("all keys of a database", async () => {
-  await holds(`
+test("redis commands: keyspace commands list, count and flush a database", async () => {
+  await assertScenario(`
     DBSIZE                       → :0
     RANDOMKEY                    → $-1
     SET user:1 x                 → +OK
@@ -193,8 +193,8 @@ test("all keys of a database", async () => {
   `);
 });
 
-test("sorted sets", async () => {
-  await holds(`
+test("redis commands: sorted sets support updates, ranges and pops", async () => {
+  await assertScenario(`
     ZADD z 1 a 2 b 3 c           → :3
     ZADD z CH 1 a 5 b 4 d        → :2
     ZADD z GT 4 b 9 c            → :0
@@ -233,8 +233,8 @@ test("sorted sets", async () => {
   `);
 });
 
-test("EXEC depends on what WATCH has seen", async () => {
-  await holds(`
+test("redis commands: EXEC aborts if a watched key has changed", async () => {
+  await assertScenario(`
     SET a 1                               → +OK
     WATCH a b                             → +OK
     MULTI; WATCH a; APPEND a x; EXEC      → +OK -ERR WATCH inside MULTI is not allowed +QUEUED *1 :2

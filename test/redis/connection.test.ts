@@ -7,10 +7,10 @@ import { generateToken, hashToken } from "#src/gateway/auth/token.ts";
 import { writeTokens } from "#src/gateway/auth/token-file.ts";
 import { redisNode, RawRedisClient } from "../support/raw-redis-client.ts";
 
-test("a connection says who it is, and is told what it asks", async () => {
+test("redis connection: handles PING, SELECT, HELLO, CLIENT and RESET", async () => {
   await using node = await redisNode();
-  using payload = new RawRedisClient(node.port);
-  const one = await payload.send(
+  using client = new RawRedisClient(node.port);
+  const one = await client.send(
     "PING",
     "ping you",
     "*1\r\n$4\r\nPING",
@@ -24,27 +24,27 @@ test("a connection says who it is, and is told what it asks", async () => {
       "-ERR unknown command 'NO', with args beginning with: \r\n",
   );
   assert.equal(
-    await payload.send("GET", "CLIENT", "CLIENT NO"),
+    await client.send("GET", "CLIENT", "CLIENT NO"),
     [
       "-ERR wrong number of arguments for 'get' command\r\n",
       "-ERR wrong number of arguments for 'client' command\r\n",
       "-ERR unknown subcommand 'NO'.\r\n",
     ].join(""),
   );
-  assert.equal(await payload.send("CLIENT GETNAME"), "$-1\r\n");
-  const hello = await payload.send(
+  assert.equal(await client.send("CLIENT GETNAME"), "$-1\r\n");
+  const hello = await client.send(
     "HELLO 3 SETNAME me",
     "CLIENT GETNAME",
     "CLIENT SETINFO lib-name x",
   );
   assert.match(hello, /^%7\r\n\$6\r\nserver\r\n.*proto\r\n:3\r\n.*%?\$2\r\nme\r\n\+OK\r\n$/s);
-  const line = await payload.send("CLIENT LIST", "HELLO 4", "AUTH x");
+  const line = await client.send("CLIENT LIST", "HELLO 4", "AUTH x");
   assert.match(line, /^=\d+\r\ntxt:id=1 addr=127\.0\.0\.1:\d+ .* name=me .* lib-name=x lib-ver=\n/);
   assert.match(line, /-NOPROTO .*-ERR AUTH <password> called without any password/s);
-  assert.equal(await payload.send("RESET", "CLIENT GETNAME"), "+RESET\r\n$-1\r\n");
+  assert.equal(await client.send("RESET", "CLIENT GETNAME"), "+RESET\r\n$-1\r\n");
 });
 
-test("what was sent before the end is answered, also before a mistake", async () => {
+test("redis connection: sends pending replies before QUIT, a protocol error or a half-close", async () => {
   await using node = await redisNode();
   using one = new RawRedisClient(node.port);
   assert.equal(await one.readUntilClose("PING", "QUIT", "PING"), "+PONG\r\n+OK\r\n");
@@ -56,22 +56,22 @@ test("what was sent before the end is answered, also before a mistake", async ()
   assert.equal(await three.readUntilClose(), "+PONG\r\n+PONG\r\n");
 });
 
-test("replies can be turned off, and others' connections ended", async () => {
+test("redis connection: CLIENT REPLY suppresses replies, and CLIENT KILL closes connections", async () => {
   await using node = await redisNode();
-  using payload = new RawRedisClient(node.port);
-  assert.equal(await payload.send("CLIENT REPLY SKIP", "PING a", "PING b"), "$1\r\nb\r\n");
-  assert.equal(await payload.send("CLIENT REPLY OFF", "PING a", "CLIENT REPLY ON"), "+OK\r\n");
+  using client = new RawRedisClient(node.port);
+  assert.equal(await client.send("CLIENT REPLY SKIP", "PING a", "PING b"), "$1\r\nb\r\n");
+  assert.equal(await client.send("CLIENT REPLY OFF", "PING a", "CLIENT REPLY ON"), "+OK\r\n");
   using other = new RawRedisClient(node.port);
   assert.equal(await other.send("CLIENT ID"), ":2\r\n");
   const ended = other.readUntilClose();
   assert.equal(
-    await payload.send("CLIENT KILL ID 2", "CLIENT KILL 1:1"),
+    await client.send("CLIENT KILL ID 2", "CLIENT KILL 1:1"),
     ":1\r\n-ERR No such client\r\n",
   );
   assert.equal(await ended, "");
 });
 
-test("where there are tokens nothing is done for strangers, and for others what theirs allow", async () => {
+test("redis connection: requires authentication and enforces grants when tokens are configured", async () => {
   const dir = mkdtempSync(join(tmpdir(), "gramme-tokens-"));
   try {
     const tokens = join(dir, "tokens");
@@ -82,13 +82,13 @@ test("where there are tokens nothing is done for strangers, and for others what 
     ] as const;
     writeTokens(tokens, [{ name: "shop", hash: hashToken(secret), grants, expiresMs: undefined }]);
     await using node = await redisNode({ tokens });
-    using payload = new RawRedisClient(node.port);
+    using client = new RawRedisClient(node.port);
     const wrong = "-WRONGPASS invalid username-password pair or user is disabled.\r\n";
-    payload.socket.write(`PING\r\nAUTH no\r\nAUTH eve ${secret}\r\nAUTH ${secret}\r\nPING\r\n`);
-    const start = await payload.send("PING");
+    client.socket.write(`PING\r\nAUTH no\r\nAUTH eve ${secret}\r\nAUTH ${secret}\r\nPING\r\n`);
+    const start = await client.send("PING");
     const noAuth = "-NOAUTH Authentication required.\r\n";
     assert.equal(start, `${noAuth}${wrong}${wrong}+OK\r\n+PONG\r\n+PONG\r\n`);
-    const done = await payload.send(
+    const done = await client.send(
       "SET cart:1 x",
       "GET cart:1",
       "KEYS *",
@@ -111,26 +111,19 @@ test("where there are tokens nothing is done for strangers, and for others what 
   }
 });
 
-test("the table of commands can be asked", async () => {
+test("redis connection: serves COMMAND, INFO, CONFIG and MULTI", async () => {
   await using node = await redisNode();
-  using payload = new RawRedisClient(node.port);
-  const info = await payload.send("COMMAND INFO ping no", "COMMAND GETKEYS PING");
+  using client = new RawRedisClient(node.port);
+  const info = await client.send("COMMAND INFO ping no", "COMMAND GETKEYS PING");
   assert.match(info, /^\*2\r\n\*10\r\n\$4\r\nping\r\n:-1\r\n\*1\r\n\+fast\r\n:0\r\n:0\r\n:0\r\n/);
   assert.match(info, /\$-1\r\n-ERR The command has no key arguments\r\n$/);
-  assert.match(
-    await payload.send("COMMAND DOCS ping"),
-    /summary\r\n.*group\r\n\$10\r\nconnection/s,
-  );
-  assert.match(await payload.send("INFO server"), /redis_version:7\.2\.4\r\n/);
-  const config = await payload.send(
-    "CONFIG GET save appendonly",
-    "CONFIG SET a b",
-    "CONFIG GET a*",
-  );
+  assert.match(await client.send("COMMAND DOCS ping"), /summary\r\n.*group\r\n\$10\r\nconnection/s);
+  assert.match(await client.send("INFO server"), /redis_version:7\.2\.4\r\n/);
+  const config = await client.send("CONFIG GET save appendonly", "CONFIG SET a b", "CONFIG GET a*");
   assert.match(config, /^\*4\r\n.*\+OK\r\n.*\$1\r\na\r\n\$1\r\nb\r\n$/s);
-  assert.equal(await payload.send("MULTI", "PING", "EXEC"), "+OK\r\n+QUEUED\r\n*1\r\n+PONG\r\n");
+  assert.equal(await client.send("MULTI", "PING", "EXEC"), "+OK\r\n+QUEUED\r\n*1\r\n+PONG\r\n");
   assert.match(
-    await payload.send("MULTI", "NO", "EXEC", "EXEC"),
+    await client.send("MULTI", "NO", "EXEC", "EXEC"),
     /^\+OK\r\n-ERR.*-EXECABORT .*-ERR EXEC/s,
   );
 });

@@ -1,6 +1,6 @@
 /**
- * Libraries and tools that people have, as they come, at both doors of three processes: while all
- * are there, and when one was killed that is the home of a third of the keys.
+ * Runs unmodified Redis libraries and tools against both listeners of a three-process cluster. Each
+ * runs with all nodes up, and again after the coordinator of a third of the keys is killed.
  */
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
@@ -26,7 +26,7 @@ interface Lock {
   release(): Promise<unknown>;
 }
 
-/** Its package does not export its types. */
+/** The redlock package does not export its types. */
 const { default: Redlock } = createRequire(import.meta.url)("redlock") as {
   default: new (
     clients: unknown[],
@@ -46,9 +46,9 @@ const url = `redis://127.0.0.1:${port}`;
 const roots = { rootNodes: [{ url: `redis://127.0.0.1:${slotPort}` }] };
 const seeds = [{ host: "127.0.0.1", port: slotPort }];
 
-testAll("three nodes");
+testAll("all nodes up");
 
-test("a home is killed while ioredis writes, plain and by slots: what was stored is there", async (t) => {
+test("ioredis: loses no acknowledged write when a coordinator is killed, on either listener", async (t) => {
   const bySlots = new Cluster(seeds).on("error", () => {});
   t.after(() => bySlots.disconnect());
   const writers = [bySlots, cluster.clients[0]].map(async (client, index) => {
@@ -59,27 +59,27 @@ test("a home is killed while ioredis writes, plain and by slots: what was stored
     for (let i = 0; i < 200; i++) assert.equal(await client.get(`w${index}:${i}`), `${i}`);
   });
   await Promise.all(writers);
-  await eventually("it is listed no more", async () => {
+  await eventually("CLUSTER SLOTS omits the killed node", async () => {
     assert.ok(
       !JSON.stringify(await bySlots.cluster("SLOTS")).includes(`,${cluster.slotPorts[2]},`),
     );
   });
 });
 
-testAll("one was killed");
+testAll("one node killed");
 
 function testAll(state: string): void {
   for (const isClusterAware of [false, true]) {
-    const name = `${state}, ${isClusterAware ? "by slots" : "plain"}`;
-    test(`connect-redis on node-redis: ${name}`, () => sessions(isClusterAware));
-    test(`cache-manager on keyv: ${name}`, () => cache(isClusterAware));
-    test(`unstorage on ioredis: ${name}`, () => storage(isClusterAware));
+    const name = `${state}, ${isClusterAware ? "cluster client" : "standalone client"}`;
+    test(`connect-redis works on node-redis: ${name}`, () => sessions(isClusterAware));
+    test(`cache-manager works on keyv: ${name}`, () => cache(isClusterAware));
+    test(`unstorage works on ioredis: ${name}`, () => storage(isClusterAware));
   }
-  test(`rate limits and locks by their scripts: ${state}`, () => scripts(state));
-  test(`redis-py: ${state}`, python, async () => {
+  test(`rate-limit and lock scripts work: ${state}`, () => scripts(state));
+  test(`redis-py works: ${state}`, python, async () => {
     await run(python.path, ["test/support/redis-client.py", `${port}`, `${slotPort}`]);
   });
-  test(`redis-cli and redis-benchmark: ${state}`, tools, commandLine);
+  test(`redis-cli and redis-benchmark work: ${state}`, tools, commandLine);
 }
 
 async function sessions(isClusterAware: boolean): Promise<void> {
@@ -124,7 +124,7 @@ async function storage(isClusterAware: boolean): Promise<void> {
   try {
     for (const key of KEYS) await items.setItem(key, { key }, { ttl: 100 });
     for (const key of KEYS) assert.deepEqual(await items.getItem(key), { key });
-    // It asks a single node, which in a Redis Cluster has a part of them.
+    // unstorage lists keys on a single node, which in cluster mode returns only its share.
     if (!isClusterAware) assert.deepEqual((await items.getKeys()).sort(), KEYS.toSorted());
     await items.removeItem("k0");
     assert.equal(await items.hasItem("k0"), false);

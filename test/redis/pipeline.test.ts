@@ -7,7 +7,7 @@ import { RespServer } from "#src/gateway/redis/resp-server.ts";
 import { freePorts } from "../support/ports.ts";
 import { redisNode, RawRedisClient } from "../support/raw-redis-client.ts";
 
-test("what is sent together is done in its order, also where another node owns the key", async () => {
+test("redis pipeline: runs commands on a key in order, even if another node owns the key", async () => {
   const ports = await freePorts(2);
   const peers = ports.map((port, index) => ({ id: `n${index}`, address: `127.0.0.1:${port}` }));
   const [one, other] = await Promise.all(
@@ -18,7 +18,7 @@ test("what is sent together is done in its order, also where another node owns t
   await Promise.all([one!.connected(5_000), other!.connected(5_000)]);
   const server = await RespServer.start(one!, one!.host, { listen: "127.0.0.1:0" });
   try {
-    using payload = new RawRedisClient(server.port);
+    using client = new RawRedisClient(server.port);
     const rounds = Array.from({ length: 10 }, (_, index) => [
       `SET k${index} ${index}`,
       `INCR k${index}`,
@@ -34,18 +34,18 @@ test("what is sent together is done in its order, also where another node owns t
       const multi = `+OK\r\n+QUEUED\r\n+QUEUED\r\n*2\r\n:${length + 1}\r\n$${length + 1}\r\n${text}x\r\n`;
       return `+OK\r\n:${text}\r\n$${length}\r\n${text}\r\n${multi}`;
     });
-    assert.equal(await payload.send(...rounds.flat()), expected.join(""));
+    assert.equal(await client.send(...rounds.flat()), expected.join(""));
   } finally {
     await server.close();
     await Promise.all([one!.stop(), other!.stop()]);
   }
 });
 
-test("who does not read his replies is not read from, and loses none", async () => {
+test("redis pipeline: applies backpressure to a slow reader without losing replies", async () => {
   await using node = await redisNode({}, { limits: { clientOutboundBytesMax: 64 * 1024 } });
-  using payload = new RawRedisClient(node.port);
+  using client = new RawRedisClient(node.port);
   const value = "x".repeat(50_000);
-  await payload.send(`*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$${value.length}\r\n${value}`);
+  await client.send(`*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$${value.length}\r\n${value}`);
   const count = 200;
   const socket = connect(node.port, "127.0.0.1");
   socket.end("GET k\r\n".repeat(count));
@@ -55,11 +55,11 @@ test("who does not read his replies is not read from, and loses none", async () 
   assert.equal(bytes, count * (value.length + "$50000\r\n\r\n".length));
 });
 
-test("of more commands than a node takes at a time none is refused", async () => {
+test("redis pipeline: queues commands beyond the in-flight limit instead of rejecting them", async () => {
   await using node = await redisNode({}, { request: { inFlightMax: 8 } });
   const lines = Array.from({ length: 200 }, (_, index) => `SET k${index} v`);
-  const conversations = [1, 2, 3].map(() => new RawRedisClient(node.port));
-  const received = await Promise.all(conversations.map((payload) => payload.send(...lines)));
+  const clients = [1, 2, 3].map(() => new RawRedisClient(node.port));
+  const received = await Promise.all(clients.map((client) => client.send(...lines)));
   for (const replies of received) assert.equal(replies, "+OK\r\n".repeat(200));
-  for (const payload of conversations) payload[Symbol.dispose]();
+  for (const client of clients) client[Symbol.dispose]();
 });

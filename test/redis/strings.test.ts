@@ -2,11 +2,11 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { redisNode, RawRedisClient } from "../support/raw-redis-client.ts";
 
-test("texts are stored, read, measured and deleted", async () => {
+test("redis strings: sets, gets, measures and deletes values", async () => {
   await using node = await redisNode();
-  using payload = new RawRedisClient(node.port);
+  using client = new RawRedisClient(node.port);
   assert.equal(
-    await payload.send(
+    await client.send(
       "SET a hello",
       "GET a",
       "GET b",
@@ -18,27 +18,27 @@ test("texts are stored, read, measured and deleted", async () => {
     "+OK\r\n$5\r\nhello\r\n$-1\r\n:5\r\n:0\r\n+OK\r\n*3\r\n$1\r\n1\r\n$-1\r\n$1\r\n2\r\n",
   );
   assert.equal(
-    await payload.send("EXISTS a a no", "DEL a no b", "EXISTS a b"),
+    await client.send("EXISTS a a no", "DEL a no b", "EXISTS a b"),
     ":2\r\n:2\r\n:0\r\n",
   );
   assert.equal(
-    await payload.send("SET a x PX 1", "SET b y EXAT 1", "SET b"),
+    await client.send("SET a x PX 1", "SET b y EXAT 1", "SET b"),
     "+OK\r\n+OK\r\n-ERR wrong number of arguments for 'set' command\r\n",
   );
   assert.equal(
-    await payload.send("GET b", "SET a x EX 0", "SET a x NO 1"),
+    await client.send("GET b", "SET a x EX 0", "SET a x NO 1"),
     "$-1\r\n-ERR invalid expire time in 'set' command\r\n-ERR syntax error\r\n",
   );
   assert.equal(
-    await payload.send('SET "" x'),
+    await client.send('SET "" x'),
     "-ERR a key needs 1 to 4096 bytes, got 0. Use another key or bucket name.\r\n",
   );
 });
 
-test("GETRANGE counts places as Redis does", async () => {
+test("redis strings: GETRANGE interprets offsets as Redis does", async () => {
   await using node = await redisNode();
-  using payload = new RawRedisClient(node.port);
-  await payload.send("SET k Hello");
+  using client = new RawRedisClient(node.port);
+  await client.send("SET k Hello");
   const cases = [
     [0, 1, "He"],
     [1, -2, "ell"],
@@ -50,9 +50,6 @@ test("GETRANGE counts places as Redis does", async () => {
     [-1, -3, ""],
   ] as const;
   for (const [start, end, part] of cases) {
-    assert.equal(
-      await payload.send(`GETRANGE k ${start} ${end}`),
-      `$${part.length}\r\n${part}\r\n`,
-    );
+    assert.equal(await client.send(`GETRANGE k ${start} ${end}`), `$${part.length}\r\n${part}\r\n`);
   }
 });

@@ -1,4 +1,4 @@
-/** What Redis clients may count on when they come through different nodes at the same time. */
+/** Tests the guarantees for Redis clients that use different nodes concurrently. */
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
 import type { Redis } from "ioredis";
@@ -23,7 +23,7 @@ function assertEachOnce(got: readonly unknown[]): void {
   assert.deepEqual(got.map(String).sort(), NUMBERS.toSorted());
 }
 
-test("three nodes: what is pushed through all is popped once, and nothing appended is lost", async () => {
+test("three nodes: pops each element exactly once and loses no append", async () => {
   await onAllClients((client, number) => client.rpush("jobs", number));
   assertEachOnce(await onAllClients((client) => client.rpoplpush("jobs", "begun")));
   assertEachOnce(await onAllClients((client) => client.lpop("begun")));
@@ -38,7 +38,7 @@ test("three nodes: what is pushed through all is popped once, and nothing append
   assert.equal(await first.bitcount("seen"), NUMBERS.length);
 });
 
-test("three nodes: workers take each job once, and a race for a key has one winner", async () => {
+test("three nodes: workers take each job once, and concurrent renames have one winner", async () => {
   await first.rpush("queue", ...NUMBERS);
   const done = await onAllClients(async (client) => {
     const job = await client.rpoplpush("queue", "working");
@@ -58,30 +58,28 @@ test("three nodes: workers take each job once, and a race for a key has one winn
   assert.deepEqual(await first.lrange("queue", 0, -1), ["job"]);
 });
 
-test("three nodes: what is published at one is heard at the others, in its order", async () => {
+test("three nodes: delivers published messages in order to subscribers on other nodes", async () => {
   const listener = cluster.connect(1);
   const received: string[] = [];
   listener.on("pmessage", (_pattern, _channel, message) => received.push(message));
   await listener.psubscribe("news.*");
-  using payload = new RawRedisClient(cluster.ports[0]!);
+  using raw = new RawRedisClient(cluster.ports[0]!);
   let output = "";
-  payload.socket
-    .on("data", (text) => (output += String(text)))
-    .write("SUBSCRIBE last\r\nGET k\r\n");
-  await until("it listens", () => output.includes("-ERR only"));
+  raw.socket.on("data", (text) => (output += String(text))).write("SUBSCRIBE last\r\nGET k\r\n");
+  await until("the subscription is active", () => output.includes("-ERR only"));
   assert.deepEqual(await first.pubsub("NUMSUB", "last"), ["last", 1]);
   await first.spublish("news.a", "for shard channels");
   await onAllClients((client, number) => client.publish("news.a", number), [first]);
   assert.equal(await first.publish("last", "x"), 1);
-  await until("all is heard", () => received.length >= NUMBERS.length);
+  await until("all messages are received", () => received.length >= NUMBERS.length);
   assert.deepEqual(received, NUMBERS);
-  await until("it is told", () =>
+  await until("the last message is received", () =>
     output.endsWith("*3\r\n$7\r\nmessage\r\n$4\r\nlast\r\n$1\r\nx\r\n"),
   );
-  assert.match(await payload.send("UNSUBSCRIBE", "PUBSUB CHANNELS"), /last\r\n:0\r\n\*0\r\n$/);
+  assert.match(await raw.send("UNSUBSCRIBE", "PUBSUB CHANNELS"), /last\r\n:0\r\n\*0\r\n$/);
 });
 
-test("three nodes: a connection has its own terms, and sees siblings and receipts", async () => {
+test("three nodes: a connection can set request options and read siblings and receipts", async () => {
   const client = cluster.connect(0);
   await client.call("GRAMME.BUCKET", "carts");
   await client.call("GRAMME.OPTIONS", "mode", "siblings", "w", "all");
@@ -97,12 +95,15 @@ test("three nodes: a connection has its own terms, and sees siblings and receipt
   assert.equal(await client.call("GRAMME.DEL", "alice", String(merged)), 1);
   assert.deepEqual((await siblings())[1], ["ink"]);
   assert.equal(await first.get("alice"), null);
-  await assert.rejects(client.call("GRAMME.OPTIONS", "w", "many"), /w is default, one/);
-  await assert.rejects(client.blpop("jobs", 1), /BLPOP is not supported: no node sees/);
+  await assert.rejects(
+    client.call("GRAMME.OPTIONS", "w", "many"),
+    /invalid option 'w': expected default, one/,
+  );
+  await assert.rejects(client.blpop("jobs", 1), /BLPOP is not supported: no node knows/);
   await assert.rejects(client.eval("return 1", 0), /scripts are not supported/);
 });
 
-test("three nodes: in a cas bucket strings have one order of changes", async () => {
+test("three nodes: string commands are linearizable in a cas bucket", async () => {
   const all = [0, 1, 2].map((node) => cluster.connect(node));
   for (const client of all) {
     await client.call("GRAMME.BUCKET", "ids");
@@ -117,12 +118,12 @@ test("three nodes: in a cas bucket strings have one order of changes", async () 
   assert.equal(await client.getdel("lock"), "ab");
   assert.equal(await client.set("lock", "c", "XX"), null);
   await assert.rejects(client.set("lock", "c", "EX", 5, "NX"), /do not expire/);
-  await assert.rejects(client.sadd("set", "a"), /strings alone/);
+  await assert.rejects(client.sadd("set", "a"), /only strings/);
   await second.call("GRAMME.BUCKET", "ids");
   await assert.rejects(second.set("next", "0"), /cas bucket/);
 });
 
-test("three nodes: WAIT counts the owners that hold the writes, and waits for more", async () => {
+test("three nodes: WAIT counts the replicas that store the writes, and waits for more", async () => {
   const client = cluster.connect(0);
   await client.set("a", "1");
   assert.equal(await client.wait(2, 0), 2);

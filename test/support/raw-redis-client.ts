@@ -1,5 +1,6 @@
 /**
- * A node with a door for Redis clients, and a client that says bytes and hears bytes.
+ * Starts a single node with a Redis gateway, and provides a client that sends and receives raw RESP
+ * bytes.
  */
 import { once } from "node:events";
 import { connect, type Socket } from "node:net";
@@ -49,7 +50,9 @@ export class RawRedisClient implements Disposable {
     });
   }
 
-  /** What comes back for these lines. */
+  /**
+   * Sends the lines and returns their raw replies. A trailing `ECHO` marks the end of the replies.
+   */
   async send(...lines: readonly string[]): Promise<string> {
     const end = `$${END.length}\r\n${END}\r\n`;
     this.socket.write(`${lines.join("\r\n")}\r\nECHO "${END}"\r\n`, "latin1");
@@ -57,7 +60,7 @@ export class RawRedisClient implements Disposable {
     return this.#take().slice(0, -end.length);
   }
 
-  /** What comes until the other side closes. */
+  /** Sends the lines and returns everything received until the server closes the connection. */
   async readUntilClose(...lines: readonly string[]): Promise<string> {
     if (lines.length > 0) this.socket.write(`${lines.join("\r\n")}\r\n`, "latin1");
     if (!this.socket.closed) await once(this.socket, "close");

@@ -1,4 +1,4 @@
-"""What a program in Python does with Redis: at a plain port, and at one for clients that know slots."""
+"""Exercises redis-py against the standalone listener and the Redis Cluster listener."""
 import sys
 
 import redis

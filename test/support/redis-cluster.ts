@@ -1,13 +1,15 @@
-/** Three nodes in memory, each a process with both doors for Redis clients. */
+/**
+ * A cluster of three in-memory node processes, each with a standalone and a Redis Cluster listener.
+ */
 import { Redis } from "ioredis";
 import { RunningProcess, SMALL_RING } from "./cli.ts";
 import { at, freePorts } from "./ports.ts";
 
 export class RedisCluster implements AsyncDisposable {
   readonly ports: readonly number[];
-  /** For clients that know slots. */
+  /** The ports of the Redis Cluster listeners. */
   readonly slotPorts: readonly number[];
-  /** One for each node. */
+  /** One client per node. */
   readonly clients: readonly [Redis, Redis, Redis];
   readonly nodes: readonly RunningProcess[];
   readonly #opened: Redis[] = [];
@@ -31,7 +33,7 @@ export class RedisCluster implements AsyncDisposable {
   }
 
   connect(node: number): Redis {
-    // One whose node was killed says so again and again.
+    // A client whose node was killed emits an error on every reconnection attempt.
     const client = new Redis(this.ports[node]!).on("error", () => {});
     this.#opened.push(client);
     return client;

@@ -1,6 +1,6 @@
 /**
- * Redis commands, drawn. In a form a word in small letters stands for one of its kind, `a|b` for
- * one of the two, and `~` for a space within such a choice.
+ * Generates random Redis commands from templates. In a template, a lowercase letter stands for a
+ * value from `KINDS`, `a|b` is a choice, and `~` is a space within a choice.
  */
 import type { Random } from "#src/core/base/random.ts";
 

@@ -1,8 +1,9 @@
 /**
- * Answers leave in the order of their commands, and are ready in any order.
+ * The reply queue of one connection. Commands complete in any order, but their replies must be sent
+ * in command order.
  *
- *     GET a ─▶ place 1 ……………… ready ─▶ written
- *     PING  ─▶ place 2   ready ………………… written behind it
+ *     GET a ─▶ slot 1 ……………… ready ─▶ written
+ *     PING  ─▶ slot 2   ready ………………… written after slot 1
  */
 import type { ResultHandler, SuccessOutcome } from "../../client/request/call.ts";
 import type { ClientRequest } from "../../core/protocol/requests.ts";
@@ -12,19 +13,25 @@ import type { RespReply } from "./resp/reply.ts";
 import type { RedisSession } from "./session/session.ts";
 import { ReplySize } from "./resp/reply-size.ts";
 
-/** Where the replies go. */
+/** The connection to which replies are written. */
 export interface ReplySink {
-  /** Else they wait here, where a value that is stored in this process takes no room. */
+  /**
+   * While this is false, replies wait in the queue, where a value that is already stored in this
+   * process needs no extra memory.
+   */
   readonly isWritable: boolean;
   writeReply(reply: RespReply): void;
-  /** There are fewer replies to come now. */
+  /** Called after replies have left the queue. */
   onDequeued(): void;
 }
 
-/** Where the reply of one command will be: who waits for it is this, and no promise. */
+/**
+ * The placeholder for one command's reply. It receives the store's result directly, which avoids a
+ * promise per command.
+ */
 export class ReplySlot implements ResultHandler<RespReply> {
   readonly isSuppressed: boolean;
-  /** Of a command that takes a while. */
+  /** The start time of an asynchronous command that counts toward the concurrency limit. */
   readonly startedAt: number | undefined;
   reply: RespReply | undefined = undefined;
   next: ReplySlot | undefined = undefined;
@@ -90,7 +97,7 @@ export class ReplyQueue {
     if (ready === this.#first) this.flush();
   }
 
-  /** Tells what is ready, as far as the listener takes it. */
+  /** Writes completed replies in order for as long as the sink is writable. */
   flush(): void {
     const { length } = this;
     let slot = this.#first;

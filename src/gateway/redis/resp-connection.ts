@@ -1,12 +1,13 @@
 /**
- * A Redis client's connection: its commands are begun in their order, and answered in it.
+ * One Redis client connection. Commands start in the order received, and replies are sent in the
+ * same order.
  *
- *     reader ─▶ known, allowed? ─▶ kept for EXEC
- *                     └──────────▶ run ─▶ its place in the line of replies ─▶ one write a turn
+ *     reader ─▶ known, allowed? ─▶ queued for EXEC
+ *                     └──────────▶ run ─▶ slot in the reply queue ─▶ one socket write per tick
  *
- * Commands that a client sends without waiting run side by side, as long as they concern different
- * keys. What cannot begin yet stays where it was received, and when too much waits there we stop
- * reading: TCP tells the client to wait (law 7).
+ * Pipelined commands run concurrently unless they conflict on a key. Commands that cannot start yet
+ * stay in the receive buffer. When that buffer is full, the connection stops reading, and TCP
+ * backpressure slows the client. This keeps memory use bounded.
  */
 import type { Socket } from "node:net";
 import { toFullKey } from "../../client/request/user-key.ts";
@@ -34,16 +35,14 @@ import { InFlightKeys } from "./session/in-flight-keys.ts";
 import { bucketOf } from "./session/keyspace.ts";
 import type { RedisSession } from "./session/session.ts";
 
-/**
- * A TCP connection of a Redis client: what arrives is cut into commands, what leaves is gathered
- * (`socket/turn-socket.ts`).
- */
+/** Receives the events of a `CommandSocket`. */
 
 interface CommandHandler extends SocketHandler {
-  /** There may be whole commands to be read. */
+  /** Called when data has arrived, so the reader may have complete commands. */
   onCommands(): void;
 }
 
+/** A socket that feeds incoming bytes to a `CommandReader` and batches outgoing writes. */
 class CommandSocket extends BatchingSocket<CommandHandler> {
   readonly reader: CommandReader;
 
@@ -63,17 +62,20 @@ class CommandSocket extends BatchingSocket<CommandHandler> {
   }
 }
 
-/** Of somebody who has not said who he is. */
+/** Tighter limits that apply until the client authenticates. */
 const UNAUTHENTICATED_LIMITS: CommandLimits = {
   argsMax: 10,
   argBytesMax: 16 * 1024,
   commandBytesMax: 64 * 1024,
 };
-/** Received and not begun: as much as one read of a socket brings. */
+/** Reading pauses when this many received bytes are unparsed. It is the size of one socket read. */
 const WAITING_BYTES_MAX = 64 * 1024;
-/** Unfinished commands of all connections together: a flood of them must not take all memory. */
+/**
+ * The limit on incomplete commands across all connections, so that a flood of large commands cannot
+ * exhaust memory.
+ */
 const BUFFERED_BYTES_MAX = 512 * 1024 * 1024;
-const BUFFER_FULL = new ErrorReply("OVERLOADED too many large commands arrive at once");
+const BUFFER_FULL = new ErrorReply("OVERLOADED too many large commands are being received at once");
 const QUEUED = new StatusReply("QUEUED");
 const SUBSCRIBE_MODE_COMMANDS = /^(?:.*subscribe|ping|quit|reset)$/;
 const SUBSCRIBE_MODE_ERROR = new ErrorReply(
@@ -94,9 +96,9 @@ export class RespConnection implements CommandHandler, ReplySink {
   readonly #socket: CommandSocket;
   readonly #replies: ReplyQueue;
   readonly #inFlightKeys: InFlightKeys = new InFlightKeys();
-  /** The command that cannot begin yet. */
+  /** The next command, if it is waiting for in-flight commands to finish. */
   #waiting: Invocation<RedisCommand> | undefined = undefined;
-  /** With strangers. */
+  /** Closes the connection if the client does not authenticate in time. */
   readonly #authTimer: NodeJS.Timeout | undefined = undefined;
   #bufferedBytes = 0;
   #isServing = false;
@@ -147,13 +149,16 @@ export class RespConnection implements CommandHandler, ReplySink {
     this.#deps.onClosed(this.#session);
   }
 
-  /** What nobody has asked for cannot be held back by reading less: who lags behind is let go. */
+  /**
+   * Sends pub/sub messages. Pausing reads cannot slow them down, so a subscriber that falls behind
+   * is disconnected.
+   */
   push(pushes: PushReply): void {
     if (this.isWritable) this.writeReply(pushes);
-    else this.destroy("it does not take its messages");
+    else this.destroy("the subscriber is not reading its messages");
   }
 
-  /** Takes nothing more, answers what is open, and closes. */
+  /** Stops accepting commands, sends the pending replies, and then closes. */
   drain(): void {
     this.#session.isClosing = true;
     this.#endWhenDone();
@@ -165,7 +170,7 @@ export class RespConnection implements CommandHandler, ReplySink {
 
   #startAuthTimer(): NodeJS.Timeout {
     const tooLate = (): void => {
-      if (this.#session.user === undefined) this.destroy("it does not say who it is");
+      if (this.#session.user === undefined) this.destroy("the client did not authenticate in time");
     };
     return setTimeout(tooLate, this.#deps.limits.handshakeTimeoutMs);
   }
@@ -176,7 +181,7 @@ export class RespConnection implements CommandHandler, ReplySink {
   }
 
   #serve(): void {
-    // A command that is answered at once ends here again.
+    // A command that completes synchronously re-enters this method through `onDequeued`.
     if (this.#isServing) return;
     this.#isServing = true;
     while (this.#startNext()) continue;
@@ -189,7 +194,7 @@ export class RespConnection implements CommandHandler, ReplySink {
     else this.#socket.resume();
   }
 
-  /** False when there is nothing to begin now. */
+  /** Starts the next command. Returns false if none can start now. */
   #startNext(): boolean {
     if (this.#session.isClosing || this.#isFull || !this.isWritable) return false;
     const next = this.#waiting ?? this.#readNext();
@@ -213,7 +218,7 @@ export class RespConnection implements CommandHandler, ReplySink {
     return isThrottled || length >= this.#deps.limits.clientInFlightMax;
   }
 
-  /** A failure in place of what is no command. */
+  /** Parses the next command. Returns an error reply for malformed input or an invalid command. */
   #readNext(): Invocation<RedisCommand> | ErrorReply | undefined {
     const session = this.#session;
     const { reader } = this.#socket;
@@ -262,7 +267,10 @@ export class RespConnection implements CommandHandler, ReplySink {
     return QUEUED;
   }
 
-  /** How long a command takes that waits on purpose says nothing of the pace. */
+  /**
+   * Reserves the reply's slot in the queue. Blocking commands bypass the concurrency limit, because
+   * their latency does not reflect load.
+   */
   #enqueueReply(result: CommandResult, isBlocking = false): void {
     const isSuppressed = !this.#session.shouldReply();
     const isAsync = result instanceof StoreCall || result instanceof Promise;
@@ -283,22 +291,22 @@ export class RespConnection implements CommandHandler, ReplySink {
   #endWhenDone(): void {
     if (this.#replies.length > 0) return;
     this.#inFlightKeys.end();
-    // An end gives the other side a second to read the rest.
+    // Flush first, because `end` gives the client only one second to read the remaining data.
     if (this.#socket.outboundBytes > 0) return;
     const hasMore = this.#waiting !== undefined || this.#socket.reader.waitingBytes > 0;
     if (this.#session.isClosing || (this.#session.isInputEnded && !hasMore)) {
-      this.#socket.end("it has left");
+      this.#socket.end("the client connection ended");
     }
   }
 }
 
 /**
- * Tells a client that knows slots where a key is at home, now and then.
+ * The minimum time between `MOVED` redirects on one connection.
  *
- * Any member serves any key, so nothing has to be refused. But a client whose map is old goes on
- * taking the longer way, and few ask for a new map by themselves: a `MOVED` makes them. It is told
- * once in a while, and only when the home has just been heard: nobody is sent to a node that is
- * gone, or back and forth.
+ * Every node serves every key, so a redirect is never required. However, a cluster-aware client
+ * with a stale slot map keeps paying for an extra hop, and few clients refresh the map until they
+ * receive `MOVED`. Redirects are occasional and name only a node that recently reported its status,
+ * so that clients are not sent to a dead node or bounced between nodes.
  */
 
 const REDIRECT_INTERVAL_MS = 1_000;
@@ -311,8 +319,8 @@ function movedRedirect(session: RedisSession, invocation: Invocation): ErrorRepl
   const [key] = commandKeys(invocation);
   if (key === undefined) return undefined;
   const slot = slotOf(toFullKey(bucketOf(0), key));
-  const home = slots.redirectTarget(slot);
-  if (home === undefined) return undefined;
+  const target = slots.redirectTarget(slot);
+  if (target === undefined) return undefined;
   session.redirectedAt = performance.now();
-  return new ErrorReply(`MOVED ${slot} ${formatAddress(home)}`);
+  return new ErrorReply(`MOVED ${slot} ${formatAddress(target)}`);
 }

@@ -1,6 +1,7 @@
 /**
- * Serves Redis clients from a node in this process: strings, keys and transactions of Redis, with
- * the promises of a store without a leader (`docs/reference/redis.md`).
+ * The Redis gateway: a RESP server in front of a node in this process. It accepts connections and
+ * holds the state that they share. `docs/reference/redis.md` lists the supported commands and
+ * explains how their guarantees differ in a leaderless store.
  */
 import { createServer, type Server, type Socket } from "node:net";
 import { createServer as createSecureServer } from "node:tls";
@@ -29,7 +30,7 @@ import { RedisSession, type RespServerState } from "./session/session.ts";
 import { CLUSTER_LISTENER, SlotMap } from "./session/slot-map.ts";
 
 const ARGS_MAX = 1_048_576;
-/** Of a command with many values, as MSET. */
+/** The size limit for a whole command with many values, such as `MSET`. */
 const COMMAND_BYTES_MAX = 256 * 1024 * 1024;
 const TOO_MANY = "-ERR max number of clients reached\r\n";
 
@@ -50,7 +51,7 @@ export class RespServer implements RespServerState {
   port = 0;
   readonly valueBytesMax: number;
   readonly slots: SlotMap | undefined;
-  /** With the port that listening found. */
+  /** The bound address, with the actual port. */
   address = "";
   readonly #node: RunningNode;
   readonly #rows: MemberRows;
@@ -61,8 +62,8 @@ export class RespServer implements RespServerState {
   #lastId = 0;
 
   /**
-   * Rejects with a SettingsError, or with the system's error when it cannot listen. What it is
-   * asked goes through `door`.
+   * Starts a server that sends its requests to `backend`. Rejects with a `SettingsError` for
+   * invalid settings, or with the system error if it cannot listen.
    */
   static async start(
     node: RunningNode,
@@ -84,7 +85,7 @@ export class RespServer implements RespServerState {
     this.#node = node;
     this.#rows = new MemberRows(node);
     this.slots = isCluster ? new SlotMap(node, this.#rows) : undefined;
-    // The door itself refuses what comes when it is closed.
+    // `isClosed` stays false, because the backend itself rejects requests once it is closed.
     this.scope = { backend, retryBudget: retryBudget(), isClosed: false };
     this.#changeFeed = new ChangeFeedClient(this.#rows);
     this.channels = new PubSub(node.changeFeed, this.#changeFeed, (session, pushes) => {
@@ -112,10 +113,13 @@ export class RespServer implements RespServerState {
   }
 
   disconnect(session: RedisSession): void {
-    this.#connections.get(session)?.destroy("ended by another client");
+    this.#connections.get(session)?.destroy("killed by another client");
   }
 
-  /** Answers what is open, for a bounded time, and ends all connections. The node goes on. */
+  /**
+   * Sends pending replies for up to `limits.drainMs`, then closes all connections. The node keeps
+   * running.
+   */
   async close(): Promise<void> {
     this.#changeFeed.close();
     for (const connection of this.#connections.values()) connection.drain();
@@ -133,7 +137,8 @@ export class RespServer implements RespServerState {
     const options = { ...credentials.current.options, handshakeTimeout, allowHalfOpen: true };
     const server = createSecureServer(options, onConnection);
     server.on("tlsClientError", (_error, socket) => socket.destroy());
-    // Those that are still shaking hands are no sessions yet.
+    // Connections that are still in the TLS handshake have no session, so they need their own
+    // limit.
     server.maxConnections = 2 * clientConnectionsMax;
     credentials.attachTo(server);
     return server;
@@ -146,7 +151,9 @@ export class RespServer implements RespServerState {
     this.#announce(bound.host);
   }
 
-  /** Where it listens everywhere, others reach it as they reach its node. */
+  /**
+   * Publishes the listener in the node's status. A wildcard address is replaced by the node's host.
+   */
   #announce(host: string): void {
     const own = parseAddress(this.#node.address);
     const isAnywhere = host === "0.0.0.0" || host === "::";

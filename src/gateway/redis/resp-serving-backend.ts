@@ -1,6 +1,6 @@
 /**
- * The door of a node that serves Redis clients beside its own program: to the program it is the
- * same door, and closing it closes both.
+ * The backend of an embedded node that also serves Redis clients. It passes the application's
+ * requests through unchanged. Closing it closes both the Redis server and the wrapped backend.
  */
 import type { Backend, OutcomeCallback } from "../../client/request/backend.ts";
 import type { ClientRequest } from "../../core/protocol/requests.ts";
@@ -10,12 +10,12 @@ import { RespServer } from "./resp-server.ts";
 import type { RespSettings } from "./resp-settings.ts";
 
 export class RespServingBackend implements Backend {
-  /** Where Redis clients find it. */
+  /** The address of the Redis listener. */
   readonly address: string;
   readonly #backend: Backend;
   readonly #server: RespServer;
 
-  /** Rejects as `RespServer.start` does, and then the door is closed too. */
+  /** Starts the Redis server. If `RespServer.start` rejects, this closes `backend` and rethrows. */
   static async open(
     node: RunningNode,
     backend: Backend,

@@ -1,13 +1,19 @@
-/** Where Redis clients are served, and who may come in: a token is said as the password. */
+/**
+ * Settings of the Redis gateway: its listen address and authentication. Clients send a token as the
+ * password.
+ */
 import {
   resolveGatewayConfig,
   type GatewayOptions,
   type GatewayConfig,
   type GatewaySettings,
-} from "../backend/gateway-settings.ts";
+} from "../settings/gateway-settings.ts";
 
 export interface RespSettings extends GatewaySettings {
-  /** For clients that know slots: each member shows its own part of the keys, in database 0. */
+  /**
+   * Serves Redis Cluster clients. Each node then lists only the keys that it coordinates, and only
+   * database 0 is available.
+   */
   readonly isCluster?: boolean;
 }
 
@@ -15,10 +21,10 @@ export interface RespConfig extends GatewayConfig {
   readonly isCluster: boolean;
 }
 
-/** Throws a SettingsError for what cannot be. */
+/** Validates the settings and applies defaults. Throws a `SettingsError` if they are invalid. */
 export function resolveRespConfig(
-  { isCluster = false, ...backend }: RespSettings,
+  { isCluster = false, ...settings }: RespSettings,
   options: GatewayOptions<object> = {},
 ): RespConfig {
-  return { ...resolveGatewayConfig("redis", backend, options), isCluster };
+  return { ...resolveGatewayConfig("redis", settings, options), isCluster };
 }

@@ -1,4 +1,4 @@
-/** Commands that take a text for bits. */
+/** The bitmap commands, which treat a string value as an array of bits. */
 import { EMPTY_BYTES } from "../../../core/base/bytes.ts";
 import { bitCount } from "../../../core/replication/coordinator/quorum.ts";
 import { parseInteger, parseOption, parseChoice } from "../resp/arguments.ts";
@@ -16,25 +16,33 @@ const REWRITTEN = { concurrencyNote: WHOLE_VALUE_NOTE };
 const ONES = Uint8Array.from({ length: 256 }, (_, byte) => bitCount(byte));
 
 export const BIT_COMMANDS: readonly RedisCommand[] = [
-  readCommand("getbit", 3, "The bit at a place.", (session, args) => {
+  readCommand("getbit", 3, "Returns the bit at an offset.", (session, args) => {
     const offset = parseBitOffset(args[2]);
     return texts.query(session, args, (parts) => bitAt(parts.get("") ?? EMPTY_BYTES, offset));
   }),
-  writeCommand("setbit", 4, "Writes a bit, and answers the one before.", set, REWRITTEN),
-  readCommand("bitcount", -2, "How many bits are 1, perhaps between two places.", count),
-  readCommand("bitpos", -3, "Where the first 1 or 0 is, perhaps between two places.", find),
-  writeCommand("bitop", -4, "AND, OR, XOR or NOT of values, into a key.", combine, {
-    ...STORE_OVERRIDES,
-    keys: { first: 2, last: -1, step: 1 },
-  }),
   writeCommand(
-    "bitfield",
-    -2,
-    "Reads, writes and adds to integers of some bits.",
-    fields,
+    "setbit",
+    4,
+    "Sets the bit at an offset and returns its previous value.",
+    set,
     REWRITTEN,
   ),
-  readCommand("bitfield_ro", -2, "Reads them.", (session, args) => fields(session, args, ["GET"])),
+  readCommand("bitcount", -2, "Counts the set bits, optionally within a range.", count),
+  readCommand("bitpos", -3, "Finds the first set or clear bit, optionally within a range.", find),
+  writeCommand(
+    "bitop",
+    -4,
+    "Stores the bitwise AND, OR, XOR or NOT of strings in a key.",
+    combine,
+    {
+      ...STORE_OVERRIDES,
+      keys: { first: 2, last: -1, step: 1 },
+    },
+  ),
+  writeCommand("bitfield", -2, "Reads, sets and increments integer bit fields.", fields, REWRITTEN),
+  readCommand("bitfield_ro", -2, "Reads integer bit fields.", (session, args) =>
+    fields(session, args, ["GET"]),
+  ),
 ];
 
 function parseBit(arg: Uint8Array | undefined): number {
@@ -50,7 +58,9 @@ function set(session: RedisSession, args: CommandArgs): CommandResult {
   });
 }
 
-/** From a bit up to another, by a start, an end and their unit. */
+/**
+ * Parses `start end [BYTE|BIT]` into a function that returns the half-open bit range for a value.
+ */
 function rangeOf([first, last, unit, ...more]: CommandArgs): (
   value: Uint8Array,
 ) => [number, number] {
@@ -91,7 +101,7 @@ function find(session: RedisSession, args: CommandArgs): CommandResult {
     for (let at = from; at < to; at += at % 8 === 0 && value[at / 8] === without ? 8 : 1) {
       if (bitAt(value, at) === bit) return at;
     }
-    // Unless an end is said, zeros follow the value.
+    // Without an explicit end, the value is treated as padded with zeros on the right.
     return bit === 0 && args.length < 5 && from < to ? to : -1;
   });
 }
@@ -102,7 +112,7 @@ const OPERATIONS = {
   XOR: (one: number, other: number) => one ^ other,
 };
 
-/** One value after the other: each may be large. */
+/** Implements `BITOP`. It reads the source values one at a time, because each may be large. */
 async function combine(
   session: RedisSession,
   [, arg, into, first, ...others]: CommandArgs,
@@ -177,13 +187,14 @@ function parseFieldSteps(
   return steps;
 }
 
-/** An integer of some bits at any place of a value, as `BITFIELD` names it: `u8 #2`, `i5 100`. */
+/** The `BITFIELD` policy for a result that does not fit in its field. */
 
 type Overflow = "WRAP" | "SAT" | "FAIL";
 
 const BAD_OFFSET = "ERR bit offset is not an integer or out of range";
 const NUMBER_SIGN = 35;
 
+/** An integer field at any bit offset of a value, written as `u8 #2` or `i5 100` in `BITFIELD`. */
 class BitField {
   readonly #isSigned: boolean;
   readonly #width: number;
@@ -202,7 +213,7 @@ class BitField {
       : parseBitOffset(offsetArg);
   }
 
-  /** Of a value that holds it. */
+  /** The minimum length of a value that contains this field. */
   get bytesNeeded(): number {
     return Math.ceil((this.#offset + this.#width) / 8);
   }
@@ -215,7 +226,7 @@ class BitField {
     return this.#wrapped(number);
   }
 
-  /** False when it does not fit, and is to fail then. */
+  /** Returns false, and writes nothing, if the number does not fit and `overflow` is `FAIL`. */
   write(value: Uint8Array, requested: bigint, overflow: Overflow): boolean {
     let number = this.#wrapped(requested);
     if (number !== requested && overflow === "FAIL") return false;
@@ -242,7 +253,7 @@ function parseBitOffset(arg: Uint8Array | undefined): number {
   return offset;
 }
 
-/** The highest bit of a byte is its first; behind the end all are 0. */
+/** Bit 0 is the most significant bit of the first byte. Bits past the end of the value are 0. */
 function bitAt(value: Uint8Array, offset: number): number {
   return ((value[Math.floor(offset / 8)] ?? 0) >> (7 - (offset % 8))) & 1;
 }

@@ -1,6 +1,4 @@
-/**
- * `CLIENT`: what connections say of themselves, and about each other.
- */
+/** The `CLIENT` subcommands, which name, list, configure and close connections. */
 import { NO_KEYS } from "../session/command-spec.ts";
 import type { RedisCommand } from "./command.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
@@ -16,7 +14,7 @@ export const CLIENT_COMMANDS: readonly RedisCommand[] = [
     arity: 3,
     flags: [],
     keys: NO_KEYS,
-    summary: "Names the connection.",
+    summary: "Sets the connection name.",
     run: (session, args) => {
       session.name = clientName(args[2]!);
       return OK;
@@ -27,7 +25,7 @@ export const CLIENT_COMMANDS: readonly RedisCommand[] = [
     arity: 2,
     flags: [],
     keys: NO_KEYS,
-    summary: "The name of the connection.",
+    summary: "Returns the connection name.",
     run: (session) => (session.name === "" ? null : session.name),
   },
   {
@@ -35,7 +33,7 @@ export const CLIENT_COMMANDS: readonly RedisCommand[] = [
     arity: 4,
     flags: [],
     keys: NO_KEYS,
-    summary: "Says which library the client uses.",
+    summary: "Records the name or version of the client library.",
     run: setInfo,
   },
   {
@@ -43,7 +41,7 @@ export const CLIENT_COMMANDS: readonly RedisCommand[] = [
     arity: 2,
     flags: [],
     keys: NO_KEYS,
-    summary: "The number of the connection.",
+    summary: "Returns the connection ID.",
     run: (session) => session.id,
   },
   {
@@ -51,7 +49,7 @@ export const CLIENT_COMMANDS: readonly RedisCommand[] = [
     arity: 2,
     flags: [],
     keys: NO_KEYS,
-    summary: "What is known of this connection.",
+    summary: "Returns information about this connection.",
     run: (session) => new VerbatimReply(`${lineOf(session)}\n`),
   },
   {
@@ -59,7 +57,7 @@ export const CLIENT_COMMANDS: readonly RedisCommand[] = [
     arity: -2,
     flags: ["admin"],
     keys: NO_KEYS,
-    summary: "What is known of all connections to this node, or with ID of some.",
+    summary: "Lists the connections to this node, optionally filtered by ID.",
     run: (session, args) => {
       const sessions = listed(session, args);
       return new VerbatimReply(sessions.map((each) => `${lineOf(each)}\n`).join(""));
@@ -70,7 +68,7 @@ export const CLIENT_COMMANDS: readonly RedisCommand[] = [
     arity: -3,
     flags: ["admin"],
     keys: NO_KEYS,
-    summary: "Ends connections to this node, by ID, ADDR or USER.",
+    summary: "Closes connections to this node by ID, ADDR or USER.",
     run: kill,
   },
   {
@@ -78,7 +76,7 @@ export const CLIENT_COMMANDS: readonly RedisCommand[] = [
     arity: 3,
     flags: [],
     keys: NO_KEYS,
-    summary: "Whether commands are answered: ON, OFF, or SKIP for the next.",
+    summary: "Turns replies ON or OFF, or skips the next one with SKIP.",
     run: (session, args) => {
       const how = parseOption(args[2]);
       if (how === "ON") session.suppression = "none";
@@ -93,7 +91,7 @@ export const CLIENT_COMMANDS: readonly RedisCommand[] = [
     arity: 3,
     flags: [],
     keys: NO_KEYS,
-    summary: "Accepted: nothing is evicted here.",
+    summary: "Has no effect, because keys are never evicted.",
     run: () => OK,
   })),
 ];
@@ -128,7 +126,7 @@ function kill(session: RedisSession, args: CommandArgs): RespReply {
     (other) => matches(other) && !(skipsSelf && other === session),
   );
   for (const other of killed) {
-    // Who ends himself is told before.
+    // A client that kills its own connection receives the reply first.
     if (other === session) session.isClosing = true;
     else session.server.disconnect(other);
   }
@@ -137,7 +135,7 @@ function kill(session: RedisSession, args: CommandArgs): RespReply {
   return OK;
 }
 
-/** Whom it concerns, and whether whoever asks is spared. */
+/** Parses the filters of `CLIENT KILL`. Returns a predicate and whether to skip the caller. */
 function killFilter(args: CommandArgs): readonly [(other: RedisSession) => boolean, boolean] {
   if (args.length % 2 !== 0) throw new RedisError(SYNTAX_ERROR);
   const filters: ((other: RedisSession) => boolean)[] = [];
@@ -156,7 +154,10 @@ function killFilter(args: CommandArgs): readonly [(other: RedisSession) => boole
   return [(other) => filters.every((filter) => filter(other)), skipsSelf];
 }
 
-/** The fields that libraries look for, in their order; what does not exist here is none. */
+/**
+ * Formats one line of `CLIENT LIST`, with the fields that client libraries expect, in Redis order.
+ * Fields that do not apply to Gramme have placeholder values.
+ */
 function lineOf(session: RedisSession): string {
   const { id, remote, name, database, transaction, lastCommand, user, protocol } = session;
   const now = performance.now();

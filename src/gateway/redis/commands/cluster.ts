@@ -1,6 +1,7 @@
 /**
- * Commands for clients that know slots, at the door that is theirs. They learn which member is the
- * home of a key, and ask that one: the way that a request would have taken by itself.
+ * The Redis Cluster commands. The `CLUSTER` subcommands work only on the cluster listener. They let
+ * a cluster-aware client find the preferred coordinator of each key and send commands directly to
+ * it, which saves a forwarding hop.
  */
 import { toFullKey } from "../../../client/request/user-key.ts";
 import { sha256 } from "../../../core/base/sha256.ts";
@@ -20,12 +21,19 @@ const ID_BYTES = 20;
 const NO_CLUSTER = "ERR This instance has cluster support disabled";
 
 export const CLUSTER_COMMANDS: readonly RedisCommand[] = [
-  cluster("slots", 2, "Ranges of slots, each with its owners, home first.", slots),
-  cluster("shards", 2, "The same, as newer clients ask for it.", shards),
-  cluster("nodes", 2, "The members and the slots whose home they are, as text.", nodes),
-  cluster("info", 2, "That all slots are served.", info),
-  cluster("myid", 2, "How this member is called here.", ({ server }) => idOf(server.nodeId)),
-  cluster("keyslot", 3, "The slot of a key.", (_session, args) =>
+  cluster(
+    "slots",
+    2,
+    "Returns the slot ranges and their replicas, preferred coordinator first.",
+    slots,
+  ),
+  cluster("shards", 2, "Returns the slot ranges in the format that newer clients use.", shards),
+  cluster("nodes", 2, "Returns the nodes and the slots that each one coordinates, as text.", nodes),
+  cluster("info", 2, "Reports whether all slots are served.", info),
+  cluster("myid", 2, "Returns the Redis Cluster ID of this node.", ({ server }) =>
+    idOf(server.nodeId),
+  ),
+  cluster("keyslot", 3, "Returns the hash slot of a key.", (_session, args) =>
     slotOf(toFullKey(bucketOf(0), args[2]!)),
   ),
   ...["readonly", "readwrite", "asking"].map((name): RedisCommand => ({
@@ -33,7 +41,7 @@ export const CLUSTER_COMMANDS: readonly RedisCommand[] = [
     arity: 1,
     flags: ["fast"],
     keys: NO_KEYS,
-    summary: "Accepted: every member reads and writes every key.",
+    summary: "Has no effect, because every node reads and writes every key.",
     run: () => OK,
   })),
 ];
@@ -59,8 +67,8 @@ function mapOf({ server }: RedisSession): SlotMap {
 
 async function slots(session: RedisSession): Promise<RespReply> {
   const ranges = await mapOf(session).ranges();
-  // Some clients take a member for a replica alone when it is first named as one, and leave it out
-  // of scans and flushes.
+  // If a node first appears as a replica, some clients treat it as only a replica and omit it from
+  // scans and flushes. A node is therefore not listed until its first range as a primary.
   const unlistedPrimaries = new Set(ranges.map(({ owners }) => owners[0]!.id));
   return ranges.map(({ from, to, owners }): RespReply => {
     unlistedPrimaries.delete(owners[0]!.id);
@@ -80,13 +88,13 @@ async function shards(session: RedisSession): Promise<RespReply> {
   });
 }
 
-function shardNode({ id, host, port }: SlotOwner, isHome: boolean): RespReply {
+function shardNode({ id, host, port }: SlotOwner, isPrimary: boolean): RespReply {
   return new Map<RespReply, RespReply>([
     ["id", idOf(id)],
     ["port", port],
     ["ip", host],
     ["endpoint", host],
-    ["role", isHome ? "master" : "replica"],
+    ["role", isPrimary ? "master" : "replica"],
     ["replication-offset", 0],
     ["health", "online"],
   ]);
@@ -99,7 +107,7 @@ async function nodes(session: RedisSession): Promise<RespReply> {
     const own = ranges.filter(({ owners }) => owners[0]!.id === member.id);
     const isSelf = member.id === session.server.nodeId;
     const flags = isSelf ? "myself,master" : "master";
-    // The second port is that of a bus which there is not.
+    // The second port is the cluster bus port. Gramme has no bus, so the client port is repeated.
     const args = [idOf(member.id), `${formatAddress(member)}@${member.port}`, flags, "-", 0, 0];
     const served = own.map(({ from, to }) => (from === to ? from : `${from}-${to}`));
     return [...args, 1, "connected", ...served].join(" ");
@@ -107,7 +115,7 @@ async function nodes(session: RedisSession): Promise<RespReply> {
   return new VerbatimReply(`${lines.join("\n")}\n`);
 }
 
-async function info(session: RedisSession, _words: CommandArgs): Promise<RespReply> {
+async function info(session: RedisSession, _args: CommandArgs): Promise<RespReply> {
   const map = mapOf(session);
   const ranges = await map.ranges();
   const served = ranges.reduce((sum, { from, to }) => sum + to - from + 1, 0);
@@ -129,7 +137,7 @@ async function info(session: RedisSession, _words: CommandArgs): Promise<RespRep
   );
 }
 
-/** As long as those clients expect it. */
+/** Derives a node ID of 40 hex digits, the length that Redis Cluster clients expect. */
 function idOf(node: NodeId): string {
   return Buffer.from(sha256(node).subarray(0, ID_BYTES)).toString("hex");
 }

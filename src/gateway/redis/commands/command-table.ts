@@ -1,6 +1,4 @@
-/**
- * All commands by their names.
- */
+/** Looks up commands and subcommands by name, and checks the number of arguments. */
 import { decodeBinaryString } from "../../../core/base/bytes.ts";
 import type { RedisCommand } from "./command.ts";
 import type { CommandLookup } from "../session/session.ts";
@@ -19,9 +17,9 @@ export interface CommandGroup {
 
 export class CommandTable implements CommandLookup {
   readonly groups: readonly CommandGroup[];
-  /** In small and in capital letters, as nearly everybody writes them. */
-  readonly #evalSha: Map<string, RedisCommand> = new Map();
-  /** Names whose second word says what to do, and what they do without one. */
+  /** Commands by lowercase and uppercase name, so the common spellings need no case conversion. */
+  readonly #byName: Map<string, RedisCommand> = new Map();
+  /** Commands that have subcommands, each mapped to the command that runs if none is given. */
   readonly #containers: Map<string, RedisCommand | undefined> = new Map();
 
   constructor(groups: readonly CommandGroup[]) {
@@ -34,20 +32,22 @@ export class CommandTable implements CommandLookup {
     for (const command of commands) {
       const { name } = command;
       if (this.#containers.has(name)) this.#containers.set(name, command);
-      else this.#evalSha.set(name, command).set(name.toUpperCase(), command);
+      else this.#byName.set(name, command).set(name.toUpperCase(), command);
     }
   }
 
-  /** By its full name, in letters of any size. */
+  /** Looks up a command by its full name, such as `client|id`, ignoring case. */
   named(name: string): RedisCommand | undefined {
     const lowercase = name.toLowerCase();
-    return this.#evalSha.get(lowercase) ?? this.#containers.get(lowercase);
+    return this.#byName.get(lowercase) ?? this.#containers.get(lowercase);
   }
 
-  /** What these words ask for, if there are as many as it takes. */
+  /**
+   * Returns the command that `args` invokes, or an error if it is unknown or the arity is wrong.
+   */
   find(args: CommandArgs): RedisCommand | ErrorReply {
     const name = commandName(args[0]!);
-    const command = this.#evalSha.get(name) ?? this.#other(name.toLowerCase(), args);
+    const command = this.#byName.get(name) ?? this.#findSlow(name.toLowerCase(), args);
     if (command === undefined) return unsupportedError(name.toLowerCase()) ?? unknownCommand(args);
     if (command instanceof ErrorReply) return command;
     const { arity } = command;
@@ -55,12 +55,12 @@ export class CommandTable implements CommandLookup {
     return new ErrorReply(`ERR wrong number of arguments for '${command.name}' command`);
   }
 
-  /** Written in mixed letters, or with its second word. */
-  #other(name: string, args: CommandArgs): RedisCommand | ErrorReply | undefined {
-    if (!this.#containers.has(name)) return this.#evalSha.get(name);
+  /** The slow path, for mixed-case names and subcommands. */
+  #findSlow(name: string, args: CommandArgs): RedisCommand | ErrorReply | undefined {
+    if (!this.#containers.has(name)) return this.#byName.get(name);
     if (args.length > 1) {
       const full = `${name}|${commandName(args[1]!).toLowerCase()}`;
-      const command = this.#evalSha.get(full) ?? unsupportedError(full);
+      const command = this.#byName.get(full) ?? unsupportedError(full);
       return command ?? new ErrorReply(`ERR unknown subcommand '${truncate(args[1]!)}'.`);
     }
     const bare = this.#containers.get(name);
@@ -72,7 +72,7 @@ function commandName(arg: Uint8Array): string {
   return arg.length > NAME_LENGTH_MAX ? "" : decodeBinaryString(arg, 0, arg.length);
 }
 
-/** Clients look for these very words to find out what a server can. */
+/** The text must match Redis exactly, because clients parse it to detect server features. */
 function unknownCommand([name, ...others]: CommandArgs): ErrorReply {
   let beginning = "";
   for (const arg of others) {

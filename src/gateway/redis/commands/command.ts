@@ -9,7 +9,7 @@ export type CommandOverrides = Partial<
   Pick<RedisCommand, "keys" | "concurrencyNote" | "isExclusive">
 >;
 
-/** A command that reads a key, unless `more` says which. */
+/** Defines a read-only command. Its first argument is the key, unless `overrides.keys` is set. */
 export function readCommand(
   name: string,
   arity: number,
@@ -20,7 +20,7 @@ export function readCommand(
   return { name, arity, flags: ["readonly"], keys: ONE_KEY, summary, ...overrides, run };
 }
 
-/** A command that writes a key, unless `more` says which. */
+/** Defines a write command. Its first argument is the key, unless `overrides.keys` is set. */
 export function writeCommand(
   name: string,
   arity: number,
@@ -31,7 +31,7 @@ export function writeCommand(
   return { name, arity, flags: ["write"], keys: ONE_KEY, summary, ...overrides, run };
 }
 
-/** A command about no key. */
+/** Defines a command that takes no keys. */
 export function keylessCommand(
   name: string,
   arity: number,

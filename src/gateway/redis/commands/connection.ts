@@ -1,6 +1,4 @@
-/**
- * Commands about the connection itself.
- */
+/** The connection commands: authentication, protocol negotiation and database selection. */
 import { NO_KEYS } from "../session/command-spec.ts";
 import type { RedisCommand } from "./command.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
@@ -10,7 +8,7 @@ import { OK, type RespReply, StatusReply } from "../resp/reply.ts";
 import { DEFAULT_USER, type RedisSession } from "../session/session.ts";
 import { parseInteger, parseOption, textOf } from "../resp/arguments.ts";
 
-/** Clients decide by it what they may ask for: this is the Redis whose commands these are. */
+/** The Redis version whose commands the gateway follows. Clients use it to detect features. */
 export const REDIS_VERSION = "7.2.4";
 
 const PONG = new StatusReply("PONG");
@@ -28,7 +26,7 @@ export const CONNECTION_COMMANDS: readonly RedisCommand[] = [
     arity: -2,
     flags: ["fast", "no_auth", "no_multi"],
     keys: NO_KEYS,
-    summary: "Says who the client is.",
+    summary: "Authenticates the connection, with a token as the password.",
     isExclusive: true,
     run: (session, args) => {
       if (args.length > 3) throw new RedisError(SYNTAX_ERROR);
@@ -44,7 +42,7 @@ export const CONNECTION_COMMANDS: readonly RedisCommand[] = [
     arity: -1,
     flags: ["fast", "no_auth", "no_multi"],
     keys: NO_KEYS,
-    summary: "Chooses the protocol, and says who the client is.",
+    summary: "Selects the protocol version and optionally authenticates.",
     isExclusive: true,
     run: hello,
   },
@@ -53,7 +51,7 @@ export const CONNECTION_COMMANDS: readonly RedisCommand[] = [
     arity: -1,
     flags: ["fast"],
     keys: NO_KEYS,
-    summary: "Answers PONG, or the given text.",
+    summary: "Returns PONG, or the given message.",
     run: (session, args) => {
       if (args.length > 2) {
         throw new RedisError("ERR wrong number of arguments for 'ping' command");
@@ -66,7 +64,7 @@ export const CONNECTION_COMMANDS: readonly RedisCommand[] = [
     arity: 2,
     flags: ["fast"],
     keys: NO_KEYS,
-    summary: "Answers the given text.",
+    summary: "Returns the given message.",
     run: (_session, args) => args[1]!,
   },
   {
@@ -74,7 +72,7 @@ export const CONNECTION_COMMANDS: readonly RedisCommand[] = [
     arity: -1,
     flags: ["fast", "no_auth", "no_multi"],
     keys: NO_KEYS,
-    summary: "Ends the connection when all is answered.",
+    summary: "Closes the connection after all pending replies are sent.",
     run: (session) => {
       session.isClosing = true;
       return OK;
@@ -85,7 +83,7 @@ export const CONNECTION_COMMANDS: readonly RedisCommand[] = [
     arity: 1,
     flags: ["fast", "no_auth", "no_multi"],
     keys: NO_KEYS,
-    summary: "Makes the connection as it was at first.",
+    summary: "Resets the connection to its initial state.",
     isExclusive: true,
     run: (session) => {
       session.reset();
@@ -97,7 +95,7 @@ export const CONNECTION_COMMANDS: readonly RedisCommand[] = [
     arity: 2,
     flags: ["fast"],
     keys: NO_KEYS,
-    summary: "Chooses the database: 0 is the default bucket, n the bucket `dbn`.",
+    summary: "Selects a database: 0 is the default bucket, and N is the bucket `dbN`.",
     isExclusive: true,
     run: (session, args) => {
       const database = parseInteger(args[1]);
@@ -114,7 +112,7 @@ export const CONNECTION_COMMANDS: readonly RedisCommand[] = [
   },
 ];
 
-/** Refuses as Redis does what a list of clients could not show. */
+/** Validates a client name. Like Redis, it rejects characters that would break `CLIENT LIST`. */
 export function clientName(arg: Uint8Array): string {
   const name = textOf(arg);
   if (NAME.test(name)) return name;
@@ -122,10 +120,10 @@ export function clientName(arg: Uint8Array): string {
   throw new RedisError(`ERR ${problem}`);
 }
 
-/** A token says who somebody is, so his name need not be said. */
+/** The token identifies the client, so the user name may be `default` or the token's name. */
 function logIn(session: RedisSession, user: string, password: string): void {
   const { tokens } = session.server;
-  // Without tokens there is one user, and every password of his is right.
+  // Without a token file, only the default user exists, and it accepts any password.
   if (tokens === undefined && user === DEFAULT_USER) return;
   const token = tokens?.find(password);
   if (token === undefined || (user !== DEFAULT_USER && user !== token.name)) {

@@ -1,4 +1,7 @@
-/** What Redis has no words for: how many owners count, concurrent values, and who has answered. */
+/**
+ * `WAIT` and the `GRAMME.*` commands, which expose features that Redis lacks: quorum options, named
+ * buckets, siblings and receipts.
+ */
 import { setTimeout as sleep } from "node:timers/promises";
 import type { CallScope, SuccessOutcome } from "../../../client/request/call.ts";
 import { Context } from "../../../client/request/context.ts";
@@ -20,14 +23,14 @@ import type { RedisSession } from "../session/session.ts";
 import { type RedisCommand, keylessCommand, readCommand, writeCommand } from "./command.ts";
 
 const EXCLUSIVE = { isExclusive: true } as const;
-const SEEN = { concurrencyNote: "What the context has not seen stays, as a sibling." };
+const SEEN = { concurrencyNote: "Values that the context does not cover remain as siblings." };
 const POLL_MS_MAX = 500;
 
 export const CONSISTENCY_COMMANDS: readonly RedisCommand[] = [
   keylessCommand(
     "wait",
     3,
-    "Waits until so many owners beside one hold the last 128 writes.",
+    "Waits until the connection's last 128 writes are on N replicas beyond the first.",
     wait,
     {
       ...EXCLUSIVE,
@@ -37,26 +40,44 @@ export const CONSISTENCY_COMMANDS: readonly RedisCommand[] = [
   keylessCommand(
     "gramme.options",
     -1,
-    "Shows or sets the terms of this connection.",
+    "Returns or sets the request options of this connection.",
     sessionOptions,
     EXCLUSIVE,
   ),
   keylessCommand(
     "gramme.bucket",
     2,
-    "As SELECT, for a bucket of any name.",
+    "Selects a bucket by name, like SELECT.",
     selectBucket,
     EXCLUSIVE,
   ),
-  keylessCommand("gramme.receipt", 1, "Who stood behind the last answer.", receipt, EXCLUSIVE),
+  keylessCommand(
+    "gramme.receipt",
+    1,
+    "Returns the coordinator and replica counts of the last request.",
+    receipt,
+    EXCLUSIVE,
+  ),
   readCommand(
     "gramme.siblings",
     2,
-    "A context, and all concurrent values, newest first.",
+    "Returns a context and all concurrent values, newest first.",
     siblings,
   ),
-  writeCommand("gramme.put", 4, "Key, value, context: replaces what that has seen.", put, SEEN),
-  writeCommand("gramme.del", 3, "Key, context: deletes what that has seen.", remove, SEEN),
+  writeCommand(
+    "gramme.put",
+    4,
+    "Takes a key, a value and a context, and replaces the values that the context covers.",
+    put,
+    SEEN,
+  ),
+  writeCommand(
+    "gramme.del",
+    3,
+    "Takes a key and a context, and deletes the values that the context covers.",
+    remove,
+    SEEN,
+  ),
 ];
 
 async function wait(session: RedisSession, args: CommandArgs): Promise<RespReply> {
@@ -65,9 +86,9 @@ async function wait(session: RedisSession, args: CommandArgs): Promise<RespReply
   const requested = Math.min(ownersEach, parseInteger(args[1]) + 1);
   const endsAt = performance.now() + (parseCount(args[2]) || Infinity);
   for (let pauseMs = 0; ; pauseMs = Math.min(POLL_MS_MAX, 2 * pauseMs + 1)) {
-    const pending = receipts.writes.filter(({ stored: locked }) => bitCount(locked) < requested);
+    const pending = receipts.writes.filter(({ stored }) => bitCount(stored) < requested);
     const remainingMs = Math.ceil(endsAt - performance.now());
-    // A register has a majority, always, and is brought to nobody else.
+    // A CAS write is always on a majority, and polling would not copy it to more replicas.
     const isDone = session.isClosing || session.isInputEnded || session.options.mode === "cas";
     if (pending.length === 0 || remainingMs <= 0 || isDone) break;
     if (pauseMs > 0) await sleep(Math.min(pauseMs, remainingMs));
@@ -75,10 +96,7 @@ async function wait(session: RedisSession, args: CommandArgs): Promise<RespReply
     await mapConcurrent(pending, (each) => pollReplicas(server.scope, each, ownersEach, timeoutMs));
   }
   return (
-    Math.max(
-      1,
-      Math.min(ownersEach, ...receipts.writes.map(({ stored: locked }) => bitCount(locked))),
-    ) - 1
+    Math.max(1, Math.min(ownersEach, ...receipts.writes.map(({ stored }) => bitCount(stored)))) - 1
   );
 }
 
@@ -144,8 +162,9 @@ function contextOf({ context }: SuccessOutcome): string {
 }
 
 /**
- * How many owners hold a write by now. Its answer has named those that held it then; of the others
- * a read tells who holds all that those hold, and brings it to who does not.
+ * Updates the set of replicas known to store a write. The write's receipt named the replicas that
+ * had stored it at the time. A read reveals which other replicas are now up to date with those, and
+ * triggers read repair for the rest.
  */
 
 async function pollReplicas(
@@ -160,7 +179,7 @@ async function pollReplicas(
       const request = clientRequest({ operation: "get", key, r, pr: r, timeoutMs });
       const { answered, stored, epoch } = (await sendRequest(scope, request, { retries: 0 }))
         .receipt;
-      // What others agree on says nothing, unless one of them is known to hold it.
+      // Agreement among replicas proves nothing unless one of them is known to store the write.
       if (epoch === written.epoch && (answered & written.stored) !== 0) written.stored |= stored;
       else if (r === owners) Object.assign(written, { stored, epoch });
       return;

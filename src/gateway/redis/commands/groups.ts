@@ -1,6 +1,4 @@
-/**
- * All commands there are, in the groups in which `docs/reference/redis.md` shows them.
- */
+/** All supported commands, grouped as in `docs/reference/redis.md`. */
 import type { CommandGroup } from "./command-table.ts";
 import { CLIENT_COMMANDS } from "./clients.ts";
 import { CLUSTER_COMMANDS } from "./cluster.ts";
@@ -29,12 +27,12 @@ export const COMMAND_GROUPS: readonly CommandGroup[] = [
   { name: "cluster", commands: CLUSTER_COMMANDS },
   { name: "keys", commands: [...KEY_COMMANDS, ...WHOLE_KEY_COMMANDS, ...SCANNING_COMMANDS] },
   { name: "strings", commands: [...STRING_COMMANDS, ...NUMBER_COMMANDS] },
-  { name: "bits and estimates", commands: [...BIT_COMMANDS, ...HYPERLOGLOG_COMMANDS] },
+  { name: "bitmaps and HyperLogLog", commands: [...BIT_COMMANDS, ...HYPERLOGLOG_COMMANDS] },
   { name: "hashes", commands: HASH_COMMANDS },
   { name: "sets", commands: SET_COMMANDS },
   { name: "sorted sets", commands: [...SORTED_SET_COMMANDS, ...COMBINING_COMMANDS] },
   { name: "lists", commands: LIST_COMMANDS },
-  { name: "channels", commands: SUBSCRIPTION_COMMANDS },
+  { name: "pub/sub", commands: SUBSCRIPTION_COMMANDS },
   { name: "scripts", commands: SCRIPT_COMMANDS },
   { name: "transactions", commands: TRANSACTION_COMMANDS },
   { name: "consistency", commands: CONSISTENCY_COMMANDS },

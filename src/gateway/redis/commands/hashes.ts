@@ -1,6 +1,6 @@
 /**
- * Commands on keys that hold fields with values. Each field is for itself: who writes one does not
- * touch the others.
+ * The hash commands. Each field is versioned separately, so a write to one field never conflicts
+ * with a write to another.
  */
 import { bytesToBinary } from "../../../core/base/utf8.ts";
 import type { CommandResult, StoreCall } from "../session/command-spec.ts";
@@ -15,25 +15,30 @@ import { ADDED, sumOf } from "./numbers.ts";
 
 const hash = new CollectionOps("hash");
 const NEWEST = {
-  concurrencyNote:
-    "Of values of one field the newest stays. A field that is deleted meanwhile stays.",
+  concurrencyNote: "The newest value of each field wins. A write wins over a concurrent delete.",
 };
 const SEEN = {
-  concurrencyNote: "It deletes what it sees: a field that is written meanwhile stays.",
+  concurrencyNote: "A field that is written concurrently survives.",
 };
 const MORE = { concurrencyNote: ADDED };
 
 export const HASH_COMMANDS: readonly RedisCommand[] = [
-  writeCommand("hset", -4, "Writes fields, and says how many are new.", setFields, NEWEST),
-  writeCommand("hmset", -4, "As HSET.", (session, args) => setFields(session, args, true), NEWEST),
-  writeCommand("hsetnx", 4, "Writes a field if it is not there.", setNewField, {
+  writeCommand("hset", -4, "Sets fields and returns the number of new fields.", setFields, NEWEST),
+  writeCommand(
+    "hmset",
+    -4,
+    "Like HSET, but returns OK.",
+    (session, args) => setFields(session, args, true),
+    NEWEST,
+  ),
+  writeCommand("hsetnx", 4, "Sets a field if it does not exist.", setNewField, {
     concurrencyNote:
-      "The key's home decides. While nodes cannot reach each other there may be two.",
+      "Decided by the key's coordinator. A network partition can produce two coordinators.",
   }),
-  readCommand("hget", 3, "The value of a field.", (session, args) => {
+  readCommand("hget", 3, "Returns the value of a field.", (session, args) => {
     return queryField(session, args, (value) => value ?? null);
   }),
-  readCommand("hmget", -3, "The values of several fields.", (session, args) => {
+  readCommand("hmget", -3, "Returns the values of several fields.", (session, args) => {
     const names = args.slice(2).map((arg) => bytesToBinary(arg));
     return hash.query(
       session,
@@ -42,7 +47,7 @@ export const HASH_COMMANDS: readonly RedisCommand[] = [
       names,
     );
   }),
-  readCommand("hgetall", 2, "All fields with their values.", (session, args) => {
+  readCommand("hgetall", 2, "Returns all fields and values.", (session, args) => {
     return hash.query(session, args, (parts) => {
       return new Map([...parts].map(([name, value]) => [nameReply(name), value]));
     });
@@ -50,31 +55,31 @@ export const HASH_COMMANDS: readonly RedisCommand[] = [
   writeCommand(
     "hdel",
     -3,
-    "Deletes fields, and says how many there were.",
+    "Deletes fields and returns the number deleted.",
     (session, args) => {
       return hash.removeAll(session, args);
     },
     SEEN,
   ),
-  readCommand("hlen", 2, "How many fields there are.", (session, args) => {
+  readCommand("hlen", 2, "Returns the number of fields.", (session, args) => {
     return hash.query(session, args, (parts) => parts.size);
   }),
-  readCommand("hexists", 3, "Whether a field is there.", (session, args) => {
+  readCommand("hexists", 3, "Checks whether a field exists.", (session, args) => {
     return queryField(session, args, (value) => (value === undefined ? 0 : 1));
   }),
-  readCommand("hstrlen", 3, "How many bytes the value of a field has.", (session, args) => {
+  readCommand("hstrlen", 3, "Returns the length of a field's value in bytes.", (session, args) => {
     return queryField(session, args, (value) => value?.length ?? 0);
   }),
-  readCommand("hkeys", 2, "The names of all fields.", (session, args) => {
+  readCommand("hkeys", 2, "Returns all field names.", (session, args) => {
     return hash.query(session, args, (parts) => [...parts.keys()].map(nameReply));
   }),
-  readCommand("hvals", 2, "The values of all fields.", (session, args) => {
+  readCommand("hvals", 2, "Returns all field values.", (session, args) => {
     return hash.query(session, args, (parts) => [...parts.values()]);
   }),
   writeCommand(
     "hincrby",
     4,
-    "Adds an integer to a field.",
+    "Increments a field by an integer.",
     (session, args) => {
       return add(session, args, parseInteger(args[3]), true);
     },
@@ -83,17 +88,17 @@ export const HASH_COMMANDS: readonly RedisCommand[] = [
   writeCommand(
     "hincrbyfloat",
     4,
-    "Adds a number to a field.",
+    "Increments a field by a floating-point number.",
     (session, args) => {
       return add(session, args, parseDouble(args[3]!), false);
     },
     MORE,
   ),
-  readCommand("hrandfield", -2, "Some fields, drawn.", randomFields),
+  readCommand("hrandfield", -2, "Returns random fields.", randomFields),
   readCommand(
     "hscan",
     -3,
-    "All fields with their values that match, in one page.",
+    "Returns all matching fields and values in a single page.",
     (session, args) => {
       return hash.scan(session, args, (name, value) => [nameReply(name), value]);
     },
@@ -158,7 +163,7 @@ function randomFields(session: RedisSession, args: CommandArgs): CommandResult {
   });
 }
 
-/** Pairs are lists of their own in RESP3 alone. */
+/** RESP3 nests each field and value in an array of its own. RESP2 uses one flat array. */
 function pairsReply(
   fields: readonly (readonly [string, Uint8Array])[],
   session: RedisSession,

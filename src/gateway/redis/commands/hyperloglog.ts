@@ -1,4 +1,7 @@
-/** Commands on texts that say about how many different things were seen. */
+/**
+ * The HyperLogLog commands, which estimate the number of distinct elements. The sketch is stored as
+ * a string value.
+ */
 import { ALL_KEYS, type CommandResult } from "../session/command-spec.ts";
 import { type RedisCommand, readCommand, writeCommand } from "./command.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
@@ -11,27 +14,21 @@ import type { RedisSession } from "../session/session.ts";
 const texts = new CollectionOps("text");
 
 export const HYPERLOGLOG_COMMANDS: readonly RedisCommand[] = [
-  writeCommand("pfadd", -2, "Notes that things were seen.", add, {
+  writeCommand("pfadd", -2, "Adds elements to a HyperLogLog.", add, {
     concurrencyNote: WHOLE_VALUE_NOTE,
   }),
-  readCommand("pfcount", -2, "About how many different ones the keys have seen.", count, {
+  readCommand("pfcount", -2, "Estimates the number of distinct elements across the keys.", count, {
     keys: ALL_KEYS,
   }),
-  writeCommand(
-    "pfmerge",
-    -2,
-    "The first key has seen what the others have.",
-    merge,
-    STORE_OVERRIDES,
-  ),
+  writeCommand("pfmerge", -2, "Merges HyperLogLogs into the first key.", merge, STORE_OVERRIDES),
 ];
 
 function add(session: RedisSession, [, key, ...elements]: CommandArgs): CommandResult {
   return rewrite(session, key!, (before) => {
-    const snapshot = new HyperLogLog([before]);
+    const sketch = new HyperLogLog([before]);
     const isChanged =
-      elements.filter((element) => snapshot.add(element)).length > 0 || before === undefined;
-    return isChanged ? { value: snapshot.bytes, reply: 1 } : { reply: 0 };
+      elements.filter((element) => sketch.add(element)).length > 0 || before === undefined;
+    return isChanged ? { value: sketch.bytes, reply: 1 } : { reply: 0 };
   });
 }
 

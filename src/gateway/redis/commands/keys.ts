@@ -1,6 +1,4 @@
-/**
- * Commands on keys, whatever they hold.
- */
+/** Commands that apply to a key of any type: deletion, existence, type and expiry. */
 import { toFullKey } from "../../../client/request/user-key.ts";
 import { mapConcurrent } from "../../../client/request/map-concurrent.ts";
 import type { MutationStep } from "../../../core/model/crdt/mutation.ts";
@@ -17,7 +15,7 @@ import type { RedisSession } from "../session/session.ts";
 import { parseOption, textOf } from "../resp/arguments.ts";
 import { readModifyWrite } from "./support/read-modify-write.ts";
 
-/** As Redis calls them. */
+/** The Redis name of each data type. */
 export const TYPES: Readonly<Record<DataType, string>> = {
   text: "string",
   hash: "hash",
@@ -26,62 +24,68 @@ export const TYPES: Readonly<Record<DataType, string>> = {
   list: "list",
 };
 const SEEN = {
-  concurrencyNote: "It deletes what it sees: what is written at the same time stays.",
+  concurrencyNote: "Deletes the versions that it observes. A concurrent write survives.",
 };
-const LONGEST = { concurrencyNote: "Of two times that are set at once the longer one counts." };
+const LONGEST = { concurrencyNote: "The later of two concurrently set expiry times wins." };
 const EXPIRE_CONDITIONS = ["NX", "XX", "GT", "LT"];
 
 export const KEY_COMMANDS: readonly RedisCommand[] = [
-  writeCommand("del", -2, "Deletes keys, and says how many there were.", remove, {
+  writeCommand("del", -2, "Deletes keys and returns the number deleted.", remove, {
     keys: ALL_KEYS,
     ...SEEN,
   }),
-  writeCommand("unlink", -2, "As DEL.", remove, { keys: ALL_KEYS, ...SEEN }),
-  readCommand("exists", -2, "How many of the keys there are.", exists, { keys: ALL_KEYS }),
-  readCommand("touch", -2, "As EXISTS.", exists, { keys: ALL_KEYS }),
-  readCommand("type", 2, "What the key holds.", (session, args) => {
+  writeCommand("unlink", -2, "Same as DEL.", remove, { keys: ALL_KEYS, ...SEEN }),
+  readCommand("exists", -2, "Returns how many of the keys exist.", exists, { keys: ALL_KEYS }),
+  readCommand("touch", -2, "Same as EXISTS.", exists, { keys: ALL_KEYS }),
+  readCommand("type", 2, "Returns the type of a key.", (session, args) => {
     return queryKey(session, args, ({ shape }) => new StatusReply(shape ? TYPES[shape] : "none"));
   }),
-  writeCommand("expire", -3, "The key lives for so many seconds.", expire("EX"), LONGEST),
-  writeCommand("pexpire", -3, "The key lives for so many milliseconds.", expire("PX"), LONGEST),
-  writeCommand("expireat", -3, "The key lives until then, in seconds.", expire("EXAT"), LONGEST),
+  writeCommand("expire", -3, "Sets the TTL in seconds.", expire("EX"), LONGEST),
+  writeCommand("pexpire", -3, "Sets the TTL in milliseconds.", expire("PX"), LONGEST),
+  writeCommand(
+    "expireat",
+    -3,
+    "Sets the expiry as a Unix time in seconds.",
+    expire("EXAT"),
+    LONGEST,
+  ),
   writeCommand(
     "pexpireat",
     -3,
-    "The key lives until then, in milliseconds.",
+    "Sets the expiry as a Unix time in milliseconds.",
     expire("PXAT"),
     LONGEST,
   ),
-  writeCommand("persist", 2, "The key lives for ever.", persist, LONGEST),
+  writeCommand("persist", 2, "Removes the expiry.", persist, LONGEST),
   readCommand(
     "ttl",
     2,
-    "How many seconds the key still lives: -1 for ever, -2 when it is not there.",
+    "Returns the TTL in seconds, -1 if there is none, or -2 if the key does not exist.",
     ttlCommand((expiresAtMs) => Math.round((expiresAtMs - Date.now()) / 1000)),
   ),
   readCommand(
     "pttl",
     2,
-    "The same in milliseconds.",
+    "Like TTL, in milliseconds.",
     ttlCommand((expiresAtMs) => expiresAtMs - Date.now()),
   ),
   readCommand(
     "expiretime",
     2,
-    "Until when the key lives, in seconds.",
+    "Returns the expiry as a Unix time in seconds.",
     ttlCommand((expiresAtMs) => Math.round(expiresAtMs / 1000)),
   ),
   readCommand(
     "pexpiretime",
     2,
-    "The same in milliseconds.",
+    "Returns the expiry as a Unix time in milliseconds.",
     ttlCommand((expiresAtMs) => expiresAtMs),
   ),
 ];
 
 async function remove(session: RedisSession, args: CommandArgs): Promise<RespReply> {
   let count = 0;
-  // A key that is named twice is deleted once.
+  // A key that is listed twice is deleted and counted once.
   const keys = new Set(args.slice(1).map((arg) => toFullKey(session.bucket, arg)));
   await mapConcurrent([...keys], async (key) => {
     const done = await session.keyspace.send(clientRequest({ operation: "delete", key }));
@@ -91,11 +95,11 @@ async function remove(session: RedisSession, args: CommandArgs): Promise<RespRep
 }
 
 async function exists(session: RedisSession, args: CommandArgs): Promise<RespReply> {
-  const snapshot = await mapConcurrent(args.slice(1), async (arg) => {
+  const found = await mapConcurrent(args.slice(1), async (arg) => {
     const key = toFullKey(session.bucket, arg);
     return new KeySnapshot(await session.keyspace.send(queryRequest(key))).shape !== undefined;
   });
-  return snapshot.filter(Boolean).length;
+  return found.filter(Boolean).length;
 }
 
 function queryKey(
@@ -149,7 +153,7 @@ function allows(condition: string, nowMs: number, expiresAtMs: number): boolean 
   return condition === "GT" ? expiresAtMs > nowMs : expiresAtMs < nowMs;
 }
 
-/** 1 when there is such a key. */
+/** Sets the expiry unconditionally. The reply is 1 if the key exists, and 0 otherwise. */
 function setExpiry({ bucket }: RedisSession, arg: Uint8Array, expiresAtMs: number): StoreCall {
   const step = expiryStep(expiresAtMs);
   return new StoreCall(mutationRequest(toFullKey(bucket, arg), undefined, [step]), (done) => {

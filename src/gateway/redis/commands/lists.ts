@@ -1,4 +1,7 @@
-/** Commands on keys that hold elements in an order: each is a part, named by its place. */
+/**
+ * The list commands. Each element is a separately versioned part of the record, named by a sortable
+ * position (see `session/list-positions.ts`).
+ */
 import { toFullKey } from "../../../client/request/user-key.ts";
 import { bytesEqual, EMPTY_BYTES } from "../../../core/base/bytes.ts";
 import type { MutationStep } from "../../../core/model/crdt/mutation.ts";
@@ -31,56 +34,64 @@ type End = (typeof ENDS)[number];
 
 const elements = new CollectionOps("list");
 const PUSHED = {
-  concurrencyNote: "All are there, in one order everywhere. Two may answer the same length.",
+  concurrencyNote:
+    "All elements are kept, in the same order on every node. Two pushes may return the " +
+    "same length.",
 };
 const CLAIM_MS = 60_000;
 const CLAIMED = {
   keys: TWO_KEYS,
   concurrencyNote:
-    "One gets it. When its node dies meanwhile it is back after a minute, maybe twice.",
+    "One client gets the element. If its node dies mid-move, the element reappears " +
+    "after a minute and may be duplicated.",
 };
 const DECIDED = { concurrencyNote: COORDINATOR_NOTE };
 
 export const LIST_COMMANDS: readonly RedisCommand[] = [
-  writeCommand("lpush", -3, "Puts elements before the first.", push("LEFT", 0), PUSHED),
-  writeCommand("rpush", -3, "Puts elements behind the last.", push("RIGHT", 0), PUSHED),
-  writeCommand("lpushx", -3, "As LPUSH, if there is a list.", push("LEFT", 1), PUSHED),
-  writeCommand("rpushx", -3, "As RPUSH, if there is a list.", push("RIGHT", 1), PUSHED),
-  writeCommand("linsert", 5, "Puts an element before or after another.", insert, PUSHED),
-  writeCommand("lpop", -2, "Removes and answers the first elements.", pop("LEFT"), POP_OVERRIDES),
-  writeCommand("rpop", -2, "Removes and answers the last elements.", pop("RIGHT"), POP_OVERRIDES),
-  writeCommand("lmpop", -4, "The same, of the first of several keys that has any.", popMany, {
+  writeCommand("lpush", -3, "Prepends elements.", push("LEFT", 0), PUSHED),
+  writeCommand("rpush", -3, "Appends elements.", push("RIGHT", 0), PUSHED),
+  writeCommand("lpushx", -3, "Prepends elements if the list exists.", push("LEFT", 1), PUSHED),
+  writeCommand("rpushx", -3, "Appends elements if the list exists.", push("RIGHT", 1), PUSHED),
+  writeCommand("linsert", 5, "Inserts an element before or after another.", insert, PUSHED),
+  writeCommand("lpop", -2, "Removes and returns the first elements.", pop("LEFT"), POP_OVERRIDES),
+  writeCommand("rpop", -2, "Removes and returns the last elements.", pop("RIGHT"), POP_OVERRIDES),
+  writeCommand("lmpop", -4, "Pops elements from the first non-empty list.", popMany, {
     ...POP_OVERRIDES,
     keys: COUNTED_KEYS,
   }),
   writeCommand(
     "lmove",
     5,
-    "Moves an element from an end of one list to an end of another.",
+    "Pops an element from one list and pushes it to another.",
     move,
     CLAIMED,
   ),
-  writeCommand("rpoplpush", 3, "As LMOVE with RIGHT LEFT.", move, CLAIMED),
-  writeCommand("lset", 4, "Writes the element at a place.", set, DECIDED),
-  writeCommand("lrem", 4, "Removes elements that are equal to one.", remove, DECIDED),
-  writeCommand("ltrim", 4, "Removes what is not between two places.", trim, DECIDED),
-  readCommand("llen", 2, "How many elements there are.", (session, args) => {
+  writeCommand("rpoplpush", 3, "Same as LMOVE with RIGHT LEFT.", move, CLAIMED),
+  writeCommand("lset", 4, "Sets the element at an index.", set, DECIDED),
+  writeCommand("lrem", 4, "Removes elements that equal a value.", remove, DECIDED),
+  writeCommand("ltrim", 4, "Trims the list to a range.", trim, DECIDED),
+  readCommand("llen", 2, "Returns the number of elements.", (session, args) => {
     return elements.query(session, args, (parts) => parts.size);
   }),
-  readCommand("lindex", 3, "The element at a place.", (session, args) => {
+  readCommand("lindex", 3, "Returns the element at an index.", (session, args) => {
     const index = parseInteger(args[2]);
     return elements.query(session, args, (parts) => listOf(parts).at(index)?.value ?? null);
   }),
-  readCommand("lrange", 4, "Elements between two places.", (session, args) => {
+  readCommand("lrange", 4, "Returns a range of elements.", (session, args) => {
     const [start, end] = [parseInteger(args[2]), parseInteger(args[3])];
     return elements.query(session, args, (parts) => {
       return valuesOf(listOf(parts).slice(...resolveRange(parts.size, start, end)));
     });
   }),
-  readCommand("lpos", -3, "Where an element is; with RANK, COUNT, MAXLEN.", find),
+  readCommand(
+    "lpos",
+    -3,
+    "Returns the index of an element. Supports RANK, COUNT and MAXLEN.",
+    find,
+  ),
 ];
 
-/** As it is seen from this end. */
+/** Returns the elements in order, starting at the given end. */
 function listOf(parts: PartMap, from: End = "LEFT"): List {
   const positions = [...parts.keys()].sort();
   if (from === "RIGHT") positions.reverse();
@@ -99,12 +110,12 @@ function removeSteps(list: List): readonly MutationStep[] {
   return list.map(({ position }) => elements.remove(position));
 }
 
-/** Steps that do nothing, and make a decision depend on these being there. */
+/** Returns no-op steps that make a read-modify-write retry if these elements have changed. */
 function guardSteps(list: List): readonly MutationStep[] {
   return list.map(({ position }) => elements.put(position, EMPTY_BYTES, "if-absent"));
 }
 
-/** One after the other, at this end. */
+/** Assigns positions to the values, as if they were pushed one at a time to the given end. */
 function positionValues(snapshot: KeySnapshot, end: End, values: CommandArgs): List {
   let position = listOf(snapshot.allElements, end)[0]?.position;
   return values.map((value) => {
@@ -157,7 +168,7 @@ function popMany(session: RedisSession, args: CommandArgs): CommandResult {
   return popFirst(args, ENDS, (key, end, count) => popped(session, key, end, count));
 }
 
-/** Nothing where there is no list. */
+/** Pops up to `count` elements. Resolves to undefined if the list does not exist. */
 function popped(
   session: RedisSession,
   key: Uint8Array,
@@ -170,7 +181,11 @@ function popped(
   });
 }
 
-/** Claimed, copied, removed: one mover gets it, and a node that dies in between loses nothing. */
+/**
+ * Implements `LMOVE` and `RPOPLPUSH` in three writes: claim the element, copy it to the
+ * destination, and remove the claim. Only one client gets the element, and it is not lost if the
+ * node dies between the writes.
+ */
 function move(session: RedisSession, args: CommandArgs): CommandResult {
   const [out = "RIGHT", into = "LEFT"] = args.slice(3).map((arg) => parseChoice(arg, ENDS));
   return withBothKeysLocked(session, args, async (locked, from, to) => {

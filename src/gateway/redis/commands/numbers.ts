@@ -1,5 +1,5 @@
 /**
- * Commands on keys that hold a number: what is added at the same time is all added.
+ * The increment and decrement commands. They use CRDT counters, so concurrent increments add up.
  */
 import { toFullKey } from "../../../client/request/user-key.ts";
 import { parseNumber } from "../../../core/model/causality/counter.ts";
@@ -13,17 +13,17 @@ import type { RedisSession } from "../session/session.ts";
 import { parseDouble, parseInteger } from "../resp/arguments.ts";
 
 export const ADDED: string =
-  "Nothing that is added is lost. The answer is unique while one node is the key's home: no " +
-  "source of ids. A client that repeats it after a lost answer may add twice, as with Redis.";
+  "All increments count. Replies are unique only while the key has one coordinator, so " +
+  "do not use them as IDs.";
 const MORE = { concurrencyNote: ADDED };
 
 export const NUMBER_COMMANDS: readonly RedisCommand[] = [
-  writeCommand("incr", 2, "Adds 1.", (session, args) => add(session, args, 1), MORE),
-  writeCommand("decr", 2, "Takes 1 away.", (session, args) => add(session, args, -1), MORE),
+  writeCommand("incr", 2, "Increments by 1.", (session, args) => add(session, args, 1), MORE),
+  writeCommand("decr", 2, "Decrements by 1.", (session, args) => add(session, args, -1), MORE),
   writeCommand(
     "incrby",
     3,
-    "Adds an integer.",
+    "Increments by an integer.",
     (session, args) => {
       return add(session, args, parseInteger(args[2]));
     },
@@ -32,7 +32,7 @@ export const NUMBER_COMMANDS: readonly RedisCommand[] = [
   writeCommand(
     "decrby",
     3,
-    "Takes an integer away.",
+    "Decrements by an integer.",
     (session, args) => {
       return add(session, args, -parseInteger(args[2]));
     },
@@ -41,7 +41,7 @@ export const NUMBER_COMMANDS: readonly RedisCommand[] = [
   writeCommand(
     "incrbyfloat",
     3,
-    "Adds a number.",
+    "Increments by a floating-point number.",
     (session, args) => {
       return add(session, args, parseDouble(args[2]!), false);
     },
@@ -61,7 +61,7 @@ function add(
   });
 }
 
-/** What there is now, from what there was before. */
+/** Computes the reply to an increment from the previous value. */
 export function sumOf(
   before: Uint8Array | undefined,
   amount: number,

@@ -1,6 +1,4 @@
-/**
- * Commands that list, count or delete all keys of a database, wherever in the cluster they are.
- */
+/** Commands that list, count or delete all keys of a database, across the whole cluster. */
 import { toFullKey } from "../../../client/request/user-key.ts";
 import { mapConcurrent } from "../../../client/request/map-concurrent.ts";
 import { clientRequest } from "../../../core/protocol/requests.ts";
@@ -21,40 +19,45 @@ import type { RedisSession } from "../session/session.ts";
 import { parseOption } from "../resp/arguments.ts";
 import { TYPES } from "./keys.ts";
 
-/** Keys that are asked for at once where all are wanted. */
+/** The page size for commands that visit every key. */
 const PAGE = 1_000;
 
 type Listing = Pick<KeyPageQuery, "bucket" | "prefix" | "isCas" | "isCoordinator">;
 const EXCLUSIVE = { keys: NO_KEYS, isExclusive: true } as const;
 const MEANWHILE = {
-  concurrencyNote: "What is there all the time comes; what comes or goes meanwhile may come.",
+  concurrencyNote:
+    "Keys that exist throughout are included. Keys created or deleted meanwhile may or " +
+    "may not be.",
 };
 const DELETED = {
-  concurrencyNote: "It deletes what it finds: what is written meanwhile may stay.",
+  concurrencyNote: "Deletes the keys that it finds. Concurrent writes may survive.",
 };
 
 export const SCANNING_COMMANDS: readonly RedisCommand[] = [
-  readCommand("scan", -2, "Keys, page by page; with MATCH, COUNT and TYPE.", scan, {
+  readCommand("scan", -2, "Iterates over keys. Supports MATCH, COUNT and TYPE.", scan, {
     ...EXCLUSIVE,
     ...MEANWHILE,
   }),
-  readCommand("keys", 2, "All keys that match.", keys, { ...EXCLUSIVE, ...MEANWHILE }),
+  readCommand("keys", 2, "Returns all keys that match a pattern.", keys, {
+    ...EXCLUSIVE,
+    ...MEANWHILE,
+  }),
   readCommand(
     "dbsize",
     1,
-    "How many keys there are; of more than some 20,000, about how many.",
+    "Returns the number of keys, which is an estimate above about 20,000.",
     count,
     {
       ...EXCLUSIVE,
       ...MEANWHILE,
     },
   ),
-  readCommand("randomkey", 1, "Some key.", randomKey, EXCLUSIVE),
-  writeCommand("flushdb", -1, "Deletes all keys of the database.", flush, {
+  readCommand("randomkey", 1, "Returns a random key.", randomKey, EXCLUSIVE),
+  writeCommand("flushdb", -1, "Deletes all keys in the selected database.", flush, {
     ...EXCLUSIVE,
     ...DELETED,
   }),
-  writeCommand("flushall", -1, "Deletes all keys of all databases.", flushAll, {
+  writeCommand("flushall", -1, "Deletes all keys in all 16 databases.", flushAll, {
     ...EXCLUSIVE,
     ...DELETED,
   }),
@@ -95,7 +98,7 @@ async function count(session: RedisSession): Promise<RespReply> {
 async function randomKey(session: RedisSession): Promise<RespReply> {
   const { pages } = session.server;
   const part = await listing(session, session.bucket);
-  // From a place that is drawn on, and from the beginning when nothing is behind it.
+  // Start at a random cursor, and wrap around to the beginning if no key follows it.
   const startKey = toFullKey(session.bucket, crypto.getRandomValues(new Uint8Array(16)));
   for (let cursor of [pages.cursorAt(startKey), 0]) {
     do {
@@ -121,7 +124,7 @@ async function flushAll(session: RedisSession, args: CommandArgs): Promise<RespR
   return OK;
 }
 
-/** It is over when it answers, whatever is asked for. */
+/** Accepts `ASYNC` and `SYNC`. In both cases the flush is complete when the reply is sent. */
 function assertFlushMode(args: CommandArgs): void {
   const isKnown = args.length === 1 || ["ASYNC", "SYNC"].includes(parseOption(args[1]));
   if (!isKnown || args.length > 2) throw new RedisError(SYNTAX_ERROR);
@@ -150,8 +153,9 @@ async function* allPages(
 }
 
 /**
- * What is listed: all, or where clients know slots this member's own part, since they ask every
- * member and add up. Refuses who may not read all that he would be shown the names of.
+ * Defines the keys to list. On the cluster listener these are only the keys that this node
+ * coordinates, because cluster-aware clients query every node and combine the results. Throws
+ * unless the token may read every key under the prefix.
  */
 async function listing(
   session: RedisSession,

@@ -1,4 +1,4 @@
-/** Commands that run scripts, as far as those are known: `known-scripts.ts`. */
+/** The scripting commands. They run only the scripts in `support/known-scripts.ts`. */
 import { hash } from "node:crypto";
 import { toFullKey } from "../../../client/request/user-key.ts";
 import { keysAfterCount, NO_KEYS } from "../session/command-spec.ts";
@@ -13,20 +13,33 @@ import { parseOption } from "../resp/arguments.ts";
 
 const RUN = { keys: { ...NO_KEYS, countAt: 2 }, concurrencyNote: COORDINATOR_NOTE };
 const UNKNOWN =
-  "ERR scripts are not supported, since no node can keep the others out; " +
-  "known are those of some libraries for locks and rate limits, with one key";
+  "ERR scripts are not supported: a leaderless store cannot run them atomically. Only " +
+  "the single-key scripts of some lock and rate-limit libraries are recognized.";
 
 export const SCRIPT_COMMANDS: readonly RedisCommand[] = [
-  writeCommand("eval", -3, "Does what a known script does.", evalScript, RUN),
-  writeCommand("evalsha", -3, "The same, by its SHA-1.", evalSha, RUN),
-  keylessCommand("script|load", 3, "The SHA-1 of a known script.", (_session, args) =>
-    known(args[2]!),
+  writeCommand("eval", -3, "Runs the native implementation of a known script.", evalScript, RUN),
+  writeCommand("evalsha", -3, "Runs a known script by its SHA-1 digest.", evalSha, RUN),
+  keylessCommand(
+    "script|load",
+    3,
+    "Returns the SHA-1 digest of a known script.",
+    (_session, args) => known(args[2]!),
   ),
-  keylessCommand("script|exists", -3, "Which scripts are known.", (_session, args) => {
+  keylessCommand("script|exists", -3, "Checks whether scripts are known.", (_session, args) => {
     return args.slice(2).map((arg) => (KNOWN_SCRIPTS.has(nameIn(arg)) ? 1 : 0));
   }),
-  keylessCommand("script|flush", -2, "Accepted: known scripts stay known.", () => OK),
-  keylessCommand("function|flush", -2, "Accepted: there are no functions here.", () => OK),
+  keylessCommand(
+    "script|flush",
+    -2,
+    "Has no effect, because the known scripts are built in.",
+    () => OK,
+  ),
+  keylessCommand(
+    "function|flush",
+    -2,
+    "Has no effect, because functions are not supported.",
+    () => OK,
+  ),
 ];
 
 function evalScript(session: RedisSession, args: CommandArgs): Promise<RespReply> {

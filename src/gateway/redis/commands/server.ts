@@ -1,6 +1,4 @@
-/**
- * Commands about the server: what it is, what it can, what it was told.
- */
+/** The server introspection commands: `INFO`, `TIME`, `CONFIG` and `COMMAND`. */
 import { VERSION } from "../../../server/version.ts";
 import { commandKeys, NO_KEYS } from "../session/command-spec.ts";
 import type { RedisCommand } from "./command.ts";
@@ -14,7 +12,7 @@ import { textOf } from "../resp/arguments.ts";
 import { REDIS_VERSION } from "./connection.ts";
 
 const SETTINGS_MAX = 1_000;
-/** What libraries and tools ask for, as it is here. */
+/** Redis settings that libraries and tools query, with fixed values. */
 const FIXED_SETTINGS: ReadonlyMap<string, string> = new Map([
   ["appendonly", "no"],
   ["databases", String(DATABASES)],
@@ -31,7 +29,7 @@ export const SERVER_COMMANDS: readonly RedisCommand[] = [
     arity: -1,
     flags: [],
     keys: NO_KEYS,
-    summary: "What the server is, in sections.",
+    summary: "Returns server information and statistics.",
     run: (session, args) => new VerbatimReply(info(session, args)),
   },
   {
@@ -39,7 +37,7 @@ export const SERVER_COMMANDS: readonly RedisCommand[] = [
     arity: 1,
     flags: ["fast"],
     keys: NO_KEYS,
-    summary: "Seconds and microseconds of this node's clock.",
+    summary: "Returns this node's clock in seconds and microseconds.",
     run: () => {
       const ms = Date.now();
       return [String(Math.floor(ms / 1000)), String((ms % 1000) * 1000)];
@@ -50,7 +48,7 @@ export const SERVER_COMMANDS: readonly RedisCommand[] = [
     arity: -3,
     flags: ["admin"],
     keys: NO_KEYS,
-    summary: "Settings by pattern.",
+    summary: "Returns the settings that match a pattern.",
     run: (session, args) => {
       const globs = args.slice(2).map((arg) => new Glob(textOf(arg).toLowerCase()));
       const settings = new Map([...FIXED_SETTINGS, ...session.server.settings]);
@@ -62,7 +60,7 @@ export const SERVER_COMMANDS: readonly RedisCommand[] = [
     arity: -4,
     flags: ["admin"],
     keys: NO_KEYS,
-    summary: "Remembered for CONFIG GET, and without effect.",
+    summary: "Stores a value for CONFIG GET. It has no other effect.",
     run: configSet,
   },
   {
@@ -70,7 +68,7 @@ export const SERVER_COMMANDS: readonly RedisCommand[] = [
     arity: 2,
     flags: ["admin"],
     keys: NO_KEYS,
-    summary: "Counts connections and commands anew.",
+    summary: "Resets the connection and command counters.",
     run: ({ server }) => {
       server.connectionCount = 0;
       server.commandCount = 0;
@@ -82,7 +80,7 @@ export const SERVER_COMMANDS: readonly RedisCommand[] = [
     arity: -1,
     flags: [],
     keys: NO_KEYS,
-    summary: "All commands, with how many words they take and which are keys.",
+    summary: "Returns the arity, flags and key positions of all commands.",
     run: ({ server }) => allCommands(server).map(describeCommand),
   },
   {
@@ -90,7 +88,7 @@ export const SERVER_COMMANDS: readonly RedisCommand[] = [
     arity: 2,
     flags: [],
     keys: NO_KEYS,
-    summary: "How many commands there are.",
+    summary: "Returns the number of commands.",
     run: ({ server }) => allCommands(server).length,
   },
   {
@@ -98,7 +96,7 @@ export const SERVER_COMMANDS: readonly RedisCommand[] = [
     arity: 2,
     flags: [],
     keys: NO_KEYS,
-    summary: "The names of all commands.",
+    summary: "Returns all command names.",
     run: ({ server }) => allCommands(server).map(({ name }) => name),
   },
   {
@@ -106,7 +104,7 @@ export const SERVER_COMMANDS: readonly RedisCommand[] = [
     arity: -2,
     flags: [],
     keys: NO_KEYS,
-    summary: "As COMMAND, of the named ones.",
+    summary: "Like COMMAND, for the named commands.",
     run: ({ server }, args) => {
       if (args.length === 2) return allCommands(server).map(describeCommand);
       return named(server, args).map((command) => command && describeCommand(command));
@@ -117,7 +115,7 @@ export const SERVER_COMMANDS: readonly RedisCommand[] = [
     arity: -2,
     flags: [],
     keys: NO_KEYS,
-    summary: "What commands do, in words.",
+    summary: "Returns the summary and group of commands.",
     run: commandDocs,
   },
   {
@@ -125,7 +123,7 @@ export const SERVER_COMMANDS: readonly RedisCommand[] = [
     arity: -3,
     flags: [],
     keys: NO_KEYS,
-    summary: "The keys among the words of a command.",
+    summary: "Extracts the keys from a command's arguments.",
     run: ({ server }, args) => {
       const requested = args.slice(2);
       const command = server.commands.find(requested);

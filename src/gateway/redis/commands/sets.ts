@@ -1,6 +1,4 @@
-/**
- * Commands on keys that hold members.
- */
+/** The set commands. A set is an add-wins CRDT in which each member is versioned separately. */
 import { EMPTY_BYTES } from "../../../core/base/bytes.ts";
 import { bytesToBinary } from "../../../core/base/utf8.ts";
 import {
@@ -32,13 +30,13 @@ import { STORE_OVERRIDES } from "./support/replacement.ts";
 import { mutationRequest } from "../session/key-snapshot.ts";
 
 const members = new CollectionOps("set");
-const ADDED = { concurrencyNote: "A member that is removed and added at the same time is there." };
+const ADDED = { concurrencyNote: "An add wins over a concurrent remove." };
 
 export const SET_COMMANDS: readonly RedisCommand[] = [
   writeCommand(
     "sadd",
     -3,
-    "Adds members, and says how many are new.",
+    "Adds members and returns the number of new members.",
     (session, args) => {
       const names = uniqueNames(args, 2);
       const steps = names.map((name) => members.put(name, EMPTY_BYTES));
@@ -49,53 +47,90 @@ export const SET_COMMANDS: readonly RedisCommand[] = [
   writeCommand(
     "srem",
     -3,
-    "Removes members, and says how many there were.",
+    "Removes members and returns the number removed.",
     (session, args) => {
       return members.removeAll(session, args);
     },
     ADDED,
   ),
-  readCommand("smembers", 2, "All members.", (session, args) => {
+  readCommand("smembers", 2, "Returns all members.", (session, args) => {
     return members.query(session, args, (parts) => replyOf(parts.keys()));
   }),
-  readCommand("sismember", 3, "Whether it is a member.", (session, args) => {
+  readCommand("sismember", 3, "Checks whether a value is a member.", (session, args) => {
     return members.query(session, args, (parts) => parts.size, uniqueNames(args, 2));
   }),
-  readCommand("smismember", -3, "Which of them are members.", (session, args) => {
-    const names = args.slice(2).map((arg) => bytesToBinary(arg));
-    return members.query(
-      session,
-      args,
-      (parts) => names.map((name) => (parts.has(name) ? 1 : 0)),
-      names,
-    );
-  }),
-  readCommand("scard", 2, "How many members there are.", (session, args) => {
+  readCommand(
+    "smismember",
+    -3,
+    "Checks whether each of several values is a member.",
+    (session, args) => {
+      const names = args.slice(2).map((arg) => bytesToBinary(arg));
+      return members.query(
+        session,
+        args,
+        (parts) => names.map((name) => (parts.has(name) ? 1 : 0)),
+        names,
+      );
+    },
+  ),
+  readCommand("scard", 2, "Returns the number of members.", (session, args) => {
     return members.query(session, args, (parts) => parts.size);
   }),
-  writeCommand("spop", -2, "Removes some members, drawn, and answers them.", pop, POP_OVERRIDES),
-  readCommand("srandmember", -2, "Some members, drawn.", (session, args) => {
+  writeCommand("spop", -2, "Removes and returns random members.", pop, POP_OVERRIDES),
+  readCommand("srandmember", -2, "Returns random members.", (session, args) => {
     const count = parseRandomCount(args);
     return members.query(session, args, (parts) => {
       const names = pickRandom(parts, count ?? 1).map(nameReply);
       return count === undefined ? (names[0] ?? null) : names;
     });
   }),
-  readCommand("sscan", -3, "All members that match, in one page.", (session, args) => {
+  readCommand("sscan", -3, "Returns all matching members in a single page.", (session, args) => {
     return members.scan(session, args, (name) => [nameReply(name)]);
   }),
-  readCommand("sinter", -2, "Members of all of the sets.", combine(common), { keys: ALL_KEYS }),
-  readCommand("sunion", -2, "Members of any of the sets.", combine(all), { keys: ALL_KEYS }),
-  readCommand("sdiff", -2, "Members of the first set and of none of the others.", combine(rest), {
+  readCommand("sinter", -2, "Returns the intersection of sets.", combine(common), {
     keys: ALL_KEYS,
   }),
-  writeCommand("sinterstore", -3, "As SINTER, into the first key.", store(common), STORE_OVERRIDES),
-  writeCommand("sunionstore", -3, "As SUNION, into the first key.", store(all), STORE_OVERRIDES),
-  writeCommand("sdiffstore", -3, "As SDIFF, into the first key.", store(rest), STORE_OVERRIDES),
-  readCommand("sintercard", -3, "How many members SINTER has; with LIMIT.", countCommon, {
-    keys: COUNTED_KEYS,
-  }),
-  writeCommand("smove", 4, "Moves a member into another set.", move, MOVE_OVERRIDES),
+  readCommand("sunion", -2, "Returns the union of sets.", combine(all), { keys: ALL_KEYS }),
+  readCommand(
+    "sdiff",
+    -2,
+    "Returns the members of the first set that are in none of the others.",
+    combine(rest),
+    {
+      keys: ALL_KEYS,
+    },
+  ),
+  writeCommand(
+    "sinterstore",
+    -3,
+    "Stores the result of SINTER in the first key.",
+    store(common),
+    STORE_OVERRIDES,
+  ),
+  writeCommand(
+    "sunionstore",
+    -3,
+    "Stores the result of SUNION in the first key.",
+    store(all),
+    STORE_OVERRIDES,
+  ),
+  writeCommand(
+    "sdiffstore",
+    -3,
+    "Stores the result of SDIFF in the first key.",
+    store(rest),
+    STORE_OVERRIDES,
+  ),
+  readCommand(
+    "sintercard",
+    -3,
+    "Returns the size of the intersection. Supports LIMIT.",
+    countCommon,
+    {
+      keys: COUNTED_KEYS,
+    },
+  ),
+  writeCommand("smove", 4, "Moves a member to another set.", move, MOVE_OVERRIDES),
 ];
 
 function replyOf(names: Iterable<string>): RespReply {
@@ -122,7 +157,7 @@ function pop(session: RedisSession, args: CommandArgs): CommandResult {
 
 type Combine = (names: Set<string>, other: PartMap) => void;
 
-/** One set after the other: each may be large. */
+/** Reads and combines the sets one at a time, because each may be large. */
 async function combined(
   session: RedisSession,
   keys: CommandArgs,
@@ -156,7 +191,8 @@ function move(session: RedisSession, args: CommandArgs): Promise<RespReply> {
     return readModifyWrite(locked, from, "set", async (snapshot) => {
       const isMember = snapshot.parts("set").has(name);
       if (!isMember || from === to) return { steps: [], reply: isMember ? 1 : 0 };
-      // It stays there when another one was faster: he may have moved it to the same set.
+      // The copy stays even if this client loses the race, because the winner may have moved the
+      // member to the same set.
       await locked.send(mutationRequest(to, "set", [members.put(name, EMPTY_BYTES)]));
       return { steps: [members.remove(name)], reply: 1 };
     });

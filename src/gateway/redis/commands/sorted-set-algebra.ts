@@ -1,4 +1,7 @@
-/** Commands that make one sorted set of several. A plain set counts as one whose scores are 1. */
+/**
+ * Union, intersection and difference of sorted sets. As in Redis, a plain set is treated as a
+ * sorted set whose scores are all 1.
+ */
 import { toFullKey } from "../../../client/request/user-key.ts";
 import { COUNTED_KEYS, countedKeys, ONE_KEY } from "../session/command-spec.ts";
 import { type RedisCommand, readCommand, type CommandRunner, writeCommand } from "./command.ts";
@@ -25,7 +28,7 @@ interface Combination {
 const members = new CollectionOps("sorted-set");
 const READ = { ...STORE_OVERRIDES, keys: COUNTED_KEYS };
 const WRITTEN = { ...STORE_OVERRIDES, keys: { ...ONE_KEY, countAt: 2 } };
-/** What is no number, as infinity less infinity, is 0. */
+/** As in Redis, a sum that is NaN, such as infinity minus infinity, becomes 0. */
 const AGGREGATES = {
   SUM: (one: number, other: number) => one + other || 0,
   MIN: Math.min,
@@ -36,28 +39,52 @@ export const COMBINING_COMMANDS: readonly RedisCommand[] = [
   readCommand(
     "zunion",
     -3,
-    "Members of any of the keys; with WEIGHTS, AGGREGATE.",
+    "Returns the union of sorted sets. Supports WEIGHTS and AGGREGATE.",
     show("union"),
     READ,
   ),
   readCommand(
     "zinter",
     -3,
-    "Members of all of the keys; with WEIGHTS, AGGREGATE.",
+    "Returns the intersection of sorted sets. Supports WEIGHTS and AGGREGATE.",
     show("inter"),
     READ,
   ),
   readCommand(
     "zdiff",
     -3,
-    "Members of the first key and of none of the others.",
+    "Returns the members of the first sorted set that are in none of the others.",
     show("diff"),
     READ,
   ),
-  writeCommand("zunionstore", -4, "As ZUNION, into the first key.", store("union"), WRITTEN),
-  writeCommand("zinterstore", -4, "As ZINTER, into the first key.", store("inter"), WRITTEN),
-  writeCommand("zdiffstore", -4, "As ZDIFF, into the first key.", store("diff"), WRITTEN),
-  readCommand("zintercard", -3, "How many members ZINTER has; with LIMIT.", countCommon, READ),
+  writeCommand(
+    "zunionstore",
+    -4,
+    "Stores the result of ZUNION in the first key.",
+    store("union"),
+    WRITTEN,
+  ),
+  writeCommand(
+    "zinterstore",
+    -4,
+    "Stores the result of ZINTER in the first key.",
+    store("inter"),
+    WRITTEN,
+  ),
+  writeCommand(
+    "zdiffstore",
+    -4,
+    "Stores the result of ZDIFF in the first key.",
+    store("diff"),
+    WRITTEN,
+  ),
+  readCommand(
+    "zintercard",
+    -3,
+    "Returns the size of the intersection. Supports LIMIT.",
+    countCommon,
+    READ,
+  ),
 ];
 
 function show(operation: SetOperation): CommandRunner {

@@ -1,5 +1,6 @@
 /**
- * Commands on keys that hold members with scores, in the order of these.
+ * The commands that operate on one sorted set. Each member is versioned separately, with its score
+ * as the value. Members are sorted when they are read.
  */
 import type { MutationCondition } from "../../../core/model/crdt/mutation.ts";
 import { bytesToBinary } from "../../../core/base/utf8.ts";
@@ -46,17 +47,21 @@ import { STORE_OVERRIDES } from "./support/replacement.ts";
 
 const members = new CollectionOps("sorted-set");
 const NEWEST = {
-  concurrencyNote:
-    "Of scores of one member the newest stays. A member that is removed and added meanwhile is " +
-    "there.",
+  concurrencyNote: "The newest score of each member wins. An add wins over a concurrent remove.",
 };
 
 export const SORTED_SET_COMMANDS: readonly RedisCommand[] = [
-  writeCommand("zadd", -4, "Gives members scores; with NX, XX, GT, LT, CH, INCR.", add, NEWEST),
+  writeCommand(
+    "zadd",
+    -4,
+    "Adds members or updates scores. Supports NX, XX, GT, LT, CH and INCR.",
+    add,
+    NEWEST,
+  ),
   writeCommand(
     "zincrby",
     4,
-    "Adds to the score of a member.",
+    "Increments the score of a member.",
     (session, args) => {
       return increase(session, args[1]!, bytesToBinary(args[3]!), parseDouble(args[2]!));
     },
@@ -65,71 +70,81 @@ export const SORTED_SET_COMMANDS: readonly RedisCommand[] = [
   writeCommand(
     "zrem",
     -3,
-    "Removes members, and says how many there were.",
+    "Removes members and returns the number removed.",
     (session, args) => {
       return members.removeAll(session, args);
     },
     NEWEST,
   ),
-  readCommand("zscore", 3, "The score of a member.", (session, args) => {
+  readCommand("zscore", 3, "Returns the score of a member.", (session, args) => {
     const names = uniqueNames(args, 2);
     return members.query(session, args, (parts) => scoreReply(parts.get(names[0]!)), names);
   }),
-  readCommand("zmscore", -3, "The scores of several members.", (session, args) => {
+  readCommand("zmscore", -3, "Returns the scores of several members.", (session, args) => {
     const names = args.slice(2).map((arg) => bytesToBinary(arg));
     const read = (parts: ReadonlyMap<string, Uint8Array>): RespReply => {
       return names.map((name) => scoreReply(parts.get(name)));
     };
     return members.query(session, args, read, names);
   }),
-  readCommand("zcard", 2, "How many members there are.", (session, args) => {
+  readCommand("zcard", 2, "Returns the number of members.", (session, args) => {
     return members.query(session, args, (parts) => parts.size);
   }),
-  readCommand("zcount", 4, "How many members have scores between two.", countBetween("score")),
-  readCommand("zlexcount", 4, "How many members have names between two.", countBetween("name")),
-  readCommand("zrank", -3, "The place of a member, lowest score first.", rank(false)),
-  readCommand("zrevrank", -3, "The place of a member, highest score first.", rank(true)),
+  readCommand("zcount", 4, "Counts the members in a score range.", countBetween("score")),
+  readCommand("zlexcount", 4, "Counts the members in a lexicographic range.", countBetween("name")),
+  readCommand("zrank", -3, "Returns the rank of a member, lowest score first.", rank(false)),
+  readCommand("zrevrank", -3, "Returns the rank of a member, highest score first.", rank(true)),
   readCommand(
     "zrange",
     -4,
-    "Members between two places; with BYSCORE, BYLEX, REV, LIMIT.",
+    "Returns a range of members. Supports BYSCORE, BYLEX, REV and LIMIT.",
     range(),
   ),
-  readCommand("zrevrange", -4, "As ZRANGE with REV.", range("rank", true)),
-  readCommand("zrangebyscore", -4, "As ZRANGE with BYSCORE.", range("score")),
-  readCommand("zrevrangebyscore", -4, "As ZRANGE with BYSCORE and REV.", range("score", true)),
-  readCommand("zrangebylex", -4, "As ZRANGE with BYLEX.", range("name")),
-  readCommand("zrevrangebylex", -4, "As ZRANGE with BYLEX and REV.", range("name", true)),
-  writeCommand("zremrangebyrank", 4, "Removes members between two places.", removeBetween("rank")),
-  writeCommand("zremrangebyscore", 4, "Removes members by their scores.", removeBetween("score")),
-  writeCommand("zremrangebylex", 4, "Removes members by their names.", removeBetween("name")),
+  readCommand("zrevrange", -4, "Same as ZRANGE with REV.", range("rank", true)),
+  readCommand("zrangebyscore", -4, "Same as ZRANGE with BYSCORE.", range("score")),
+  readCommand("zrevrangebyscore", -4, "Same as ZRANGE with BYSCORE and REV.", range("score", true)),
+  readCommand("zrangebylex", -4, "Same as ZRANGE with BYLEX.", range("name")),
+  readCommand("zrevrangebylex", -4, "Same as ZRANGE with BYLEX and REV.", range("name", true)),
+  writeCommand("zremrangebyrank", 4, "Removes the members in a rank range.", removeBetween("rank")),
+  writeCommand(
+    "zremrangebyscore",
+    4,
+    "Removes the members in a score range.",
+    removeBetween("score"),
+  ),
+  writeCommand(
+    "zremrangebylex",
+    4,
+    "Removes the members in a lexicographic range.",
+    removeBetween("name"),
+  ),
   writeCommand(
     "zpopmin",
     -2,
-    "Removes and answers those with the lowest scores.",
+    "Removes and returns the members with the lowest scores.",
     pop(false),
     POP_OVERRIDES,
   ),
   writeCommand(
     "zpopmax",
     -2,
-    "Removes and answers those with the highest scores.",
+    "Removes and returns the members with the highest scores.",
     pop(true),
     POP_OVERRIDES,
   ),
-  writeCommand("zmpop", -4, "The same, of the first of several keys that has any.", popMany, {
+  writeCommand("zmpop", -4, "Pops members from the first non-empty sorted set.", popMany, {
     ...POP_OVERRIDES,
     keys: COUNTED_KEYS,
   }),
-  writeCommand("zrangestore", -5, "As ZRANGE, into the first key.", storeRange, {
+  writeCommand("zrangestore", -5, "Stores the result of ZRANGE in the first key.", storeRange, {
     ...STORE_OVERRIDES,
     keys: TWO_KEYS,
   }),
-  readCommand("zrandmember", -2, "Some members, drawn.", randomMembers),
+  readCommand("zrandmember", -2, "Returns random members.", randomMembers),
   readCommand(
     "zscan",
     -3,
-    "All members with their scores that match, in one page.",
+    "Returns all matching members and scores in a single page.",
     (session, args) => {
       return members.scan(session, args, (name, value) => {
         return [nameReply(name), floatText(parseScore(value) ?? 0)];
@@ -148,7 +163,7 @@ function increase(
   name: string,
   amount: number,
 ): CommandResult {
-  // What is infinite cannot be counted, only written.
+  // A counter cannot hold an infinite increment, so the resulting score is written instead.
   if (!Number.isFinite(amount)) {
     return addConditionally(session, arg, new Map([[name, amount]]), new Set(["INCR"]));
   }
@@ -193,7 +208,10 @@ function add(session: RedisSession, args: CommandArgs): CommandResult {
   return addConditionally(session, args[1]!, scores, options);
 }
 
-/** Answers how many members are new. */
+/**
+ * Handles `ZADD` in a single write, without reading the old scores. Replies with the number of new
+ * members.
+ */
 function addUnconditionally(
   session: RedisSession,
   arg: Uint8Array,
@@ -206,7 +224,7 @@ function addUnconditionally(
   });
 }
 
-/** Whether a score is written depends on the one before. */
+/** Handles the forms of `ZADD` that depend on the old scores, as a read-modify-write. */
 function addConditionally(
   session: RedisSession,
   arg: Uint8Array,
@@ -283,7 +301,9 @@ interface RangeOptions {
   readonly count: number;
 }
 
-/** Without an order it is said by options. */
+/**
+ * Builds a range command. If `order` is omitted, the `BYSCORE`, `BYLEX` and `REV` options set it.
+ */
 function range(order?: RangeBy, isReverse = false): RedisCommand["run"] {
   return (session, args) => {
     const options = parseRangeOptions(args, order, isReverse);

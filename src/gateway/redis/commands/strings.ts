@@ -1,6 +1,4 @@
-/**
- * Commands on keys that hold a text.
- */
+/** The string commands. Increments are in `numbers.ts`, and bit operations are in `bits.ts`. */
 import { toFullKey } from "../../../client/request/user-key.ts";
 import type { SuccessOutcome } from "../../../client/request/call.ts";
 import { mapConcurrent } from "../../../client/request/map-concurrent.ts";
@@ -26,61 +24,67 @@ import { COORDINATOR_NOTE, readModifyWrite } from "./support/read-modify-write.t
 import { growValue, rewrite, textSteps, WHOLE_VALUE_NOTE } from "./support/replacement.ts";
 import { ReplySize } from "../resp/reply-size.ts";
 
-const NEWEST = "Of values that are written at the same time the newest stays.";
+const NEWEST = "The newest of concurrent values wins.";
 const EMPTY = new Uint8Array(0);
 
 export const STRING_COMMANDS: readonly RedisCommand[] = [
   readCommand(
     "get",
     2,
-    "The value.",
+    "Returns the value.",
     (session, args) => new StoreCall(getRequest(session, args[1]!), valueReply),
   ),
-  writeCommand("set", -3, "Stores a value; with NX, XX, GET, KEEPTTL, EX, PX, EXAT, PXAT.", set, {
-    concurrencyNote: `${NEWEST} NX and XX: as SETNX.`,
-  }),
-  writeCommand("setex", 4, "Stores a value for so many seconds.", setWithTtl("EX"), {
+  writeCommand(
+    "set",
+    -3,
+    "Sets the value. Supports NX, XX, GET, KEEPTTL, EX, PX, EXAT and PXAT.",
+    set,
+    {
+      concurrencyNote: `${NEWEST} For NX and XX, see SETNX.`,
+    },
+  ),
+  writeCommand("setex", 4, "Sets the value and a TTL in seconds.", setWithTtl("EX"), {
     concurrencyNote: NEWEST,
   }),
-  writeCommand("psetex", 4, "Stores a value for so many milliseconds.", setWithTtl("PX"), {
+  writeCommand("psetex", 4, "Sets the value and a TTL in milliseconds.", setWithTtl("PX"), {
     concurrencyNote: NEWEST,
   }),
-  writeCommand("setnx", 3, "Stores a value if there is none.", setNew, {
+  writeCommand("setnx", 3, "Sets the value if the key does not exist.", setNew, {
     concurrencyNote: COORDINATOR_NOTE,
   }),
-  writeCommand("getset", 3, "Stores a value, and answers the one before.", getSet, {
+  writeCommand("getset", 3, "Sets the value and returns the previous one.", getSet, {
     concurrencyNote: COORDINATOR_NOTE,
   }),
-  writeCommand("getdel", 2, "Deletes a value, and answers it.", getDelete, {
+  writeCommand("getdel", 2, "Deletes the key and returns its value.", getDelete, {
     concurrencyNote: COORDINATOR_NOTE,
   }),
-  writeCommand("getex", -2, "The value, which lives so long from now on.", getAndExpire),
-  readCommand("mget", -2, "The values of several keys.", getMany, {
+  writeCommand("getex", -2, "Returns the value and optionally changes its expiry.", getAndExpire),
+  readCommand("mget", -2, "Returns the values of several keys.", getMany, {
     keys: ALL_KEYS,
-    concurrencyNote: "Each is read for itself: together they are no snapshot.",
+    concurrencyNote: "Keys are read separately, so the result is not a snapshot.",
   }),
-  writeCommand("mset", -3, "Stores several values.", setMany, {
+  writeCommand("mset", -3, "Sets several values.", setMany, {
     keys: KEYS_AND_VALUES,
-    concurrencyNote: "Each is written for itself: when one fails, others may be stored.",
+    concurrencyNote: "Keys are written separately. If one write fails, others may still be stored.",
   }),
-  writeCommand("msetnx", -3, "Stores several values if none of the keys is there.", setManyNew, {
+  writeCommand("msetnx", -3, "Sets several values if none of the keys exists.", setManyNew, {
     keys: KEYS_AND_VALUES,
-    concurrencyNote: "One after the other at one node; nodes do not wait for each other.",
+    concurrencyNote: "Serialized on one node, but not across nodes.",
   }),
-  readCommand("strlen", 2, "How many bytes the value has.", (session, args) => {
+  readCommand("strlen", 2, "Returns the length of the value in bytes.", (session, args) => {
     return new StoreCall(getRequest(session, args[1]!), (done) => newestValue(done)?.length ?? 0);
   }),
-  readCommand("getrange", 4, "Bytes of the value between two places, both included.", getRange),
-  readCommand("substr", 4, "As GETRANGE.", getRange),
-  writeCommand("append", 3, "Puts bytes behind the value.", append, {
+  readCommand("getrange", 4, "Returns an inclusive byte range of the value.", getRange),
+  readCommand("substr", 4, "Same as GETRANGE.", getRange),
+  writeCommand("append", 3, "Appends to the value.", append, {
     concurrencyNote: WHOLE_VALUE_NOTE,
   }),
-  writeCommand("setrange", 4, "Writes over the value from a place on.", setRange, {
+  writeCommand("setrange", 4, "Overwrites part of the value, starting at an offset.", setRange, {
     concurrencyNote: WHOLE_VALUE_NOTE,
   }),
 ];
 
-/** The newest of what there is. */
+/** Returns the value of the newest sibling, or undefined if the key does not exist. */
 function newestValue(done: SuccessOutcome): Uint8Array | undefined {
   return done.kind === "found" ? done.siblings[0]!.value : undefined;
 }
@@ -93,7 +97,7 @@ function getRequest({ bucket }: RedisSession, key: Uint8Array): StoreCall["reque
   return clientRequest({ operation: "get", key: toFullKey(bucket, key) });
 }
 
-/** What is over already is not stored, and what there was goes all the same. */
+/** Builds the write for an unconditional `SET`. An expiry in the past deletes the key instead. */
 function putCall(key: Key, value: Uint8Array, expiresAtMs = Infinity): StoreCall {
   if (expiresAtMs <= Date.now()) {
     return new StoreCall(clientRequest({ operation: "delete", key }), okReply);
@@ -152,7 +156,7 @@ function parseSetOptions(args: CommandArgs): SetOptions {
   };
 }
 
-/** One write at the key's home, which sees what there is. */
+/** Sends a single mutation, whose condition the key's coordinator evaluates. */
 function conditionalSet(key: Key, value: Uint8Array, options: SetOptions): StoreCall {
   const { when, returnsOld, expiresAtMs } = options;
   const steps: MutationStep[] = [{ kind: "require", when }, ...textSteps(value, expiresAtMs)];
@@ -203,7 +207,7 @@ function getAndExpire(session: RedisSession, args: CommandArgs): StoreCall {
   return mutateReturningOld(key, [expiryStep(expiresAtMs)]);
 }
 
-/** Answers the text that there was. */
+/** Applies the steps and replies with the previous string value. */
 function mutateReturningOld(key: Key, steps: readonly MutationStep[]): StoreCall {
   return new StoreCall(mutationRequest(key, "text", steps), (done) => {
     return new KeySnapshot(done).text ?? null;
@@ -240,17 +244,17 @@ async function setManyNew(session: RedisSession, args: CommandArgs): Promise<Res
   const pairs = parsePairs(session, args, "msetnx");
   const keys = pairs.map(({ key }) => key);
   return session.keyspace.withLocks(keys, async (locked) => {
-    const snapshot = await mapConcurrent(
+    const shapes = await mapConcurrent(
       keys,
       async (key) => new KeySnapshot(await locked.send(queryRequest(key))).shape,
     );
-    if (snapshot.some((shape) => shape !== undefined)) return 0;
+    if (shapes.some((shape) => shape !== undefined)) return 0;
     await store(locked, pairs);
     return 1;
   });
 }
 
-/** Of a key that is named twice the last value stays. */
+/** Writes the pairs. If a key is listed twice, its last value wins. */
 async function store(keyspace: Keyspace, pairs: readonly Pair[]): Promise<void> {
   const last = new Map(pairs.map((pair) => [pair.key, pair]));
   await mapConcurrent([...last.values()], async ({ key, value }) => {
@@ -258,7 +262,7 @@ async function store(keyspace: Keyspace, pairs: readonly Pair[]): Promise<void> 
   });
 }
 
-/** Places may count from the end. */
+/** Implements `GETRANGE`. Negative offsets count from the end. */
 function getRange(session: RedisSession, args: CommandArgs): StoreCall {
   const start = parseInteger(args[2]);
   const end = parseInteger(args[3]);

@@ -1,4 +1,4 @@
-/** Commands that publish to channels, and listen to them. */
+/** The pub/sub commands. `session/pubsub.ts` tracks subscriptions and delivers messages. */
 import { binaryToBytes, bytesToBinary } from "../../../core/base/utf8.ts";
 import { type ChannelKind, CHANNELS } from "../session/pubsub.ts";
 import { type RedisCommand, keylessCommand, type CommandRunner } from "./command.ts";
@@ -8,49 +8,86 @@ import { PushReply, type RespReply } from "../resp/reply.ts";
 import type { RedisSession } from "../session/session.ts";
 
 const NAME_BYTES_MAX = 1_024;
-/** Channels of one connection, patterns of all: each message is held against every one. */
+/**
+ * Channels are limited per connection. Patterns are limited per server, because every message is
+ * matched against every pattern.
+ */
 const SUBSCRIPTIONS_MAX = { "": 65_536, s: 65_536, p: 1_024 };
 const LISTENS = { flags: ["pubsub", "no_multi"], isExclusive: true } as const;
 const PUBLISHES = {
   flags: ["pubsub"],
-  // Whoever hears it expects what was written before it to be there.
+  // Subscribers expect to see the writes that the publisher sent before the message.
   isExclusive: true,
-  concurrencyNote: "Told once at most, at all nodes; in order as far as it goes through one node.",
+  concurrencyNote:
+    "Delivered at most once, on all nodes. Messages published through one node stay in order.",
 } as const;
 
 export const SUBSCRIPTION_COMMANDS: readonly RedisCommand[] = [
   keylessCommand(
     "publish",
     3,
-    "Tells all who listen; answers how many do here.",
+    "Publishes a message and returns the number of subscribers on this node.",
     publish(""),
     PUBLISHES,
   ),
-  keylessCommand("subscribe", -2, "Listens to channels.", subscribe(""), LISTENS),
-  keylessCommand("unsubscribe", -1, "Ends that, for some or all.", unsubscribe(""), LISTENS),
-  keylessCommand("psubscribe", -2, "Listens to channels that match.", subscribe("p"), LISTENS),
-  keylessCommand("punsubscribe", -1, "Ends that, for some or all.", unsubscribe("p"), LISTENS),
-  keylessCommand("spublish", 3, "As PUBLISH, for shard channels.", publish("s"), PUBLISHES),
+  keylessCommand("subscribe", -2, "Subscribes to channels.", subscribe(""), LISTENS),
+  keylessCommand(
+    "unsubscribe",
+    -1,
+    "Unsubscribes from some or all channels.",
+    unsubscribe(""),
+    LISTENS,
+  ),
+  keylessCommand("psubscribe", -2, "Subscribes to channel patterns.", subscribe("p"), LISTENS),
+  keylessCommand(
+    "punsubscribe",
+    -1,
+    "Unsubscribes from some or all patterns.",
+    unsubscribe("p"),
+    LISTENS,
+  ),
+  keylessCommand("spublish", 3, "Like PUBLISH, for shard channels.", publish("s"), PUBLISHES),
   keylessCommand(
     "ssubscribe",
     -2,
-    "Listens to shard channels, at any node.",
+    "Subscribes to shard channels, on any node.",
     subscribe("s"),
     LISTENS,
   ),
-  keylessCommand("sunsubscribe", -1, "Ends that, for some or all.", unsubscribe("s"), LISTENS),
-  keylessCommand("pubsub|channels", -2, "Channels that somebody listens to here.", listed("")),
-  keylessCommand("pubsub|numsub", -2, "How many listen to each of them here.", counted("")),
+  keylessCommand(
+    "sunsubscribe",
+    -1,
+    "Unsubscribes from some or all shard channels.",
+    unsubscribe("s"),
+    LISTENS,
+  ),
+  keylessCommand(
+    "pubsub|channels",
+    -2,
+    "Lists the channels that have subscribers on this node.",
+    listed(""),
+  ),
+  keylessCommand(
+    "pubsub|numsub",
+    -2,
+    "Returns the number of subscribers per channel on this node.",
+    counted(""),
+  ),
   keylessCommand(
     "pubsub|shardchannels",
     -2,
-    "As PUBSUB CHANNELS, for shard channels.",
+    "Like PUBSUB CHANNELS, for shard channels.",
     listed("s"),
   ),
-  keylessCommand("pubsub|shardnumsub", -2, "As PUBSUB NUMSUB, for shard channels.", counted("s")),
-  keylessCommand("pubsub|numpat", 2, "How many patterns are listened to here.", ({ server }) => {
-    return server.channels.names("p").length;
-  }),
+  keylessCommand("pubsub|shardnumsub", -2, "Like PUBSUB NUMSUB, for shard channels.", counted("s")),
+  keylessCommand(
+    "pubsub|numpat",
+    2,
+    "Returns the number of subscribed patterns on this node.",
+    ({ server }) => {
+      return server.channels.names("p").length;
+    },
+  ),
 ];
 
 function publish(kind: "" | "s"): CommandRunner {
@@ -68,7 +105,7 @@ function subscribe(kind: ChannelKind): CommandRunner {
     const before = kind === "p" ? channels.names(kind).length : session.subscriptions[kind].size;
     const [count, max] = [before + args.length - 1, SUBSCRIPTIONS_MAX[kind]];
     if (count > max) {
-      throw new RedisError(`ERR that would be ${count} subscriptions, at most ${max}`);
+      throw new RedisError(`ERR too many subscriptions: ${count} exceeds the limit of ${max}`);
     }
     const names = args.slice(1).map(nameIn);
     for (const name of names) {
@@ -76,7 +113,7 @@ function subscribe(kind: ChannelKind): CommandRunner {
     }
     await channels.listen();
     const confirmations = names.map((name) => {
-      // Of one that is gone meanwhile nobody would take it back.
+      // If the connection closed during the await, its subscription would never be removed.
       if (!session.isClosing) channels.add(session, kind, name);
       return confirmation(session, kind, "subscribe", name);
     });
@@ -131,5 +168,7 @@ function counted(kind: ChannelKind): CommandRunner {
 
 function nameIn(arg: Uint8Array): string {
   if (arg.length <= NAME_BYTES_MAX) return bytesToBinary(arg);
-  throw new RedisError(`ERR the channel has ${arg.length} bytes, at most ${NAME_BYTES_MAX}`);
+  throw new RedisError(
+    `ERR the channel name has ${arg.length} bytes; the limit is ${NAME_BYTES_MAX}`,
+  );
 }

@@ -1,5 +1,6 @@
 /**
- * `MULTI`, `EXEC` and `DISCARD`, and `WATCH`, which makes them depend on keys being as they were.
+ * The transaction commands: `MULTI`, `EXEC`, `DISCARD`, `WATCH` and `UNWATCH`.
+ * `session/transaction.ts` queues and runs the commands of a transaction.
  */
 import { toFullKey } from "../../../client/request/user-key.ts";
 import { hash } from "node:crypto";
@@ -23,7 +24,7 @@ export const TRANSACTION_COMMANDS: readonly RedisCommand[] = [
     arity: 1,
     flags: ["fast", "no_multi"],
     keys: NO_KEYS,
-    summary: "Keeps the commands that follow for EXEC.",
+    summary: "Starts queuing commands for EXEC.",
     run: (session) => {
       if (session.transaction !== undefined) {
         throw new RedisError("ERR MULTI calls can not be nested");
@@ -37,9 +38,10 @@ export const TRANSACTION_COMMANDS: readonly RedisCommand[] = [
     arity: 1,
     flags: ["no_multi"],
     keys: NO_KEYS,
-    summary: "Runs the commands since MULTI.",
+    summary: "Runs the queued commands.",
     concurrencyNote:
-      "Others are not kept out, and what was done stays done when a later command fails.",
+      "Not isolated from other clients. Earlier commands are not rolled back if a " +
+      "later one fails.",
     isExclusive: true,
     run: execute,
   },
@@ -48,7 +50,7 @@ export const TRANSACTION_COMMANDS: readonly RedisCommand[] = [
     arity: 1,
     flags: ["fast", "no_multi"],
     keys: NO_KEYS,
-    summary: "Forgets the commands since MULTI.",
+    summary: "Discards the queued commands.",
     run: (session) => {
       if (session.transaction === undefined) throw new RedisError("ERR DISCARD without MULTI");
       session.transaction = undefined;
@@ -61,8 +63,10 @@ export const TRANSACTION_COMMANDS: readonly RedisCommand[] = [
     arity: -2,
     flags: ["fast", "no_multi"],
     keys: ALL_KEYS,
-    summary: "EXEC does nothing when one of the keys has changed until then.",
-    concurrencyNote: "Through one node only one of two goes on. Through two nodes both may.",
+    summary: "Makes the next EXEC abort if any of the keys has changed.",
+    concurrencyNote:
+      "Of two conflicting transactions, only one runs if they use the same node. On " +
+      "different nodes, both may run.",
     isExclusive: true,
     run: watch,
   },
@@ -71,7 +75,7 @@ export const TRANSACTION_COMMANDS: readonly RedisCommand[] = [
     arity: 1,
     flags: ["fast"],
     keys: NO_KEYS,
-    summary: "Forgets the keys of WATCH.",
+    summary: "Stops watching all keys.",
     run: (session) => {
       session.watched.clear();
       return OK;
@@ -90,7 +94,7 @@ async function execute(session: RedisSession): Promise<RespReply> {
   }
   if (watched.size === 0) return transaction.run(session);
   const { keyspace } = session;
-  // All at once: two that wait for each other's keys would wait for long.
+  // Lock all keys up front, so that two transactions cannot deadlock until the lock timeout.
   const keys = [...watched.keys(), ...transaction.keys(session.bucket)];
   return keyspace.withLocks(keys, async (locked) => {
     const now = await recordHashes(session, [...watched.keys()]);
@@ -111,16 +115,19 @@ async function watch(session: RedisSession, args: CommandArgs): Promise<RespRepl
   }
   const keys = [...new Set(args.slice(1).map((arg) => toFullKey(session.bucket, arg)))];
   if (session.watched.size + keys.length > WATCHED_MAX) {
-    throw new RedisError(`ERR a connection watches at most ${WATCHED_MAX} keys`);
+    throw new RedisError(`ERR a connection can watch at most ${WATCHED_MAX} keys`);
   }
-  const snapshot = await recordHashes(session, keys);
+  const hashes = await recordHashes(session, keys);
   for (const [index, key] of keys.entries()) {
-    if (!session.watched.has(key)) session.watched.set(key, snapshot[index]!);
+    if (!session.watched.has(key)) session.watched.set(key, hashes[index]!);
   }
   return OK;
 }
 
-/** Hashes of records: one record has one form, and every write makes another one. */
+/**
+ * Hashes the keys' records to detect changes. A record has a single canonical encoding, and every
+ * write changes it.
+ */
 function recordHashes(
   { keyspace }: RedisSession,
   keys: readonly Key[],

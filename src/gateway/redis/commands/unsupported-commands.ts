@@ -1,30 +1,43 @@
-/** Commands of Redis that there are not, each with the reason: nothing is faked. */
+/**
+ * Redis commands that Gramme rejects rather than emulates, each with the reason for its error
+ * reply.
+ */
 import { ErrorReply } from "../resp/reply.ts";
 
 export const UNSUPPORTED_COMMANDS: readonly (readonly [names: string, reason: string])[] = [
   [
     "blpop brpop blmove brpoplpush blmpop bzpopmin bzpopmax bzmpop",
-    "no node sees all who wait, so none can serve them in turn; pop without blocking",
+    "no node knows all blocked clients, so they cannot be served in order; use a " +
+      "non-blocking pop",
   ],
   [
     "xadd xread xreadgroup xrange xrevrange xlen xdel xtrim xack xgroup xinfo xpending xclaim",
-    "a stream is one order of all writes, which takes a leader",
+    "a stream needs a total order of writes, which requires a leader",
   ],
-  ["fcall fcall_ro function|load", "a function needs all others kept out, which takes a leader"],
-  ["client|tracking client|caching monitor", "one node does not see what goes through the others"],
-  ["swapdb move", "databases are buckets on many nodes; use COPY with DB"],
+  ["fcall fcall_ro function|load", "a function must run in isolation, which requires a leader"],
+  [
+    "client|tracking client|caching monitor",
+    "a node does not see the commands that other nodes serve",
+  ],
+  ["swapdb move", "databases are buckets spread over many nodes; use COPY with DB"],
   [
     "replicaof slaveof psync sync failover sentinel waitaof",
-    "there is no leader and no follower; see WAIT and GRAMME.OPTIONS",
+    "replication is leaderless; see WAIT and GRAMME.OPTIONS",
   ],
   [
     "migrate cluster|meet cluster|forget cluster|addslots cluster|setslot cluster|failover",
-    "keys move with the layout; see gramme layout",
+    "the cluster layout determines key placement; see gramme layout",
   ],
-  ["save bgsave bgrewriteaof dump restore", "rows are kept in another way; see gramme backup"],
-  ["acl", "who may do what is said by gramme tokens"],
-  ["shutdown debug", "a node is run by its operator; see gramme status and gramme locate"],
-  ["object|freq object|idletime", "nothing is evicted, and reads leave no trace"],
+  [
+    "save bgsave bgrewriteaof dump restore",
+    "Gramme does not use the RDB or AOF formats; see gramme backup",
+  ],
+  ["acl", "access is controlled by tokens; see gramme tokens"],
+  [
+    "shutdown debug",
+    "nodes are managed outside the Redis protocol; see gramme status and gramme locate",
+  ],
+  ["object|freq object|idletime", "keys are never evicted, so accesses are not tracked"],
 ];
 
 const REASONS: ReadonlyMap<string, string> = new Map(
@@ -33,7 +46,7 @@ const REASONS: ReadonlyMap<string, string> = new Map(
   ),
 );
 
-/** By its full name, in small letters. */
+/** Returns the error for an unsupported command, given its full lowercase name. */
 export function unsupportedError(name: string): ErrorReply | undefined {
   const reason = REASONS.get(name);
   if (reason === undefined) return undefined;

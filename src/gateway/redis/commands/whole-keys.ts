@@ -1,4 +1,4 @@
-/** Commands on all that a key holds: to copy it, to give it another name, to say how it is kept. */
+/** Commands that rename, copy or inspect a whole key of any type. */
 import { isDeepStrictEqual } from "node:util";
 import { NO_EXPIRY_CHECK } from "../../../client/api/collections/collection-handle.ts";
 import { toFullKey } from "../../../client/request/user-key.ts";
@@ -25,9 +25,11 @@ import {
 } from "./support/read-modify-write.ts";
 import { replacingSteps } from "./support/replacement.ts";
 
-const RENAME_CONTENDED = "OVERLOADED others write these keys meanwhile: it was copied, and stays";
+const RENAME_CONTENDED =
+  "OVERLOADED the rename conflicted with concurrent writes; the source key was copied " +
+  "but not deleted";
 const RENAMES_MAX = 100;
-/** What Redis calls the general form of each. */
+/** The name of the general-purpose Redis encoding for each type. */
 const ENCODINGS: Readonly<Record<DataType, string>> = {
   text: "raw",
   hash: "hashtable",
@@ -40,26 +42,34 @@ export const WHOLE_KEY_COMMANDS: readonly RedisCommand[] = [
   writeCommand(
     "rename",
     3,
-    "Gives a key another name, wherever that is.",
+    "Renames a key, even across partitions.",
     rename("always"),
     MOVE_OVERRIDES,
   ),
   writeCommand(
     "renamenx",
     3,
-    "The same, if there is no such key.",
+    "Renames a key if the new name does not exist.",
     rename("if-absent"),
     MOVE_OVERRIDES,
   ),
-  writeCommand("copy", -3, "Copies a key; with DB, REPLACE.", copy, {
+  writeCommand("copy", -3, "Copies a key. Supports DB and REPLACE.", copy, {
     keys: TWO_KEYS,
     concurrencyNote: COORDINATOR_NOTE,
   }),
-  keyInfoCommand("memory|usage", -3, "Bytes of the key's record, at each owner.", ({ record }) =>
-    recordBytes(record),
+  keyInfoCommand(
+    "memory|usage",
+    -3,
+    "Returns the size of the key's record on one replica, in bytes.",
+    ({ record }) => recordBytes(record),
   ),
-  keyInfoCommand("object|encoding", 3, "One word for each type.", ({ shape }) => ENCODINGS[shape!]),
-  keyInfoCommand("object|refcount", 3, "1: nothing is shared.", () => 1),
+  keyInfoCommand(
+    "object|encoding",
+    3,
+    "Returns a fixed encoding name for each type.",
+    ({ shape }) => ENCODINGS[shape!],
+  ),
+  keyInfoCommand("object|refcount", 3, "Returns 1, because values are never shared.", () => 1),
 ];
 
 function keyInfoCommand(
@@ -77,8 +87,9 @@ function keyInfoCommand(
 }
 
 /**
- * It is copied over what was there before it was read, and goes only when it is as it was copied:
- * what others write to either key meanwhile is not lost.
+ * Renames by copying and then deleting. The copy replaces only the destination state that was seen
+ * before the source was read, and the source is deleted only if it has not changed since the copy.
+ * Concurrent writes to either key are therefore not lost.
  */
 function rename(when: MutationCondition): CommandRunner {
   const [done, undone] = when === "always" ? [OK, OK] : [1, 0];
@@ -111,21 +122,21 @@ function isCopy(existing: KeySnapshot, of: KeySnapshot): boolean {
   return isDeepStrictEqual(existing.parts(of.shape!), of.parts(of.shape!));
 }
 
-/** False when it is not as it was seen any more. */
+/** Deletes the key if it still matches the snapshot. Returns false if it has changed. */
 async function clearIfUnchanged(
   keyspace: Keyspace,
   key: Key,
   { record }: KeySnapshot,
 ): Promise<boolean> {
-  const snapshot = versionTagOf(record);
+  const versionTag = versionTagOf(record);
   const request = mutationRequest(key, undefined, [
-    { kind: "require-unchanged", versionTag: snapshot },
+    { kind: "require-unchanged", versionTag },
     { kind: "clear" },
   ]);
-  return bytesEqual(versionTagOf(new KeySnapshot(await keyspace.send(request)).record), snapshot);
+  return bytesEqual(versionTagOf(new KeySnapshot(await keyspace.send(request)).record), versionTag);
 }
 
-/** With the elements of a list that are claimed: their mover may have died. */
+/** The copy includes claimed list elements, because the node that was moving them may have died. */
 function copyingSteps({ record, shape, expiresAtMs }: KeySnapshot): readonly MutationStep[] {
   return replacingSteps(shape!, visibleParts(record, shape!, NO_EXPIRY_CHECK), expiresAtMs);
 }

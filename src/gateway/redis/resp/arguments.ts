@@ -1,6 +1,4 @@
-/**
- * What the words of a command say: text, options, numbers.
- */
+/** Parses command arguments as text, options and numbers. */
 import { decodeBinaryString } from "../../../core/base/bytes.ts";
 import { bytesToBinary, fromBinary } from "../../../core/base/utf8.ts";
 import { parseNumber } from "../../../core/model/causality/counter.ts";
@@ -13,13 +11,18 @@ export function textOf(arg: Uint8Array): string {
   return fromBinary(bytesToBinary(arg));
 }
 
-/** In capitals. What is too long for an option is none. */
+/**
+ * Returns the argument in uppercase, or an empty string if it is missing or too long for an option.
+ */
 export function parseOption(arg: Uint8Array | undefined): string {
   if (arg === undefined || arg.length > OPTION_LENGTH_MAX) return "";
   return decodeBinaryString(arg, 0, arg.length).toUpperCase();
 }
 
-/** Throws for everything else, and beyond 2^53, from where on JavaScript leaves numbers out. */
+/**
+ * Parses a decimal integer. Throws for anything else, and for magnitudes of 2^53 or more, which
+ * JavaScript numbers cannot all represent.
+ */
 export function parseInteger(
   arg: Uint8Array | undefined,
   problem: string = NOT_AN_INTEGER,
@@ -30,28 +33,28 @@ export function parseInteger(
   throw new RedisError(problem);
 }
 
-/** Finite, or `inf` and `-inf` where those are allowed. */
+/** Parses a floating-point number, including `inf` and `-inf`. Throws for anything else. */
 export function parseDouble(arg: Uint8Array, problem: string = NOT_A_FLOAT): number {
   const value = parseScore(arg);
   if (value === undefined) throw new RedisError(problem);
   return value;
 }
 
-/** As scores are written and stored. */
+/** Parses a score from an argument or a stored value. Returns undefined if it is not a number. */
 export function parseScore(arg: Uint8Array): number | undefined {
   const match = /^([+-]?)inf(?:inity)?$/i.exec(parseOption(arg));
   if (match === null) return parseNumber(arg);
   return match[1] === "-" ? -Infinity : Infinity;
 }
 
-/** Of `LIMIT n` at the end of a command; 0 is none. */
+/** Parses an optional trailing `LIMIT n`. Returns Infinity if it is absent or `n` is 0. */
 export function parseLimit(last: readonly Uint8Array[]): number {
   if (last.length === 0) return Infinity;
   if (last.length !== 2 || parseOption(last[0]) !== "LIMIT") throw new RedisError(SYNTAX_ERROR);
   return parseCount(last[1]) || Infinity;
 }
 
-/** An integer from 0 on. */
+/** Parses a non-negative integer. */
 export function parseCount(arg: Uint8Array | undefined): number {
   const problem = "ERR value is out of range, must be positive";
   const count = parseInteger(arg, problem);
@@ -59,7 +62,7 @@ export function parseCount(arg: Uint8Array | undefined): number {
   return count;
 }
 
-/** Throws for every other word. */
+/** Matches one of `choices`, ignoring case. Throws a syntax error for any other argument. */
 export function parseChoice<const Choice extends string>(
   arg: Uint8Array | undefined,
   choices: readonly Choice[],
@@ -70,7 +73,10 @@ export function parseChoice<const Choice extends string>(
   return choice;
 }
 
-/** The items between two places, both included, which may count from the end. */
+/**
+ * Converts an inclusive Redis range, in which negative indexes count from the end, to `slice`
+ * bounds.
+ */
 export function resolveRange(
   length: number,
   start: number,

@@ -6,7 +6,7 @@ import { type CommandLimits, CommandReader } from "./command-reader.ts";
 
 const LIMITS: CommandLimits = { argsMax: 1_000, argBytesMax: 2_000, commandBytesMax: 70_000 };
 
-/** Everything that comes of these chunks: commands as lists of binary strings, then the problem. */
+/** Parses the chunks. Returns each command as a list of binary strings, followed by any error. */
 function read(chunks: readonly Uint8Array[], limits = LIMITS): unknown[] {
   const reader = new CommandReader(limits);
   const found: unknown[] = [];
@@ -35,7 +35,7 @@ function cut(bytes: Uint8Array, cuts: readonly number[]): Uint8Array[] {
   return ends.map((end, index) => bytes.slice(ends[index - 1] ?? 0, end));
 }
 
-test("commands come as lists, as lines, and after empty ones", () => {
+test("command reader: parses multibulk and inline commands and skips empty ones", () => {
   assert.deepEqual(
     readText("*2\r\n$3\r\nGET\r\n$1\r\nk\r\n\r\n*0\r\n*-1\r\nPING  you\r\n\nECHO x\n"),
     [
@@ -46,7 +46,7 @@ test("commands come as lists, as lines, and after empty ones", () => {
   );
 });
 
-test("typed words may stand in quotes", () => {
+test("command reader: parses quoted inline arguments", () => {
   assert.deepEqual(readText(`SET "a b" 'it\\'s \\n' "\\x41\\n\\"" ""\r\n`), [
     ["SET", "a b", "it's \\n", 'A\n"', ""],
   ]);
@@ -55,7 +55,7 @@ test("typed words may stand in quotes", () => {
   }
 });
 
-test("what cannot be ends the reading, in the words of Redis", () => {
+test("command reader: stops at malformed input with the Redis error text", () => {
   const problems = [
     ["*x\r\n", "invalid multibulk length"],
     ["*1001\r\n", "invalid multibulk length"],
@@ -65,8 +65,8 @@ test("what cannot be ends the reading, in the words of Redis", () => {
     ["*1\r\n$2001\r\n", "invalid bulk length"],
     ["*1\r\n$1\r\nabc", "invalid bulk length"],
     [`*40\r\n${"$2000\r\n".concat("x".repeat(2_000), "\r\n").repeat(40)}`, "invalid bulk length"],
-    ["POST / HTTP/1.1\r\n", "this is no HTTP server"],
-    ["Host: localhost:6379\r\n", "this is no HTTP server"],
+    ["POST / HTTP/1.1\r\n", "this is not an HTTP server"],
+    ["Host: localhost:6379\r\n", "this is not an HTTP server"],
     ["x".repeat(70_000), "too big inline request"],
     [`*${"1".repeat(70_000)}`, "too big mbulk count string"],
     [`*1\r\n$${"1".repeat(70_000)}`, "too big bulk count string"],
@@ -76,7 +76,7 @@ test("what cannot be ends the reading, in the words of Redis", () => {
   }
 });
 
-test("however the bytes are cut, the commands are the same", () => {
+test("command reader: returns the same commands however the input is chunked", () => {
   const arg = fc.uint8Array({ maxLength: 40 });
   const command = fc.oneof(
     fc.array(arg, { minLength: 1, maxLength: 5 }).map(encode),
@@ -95,7 +95,7 @@ test("however the bytes are cut, the commands are the same", () => {
   );
 });
 
-test("noise neither throws nor hangs, and a huge length costs nothing", () => {
+test("command reader: survives random input and does not allocate for a huge declared length", () => {
   const piece = fc.oneof(
     fc.uint8Array({ maxLength: 30 }).map((bytes) => bytesToBinary(bytes)),
     fc.constantFrom("*", "$", "\r\n", "*3\r\n", "$5\r\n", "-1", "999999999\r\n", '"', "'", "\\x"),
@@ -116,7 +116,7 @@ test("noise neither throws nor hangs, and a huge length costs nothing", () => {
   );
 });
 
-test("what waits is counted, and read in its order", () => {
+test("command reader: counts queued bytes and parses them in order", () => {
   const reader = new CommandReader(LIMITS);
   for (const text of ["PING 1\r\nPI", "NG 2\r\n", "PING 3\r\n"]) reader.push(binaryToBytes(text));
   assert.equal(reader.waitingBytes, 24);
@@ -125,7 +125,7 @@ test("what waits is counted, and read in its order", () => {
   assert.deepEqual([seen, reader.next(), reader.waitingBytes], [["1", "2", "3"], undefined, 0]);
 });
 
-test("what is kept of an unfinished command is counted as it arrives, not as it is announced", () => {
+test("command reader: counts an incomplete command by received bytes, not by declared length", () => {
   const reader = new CommandReader(LIMITS);
   reader.push(binaryToBytes("*3\r\n$1\r\na\r\n$2000\r\nabc"));
   assert.equal(reader.next(), undefined);
@@ -135,7 +135,7 @@ test("what is kept of an unfinished command is counted as it arrives, not as it 
   assert.equal(reader.bufferedBytes, 0);
 });
 
-test("a chunk does not overtake those that wait, when one has just been read to its end", () => {
+test("command reader: keeps chunk order when a chunk arrives just as another is exhausted", () => {
   const reader = new CommandReader({ argsMax: 1, argBytesMax: 1, commandBytesMax: 100 });
   const send = (line: string): void => reader.push(Buffer.from(`${line}\r\n`));
   const name = (): string => String.fromCharCode(...reader.next()![0]!);

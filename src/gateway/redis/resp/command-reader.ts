@@ -1,13 +1,14 @@
 /**
- * Cuts what a Redis client sends into commands, each a list of words with its name first.
+ * An incremental parser that splits a client's byte stream into commands. A command is a list of
+ * arguments, starting with its name.
  *
- *     *2\r\n$3\r\nGET\r\n$1\r\nk\r\n      libraries: a count, then each word with its length
- *     GET k\r\n                           people: words on a line (`inline-words.ts`)
+ *     *2\r\n$3\r\nGET\r\n$1\r\nk\r\n      multibulk: a count, then each argument with its length
+ *     GET k\r\n                           inline: arguments on one line, as typed by a person
  *
- * Words are views of the received bytes, but for one that came in pieces: that is put together in a
- * buffer that grows with what has arrived, never with what was announced. Every number a stranger
- * writes is compared with its limit first. After the first mistake nothing more is read: what
- * follows a wrong length is noise.
+ * Arguments are views of the received bytes. An argument that spans chunks is assembled in a buffer
+ * that grows with the bytes received, never with the declared length. Every count and length is
+ * untrusted and is checked against its limit before use. Parsing stops at the first error, because
+ * the bytes after a wrong length cannot be interpreted.
  */
 import { EMPTY_BYTES } from "../../../core/base/bytes.ts";
 import { bytesToBinary } from "../../../core/base/utf8.ts";
@@ -17,19 +18,22 @@ export type CommandArgs = readonly Uint8Array[];
 export interface CommandLimits {
   readonly argsMax: number;
   readonly argBytesMax: number;
-  /** All words of one command together. */
+  /** The limit on the total size of one command's arguments. */
   readonly commandBytesMax: number;
 }
 
 const LINE_BYTES_MAX = 64 * 1024;
 const PARTIAL_BYTES_MIN = 1024;
-/** What a word costs beside its bytes: a million empty ones are not nothing. */
+/**
+ * The memory charged per argument on top of its bytes, so that a million empty ones are not free.
+ */
 const ARG_OVERHEAD_BYTES = 64;
 const DIGITS_MAX = 9;
 const NOT_READY = -1;
 
 /**
- * Lines of a browser that a web page has sent here: the next ones could be commands of that page.
+ * Detects an HTTP request. A web page could otherwise make a browser send commands in a request
+ * body.
  */
 const HTTP = /^(?:post|host:)$/i;
 
@@ -41,20 +45,20 @@ const ZERO = 48;
 
 export class CommandReader {
   limits: CommandLimits;
-  /** Why the stream cannot go on. */
+  /** The protocol error that stopped parsing, if any. */
   problem: string | undefined = undefined;
   #bytes: Uint8Array = EMPTY_BYTES;
   #at = 0;
-  /** Chunks that came while the one before was not read to its end. */
+  /** Chunks that arrived before the current chunk was fully parsed. */
   readonly #queuedChunks: Uint8Array[] = [];
   #queuedBytes = 0;
-  /** The line or word that is not whole yet. */
+  /** The incomplete line or argument. */
   #partial: Uint8Array = EMPTY_BYTES;
   #partialLength = 0;
   #args: Uint8Array[] = [];
   #argsLeft = 0;
   #argBytes = NOT_READY;
-  /** Of the words of this command: as announced, and those that are here. */
+  /** The size of the current command as declared. `#arrivedBytes` counts its complete arguments. */
   #commandBytes = 0;
   #arrivedBytes = 0;
 
@@ -64,7 +68,7 @@ export class CommandReader {
 
   push(chunk: Uint8Array): void {
     if (chunk.length === 0 || this.problem !== undefined) return;
-    // A plain view of what may be a Buffer: one kind of array for all who read it.
+    // Convert a possible `Buffer` to a plain view, so that all consumers see one array type.
     const bytes = new Uint8Array(chunk.buffer, chunk.byteOffset, chunk.length);
     if (this.waitingBytes > 0) {
       this.#queuedChunks.push(bytes);
@@ -75,17 +79,17 @@ export class CommandReader {
     }
   }
 
-  /** Received, and not looked at yet. */
+  /** The number of bytes received but not yet parsed. */
   get waitingBytes(): number {
     return this.#bytes.length - this.#at + this.#queuedBytes;
   }
 
-  /** Received, and kept for a command that is not whole or was not looked at. */
+  /** The number of bytes held in memory: unparsed input plus the incomplete command. */
   get bufferedBytes(): number {
     return this.waitingBytes + this.#partial.length + this.#arrivedBytes;
   }
 
-  /** The next whole command; nothing when more must come first, or when there is a problem. */
+  /** Returns the next complete command, or undefined if more data is needed or `problem` is set. */
   next(): CommandArgs | undefined {
     while (this.problem === undefined && this.#hasBytes()) {
       const args = this.#argsLeft > 0 ? this.#readArg() : this.#readStart();
@@ -103,7 +107,7 @@ export class CommandReader {
     return bytes.length > 0;
   }
 
-  /** A line of words, or the count of those that follow. */
+  /** Reads an inline command, or the argument count of a multibulk command. */
   #readStart(): CommandArgs | undefined {
     let count = this.#shortNumber(ASTERISK);
     if (count === NOT_READY) {
@@ -112,7 +116,7 @@ export class CommandReader {
       if (line[0] !== ASTERISK) return this.#readInline(line);
       count = numberIn(line);
     }
-    // Redis takes no words, and also fewer, for no command.
+    // Like Redis, treat a count of zero or less as an empty command and skip it.
     if (Number.isNaN(count) || count > this.limits.argsMax) {
       return this.#fail("invalid multibulk length");
     }
@@ -126,7 +130,7 @@ export class CommandReader {
     if (args === undefined) return this.#fail("unbalanced quotes in request");
     const first = args[0];
     if (first === undefined) return undefined;
-    return HTTP.test(bytesToBinary(first)) ? this.#fail("this is no HTTP server") : args;
+    return HTTP.test(bytesToBinary(first)) ? this.#fail("this is not an HTTP server") : args;
   }
 
   #readArg(): CommandArgs | undefined {
@@ -144,7 +148,7 @@ export class CommandReader {
     return args;
   }
 
-  /** Whether the length of the next word is known now. */
+  /** Reads the length of the next argument. Returns false if it is incomplete or invalid. */
   #readLength(): boolean {
     let length = this.#shortNumber(DOLLAR);
     if (length === NOT_READY) {
@@ -187,8 +191,8 @@ export class CommandReader {
   }
 
   /**
-   * The number of a line like `$12`, when all of it is here and it is written in the usual way:
-   * nearly always. Otherwise nothing is read.
+   * The fast path for a line such as `$12` that is complete and contains only digits, which is
+   * nearly always the case. Otherwise it consumes nothing and returns `NOT_READY`.
    */
   #shortNumber(mark: number): number {
     const bytes = this.#bytes;
@@ -208,7 +212,7 @@ export class CommandReader {
     return value;
   }
 
-  /** Up to the next line feed, without that and the carriage return before it. */
+  /** Returns the next line without its LF or CRLF, or undefined if it is incomplete or too long. */
   #readLine(): Uint8Array | undefined {
     const found = this.#bytes.indexOf(LF, this.#at);
     const end = found < 0 ? this.#bytes.length : found;
@@ -231,15 +235,18 @@ export class CommandReader {
     return first === ASTERISK ? "too big mbulk count string" : "too big inline request";
   }
 
-  /** Puts what is here up to this place to the pieces, of which there will be at most so many. */
+  /**
+   * Appends the available bytes up to offset `until` to the partial buffer, which never needs more
+   * than `bytesMax` bytes.
+   */
   #appendPartial(until: number, bytesMax: number): void {
     const end = Math.min(until, this.#bytes.length);
     const length = this.#partialLength + end - this.#at;
     if (length > this.#partial.length) {
       const doubled = Math.max(length * 2, PARTIAL_BYTES_MIN);
-      const growValue = new Uint8Array(Math.max(length, Math.min(doubled, bytesMax)));
-      growValue.set(this.#partial.subarray(0, this.#partialLength));
-      this.#partial = growValue;
+      const grown = new Uint8Array(Math.max(length, Math.min(doubled, bytesMax)));
+      grown.set(this.#partial.subarray(0, this.#partialLength));
+      this.#partial = grown;
     }
     this.#partial.set(this.#bytes.subarray(this.#at, end), this.#partialLength);
     this.#partialLength = length;
@@ -265,7 +272,7 @@ export class CommandReader {
   }
 }
 
-/** What stands behind the first character of a line; NaN for what is no number. */
+/** Parses the integer after the first character of a line. Returns NaN if it is not an integer. */
 function numberIn(line: Uint8Array): number {
   const text = line.length > 20 ? "" : bytesToBinary(line, 1);
   return /^-?\d+$/.test(text) ? Number(text) : Number.NaN;
@@ -274,13 +281,6 @@ function numberIn(line: Uint8Array): number {
 function printable(byte: number): string {
   return byte > 32 && byte < 127 ? String.fromCharCode(byte) : " ";
 }
-
-/**
- * The words of a command that somebody typed, with quotes as in Redis.
- *
- *     SET motto "every node\nwill do"     three words, the last with a line feed in it
- *     SET path 'C:\temp'                  in single quotes only \' means something else
- */
 
 const SPACE = 32;
 const QUOTE = 34;
@@ -295,7 +295,13 @@ const ESCAPES: ReadonlyMap<number, number> = new Map(
   ]),
 );
 
-/** Undefined when a quote is not closed, or a word goes on behind one. */
+/**
+ * Splits an inline command into arguments, using the quoting rules of Redis. Returns undefined if a
+ * quote is not closed, or if a closing quote is not followed by a space or the end of the line.
+ *
+ *     SET motto "every node\nwill do"     three arguments; the last contains a line feed
+ *     SET path 'C:\temp'                  in single quotes, \' is the only escape
+ */
 function parseInlineArgs(line: Uint8Array): Uint8Array[] | undefined {
   const args: Uint8Array[] = [];
   let at = 0;
@@ -317,7 +323,10 @@ function parseInlineArgs(line: Uint8Array): Uint8Array[] | undefined {
   }
 }
 
-/** Answers where the quoted part ends, behind its last quote; -1 when it does not. */
+/**
+ * Appends a quoted section to `arg`. Returns the offset after the closing quote, or -1 if there is
+ * none.
+ */
 function readQuoted(line: Uint8Array, start: number, arg: number[]): number {
   const quote = line[start]!;
   let at = start + 1;

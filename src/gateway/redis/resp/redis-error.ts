@@ -1,9 +1,8 @@
 /**
- * Why a command was not done, on its way out of whatever found it.
+ * The exception that commands throw, and the conversion of errors to error replies.
  *
- * Clients decide by the first word of an error. What the store refuses begins with the code that
- * the API has for it, as in `QUORUM_NOT_MET put failed, needed 2, got 1 …`; the rest begins as in
- * Redis.
+ * Clients dispatch on the first word of an error. Errors from the store start with their API error
+ * code, such as `QUORUM_NOT_MET`. All others start with the same word as in Redis.
  */
 import { GrammeError } from "../../../client/request/gramme-error.ts";
 import { ScanFailure } from "../../../client/scan/scan-failure.ts";
@@ -31,14 +30,14 @@ export function toErrorReply(error: unknown): ErrorReply {
     if (code === "NOT_A_NUMBER") {
       return new ErrorReply(message.includes("integer") ? NOT_AN_INTEGER : NOT_A_FLOAT);
     }
-    const arg = code === "INVALID_ARGUMENT" || code === "INVALID_REQUEST" ? "ERR" : code;
-    return new ErrorReply(`${arg}${message.slice(code.length + 1)}`);
+    const prefix = code === "INVALID_ARGUMENT" || code === "INVALID_REQUEST" ? "ERR" : code;
+    return new ErrorReply(`${prefix}${message.slice(code.length + 1)}`);
   }
   if (error instanceof ScanFailure) {
     const { code, detail } = error.failure;
     return new ErrorReply(`${code} ${detail}`);
   }
-  // A bug: whoever watches over the process hears of it.
+  // Any other error is a bug. Rethrow it asynchronously so that it surfaces at the process level.
   throwLater(error);
   return new ErrorReply("ERR internal error");
 }

@@ -1,4 +1,7 @@
-/** A few words can ask for a large value a million times: a reply has a bound (law 7). */
+/**
+ * Limits the size of a reply. A short command can request a large value a million times, so memory
+ * use would otherwise be unbounded.
+ */
 import { RedisError } from "./redis-error.ts";
 import type { RespReply } from "./reply.ts";
 
@@ -8,7 +11,7 @@ const ELEMENT_BYTES = 16;
 export class ReplySize {
   #bytes = 0;
 
-  /** Counts a reply, or a piece of one. Throws when all together are too much. */
+  /** Counts a reply, or part of one, and returns it. Throws if the total exceeds the limit. */
   add<Piece extends RespReply>(piece: Piece): Piece {
     this.#bytes += bytesOf(piece);
     if (this.#bytes <= REPLY_BYTES_MAX) return piece;

@@ -11,7 +11,7 @@ function written(reply: RespReply, protocol: RespVersion): string {
   return bytesToBinary(writer.finish());
 }
 
-test("each reply has a form in both protocols", () => {
+test("reply writer: encodes every reply type in RESP2 and RESP3", () => {
   const bytes = Uint8Array.of(0xff, 13, 10);
   const replies: readonly [RespReply, string, string?][] = [
     [OK, "+OK\r\n"],

@@ -1,12 +1,12 @@
 /**
- * Writes replies as RESP2 or RESP3, whichever the client asked for.
+ * Encodes replies as RESP2 or RESP3, depending on the protocol that the client negotiated.
  *
- *     reply           RESP2                        RESP3
- *     null            $-1                          _
- *     Map {a → 1}     *2  $1 a  :1                 %1  $1 a  :1
- *     Set {a}         *1  $1 a                     ~1  $1 a
- *     Float 1.5       $3 1.5                       ,1.5
- *     Report          $…                           =… txt:…
+ *     reply              RESP2                     RESP3
+ *     null               $-1                       _
+ *     Map {a → 1}        *2  $1 a  :1              %1  $1 a  :1
+ *     Set {a}            *1  $1 a                  ~1  $1 a
+ *     DoubleReply 1.5    $3 1.5                    ,1.5
+ *     VerbatimReply      $…                        =… txt:…
  */
 import type { ByteWriter } from "../../../core/base/bytes.ts";
 import { toBinary } from "../../../core/base/utf8.ts";
@@ -102,7 +102,7 @@ function writeFloat(writer: ByteWriter, value: number, protocol: RespVersion): v
   else writeText(writer, text);
 }
 
-/** As Redis writes it: without an exponent as long as that is short. */
+/** Formats a number as Redis does, with an exponent only for very large or very small values. */
 export function floatText(value: number): string {
   if (Number.isNaN(value)) return "nan";
   if (Number.isFinite(value)) return String(value);
@@ -127,7 +127,7 @@ function writeEnd(writer: ByteWriter): void {
   writer.u8(LF);
 }
 
-/** Characters 0 to 255, a byte each. */
+/** Writes each character, which must be in the range 0 to 255, as one byte. */
 function writeAscii(writer: ByteWriter, text: string): void {
   const count = text.length;
   writer.reserve(count);
@@ -136,7 +136,7 @@ function writeAscii(writer: ByteWriter, text: string): void {
   writer.length = length + count;
 }
 
-/** A line break in a reply of one line would begin the next reply. */
+/** Replaces line breaks, which would end a single-line reply early and start another. */
 function onOneLine(text: string): string {
   return toBinary(text).replaceAll(/[\r\n]+/g, " ");
 }

@@ -1,12 +1,12 @@
 /**
- * What a command answers, as a value; how it looks in the protocol of a client is the writer's.
+ * The values that commands return. `reply-writer.ts` encodes them in the client's protocol version.
  *
- *     Uint8Array, string      bulk string (a string as its UTF-8 bytes)
- *     number, bigint          integer
- *     null, NoList            nothing
- *     an array                list
- *     Map, Set                map and set; lists where the client speaks RESP2
- *     Status, Failure …       the rest has classes of its own
+ *     Uint8Array, string          bulk string (a string is encoded as UTF-8)
+ *     number, bigint              integer
+ *     null, NullArray             null
+ *     array                       array
+ *     Map, Set                    map and set in RESP3; arrays in RESP2
+ *     StatusReply, ErrorReply …   the remaining RESP types, one class each
  */
 export type RespReply =
   | Uint8Array
@@ -24,7 +24,7 @@ export type RespReply =
   | NullArray
   | PushReply;
 
-/** A word, as OK. */
+/** A simple string, such as `OK`. */
 export class StatusReply {
   readonly text: string;
 
@@ -33,7 +33,7 @@ export class StatusReply {
   }
 }
 
-/** A refusal. Clients decide by its first word. */
+/** An error. Clients dispatch on its first word. */
 export class ErrorReply {
   readonly text: string;
 
@@ -50,7 +50,7 @@ export class DoubleReply {
   }
 }
 
-/** Text for a person, which clients show as it is. */
+/** Human-readable text that clients display without escaping. */
 export class VerbatimReply {
   readonly text: string;
 
@@ -59,10 +59,10 @@ export class VerbatimReply {
   }
 }
 
-/** Where a list would be and is none: RESP2 has a second nothing for that. */
+/** A missing array, which RESP2 encodes differently from a missing string. */
 export class NullArray {}
 
-/** Lists that come by themselves: messages of channels, and what is said of listening to those. */
+/** Out-of-band messages: published messages and subscription confirmations. */
 export class PushReply {
   readonly lists: readonly (readonly RespReply[])[];
 

@@ -1,9 +1,9 @@
 /**
- * Redis commands on the key of a `cas` bucket, which is one text and has no parts. Looks and
- * changes are worked out here, on a record that stands for the version that was read, and what
- * comes of it is put if that version is still there.
+ * Runs Redis commands on a `cas` bucket, where a key is a register that holds a single string. The
+ * gateway reads the register, evaluates the query or mutation on a temporary CRDT record, and
+ * writes the result back if the version is unchanged. On a conflict it retries.
  *
- * So `SET NX`, `GETSET` and `INCR` are linearizable there: they fail without a majority, and never
+ * This makes `SET NX`, `GETSET` and `INCR` linearizable: they fail without a majority, and never
  * have two winners.
  */
 import { setTimeout as sleep } from "node:timers/promises";
@@ -33,9 +33,9 @@ export async function executeOnRegister(
   const execute = (
     operation: OperationKind,
     value: Uint8Array,
-    snapshot: Uint8Array,
+    version: Uint8Array,
   ): Promise<SuccessOutcome> => {
-    const expected = snapshot.length === 0 ? {} : { context: new Context(snapshot) };
+    const expected = version.length === 0 ? {} : { context: new Context(version) };
     const context = requestContext("cas", operation, expected);
     return send({ ...request, operation, value, context });
   };
@@ -62,7 +62,7 @@ export async function executeOnRegister(
   }
 }
 
-/** Its one dot is named after the version. */
+/** Builds a CRDT record from the register's value. Its single dot is derived from the version. */
 function recordFor(read: SuccessOutcome): CausalRecord {
   if (read.kind !== "found") return EMPTY_RECORD;
   const put = { kind: "put", path: "", value: read.siblings[0]!.value, when: "always" } as const;
@@ -79,7 +79,7 @@ function mutate(record: CausalRecord, change: CrdtMutation, name: number): Mutat
 
 function textOf(record: CausalRecord): Uint8Array | undefined {
   if (record.dots.every(({ path }) => path === "")) return visibleText(record, NO_TIME);
-  throw new RedisError("ERR a cas bucket holds strings alone, and they do not expire");
+  throw new RedisError("ERR a cas bucket holds only strings, and they do not expire");
 }
 
 function toQueryResult(record: CausalRecord, { context, receipt }: SuccessOutcome): SuccessOutcome {

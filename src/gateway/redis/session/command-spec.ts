@@ -1,7 +1,7 @@
 /**
- * What there is to know of a command, in one place: how it is called, which of its words are keys,
- * what it means when several do it at the same time, and what it does. `docs/reference/redis.md` is held to
- * this.
+ * The definition of a command: its name, arity, key positions, behavior under concurrent writes,
+ * and handler. The command tables in `docs/reference/redis.md` are generated from these
+ * definitions.
  */
 import type { SuccessOutcome } from "../../../client/request/call.ts";
 import type { ClientRequest } from "../../../core/protocol/requests.ts";
@@ -10,7 +10,7 @@ import type { RespReply } from "../resp/reply.ts";
 import { RedisError } from "../resp/redis-error.ts";
 import { parseOption } from "../resp/arguments.ts";
 
-/** In the words of Redis, where clients read them. */
+/** Command flags, with the Redis names that clients read from `COMMAND`. */
 export type CommandFlag =
   | "write"
   | "readonly"
@@ -21,12 +21,15 @@ export type CommandFlag =
   | "pubsub"
   | "blocking";
 
-/** Places among the words, the name being 0; `last` may count from the end. None: all zero. */
+/**
+ * The positions of the keys among a command's arguments, where the command name is 0. A negative
+ * `last` counts from the end. All three are 0 if there are no keys at fixed positions.
+ */
 export interface KeySpec {
   readonly first: number;
   readonly last: number;
   readonly step: number;
-  /** Where a number stands, with so many more keys behind it. */
+  /** The position of a `numkeys` argument, which is followed by that many keys. */
   readonly countAt?: number;
 }
 
@@ -38,16 +41,18 @@ export const ALL_KEYS: KeySpec = { first: 1, last: -1, step: 1 };
 export const KEYS_AND_VALUES: KeySpec = { first: 1, last: -1, step: 2 };
 
 export interface CommandSpec {
-  /** In small letters; of a subcommand, `client|id`. */
+  /** The lowercase name. A subcommand is written as `client|id`. */
   readonly name: string;
-  /** So many words with the name; when negative, at least so many. */
+  /** The number of arguments, including the name. A negative value `-n` means at least `n`. */
   readonly arity: number;
   readonly flags: readonly CommandFlag[];
   readonly keys: KeySpec;
   readonly summary: string;
-  /** What comes of it when others write the same key at the same time, also through other nodes. */
+  /** Describes the result when other clients write the same key concurrently, through any node. */
   readonly concurrencyNote?: string;
-  /** It runs when all before it on its connection are answered, and those behind it wait for it. */
+  /**
+   * The command waits for all earlier commands on its connection, and later commands wait for it.
+   */
   readonly isExclusive?: true;
 }
 
@@ -56,16 +61,21 @@ export interface RunnableCommand<S> extends CommandSpec {
   readonly run: (session: S, args: CommandArgs) => CommandResult;
 }
 
-/** A command as a client gave it. */
+/** A command together with the arguments that the client sent. */
 export interface Invocation<C extends CommandSpec = CommandSpec> {
   readonly command: C;
   readonly args: CommandArgs;
 }
 
-/** At once, after one request to the store, or after more. */
+/**
+ * An immediate reply, a single store request, or a promise for a command that takes several steps.
+ */
 export type CommandResult = RespReply | StoreCall | Promise<RespReply>;
 
-/** One request to the store, and the reply that its outcome makes: it costs no promise. */
+/**
+ * A single store request and a function that turns its outcome into the reply. It avoids allocating
+ * a promise.
+ */
 export class StoreCall {
   readonly request: ClientRequest;
   readonly read: (done: SuccessOutcome) => RespReply;
@@ -76,7 +86,7 @@ export class StoreCall {
   }
 }
 
-/** The keys among the words of a command. */
+/** Extracts the keys from a command's arguments. */
 export function commandKeys({ command: { keys }, args }: Invocation): readonly Uint8Array[] {
   const { first, step, countAt } = keys;
   const counted = countAt === undefined ? [] : (keysAfterCount(args, countAt) ?? []);
@@ -87,16 +97,21 @@ export function commandKeys({ command: { keys }, args }: Invocation): readonly U
   return counted.length === 0 ? found : [...found, ...counted];
 }
 
-/** As many words as the one at this place says; nothing when it is no number, or too large. */
+/**
+ * Returns the keys that follow the `numkeys` argument at `countAt`, or undefined if that argument
+ * is not a number or exceeds the remaining arguments.
+ */
 export function keysAfterCount(args: CommandArgs, countAt: number): CommandArgs | undefined {
   const count = Number(/^\d+$/.exec(parseOption(args[countAt]))?.[0]);
   const end = countAt + 1 + count;
   return end <= args.length ? args.slice(countAt + 1, end) : undefined;
 }
 
-/** The same, of commands that need at least one. */
+/** Like `keysAfterCount`, but throws unless there is at least one key. */
 export function countedKeys(args: CommandArgs, countAt: number): CommandArgs {
   const keys = keysAfterCount(args, countAt) ?? [];
   if (keys.length > 0) return keys;
-  throw new RedisError("ERR numkeys should be greater than 0, and no more than there are words");
+  throw new RedisError(
+    "ERR numkeys should be greater than 0 and at most the number of remaining arguments",
+  );
 }

@@ -1,24 +1,26 @@
 /**
- * How many commands are open at a time, over all connections.
+ * An adaptive limit on the number of commands in flight across all connections.
  *
- * Redis clients send thousands of commands together, and expect each to be done however long it
- * takes: to refuse what a node cannot answer in time, as native clients are refused, would lose
- * them. So no more are begun than are answered quickly, and the others wait where they were
- * received. Each connection may always have one, so nobody is forgotten.
+ * Redis clients pipeline thousands of commands and expect each to run, however long it takes.
+ * Rejecting excess load, as the node does for native clients, would lose those commands. The
+ * gateway therefore starts only as many as complete quickly, and the rest wait in the receive
+ * buffers. Every connection may always have one command in flight, so none starves.
  */
 import { InFlightLimit } from "../../../core/replication/coordinator/in-flight-limit.ts";
 
-/** A node that has just started is slow; where it is quick there are soon more. */
+/**
+ * The limit starts low because a node is slow just after startup. It rises soon if latency is low.
+ */
 const IN_FLIGHT_INITIAL = 256;
 const IN_FLIGHT_MAX = 512;
-/** Half of it is late, unless it is the best there is. */
+/** The latency budget. Half of it counts as slow, unless that is the best latency observed. */
 const LIMIT_MS = 400;
 
 export class ConcurrencyLimit {
   readonly #limit: InFlightLimit;
   #inFlight = 0;
 
-  /** Half of what the node takes at a time is left to others. */
+  /** Uses at most half of the node's `inFlightMax`, which leaves the rest for other clients. */
   constructor(inFlightMax: number) {
     const max = Math.max(1, Math.min(IN_FLIGHT_MAX, Math.floor(inFlightMax / 2)));
     this.#limit = new InFlightLimit(max);

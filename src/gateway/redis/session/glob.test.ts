@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Glob } from "./glob.ts";
 
-test("patterns match as in Redis", () => {
+test("glob: matches patterns as Redis does", () => {
   const cases: readonly [string, readonly string[], readonly string[]][] = [
     ["*", ["", "a", "a\nb"], []],
     ["h?llo", ["hello", "hxllo"], ["hllo", "heello"]],
@@ -24,6 +24,6 @@ test("patterns match as in Redis", () => {
   }
 });
 
-test("a pattern made to take long does not", () => {
+test("glob: finishes quickly on a pathological pattern", () => {
   assert.equal(new Glob(`${"*a".repeat(5_000)}b`).matches("a".repeat(5_000)), false);
 });

@@ -1,9 +1,9 @@
 /**
- * Patterns of names as in Redis: `*` any text, `?` one character, `[a-z]` one of these, `[^a]` none
- * of these, `\*` the character itself.
+ * Redis glob patterns: `*` matches any text, `?` one character, `[a-z]` one character in a class,
+ * `[^a]` one character outside it, and `\*` a literal character.
  *
- * A star that turns out wrong is taken up again at the last one only, and not too often: the time
- * is bounded by the length of the text, whatever a client thinks of.
+ * The matcher backtracks only to the most recent star, and has a step budget. Matching time is
+ * therefore linear in the input size, even for a malicious pattern.
  */
 import { RedisError } from "../resp/redis-error.ts";
 
@@ -16,29 +16,32 @@ const PATTERN_BYTES_MAX = 16_384;
 const STEPS_PER_BYTE = 32;
 
 export class Glob {
-  /** With it everything begins that matches. */
+  /** The literal prefix that every matching string starts with. */
   readonly prefix: string;
   readonly #pieces: readonly (Piece | typeof STAR)[];
 
-  /** Of a binary string, one character a byte, as what it is compared with. */
+  /**
+   * The pattern is a binary string (one character per byte), as is the text that it is matched
+   * against.
+   */
   constructor(pattern: string) {
     if (pattern.length > PATTERN_BYTES_MAX) {
       throw new RedisError(
-        `ERR the pattern has ${pattern.length} bytes, at most ${PATTERN_BYTES_MAX}`,
+        `ERR the pattern has ${pattern.length} bytes; the limit is ${PATTERN_BYTES_MAX}`,
       );
     }
     this.prefix = /^[^*?[\\]*/.exec(pattern)![0];
     this.#pieces = piecesOf(pattern);
   }
 
-  /** Throws when it would take too long to find out. */
+  /** Tests the text against the pattern. Throws if the step budget runs out. */
   matches(text: string): boolean {
     const verdict = this.tryMatch(text);
     if (verdict === undefined) throw new RedisError("ERR the pattern takes too long to match");
     return verdict;
   }
 
-  /** Nothing when it would take too long to find out. */
+  /** Like `matches`, but returns undefined if the step budget runs out. */
   tryMatch(text: string): boolean | undefined {
     const pieces = this.#pieces;
     let at = 0;
@@ -85,7 +88,9 @@ function piecesOf(pattern: string): (Piece | typeof STAR)[] {
   return pieces;
 }
 
-/** Where its bracket closes; one that does not close goes to the end. */
+/**
+ * Returns the index of the closing bracket. An unclosed class extends to the end of the pattern.
+ */
 function classEnd(pattern: string, start: number): number {
   let at = start;
   while (at < pattern.length && pattern[at] !== "]") at += pattern[at] === "\\" ? 2 : 1;

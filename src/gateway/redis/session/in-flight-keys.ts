@@ -1,9 +1,9 @@
 /**
- * Which keys the open commands of a connection touch: what a client sends together may be done at
- * the same time, but for one key in the order in which it was sent.
+ * Tracks the keys of a connection's in-flight commands. Pipelined commands may run concurrently,
+ * but commands that share a key run in the order sent, unless they only read it.
  *
- * A client that waits for each reply never has two open commands, and pays for nothing but the
- * remembering of one.
+ * A client that waits for each reply never has two commands in flight. Its only cost is one stored
+ * reference.
  */
 import { decodeBinaryString } from "../../../core/base/bytes.ts";
 import { type Invocation, commandKeys } from "./command-spec.ts";
@@ -11,25 +11,28 @@ import { type Invocation, commandKeys } from "./command-spec.ts";
 const KEYS_MAX = 4_096;
 
 export class InFlightKeys {
-  /** The only open command: its keys are looked at when there is a second. */
+  /** The only in-flight command. Its keys are extracted only when a second command arrives. */
   #only: Invocation | undefined = undefined;
   #isExclusive = false;
-  /** And whether one of those commands writes it. */
+  /** Maps each key in use to whether an in-flight command writes it. */
   readonly #keys: Map<string, boolean> = new Map();
 
-  /** Nothing else is open. */
+  /** Registers a command when no other command is in flight. */
   start(invocation: Invocation): void {
     if (this.#keys.size > 0) this.#keys.clear();
     this.#only = invocation;
     this.#isExclusive = invocation.command.isExclusive === true;
   }
 
-  /** Nothing is open any more: an idle connection keeps no command, which may be large. */
+  /**
+   * Call this when no command is in flight, so that an idle connection does not retain a large
+   * command.
+   */
   end(): void {
     this.#only = undefined;
   }
 
-  /** Whether it may run beside those that are open; then it counts among them. */
+  /** Registers the command and returns true if it can run alongside the in-flight commands. */
   tryAdd(invocation: Invocation): boolean {
     if (this.#isExclusive || invocation.command.isExclusive === true) return false;
     if (this.#only !== undefined) {

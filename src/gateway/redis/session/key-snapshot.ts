@@ -1,6 +1,6 @@
 /**
- * What a look at a key has shown, or a change before it changed anything: what commands on hashes,
- * sets and numbers make their replies of.
+ * The state of a key as returned by a query, or by a mutation before it was applied. Commands build
+ * their replies from it. This file also builds the query and mutation requests.
  */
 import {
   NO_EXPIRY_CHECK,
@@ -23,7 +23,7 @@ export class KeySnapshot {
     this.record = record;
   }
 
-  /** Nothing when there is no such key. */
+  /** The key's data type, or undefined if the key does not exist. */
   get shape(): DataType | undefined {
     return dataTypeOf(this.record, NO_EXPIRY_CHECK);
   }
@@ -32,7 +32,7 @@ export class KeySnapshot {
     return this.parts("text").get("");
   }
 
-  /** Names, as binary strings, with their values. */
+  /** Maps part names, as binary strings, to their values. Claimed list elements are hidden. */
   parts(shape: DataType): ReadonlyMap<string, Uint8Array> {
     const parts = visibleParts(this.record, shape, NO_EXPIRY_CHECK);
     if (shape !== "list") return parts;
@@ -40,18 +40,21 @@ export class KeySnapshot {
     return new Map([...parts].filter(([position]) => !isClaimed(position, wallMs)));
   }
 
-  /** Of a list, with those that are claimed: they may come back. */
+  /** All list elements, including the claimed ones, which may reappear. */
   get allElements(): ReadonlyMap<string, Uint8Array> {
     return visibleParts(this.record, "list", NO_EXPIRY_CHECK);
   }
 
-  /** When the key is gone, in wall milliseconds; Infinity when it stays. */
+  /** The expiry as a Unix time in milliseconds, or Infinity if the key does not expire. */
   get expiresAtMs(): number {
     return effectiveExpiryOf(this.record, NO_EXPIRY_CHECK);
   }
 }
 
-/** Of the named parts, or of all. What holds another shape is refused. */
+/**
+ * Builds a query for the named parts, or for all parts. It fails if the key has a type other than
+ * `shape`.
+ */
 export function queryRequest(key: Key, shape?: DataType, names?: readonly string[]): ClientRequest {
   const paths = shape && names?.map((name) => partPath(shape, name));
   return clientRequest({ operation: "query", key, value: encodeQuery({ dataType: shape, paths }) });

@@ -1,13 +1,12 @@
 /**
- * The way of Redis commands to what is stored.
+ * Connects Redis commands to the store. Each Redis database is a bucket:
  *
- *     database 0     the default bucket: `GET k` reads what `db.put("k", …)` has written
+ *     database 0     the default bucket: `GET k` reads the value of `db.put("k", …)`
  *     database 7     the bucket `db7`
  *
- * Most commands are one request and cost no promise. Those that read, decide and write
- * (`decision.ts`) run one after the other for each key, as far as they come through this process,
- * and a plain write that comes meanwhile waits for its turn: they would overtake each other, and
- * have to decide again.
+ * Most commands are a single request and allocate no promise. Read-modify-write commands
+ * (`commands/support/read-modify-write.ts`) lock their key within this server, and plain writes to
+ * a locked key wait for the lock. Without the lock they would conflict and have to retry.
  */
 import { BUCKET_DEFAULT } from "../../../client/api/buckets.ts";
 import {
@@ -31,9 +30,9 @@ export const DATABASES = 16;
 const BUCKETS: readonly string[] = Array.from({ length: DATABASES }, (_, database) =>
   database === 0 ? BUCKET_DEFAULT : `db${database}`,
 );
-/** Who has waited for so long is refused: a key that everybody changes has no endless queue. */
+/** A command that waits this long for a key lock fails, so the queue of a hot key stays bounded. */
 const LOCK_TIMEOUT_MS = 10_000;
-/** Programs that use Redis seldom ask again by themselves. */
+/** The gateway retries requests because Redis applications rarely do. */
 const RETRY_OPTIONS: AnyOptions = { retries: 4 };
 
 export function bucketOf(database: number): string {
@@ -48,10 +47,12 @@ interface KeyspaceSession {
   readonly receipts: Receipts;
 }
 
-/** As one connection sees it: by its token, and on its terms. */
+/**
+ * One connection's view of the store, with its token's permissions and its request options applied.
+ */
 export class Keyspace {
   readonly #session: KeyspaceSession;
-  /** Keys whose turn it is for whoever asks here. */
+  /** The keys whose locks the caller already holds. */
   readonly #lockedKeys: ReadonlySet<Key>;
 
   constructor(session: KeyspaceSession, lockedKeys: ReadonlySet<Key> = new Set()) {
@@ -68,7 +69,7 @@ export class Keyspace {
     started.catch((error: unknown) => caller.reject(error));
   }
 
-  /** What a request comes to, for commands that go on from there. */
+  /** A promise-based `start`, for commands that take several steps. */
   send(request: ClientRequest): Promise<SuccessOutcome> {
     return new Promise((resolve, reject) => {
       const read = (done: SuccessOutcome, original: ClientRequest): SuccessOutcome => {
@@ -79,21 +80,21 @@ export class Keyspace {
     });
   }
 
-  /** The reply itself, for whoever has to wait for it. */
+  /** Turns any command result into its reply, sending the store request if there is one. */
   async resolve(result: CommandResult): Promise<RespReply> {
     if (!(result instanceof StoreCall)) return result;
     return result.read(await this.send(result.request));
   }
 
   /**
-   * Runs when all that came before for these keys has ended, and others wait meanwhile. What it
-   * asks, it asks of the keyspace that it is given.
+   * Acquires the locks for the keys, calls `run`, and releases them. `run` must send its requests
+   * through the keyspace that it receives, which holds the locks.
    */
   async withLocks<T>(
     keys: Key | readonly Key[],
     run: (lockedKeys: Keyspace) => Promise<T>,
   ): Promise<T> {
-    // In one order, so that two who want the same keys do not wait for each other.
+    // Lock in sorted order to prevent deadlocks.
     const toLock = [...new Set(typeof keys === "string" ? [keys] : keys)]
       .filter((key) => !this.#lockedKeys.has(key))
       .toSorted();
@@ -124,7 +125,7 @@ export class Keyspace {
   }
 }
 
-/** A request as it is, whatever the terms of the connection are. */
+/** Sends a request unchanged, ignoring the connection's request options. */
 export function sendRequest(
   scope: CallScope,
   request: ClientRequest,

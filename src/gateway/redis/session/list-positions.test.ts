@@ -2,10 +2,10 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { claimed, isClaimed, positionBetween } from "./list-positions.ts";
 
-test("list places: there is room wherever one is put, also again and again at one place", () => {
+test("list positions: stay unique and ordered after repeated inserts at the same index", () => {
   const ways = [() => 0, () => 1, (length: number) => length - 1, (length: number) => length >> 1];
   for (const operation of ways) {
-    // Two who did not know of each other.
+    // Start with two concurrent inserts into an empty list.
     const positions = [0, 1].map(() => positionBetween(undefined, undefined)).sort();
     for (let count = 0; count < 500; count++) {
       const at = operation(positions.length);
@@ -15,7 +15,7 @@ test("list places: there is room wherever one is put, also again and again at on
   }
 });
 
-test("list places: a claim hides an element for a while, and leaves it where it was", () => {
+test("list positions: a claim hides an element until its deadline and keeps its order", () => {
   const position = positionBetween(undefined, undefined);
   const claim = claimed(position, 5_000);
   assert.deepEqual(

@@ -1,15 +1,16 @@
 /**
- * Where an element stands in a list: a name that sorts between those of its neighbours, so that no
- * other element is written when one comes.
+ * Positions of list elements. A position is a binary string that sorts between those of its
+ * neighbors, so an insert never rewrites other elements.
  *
- *     800000000000 ␣␣␣␣␣␣␣␣        a number, one more or less for each element at an end
- *     800000000000 c3 ␣␣␣␣␣␣␣␣     between two, half way
+ *     800000000000 ␣␣␣␣␣␣␣␣        a number, incremented or decremented for each push at an end
+ *     800000000000 c3 ␣␣␣␣␣␣␣␣     the midpoint between two positions
  *
- * Each ends with drawn bytes: of two who put something at the same place both have put it. The last
- * of them is odd, so there is always room before it.
+ * Every position ends with random bytes (␣), so two concurrent inserts at the same index both
+ * survive. The last byte is odd, which guarantees that another position fits before it.
  *
- * An element that is on its way to another list is claimed: behind its place stand a time and an
- * even byte. Nobody sees it until then, and if its mover has died, it is back where it was.
+ * An element that is being moved to another list is claimed: a deadline and an even byte are
+ * appended to its position. It is hidden until the deadline. If the node that was moving it dies,
+ * it then reappears in its old place.
  */
 import { randomBytes } from "node:crypto";
 
@@ -18,11 +19,11 @@ const MIDDLE = 2 ** 47;
 const RANDOM_BYTES = 8;
 const CLAIM = "\u0002";
 
-/** Binary strings; undefined for the end of the list on that side. */
+/** Returns a new position between two others. Pass undefined for an end of the list. */
 export function positionBetween(before: string | undefined, after: string | undefined): string {
-  const pickRandom = randomBytes(RANDOM_BYTES);
-  pickRandom[RANDOM_BYTES - 1]! |= 1;
-  return positionPrefix(before, after) + pickRandom.toString("latin1");
+  const suffix = randomBytes(RANDOM_BYTES);
+  suffix[RANDOM_BYTES - 1]! |= 1;
+  return positionPrefix(before, after) + suffix.toString("latin1");
 }
 
 export function claimed(position: string, untilMs: number): string {

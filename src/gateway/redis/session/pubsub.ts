@@ -1,10 +1,10 @@
 /**
- * Who listens to what on the connections of this server.
+ * Tracks the subscriptions of this server's connections and delivers published messages to them.
  *
- *     PUBLISH at any member ─▶ its news ─▶ each server that has listeners ─▶ those that it concerns
+ *     PUBLISH on any node ─▶ its change feed ─▶ each server with subscribers ─▶ matching sessions
  *
- * As with Redis a message is told once at most, to who listens then; those that were published
- * through one member come in their order.
+ * As in Redis, a message is delivered at most once, and only to current subscribers. Messages
+ * published through the same node arrive in order.
  */
 import type { ChangeFeedSource } from "../../../client/api/change-feed.ts";
 import { binaryToBytes } from "../../../core/base/utf8.ts";
@@ -13,7 +13,10 @@ import type { ChangeFeed } from "../../../server/admin/change-feed.ts";
 import { Glob } from "./glob.ts";
 import { PushReply } from "../resp/reply.ts";
 
-/** How the commands and messages begin: for channels, for patterns of those, for shard channels. */
+/**
+ * The prefix of the command and message names: none for channels, `p` for patterns, and `s` for
+ * shard channels.
+ */
 export type ChannelKind = "" | "p" | "s";
 
 /** The part of a session that pub/sub uses. */
@@ -29,9 +32,9 @@ interface Subscription {
 
 type Push = (session: Subscriber, pushes: PushReply) => void;
 
-/** To tokens a channel is a key of this bucket. */
+/** For authorization, a channel is treated as a key in this bucket. */
 export const CHANNELS = "channels/";
-/** No key begins so. */
+/** The prefix of pub/sub topics in the change feed. No full key starts with it. */
 const TOPICS = "#";
 const SHARD_TOPICS = "#s";
 const PLAIN_TOPICS = "#c";
@@ -53,16 +56,19 @@ export class PubSub {
     this.#push = push;
   }
 
-  /** From the first listener on, this server hears what is published anywhere. */
+  /**
+   * Subscribes this server to the messages of all nodes. It is first called for the first
+   * subscriber.
+   */
   listen(): Promise<unknown> {
     this.#listening ??= this.#feedSource.listen(TOPICS, { onItem: (item) => this.#deliver(item) });
     return this.#listening;
   }
 
-  /** Answers how many listen here. */
+  /** Publishes a message and returns the number of subscribers on this server. */
   publish(kind: "" | "s", channel: string, message: Uint8Array): number {
     const topic = (kind === "s" ? SHARD_TOPICS : PLAIN_TOPICS) + channel;
-    // The word is a view of all that was received with it.
+    // Copy the message, because the argument is a view that retains the whole received chunk.
     this.#feed.publish({ topic, body: new Uint8Array(message) });
     return this.#matchingSubscriptions(kind, channel).reduce(
       (sum, [, { sessions }]) => sum + sessions.size,

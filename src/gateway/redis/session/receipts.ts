@@ -1,4 +1,4 @@
-/** What stood behind the last answers on a connection: for `GRAMME.RECEIPT`, and for `WAIT`. */
+/** Records the receipts of a connection's recent requests, for `GRAMME.RECEIPT` and `WAIT`. */
 import type { SuccessOutcome } from "../../../client/request/call.ts";
 import type { CoreReceipt } from "../../../core/protocol/outcomes.ts";
 import { type ClientRequest, isReadOnly } from "../../../core/protocol/requests.ts";
@@ -6,7 +6,7 @@ import type { Key } from "../../../core/model/ring/key.ts";
 
 export interface RecentWrite {
   readonly key: Key;
-  /** Owners that are known to hold it, as bits, and the epoch that they are of. */
+  /** A bitmask of the replicas known to store the write, relative to the layout of `epoch`. */
   stored: number;
   epoch: number;
 }
@@ -15,7 +15,7 @@ const WRITES_MAX = 128;
 
 export class Receipts {
   last: CoreReceipt | undefined = undefined;
-  /** The latest, in no order. */
+  /** A ring buffer of the most recent writes. */
   readonly writes: RecentWrite[] = [];
   #count = 0;
 

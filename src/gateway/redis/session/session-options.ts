@@ -1,4 +1,7 @@
-/** What a connection has chosen for all of its requests: the options of a call in the library. */
+/**
+ * The request options that `GRAMME.OPTIONS` sets for a connection. They match the per-call options
+ * of the client library.
+ */
 import type { ClientRequest, Level } from "../../../core/protocol/requests.ts";
 import { isTraceparent } from "../../../core/base/trace-context.ts";
 import { RedisError } from "../resp/redis-error.ts";
@@ -23,30 +26,30 @@ export const DEFAULT_SESSION_OPTIONS: SessionOptions = {
 const MODES = ["overwrite", "siblings", "lww", "cas"] as const;
 const LEVELS = ["default", "one", "quorum", "all"] as const;
 
-/** What a name and its value say. Throws for what cannot be. */
+/** Parses one option name and its value. Throws if either is invalid. */
 export function parseSessionOption(option: Uint8Array, arg: Uint8Array): Partial<SessionOptions> {
   const name = parseOption(option).toLowerCase();
   const value = parseOption(arg).toLowerCase();
-  const refuse = (requested: string): never => {
-    throw new RedisError(`ERR ${name} is ${requested}`);
+  const reject = (expected: string): never => {
+    throw new RedisError(`ERR invalid option '${name}': expected ${expected}`);
   };
   switch (name) {
     case "mode":
-      return { mode: MODES.find((mode) => mode === value) ?? refuse(MODES.join(", ")) };
+      return { mode: MODES.find((mode) => mode === value) ?? reject(MODES.join(", ")) };
     case "r":
     case "w":
     case "pr":
     case "pw":
-      return { [name]: parseLevel(value) ?? refuse(`${LEVELS.join(", ")} or a number`) };
+      return { [name]: parseLevel(value) ?? reject(`${LEVELS.join(", ")} or a number`) };
     case "session":
       return { session: parseChoice(arg, ["TRUE", "FALSE"]) === "TRUE" };
     case "timeoutms":
       return { timeoutMs: parseCount(arg) };
     case "traceparent":
-      if (arg.length > 0 && !isTraceparent(value)) refuse("as the W3C writes it, or empty");
+      if (arg.length > 0 && !isTraceparent(value)) reject("a W3C traceparent or an empty string");
       return { traceparent: value };
     default:
-      return refuse(`none of ${Object.keys(DEFAULT_SESSION_OPTIONS).join(", ")}`);
+      return reject(`one of ${Object.keys(DEFAULT_SESSION_OPTIONS).join(", ")}`);
   }
 }
 

@@ -1,6 +1,6 @@
 /**
- * What a client has said about itself and chosen for its connection. Commands read and change it;
- * the connection behind it does what follows.
+ * The state of one Redis connection: its user, protocol, database, request options, transaction and
+ * subscriptions. Commands read and change this state, and `RespConnection` acts on it.
  */
 import { allows, type Permission } from "../../auth/grant.ts";
 import type { Token } from "../../auth/token.ts";
@@ -39,7 +39,7 @@ export interface CommandLookup {
   find(args: CommandArgs): SessionCommand | ErrorReply;
 }
 
-/** What commands see of the server. */
+/** The server state that commands can access. */
 export interface RespServerState {
   readonly scope: CallScope;
   readonly keyLocks: KeyQueue;
@@ -47,26 +47,26 @@ export interface RespServerState {
   readonly concurrencyLimit: ConcurrencyLimit;
   readonly pages: KeyPages;
   readonly commands: CommandLookup;
-  /** Without them everybody who can connect is let in, and may do everything. */
+  /** The token file. Without one, every client that can connect has full access. */
   readonly tokens: TokenFile | undefined;
   readonly sessions: ReadonlyMap<number, RedisSession>;
-  /** What clients have set and expect to read again. It has no effect. */
+  /** The values from `CONFIG SET`, which clients expect to read back. They have no effect. */
   readonly settings: Map<string, string>;
   readonly startedAt: number;
   readonly port: number;
   readonly valueBytesMax: number;
-  /** Of the door for clients that know slots. */
+  /** The slot map. It is set only on the Redis Cluster listener. */
   readonly slots: SlotMap | undefined;
   readonly nodeId: NodeId;
   layout(): Layout;
   disconnect(session: RedisSession): void;
-  /** Of all connections: received, and not made commands of yet. */
+  /** The bytes received but not yet parsed into commands, across all connections. */
   bufferedBytes: number;
   connectionCount: number;
   commandCount: number;
 }
 
-/** Which commands are answered, as `CLIENT REPLY` says. */
+/** The replies to suppress, as set by `CLIENT REPLY`. */
 export type ReplySuppression = "none" | "this" | "next" | "all";
 
 export class RedisSession {
@@ -74,7 +74,7 @@ export class RedisSession {
   readonly server: RespServerState;
   readonly remote: string;
   readonly startedAt: number = performance.now();
-  /** Undefined for a stranger. */
+  /** The user name, or undefined until the client authenticates. */
   user: string | undefined;
   #token: Token | undefined = undefined;
   name = "";
@@ -84,24 +84,24 @@ export class RedisSession {
   database = 0;
   bucket: string = bucketOf(0);
   options: SessionOptions = DEFAULT_SESSION_OPTIONS;
-  /** As narrow as its token makes it. */
+  /** The scope for store requests, restricted to the token's grants. */
   scope: CallScope;
-  /** The way to what is stored: a transaction may hold some keys on it. */
+  /** Access to the store. `EXEC` temporarily replaces it with a keyspace that holds key locks. */
   keyspace: Keyspace = new Keyspace(this);
   transaction: Transaction<RedisSession> | undefined = undefined;
-  /** What `WATCH` has seen of keys. */
+  /** The hash of each watched key's record at the time of `WATCH`. */
   readonly watched: Map<Key, Uint8Array> = new Map();
   suppression: ReplySuppression = "none";
-  /** It is closed as soon as everything before is answered. */
+  /** The connection closes once all pending replies are sent. */
   isClosing = false;
-  /** The client says nothing more, and may still listen. */
+  /** The client has half-closed the connection, and may still be reading replies. */
   isInputEnded = false;
   lastCommand = "";
   lastCommandAt: number = this.startedAt;
-  /** When it was last told where a key is at home. */
+  /** The time of the last `MOVED` redirect. */
   redirectedAt: number = Number.NEGATIVE_INFINITY;
   readonly receipts: Receipts = new Receipts();
-  /** Channels and patterns that it listens to. */
+  /** The subscribed channels and patterns. */
   readonly subscriptions: Record<ChannelKind, Set<string>> = {
     "": new Set(),
     p: new Set(),
@@ -116,7 +116,9 @@ export class RedisSession {
     this.user = server.tokens === undefined ? DEFAULT_USER : undefined;
   }
 
-  /** Whoever has a token is called as that is, and sees what it allows. */
+  /**
+   * Authenticates the session. It takes the token's name and is restricted to the token's grants.
+   */
   logIn(token: Token): void {
     const { scope, tokens } = this.server;
     this.user = token.name;
@@ -124,18 +126,23 @@ export class RedisSession {
     this.scope = { ...scope, backend: new AuthorizedBackend(scope.backend, tokens!, token) };
   }
 
-  /** `under` is how the keys begin, with their bucket; empty for all. */
+  /**
+   * Checks a permission for the keys under `prefix`, which includes the bucket. An empty prefix
+   * means all keys.
+   */
   isAllowed(permission: Permission, prefix: string): boolean {
     if (this.#token === undefined) return true;
     const token = this.server.tokens!.revalidate(this.#token);
     return token !== undefined && allows(token.grants, permission, prefix);
   }
 
-  /** It counts as a request. */
+  /** Throws unless the permission is granted. The call counts toward the token's rate limit. */
   assertAllowed(permission: Permission, prefix: string): void {
     if (this.#token === undefined) return;
     if (!this.isAllowed(permission, prefix)) {
-      throw new RedisError(`NOPERM the token ${this.user} does not allow that`);
+      throw new RedisError(
+        `NOPERM the token ${this.user} lacks the ${permission} permission for this command`,
+      );
     }
     const { tokens } = this.server;
     const rateLimited = tokens!.rateLimiter.tryAcquire(
@@ -147,13 +154,16 @@ export class RedisSession {
     }
   }
 
-  /** In RESP2 a message looks like a reply, so who listens can do little else. */
+  /**
+   * In RESP2, a published message is indistinguishable from a reply, so a subscriber may run only a
+   * few commands.
+   */
   get isSubscribeMode(): boolean {
     const { "": channels, p, s } = this.subscriptions;
     return this.protocol === 2 && channels.size + p.size + s.size > 0;
   }
 
-  /** What it is after `RESET`, and at first. */
+  /** Restores the initial state, for `RESET`. */
   reset(): void {
     this.user = this.server.tokens === undefined ? DEFAULT_USER : undefined;
     this.#token = undefined;
@@ -169,7 +179,10 @@ export class RedisSession {
     this.suppression = "none";
   }
 
-  /** Whether the command that has just run is answered. */
+  /**
+   * Returns whether to send the reply of the command that just ran, and advances `CLIENT REPLY
+   * SKIP`.
+   */
   shouldReply(): boolean {
     const { suppression } = this;
     if (suppression === "this") this.suppression = "next";

@@ -1,13 +1,13 @@
 /**
- * Which slots whom clients ask that know slots, and where: what `CLUSTER SLOTS` and its sisters
- * show, each in its own form.
+ * Maps hash slots to node addresses for cluster-aware clients. `CLUSTER SLOTS`, `CLUSTER SHARDS`
+ * and `CLUSTER NODES` each present this map in their own format.
  *
- *     slots 0-8191        n0 127.0.0.1:7379, then its other owners n1, n2
+ *     slots 0-8191        n0 127.0.0.1:7379, then the other owners n1, n2
  *     slots 8192-16383    n2 …
  *
- * The first is the home of these keys, as in the layout. Any member serves any key: a client that
- * knows an old map is served all the same. Where the others listen they say themselves, in their
- * status; who does not answer is left out until it does, and the next owner stands first.
+ * The first owner is the preferred coordinator in the layout. Every node serves every key, so a
+ * client with a stale map is still served. Each node reports its listener address in its status. An
+ * unresponsive node is omitted until it responds again, and the next owner is listed first.
  */
 import type { MemberRows } from "../../../client/remote/member-rows.ts";
 import type { CoordinatorFilter } from "../../../client/scan/key-pages.ts";
@@ -15,7 +15,7 @@ import type { NodeId } from "../../../core/model/ring/node-id.ts";
 import { type Address, parseAddress } from "../../../net/tcp/address.ts";
 import type { RunningNode } from "../../../server/lifecycle/start-node.ts";
 
-/** How members call this door in their status. */
+/** The name of the Redis Cluster listener in a node's status. */
 export const CLUSTER_LISTENER = "redis-cluster";
 
 export interface SlotOwner extends Address {
@@ -25,11 +25,11 @@ export interface SlotOwner extends Address {
 export interface SlotRange {
   readonly from: number;
   readonly to: number;
-  /** Whom to ask first stands first. */
+  /** The reachable owners, preferred coordinator first. */
   readonly owners: readonly SlotOwner[];
 }
 
-/** What others have said holds for so long. */
+/** How long the addresses that other nodes reported are cached. */
 const CACHE_TTL_MS = 2_000;
 const STATUS_TIMEOUT_MS = 1_000;
 
@@ -45,7 +45,7 @@ export class SlotMap {
     this.#members = members;
   }
 
-  /** Neighbours with the same owners are one. */
+  /** Returns the slot ranges, merging adjacent partitions that have the same owners. */
   async ranges(): Promise<readonly SlotRange[]> {
     await this.#refresh();
     const layout = this.#node.layout();
@@ -63,22 +63,28 @@ export class SlotMap {
     return ranges;
   }
 
-  /** Those that serve such clients. */
+  /** Returns the reachable nodes that have a Redis Cluster listener. */
   async members(): Promise<readonly SlotOwner[]> {
     await this.#refresh();
     return [...this.#owners.values()];
   }
 
-  /** Which keys this node lists. When a list begins, who is there is asked anew. */
+  /**
+   * Returns the filter that selects the keys that this node lists. The first page of a listing
+   * refreshes the set of reachable nodes.
+   */
   async preferredCoordinatorRule(isFirstPage: boolean): Promise<CoordinatorFilter> {
     if (isFirstPage) this.#refreshedAt = Number.NEGATIVE_INFINITY;
     await this.#refresh();
     const [reachable, own] = [this.#owners, this.#node.host.id];
-    // Of keys without any owner a list fails, and does not leave them out.
+    // Include partitions with no reachable owner, so that the listing fails rather than omits keys.
     return (owners) => (owners.find((id) => reachable.has(id)) ?? own) === own;
   }
 
-  /** The home of this slot, as far as it is known without asking anybody, and not this node. */
+  /**
+   * Returns the preferred coordinator of a slot from cached addresses. Returns undefined if this
+   * node owns the slot or the coordinator's address is unknown.
+   */
   redirectTarget(slot: number): SlotOwner | undefined {
     if (performance.now() - this.#refreshedAt > CACHE_TTL_MS) void this.#refresh();
     const { host } = this.#node;

@@ -1,10 +1,9 @@
 /**
- * Commands between `MULTI` and `EXEC`: kept as they come, and run then, for each key in their
- * order.
+ * Queues the commands between `MULTI` and `EXEC`, and then runs them, in order for each key.
  *
- * Nothing else of this connection runs between them. Other connections are not kept out, and what
- * was done stays done when one of them fails: a store without a leader has nobody who could promise
- * more.
+ * No other command from the same connection runs between them. They are not isolated from other
+ * connections, and nothing is rolled back if one fails, because a leaderless store has no node that
+ * could enforce either guarantee.
  */
 import { toFullKey } from "../../../client/request/user-key.ts";
 import { CONCURRENCY_MAX } from "../../../client/request/map-concurrent.ts";
@@ -27,7 +26,7 @@ interface TransactionSession {
 export class Transaction<S extends TransactionSession> {
   readonly #queued: Invocation<RunnableCommand<S>>[] = [];
   #bytes = 0;
-  /** A command was refused: none of them will run. */
+  /** Set if a command was rejected while queuing. `EXEC` then runs none of the commands. */
   isAborted = false;
 
   get length(): number {
@@ -38,12 +37,12 @@ export class Transaction<S extends TransactionSession> {
     for (const arg of invocation.args) this.#bytes += arg.length + ARG_OVERHEAD_BYTES;
     if (this.#bytes > QUEUED_BYTES_MAX) {
       this.isAborted = true;
-      throw new RedisError(`ERR a transaction has at most ${QUEUED_BYTES_MAX} bytes`);
+      throw new RedisError(`ERR the transaction exceeds the limit of ${QUEUED_BYTES_MAX} bytes`);
     }
     this.#queued.push(invocation);
   }
 
-  /** What its commands name, in the database that is chosen now. */
+  /** Returns the full keys of the queued commands in the given bucket. */
   keys(bucket: string): readonly Key[] {
     const args = this.#queued.flatMap((invocation) => commandKeys(invocation));
     return args.map((arg) => toFullKey(bucket, arg));

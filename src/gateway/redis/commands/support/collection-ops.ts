@@ -1,6 +1,7 @@
 /**
- * What commands on hashes, sets and sorted sets have in common: they look at parts of a key, or
- * change some in one write, and answer by what there was before.
+ * Operations shared by the commands for all data types. A key's record consists of named parts:
+ * hash fields, set members or list elements. A command either queries some parts, or mutates them
+ * in one write and computes its reply from their previous values.
  */
 import { toFullKey } from "../../../../client/request/user-key.ts";
 import { binaryToBytes, bytesToBinary } from "../../../../core/base/utf8.ts";
@@ -18,10 +19,11 @@ import { readModifyWrite, type WritePlan } from "./read-modify-write.ts";
 import { replacingSteps } from "./replacement.ts";
 import { ReplySize } from "../../resp/reply-size.ts";
 
-/** Names, as binary strings, with their values. */
+/** Maps part names, as binary strings, to their values. */
 export type PartMap = ReadonlyMap<string, Uint8Array>;
 type Read = (parts: PartMap) => RespReply;
 
+/** Builds the queries and mutations for keys of one data type. */
 export class CollectionOps {
   readonly #shape: DataType;
 
@@ -29,7 +31,7 @@ export class CollectionOps {
     this.#shape = shape;
   }
 
-  /** At the named parts of the key that is the second word, or at all. */
+  /** Reads the named parts of the key in `args[1]`, or all parts if `names` is omitted. */
   query(
     session: RedisSession,
     args: CommandArgs,
@@ -45,7 +47,7 @@ export class CollectionOps {
     return new KeySnapshot(await session.keyspace.send(request)).parts(this.#shape);
   }
 
-  /** `read` is given what there was before. */
+  /** Applies the steps in one write. `read` builds the reply from the parts' previous values. */
   mutate(
     session: RedisSession,
     arg: Uint8Array,
@@ -58,7 +60,7 @@ export class CollectionOps {
     });
   }
 
-  /** Looks at all parts, decides, and changes some: see `decision.ts`. */
+  /** Reads all parts, computes a plan and applies it. See `read-modify-write.ts`. */
   readModifyWrite<Result = RespReply>(
     session: RedisSession,
     arg: Uint8Array,
@@ -70,7 +72,7 @@ export class CollectionOps {
     );
   }
 
-  /** The key holds these parts instead of whatever it held. Answers how many they are. */
+  /** Replaces the key's contents, of any type, with `parts`. Resolves to the number of parts. */
   async replace(session: RedisSession, arg: Uint8Array, parts: PartMap): Promise<RespReply> {
     const steps = replacingSteps(this.#shape, parts);
     await session.keyspace.send(mutationRequest(toFullKey(session.bucket, arg), undefined, steps));
@@ -89,15 +91,15 @@ export class CollectionOps {
     return { kind: "remove", path: partPath(this.#shape, name) };
   }
 
-  /** Removes the named parts, and answers how many there were. */
+  /** Removes the parts named from `args[2]` on, and replies with the number that existed. */
   removeAll(session: RedisSession, args: CommandArgs): StoreCall {
     const steps = uniqueNames(args, 2).map((name) => this.remove(name));
     return this.mutate(session, args[1]!, steps, (before) => before.size);
   }
 
   /**
-   * All that match, in one page: a key is read as a whole anyway. `tell` makes what a part adds to
-   * the page.
+   * Returns all matching parts in a single page, because the whole record is read in any case.
+   * `format` builds the reply elements for one part.
    */
   scan(
     session: RedisSession,
@@ -113,7 +115,10 @@ export class CollectionOps {
   }
 }
 
-/** `… 2 a b MIN COUNT 3`: what is popped from the first key that has anything, behind its name. */
+/**
+ * Implements `LMPOP` and `ZMPOP`, whose arguments look like `2 a b MIN COUNT 3`. Pops from the
+ * first non-empty key, and replies with that key and the popped elements.
+ */
 export async function popFirst<const End extends string>(
   args: CommandArgs,
   ends: readonly End[],
@@ -132,7 +137,7 @@ export async function popFirst<const End extends string>(
   return new NullArray();
 }
 
-/** Each once, as binary strings. */
+/** Returns the distinct arguments from index `from` on, as binary strings. */
 export function uniqueNames(args: CommandArgs, from: number): readonly string[] {
   return [...new Set(args.slice(from).map((arg) => bytesToBinary(arg)))];
 }
@@ -150,7 +155,7 @@ export function parseCursor(arg: Uint8Array): number {
 interface ScanOptions {
   readonly glob: Glob | undefined;
   readonly count: number;
-  /** In small letters; empty for all. */
+  /** The Redis type name in lowercase, or empty for all types. */
   readonly type: string;
 }
 
@@ -174,8 +179,8 @@ export function parseScanOptions(args: CommandArgs, from: number): ScanOptions {
 }
 
 /**
- * Names of some parts, drawn: with a negative count so many, and each perhaps several times;
- * otherwise each at most once.
+ * Picks random part names. A positive count returns up to that many distinct names. A negative
+ * count returns exactly `-count` names, which may repeat.
  */
 export function pickRandom(parts: PartMap, count: number): readonly string[] {
   const items = [...parts.keys()];

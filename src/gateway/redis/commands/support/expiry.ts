@@ -1,8 +1,8 @@
 /**
- * For how long something lives, in the ways in which Redis commands say it.
+ * Parses the expiry options of Redis commands and converts them to TTLs and mutation steps.
  *
- *     EX 10, PX 10000         from now on
- *     EXAT 1790000000         until then, in seconds; PXAT in milliseconds
+ *     EX 10, PX 10000         relative to now, in seconds or milliseconds
+ *     EXAT 1790000000         a Unix time in seconds; PXAT takes milliseconds
  */
 import { TTL_MS_MAX } from "../../../../core/protocol/requests.ts";
 import { RedisError } from "../../resp/redis-error.ts";
@@ -17,7 +17,7 @@ export function isExpiryOption(option: string): option is ExpiryOption {
   return Object.hasOwn(UNITS_MS, option);
 }
 
-/** The moment when it ends, in wall milliseconds; it may be over. */
+/** Returns the expiry as a Unix time in milliseconds, which may be in the past. */
 export function parseExpiry(
   option: ExpiryOption,
   arg: Uint8Array | undefined,
@@ -29,7 +29,7 @@ export function parseExpiry(
   throw new RedisError(`ERR invalid expire time in '${name}' command`);
 }
 
-/** The same, for commands that take no time that is over from the beginning. */
+/** Like `parseExpiry`, for commands that reject a zero or negative argument. */
 export function parseFutureExpiry(
   option: ExpiryOption,
   arg: Uint8Array | undefined,
@@ -39,13 +39,13 @@ export function parseFutureExpiry(
   throw new RedisError(`ERR invalid expire time in '${name}' command`);
 }
 
-/** Milliseconds from now on; 0 for ever, as for whatever outlives a century. */
+/** Converts an expiry time to a TTL in milliseconds. Returns 0 (no expiry) beyond a century. */
 export function ttlUntil(expiresAtMs: number): number {
   const ttlMs = expiresAtMs - Date.now();
   return ttlMs > TTL_MS_MAX ? 0 : Math.max(1, ttlMs);
 }
 
-/** The key lives until then: it is gone at once when that is over. */
+/** Returns the step that sets the key's expiry, or deletes the key if that time has passed. */
 export function expiryStep(expiresAtMs: number): MutationStep {
   const remainingMs = expiresAtMs - Date.now();
   return remainingMs <= 0

@@ -1,9 +1,10 @@
 /**
- * About how many different things were seen, in 16 KiB and to 0.8 %: each goes to one of 16,384
- * registers by its hash, which keeps the longest run of zeros that any such hash has begun with.
- * The estimator is Ertl's (2017), which needs no table for small counts.
+ * A HyperLogLog sketch, which estimates the number of distinct elements in 16 KiB with a standard
+ * error of 0.8%. An element's hash selects one of 16,384 registers, and each register records the
+ * longest run of leading zeros among its hashes. The estimator is Ertl's (2017), which needs no
+ * correction table for small counts.
  *
- *     "HYLL" │ version u8 │ a byte for each register
+ *     "HYLL" │ version u8 │ one byte per register
  */
 import { hash } from "node:crypto";
 import { bytesEqual } from "../../../../core/base/bytes.ts";
@@ -16,13 +17,13 @@ export class HyperLogLog {
   readonly bytes: Uint8Array = new Uint8Array(HEAD.length + REGISTERS);
   readonly #registers: Uint8Array = this.bytes.subarray(HEAD.length);
 
-  /** Of all that these have seen. Throws for a value that is something else. */
+  /** Creates the union of the stored sketches. Throws if a value is not a valid sketch. */
   constructor(stored: readonly (Uint8Array | undefined)[]) {
     this.bytes.set(HEAD);
     for (const value of stored) if (value !== undefined) this.#merge(value);
   }
 
-  /** Whether that has changed anything. */
+  /** Adds an element and returns whether a register changed. */
   add(element: Uint8Array): boolean {
     const digest = hash("sha256", element, "buffer");
     const register = digest.readUInt16BE(0) % REGISTERS;
@@ -54,7 +55,7 @@ export class HyperLogLog {
   }
 }
 
-/** What empty registers count for: x + x² + 2x⁴ + 4x⁸ + … */
+/** Ertl's correction for the fraction x of empty registers: x + x² + 2x⁴ + 4x⁸ + … */
 function sigma(share: number): number {
   if (share === 1) return Infinity;
   let sum = share;

@@ -1,7 +1,7 @@
 /**
- * There is no Lua here. But most scripts that programs run are the same few, of libraries for locks
- * and rate limits: those are known by their SHA-1, and what they do is done as one decision of the
- * key's home.
+ * Native implementations of well-known Lua scripts. Gramme has no Lua interpreter, but most scripts
+ * that applications run come from a few lock and rate-limit libraries. These are recognized by
+ * their SHA-1 digest, and each runs as one read-modify-write that the key's coordinator validates.
  */
 import { bytesEqual } from "../../../../core/base/bytes.ts";
 import { encodeNumber } from "../../../../core/model/causality/counter.ts";
@@ -14,7 +14,7 @@ import { textSteps } from "./replacement.ts";
 import type { KeySnapshot } from "../../session/key-snapshot.ts";
 import { parseInteger, parseOption } from "../../resp/arguments.ts";
 
-/** Of one key, which holds a text. */
+/** Computes the writes and the reply of a script that operates on a single string key. */
 export type KnownScript = (snapshot: KeySnapshot, provided: CommandArgs) => WritePlan;
 
 const NO_OP: WritePlan = { steps: [], reply: 0 };
@@ -29,7 +29,7 @@ export const KNOWN_SCRIPTS: ReadonlyMap<string, KnownScript> = new Map<string, K
   ["96da70f7716f27d278a5218544df37fd8b0a5e4c", acquire],
   ["aed6f382e410db8ba7926d4e5e9aab410bf2a78a", renew],
   ["e4612211c9f8f51c257e26e056b0a654b3187242", release],
-  // The lock of redis-py
+  // The `Lock` class of redis-py
   ["c3f8721cbb97f72bc19e972846bd7aaf91901658", release],
   ["a4e8783852e6b949f9ef3a97212805108459a890", extend],
   ["1cac51482acf5858da00f6d685d68f886cd6b6b2", renew],
@@ -54,7 +54,10 @@ function hits(snapshot: KeySnapshot): WritePlan {
   return { steps: [], reply: [snapshot.text ?? null, remainingMs(snapshot)] };
 }
 
-/** Counted and not written: what two homes have counted adds up when they meet again. */
+/**
+ * Uses a counter increment rather than a write, so that the counts of two coordinators add up after
+ * a network partition heals.
+ */
 function counted(
   snapshot: KeySnapshot,
   amount: number,
@@ -90,11 +93,12 @@ function ifHeld(
   holder: Uint8Array | undefined,
   step: MutationStep,
 ): WritePlan {
-  if (holder === undefined) throw new RedisError("ERR the script is not told who holds the lock");
+  if (holder === undefined)
+    throw new RedisError("ERR the script is missing the lock token argument");
   return text !== undefined && bytesEqual(text, holder) ? { steps: [step], reply: 1 } : NO_OP;
 }
 
-/** As `PTTL`. */
+/** Returns the same value as `PTTL`. */
 function remainingMs({ shape, expiresAtMs }: KeySnapshot): number {
   if (shape === undefined) return -2;
   return expiresAtMs === Infinity ? -1 : Math.max(0, expiresAtMs - Date.now());

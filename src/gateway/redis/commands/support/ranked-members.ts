@@ -1,9 +1,9 @@
 /**
- * Members of a sorted set in their order, and the parts of it that commands ask for.
+ * Sorts the members of a sorted set and selects ranges of them.
  *
- *     by rank      0 -1             places, which may count from the end
- *     by score     (1 +inf          from the first to the second, `(` leaves out the end itself
- *     by name      [a (c            `-` and `+` are before and behind all names
+ *     by rank      0 -1             indexes; negative ones count from the end
+ *     by score     (1 +inf          minimum and maximum; `(` makes a bound exclusive
+ *     by name      [a (c            `-` and `+` sort before and after all names
  */
 import { bytesToBinary, utf8Encode } from "../../../../core/base/utf8.ts";
 import { nameReply, type PartMap } from "./collection-ops.ts";
@@ -15,14 +15,14 @@ import { floatText } from "../../resp/reply-writer.ts";
 import type { RedisSession } from "../../session/session.ts";
 
 export interface ScoredName {
-  /** A binary string. */
+  /** The member, as a binary string. */
   readonly name: string;
   readonly score: number;
 }
 
 export type RangeBy = "rank" | "score" | "name";
 
-/** By score, and where those are equal by the bytes of the names. */
+/** Sorts members by score, and members with equal scores by the bytes of their names. */
 export function ranked(parts: PartMap): ScoredName[] {
   const members = [...parts].map(([name, value]) => ({ name, score: parseScore(value) ?? 0 }));
   return members.sort((one, other) => {
@@ -31,7 +31,10 @@ export function ranked(parts: PartMap): ScoredName[] {
   });
 }
 
-/** The members between two ends, in the order of the list. Throws for ends that cannot be. */
+/**
+ * Returns a function that selects the members within a range, keeping their order. Throws if a
+ * bound is invalid.
+ */
 export function between(
   order: RangeBy,
   from: Uint8Array,
@@ -68,7 +71,9 @@ function namesBetween(from: Uint8Array, to: Uint8Array): (member: ScoredName) =>
   return ({ name }) => isBehind(name) && isBefore(name);
 }
 
-/** Whether a name lies on the right side of this end: 1 for behind it, -1 for before it. */
+/**
+ * Parses a lexicographic bound into a predicate. `side` is 1 for a minimum and -1 for a maximum.
+ */
 function parseLexBound(arg: Uint8Array, side: 1 | -1): (name: string) => boolean {
   const text = bytesToBinary(arg);
   if (text === "-" || text === "+") return () => (text === "-") === (side === 1);
@@ -84,7 +89,7 @@ export function scoreBytes(score: number): Uint8Array {
   return Number.isFinite(score) ? encodeNumber(score) : utf8Encode(floatText(score));
 }
 
-/** As they are stored. */
+/** Encodes members and scores in their stored form. */
 export function scoredParts(members: readonly ScoredName[]): PartMap {
   return new Map(members.map(({ name, score }) => [name, scoreBytes(score)]));
 }
@@ -93,7 +98,7 @@ export function pairOf({ name, score }: ScoredName): readonly RespReply[] {
   return [nameReply(name), new DoubleReply(score)];
 }
 
-/** Pairs are lists of their own in RESP3 alone. */
+/** RESP3 nests each member and score in an array of its own. RESP2 uses one flat array. */
 export function listReply(
   found: readonly ScoredName[],
   hasScores: boolean,

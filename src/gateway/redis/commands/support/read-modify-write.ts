@@ -1,13 +1,14 @@
 /**
- * Commands that read, decide and write. They decide where the client is connected, and the key's
- * home has the last word: it takes the steps only if the parts that they name are still as seen.
+ * Optimistic concurrency control for commands that read a key before they write it. The node that
+ * serves the client computes the write. The key's coordinator applies it only if the parts that it
+ * touches have not changed since the read.
  *
- *     look ─▶ decide ─▶ change, if still so ─▶ it was: the reply
- *               ▲               │
- *               └───────────────┘ somebody was faster, and the home tells what is there now
+ *     read ─▶ compute ─▶ write if unchanged ─▶ applied: reply
+ *                ▲               │
+ *                └───────────────┘ conflict: the coordinator returns the current parts
  *
- * So of two who pop through different nodes each gets an element of his own, and of two who append
- * both have appended, while those who change other parts of the key hold up nobody.
+ * Two clients that pop through different nodes therefore get different elements, and two concurrent
+ * appends both take effect. Clients that change different parts of a key do not conflict.
  */
 import {
   NO_EXPIRY_CHECK,
@@ -35,23 +36,28 @@ export interface WritePlan<Result = RespReply> {
   readonly reply: Result;
 }
 
-/** What the home has said of some parts. */
+/** The current state of some parts, as returned by the coordinator after a conflict. */
 interface Correction {
   readonly paths: ReadonlySet<string>;
   readonly parts: CausalRecord;
 }
 
 export const COORDINATOR_NOTE =
-  "The key's home decides. While nodes cannot reach each other there may be two.";
+  "Decided by the key's coordinator. A network partition can produce two coordinators.";
 export const POP_OVERRIDES: CommandOverrides = {
-  concurrencyNote: "The key's home decides. While there are two, both may hand out the same.",
+  concurrencyNote:
+    "Decided by the key's coordinator. During a network partition, two clients may get " +
+    "the same element.",
 };
 export const MOVE_OVERRIDES: CommandOverrides = {
   keys: TWO_KEYS,
-  concurrencyNote: "Two writes: it may be seen or left in both keys, and is never in neither.",
+  concurrencyNote:
+    "Takes two writes. The data may be seen or left in both keys, but is never missing " +
+    "from both.",
 };
 const RETRY_TIMEOUT_MS = 10_000;
 
+/** Locks the key and retries `compute` until its steps apply without a conflict, for up to 10 s. */
 export function readModifyWrite<Result = RespReply>(
   keyspace: Keyspace,
   key: Key,
@@ -62,28 +68,31 @@ export function readModifyWrite<Result = RespReply>(
     const endsAt = performance.now() + RETRY_TIMEOUT_MS;
     const read = async (): Promise<CausalRecord> =>
       collectionRecord(await locked.send(queryRequest(key, shape)));
-    // The home may know more than the owners that a look asks.
+    // The coordinator may have newer data than the replicas that respond to a read.
     const corrections: Correction[] = [];
     let record = await read();
     do {
       const { steps, reply } = await compute(new KeySnapshot(record));
       if (steps.length === 0) return reply;
       const paths = pathsOf(steps);
-      const snapshot = versionTagOf(selectParts(record, paths, NO_EXPIRY_CHECK));
+      const versionTag = versionTagOf(selectParts(record, paths, NO_EXPIRY_CHECK));
       const guarded = mutationRequest(key, shape, [
-        { kind: "require-unchanged", versionTag: snapshot },
+        { kind: "require-unchanged", versionTag },
         ...steps,
       ]);
       const parts = collectionRecord(await locked.send(guarded));
-      if (bytesEqual(versionTagOf(parts), snapshot)) return reply;
+      if (bytesEqual(versionTagOf(parts), versionTag)) return reply;
       if (paths !== undefined) corrections.push({ paths: new Set(paths), parts });
       record = paths === undefined ? parts : corrections.reduce(applyCorrection, await read());
     } while (performance.now() < endsAt);
-    throw new RedisError("OVERLOADED others were faster again and again: nothing was changed");
+    throw new RedisError(
+      "OVERLOADED the command kept conflicting with concurrent writes to the key; " +
+        "nothing was changed",
+    );
   });
 }
 
-/** For commands from the key of their second word to that of the third. */
+/** Locks the source key (`args[1]`) and the destination key (`args[2]`) while `run` executes. */
 export function withBothKeysLocked(
   { bucket, keyspace }: RedisSession,
   args: CommandArgs,

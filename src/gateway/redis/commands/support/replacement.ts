@@ -1,4 +1,7 @@
-/** How commands replace all that a key holds: by other parts, or by a text made of the old one. */
+/**
+ * Helpers for commands that replace the entire contents of a key, either with new parts or with a
+ * string computed from the old one.
+ */
 import { toFullKey } from "../../../../client/request/user-key.ts";
 import type { MutationStep } from "../../../../core/model/crdt/mutation.ts";
 import { partPath, type DataType } from "../../../../core/model/crdt/data-type.ts";
@@ -11,10 +14,10 @@ import type { RespReply } from "../../resp/reply.ts";
 import type { RedisSession } from "../../session/session.ts";
 
 export const WHOLE_VALUE_NOTE =
-  "The key's home decides. While there are two, the newer whole value stays.";
+  "Decided by the key's coordinator. After a network partition, the newer whole value wins.";
 export const STORE_OVERRIDES: CommandOverrides = {
   keys: ALL_KEYS,
-  concurrencyNote: "Each key is read for itself: together they are no snapshot.",
+  concurrencyNote: "Keys are read separately, so the result is not a snapshot.",
 };
 
 export function replacingSteps(
@@ -33,7 +36,10 @@ export function textSteps(value: Uint8Array, expiresAtMs?: number): readonly Mut
   return replacingSteps("text", [["", value]], expiresAtMs);
 }
 
-/** The key lives as long as before. Without a new value it stays as it is. */
+/**
+ * Replaces a string with the result of `compute`, and keeps the key's expiry. Writes nothing if
+ * `compute` returns no value.
+ */
 export function rewrite(
   { bucket, keyspace }: RedisSession,
   arg: Uint8Array,
@@ -45,7 +51,7 @@ export function rewrite(
   });
 }
 
-/** A copy of at least so many bytes. */
+/** Returns a copy of `value`, zero-padded to at least `length` bytes. */
 export function growValue({ server }: RedisSession, value: Uint8Array, length: number): Uint8Array {
   if (length > server.valueBytesMax) {
     throw new RedisError("ERR string exceeds maximum allowed size (proto-max-bulk-len)");
