@@ -11,6 +11,11 @@ export const PAGE = "docs/reference/redis.md";
 
 const HEADING = "\n## Commands\n";
 
+const INTRO = `
+These tables are generated from the command definitions by \`npm run docs\`. The last column describes
+the result when other clients write the same key at the same time, through any node.
+`;
+
 export function withCommands(page: string): string {
   const groups = COMMAND_GROUPS.flatMap(({ name, commands }) => [
     `\n### ${name[0]!.toUpperCase()}${name.slice(1)}\n`,
@@ -27,7 +32,7 @@ export function withCommands(page: string): string {
     "\n### Unsupported commands\n\n| Commands | Reason |\n|---|---|",
     ...unsupported,
   ];
-  return `${page.slice(0, page.indexOf(HEADING))}${HEADING}${lines.join("\n")}\n`;
+  return `${page.slice(0, page.indexOf(HEADING))}${HEADING}${INTRO}${lines.join("\n")}\n`;
 }
 
 function shown(name: string): string {

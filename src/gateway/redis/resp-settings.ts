@@ -7,7 +7,7 @@ import {
   type GatewayOptions,
   type GatewayConfig,
   type GatewaySettings,
-} from "../settings/gateway-settings.ts";
+} from "../backend/gateway-settings.ts";
 
 export interface RespSettings extends GatewaySettings {
   /**
