@@ -165,7 +165,8 @@ async function openNode(options: NodeOptions): Promise<Store> {
     signal,
   } = options;
   if (!(connectTimeoutMs >= 0 && connectTimeoutMs <= CONNECT_TIMEOUT_MS_MAX)) {
-    const problem = `connectTimeoutMs must be from 0 to ${CONNECT_TIMEOUT_MS_MAX}, got ${connectTimeoutMs}`;
+    const range = `from 0 to ${CONNECT_TIMEOUT_MS_MAX}`;
+    const problem = `connectTimeoutMs must be ${range}, got ${connectTimeoutMs}`;
     throw new GrammeError("INVALID_ARGUMENT", problem);
   }
   const http = options.http && (await openHttp({ ...gatewayTls(node.tls), ...options.http }));

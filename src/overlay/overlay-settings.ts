@@ -21,7 +21,7 @@ import {
   listOf,
   REMOTE_ADDRESS,
   text,
-} from "../server/config/value-types.ts";
+} from "../server/config/value-schemas.ts";
 import { type Address, formatAddress } from "../net/tcp/address.ts";
 import { isLoopback } from "../net/tcp/loopback.ts";
 

@@ -123,7 +123,8 @@ export const FLAGS: Readonly<Record<string, CoveringTest>> = byName([
     "test/end-to-end/cli-layout",
     "layout: flags say what shall be different, and a plan what that means",
     [
-      "layout plan|apply --add --remove --replace --weight --zone --replicas --placement --virtual-nodes",
+      "layout plan|apply --add --remove --replace --weight --zone",
+      "layout plan|apply --replicas --placement --virtual-nodes",
     ],
   ],
   [
@@ -360,7 +361,8 @@ export const FLAGS: Readonly<Record<string, CoveringTest>> = byName([
     "test/end-to-end/cli-overlay",
     "overlay: flags of start take effect",
     [
-      "overlay start --name --listen --allow-insecure --advertise --seeds --data-dir --replicas --ttl",
+      "overlay start --name --listen --allow-insecure --advertise --seeds",
+      "overlay start --data-dir --replicas --ttl",
       "overlay start --grpc --grpc-allow-anonymous --tokens",
     ],
   ],

@@ -76,6 +76,6 @@ test("tls: start, and verbs that talk to a cluster, go by --tls-ca, --tls-cert a
   for (const rule of [["--tls-clients", "any"], ["--tls-optional"]]) {
     const { code, stderr } = await gramme(["start", "--id", "n0", ...rule]);
     assert.equal(code, 2);
-    assert.match(stderr, /tls\.cert: must be the path/);
+    assert.match(stderr, /tls\.ca: is required\n.*--tls-ca/);
   }
 });

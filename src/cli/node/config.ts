@@ -1,6 +1,6 @@
 /**
- * `gramme config`: validates, prints and explains the settings of a node. `check` and `print` accept
- * the flags of `gramme start` and resolve them in the same way.
+ * `gramme config`: validates, prints and explains the settings of a node. `check` and `print`
+ * accept the flags of `gramme start` and resolve them in the same way.
  */
 import type { Command } from "commander";
 import { settingsJsonSchema } from "../../server/config/json-schema.ts";
@@ -15,8 +15,9 @@ import {
   suggestSetting,
 } from "../../server/config/setting.ts";
 import { CommandError, EXIT } from "../shared/exit-codes.ts";
-import { addExamples } from "../shared/flags.ts";
+import { addExamples, jsonFlag } from "../shared/flags.ts";
 import { colorize, print, printJson, formatTable } from "../shared/output.ts";
+import { addSubcommand } from "../shared/subcommands.ts";
 import {
   addStartFlags,
   checkSettings,
@@ -36,7 +37,6 @@ interface EffectiveSetting {
   readonly from: string;
 }
 
-const JSON_HELP = "print JSON";
 const EXTRA_HELP = `
 Flags override environment variables, which override the --config file.
 docs/reference/configuration.md lists all settings.
@@ -44,10 +44,10 @@ docs/reference/configuration.md lists all settings.
 Exit codes: 0 the configuration is valid, 2 it is invalid.`;
 
 export function defineConfig(command: Command): void {
-  defineCheck(command.command("check").description("Validate a configuration"));
-  definePrint(command.command("print").description("Print each setting's value and its source"));
-  defineExplain(command.command("explain").description("Describe one setting, or list all"));
-  defineSchema(command.command("schema").description("Print the JSON Schema of the file"));
+  defineCheck(addSubcommand(command, "check", "Validate a configuration"));
+  definePrint(addSubcommand(command, "print", "Print each setting's value and its source"));
+  defineExplain(addSubcommand(command, "explain", "Describe one setting, or list all"));
+  defineSchema(addSubcommand(command, "schema", "Print the JSON Schema of the file"));
   command.addHelpText("after", EXTRA_HELP);
   addExamples(command, [
     ["gramme config check --config gramme.yaml --id n0", "validate before a rollout"],
@@ -58,7 +58,7 @@ export function defineConfig(command: Command): void {
 }
 
 function defineCheck(command: Command): void {
-  addStartFlags(command).option("--json", JSON_HELP);
+  jsonFlag(addStartFlags(command));
   addExamples(command, [["gramme config check --config gramme.yaml --id n0", ""]]);
   command.action(async (flags: ConfigFlags) => {
     const { configured, node } = checkSettings(await readSettings(command));
@@ -68,7 +68,7 @@ function defineCheck(command: Command): void {
 }
 
 function definePrint(command: Command): void {
-  addStartFlags(command).option("--json", JSON_HELP);
+  jsonFlag(addStartFlags(command));
   addExamples(command, [
     ["gramme config print --config gramme.yaml --id n0", ""],
     ["gramme config print --id n0 | grep -v default", "hide the defaults"],
@@ -114,9 +114,7 @@ function effectiveSetting(
 }
 
 function defineExplain(command: Command): void {
-  command
-    .argument("[name]", "key, flag or environment variable of a setting")
-    .option("--json", JSON_HELP);
+  jsonFlag(command).argument("[name]", "key, flag or environment variable of a setting");
   addExamples(command, [
     ["gramme config explain request.hedgeRatio", ""],
     ["gramme config explain --replicas", "look up a flag"],

@@ -1,6 +1,6 @@
 /**
- * Sets every setting from each of its sources. test/acceptance/effects-shown.ts lists the tests that
- * show the effect of each setting on a node.
+ * Sets every setting from each of its sources. test/acceptance/effects-shown.ts lists the tests
+ * that show the effect of each setting on a node.
  */
 import assert from "node:assert/strict";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
@@ -56,7 +56,7 @@ function samplesOf(setting: Setting): readonly string[] {
 
 for (const setting of SETTINGS.filter(({ isFlagOnly }) => !isFlagOnly)) {
   const { field, flag, name, section, variable = "" } = setting;
-  test(`settings: the flag of ${name} overrides its variable, which overrides the file`, async () => {
+  test(`settings: ${name}: flag overrides variable, which overrides file`, async () => {
     const [first = "", second = "", third = ""] = samplesOf(setting);
     const line = `${field}: ${JSON.stringify(setting.fromText(first))}`;
     writeFileSync(FILE, section === "" ? line : `${section}:\n  ${line}`);

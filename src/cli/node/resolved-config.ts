@@ -72,7 +72,7 @@ export function addSettingFlags(command: Command, settings: readonly Setting[]):
   return command.option(
     "--set <name=value>",
     "set any setting by its key, for example request.timeoutMs=500; can be repeated",
-    (text, previous: readonly Override[] = []) => [...previous, parseOverride(text, settings)],
+    (text, previous?: readonly Override[]) => [...(previous ?? []), parseOverride(text, settings)],
   );
 }
 
@@ -115,7 +115,7 @@ export function checkSettings(
     if (source !== undefined) throw withSource(source, error);
     const setting = findSetting(name);
     if (setting === undefined || !error.message.endsWith(MISSING_SETTING)) throw error;
-    const hint = `set it with ${flagName(setting)!}, ${setting.variable!}, or ${name} in the configuration file`;
+    const hint = `set it with ${flagName(setting)!}, ${setting.variable!}, or ${name} in a file`;
     throw new CommandError(EXIT.usage, error.message, hint);
   }
 }
@@ -160,10 +160,8 @@ function toObject(configured: ConfiguredSettings, settings: readonly Setting[]):
 }
 
 function createOption(setting: Setting, flag: string): Option {
-  const option = new Option(
-    flag,
-    setting.description.replace(/^./, (first) => first.toLowerCase()),
-  );
+  const description = setting.description.replace(/^./, (first) => first.toLowerCase());
+  const option = new Option(flag, description);
   if (setting.variable !== undefined) option.env(setting.variable);
   if (option.isBoolean()) return option;
   // This default only appears in the help. The schema supplies the actual value.

@@ -1,6 +1,6 @@
 /**
- * The tunable values of the core and their defaults. The core does not validate them: the bounds are
- * declared in `server/config/replication-settings.ts`.
+ * The tunable values of the core and their defaults. The core does not validate them: the bounds
+ * are declared in `server/config/replication-settings.ts`.
  */
 export interface NodeConfig {
   /** Owners that must answer a read, and hold a write, when the request does not say. */

@@ -15,7 +15,7 @@ import {
   TLS_FILE_ENTRIES,
   type TlsSettings,
 } from "../../server/config/tls-settings.ts";
-import { ADDRESS, BOOLEAN, text } from "../../server/config/value-types.ts";
+import { ADDRESS, BOOLEAN, text } from "../../server/config/value-schemas.ts";
 import type { Address } from "../../net/tcp/address.ts";
 import { isLoopback } from "../../net/tcp/loopback.ts";
 import type { Credentials, TlsFiles } from "../../net/tls/credentials.ts";

@@ -17,8 +17,8 @@ interface ExposureSettings {
 export function rejectInsecureListen({ listen, tls, allowInsecure }: ExposureSettings): void {
   const address = parseAddress(listen);
   const isSecure = tls !== undefined && tls.optional !== true;
-  if (allowInsecure === true || isSecure || "problem" in address || isLoopback(address.host))
-    return;
+  if (allowInsecure === true || isSecure) return;
+  if ("problem" in address || isLoopback(address.host)) return;
   const problem = "without TLS, any host that can connect could read and write all data";
   const hint =
     "enable TLS (docs/reference/security.md), or on a trusted network set " +

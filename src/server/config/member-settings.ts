@@ -15,7 +15,7 @@ import {
   REMOTE_ADDRESS,
   type SettingSchema,
   text,
-} from "./value-types.ts";
+} from "./value-schemas.ts";
 
 export interface MemberSettings {
   readonly id: string;

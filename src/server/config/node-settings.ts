@@ -63,7 +63,7 @@ import {
   powerOfTwo,
   problemOf,
   text,
-} from "./value-types.ts";
+} from "./value-schemas.ts";
 
 /** The settings that differ from node to node, or that describe how a node finds its cluster. */
 export interface LocalSettings {
@@ -99,7 +99,7 @@ export interface NodeSettings
     LocalSettings,
     ReplicationOptions,
     Partial<Omit<SharedSettings, keyof ReplicationSettings | "limits" | "storage">> {
-  /** Signs the contexts that clients receive. Without it, the cluster id is enough to forge them. */
+  /** Protects contexts from forgery. Without it, the cluster id is enough to forge one. */
   readonly secret?: string;
   readonly limits?: Partial<ServerLimits>;
   readonly storage?: StorageOptions;
@@ -193,7 +193,7 @@ export const LOCAL_ENTRIES: SettingEntries<LocalSettings> = {
   bootstrapExpect: setting(
     integer(1, LAYOUT_NODES_MAX),
     undefined,
-    "Number of nodes that form a new cluster through the seeds; their ids must end in 0, 1, 2 and so on",
+    "Number of nodes that form a new cluster through the seeds; their ids are numbered from 0",
     {
       flag: "--bootstrap-expect <count>",
       isClusterWide: true,

@@ -17,7 +17,7 @@ import {
   REMOTE_ADDRESS,
   type SettingSchema,
   text,
-} from "./value-types.ts";
+} from "./value-schemas.ts";
 
 export interface ListenerSettings {
   readonly listen?: string;
@@ -40,7 +40,7 @@ const DELAY = duration(0, 10 * MINUTE);
 const SECRET_FILE = setting(
   text("a path like /etc/gramme/secret"),
   undefined,
-  "File with the secret that protects contexts from forgery; GRAMME_SECRET may hold the secret instead",
+  "File with the secret that protects contexts from forgery; alternatively set GRAMME_SECRET",
   { flag: "--secret-file <path>", isClusterWide: true },
 );
 

@@ -22,7 +22,7 @@ import {
   RATIO,
   type SettingSchema,
   size,
-} from "./value-types.ts";
+} from "./value-schemas.ts";
 
 export interface RequestSettings extends Pick<NodeConfig, "r" | "w" | "pr" | "pw"> {
   readonly timeoutMs: number;
@@ -157,7 +157,7 @@ const HINTS = section<HintSettings>({
   windowMs: coreSetting(
     "hintWindowMs",
     duration(1_000, 30 * DAY),
-    "Stop storing hints for a replica that has been down this long; anti-entropy repairs it instead",
+    "Stop storing hints for a replica that has been down this long; anti-entropy repairs it",
   ),
   deliveryDelayMs: coreSetting(
     "hintDeliveryDelayMs",

@@ -12,7 +12,7 @@ import {
   MINUTE,
   type SettingSchema,
   size,
-} from "./value-types.ts";
+} from "./value-schemas.ts";
 
 export interface ServerLimits {
   readonly outboundBytesMax: number;

@@ -14,7 +14,7 @@ import * as v from "valibot";
 import type { NodeConfig } from "../../core/protocol/config.ts";
 import { formatQuantity } from "./quantity.ts";
 import { SettingsError } from "./settings-error.ts";
-import type { SettingSchema, ValueMetadata } from "./value-types.ts";
+import type { SettingSchema, ValueMetadata } from "./value-schemas.ts";
 
 export type SettingDetails = {
   /** For example `--listen <host:port>`. A setting without a flag is set with `--set`. */
@@ -142,12 +142,12 @@ export function suggestSetting(
     Math.min(word.length, input.length) > 2
       ? word.startsWith(input) || input.startsWith(word)
       : word === input && input !== "";
+  const isSimilarToFullName = (each: Setting): boolean =>
+    each.section !== "" && input.length > each.section.length && isSimilar(normalize(each.name));
   const similar = settings.filter(
     (each) =>
       [each.field, flagName(each) ?? ""].map(normalize).some(isSimilar) ||
-      (each.section !== "" &&
-        input.length > each.section.length &&
-        isSimilar(normalize(each.name))),
+      isSimilarToFullName(each),
   );
   if (similar.length === 0) return "run gramme config explain to list all settings";
   return `did you mean ${similar.slice(0, 3).map(format).join(" or ")}?`;

@@ -17,7 +17,7 @@ import {
   oneOf,
   type SettingSchema,
   size,
-} from "./value-types.ts";
+} from "./value-schemas.ts";
 
 export type StorageSection = Omit<StorageSettings, "dir">;
 export type StorageOptions = Partial<StorageSection>;
@@ -76,8 +76,8 @@ export const STORAGE: SettingSchema<StorageSection> = section<StorageSection>({
 });
 
 /**
- * Checks the rules that involve several settings. `provided` is the section before its defaults were
- * filled in. Returns undefined for a node that stores its data in memory.
+ * Checks the rules that involve several settings. `provided` is the section before its defaults
+ * were filled in. Returns undefined for a node that stores its data in memory.
  */
 export function resolveStorage(
   dataDir: string | undefined,

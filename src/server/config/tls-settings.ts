@@ -11,7 +11,7 @@ import {
 import { CLIENT_AUTH_MODES, type TlsPolicy } from "../../net/tls/tls-security.ts";
 import { required, section, setting, type SettingEntries } from "./setting.ts";
 import { SettingsError } from "./settings-error.ts";
-import { BOOLEAN, oneOf, type SettingSchema, text } from "./value-types.ts";
+import { BOOLEAN, oneOf, type SettingSchema, text } from "./value-schemas.ts";
 
 /** Paths of PEM files, which are read again when they change. */
 export interface TlsSettings extends TlsPolicy {
