@@ -1,5 +1,5 @@
 /**
- * Certificates and TLS on the command line: what docs/reference/security.md says to type, and the flags.
+ * Runs the commands in docs/reference/security.md and checks the TLS flags.
  */
 import assert from "node:assert/strict";
 import { mkdtempSync, readFileSync, rmSync, statSync } from "node:fs";

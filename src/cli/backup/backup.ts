@@ -26,12 +26,12 @@ const RESPONSE_TIMEOUT_MS = 5_000;
 const LISTED_MAX = 10;
 
 const EXTRA_HELP = `
-The directory must be new or empty. The backup is complete once it contains manifest.json; verify and
-restore reject an interrupted backup.
+The directory must be new or empty. The backup is complete once it contains manifest.json; verify
+and restore reject an interrupted backup.
 
-The backup is consistent per key but is not a point-in-time snapshot: a concurrent put may or may not
-be included. Tombstones are included, so a restore does not bring deleted keys back. Keys in cas
-buckets require a majority of their replicas.
+The backup is consistent per key but is not a point-in-time snapshot: a concurrent put may or may
+not be included. Tombstones are included, so a restore does not bring deleted keys back. Keys in
+cas buckets require a majority of their replicas.
 
 Exit codes: 0 success, 3 a partition has no readable replica, or too few for its cas keys, 5 the
 directory cannot be used, 6 finished, but some row is corrupt on every replica that was read.`;

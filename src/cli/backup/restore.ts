@@ -29,15 +29,15 @@ const SKIP_MESSAGES: { readonly [Obstacle in RegisterSkipReason]: string } = {
 };
 
 const EXTRA_HELP = `
-The backup is verified first, and nothing is restored if it is corrupt. The cluster may have different
-node, replica and partition counts, and may already contain data. Records are merged by key: newer
-values stay, concurrent values become siblings, and deletes in the backup are applied.
+The backup is verified first, and nothing is restored if it is corrupt. The cluster may have
+different node, replica and partition counts, and may already contain data. Records are merged by
+key: newer values stay, concurrent values become siblings, and deletes in the backup are applied.
 
-A key in a cas bucket is restored only if it is absent. An existing value or a recent delete stays,
-and the key is reported.
+A key in a cas bucket is restored only if it is absent. An existing value or a recent delete
+stays, and the key is reported.
 
-Exit codes: 0 every key reached a quorum of replicas, 3 some key did not, 5 the backup is missing or
-has a newer format, 6 the backup is corrupt.`;
+Exit codes: 0 every key reached a quorum of replicas, 3 some key did not, 5 the backup is missing
+or has a newer format, 6 the backup is corrupt.`;
 
 export function defineRestore(command: Command): void {
   adminFlags(command, RESPONSE_TIMEOUT_MS)

@@ -13,8 +13,8 @@ const EXTRA_HELP = `
 Reads every block and record, and compares each partition with the manifest. No running node is
 needed.
 
-Exit codes: 0 the backup is intact, even if it is partial, 5 it is missing or has a newer format, 6 it
-is corrupt.`;
+Exit codes: 0 the backup is intact, even if it is partial, 5 it is missing or has a newer format,
+6 it is corrupt.`;
 
 export function defineVerify(command: Command): void {
   jsonFlag(command).argument("<dir>", "backup directory").addHelpText("after", EXTRA_HELP);
@@ -63,7 +63,8 @@ function printVerification(dir: string, verified: VerifiedBackup): void {
   const { manifest, tombstones, registers, bytes, damage, missing } = verified;
   const { cluster, startedAt, damaged } = manifest;
   const registerCount = registers === 0 ? "" : `${registers} registers, `;
-  const keys = `${countKeys(verified)} keys (${tombstones} deleted), ${registerCount}${formatBytes(bytes)}`;
+  const size = `${registerCount}${formatBytes(bytes)}`;
+  const keys = `${countKeys(verified)} keys (${tombstones} deleted), ${size}`;
   const incomplete = missingRegisters(manifest);
   print(`backup ${manifest.id} of cluster ${colorize("bold", cluster.id)}, begun ${startedAt}`);
   print(`${keys}, ${cluster.partitions} partitions, ${manifest.files.length} files`);

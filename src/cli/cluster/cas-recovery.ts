@@ -23,14 +23,16 @@ const STALLED_MS = 10_000;
 
 const EXTRA_HELP = `
 A replica that loses its disk recovers the Paxos state of cas buckets from the other replicas
-automatically. If a majority of a key's replicas lose their disks, recovery waits until you force it.`;
+automatically. If a majority of a key's replicas lose their disks, recovery waits until you force
+it.`;
 
 const FORCE_HELP = `
-Writes that existed only on the lost disks are gone: values may be older, deleted keys may reappear,
-and two clients may hold the same lock.
+Writes that existed only on the lost disks are gone: values may be older, deleted keys may
+reappear, and two clients may hold the same lock.
 
-State that a replica may still have is never discarded, so recovery keeps waiting for replicas that
-are down or have part of it. If such a node is permanently lost, restart it with an empty disk.
+State that a replica may still have is never discarded, so recovery keeps waiting for replicas
+that are down or have part of it. If such a node is permanently lost, restart it with an empty
+disk.
 
 Exit codes: 0 success, 2 usage error or missing --yes, 3 no node is reachable or recovery is still
 waiting.`;

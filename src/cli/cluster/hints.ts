@@ -24,20 +24,20 @@ import { addDefaultSubcommand, addSubcommand } from "../shared/subcommands.ts";
 import { HintsView, resolveTarget, totalsOf, type HintBacklog } from "./hints-view.ts";
 
 const EXTRA_HELP = `
-When a replica is down, another node stores its writes as hints and delivers them automatically once
-the replica returns. You do not need these commands for that.`;
+When a replica is down, another node stores its writes as hints and delivers them automatically
+once the replica returns. You do not need these commands for that.`;
 
 const DELIVER_HELP = `
 Ctrl-C stops waiting; delivery continues in the background.
 
-Exit codes: 0 success, 2 usage error or unknown node, 3 no node is reachable or some hints could not
-be delivered.`;
+Exit codes: 0 success, 2 usage error or unknown node, 3 no node is reachable or some hints could
+not be delivered.`;
 
 const DROP_HELP = `
 A dropped write is lost unless another replica has it.
 
-Exit codes: 0 success, 2 usage error, unknown node or missing --yes, 3 a node that may store hints is
-unreachable.`;
+Exit codes: 0 success, 2 usage error, unknown node or missing --yes, 3 a node that may store
+hints is unreachable.`;
 
 export function defineHints(command: Command): void {
   defineList(addDefaultSubcommand(command, "list", "List the hints on each node, by target"));
@@ -145,7 +145,8 @@ function rejectUnconfirmed(view: HintsView, target: NodeId, isJson: boolean): vo
     }
     view.warnUnreachable(target);
   }
-  const summary = `${keys} keys (${formatBytes(bytes)}) that are kept for ${target} would be forgotten`;
+  const size = formatBytes(bytes);
+  const summary = `${keys} keys (${size}) that are kept for ${target} would be forgotten`;
   throw new CommandError(
     EXIT.usage,
     `${summary}: nothing was changed, since it was not confirmed`,

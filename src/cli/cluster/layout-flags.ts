@@ -66,7 +66,7 @@ export function desiredLayoutFrom(layout: Layout, flags: DesiredLayoutFlags): Ta
     const old = lookUp("replace", oldId);
     // That would only remove the old one.
     if (old !== undefined && nodes.has(newMember.id)) {
-      const problem = `--replace: ${newMember.id} is a member already, and cannot come for ${oldId}`;
+      const problem = `--replace: ${newMember.id} is a member already, and cannot replace ${oldId}`;
       throw new CommandError(EXIT.usage, problem, "an id is used once: choose another one");
     }
     nodes.set(newMember.id, memberOf(newMember, nodes.get(newMember.id) ?? old));

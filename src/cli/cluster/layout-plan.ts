@@ -86,10 +86,9 @@ function printReport(report: PlanReport, estimate: MoveEstimate): void {
     `moves     ${moved} partitions, ${formatBytes(movedBytes)}; ${movedMin} is the least possible`,
   );
   const { etaMs, bytesPerSecond, isMeasured } = estimate;
-  const throughput = `${formatBytes(bytesPerSecond)}/s${isMeasured ? ", as nodes were filled last" : ""}`;
-  print(
-    `takes     about ${formatDuration(etaMs)} at ${throughput}; longer while clients need the nodes`,
-  );
+  const basis = isMeasured ? ", the rate of the last transfer" : "";
+  const throughput = `${formatBytes(bytesPerSecond)}/s${basis}`;
+  print(`takes     about ${formatDuration(etaMs)} at ${throughput}; longer under client load`);
   print(
     `balance   ${percent(maxOverMeanBefore)} ─▶ ${percent(maxOverMeanAfter)} for the fullest node`,
   );

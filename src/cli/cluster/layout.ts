@@ -28,13 +28,12 @@ const WAIT_HELP = `
 Ctrl-C stops waiting; the change continues in the background.`;
 
 const APPLY_HELP = `
-Start a new node with gramme start --join. A removed node hands off its data and then exits. The id
-of a removed node cannot be reused.
-${WAIT_HELP}
+Start a new node with gramme start --join. A removed node hands off its data and then exits. The
+id of a removed node cannot be reused. ${WAIT_HELP}
 
-Exit codes: 0 success or nothing to change, 2 usage error, invalid change or --epoch mismatch, 3 too
-few nodes are reachable, another change is in progress or this one was reverted, 4 it is unknown
-whether the change was committed.`;
+Exit codes: 0 success or nothing to change, 2 usage error, invalid change or --epoch mismatch, 3
+too few nodes are reachable, another change is in progress or this one was reverted, 4 it is
+unknown whether the change was committed.`;
 
 export function defineLayout(command: Command): void {
   defineShow(addDefaultSubcommand(command, "show", "Show the members and any change in progress"));

@@ -28,9 +28,9 @@ const WAIT_MS_MAX = 2 ** 31 - 1;
 const PARTITIONS_SHOWN = 8;
 
 const EXTRA_HELP = `
-The replicas of a partition compare Merkle trees and merge the records that differ. Each pair does so
-automatically about every ten minutes; this command starts a round now and waits until every pair is
-in sync. Ctrl-C stops waiting; the repair continues in the background.
+The replicas of a partition compare Merkle trees and merge the records that differ. Each pair
+does so automatically about every ten minutes; this command starts a round now and waits until
+every pair is in sync. Ctrl-C stops waiting; the repair continues in the background.
 
 Exit codes: 0 all pairs are in sync or you stopped waiting, 2 usage error or unknown partition or
 node, 3 a node is unreachable or some pairs could not be verified, 6 some pairs have corrupt rows

@@ -106,8 +106,9 @@ function printCluster(layout: Layout, nodes: readonly NodeEntry[]): void {
       rows: nodes.map(tableRow),
     }),
   );
-  for (const node of nodes)
+  for (const node of nodes) {
     for (const warning of warningsOf(node)) printStderr(`${node.id} ${warning}`);
+  }
   const missing = missingConnections(nodes);
   for (const line of missing.slice(0, MISSING_SHOWN)) printStderr(line);
   const hidden = missing.length - MISSING_SHOWN;

@@ -69,9 +69,8 @@ function printLog(log: LogDocument): void {
   print("");
   const { keys, keyAndRowBytes, segments, bytes, liveShare } = log.totals;
   print(`totals     ${keys} keys, ${formatBytes(keyAndRowBytes)} of keys and rows`);
-  print(
-    `           ${segments} segments, ${formatBytes(bytes)}, ${formatPercent(liveShare)} of it live`,
-  );
+  const size = `${formatBytes(bytes)}, ${formatPercent(liveShare)} of it live`;
+  print(`           ${segments} segments, ${size}`);
   printFindings(log);
 }
 

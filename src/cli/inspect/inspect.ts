@@ -31,8 +31,8 @@ const LIMIT_MAX = 1_000_000_000;
 const MIB = 1024 * 1024;
 
 const EXTRA_HELP = `
-The node must be stopped, because a running node locks its directory. Only --accept-losses modifies
-the directory.
+The node must be stopped, because a running node locks its directory. Only --accept-losses
+modifies the directory.
 
 Terms in the report:
   live      records that compaction would keep; the rest were superseded

@@ -14,7 +14,8 @@ An overlay has no fixed membership: nodes join and leave freely, and each knows 
 others. By default the three nodes closest to a key store it in memory for a day after its last
 write. The guarantees are weaker than those of a cluster; see docs/internals/kademlia.md.
 
-Exit codes: 0 success, 1 not found, 2 usage error, 3 unavailable, 4 outcome unknown, 5 storage error.`;
+Exit codes: 0 success, 1 not found, 2 usage error, 3 unavailable, 4 outcome unknown, 5 storage
+error.`;
 
 export function defineOverlay(command: Command): void {
   defineOverlayStart(addSubcommand(command, "start", "Run one overlay node in the foreground"));

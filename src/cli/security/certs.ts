@@ -31,10 +31,11 @@ const HOSTS_DEFAULT = ["localhost", "127.0.0.1"];
 const HOST = /^(?:\*\.)?[A-Za-z0-9_](?:[A-Za-z0-9._-]{0,251}[A-Za-z0-9_])?$/;
 
 const EXTRA_HELP = `
-A node is identified by its certificate, not by its address; see docs/reference/security.md. To renew
-a certificate, create it again with --replace. Nodes reload it without a restart.
+A node is identified by its certificate, not by its address; see docs/reference/security.md. To
+renew a certificate, create it again with --replace. Nodes reload it without a restart.
 
-Exit codes: 0 success, 2 usage error or the file already exists, 5 a file cannot be read or written.`;
+Exit codes: 0 success, 2 usage error or the file already exists, 5 a file cannot be read or
+written.`;
 
 export function defineCerts(command: Command): void {
   defineInit(addSubcommand(command, "init", "Create a certificate authority (CA) for a cluster"));

@@ -1,6 +1,6 @@
 /**
- * The data files of a backup as bytes: `docs/internals/formats/backup.md` draws them, and a change here is a
- * change there first.
+ * The data files of a backup as bytes: `docs/internals/formats/backup.md` draws them, and a
+ * change here is a change there first.
  *
  *     file    "GRMB" │ version u16 │ 0 u16 │ id u8 x 8 │ number u32 │ checksum u32 │ block …
  *     block   length u32 │ partition u16 │ content u16 │ checksum u32 │ entries │ checksum u32

@@ -59,7 +59,8 @@ export async function restoreBackup(
   const [first] = backup.damage;
   if (first !== undefined) {
     const block = first.file === null ? `partition ${first.partition}` : first.file;
-    const message = `${dir}: the backup is damaged, nothing was restored: ${block}: ${first.problem}`;
+    const cause = `${block}: ${first.problem}`;
+    const message = `${dir}: the backup is damaged, nothing was restored: ${cause}`;
     throw new BackupError("damaged", message, "gramme verify names every damaged place");
   }
   const restore = new Restore(calls);
