@@ -12,8 +12,8 @@ export const PAGE = "docs/reference/redis.md";
 const HEADING = "\n## Commands\n";
 
 const INTRO = `
-These tables are generated from the command definitions by \`npm run docs\`. The last column describes
-the result when other clients write the same key at the same time, through any node.
+These tables are generated from the command definitions by \`npm run docs\`. The last column
+describes the result when other clients write the same key at the same time, through any node.
 `;
 
 export function withCommands(page: string): string {

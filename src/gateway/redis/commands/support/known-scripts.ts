@@ -93,8 +93,9 @@ function ifHeld(
   holder: Uint8Array | undefined,
   step: MutationStep,
 ): WritePlan {
-  if (holder === undefined)
+  if (holder === undefined) {
     throw new RedisError("ERR the script is missing the lock token argument");
+  }
   return text !== undefined && bytesEqual(text, holder) ? { steps: [step], reply: 1 } : NO_OP;
 }
 
