@@ -202,7 +202,7 @@ test("durable: one of the same members on the directory of another is refused", 
   assert.equal(await n0.stop(), 0);
   const { code, stderr } = await gramme(args("n1", second));
   assert.equal(code, 5);
-  assert.match(stderr, /belongs to the node "n0", and the configuration names the node "n1"/);
+  assert.match(stderr, /belongs to the node "n0", but the configuration names the node "n1"/);
 });
 
 test("durable: a path that is a file, or lies below one, is refused", async () => {

@@ -45,7 +45,7 @@ interface Row {
   readonly name: string;
   readonly stored?: Partial<NodeIdentity> | "nothing" | "damaged";
   readonly boot?: Partial<BootInput>;
-  /** Reason, actor, generation, first epoch, boot floor, place. */
+  /** Reason, actor, generation, first epoch, boot floor, directory fingerprint. */
   readonly expected: readonly [
     BootDecision["reason"],
     "old" | "new",
@@ -59,51 +59,51 @@ interface Row {
 const TABLE: readonly Row[] = [
   { name: "nothing", stored: "nothing", expected: ["first", "new", WALL_MS, 1, 0, "7/1"] },
   {
-    name: "nothing, and no way to tell the place",
+    name: "no identity and no directory fingerprint",
     stored: "nothing",
     boot: { dirFingerprint: undefined },
     expected: ["first", "new", WALL_MS, 1, 0, ""],
   },
   {
-    name: "nothing, and a peer knows a generation beyond the wall clock",
+    name: "no identity, and a peer knows a generation above the wall clock",
     stored: "nothing",
     boot: { knownGeneration: WALL_MS + 5 },
     expected: ["first", "new", WALL_MS + 6, 1, 0, "7/1"],
   },
   { name: "clean", expected: ["clean", "old", 501, 20_001, 10_001, "7/1"] },
   {
-    name: "a peer knows an older boot, as it should",
+    name: "a peer knows an older generation",
     boot: { knownGeneration: 499 },
     expected: ["clean", "old", 501, 20_001, 10_001, "7/1"],
   },
   {
-    name: "not clean",
+    name: "unclean stop",
     stored: { isClean: false },
     expected: ["unclean", "old", 501, 20_002, 20_001, "7/1"],
   },
   {
-    name: "clean, but the engine lost something",
+    name: "clean stop, but the engine lost data",
     boot: { engineLost: true },
     expected: ["unclean", "old", 501, 20_002, 20_001, "7/1"],
   },
   {
-    name: "another place",
+    name: "different directory",
     boot: { dirFingerprint: "8/1" },
     expected: ["copied", "new", WALL_MS, 1, 0, "8/1"],
   },
   {
-    name: "another place, not clean, and a peer knows more",
+    name: "different directory, unclean stop, and a peer knows a later generation",
     stored: { isClean: false },
     boot: { dirFingerprint: "8/1", knownGeneration: 900 },
     expected: ["copied", "new", WALL_MS, 1, 0, "8/1"],
   },
   {
-    name: "the host cannot tell the place: no mismatch, and the known one is kept",
+    name: "a missing fingerprint is no mismatch, and the stored one is kept",
     boot: { dirFingerprint: undefined },
     expected: ["clean", "old", 501, 20_001, 10_001, "7/1"],
   },
   {
-    name: "the place was not known before",
+    name: "no fingerprint was stored",
     stored: { dirFingerprint: "" },
     expected: ["clean", "old", 501, 20_001, 10_001, "7/1"],
   },
@@ -113,45 +113,45 @@ const TABLE: readonly Row[] = [
     expected: ["restored", "new", WALL_MS, 1, 0, "7/1"],
   },
   {
-    name: "rows that have come further",
+    name: "rows ahead of the identity",
     stored: { isClean: false },
     boot: { rows: { store: STORE, writes: 260 } },
     expected: ["unclean", "old", 501, 20_002, 20_001, "7/1"],
   },
   {
-    name: "rows that have not come as far",
+    name: "rows behind the identity",
     boot: { rows: { store: STORE, writes: 249 } },
     expected: ["restored", "new", WALL_MS, 1, 0, "7/1"],
   },
   {
-    name: "rows of another store",
+    name: "rows from a different store",
     boot: { rows: { store: OTHER_STORE, writes: 900 } },
     expected: ["restored", "new", WALL_MS, 1, 0, "7/1"],
   },
   {
-    name: "no rows, as before, under the name of this start",
+    name: "a store that is still empty and has a new ID",
     stored: { rows: { store: STORE, writes: 0 } },
     boot: { rows: { store: OTHER_STORE, writes: 0 } },
     expected: ["clean", "old", 501, 20_001, 10_001, "7/1"],
   },
   {
-    name: "rows of which the identity knows nothing",
+    name: "an identity without a store mark",
     stored: { rows: undefined },
     expected: ["clean", "old", 501, 20_001, 10_001, "7/1"],
   },
   {
-    name: "a peer knows the same boot",
+    name: "a peer knows the same generation",
     boot: { knownGeneration: 500 },
     expected: ["superseded", "new", WALL_MS, 1, 0, "7/1"],
   },
   {
-    name: "a peer knows a younger boot",
+    name: "a peer knows a later generation",
     boot: { knownGeneration: 777 },
     expected: ["superseded", "new", WALL_MS, 1, 0, "7/1"],
   },
   { name: "damaged", stored: "damaged", expected: ["damaged", "new", WALL_MS, 1, 0, "7/1"] },
   {
-    name: "the epochs are used up",
+    name: "epochs exhausted",
     stored: { leaseEnd: EPOCH_MAX - LEASE_BLOCK },
     expected: ["exhausted", "new", WALL_MS, 1, 0, "7/1"],
   },
@@ -179,35 +179,35 @@ for (const { name, stored, boot, expected } of TABLE) {
 const EMPTY = { store: OTHER_STORE, writes: 0 };
 const VERIFIED: readonly Pick<Row, "name" | "stored" | "boot">[] = [
   { name: "clean" },
-  { name: "not clean", stored: { isClean: false } },
-  { name: "the epochs are used up", stored: { leaseEnd: EPOCH_MAX - LEASE_BLOCK } },
-  { name: "nothing at all", stored: "nothing", boot: { rows: EMPTY } },
-  { name: "a backup without rows", boot: { rows: EMPTY, restored: true } },
-  { name: "damaged, and no rows", stored: "damaged", boot: { rows: EMPTY } },
+  { name: "unclean stop", stored: { isClean: false } },
+  { name: "epochs exhausted", stored: { leaseEnd: EPOCH_MAX - LEASE_BLOCK } },
+  { name: "empty directory", stored: "nothing", boot: { rows: EMPTY } },
+  { name: "an empty backup", boot: { rows: EMPTY, restored: true } },
+  { name: "damaged identity and no rows", stored: "damaged", boot: { rows: EMPTY } },
   {
-    name: "not settled before, and the rows are gone",
+    name: "previously unverified, now empty",
     stored: { isVerified: false },
     boot: { rows: EMPTY },
   },
 ];
 const UNVERIFIED: readonly Pick<Row, "name" | "stored" | "boot">[] = [
   { name: "a backup", boot: { restored: true } },
-  { name: "another place", boot: { dirFingerprint: "8/1" } },
-  { name: "rows that have not come as far", boot: { rows: { store: STORE, writes: 249 } } },
-  { name: "a peer knows a younger boot", boot: { knownGeneration: 777 } },
+  { name: "different directory", boot: { dirFingerprint: "8/1" } },
+  { name: "rows behind the identity", boot: { rows: { store: STORE, writes: 249 } } },
+  { name: "a peer knows a later generation", boot: { knownGeneration: 777 } },
   { name: "damaged", stored: "damaged" },
-  { name: "rows without an identity", stored: "nothing" },
-  { name: "not settled before", stored: { isVerified: false } },
-  { name: "not settled before, and killed", stored: { isVerified: false, isClean: false } },
+  { name: "rows but no identity", stored: "nothing" },
+  { name: "previously unverified", stored: { isVerified: false } },
+  { name: "previously unverified, unclean stop", stored: { isVerified: false, isClean: false } },
   {
-    name: "not settled before, and the epochs are used up",
+    name: "previously unverified, epochs exhausted",
     stored: { isVerified: false, leaseEnd: EPOCH_MAX - LEASE_BLOCK },
   },
 ];
 
 for (const [isVerified, cases] of [[true, VERIFIED] as const, [false, UNVERIFIED] as const]) {
   for (const { name, stored, boot } of cases) {
-    test(`boot: ${name}: the rows are ${isVerified ? "settled" : "to be asked about"}`, () => {
+    test(`boot: ${name}: the rows are ${isVerified ? "verified" : "unverified"}`, () => {
       const decided = decideBoot(storedAs(stored), { ...BOOT, ...boot });
       assert.ok("identity" in decided);
       assert.equal(decided.identity.isVerified, isVerified);
@@ -215,7 +215,7 @@ for (const [isVerified, cases] of [[true, VERIFIED] as const, [false, UNVERIFIED
   }
 }
 
-test("boot: an era that is doubtful stays so, until the rows are settled", () => {
+test("boot: hasLaterGcEpoch is kept until the rows are verified", () => {
   for (const boot of [{}, { restored: true }]) {
     for (const isVerified of [false, true]) {
       const stored = storedAs({ isVerified, hasLaterGcEpoch: true });
@@ -226,7 +226,7 @@ test("boot: an era that is doubtful stays so, until the rows are settled", () =>
   }
 });
 
-test("boot: the floor never goes down, and no epoch comes twice", () => {
+test("boot: the floor never decreases and no epoch is issued twice", () => {
   let stored: StoredIdentity = { kind: "nothing" };
   const taken = new Set<number>();
   let floor = 0;
@@ -243,7 +243,7 @@ test("boot: the floor never goes down, and no epoch comes twice", () => {
   }
 });
 
-test("boot: data of another cluster, another node or a later release is refused by name", () => {
+test("boot: rejects data of another cluster, another node or a later release, and names it", () => {
   const rejections: readonly (readonly [StoredIdentity, Partial<BootInput>, RegExp])[] = [
     [found(), { clusterId: "c2" }, /cluster "c1", .* cluster "c2": give .* directory/],
     [found(), { nodeId: "n2", restored: true }, /node "n1", .* node "n2": give .* directory/],
@@ -256,7 +256,7 @@ test("boot: data of another cluster, another node or a later release is refused 
   }
 });
 
-test("boot: an actor that was not drawn anew is a bug", () => {
+test("boot: a fresh actor equal to the stored one fails an assertion", () => {
   assert.throws(
     () => decideBoot(found(), { ...BOOT, freshActor: OLD, restored: true }),
     /fresh actor/,

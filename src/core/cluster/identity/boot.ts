@@ -1,41 +1,45 @@
 /**
- * What a boot makes of the identity it finds. A repeated (actor, epoch) makes a new write look like
- * an old one, and acknowledged writes disappear; a needless new one costs an entry in some vectors.
- * So whenever in doubt the node takes another actor, or raises its floor.
+ * Decides at startup whether a node keeps its stored identity or takes a new one.
  *
- *     stored                       actor   generation      epochs from     boot floor
- *     nothing           first      new     wall clock      1               0
- *     clean, same place clean      kept    + 1             leaseEnd        kept
- *     not clean         unclean    kept    + 1             leaseEnd + 1    leaseEnd
- *     other place       copied     new     wall clock      1               0
- *     from a backup     restored   new     wall clock      1               0
- *     rows set back     restored   new     wall clock      1               0
- *     peer knows more   outlived   new     wall clock      1               0
- *     no copy readable  damaged    new     wall clock      1               0
- *     lease at its end  exhausted  new     wall clock      1               0
+ * Reusing an (actor, epoch) pair makes a new write look like an old one, which loses acknowledged
+ * writes. An unnecessary new actor only adds an entry to some version vectors. When in doubt, the
+ * node therefore takes a new actor or raises its boot floor.
  *
- * - `first`: nobody has seen the drawn actor. The wall clock puts the generation above those of a
- *   node of the same name whose disk is gone.
- * - `clean`: everything handed out is stored. What is left of the lease is skipped, not counted.
- * - `unclean`: the process died, or the engine says that it lost something. The end of what was
- *   stored may be gone while its dots are on other nodes: no epoch up to the floor is used again.
- *   The floor is kept by every later boot, since a clean stop brings nothing back.
- * - `copied`, `restored`: another process may go on as the same actor, or has. No floor helps, for
- *   nobody knows how far that one got. Rows that are older than the identity beside them were put
- *   back by themselves (`storage/store-mark.ts`), and nobody knows what else was.
- * - `outlived`: a peer has refused the stored boot, because it knows the same or a younger one. The
- *   disk was set back under the node.
- * - `damaged`: neither the actor nor its lease is known any more.
- * - `exhausted`: the epochs of an actor have 48 bits, and a block must fit.
+ *     stored state            reason      actor  generation  first epoch   boot floor
+ *     none                    first       new    wall clock  1             0
+ *     clean, same directory   clean       kept   + 1         leaseEnd      kept
+ *     not clean               unclean     kept   + 1         leaseEnd + 1  leaseEnd
+ *     other directory         copied      new    wall clock  1             0
+ *     from a backup           restored    new    wall clock  1             0
+ *     rows rolled back        restored    new    wall clock  1             0
+ *     peer saw a later boot   superseded  new    wall clock  1             0
+ *     no readable copy        damaged     new    wall clock  1             0
+ *     epochs used up          exhausted   new    wall clock  1             0
  *
- * Rows that may have been put back are not settled (`settling.ts`): those of a boot that is
- * `copied`, `restored`, `outlived` or `damaged`, those that have lost their identity (`first`), and
- * those that were not settled before. Without any rows there is nothing to settle.
+ * - `first`: no peer has seen the random actor. The wall clock puts the generation above those of
+ *   an earlier node with the same ID that lost its disk.
+ * - `clean`: every issued dot is stored. The rest of the lease is skipped.
+ * - `unclean`: the process crashed, or the engine reports data loss. The last local writes may be
+ *   gone while their dots exist on other nodes, so no epoch up to the floor is used again. Later
+ *   boots keep the floor, because a clean stop does not recover those writes.
+ * - `copied`, `restored`: another process may run, or may have run, as the same actor. A floor does
+ *   not help, because the progress of that process is unknown. Rows that are older than the
+ *   identity were restored separately (see `storage/store-mark.ts`), and other files may have been
+ *   too.
+ * - `superseded`: a peer rejected the stored boot because it knows the same or a later generation.
+ *   The disk was rolled back.
+ * - `damaged`: the actor and its lease are unknown.
+ * - `exhausted`: epochs have 48 bits, and another lease block does not fit.
  *
- * Generations only grow: whatever the wall clock says, the next is above the stored one and above
- * the one a peer knows. A new actor takes the clock where that is higher, so that peers that saw
- * more of the old one than is stored here do not refuse it. A directory of another cluster or
- * another node is a mistake of the operator: a sentence, and nothing is written.
+ * Rows that may come from an old copy are unverified until the restore check (`restore-check.ts`)
+ * passes. This applies after a `copied`, `restored`, `superseded` or `damaged` boot, to rows
+ * without an identity (`first`), and to rows that were already unverified. An empty store needs no
+ * check.
+ *
+ * Generations only increase. Regardless of the wall clock, the next one is above both the stored
+ * generation and the one that a peer reported. A new actor uses the clock if that is higher, so
+ * that peers that saw more boots than this disk records do not reject the node. A directory of
+ * another cluster or node is an operator error: the boot fails with a message and writes nothing.
  */
 import { assert } from "../../base/assert.ts";
 import type { ActorId } from "../../model/causality/actor.ts";
@@ -48,20 +52,20 @@ import type { NodeIdentity } from "./identity.ts";
 export interface BootInput {
   readonly clusterId: string;
   readonly nodeId: string;
-  /** Drawn for this boot, used when it may not go on as the stored one. */
+  /** A random actor for this boot, used if the stored one cannot be kept. */
   readonly freshActor: ActorId;
   readonly wallMs: number;
-  /** Names the directory; undefined when the host cannot tell, which is never a mismatch. */
+  /** Identifies the directory. Undefined if the host cannot, which never counts as a mismatch. */
   readonly dirFingerprint: string | undefined;
-  /** The engine found less than was written to it: a torn tail, a damaged row. */
+  /** The engine lost data, such as a torn log tail or a damaged row. */
   readonly engineLost: boolean;
-  /** How far the rows have come; undefined where nobody has looked yet. */
+  /** The store's ID and write count, or undefined if the store has not been opened yet. */
   readonly rows: StoreMark | undefined;
-  /** A digest of what keys are placed by; empty where nobody keeps one. */
+  /** A digest of the key placement settings. Empty if the host does not record one. */
   readonly layout: string;
-  /** The operator says that the directory comes from a backup. */
+  /** The operator declared that the directory was restored from a backup. */
   readonly restored: boolean;
-  /** The generation of this node that a peer named when it refused the stored boot. */
+  /** The generation of this node that a peer reported when it rejected the stored boot. */
   readonly knownGeneration: number | undefined;
 }
 
@@ -77,13 +81,13 @@ export type BootReason =
 
 export interface BootDecision {
   readonly reason: BootReason;
-  /** To be made durable before the node says anything. */
+  /** Must be durable before the node sends any message. */
   readonly identity: NodeIdentity;
-  /** The epochs of this run, all below the identity's `leaseEnd`. */
+  /** The epochs for this boot, all below the identity's `leaseEnd`. */
   readonly lease: EpochLease;
 }
 
-/** Or the sentence why this node does not boot on that data. */
+/** Returns the identity for this boot, or the reason why the node cannot start on this data. */
 export function decideBoot(
   stored: StoredIdentity,
   boot: BootInput,
@@ -106,7 +110,7 @@ export function decideBoot(
   }
 }
 
-/** Why the stored actor may not go on, if so. */
+/** Returns the reason why the stored actor cannot be kept, if there is one. */
 function newActorReason(stored: NodeIdentity, boot: BootInput): BootReason | undefined {
   if (boot.restored || isBehind(boot.rows, stored.rows)) return "restored";
   if (
@@ -126,7 +130,7 @@ function withStoredActor(stored: NodeIdentity, boot: BootInput): BootDecision {
   return createDecision(isClean ? "clean" : "unclean", boot, {
     actor: stored.actor,
     generation: stored.generation + 1,
-    // The end of a lease was not handed out, but as a floor it forbids itself too.
+    // Epoch `leaseEnd` was never issued, but it becomes the floor, which is inclusive.
     next: isClean ? stored.leaseEnd : stored.leaseEnd + 1,
     bootFloor: isClean ? stored.bootFloor : stored.leaseEnd,
     dirFingerprint: boot.dirFingerprint ?? stored.dirFingerprint,
@@ -142,7 +146,10 @@ function withNewActor(
   boot: BootInput,
 ): BootDecision {
   const actor = boot.freshActor;
-  assert(stored === undefined || !sameIdentity(actor, stored.actor), "a fresh actor is not stored");
+  assert(
+    stored === undefined || !sameIdentity(actor, stored.actor),
+    "the fresh actor must differ from the stored one",
+  );
   const known = Math.max(stored?.generation ?? 0, boot.knownGeneration ?? 0) + 1;
   return createDecision(reason, boot, {
     actor,
@@ -156,12 +163,12 @@ function withNewActor(
   });
 }
 
-/** What was doubtful stays so, until the rows are settled. */
+/** Carries `hasLaterGcEpoch` over until the rows are verified. */
 function gcEpochOf(stored: NodeIdentity | undefined): Pick<NodeIdentity, "hasLaterGcEpoch"> {
   return stored?.hasLaterGcEpoch === true && !stored.isVerified ? { hasLaterGcEpoch: true } : {};
 }
 
-/** Where nobody has looked yet, there may be some. */
+/** A store that has not been opened yet is assumed to have rows. */
 function hasRows({ rows }: BootInput): boolean {
   return rows === undefined || rows.writes > 0;
 }
@@ -201,14 +208,15 @@ function checkOwnership(stored: NodeIdentity, boot: BootInput): string | undefin
 
 function mismatchMessage(field: string, stored: string, configured: string): string {
   return (
-    `this data belongs to the ${field} "${stored}", and the configuration names the ${field} ` +
-    `"${configured}": give this ${field} a directory of its own, or correct the name`
+    `this data belongs to the ${field} "${stored}", but the configuration names the ` +
+    `${field} "${configured}": give this ${field} its own data directory, or correct ` +
+    "the name"
   );
 }
 
 function newerVersionMessage(version: number): string {
   return (
-    `the identity stored here has format version ${version}, which a later release wrote: ` +
-    "start that release, or give this one a directory of its own"
+    `the stored node identity has format version ${version}, written by a later ` +
+    "release: start that release, or use a different data directory"
   );
 }

@@ -24,18 +24,18 @@ const IDENTITY: NodeIdentity = {
   layout: "c0ffee",
 };
 
-test("the fixture of version 1 is read for ever: of rows and layout it knows nothing", () => {
+test("the version 1 fixture decodes without a store mark or layout digest", () => {
   const identity = { ...IDENTITY, rows: undefined, layout: "" };
   assert.deepEqual(decodeIdentity(fixtureOf("identity-v1.bin")), { copy: 7, identity });
 });
 
-test("the fixture of version 2 is read for ever, and written the same", () => {
+test("the version 2 fixture decodes and encodes to the same bytes", () => {
   const fixture = fixtureOf("identity-v2.bin");
   assert.deepEqual(decodeIdentity(fixture), { copy: 7, identity: IDENTITY });
   assert.deepEqual(encodeIdentity({ copy: 7, identity: IDENTITY }), fixture);
 });
 
-test("the fixture of version 3 is read for ever, and written the same: not settled", () => {
+test("the version 3 fixture decodes as unverified and encodes to the same bytes", () => {
   const fixture = fixtureOf("identity-v3.bin");
   const copy = { copy: 7, identity: { ...IDENTITY, isVerified: false } };
   assert.deepEqual(decodeIdentity(fixture), copy);
@@ -63,11 +63,11 @@ const copies: fc.Arbitrary<IdentityCopy> = fc.record({
     .map(({ floor, ...rest }) => ({ ...rest, bootFloor: Math.floor(floor * rest.leaseEnd) })),
 });
 
-test("every identity comes back from its bytes", () => {
+test("every identity round-trips", () => {
   fc.assert(
     fc.property(copies, ({ copy, identity }) => {
       const { actor, rows } = identity;
-      // The generator makes objects without a prototype, which deepEqual tells from ours.
+      // The generator creates objects without a prototype, which deepEqual treats as different.
       const expected = {
         copy,
         identity: { ...identity, actor: { ...actor }, rows: rows && { ...rows } },
@@ -77,7 +77,7 @@ test("every identity comes back from its bytes", () => {
   );
 });
 
-test("no wrong bit, no cut and no bytes behind the end go unnoticed", () => {
+test("every bit flip, truncation and trailing byte is detected", () => {
   const bytes = encodeIdentity({ copy: 7, identity: IDENTITY });
   for (let bit = 0; bit < bytes.length * 8; bit++) {
     const wrong = bytes.slice();
@@ -85,14 +85,14 @@ test("no wrong bit, no cut and no bytes behind the end go unnoticed", () => {
     assert.equal(decodeIdentity(wrong), undefined, `bit ${bit}`);
   }
   for (let end = 0; end < bytes.length; end++) {
-    assert.equal(decodeIdentity(bytes.subarray(0, end)), undefined, `cut at ${end}`);
+    assert.equal(decodeIdentity(bytes.subarray(0, end)), undefined, `truncated at ${end}`);
   }
   assert.equal(decodeIdentity(Uint8Array.of(...bytes, 0)), undefined);
   assert.equal(decodeIdentity(new Uint8Array(IDENTITY_BYTES_MAX + 1)), undefined);
   assert.equal(decodeIdentity(new Uint8Array(bytes.length)), undefined);
 });
 
-test("that a copy may know a later era than its rows is kept until it is settled", () => {
+test("hasLaterGcEpoch is encoded only while the identity is unverified", () => {
   const unverifiedIdentity = { ...IDENTITY, isVerified: false, hasLaterGcEpoch: true } as const;
   const kept = { copy: 7, identity: unverifiedIdentity };
   assert.deepEqual(decodeIdentity(encodeIdentity(kept)), kept);
@@ -106,7 +106,7 @@ test("that a copy may know a later era than its rows is kept until it is settled
   );
 });
 
-test("a whole copy of a later version says which, one with impossible fields says nothing", () => {
+test("a later version decodes to its number, and invalid fields decode to undefined", () => {
   const later = encodeIdentity({ copy: 7, identity: IDENTITY });
   later[4] = 4;
   assert.equal(decodeIdentity(later), undefined, "the checksum covers the version");
@@ -122,7 +122,7 @@ test("a whole copy of a later version says which, one with impossible fields say
   assert.equal(decodeIdentity(encodeIdentity({ copy: 0, identity: IDENTITY })), undefined);
   const invalid = encodeIdentity({ copy: 7, identity: IDENTITY });
   invalid[5] = 4;
-  assert.equal(decodeIdentity(resealed(invalid)), undefined, "a flag that version 2 has not");
+  assert.equal(decodeIdentity(resealed(invalid)), undefined, "flag 4 is invalid in version 2");
   const unverified = encodeIdentity({ copy: 7, identity: { ...IDENTITY, isVerified: false } });
   for (const flags of [0, 3, 8, 11, 20]) {
     unverified[5] = flags;
@@ -130,7 +130,7 @@ test("a whole copy of a later version says which, one with impossible fields say
   }
 });
 
-test("bytes of strangers never throw", () => {
+test("decoding arbitrary bytes never throws", () => {
   fc.assert(
     fc.property(fc.uint8Array({ minLength: 10, maxLength: 200 }), (tail) => {
       for (const version of [1, 2, 3]) {
@@ -141,7 +141,7 @@ test("bytes of strangers never throw", () => {
   );
 });
 
-test("a text that is too long is a bug of the writer", () => {
+test("encoding an oversized text field fails an assertion", () => {
   const identity = { ...IDENTITY, clusterId: "x".repeat(1025) };
   assert.throws(() => encodeIdentity({ copy: 1, identity }), /1025 bytes of text/);
 });

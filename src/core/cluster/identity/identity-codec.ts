@@ -1,5 +1,5 @@
 /**
- * An identity as bytes: one copy of it, as it stands in a file of its own.
+ * The on-disk format of one copy of a node identity. Each copy is a separate file.
  *
  *     0      4    5       6      14      22           30         38          46     62
  *     ┌──────┬────┬───────┬──────┬───────┬────────────┬──────────┬───────────┬──────┬─ ─ ─┬─────┐
@@ -7,21 +7,22 @@
  *     └──────┴────┴───────┴──────┴───────┴────────────┴──────────┴───────────┴──────┴─ ─ ─┴─────┘
  *       magic version      number  hi lo                                               CRC-32C
  *
- * Integers are big-endian; the texts are `clusterId`, `nodeId`, `place` and `layout`, each UTF-8
- * behind its length as a varint. The flags are 1 for clean, 4 for not settled, 8 when such a one
- * may know a later era than its rows, and 2 when `rows` are known: the name of their store, eight
- * bytes, and their writes, u64; both zero otherwise. The checksum is over everything before it, and
- * the file ends behind it:
+ * Integers are big-endian. The texts are `clusterId`, `nodeId`, `dirFingerprint` and `layout`, each
+ * a varint length followed by UTF-8. The flags are 1 (clean), 2 (`rows` is present), 4 (unverified)
+ * and 8 (`hasLaterGcEpoch`, only together with 4). `rows` is the 8-byte store ID and the write
+ * count as u64, both zero without flag 2. The checksum covers all preceding bytes and ends the
+ * file:
  *
  *     47 72 49 64  02  01  00 00 00 00 00 00 00 02 ...  02 63 31  02 6e 31  00  00  xx xx xx xx
  *     magic        v2  clean                 copy 2     "c1"      "n1"      ""  ""
  *
- * Version 1 has neither `rows`, so that its texts begin at 46, nor `layout`. Version 3 is version 2
- * with flag 4, and is written only where that is set: a release that does not know the flag must
- * not start on such a directory, and may start on any other.
+ * Version 1 has no `rows` (its texts start at offset 46) and no `layout`. Version 3 is version 2
+ * with flag 4, and is written only when that flag is set. A release that does not know the flag
+ * must not start on such a directory, but may start on any other.
  *
- * Magic, version and checksum stay where they are in every version to come. So a copy of a later
- * version is told from a damaged one, and is never overwritten by a program that cannot read it.
+ * The magic, version and checksum keep their positions in all future versions. A copy of a later
+ * version can therefore be distinguished from a damaged one, and is never overwritten by a release
+ * that cannot read it.
  */
 import { assert } from "../../base/assert.ts";
 import { ByteReader, ByteWriter } from "../../base/bytes.ts";
@@ -32,7 +33,7 @@ import { STORE_ID_BYTES, type StoreMark } from "../../storage/store-mark.ts";
 import type { NodeIdentity } from "./identity.ts";
 
 export const IDENTITY_VERSION = 3;
-/** More than any copy has: a file that is longer is none. */
+/** An upper bound on the size of a copy. A longer file is invalid. */
 export const IDENTITY_BYTES_MAX: number = 4096;
 
 const MAGIC = 0x47724964;
@@ -40,14 +41,14 @@ const FLAG_CLEAN = 1;
 const FLAG_ROWS = 2;
 const FLAG_UNVERIFIED = 4;
 const FLAG_LATER_GC_EPOCH = 8;
-/** Of all identities that are settled. */
+/** The format version that is written for verified identities. */
 const VERIFIED_VERSION = 2;
 const NO_STORE = new Uint8Array(STORE_ID_BYTES);
 const HEADER_BYTES = 6;
 const CRC_BYTES = 4;
 const TEXT_BYTES_MAX = 1024;
 
-/** Copies are numbered as they are written: of two, the higher one is the later. */
+/** Copies are numbered in write order, so the higher number is the more recent copy. */
 export interface IdentityCopy {
   readonly copy: number;
   readonly identity: NodeIdentity;
@@ -76,14 +77,14 @@ export function encodeIdentity({ copy, identity }: IdentityCopy): Uint8Array {
     identity.layout,
   ]) {
     const bytes = utf8Encode(text);
-    assert(bytes.length <= TEXT_BYTES_MAX, "{} bytes of text in an identity", bytes.length);
+    assert(bytes.length <= TEXT_BYTES_MAX, "an identity field has {} bytes of text", bytes.length);
     writer.blob(bytes);
   }
   writer.u32(crc32c(writer.bytes, 0, writer.length, 0));
   return writer.finish();
 }
 
-/** Undefined when these bytes are no copy, or no longer one; a number is a later version. */
+/** Returns undefined for invalid bytes, and the version number for a later format version. */
 export function decodeIdentity(bytes: Uint8Array): IdentityCopy | number | undefined {
   if (bytes.length < HEADER_BYTES + CRC_BYTES || bytes.length > IDENTITY_BYTES_MAX) {
     return undefined;

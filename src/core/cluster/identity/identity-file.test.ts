@@ -25,19 +25,19 @@ function identity(leaseEnd: number): NodeIdentity {
 
 function write(disk: ScriptedDisk, file: IdentityFile, leaseEnd: number): AppendResult | undefined {
   let results: AppendResult | undefined;
-  file.write(identity(leaseEnd), (callback) => (results = callback));
-  assert.equal(results, undefined, "never from inside the call");
+  file.write(identity(leaseEnd), (result) => (results = result));
+  assert.equal(results, undefined, "the callback must be asynchronous");
   disk.run();
   return results;
 }
 
-/** As it was written, whether or not it is doubted. */
+/** Returns `leaseEnd` as written, without the skip that is added for a lone copy. */
 function leaseEndOn(disk: ScriptedDisk): number | string {
   const { stored } = new IdentityFile(disk);
   return stored.kind === "found" ? stored.identity.leaseEnd % LONE_COPY_EPOCH_SKIP : stored.kind;
 }
 
-test("an empty disk holds nothing; what was written is found, on both files", () => {
+test("an empty disk has no identity, and a write stores it in both files", () => {
   const disk = new ScriptedDisk();
   const file = new IdentityFile(disk);
   assert.deepEqual(file.stored, { kind: "nothing" });
@@ -53,7 +53,7 @@ test("an empty disk holds nothing; what was written is found, on both files", ()
   assert.deepEqual(new IdentityFile(disk).stored, { kind: "found", identity: identity(10) });
 });
 
-test("a crash at any moment leaves the state before or the state after", () => {
+test("a crash at any step leaves either the old or the new state", () => {
   for (let steps = 0; steps < 7; steps++) {
     const disk = new ScriptedDisk();
     write(disk, new IdentityFile(disk), 10);
@@ -64,13 +64,13 @@ test("a crash at any moment leaves the state before or the state after", () => {
     const found = leaseEndOn(after);
     assert.ok(found === 20 || (found === 10 && !isDone), `${found} after ${steps} steps`);
     assert.equal(isDone, steps >= 6);
-    // Whatever is left is enough to go on, and to survive the next crash.
+    // The remaining state accepts another write, which survives the next crash.
     assert.equal(write(after, new IdentityFile(after), 30), "done");
     assert.equal(leaseEndOn(after.crash()), 30);
   }
 });
 
-test("whatever was answered done survives the loss of either copy", () => {
+test("a completed write survives the loss of either copy", () => {
   const losses: ((disk: ScriptedDisk, name: string) => void)[] = [
     (disk, name) => disk.files.delete(name),
     (disk, name) => disk.files.set(name, new Uint8Array()),
@@ -96,7 +96,7 @@ test("whatever was answered done survives the loss of either copy", () => {
   }
 });
 
-test("an earlier copy that is back beside a harmed one leaves no epoch to be taken twice", () => {
+test("an old copy next to a corrupted one skips epochs so that none is reused", () => {
   const disk = new ScriptedDisk();
   write(disk, new IdentityFile(disk), 100_000);
   const earlier = disk.files.get("identity-0")!;
@@ -108,11 +108,11 @@ test("an earlier copy that is back beside a harmed one leaves no epoch to be tak
   assert.deepEqual(
     new IdentityFile(disk).stored,
     withSkippedEpochs,
-    "a boot was killed as it began anew",
+    "a boot crashed after removing the corrupted copy",
   );
 });
 
-test("a crash while one copy is rotten never brings the older state back", () => {
+test("a crash while one copy is corrupted never restores an older state", () => {
   for (let steps = 0; steps < 7; steps++) {
     const disk = new ScriptedDisk();
     for (const leaseEnd of [10, 20]) write(disk, new IdentityFile(disk), leaseEnd);
@@ -127,7 +127,7 @@ test("a crash while one copy is rotten never brings the older state back", () =>
   }
 });
 
-test("files that nobody can read are damaged, not nothing, and are written over", () => {
+test("unreadable files load as damaged and can be overwritten", () => {
   for (const name of IDENTITY_FILES) {
     for (const bytes of [new Uint8Array(), Uint8Array.of(1, 2, 3), new Uint8Array(5000)]) {
       const disk = new ScriptedDisk();
@@ -143,13 +143,13 @@ test("files that nobody can read are damaged, not nothing, and are written over"
   assert.equal(leaseEndOn(misplaced), "damaged");
 });
 
-test("a full disk is an answer: what was written stays, and a later write may find room", () => {
+test("a full disk keeps the stored identity, and a later write can succeed", () => {
   for (const written of [0, 1]) {
     const disk = new ScriptedDisk();
     const file = new IdentityFile(disk);
     write(disk, file, 10);
     let results: AppendResult | undefined;
-    file.write(identity(20), (callback) => (results = callback));
+    file.write(identity(20), (result) => (results = result));
     if (written === 1) for (let i = 0; i < 3; i++) disk.step();
     disk.faults.set("append", "full");
     disk.run();
@@ -160,16 +160,16 @@ test("a full disk is an answer: what was written stays, and a later write may fi
   }
 });
 
-test("a problem is told to all who wait, and nothing is written after it", () => {
+test("a disk error reaches all waiting callers and blocks further writes", () => {
   for (const call of ["remove", "append", "sync"] as const) {
     const disk = new ScriptedDisk();
     const file = new IdentityFile(disk);
     disk.faults.set(call, { problem: "broken" });
     const results: AppendResult[] = [];
     for (const leaseEnd of [10, 20, 30]) {
-      file.write(identity(leaseEnd), (callback) => results.push(callback));
+      file.write(identity(leaseEnd), (result) => results.push(result));
     }
-    // The first call was made before the others asked: the fault of a removal strikes at once.
+    // The first write started before the others were queued, so a remove fault hits it at once.
     disk.run();
     assert.deepEqual(results, [
       { problem: "broken" },
@@ -182,12 +182,12 @@ test("a problem is told to all who wait, and nothing is written after it", () =>
   }
 });
 
-test("what is asked for meanwhile becomes one write, the last one", () => {
+test("writes queued during a write are coalesced into the last one", () => {
   const disk = new ScriptedDisk();
   const file = new IdentityFile(disk);
   const results: string[] = [];
   for (const leaseEnd of [10, 20, 30]) {
-    file.write(identity(leaseEnd), (callback) => results.push(`${leaseEnd} ${callback as string}`));
+    file.write(identity(leaseEnd), (result) => results.push(`${leaseEnd} ${result as string}`));
   }
   file.write(identity(40), () => file.write(identity(50), () => results.push("50 done")));
   disk.run();

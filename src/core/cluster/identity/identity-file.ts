@@ -1,21 +1,21 @@
 /**
- * Where the identity is kept: two files, each a whole copy, written one after the other.
+ * Stores the node identity in two files. Each holds a complete copy, and they are written in turn.
  *
  *     copy      7            8             9 (torn)      8             9            10
  *     files     identity-1   identity-0    identity-1    identity-0    identity-1   identity-0
  *               └── one state, twice ──┘   a crash: 8 is current       └── the next state ───┘
  *
- * The copy written first is the older one, so that a whole one is on the disk at every moment. An
- * identity counts as written when both files hold it: then a sector that rots, or a file that
- * disappears, leaves the same state in the other. With one copy only, its loss would bring back the
- * state before it, and with that the epochs that were handed out since. Files that nobody can read
- * are `damaged` and not `nothing`, though no boot believes either of them.
+ * The older copy is overwritten first, so an intact copy is on disk at all times. A write completes
+ * only when both files hold the identity. If one file is then corrupted or deleted, the other has
+ * the same state. With a single copy, its loss would restore the previous state, and the epochs
+ * issued since would be reused. Unreadable files load as `damaged` rather than `nothing`, although
+ * a boot takes a new actor in both cases.
  *
- * A copy without a whole one beside it may be an earlier one that a stray write has brought
- * back (seed 2005555 of `sim --elastic`): its lease is taken to have gone far beyond what it says.
+ * A copy without an intact partner may be an old one that a misdirected write restored (seed
+ * 2005555 of `sim --elastic`). Its lease is assumed to extend far beyond the stored `leaseEnd`.
  *
- * One write is under way at a time. What is asked for meanwhile is merged, the last one wins, and
- * all who asked hear how it went: every identity says at least what the one before it said.
+ * One write runs at a time. Writes requested in the meantime are coalesced: the last one wins, and
+ * every caller receives its result. This is safe because each identity subsumes the previous one.
  */
 import { assert } from "../../base/assert.ts";
 import { LEASE_BLOCK } from "../../model/causality/epoch-lease.ts";
@@ -28,24 +28,24 @@ import type { NodeIdentity } from "./identity.ts";
 export type StoredIdentity =
   | { readonly kind: "found"; readonly identity: NodeIdentity }
   | { readonly kind: "nothing" }
-  /** Some copy is there, but none that can be believed. */
+  /** At least one file exists, but none holds a valid copy. */
   | { readonly kind: "damaged" }
-  /** Written by a later version of this program, which knows more than we do. */
+  /** Written by a later release in a format that this one cannot read. */
   | { readonly kind: "newer"; readonly version: number };
 
-/** A copy stands in the file of its number's last bit. */
+/** A copy is stored in the file whose index is the lowest bit of the copy number. */
 export const IDENTITY_FILES: readonly [string, string] = ["identity-0", "identity-1"];
 
-/** Of 48 bits, so many epochs can be skipped more than two million times. */
+/** Epochs have 48 bits, so this many can be skipped more than two million times. */
 export const LONE_COPY_EPOCH_SKIP: number = 1_024 * LEASE_BLOCK;
 
-type WriteCallback = (callback: AppendResult) => void;
+type WriteCallback = (result: AppendResult) => void;
 
 export class IdentityFile {
-  /** What was found at opening; it does not follow what is written. */
+  /** The state found when the files were opened. Later writes do not update it. */
   readonly stored: StoredIdentity;
   readonly #disk: Disk;
-  /** Number of the last copy that was written. */
+  /** The number of the last copy written. */
   #copy = 0;
   #isWriting = false;
   #waiting: NodeIdentity | undefined;
@@ -58,13 +58,13 @@ export class IdentityFile {
   }
 
   /**
-   * Answers `done` when the identity survives whatever happens, never from inside the call. `full`
-   * means that it may be there and that nobody may rely on it. After a problem the node stops:
-   * nobody writes again.
+   * Calls back asynchronously, with `done` once both copies are durable. After `full` the identity
+   * may be on disk, but the caller must not rely on it. After a disk error the node stops, and no
+   * further write is allowed.
    */
   write(identity: NodeIdentity, callback: WriteCallback): void {
-    assert(!this.#hasFailed, "an identity is not written to a disk that failed");
-    assert(this.stored.kind !== "newer", "an identity of a later version is not overwritten");
+    assert(!this.#hasFailed, "cannot write the identity to a disk that failed");
+    assert(this.stored.kind !== "newer", "cannot overwrite an identity of a later version");
     this.#waiting = identity;
     this.#callbacks.push(callback);
     if (!this.#isWriting) this.#writeWaiting();
@@ -124,7 +124,8 @@ export class IdentityFile {
       this.#disk.append(file, [encodeIdentity({ copy, identity })], (appended) => {
         if (appended !== "done") return callback(appended);
         this.#disk.sync(file, (synced) => {
-          // One that was refused leaves its number, and so its file: the whole copy is not touched.
+          // A rejected append leaves the number unchanged, so the retry uses the same file and does
+          // not touch the intact copy.
           this.#copy = copy;
           callback(synced);
         });

@@ -1,22 +1,22 @@
 /**
- * Who a node is, as it is kept beside its rows: what a next process of the node must know so that
- * it never hands out a dot of this one again (law 6).
+ * The identity that a node stores next to its rows. It lets the next boot avoid reissuing any dot
+ * of this one (the principle of unique versions).
  *
- *     clusterId, nodeId   whose data this is: configuration that names another is refused
- *     actor               the identity of the data, drawn anew whenever the data may be older than
- *                         what it handed out
- *     generation          counts the boots, so that peers know the younger of two
- *     leaseEnd            no epoch from here on was ever handed out
- *     bootFloor           dots of epochs up to here may exist elsewhere and be lost here
- *     isClean             the process stopped in order, with everything stored
- *     isSettled           whether its rows may be believed: those that were put back may know what
- *                         the others have forgotten since, until that is found out (`settling.ts`)
- *     place               which directory this was written in; empty when the host cannot tell
- *     rows                how far the rows had come when this was written: at a boot, and at a stop
- *                         in order; undefined when nobody has said so yet
- *     layout              a digest of what its keys were placed by; empty when the host keeps none
+ *     clusterId, nodeId   the owner of the data; a configuration with other IDs is rejected
+ *     actor               identifies the data; replaced whenever the data may be older than the
+ *                         dots that it issued
+ *     generation          counts boots, so that peers can order two boots
+ *     leaseEnd            no epoch at or above this was ever issued
+ *     bootFloor           dots with epochs up to this may exist elsewhere but be lost here
+ *     isClean             the process shut down cleanly with all data stored
+ *     isVerified          false while the rows may be an old copy holding values whose tombstones
+ *                         other nodes have collected (see `restore-check.ts`)
+ *     dirFingerprint      identifies the directory; empty if the host cannot identify it
+ *     rows                the store's ID and write count at the last boot or clean shutdown;
+ *                         undefined if not recorded yet
+ *     layout              a digest of the key placement settings; empty if the host records none
  *
- * It is written before the node says a word, and again before every epoch beyond `leaseEnd`.
+ * It is written before the node sends any message, and again before the lease is extended.
  */
 import type { ActorId } from "../../model/causality/actor.ts";
 import type { StoreMark } from "../../storage/store-mark.ts";
@@ -30,7 +30,10 @@ export interface NodeIdentity {
   readonly bootFloor: number;
   readonly isClean: boolean;
   readonly isVerified: boolean;
-  /** Of one that is not settled: it ran before that was noticed, and may have been told an era. */
+  /**
+   * Set if an unverified node ran before the restore was detected. It may then have learned a GC
+   * epoch that is later than that of its rows.
+   */
   readonly hasLaterGcEpoch?: true;
   readonly dirFingerprint: string;
   readonly rows: StoreMark | undefined;

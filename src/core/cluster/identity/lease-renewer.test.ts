@@ -51,7 +51,7 @@ class Run {
 
   stopClean(): AppendResult | undefined {
     let results: AppendResult | undefined;
-    this.renewer.stopClean({ ...ROWS, writes: 9 }, (callback) => (results = callback));
+    this.renewer.stopClean({ ...ROWS, writes: 9 }, (result) => (results = result));
     this.disk.run();
     return results;
   }
@@ -63,7 +63,7 @@ function onDisk(disk: ScriptedDisk): NodeIdentity {
   return stored.identity;
 }
 
-test("what is settled is durable when that is answered, and stays so", () => {
+test("markVerified is durable when it calls back, and survives a clean stop", () => {
   const disk = new ScriptedDisk();
   const run = new Run(disk);
   assert.equal(onDisk(disk).isVerified, false);
@@ -79,12 +79,12 @@ test("what is settled is durable when that is answered, and stays so", () => {
   assert.equal(onDisk(disk).isVerified, true);
 });
 
-test("a block is durable before it is handed out", () => {
+test("a block is durable before its epochs are issued", () => {
   const { disk, lease, renewer, ...run } = new Run(new ScriptedDisk());
   assert.equal(run.reason, "first");
   const calls = disk.calls.length;
   renewer.extendIfLow();
-  assert.equal(disk.calls.length, calls, "there is enough");
+  assert.equal(disk.calls.length, calls, "the lease is not low yet");
   for (let i = 0; i < LEASE_BLOCK * 0.8; i++) lease.take();
   renewer.extendIfLow();
   renewer.extendIfLow();
@@ -97,7 +97,7 @@ test("a block is durable before it is handed out", () => {
   assert.equal(onDisk(disk.crash()).leaseEnd, lease.end);
 });
 
-test("over many runs, stopped anyhow, no epoch comes twice", () => {
+test("no epoch is issued twice across many clean and unclean stops", () => {
   const taken = new Set<number>();
   let disk = new ScriptedDisk();
   const reasons: string[] = [];
@@ -121,7 +121,7 @@ test("over many runs, stopped anyhow, no epoch comes twice", () => {
   assert.deepEqual(reasons, ["first", ...cycle, ...cycle, ...cycle, "clean", "unclean"]);
 });
 
-test("a full disk ends the lease, and the next try goes on", () => {
+test("a full disk lets the lease run out, and the next attempt extends it", () => {
   const run = new Run(new ScriptedDisk());
   run.take(LEASE_BLOCK - 1);
   run.disk.faults.set("append", "full");
@@ -136,7 +136,7 @@ test("a full disk ends the lease, and the next try goes on", () => {
   assert.equal(run.lease.end, 1 + 2 * LEASE_BLOCK);
 });
 
-test("a problem is reported once, and the lease stays as it was", () => {
+test("a disk error is reported once and leaves the lease unchanged", () => {
   const run = new Run(new ScriptedDisk());
   run.take(LEASE_BLOCK);
   run.disk.faults.set("sync", { problem: "broken" });
@@ -147,10 +147,10 @@ test("a problem is reported once, and the lease stays as it was", () => {
   assert.equal(run.disk.calls.length, calls);
   assert.deepEqual(run.faults, [{ problem: "broken" }]);
   assert.equal(run.lease.take(), undefined);
-  assert.throws(() => run.renewer.stopClean(ROWS, () => {}), /not after a problem/);
+  assert.throws(() => run.renewer.stopClean(ROWS, () => {}), /not after a disk error/);
 });
 
-test("a stop while a block is on its way is clean, and leases it no more", () => {
+test("a stop during an extension is clean and does not lease the new block", () => {
   const run = new Run(new ScriptedDisk());
   run.take(LEASE_BLOCK);
   run.renewer.extendIfLow();
@@ -161,5 +161,5 @@ test("a stop while a block is on its way is clean, and leases it no more", () =>
   assert.equal(stored.rows?.writes, 9);
   assert.equal(stored.leaseEnd, 1 + 2 * LEASE_BLOCK);
   run.renewer.extendIfLow();
-  assert.equal(run.disk.step(), false, "nothing is written behind it");
+  assert.equal(run.disk.step(), false, "no write follows the clean stop");
 });

@@ -1,13 +1,13 @@
 /**
- * Keeps a running node's lease ahead of its epochs, and says at the end that it stopped in order.
+ * Extends a running node's epoch lease before it runs out, and records a clean shutdown.
  *
- *     run       ├──── block ────┤──── block ────┤
+ *     lease     ├──── block ────┤──── block ────┤
  *     epochs    ──────────▶ runs low
- *     disk                  └ write leaseEnd ┘ extend      first durable, then handed out
+ *     disk                  └ write leaseEnd ┘ extend      durable first, then issued
  *
- * A disk without room refuses the next block: the node goes on to the end of its lease, then stops
- * minting, and every later `tend` tries again. After a problem nothing is tried any more, since the
- * node has to stop (law 9).
+ * If the disk is full, the node uses the rest of its lease and then stops issuing epochs. Every
+ * later `extendIfLow` call retries. After a disk error there are no retries, because the node must
+ * stop (fail stop).
  */
 import { assert } from "../../base/assert.ts";
 import { EPOCH_MAX } from "../../model/causality/actor.ts";
@@ -19,11 +19,11 @@ import type { IdentityFile } from "./identity-file.ts";
 import type { NodeIdentity } from "./identity.ts";
 
 export interface LeaseRenewerDeps {
-  /** As it was made durable at boot. */
+  /** The identity that was persisted at boot. */
   readonly identity: NodeIdentity;
   readonly lease: EpochLease;
   readonly file: IdentityFile;
-  /** The next block could not be made durable. */
+  /** Called when the next block could not be persisted. */
   readonly onFault: (fault: "full" | DiskError) => void;
 }
 
@@ -31,20 +31,25 @@ export class LeaseRenewer {
   readonly #lease: EpochLease;
   readonly #file: IdentityFile;
   readonly #onFault: (fault: "full" | DiskError) => void;
-  /** The last one that was asked to be written: it never goes down, whatever became of it. */
+  /** The last identity submitted for writing. It is not rolled back if the write fails. */
   #identity: NodeIdentity;
   #isExtending = false;
   #isStopped = false;
 
   constructor({ identity, lease, file, onFault }: LeaseRenewerDeps) {
-    assert(identity.leaseEnd === lease.end, "lease {}, stored {}", lease.end, identity.leaseEnd);
+    assert(
+      identity.leaseEnd === lease.end,
+      "the lease ends at {}, but the stored identity has {}",
+      lease.end,
+      identity.leaseEnd,
+    );
     this.#identity = identity;
     this.#lease = lease;
     this.#file = file;
     this.#onFault = onFault;
   }
 
-  /** Call it now and then, at the latest within the last fifth of a block. */
+  /** Call this periodically, and at least once during the last fifth of a block. */
   extendIfLow(): void {
     if (!this.#lease.runsLow || this.#isExtending || this.#isStopped) return;
     const leaseEnd = Math.min(this.#lease.end + LEASE_BLOCK, EPOCH_MAX);
@@ -54,18 +59,18 @@ export class LeaseRenewer {
     this.#file.write(this.#identity, (result) => this.#onWritten(leaseEnd, result));
   }
 
-  /** What its rows are worth is found out: for good, when that is answered. */
-  markVerified(callback: (callback: AppendResult) => void): void {
+  /** Records that the restore check is complete. This is durable when the callback gets `done`. */
+  markVerified(callback: (result: AppendResult) => void): void {
     this.#identity = { ...this.#identity, isVerified: true };
     this.#file.write(this.#identity, callback);
   }
 
   /**
-   * The last call, after the engine was closed and has said that everything is durable, up to this
-   * mark.
+   * Records a clean shutdown. Call it last, after the engine has closed and confirmed that all rows
+   * up to this mark are durable.
    */
-  stopClean(rows: StoreMark, callback: (callback: AppendResult) => void): void {
-    assert(!this.#isStopped, "a node stops clean once, and not after a problem");
+  stopClean(rows: StoreMark, callback: (result: AppendResult) => void): void {
+    assert(!this.#isStopped, "stopClean must be called only once, and not after a disk error");
     this.#isStopped = true;
     this.#identity = { ...this.#identity, isClean: true, rows };
     this.#file.write(this.#identity, callback);

@@ -3,7 +3,7 @@ import { test } from "node:test";
 import type { GcEpochReport, RestoreVerdict } from "./restore-check.ts";
 import { RestoreCheck } from "./restore-check.ts";
 
-/** `s7`: settled, in era 7; `u7`: not settled. */
+/** `s7` is a verified member in GC epoch 7, and `u7` is an unverified one. */
 function reportsOf(text: string): readonly GcEpochReport[] {
   return text
     .split(" ")
@@ -15,7 +15,7 @@ const OWN_GC_EPOCH = 5;
 
 const TABLE: readonly (readonly [others: number, answers: string, gives: RestoreVerdict])[] = [
   [0, "", "keep"],
-  // One other: it is more than half.
+  // One other member is a majority.
   [1, "", "wait"],
   [1, "s5", "keep"],
   [1, "s0", "keep"],
@@ -23,7 +23,7 @@ const TABLE: readonly (readonly [others: number, answers: string, gives: Restore
   [1, "s7", "give-up"],
   [1, "u6", "keep"],
   [1, "u7", "operator"],
-  // Two others: half is not enough.
+  // Two other members: half is not enough.
   [2, "s5", "wait"],
   [2, "s9", "wait"],
   [2, "s5 s6", "keep"],
@@ -32,7 +32,7 @@ const TABLE: readonly (readonly [others: number, answers: string, gives: Restore
   [2, "s5 u7", "operator"],
   [2, "u5 u5", "keep"],
   [2, "u5 u9", "operator"],
-  // Four others: three of them are enough.
+  // Four other members: three are enough.
   [4, "s5 s5", "wait"],
   [4, "s5 s5 s5", "keep"],
   [4, "s5 s0 s7", "give-up"],
@@ -44,12 +44,12 @@ const TABLE: readonly (readonly [others: number, answers: string, gives: Restore
 ];
 
 for (const [others, reports, expected] of TABLE) {
-  test(`settling: of ${others} others, "${reports}" to one in era ${OWN_GC_EPOCH}: ${expected}`, () => {
+  test(`restore check: ${others} others, GC epoch ${OWN_GC_EPOCH}, reports "${reports}": ${expected}`, () => {
     assert.equal(new RestoreCheck(OWN_GC_EPOCH, others).verdict(reportsOf(reports)), expected);
   });
 }
 
-test("settling: more than half of the others are needed, and nobody where there are none", () => {
+test("restore check: needs a majority of the other members, or none in a cluster of one", () => {
   const needed = [0, 1, 2, 3, 4, 5].map((others) => new RestoreCheck(0, others).needed);
   assert.deepEqual(needed, [0, 1, 2, 2, 3, 3]);
 });

@@ -1,43 +1,45 @@
 /**
- * What becomes of rows that were put back: an older copy of a disk may hold a value whose tombstone
- * all others have removed since. To them it would look like a write that they have missed.
+ * Decides whether a node may keep rows that were restored from an old copy of its disk. The copy
+ * may hold a value whose tombstone all other nodes have since collected. They would treat that
+ * value as a write that they missed, and the deleted key would reappear.
  *
- *     boot: not settled ─▶ asks the others: which era? ─▶ kept      as they are, joined as ever
- *                              ▲        │              ─▶ given up  aside, and none to begin with
- *                              └─ wait ─┘              ─▶ operator  who may say that they are kept
+ *     unverified boot ─▶ poll GC epochs ─▶ keep      join normally with the rows
+ *                           ▲      │    ─▶ give-up   set the rows aside and start empty
+ *                           └ wait ┘    ─▶ operator  an operator must decide
  *
- * A tombstone is removed when all members have begun two eras, durably, since they vouched for it
- * (`purge/eras.ts`). Take a tombstone that is gone, and a copy that has the value and not the
- * tombstone. The node vouched after the copy was made, so the last era then, m, was not before
- * that of the copy, and all members have begun m + 2. So every member that still has the disk it
- * had then knows an era two later than that of the copy. Where nobody does, nothing was removed.
+ * A tombstone is collected only after all members have durably started two GC epochs since they
+ * confirmed it (see docs/internals/tombstone-gc.md). Suppose that a tombstone is gone, and the copy
+ * has the value but not the tombstone. The node confirmed the tombstone after the copy was made, so
+ * the latest GC epoch at that time, m, is not below that of the copy, and all members have started
+ * m + 2. Every member that still has its disk therefore knows a GC epoch at least two above the
+ * copy's. If none does, no such tombstone was collected.
  *
- * While it asks, the node is away: it answers nobody's question of a round, and no round comes to
- * its end without it. So what it is told stays true until it joins, and then it vouches for the
- * rows it has. An earlier life of it may have answered the last question of a round, and only
- * others are waited for: whoever is one of these has begun m + 1 and says that it may be led to
- * m + 2, or has started anew and refuses to be. Everybody else is in m + 2 already.
+ * While it polls, the node takes no part in GC rounds, and no round completes without it. The
+ * reports therefore stay valid until it joins, after which it confirms only the rows that it has.
+ * An earlier boot may have responded to the last request of a round that now waits only for other
+ * members. Each of those has either started m + 1 and reports that it may be advanced to m + 2, or
+ * has restarted and rejects the advance. All remaining members are already in m + 2.
  *
- * Who is asked may be on a new disk itself, and know no era. More than half of the others must say
- * the same, so it takes as many new disks, none of which has met anybody that remembers (who has,
- * was told the era). One that is not settled knows what its own copy knows: a later era is believed
- * from it as well, but that there is none only when all others have answered, as when a whole
- * cluster is put back.
+ * A polled member may itself have a new disk and know no GC epoch. A majority of the other members
+ * must agree, so a wrong verdict requires that many new disks, none of which has met a member that
+ * knows the GC epoch (it would have learned it). An unverified member knows only the GC epoch of
+ * its own copy. A later GC epoch is accepted from it too, but the absence of one counts only when
+ * all other members have responded, as when a whole cluster is restored.
  *
- * To give up rows, too, more than half must be settled. That does not say that others hold what is
- * in them: whether they do, an operator has to know.
+ * Discarding the rows also requires a verified majority. That does not prove that other nodes hold
+ * the same data; an operator has to know that.
  */
 
-/** What one of the other members says. */
+/** The response of one other member. */
 export interface GcEpochReport {
   readonly gcEpoch: number;
-  /** Its rows are what it left, or were found to be good. */
+  /** The member's rows were not restored, or have passed the restore check. */
   readonly isVerified: boolean;
 }
 
 export type RestoreVerdict = "keep" | "give-up" | "operator" | "wait";
 
-/** So many begin between the vouching of a member and the removal of a tombstone. */
+/** The number of GC epochs that start between confirming a tombstone and collecting it. */
 const TOMBSTONE_GC_EPOCHS = 2;
 
 export class RestoreCheck {
@@ -45,25 +47,25 @@ export class RestoreCheck {
   readonly #others: number;
 
   /**
-   * `ownEra`: that of its rows, 0 when nobody knows it any more. `others`: how many further members
-   * the cluster has.
+   * `ownGcEpoch` is the GC epoch of the local rows, or 0 if it is unknown. `others` is the number
+   * of other members in the cluster.
    */
   constructor(ownGcEpoch: number, others: number) {
     this.#ownGcEpoch = ownGcEpoch;
     this.#others = others;
   }
 
-  /** So many that are settled decide. */
+  /** The number of verified members needed for a verdict. */
   get needed(): number {
     return this.#others === 0 ? 0 : Math.floor(this.#others / 2) + 1;
   }
 
-  /** The era from which on the rows are too old. */
+  /** The lowest reported GC epoch that makes the local rows too old. */
   get staleFromGcEpoch(): number {
     return this.#ownGcEpoch + TOMBSTONE_GC_EPOCHS;
   }
 
-  /** One answer of each member that has answered. */
+  /** Takes one report per member that has responded. */
   verdict(reports: readonly GcEpochReport[]): RestoreVerdict {
     const isRecent = reports.every(({ gcEpoch }) => gcEpoch < this.staleFromGcEpoch);
     const verified = reports.filter(({ isVerified }) => isVerified).length;

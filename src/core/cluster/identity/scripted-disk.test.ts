@@ -1,6 +1,6 @@
 /**
- * A disk for the tests of this room: answers when told to, fails when told to, and forgets at a
- * crash what was not synced.
+ * A fake disk for the identity tests. It completes or fails operations on demand, and loses
+ * unsynced data in a crash.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -11,12 +11,12 @@ export type Call = "append" | "sync" | "remove";
 
 export class ScriptedDisk implements Disk {
   files: Map<string, Uint8Array> = new Map();
-  /** What a crash leaves in the worst case: removals at once, appends only when synced. */
+  /** The worst-case state after a crash: removals apply at once, appends only after a sync. */
   durable: Map<string, Uint8Array> = new Map();
   readonly unreadable: Set<string> = new Set();
-  /** Every call by name and file, in order. */
+  /** Every call with its file name, in order. */
   readonly calls: string[] = [];
-  /** What the next call of a kind answers instead of doing it. */
+  /** The result that the next call of each kind returns instead of taking effect. */
   readonly faults: Map<Call, AppendResult> = new Map();
   #answers: (() => void)[] = [];
 
@@ -52,7 +52,7 @@ export class ScriptedDisk implements Disk {
     });
   }
 
-  /** Lets one answer through; false when nothing is under way. */
+  /** Completes one operation. Returns false if none is pending. */
   step(): boolean {
     const answer = this.#answers.shift();
     answer?.();
@@ -63,7 +63,7 @@ export class ScriptedDisk implements Disk {
     while (this.step());
   }
 
-  /** The machine lost power: what is under way is never answered. */
+  /** Simulates a power failure. Pending operations never complete. */
   crash(): ScriptedDisk {
     const after = new ScriptedDisk();
     after.files = new Map(this.durable);
@@ -80,7 +80,7 @@ export class ScriptedDisk implements Disk {
   }
 }
 
-test("the scripted disk forgets what was not synced", () => {
+test("the scripted disk loses unsynced data in a crash", () => {
   const disk = new ScriptedDisk();
   disk.append("a", [Uint8Array.of(1), Uint8Array.of(2)], () => {});
   disk.run();

@@ -1,10 +1,10 @@
 /**
- * How well this node believes itself to be: 0 is healthy, each step up makes it more patient.
+ * Lifeguard's local health score. Zero is healthy, and each step up lengthens the probe timers.
  *
- * A node whose own messages are late sees failures everywhere. So every sign that the trouble is
- * its own (a probe that failed although nobody else could say so, helpers that did not even send
- * their nack, an accusation it had to refute, a stall of its own) raises the score, every probe
- * that succeeds lowers it, and its probe interval and timeout are as many times longer.
+ * A node whose own messages are delayed sees failures everywhere. The score therefore rises with
+ * every sign of a local problem: a failed probe with no helper to confirm it, helpers that sent no
+ * nack, an accusation that had to be refuted, or a local stall. Every successful probe lowers it.
+ * The probe interval and timeout are multiplied by the score plus one.
  */
 export class Awareness {
   readonly #max: number;

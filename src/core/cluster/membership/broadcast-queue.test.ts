@@ -15,7 +15,7 @@ function ids(updates: readonly GossipUpdate[]): string[] {
   return updates.map(({ id }) => id);
 }
 
-test("what was told least goes first, and among equals what waits longest", () => {
+test("the least sent update goes first, then the longest waiting", () => {
   const updates = new BroadcastQueue();
   updates.add(update("a"));
   updates.add(update("b"));
@@ -24,7 +24,7 @@ test("what was told least goes first, and among equals what waits longest", () =
   assert.deepEqual(ids(updates.take(1_000, 3)), ["c", "a", "b"]);
 });
 
-test("a rumour is dropped when it was told to the limit", () => {
+test("an update is dropped when it reaches the transmit limit", () => {
   const updates = new BroadcastQueue();
   updates.add(update("a"));
   for (let sent = 0; sent < 4; sent++) assert.equal(updates.take(1_000, 4).length, 1);
@@ -32,7 +32,7 @@ test("a rumour is dropped when it was told to the limit", () => {
   assert.deepEqual(updates.take(1_000, 4), []);
 });
 
-test("newer news replaces older and is told from the start", () => {
+test("a newer update replaces the older one and resets the transmit count", () => {
   const updates = new BroadcastQueue();
   updates.add(update("a"));
   updates.take(1_000, 2);
@@ -42,7 +42,7 @@ test("newer news replaces older and is told from the start", () => {
   assert.equal(updates.size, 1);
 });
 
-test("a packet takes what fits, and the rest has its turn", () => {
+test("a packet takes the updates that fit, and the rest go in later packets", () => {
   const updates = new BroadcastQueue();
   const bytes = updateBytes(update("a"));
   for (const id of "abcdefgh") updates.add(update(id));

@@ -1,13 +1,12 @@
 /**
- * News on its way out: the latest that is to be told of each member, told a limited number of
- * times.
+ * The queue of outgoing gossip updates. Each update is sent a limited number of times.
  *
- *     told 0 times │ n7 dead │ n3 alive │       first what was told least, then what waits longest
- *     told 1 time  │ n9 suspect │
- *     …                                        told to the limit: dropped
+ *     sent 0 times │ n7 dead │ n3 alive │       least sent first, then longest waiting
+ *     sent 1 time  │ n9 suspect │
+ *     …                                         sent up to the limit: dropped
  *
- * There is one rumour a member, so newer news replaces older and the queue cannot outgrow the
- * members. A packet takes them in this order until one does not fit.
+ * The queue holds one update per member, so a newer update replaces an older one and the queue
+ * cannot outgrow the member list. A packet takes updates in this order until one does not fit.
  */
 import type { GossipUpdate } from "./messages.ts";
 import { NO_UPDATES, updateBytes } from "./messages.ts";
@@ -21,7 +20,7 @@ interface Entry {
 
 export class BroadcastQueue {
   readonly #byId: Map<NodeId, Entry> = new Map();
-  /** By how often they were told; each in the order in which they came to be. */
+  /** Entries indexed by transmit count, each tier in insertion order. */
   readonly #tiers: Map<NodeId, Entry>[] = [];
 
   get size(): number {
@@ -42,7 +41,7 @@ export class BroadcastQueue {
     this.#tiers[entry.transmits]!.delete(id);
   }
 
-  /** What to tell in a packet with so much room; counts as told. */
+  /** Returns the updates for a packet with `bytesMax` free bytes, and counts them as sent. */
   take(bytesMax: number, limit: number): readonly GossipUpdate[] {
     if (this.#byId.size === 0) return NO_UPDATES;
     const taken: Entry[] = [];

@@ -1,9 +1,10 @@
 /**
- * What a node observed of the other members. All of it is opinion: liveness is not ownership (law
- * 5), so nothing here changes who owns a key.
+ * Events emitted by the failure detector. They reflect only this node's view and never change the
+ * ownership of a key (liveness is not ownership).
  *
- * Most facts are somebody's fate. Those that name an intruder are alarms, and said once in a while
- * however often the intruder knocks: two processes of one identity would hand out the same dots.
+ * Most events report a change in a member's state. Events about rejected or cloned nodes are
+ * alarms, because two processes with one identity would issue the same dots. Alarms are
+ * rate-limited regardless of how many messages the offending node sends.
  */
 import type { MemberState, MemberRejectionReason } from "./messages.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
@@ -12,39 +13,39 @@ export type MembershipEvent =
   | {
       readonly kind: "member-changed";
       readonly member: NodeId;
-      /** Undefined for a member not heard of before. */
+      /** Undefined for a previously unknown member. */
       readonly before: MemberState | undefined;
       readonly state: MemberState;
       readonly generation: number;
       readonly incarnation: number;
-      /** Who told: this node's own verdict, the member itself or its accuser, a gossip, a sync. */
+      /** The source: this node's own verdict, gossip (also from the member), or a sync. */
       readonly by: "self" | "gossip" | "sync";
     }
-  /** Dead for so long, and in no layout, that it is not remembered. */
+  /** A member that is not in the layout was down for `forgetAfterMs` and has been dropped. */
   | { readonly kind: "member-reaped"; readonly member: NodeId }
-  /** No room for another member. */
+  /** The member table is full. */
   | { readonly kind: "member-ignored"; readonly member: NodeId; readonly membersMax: number }
-  /** Somebody accused this node, and it said no. */
+  /** This node refuted an accusation against itself. */
   | { readonly kind: "accusation-refuted"; readonly incarnation: number }
-  /** This node's own timer fired this late: it accuses nobody before it has caught up. */
+  /** A local timer fired `lateMs` late. The node accuses no member until it has caught up. */
   | { readonly kind: "stall-detected"; readonly lateMs: number }
   | { readonly kind: "awareness-changed"; readonly score: number }
-  /** A node that is not listened to, and was told why. */
+  /** This node rejected a message and sent the reason to its sender. */
   | {
       readonly kind: "member-rejected";
       readonly from: NodeId;
       readonly reason: MemberRejectionReason;
     }
-  /** A peer does not listen to this node. All reasons but the first mean: stop. */
+  /** A peer rejected this node. Every reason except `wrong-cluster` means that it must stop. */
   | { readonly kind: "rejected-by"; readonly peer: NodeId; readonly reason: MemberRejectionReason }
   /**
-   * Two boots of one id and generation are alive at once, or, of this node's own id, a later one.
-   * The one with the lower generation stops; of equal generations both stop.
+   * Two processes run with the same ID and generation, or a later generation of this node's own ID
+   * is running. The process with the lower generation stops. With equal generations, both stop.
    */
   | {
       readonly kind: "clone-detected";
       readonly member: NodeId;
       readonly generation: number;
-      /** The generation that was known before. */
+      /** The previously known generation. */
       readonly known: number;
     };

@@ -1,8 +1,9 @@
 /**
- * How news leaves: in every packet there is room in, and in a packet of its own to a few members at
- * every tick while there is any.
+ * Disseminates gossip updates. They are piggybacked on every packet that has space, and sent to a
+ * few random members in every gossip interval while any are queued.
  *
- * The dead are told for a while too. Some of them are not dead, and this is how they hear of it.
+ * Dead members also receive gossip for a while, so that a member that was wrongly declared dead can
+ * refute it.
  */
 import { type DeadlineTarget, Deadline } from "../../base/deadlines.ts";
 import type { Instant } from "../../base/instant.ts";
@@ -22,7 +23,7 @@ export class Gossiper implements DeadlineTarget {
     this.#env = env;
   }
 
-  /** Rumours that are still to be told. */
+  /** The number of updates that are still to be sent. */
   get pending(): number {
     return this.#queue.size;
   }
@@ -38,7 +39,7 @@ export class Gossiper implements DeadlineTarget {
     this.#queue.drop(id);
   }
 
-  /** What rides along in a packet, after what must be in it. */
+  /** Returns the updates to attach to a packet, starting with `first` if it is given. */
   piggyback(first: GossipUpdate | undefined): readonly GossipUpdate[] {
     const { config, members } = this.#env;
     const limit = retransmitLimit(config.retransmitMult, members.clusterSize);
@@ -47,15 +48,15 @@ export class Gossiper implements DeadlineTarget {
     return [first, ...this.#queue.take(bytesLeft - updateBytes(first), limit)];
   }
 
-  /** A packet to each of a few members, now. */
+  /** Sends a gossip packet to each of a few random members. */
   gossipRound(now: Instant): void {
     const { config, random, members, effects, self } = this.#env;
     const isTarget = (member: ClusterMember): boolean =>
       isUp(member) || (member.state === "dead" && now - member.sinceMs < config.gossipToDeadMs);
     for (const { id } of members.pick(random, config.gossipNodes, isTarget)) {
-      const queue = this.piggyback(undefined);
-      if (queue.length === 0) return;
-      effects.send(id, gossip(self.sender, queue));
+      const updates = this.piggyback(undefined);
+      if (updates.length === 0) return;
+      effects.send(id, gossip(self.sender, updates));
     }
   }
 

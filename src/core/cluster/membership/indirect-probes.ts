@@ -1,12 +1,12 @@
 /**
- * Probes made for somebody else who got no answer.
+ * Probes a member on behalf of another node whose direct probe timed out.
  *
- *     asker ── probe-for 7 (target) ──▶ here ── probe 31 ──▶ target
- *     asker ◀──────────── probe-ack 7 ── here ◀─ probe-ack 31 ──
- *     asker ◀─ probe-nack 7 ── here                         "I am well and heard you; it is silent"
+ *     requester ── indirect-probe 7 (target) ──▶ this node ── probe 31 ──────▶ target
+ *     requester ◀───────────────── probe-ack 7 ─ this node ◀─ probe-ack 31 ─── target
+ *     requester ◀──────────────── probe-nack 7 ─ this node    (the target is unresponsive)
  *
- * The nack leaves after four fifths of the timeout, so that it arrives before the asker judges. An
- * answer that comes after it is still passed on.
+ * The nack is sent after 80% of the probe timeout, so that it arrives before the requester reaches
+ * its verdict. An ack that arrives after the nack is still forwarded.
  */
 import { type DeadlineTarget, Deadline } from "../../base/deadlines.ts";
 import type { Instant } from "../../base/instant.ts";
@@ -20,7 +20,7 @@ const NACK_TIMEOUT_RATIO = 0.8;
 export class IndirectProbes {
   readonly #env: MembershipEnv;
   readonly #gossiper: Gossiper;
-  /** By the sequence of this node's own probe. */
+  /** Keyed by the sequence number of this node's own probe. */
   readonly #open: Map<number, IndirectProbe> = new Map();
 
   constructor(env: MembershipEnv, gossiper: Gossiper) {
@@ -35,7 +35,7 @@ export class IndirectProbes {
   onRequest(now: Instant, requester: NodeId, requesterSequence: number, target: NodeId): void {
     const { config, random, effects, self, members } = this.#env;
     if (members.get(target) === undefined) return;
-    // Without room there is neither a probe nor a nack: the asker will take it for what it is.
+    // At the limit, send neither a probe nor a nack. The requester sees an unresponsive helper.
     if (this.#open.size >= config.relaysMax) return;
     const sequence = random.next();
     if (this.#open.has(sequence)) return;

@@ -1,8 +1,9 @@
 /**
- * What this node says of itself: its boot, its incarnation, and whether it has left.
+ * This node's own membership state: its boot, its incarnation, and whether it has left.
  *
- * Nobody else raises an incarnation. Whoever is accused outbids the accusation, and the order of
- * `members.ts` does the rest. A node that has left refutes nothing any more.
+ * Only a node itself increments its incarnation. It refutes an accusation with a higher
+ * incarnation, which wins under the ordering in `members.ts`. A node that has left no longer
+ * refutes.
  */
 import { assert } from "../../base/assert.ts";
 import { hash32OfString } from "../../base/hash.ts";
@@ -14,7 +15,7 @@ const CLUSTER_SEED = 0x6772_6d65;
 export interface LocalMemberIdentity {
   readonly self: NodeId;
   readonly clusterId: string;
-  /** Of this boot, from 1. */
+  /** The generation of this boot, starting at 1. */
   readonly generation: number;
   readonly address: string;
 }
@@ -26,7 +27,11 @@ export class LocalMember {
   #hasLeft = false;
 
   constructor({ self, clusterId, generation, address }: LocalMemberIdentity, boot: number) {
-    assert(Number.isSafeInteger(generation) && generation >= 1, "a boot of number {}", generation);
+    assert(
+      Number.isSafeInteger(generation) && generation >= 1,
+      "invalid generation {}",
+      generation,
+    );
     this.id = self;
     this.address = address;
     const cluster = hash32OfString(clusterId, CLUSTER_SEED);
@@ -59,7 +64,7 @@ export class LocalMember {
     this.#hasLeft = true;
   }
 
-  /** Outbids an accusation of this incarnation. */
+  /** Raises the incarnation above the accused one. */
   refute(accused: number): void {
     const incarnation = Math.max(this.#sender.incarnation, accused) + 1;
     this.#sender = { ...this.#sender, incarnation };

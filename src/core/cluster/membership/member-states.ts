@@ -1,17 +1,17 @@
 /**
- * What this node holds of the others, and what changes its mind.
+ * Applies state changes to this node's view of the other members.
  *
- *     its own probe failed     suspect, in the name of this node
- *     gossip                   believed as it is, if newer
- *     a sync                   believed too, but somebody else's dead is only a suspect here: their
- *                              state may be as old as the partition that has just healed
- *     the member itself        it speaks, so it is alive as it says
- *     time                     a suspicion is over: dead, in the name of this node
- *     somebody held dead       accuses nobody but this node: who hears nobody thinks all are dead,
- *                              and refutes that first if it can
+ *     own probe failed      suspect, with this node as the accuser
+ *     gossip                applied as is, if it is newer
+ *     sync                  also applied, but dead becomes suspect: the sender's state may date
+ *                           from a network partition that has just healed
+ *     any message           its sender is alive, at the generation and incarnation in the message
+ *     suspicion timeout     dead, by this node's verdict
+ *     sender marked dead    its accusations are ignored, except against this node: a node that
+ *                           receives nothing considers every member dead, so it must refute first
  *
- * What is said of this node itself is answered: an accusation is refuted. A boot of its own id that
- * it does not know is a clone, or makes this node one.
+ * An accusation against this node is refuted. An unknown boot with this node's ID means that one of
+ * the two processes is a clone.
  */
 import type { Instant } from "../../base/instant.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
@@ -28,7 +28,7 @@ export class MemberStates {
   readonly #env: MembershipEnv;
   readonly #gossiper: Gossiper;
   readonly #peerFilter: PeerFilter;
-  /** A member is alive that was not, or was not known: there is much to tell each other. */
+  /** Called when a down or unknown member becomes alive, so that both can exchange full state. */
   readonly #onReturned: (now: Instant, id: NodeId) => void;
 
   constructor(
@@ -43,7 +43,7 @@ export class MemberStates {
     this.#onReturned = onReturned;
   }
 
-  /** What a member has to say of others; after `hearSpeaker`. */
+  /** Applies the updates in a message. Call it after `applySender`. */
   applyAll(
     now: Instant,
     from: NodeId,
@@ -76,7 +76,7 @@ export class MemberStates {
     }
   }
 
-  /** Every message is its sender's claim to be alive. */
+  /** Treats a message as its sender's claim to be alive. */
   applySender(now: Instant, from: NodeId, sender: SenderInfo): void {
     const { generation, boot, incarnation } = sender;
     const known = this.#env.members.get(from);
@@ -87,14 +87,14 @@ export class MemberStates {
       generation,
       boot,
       incarnation,
-      // Where it is, it says in its greeting, and in what it tells of itself.
+      // The address comes from the member's handshake and its own gossip updates.
       address: "",
       accuser: "",
     };
     this.apply(now, claim, "gossip");
   }
 
-  /** Nobody's silence of the time in which this node was not there counts. */
+  /** Restarts all suspicion timers, because the time that this node was stalled must not count. */
   restartSuspicions(now: Instant): void {
     for (const { suspicion } of this.#env.members.values()) suspicion?.restart(now);
   }
@@ -118,15 +118,15 @@ export class MemberStates {
       awareness.adjust(1);
       effects.emit({ kind: "accusation-refuted", incarnation: self.sender.incarnation });
     }
-    // An old accusation was refuted before, but whoever repeats it has not heard of that.
+    // Broadcast even for an old accusation, because its sender has missed the refutation.
     this.#gossiper.broadcast(now, self.update);
   }
 
   #applyUnknownMember(now: Instant, update: GossipUpdate, by: UpdateSource): void {
     const { members, config } = this.#env;
     const { id, state, address } = update;
-    // Whoever is dead or gone and was not known need not become known. An accusation in a gossip
-    // does not say where its victim is.
+    // An unknown member that is dead or has left is not worth adding. A gossiped accusation carries
+    // no address for the accused member.
     if (state === "dead" || state === "left") return;
     if (state === "suspect" && by === "gossip") return;
     if (members.count >= config.membersMax) return this.#peerFilter.onMemberLimit(id);
@@ -164,7 +164,7 @@ export class MemberStates {
   #suspect(now: Instant, member: ClusterMember, accuser: NodeId | ""): void {
     const { config, members, deadlines } = this.#env;
     const { clusterSize } = members;
-    // Of a member that was never heard of nobody else says anything.
+    // No other node can confirm a suspicion of a member that has never been seen.
     const confirmationsNeeded =
       member.generation === 0 ? 0 : requiredConfirmations(config.suspicionMult, clusterSize);
     const onExpired = (at: Instant): void => this.#onSuspicionExpired(at, member);
@@ -196,18 +196,17 @@ function asSuspect(update: GossipUpdate): GossipUpdate {
 }
 
 /**
- * Where members can be reached, by their own words: in a greeting, or in a rumour of themselves.
+ * Records the address that a member announced in a handshake or gossip update. Returns true if the
+ * address changed.
  *
- *     boot 4 at db2:7400  ─▶  boot 5 at db7:7400  ─▶  a late rumour: boot 4 at db2:7400
- *                             followed                 ignored
+ *     generation 4 at db2:7400  ─▶  generation 5 at db7:7400  ─▶  late: generation 4 at db2:7400
+ *                                   adopted                       ignored
  *
- * An address is one boot's, and stays the same for as long as it runs. So the word of a later boot
- * replaces that of an earlier one, never the other way round; of one boot the first word counts,
- * since another one is a clone's. What was only written down, in the settings, is replaced by any.
- * A member of the ring that has moved is contacted at once.
+ * An address is fixed for the duration of a boot. A later generation's address therefore replaces
+ * an earlier one's, never the reverse. Within a generation the first address wins, since a
+ * different one must come from a clone. Any announced address replaces a configured one. A layout
+ * member that has moved is contacted immediately.
  */
-
-/** True when it is news: the member is somewhere else than this node believed. */
 export function updateAddress(
   { effects }: MembershipEnv,
   member: ClusterMember,

@@ -1,15 +1,14 @@
 /**
- * The members that this node knows of, beside itself.
+ * The table of all members known to this node, excluding itself.
  *
- * Members of the ring come from the layout and are never forgotten, dead or alive: an island that
- * forgot the rest of its cluster would never look for it again. Others come from what was heard.
+ * Members of the layout are never dropped, even when dead: an isolated group that forgot the rest
+ * of its cluster would never try to reach it again. Other members are learned through gossip.
  *
- * What is said of a member has a place in one order, and the highest wins, whoever hears it in
- * whatever sequence:
+ * Updates about a member are totally ordered, and the highest wins regardless of arrival order:
  *
  *     generation, incarnation, then alive < suspect < dead < left
  *
- *     alive 3.0  <  suspect 3.0  <  dead 3.0  <  alive 3.1 (refuted)  <  alive 4.0 (booted again)
+ *     alive 3.0  <  suspect 3.0  <  dead 3.0  <  alive 3.1 (refuted)  <  alive 4.0 (restarted)
  */
 import { assert } from "../../base/assert.ts";
 import type { Instant } from "../../base/instant.ts";
@@ -18,7 +17,7 @@ import type { NodeId } from "../../model/ring/node-id.ts";
 import { type MemberState, type GossipUpdate, MEMBER_STATES } from "./messages.ts";
 import type { Suspicion } from "./suspicion.ts";
 
-/** A member as somebody else may name it. */
+/** A member's ID and address, as given by the layout or the configuration. */
 export interface MemberAddress {
   readonly id: NodeId;
   readonly address: string;
@@ -26,17 +25,17 @@ export interface MemberAddress {
 
 export interface ClusterMember {
   readonly id: NodeId;
-  /** Empty when nobody has said it. Changed by `locate` alone. */
+  /** Empty if unknown. Announced addresses are applied only through `updateAddress`. */
   address: string;
-  /** The boot that said it; 0 for one that was only written down. */
+  /** The generation that announced the address, or 0 for a configured address. */
   addressGeneration: number;
-  /** Of a member that was never heard of, the benefit of the doubt. */
+  /** A member that has never been seen starts as alive. */
   state: MemberState;
-  /** 0: never heard of. */
+  /** 0 if the member has never been seen. */
   generation: number;
   boot: number;
   incarnation: number;
-  /** When it came into this state. */
+  /** When the member entered this state. */
   sinceMs: Instant;
   isInLayout: boolean;
   suspicion: Suspicion | undefined;
@@ -44,11 +43,11 @@ export interface ClusterMember {
 
 export class Members {
   readonly #byId: Map<NodeId, ClusterMember> = new Map();
-  /** The same members in no order: picking shuffles it. */
+  /** The same members in arbitrary order. `pick` shuffles this array. */
   readonly #pool: ClusterMember[] = [];
   #leftCount = 0;
 
-  /** This node and all others but those who left: the size of the cluster as timeouts see it. */
+  /** The size that timeouts scale with: this node plus all members that have not left. */
   get clusterSize(): number {
     return 1 + this.#pool.length - this.#leftCount;
   }
@@ -66,7 +65,7 @@ export class Members {
   }
 
   add(now: Instant, { id, address }: MemberAddress, isInLayout: boolean): ClusterMember {
-    assert(!this.#byId.has(id), "{} is a member already", id);
+    assert(!this.#byId.has(id), "{} is already a member", id);
     const member: ClusterMember = {
       id,
       address,
@@ -100,7 +99,7 @@ export class Members {
     member.sinceMs = now;
   }
 
-  /** Up to `count` different members that are wanted, every choice equally likely. */
+  /** Picks up to `count` distinct matching members uniformly at random. */
   pick(
     random: Random,
     count: number,
@@ -123,21 +122,27 @@ export function isUp(member: ClusterMember): boolean {
   return member.state === "alive" || member.state === "suspect";
 }
 
-/** Negative when the rumour is older than what is known, 0 when it is the same, else positive. */
+/**
+ * Returns a negative number if the update is older than the known state, 0 if it is the same, and a
+ * positive number if it is newer.
+ */
 export function compareUpdate(update: GossipUpdate, member: ClusterMember): number {
   if (update.generation !== member.generation) return update.generation - member.generation;
   if (update.incarnation !== member.incarnation) return update.incarnation - member.incarnation;
   return MEMBER_STATES.indexOf(update.state) - MEMBER_STATES.indexOf(member.state);
 }
 
-/** What this node would tell of a member. Where an earlier boot of it was is no news. */
+/** Returns the gossip update for a member. An address from an earlier generation is omitted. */
 export function updateOf(member: ClusterMember): GossipUpdate {
   const { id, state, generation, boot, incarnation } = member;
   const address = member.addressGeneration === generation ? member.address : "";
   return { id, state, generation, boot, incarnation, address, accuser: "" };
 }
 
-/** What is held against a member, to be told to itself first; nothing when nothing is. */
+/**
+ * Returns the update that marks a member suspect or dead, if any. Messages to that member carry it
+ * first.
+ */
 export function accusationOf(member: ClusterMember): GossipUpdate | undefined {
   const isAccused = member.state === "suspect" || member.state === "dead";
   return isAccused && member.generation > 0 ? updateOf(member) : undefined;

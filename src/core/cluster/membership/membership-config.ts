@@ -1,38 +1,38 @@
 /**
- * The knobs of membership, with the values for a local network.
+ * Failure detector settings, with defaults for a local network.
  *
- * The three intervals set what detection costs and how fast it is; the multipliers set how sure it
- * is. docs/internals/membership.md says what these values measured.
+ * The three intervals determine the cost and speed of detection, and the multipliers determine its
+ * accuracy. docs/internals/membership.md has measurements for the defaults.
  */
 export interface MembershipConfig {
   /** One member is probed in each interval. */
   readonly probeIntervalMs: number;
-  /** After so much silence others are asked to try. */
+  /** The time without an ack after which indirect probes are requested. */
   readonly probeTimeoutMs: number;
   readonly indirectProbes: number;
   readonly gossipIntervalMs: number;
-  /** Members that hear of news at every tick. */
+  /** The number of members that receive queued updates in each gossip interval. */
   readonly gossipNodes: number;
-  /** The dead hear gossip for so long, since some are not. */
+  /** How long dead members still receive gossip, in case they are alive. */
   readonly gossipToDeadMs: number;
-  /** How often everything is exchanged with one member; seldom in large clusters. */
+  /** The interval between full state exchanges with one member. It grows in large clusters. */
   readonly pushPullIntervalMs: number;
-  /** The shortest suspicion, in probe intervals of a small cluster. */
+  /** The minimum suspicion timeout in a small cluster, in probe intervals. */
   readonly suspicionMult: number;
-  /** The longest, in shortest ones. */
+  /** The maximum suspicion timeout, as a multiple of the minimum. */
   readonly suspicionMaxMult: number;
-  /** How unwell a node may believe itself to be. */
+  /** The maximum local health score. See `Awareness`. */
   readonly awarenessMax: number;
-  /** How often a rumour is told, times the digits of the number of members. */
+  /** An update is sent this many times per decimal digit of the cluster size. */
   readonly retransmitMult: number;
-  /** How often seeds and dead members of the ring are contacted, for ever. */
+  /** The longest interval between attempts to contact the seeds, and the housekeeping interval. */
   readonly rejoinIntervalMs: number;
-  /** The dead that are in no layout are forgotten after so long. */
+  /** How long a dead or departed member that is not in the layout is remembered. */
   readonly forgetAfterMs: number;
   readonly membersMax: number;
-  /** A message with rumours in it, as a frame. */
+  /** The maximum frame size of a probe or gossip message, including its updates. */
   readonly packetBytesMax: number;
-  /** Indirect probes made for others at one time. */
+  /** The maximum number of concurrent indirect probes on behalf of other nodes. */
   readonly relaysMax: number;
 }
 
@@ -79,7 +79,7 @@ const BOUNDS: { readonly [Field in keyof MembershipConfig]: Bound } = {
   relaysMax: { min: 0, max: 65_536 },
 };
 
-/** The defaults with the given fields over them, or the sentence that says which cannot be. */
+/** Applies the overrides to the defaults, or returns a message that names the invalid setting. */
 export function membershipConfig(
   overrides: Partial<MembershipConfig>,
 ): MembershipConfig | { readonly problem: string } {
@@ -100,7 +100,7 @@ export function membershipConfig(
   if (probeTimeoutMs < probeIntervalMs) return config;
   return {
     problem:
-      `membership.probeTimeoutMs ${probeTimeoutMs} must be below ` +
-      `probeIntervalMs ${probeIntervalMs}: others need the rest of the interval`,
+      `membership.probeTimeoutMs ${probeTimeoutMs} must be below probeIntervalMs ` +
+      `${probeIntervalMs}: indirect probes need the rest of the interval`,
   };
 }

@@ -1,6 +1,4 @@
-/**
- * What the parts of membership share: one table, one wheel of deadlines, one view of themselves.
- */
+/** The state shared by all parts of the failure detector, such as the member table and timers. */
 import type { Random } from "../../base/random.ts";
 import type { DeadlineWheel } from "../../base/deadlines.ts";
 import type { MembershipEvent } from "./events.ts";
@@ -11,11 +9,14 @@ import type { Members } from "./members.ts";
 import type { MembershipConfig } from "./membership-config.ts";
 import type { LocalMember } from "./local-member.ts";
 
-/** The doors out: they record, return nothing, and never call back in. */
+/** The detector's outputs. They only record the call, return nothing and never call back in. */
 export interface MembershipEffects {
-  /** Best effort. */
+  /** Sends a message on a best-effort basis. */
   send(to: NodeId, message: MembershipMessage): void;
-  /** Connect to this member, or to whoever is at this address: `onLocated` says who it was. */
+  /**
+   * Connects to an address, optionally expecting a specific member there. The result arrives
+   * through `Membership.onAddress` and `Membership.onConnected`.
+   */
   contact(address: string, member: NodeId | undefined): void;
   emit(event: MembershipEvent): void;
 }

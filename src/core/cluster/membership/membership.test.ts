@@ -1,4 +1,4 @@
-/** One member, spoken to by hand. */
+/** Tests a single `Membership` instance with hand-written messages. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Random } from "../../base/random.ts";
@@ -53,7 +53,7 @@ class Harness {
     return this.sent[0]!.message.sender;
   }
 
-  /** As a peer of this cluster would say it. */
+  /** Returns the sender header of a peer in the same cluster. */
   sender(generation = 1, boot = 7, incarnation = 0): SenderInfo {
     return { cluster: this.self.cluster, generation, boot, incarnation };
   }
@@ -66,7 +66,7 @@ class Harness {
     this.membership.receive(this.now, from, messages.sync(this.sender(), false, updates));
   }
 
-  /** Every deadline when it is due, and everybody but these answers every probe. */
+  /** Fires every deadline on time. All members except `unresponsive` acknowledge probes. */
   run(ms: number, unresponsive: readonly NodeId[] = []): void {
     const until = this.now + ms;
     for (;;) {
@@ -102,7 +102,7 @@ function stateUpdate(
   return { id, state, generation: 1, boot: 7, incarnation, address: "", accuser };
 }
 
-test("what is said of a member has one order", () => {
+test("updates about a member are totally ordered", () => {
   const harness = new Harness();
   const steps: readonly [MemberState, number, MemberState][] = [
     ["alive", 0, "alive"],
@@ -127,14 +127,14 @@ test("what is said of a member has one order", () => {
   assert.equal(harness.state(A), "alive");
 });
 
-test("a sync never kills: somebody else's dead is a suspect here", () => {
+test("a dead state in a sync only makes the member suspect", () => {
   const harness = new Harness();
   harness.sync(B, [stateUpdate(A, "dead"), stateUpdate(C, "left")]);
   assert.equal(harness.state(A), "suspect");
   assert.equal(harness.state(C), "left");
 });
 
-test("an accusation is refuted by a higher incarnation, with the next packet", () => {
+test("an accusation is refuted with a higher incarnation in the next packet", () => {
   const harness = new Harness();
   const accusation = {
     ...stateUpdate(SELF, "suspect", 4, B),
@@ -149,14 +149,14 @@ test("an accusation is refuted by a higher incarnation, with the next packet", (
   assert.equal(harness.membership.awareness, 1);
 });
 
-test("an accusation of an earlier boot, or an old one, costs no incarnation", () => {
+test("an accusation of an earlier generation does not raise the incarnation", () => {
   const harness = new Harness();
   harness.gossip(B, [{ ...stateUpdate(SELF, "dead", 9), generation: 4 }]);
   assert.equal(harness.membership.view(SELF)?.incarnation, 0);
   assert.equal(harness.membership.awareness, 0);
 });
 
-test("silence: helpers are asked, then suspicion, then death", () => {
+test("an unresponsive member is probed indirectly, suspected, then declared dead", () => {
   const harness = new Harness();
   harness.run(10_000);
   harness.run(60_000, [A]);
@@ -173,7 +173,7 @@ test("silence: helpers are asked, then suspicion, then death", () => {
   assert.equal(scores[0], 3);
 });
 
-test("silence that a late timer noticed is no silence", () => {
+test("a probe whose timer fired late does not cause a suspicion", () => {
   for (const [endMs, state] of [
     [1_001, "suspect"],
     [1_700, "alive"],
@@ -191,7 +191,7 @@ test("silence that a late timer noticed is no silence", () => {
   }
 });
 
-test("a probe of a suspect brings the suspicion along", () => {
+test("a probe of a suspect carries the accusation", () => {
   const harness = new Harness([A]);
   harness.gossip(A, []);
   harness.gossip(B, [stateUpdate(A, "suspect", 0, C)]);
@@ -202,7 +202,7 @@ test("a probe of a suspect brings the suspicion along", () => {
   assert.deepEqual([updates[0]?.id, updates[0]?.state], [A, "suspect"]);
 });
 
-test("a helper passes the answer on, and says so when there is none", () => {
+test("a helper forwards the ack, or sends a nack if there is none", () => {
   const harness = new Harness();
   const request = messages.indirectProbeRequest(harness.sender(), 77, A, []);
   harness.membership.receive(harness.now, B, request);
@@ -221,7 +221,7 @@ test("a helper passes the answer on, and says so when there is none", () => {
   assert.ok(nack.message.kind === "probe-nack" && nack.message.sequence === 77);
 });
 
-test("nobody is probed for others who is not a member", () => {
+test("indirect probes of non-members are ignored", () => {
   const harness = new Harness();
   const from = harness.sent.length;
   for (const target of [SELF, nodeId("stranger"), nodeId("gone")]) {
@@ -234,7 +234,7 @@ test("nobody is probed for others who is not a member", () => {
   assert.equal(harness.sent.length, from);
 });
 
-test("helpers that nack spare this node the blame", () => {
+test("nacks from helpers keep the awareness score at zero", () => {
   const harness = new Harness();
   harness.run(10_000);
   for (let step = 0; step < 240; step++) {
@@ -250,7 +250,7 @@ test("helpers that nack spare this node the blame", () => {
   assert.equal(harness.membership.awareness, 0);
 });
 
-test("another cluster, a removed id and an older boot are refused by name", () => {
+test("another cluster, a removed ID, an older generation and a clone are rejected with a reason", () => {
   const harness = new Harness();
   harness.gossip(A, [], harness.sender(3));
   const cases = [
@@ -275,7 +275,7 @@ test("another cluster, a removed id and an older boot are refused by name", () =
   assert.equal(harness.state(nodeId("gone")), undefined);
 });
 
-test("two boots of one id and generation are an alarm, said once", () => {
+test("two boots with one ID and generation raise a single alarm", () => {
   const harness = new Harness();
   harness.gossip(A, []);
   for (let time = 0; time < 5; time++) {
@@ -285,7 +285,7 @@ test("two boots of one id and generation are an alarm, said once", () => {
   assert.deepEqual(alarms, [{ kind: "clone-detected", member: A, generation: 1, known: 1 }]);
 });
 
-test("a node that hears of another boot of itself says so", () => {
+test("a node reports a clone when it learns of another boot of itself", () => {
   for (const generation of [5, 6]) {
     const harness = new Harness();
     harness.gossip(B, [{ ...stateUpdate(SELF, "alive"), generation, boot: 8 }]);
@@ -295,7 +295,7 @@ test("a node that hears of another boot of itself says so", () => {
   }
 });
 
-test("a refusal is a fact for the boot it means, and is not answered", () => {
+test("a rejection emits an event only for the current boot and gets no response", () => {
   const harness = new Harness();
   const from = harness.sent.length;
   for (const boot of [harness.self.boot, 1]) {
@@ -306,7 +306,7 @@ test("a refusal is a fact for the boot it means, and is not answered", () => {
   assert.deepEqual(rejections, [{ kind: "rejected-by", peer: A, reason: "removed" }]);
 });
 
-test("seeds are contacted for ever, until somebody is known to live there", () => {
+test("a seed is contacted until a live member is known at its address", () => {
   const harness = new Harness([], { seeds: ["a:1", "me:1"] });
   harness.run(95_000);
   assert.deepEqual([...new Set(harness.contacted)], ["a:1"]);
@@ -320,7 +320,7 @@ test("seeds are contacted for ever, until somebody is known to live there", () =
   assert.equal(harness.contacted.length, length);
 });
 
-/** The seconds in which the seed was asked. */
+/** Returns the times, in seconds, at which the seed was contacted. */
 function times(harness: Harness, ms: number, unresponsive: readonly NodeId[]): number[] {
   const at: number[] = [];
   for (const until = harness.now + ms; harness.now < until;) {
@@ -333,7 +333,7 @@ function times(harness: Harness, ms: number, unresponsive: readonly NodeId[]): n
   return at;
 }
 
-test("seeds are asked ever more seldom, and by a node that hears nobody never seldom", () => {
+test("seed contacts back off, but only to 5 s on an isolated node", () => {
   const alone = new Harness(PEERS, { seeds: ["seed:1"], hasNoAddress: true });
   assert.deepEqual(alone.contacted, ["seed:1"]);
   const waits = times(alone, 600_000, PEERS).map((at, index, all) => at - (all[index - 1] ?? 0));
@@ -347,7 +347,7 @@ test("seeds are asked ever more seldom, and by a node that hears nobody never se
   assert.ok(Math.max(...seldom) <= 31 && seldom[0]! <= 1, seldom.join(" "));
 });
 
-test("a ring in which nobody is missing asks at no seed", () => {
+test("seeds are not contacted while all layout members are up", () => {
   const harness = new Harness(PEERS, { seeds: ["seed:1"], hasNoAddress: true });
   harness.gossip(
     A,
@@ -359,7 +359,7 @@ test("a ring in which nobody is missing asks at no seed", () => {
   assert.equal(harness.contacted.length, length);
 });
 
-test("an address is one boot's: a later boot's word is followed, an earlier one's is not", () => {
+test("an address from a later generation is adopted, and one from an earlier generation is not", () => {
   const harness = new Harness(PEERS, { hasNoAddress: true });
   const placed = (generation: number, address: string): GossipUpdate => ({
     ...stateUpdate(A, "alive"),
@@ -381,7 +381,7 @@ test("an address is one boot's: a later boot's word is followed, an earlier one'
   assert.equal(harness.membership.view(SELF)?.address, "me:1");
 });
 
-test("where an earlier boot was is not told of a later one", () => {
+test("gossip about a later generation omits the address of an earlier one", () => {
   const harness = new Harness();
   harness.gossip(A, [{ ...stateUpdate(B, "alive"), address: "b:2" }]);
   harness.run(1_000);
@@ -398,7 +398,7 @@ test("where an earlier boot was is not told of a later one", () => {
   assert.ok(ofB.every(([generation, address]) => generation === 1 || address === ""));
 });
 
-test("whoever was heard of and becomes a member is contacted where it is", () => {
+test("a known node that joins the layout is contacted at its known address", () => {
   const harness = new Harness([A]);
   harness.gossip(A, [{ ...stateUpdate(B, "alive"), address: "b:2" }]);
   const { length } = harness.contacted;
@@ -408,7 +408,7 @@ test("whoever was heard of and becomes a member is contacted where it is", () =>
   assert.deepEqual(harness.contacted.slice(length), ["b at b:2"]);
 });
 
-test("the dead are contacted where they were last, and at a start some of those written down", () => {
+test("three members are contacted at startup, and dead members at their last address", () => {
   const harness = new Harness();
   assert.equal(harness.contacted.length, 3);
   harness.contacted.length = 0;
@@ -418,7 +418,7 @@ test("the dead are contacted where they were last, and at a start some of those 
   assert.ok(harness.contacted.length <= 120, `${harness.contacted.length}`);
 });
 
-test("after a stall: no verdict of that time, a full exchange, less trust in itself", () => {
+test("a stall discards probes, triggers a full sync and raises the awareness score", () => {
   const harness = new Harness();
   harness.run(5_000);
   const from = harness.sent.length;
@@ -435,7 +435,7 @@ test("after a stall: no verdict of that time, a full exchange, less trust in its
   assert.ok(PEERS.some((id) => harness.state(id) === "dead"));
 });
 
-test("a message that arrives before the late timer is the end of a stall as well", () => {
+test("a stall is also detected by a message that arrives before the late timer", () => {
   const harness = new Harness();
   harness.run(5_000);
   harness.now += 9_000;
@@ -443,7 +443,7 @@ test("a message that arrives before the late timer is the end of a stall as well
   assert.ok(harness.events.some(({ kind }) => kind === "stall-detected"));
 });
 
-test("a node that leaves judges nobody and refutes nothing", () => {
+test("a node that has left neither probes nor refutes", () => {
   const harness = new Harness();
   harness.run(2_000);
   harness.membership.leave(harness.now);
@@ -456,7 +456,7 @@ test("a node that leaves judges nobody and refutes nothing", () => {
   assert.equal(harness.membership.view(SELF)?.incarnation, 0);
 });
 
-test("the layout decides who is remembered, and who is not spoken of", () => {
+test("a member that the layout removed is dropped, and gossip about it is ignored", () => {
   const harness = new Harness();
   harness.gossip(B, [stateUpdate(A, "alive")]);
   harness.membership.onLayout(harness.now, [{ id: B, address: "b:2" }], [A]);
@@ -466,7 +466,7 @@ test("the layout decides who is remembered, and who is not spoken of", () => {
   assert.equal(harness.membership.members().includes(A), false);
 });
 
-test("the table is bounded, and whoever does not fit is named once", () => {
+test("the member table is bounded, and each ignored member is reported once", () => {
   const events: MembershipEvent[] = [];
   const config = membershipConfig({ membersMax: 2 });
   assert.ok(!("problem" in config));
@@ -492,7 +492,7 @@ test("the table is bounded, and whoever does not fit is named once", () => {
   assert.equal(events.filter(({ kind }) => kind === "member-ignored").length, 2);
 });
 
-test("impossible knobs are refused by name", () => {
+test("invalid settings are rejected by name", () => {
   const problems = [
     membershipConfig({ probeTimeoutMs: 1_000 }),
     membershipConfig({ gossipNodes: 0 }),

@@ -1,18 +1,18 @@
 /**
- * Who is alive, as far as this node can tell: SWIM with the extensions of Lifeguard.
+ * The failure detector: SWIM with the Lifeguard extensions. See docs/internals/membership.md.
  *
- *     start, receive, advance, leave     ┐                     ┌─▶ send, contact
- *     onLinked, onLost   (hints)         ├─▶ prober, relays, ──┼─▶ note
- *     follow             (a new layout)  ┘   gossiper, …       └─▶ view
+ *     start, receive, advance, leave     ┐                         ┌─▶ send, contact
+ *     onConnected, onLost  (transport)   ├─▶ Prober, Gossiper,   ──┼─▶ emit
+ *     onLayout             (new layout)  ┘   IndirectProbes, …     └─▶ view
  *
- * It is a detector, and detectors are wrong now and then. So nothing but routing follows from a
- * view: liveness is not ownership (law 5). A lost connection is not death either, only a reason to
- * look. Verdicts are made by monotonic time that comes as an argument; the same inputs make the
- * same outputs.
+ * A failure detector is sometimes wrong, so its view affects only routing (liveness is not
+ * ownership). A lost connection does not mark a member dead either; it only moves its probe
+ * forward. Monotonic time is passed in as an argument, and the same inputs produce the same
+ * outputs.
  *
- * A node that was itself away (a stopped process, a paused machine) knows nothing of that time.
- * When its earliest deadline is late by more than two intervals, it drops every probe under way,
- * begins every suspicion again, and exchanges everything before it accuses anybody.
+ * A node that was stalled (a stopped process or a paused machine) has no information about that
+ * period. When its earliest deadline is more than two probe intervals late, it discards all pending
+ * probes, restarts every suspicion, and exchanges full state before it accuses any member.
  */
 import { unreachable } from "../../base/assert.ts";
 import { DeadlineWheel } from "../../base/deadlines.ts";
@@ -40,32 +40,32 @@ import { PushPull } from "./push-pull.ts";
 import { Rejoin } from "./rejoin.ts";
 import { suspicionMsMin } from "./scale.ts";
 
-/** Intervals that a timer may be late before its node distrusts itself. */
+/** A timer that is more than this many probe intervals late indicates a local stall. */
 const LATE_INTERVALS_MAX = 2;
-/** Members who are told of a start, and asked after a stall. */
+/** The number of members to exchange full state with at startup and after a stall. */
 const INITIAL_SYNCS = 3;
 
 export interface MembershipDeps extends LocalMemberIdentity {
   readonly config: MembershipConfig;
-  /** Of this process alone: the number that tells two boots apart is drawn from it. */
+  /** Must be unique to this process, because the boot ID that exposes clones is drawn from it. */
   readonly random: Random;
-  /** The members of the ring, with or without this node. */
+  /** The members of the layout. The list may include this node. */
   readonly members: readonly MemberAddress[];
-  /** Ids that will never be members again. */
+  /** IDs that were permanently removed from the cluster. */
   readonly removed: readonly NodeId[];
-  /** Addresses to try where nobody is known. */
+  /** Addresses to contact in order to find members. */
   readonly seeds: readonly string[];
   readonly effects: MembershipEffects;
 }
 
-/** What this node holds of a member. */
+/** This node's view of a member. */
 export interface MemberView {
   readonly state: MemberState;
-  /** 0: never heard of, and given the benefit of the doubt. */
+  /** 0 for a member that has never been seen, which is initially assumed to be alive. */
   readonly generation: number;
   readonly incarnation: number;
   readonly address: string;
-  /** When it came into this state. */
+  /** When the member entered this state. */
   readonly sinceMs: Instant;
 }
 
@@ -150,14 +150,14 @@ export class Membership {
     this.#env.deadlines.advance(now);
   }
 
-  /** When to call `advance` next; early is harmless. */
+  /** When to call `advance` next. Calling it early is harmless. */
   get nextDeadline(): Instant | undefined {
     return this.#env.deadlines.earliest;
   }
 
   /**
-   * Says goodbye, to everybody itself: who has heard it asks this node nothing more. It goes on
-   * telling its news while it is called, and judges nobody any more.
+   * Announces directly to every live member that this node is leaving, so that they stop sending it
+   * requests. The node keeps gossiping while `advance` is called, but no longer probes.
    */
   leave(now: Instant): void {
     const { self, members, effects } = this.#env;
@@ -171,7 +171,7 @@ export class Membership {
     }
   }
 
-  /** The transport has a connection, and knows by its greeting whose. */
+  /** Called when the transport has completed a handshake with a peer. */
   onConnected(now: Instant, id: NodeId, generation: number): void {
     const { members, self } = this.#env;
     if (id === self.id || self.hasLeft || this.#peerFilter.isRemoved(id)) return;
@@ -180,13 +180,13 @@ export class Membership {
     if (!isKnown) this.#pushPull.schedule(now, id);
   }
 
-  /** A node said in its greeting where it can be reached. */
+  /** Called with the address that a node announced in its handshake. */
   onAddress(id: NodeId, generation: number, address: string): void {
     const member = this.#env.members.get(id);
     if (member !== undefined) updateAddress(this.#env, member, generation, address);
   }
 
-  /** A connection ended, which is not death, but a reason to look. */
+  /** Called when a connection closes. The member is probed soon, but is not marked dead. */
   onLost(id: NodeId): void {
     this.#prober.probeSoon(id);
   }
@@ -195,7 +195,7 @@ export class Membership {
     return this.#peerFilter.isRemoved(id);
   }
 
-  /** The layout has these members now, and has removed those for ever. */
+  /** Applies a new layout: its current members and the IDs that it has permanently removed. */
   onLayout(now: Instant, ring: readonly MemberAddress[], removed: readonly NodeId[]): void {
     const { members, self, effects } = this.#env;
     this.#peerFilter.removed = new Set(removed);
@@ -214,14 +214,14 @@ export class Membership {
       const known = members.get(named.id);
       const member = known ?? members.add(now, named, true);
       member.isInLayout = true;
-      // Where it is was heard before it mattered.
+      // The address was learned before the member joined the layout, so connect to it now.
       const shouldContact = known !== undefined && !former.has(named.id) && known.address !== "";
       if (shouldContact) effects.contact(known.address, named.id);
       if (member.addressGeneration === 0 && named.address !== "") member.address = named.address;
     }
   }
 
-  /** Undefined for nobody that was ever heard of. */
+  /** Returns undefined for an unknown ID. */
   view(id: NodeId): MemberView | undefined {
     const { self, members } = this.#env;
     if (id === self.id) {
@@ -234,23 +234,23 @@ export class Membership {
     return { state, generation, incarnation, address, sinceMs };
   }
 
-  /** Whether this boot of another node, or a later one, is called dead or gone. */
+  /** Whether this generation of another node, or a later one, is marked dead or left. */
   isDown(id: NodeId, generation: number): boolean {
     const member = this.#env.members.get(id);
     return member !== undefined && !isUp(member) && generation <= member.generation;
   }
 
-  /** All but this node itself, whatever their state. */
+  /** All known members except this node, in any state. */
   members(): NodeId[] {
     return Array.from(this.#env.members.values(), ({ id }) => id);
   }
 
-  /** 0 is healthy; see `Awareness`. */
+  /** The local health score, where 0 is healthy. See `Awareness`. */
   get awareness(): number {
     return this.#env.awareness.score;
   }
 
-  /** Rumours that are still to be told: none when the cluster is at rest, or a goodbye is out. */
+  /** The number of queued updates. It is 0 in a stable cluster and once a leave has been spread. */
   get pendingUpdates(): number {
     return this.#gossiper.pending;
   }
@@ -266,7 +266,7 @@ export class Membership {
     this.#memberStates.applyAll(now, from, updates, "gossip");
   }
 
-  /** Did this node sleep? Looked at before anything else, whoever wakes it. */
+  /** Detects a local stall. It runs first on every message and timer. */
   #detectStall(now: Instant): void {
     const { config, deadlines } = this.#env;
     const due = deadlines.earliest;

@@ -1,29 +1,30 @@
 /**
- * What members say to each other about who is alive. A factory per kind: every message of a kind
- * has the same fields in the same order.
+ * The messages of the failure detector. Each kind has a factory, so that all its instances have the
+ * same fields in the same order.
  *
  *     prober                   target                  helper
  *       │── probe ───────────────▶│                       │
  *       │◀──────────── probe-ack ─│                       │
- *       │── probe-for (target) ──────────────────────────▶│   silence: three others try
+ *       │── indirect-probe (target) ─────────────────────▶│   on timeout, to three helpers
  *       │                         │◀────────────── probe ─│
- *       │◀──────────────────── probe-ack │ probe-nack ────│   "it answers", "it does not"
+ *       │◀─────────────────── probe-ack or probe-nack ────│   the target did or did not respond
  *
- *     gossip      rumours, to a few at random        sync     everything I know; send me yours
- *     unwelcome   why you are not listened to: the last word, never answered
+ *     gossip             updates, sent to a few random members
+ *     sync               the sender's full state, optionally requesting the receiver's
+ *     member-rejection   the reason why a message was rejected; it never gets a response
  *
- * Every message begins with its speaker, which is the speaker's own claim to be alive: whoever
- * hears it from the node itself needs no rumour. Rumours ride along wherever there is room. All
- * messages are best effort, may come twice and out of order, and are immutable once sent.
+ * Every message starts with a `SenderInfo`, which is the sender's claim to be alive, so the
+ * receiver needs no separate update about it. Updates are piggybacked wherever there is space.
+ * Messages may be lost, duplicated or reordered, and are immutable once sent.
  */
 import { varintBytes } from "../../base/bytes.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 
-/** Order is the wire's, and the rank of what is said of one incarnation: the later outweighs. */
+/** The index is both the wire encoding and the precedence within an incarnation: later wins. */
 export const MEMBER_STATES = ["alive", "suspect", "dead", "left"] as const;
 export type MemberState = (typeof MEMBER_STATES)[number];
 
-/** Order is the wire's: append only. */
+/** The index is the wire encoding, so only append to this list. */
 export const MEMBER_REJECTION_REASONS = [
   "wrong-cluster",
   "removed",
@@ -33,26 +34,26 @@ export const MEMBER_REJECTION_REASONS = [
 export type MemberRejectionReason = (typeof MEMBER_REJECTION_REASONS)[number];
 
 export interface SenderInfo {
-  /** A fingerprint of the cluster's id. */
+  /** A hash of the cluster ID. */
   readonly cluster: number;
-  /** Grows with every boot of that node, from 1. */
+  /** Increases with every boot of the node, starting at 1. */
   readonly generation: number;
-  /** Drawn at every boot: two processes of one id and generation differ in it. */
+  /** A random number per boot. It distinguishes two processes with the same ID and generation. */
   readonly boot: number;
-  /** Grows within a boot, whenever the node refutes an accusation. */
+  /** Increases within a boot whenever the node refutes an accusation. */
   readonly incarnation: number;
 }
 
 export interface GossipUpdate {
   readonly id: NodeId;
   readonly state: MemberState;
-  /** On the wire from 1: nobody tells of a node that nobody has heard of. */
+  /** At least 1 on the wire, because members that have never been seen are not gossiped. */
   readonly generation: number;
   readonly boot: number;
   readonly incarnation: number;
-  /** Empty where it does not matter, which is everywhere but in `alive` and in a sync. */
+  /** Set only in `alive` updates and in syncs. Otherwise it is empty. */
   readonly address: string;
-  /** Whose probe failed, of a suspect; empty for hearsay. */
+  /** For a suspect, the node whose probe failed. Empty if that is unknown. */
   readonly accuser: NodeId | "";
 }
 
@@ -90,7 +91,7 @@ export interface Gossip {
   readonly updates: readonly GossipUpdate[];
 }
 
-/** A part of what the speaker knows: all of its parts together are everything. */
+/** One part of the sender's full state. A large state is split over several messages. */
 export interface PushPullMessage {
   readonly kind: "sync";
   readonly sender: SenderInfo;
@@ -101,7 +102,7 @@ export interface PushPullMessage {
 export interface MemberRejection {
   readonly kind: "member-rejection";
   readonly sender: SenderInfo;
-  /** The boot that is refused: a late message of an earlier one must not end a later one. */
+  /** The rejected boot. A delayed rejection of an earlier boot must not stop a later one. */
   readonly boot: number;
   readonly reason: MemberRejectionReason;
 }
@@ -117,12 +118,12 @@ export type MembershipMessage =
 
 export const NO_UPDATES: readonly GossipUpdate[] = [];
 
-/** A frame's length and kind, and which of these messages it is. */
+/** The frame length, the frame kind and the membership message type. */
 const FRAME_BYTES = 6;
 const U32_BYTES = 4;
-/** What a message may take beside its rumours: the speaker, a sequence, a target, a count. */
+/** The maximum size of a message without its updates: sender, sequence, target and count. */
 export const MESSAGE_HEADER_BYTES_MAX = 120;
-/** A sync is cut into messages of about this size. */
+/** A sync is split into messages of about this size. */
 export const SYNC_BYTES_MAX: number = 32 * 1024;
 
 export function probe(
@@ -174,14 +175,14 @@ export function memberRejection(
   return { kind: "member-rejection", sender, boot, reason };
 }
 
-/** Bytes on the wire. The codec's test holds it to what the codec writes. */
+/** Returns the encoded size of an update. The codec's test checks it against the encoder. */
 export function updateBytes(update: GossipUpdate): number {
   const { id, generation, incarnation, address, accuser } = update;
   const numbers = varintBytes(generation) + U32_BYTES + varintBytes(incarnation);
   return 1 + textBytes(id) + numbers + textBytes(address) + textBytes(accuser);
 }
 
-/** Bytes of the whole frame. */
+/** Returns the encoded size of the whole frame. */
 export function membershipMessageBytes(message: MembershipMessage): number {
   const { generation, incarnation } = message.sender;
   const sender = 2 * U32_BYTES + varintBytes(generation) + varintBytes(incarnation);
@@ -196,12 +197,12 @@ export function membershipMessageBytes(message: MembershipMessage): number {
   return bytes;
 }
 
-/** Ids and addresses are ASCII: a character is a byte. */
+/** IDs and addresses are ASCII, so each character is one byte. */
 function textBytes(text: string): number {
   return varintBytes(text.length) + text.length;
 }
 
-/** Who is alive: what members tell each other. */
+/** Wraps a membership message for the node-to-node transport. */
 export interface MembershipEnvelope {
   readonly kind: "membership";
   readonly payload: MembershipMessage;

@@ -1,13 +1,13 @@
 /**
- * Who is not listened to, and is told so by name.
+ * Rejects membership messages from nodes that must not take part, and sends them the reason.
  *
- *     wrong-cluster     a message of another cluster: mixing two member lists would join them
- *     removed           an id that the layout removed: its keys have other owners now, for ever
- *     old-generation    a boot that is over: a copy, or a disk that was set back
- *     clone             a second process of one id and one generation: which is real, nobody knows
+ *     wrong-cluster     from another cluster; mixing the member lists would merge the clusters
+ *     removed           an ID that the layout removed; its keys have other owners permanently
+ *     old-generation    an outdated boot, from a copied or rolled-back disk
+ *     clone             a second process with the same ID and generation; either may be the original
  *
- * A refusal is never answered, so two who refuse each other do not talk for ever. The alarm for
- * each intruder is raised once in a while, not at every knock.
+ * A rejection never gets a response, so two nodes that reject each other do not loop. The alarm for
+ * each offending node is raised periodically rather than for every message.
  */
 import type {
   GossipUpdate,
@@ -20,7 +20,7 @@ import type { NodeId } from "../../model/ring/node-id.ts";
 import type { ClusterMember } from "./members.ts";
 import type { MembershipEnv } from "./membership-env.ts";
 
-/** Alarms remembered; beyond them an intruder is still refused, in silence. */
+/** The number of alarms remembered. Beyond it, nodes are still rejected but no event is emitted. */
 const ALARMS_MAX = 256;
 
 export class PeerFilter {
@@ -41,7 +41,7 @@ export class PeerFilter {
     return this.#removed.has(id);
   }
 
-  /** True when this speaker is listened to. */
+  /** Returns true if the sender's message should be processed. Otherwise it sends a rejection. */
   admits(from: NodeId, sender: SenderInfo): boolean {
     const reason = this.#rejectionReason(from, sender);
     if (reason === undefined) return true;
@@ -59,7 +59,7 @@ export class PeerFilter {
     this.#env.effects.emit({ kind: "rejected-by", peer, reason });
   }
 
-  /** Two boots with one number: what is known of the first is kept. */
+  /** Detects a second boot with the member's generation. The state of the first one is kept. */
   isCloneOf(member: ClusterMember, { generation, boot }: GossipUpdate | SenderInfo): boolean {
     if (generation === 0 || generation !== member.generation || boot === member.boot) return false;
     this.#onClone(member.id, generation, generation);
@@ -71,12 +71,12 @@ export class PeerFilter {
   }
 
   onMemberLimit(member: NodeId): void {
-    if (!this.#shouldRaise(`no room ${member}`)) return;
+    if (!this.#shouldRaise(`member-limit ${member}`)) return;
     const { membersMax } = this.#env.config;
     this.#env.effects.emit({ kind: "member-ignored", member, membersMax });
   }
 
-  /** From now on every alarm is raised again. */
+  /** Allows every alarm to be raised again. */
   resetAlarms(): void {
     this.#alarms.clear();
   }

@@ -7,7 +7,7 @@ import { Peers } from "./peers.ts";
 const A = nodeId("a");
 const B = nodeId("b");
 
-test("peers: reachable between hello and goodbye, and at no other time", () => {
+test("peers: a peer is connected only between onConnected and onLost", () => {
   const peers = new Peers();
   assert.equal(peers.isConnected(A), false);
   assert.ok(peers.onConnected(A, 1));
@@ -18,7 +18,7 @@ test("peers: reachable between hello and goodbye, and at no other time", () => {
   assert.ok(peers.isConnected(A));
 });
 
-test("peers: an older boot of the same node is not believed", () => {
+test("peers: an older generation of the same node is rejected", () => {
   const peers = new Peers();
   assert.ok(peers.onConnected(A, 5));
   assert.ok(!peers.onConnected(A, 4));
@@ -28,7 +28,7 @@ test("peers: an older boot of the same node is not believed", () => {
   assert.ok(peers.onConnected(A, 6));
 });
 
-test("peers: the slower and the busier one costs more", () => {
+test("peers: slower and busier peers cost more", () => {
   const peers = new Peers();
   for (const peer of [A, B]) peers.onConnected(peer, 1);
   assert.equal(peers.cost(A), peers.cost(B));
@@ -40,10 +40,10 @@ test("peers: the slower and the busier one costs more", () => {
   }
   assert.ok(peers.cost(A) > 3 * peers.cost(B));
   for (let waiting = 0; waiting < 9; waiting++) peers.onRequestSent(B);
-  assert.ok(peers.cost(B) > peers.cost(A), "nine wait for the quicker one");
+  assert.ok(peers.cost(B) > peers.cost(A), "the faster peer has nine pending requests");
 });
 
-test("peers: a stalled one falls behind, and comes back with its answers", () => {
+test("peers: a stalled peer drops in the order and recovers when it responds", () => {
   const peers = new Peers();
   for (let round = 0; round < 50; round++) peers.onRequestSent(A);
   assert.ok(peers.cost(A) > 10 * peers.cost(B));
@@ -56,7 +56,7 @@ test("peers: a stalled one falls behind, and comes back with its answers", () =>
   assert.ok(peers.cost(A) < stalled / 100, `${peers.cost(A)} after ${stalled}`);
 });
 
-test("peers: who was silent the last time is asked after who was slow before, and spoke since", () => {
+test("peers: a peer that just timed out ranks behind a slow one that has responded", () => {
   const peers = new Peers();
   for (let round = 0; round < 20; round++) peers.onTimeout(A, 3_000);
   peers.onResponse(A, 1);
@@ -64,12 +64,12 @@ test("peers: who was silent the last time is asked after who was slow before, an
   peers.onTimeout(B, 250);
   assert.ok(peers.cost(B) > peers.cost(A));
   peers.onAbandoned(B, 1);
-  assert.ok(peers.cost(B) > peers.cost(A), "it has not spoken");
+  assert.ok(peers.cost(B) > peers.cost(A), "the peer has not responded yet");
   peers.onResponse(B, 1);
   assert.ok(peers.cost(B) < peers.cost(A));
 });
 
-test("peers: of those that were silent all have their turn, however long they took before", () => {
+test("peers: unresponsive peers are retried in turn, regardless of their earlier latency", () => {
   const peers = new Peers();
   for (let round = 0; round < 20; round++) peers.onTimeout(B, 3_000);
   for (let turn = 0; turn < 4; turn++) {
@@ -80,7 +80,7 @@ test("peers: of those that were silent all have their turn, however long they to
   }
 });
 
-test("peers: a new connection begins without a past", () => {
+test("peers: a new connection starts with fresh statistics", () => {
   const peers = new Peers();
   peers.onConnected(A, 1);
   peers.onConnected(B, 1);
@@ -96,11 +96,11 @@ test("peers: a new connection begins without a past", () => {
   assert.equal(
     peers.cost(A),
     peers.cost(B),
-    "an answer to a question from before counts for nobody",
+    "a response to a request from the old connection has no effect",
   );
 });
 
-test("peers: how long reads usually take at most is what 95 of 100 stay below", () => {
+test("peers: about 95% of reads are faster than the p95 estimate", () => {
   const peers = new Peers();
   const random = new Random(7);
   assert.equal(peers.p95Ms(A), Infinity);
@@ -113,7 +113,7 @@ test("peers: how long reads usually take at most is what 95 of 100 stay below", 
   assert.ok(slower > 20_000 * 0.045 && slower < 20_000 * 0.055, `${slower} of 20000`);
 });
 
-test("peers: the usual maximum follows a peer that becomes slow, and one that recovers", () => {
+test("peers: the p95 estimate follows a peer that slows down and recovers", () => {
   const peers = new Peers();
   for (let round = 0; round < 100; round++) peers.onRead(A, 1);
   assert.ok(peers.p95Ms(A) < 1.25, `${peers.p95Ms(A)}`);
@@ -123,7 +123,7 @@ test("peers: the usual maximum follows a peer that becomes slow, and one that re
   assert.ok(peers.p95Ms(A) < 1.25, `${peers.p95Ms(A)}`);
 });
 
-test("peers: answers to writes say nothing about reads, and silence for ever stays a number", () => {
+test("peers: write responses do not affect the p95 estimate, which stays within its bounds", () => {
   const peers = new Peers();
   for (let round = 0; round < 50; round++) peers.onResponse(A, 500);
   assert.equal(peers.p95Ms(A), Infinity);
@@ -133,7 +133,7 @@ test("peers: answers to writes say nothing about reads, and silence for ever sta
   assert.ok(peers.p95Ms(A) >= 0.25 && peers.p95Ms(A) < 0.31);
 });
 
-test("peers: there since the last that it was sent and has answered, until its connection ends", () => {
+test("peers: a peer is confirmed as of its latest acknowledged request until it disconnects", () => {
   const peers = new Peers();
   assert.ok(!peers.isConfirmedSince(A, 0));
   peers.onConnected(A, 1);

@@ -1,40 +1,39 @@
 /**
- * What this node knows of its peers from its own traffic: who has a connection, who answers, and
- * how fast.
+ * Tracks the connection state, responsiveness and latency of each peer from this node's own
+ * traffic.
  *
- * Liveness is not ownership (law 5): nothing here changes who owns a key, only whom to ask first
- * and whom to leave out. A peer without a connection is not asked at all. Among the others the one
- * with the least expected wait is asked first: its usual latency times the requests that already
- * wait for it. A stalled peer collects waiting requests and so falls behind within milliseconds,
- * long before anybody could call it dead; acknowledgements of writes, which go to every owner,
- * bring it back when it recovers.
+ * This affects only the order in which replicas are tried, never the ownership of a key (liveness
+ * is not ownership). A peer without a connection gets no requests. Among the others, the peer with
+ * the lowest expected wait comes first: its mean latency times the requests waiting for it. A
+ * stalled peer accumulates pending requests and drops in the order within milliseconds, long before
+ * it could be declared dead. Writes go to every replica, so their acks restore its rank when it
+ * recovers.
  *
- * Of the answers to reads it also knows how long 95 of 100 take at most, in one number that moves
- * with every answer: up by a fifth when it was slower, down by a hundredth when it was not.
+ * The 95th percentile of read latency is estimated by a single number that moves with every
+ * response: up by 21% after a slower response, and down by 1% otherwise.
  *
- *     usual maximum 2.00 ms, answer after 5 ms    2.42        19 answers below it for each above:
- *     usual maximum 2.00 ms, answer after 1 ms    1.98        ups and downs are in balance
+ *     p95 2.00 ms, response after 5 ms    2.42        with 19 faster responses for each slower
+ *     p95 2.00 ms, response after 1 ms    1.98        one, the rises and falls cancel out
  */
 import type { Instant } from "../../base/instant.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 
-/** A new sample counts one eighth: about the last dozen answers decide. */
+/** A new sample has a weight of one eighth, so about the last dozen responses dominate. */
 const SAMPLE_WEIGHT = 0.125;
-/** Differences below this are noise, not a reason to prefer a peer. */
+/** Differences below this are noise and do not justify preferring a peer. */
 const LATENCY_MS_MIN = 0.25;
 
 /**
- * Whoever has left a request unanswered to its end is asked after all who have not, however slow
- * they were once: a mean forgets slowly, and what it says of the others may be from when they could
- * not be reached. Of several that were silent the one comes first for which that is longest ago, so
- * that all have their turn.
+ * A peer that let a request time out ranks behind all peers that did not, however slow those once
+ * were. A moving average decays slowly, and theirs may date from a time when they were unreachable.
+ * Among unresponsive peers, the one whose failure is oldest comes first, so that each gets retried.
  */
 const UNRESPONSIVE_COST = 1e9;
 
-/** 1.21 × 0.99 ^ 19 is 1, nearly: 19 of 20 answers are below. */
+/** 1.21 × 0.99 ^ 19 is almost 1, so the estimate is stable when 19 of 20 samples are below it. */
 const P95_RISE = 1.21;
 const P95_FALL = 0.99;
-/** From the first answer nobody knows more than this; the next ones bring it down. */
+/** The first sample gives only a rough estimate. It is doubled, and later samples lower it. */
 const FIRST_SAMPLE_FACTOR = 2;
 const P95_MS_MAX = 60_000;
 
@@ -44,14 +43,14 @@ interface PeerStats {
   waiting: number;
   latencyMs: number;
   /**
-   * The numbers of its last silence towards this node, and of the last that it was suspected of, if
-   * it has not answered since; 0 if it has.
+   * The sequence numbers of the peer's last timeout and last suspicion. Both are reset to 0 when it
+   * responds.
    */
   timeoutSeq: number;
   suspicionSeq: number;
-  /** When it was sent what it has answered, of the things that tell whether it is there. */
+  /** The send time of the latest liveness-confirming request that the peer responded to. */
   confirmedAt: Instant;
-  /** Infinity until the first answer to a read. */
+  /** Infinity until the first read response. */
   p95Ms: number;
 }
 
@@ -60,8 +59,8 @@ export class Peers {
   #failureCount = 0;
 
   /**
-   * A connection is up. False when that peer's boot is older than one already seen: a clone, or a
-   * restored copy.
+   * Records a new connection. Returns false if the peer's generation is older than one already
+   * seen, which indicates a clone or a restored copy.
    */
   onConnected(id: NodeId, generation: number): boolean {
     const peer = this.#peer(id);
@@ -82,17 +81,17 @@ export class Peers {
     peer.p95Ms = Infinity;
   }
 
-  /** Whoever waited for it has been told that it will not answer. */
+  /** Resets the pending count. All requests that waited for the peer have been notified. */
   onDeclaredDown(id: NodeId): void {
     this.#peer(id).waiting = 0;
   }
 
-  /** Whatever others say of it. */
+  /** Whether a connection exists, regardless of the failure detector's verdict. */
   hasConnection(id: NodeId): boolean {
     return this.#peers.get(id)?.connected ?? false;
   }
 
-  /** The boot that it was linked with last; 0 before the first. */
+  /** The generation of the last connection, or 0 if there has been none. */
   protected generationOf(id: NodeId): number {
     return this.#peers.get(id)?.generation ?? 0;
   }
@@ -116,18 +115,18 @@ export class Peers {
     recordSample(peer, Math.max(elapsedMs, LATENCY_MS_MIN));
   }
 
-  /** It was there at this time, or later: it has answered what it was sent then. */
+  /** Records that the peer responded to a request sent at `at`, so it was up then or later. */
   onConfirmed(id: NodeId, at: Instant): void {
     const peer = this.#peer(id);
     peer.confirmedAt = Math.max(peer.confirmedAt, at);
   }
 
-  /** Whether it is known to have been there at this time, or later. */
+  /** Whether the peer is known to have been up at `at` or later. */
   isConfirmedSince(id: NodeId, at: Instant): boolean {
     return (this.#peers.get(id)?.confirmedAt ?? Number.NEGATIVE_INFINITY) >= at;
   }
 
-  /** Nobody waits for it any longer: its answer would have taken so long at least. */
+  /** Records an abandoned request. The elapsed time is a lower bound on its latency. */
   onAbandoned(id: NodeId, elapsedMs: number): void {
     const peer = this.#peer(id);
     const sampleMs = Math.max(elapsedMs, LATENCY_MS_MIN);
@@ -135,29 +134,32 @@ export class Peers {
     if (sampleMs > peer.p95Ms) updateP95(peer, sampleMs);
   }
 
-  /** It has answered after all, too late for anybody. */
+  /** Records a response that arrived after its request was finished. */
   onLateResponse(id: NodeId): void {
     const peer = this.#peers.get(id);
     if (peer !== undefined) clearFailures(peer);
   }
 
-  /** As `onGivenUp`, and it had all the time that there was. */
+  /** Like `onAbandoned`, but the request reached its deadline, so the peer is unresponsive. */
   onTimeout(id: NodeId, elapsedMs: number): void {
     this.onUnresponsive(id);
     this.onAbandoned(id, elapsedMs);
   }
 
-  /** It was asked to stand in, or whether it is there, and nothing was heard of it. */
+  /** Records that the peer did not respond to a fallback request or a ping. */
   onUnresponsive(id: NodeId): void {
     this.#peer(id).timeoutSeq = ++this.#failureCount;
   }
 
-  /** Members say that it is silent, or do so no longer. */
+  /** Records that the failure detector started or stopped suspecting the peer. */
   onSuspected(id: NodeId, isSuspect: boolean): void {
     this.#peer(id).suspicionSeq = isSuspect ? ++this.#failureCount : 0;
   }
 
-  /** An answer to a read. Those to writes wait for a disk, those of a coordinator for others. */
+  /**
+   * Records a read response. Only reads feed the p95, because write responses wait for a disk and
+   * coordinator responses wait for other nodes.
+   */
   onRead(id: NodeId, elapsedMs: number): void {
     const peer = this.#peer(id);
     const sampleMs = Math.max(elapsedMs, LATENCY_MS_MIN);
@@ -165,12 +167,12 @@ export class Peers {
     updateP95(peer, sampleMs);
   }
 
-  /** Within this time 95 of 100 reads are answered; Infinity when nobody knows. */
+  /** The estimated 95th percentile of read latency, or Infinity if there are no samples. */
   p95Ms(id: NodeId): number {
     return this.#peers.get(id)?.p95Ms ?? Infinity;
   }
 
-  /** Expected wait; only its order means something. */
+  /** The expected wait. It is meaningful only for comparing peers. */
   cost(id: NodeId): number {
     const peer = this.#peers.get(id);
     if (peer === undefined) return LATENCY_MS_MIN;
@@ -198,8 +200,8 @@ export class Peers {
   }
 }
 
-function lastFailureSeq({ timeoutSeq: failureSeq, suspicionSeq }: PeerStats): number {
-  return Math.max(failureSeq, suspicionSeq);
+function lastFailureSeq({ timeoutSeq, suspicionSeq }: PeerStats): number {
+  return Math.max(timeoutSeq, suspicionSeq);
 }
 
 function clearFailures(peer: PeerStats): void {

@@ -1,18 +1,18 @@
 /**
- * One probe an interval: who is asked, and what silence means.
+ * Probes one member per interval, and suspects it if no ack arrives.
  *
  *     ├──── timeout ────┼──────── rest of the interval ────────┤
  *     probe ──▶ target
- *               silence → probe-for ──▶ three others            still nothing: suspect
- *     ◀── probe-ack ──────────────── at any time ───────────────▶ well
+ *               no ack → indirect-probe ──▶ three helpers       still no ack: suspect
+ *     ◀── probe-ack ──────────────── at any time ───────────────▶ alive
  *
- * Members are probed in turn, in an order drawn anew for every round: the time until a crash is
- * noticed is bounded, and no two nodes keep step. A probe of a suspect brings the suspicion along,
- * so that the one who can refute it hears of it first (the buddy of the Lifeguard paper); so does
- * the answer to a probe of its own.
+ * Members are probed round-robin in an order that is reshuffled for every round. This bounds the
+ * time to detect a crash and keeps nodes from probing in lockstep. A probe of a suspect carries the
+ * accusation, so that the only node that can refute it learns of it first (Lifeguard's buddy
+ * system). The ack to a suspect's own probe carries it too.
  *
- * A failed probe is also evidence against this node. Helpers who could not reach the target say so;
- * each that says nothing at all makes it likelier that nobody is heard here.
+ * A failed probe is also evidence against this node. Helpers that cannot reach the target send a
+ * nack, so each helper that sends nothing makes a local problem more likely.
  */
 import { type DeadlineTarget, Deadline } from "../../base/deadlines.ts";
 import type { Instant } from "../../base/instant.ts";
@@ -23,22 +23,25 @@ import { probe, indirectProbeRequest } from "./messages.ts";
 import type { MemberStates } from "./member-states.ts";
 import type { MembershipEnv } from "./membership-env.ts";
 
-/** Hints of the transport that wait for their turn. */
+/** The maximum number of members queued by `probeSoon`. */
 const URGENT_MAX = 16;
 
 interface PendingProbe {
   readonly sequence: number;
   readonly member: ClusterMember;
-  /** As known when it was asked: the verdict is about that, not about what was refuted since. */
+  /**
+   * The member's state when the probe was sent. The verdict applies to that state, so it cannot
+   * override a later refutation.
+   */
   readonly generation: number;
   readonly boot: number;
   readonly incarnation: number;
   readonly endsAt: Instant;
-  /** The first half is over: others were asked, where there are any. */
+  /** The direct probe timeout has passed, and any indirect probes have been requested. */
   isPastTimeout: boolean;
   isAcked: boolean;
   helpers: number;
-  /** Helpers who have not sent a nack. */
+  /** Helpers that have not sent a nack. */
   readonly pendingHelpers: Set<NodeId>;
 }
 
@@ -51,7 +54,7 @@ export class Prober implements DeadlineTarget {
   #round: ClusterMember[] = [];
   #roundIndex = 0;
   #open: PendingProbe | undefined = undefined;
-  /** Until then this node has missed too much to accuse anybody. */
+  /** Until this time the node has missed too much to accuse any member. */
   #mutedUntil: Instant = Number.NEGATIVE_INFINITY;
 
   constructor(env: MembershipEnv, gossiper: Gossiper, memberStates: MemberStates) {
@@ -65,19 +68,19 @@ export class Prober implements DeadlineTarget {
     deadlines.set(this.#deadline, now + random.fraction() * config.probeIntervalMs);
   }
 
-  /** Probed before the others: somebody has reason to doubt it. */
+  /** Moves a member to the front of the probe order, because it may have failed. */
   probeSoon(id: NodeId): void {
     if (this.#urgent.size < URGENT_MAX) this.#urgent.add(id);
   }
 
-  /** Whatever was under way says nothing; nor does any probe that ends before this instant. */
+  /** Discards the pending probe, and ignores the failure of any probe before `mutedUntil`. */
   discard(now: Instant, mutedUntil: Instant): void {
     this.#open = undefined;
     this.#mutedUntil = mutedUntil;
     this.#env.deadlines.set(this.#deadline, now + this.#env.config.probeTimeoutMs);
   }
 
-  /** This node knows again what the others know. */
+  /** Allows accusations again, after a sync has brought this node up to date. */
   unmute(): void {
     this.#mutedUntil = Number.NEGATIVE_INFINITY;
   }
@@ -98,7 +101,7 @@ export class Prober implements DeadlineTarget {
     if (this.#open?.sequence === sequence) this.#open.pendingHelpers.delete(from);
   }
 
-  /** The timer was late: so, perhaps, is the answer that lies in a socket. */
+  /** Whether the timer fired late. If so, the ack may be waiting unread in a socket. */
   isLate(now: Instant, dueAt: Instant): boolean {
     return now - dueAt > this.#env.config.probeTimeoutMs;
   }

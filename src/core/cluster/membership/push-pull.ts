@@ -1,12 +1,12 @@
 /**
- * Push and pull: everything this node knows, for everything another one knows.
+ * Push-pull sync: exchanges the full member table with another node.
  *
- * Gossip tells the news and forgets it. What a node missed while it was away, or while a partition
- * lasted, it learns here: from a member at random in every interval, at once from a member that has
- * come back, and after a stall of its own before it accuses anybody.
+ * Gossip sends an update a few times and then drops it. A node that missed updates while it was
+ * down or partitioned catches up here. It syncs with a random member in every interval, with a
+ * member that has just returned, and after a local stall before it accuses any member.
  *
- * In large clusters everything is much. It is cut into messages of bounded size, the interval grows
- * with the size of the cluster, and of many that come back at once only a few are asked.
+ * The table is large in large clusters. It is therefore split into messages of bounded size, the
+ * interval grows with the cluster, and only a few members are synced when many return at once.
  */
 import { Deadline } from "../../base/deadlines.ts";
 import type { Instant } from "../../base/instant.ts";
@@ -23,16 +23,16 @@ import {
 import { pushPullScale } from "./scale.ts";
 import type { MembershipEnv } from "./membership-env.ts";
 
-/** Members that are to be asked as soon as it is their turn, one in each probe interval. */
+/** The maximum number of scheduled syncs. One of them runs per probe interval. */
 const WAITING_MAX = 4;
 
 export class PushPull {
   readonly #env: MembershipEnv;
   readonly #roundTimer: Deadline = new Deadline({
-    onDeadline: (syncNow) => this.#onRound(syncNow),
+    onDeadline: (now) => this.#onRound(now),
   });
   readonly #pendingTimer: Deadline = new Deadline({
-    onDeadline: (syncNow) => this.#onPendingTimer(syncNow),
+    onDeadline: (now) => this.#onPendingTimer(now),
   });
   readonly #waiting: Set<NodeId> = new Set();
 
@@ -40,11 +40,8 @@ export class PushPull {
     this.#env = env;
   }
 
-  start(syncNow: Instant): void {
-    this.#env.deadlines.set(
-      this.#roundTimer,
-      syncNow + this.#env.random.fraction() * this.#intervalMs,
-    );
+  start(now: Instant): void {
+    this.#env.deadlines.set(this.#roundTimer, now + this.#env.random.fraction() * this.#intervalMs);
   }
 
   stop(): void {
@@ -53,16 +50,16 @@ export class PushPull {
     this.#waiting.clear();
   }
 
-  /** With this member, in a moment. */
-  schedule(syncNow: Instant, id: NodeId): void {
+  /** Schedules a sync with a member in the near future. */
+  schedule(now: Instant, id: NodeId): void {
     const { config, random, deadlines } = this.#env;
     if (this.#waiting.size >= WAITING_MAX) return;
     this.#waiting.add(id);
     if (this.#pendingTimer.isSet) return;
-    deadlines.set(this.#pendingTimer, syncNow + random.fraction() * config.gossipIntervalMs);
+    deadlines.set(this.#pendingTimer, now + random.fraction() * config.gossipIntervalMs);
   }
 
-  /** With this many members that are alive, now. */
+  /** Syncs immediately with `count` random live members. */
   syncNow(count: number): void {
     const { members, random } = this.#env;
     const isAlive = (member: ClusterMember): boolean => member.state === "alive";
@@ -73,19 +70,19 @@ export class PushPull {
     if (wantsReply) this.#sendState(from, false);
   }
 
-  #onRound(syncNow: Instant): void {
+  #onRound(now: Instant): void {
     this.syncNow(1);
-    this.#env.deadlines.set(this.#roundTimer, syncNow + this.#intervalMs);
+    this.#env.deadlines.set(this.#roundTimer, now + this.#intervalMs);
   }
 
-  #onPendingTimer(syncNow: Instant): void {
+  #onPendingTimer(now: Instant): void {
     for (const id of this.#waiting) {
       this.#waiting.delete(id);
       this.#sendState(id, true);
       break;
     }
     if (this.#waiting.size === 0) return;
-    this.#env.deadlines.set(this.#pendingTimer, syncNow + this.#env.config.probeIntervalMs);
+    this.#env.deadlines.set(this.#pendingTimer, now + this.#env.config.probeIntervalMs);
   }
 
   get #intervalMs(): number {
@@ -93,7 +90,7 @@ export class PushPull {
     return config.pushPullIntervalMs * pushPullScale(members.clusterSize);
   }
 
-  /** The first part alone asks for an answer. */
+  /** Sends the full table. Only the first part requests a reply. */
   #sendState(to: NodeId, wantsReply: boolean): void {
     const { self, members, effects } = this.#env;
     let part: GossipUpdate[] = [self.update];

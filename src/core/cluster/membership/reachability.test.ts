@@ -6,7 +6,7 @@ import { Reachability } from "./reachability.ts";
 
 const NAMES = ["slow", "degraded", "silent", "suspect"];
 
-test("reach: slow, then with a slow disk, then who was silent or suspected, the longest ago first", () => {
+test("reachability: ranks slow, then degraded, then unresponsive or suspect peers, oldest first", () => {
   const down = new Map<string, number>();
   const membership = {
     isDown: (id: string, generation: number) => generation <= (down.get(id) ?? 0),
@@ -33,7 +33,7 @@ test("reach: slow, then with a slow disk, then who was silent or suspected, the 
   reachability.onTimeout(nodeId("silent"), 1);
   assert.deepEqual(order(), ["slow", "degraded", "suspect", "silent"]);
 
-  // What it answers outweighs what is said of it.
+  // A response outweighs the suspicion.
   reachability.onResponse(nodeId("suspect"), 1);
   assert.ok(reachability.isHealthy(nodeId("suspect")));
   reachability.onMemberState(nodeId("suspect"), "suspect");
@@ -43,12 +43,15 @@ test("reach: slow, then with a slow disk, then who was silent or suspected, the 
 
   assert.ok(reachability.isConnected(nodeId("suspect")));
   down.set("suspect", 1);
-  assert.ok(!reachability.isConnected(nodeId("suspect")), "its connection says nothing");
+  assert.ok(
+    !reachability.isConnected(nodeId("suspect")),
+    "the verdict overrides the open connection",
+  );
   reachability.onConnected(nodeId("suspect"), 2);
-  assert.ok(reachability.isConnected(nodeId("suspect")), "it was started again");
+  assert.ok(reachability.isConnected(nodeId("suspect")), "the peer has restarted");
 });
 
-test("reach: those that were silent have their turns, one with a slow disk too", () => {
+test("reachability: unresponsive peers are retried in turn, including degraded ones", () => {
   const alive = { isDown: () => false };
   const reachability = new Reachability(alive as unknown as Membership, (id) => id === "degraded");
   const [degraded, unresponsive] = [nodeId("degraded"), nodeId("silent")];
@@ -64,7 +67,7 @@ test("reach: those that were silent have their turns, one with a slow disk too",
   assert.deepEqual(asked, ["silent", "degraded", "silent", "degraded", "silent"]);
 });
 
-test("reach: nobody waits any longer for who was called dead, though its connection lives", () => {
+test("reachability: pending requests are cleared for a dead peer that is still connected", () => {
   const alive = { isDown: () => false };
   const reachability = new Reachability(alive as unknown as Membership, () => false);
   const id = nodeId("paused");

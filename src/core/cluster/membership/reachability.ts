@@ -1,29 +1,29 @@
 /**
- * Whom to ask, and whom not to: what this node's own traffic shows, and what members tell.
+ * Ranks peers for routing, by combining this node's own traffic with the failure detector's view.
  *
- *     a connection, and nobody says dead or gone   can be reached
- *     a connection, and its disk is slow           the same, and is asked late
- *     a connection, and suspected                  as if it had just left a request unanswered
- *     no connection, or dead, or gone              cannot: others stand in
+ *     connected, and not dead or left      reachable
+ *     connected, with a slow disk          reachable, but ranked lower
+ *     connected, and suspect               ranked as if a request had just timed out
+ *     not connected, or dead, or left      unreachable: fallbacks are used
  *
- * The own traffic decides among those who can be reached, a suspect too: what it answers outweighs
- * what is said of it. A verdict of the members is what tells a machine that vanished from one that
- * is only silent, long before its connection ends. It counts for the boot that it was passed on:
- * who was started again is there as soon as it has a connection.
+ * Local traffic decides the order among reachable peers, so a response from a suspect outweighs the
+ * suspicion. The detector's verdict distinguishes a machine that vanished from one that is only
+ * slow, long before the connection times out. A verdict applies to one generation, so a restarted
+ * node is reachable as soon as it connects.
  */
 import type { MemberState } from "./messages.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import type { Membership } from "./membership.ts";
 import { Peers } from "./peers.ts";
 
-/** Who has a slow disk is as good as one that takes so many times as long. */
+/** A peer with a slow disk is ranked as if its latency were this many times higher. */
 const DEGRADED_COST_FACTOR = 8;
 
 export class Reachability extends Peers {
   readonly #membership: Membership;
   readonly #isDegraded: (id: NodeId) => boolean;
 
-  /** `isDegraded`: its disk is slow, and it has said so. */
+  /** `isDegraded` returns true for a peer that has reported a slow disk. */
   constructor(membership: Membership, isDegraded: (id: NodeId) => boolean) {
     super();
     this.#membership = membership;
@@ -44,11 +44,11 @@ export class Reachability extends Peers {
 
   override cost(id: NodeId): number {
     const cost = super.cost(id);
-    // Those who were silent have turns, and that somebody's disk is slow takes none from it.
+    // Unresponsive peers are retried in turn, and a slow disk must not cost a peer its turn.
     return this.#isDegraded(id) && this.isResponsive(id) ? DEGRADED_COST_FACTOR * cost : cost;
   }
 
-  /** What the members say of it now. */
+  /** Applies a state change from the failure detector. */
   onMemberState(id: NodeId, state: MemberState): void {
     this.onSuspected(id, state === "suspect");
     if (state === "dead" || state === "left") this.onDeclaredDown(id);

@@ -1,20 +1,20 @@
 /**
- * The search for those who are missing, which never ends.
+ * Keeps trying to reach missing members, so that a split cluster merges again.
  *
- * A cluster that fell apart and whose halves forgot each other stays apart. So members of the ring
- * that are thought dead are contacted for ever: at every probe interval a few of them by lot, which
- * is how soon the halves are one again, and however many are dead it costs no more. A dead member
- * is sent what is held against it: if it lives it refutes.
+ * If both sides of a network partition gave up on each other, they would stay apart. Dead layout
+ * members are therefore contacted indefinitely, a few at random in every probe interval. The sides
+ * merge within about one interval, and the cost does not depend on the number of dead members. A
+ * dead member is sent its accusation, which it refutes if it is alive.
  *
- * Where nobody knows the way, seeds do. While a member of the ring is missing, every seed at whose
- * address nobody is known to be alive is contacted: after 1, 2, 4 … s and then at a slow pace, but
- * never seldom by a node that hears nobody at all. When the ring is complete no seed is asked.
+ * Seeds help when no address is known. While a layout member is missing, every seed without a known
+ * live member at its address is contacted with exponential backoff. An isolated node backs off
+ * less. No seed is contacted while all layout members are up.
  *
- *     start   1 s   3 s      7 s  …  every 30 s     in company
- *     start   1 s   3 s      7 s  …  every 5 s      alone
+ *     start   1 s   3 s      7 s  …  every 30 s     some member is up
+ *     start   1 s   3 s      7 s  …  every 5 s      isolated
  *
- * Housekeeping goes along: the dead that no layout names are forgotten in the end, and alarms may
- * be raised again.
+ * This class also does periodic housekeeping: it drops long-dead members that are not in the
+ * layout, and resets the alarms of `PeerFilter`.
  */
 import { type DeadlineTarget, Deadline } from "../../base/deadlines.ts";
 import type { Instant } from "../../base/instant.ts";
@@ -24,13 +24,13 @@ import { type ClusterMember, accusationOf, isUp } from "./members.ts";
 import { NO_UPDATES, probe } from "./messages.ts";
 import type { MembershipEnv } from "./membership-env.ts";
 
-/** Of the dead, at every probe interval. */
+/** The number of dead members contacted per probe interval. */
 const DEAD_CONTACTED = 2;
-/** Members who are told of a start at the address that was written down for them. */
+/** The number of members contacted at their configured address at startup. */
 const FIRST_CONTACTED = 3;
-/** Probe intervals between two looks at the seeds, at most, of a node that hears nobody. */
+/** The maximum delay between seed contacts on an isolated node, in probe intervals. */
 const ISOLATED_INTERVALS = 5;
-/** Nodes that started at one moment need not come back at one. */
+/** Spreads out the retries of nodes that started at the same time. */
 const JITTER = 0.25;
 
 export class Rejoin implements DeadlineTarget {
@@ -113,7 +113,10 @@ export class Rejoin implements DeadlineTarget {
     }
   }
 
-  /** Where those are that were heard of and are up, and whether a member of the ring is not. */
+  /**
+   * Returns the addresses of members that were seen and are up, and whether any layout member is
+   * missing.
+   */
   #liveMembers(): { readonly liveAddresses: ReadonlySet<string>; readonly missing: boolean } {
     const liveAddresses = new Set<string>();
     let ringCount = 0;

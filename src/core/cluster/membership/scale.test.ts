@@ -15,12 +15,12 @@ test("log10 is exact at powers of ten and close everywhere", () => {
   for (let n = 1; n < 20_000; n++) assert.ok(Math.abs(log10(n) - Math.log10(n)) < 2 ** -30, `${n}`);
 });
 
-test("a rumour is told four times a digit", () => {
+test("an update is sent four times per digit of the cluster size", () => {
   const limits = [1, 8, 9, 10, 99, 100, 999, 1_000].map((members) => retransmitLimit(4, members));
   assert.deepEqual(limits, [4, 4, 4, 8, 8, 12, 12, 16]);
 });
 
-test("everything is exchanged more seldom from 33 members on", () => {
+test("the push-pull interval grows from 33 members on", () => {
   const scales = [1, 32, 33, 64, 65, 128, 1_000].map(pushPullScale);
   assert.deepEqual(scales, [1, 1, 2, 2, 3, 3, 6]);
 });
@@ -32,7 +32,7 @@ test("a suspicion lasts longer in a large cluster", () => {
   assert.equal(suspicionMsMin(4, 1_000, 1_000), 12_000);
 });
 
-test("a suspicion shrinks with every confirmation, by the logarithm", () => {
+test("the suspicion timeout shrinks logarithmically with confirmations", () => {
   const steps = [0, 1, 2, 3, 4].map((count) => Math.round(suspicionMs(4_000, 24_000, count, 3)));
   assert.deepEqual(steps, [24_000, 14_000, 8_150, 4_000, 4_000]);
   const expected = 24_000 - (20_000 * Math.log(2)) / Math.log(4);

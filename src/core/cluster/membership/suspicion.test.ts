@@ -24,14 +24,14 @@ function begin(clusterSize: number): {
   return { suspicion, wheel, over };
 }
 
-test("two more accusers make sure, where there are as many", () => {
+test("two confirmations are required if the cluster is large enough", () => {
   assert.deepEqual(
     [2, 3, 4, 5, 100].map((size) => requiredConfirmations(4, size)),
     [0, 0, 2, 2, 2],
   );
 });
 
-test("accusers count by name, and the first confirms nothing", () => {
+test("accusers are counted by ID, and the first is not a confirmation", () => {
   const { suspicion } = begin(8);
   assert.equal(suspicion.timeoutMs, 24_000);
   assert.equal(suspicion.accuse(A!), true);
@@ -45,7 +45,7 @@ test("accusers count by name, and the first confirms nothing", () => {
   assert.equal(suspicion.accuse(D!), false);
 });
 
-test("a confirmation after the shortened time ends it at once", () => {
+test("a confirmation expires the suspicion at once if the shortened timeout has passed", () => {
   const { suspicion, wheel, over } = begin(8);
   suspicion.accuse(A!);
   wheel.advance(9_000);
@@ -55,7 +55,7 @@ test("a confirmation after the shortened time ends it at once", () => {
   assert.deepEqual(over, [9_001]);
 });
 
-test("a verdict whose timer was late waits for what lies in the sockets", () => {
+test("a late timer delays the verdict until the sockets have been read", () => {
   const { wheel, over } = begin(3);
   wheel.advance(4_500);
   assert.deepEqual(over, []);
@@ -63,7 +63,7 @@ test("a verdict whose timer was late waits for what lies in the sockets", () => 
   assert.deepEqual(over, [5_000]);
 });
 
-test("an ended suspicion is silent, a restarted one begins again", () => {
+test("an ended suspicion never expires, and a restarted one runs for the full timeout", () => {
   const one = begin(3);
   one.suspicion.end();
   one.wheel.advance(60_000);

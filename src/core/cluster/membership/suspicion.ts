@@ -1,13 +1,13 @@
 /**
- * A member that did not answer, on its way from alive to dead.
+ * The timer that turns a suspect member into a dead one unless it refutes.
  *
- *     suspect ──────────────── max ────────────────▶ dead      nobody else says so
+ *     suspect ──────────────── max ────────────────▶ dead      no confirmation
  *     suspect ─────── one more accuser ─────▶ dead
- *     suspect ── as many as wanted ──▶ dead
- *          └── refuted: alive again, and this object is over
+ *     suspect ── enough accusers ──▶ dead
+ *          └── refuted: alive again, and the suspicion ends
  *
- * The accusers are counted by name: the same one saying it again proves nothing. The first, with
- * whom the suspicion began, confirms nothing either.
+ * Accusers are counted by ID, so a repeated accusation has no effect. The first accuser, which
+ * started the suspicion, does not count as a confirmation.
  */
 import { type DeadlineTarget, type DeadlineWheel, Deadline } from "../../base/deadlines.ts";
 import type { Instant } from "../../base/instant.ts";
@@ -15,7 +15,7 @@ import type { NodeId } from "../../model/ring/node-id.ts";
 import type { MembershipConfig } from "./membership-config.ts";
 import { suspicionMs, suspicionMsMin } from "./scale.ts";
 
-/** How many accusers besides the first make a suspicion certain, in a cluster of this size. */
+/** Returns the number of accusers after the first that reduce the timeout to its minimum. */
 export function requiredConfirmations(suspicionMult: number, clusterSize: number): number {
   const confirmationsNeeded = Math.max(suspicionMult - 2, 0);
   return clusterSize - 2 < confirmationsNeeded ? 0 : confirmationsNeeded;
@@ -26,7 +26,7 @@ export interface SuspicionDeps {
   readonly clusterSize: number;
   readonly confirmationsNeeded: number;
   readonly deadlines: DeadlineWheel;
-  /** The time is over, and nobody refuted. */
+  /** Called when the timeout passes without a refutation. */
   onExpired(now: Instant): void;
 }
 
@@ -45,7 +45,7 @@ export class Suspicion implements DeadlineTarget {
     this.#arm();
   }
 
-  /** Besides the first. */
+  /** The number of accusers after the first. */
   get confirmations(): number {
     return Math.max(this.#accusers.size - 1, 0);
   }
@@ -55,7 +55,7 @@ export class Suspicion implements DeadlineTarget {
     return suspicionMs(this.#minMs, maxMs, this.confirmations, this.#deps.confirmationsNeeded);
   }
 
-  /** True when this accuser is a new one that counts, and worth telling others of. */
+  /** Returns true if the accuser is new and counts, so that the accusation is worth gossiping. */
   accuse(accuser: NodeId | ""): boolean {
     if (accuser === "" || this.#accusers.has(accuser)) return false;
     if (this.confirmations >= this.#deps.confirmationsNeeded && this.#accusers.size > 0) {
@@ -66,7 +66,7 @@ export class Suspicion implements DeadlineTarget {
     return true;
   }
 
-  /** From the beginning: this node was not there to hear a refutation. */
+  /** Restarts the timer after a stall, during which this node could not receive a refutation. */
   restart(now: Instant): void {
     this.#startedAt = now;
     this.#arm();
@@ -78,12 +78,12 @@ export class Suspicion implements DeadlineTarget {
 
   onDeadline(now: Instant): void {
     const { config, deadlines } = this.#deps;
-    // A refutation may lie in a socket, and sockets are read after timers: look again when it was.
+    // A refutation may be waiting in a socket. Sockets are read after timers, so check again later.
     if (this.isLate(now)) deadlines.set(this.#deadline, now + config.probeTimeoutMs);
     else this.#deps.onExpired(now);
   }
 
-  /** A timer this late fired in a process that was not running. */
+  /** A timer this late indicates that the process was not running. */
   isLate(now: Instant): boolean {
     return now - this.#deadline.dueMs > this.#deps.config.gossipIntervalMs;
   }

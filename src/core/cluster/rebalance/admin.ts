@@ -1,25 +1,25 @@
 /**
- * What an operator may ask of a node about the layout of its cluster, and what the node says.
+ * Request and response types of the admin commands that inspect and change the layout.
  *
- *     look      which layout it goes by, how far the change under way is, what that waits for
- *     change    the cluster shall be so: planned by the node, from the very layout that was seen
- *     back      the change under way shall go back to where it came from
- *     pause     the change under way shall stay as it is, and move nothing
- *     resume    it shall go on
+ *     status    the node's current layout, the progress of a change, and the nodes it waits for
+ *     change    move to a desired layout, planned by the node from the epoch that the operator saw
+ *     revert    reverse the change in progress
+ *     pause     keep the change in its current state and stop moving data
+ *     resume    continue a paused change
  *
- * All but the first are answered when the voters have agreed, or could not. Rows move afterwards:
- * to follow them is to look again.
+ * All commands except status return once the voters have agreed or failed to. Data moves
+ * afterwards; poll the status to follow it.
  */
 import type { NodeId } from "../../model/ring/node-id.ts";
 import type { TargetLayout } from "../../model/ring/desired-layout.ts";
 
 export interface LayoutChangeRequest {
-  /** The epoch that the change was planned for. At any other epoch, nothing is changed. */
+  /** The epoch that the change was planned against. At any other epoch, nothing is changed. */
   readonly baseEpoch: number;
   readonly goal: TargetLayout;
 }
 
-/** Why a change does not go on. */
+/** The reasons why a layout change may be waiting for a node. */
 export const WAIT_REASONS = [
   "down",
   "behind",
@@ -35,7 +35,7 @@ export interface LayoutWait {
   readonly partitions: number;
 }
 
-/** A partition on its way to the node that tells it. */
+/** A partition that is being transferred to the reporting node. */
 export interface LayoutTransfer {
   readonly partition: number;
   readonly waitsFor: NodeId | undefined;
@@ -46,9 +46,9 @@ export interface LayoutTransfer {
 export interface LayoutReport {
   readonly epoch: number;
   readonly isChanging: boolean;
-  /** Partitions that wait, are being filled, are drained, have moved. */
+  /** The number of partitions in each stage: waiting, transferring, draining and moved. */
   readonly stages: readonly number[];
-  /** Of the voter that leads the change; others know none. */
+  /** Known only to the voter that leads the change. It is empty on other nodes. */
   readonly waits: readonly LayoutWait[];
   readonly transfers: readonly LayoutTransfer[];
 }
@@ -59,17 +59,17 @@ export interface LayoutRejection {
 }
 
 export type LayoutCommandResult =
-  /** It is so, or on its way to it, from this epoch on. */
+  /** The command took effect at this epoch. Data may still be moving. */
   | { readonly kind: "agreed"; readonly epoch: number }
-  /** Nothing was done: this is the epoch by now. */
+  /** Nothing changed, because the cluster is now at this epoch. */
   | { readonly kind: "outdated"; readonly epoch: number }
-  /** Nothing was done: so many voters are needed, and could be asked. */
+  /** Nothing changed, because too few voters responded. */
   | { readonly kind: "unavailable"; readonly needed: number; readonly got: number }
-  /** Voters were asked and did not answer in time: it may be agreed on, or not. */
+  /** The voters did not respond in time. The command may or may not take effect. */
   | { readonly kind: "unknown" }
   | LayoutRejection;
 
-/** Of a node that does not run. */
+/** Returns the report for a node that is not running. */
 export function emptyReport(epoch: number): LayoutReport {
   return { epoch, isChanging: false, stages: [0, 0, 0, 0], waits: [], transfers: [] };
 }

@@ -1,11 +1,12 @@
 /**
- * The layout that a node goes by, and its part when the cluster goes over to another one.
+ * Holds a node's current layout and runs its part of a layout change. This is the entry point of
+ * the rebalance module. See docs/internals/rebalancing.md.
  *
- *     layout-told ─▶ KeptLayout ──durable──▶ adopted: everybody here goes by it from now on
- *                                              ├─▶ Filler       brings what this node will own
- *                    questions of others ──────┼─▶ Giver        reads to them what it owns
- *                                              ├─▶ Leftovers    gets rid of what it owns no more
- *                    progress of others ───────└─▶ Steward      judges when the next step is due
+ *     layout-response ─▶ PersistedLayout ──durable──▶ adopted by the whole node
+ *                                  ├─▶ TransferReceiver   fetches partitions that this node will own
+ *       page requests ─────────────┼─▶ TransferSender     serves its partitions to new owners
+ *                                  ├─▶ PartitionCleanup   erases partitions that it no longer owns
+ *       progress reports ──────────┴─▶ RebalanceLeader    decides when to take the next step
  */
 import type { Instant } from "../../base/instant.ts";
 import type { Random } from "../../base/random.ts";
@@ -48,9 +49,9 @@ import { ProgressReporter } from "./progress-reporter.ts";
 export interface ClusterLayoutDeps {
   readonly self: NodeId;
   readonly actor: ActorId;
-  /** What the settings say. */
+  /** The layout from the configuration. */
   readonly layout: Layout;
-  /** As `NodeSetup`. */
+  /** The operator accepts the stored data as current. See `LayoutFreshness.trust`. */
   readonly trustRestoredData?: boolean;
   readonly config: LayoutConfig;
   readonly random: Random;
@@ -62,36 +63,36 @@ export interface ClusterLayoutDeps {
   readonly gcEpoch: () => number;
   readonly isGcEpochStale: (from: NodeId, gcEpoch: number) => boolean;
   readonly isUp: (peer: NodeId) => boolean;
-  /** Of its usual pace, what the moving of rows has time for. */
+  /** The fraction of the full transfer rate that the current load allows. */
   readonly rateFactor: (now: Instant) => number;
-  /** As `FillerSetup`. */
+  /** See `TransferReceiverDeps`. */
   readonly migrateRegisters: (
     now: Instant,
     partition: number,
     done: (now: Instant) => void,
   ) => void;
-  /** Partitions of others of which this node may still have votes on registers. */
+  /** Partitions that this node no longer holds but may still have acceptor state for. */
   readonly staleRegisterPartitions: () => readonly number[];
-  /** Things that this node keeps for others. */
+  /** The number of hints that this node stores for other nodes. */
   readonly hintCount: () => number;
-  /** From now on all goes by it. */
+  /** Called when a new layout is durable and takes effect. */
   readonly onAdopted: (now: Instant, layout: Layout) => void;
 }
 
 export interface ChangeReport {
   readonly epoch: number;
   readonly isChanging: boolean;
-  /** Partitions that wait, are being filled, are drained, have moved. */
+  /** The number of partitions in each stage: waiting, transferring, draining and moved. */
   readonly stages: readonly number[];
   readonly waits: readonly RebalanceWait[];
   readonly transfers: readonly TransferReport[];
-  /** Whether all that it said as a voter on layouts is there. */
+  /** False if this node is a layout voter whose acceptor state is or may be lost. */
   readonly hasVote: boolean;
 }
 
 const ID_START_MAX: number = 2 ** 48;
 const PROPOSAL_TIMEOUT_MS = 5_000;
-/** Questions of others that wait; those that do not fit come again. */
+/** The maximum number of buffered fence requests. Senders retry those that are dropped. */
 const FENCES_MAX = 1_024;
 
 export class ClusterLayout {
@@ -108,9 +109,9 @@ export class ClusterLayout {
   readonly #leader: RebalanceLeader;
   readonly #progressReporter: ProgressReporter;
   #adoptedAt: Instant = Number.NEGATIVE_INFINITY;
-  /** Asked by who knows a later layout: answered as soon as that has been learned. */
+  /** Fence requests for a later layout. They get a response once that layout is adopted. */
   #earlyFences: { readonly from: NodeId; readonly request: FenceRequest }[] = [];
-  /** What this node says to itself: heard when the present input is done. */
+  /** Messages to this node itself, handled after the current input. */
   readonly #loopback: LayoutMessage[] = [];
 
   constructor(deps: ClusterLayoutDeps) {
@@ -174,7 +175,7 @@ export class ClusterLayout {
     return this.#persisted.current;
   }
 
-  /** Others may go by a later layout: one was heard of, or nobody has been heard yet. */
+  /** Whether a later layout may exist: a peer reported one, or no peer has been seen yet. */
   mayBeBehind(now: Instant): boolean {
     return this.#freshness.mayBeBehind(now);
   }
@@ -190,8 +191,8 @@ export class ClusterLayout {
   }
 
   /**
-   * Goes over to what was planned from the layout of now. Answers when that is agreed on; the rows
-   * move afterwards.
+   * Proposes `next`, which must be planned from the current layout. Calls `done` with the result of
+   * the vote. Data moves afterwards.
    */
   change(
     now: Instant,
@@ -206,9 +207,10 @@ export class ClusterLayout {
   }
 
   /**
-   * Begins a new epoch for all that this node holds. Answers with the layout of that, or nothing
-   * when others had something else to change, or cannot be reached: it may be asked for again. Who
-   * knows of a later layout learns that first: what follows an old one is no new epoch for others.
+   * Starts a new epoch for all partitions that this node holds, and passes the new layout to
+   * `done`. It passes undefined if another change won or the voters are unreachable; the caller may
+   * retry. A node that knows of a later layout must learn it first, because the successor of an old
+   * layout would not be a new epoch for other nodes.
    */
   fence(now: Instant, done: (now: Instant, layout?: Layout) => void): void {
     if (this.#freshness.isBehind) return done(now);
@@ -218,17 +220,18 @@ export class ClusterLayout {
     });
   }
 
-  /** A peer goes by a layout, or a partition of it, of this epoch. */
+  /** Called with the layout or partition epoch seen in a peer's message. */
   onPeerEpoch(now: Instant, peer: NodeId, epoch: number): void {
-    // A voter tells itself as well how far it is.
+    // A voter also sends progress reports to itself.
     if (peer === this.#deps.self) return;
     if (this.#freshness.observeEpoch(now, epoch)) this.#progressReporter.scheduleNow(now);
     if (this.#persisted.shouldRequest(now, epoch)) this.#deps.effects.send(peer, LAYOUT_REQUEST);
   }
 
   /**
-   * A peer is there, and goes by this epoch. It may have lost its disk, and voters what they have
-   * agreed on: on a slow disk this node may be the only one that knows, and not go by it yet.
+   * Called when a peer connects with its layout epoch. The peer may have lost its disk, and the
+   * voters their agreed layout. If the local disk is slow, this node may be the only one that knows
+   * that layout without having adopted it yet, so it sends the layout to the peer.
    */
   onConnected(now: Instant, peer: NodeId, epoch: number): void {
     this.onPeerEpoch(now, peer, epoch);
@@ -260,7 +263,7 @@ export class ClusterLayout {
     this.#drainLoopback(now);
   }
 
-  /** The disk has had no room for a row: what was read meanwhile is not all here. */
+  /** Called when a full disk rejected a write, so that transferred rows may be missing. */
   onWriteRejected(now: Instant): void {
     this.#receiver.onWriteRejected(now);
   }
@@ -287,7 +290,7 @@ export class ClusterLayout {
     );
   }
 
-  /** How far the change under way is, and what it waits for; the voter that leads it knows more. */
+  /** Returns the progress of the current change. Only the leader knows the nodes it waits for. */
   report(): ChangeReport {
     const { epoch, change } = this.current;
     const stages = [0, 0, 0, 0];
@@ -327,7 +330,7 @@ export class ClusterLayout {
         this.#sender.dropScans(from, message.partition);
         return this.#cleanup.onAck(now, from, message);
       case "vote-rejected":
-        // Who leads reminds the others of a layout that they have missed, and nobody reminds it.
+        // The leader resends layouts to lagging members, but no node does that for the leader.
         if (message.epoch > this.current.epoch) this.onPeerEpoch(now, from, message.epoch);
         return this.#register.receive(now, from, message);
       default:
@@ -338,9 +341,9 @@ export class ClusterLayout {
   #onFenceRequest(now: Instant, from: NodeId, request: FenceRequest): void {
     const { id, partition, epoch } = request;
     this.onPeerEpoch(now, from, epoch);
-    const systemRows = this.current.epochOf(partition);
-    if (systemRows === epoch) return this.#send(from, { kind: "fence-response", id });
-    if (systemRows < epoch && this.#earlyFences.length < FENCES_MAX) {
+    const localEpoch = this.current.epochOf(partition);
+    if (localEpoch === epoch) return this.#send(from, { kind: "fence-response", id });
+    if (localEpoch < epoch && this.#earlyFences.length < FENCES_MAX) {
       this.#earlyFences.push({ from, request });
     }
   }
@@ -360,7 +363,7 @@ export class ClusterLayout {
   #onProgress(now: Instant, from: NodeId, progress: ProgressMessage): void {
     this.onPeerEpoch(now, from, progress.epoch);
     this.#leader.onProgress(now, from, progress);
-    // What this node has just learned itself is on its way to everybody.
+    // A layout that was only just adopted is already on its way to every member.
     const isNew = now < this.#adoptedAt + this.#deps.config.stepEveryMs;
     if (progress.epoch >= this.current.epoch || isNew) return;
     this.#deps.effects.send(from, layoutResponse(this.current));
@@ -398,16 +401,16 @@ export class ClusterLayout {
     this.#progressReporter.scheduleNow(now);
   }
 
-  /** Voters are told how far this node is, for as long as there is a change. */
+  /** Sends this node's progress to the voters, and schedules the next report if one is needed. */
   #reportProgress(now: Instant): void {
     const { hintCount, staleRegisterPartitions } = this.#deps;
     const { epoch, voters, change } = this.current;
-    // Whoever is told of an earlier layout answers with the one of now.
+    // A voter that receives a report with an older epoch responds with the current layout.
     const { isBehind } = this.#freshness;
     const shouldRepeat =
       change !== undefined || isBehind || !this.#register.isVoting || voters.length > 1;
     this.#progressReporter.onReported(now, shouldRepeat);
-    // What an earlier life has left is not known yet: nothing may build on what is said now.
+    // Stale partitions from an earlier boot are not known yet, so a report would be unsafe.
     if (!this.#cleanup.isScanned) return;
     const progress: ProgressMessage = {
       kind: "progress-report",

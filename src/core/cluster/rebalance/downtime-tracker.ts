@@ -1,6 +1,6 @@
 /**
- * Since when members cannot be reached. Who has been away for `awayMs` is done without, where that
- * is safe: counted once for all partitions, not anew for each.
+ * Tracks how long each member has been unreachable. After `downTimeoutMs`, a layout change proceeds
+ * without the member where that is safe. The timeout is counted once per member, not per partition.
  */
 import type { Instant } from "../../base/instant.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
@@ -19,7 +19,7 @@ export class DowntimeTracker {
     this.#since.set(node, now);
   }
 
-  /** Of one that was never there, the first question counts. */
+  /** For a member that has never connected, the downtime starts at the first call. */
   isLongDown(now: Instant, node: NodeId): boolean {
     if (this.#isUp(node)) return false;
     const since = this.#since.get(node) ?? now;

@@ -1,18 +1,20 @@
-/** What a node observes of the cluster's way from one layout to another. */
+/** Events that a node emits during a layout change. */
 import type { NodeId } from "../../model/ring/node-id.ts";
 
 export type LayoutEvent =
   | { readonly kind: "layout-adopted"; readonly epoch: number }
-  /** This node has all rows of a partition that it is about to own. */
+  /** This node has received all rows of a partition that it is about to own. */
   | {
       readonly kind: "partition-received";
       readonly partition: number;
       readonly from: readonly NodeId[];
-      /** Old owners whose rows were needed, and that were away for too long. */
+      /**
+       * Old owners that were needed as sources, but were skipped because they were down too long.
+       */
       readonly without: readonly NodeId[];
       readonly rows: number;
       readonly bytes: number;
       readonly elapsedMs: number;
     }
-  /** Rows of a partition that it does not own any more are gone. */
+  /** This node has erased the rows of a partition that it no longer owns. */
   | { readonly kind: "stale-partition-erased"; readonly partition: number; readonly rows: number };

@@ -1,25 +1,24 @@
-/** The paces and bounds of a layout that changes. */
+/** Rates, limits and timeouts for layout changes. */
 export interface LayoutConfig {
-  /** About so many bytes of rows in one message. A single record may be larger. */
+  /** The approximate size of the rows in one page. A single record may be larger. */
   readonly pageBytes: number;
-  /** Partitions that a node is filled with at one time. */
+  /** The maximum number of partitions that a node receives at the same time. */
   readonly transfersMax: number;
   /**
-   * From a page to the question for the next, and from one that is given to the one after it, when
-   * there is time for what nobody waits for.
+   * The pause between two pages, on both the receiver and the sender, when there is no client load.
    */
   readonly pagePauseMs: number;
-  /** What may not have been heard is said again after so long. */
+  /** The retry interval for requests and reports that may have been lost. */
   readonly repeatMs: number;
-  /** An old owner that is away is waited for so long, before the others are asked for its rows. */
+  /** How long to wait for an old owner that is down before reading from the other old owners. */
   readonly downTimeoutMs: number;
-  /** How often a change takes a step, with all partitions that are ready. */
+  /** The interval between steps of a change. Each step advances all partitions that are ready. */
   readonly stepEveryMs: number;
-  /** Rows that a node does not own any more are kept for so long. */
+  /** How long a node keeps the rows of partitions that it no longer owns. */
   readonly trashMs: number;
 }
 
-/** What a page of outlines counts for: little is sent for it, and nothing is written. */
+/** The cost of a metadata page relative to a page of rows. It is small and causes no writes. */
 export const METADATA_PAGE_WEIGHT: number = 1 / 4;
 
 export const DEFAULT_LAYOUT_CONFIG: LayoutConfig = {

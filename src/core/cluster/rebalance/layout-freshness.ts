@@ -1,12 +1,12 @@
 /**
- * What a node has heard of the layouts that others go by, and so whether its own may be over.
+ * Tracks the layout epochs that peers report, to decide whether this node's layout may be outdated.
  *
- *     somebody was heard                    it is behind if that one is ahead
- *     nobody since the start                it is taken to be alone after a moment
- *     nobody ever, with this disk           it cannot know
+ *     a peer has been seen                  outdated if any peer reported a later epoch
+ *     no peer since this boot               assumed current after a short grace period
+ *     no peer ever with this disk           unknown, so assumed outdated
  *
- * A disk that is new, or was put back, may stand for one that had handed its partitions on. Alone,
- * it would say "not found" of all that has been written since.
+ * A new or restored disk may replace one whose partitions have moved to other nodes. On its own,
+ * such a node would return "not found" for every key written since.
  */
 import { EMPTY_BYTES } from "../../base/bytes.ts";
 import type { Instant } from "../../base/instant.ts";
@@ -17,7 +17,9 @@ import type { SystemRows, SignedRowName } from "./system-rows.ts";
 
 const ROW = "met";
 const PEER_CONTACT_GRACE_MS = 500;
-/** No voter signs its vote while another has never been there. */
+/**
+ * A fallback delay, because a voter stores no signed vote while another voter has never been up.
+ */
 const VOTES_WITHIN_MS = 10_000;
 const NEVER = Number.POSITIVE_INFINITY;
 
@@ -51,14 +53,14 @@ export class LayoutFreshness {
     this.#startedAt = now;
   }
 
-  /** An operator's word stands for that of the others, from now on. */
+  /** Treats the layout as current from now on, because the operator has vouched for the data. */
   trust(now: Instant): void {
     this.#hasSeenPeer = true;
     this.#signAt = now;
     this.advance(now);
   }
 
-  /** True when no layout as late was heard of before. */
+  /** Returns true if the epoch is higher than any seen before. */
   observeEpoch(now: Instant, epoch: number): boolean {
     if (epoch <= this.#latest) return false;
     if (this.#latest === 0 && !this.#hasSeenPeer) {
@@ -69,23 +71,23 @@ export class LayoutFreshness {
     return true;
   }
 
-  /** It has no deadline of its own: a voter tells the others how far it is every second. */
+  /** Needs no deadline of its own, because a voter wakes every second to report its progress. */
   advance(now: Instant): void {
     if (now < this.#signAt) return;
     this.#signAt = NEVER;
-    // Who is behind, or no member yet, signs the layout that it is told.
+    // A node that is behind or not yet a member signs the layout that it receives instead.
     if (this.isBehind || this.#layout().node(this.#self) === undefined || this.#isSigned) return;
     this.#systemRows.putSigned(ROW, EMPTY_BYTES, () => {});
   }
 
   get #isSigned(): boolean {
     const has = (name: SignedRowName): boolean => this.#systemRows.getSigned(name) !== undefined;
-    // One whose layout has rotted is back at that of its settings.
+    // A node whose layout row is corrupted has fallen back to the configured layout.
     if (has("witness")) return this.#systemRows.get("layout") !== undefined;
     return has(ROW) || (this.#votesWithOthers && has("vote"));
   }
 
-  /** Then it signs its vote when they have told it theirs, and that says as much. */
+  /** Such a node signs its vote row once it has the other voters' copies, which proves contact. */
   get #votesWithOthers(): boolean {
     const voters = allVoters(this.#layout().voters);
     return voters.length > 1 && voters.includes(this.#self);

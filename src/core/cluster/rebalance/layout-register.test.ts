@@ -14,7 +14,7 @@ import { SystemRows } from "./system-rows.ts";
 
 const SELF = nodeId("a");
 
-test("layout register: what a full disk did not take is not said when it is asked again", () => {
+test("layout register: a repeated accept is not acknowledged until it is durable after a full disk", () => {
   const layout = planLayout(balancedPlacement, {
     epoch: 1,
     clusterId: "test",

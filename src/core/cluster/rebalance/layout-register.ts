@@ -1,20 +1,21 @@
 /**
- * Where the cluster agrees on its layout: one register (`core/register`) that the voters keep, and
- * this node's part in it as a voter and as one who proposes.
+ * The CASPaxos register (see `consensus/paxos`) in which the voters agree on the layout. This class
+ * is the node's acceptor, if it is a voter, and its proposer.
  *
- *     what follows layout 7 ──▶ register: is 7 still the last? ──majority──▶ layout 8
- *                                                         └─ no: the later one is what is told
+ *     successor of layout 7 ──▶ register: is 7 still the latest? ──majority──▶ layout 8
+ *                                                                └─ no: returns the later layout
  *
- * A voter without a vote of its own actor may have lost one. It asks the others first: where nobody
- * has ever voted it is new, like them. Otherwise it votes from the first election that its disk has
- * seen, once it has what the others hold; `isVoting` tells the steward that one is needed.
+ * A voter without acceptor state signed by its own actor may have lost that state, so it first
+ * reads the other voters' copies. If no voter has ever voted, the cluster is new and it can vote.
+ * Otherwise it votes once its disk has seen a new election and it has stored the others' state.
+ * `isVoting` signals to the rebalance leader that an election is needed.
  *
- * When most voters have lost theirs there is no majority left to elect anybody. Then they wait
- * until every member has been there for a while, and nobody goes by a later layout: what was agreed
- * on and forgotten was never begun, and they vote again.
+ * If most voters have lost their state, no majority is left to hold an election. They then wait
+ * until every member has been up for a while and none has a later layout. Any layout that was
+ * agreed and then lost never took effect, so they can vote again.
  *
- * Who has proposed a layout may be the only one to know that it was agreed on, and forget it. So a
- * voter that has accepted one, and is told nothing of it, reads the register.
+ * A proposer may be the only node that knows that its layout was chosen, and may then crash. A
+ * voter that accepted a layout and receives no confirmation therefore reads the register itself.
  */
 import type { Instant } from "../../base/instant.ts";
 import type { Random } from "../../base/random.ts";
@@ -43,18 +44,18 @@ export interface LayoutRegisterDeps {
   readonly systemRows: SystemRows;
   readonly random: Random;
   readonly layout: () => Layout;
-  /** See `KeptLayout`. */
+  /** See `PersistedLayout.firstElection`. */
   readonly firstElection: () => number;
   readonly isUp: (peer: NodeId) => boolean;
-  /** It does not vote before there is a new election. */
+  /** Called when this voter has lost its state and cannot vote until a new election. */
   readonly onLost: (now: Instant) => void;
-  /** This layout was agreed on, and nobody has said so. */
+  /** Called when a read finds a chosen layout that was never announced. */
   readonly onFound: (layout: Layout) => void;
-  /** Also to this very node, which hears it when the present input is done. */
+  /** Also sends to this node itself, which handles the message after the current input. */
   readonly send: (to: NodeId, message: PaxosMessage) => void;
 }
 
-/** The layout that is agreed on now, be it this proposal or another one; or why nobody knows. */
+/** The chosen layout, which may come from another proposal, or the reason why it is unknown. */
 export type LayoutAgreement =
   | { readonly kind: "agreed"; readonly layout: Layout; readonly isOurs: boolean }
   | Extract<RegisterOutcome, { kind: "unavailable" | "unknown" }>;
@@ -70,9 +71,9 @@ const ROW = "vote";
 const KEY = keyOf("layout", "layout");
 const REQUEST_INTERVAL_MS = 1_000;
 const ID_MAX: number = 2 ** 48;
-/** Longer than any election takes, and any proposal of before. */
+/** Longer than any election or earlier proposal can take. */
 const NO_ELECTION_MS = 10_000;
-/** Longer than anybody waits for a proposal. */
+/** Longer than any proposal timeout. */
 const UNCONFIRMED_READ_DELAY_MS = 10_000;
 const READ_TIMEOUT_MS = 2_000;
 const NEVER = Number.POSITIVE_INFINITY;
@@ -83,17 +84,17 @@ export class LayoutRegister {
   readonly #proposer: Proposer;
   readonly #open: Map<number, OpenProposal> = new Map();
   #state: StoredRegister = { vote: undefined, floor: NO_BALLOT };
-  /** Votes that are on their way to the disk. */
+  /** The number of acceptor state writes in flight. */
   #storing = 0;
-  /** There was no room for the last one: what is held here is not on the disk. */
+  /** The last write failed on a full disk, so the state in memory is not durable. */
   #isUnstored = false;
   #lastId: number;
-  /** What others hold, while this node does not vote. */
+  /** The other voters' states, collected while this node does not vote. */
   readonly #copies: Map<NodeId, StoredRegister> = new Map();
   #copiesSince = 0;
-  /** Others have voted, and this disk knows of no election since. */
+  /** Other voters have voted, and this disk has seen no election since. */
   #hasLost = false;
-  /** Since when everybody is there, and no other layout has come. */
+  /** Since when all members have been up without a new layout arriving. */
   #allUpSince: Instant = NEVER;
   #requestAt: Instant = NEVER;
   #readAt: Instant = NEVER;
@@ -103,17 +104,17 @@ export class LayoutRegister {
     this.#proposer = new Proposer(deps.random.integer(PROPOSER_ID_LIMIT), 0);
     this.#lastId = deps.random.integer(ID_MAX);
     const row = deps.systemRows.getSigned(ROW);
-    const tryStartVoting = row === undefined ? undefined : decodeAcceptorState(row);
-    if (tryStartVoting !== undefined) this.#state = { vote: tryStartVoting, floor: NO_BALLOT };
-    this.#acceptor.isVoting = tryStartVoting !== undefined;
+    const vote = row === undefined ? undefined : decodeAcceptorState(row);
+    if (vote !== undefined) this.#state = { vote, floor: NO_BALLOT };
+    this.#acceptor.isVoting = vote !== undefined;
   }
 
-  /** False of a voter that has lost its vote, or cannot say yet whether it has. */
+  /** False for a voter that has lost its acceptor state or does not know yet whether it has. */
   get hasVote(): boolean {
     return this.#acceptor.isVoting || !this.#isVoter;
   }
 
-  /** False of a voter that has lost its vote: the voters have to be elected anew. */
+  /** False for a voter that has lost its acceptor state, which requires a new election. */
   get isVoting(): boolean {
     return this.#acceptor.isVoting || !this.#hasLost || !this.#isVoter;
   }
@@ -129,7 +130,7 @@ export class LayoutRegister {
     this.#requestAt = now;
   }
 
-  /** Proposes `next` as what follows the layout of now. */
+  /** Proposes `next` as the successor of the current layout. */
   propose(
     now: Instant,
     next: Layout,
@@ -139,13 +140,13 @@ export class LayoutRegister {
     const base = this.#deps.layout();
     const change: Change = (current) => {
       const last = current === undefined ? 0 : (decodeLayoutEpoch(current) ?? NEVER);
-      // A layout that anybody goes by was agreed on: votes that know less of it were lost.
+      // Any adopted layout was chosen. If the register holds an older one, votes were lost.
       return last <= base.epoch ? encodeLayoutRow(next) : "keep";
     };
     this.#start(now, change, timeoutMs, done);
   }
 
-  /** Without a change it is a read. */
+  /** Starts a proposal, or a read if `change` is undefined. */
   #start(
     now: Instant,
     change: Change | undefined,
@@ -165,7 +166,7 @@ export class LayoutRegister {
   }
 
   receive(now: Instant, from: NodeId, received: PaxosMessage): void {
-    // Values are kept here and there, and those of a message are views of a frame.
+    // Copy the value, because it outlives the message, whose bytes are a view of the frame.
     const message = "value" in received ? { ...received, value: received.value.slice() } : received;
     switch (message.kind) {
       case "accept":
@@ -216,8 +217,8 @@ export class LayoutRegister {
   }
 
   #scheduleRead(now: Instant): void {
-    const { vote: tryStartVoting } = this.#state;
-    const value = tryStartVoting && decodeEnvelope(tryStartVoting.value)?.value;
+    const { vote } = this.#state;
+    const value = vote && decodeEnvelope(vote.value)?.value;
     const accepted = value === undefined ? 0 : (decodeLayoutEpoch(value) ?? 0);
     const isUnconfirmed = this.#isVoter && accepted > this.#deps.layout().epoch;
     this.#readAt = isUnconfirmed ? now + UNCONFIRMED_READ_DELAY_MS : NEVER;
@@ -253,7 +254,7 @@ export class LayoutRegister {
   #handleRequest(from: NodeId, request: PaxosRequest): void {
     const { layout, send } = this.#deps;
     const { votersSince: epoch } = layout();
-    // Nothing is ever removed here.
+    // The layout register is never removed.
     if (request.kind === "remove") return;
     const { id, ballot } = request;
     if (request.epoch !== epoch || !this.#isVoter) {
@@ -261,7 +262,7 @@ export class LayoutRegister {
       const rejection = { kind: "vote-rejected", id, ballot, promise: NO_BALLOT } as const;
       return send(from, { ...rejection, reason, epoch });
     }
-    // Who does not vote tells what it holds all the same: a look binds nobody.
+    // A non-voting acceptor still returns its state, because a read makes no promise.
     const isReadOnly = request.kind === "prepare" && ballot.counter === 0;
     const { stored: state, response: result } = isReadOnly
       ? this.#acceptor.prepare(this.#state, request)
@@ -273,12 +274,12 @@ export class LayoutRegister {
     this.#store(() => send(from, result));
   }
 
-  /** What it says leaves when it is durable, and so does what says nothing new. */
+  /** Calls `done` once the state is durable. Even a response that changes nothing must wait. */
   #store(done: (now: Instant) => void): void {
-    const { vote: tryStartVoting } = this.#state;
-    if (tryStartVoting === undefined) return;
+    const { vote } = this.#state;
+    if (vote === undefined) return;
     this.#storing++;
-    this.#deps.systemRows.putSigned(ROW, encodeAcceptorState(tryStartVoting), (now, result) => {
+    this.#deps.systemRows.putSigned(ROW, encodeAcceptorState(vote), (now, result) => {
       this.#storing--;
       this.#isUnstored = result !== "durable";
       if (result === "durable") done(now);
@@ -301,12 +302,14 @@ export class LayoutRegister {
   #onCopy(now: Instant, from: NodeId, promised: Promised): void {
     const { ballot, accepted, floor, value } = promised;
     if (this.#acceptor.isVoting || ballot.counter !== 0) return;
-    const tryStartVoting = accepted.counter === 0 ? undefined : voteOf(accepted, value);
-    this.#copies.set(from, { vote: tryStartVoting, floor });
+    const vote = accepted.counter === 0 ? undefined : voteOf(accepted, value);
+    this.#copies.set(from, { vote, floor });
     this.#tryStartVoting(now);
   }
 
-  /** With enough copies: at once where nobody has voted yet, else after a new election. */
+  /**
+   * Starts voting once there are enough copies: at once in a new cluster, else after an election.
+   */
   #tryStartVoting(now: Instant): void {
     const { layout, self, firstElection } = this.#deps;
     const { voters, votersSince } = layout();
@@ -331,7 +334,7 @@ export class LayoutRegister {
     this.#requestAt = now + REQUEST_INTERVAL_MS;
   }
 
-  /** No election will come: there would have been one. */
+  /** Whether all members have been up for so long that no election can be expected any more. */
   #isElectionOverdue(now: Instant): boolean {
     const { layout, self, isUp } = this.#deps;
     const { nodes, voters } = layout();

@@ -1,24 +1,24 @@
 /**
- * What members say to each other while a layout goes over to another one.
+ * The messages that members exchange during a layout change.
  *
- *     new owner                              old owners
- *        │── fence-ask ─────────────────────▶│  each: nobody writes by the old row here any more
- *        │◀──────────────────────── fenced ──│
- *        │── rows-ask (page 0) ─────────────▶│  the one who leaves, or all of them
- *        │◀───────────────────── rows-told ──│  page by page, as often as asked
- *        │── outlines-ask (page 0) ─────────▶│  all pages once more, without the values
- *        │◀───────────────── outlines-told ──│  one that says something new is asked for whole
+ *     new owner                          old owners
+ *        │── fence-request ─────────────────▶│  each stops accepting writes for the old epoch
+ *        │◀───────────────── fence-response ─│
+ *        │── rows-request (page 0) ─────────▶│  to the leaving owner, or to all of them
+ *        │◀────────────────── rows-response ─│  one page per request
+ *        │── metadata-request (page 0) ─────▶│  all pages again, without the values
+ *        │◀────────────── metadata-response ─│  a page with anything new is fetched in full
  *
- *     any member                             voters
- *        │── progress-told ─────────────────▶│  by which layout it goes, and what it has filled
+ *     any member                         voters
+ *        │── progress-report ───────────────▶│  its layout epoch and completed transfers
  *
- *     who owns it no more                    its owners
- *        │── leftovers-told ────────────────▶│  each: reads outlines, and rows that it lacks
- *        │◀──────────────── leftovers-taken ─│
+ *     former owner                       current owners
+ *        │── stale-rows-offer ──────────────▶│  each reads the metadata, then any missing rows
+ *        │◀───────────────── stale-rows-ack ─│
  *
- * Voters agree on layouts by a register, whose messages travel among these.
+ * The Paxos messages of the layout register travel in the same envelope.
  *
- * Questions are repeated until they are answered, and every one may be answered twice.
+ * Requests are repeated until they get a response, and any response may arrive twice.
  */
 import type { PaxosMessage } from "../../consensus/paxos/messages.ts";
 import type { Key } from "../../model/ring/key.ts";
@@ -28,7 +28,7 @@ export interface FenceRequest {
   readonly kind: "fence-request";
   readonly id: number;
   readonly partition: number;
-  /** Of the partition. */
+  /** The partition's epoch. */
   readonly epoch: number;
 }
 
@@ -42,13 +42,13 @@ export interface TransferPageRequest {
   readonly id: number;
   readonly partition: number;
   readonly epoch: number;
-  /** From 0 on: the one that was told last may be asked for again, in either form. */
+  /** Counts from 0. The most recent page may be requested again, as rows or as metadata. */
   readonly page: number;
 }
 
 export interface TransferredRow {
   readonly key: Key;
-  /** An encoded record, or its outline. */
+  /** An encoded record, or only its metadata in a `metadata-response`. */
   readonly record: Uint8Array;
 }
 
@@ -56,10 +56,13 @@ export interface TransferPageResponse {
   readonly kind: "rows-response" | "metadata-response";
   readonly id: number;
   readonly page: number;
-  /** In which they were read: what is told later than that may have been forgotten since. */
+  /**
+   * The GC epoch in which the rows were read. If it is stale on arrival, the rows may include
+   * values whose tombstones have since been collected.
+   */
   readonly gcEpoch: number;
   readonly isLast: boolean;
-  /** Some could not be read, in this page or an earlier one: another owner has them. */
+  /** Some rows in this or an earlier page were unreadable and must come from another owner. */
   readonly isDamaged: boolean;
   readonly rows: readonly TransferredRow[];
 }
@@ -71,15 +74,15 @@ export interface TransferPageRejection {
 
 export interface ProgressMessage {
   readonly kind: "progress-report";
-  /** Of the layout that the member goes by, durably. */
+  /** The epoch of the layout that the member has durably adopted. */
   readonly epoch: number;
-  /** Partitions that it has been filled with, of those that are filling at that epoch. */
+  /** The partitions in the transferring stage at that epoch that the member has fully received. */
   readonly transferred: readonly number[];
-  /** Partitions that it has rows of, and does not hold. */
+  /** Partitions that the member has rows for but no longer holds. */
   readonly stalePartitions: readonly number[];
-  /** Things that it keeps and others need: it cannot leave yet. */
+  /** The number of hints and stale partitions that it must hand off before it can leave. */
   readonly pendingHandoffs: number;
-  /** False of a voter that has lost its vote. */
+  /** False for a voter that has lost its acceptor state. */
   readonly isVoting: boolean;
 }
 
@@ -106,7 +109,7 @@ export type LayoutMessage =
   | StaleRowsAck
   | PaxosMessage;
 
-/** What members tell each other while the layout changes. */
+/** Wraps a rebalance message for the node-to-node transport. */
 export interface RebalanceEnvelope {
   readonly kind: "rebalance";
   readonly payload: LayoutMessage;

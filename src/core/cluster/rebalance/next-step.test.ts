@@ -22,7 +22,7 @@ function planned(ids: readonly NodeId[], previous?: Layout): Layout {
   return layout;
 }
 
-/** All can be reached, follow at once, and keep nothing. */
+/** All members are up, have the latest epoch and have nothing to hand off. */
 const READY: MemberProgressView = {
   progress: () => ({
     epoch: Number.MAX_SAFE_INTEGER,
@@ -35,7 +35,7 @@ const READY: MemberProgressView = {
   transfersMax: 16,
 };
 
-test("next step: who votes does not leave before others vote in its place", () => {
+test("next step: a voter does not leave until it has been replaced as a voter", () => {
   const one = planned([A]);
   const voted = withVoters(startChange(one, planned([B], one)), [[B]]);
   const back = revertChange(voted);
@@ -48,7 +48,7 @@ test("next step: who votes does not leave before others vote in its place", () =
   assert.deepEqual(next?.removed, [B]);
 });
 
-test("next step: a change that is paused takes none, and turned back it goes on", () => {
+test("next step: a paused change does not advance until it is resumed or reverted", () => {
   const one = planned([A]);
   const begun = withVoters(startChange(one, planned([B], one)), [[B]]);
   const paused = withPause(begun, true);

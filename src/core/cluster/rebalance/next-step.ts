@@ -1,13 +1,12 @@
 /**
- * What the next layout is, while a change is under way: the whole of the judgement, as a function
- * of what the members have told.
+ * Computes the next layout of a change in progress, as a pure function of the members' progress.
  *
- *     waiting  ──▶ filling     the next owners have nothing left of it, and time for it
- *     filling  ──▶ draining    all next owners are filled
- *     draining ──▶ moved       half go by the new row, and all who can be reached
- *     all moved ──▶ settled    who leaves keeps nothing that others need
+ *     waiting      ──▶ transferring  the new owners have no stale rows of it, and spare capacity
+ *     transferring ──▶ draining      all new owners have received it
+ *     draining     ──▶ moved         half of each owner set, and all reachable owners, have the epoch
+ *     all moved    ──▶ complete      leaving members have nothing left to hand off
  *
- * All partitions that can take a step take it together: one epoch, one agreement.
+ * All partitions that can advance do so together, in one epoch and one consensus round.
  */
 import type { MoveStage } from "../../model/ring/layout-change.ts";
 import { TRANSFERRING, MOVED, WAITING } from "../../model/ring/layout-change.ts";
@@ -16,16 +15,16 @@ import type { Layout } from "../../model/ring/layout.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import { halfOf, sourcesFor } from "./transfer-sources.ts";
 
-/** What a member has told last. */
+/** A member's latest progress report. */
 export interface MemberProgress {
   readonly epoch: number;
   readonly transferred: ReadonlySet<number>;
   readonly stalePartitions: ReadonlySet<number>;
-  /** Things that it keeps and others need. */
+  /** The number of hints and stale partitions that the member still has to hand off. */
   readonly pendingHandoffs: number;
 }
 
-/** Why a change does not go on, for an operator. */
+/** A node that a change is waiting for, as shown to an operator. */
 export interface RebalanceWait {
   readonly node: NodeId;
   readonly reason: "down" | "behind" | "receiving" | "erasing" | "handing-off" | "voting";
@@ -40,9 +39,9 @@ export interface StepDecision {
 export interface MemberProgressView {
   readonly progress: (node: NodeId) => MemberProgress | undefined;
   readonly isUp: (node: NodeId) => boolean;
-  /** It has been away for so long that nobody waits for it any more. */
+  /** The node has been down for so long that the change no longer waits for it. */
   readonly isLongDown: (node: NodeId) => boolean;
-  /** Partitions that a node may be filled with at one time. */
+  /** The maximum number of partitions that a node receives at the same time. */
   readonly transfersMax: number;
 }
 
@@ -90,7 +89,7 @@ class StepChecker {
 
   canLeave(node: NodeId): boolean {
     const progress = this.#members.progress(node);
-    // The vote goes to others first, also that of one who is gone.
+    // A voter must be replaced before it leaves, even if it is down.
     if (this.#layout.voters.flat().includes(node)) return this.#wait(node, "handing-off");
     if (this.#members.isLongDown(node)) return true;
     if (!this.#members.isUp(node)) return this.#wait(node, "down");
@@ -110,10 +109,10 @@ class StepChecker {
     const newOwners = after.filter((node) => !before.includes(node));
     for (const node of newOwners) {
       const progress = this.#members.progress(node);
-      // Who was away since may not know yet that it was left out, and so what it still has.
+      // A node with an older epoch may not know yet that it lost the partition and has stale rows.
       const isCurrent = progress !== undefined && progress.epoch >= this.#layout.epochOf(partition);
       if (!isCurrent) return this.#wait(node, "down");
-      // What it still has may know what was forgotten since.
+      // Its stale rows may hold values whose tombstones have since been collected.
       if (progress.stalePartitions.has(partition)) return this.#wait(node, "erasing");
       if ((this.#activeTransfers.get(node) ?? 0) >= this.#members.transfersMax) return false;
     }

@@ -11,7 +11,7 @@ function request(id: number, page = 0): TransferPageRequest {
   return { kind: "rows-request", id, partition: 3, epoch: 1, page };
 }
 
-test("page queue: a page at a time, and longer rests when there is less time", () => {
+test("page queue: sends one page at a time, with longer pauses under load", () => {
   let rateFactor = 1;
   const sent: string[] = [];
   const sendPage = (to: string, { id, page }: TransferPageRequest): number => {
@@ -28,7 +28,7 @@ test("page queue: a page at a time, and longer rests when there is less time", (
   queue.advance(102);
   assert.deepEqual(sent, ["a1/0", "a2/0"]);
   assert.equal(queue.nextDeadline, 118);
-  // It has lost patience, and asks again.
+  // The receiver times out and repeats its request.
   queue.enqueue(110, B, request(1));
   queue.advance(118);
   assert.deepEqual(sent, ["a1/0", "a2/0", "b1/0"]);

@@ -1,10 +1,10 @@
 /**
- * Pages of rows that others have asked this node for, given one after the other.
+ * Paces the pages that this node sends to new owners, one at a time.
  *
- *     ask, ask, ask ──▶ page ─ rest ─ page ─ rest ─ page      longer rests while clients wait
+ *     requests ──▶ page ─ pause ─ page ─ pause ─ page      longer pauses under client load
  *
- * Who is filled is often new and has no clients yet, so it would ask as fast as it can read. Those
- * that it asks serve everybody meanwhile: it is they who know how much time there is.
+ * A receiver is often a new node without clients, so it would request pages as fast as it can. The
+ * senders serve clients in the meantime, so they set the pace.
  */
 import type { Instant } from "../../base/instant.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
@@ -12,9 +12,9 @@ import type { TransferPageRequest } from "./messages.ts";
 
 export interface PageQueueDeps {
   readonly pauseMs: number;
-  /** Of the usual pace, what there is time for. */
+  /** The fraction of the full transfer rate that the current load allows. */
   readonly rateFactor: (now: Instant) => number;
-  /** Answers for how many pages that counts. */
+  /** Sends a page and returns its cost, in pages. */
   readonly sendPage: (to: NodeId, request: TransferPageRequest) => number;
 }
 
@@ -23,12 +23,12 @@ interface QueuedRequest {
   readonly request: TransferPageRequest;
 }
 
-/** Whoever finds no place asks again. */
+/** Requests beyond this limit are dropped, and their senders retry. */
 const WAITING_MAX = 1_024;
 
 export class PageQueue {
   readonly #deps: PageQueueDeps;
-  /** By who asked and for what: the same question once, as it was asked last. */
+  /** Keyed by transfer ID and sender. A repeated request replaces the queued one. */
   readonly #waiting: Map<string, QueuedRequest> = new Map();
   #throttledUntil: Instant = Number.NEGATIVE_INFINITY;
 
@@ -40,19 +40,19 @@ export class PageQueue {
     return this.#waiting.size === 0 ? Number.POSITIVE_INFINITY : this.#throttledUntil;
   }
 
-  enqueue(now: Instant, from: NodeId, enqueue: TransferPageRequest): void {
-    const name = `${enqueue.id} ${from}`;
+  enqueue(now: Instant, from: NodeId, request: TransferPageRequest): void {
+    const name = `${request.id} ${from}`;
     if (this.#waiting.size >= WAITING_MAX && !this.#waiting.has(name)) return;
-    this.#waiting.set(name, { from, request: enqueue });
+    this.#waiting.set(name, { from, request });
     this.advance(now);
   }
 
   advance(now: Instant): void {
     if (now < this.#throttledUntil) return;
-    for (const [name, { from, request: enqueue }] of this.#waiting) {
+    for (const [name, { from, request }] of this.#waiting) {
       const { pauseMs, rateFactor, sendPage } = this.#deps;
       this.#waiting.delete(name);
-      this.#throttledUntil = now + (sendPage(from, enqueue) * pauseMs) / rateFactor(now);
+      this.#throttledUntil = now + (sendPage(from, request) * pauseMs) / rateFactor(now);
       return;
     }
   }

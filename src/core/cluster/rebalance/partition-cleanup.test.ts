@@ -48,7 +48,7 @@ function createCleanup(layout: Layout): { cleanup: PartitionCleanup; erased: () 
   return { cleanup: new PartitionCleanup(deps, layout), erased: () => erased };
 }
 
-test("leftovers: what may go goes a few rows at a time, however many partitions there are", () => {
+test("partition cleanup: erases a few rows at a time, regardless of the number of partitions", () => {
   const [before, after] = [layoutOf(1, "a"), layoutOf(2, "b")];
   const { cleanup, erased } = createCleanup(before);
   cleanup.onLayout(0, before, after);
@@ -67,11 +67,11 @@ test("leftovers: what may go goes a few rows at a time, however many partitions 
     mostAtOnce = Math.max(mostAtOnce, erased() - erasedBefore);
   }
   assert.equal(erased(), PARTITIONS * ROWS_EACH);
-  assert.ok(mostAtOnce < ROWS_EACH, `${mostAtOnce} at once`);
+  assert.ok(mostAtOnce < ROWS_EACH, `${mostAtOnce} rows erased at once`);
   assert.deepEqual(cleanup.partitions, []);
 });
 
-test("leftovers: also what was given away stays until its owners have said that they have it", () => {
+test("partition cleanup: keeps a transferred partition until its owners acknowledge it", () => {
   const [before, after] = [layoutOf(1, "a"), layoutOf(3, "b")];
   const holders = (): unknown => ({ coOwners: ["b"] });
   const moving = {

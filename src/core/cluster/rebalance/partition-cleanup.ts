@@ -1,16 +1,17 @@
 /**
- * Rows of partitions that this node does not hold any more, or was put back with.
+ * Erases the rows of partitions that this node no longer holds, including rows on a restored disk.
  *
- *     given away ──────────────────────────┐
- *     found ──▶ offered ──owners have it──▶ kept for a day ──▶ offered once more ──▶ erased
+ *     sent to a new owner ─────────────────┐
+ *     found ──▶ offered ──owners have it──▶ kept for a day ──▶ offered again ──▶ erased
  *
- * An old owner may be the last to have a write, or the last but one: it was away while its
- * partition moved, its heir has lost its disk since, or its heir was the stand-in that held the
- * other copy. So nothing is erased, and nobody leaves, before most owners have verified that they
- * hold all of it. A change does not wait for owners that are gone: it may be what replaces them.
+ * An old owner may have the last or second-to-last copy of a write. It may have been down while the
+ * partition moved, or its successor may have lost its disk or been the fallback that held the other
+ * copy. No rows are erased, and no node leaves, until a majority of the owners have verified that
+ * they hold all of them. A change does not wait for owners that are down, because it may be
+ * replacing them.
  *
- * What is to be filled anew is not kept: old rows may know what was forgotten since, and would
- * bring it back.
+ * Rows of a partition that this node is about to receive again are not kept for a day. They may
+ * hold values whose tombstones have since been collected, and would resurrect them.
  */
 import type { Instant } from "../../base/instant.ts";
 import type { Layout } from "../../model/ring/layout.ts";
@@ -33,20 +34,23 @@ export interface PartitionCleanupDeps {
   readonly send: (to: NodeId, message: LayoutMessage) => void;
   readonly isUp: (peer: NodeId) => boolean;
   readonly downtime: DowntimeTracker;
-  /** Whether all rows of a partition were given to a new owner at this epoch. */
+  /** Whether all rows of a partition were sent to a new owner at this epoch. */
   readonly hasSent: (partition: number, epoch: number) => boolean;
-  /** Of the usual pace, what there is time for. */
+  /** The fraction of the full rate that the current load allows. */
   readonly rateFactor: (now: Instant) => number;
 }
 
 interface StalePartition {
   readonly foundAt: Instant;
-  /** Of what is given it is believed that others have it; of what is held they have said so. */
+  /** In `sent`, the owners are assumed to have the rows. In `held`, they have confirmed it. */
   state: "sent" | "offered" | "held" | "erasing" | "erased";
-  /** Owners that have answered the last offer. */
+  /** The owners that have acknowledged the latest offer. */
   readonly ackedBy: Set<NodeId>;
   ackedAt: Instant;
-  /** All others are gone, or about to go and silent for as long: no change waits for them. */
+  /**
+   * Every owner that has not acknowledged has been down for `downTimeoutMs`, or is being replaced
+   * and is late by that long. A change does not wait for those owners.
+   */
   isAckedByRemaining: boolean;
   erasedRows: number;
   readonly cursor: PartitionCursor;
@@ -60,10 +64,10 @@ const TICK_MS = 5;
 export class PartitionCleanup {
   readonly #deps: PartitionCleanupDeps;
   readonly #found: Map<number, StalePartition> = new Map();
-  /** Partitions on the move that were given away as a whole. */
+  /** Moving partitions that have been sent in full. */
   readonly #sent: Set<number> = new Set();
   #layout: Layout;
-  /** Partitions below have been looked into since the start. */
+  /** Partitions below this have been checked for stale rows since startup. */
   #scannedTo = 0;
   #at: Instant = NEVER;
   #requestAt: Instant = NEVER;
@@ -73,7 +77,7 @@ export class PartitionCleanup {
     this.#layout = layout;
   }
 
-  /** All that an earlier life has left is known. */
+  /** Whether all stale partitions left by earlier boots have been found. */
   get isScanned(): boolean {
     return this.#scannedTo === this.#layout.partitionCount;
   }
@@ -82,7 +86,7 @@ export class PartitionCleanup {
     return [...this.#found.keys()];
   }
 
-  /** Partitions of which others may not have everything. */
+  /** The number of stale partitions with rows that the owners may still lack. */
   get pendingCount(): number {
     let count = 0;
     for (const { state, isAckedByRemaining } of this.#found.values()) {
@@ -137,7 +141,7 @@ export class PartitionCleanup {
       }
       this.#at = Math.min(this.#at, eraseAt);
       if (now < eraseAt) continue;
-      // Of all that may go a few rows at a time: a change can free hundreds of partitions at once.
+      // Erase only a few rows per tick in total, because a change can free hundreds of partitions.
       this.#at = now + TICK_MS / this.#deps.rateFactor(now);
       return this.#erase(partition, stale);
     }
@@ -151,7 +155,7 @@ export class PartitionCleanup {
     this.#checkAcks(now, partition, stale);
   }
 
-  /** It may come back without its disk. */
+  /** Discards the peer's acks, because it may return without its disk. */
   onPeerLost(peer: NodeId): void {
     for (const stale of this.#found.values()) {
       if (stale.ackedBy.delete(peer)) stale.isAckedByRemaining = false;
@@ -210,7 +214,7 @@ export class PartitionCleanup {
     if (!this.isScanned) this.#at = now + TICK_MS;
   }
 
-  /** Asks the owners to verify that they have all of it. */
+  /** Requests that the owners verify that they have all rows of each offered partition. */
   #offer(now: Instant): void {
     const { config, isUp, send } = this.#deps;
     this.#requestAt = NEVER;
@@ -236,7 +240,7 @@ export class PartitionCleanup {
     return foundAt + this.#deps.config.trashMs;
   }
 
-  /** The change under way will fill this node with it anew. */
+  /** Whether the change in progress will transfer the partition to this node again. */
   #willOwn(partition: number): boolean {
     return this.#layout.willOwn(this.#deps.self, partition);
   }
@@ -250,11 +254,11 @@ export class PartitionCleanup {
     if (!stale.cursor.isDone) return;
     // Another pass follows if any row survives this one.
     stale.cursor.seek(partition);
-    // Behind it, durably: rows that came back after a crash would be taken for new ones.
+    // Wait until the erasures are durable. Rows that reappeared after a crash would look new.
     stale.state = "erased";
     systemRows.putVital("erased", new Uint8Array(1), (at, result) => {
       if (this.#found.get(partition) !== stale) return;
-      // A full disk may have refused one before it.
+      // A full disk may have rejected one of the earlier erasures.
       if (result !== "durable" || this.#hasRows(partition)) {
         stale.state = "erasing";
         this.#at = at + this.#deps.config.repeatMs;

@@ -21,7 +21,7 @@ function planned(epoch: number, partitionCount: number): Layout {
   return layout;
 }
 
-test("kept layout: a later one is adopted when it is durable, one of other partitions never", () => {
+test("persisted layout: adopts a later layout once durable, but never another partition count", () => {
   const tokens: number[] = [];
   const systemRows = new SystemRows(
     { get: () => undefined, persist: (_, token) => void tokens.push(token) },
@@ -35,7 +35,7 @@ test("kept layout: a later one is adopted when it is durable, one of other parti
   assert.equal(persisted.current.epoch, 2);
 });
 
-test("kept layout: a disk that was put back has no vote, and has seen no election", () => {
+test("persisted layout: a restored disk has no vote and has seen no election", () => {
   const rows = new Map<string, Uint8Array | undefined>();
   const tokens: number[] = [];
   const store: Pick<RowStore, "get" | "persist"> = {

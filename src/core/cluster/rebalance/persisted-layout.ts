@@ -1,10 +1,10 @@
 /**
- * The layout that a node goes by: a new one only from when it is durable.
+ * Stores the node's layout. A new layout takes effect only once it is durable.
  *
- *     told ──▶ being stored ──durable──▶ adopted
+ *     received ──▶ being stored ──durable──▶ adopted
  *
- * A node that had said "that is over" and has forgotten it after a crash would let a write through
- * that everybody else has left behind.
+ * A node that confirmed the end of an epoch and forgot that in a crash would accept writes for an
+ * epoch that all other nodes have left.
  */
 import { ByteReader, ByteWriter, EMPTY_BYTES } from "../../base/bytes.ts";
 import type { Instant } from "../../base/instant.ts";
@@ -26,7 +26,7 @@ export class PersistedLayout {
   #firstElection: number | undefined;
   #requestedAt: Instant = Number.NEGATIVE_INFINITY;
 
-  /** `given`: what the settings say. It holds until the cluster has agreed on something else. */
+  /** The `configured` layout applies until the cluster has agreed on a later one. */
   constructor(
     configured: Layout,
     rows: SystemRows,
@@ -47,20 +47,20 @@ export class PersistedLayout {
     return this.#current;
   }
 
-  /** The latest that was agreed on, also while it is not durable here. */
+  /** The latest agreed layout, even if it is not durable on this node yet. */
   get latest(): Layout {
     return this.#storing ?? this.#current;
   }
 
   /**
-   * In which epoch the voters were elected that this actor first heard of. Of elections before, and
-   * of that one, it may have forgotten what it said.
+   * The epoch of the first voter election that this actor saw. The node may have lost its votes
+   * from that election and from earlier ones.
    */
   get firstElection(): number {
     return this.#firstElection ?? this.#current.votersSince;
   }
 
-  /** Somebody goes by a later one: whether to ask for it now, or an answer is on its way. */
+  /** Whether to request a peer's later layout now. It is false if a request was sent recently. */
   shouldRequest(now: Instant, epoch: number): boolean {
     if (epoch <= this.#current.epoch || now - this.#requestedAt < REQUEST_INTERVAL_MS) return false;
     this.#requestedAt = now;
@@ -68,8 +68,8 @@ export class PersistedLayout {
   }
 
   /**
-   * What is not later than what there is, or of another cluster, is passed over. A cluster keeps
-   * its partition count: by another one nobody would find anything again.
+   * Stores and adopts a layout, unless it is not newer or belongs to another cluster. A layout with
+   * a different partition count is ignored too, because no key could be found under it.
    */
   offer(layout: Layout): void {
     const { latest } = this;
@@ -83,7 +83,8 @@ export class PersistedLayout {
     this.#rows.putVital(ROW, writer.finish(), (now, result) => {
       if (this.#storing === layout) this.#storing = undefined;
       this.#requestedAt = Number.NEGATIVE_INFINITY;
-      // Without room for it the node stays behind, asks again, and serves nobody who is ahead.
+      // If the disk is full, the node keeps its layout and requests the new one again. Until then
+      // it cannot serve requests for the later epoch.
       if (result !== "durable" || layout.epoch <= this.#current.epoch) return;
       if (this.#rows.getSigned(WITNESS_ROW) === undefined) {
         this.#rows.putSigned(WITNESS_ROW, EMPTY_BYTES, () => {});
@@ -102,12 +103,12 @@ export function encodeLayoutRow(layout: Layout): Uint8Array {
   return writer.finish();
 }
 
-/** Nothing for malformed bytes. */
+/** Returns undefined for malformed bytes. */
 export function decodeLayoutRow(bytes: Uint8Array): Layout | undefined {
   return layoutFromRow(new ByteReader(bytes));
 }
 
-/** Without making a layout of them. Nothing for malformed bytes. */
+/** Reads only the epoch, without decoding the layout. Returns undefined for malformed bytes. */
 export function decodeLayoutEpoch(bytes: Uint8Array): number | undefined {
   const reader = new ByteReader(bytes);
   const epoch = reader.u8() === ROW_VERSION ? reader.varint() : undefined;

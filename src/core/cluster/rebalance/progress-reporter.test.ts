@@ -2,10 +2,10 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ProgressReporter } from "./progress-reporter.ts";
 
-test("tellings: what is new is told at once, what was said before when it is due again", () => {
+test("progress reporter: reports new progress at once, and repeats only after the interval", () => {
   const progressReporter = new ProgressReporter(250);
   progressReporter.scheduleRepeat(1_000);
-  assert.equal(progressReporter.nextAt, 1_000, "nothing was ever said");
+  assert.equal(progressReporter.nextAt, 1_000, "no report has been sent yet");
   progressReporter.onReported(1_000, false);
   assert.equal(progressReporter.nextAt, Number.POSITIVE_INFINITY);
   progressReporter.scheduleRepeat(1_010);

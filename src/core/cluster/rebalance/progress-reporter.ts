@@ -1,12 +1,12 @@
 /**
- * When a member tells the voters how far it is.
+ * Schedules the progress reports that a member sends to the voters.
  *
- *     soon     it has something new to say: now
- *     again    somebody seems not to have heard it: when it would be repeated anyway
+ *     scheduleNow      there is new progress: report immediately
+ *     scheduleRepeat   a voter seems to have missed a report: report at the regular interval
  *
- * Voters who are ahead answer whatever an earlier layout says with the present one. Who then told
- * them again for each of those answers would be answered by all of them, and while layouts follow
- * each other quickly there would be five times as many messages with every one.
+ * Voters with a later layout respond to every outdated report with that layout. If each response
+ * triggered an immediate report to all voters, the number of messages would grow fivefold with
+ * every layout while layouts follow each other quickly.
  */
 import type { Instant } from "../../base/instant.ts";
 
@@ -33,7 +33,7 @@ export class ProgressReporter {
     this.#nextAt = Math.min(this.#nextAt, Math.max(now, this.#lastAt + this.#intervalMs));
   }
 
-  /** It has been told, and is repeated if that is worth it. */
+  /** Records that a report was sent, and schedules another if `isRepeated` is set. */
   onReported(now: Instant, isRepeated: boolean): void {
     this.#lastAt = now;
     this.#nextAt = isRepeated ? now + this.#intervalMs : NEVER;

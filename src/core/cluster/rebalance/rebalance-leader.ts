@@ -1,8 +1,9 @@
 /**
- * Leads a change from step to step. Every voter is ready to; the first of them that can be reached
- * does. Two that both think they are it do no harm: the register takes one answer.
+ * Drives a layout change from step to step. Every voter runs this class, and the first reachable
+ * voter in ID order acts as the leader. Two simultaneous leaders are harmless, because the register
+ * accepts only one successor for each layout.
  *
- *     what members tell ──▶ next-step.ts ──▶ LayoutRegister ──agreed──▶ everybody is told
+ *     progress reports ──▶ next-step.ts ──▶ LayoutRegister ──agreed──▶ sent to all members
  */
 import type { Instant } from "../../base/instant.ts";
 import { withVoters } from "../../model/ring/change-steps.ts";
@@ -22,9 +23,9 @@ export interface RebalanceLeaderDeps {
   readonly layout: () => Layout;
   readonly isUp: (peer: NodeId) => boolean;
   readonly downtime: DowntimeTracker;
-  /** Tells a member of the layout, which it seems not to know. */
+  /** Sends the current layout to a member that seems to have missed it. */
   readonly resendLayout: (member: NodeId) => void;
-  /** This is the layout now. */
+  /** Called with the layout that the voters agreed on. */
   readonly onAgreed: (now: Instant, layout: Layout) => void;
 }
 
@@ -39,10 +40,10 @@ export class RebalanceLeader {
   readonly #deps: RebalanceLeaderDeps;
   readonly #progress: Map<NodeId, ReportedProgress> = new Map();
   #isProposing = false;
-  /** What it has proposed last found no majority, and it tries again. */
+  /** The last proposal found no majority and is being retried. */
   #lacksVotes = false;
   #at: Instant = NEVER;
-  /** What can take a step meanwhile takes it with the next one. */
+  /** Partitions that become ready before this time advance together in the next step. */
   #throttledUntil: Instant = Number.NEGATIVE_INFINITY;
   #resendAt: Instant = 0;
   #waits: readonly RebalanceWait[] = [];
@@ -51,7 +52,7 @@ export class RebalanceLeader {
     this.#deps = deps;
   }
 
-  /** Why the change does not go on; of who leads it only. */
+  /** The nodes that the change is waiting for. It is empty unless this node is the leader. */
   get waits(): readonly RebalanceWait[] {
     if (!this.#lacksVotes) return this.#waits;
     return [{ node: this.#deps.self, reason: "voting", partitions: 0 }, ...this.#waits];
@@ -83,7 +84,7 @@ export class RebalanceLeader {
     this.#lacksVotes &&= next !== undefined;
     if (!isLeading) return;
     if (next === undefined) {
-      // Members tell again and again; who is away does not.
+      // Members that are down send no reports to trigger a step, so keep a timer running.
       const lagging = this.#lagging;
       if (layout().change === undefined && lagging.length === 0) return;
       this.#at = now + config.stepEveryMs;
@@ -98,9 +99,10 @@ export class RebalanceLeader {
   }
 
   /**
-   * Who may not know the layout. Of a change it would have nothing to say, and nobody would go on.
-   * Who knows it says so when it is told again. One that is away now may be back with the
-   * connection that it had.
+   * The members that have not reported the current epoch. A member that missed the layout would
+   * never report progress and would stall the change. A member that has the layout reports again
+   * when it is resent. Members that are down are included, because they may return without
+   * reconnecting.
    */
   get #lagging(): readonly NodeId[] {
     const { layout, self } = this.#deps;
@@ -137,11 +139,11 @@ export class RebalanceLeader {
     return next;
   }
 
-  /** Who leaves votes no more, and who has lost its vote gets a new one with a new election. */
+  /** Replaces leaving voters, and holds a new election for voters that lost their state. */
   #nextVoters(layout: Layout, isLongDown: (node: NodeId) => boolean): Layout | undefined {
     const leaving = layout.change?.leaving ?? [];
     const members = layout.nodes.map(({ id }) => id).filter((id) => !leaving.includes(id));
-    // Who has not told anything yet may not know this cluster, and could not vote at once.
+    // A member that has not reported yet may not know this cluster and could not vote at once.
     const { isUp } = this.#deps;
     const isReady = (id: NodeId): boolean =>
       isUp(id) && (this.#progress.get(id)?.epoch ?? 0) >= layout.epoch;

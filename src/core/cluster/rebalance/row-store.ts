@@ -1,15 +1,15 @@
-/** What the moving of partitions needs of whoever holds the rows of this node. */
+/** The access to this node's rows that partition transfers and cleanup need. */
 import type { Key } from "../../model/ring/key.ts";
 import type { RowReader, RowScanner, RowWrite } from "../../storage/engine.ts";
 
 export interface RowStore extends RowReader, RowScanner {
-  /** The encoded record in a row: what others may know of it. */
+  /** Extracts the encoded record from a row, which is the part that is sent to other nodes. */
   recordIn(row: Uint8Array): Uint8Array;
-  /** Joins what another owner holds. False when that cannot be now. */
+  /** Merges a record from another owner. Returns false if that is not possible right now. */
   merge(partition: number, key: Key, record: Uint8Array): boolean;
-  /** Whether the own row can be read, and knows all that a record of this outline does. */
+  /** Whether the local row is readable and includes everything in a record with this metadata. */
   dominates(partition: number, key: Key, metadata: Uint8Array): boolean;
-  /** Forgets a row that others hold. */
+  /** Deletes a local row that other nodes hold, without leaving a tombstone. */
   erase(partition: number, key: Key): void;
   persist(write: RowWrite, token: number): void;
 }

@@ -1,13 +1,13 @@
 /**
- * The few rows in which a node keeps what it must not forget of the layout: behind the partitions
- * of the ring, of the hints, and that of the era.
+ * The rows in which a node persists its layout state. They are in a reserved partition, after those
+ * of the ring, the hints and the GC epoch.
  *
- *     layout        the one that it goes by
- *     vote          what it has said as a voter, signed with its actor
- *     witness       nothing but its actor: it is this one that has stored the layout
- *     met           the same: it is this one that has heard another member
- *     filled-12     the epoch at which it had all rows of partition 12
- *     erasing-12    rows of partition 12 that it must not take for its own any more
+ *     layout        the adopted layout
+ *     vote          the layout register's acceptor state, signed with the node's actor
+ *     witness       only the actor, to show that this actor stored the layout
+ *     met           only the actor, to show that this actor has seen another member
+ *     filled-12     the epoch at which the node had received all rows of partition 12
+ *     erased, taken placeholders, written to learn when earlier erasures or merges are durable
  */
 import { ByteReader, ByteWriter, EMPTY_BYTES } from "../../base/bytes.ts";
 import type { Instant } from "../../base/instant.ts";
@@ -26,13 +26,13 @@ import { PartitionCursor } from "../../storage/partition-cursor.ts";
 import type { RowStore } from "./row-store.ts";
 
 export const LAYOUT_PARTITION: number = 2 * PARTITION_COUNT_MAX + 1;
-/** Tokens of writes: those of purging begin below. */
+/** The first write token of this module. Tombstone GC uses the range below it. */
 export const LAYOUT_TOKENS_MIN: number = 2 ** 52 + 2 ** 51;
 const SCAN_BATCH_ROWS = 256;
 
 export type SignedRowName = "vote" | "witness" | "met";
 
-/** Of all that an engine holds, what is no note of the node's own. */
+/** Returns the engine's statistics without the layout's system rows. */
 export function statsWithoutSystemRows(engine: Pick<Engine, "scan" | "stats">): EngineStats {
   let { keys, bytes } = engine.stats();
   const cursor = new PartitionCursor(engine, LAYOUT_PARTITION);
@@ -56,15 +56,15 @@ export class SystemRows {
     this.#actor = actor;
   }
 
-  /** One that cannot be read is learned from the others, as one that was never there. */
+  /** Treats an unreadable row as absent, so that it is learned again from other nodes. */
   get(name: string): Uint8Array | undefined {
     const row = this.#store.get(LAYOUT_PARTITION, name as Key);
     return row === DAMAGED ? undefined : row;
   }
 
   /**
-   * Nothing when another actor has signed it: the disk was put back or copied, and what was said
-   * after it is not known.
+   * Returns undefined if another actor signed the row. The disk was then restored or copied, and
+   * later versions of the row may be lost.
    */
   getSigned(name: SignedRowName): Uint8Array | undefined {
     const reader = new ByteReader(this.get(name) ?? EMPTY_BYTES);
@@ -72,7 +72,7 @@ export class SystemRows {
     return isOwn && !reader.failed ? reader.raw(reader.remaining) : undefined;
   }
 
-  /** As `putVital`. */
+  /** Like `putVital`, but prefixes the row with this node's actor. */
   putSigned(name: SignedRowName, row: Uint8Array, done: Done): void {
     const writer = new ByteWriter();
     writer.u32(this.#actor.high);
@@ -81,14 +81,14 @@ export class SystemRows {
     this.putVital(name, writer.finish(), done);
   }
 
-  /** What was written before is durable too when this is. */
+  /** Writes a row. When it is durable, all earlier writes are durable too. */
   put(name: string, row: Uint8Array, done: Done): void {
     this.#write({ partition: LAYOUT_PARTITION, key: name as Key, row }, done);
   }
 
   /**
-   * On a full disk as well: a member that could not go on to the next layout would hold up
-   * everybody, also those who come to help.
+   * Like `put`, but may use the reserve of a full disk. A member that could not adopt the next
+   * layout would block every change, including one that adds capacity.
    */
   putVital(name: string, row: Uint8Array, done: Done): void {
     this.#write({ partition: LAYOUT_PARTITION, key: name as Key, row, canUseReserve: true }, done);

@@ -1,8 +1,10 @@
 /**
- * What this node has to be filled with before it may own it, a few partitions at a time.
+ * Fetches the partitions that this node is about to own, a few at a time.
  *
- *     layout: 12 and 47 are filling, with this node among the next owners
- *         ──▶ Fill of 12, Fill of 47 ──all durable──▶ filled: the voters are told
+ *     layout: 12 and 47 are transferring, and this node is one of their next owners
+ *         ──▶ Transfer of 12, Transfer of 47 ──durable──▶ reported to the voters
+ *
+ * It also pulls the stale rows that former owners offer (see `partition-cleanup.ts`).
  */
 import { ByteReader, ByteWriter } from "../../base/bytes.ts";
 import type { Instant } from "../../base/instant.ts";
@@ -35,26 +37,26 @@ export interface TransferReceiverDeps {
   readonly downtime: DowntimeTracker;
   readonly isGcEpochStale: (from: NodeId, gcEpoch: number) => boolean;
   readonly rateFactor: (now: Instant) => number;
-  /** Brings the registers of a partition to its new owners; they are in no row of it. */
+  /** Copies a partition's CAS registers to its new owners. They are stored apart from its rows. */
   readonly migrateRegisters: (
     now: Instant,
     partition: number,
     done: (now: Instant) => void,
   ) => void;
-  /** There is something new to tell. */
+  /** Called when a transfer completes, so that progress can be reported. */
   readonly onTransferred: (now: Instant) => void;
 }
 
-/** A partition on its way to this node. */
+/** The progress of one incoming partition. */
 export interface TransferReport {
   readonly partition: number;
-  /** Who has to say something next. */
+  /** The node whose response the transfer is waiting for. */
   readonly waitsFor: NodeId | undefined;
   readonly rows: number;
   readonly bytes: number;
 }
 
-/** What to do when all of it is here. */
+/** A pull of stale rows, and the callback for when all of them are durable. */
 interface StalePull {
   readonly transfer: Transfer;
   readonly done: () => void;
@@ -71,15 +73,15 @@ const NEVER = Number.POSITIVE_INFINITY;
 export class TransferReceiver {
   readonly #deps: TransferReceiverDeps;
   readonly #transfers: Map<number, Transfer> = new Map();
-  /** Partitions that are filling and need nothing more from this node. */
+  /** Partitions in the transferring stage for which this node needs nothing more. */
   readonly #transferred: Set<number> = new Set();
-  /** Rows of partitions that this node holds, and somebody else has found. */
+  /** Running pulls of stale rows that former owners offered for this node's partitions. */
   readonly #pulls: Map<number, StalePull> = new Map();
-  /** Those that wait for their turn: one that has failed comes behind the others. */
+  /** Offers that are waiting to start. One whose pull failed is queued behind the others. */
   readonly #offers: Map<number, Offer> = new Map();
   #waiting: readonly number[] = [];
   #startAt: Instant = NEVER;
-  /** No page is asked for before. */
+  /** No page is requested before this time. */
   #throttledUntil: Instant = Number.NEGATIVE_INFINITY;
   #pausedAt: Instant = NEVER;
   #layout: Layout;
@@ -133,7 +135,7 @@ export class TransferReceiver {
     this.#start(now);
   }
 
-  /** Reads the rows that `from` has of a partition and does not hold any more. */
+  /** Reads the rows that `from` still has of a partition that it no longer holds. */
   pullStaleRows(now: Instant, from: NodeId, partition: number, done: () => void): void {
     if (!this.#pulls.has(partition)) {
       this.#offers.set(partition, { from, epoch: this.#layout.epochOf(partition), done });
@@ -152,14 +154,14 @@ export class TransferReceiver {
     }
   }
 
-  /** It may have left for good. If not, it offers them again. */
+  /** Drops pulls from the peer, which may have left for good. If it returns, it offers again. */
   onPeerLost(peer: NodeId): void {
     for (const { transfer } of this.#pulls.values()) {
       if (transfer.waitsFor === peer) this.#pulls.delete(transfer.partition);
     }
   }
 
-  /** Rows may be missing that were read: everything begins anew, in a while. */
+  /** Restarts the transfers after a delay, because received rows may not have been stored. */
   onWriteRejected(now: Instant): void {
     if (this.#transfers.size + this.#pulls.size === 0) return;
     this.#waiting = [...this.#waiting, ...this.#transfers.keys()];
@@ -181,8 +183,9 @@ export class TransferReceiver {
   }
 
   /**
-   * Pages come from several nodes, and this one may serve clients as well: between any two. A row
-   * that is larger than a page counts for as many as it would fill.
+   * Paces page requests across all transfers, because pages come from several nodes and this node
+   * may serve clients too. A row larger than a page counts as the number of pages that it would
+   * fill.
    */
   #throttle(now: Instant, pages: number): void {
     const { config, rateFactor } = this.#deps;
@@ -196,7 +199,7 @@ export class TransferReceiver {
       : transfer.nextDeadline;
   }
 
-  /** How long a fill takes tells how fast rows come: a pause says nothing of that. */
+  /** Excludes pauses from the duration of a transfer, which is used to measure the data rate. */
   #countPause(now: Instant): void {
     if (this.#isPaused) {
       this.#pausedAt = Math.min(this.#pausedAt, now);
@@ -208,13 +211,13 @@ export class TransferReceiver {
     }
   }
 
-  /** Those that go on: not what a paused change has begun. */
+  /** Yields the transfers that may proceed. While a change is paused, only pulls do. */
   *#active(): Iterable<Transfer> {
     if (!this.#isPaused) yield* this.#transfers.values();
     for (const { transfer } of this.#pulls.values()) yield transfer;
   }
 
-  /** What was asked for before still comes; the next page is asked for when the change goes on. */
+  /** While paused, requested pages still arrive, but no further page is requested. */
   get #isPaused(): boolean {
     return this.#layout.change?.isPaused === true;
   }
@@ -226,14 +229,14 @@ export class TransferReceiver {
   onRows(now: Instant, from: NodeId, response: TransferPageResponse): void {
     const transfer = this.#transferById(response.id);
     if (transfer?.isWaitingFor(from, response) !== true) return;
-    // What was read long ago may have been forgotten since: all of it is read again.
+    // Tombstones may have been collected since these rows were read, so restart the scan.
     if (this.#deps.isGcEpochStale(from, response.gcEpoch)) return transfer.onRejected(now, from);
     const { rows } = this.#deps;
     for (const { key, record } of response.rows) {
       if (response.kind === "metadata-response") {
         if (!rows.dominates(transfer.partition, key, record)) return transfer.onMissingRows(now);
       } else if (!rows.merge(transfer.partition, key, record)) {
-        // One that cannot be joined now comes again with its page.
+        // The row cannot be merged now. The whole page will be requested again.
         return;
       }
     }
@@ -290,13 +293,13 @@ export class TransferReceiver {
     for (const { transfer } of this.#pulls.values()) yield transfer;
   }
 
-  /** All is read: once the registers are there as well, and all is durable, it is filled. */
+  /** Completes a fully read transfer, once the registers are migrated and everything is durable. */
   #finish(now: Instant, transfer: Transfer): void {
     if (!transfer.isComplete) return;
     transfer.store();
     const { partition } = transfer;
-    const pullStaleRows = this.#pulls.get(partition);
-    if (pullStaleRows?.transfer === transfer) return this.#finishPull(partition, pullStaleRows);
+    const pull = this.#pulls.get(partition);
+    if (pull?.transfer === transfer) return this.#finishPull(partition, pull);
     this.#deps.migrateRegisters(now, partition, () => {
       if (this.#transfers.get(partition) === transfer) this.#persistCompletion(transfer);
     });
@@ -309,18 +312,18 @@ export class TransferReceiver {
     this.#deps.systemRows.put(rowName(partition), writer.finish(), (now, result) => {
       if (this.#transfers.get(partition) !== transfer) return;
       this.#transfers.delete(partition);
-      // Without room for that word there was none for the rows: all begins anew.
+      // If the marker did not fit on disk, the rows may not have either, so start over.
       if (result === "durable") this.#onTransferred(now, transfer);
       else this.#waiting = [...this.#waiting, partition];
       this.#start(now);
     });
   }
 
-  #finishPull(partition: number, pullStaleRows: StalePull): void {
+  #finishPull(partition: number, pull: StalePull): void {
     this.#deps.systemRows.putVital("taken", new Uint8Array(1), (now, result) => {
-      if (this.#pulls.get(partition) !== pullStaleRows) return;
+      if (this.#pulls.get(partition) !== pull) return;
       this.#pulls.delete(partition);
-      if (result === "durable" && pullStaleRows.transfer.skipped.length === 0) pullStaleRows.done();
+      if (result === "durable" && pull.transfer.skipped.length === 0) pull.done();
       this.#startPulls(now);
     });
   }

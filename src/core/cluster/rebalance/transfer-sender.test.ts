@@ -23,7 +23,7 @@ const [LAYOUT, LATER] = [1, 2].map((epoch) =>
   }),
 );
 
-test("giver: a row bears the era in which it was read, not that in which it is told", () => {
+test("transfer sender: a page carries the GC epoch in which its rows were read, not sent", () => {
   assert.ok(LAYOUT instanceof Layout);
   const rows = new Map<Key, Uint8Array>();
   for (let i = 0; i < 3; i++) rows.set(keyOf("b", `k${i}`), new Uint8Array(100));
@@ -41,17 +41,17 @@ test("giver: a row bears the era in which it was read, not that in which it is t
   );
   const request = { kind: "rows-request", id: 1, partition: 3, epoch: 1 } as const;
   assert.equal(sender.respond(B, { ...request, page: 0 })?.gcEpoch, 6);
-  // Deleted, and forgotten by all.
+  // The rows are deleted and their tombstones collected.
   rows.clear();
   gcEpoch = 8;
   assert.equal(sender.respond(B, { ...request, page: 1 })?.gcEpoch, 6);
 });
 
-test("giver: rows that were told are let go when their partition has gone on", async () => {
+test("transfer sender: releases sent rows when the partition's epoch changes", async () => {
   assert.ok(LAYOUT instanceof Layout && LATER instanceof Layout);
   setFlagsFromString("--expose-gc");
   const gc = runInNewContext("gc") as () => void;
-  // Buffers are given back beside the program: it takes turns until all of them are.
+  // Buffers are freed asynchronously, so several collections are needed.
   const heldBytes = async (): Promise<number> => {
     for (let i = 0; i < 5; i++) {
       gc();
@@ -79,6 +79,6 @@ test("giver: rows that were told are let go when their partition has gone on", a
   layout = LATER;
   sender.onLayout();
   const grown = (await heldBytes()) - before;
-  assert.ok(grown < 8_000_000, `${grown} bytes more`);
+  assert.ok(grown < 8_000_000, `memory grew by ${grown} bytes`);
   assert.equal(sender.layout, LATER);
 });

@@ -1,11 +1,10 @@
 /**
- * An old owner's part in filling a new one: it reads its rows from the first to the last, a page at
- * a time, for whoever asks.
+ * The old owner's side of a partition transfer. It serves the partition's rows page by page.
  *
- * It gives nothing before it goes by the epoch of the question itself. From then on it takes no
- * write that the new owner is not told as well, so that whatever a scan misses comes by itself.
- * Where a scan stands is known here alone: the new owner counts pages. After a restart, or when
- * others needed the room, it has to begin anew.
+ * The sender serves nothing until it has adopted the epoch of the request. From then on, every
+ * write that it accepts is also sent to the new owner, so rows that a scan misses arrive anyway.
+ * Only the sender knows the scan position, and the receiver just counts pages. After a sender
+ * restart, or if the scan is evicted, the receiver must start again from the first page.
  */
 import { recordMetadata } from "../../model/causality/record-metadata.ts";
 import type { TransferredRow, TransferPageRequest, TransferPageResponse } from "./messages.ts";
@@ -18,14 +17,14 @@ import type { RowStore } from "./row-store.ts";
 
 interface SenderScan {
   readonly epoch: number;
-  /** Read, and without room in the page before; and in which era. */
+  /** Rows that were read but did not fit in the previous page. `gcEpoch` is when they were read. */
   buffered: readonly RowEntry[];
   gcEpoch: number;
   isDamaged: boolean;
 }
 
 const SLICE_ROWS = 16;
-/** What a small row counts for: both sides have as much to do for it as for one of this size. */
+/** The minimum size that a row counts as, because a smaller row costs both sides as much work. */
 const ROW_BYTES_MIN = 1024;
 
 export class TransferSender {
@@ -34,7 +33,7 @@ export class TransferSender {
   readonly #layout: () => Layout;
   readonly #gcEpoch: () => number;
   readonly #pages: PageServer<SenderScan, TransferPageResponse>;
-  /** Partitions that somebody has asked all rows of, and the epoch of that. */
+  /** The epoch at which each partition was last sent in full. */
   readonly #sentEpochs: Map<number, number> = new Map();
 
   constructor(rows: RowStore, pageBytes: number, layout: () => Layout, gcEpoch: () => number) {
@@ -49,18 +48,18 @@ export class TransferSender {
     return this.#layout();
   }
 
-  /** Who has gone on with a partition asks no more for it: its rows may be large. */
+  /** Drops the scans of partitions whose epoch has changed, because they may retain large rows. */
   onLayout(): void {
     const { layout } = this;
     this.#pages.dropWhere(({ partition, state }) => layout.epochOf(partition) !== state.epoch);
   }
 
-  /** It has all of that partition, and asks for no page again. */
+  /** Drops a peer's scans of a partition after it has confirmed that it has all the rows. */
   dropScans(peer: NodeId, partition: number): void {
     this.#pages.dropWhere((scan, reader) => reader === peer && scan.partition === partition);
   }
 
-  /** Nothing, when it has to be asked for from the first page on, or cannot be given at all. */
+  /** Returns undefined if the scan must restart from the first page or cannot be served at all. */
   respond(from: NodeId, request: TransferPageRequest): TransferPageResponse | undefined {
     const response = this.#page(from, request);
     if (response === undefined || request.kind === "rows-request") return response;
@@ -82,14 +81,14 @@ export class TransferSender {
     });
   }
 
-  /** For how many pages the last one counts: a large row is read whole, for its outline too. */
+  /** Returns the cost of the last page, in pages. Large rows are read in full even for metadata. */
   weightOf(from: NodeId, { id }: TransferPageRequest): number {
     const rows = this.#pages.find(from, id)?.lastPage?.rows ?? [];
     const bytes = rows.reduce((sum, { record }) => sum + record.length, 0);
     return Math.max(1, Math.floor(bytes / this.#pageBytes));
   }
 
-  /** Whether somebody was given all rows of the partition at this epoch. */
+  /** Whether all rows of the partition were sent to some node at this epoch. */
   hasSent(partition: number, epoch: number): boolean {
     return this.#sentEpochs.get(partition) === epoch;
   }
@@ -107,7 +106,7 @@ export class TransferSender {
     { id, page }: TransferPageRequest,
   ): TransferPageResponse {
     const rows: TransferredRow[] = [];
-    // What has waited since the page before is the oldest.
+    // Rows buffered from the previous page are the oldest, so their GC epoch applies.
     const gcEpoch = scan.buffered.length > 0 ? scan.gcEpoch : this.#gcEpoch();
     let bytes = 0;
     while (bytes < this.#pageBytes) {

@@ -1,28 +1,28 @@
 /**
- * Whose rows a new owner needs, so that no write is lost that was acknowledged by the old ones.
+ * Chooses the old owners that a new owner must read from, so that no acknowledged write is lost.
  *
  *     a b c ─▶ a b d       d takes over from c
  *     a b c ─▶ a d e       d from b, e from c
- *     a b ─▶ a b c         c from both: nobody leaves
+ *     a b ─▶ a b c         c from both, because no owner leaves
  *     a b c ─▶ a b         a and b from c
  *
- * One who takes over from one who leaves stands where that one stood: among the new owners a write
- * is on as many as it was among the old. To be filled by any other owner than that loses writes.
- * Where nobody leaves, or who leaves is away, half of the old owners are needed at least: any write
- * that was acknowledged by most of them is on one of these.
+ * A new owner copies the owner that it replaces, so each write has as many copies among the new
+ * owners as it had among the old. Copying any other single owner can lose writes. If no owner
+ * leaves, or the leaving one is down, at least half of the old owners must be read: every write
+ * that a majority acknowledged is on one of them.
  */
 import type { NodeId } from "../../model/ring/node-id.ts";
 
 export interface TransferSources {
-  /** All of these. */
+  /** The nodes that must all be read. */
   readonly all: readonly NodeId[];
-  /** Or, when one of them is away: at least half of the old owners. */
+  /** The nodes to read if a source is down. At least half of the old owners are then required. */
   readonly fallbacks: readonly NodeId[];
 }
 
 const NONE: TransferSources = { all: [], fallbacks: [] };
 
-/** Nothing for who needs nothing: that one has been an owner, and all who leave are replaced. */
+/** Returns no sources for a node that is already an owner if every leaving owner is replaced. */
 export function sourcesFor(
   node: NodeId,
   before: readonly NodeId[],
@@ -33,7 +33,7 @@ export function sourcesFor(
   const leavingOwners = before.filter((each) => !after.includes(each));
   const others = before.filter((each) => each !== node);
   const index = newOwners.indexOf(node);
-  // Who leaves and is not replaced leaves its rows to all.
+  // A leaving owner without a replacement is a source for all next owners.
   const unreplaced = leavingOwners.slice(newOwners.length);
   if (index < 0) return { all: unreplaced, fallbacks: [] };
   const leavingOwner = leavingOwners[index];
@@ -42,8 +42,9 @@ export function sourcesFor(
 }
 
 /**
- * At least half: of two one, of three two. What is left of a set without them is no majority. To
- * ask for a majority would be too much: of two owners the one that has died could not be replaced.
+ * Returns half the size, rounded up: one of two, two of three. The remaining nodes are then not a
+ * majority. Requiring a majority would be too strict, because a dead owner out of two could never
+ * be replaced.
  */
 export function halfOf(nodes: readonly NodeId[]): number {
   return (nodes.length + 1) >> 1;

@@ -1,17 +1,18 @@
 /**
- * One partition that this node is about to own, on its way here.
+ * The state machine for one partition that is being transferred to this node.
  *
- *     fencing ──half of them go by the new row──▶ reading ──all sources told──▶ storing ──▶ done
- *        │                                             │ source lost, or with rows it cannot read:
- *        └─ asked again until then                     └─ the other old owners are read too
+ *     fencing ──half the old owners fenced──▶ reading ──all sources read──▶ storing ──▶ done
+ *        │                                       │ a source is down or has unreadable rows:
+ *        └─ retried until then                   └─ the other old owners are read too
  *
- * While it lasts, writes are sent here as well as to the old owners. What is read was there when
- * the reading began or came since: in both cases nothing is missed. The rows are joined to what is
- * here already, in any order, as often as they come. That all of it is durable is written down, so
- * that a restart does not begin anew.
+ * During the transfer, writes go to this node as well as to the old owners. A row either existed
+ * when the scan started or arrives as a write, so none is missed. Rows are merged with the local
+ * ones, so their order and duplicates do not matter. Completion is persisted, so that a restart
+ * does not repeat a finished transfer.
  *
- * A source is read twice: for its rows, then for their outlines, to verify that what is stored here
- * knows all that the source does (decision 17). A page that it does not know comes again.
+ * Each source is read twice: first its rows, then their metadata, to verify that the local rows
+ * include everything in the source. A page that fails verification is fetched again. See
+ * docs/internals/decisions/0017-transfer-verification.md.
  */
 import type { Instant } from "../../base/instant.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
@@ -21,14 +22,14 @@ import type { LayoutMessage, TransferPageResponse } from "./messages.ts";
 import { halfOf, type TransferSources } from "./transfer-sources.ts";
 
 export interface TransferDeps {
-  /** One that none of this node's questions has had. */
+  /** Returns a request ID that this node has not used before. */
   readonly nextId: () => number;
   readonly partition: number;
   readonly epoch: number;
   readonly before: readonly NodeId[];
   readonly self: NodeId;
   readonly sources: TransferSources;
-  /** This node holds the partition already: it has only to verify that it lacks nothing. */
+  /** This node already owns the partition and only has to verify that no row is missing. */
   readonly isAlreadyOwner: boolean;
   readonly config: LayoutConfig;
   readonly isUp: (peer: NodeId) => boolean;
@@ -38,24 +39,24 @@ export interface TransferDeps {
 
 export class Transfer {
   /**
-   * Of what it asks now. Whenever it begins to read anew it is another one: pages of two readings
-   * do not fit together, since rows come, go and grow meanwhile.
+   * The ID of the current scan. Every restarted scan gets a new one, because the pages of two scans
+   * do not line up when rows are added, removed or changed in between.
    */
   id: number;
   readonly partition: number;
   readonly epoch: number;
   readonly sources: TransferSources;
-  /** Later by as long as it was paused. */
+  /** Moved forward by the time that the transfer was paused. */
   startedAt: Instant;
   readonly #deps: TransferDeps;
   #state: "fencing" | "reading" | "storing" = "fencing";
   readonly #fenced: Set<NodeId>;
-  /** Still to be read, the first one now. */
+  /** The sources still to be read. The first one is being read now. */
   #remaining: NodeId[] = [];
   readonly #read: NodeId[] = [];
   readonly #skipped: NodeId[] = [];
   #usesFallbacks = false;
-  /** While it verifies, it mends for the length of a page. */
+  /** Verification switches to `repairing` for one page when it finds missing rows. */
   #pass: "copying" | "verifying" | "repairing";
   #page = 0;
   #requestAt: Instant;
@@ -78,17 +79,17 @@ export class Transfer {
     return this.#state === "storing" ? Number.POSITIVE_INFINITY : this.#requestAt;
   }
 
-  /** Who was read from the first row to the last. */
+  /** The sources that were read completely. */
   get from(): readonly NodeId[] {
     return this.#read;
   }
 
-  /** Who was to be read, and was away for too long. */
+  /** The sources that were skipped because they were down for too long. */
   get skipped(): readonly NodeId[] {
     return this.#skipped;
   }
 
-  /** It asks for pages, one after the other. */
+  /** Whether the transfer is requesting pages. */
   get isReading(): boolean {
     return this.#state === "reading";
   }
@@ -97,12 +98,12 @@ export class Transfer {
     return this.#pass === "verifying";
   }
 
-  /** All is here, and is to be made durable. */
+  /** Whether all rows have been received and only need to become durable. */
   get isComplete(): boolean {
     return this.#state === "reading" && this.#remaining.length === 0 && this.#isEnough;
   }
 
-  /** In place of one who is away there must be half of the old owners. */
+  /** If fallback sources are in use, at least half of the old owners must have been read. */
   get #isEnough(): boolean {
     const { before, self } = this.#deps;
     if (!this.#usesFallbacks || this.sources.fallbacks.length === 0) return true;
@@ -114,7 +115,7 @@ export class Transfer {
     this.#state = "storing";
   }
 
-  /** For whom it waits, if for anybody. */
+  /** The node that the transfer is waiting for, if any. */
   get waitsFor(): NodeId | undefined {
     if (this.#state === "reading") return this.#remaining[0];
     return this.#deps.before.find((node) => !this.#fenced.has(node));
@@ -139,7 +140,7 @@ export class Transfer {
     return this.#state === "reading" && from === this.#remaining[0] && page === this.#page;
   }
 
-  /** All that the page says for which it waits is stored here. */
+  /** Called after the expected page has been merged or verified. */
   onRows(now: Instant, from: NodeId, response: TransferPageResponse): void {
     if (response.kind === "rows-response") {
       this.rows += response.rows.length;
@@ -158,13 +159,13 @@ export class Transfer {
     this.#nextSource();
   }
 
-  /** The outlines that it waits for tell of something that is not here. */
+  /** Called when the expected metadata page lists data that is missing locally. */
   onMissingRows(now: Instant): void {
     this.#pass = "repairing";
     this.#requestAt = now;
   }
 
-  /** It has forgotten how far it was, or has read too long ago what it tells. */
+  /** Restarts the scan, because the source lost its position or read the rows too long ago. */
   onRejected(now: Instant, from: NodeId): void {
     if (this.#state !== "reading" || from !== this.#remaining[0]) return;
     this.#startScan();
@@ -181,8 +182,8 @@ export class Transfer {
   }
 
   /**
-   * Half of the old owners, and all of them that can be reached: a write by the old row can then no
-   * longer be acknowledged by anybody.
+   * Whether half of the old owners, including all reachable ones, have adopted the epoch. A write
+   * for the old epoch can then no longer be acknowledged.
    */
   get isFenced(): boolean {
     const { before, isUp } = this.#deps;
@@ -197,7 +198,7 @@ export class Transfer {
     this.#requestAt = now;
   }
 
-  /** Who has been away for long is done without, if half of the old owners are there. */
+  /** Skips a source that has been down for too long, if half of the old owners are reachable. */
   #skipDownSource(now: Instant): void {
     const { downtime, before, isUp } = this.#deps;
     const source = this.#remaining[0];
@@ -225,7 +226,7 @@ export class Transfer {
     this.#page = 0;
   }
 
-  /** In place of a source: everybody else who has been an owner and can be reached. */
+  /** Adds all other reachable old owners as sources. */
   #addFallbackSources(): void {
     this.#usesFallbacks = true;
     const { isUp } = this.#deps;

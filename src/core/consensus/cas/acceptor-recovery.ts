@@ -1,15 +1,14 @@
 /**
- * How an owner votes again that has lost its votes: all of them with its disk, or a row of one.
+ * Restores an owner's acceptor state after it lost its disk or found a damaged row.
  *
- *     lost ─▶ fence ─▶ note what is lost ─▶ learn partition after partition ─▶ vote there again
- *              │                               keys of the others, each learned as in recovery.ts
- *              └─ the cluster agrees on an epoch of its own for all that this node holds
+ *     lost ─▶ fence ─▶ persist the loss ─▶ recover each partition ─▶ vote on it again
+ *              │                           list its keys, and recover each (paxos/recovery.ts)
+ *              └─ the cluster agrees on a new epoch for all partitions of this node
  *
- * Nobody counts a promise of before the fence in an epoch after it, so whatever this node has said
- * and forgotten binds nobody any more. What is learned is written down partition by partition: it
- * goes on there after a restart. Until then it votes on none of it, and nobody who has to learn
- * something himself counts on what it tells. The floor of a partition comes last, before its first
- * vote.
+ * No proposer counts a promise from before the fence in a later epoch, so the promises that this
+ * node forgot no longer matter. Progress is persisted per partition, and recovery resumes after a
+ * restart. Until a partition is recovered, this node does not vote on it, and other recovering
+ * nodes do not count its key listings. The partition's floor is stored last, before the first vote.
  */
 import { Deadline, type DeadlineWheel, type DeadlineTarget } from "../../base/deadlines.ts";
 import type { Instant } from "../../base/instant.ts";
@@ -28,7 +27,7 @@ import type { VoterState } from "./voter-state.ts";
 import type { RegisterSweep } from "./register-sweep.ts";
 import type { AcceptorStore } from "./acceptor-store.ts";
 
-/** The layout in which all that this node holds has an epoch that began just now, or nothing. */
+/** Starts a new epoch for all partitions of this node. Yields the layout, or nothing on failure. */
 export type Fence = (now: Instant, done: (now: Instant, layout?: Layout) => void) => void;
 
 export interface AcceptorRecoveryDeps {
@@ -47,14 +46,14 @@ export interface AcceptorRecoveryDeps {
   readonly nextId: () => number;
 }
 
-/** One register, and those who know it when they are few. */
+/** A register to recover. `survivors` is set if recovery was forced with too few intact owners. */
 interface LostRegister {
   readonly partition: number;
   readonly key: Key;
   readonly survivors: ReadonlySet<NodeId> | undefined;
 }
 
-/** One register on its way here: until it is on the disk, or takes too long. */
+/** The recovery of one register. It ends when the state is durable or the attempt expires. */
 interface RecoveryAttempt {
   readonly partition: number;
   readonly key: Key;
@@ -74,14 +73,14 @@ const ATTEMPT_TIMEOUT_MS = 1_000;
 export class AcceptorRecovery implements DeadlineTarget {
   readonly #deps: AcceptorRecoveryDeps;
   readonly #deadline: Deadline = new Deadline(this);
-  /** Partitions with a row that cannot be read, until that is written down. */
+  /** Partitions with an unreadable row, until that loss is persisted. */
   readonly #damaged: Set<number> = new Set();
-  /** By partition: the epoch in which it is being learned. */
+  /** The epoch in which each partition is being recovered. */
   readonly #recovering: Map<number, number> = new Map();
   readonly #attempts: Map<number, RecoveryAttempt> = new Map();
   readonly #survivingCopies: SurvivingCopies;
   #isFencing = false;
-  /** Since when which partitions are lost, until that is written down. */
+  /** The fence epoch and the lost partitions, until they are persisted. */
   #loss: Loss | undefined = undefined;
 
   constructor(deps: AcceptorRecoveryDeps) {
@@ -89,31 +88,36 @@ export class AcceptorRecovery implements DeadlineTarget {
     this.#survivingCopies = new SurvivingCopies(deps.self, deps.isUp);
   }
 
-  /** What no owner has any more is not waited for. */
+  /** Runs an admin command. `force` stops waiting for state that no owner has any more. */
   execute(command: CasRecoveryCommand): CasRecoveryReport {
     const { lost } = this.#deps.voterState;
     if (command === "force") this.#survivingCopies.force(lost);
     return { isRecovering: this.isRecovering, ...this.#survivingCopies.report(lost) };
   }
 
-  /** Something is lost, or may be: others know another node of this name. */
+  /**
+   * Whether state is or may be lost. This includes peers knowing another voter ID for this node.
+   */
   get isRecovering(): boolean {
     const { registry, voterState } = this.#deps;
     return registry.isLost || voterState.lost.size + this.#damaged.size > 0;
   }
 
-  /** To be called whenever there may be something to do. */
+  /** Call this whenever there may be recovery or enrollment work to do. */
   schedule(now: Instant): void {
     const { deadlines, registry } = this.#deps;
     if (this.isRecovering || registry.needsEnrollment) deadlines.set(this.#deadline, now);
   }
 
-  /** It does not vote there: what it said from now on would be in doubt as well. */
+  /** Whether this node must not vote on the partition. New votes there would be unreliable too. */
   hasLost(partition: number): boolean {
     return this.#deps.voterState.hasLost(partition) || this.#damaged.has(partition);
   }
 
-  /** Where rows of unknown keys were lost it is no use: what was not learned stays damaged. */
+  /**
+   * Starts recovery for a damaged row. That is pointless if the disk lost rows with unknown keys,
+   * because every key that is not recovered would still read as damaged.
+   */
   onDamaged(now: Instant, partition: number): void {
     if (this.hasLost(partition) || !this.#deps.rows.isComplete(partition)) return;
     this.#damaged.add(partition);
@@ -134,7 +138,7 @@ export class AcceptorRecovery implements DeadlineTarget {
     else for (const partition of this.#deps.voterState.lost) this.#recoverPartition(now, partition);
   }
 
-  /** Whether it was meant for this. */
+  /** Returns true if the response belongs to a recovery attempt. */
   onResponse(now: Instant, from: NodeId, response: PaxosResponse): boolean {
     const attempt = this.#attempts.get(response.id);
     if (attempt === undefined) return false;
@@ -181,12 +185,12 @@ export class AcceptorRecovery implements DeadlineTarget {
         this.#survivingCopies.clear(partition);
         this.schedule(at);
       });
-    // What it does not hold any more it begins without, should it ever hold it again.
+    // A partition that this node no longer holds needs no recovery. It starts empty if it returns.
     if (!layout().isHolder(self, partition)) return markRecovered();
     this.#recovering.set(partition, epoch);
     const { voters } = this.#deps.acceptorSetOf(partition);
     const ownSets = voters.filter((set) => set.includes(self));
-    // Also what it has itself: an older copy of its disk may know what was forgotten since.
+    // List this node's own keys too: a restored disk may hold values that others have removed.
     const owners = [...new Set(ownSets.flat())];
     let survivors: ReadonlySet<NodeId> | undefined;
     sweep.start(now, {
@@ -202,10 +206,10 @@ export class AcceptorRecovery implements DeadlineTarget {
       },
       visit: (at, key, done) => this.#recoverRegister(at, { partition, key, survivors }, done),
       finish: (at, floor) => {
-        // Should one of them lose its disk next, this node has to notice.
+        // This node must know the other holders' voter IDs, to notice if one loses its disk next.
         const isKnown = registry.knowsAll(layout().holders(partition).all);
         if (isKnown) rows.raiseFloor(at, partition, floor, markRecovered);
-        // Should there be no room for that word, it begins anew.
+        // If a full disk rejects these writes, the partition is recovered again.
         if (isKnown) this.#recovering.delete(partition);
         return isKnown;
       },
@@ -234,7 +238,7 @@ export class AcceptorRecovery implements DeadlineTarget {
     const { outcome } = recovery;
     if (outcome === undefined) return;
     if (outcome === "failed") return this.#finishAttempt(now, id, false);
-    // It votes there by now, and what it has said since is not in what the others told.
+    // This node already votes on the partition again, and the result would undo its newer votes.
     if (!this.#deps.voterState.hasLost(partition)) return this.#finishAttempt(now, id, true);
     this.#deps.rows.store(partition, key, outcome, (at) => this.#finishAttempt(at, id, true));
   }
@@ -246,7 +250,7 @@ export class AcceptorRecovery implements DeadlineTarget {
   }
 }
 
-/** So many others that have lost nothing themselves that any majority with this node had one. */
+/** Whether enough intact owners responded to intersect every majority that included this node. */
 function hasEnoughCopies(set: readonly NodeId[], responses: ListResponses): boolean {
   const intact = set.filter((owner) => responses.get(owner)?.isIntact === true);
   return intact.length >= copiesNeeded(set.length);

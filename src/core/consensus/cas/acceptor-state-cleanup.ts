@@ -1,10 +1,11 @@
 /**
- * Votes on registers that this node does not keep any more: they are erased, a few at a time.
+ * Erases the acceptor state of partitions that this node no longer holds, a few rows at a time.
  *
- * Before an owner is left out, a majority of the others has every register (`carrier.ts`), so
- * nobody needs them. Whoever is to own the partition once more begins without them: among them may
- * be a value that only this node has accepted, under a ballot above those of the others since. So
- * others are told where some may be left, and do not fill this node with that partition before.
+ * Before an owner is dropped, a majority of the new owners has every register (see
+ * `register-migration.ts`), so the state is no longer needed. A node that becomes an owner again
+ * must start without it: it may include a value that only this node accepted, under a ballot above
+ * those that the others have used since. The node therefore reports the partitions that may have
+ * such state, and they are not transferred to it until they are clean.
  */
 import { Deadline, type DeadlineWheel, type DeadlineTarget } from "../../base/deadlines.ts";
 import type { Instant } from "../../base/instant.ts";
@@ -22,7 +23,7 @@ export class AcceptorStateCleanup implements DeadlineTarget {
   readonly #deadlines: DeadlineWheel;
   readonly #layout: () => Layout;
   readonly #deadline: Deadline = new Deadline(this);
-  /** Partitions below hold nothing that is not this node's. */
+  /** Partitions below this have no stale acceptor state. */
   #nextPartition = 0;
 
   constructor(self: NodeId, rows: AcceptorStore, deadlines: DeadlineWheel, layout: () => Layout) {
@@ -32,7 +33,7 @@ export class AcceptorStateCleanup implements DeadlineTarget {
     this.#layout = layout;
   }
 
-  /** Partitions of others of which votes may be left here. */
+  /** Partitions that this node does not hold and may still have acceptor state for. */
   get partitions(): readonly number[] {
     const { partitionCount } = this.#layout();
     const stale: number[] = [];

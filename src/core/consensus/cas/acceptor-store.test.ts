@@ -14,7 +14,7 @@ const STATE: StoredRegister = {
   floor: NO_BALLOT,
 };
 
-test("vote rows: a partition is erased when the disk says so of the last row", () => {
+test("acceptor store: a partition counts as erased once the last erasure is durable", () => {
   const engine = new MemoryEngine({ completed() {}, failed() {} });
   const tokens: number[] = [];
   const rows = new AcceptorStore(engine, (writes, token) => {
@@ -30,12 +30,12 @@ test("vote rows: a partition is erased when the disk says so of the last row", (
   complete();
   assert.equal(rows.erase(0, 2), false);
   assert.deepEqual(rows.scan(0, undefined, 3).entries, []);
-  assert.equal(rows.erase(0, 2), false, "it may come back yet");
+  assert.equal(rows.erase(0, 2), false, "the erasure is not durable yet");
   complete();
   assert.equal(rows.erase(0, 2), true);
 });
 
-test("vote rows: what was promised after a full disk is known in the next life", () => {
+test("acceptor store: a promise stored after a full disk survives a restart", () => {
   const engine = new MemoryEngine({ completed() {}, failed() {} });
   const tokens: number[] = [];
   let isFull = true;
@@ -44,7 +44,7 @@ test("vote rows: what was promised after a full disk is known in the next life",
     tokens.push(token);
   });
   const [key] = KEYS as [Key];
-  rows.store(0, key, STATE, () => assert.fail("there was no room"));
+  rows.store(0, key, STATE, () => assert.fail("the disk was full"));
   rows.completed(0, tokens[0]!, "full");
   isFull = false;
   let isAcked = false;
@@ -54,7 +54,7 @@ test("vote rows: what was promised after a full disk is known in the next life",
   assert.deepEqual(new AcceptorStore(engine, () => {}).read(0, key), STATE);
 });
 
-test("vote rows: what is removed leaves the highest floor, in the same write", () => {
+test("acceptor store: a removal stores the highest floor in the same write", () => {
   const engine = new MemoryEngine({ completed() {}, failed() {} });
   const counts: number[] = [];
   const rows = new AcceptorStore(engine, (writes, token) => {
@@ -76,7 +76,7 @@ test("vote rows: what is removed leaves the highest floor, in the same write", (
   assert.deepEqual(next.floor(1), NO_BALLOT);
 });
 
-test("vote rows: with a floor that cannot be read nothing of the partition is known", () => {
+test("acceptor store: an unreadable floor makes the whole partition read as damaged", () => {
   const engine = new MemoryEngine({ completed() {}, failed() {} });
   const rows = new AcceptorStore(
     {

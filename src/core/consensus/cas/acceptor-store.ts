@@ -1,16 +1,16 @@
 /**
- * What this node has promised and accepted of registers, and what it knows of who votes: rows
- * behind all others, which nothing of the ordinary path ever reads or joins.
+ * Stores this node's acceptor state and voter registry. The rows are in reserved partitions that
+ * ordinary replication never reads or merges.
  *
- *     the register of a key of partition p   ──▶  VOTE_PARTITIONS + p, under the key
- *     the floor of partition p               ──▶  ROLL_PARTITION, as `floor-12`
- *     who votes                              ──▶  ROLL_PARTITION
+ *     the register of a key in partition p   ──▶  ACCEPTOR_PARTITION_BASE + p, under the key
+ *     the floor of partition 12              ──▶  VOTER_REGISTRY_PARTITION, as `floor-12`
+ *     voter IDs                              ──▶  VOTER_REGISTRY_PARTITION
  *
- * A register is removed in one write with the floor that takes its place, so that no crash can part
- * the two. A floor is never lowered, also when this node owns nothing of the partition any more.
+ * A register is removed in the same write as the floor that replaces it, so a crash cannot separate
+ * the two. A floor is never lowered, even after this node stops holding the partition.
  *
- * One vote follows another: that of a register which is on its way to the disk may be told only
- * when the disk has it, so an answer that has nothing to store stores the same again.
+ * State must not be revealed before it is durable. While a write of a register is in flight, a
+ * response that changes nothing therefore writes the same state again and waits for that.
  */
 import type { Instant } from "../../base/instant.ts";
 import { IdTable } from "../../base/id-table.ts";
@@ -37,11 +37,11 @@ import {
 
 export const ACCEPTOR_PARTITION_BASE: number = 3 * PARTITION_COUNT_MAX;
 export const VOTER_REGISTRY_PARTITION: number = 2 * PARTITION_COUNT_MAX + 2;
-/** Tokens of writes: those of layouts begin below. */
+/** The first write token of this module. Layout rows use the range below it. */
 export const CAS_TOKENS_MIN: number = 2 ** 52 + 2 ** 51 + 2 ** 50;
 
 const USED_KEY = "used" as Key;
-/** No key of a client has this form. Under the first, removals are on their way to the disk. */
+/** These cannot collide with client keys. Pending erasures are tracked under `ERASE_KEY`. */
 const ERASE_KEY = "erased" as Key;
 const PROBE_KEY = "nobody's" as Key;
 const EMPTY_STATE: StoredRegister = { vote: undefined, floor: NO_BALLOT };
@@ -57,12 +57,12 @@ export class AcceptorStore {
   readonly #rows: Pick<Engine, "get" | "scan">;
   readonly #persist: Effects["persist"];
   readonly #pendingWrites: IdTable<PendingWrite> = new IdTable(CAS_TOKENS_MIN);
-  /** How many writes of a key are on their way to the disk. */
+  /** The number of in-flight writes per key. */
   readonly #pendingCounts: Map<Key, number> = new Map();
-  /** By partition, as far as they were asked for. */
+  /** A cache of floors by partition, filled on demand. */
   readonly #floors: Map<number, Ballot | typeof DAMAGED> = new Map();
   #isUsed: boolean;
-  /** The disk says so too: without that word the next life would not look for any vote. */
+  /** Whether the `used` marker is durable. Without it, the next boot would ignore all state. */
   #isUsedPersisted: boolean;
 
   constructor(rows: Pick<Engine, "get" | "scan">, persist: Effects["persist"]) {
@@ -72,7 +72,7 @@ export class AcceptorStore {
     this.#isUsedPersisted = this.#isUsed;
   }
 
-  /** False as long as this node has never voted on any register: there is nothing to look for. */
+  /** False until this node first stores acceptor state. Until then, reads skip the disk. */
   get isUsed(): boolean {
     return this.#isUsed;
   }
@@ -87,7 +87,7 @@ export class AcceptorStore {
     return vote === undefined ? DAMAGED : { vote, floor };
   }
 
-  /** What every register of the partition has promised that has no row. */
+  /** Returns the ballot that every register without a row in this partition has promised. */
   floor(partition: number): Ballot | typeof DAMAGED {
     let floor = this.#floors.get(partition);
     if (floor !== undefined) return floor;
@@ -102,7 +102,7 @@ export class AcceptorStore {
     return this.#pendingCounts.has(key);
   }
 
-  /** Without a vote the row goes. Nothing is said when there was no room for it. */
+  /** Removes the row if `vote` is undefined. `done` is not called if the disk is full. */
   store(partition: number, key: Key, { vote, floor }: StoredRegister, done: Done): void {
     const row = vote === undefined ? undefined : encodeAcceptorState(vote);
     const write: RowWrite = { partition: ACCEPTOR_PARTITION_BASE + partition, key, row };
@@ -110,14 +110,14 @@ export class AcceptorStore {
     this.#writeUsed(writes, { key, done });
   }
 
-  /** As others have told it: what was removed elsewhere stays removed here. */
+  /** Adopts a floor from other owners, so that registers removed there stay removed here. */
   raiseFloor(now: Instant, partition: number, floor: Ballot, done: Done): void {
     if (floor.counter === 0 && this.floor(partition) !== DAMAGED) return done(now);
     const write = this.#floorWrite(partition, floor);
     this.#writeUsed([write], { key: write.key, done });
   }
 
-  /** False when rows of unknown keys were lost on the disk, perhaps votes of this partition. */
+  /** False if the disk lost rows with unknown keys, which may include state of this partition. */
   isComplete(partition: number): boolean {
     return this.#rows.get(ACCEPTOR_PARTITION_BASE + partition, PROBE_KEY) !== DAMAGED;
   }
@@ -126,7 +126,7 @@ export class AcceptorStore {
     return this.#rows.scan(ACCEPTOR_PARTITION_BASE + partition, from, limit);
   }
 
-  /** Removes rows of a partition, up to so many. True when none are left, on the disk either. */
+  /** Erases up to `limit` rows of a partition. Returns true once all rows are durably gone. */
   erase(partition: number, limit: number): boolean {
     const { entries, damaged = [] } = this.scan(partition, undefined, limit);
     const keys = [...entries.map(({ key }) => key), ...damaged];
@@ -137,7 +137,7 @@ export class AcceptorStore {
     return !this.hasPendingWrite(ERASE_KEY);
   }
 
-  /** An entry of the roll. */
+  /** Reads a row of the voter registry partition. */
   readMetadata(name: string): RowRead {
     return this.#rows.get(VOTER_REGISTRY_PARTITION, name as Key);
   }
@@ -157,7 +157,7 @@ export class AcceptorStore {
     if (result === "durable") done(now);
   }
 
-  /** Written also when it is known already: the disk may have had no room for it then. */
+  /** Writes the floor even if it is unchanged, because a full disk may have rejected it before. */
   #floorWrite(partition: number, floor: Ballot): RowWrite {
     const known = this.floor(partition);
     const raised = known === DAMAGED ? floor : higherBallot(known, floor);
@@ -166,7 +166,7 @@ export class AcceptorStore {
     return { partition: VOTER_REGISTRY_PARTITION, key, row: encodeFloor(raised) };
   }
 
-  /** The next life would look for no vote and no floor without that word. */
+  /** Adds the `used` marker, without which the next boot would ignore acceptor state and floors. */
   #writeUsed(writes: readonly RowWrite[], { key, done }: PendingWrite): void {
     const used = { partition: VOTER_REGISTRY_PARTITION, key: USED_KEY, row: new Uint8Array(1) };
     this.#isUsed = true;

@@ -1,24 +1,25 @@
 /**
- * What an operator may ask of a node about votes on registers that it has lost, and what the node
- * says.
+ * Types for the `cas-recovery` admin commands, which concern a node's lost acceptor state.
  *
- *     list      of how many partitions, and for whom they wait
- *     give-up   what no owner has any more is not waited for; the others are learned as ever
+ *     list     how many partitions are being recovered, and which owners they wait for
+ *     force    stop waiting for state that no owner has; recover the rest as usual
  *
- * Each is answered at once: to follow what comes of it is to ask again.
+ * Both commands return immediately. Poll with `list` to follow the progress.
  */
 import type { NodeId } from "../../model/ring/node-id.ts";
 
 export type CasRecoveryCommand = "list" | "force";
 
 /**
- *     away   it has not told yet what it has: it cannot be reached, or not for long
- *     some   it has lost votes, and has others: what they are worth it cannot say
- *     none   it has lost votes, and has none of these partitions
+ * The reasons why recovery waits for an owner:
+ *
+ *     away   it has not listed its keys yet, because it is down or has only just returned
+ *     some   it lost state too, and the registers that it still has may be outdated
+ *     none   it lost state too, and has no registers in these partitions
  */
 export const CAS_RECOVERY_WAIT_REASONS = ["away", "some", "none"] as const;
 
-/** An owner that keeps partitions from being learned, for one reason. */
+/** An owner that blocks the recovery of some partitions for one reason. */
 export interface CasRecoveryWait {
   readonly node: NodeId;
   readonly reason: (typeof CAS_RECOVERY_WAIT_REASONS)[number];
@@ -26,17 +27,17 @@ export interface CasRecoveryWait {
 }
 
 export interface CasRecoveryReport {
-  /** It has lost votes. Of which partitions it can say when an epoch has begun for it. */
+  /** The node has lost acceptor state. The affected partitions are known only after the fence. */
   readonly isRecovering: boolean;
-  /** On whose registers it does not vote before it has learned them. */
+  /** The number of partitions that the node must recover before it votes on them. */
   readonly partitions: number;
-  /** Of these, for how many an operator has given up what no owner has. */
+  /** How many of those partitions an operator has forced. */
   readonly forced: number;
-  /** Ascending by node. */
+  /** Sorted by node ID. */
   readonly waits: readonly CasRecoveryWait[];
 }
 
-/** Of a node that does not take part. */
+/** The report for a node that is not running. */
 export const EMPTY_CAS_RECOVERY_REPORT: CasRecoveryReport = {
   isRecovering: false,
   partitions: 0,

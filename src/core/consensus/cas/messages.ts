@@ -1,21 +1,20 @@
 /**
- * What owners say to each other about the registers of `cas` buckets, beside the messages of the
- * registers themselves.
+ * The messages that owners exchange about the registers of `cas` buckets, in addition to Paxos.
  *
- *     an owner                              the others
- *        │── enrol (who it is) ───────────────▶│  write it down: once known, a node is not another
- *        │◀──────────────────────── enrolled ──│  one under its name, unless it says that it was
- *        │◀─────────────────────── enrol-ask ──│  of one that has lost what it wrote down
+ *     an owner                              other members
+ *        │── enroll-request (voter ID) ───────▶│  they store the ID, and reject a different one for
+ *        │◀───────────────── enroll-response ──│  this node unless it declares a loss
+ *        │◀────────────────── enroll-solicit ──│  from a node that lost the stored IDs
  *
  *     new owner                             old owners
- *        │── registers-ask (page 0) ──────────▶│  once they go by the epoch of the question
- *        │◀───────────────── registers-told ───│  keys, page by page
+ *        │── list-registers-request (page 0) ─▶│  served once they have the request's epoch
+ *        │◀───────── list-registers-response ──│  keys, page by page
  *
- *     who runs a change for another node    that node
- *        │── wanted-ask (the change) ─────────▶│  what it has sent may have come long after it was
- *        │◀────────────────────────── wanted ──│  done elsewhere
+ *     node running a forwarded change       forwarding node
+ *        │── pending-check-request ───────────▶│  the forwarded change may have arrived long after
+ *        │◀────────── pending-check-response ──│  it was completed elsewhere
  *
- * The first two are repeated until they are answered.
+ * Enrollment and list requests are repeated until they get a response.
  */
 import type { Key } from "../../model/ring/key.ts";
 import type { Ballot } from "../../protocol/ballot.ts";
@@ -23,10 +22,10 @@ import type { PaxosMessage } from "../paxos/messages.ts";
 
 export interface EnrollRequest {
   readonly kind: "enroll-request";
-  /** What the node is known by as one who votes: 64 bits, each half as u32. */
+  /** The sender's 64-bit voter ID, as two u32 halves. */
   readonly high: number;
   readonly low: number;
-  /** The epoch that began when it last had lost votes; 0 when it knows of no such loss. */
+  /** The fence epoch of the sender's last state loss, or 0 if it knows of none. */
   readonly since: number;
 }
 
@@ -34,7 +33,7 @@ export interface EnrollResponse {
   readonly kind: "enroll-response";
   readonly high: number;
   readonly low: number;
-  /** False when another identity is known under that name: its votes are lost. */
+  /** False if a different voter ID is stored for the requester, which has thus lost its state. */
   readonly isAccepted: boolean;
 }
 
@@ -42,7 +41,7 @@ export interface ListRegistersRequest {
   readonly kind: "list-registers-request";
   readonly id: number;
   readonly partition: number;
-  /** Of the partition. */
+  /** The partition's epoch. */
   readonly epoch: number;
   readonly page: number;
 }
@@ -52,20 +51,20 @@ export interface ListRegistersResponse {
   readonly id: number;
   readonly page: number;
   readonly isLast: boolean;
-  /** It has heard of registers at all. */
+  /** Whether the sender knows that registers are in use in this cluster. */
   readonly isUsed: boolean;
-  /** It has lost no votes, as far as others know: what it does not name, it never held. */
+  /** The sender has lost no state as far as its peers know, so it never held an unlisted key. */
   readonly isIntact: boolean;
-  /** Of the partition: up to here removed tombstones are forgotten. */
+  /** The partition's floor: the highest ballot of a removed tombstone. */
   readonly floor: Ballot;
   readonly keys: readonly Key[];
 }
 
 export interface PendingCheckRequest {
   readonly kind: "pending-check-request";
-  /** Of the request at the node that has sent it on. */
+  /** The request's ID on the forwarding node. */
   readonly request: number;
-  /** Of the operation at the node that was asked: comes back. */
+  /** The operation's ID on the executing node. The response echoes it. */
   readonly id: number;
 }
 
@@ -85,7 +84,7 @@ export type CasMessage =
   | PendingCheckRequest
   | PendingCheckResponse;
 
-/** What owners tell each other about the registers of `cas` buckets. */
+/** Wraps a CAS message for the node-to-node transport. */
 export interface CasEnvelope {
   readonly kind: "cas";
   readonly payload: CasMessage;

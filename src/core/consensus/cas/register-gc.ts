@@ -1,17 +1,19 @@
 /**
- * How registers without a value are forgotten in the end: no row of them is left.
+ * Garbage-collects registers without a value, so that no row of them remains.
  *
- *     the home of a key stores a tombstone ──▶ resting ──▶ Removal: do all owners hold it? ──▶ gone
- *     a slow walk finds one that was left ──────▲                 └─ no: until the next walk
+ *     first owner stores a tombstone ──▶ grace period ──▶ RegisterRemoval ──all accept──▶ removed
+ *     a slow scan finds a leftover ────────▲                   └─ otherwise: until the next scan
  *
- * All owners have to be there, so it is tried by the first of them, and only while no partition
- * moves. Everything else is missed, and found again: what rests is not written down, a removal is
- * tried once, and an owner may miss the last word of it. So each of them walks over all it holds.
+ * A removal needs all owners, so the first owner attempts it, and only while no layout change is in
+ * progress. Candidates can be missed: they are not persisted, a removal is tried only once, and an
+ * owner may miss the final message. Every owner therefore also scans all its registers
+ * periodically.
  *
- * That is safe at any moment (`register/removal.ts`): an operation that comes once more when
- * nothing of it is left finds the floor, and stays unknown. The rest is there so that none comes.
+ * Removal is safe at any time (see `paxos/removal.ts`). An operation that is retried after its
+ * record is gone finds the floor, and its outcome stays unknown. The grace period avoids such
+ * retries.
  *
- * A promise for a value that never came leaves a row too, and goes the same way.
+ * A promise that was never followed by a value also leaves a row, which is collected the same way.
  */
 import { Deadline, type DeadlineWheel, type DeadlineTarget } from "../../base/deadlines.ts";
 import type { Instant } from "../../base/instant.ts";
@@ -28,21 +30,24 @@ import { isEmpty, promiseOf, type AcceptorState } from "../paxos/acceptor-state.
 import type { AcceptorStore } from "./acceptor-store.ts";
 import { TombstoneScanner } from "./tombstone-scanner.ts";
 
-/** How deleted registers are forgotten: when, and how many at a time. */
+/** The timing and limits of register garbage collection. */
 
 export interface RegisterGcConfig {
   /**
-   * A tombstone rests so long before. It knows which operations were done: as long as one of them
-   * may be tried again by a call that still waits, that must be remembered.
+   * How long a tombstone is kept. It records the operations that were applied, which must be
+   * remembered as long as a waiting call may retry one of them.
    */
   readonly graceMs: number;
-  /** From the end of one walk over all registers to the next. */
+  /** The time from the end of one full scan to the start of the next. */
   readonly scanIntervalMs: number;
-  /** Tombstones that are known to rest. Beyond that a walk has to wait, or to find them again. */
+  /**
+   * The maximum number of tombstones in their grace period. At the limit, the scan pauses, and new
+   * tombstones are left for a later scan.
+   */
   readonly candidatesMax: number;
-  /** Removals under way. */
+  /** The maximum number of concurrent removals. */
   readonly removalsMax: number;
-  /** Rows that are looked at in one go, and the pause after them. */
+  /** The number of rows scanned per slice. `pauseMs` is the pause between slices. */
   readonly sliceRows: number;
   readonly pauseMs: number;
 }
@@ -65,19 +70,19 @@ export interface RegisterGcDeps {
   readonly layout: () => Layout;
   readonly acceptorSetOf: (partition: number) => AcceptorSet;
   readonly isUp: (peer: NodeId) => boolean;
-  /** Somebody here waits for an operation on it. */
+  /** Whether an operation on the key is running or queued on this node. */
   readonly hasPendingOperation: (key: Key) => boolean;
   readonly send: (to: NodeId, request: PaxosRequest) => void;
   readonly nextId: () => number;
   readonly throttle: () => RegisterGcThrottle;
-  /** What this node was sent by itself is to be heard. */
+  /** Called after sending, so that messages to this node itself are handled. */
   readonly onSent: (now: Instant) => void;
 }
 
-/** What clients leave for work that nobody waits for. */
+/** Limits background work according to the client load. */
 export interface RegisterGcThrottle {
   mayRunAntiEntropy(now: Instant): boolean;
-  /** Some was done, after which it usually rests so long. */
+  /** Records a slice of work, which is followed by `defaultPauseMs` when there is no load. */
   onAntiEntropySlice(now: Instant, defaultPauseMs: number): void;
 }
 
@@ -98,7 +103,7 @@ const REMOVAL_TIMEOUT_MS = 1_000;
 export class RegisterGc implements DeadlineTarget {
   readonly #deps: RegisterGcDeps;
   readonly #deadline: Deadline = new Deadline(this);
-  /** In the order in which they came, which is that of their ends. */
+  /** In insertion order, which is also the order in which the grace periods end. */
   readonly #candidates: Map<Key, GcCandidate> = new Map();
   readonly #attempts: Map<number, RemovalAttempt> = new Map();
   readonly #scanner: TombstoneScanner;
@@ -113,7 +118,7 @@ export class RegisterGc implements DeadlineTarget {
     if (this.#deps.rows.isUsed) this.#schedule(now);
   }
 
-  /** What this node holds of a register now, if anything. */
+  /** Called with the state that this node has just stored for a register, if any. */
   onStored(now: Instant, partition: number, key: Key, vote: AcceptorState | undefined): void {
     this.#candidates.delete(key);
     const { self, layout } = this.#deps;
@@ -123,7 +128,7 @@ export class RegisterGc implements DeadlineTarget {
     this.#schedule(now);
   }
 
-  /** Whether it was meant for this. */
+  /** Returns true if the response belongs to a removal attempt. */
   onResponse(now: Instant, from: NodeId, response: PaxosResponse): boolean {
     const attempt = this.#attempts.get(response.id);
     if (attempt === undefined) return false;
@@ -153,8 +158,8 @@ export class RegisterGc implements DeadlineTarget {
   }
 
   /**
-   * What a removal stores itself is no reason for another one. They would never end while an owner
-   * has lost its votes, and it could not learn them again: their ballots would be above its own.
+   * A removal's own writes must not queue another removal. Otherwise removals would repeat forever
+   * while an owner has lost its state, and their ever higher ballots would block its recovery.
    */
   #isBeingRemoved(key: Key): boolean {
     for (const attempt of this.#attempts.values()) if (attempt.key === key) return true;
@@ -175,7 +180,7 @@ export class RegisterGc implements DeadlineTarget {
     this.#candidates.set(key, { partition, eligibleAt: now + graceMs });
   }
 
-  /** It waits while there is no room for what it may find. */
+  /** Scans the next slice, unless the candidate list is full. */
   #continueScan(now: Instant): void {
     const { config, throttle } = this.#deps;
     const { pauseMs, candidatesMax, sliceRows, scanIntervalMs } = config;
@@ -208,7 +213,7 @@ export class RegisterGc implements DeadlineTarget {
     const { config, acceptorSetOf, isUp, nextId, proposer, rows, send, throttle } = this.#deps;
     const id = nextId();
     const stored = rows.read(partition, key);
-    // With a lower ballot it would be refused for certain.
+    // A ballot below the local promise would certainly be rejected.
     if (stored !== DAMAGED) proposer.onSeen(promiseOf(stored));
     const observedBallot = stored === DAMAGED ? NO_BALLOT : (stored.vote?.accepted ?? NO_BALLOT);
     const deps = { id, key, proposer, observedBallot, isUp, send };

@@ -20,14 +20,14 @@ const LAYOUT = planLayout(balancedPlacement, {
 const REGISTRY = { isUsed: true, isIntact: () => true };
 const INTACT = { hasLost: () => false };
 
-/** One register is known; of all others the disk says this. */
+/** Lists a store with one register, in which every other key reads as `others`. */
 function reportsIntact(others: RowRead, voterState = INTACT): boolean | undefined {
   assert.ok(LAYOUT instanceof Layout);
-  const storedFloor = "locks/door" as Key;
+  const storedKey = "locks/door" as Key;
   const row = new Uint8Array(1);
   const rows: Pick<Engine, "get" | "scan"> = {
-    get: (_, key) => (key === storedFloor ? row : others),
-    scan: () => ({ entries: [{ key: storedFloor, row }], next: undefined }),
+    get: (_, key) => (key === storedKey ? row : others),
+    scan: () => ({ entries: [{ key: storedKey, row }], next: undefined }),
   };
   const layout = LAYOUT;
   const lister = new RegisterLister(
@@ -46,12 +46,12 @@ function reportsIntact(others: RowRead, voterState = INTACT): boolean | undefine
   return lister.nextPage(0, nodeId("b"), request)?.isIntact;
 }
 
-test("lister: who has lost rows of unknown keys does not say that it has named all", () => {
+test("lister: a node that lost rows with unknown keys does not report itself intact", () => {
   assert.equal(reportsIntact(undefined), true);
   assert.equal(reportsIntact(DAMAGED), false);
 });
 
-test("lister: who is learning its votes again does not say so either", () => {
+test("lister: a recovering node does not report itself intact", () => {
   assert.equal(reportsIntact(undefined, { hasLost: () => true }), false);
 });
 
@@ -59,7 +59,7 @@ const KEYS = Array.from({ length: 1_000 }, (_, i) => `locks/${i}` as Key);
 
 type PageFetcher = (id: number, page: number) => readonly Key[] | undefined;
 
-/** Knows some registers of partition 0. */
+/** Creates a lister with 1,000 registers in partition 0. */
 function createLargeLister(): { readonly lister: RegisterLister; readonly fetchPage: PageFetcher } {
   assert.ok(LAYOUT instanceof Layout);
   const layout = LAYOUT;
@@ -78,7 +78,7 @@ function createLargeLister(): { readonly lister: RegisterLister; readonly fetchP
   return { lister, fetchPage };
 }
 
-test("lister: a question that comes late does not end what is told since", () => {
+test("lister: a delayed request does not abort the current listing", () => {
   const { fetchPage } = createLargeLister();
   const listed = new Set<Key>();
   for (let page = 0; listed.size < KEYS.length; page++) {
@@ -90,7 +90,7 @@ test("lister: a question that comes late does not end what is told since", () =>
   }
 });
 
-test("lister: of what is written meanwhile it remembers so much, then it has to be asked anew", () => {
+test("lister: drops a listing after too many concurrent writes", () => {
   const { lister, fetchPage } = createLargeLister();
   assert.ok(fetchPage(1, 0));
   for (let i = 0; i < 10_000; i++) lister.onWritten(0, `late/${i}` as Key);

@@ -1,8 +1,8 @@
 /**
- * Which registers this node knows of a partition, told page by page to whoever is to own it.
+ * Lists the register keys of a partition page by page, for a new or recovering owner.
  *
- * Where a scan stands is known here alone; after a restart it has to begin anew. A scan may pass
- * over what is written meanwhile, so those keys are told behind the others.
+ * Only this node knows the scan position, so a listing must start over after a restart. A scan may
+ * miss keys that are written while it runs, so those are appended to the last page.
  */
 import type { Instant } from "../../base/instant.ts";
 import type { Key } from "../../model/ring/key.ts";
@@ -20,14 +20,14 @@ export interface VoterRegistryView {
   isIntact(now: Instant, owners: readonly NodeId[]): boolean;
 }
 
-/** Of which partitions this node has votes to learn again. */
+/** Reports the partitions whose acceptor state this node still has to recover. */
 export interface LostPartitions {
   hasLost(partition: number): boolean;
 }
 
 const SLICE_ROWS = 16;
 const PAGE_KEYS = 256;
-/** Beyond that whoever asks has gone, or is too slow, and has to begin anew. */
+/** Beyond this many concurrent writes, the requester is gone or too slow and must start over. */
 const WRITTEN_MAX = 16_384;
 
 export class RegisterLister {
@@ -51,7 +51,10 @@ export class RegisterLister {
     this.#layout = layout;
   }
 
-  /** A listing stays when all is told; what is written then is on the new owners as well. */
+  /**
+   * Records a write for running listings. Finished listings stay valid, because later writes reach
+   * the new owners too.
+   */
   onWritten(partition: number, key: Key): void {
     this.#pages.dropWhere((scan) => {
       if (scan.partition !== partition || scan.cursor.isDone) return false;
@@ -64,7 +67,7 @@ export class RegisterLister {
     this.#pages.dropWhere((_, reader) => reader === peer);
   }
 
-  /** Nothing, when it has to be asked for from the first page on, or later. */
+  /** Returns undefined if the requester must start from the first page or retry later. */
   nextPage(
     now: Instant,
     from: NodeId,

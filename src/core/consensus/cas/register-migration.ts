@@ -1,12 +1,12 @@
 /**
- * How registers come to the new owners of a partition that moves.
+ * Copies the registers of a moving partition to its new owners.
  *
- *     old owners go by the new epoch ──keys, of most of them──▶ each register is read once
+ *     old owners adopt the new epoch ──keys from at least half──▶ each register is read once
  *
- * In the epoch in which old and new owners vote together, a read has a majority of both hold what
- * it tells. After that the old ones may be left out. What is changed meanwhile is on both anyway.
- * Each new owner begins with the highest floor of the old ones: what they have forgotten, it never
- * knew, and must not take for something that never was.
+ * In the joint epoch, in which old and new owners vote together, a read leaves its result on a
+ * majority of both sets. The old owners can then be dropped. Concurrent changes reach both sets
+ * anyway. Each new owner starts with the highest floor of the old owners. It never saw the
+ * registers that they removed, and must not treat those as if they had never existed.
  */
 import type { Instant } from "../../base/instant.ts";
 import type { Layout } from "../../model/ring/layout.ts";
@@ -33,8 +33,8 @@ export class RegisterMigration {
   }
 
   /**
-   * To this node, who is to own the partition. `done` is called unless that comes to another stage
-   * before, or there is no room for it here.
+   * Migrates a partition that this node is about to own. `done` is not called if the partition
+   * changes stage first or the local disk is full.
    */
   migrate(now: Instant, partition: number, done: (now: Instant) => void): void {
     const { submit, layout, rows, sweep } = this.#deps;
@@ -62,8 +62,8 @@ export class RegisterMigration {
 }
 
 /**
- * So many old owners have told all that every majority has one of them. Where registers are in use,
- * an owner that may have lost its votes does not count: it may have been the one that knew.
+ * Whether the old owners that listed all their keys intersect every majority. If registers are in
+ * use, an owner that may have lost state does not count, because it may have forgotten a key.
  */
 export function hasEnoughResponses(
   owners: readonly NodeId[],

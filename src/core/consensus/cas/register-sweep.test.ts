@@ -12,7 +12,7 @@ import { RegisterSweep } from "./register-sweep.ts";
 
 const OWNER = nodeId("b");
 
-test("sweep: partitions that have to wait let the others pass", () => {
+test("sweep: waiting partitions do not block the others", () => {
   const layout = planLayout(balancedPlacement, {
     epoch: 1,
     clusterId: "test",
@@ -22,13 +22,13 @@ test("sweep: partitions that have to wait let the others pass", () => {
   });
   assert.ok(layout instanceof Layout);
   const deadlines = new DeadlineWheel();
-  const cursors: ListRegistersRequest[] = [];
+  const requests: ListRegistersRequest[] = [];
   let id = 0;
   const sweep = new RegisterSweep({
     deadlines,
     layout: () => layout,
     isUp: () => true,
-    send: (_to, message: CasMessage) => void cursors.push(message as ListRegistersRequest),
+    send: (_to, message: CasMessage) => void requests.push(message as ListRegistersRequest),
     nextId: () => ++id,
   });
   const visited = new Set<Key>();
@@ -47,10 +47,10 @@ test("sweep: partitions that have to wait let the others pass", () => {
   }
   for (let now = 0; now < 10_000; now += 50) {
     deadlines.advance(now);
-    for (const lastRequest of cursors.splice(0)) {
+    for (const lastRequest of requests.splice(0)) {
       const keys = [`locks/${lastRequest.partition}.${lastRequest.page}` as Key];
       const { id: request, page, partition } = lastRequest;
-      // Of the first half the owner has lost what it knew.
+      // The owner has lost its state for the first half of the partitions.
       const floor = NO_BALLOT;
       const responses = { id: request, page, isLast: page === 2, isUsed: true, floor, keys };
       sweep.onListResponse(now, OWNER, {

@@ -1,11 +1,11 @@
 /**
- * Goes through all registers of partitions: who owns them tells their keys, page by page, and each
- * key is visited.
+ * Visits every register of a partition, for migration and recovery. The owners list their keys page
+ * by page, and the job's callback runs for each key.
  *
- *     asking ──enough have told all──▶ visiting, 16 at a time ──none is left──▶ finished
- *        └─ who is silent, or does not count yet, is asked again
+ *     listing ──enough complete listings──▶ visiting, 16 at a time ──no keys left──▶ finished
+ *        └─ owners that are unresponsive or not intact yet are queried again
  *
- * A few partitions at a time. One that has to wait for somebody lets the others pass.
+ * A few partitions are swept at a time. A sweep that is waiting for an owner yields to the others.
  */
 import { Deadline, type DeadlineWheel, type DeadlineTarget } from "../../base/deadlines.ts";
 import type { Instant } from "../../base/instant.ts";
@@ -20,31 +20,31 @@ export interface RegisterSweepDeps {
   readonly layout: () => Layout;
   readonly isUp: (peer: NodeId) => boolean;
   readonly send: (to: NodeId, message: CasMessage) => void;
-  /** Numbers that no earlier life of this node has used. */
+  /** Returns IDs that no earlier boot of this node has used. */
   readonly nextId: () => number;
 }
 
-/** A partition to go through, dropped when it comes to another epoch. */
+/** A partition to sweep. The job is dropped when the partition's epoch changes. */
 export interface SweepJob {
   readonly partition: number;
-  /** Who is asked for the keys. */
+  /** The nodes that list their keys. */
   readonly owners: readonly NodeId[];
-  /** So many have told all that no register can be missing. */
+  /** Whether the completed listings are enough to include every register. */
   readonly hasEnoughResponses: (responses: ReadonlyMap<NodeId, ListRegistersResponse>) => boolean;
-  /** `done` says whether it was of use; otherwise it is visited again, in a while. */
+  /** Processes one key. If it passes false to `done`, the key is visited again later. */
   readonly visit: (now: Instant, key: Key, done: (now: Instant, isDone: boolean) => void) => void;
   /**
-   * All were visited, and this is the highest floor that was told. False to be asked again, in a
-   * while.
+   * Called with the highest reported floor after all keys were visited. If it returns false, it is
+   * called again later.
    */
   readonly finish: (now: Instant, floor: Ballot) => boolean;
 }
 
-/** The list that an owner is asked for, and its next page; none when it has told all. */
+/** The ID and next page of one owner's listing. `page` is undefined once it is complete. */
 interface PageCursor {
   readonly id: number;
   readonly page: number | undefined;
-  /** How often the page was asked for. */
+  /** How many times this page has been requested. */
   attempts: number;
 }
 
@@ -54,7 +54,7 @@ interface SweepState {
   readonly cursors: Map<NodeId, PageCursor>;
   readonly responses: Map<NodeId, ListRegistersResponse>;
   readonly keys: Set<Key>;
-  /** What was visited in vain, until it is tried again. */
+  /** Keys whose visit failed and that wait for a retry. */
   readonly failed: Set<Key>;
   visiting: number;
 }
@@ -62,13 +62,13 @@ interface SweepState {
 const CONCURRENT_SWEEPS_MAX = 8;
 const CONCURRENT_VISITS_MAX = 16;
 const RETRY_MS = 250;
-/** Who has not answered so often has forgotten the list. */
+/** After this many requests without a response, the owner is assumed to have lost the listing. */
 const ATTEMPTS_MAX = 4;
 
 export class RegisterSweep implements DeadlineTarget {
   readonly #deps: RegisterSweepDeps;
   readonly #deadline: Deadline = new Deadline(this);
-  /** The first ones are under way. */
+  /** Only the first `CONCURRENT_SWEEPS_MAX` entries are active. */
   #sweeps: SweepState[] = [];
 
   constructor(deps: RegisterSweepDeps) {
@@ -87,7 +87,7 @@ export class RegisterSweep implements DeadlineTarget {
     if (this.#sweeps.length === 1) this.#deps.deadlines.set(this.#deadline, now + RETRY_MS);
   }
 
-  /** A partition that has gone on is another one for whoever wanted this. */
+  /** Drops the sweeps of partitions whose epoch has changed. */
   onLayout(): void {
     const { layout } = this.#deps;
     this.#sweeps = this.#sweeps.filter(({ job, epoch }) => {
@@ -95,10 +95,10 @@ export class RegisterSweep implements DeadlineTarget {
     });
   }
 
-  /** It may come back without knowing how far it was. */
+  /** Restarts the peer's unfinished listings, because it may return without its scan positions. */
   onPeerLost(peer: NodeId): void {
     for (const state of this.#sweeps) {
-      // What it had lost may be found when it comes back.
+      // The peer may return with the state that it had lost.
       const isLost = state.responses.get(peer)?.isIntact === false;
       if (isLost) state.responses.delete(peer);
       if (isLost || state.cursors.get(peer)?.page !== undefined) this.#restartListing(state, peer);
@@ -111,13 +111,13 @@ export class RegisterSweep implements DeadlineTarget {
       for (const key of state.failed) state.keys.add(key);
       state.failed.clear();
       const hasEnoughResponses = state.job.hasEnoughResponses(state.responses);
-      // Who has lost its votes, or does not know yet whether it has, is asked again.
+      // Query owners again that have lost state or do not know yet whether they have.
       for (const [owner, { isIntact }] of state.responses) {
         if (!isIntact && !hasEnoughResponses) this.#restartListing(state, owner);
       }
       this.#advance(now, state);
     }
-    // Whoever has to wait goes behind those who have not had their turn.
+    // Move waiting sweeps behind those that have not had a turn.
     const isWaiting = (state: SweepState): boolean =>
       active.includes(state) && state.visiting === 0;
     this.#sweeps = [

@@ -58,7 +58,7 @@ function startRegisters(
   return { registers, deadlines, downPeers };
 }
 
-test("registers: a disk that has lost some rows says of no key that it holds a value", () => {
+test("registers: hasValue is false for every key on a disk that lost rows", () => {
   const { registers } = startRegisters({
     get: () => DAMAGED,
     scan: () => ({ entries: [], next: undefined }),
@@ -66,7 +66,7 @@ test("registers: a disk that has lost some rows says of no key that it holds a v
   assert.equal(registers.hasValue(0, KEY), false);
 });
 
-test("registers: however many wait for a key, all of them end when its owners are lost", () => {
+test("registers: all queued operations on a key finish when its owners are lost", () => {
   const { registers, deadlines, downPeers } = startRegisters();
   let ended = 0;
   const done = (): void => void ended++;

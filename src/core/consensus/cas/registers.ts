@@ -1,13 +1,14 @@
 /**
- * The registers of `cas` buckets: one for each key, kept by the owners of its partition.
+ * Runs the registers of `cas` buckets: one per key, with the owners of its partition as acceptors.
+ * This is the entry point of the CAS module. See docs/internals/cas-buckets.md.
  *
- *     ask ──▶ queue of the key ──▶ Proposal ──questions──▶ owners: judged, made durable, answered
+ *     submit ──▶ per-key queue ──▶ Proposal ──requests──▶ owners: decide, persist, respond
  *                                     └──▶ report
  *
- * This is what `docs/internals/caspaxos.md` leaves to whoever uses registers. The epoch of a question is that
- * of the partition: an owner answers only in its own, and the layout that it goes by is durable.
- * While the partition moves, a majority of the old and of the new owners is needed. One operation
- * of a key runs at a time on a node; those behind it are bounded by what the node admits.
+ * It implements the duties that docs/internals/caspaxos.md leaves to the caller. A request carries
+ * the partition's epoch, and an owner votes only in its own epoch, which is durable. While a
+ * partition moves, a majority of both the old and the new owners is required. A node runs one
+ * operation per key at a time, and admission control bounds the number that are queued.
  */
 import type { DeadlineWheel } from "../../base/deadlines.ts";
 import type { Instant } from "../../base/instant.ts";
@@ -61,21 +62,21 @@ export interface RegistersDeps {
 }
 
 export interface CasLayoutDelegate {
-  /** This peer goes by a later layout. */
+  /** Reports the epoch in a peer's message, which may reveal a later layout. */
   onPeerEpoch(now: Instant, peer: NodeId, epoch: number): void;
-  /** The disk had no room for what this node may be brought. */
+  /** Reports that a full disk rejected a write, which may have been part of a transfer. */
   onWriteRejected(now: Instant): void;
   readonly fence: Fence;
 }
 
-/** What others do for this node, and this node for others. */
+/** Access to the requests that were forwarded to or from this node. */
 export interface ForwardedRequests {
   isForwardedTo(peer: NodeId, request: number): boolean;
   onPendingCheck(now: Instant, from: NodeId, id: number, isPending: boolean): void;
 }
 
 const ID_MAX: number = 2 ** 48;
-/** What proposals may remember of the values that they wrote last. */
+/** The memory budget for prepared ballots and their values. */
 const PREPARED_BYTES_MAX: number = 4 * 1024 * 1024;
 
 export class Registers {
@@ -91,12 +92,15 @@ export class Registers {
   readonly #acceptor: Acceptor = new Acceptor();
   readonly #proposer: Proposer;
   readonly #tasks: Map<number, RunningTask> = new Map();
-  /** By key: the one that runs, then those that wait for it. */
+  /** For each key, the running task followed by the waiting ones. */
   readonly #queues: Map<Key, RunningTask[]> = new Map();
-  /** Whose turn has come. They begin one after the other: one may end at once, and so the next. */
+  /**
+   * Tasks that are ready to start. A loop starts them, because each may finish synchronously and
+   * release the next.
+   */
   readonly #ready: RunningTask[] = [];
   #lastId: number;
-  /** What this node says to itself: heard when the present input is done. */
+  /** Messages to this node itself, handled after the current input. */
   readonly #loopback: CasMessage[] = [];
   #isDraining = false;
 
@@ -141,34 +145,35 @@ export class Registers {
     this.#lister = new RegisterLister(rows, layout, registry, this.#recovery);
   }
 
-  /** It has lost votes, and does not vote where it has not learned them again. */
+  /** Whether this node has lost acceptor state and does not vote on the affected partitions. */
   get isRecovering(): boolean {
     return this.#recovery.isRecovering;
   }
 
-  /** All that it ever voted for is there, and everybody would notice if it were not. */
+  /** Whether all acceptor state is present, and every member would detect its loss. */
   get isIntact(): boolean {
     return !this.isRecovering && this.#registry.isKnownByAll;
   }
 
-  /** Votes that it has lost, for an operator to see and to give up. */
+  /** Reports on the recovery of lost acceptor state, or forces it. */
   executeRecoveryCommand(command: CasRecoveryCommand): CasRecoveryReport {
     return this.#recovery.execute(command);
   }
 
-  /** False as long as there is nothing of any register here. */
+  /** False as long as this node has no register state at all. */
   get isUsed(): boolean {
     return this.#rows.isUsed || this.#registry.isUsed;
   }
 
-  /** Partitions of others of which it may still have votes. */
+  /** Partitions that this node no longer holds but may still have acceptor state for. */
   get stalePartitions(): readonly number[] {
     return this.#cleanup.partitions;
   }
 
   /**
-   * What its last life did not get to erase keeps a change from going on. Without a change the
-   * layout may be that of the settings, and older than what the node is an owner of.
+   * Resumes the cleanup of an earlier boot, since stale state blocks a layout change. Without a
+   * change in progress it erases nothing: the layout may be the configured one, and older than the
+   * node's actual ownership.
    */
   start(now: Instant): void {
     if (this.#deps.layout().change !== undefined) this.#cleanup.onLayout(now);
@@ -176,14 +181,14 @@ export class Registers {
     this.#gc.start(now);
   }
 
-  /** For an operation that nobody else has given one. */
+  /** Returns a random ID for an operation that does not have one yet. */
   newOperationId(): number {
     return 1 + this.#deps.random.integer(CAS_OPERATION_ID_LIMIT - 1);
   }
 
   /**
-   * Whether this node knows a value of this key. Of what it cannot read it knows none: after a loss
-   * on the disk that may be every key that there never was.
+   * Whether this node holds a value for the key. An unreadable row counts as no value, because
+   * after data loss every key that never existed may read as damaged.
    */
   hasValue(partition: number, key: Key): boolean {
     if (!this.#rows.isUsed) return false;
@@ -236,8 +241,8 @@ export class Registers {
   }
 
   /**
-   * Brings all registers of a partition that moves over to its new owners; `done` when a majority
-   * of them has each.
+   * Copies all registers of a moving partition to its new owners. Calls `done` when a majority of
+   * them has each register.
    */
   migrate(now: Instant, partition: number, done: (now: Instant) => void): void {
     this.#migration.migrate(now, partition, done);
@@ -279,7 +284,7 @@ export class Registers {
       proposal.onDeadline(now);
       this.#checkOutcome(now, task);
     } else if (now >= spec.deadlineAt) {
-      // Its turn never came: nothing of it was sent.
+      // The task expired in the queue, so this attempt sent nothing.
       this.#removeTask(task);
       const since = spec.operation?.since;
       if (since !== undefined) task.finish(now, { kind: "unknown", since });
@@ -378,7 +383,7 @@ export class Registers {
     if (response.kind === "promised") proposal.onPromised(now, from, response);
     else if (response.kind === "accepted") proposal.onAccepted(now, from, response);
     else {
-      // It may vote in a moment, when others have written it down: to ask again is worth it.
+      // The acceptor may vote as soon as its enrollment completes, so a retry is worthwhile.
       const isTransient = response.reason === "not-voting";
       proposal.onRejected(now, from, isTransient ? { ...response, reason: "behind" } : response);
     }
@@ -415,7 +420,7 @@ export class Registers {
     this.#gc.onStored(now, partition, key, stored.vote);
   }
 
-  /** Whoever has a tombstone removed waits for no answer. */
+  /** Sends a rejection, except for a `remove`, whose sender expects no response. */
   #reject(to: NodeId, request: PaxosRequest, reason: VoteRejectionReason, epoch?: number): void {
     if (request.kind === "remove") return;
     this.#send(to, rejection(request, reason, epoch === undefined ? {} : { epoch }));

@@ -19,7 +19,7 @@ const INTACT = responses(true, KEY);
 const NOTHING = responses(false);
 const SOME = responses(false, KEY);
 
-/** Those that a learns from, when these have told this and all of it was given up. */
+/** Returns the owners that node a recovers from after a force, given b's listing. */
 function survivors(
   b: ListRegistersResponse | undefined,
   downPeers: readonly NodeId[] = [],
@@ -34,14 +34,14 @@ function survivors(
   return copies.survivors(7, OWNERS, all);
 }
 
-test("remains: nothing is given up that an owner may still have", () => {
+test("surviving copies: waits for any owner that may still have state", () => {
   assert.deepEqual(survivors(NOTHING), new Set([C]));
   assert.equal(survivors(SOME), undefined);
   assert.equal(survivors(undefined), undefined);
-  assert.equal(survivors(NOTHING, [B]), undefined, "it may come back with what it had lost");
+  assert.equal(survivors(NOTHING, [B]), undefined, "the owner may return with its lost state");
 });
 
-test("remains: without the word of an operator everything is waited for", () => {
+test("surviving copies: waits until an operator forces recovery", () => {
   const copies = new SurvivingCopies(A, () => true);
   const all = new Map([
     [A, NOTHING],
@@ -55,10 +55,10 @@ test("remains: without the word of an operator everything is waited for", () => 
   assert.deepEqual(copies.survivors(7, OWNERS, all), new Set([C]));
   assert.equal(copies.report(new Set([7])).forced, 1);
   copies.clear(7);
-  assert.equal(copies.survivors(7, OWNERS, all), undefined, "another loss is another word");
+  assert.equal(copies.survivors(7, OWNERS, all), undefined, "a new loss needs a new force command");
 });
 
-test("remains: who has begun goes on, and who had a part before does not begin", () => {
+test("surviving copies: local keys block a forced recovery from starting, but not from continuing", () => {
   const copies = new SurvivingCopies(A, () => true);
   const others = [
     [B, NOTHING],

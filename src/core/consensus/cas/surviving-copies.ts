@@ -1,16 +1,16 @@
 /**
- * What is left of registers that most of their owners have lost, when an operator gives up the
- * rest.
+ * Decides which owners to recover from when most have lost their acceptor state and an operator has
+ * run `gramme cas-recovery force`.
  *
- *     a: whole   b: lost, nothing left   c: lost, nothing left    a knows all that there is
- *     a: whole   b: lost, nothing left   c: away                  c may know more: it is waited for
- *     a: whole   b: lost, nothing left   c: lost, has some        what c has may be newer, or older
+ *     a: intact   b: lost, no keys   c: lost, no keys     a has all the remaining state
+ *     a: intact   b: lost, no keys   c: down              wait, because c may have more
+ *     a: intact   b: lost, no keys   c: lost, some keys   wait: c's state may be newer or older
  *
- * So nothing goes that an owner still has. Whoever is gone for good has to say so itself: it is
- * started again, with an empty disk.
+ * State that an owner still has is never discarded. An owner that is gone for good must confirm
+ * that itself, by being restarted with an empty disk.
  *
- * The word of an operator holds for the partitions that are lost when it is given, until they are
- * learned or the node ends.
+ * The command applies to the partitions that are lost at that moment, until they are recovered or
+ * the node stops.
  */
 import type { ListRegistersResponse } from "./messages.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
@@ -18,7 +18,7 @@ import type { CasRecoveryReport, CasRecoveryWait } from "./admin.ts";
 
 export type ListResponses = ReadonlyMap<NodeId, ListRegistersResponse>;
 
-/** A partition that this node learns, and what its owners have told so far. */
+/** The owners of a recovering partition and their listings so far. */
 interface PartitionResponses {
   readonly owners: readonly NodeId[];
   readonly responses: ListResponses;
@@ -27,7 +27,7 @@ interface PartitionResponses {
 export class SurvivingCopies {
   readonly #self: NodeId;
   readonly #isUp: (peer: NodeId) => boolean;
-  /** Of partitions that are given up: whether this node has begun to learn what is left. */
+  /** For each forced partition, whether this node has started to recover from the survivors. */
   readonly #forced: Map<number, boolean> = new Map();
   readonly #responses: Map<number, PartitionResponses> = new Map();
 
@@ -42,20 +42,20 @@ export class SurvivingCopies {
     }
   }
 
-  /** It is learned, or not to be learned any more. */
+  /** Forgets a partition that is recovered or no longer needs to be. */
   clear(partition: number): void {
     this.#forced.delete(partition);
     this.#responses.delete(partition);
   }
 
-  /** So many have told what they have that nothing can be missing. */
+  /** Called when enough intact owners have responded for a normal recovery. */
   onQuorum(partition: number): void {
     this.#responses.delete(partition);
   }
 
   /**
-   * Of these there are not enough. All who still have their votes, when the partition is given up
-   * and nobody else has any; nothing when it has to wait.
+   * Called when there are too few intact owners. Returns those owners if the partition was forced
+   * and no other owner has any state. Returns undefined if recovery must wait.
    */
   survivors(
     partition: number,
@@ -66,7 +66,7 @@ export class SurvivingCopies {
     const hasStarted = this.#forced.get(partition);
     if (hasStarted === undefined) return undefined;
     const intact = owners.filter((owner) => responses.get(owner)?.isIntact === true);
-    // What it has learned since it began is only what those have told.
+    // The keys that this node has stored since it started all came from the intact owners.
     const isStarted = (owner: NodeId): boolean =>
       owner === this.#self && hasStarted && intact.length > 0;
     const others = owners.filter((owner) => !intact.includes(owner) && !isStarted(owner));
@@ -85,7 +85,7 @@ export class SurvivingCopies {
       for (const node of owners) {
         if (responses.get(node)?.isIntact === true) continue;
         const reason = this.#waitReason(node, responses);
-        // Of itself it is only worth a word that it cannot give up a part.
+        // Report this node itself only if its own partial state blocks a forced recovery.
         if (node === this.#self && reason !== "some") continue;
         const name = `${node} ${reason}`;
         const partitions = (waits.get(name)?.partitions ?? 0) + 1;
@@ -100,7 +100,7 @@ export class SurvivingCopies {
     };
   }
 
-  /** Of an owner that is not whole. */
+  /** Classifies an owner that is not intact. */
   #waitReason(owner: NodeId, responses: ListResponses): CasRecoveryWait["reason"] {
     const last = responses.get(owner);
     if (last === undefined || !this.#isUp(owner)) return "away";

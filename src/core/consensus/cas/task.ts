@@ -1,7 +1,8 @@
 /**
- * One operation on a register of this node: in its key's queue, then a proposal, until its end.
+ * One register operation on this node. It waits in its key's queue and then runs as a proposal.
  *
- * It knows who said yes last, for whoever wants to know what stands behind the answer.
+ * The task records the acceptors that acknowledged the last round, so that the result can name
+ * them.
  */
 import { Deadline, type DeadlineTarget } from "../../base/deadlines.ts";
 import type { Instant } from "../../base/instant.ts";
@@ -13,15 +14,15 @@ import type { PaxosResponse, PaxosRequest } from "../paxos/messages.ts";
 import type { RegisterOperation, RegisterOutcome } from "../paxos/operation.ts";
 import type { Proposal } from "../paxos/proposal.ts";
 
-/** What an operation on a register came to, and what stands behind it. */
+/** The outcome of a register operation, with its ballot counter and acceptors. */
 export interface RegisterReport {
   readonly outcome: RegisterOutcome;
   /**
-   * Counter of the ballot that brought the value: what is made in view of it has no lower one. Of
-   * this operation, when it was done.
+   * The counter of the ballot that wrote the value, or that applied this operation if it was
+   * applied. Any change based on this value has a counter that is at least as high.
    */
   readonly counter: number;
-  /** Who said yes in the last round. */
+  /** The acceptors that acknowledged the last round. */
   readonly voters: readonly NodeId[];
 }
 
@@ -29,7 +30,7 @@ export interface RegisterTask {
   readonly partition: number;
   readonly key: Key;
   readonly deadlineAt: Instant;
-  /** Nothing for a read. */
+  /** Undefined for a read. */
   readonly operation: RegisterOperation | undefined;
   readonly done: (now: Instant, report: RegisterReport) => void;
 }
@@ -41,7 +42,7 @@ export class RunningTask implements DeadlineTarget {
   proposal: Proposal | undefined = undefined;
   readonly #onDue: (now: Instant, task: RunningTask) => void;
   #ballot: Ballot = NO_BALLOT;
-  /** Under which the envelope was accepted, by somebody at least. */
+  /** The ballot under which at least one acceptor accepted the envelope. */
   #accepted: Ballot = NO_BALLOT;
   #envelope: Uint8Array | undefined = undefined;
   #voters: NodeId[] = [];

@@ -13,7 +13,7 @@ import { TombstoneScanner } from "./tombstone-scanner.ts";
 const [A, B] = ["a", "b"].map(nodeId);
 const PARTITIONS = 16;
 
-/** The first partitions are of a, the others of b. */
+/** Node a owns the first `countOfA` partitions, and node b owns the rest. */
 function layoutOf(countOfA: number): Layout {
   return new Layout({
     epoch: 1,
@@ -26,7 +26,7 @@ function layoutOf(countOfA: number): Layout {
   });
 }
 
-test("walk: a partition that goes to others in the middle of it is left, and the next one begun", () => {
+test("tombstone scanner: skips the rest of a partition that moves away during the scan", () => {
   const engine = new MemoryEngine({ completed() {}, failed() {} });
   const promise = { counter: 7, proposer: 1 };
   const row = encodeAcceptorState({ promise, accepted: NO_BALLOT, value: EMPTY_BYTES });

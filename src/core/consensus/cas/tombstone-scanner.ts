@@ -1,8 +1,8 @@
 /**
- * Goes over the registers that this node holds, partition by partition, and names those without a
- * value.
+ * Scans this node's registers partition by partition, and returns those without a value.
  *
- * Also those that cannot be read: the others know what they are, and to ask for one has it mended.
+ * Unreadable registers are returned too. The other owners know their state, and a request for one
+ * triggers its recovery.
  */
 import { decodeAcceptorState, isEmpty } from "../paxos/acceptor-state.ts";
 import type { Key } from "../../model/ring/key.ts";
@@ -28,12 +28,12 @@ export class TombstoneScanner {
     this.#layout = layout;
   }
 
-  /** Nothing was looked at since the last end. */
+  /** True if no row has been scanned since the last pass ended. */
   get isAtStart(): boolean {
     return this.#cursor === undefined;
   }
 
-  /** After about so many rows it rests; a partition without any counts as one. */
+  /** Scans about `rowsMax` rows. An empty partition counts as one row. */
   next(rowsMax: number): readonly EmptyRegister[] {
     const layout = this.#layout();
     const found: EmptyRegister[] = [];

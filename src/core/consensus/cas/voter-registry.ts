@@ -1,17 +1,17 @@
 /**
- * Who may vote: a node whose votes are all there.
+ * Decides whether this node may vote, by detecting the loss of its acceptor state.
  *
- * A node that lost its disk comes back under its name and knows nothing; what it had promised, a
- * majority may rest on. It cannot tell by itself. So before its first vote it has the others write
- * down who it is, and they know when another one comes under that name:
+ * A node that lost its disk returns with the same node ID and no state, although a majority may
+ * depend on its promises. It cannot detect this alone. Before its first vote it therefore enrolls a
+ * random voter ID with the other members, which notice when a different one appears:
  *
- *     b ──enrol (b is 7f3a)──▶ a, c                  both have it on disk: b votes
- *     b, with a new disk ──enrol (b is 91c0)──▶ a    a knows b as 7f3a: this b has lost its votes
- *     b ──enrol (b is 91c0, since epoch 8)──▶ a      it knows that, and learns them (mender.ts)
+ *     b ──enroll (ID 7f3a)──▶ a, c                  both have stored it: b votes
+ *     b, on a new disk ──enroll (ID 91c0)──▶ a      a knows b as 7f3a: b has lost its state
+ *     b ──enroll (new ID, since epoch 8)──▶ a       b declares the loss (acceptor-recovery.ts)
  *
- * So many of the other owners must have written it that any two such groups share one: both of two,
- * three of four. Whoever says that it has lost its disk has forgotten whom it knew as well: all who
- * hear of it tell it again who they are, and it counts for nobody before.
+ * A majority of the other owners must have stored the ID, so that any two such groups intersect:
+ * two of two, or three of four. A node that lost its disk has also lost the IDs of its peers. They
+ * enroll with it again when they learn of the loss, and it does not count for them until then.
  */
 import { ByteReader, ByteWriter } from "../../base/bytes.ts";
 import type { Instant } from "../../base/instant.ts";
@@ -36,9 +36,9 @@ const ENROLL_RETRY_MS = 500;
 
 export class VoterRegistry {
   readonly #deps: VoterRegistryDeps;
-  /** Who has written down this node as it is now. */
+  /** Whether each peer has stored this node's current voter ID. */
   readonly #knownBy: Map<NodeId, boolean> = new Map();
-  /** Who has to be told again, since it has another disk than when it wrote that down. */
+  /** Peers to enroll with again, because they may have a new disk since they stored the ID. */
   readonly #forgottenBy: Set<NodeId> = new Set();
   #lastEnrollAt: Instant = Number.NEGATIVE_INFINITY;
   #isLost = false;
@@ -48,20 +48,17 @@ export class VoterRegistry {
     this.#deps = deps;
   }
 
-  /** Somebody knows another node of this name, whose votes were others. */
+  /** Whether a peer knows a different voter ID for this node, which means that state was lost. */
   get isLost(): boolean {
     return this.#isLost;
   }
 
-  /** Some member may not have written it down. */
+  /** Whether some member may not have stored this node's voter ID. */
   get needsEnrollment(): boolean {
     return this.isUsed && this.#needsEnrollment;
   }
 
-  /**
-   * So many as can be reached are asked before they are needed: when one of them is, another may be
-   * away.
-   */
+  /** Enrolls with all reachable members in advance, because one may be down when it is needed. */
   retryEnrollment(now: Instant): void {
     if (this.needsEnrollment && now - this.#lastEnrollAt >= ENROLL_RETRY_MS) this.enroll(now);
   }
@@ -71,14 +68,14 @@ export class VoterRegistry {
     this.enroll(now);
   }
 
-  /** It may have another disk than before, and not know that there ever were registers. */
+  /** Enrolls with one peer, which may have a new disk and not know that registers are in use. */
   enrollWith(peer: NodeId): void {
     const { send, voterState } = this.#deps;
     const { voterId, since } = voterState;
     if (voterId !== undefined) send(peer, { kind: "enroll-request", ...voterId, since });
   }
 
-  /** From now on it is another one, and says so. */
+  /** Enrolls again with the voter ID and fence epoch that were stored after a loss. */
   onLossPersisted(now: Instant): void {
     this.#isLost = false;
     this.#knownBy.clear();
@@ -88,16 +85,17 @@ export class VoterRegistry {
   }
 
   /**
-   * Somebody has begun to use registers. A disk that cannot say whether that was so does not count:
-   * all members would take part in what nobody uses, and partitions wait for votes that never were.
+   * Whether any node has started to use registers. An unreadable marker counts as unused. Otherwise
+   * all members would enroll needlessly, and partitions would wait for votes that never existed.
    */
   get isUsed(): boolean {
     return this.#deps.voterState.isUsed;
   }
 
   /**
-   * All that it ever voted for among these owners is there, as far as others know: so many have no
-   * other one under its name that one of them would know. Fewer than it needs to vote.
+   * Whether this node's state is complete as far as these owners know. At least half of them must
+   * have its current voter ID, so that one would have detected a loss. Voting needs a strict
+   * majority.
    */
   isIntact(now: Instant, owners: readonly NodeId[]): boolean {
     const others = owners.filter((owner) => owner !== this.#deps.self);
@@ -120,15 +118,15 @@ export class VoterRegistry {
     return isKnown && !this.#isLost;
   }
 
-  /** All members have written it down, and it has lost nothing that any of them knows of. */
+  /** Whether all members have stored this node's voter ID and none has reported a loss. */
   get isKnownByAll(): boolean {
     const { self, members } = this.#deps;
     return !this.#isLost && members().every((peer) => peer === self || this.#isEnrolledWith(peer));
   }
 
   /**
-   * Whether this node would notice that one of these comes with another disk. Those of whom it
-   * would not are asked: they may believe that they have said who they are.
+   * Whether this node has the voter IDs of all these peers and would detect their disk loss. It
+   * solicits the missing IDs, because those peers may believe that they are already enrolled.
    */
   knowsAll(peers: readonly NodeId[]): boolean {
     const { self, rows, isUp, send } = this.#deps;
@@ -156,7 +154,7 @@ export class VoterRegistry {
   onEnrollRequest(now: Instant, from: NodeId, { high, low, since }: EnrollRequest): void {
     const { rows, send } = this.#deps;
     const row = rows.readMetadata(voterRowName(from));
-    // Whom it has known it cannot say, unless that one has begun anew.
+    // The stored ID is unreadable, so only a peer that declares a loss can be accepted.
     if (row === DAMAGED && since === 0) return this.enroll(now);
     const known = decodeVoterId(row);
     const isSame = known?.high === high && known.low === low;
@@ -164,15 +162,15 @@ export class VoterRegistry {
     const response = { kind: "enroll-response", high, low, isAccepted: isKnown } as const;
     if (!isKnown || (isSame && since <= known.since)) {
       send(from, response);
-      // Whoever is asked will soon have to vote as well.
+      // A node that receives an enrollment will soon have to vote too.
       return this.enroll(now);
     }
     rows.writeMetadata(voterRowName(from), encodeVoterId({ high, low, since }), () =>
       send(from, response),
     );
     if (isSame) return;
-    // This one may have forgotten this node. It votes on all the same: enough others know it, as
-    // long as who has forgotten it does not count.
+    // The peer may have lost this node's ID. This node keeps voting, because enough other peers
+    // know the ID as long as the one that lost it does not count.
     this.#forgottenBy.add(from);
     this.#needsEnrollment = true;
     this.enroll(now);

@@ -7,7 +7,7 @@ import { AcceptorStore } from "./acceptor-store.ts";
 
 const IDENTITY = { high: 5, low: 6 };
 
-/** The same disk for one life after the other; what is written is durable at once. */
+/** Returns a function that boots on the same disk each time. Every write becomes durable. */
 function disk(): (identity?: typeof IDENTITY) => VoterState {
   const engine = new MemoryEngine({ completed() {}, failed() {} });
   return (identity = IDENTITY) => {
@@ -23,7 +23,7 @@ function settled(write: (done: () => void) => void): Promise<void> {
   return new Promise((resolve) => write(resolve));
 }
 
-test("standing: what was lost is lost until it is learned, also after a restart", async () => {
+test("voter state: a partition stays lost across restarts until it is recovered", async () => {
   const boot = disk();
   const first = boot();
   assert.equal(first.voterId, undefined);
@@ -37,7 +37,7 @@ test("standing: what was lost is lost until it is learned, also after a restart"
   assert.deepEqual(second.voterId, first.voterId);
 });
 
-test("standing: what was learned after one loss is not after the next", async () => {
+test("voter state: a recovery from one loss does not count for the next", async () => {
   const boot = disk();
   const voterState = boot();
   await settled((done) => voterState.createId(done));
@@ -47,7 +47,7 @@ test("standing: what was learned after one loss is not after the next", async ()
   assert.deepEqual([...boot().lost], [1, 2]);
 });
 
-test("standing: who has lost its disk is somebody else from then on", async () => {
+test("voter state: a node that lost its disk gets a new voter ID", async () => {
   const boot = disk();
   const voterState = boot();
   await settled((done) => voterState.createId(done));
@@ -57,7 +57,7 @@ test("standing: who has lost its disk is somebody else from then on", async () =
   assert.deepEqual(boot().voterId, voterState.voterId);
 });
 
-test("standing: a copy of the disk is somebody else", async () => {
+test("voter state: a copy of the disk has a different voter ID", async () => {
   const boot = disk();
   const voterState = boot();
   await settled((done) => voterState.createId(done));

@@ -1,14 +1,13 @@
 /**
- * What this node knows of itself as one who votes: who it is, and of which partitions it has lost
- * votes that it has not learned again.
+ * Persists this node's voter ID and the partitions whose acceptor state it still has to recover.
  *
  *     own          │ high u32 │ low u32 │ since │ count │ count × partition │
- *     learned-12   │ since │          partition 12 is all there again
+ *     learned-12   │ since │          partition 12 is recovered
  *
- * Who it is lies beside its votes, so that it goes with them, and follows from the identity of its
- * data as well, so that an older copy of a disk is another one too. `since` is the epoch that began
- * when it last had lost something, and 0 as long as it never has. What is not said to be learned
- * since then is not.
+ * The ID is stored with the acceptor state, so that both are lost together. It also depends on the
+ * node's actor, so a restored copy of the disk has a different ID. `since` is the fence epoch of
+ * the last loss, or 0 if there was none. A partition counts as recovered only if its `learned-` row
+ * has that epoch.
  */
 import { assert } from "../../base/assert.ts";
 import { ByteReader, ByteWriter } from "../../base/bytes.ts";
@@ -22,7 +21,7 @@ import type { AcceptorStore } from "./acceptor-store.ts";
 export type VoterId = Pick<EnrollRequest, "high" | "low">;
 
 interface VoterRecord {
-  /** As drawn, without the identity of the data. */
+  /** The random part of the voter ID, before it is combined with the actor. */
   readonly nonce: VoterId;
   readonly since: number;
 }
@@ -33,10 +32,10 @@ export class VoterState {
   readonly #rows: AcceptorStore;
   readonly #identity: ActorId;
   readonly #random: Random;
-  /** Nothing while it is not on the disk. */
+  /** Undefined until the record is durable. */
   #record: VoterRecord | undefined = undefined;
   #nonce: VoterId | undefined = undefined;
-  /** Who it is since the last loss, perhaps not on the disk yet. */
+  /** The record for the latest loss, which may not be durable yet. */
   #next: VoterRecord | undefined = undefined;
   #lost: Set<number> = new Set();
 
@@ -57,7 +56,7 @@ export class VoterState {
     }
   }
 
-  /** What others know it by. */
+  /** The ID under which peers know this voter. */
   get voterId(): VoterId | undefined {
     if (this.#record === undefined) return undefined;
     const { high, low } = this.#record.nonce;
@@ -69,7 +68,7 @@ export class VoterState {
     return this.#record?.since ?? 0;
   }
 
-  /** Somebody has begun to use registers. */
+  /** Whether any node has started to use registers, which causes a voter ID to be created. */
   get isUsed(): boolean {
     return this.#nonce !== undefined;
   }
@@ -82,7 +81,7 @@ export class VoterState {
     return this.#lost.has(partition);
   }
 
-  /** Once: the one that is on the disk is the one that it goes by. */
+  /** Creates and persists the voter ID, unless one is already durable. */
   createId(done: (now: Instant) => void): void {
     if (this.#record !== undefined) return;
     this.#nonce ??= this.#randomNonce();
@@ -90,8 +89,9 @@ export class VoterState {
   }
 
   /**
-   * What it promised of these counts no more since this epoch, and is not known here. With a new
-   * name it is somebody else: what others say of the one before, perhaps late, is not about it.
+   * Records that the state of these partitions is lost, and that its promises are void from this
+   * epoch on. With `needsNewId` the node takes a new voter ID, so that delayed responses about the
+   * old ID do not apply to it.
    */
   markLost(
     epoch: number,
@@ -99,15 +99,15 @@ export class VoterState {
     needsNewId: boolean,
     done: (now: Instant) => void,
   ): void {
-    assert(this.#record !== undefined, "who has lost votes is somebody");
-    // Where there was no room for it, the same is written again.
+    assert(this.#record !== undefined, "a voter ID must exist before a loss is recorded");
+    // A retry after a full disk writes the same record again.
     if (this.#next?.since !== epoch) {
       this.#next = { nonce: needsNewId ? this.#randomNonce() : this.#record.nonce, since: epoch };
     }
     this.#write(this.#next, [...partitions], done);
   }
 
-  /** All votes on registers of this partition are on the disk again. */
+  /** Records that all acceptor state of the partition is durable again. */
   markRecovered(partition: number, done: (now: Instant) => void): void {
     const { since } = this;
     const writer = new ByteWriter(8);

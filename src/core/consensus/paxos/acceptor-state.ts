@@ -1,11 +1,11 @@
 /**
- * What one acceptor has promised and accepted for one register, as a row of the ordinary engine.
+ * An acceptor's promise and accepted value for one register, and their encoding as a storage row.
  *
  *     │ version 1 │ promise ballot │ accepted ballot │ envelope … │
  *
- * One that has promised and accepted nothing yet has no envelope. The floor of a partition is a row
- * of its own, with a ballot behind the version. A row that cannot be read is not an absent one:
- * whoever finds one does not vote on that register, see `rejoining.ts`.
+ * The envelope is absent until a value is accepted. A partition's floor is a separate row that
+ * holds the version and one ballot. An unreadable row is not the same as an absent one: the
+ * acceptor must not vote on that register (see `rejoin.ts`).
  */
 import { ByteReader, ByteWriter, EMPTY_BYTES } from "../../base/bytes.ts";
 import type { Ballot } from "../../protocol/ballot.ts";
@@ -18,16 +18,16 @@ const HEADER_BYTES = 32;
 export interface AcceptorState {
   readonly promise: Ballot;
   readonly accepted: Ballot;
-  /** An envelope, or no bytes while nothing is accepted. */
+  /** An encoded envelope, or empty if nothing has been accepted. */
   readonly value: Uint8Array;
 }
 
-/** All that an acceptor knows of a register. */
+/** An acceptor's complete state for one register. */
 export interface StoredRegister {
   readonly vote: AcceptorState | undefined;
   /**
-   * Of the partition: the highest ballot under which a tombstone was removed. What has no vote has
-   * promised this.
+   * The highest ballot under which a tombstone was removed in this partition. A register without a
+   * row has promised this ballot.
    */
   readonly floor: Ballot;
 }
@@ -36,7 +36,7 @@ export function promiseOf({ vote, floor }: StoredRegister): Ballot {
   return vote === undefined ? floor : vote.promise;
 }
 
-/** It has no value: a tombstone, or a promise alone. */
+/** Whether the register has no value: it holds a tombstone or only a promise. */
 export function isEmpty({ value }: AcceptorState): boolean {
   return value.length === 0 || isTombstone(value);
 }
@@ -50,7 +50,7 @@ export function encodeAcceptorState({ promise, accepted, value }: AcceptorState)
   return writer.finish();
 }
 
-/** Nothing for malformed bytes. The value is a view of them. */
+/** Returns undefined for malformed bytes. The value is a view of the input. */
 export function decodeAcceptorState(row: Uint8Array): AcceptorState | undefined {
   const reader = new ByteReader(row);
   const version = reader.u8();

@@ -34,7 +34,7 @@ function summarize(response: PaxosResponse | undefined): string {
   return `${response.reason} ${response.promise.counter}.${response.promise.proposer}`;
 }
 
-test("acceptor: promises what is above all that it has promised and accepted", () => {
+test("acceptor: promises a ballot above its promise and its accepted ballot", () => {
   const table: readonly (readonly [StoredRegister, Ballot, string])[] = [
     [nothing(), b(1), "promised"],
     [nothing(b(4)), b(5), "promised"],
@@ -42,7 +42,7 @@ test("acceptor: promises what is above all that it has promised and accepted", (
     [stateWith(b(5), b(3)), b(5, 2), "promised"],
     [stateWith(b(5), b(3)), b(4, 9), "behind 5.1"],
     [stateWith(b(5), b(3)), b(3, 2), "behind 5.1"],
-    // Late copies of a question that was answered.
+    // Delayed duplicates of requests that already got a response.
     [stateWith(b(5), b(3)), b(5), "nothing"],
     [stateWith(b(5), b(3)), b(3), "nothing"],
   ];
@@ -54,7 +54,7 @@ test("acceptor: promises what is above all that it has promised and accepted", (
   }
 });
 
-test("acceptor: who asks under no ballot is told, and nothing is stored", () => {
+test("acceptor: a prepare without a ballot returns the state and stores nothing", () => {
   for (const stored of [nothing(b(9)), stateWith(b(5), b(3))]) {
     const decision = new Acceptor().prepare(stored, prepare(NO_BALLOT));
     assert.equal(summarize(decision.response), "promised");
@@ -62,7 +62,7 @@ test("acceptor: who asks under no ballot is told, and nothing is stored", () => 
   }
 });
 
-test("acceptor: accepts what is not below its promise, and promises the next with it", () => {
+test("acceptor: accepts a ballot that is not below its promise, and promises the next one", () => {
   const table: readonly (readonly [StoredRegister, Ballot, string])[] = [
     [nothing(), b(1), "accepted"],
     [nothing(b(4)), b(4), "accepted"],
@@ -80,24 +80,28 @@ test("acceptor: accepts what is not below its promise, and promises the next wit
       assert.deepEqual(decision.stored?.vote, { promise, accepted: ballot, value });
     }
   }
-  // It holds this already: the answer may have been lost.
+  // The value is already stored, but the first response may have been lost.
   const again = new Acceptor().accept(stateWith(b(5), b(3)), accept(b(3)));
   assert.deepEqual([summarize(again.response), again.stored], ["accepted", undefined]);
 });
 
-test("acceptor: removes exactly the tombstone that all have accepted, and raises its floor", () => {
+test("acceptor: removes only the tombstone with the given ballot, and raises the floor", () => {
   const remove = (stored: StoredRegister): StoredRegister | undefined =>
     new Acceptor().remove(stored, b(5)).stored;
   assert.deepEqual(remove(stateWith(b(5), b(5), tombstone)), { vote: undefined, floor: b(5) });
   const higher = { ...stateWith(b(5), b(5), tombstone), floor: b(8) };
   assert.deepEqual(remove(higher), { vote: undefined, floor: b(8) });
   assert.equal(remove(stateWith(b(5), b(5))), undefined, "a value");
-  assert.equal(remove(stateWith(b(6), b(5), tombstone)), undefined, "somebody is about to write");
-  assert.equal(remove(stateWith(b(5), b(4), tombstone)), undefined, "another tombstone");
+  assert.equal(remove(stateWith(b(6), b(5), tombstone)), undefined, "a higher ballot is promised");
+  assert.equal(
+    remove(stateWith(b(5), b(4), tombstone)),
+    undefined,
+    "a tombstone with another ballot",
+  );
   assert.equal(remove(nothing()), undefined);
 });
 
-test("acceptor: one that may have forgotten something says so, and promises nothing", () => {
+test("acceptor: rejects requests with not-voting after a possible state loss", () => {
   const acceptor = new Acceptor();
   acceptor.isVoting = false;
   for (const request of [prepare(b(9)), prepare(NO_BALLOT), accept(b(9))]) {
@@ -112,7 +116,7 @@ test("acceptor: one that may have forgotten something says so, and promises noth
   assert.deepEqual(decision, { stored: undefined, response: undefined });
 });
 
-test("rejoining: so many copies that one shares an acceptor with every majority it was part of", () => {
+test("rejoin: the required copies intersect every majority that included the lost acceptor", () => {
   for (let acceptors = 2; acceptors <= 9; acceptors++) {
     const majority = Math.floor(acceptors / 2) + 1;
     const others = acceptors - 1;
@@ -120,7 +124,7 @@ test("rejoining: so many copies that one shares an acceptor with every majority 
   }
 });
 
-test("rejoining: the highest promise, the last value and the highest floor, in any order", () => {
+test("rejoin: joining copies in any order yields the highest promise, value and floor", () => {
   const copies: readonly StoredRegister[] = [
     stateWith(b(9), b(3)),
     { ...stateWith(b(5), b(5), tombstone), floor: b(2) },

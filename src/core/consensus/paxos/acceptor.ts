@@ -1,16 +1,17 @@
 /**
- * An acceptor: what a node answers to proposers, and what it has to remember for it.
+ * The CASPaxos acceptor: decides how to respond to a proposer and which state to store.
  *
- *     prepare b   above the promise and above what is accepted      promise b, tell what is held
- *     accept b    not below the promise, above what is accepted     hold the value under b
- *     remove b    exactly b is held, a tombstone, nothing promised  forget it, raise the floor to b
+ *     prepare b   b is above the promise and accepted ballot    promise b, return the value
+ *     accept b    b is at least the promise, above accepted     store the value under b
+ *     remove b    a tombstone is stored under exactly b, and    delete the row, and raise the
+ *                 nothing higher is promised                    floor to b
  *
- * Whatever has no vote here has promised the floor. Without that a late message of before the
- * removal would find an acceptor that knows nothing, and bring back what was deleted.
+ * A register without a row has promised the floor. Otherwise a delayed message from before a
+ * removal would find an empty acceptor and resurrect the deleted value.
  *
- * It keeps nothing itself. The caller reads what is held, asks for a ruling, stores what the ruling
- * says to hold, and lets the answer leave when that is durable. Where there is nothing to store,
- * the answer waits for what was stored of the register before: it may tell of it.
+ * The acceptor stores nothing itself. The caller reads the state, calls `handle`, stores the new
+ * state, and sends the response once that is durable. If there is no new state, the response must
+ * still wait for earlier writes of the register, because it may reveal them.
  */
 import { unreachable } from "../../base/assert.ts";
 import { EMPTY_BYTES } from "../../base/bytes.ts";
@@ -23,7 +24,7 @@ import type { StoredRegister } from "./acceptor-state.ts";
 import { promiseOf } from "./acceptor-state.ts";
 
 export interface AcceptorDecision {
-  /** What to hold from now on, if it is anything new; without a vote the row is removed. */
+  /** The new state, or undefined if it is unchanged. A state without `vote` removes the row. */
   readonly stored: StoredRegister | undefined;
   readonly response: PaxosResponse | undefined;
 }
@@ -32,12 +33,12 @@ const NO_OP: AcceptorDecision = { stored: undefined, response: undefined };
 
 export class Acceptor {
   /**
-   * False from when the node may have lost something that it promised or accepted, until it has
-   * learned it again: see `rejoining.ts`. Its owner sets it, before the first question.
+   * False from a possible loss of state until that state is recovered (see `rejoin.ts`). The caller
+   * sets it before the first request.
    */
   isVoting = true;
 
-  /** The question is of the epoch that the node is in, and the register is one of its own. */
+  /** The caller has checked the request's epoch, and that this node holds the register. */
   handle(stored: StoredRegister, request: PaxosRequest): AcceptorDecision {
     if (!this.isVoting) {
       if (request.kind === "remove") return NO_OP;
@@ -65,7 +66,7 @@ export class Acceptor {
     if (isHigherBallot(ballot, promise) && isHigherBallot(ballot, accepted)) {
       return { stored: { vote: { promise: ballot, accepted, value }, floor }, response };
     }
-    // The same question again: it has its answer, and this would contradict it.
+    // A duplicate request already got its response, which a rejection would contradict.
     if (isSameBallot(ballot, promise) || isSameBallot(ballot, accepted)) return NO_OP;
     return { stored: undefined, response: rejection(request, "behind", { promise }) };
   }
@@ -75,7 +76,7 @@ export class Acceptor {
     const promise = promiseOf({ vote, floor });
     const accepted = vote?.accepted ?? NO_BALLOT;
     const response = { kind: "accepted", id, ballot } as const;
-    // A ballot stands for one value: this one is held already.
+    // A ballot identifies one value, so this value is already stored.
     if (isSameBallot(ballot, accepted)) return { stored: undefined, response };
     if (isHigherBallot(promise, ballot) || !isHigherBallot(ballot, accepted)) {
       return { stored: undefined, response: rejection(request, "behind", { promise }) };
@@ -84,7 +85,7 @@ export class Acceptor {
     return { stored: { vote: { promise: promised, accepted: ballot, value }, floor }, response };
   }
 
-  /** All acceptors have accepted the tombstone of this ballot. */
+  /** Removes the tombstone with this ballot, which all acceptors have accepted. */
   remove({ vote, floor }: StoredRegister, ballot: Ballot): AcceptorDecision {
     if (vote === undefined || !isSameBallot(vote.accepted, ballot)) return NO_OP;
     if (!isTombstone(vote.value) || isHigherBallot(vote.promise, ballot)) return NO_OP;
@@ -92,7 +93,7 @@ export class Acceptor {
   }
 }
 
-/** Also for the caller, who judges epochs and owners, and tells its own epoch. */
+/** Builds a rejection. Callers also use it to reject a wrong epoch or owner. */
 export function rejection(
   { id, epoch, ballot }: Prepare | Accept,
   reason: VoteRejectionReason,

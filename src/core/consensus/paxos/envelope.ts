@@ -1,23 +1,23 @@
 /**
- * What a register holds: the value, and which operations made it what it is.
+ * The content of a register: its value and the recent operations that were applied to it.
  *
- *     │ version 1 │ hasValue u8 │ forgotten │ count u8 │ (operation id u64 │ counter) … │ value … │
+ *     │ version 1 │ hasValue u8 │ evictedCounter │ count u8 │ (id u64 │ counter) … │ value … │
  *
- * An operation whose acceptance was never confirmed is tried again, and must not be done twice. So
- * the last eight that changed the register are remembered by their ids, the newest first, each with
- * the counter of the ballot that brought it. `forgotten` is the highest counter of those that are
- * not remembered any more:
+ * An operation that was never confirmed is retried and must not be applied twice. The envelope
+ * therefore records the IDs of the last eight operations, newest first, each with the counter of
+ * its ballot. `evictedCounter` is the highest counter among the operations dropped from that
+ * history:
  *
- *     remembered                        it was done
- *     not, and tried since `forgotten`  it was not done, and never will be but by a new try
- *     not, and tried before             nobody knows: the outcome stays unknown
+ *     in the history                                it was applied
+ *     absent, first tried above `evictedCounter`    not applied; only a new attempt can apply it
+ *     absent, first tried at or below it            the outcome stays unknown
  *
- * One that was tried again and had nothing to change is remembered too. An earlier try of it may
- * still run somewhere, and would change the register after all as soon as it finds what it expects.
- * The counter of such a one is written with 2^48 added.
+ * A retried operation that had nothing to change is recorded too. An earlier attempt may still be
+ * running, and would otherwise change the register as soon as its condition held. The counter of
+ * such an entry is encoded with 2^48 added.
  *
- * An envelope without a value is a tombstone. When the tombstone is removed as well, the acceptors'
- * floor takes the place of `forgotten`. An empty value is a value.
+ * An envelope without a value is a tombstone. Once the tombstone is removed, the acceptors' floor
+ * takes the place of `evictedCounter`. An empty value is still a value.
  */
 import { assert } from "../../base/assert.ts";
 import { ByteReader, ByteWriter } from "../../base/bytes.ts";
@@ -32,7 +32,7 @@ const NO_OP_OFFSET: number = COUNTER_MAX + 1;
 export interface AppliedOperation {
   readonly id: number;
   readonly counter: number;
-  /** It has changed nothing, and never will. */
+  /** The operation changed nothing and never will. */
   readonly isNoOp?: true;
 }
 
@@ -42,7 +42,7 @@ export interface RegisterEnvelope {
   readonly evictedCounter: number;
 }
 
-/** What an operation makes of a register; an idle one leaves the value. */
+/** Returns the envelope with the given value and the operation added to its history. */
 export function applyOperation(
   before: RegisterEnvelope,
   operation: AppliedOperation,
@@ -65,7 +65,11 @@ export function encodeEnvelope({
   operations,
   evictedCounter,
 }: RegisterEnvelope): Uint8Array {
-  assert(operations.length <= OPERATION_HISTORY_MAX, "{} operations remembered", operations.length);
+  assert(
+    operations.length <= OPERATION_HISTORY_MAX,
+    "the history has too many operations: {}",
+    operations.length,
+  );
   const valueBytes = value?.length ?? 0;
   const writer = new ByteWriter(HEADER_BYTES + operations.length * OPERATION_BYTES + valueBytes);
   writer.u8(VERSION);
@@ -80,7 +84,7 @@ export function encodeEnvelope({
   return writer.finish();
 }
 
-/** Nothing for malformed bytes. The value is a view of them. */
+/** Returns undefined for malformed bytes. The value is a view of the input. */
 export function decodeEnvelope(bytes: Uint8Array): RegisterEnvelope | undefined {
   const reader = new ByteReader(bytes);
   const version = reader.u8();
@@ -105,7 +109,7 @@ export function decodeEnvelope(bytes: Uint8Array): RegisterEnvelope | undefined 
   return { value, operations, evictedCounter };
 }
 
-/** Whether these bytes are an envelope without a value; quickly said. */
+/** Checks whether an encoded envelope has no value, without decoding it. */
 export function isTombstone(bytes: Uint8Array): boolean {
   return bytes[0] === VERSION && bytes[1] === 0;
 }

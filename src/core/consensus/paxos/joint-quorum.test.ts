@@ -13,7 +13,7 @@ const [A, B, C, D, E] = ["a", "b", "c", "d", "e"].map(nodeId) as [
   NodeId,
 ];
 
-test("majorities: what follows from every combination of answers, of one set and of two", () => {
+test("joint quorum: evaluates every combination of votes for one and two sets", () => {
   const voterSets: readonly VoterSets[] = [
     [[A]],
     [[A, B, C]],
@@ -41,7 +41,7 @@ test("majorities: what follows from every combination of answers, of one set and
           isComplete ? set.length : Math.floor(set.length / 2) + 1;
         const count = (set: readonly NodeId[], entry: number): number =>
           set.filter((acceptor) => ballots.get(acceptor) === entry).length;
-        const label = `${voters.join(" and ")}, ${[...ballots.values()].join()}, whole ${isComplete}`;
+        const label = `${voters.join(" and ")}, ${[...ballots.values()].join()}, all ${isComplete}`;
         const isMet = voters.every((set) => count(set, 1) >= needed(set));
         const isLost = voters.some((set) => set.length - count(set, 2) < needed(set));
         assert.equal(tally.isMet, isMet, label);
@@ -53,7 +53,7 @@ test("majorities: what follows from every combination of answers, of one set and
   }
 });
 
-test("majorities: an acceptor that says yes twice is one, and its yes stands", () => {
+test("joint quorum: a duplicate yes counts once, and a yes overrides a no", () => {
   const tally = new JointQuorum([[A, B, C]]);
   tally.accept(A);
   tally.accept(A);
@@ -64,7 +64,7 @@ test("majorities: an acceptor that says yes twice is one, and its yes stands", (
   assert.ok(tally.isMet);
 });
 
-test("majorities: who does not vote does not count", () => {
+test("joint quorum: votes from non-voters do not count", () => {
   const tally = new JointQuorum([[A, B, C]]);
   tally.accept(D);
   tally.accept(E);

@@ -1,17 +1,17 @@
 /**
- * Who of the acceptors said yes, who said no, and what follows from it.
+ * Counts the votes of acceptors against one voter set, or two during a reconfiguration.
  *
  *     voters {a b c}              yes a, yes b                  met
  *     voters {a b c} and {c d e}  yes a, yes b, yes c           not yet: of {c d e} only c
  *                                 yes a, yes b, yes c, yes d    met
  *
- * There are two sets while one takes over from the other, and then a majority of each is needed. It
- * counts acceptors, never answers: one that answers twice is one. A yes after a no stands.
+ * With two sets, a majority of each is required. Acceptors are counted rather than responses, so
+ * duplicates have no effect. A yes overrides a no from the same acceptor.
  */
 import { assert } from "../../base/assert.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 
-/** One set of acceptors, or two while the second takes over from the first. */
+/** One set of acceptors, or two while the second replaces the first. */
 export type VoterSets = readonly (readonly NodeId[])[];
 
 export interface QuorumShortfall {
@@ -19,7 +19,7 @@ export interface QuorumShortfall {
   readonly got: number;
 }
 
-/** How many of a set have to say yes. */
+/** Returns the number of yes votes required from a set. */
 export type QuorumSize = (set: readonly NodeId[]) => number;
 
 const MAJORITY: QuorumSize = (set) => (set.length >> 1) + 1;
@@ -30,7 +30,7 @@ export class JointQuorum {
   readonly #votes: Map<NodeId, boolean> = new Map();
 
   constructor(voters: VoterSets, needed: QuorumSize = MAJORITY) {
-    assert(voters.length > 0, "a register without voters");
+    assert(voters.length > 0, "a quorum needs at least one voter set");
     this.#voters = voters;
     this.#needed = needed;
   }
@@ -51,12 +51,12 @@ export class JointQuorum {
     return this.#voters.some((set) => set.length - this.#count(set, false) < this.#needed(set));
   }
 
-  /** Every acceptor has said something. */
+  /** Whether every acceptor has voted. */
   get isComplete(): boolean {
     return this.#voters.every((set) => set.every((acceptor) => this.#votes.has(acceptor)));
   }
 
-  /** Of the set that lacks most. */
+  /** The counts for the set that is furthest from its quorum. */
   get shortfall(): QuorumShortfall {
     const shortfalls = this.#voters.map((set) => ({
       needed: this.#needed(set),
@@ -74,7 +74,7 @@ export class JointQuorum {
   }
 }
 
-/** Everybody who is in either set, once. */
+/** Returns the union of the sets. */
 export function allVoters(voters: VoterSets): readonly NodeId[] {
   return voters.length === 1 ? voters[0]! : [...new Set(voters.flat())];
 }

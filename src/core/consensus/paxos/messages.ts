@@ -1,29 +1,29 @@
 /**
- * What a proposer and the acceptors of a register say to each other (CASPaxos: one value a key,
- * replaced in two rounds).
+ * The CASPaxos messages between a proposer and the acceptors of a register. Each key holds one
+ * value, which is replaced in two rounds. See docs/internals/caspaxos.md.
  *
  *     proposer                             acceptor
- *        │── prepare (ballot) ───────────────▶│   promises to listen to nothing lower
- *        │◀──────────────── promised (value) ─│   and says what it has accepted
- *        │── accept (ballot, new value) ─────▶│   unless it has promised a higher one
+ *        │── prepare (ballot) ───────────────▶│   promises to reject lower ballots
+ *        │◀──────────────── promised (value) ─│   and returns its accepted value
+ *        │── accept (ballot, new value) ─────▶│   stored unless a higher ballot is promised
  *        │◀──────────────────────── accepted ─│
- *        │◀──────────────────── vote-refused ─│   to either, and why
- *        │── remove (ballot) ────────────────▶│   a tombstone that all have accepted; no answer
+ *        │◀─────────────────── vote-rejected ─│   in response to either, with a reason
+ *        │── remove (ballot) ────────────────▶│   a tombstone that all accepted; no response
  *
- * Any of these may be lost, doubled or late. An answer leaves when what it says is durable.
- * Questions bear the epoch in which the proposer knows the acceptors: whoever is in another one
- * refuses, before any acceptor is asked.
+ * Any message may be lost, duplicated or delayed. A response is sent only when the state that it
+ * reports is durable. Requests carry the epoch of the proposer's acceptor set. A node in a
+ * different epoch rejects them before they reach its acceptor.
  */
 import type { Ballot } from "../../protocol/ballot.ts";
 import type { Key } from "../../model/ring/key.ts";
 
 export interface Prepare {
   readonly kind: "prepare";
-  /** Of the proposal, for its answers. */
+  /** The proposal's ID, which the responses echo. */
   readonly id: number;
   readonly epoch: number;
   readonly key: Key;
-  /** None, to ask without a promise. */
+  /** `NO_BALLOT` reads the state without a promise. */
   readonly ballot: Ballot;
 }
 
@@ -31,11 +31,11 @@ export interface Promised {
   readonly kind: "promised";
   readonly id: number;
   readonly ballot: Ballot;
-  /** Under which the value was accepted; none when nothing is held. */
+  /** The ballot of the accepted value, or `NO_BALLOT` if there is none. */
   readonly accepted: Ballot;
-  /** Up to here removed tombstones are forgotten, in the whole partition. */
+  /** The partition's floor: the highest ballot of a removed tombstone. */
   readonly floor: Ballot;
-  /** An envelope, or no bytes. */
+  /** An encoded envelope, or empty. */
   readonly value: Uint8Array;
 }
 
@@ -46,8 +46,8 @@ export interface Accept {
   readonly key: Key;
   readonly ballot: Ballot;
   /**
-   * With this counter the same proposer will ask next, and it is promised now; or that of the
-   * ballot.
+   * The counter of the proposer's next ballot, which the acceptor promises now. It equals the
+   * counter of `ballot` if no next ballot is prepared.
    */
   readonly next: number;
   readonly value: Uint8Array;
@@ -60,12 +60,12 @@ export interface Accepted {
 }
 
 /**
- * Order is the wire's: append only.
+ * The index is the wire encoding, so only append to this list.
  *
- *     behind       a higher ballot was promised: `promise`
- *     stale-epoch  the two are in different epochs: `epoch`
- *     not-voting   what was promised or accepted here is lost, and not yet learned again
- *     not-owner    the register is not of this node
+ *     behind       a higher ballot was promised; see `promise`
+ *     stale-epoch  the proposer and the acceptor are in different epochs; see `epoch`
+ *     not-voting   the acceptor may have lost state and has not recovered it yet
+ *     not-owner    the node does not hold the register
  */
 export const VOTE_REJECTION_REASONS = ["behind", "stale-epoch", "not-voting", "not-owner"] as const;
 export type VoteRejectionReason = (typeof VOTE_REJECTION_REASONS)[number];
@@ -73,11 +73,11 @@ export type VoteRejectionReason = (typeof VOTE_REJECTION_REASONS)[number];
 export interface VoteRejected {
   readonly kind: "vote-rejected";
   readonly id: number;
-  /** Of the question. */
+  /** The ballot of the rejected request. */
   readonly ballot: Ballot;
   readonly reason: VoteRejectionReason;
   readonly promise: Ballot;
-  /** Of the refuser. */
+  /** The epoch of the rejecting node. */
   readonly epoch: number;
 }
 

@@ -1,31 +1,33 @@
 /**
- * What is asked of a register, and what comes of it.
+ * Register operations and their outcomes.
  *
- * To change it is to say what to make of its value. The same operation may be tried again, also by
- * another proposer: it is known by its id, and done once.
+ * An operation is a function from the current value to the new one. It may be retried, even by
+ * another proposer. Its ID ensures that it is applied at most once.
  */
 import type { QuorumShortfall } from "./joint-quorum.ts";
 
 /**
- * Without side effects, and the same for the same value: it is called again after every refusal.
- * Nothing is an absent value, and to make it absent is to delete it.
+ * Must be pure, because it is called again after every rejection. Undefined stands for an absent
+ * value, so returning undefined deletes the value.
  */
 export type ChangeFunction = (current: Uint8Array | undefined) => Uint8Array | undefined | "keep";
 
 export interface RegisterOperation {
-  /** Of no other operation, ever, and the same whenever this one is tried again. */
+  /** Must be globally unique, and the same for every retry of the operation. */
   readonly id: number;
   readonly change: ChangeFunction;
-  /** Of the unknown outcome of an earlier try; 0 when that is not known any more. */
+  /** The `since` of an earlier attempt's `unknown` outcome, or 0 if that has been lost. */
   readonly since?: number;
 }
 
 /**
- *     changed      by this operation. `isRepeated`: by an earlier try, and `value` is what is there
- *                  now, perhaps changed further by others
- *     kept         it was a read, or the condition was false: this is what is there
- *     unavailable  no majority; this operation has changed nothing, and will not
- *     unknown      it may have changed the value, or may still
+ * The result of a register operation:
+ *
+ *     changed      the operation was applied. With `isDuplicate`, an earlier attempt applied it,
+ *                  and `value` is the current value, which others may have changed since
+ *     kept         it was a read, or the condition was false; `value` is the current value
+ *     unavailable  there was no majority; the operation has not taken effect and never will
+ *     unknown      the operation may have taken effect, or still may
  */
 export type RegisterOutcome =
   | {

@@ -1,12 +1,12 @@
 /**
- * What the acceptors of a majority hold, taken together.
+ * Combines the states that acceptors return in the prepare phase.
  *
- *     a: x under 4   b: x under 4   c: silent     x is there, and settled
- *     a: x under 4   b: y under 6   c: silent     y may be there: nobody knows yet
+ *     a: x under 4   b: x under 4   c: no response     x is chosen
+ *     a: x under 4   b: y under 6   c: no response     y may or may not be chosen
  *
- * The value that counts is the one under the highest ballot. When a majority holds exactly that, no
- * later question can find anything before it. Otherwise it has to be accepted again before it may
- * be told to anybody.
+ * The value with the highest ballot wins. If a majority holds exactly that ballot, no later round
+ * can find an older value. Otherwise the value must be accepted again before it is returned to a
+ * client.
  */
 import type { Ballot } from "../../protocol/ballot.ts";
 import { higherBallot, isHigherBallot, isSameBallot, NO_BALLOT } from "../../protocol/ballot.ts";
@@ -30,10 +30,10 @@ export class PromiseSet {
     this.#voters = voters;
   }
 
-  /** False when what it holds cannot be read. */
+  /** Returns false if the acceptor's envelope cannot be decoded. */
   add(from: NodeId, { accepted, floor, value }: Promised): boolean {
     if (isHigherBallot(accepted, this.#highest)) {
-      // It is kept beyond this message, whose bytes are a view.
+      // Copy the value, because it outlives the message, whose bytes are a view.
       const envelope = decodeEnvelope(value.slice());
       if (envelope === undefined) return false;
       this.#envelope = envelope;
@@ -44,7 +44,7 @@ export class PromiseSet {
     return true;
   }
 
-  /** Under which the last value was accepted. */
+  /** The highest accepted ballot. */
   get accepted(): Ballot {
     return this.#highest;
   }
@@ -53,22 +53,22 @@ export class PromiseSet {
     return this.#floor;
   }
 
-  /** Where nothing is held, whatever was there before was removed, up to the floor. */
+  /** The latest envelope. If there is none, any history up to the floor counts as evicted. */
   get envelope(): RegisterEnvelope {
     return this.#envelope ?? { ...EMPTY_ENVELOPE, evictedCounter: this.#floor.counter };
   }
 
-  /** A majority holds exactly this. */
+  /** Whether a majority holds the highest accepted ballot. */
   get isChosen(): boolean {
     return this.#agreement().isMet;
   }
 
-  /** Nobody who has answered holds anything else. */
+  /** Whether all acceptors that responded hold the highest accepted ballot. */
   get isUnanimous(): boolean {
     return [...this.#accepted.values()].every((accepted) => isSameBallot(accepted, this.#highest));
   }
 
-  /** It still may, if those who have not answered hold it too. */
+  /** Whether the value could still prove chosen, if the remaining acceptors hold it too. */
   get mayBeChosen(): boolean {
     return !this.#agreement().isImpossible;
   }

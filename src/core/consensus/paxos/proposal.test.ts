@@ -20,7 +20,7 @@ const CONFIG = { roundTimeoutMs: 100, backoffMs: 10, backoffMsMax: 40 };
 const TIMEOUT_MS = 1_000;
 const ALL_ACCEPTORS = [A, B, C, D];
 
-/** Acceptors that hold what they held, and a way to let questions through to some of them. */
+/** In-memory acceptors, with control over which of them receive each request. */
 class Harness {
   readonly stored: Map<NodeId, StoredRegister> = new Map();
   readonly down: Set<NodeId> = new Set();
@@ -59,7 +59,7 @@ class Harness {
     return removal;
   }
 
-  /** Everything under way arrives at these and nowhere else; what they say arrives as well. */
+  /** Delivers pending requests to `reached`, drops the rest, and delivers the responses. */
   deliver(
     target: Proposal | RegisterRemoval,
     reached: readonly NodeId[] = ALL_ACCEPTORS,
@@ -112,7 +112,7 @@ const changed = (value: number, isDuplicate = false): RegisterOutcome => ({
   isDuplicate,
 });
 
-test("proposal: a change takes two rounds, and the next of the same proposer one", () => {
+test("proposal: a change takes two rounds, and the same proposer's next change takes one", () => {
   const harness = new Harness();
   const proposer = new Proposer(1, 1_000);
   const first = harness.propose(proposer, { id: 1, change: to(1) });
@@ -124,7 +124,7 @@ test("proposal: a change takes two rounds, and the next of the same proposer one
   assert.deepEqual(second.outcome, changed(2));
 });
 
-test("proposal: a turn is used once, whatever comes of it", () => {
+test("proposal: a prepared ballot is used only once, regardless of the result", () => {
   const harness = new Harness();
   const proposer = new Proposer(1, 1_000);
   harness.finish(harness.propose(proposer, { id: 1, change: to(1) }));
@@ -134,7 +134,7 @@ test("proposal: a turn is used once, whatever comes of it", () => {
   assert.deepEqual(harness.deliver(third), ["prepare"]);
 });
 
-test("proposal: a read of what a majority holds takes one round, and stores nothing", () => {
+test("proposal: a read of a chosen value takes one round and stores nothing", () => {
   const harness = new Harness();
   const proposer = new Proposer(1, 0);
   assert.deepEqual(harness.finish(harness.propose(proposer)), { kind: "kept", value: undefined });
@@ -147,20 +147,20 @@ test("proposal: a read of what a majority holds takes one round, and stores noth
   assert.deepEqual(harness.stored, before);
 });
 
-test("proposal: what few have accepted is accepted by a majority before it is told", () => {
+test("proposal: a value held by a minority is accepted by a majority before it is returned", () => {
   const harness = new Harness();
   const proposer = new Proposer(1, 0);
   harness.finish(harness.propose(proposer, { id: 1, change: to(1) }));
   const lost = harness.propose(proposer, { id: 2, change: to(2) });
   harness.deliver(lost);
   harness.deliver(lost, [A]);
-  // B and C agree on the first; with A, somebody holds more than they do.
+  // B and C agree on the first value. A holds a later one.
   assert.deepEqual(harness.finish(harness.propose(proposer), [B, C]), unchanged(1));
   assert.deepEqual(harness.finish(harness.propose(proposer), [A, B]), unchanged(2));
   assert.deepEqual(harness.finish(harness.propose(proposer), [B, C]), unchanged(2));
 });
 
-test("proposal: a condition that turns false ends what was accepted before", () => {
+test("proposal: a condition that turns false supersedes the partly accepted change", () => {
   const harness = new Harness();
   const [mine, other] = [new Proposer(1, 0), new Proposer(2, 0)];
   harness.finish(harness.propose(mine, { id: 1, change: to(1) }));
@@ -175,13 +175,13 @@ test("proposal: a condition that turns false ends what was accepted before", () 
   assert.deepEqual(harness.finish(harness.propose(other), [A, B]), unchanged(3));
 });
 
-test("proposal: without a majority nothing has happened, or nobody knows", () => {
+test("proposal: without a majority the outcome is unavailable or unknown", () => {
   const harness = new Harness();
   const proposer = new Proposer(1, 0);
   harness.down.add(A).add(B);
   const needs = { needed: 2, got: 0 };
   const unreachable = harness.propose(proposer, { id: 1, change: to(1) });
-  assert.deepEqual(unreachable.outcome, { kind: "unavailable", ...needs }, "at once");
+  assert.deepEqual(unreachable.outcome, { kind: "unavailable", ...needs }, "fails immediately");
   harness.down.clear();
   const unresponsive = harness.finish(harness.propose(proposer, { id: 2, change: to(2) }), []);
   assert.deepEqual(unresponsive, { kind: "unavailable", ...needs });
@@ -192,7 +192,7 @@ test("proposal: without a majority nothing has happened, or nobody knows", () =>
   assert.equal(unknown.kind, "unknown");
 });
 
-test("proposal: a change that is tried again is done once, also by another proposer", () => {
+test("proposal: a retried change is applied once, even through another proposer", () => {
   const harness = new Harness();
   const [mine, other] = [new Proposer(1, 0), new Proposer(2, 0)];
   const change = harness.propose(mine, { id: 1, change: to(1) });
@@ -206,11 +206,15 @@ test("proposal: a change that is tried again is done once, also by another propo
   harness.finish(harness.propose(other, { id: 2, change: to(2) }));
   assert.deepEqual(harness.finish(harness.propose(other, again)), changed(2, true));
   for (let id = 3; id <= 9; id++) harness.finish(harness.propose(other, { id, change: to(id) }));
-  assert.deepEqual(harness.finish(harness.propose(other, again)), unknown, "too many came between");
+  assert.deepEqual(
+    harness.finish(harness.propose(other, again)),
+    unknown,
+    "the operation was evicted from the history",
+  );
   assert.deepEqual(harness.finish(harness.propose(other)), unchanged(9));
 });
 
-test("proposal: what had nothing to change when it was tried again is not done by an earlier try", () => {
+test("proposal: a retry that changed nothing prevents an earlier attempt from applying", () => {
   const harness = new Harness();
   const create: RegisterOperation = {
     id: 1,
@@ -224,7 +228,7 @@ test("proposal: what had nothing to change when it was tried again is not done b
   assert.deepEqual(harness.finish(early), { kind: "kept", value: undefined });
 });
 
-test("proposal: while one set takes over from another, a majority of each is needed", () => {
+test("proposal: a joint configuration requires a majority of each set", () => {
   const harness = new Harness();
   const proposer = new Proposer(1, 0);
   const voters = [
@@ -240,7 +244,7 @@ test("proposal: while one set takes over from another, a majority of each is nee
   );
 });
 
-test("proposal: a read carries the value over to those who take over", () => {
+test("proposal: a read in a joint configuration copies the value to the new set", () => {
   const harness = new Harness();
   const proposer = new Proposer(1, 0);
   harness.finish(harness.propose(proposer, { id: 1, change: to(1) }));
@@ -251,7 +255,7 @@ test("proposal: a read carries the value over to those who take over", () => {
   assert.deepEqual(harness.finish(harness.propose(proposer, undefined, [[D]])), unchanged(1));
 });
 
-test("proposal: in a new epoch the answers of the one before count no more", () => {
+test("proposal: responses from an earlier epoch do not count", () => {
   const harness = new Harness();
   const proposal = harness.propose(new Proposer(1, 0), { id: 1, change: to(1) });
   harness.deliver(proposal, [A]);
@@ -265,7 +269,7 @@ test("proposal: in a new epoch the answers of the one before count no more", () 
   assert.deepEqual(harness.finish(proposal), changed(1));
 });
 
-test("removal: a tombstone that all accept is gone, and its ballot is the floor", () => {
+test("removal: removes a tombstone that all acceptors accept, and raises the floor to its ballot", () => {
   const harness = new Harness();
   const proposer = new Proposer(1, 0);
   harness.finish(harness.propose(proposer, { id: 1, change: to(1) }));
@@ -276,7 +280,7 @@ test("removal: a tombstone that all accept is gone, and its ballot is the floor"
   const isolated = harness.removal(proposer);
   harness.deliver(isolated);
   harness.deliver(isolated, [A, B]);
-  assert.equal(isolated.outcome, undefined, "one has not answered");
+  assert.equal(isolated.outcome, undefined, "one acceptor has not responded");
   const removal = harness.removal(proposer);
   for (const kind of ["prepare", "accept", "remove"]) {
     assert.deepEqual(harness.deliver(removal), [kind]);

@@ -1,17 +1,18 @@
 /**
- * One operation on a register: a read, or a change that is made of what is there.
+ * The proposer's state machine for one register operation, either a read or a change.
  *
- *     a change ──turn kept──▶ accepting ◀─majority── preparing ◀─────┐
- *                              │    │                    │           │
- *     a read ─▶ looking        │    └─ refused, silence ─┴─▶ resting ┘
- *                  │           ▼
- *                  └─settled─▶ over
+ *     change ──prepared ballot──▶ accepting ◀─majority── preparing ◀────────┐
+ *                                  │    │                    │              │
+ *     read ─▶ reading              │    └─ rejected, timeout ┴─▶ backoff ───┘
+ *                │                 ▼
+ *                └─────chosen────▶ done
  *
- * What the change makes of the value is proposed to all voters. If it keeps the value, that is
- * accepted again before it is told, unless a majority holds it already (`survey.ts`). A read looks
- * first, which binds nobody and writes nothing, and proposes only where the acceptors differ.
+ * The result of the change function is proposed to all voters. If it keeps the value, that value is
+ * accepted again before it is returned, unless a majority already holds it (see `promise-set.ts`).
+ * A read starts with a round that makes no promises and writes nothing, and proposes only if the
+ * acceptors disagree.
  *
- * Whoever runs it tells it every answer, loss and deadline, and looks at `outcome` and `dueAt`
+ * The caller passes in every response, disconnect and deadline, and checks `outcome` and `dueAt`
  * after each.
  */
 import type { Instant } from "../../base/instant.ts";
@@ -32,12 +33,12 @@ import type { Proposer } from "./proposer.ts";
 import { type AcceptorSet, type PaxosTransport, PaxosRound } from "./round.ts";
 import { PromiseSet } from "./promise-set.ts";
 
-/** How long the proposals of a register wait for others, and for each other. */
+/** Timeouts and backoff for proposals. */
 
 interface RegisterConfig {
-  /** What takes longer is begun anew under a higher ballot, and may then take twice as long. */
+  /** A round that takes longer is restarted with a higher ballot and twice the timeout. */
   readonly roundTimeoutMs: number;
-  /** After a refusal a proposal rests up to so long, and up to twice that after the next. */
+  /** The maximum random delay after the first rejection. It doubles with each further one. */
   readonly backoffMs: number;
   readonly backoffMsMax: number;
 }
@@ -49,29 +50,31 @@ export const DEFAULT_REGISTER_CONFIG: RegisterConfig = {
 };
 
 export interface ProposalDeps extends PaxosTransport {
-  /** Comes back with every answer; of no other proposal of this node. */
+  /** Must be unique among this node's proposals. Every response echoes it. */
   readonly id: number;
   readonly key: Key;
   readonly deadlineAt: Instant;
-  /** Nothing for a read. */
+  /** Undefined for a read. */
   readonly operation: RegisterOperation | undefined;
   readonly config: RegisterConfig;
   readonly proposer: Proposer;
   readonly random: Random;
 }
 
-/** What is being accepted, and what it means for the operation once it is. */
+/** The envelope in the accept phase, and the operation's outcome if it is accepted. */
 interface Intent {
   readonly value: Uint8Array;
   readonly outcome: RegisterOutcome;
-  /** Promised together with it. */
+  /** The next ballot, which the acceptors promise along with the value. */
   readonly next: Ballot | undefined;
 }
 
 type Phase = "reading" | "preparing" | "accepting" | "backoff" | "done";
 
 const NEVER = Number.POSITIVE_INFINITY;
-/** When a majority has been heard, a look waits for the others for this part of a round. */
+/**
+ * Once a majority has responded, a read waits for the rest for the round timeout divided by this.
+ */
 const READ_WAIT_DIVISOR = 8;
 
 export class Proposal {
@@ -81,7 +84,7 @@ export class Proposal {
   #round: PaxosRound;
   #promises: PromiseSet;
   #intent: Intent | undefined = undefined;
-  /** Under this counter the change was first sent to be accepted: from then on it may happen. */
+  /** The counter of the first accept that carried the change. From then on it may take effect. */
   #since: number | undefined;
   #wakeAt: Instant = NEVER;
   #roundTimeoutMs: number;
@@ -102,7 +105,7 @@ export class Proposal {
     return this.#outcome;
   }
 
-  /** When `onDeadline` is to be called. */
+  /** When to call `onDeadline`. */
   get dueAt(): Instant {
     return this.#phase === "done" ? NEVER : Math.min(this.#wakeAt, this.#deps.deadlineAt);
   }
@@ -130,7 +133,9 @@ export class Proposal {
     this.#onResponse(now);
   }
 
-  /** When the epoch was refused, and the caller knows a later one, `onElectorate` follows. */
+  /**
+   * After a `stale-epoch` rejection, the caller calls `onAcceptorSet` once it has a later epoch.
+   */
   onRejected(now: Instant, from: NodeId, rejected: VoteRejected): void {
     this.#deps.proposer.onSeen(rejected.promise);
     if (!this.#isInRound || !isSameBallot(rejected.ballot, this.#round.ballot)) return;
@@ -139,14 +144,14 @@ export class Proposal {
     this.#onResponse(now);
   }
 
-  /** What it was asked may not have arrived, or its answer may not. */
+  /** Called when a connection closes, so that the request or its response may be lost. */
   onDisconnected(now: Instant, acceptor: NodeId): void {
     if (!this.#isInRound) return;
     this.#round.onUnavailable(acceptor);
     this.#onResponse(now);
   }
 
-  /** Others vote from now on. What was answered before counts no more. */
+  /** Restarts the proposal with a new acceptor set. Earlier responses no longer count. */
   onAcceptorSet(now: Instant, acceptorSet: AcceptorSet): void {
     if (this.#phase === "done" || acceptorSet.epoch <= this.#acceptorSet.epoch) return;
     this.#acceptorSet = acceptorSet;
@@ -175,7 +180,7 @@ export class Proposal {
     if (this.#phase === "preparing") this.#decide(now, ballot, envelope, isChosen);
     else if (isChosen) this.#finish({ kind: "kept", value: envelope.value });
     else if (isComplete || !this.#promises.mayBeChosen) this.#prepare(now);
-    // Those who are silent may hold it too, and settle it; or be away.
+    // The remaining acceptors may hold the value too, or may be down, so wait only briefly.
     else {
       this.#wakeAt = Math.min(
         this.#wakeAt,
@@ -200,8 +205,8 @@ export class Proposal {
   }
 
   /**
-   * A majority has promised the ballot, and this is the last that any of them has accepted.
-   * `isSettled`: a majority holds exactly this.
+   * Applies the operation. A majority has promised `ballot`, and `envelope` is the latest that any
+   * of them accepted. `isChosen` means that a majority holds exactly this envelope.
    */
   #decide(now: Instant, ballot: Ballot, envelope: RegisterEnvelope, isChosen: boolean): void {
     const { operation, proposer } = this.#deps;
@@ -222,7 +227,8 @@ export class Proposal {
       const outcome = isDuplicate
         ? ({ kind: "changed", value, isDuplicate } as const)
         : ({ kind: "kept", value } as const);
-      // What fewer have accepted of an earlier try would be found later, and be done after all.
+      // After an earlier attempt, run the accept phase anyway. A minority may hold that attempt's
+      // value, which a later round could otherwise find and apply.
       if (isChosen && (isReadOnly || this.#since === undefined)) return this.#finish(outcome);
       const recordsNoOp = !isReadOnly && operation.since !== undefined;
       const unchanged = recordsNoOp
@@ -266,7 +272,7 @@ export class Proposal {
   }
 
   #onNoMajority(now: Instant): void {
-    // Nothing is in doubt, and no ballot would help: the caller may as well know at once.
+    // Nothing is in doubt and a higher ballot would not help, so fail immediately.
     if (this.#round.isUnavailable && this.#since === undefined) return this.#fail();
     this.#phase = "backoff";
     this.#wakeAt = now + this.#deps.random.fraction() * this.#backoffMs;

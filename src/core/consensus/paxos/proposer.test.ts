@@ -11,7 +11,7 @@ function prepared(counter: number, bytes = 100): PreparedBallot {
   return { epoch: 1, ballot: { counter, proposer: 1 }, value: new Uint8Array(bytes) };
 }
 
-test("proposer: ballots go up, above all that it has seen, until there are none", () => {
+test("proposer: ballots exceed all seen ballots until the counter is exhausted", () => {
   const proposer = new Proposer(7, 0);
   assert.deepEqual(proposer.next(), { counter: 1, proposer: 7 });
   proposer.onSeen({ counter: 40, proposer: 3 });
@@ -21,7 +21,7 @@ test("proposer: ballots go up, above all that it has seen, until there are none"
   assert.equal(proposer.next(), undefined);
 });
 
-test("proposer: a turn is taken once, and only in its epoch", () => {
+test("proposer: a prepared ballot is taken once, and only in its epoch", () => {
   const proposer = new Proposer(1, 1_000);
   proposer.storePrepared(keys[0]!, prepared(5));
   proposer.storePrepared(keys[0]!, prepared(4));
@@ -32,7 +32,7 @@ test("proposer: a turn is taken once, and only in its epoch", () => {
   assert.equal(proposer.takePrepared(keys[0]!, 1), undefined);
 });
 
-test("proposer: turns have room for so many bytes, and the oldest make way", () => {
+test("proposer: prepared ballots are limited by size, and the oldest are evicted", () => {
   const proposer = new Proposer(1, 450);
   for (const [at, key] of keys.entries()) proposer.storePrepared(key, prepared(at + 1));
   proposer.storePrepared(keys[2]!, prepared(9, 10_000));
@@ -42,7 +42,7 @@ test("proposer: turns have room for so many bytes, and the oldest make way", () 
   );
 });
 
-test("proposer: a turn is over when an acceptor has promised something above it", () => {
+test("proposer: a prepared ballot is dropped when an acceptor promises a higher one", () => {
   const proposer = new Proposer(1, 1_000);
   const [key] = keys;
   proposer.storePrepared(key!, prepared(5));

@@ -1,14 +1,15 @@
 /**
- * A proposer: one boot of a node, which never uses a ballot twice.
+ * Issues the ballots for one boot of a node, and never uses a ballot twice.
  *
- * It also keeps turns. Whoever has had a value accepted was promised the next ballot with it, and
- * knows what is held: its next change of that register needs one round instead of two.
+ * It also caches prepared ballots. An accept carries a promise for the proposer's next ballot, and
+ * the proposer knows the stored value, so its next change of that register takes one round, not
+ * two.
  *
- *     accept 5, next 6 ─ majority ─▶ turn 6 kept ─ taken ─▶ accept 6, next 7 ─ majority ─▶ turn 7 …
- *                                                     └─ no majority: gone, prepare anew
+ *     accept 5, next 6 ─ majority ─▶ 6 cached ─ taken ─▶ accept 6, next 7 ─ majority ─▶ 7 cached …
+ *                                                   └─ no majority: dropped, prepare again
  *
- * A turn is good for one question. One that were kept after a question without a majority could be
- * used for another value, and two values under one ballot lose an acknowledged write.
+ * A prepared ballot is valid for a single accept. If it were kept after a failed round, it could be
+ * used for a different value, and two values under one ballot can lose an acknowledged write.
  */
 import { assert } from "../../base/assert.ts";
 import type { Ballot } from "../../protocol/ballot.ts";
@@ -16,10 +17,10 @@ import { COUNTER_MAX, isHigherBallot, PROPOSER_ID_LIMIT } from "../../protocol/b
 import type { Key } from "../../model/ring/key.ts";
 
 export interface PreparedBallot {
-  /** In which the acceptors promised it. */
+  /** The epoch in which the acceptors promised the ballot. */
   readonly epoch: number;
   readonly ballot: Ballot;
-  /** The envelope that they hold. */
+  /** The encoded envelope that the acceptors hold. */
   readonly value: Uint8Array;
 }
 
@@ -32,14 +33,20 @@ export class Proposer {
   #preparedBytes = 0;
   #counter = 0;
 
-  /** The id is drawn from `PROPOSERS` at every boot. No turns are kept with room for zero bytes. */
+  /**
+   * `id` is drawn at random below `PROPOSER_ID_LIMIT` at every boot. A `preparedBytesMax` of zero
+   * disables the cache.
+   */
   constructor(id: number, preparedBytesMax: number) {
     assert(id >= 0 && id < PROPOSER_ID_LIMIT, "proposer {}", id);
     this.#id = id;
     this.#preparedBytesMax = preparedBytesMax;
   }
 
-  /** A ballot above all that it has seen; nothing when there is none, which takes a forger. */
+  /**
+   * Returns a ballot above all seen so far, or undefined if the counter is exhausted, which only a
+   * forged message can cause.
+   */
   next(): Ballot | undefined {
     if (this.#counter >= COUNTER_MAX) return undefined;
     return { counter: ++this.#counter, proposer: this.#id };
@@ -57,7 +64,7 @@ export class Proposer {
     if (bytes > this.#preparedBytesMax) return;
     this.#prepared.set(key, prepared);
     this.#preparedBytes += bytes;
-    // The oldest go first: the one just kept fits.
+    // Evict the oldest entries first. The new entry fits on its own.
     for (const oldest of this.#prepared.keys()) {
       if (this.#preparedBytes <= this.#preparedBytesMax) return;
       this.#drop(oldest);
@@ -71,8 +78,8 @@ export class Proposer {
   }
 
   /**
-   * An acceptor has promised this. A turn below it would be refused, and the change that took it
-   * would seem to have been tried before whatever is forgotten by now.
+   * Drops a prepared ballot below an acceptor's promise. It would be rejected, and its low counter
+   * could make the change appear older than the evicted history, with an unknown outcome.
    */
   onPromised(key: Key, promise: Ballot): void {
     const prepared = this.#prepared.get(key);

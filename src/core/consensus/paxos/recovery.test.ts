@@ -40,7 +40,7 @@ class Harness {
     this.voters = voters;
   }
 
-  /** Makes of nothing a value, and of anything else nothing new. */
+  /** Proposes a change that sets the value only if it is absent. */
   claim(id: number, counted: number, value: number, epoch = 1): Proposal {
     const change = (current: Uint8Array | undefined): Uint8Array | "keep" =>
       current === undefined ? Uint8Array.of(value) : "keep";
@@ -94,7 +94,7 @@ class Harness {
     return { epoch, voters: [this.voters] };
   }
 
-  /** What is under way to these arrives, and so do their answers, until there is no more of it. */
+  /** Delivers requests to `reached`, and their responses, until none are left. */
   deliver(...reached: readonly NodeId[]): void {
     for (;;) {
       const message = this.messages.find(({ to }) => reached.includes(to));
@@ -106,7 +106,7 @@ class Harness {
     }
   }
 
-  /** Keeps what is under way for later. */
+  /** Removes the pending messages, for later delivery. */
   deferred(): readonly PendingMessage[] {
     return this.messages.splice(0);
   }
@@ -139,8 +139,9 @@ function isClaimed(outcome: RegisterOutcome | undefined): boolean {
 }
 
 /**
- * `a` promises 30 to a slow proposal, and loses its disk. It recovers, and takes part in a quick
- * one. Then the rest of the slow one arrives, which still counts the promise.
+ * Acceptor `a` promises ballot 30 to a slow proposal and loses its disk. It recovers and votes for
+ * a quick proposal. Then the slow proposal's remaining messages arrive, and it still counts the
+ * promise.
  */
 function claimTwice(epochAfter: number): readonly [slow: boolean, quick: boolean] {
   const harness = new Harness([A, B, C]);
@@ -160,13 +161,13 @@ function claimTwice(epochAfter: number): readonly [slow: boolean, quick: boolean
   return [isClaimed(slow.outcome), isClaimed(quick.outcome)];
 }
 
-test("recovery: in a new epoch, what was promised before the loss does not count", () => {
+test("recovery: a promise from before the loss does not count in the new epoch", () => {
   assert.deepEqual(claimTwice(2), [false, true]);
-  // Two have found nothing there, and both were told so: this is what the epoch is for.
+  // Without a new epoch, both claims succeed. This is why the fence is needed.
   assert.deepEqual(claimTwice(1), [true, true]);
 });
 
-test("recovery: what a majority with the lost one has accepted is found", () => {
+test("recovery: finds a value chosen by a majority that included the lost acceptor", () => {
   const harness = new Harness([A, B, C, D, E]);
   const claim = harness.claim(1, 0, 7);
   harness.deliver(A, B, C);
@@ -175,16 +176,16 @@ test("recovery: what a majority with the lost one has accepted is found", () => 
   harness.stored.delete(A);
   const recovery = harness.recover(A, 5, 2);
   harness.deliver(D, E);
-  assert.equal(recovery.outcome, undefined, "two of the four others may both know nothing");
+  assert.equal(recovery.outcome, undefined, "two of the four others may both lack the value");
   harness.deliver(C, D, E);
   const stored = recovery.outcome;
   assert.ok(stored !== undefined && stored !== "failed");
   assert.equal(valueOf(stored), 7);
-  // What one of them alone had is held by all who were asked.
+  // The value that only one of them had is now held by all three.
   for (const name of [C, D, E]) assert.equal(valueOf(harness.stored.get(name)!), 7, name);
 });
 
-test("recovery: what all others agree on is not accepted anew, and a promise is kept", () => {
+test("recovery: a unanimous value is not accepted again, and the promise is stored", () => {
   const harness = new Harness([A, B, C]);
   harness.claim(1, 0, 7);
   harness.deliver(A, B, C);
@@ -196,7 +197,7 @@ test("recovery: what all others agree on is not accepted anew, and a promise is 
   assert.deepEqual(vote!.promise, { counter: 6, proposer: 9 });
 });
 
-test("recovery: fails when somebody refuses, and knows more the next time", () => {
+test("recovery: fails if an acceptor rejects the ballot or there is no other acceptor", () => {
   const harness = new Harness([A, B, C]);
   harness.claim(1, 20, 7);
   harness.deliver(A, B, C);
@@ -204,10 +205,10 @@ test("recovery: fails when somebody refuses, and knows more the next time", () =
   harness.deliver(B, C);
   assert.equal(recovery.outcome, "failed");
   const alone = new Harness([A]).recover(A, 0, 2);
-  assert.equal(alone.outcome, "failed", "nobody else is there to ask");
+  assert.equal(alone.outcome, "failed", "there is no other acceptor");
 });
 
-test("recovery: the next try is not behind again when others have gone on meanwhile", () => {
+test("recovery: a retry succeeds even if other proposers have advanced in the meantime", () => {
   const harness = new Harness([A, B, C]);
   const proposer = proposerAfter(9, 0);
   const failures = [20, 5_000].map((counted) => {

@@ -1,19 +1,19 @@
 /**
- * How an acceptor learns one register again that it has lost: its disk is another one, or a row of
- * it cannot be read.
+ * Recovers an acceptor's state for one register after a disk loss or a damaged row.
  *
- *     preparing ─so many others─▶ do all of them hold the same? ─yes────────────────▶ hold it too
- *                                              └─no─▶ accepting ─so many others─▶ hold it too
+ *     preparing ─enough others─▶ do all hold the same ballot? ─yes──────────────────▶ store it
+ *                                           └─no─▶ accepting ─enough others─────────▶ store it
  *
- * What it may have promised and accepted it does not know, and a majority may rest on that. So
- * before it asks anybody a new epoch has begun, in which it has promised nothing yet, and whoever
- * answers refuses what is left of the one before. N - majority + 1 others share an acceptor with
- * every majority that it was part of: whatever was chosen one of them knows.
+ * The acceptor no longer knows its promises and accepted values, although a majority may depend on
+ * them. A new epoch must therefore start before recovery. The acceptor has promised nothing in that
+ * epoch, and every node that responds rejects the remaining requests of the old one. Any N -
+ * majority + 1 other acceptors intersect every majority that included this one, so at least one of
+ * them knows any chosen value.
  *
- * To copy what the others hold is not enough. A value that few have accepted would look as if most
- * had chosen it, though a later one may win yet. Under a ballot of its own that is settled first.
+ * Copying their state is not enough. A value that only a minority accepted would then look chosen,
+ * although a later value may still win. Recovery resolves this first, under its own ballot.
  *
- * It is tried once. Whoever runs it drops it when it takes too long, and tries again.
+ * An instance makes a single attempt. The caller drops it on a timeout and retries.
  */
 import { EMPTY_BYTES } from "../../base/bytes.ts";
 import { type Ballot, isHigherBallot, isSameBallot, NO_BALLOT } from "../../protocol/ballot.ts";
@@ -29,23 +29,23 @@ import { PromiseSet } from "./promise-set.ts";
 import type { StoredRegister } from "./acceptor-state.ts";
 
 export interface RegisterRecoveryDeps extends PaxosTransport {
-  /** As of a proposal. */
+  /** See `ProposalDeps.id`. */
   readonly id: number;
   readonly key: Key;
   readonly proposer: Proposer;
-  /** Who has lost it, and is not asked. */
+  /** The acceptor that lost its state. It is sent no requests. */
   readonly self: NodeId;
   /**
-   * All who have not lost it, when they are fewer than are needed, and the rest is given up. All of
-   * them have to answer.
+   * For a forced recovery, the intact acceptors, which are fewer than normally required. All of
+   * them must respond.
    */
   readonly survivors?: ReadonlySet<NodeId> | undefined;
 }
 
-/** What to hold from now on, or that somebody is away or has refused. */
+/** The state to store, or `failed` if too many acceptors were down or rejected the request. */
 export type RecoveryOutcome = StoredRegister | "failed";
 
-/** More ballots than others use on one key between two tries. */
+/** More ballots than other proposers use on one key between two attempts. */
 const BALLOT_LEAD = 65_536;
 
 export class RegisterRecovery {
@@ -69,7 +69,7 @@ export class RegisterRecovery {
     return this.#outcome;
   }
 
-  /** Of a set without the one who has lost the register, a majority. */
+  /** Returns the responses required from a set. A set without this node needs a majority. */
   needed(set: readonly NodeId[]): number {
     const { self, survivors } = this.#deps;
     if (!set.includes(self)) return (set.length >> 1) + 1;
@@ -101,9 +101,7 @@ export class RegisterRecovery {
     this.#onResponse();
   }
 
-  /**
-   * The next try comes a while later: one ballot higher it would never catch up with a busy key.
-   */
+  /** Skips far ahead. Retries are delayed, so one ballot higher would never catch a busy key. */
   #skipPast(promise: Ballot): void {
     if (!isHigherBallot(promise, this.#round.ballot)) return;
     this.#deps.proposer.onSeen({ ...promise, counter: promise.counter + BALLOT_LEAD });

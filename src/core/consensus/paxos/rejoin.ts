@@ -1,27 +1,27 @@
 /**
- * How an acceptor votes again that has lost its disk, or a row of it.
+ * The rules by which an acceptor votes again after losing its disk or a row.
  *
- * It may have promised and accepted what it does not know any more, and a majority may rest on
- * that. So it must not vote (`Acceptor.isVoting`) until it cannot contradict itself:
+ * The acceptor may have forgotten promises and values that a majority depends on. It must not vote
+ * (`Acceptor.isVoting`) until it can no longer contradict itself:
  *
- *     1  a new epoch begins: the others refuse questions of the one before
- *     2  N - majority + 1 others, all in the new epoch, tell what they hold, once that is durable
- *     3  it stores what they told, joined as here; when that is durable, it votes
+ *     1  a new epoch starts, and the other acceptors reject requests from the old one
+ *     2  N - majority + 1 others, all in the new epoch, return their durable state
+ *     3  it stores the result of `joinCopies`, and votes once that is durable
  *
- * So many others share an acceptor with every majority that it was part of. The fence comes before
- * the copies: else a question of before, which it has said yes to, could still find its majority
- * after they are taken. The floor of a partition is copied before its first vote.
+ * That many acceptors intersect every majority that included this one. The fence must precede the
+ * copies. Otherwise an old request that this acceptor acknowledged could still reach a majority
+ * after the copies were taken. The partition's floor is copied before the first vote.
  */
 import { higherBallot, isHigherBallot } from "../../protocol/ballot.ts";
 import type { StoredRegister, AcceptorState } from "./acceptor-state.ts";
 import { promiseOf } from "./acceptor-state.ts";
 
-/** How many others must tell, of a set with so many acceptors; of each set, where there are two. */
+/** Returns the number of other acceptors that must respond. With two sets it applies to each. */
 export function copiesNeeded(acceptors: number): number {
   return acceptors - (acceptors >> 1);
 }
 
-/** What to hold after these copies of one register. */
+/** Merges copies of one register into the state to store. */
 export function joinCopies(copies: readonly StoredRegister[]): StoredRegister {
   return copies.reduce(joinPair);
 }

@@ -1,17 +1,17 @@
 /**
- * How a deleted register is forgotten: its tombstone goes when every acceptor holds it.
+ * Removes the tombstone of a deleted register once every acceptor holds it.
  *
- *     preparing ─majority: a tombstone─▶ accepting ─all of them─▶ remove, to all; over
+ *     preparing ─majority: a tombstone─▶ accepting ─all acceptors─▶ send remove to all; done
  *
- * A majority is not enough. An acceptor that was left out may hold an older value, and would be the
- * only one that knows anything of the register afterwards. Those that remove it raise the floor of
- * their partition to the ballot, so that nothing from before it is accepted any more. Any of them
- * may miss the last message: it keeps a tombstone, for another removal.
+ * A majority is not enough. An acceptor that was left out may hold an older value, which would then
+ * be the only remaining state of the register. Acceptors that remove the row raise their
+ * partition's floor to the ballot, so that no older request is accepted. An acceptor that misses
+ * the final message keeps its tombstone for a later removal.
  *
- * Whoever runs it may have missed a value and its deletion while an older tombstone rested. Then
- * all accept the younger one, and none goes.
+ * The caller may have missed a newer value and its deletion during the grace period of an older
+ * tombstone. All acceptors then accept the newer tombstone, and nothing is removed.
  *
- * It is tried once. Whoever runs it drops it when it takes too long.
+ * An instance makes a single attempt. The caller drops it on a timeout.
  */
 import { type Ballot, isHigherBallot, isSameBallot, NO_BALLOT } from "../../protocol/ballot.ts";
 import type { Accepted, Promised, VoteRejected } from "./messages.ts";
@@ -25,18 +25,20 @@ import { PaxosRound } from "./round.ts";
 import { PromiseSet } from "./promise-set.ts";
 
 export interface RegisterRemovalDeps extends PaxosTransport {
-  /** As of a proposal. */
+  /** See `ProposalDeps.id`. */
   readonly id: number;
   readonly key: Key;
   readonly proposer: Proposer;
-  /** Under which the tombstone was accepted that has rested; any, where none has to. */
+  /** The ballot of the tombstone whose grace period has passed. If omitted, any tombstone goes. */
   readonly observedBallot?: Ballot;
 }
 
 /**
- *     removed   all acceptors were told so
- *     renewed   they hold a tombstone that has not rested
- *     kept      there is a value, or somebody is away or has refused
+ * The result of a removal:
+ *
+ *     removed   `remove` was sent to all acceptors
+ *     renewed   the acceptors hold a newer tombstone, which needs its own grace period
+ *     kept      the register has a value, or an acceptor was down or rejected the request
  */
 export type RemovalOutcome = "removed" | "renewed" | "kept";
 

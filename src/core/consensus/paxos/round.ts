@@ -1,8 +1,8 @@
 /**
- * One question to all voters of a register, and who has answered it.
+ * One Paxos round: sends a request to all voters of a register and counts their responses.
  *
- * An acceptor that cannot be reached, or does not vote for now, is away: no higher ballot changes
- * that. One that refuses may agree to the next.
+ * An acceptor that is unreachable or not voting is unavailable, and a higher ballot does not change
+ * that. An acceptor that rejects this ballot may accept the next one.
  */
 import type { Ballot } from "../../protocol/ballot.ts";
 import type { PaxosRequest } from "./messages.ts";
@@ -10,7 +10,7 @@ import type { NodeId } from "../../model/ring/node-id.ts";
 import type { QuorumShortfall, QuorumSize, VoterSets } from "./joint-quorum.ts";
 import { allVoters, JointQuorum } from "./joint-quorum.ts";
 
-/** Who votes on the register. One epoch has one set of voters, or one pair of sets. */
+/** The acceptors of a register. Each epoch has exactly one voter set or one pair of sets. */
 export interface AcceptorSet {
   readonly epoch: number;
   readonly voters: VoterSets;
@@ -18,7 +18,7 @@ export interface AcceptorSet {
 
 export interface PaxosTransport {
   readonly isUp: (acceptor: NodeId) => boolean;
-  /** Also to this very node. Takes the message, and answers later. */
+  /** Also sends to this node itself. The response must arrive asynchronously. */
   readonly send: (acceptor: NodeId, request: PaxosRequest) => void;
 }
 
@@ -28,7 +28,7 @@ export class PaxosRound {
   readonly #quorum: JointQuorum;
   readonly #available: JointQuorum;
 
-  /** A majority of each set, when nothing else is needed. */
+  /** `needed` defaults to a majority of each set. */
   constructor(ballot: Ballot, voters: VoterSets, needed?: QuorumSize) {
     this.ballot = ballot;
     this.#voters = voters;
@@ -68,7 +68,7 @@ export class PaxosRound {
     return this.#quorum.isComplete;
   }
 
-  /** Too many are away for any round. */
+  /** Whether too many acceptors are unavailable for any round to succeed. */
   get isUnavailable(): boolean {
     return this.#available.isImpossible;
   }

@@ -44,7 +44,7 @@ const votes: readonly AcceptorState[] = [
   { promise: ballot(300), accepted: ballot(5), value: encodeEnvelope(envelopes[2]!) },
 ];
 
-test("envelope: each comes back, and no part of one does but as another", () => {
+test("envelope: round-trips, and a prefix decodes only if it is a valid envelope itself", () => {
   for (const envelope of envelopes) {
     const bytes = encodeEnvelope(envelope);
     assert.deepEqual(decodeEnvelope(bytes), envelope);
@@ -56,7 +56,7 @@ test("envelope: each comes back, and no part of one does but as another", () => 
   }
 });
 
-test("envelope: the last eight operations are remembered, and when the ninth was", () => {
+test("envelope: keeps the last eight operations and the counter of the last evicted one", () => {
   let envelope: RegisterEnvelope = { value: undefined, operations: [], evictedCounter: 3 };
   for (let at = 1; at <= 20; at++) {
     envelope = applyOperation(envelope, { id: at, counter: 10 * at }, Uint8Array.of(at));
@@ -69,7 +69,7 @@ test("envelope: the last eight operations are remembered, and when the ninth was
   }
 });
 
-test("vote: each comes back, and no part of one does but as another", () => {
+test("acceptor state: round-trips, and a prefix decodes only if it is a valid state itself", () => {
   for (const vote of votes) {
     const bytes = encodeAcceptorState(vote);
     assert.deepEqual(decodeAcceptorState(bytes), vote);
@@ -78,11 +78,11 @@ test("vote: each comes back, and no part of one does but as another", () => {
       if (part !== undefined) assert.deepEqual(encodeAcceptorState(part), bytes.slice(0, end));
     }
   }
-  // Twenty bytes around the envelope, as long as counters are small.
+  // With small counters, the row adds about twenty bytes to the envelope.
   assert.equal(encodeAcceptorState(votes[1]!).length, 19 + tombstone.length);
 });
 
-test("vote: what no acceptor holds is malformed", () => {
+test("acceptor state: impossible states are rejected as malformed", () => {
   const wrong: readonly AcceptorState[] = [
     { promise: ballot(4), accepted: ballot(5), value: tombstone },
     { promise: ballot(5), accepted: ballot(5), value: EMPTY_BYTES },
@@ -93,14 +93,14 @@ test("vote: what no acceptor holds is malformed", () => {
   assert.equal(decodeAcceptorState(encodeAcceptorState(votes[0]!).with(0, 2)), undefined);
 });
 
-test("floor: each comes back", () => {
+test("floor: round-trips and rejects trailing bytes", () => {
   for (const floor of [NO_BALLOT, ballot(1), ballot(COUNTER_MAX)]) {
     assert.deepEqual(decodeFloor(encodeFloor(floor)), floor);
     assert.equal(decodeFloor(Uint8Array.of(...encodeFloor(floor), 0)), undefined);
   }
 });
 
-/** Decodes, and encodes again what that gave. */
+/** Each function decodes the bytes and encodes the result again. */
 const CODECS: Readonly<Record<string, (bytes: Uint8Array) => Uint8Array | undefined>> = {
   envelope: (bytes) => {
     const envelope = decodeEnvelope(bytes);
@@ -122,7 +122,7 @@ const ORIGINALS: Readonly<Record<string, readonly Uint8Array[]>> = {
 };
 
 for (const [name, again] of Object.entries(CODECS)) {
-  test(`${name}: nothing throws, and what is accepted has one form`, () => {
+  test(`${name}: decoding never throws, and every valid input has one canonical encoding`, () => {
     const random = new Random(`register ${name}`);
     let accepted = 0;
     for (let input = 0; input < INPUTS; input++) {
