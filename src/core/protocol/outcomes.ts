@@ -5,8 +5,8 @@
  *     found      the live values, newest first, and the context that covers them
  *     not-found  R replicas responded and none has a live value
  *     stored     W distinct nodes have stored the write, as durably as their sync policy requires
- *     deleted    W distinct nodes have stored the tombstone; `existed` is true if a value was removed
- *     parts      parts of a collection: the current ones for a query, the previous ones for a mutation
+ *     deleted    W distinct nodes have stored the tombstone; `existed` is true if there was a value
+ *     parts      parts of a collection: the current ones (query) or the previous ones (mutation)
  *     failed     an error code; only OUTCOME_UNKNOWN means that the request may have taken effect
  */
 import type { NodeId } from "../model/ring/node-id.ts";

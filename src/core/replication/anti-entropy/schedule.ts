@@ -6,7 +6,7 @@
  * result:
  *
  *     in-sync           after one interval, then 2, 4, … intervals while it stays in sync
- *     repaired          soon, to verify the repair and to find differences beyond the round's limits
+ *     repaired          soon, to verify the repair and to find any remaining differences
  *     unstable, busy    soon, without backoff, because neither indicates a problem with the pair
  *     any other         soon, with exponential backoff
  *

@@ -438,7 +438,8 @@ export class Coordinator implements CoordinatorEnv {
     const { valueBytesMax, requestTimeoutMsMax } = this.config;
     const { value, timeoutMs } = request;
     if (value.length > valueBytesMax) {
-      const detail = `the value has ${value.length} bytes, but request.valueBytesMax is ${valueBytesMax}`;
+      const detail =
+        `the value has ${value.length} bytes, ` + `but request.valueBytesMax is ${valueBytesMax}`;
       return failed("VALUE_TOO_LARGE", detail, { needed: valueBytesMax, got: value.length });
     }
     if (!(timeoutMs >= 0 && timeoutMs <= requestTimeoutMsMax)) {

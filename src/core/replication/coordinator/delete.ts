@@ -142,8 +142,9 @@ export class DeleteOperation extends CoordinatorOperation {
   }
 
   expire(now: Instant): void {
-    if (!this.hasResponded)
+    if (!this.hasResponded) {
       this.respond(now, this.#failure("too few replicas responded before the timeout"));
+    }
     this.close(now);
   }
 

@@ -149,8 +149,9 @@ export class GetOperation extends CoordinatorOperation {
    */
   #partsOutcome(record: CausalRecord, stored: number): Outcome {
     const query = decodeQuery(this.admitted.request.value);
-    if (query === undefined)
+    if (query === undefined) {
       return failed("INVALID_REQUEST", "the request does not contain a valid collection query");
+    }
     const wallMs = this.env.wall.ms;
     const problem = checkDataType(record, query.dataType, wallMs);
     if (problem !== undefined) return failed("WRONG_TYPE", problem);

@@ -41,8 +41,9 @@ export class MutateOperation extends PutOperation {
 
   override buildDelta(row: LocalRow): CausalRecord | Outcome {
     const mutation = decodeMutation(this.admitted.request.value);
-    if (mutation === undefined)
+    if (mutation === undefined) {
       return failed("INVALID_REQUEST", "the request does not contain a valid collection mutation");
+    }
     const next = this.nextDot(row);
     if ("kind" in next) return next;
     const changed = applyMutation(row.record, mutation, { ...next, wallMs: this.wallMs });
@@ -78,7 +79,8 @@ export class MutateOperation extends PutOperation {
     if (isSmall || delta.isTombstone) return undefined;
     const bytes = recordBytes(record.join(delta));
     if (bytes <= recordBytesMax) return undefined;
-    const detail = `the key would have ${bytes} bytes, but request.recordBytesMax is ${recordBytesMax}`;
+    const detail =
+      `the key would have ${bytes} bytes, ` + `but request.recordBytesMax is ${recordBytesMax}`;
     return failed("VALUE_TOO_LARGE", detail, { needed: recordBytesMax, got: bytes });
   }
 }

@@ -118,8 +118,9 @@ export class PutOperation extends CoordinatorOperation {
   }
 
   expire(now: Instant): void {
-    if (!this.hasResponded)
+    if (!this.hasResponded) {
       this.#unknown(now, "too few replicas acknowledged the write before the timeout");
+    }
     this.close(now);
   }
 

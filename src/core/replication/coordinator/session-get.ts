@@ -66,8 +66,9 @@ export class SessionGetOperation extends GetOperation {
     if (writeBack === undefined || this.hasResponded) return;
     const { tracker, record } = writeBack;
     if (tracker.isMet) this.succeed(now, record, tracker.acked);
-    else if (tracker.isImpossible)
+    else if (tracker.isImpossible) {
       this.fail(now, "too few replicas are available to store the result of the session read");
+    }
   }
 
   protected override fail(now: Instant, detail: string): void {

@@ -203,13 +203,15 @@ test("hint store: a reset before a full disk rejects a write does not hide later
     undefined,
   );
   hints.resetCount(target!);
-  for (const { token, answer: result } of world.completions.splice(0))
+  for (const { token, answer: result } of world.completions.splice(0)) {
     hints.completed(0, token, result);
+  }
   world.disk = "durable";
   hints.store(0, KEYS[1]!, target!, SMALL, () => {});
   assert.equal(hints.countFor(target!).keys, 1, "otherwise the hint would never be delivered");
-  for (const { token, answer: result } of world.completions.splice(0))
+  for (const { token, answer: result } of world.completions.splice(0)) {
     hints.completed(0, token, result);
+  }
   assert.equal(hints.mayHaveHintsFor(target!), true);
 });
 
@@ -261,8 +263,9 @@ function change(random: Random, hints: HintStore, world: World, count: number): 
 }
 
 function complete(hints: HintStore, world: World): void {
-  for (const { token, answer: result } of world.completions.splice(0))
+  for (const { token, answer: result } of world.completions.splice(0)) {
     hints.completed(1, token, result);
+  }
 }
 
 /** Counts a target's hints with a full scan. */
