@@ -47,10 +47,10 @@ test("open a directory", async (t) => {
   const dataDir = mkdtempSync(join(tmpdir(), "gramme-doc-"));
   t.after(() => rmSync(dataDir, { recursive: true, force: true }));
   {
-    await using kept = await open({ dataDir: dataDir });
+    await using kept = await open({ dataDir });
     await kept.put("motto", "every disk will do");
   }
-  await using again = await open({ dataDir: dataDir });
+  await using again = await open({ dataDir });
   assert.equal(await again.get("motto"), "every disk will do");
 });
 
