@@ -76,7 +76,7 @@ test("members: a change is turned back, and what cannot be is refused by name", 
     // Nobody is there yet, so it waits.
     const begun = await cluster.layout(["apply", ...add, "--epoch", "1", "--no-wait"]);
     assert.match(begun.stdout, /on its way to 4 nodes/);
-    await refused(["apply", "--replicas", "2"], 3, /a change is under way/);
+    await refused(["apply", "--replicas", "2"], 3, /a layout change is in progress/);
     const status = await gramme(["status", "--node", cluster.addresses[0]!]);
     assert.match(status.stderr, /on its way to 4 nodes/);
     const node = ["--node", cluster.addresses[0]!];

@@ -252,8 +252,11 @@ test("seeds: of another cluster is refused by name, and the others go on", async
   const n3 = await start("n3", { seeds: [outsider.address, n2.address] });
   await until("connected", () => n3.links.includes("n2"));
   await until("refused", () => n3.rejections().length > 0);
-  assert.match(n3.rejections()[0]!, /^n[13] is of cluster (gramme|blue), n[13] of (gramme|blue)$/);
-  assert.match(n3.seedProblems().join(), /WRONG_CLUSTER: n[13] is of cluster/);
+  assert.match(
+    n3.rejections()[0]!,
+    /^n[13] is in cluster (gramme|blue), but n[13] is in (gramme|blue)$/,
+  );
+  assert.match(n3.seedProblems().join(), /WRONG_CLUSTER: n[13] is in cluster/);
   await outsider.stop();
   await stop([n2, n3]);
 });
@@ -264,7 +267,7 @@ test("seeds: a node of no layout, and a second one of an id, are refused by name
   const settings = { peers: [{ id: "n2" }, { id: "n3" }] };
   const twin = await start("n1", { seeds: [at(port)] });
   await until("twin refused", () => twin.rejections().length > 0);
-  assert.match(twin.rejections()[0]!, /two nodes call themselves n1: generation \d+ at \S+ and/);
+  assert.match(twin.rejections()[0]!, /two nodes have the id n1: generation \d+ at \S+ and/);
   const n4 = await start("n4", { seeds: [at(port)], settings });
   await until("n4 refused", () => n4.rejections().length > 0);
   assert.match(n4.rejections()[0]!, /n1/);

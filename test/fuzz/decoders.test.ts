@@ -1,7 +1,7 @@
 /**
- * What strangers send to the doors, almost right or nothing at all: each decoder answers or
- * refuses, and makes nothing much larger than what it got. Frames of peers:
- * `core/wire/fuzz.test.ts`.
+ * Fuzzes the decoders of untrusted client input with mutated and random bytes. Each decoder must
+ * accept or cleanly reject the input, and must not produce anything much larger than it.
+ * `src/core/wire/fuzz.test.ts` covers the frame decoders.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -28,12 +28,12 @@ import { Router } from "#src/gateway/http/router.ts";
 import { ROUTES } from "#src/gateway/http/routes.ts";
 import { CommandReader } from "#src/gateway/redis/resp/command-reader.ts";
 
-/** Whether the input was well formed. */
+/** Returns true if the input was well formed. */
 type Decoding = (input: Uint8Array) => boolean;
 
 const SECRET = parseSipKey(new Uint8Array(16));
 const AUTHOR = { high: 1, low: 2, epoch: 3, n: 1, wallMs: 1_000 };
-const CHANGE: CrdtMutation = {
+const MUTATION: CrdtMutation = {
   dataType: "hash",
   steps: [
     { kind: "put", path: "fa", value: utf8Encode("12"), when: "always" },
@@ -44,10 +44,10 @@ const CHANGE: CrdtMutation = {
     { kind: "require-unchanged", versionTag: Uint8Array.of(1) },
   ],
 };
-const RECORD = (applyMutation(EMPTY_RECORD, CHANGE, AUTHOR) as MutationResult).delta;
+const RECORD = (applyMutation(EMPTY_RECORD, MUTATION, AUTHOR) as MutationResult).delta;
 const HUGE = 2 ** 29;
 const router = new Router(ROUTES);
-// Most inputs are refused, and a stack costs more than all the rest.
+// Most inputs are rejected, and capturing stack traces would dominate the run time.
 Error.stackTraceLimit = 0;
 
 const COMMANDS = [
@@ -62,7 +62,7 @@ fuzz("redis commands", COMMANDS, (input) => {
   for (const piece of [input.subarray(0, cut), input.subarray(cut)]) {
     reader.push(piece);
     for (let args = reader.next(); args !== undefined; args = reader.next()) {
-      for (const word of args) bytes += 1 + word.length;
+      for (const arg of args) bytes += 1 + arg.length;
     }
   }
   assert.ok(bytes <= input.length && reader.bufferedBytes < 16_384);
@@ -85,7 +85,8 @@ fuzz(
 
 fuzz("contexts", [sealContext(SECRET, "b/k", RECORD.context)], (input) => {
   const context = openContext(SECRET, "b/k", input, 100);
-  if (context !== undefined) assert.deepEqual(context, RECORD.context, "it was forged");
+  if (context !== undefined)
+    assert.deepEqual(context, RECORD.context, "a forged context was accepted");
   return context !== undefined;
 });
 
@@ -95,15 +96,18 @@ fuzz(
   (input) => decodeCasOptions(input) !== undefined,
 );
 
-fuzz("looks", [encodeQuery({ dataType: "set", paths: ["ma", "mb"] })], (input) => {
+fuzz("queries", [encodeQuery({ dataType: "set", paths: ["ma", "mb"] })], (input) => {
   return decodeQuery(input) !== undefined;
 });
 
-fuzz("changes", [encodeMutation(CHANGE)], (input) => {
-  const change = decodeMutation(input);
-  const changed = change && applyMutation(RECORD, change, { ...AUTHOR, n: 9 });
+fuzz("mutations", [encodeMutation(MUTATION)], (input) => {
+  const mutation = decodeMutation(input);
+  const changed = mutation && applyMutation(RECORD, mutation, { ...AUTHOR, n: 9 });
   if (changed === undefined || "code" in changed) return false;
-  assert.ok(decodeRecord(encodeRecord(RECORD.join(changed.delta))), "it leaves a damaged row");
+  assert.ok(
+    decodeRecord(encodeRecord(RECORD.join(changed.delta))),
+    "the mutation produced an undecodable record",
+  );
   return true;
 });
 
@@ -124,11 +128,11 @@ function fuzz(name: string, originals: readonly (string | Uint8Array)[], decode:
       try {
         if (decode(input)) accepted++;
       } catch (cause) {
-        // The router and the reader of bodies refuse by these.
+        // The router and the body parser reject input by throwing these errors.
         if (name.startsWith("http") && (cause instanceof HttpError || GrammeError.is(cause))) {
           continue;
         }
-        throw new Error(`thrown for ${Buffer.from(input).toString("hex")}`, { cause });
+        throw new Error(`the decoder threw on ${Buffer.from(input).toString("hex")}`, { cause });
       }
     }
     assert.ok(accepted > INPUTS / 200 && accepted < INPUTS, `${accepted} were well formed`);

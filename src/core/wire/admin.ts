@@ -58,14 +58,14 @@ export function encodeStatusRequest(writer: ByteWriter): void {
   endFrame(writer, beginFrame(writer, FRAME_KIND.statusRequest));
 }
 
-/** True when the body of a frame is that of a status-ask. */
+/** Returns true if the body is a valid status request, which is empty. */
 export function decodeStatusRequest(start: number, end: number): boolean {
   return start === end;
 }
 
 /**
- * False, and nothing written, when the status is longer than may travel: how long it gets is up to
- * the cluster.
+ * Returns false and writes nothing if the status exceeds the limit. Its size depends on the
+ * cluster, so this is not an assertion.
  */
 export function encodeStatusResponse(writer: ByteWriter, json: Uint8Array): boolean {
   if (json.length > STATUS_BYTES_MAX) return false;
@@ -75,7 +75,7 @@ export function encodeStatusResponse(writer: ByteWriter, json: Uint8Array): bool
   return true;
 }
 
-/** The document, a view; undefined when it is longer than a status may be. */
+/** Returns a view of the JSON document, or undefined if it exceeds the limit. */
 export function decodeStatusResponse(
   bytes: Uint8Array,
   start: number,

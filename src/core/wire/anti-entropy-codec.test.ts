@@ -92,13 +92,13 @@ function decoded(bytes: Uint8Array): AntiEntropyMessage | undefined {
   return readAntiEntropy(new ByteReader(bytes));
 }
 
-test("exchange codec: every message comes back, and no part or extension of one does", () => {
+test("anti-entropy codec: round-trips every message and rejects truncated ones", () => {
   for (const message of samples) {
     const bytes = encoded(message);
     assert.deepEqual(decoded(bytes), message);
     for (let end = 0; end < bytes.length; end++) {
       const part = decoded(bytes.subarray(0, end));
-      // Lists go on to the end of the frame: a shorter one is another message.
+      // Lists extend to the end of the frame, so a truncated list can be another valid message.
       if (part !== undefined) assert.deepEqual(encoded(part), bytes.subarray(0, end));
       if (part !== undefined) {
         assert.ok(["leaf-keys-request", "leaf-keys-response", "sync-response"].includes(part.kind));
@@ -107,7 +107,7 @@ test("exchange codec: every message comes back, and no part or extension of one 
   }
 });
 
-test("exchange codec: sizes", () => {
+test("anti-entropy codec: messages have the documented sizes", () => {
   const bytesOf = (message: AntiEntropyMessage): number => encoded(message).length;
   assert.equal(bytesOf(samples[0]!), 20);
   assert.equal(bytesOf(samples[1]!), 9);
@@ -117,7 +117,7 @@ test("exchange codec: sizes", () => {
   assert.equal(bytesOf({ kind: "leaves-response", id, pass: 1, branches, hashes }), 18 + 32_768);
 });
 
-test("exchange codec: lists have their bounds", () => {
+test("anti-entropy codec: enforces list limits", () => {
   const lists: readonly ((length: number) => AntiEntropyMessage)[] = [
     (length) => ({
       kind: "leaf-keys-request",
@@ -146,7 +146,7 @@ test("exchange codec: lists have their bounds", () => {
   }
 });
 
-test("exchange codec: what no honest node says is malformed", () => {
+test("anti-entropy codec: rejects values that a correct node never sends", () => {
   const response = { kind: "leaves-response", id, pass: 1 } as const;
   const wrong: readonly AntiEntropyMessage[] = [
     { kind: "root-request", id, gcEpoch: 0, epoch: 3, partition: 16_384, rootHigh: 0, rootLow: 0 },
@@ -166,7 +166,7 @@ test("exchange codec: what no honest node says is malformed", () => {
   assert.equal(decoded(encoded(samples[1]!).with(0, 12)), undefined);
 });
 
-test("exchange codec: nothing throws, and what is accepted has one form", () => {
+test("anti-entropy codec: mutated input never throws, and accepted input re-encodes identically", () => {
   const random = new Random("exchange codec");
   const originals = samples.map(encoded);
   let accepted = 0;

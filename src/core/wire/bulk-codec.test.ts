@@ -14,7 +14,7 @@ import {
 const HEAD_BYTES = 5;
 const ROW: KeyRecord = { key: keyOf("b", "k"), record: Uint8Array.of(1, 2) };
 
-/** What it is read as, as a question or as an answer. */
+/** Encodes a message and decodes it as a request or a response. */
 function again(frame: BulkRequest | BulkResponse): BulkRequest | BulkResponse | undefined {
   const writer = new ByteWriter();
   encodeBulk(writer, frame);
@@ -24,7 +24,7 @@ function again(frame: BulkRequest | BulkResponse): BulkRequest | BulkResponse | 
   return request ?? decodeBulkResponse(kind, bytes, HEAD_BYTES, length);
 }
 
-test("copying: a position has its bound in both directions", () => {
+test("bulk codec: limits the position size in requests and responses", () => {
   const request = (position: Uint8Array): BulkRequest => {
     return { kind: "rows-request", id: 1, epoch: 1, partition: 3, bytesMax: 10, position };
   };
@@ -38,7 +38,7 @@ test("copying: a position has its bound in both directions", () => {
   }
 });
 
-test("copying: a partition that no layout has is malformed", () => {
+test("bulk codec: rejects a partition beyond the maximum partition count", () => {
   const request = {
     kind: "rows-request",
     id: 1,
@@ -50,7 +50,7 @@ test("copying: a partition that no layout has is malformed", () => {
   assert.equal(again({ ...request, partition: 16_384 }), undefined);
 });
 
-test("copying: there is something to join, and not too much", () => {
+test("bulk codec: a merge request needs 1 to MERGE_RECORDS_MAX records", () => {
   const request = (count: number): BulkRequest => {
     const records = new Array<KeyRecord>(count).fill(ROW);
     return { kind: "merge-request", id: 1, epoch: 1, records };
@@ -60,7 +60,7 @@ test("copying: there is something to join, and not too much", () => {
   assert.equal(again(request(MERGE_RECORDS_MAX + 1)), undefined);
 });
 
-test("copying: a question is no answer, and an answer no question", () => {
+test("bulk codec: does not decode a response as a request", () => {
   const writer = new ByteWriter();
   encodeBulk(writer, { kind: "bulk-rejected", id: 1, reason: "busy", epoch: 1 });
   const kind = writer.bytes[HEAD_BYTES - 1]!;

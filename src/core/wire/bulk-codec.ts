@@ -45,31 +45,33 @@ export interface BulkRowsRequest {
   readonly id: number;
   readonly epoch: number;
   readonly partition: number;
-  /** About so many bytes of keys and records. */
+  /** The approximate limit on the size of the returned keys and records. */
   readonly bytesMax: number;
-  /** Where to go on, as told; no bytes for the beginning. */
+  /** The `next` of the previous response, or empty to start at the beginning. */
   readonly position: Uint8Array;
 }
 
-/** As rows-ask, but told are outlines, and only of keys that begin so. */
+/**
+ * Like `rows-request`, but returns only record metadata, and only for keys that match the prefix.
+ */
 export interface BulkKeysRequest {
   readonly kind: "keys-request";
   readonly id: number;
   readonly epoch: number;
   readonly partition: number;
-  /** Not what it stores as an owner, but what it keeps for owners that cannot be reached. */
+  /** Lists the hints that the node stores for other replicas, instead of its own rows. */
   readonly isHinted: boolean;
   readonly position: Uint8Array;
-  /** A bucket, a slash, and how its keys begin. */
+  /** A bucket name, a slash, and a prefix of the user key. */
   readonly prefix: string;
 }
 
 export interface BulkRowsResponse {
   readonly kind: "rows-response";
   readonly id: number;
-  /** No bytes when this was the last slice. */
+  /** The position of the next page, or empty if this is the last page. */
   readonly next: Uint8Array;
-  /** Their rows cannot be read. */
+  /** Keys whose rows cannot be read. */
   readonly damaged: readonly Key[];
   readonly records: readonly KeyRecord[];
 }
@@ -81,7 +83,7 @@ export interface BulkMergeRequest {
   readonly records: readonly KeyRecord[];
 }
 
-/** Order is the wire's: append only. */
+/** The index is the wire code. Append only. */
 export const MERGE_RESULTS = [
   "held",
   "not-owner",
@@ -96,42 +98,42 @@ export type BulkMergeResult = (typeof MERGE_RESULTS)[number];
 export interface BulkMergeResponse {
   readonly kind: "merge-response";
   readonly id: number;
-  /** One for each record, in their order. */
+  /** One result for each record, in request order. */
   readonly results: readonly BulkMergeResult[];
 }
 
-/** Which registers of `cas` buckets the node knows of a partition. */
+/** Lists the registers of `cas` buckets that the node knows in a partition. */
 export interface RegisterKeysRequest {
   readonly kind: "register-keys-request";
   readonly id: number;
   readonly epoch: number;
   readonly partition: number;
-  /** Drawn by who asks, and the same for all pages. */
+  /** A random id that the client chooses and uses for all pages of one listing. */
   readonly list: number;
   readonly page: number;
 }
 
-/** What is said of them means the same as between owners: see `cas-messages.ts`. */
+/** The inherited fields have the same meaning as between replicas (see `ListRegistersResponse`). */
 export interface RegisterKeysResponse extends Pick<
   ListRegistersResponse,
   "isLast" | "isUsed" | "isIntact" | "keys"
 > {
   readonly kind: "register-keys-response";
   readonly id: number;
-  /** It has nothing of a register in any partition, and has not heard of one. */
+  /** The node stores no register in any partition and knows of none elsewhere. */
   readonly hasNoRegisters: boolean;
 }
 
-/** Order is the wire's: append only. */
+/** The index is the wire code. Append only. */
 export const BULK_REJECTIONS = ["not-owner", "stale-epoch", "unknown-position", "busy"] as const;
 export type BulkRejectionReason = (typeof BULK_REJECTIONS)[number];
 
-/** Nothing was done. */
+/** The response to a bulk request that the node did not execute. */
 export interface BulkRejected {
   readonly kind: "bulk-rejected";
   readonly id: number;
   readonly reason: BulkRejectionReason;
-  /** Of the refuser's layout. */
+  /** The layout epoch of the rejecting node. */
   readonly epoch: number;
 }
 
@@ -148,7 +150,7 @@ export type BulkResponse =
   | ChangeFeedResponse
   | BulkRejected;
 
-/** A question without its number. */
+/** A request without its id. */
 export type BulkRequestBody =
   | Omit<BulkRowsRequest, "id">
   | Omit<BulkKeysRequest, "id">
@@ -156,12 +158,12 @@ export type BulkRequestBody =
   | Omit<RegisterKeysRequest, "id">
   | Omit<ChangeFeedRequest, "id">;
 
-/** As long as a key may be. */
+/** The maximum length of a full key. */
 const PREFIX_BYTES_MAX: number = BUCKET_LENGTH_MAX + 1 + USER_KEY_BYTES_MAX;
 export const POSITION_BYTES_MAX: number = 8 * 1024;
 export const MERGE_RECORDS_MAX = 1024;
 export const DAMAGED_KEYS_MAX = 4096;
-/** Numbers of lists are drawn below this. */
+/** The exclusive upper bound of `RegisterKeysRequest.list`. */
 export const LIST_ID_LIMIT: number = 2 ** 48;
 
 const position = maxLength(blob, POSITION_BYTES_MAX);

@@ -6,34 +6,36 @@ import { FRAME_KIND, type FrameKind } from "./frame.ts";
 import { type MessageSchema, binary, blob, bool, restList, struct, u64, varint } from "./schema.ts";
 
 export interface ChangeFeedItem {
-  /** A binary string: the key that was written, or a channel behind a character that no key has. */
+  /**
+   * A binary string: the key that was written, or `#` and a channel name. No key starts with `#`.
+   */
   readonly topic: string;
-  /** The message of a channel. */
+  /** The published message, if the topic is a channel. */
   readonly body: Uint8Array;
 }
 
 export interface ChangeFeedRequest {
   readonly kind: "change-feed-request";
   readonly id: number;
-  /** The `next` of the answer before, or `FROM_NOW`. */
+  /** The `next` of the previous response, or `FROM_NOW`. */
   readonly from: number;
-  /** How the topics begin. */
+  /** Selects the topics that start with this prefix. */
   readonly prefix: string;
 }
 
 export interface ChangeFeedResponse {
   readonly kind: "change-feed-response";
   readonly id: number;
-  /** Of the teller's layout: a later one may name others who should be asked. */
+  /** The responding node's layout epoch. A newer layout may include other nodes to poll. */
   readonly epoch: number;
   readonly next: number;
-  /** What followed `from` is not known any more. */
+  /** Some items after `from` are no longer available. */
   readonly hasGap: boolean;
   readonly items: readonly ChangeFeedItem[];
 }
 
 export const FROM_NOW = 0;
-/** More than a key has. */
+/** Larger than the longest key. */
 export const TOPIC_BYTES_MAX: number = 8 * 1024;
 
 export const CHANGE_FEED_REQUEST: MessageSchema<ChangeFeedRequest, FrameKind> = {

@@ -19,7 +19,7 @@ interface Seen {
   readonly problem: FrameError | undefined;
 }
 
-/** What a reader hands on when the stream comes in these pieces. */
+/** Returns the frames and the error that a reader produces from these pieces. */
 function readAll(pieces: Iterable<Uint8Array>, limit: number, stopAfter = Infinity): Seen {
   const frames: string[] = [];
   const onFrame: OnFrame = (kind, bytes, start, end) => {
@@ -40,13 +40,13 @@ function* piecesOf(
   let at = 0;
   while (at < stream.length) {
     const end = Math.min(at + random.between(0, pieceBytesMax), stream.length);
-    // A copy: pieces of one buffer would hide a reader that reads beyond its piece.
+    // Copy each piece. Views of one buffer would hide a read beyond the end of a piece.
     yield stream.slice(at, end);
     at = end;
   }
 }
 
-/** Frames of many lengths, sometimes followed by bytes that are none. */
+/** Returns frames of random lengths, sometimes followed by garbage. */
 function randomStream(random: Random, frameBytesMax: number): Uint8Array {
   const writer = new ByteWriter();
   for (let count = random.between(0, 12); count > 0; count--) {
@@ -58,7 +58,7 @@ function randomStream(random: Random, frameBytesMax: number): Uint8Array {
   return writer.finish();
 }
 
-test("a frame is its length, its kind, its body", () => {
+test("frame: consists of length, kind and body", () => {
   const writer = new ByteWriter();
   const frame = beginFrame(writer, FRAME_KIND.writeAck);
   writer.u64(7);
@@ -66,7 +66,7 @@ test("a frame is its length, its kind, its body", () => {
   assert.equal(Buffer.from(writer.finish()).toString("hex"), "00000009110000000000000007");
 });
 
-test("frames inside a chunk are places in it, not copies", () => {
+test("frame reader: does not copy frames that fit within a chunk", () => {
   const chunk = Uint8Array.of(0, 0, 0, 3, 9, 1, 2, 0, 0, 0, 1, 8);
   const offsets: unknown[] = [];
   const problem = new FrameReader().push(chunk, (kind, bytes, start, end) => {
@@ -81,7 +81,7 @@ test("frames inside a chunk are places in it, not copies", () => {
   ]);
 });
 
-test("a reader hands on plain arrays, also when it is fed a subclass", () => {
+test("frame reader: passes plain Uint8Arrays even when the input is a Buffer", () => {
   const reader = new FrameReader();
   const onFrame: OnFrame = (_kind, bytes) => {
     assert.equal(Object.getPrototypeOf(bytes), Uint8Array.prototype);
@@ -91,7 +91,7 @@ test("a reader hands on plain arrays, also when it is fed a subclass", () => {
   reader.push(Buffer.from([0, 2, 9, 1]), onFrame);
 });
 
-test("however a stream is cut, the frames are the same", () => {
+test("frame reader: yields the same frames for any chunking", () => {
   for (let seed = 0; seed < 1_000; seed++) {
     const random = new Random(seed);
     const limit = random.pick([8, 60, 1_500]);
@@ -104,7 +104,7 @@ test("however a stream is cut, the frames are the same", () => {
   }
 });
 
-test("an empty and a long frame end the stream, with both numbers", () => {
+test("frame reader: an empty or oversized frame ends the stream and reports length and limit", () => {
   for (const size of [1, 2, 3, 4, 64]) {
     const cut = (bytes: number[]): Uint8Array[] => {
       const pieces: Uint8Array[] = [];
@@ -129,12 +129,12 @@ test("an empty and a long frame end the stream, with both numbers", () => {
   }
 });
 
-test("a stranger that speaks something else is refused by its first four bytes", () => {
+test("frame reader: rejects an HTTP request by its first four bytes", () => {
   const http = readAll([Buffer.from("GET / HTTP/1.1\r\n")], HANDSHAKE_FRAME_BYTES_MAX);
   assert.deepEqual(http.problem, { kind: "frame-too-long", length: 0x4745_5420, limit: 1024 });
 });
 
-test("after a problem or a stop the reader takes nothing more", () => {
+test("frame reader: ignores input after an error or a stop", () => {
   const reader = new FrameReader(10);
   const onFrame: OnFrame = () => assert.fail("no frame was expected");
   const problem = reader.push(Uint8Array.of(0, 0, 0, 11), onFrame);
@@ -151,7 +151,7 @@ test("after a problem or a stop the reader takes nothing more", () => {
   assert.equal(calls, 1);
 });
 
-test("a limit that is raised during a frame holds for the next one", () => {
+test("frame reader: a limit raised in the callback applies to the next frame", () => {
   const writer = new ByteWriter();
   for (const length of [3, 500]) {
     writer.u32(length);
@@ -172,7 +172,7 @@ test("a limit that is raised during a frame holds for the next one", () => {
   }
 });
 
-test("a frame that is only announced costs next to nothing", () => {
+test("frame reader: does not allocate the announced length in advance", () => {
   const before = process.memoryUsage().arrayBuffers;
   const readers: FrameReader[] = [];
   for (let i = 0; i < 1_000; i++) {
@@ -184,7 +184,7 @@ test("a frame that is only announced costs next to nothing", () => {
   assert.ok(grown < 16 * MEBIBYTE, `${readers.length} announcements took ${grown} bytes`);
 });
 
-test("a large frame in small pieces takes time in proportion", () => {
+test("frame reader: reassembles a large frame from small pieces in linear time", () => {
   const length = 16 * MEBIBYTE;
   const piece = new Uint8Array(64).fill(5);
   const reader = new FrameReader(length);
@@ -195,7 +195,7 @@ test("a large frame in small pieces takes time in proportion", () => {
     return true;
   };
   reader.push(Uint8Array.of(1, 0, 0, 0), onFrame);
-  // In proportion it is a fraction of a second; copying everything for each piece would be many
+  // Linear time is a fraction of a second. Copying the buffer for each piece would take many
   // minutes.
   const giveUpAt = performance.now() + 20_000;
   for (let sent = 0; sent < length; sent += piece.length) {

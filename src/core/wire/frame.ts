@@ -1,28 +1,27 @@
 /**
- * Frames: where one message ends and the next begins in a stream of bytes.
+ * Framing, which splits a byte stream into messages.
  *
  *      0        4      5                      4 + length
  *      ├────────┼──────┼───────────────────────┤
  *      │ length │ kind │ body                  │        length counts kind and body: at least 1
  *      └────────┴──────┴───────────────────────┘
  *
- * A socket cuts the stream where it likes. Most frames lie whole in a chunk, and are handed on as a
- * place in it:
+ * A socket delivers the stream in arbitrary chunks. Most frames fit within one chunk and are passed
+ * on as a range of it:
  *
- *     chunk 1   │ frame │ frame │ frame │ fra        three calls, no copy; "fra" is kept
- *     chunk 2   me │ frame │ frame                   "frame" is put together, two more calls
+ *     chunk 1   │ frame │ frame │ frame │ fra        three calls, no copy; "fra" is buffered
+ *     chunk 2   me │ frame │ frame                   "frame" is reassembled, then two more calls
  *
- * The bytes come from strangers. The length is compared with the limit before memory is spent on
- * it, and the memory for a frame in pieces doubles with what has arrived: announcing 16 MiB costs
- * the other side nothing, and a frame in n pieces costs n, not n².
+ * The input is untrusted. The length is checked against the limit before any allocation, and the
+ * buffer for a partial frame doubles as data arrives. Announcing a 16 MiB frame therefore costs the
+ * receiver almost nothing, and a frame in n pieces takes O(n) time, not O(n²).
  */
 import { assert } from "../base/assert.ts";
 import { type ByteWriter, EMPTY_BYTES } from "../base/bytes.ts";
 
 /**
- * What a frame carries, by number. The one table of `docs/internals/formats/wire.md`, append only: a number
- * that was given is never given again, also when nothing sends it any more, because a peer of
- * another version may.
+ * The frame kinds, as listed in docs/internals/formats/wire.md. Append only: never reuse a number,
+ * even a retired one, because a peer with another version may still send it.
  */
 
 export const FRAME_KIND = {
@@ -50,7 +49,7 @@ export const FRAME_KIND = {
   membershipEnvelope: 40,
   antiEntropyEnvelope: 41,
   gcEnvelope: 42,
-  condition: 43,
+  diskHealth: 43,
   rebalanceEnvelope: 44,
   casEnvelope: 45,
   overlayMessage: 46,
@@ -78,33 +77,40 @@ export const FRAME_KIND = {
 export type FrameKind = (typeof FRAME_KIND)[keyof typeof FRAME_KIND];
 
 /**
- * Until the other side has said who it is, a frame is a greeting or a refusal, and those are short.
+ * The frame limit before the handshake completes. Only a handshake or a rejection can arrive then,
+ * and both are short.
  */
 export const HANDSHAKE_FRAME_BYTES_MAX = 1024;
-/** What a limit may be at most: the length is a u32, and no engine makes an array much larger. */
+/**
+ * The highest allowed frame limit. The length is a u32, and engines cannot allocate much larger
+ * arrays.
+ */
 export const FRAME_BYTES_MAX: number = 2 ** 31 - 1;
 /**
- * What the limit after the greeting leaves beside the largest value: its key and context, a whole
- * layout, a status.
+ * The space that the frame limit allows beyond the largest value. It fits a key and context, a
+ * whole layout, or a status.
  */
 export const FRAME_OVERHEAD_BYTES: number = 2 * 1024 * 1024;
 
 const LENGTH_BYTES = 4;
-/** Before the body of each frame. */
+/** The length and kind that precede each body. */
 export const FRAME_HEADER_BYTES = 5;
-/** The first piece of memory for a frame in pieces, when so much was announced. */
+/** The initial buffer size for a partial frame, unless the frame is smaller. */
 const TAIL_BYTES_MIN = 1024;
 
 /**
- * A frame of this kind, its body at bytes[start, end). The bytes are a view, whoever keeps them
- * copies them. False ends the stream: nothing more is read, also not of this chunk.
+ * Receives a frame whose body is bytes[start, end). The bytes are a view, so copy them to keep
+ * them. Returning false ends the stream, including the rest of the current chunk.
  */
 export type OnFrame = (kind: number, bytes: Uint8Array, start: number, end: number) => boolean;
 
-/** Why the stream cannot go on. What follows such a length is noise: the connection is closed. */
+/**
+ * An invalid frame length. The rest of the stream cannot be parsed, so the connection must be
+ * closed.
+ */
 export interface FrameError {
   readonly kind: "frame-empty" | "frame-too-long";
-  /** As announced. */
+  /** The length in the frame header. */
   readonly length: number;
   readonly limit: number;
 }
@@ -113,17 +119,17 @@ export class FrameReader {
   #limit: number;
   #ended = false;
   #problem: FrameError | undefined = undefined;
-  /** The beginning of a frame whose end has not arrived, with its length in front. */
+  /** The start of an incomplete frame, including its length prefix. */
   #tail: Uint8Array = EMPTY_BYTES;
   #tailLength = 0;
-  /** Bytes of tail to wait for: first the length, then the frame. */
+  /** The size that the tail must reach: first the length prefix, then the whole frame. */
   #tailNeeded = LENGTH_BYTES;
 
   constructor(limit: number = HANDSHAKE_FRAME_BYTES_MAX) {
     this.#limit = checkedLimit(limit);
   }
 
-  /** For the frames from the next one on, also when set while a frame is handed on. */
+  /** Applies from the next frame on, even if it is set from within `onFrame`. */
   set limit(limit: number) {
     this.#limit = checkedLimit(limit);
   }
@@ -133,13 +139,13 @@ export class FrameReader {
   }
 
   /**
-   * Hands on every frame that this chunk completes, in order. After a problem, or a false, it takes
-   * nothing more.
+   * Calls `onFrame` for each frame that this chunk completes, in order. After an error, or after
+   * `onFrame` returns false, all further input is ignored.
    */
   push(chunk: Uint8Array, onFrame: OnFrame): FrameError | undefined {
     if (this.#ended) return this.#problem;
-    // A plain view even of a subclass: the `slice` of a Node.js Buffer does not copy, and whoever
-    // keeps bytes relies on a copy; and every decoder behind this line meets one kind of array.
+    // Use a plain view even for a subclass. `Buffer.slice` does not copy, but callers rely on
+    // `slice` to copy. It also means that the decoders only ever see one array type.
     const bytes = new Uint8Array(chunk.buffer, chunk.byteOffset, chunk.length);
     let at = this.#tailLength === 0 ? 0 : this.#completeTail(bytes, onFrame);
     while (!this.#ended && bytes.length - at >= LENGTH_BYTES) {
@@ -159,7 +165,10 @@ export class FrameReader {
     return this.#problem;
   }
 
-  /** Adds to the tail up to the end of its frame; answers where in the chunk that was. */
+  /**
+   * Appends to the tail until its frame is complete. Returns the number of bytes consumed from the
+   * chunk.
+   */
   #completeTail(bytes: Uint8Array, onFrame: OnFrame): number {
     let at = 0;
     for (;;) {
@@ -204,8 +213,8 @@ export class FrameReader {
 }
 
 /**
- * Opens a frame; the answer is for `endFrame`. The body is written in between, straight into the
- * writer.
+ * Starts a frame and returns the offset to pass to `endFrame`. Write the body directly to the
+ * writer between the two calls.
  */
 export function beginFrame(writer: ByteWriter, kind: FrameKind): number {
   const start = writer.length;
@@ -216,12 +225,16 @@ export function beginFrame(writer: ByteWriter, kind: FrameKind): number {
 
 export function endFrame(writer: ByteWriter, start: number): void {
   const length = writer.length - start - LENGTH_BYTES;
-  assert(length > 0 && length <= FRAME_BYTES_MAX, "a frame of {} bytes", length);
+  assert(length > 0 && length <= FRAME_BYTES_MAX, "invalid frame length {}", length);
   writer.patchU32(start, length);
 }
 
 function checkedLimit(limit: number): number {
-  assert(Number.isInteger(limit) && limit > 0 && limit <= FRAME_BYTES_MAX, "frame limit {}", limit);
+  assert(
+    Number.isInteger(limit) && limit > 0 && limit <= FRAME_BYTES_MAX,
+    "invalid frame limit {}",
+    limit,
+  );
   return limit;
 }
 

@@ -1,9 +1,10 @@
 /**
- * Every decoder against bytes that are almost right, and bytes that are nothing.
+ * Fuzzes every frame decoder with mutated fixtures and random bytes.
  *
- * A decoder never throws. What it accepts has one form only: encoded again it is the same bytes, so
- * nothing in it is larger than what came in. GRAMME_FUZZ=1000000 tries that many inputs on each
- * decoder; the inputs are the same each time, and a longer run begins with those of the shorter.
+ * A decoder must never throw. Accepted input must re-encode to the same bytes, which also shows
+ * that the decoded value is no larger than the input. Set GRAMME_FUZZ=1000000 to try that many
+ * inputs per decoder. Inputs are deterministic, and a longer run starts with the inputs of a
+ * shorter one.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -40,7 +41,7 @@ function bodiesByKind(): Map<number, Uint8Array[]> {
   return byKind;
 }
 
-/** Decodes; when that gave something, encodes it again. False when there was nothing to encode. */
+/** Decodes the input and encodes the result again. Returns false if decoding failed. */
 type Reencode = (writer: ByteWriter, bytes: Uint8Array, start: number, end: number) => boolean;
 
 function messageReencoder(kind: number): Reencode {
@@ -107,7 +108,7 @@ const REENCODERS: Readonly<Record<keyof typeof FRAME_KIND, Reencode>> = {
     if (message !== undefined) encodeKademlia(writer, message);
     return message !== undefined;
   },
-  condition: messageReencoder(FRAME_KIND.condition),
+  diskHealth: messageReencoder(FRAME_KIND.diskHealth),
   layoutRequest: messageReencoder(FRAME_KIND.layoutRequest),
   layoutResponse: messageReencoder(FRAME_KIND.layoutResponse),
   statusRequest: (writer, _bytes, start, end) => {
@@ -133,7 +134,7 @@ const REENCODERS: Readonly<Record<keyof typeof FRAME_KIND, Reencode>> = {
   adminResponse: adminReencoder("adminResponse"),
 };
 
-/** A greeting and a refusal may be longer than their reader knows. */
+/** A handshake or rejection may have trailing fields that this version ignores. */
 const MAY_BE_LONGER: ReadonlySet<number> = new Set([FRAME_KIND.handshake, FRAME_KIND.rejection]);
 
 for (const name of Object.keys(FRAME_KIND) as (keyof typeof FRAME_KIND)[]) {
@@ -151,10 +152,11 @@ for (const name of Object.keys(FRAME_KIND) as (keyof typeof FRAME_KIND)[]) {
       const length = MAY_BE_LONGER.has(kind) ? writer.length - HEAD_BYTES : end - MARGIN;
       if (!sameBody(writer, bytes, length)) {
         const form = Buffer.from(writer.finish()).toString("hex");
-        assert.fail(`two forms of one value: ${hexOf(mutator)} and ${form}`);
+        assert.fail(`two encodings of one value: ${hexOf(mutator)} and ${form}`);
       }
     }
-    // Too few would mean that only the first field was ever tried. Any short bytes are a status.
+    // Too few accepted inputs would mean that only the first field was tested. A status response
+    // accepts any short input.
     const acceptedMax = name === "statusResponse" ? INPUTS : INPUTS - 1;
     const seen = accepted >= INPUTS / 100 && accepted <= acceptedMax;
     assert.ok(seen, `${accepted} of ${INPUTS} inputs were well formed`);
@@ -188,7 +190,7 @@ function tryReencode(reencode: Reencode, writer: ByteWriter, mutator: Mutator): 
   try {
     return reencode(writer, mutator.bytes, MARGIN, mutator.end);
   } catch (error) {
-    throw new Error(`thrown for ${hexOf(mutator)}`, { cause: error });
+    throw new Error(`the decoder threw on ${hexOf(mutator)}`, { cause: error });
   }
 }
 

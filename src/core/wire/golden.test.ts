@@ -1,7 +1,7 @@
 /**
- * The fixtures are the format: bytes that were written once are read for ever, and written the same
- * way while the version stays. A failure here is a change of the format. It needs a new version,
- * and these lines stay as they are.
+ * Checks the codecs against the fixtures, which define the wire format. These bytes must always
+ * stay readable, and must be written identically within a protocol version. A failure here means
+ * that the format changed: add a new protocol version and leave the existing fixtures as they are.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -473,7 +473,7 @@ function smallLayout(): Layout {
   });
 }
 
-/** The same on its way to one with a third node in place of the second. */
+/** `smallLayout` during a change that replaces the second node with a third. */
 function changingLayout(): Layout {
   const small = smallLayout();
   const joiningNode = { id: nodeId("n3"), address: "10.0.0.3:7400", weight: 100, zone: "" };
@@ -561,7 +561,7 @@ for (const [name, adminKind, frame] of ADMIN_FRAMES) {
   });
 }
 
-test("golden bytes: greetings", () => {
+test("golden bytes: handshakes", () => {
   for (const [name, handshake] of [
     ["greeting-node", NODE_HANDSHAKE],
     ["greeting-client", CLIENT_HANDSHAKE],
@@ -576,7 +576,7 @@ test("golden bytes: greetings", () => {
   }
 });
 
-test("golden bytes: refusals", () => {
+test("golden bytes: rejections", () => {
   for (const [name, rejection] of [
     ["refusal", REJECTION],
     ["refusal-older-boot", OLDER_BOOT],
@@ -591,7 +591,7 @@ test("golden bytes: refusals", () => {
   }
 });
 
-test("golden bytes: overlay-talk", () => {
+test("golden bytes: overlay message", () => {
   const sender = {
     id: overlayIdOfNode(nodeId("n1")),
     node: nodeId("n1"),
@@ -618,7 +618,7 @@ test("golden bytes: status", () => {
   assert.deepEqual(decodeStatusResponse(bytes, start, end), STATUS);
 });
 
-test("every kind of frame has golden bytes", () => {
+test("golden bytes: every frame kind has a fixture", () => {
   const kinds = new Set([...fixtures.keys()].map((name) => frameOf(name).kind));
   for (const [name, kind] of Object.entries(FRAME_KIND)) {
     assert.ok(kinds.has(kind), `no fixture for ${name}`);

@@ -55,7 +55,7 @@ function decoded(body: Uint8Array): HandshakeMessage | undefined {
   return decodeHandshake(body, 0, body.length);
 }
 
-test("a greeting arrives as it was sent, and ignores what a later version adds", () => {
+test("handshake: round-trips and ignores trailing fields of later versions", () => {
   for (const handshake of [N1, CLIENT, { ...CLIENT, clusterId: "red" }]) {
     const body = handshakeBody(handshake);
     assert.deepEqual(decoded(body), handshake);
@@ -66,7 +66,7 @@ test("a greeting arrives as it was sent, and ignores what a later version adds",
   }
 });
 
-test("the longest greeting and the longest refusal fit into a first frame", () => {
+test("handshake: the longest handshake and rejection fit within the initial frame limit", () => {
   const long = "n".repeat(64);
   const handshake = {
     ...N1,
@@ -87,7 +87,7 @@ test("the longest greeting and the longest refusal fit into a first frame", () =
   );
 });
 
-test("a greeting that cannot be is not sent, and not believed", () => {
+test("handshake: an invalid handshake is neither encoded nor decoded", () => {
   const wrong: readonly HandshakeMessage[] = [
     { ...N1, protocolMin: 0 },
     { ...N1, protocolMin: 2, protocolMax: 1 },
@@ -116,14 +116,14 @@ test("a greeting that cannot be is not sent, and not believed", () => {
   assert.equal(decoded(asClient), undefined, "a client has no node id");
 });
 
-test("two nodes of one cluster may talk, also while one has a newer layout", () => {
+test("handshake: accepts two nodes of one cluster even if their layout epochs differ", () => {
   assert.equal(checkHandshake(N1, N2), undefined);
   assert.equal(checkHandshake(N1, { ...N2, layoutEpoch: 8, layoutFingerprint: "11" }), undefined);
   const without = { ...N2, layoutEpoch: 0, layoutFingerprint: "" };
   assert.equal(checkHandshake(N1, without), undefined);
 });
 
-test("a node that waits for its cluster to be founded is told from one that differs", () => {
+test("handshake: rejects a node that has no cluster yet with UNFOUNDED", () => {
   const unbootstrapped = { ...N2, generation: 0, layoutEpoch: 0, layoutFingerprint: "" };
   for (const other of [
     N1,
@@ -136,7 +136,7 @@ test("a node that waits for its cluster to be founded is told from one that diff
   assert.equal(checkHandshake(CLIENT, unbootstrapped), undefined);
 });
 
-test("a scout is judged like the node it is, and may find itself", () => {
+test("handshake: checks a probe like a node, and detects a probe of the node itself", () => {
   const probe: HandshakeMessage = { ...N1, role: "probe" };
   assert.deepEqual(decoded(handshakeBody(probe)), probe);
   assert.throws(() => handshakeBody({ ...probe, nodeId: "" }));
@@ -144,7 +144,7 @@ test("a scout is judged like the node it is, and may find itself", () => {
   assert.equal(checkHandshake(N2, probe), undefined);
   assert.equal(checkHandshake(probe, { ...N2, clusterId: "blue" })?.code, "WRONG_CLUSTER");
   assert.equal(checkHandshake(probe, { ...N2, layoutFingerprint: "00fe" })?.code, "LAYOUT_DIFFERS");
-  const self = { code: "SELF", message: "n1 has found itself, at a:1" };
+  const self = { code: "SELF", message: "n1 connected to itself at a:1" };
   assert.deepEqual(checkHandshake(probe, N1), self);
   assert.deepEqual(checkHandshake(N1, probe), self);
   for (const other of [{ generation: 4 }, { address: "b:2" }]) {
@@ -153,37 +153,37 @@ test("a scout is judged like the node it is, and may find itself", () => {
   assert.equal(checkHandshake(N1, N1)?.code, "SAME_NODE");
 });
 
-test("a client may leave the cluster open, and its layout may be any", () => {
+test("handshake: a client may omit the cluster id and have any layout", () => {
   assert.equal(checkHandshake(N1, CLIENT), undefined);
   assert.equal(checkHandshake(CLIENT, N1), undefined);
   const stale = { ...CLIENT, clusterId: "red", layoutEpoch: 7, layoutFingerprint: "11" };
   assert.equal(checkHandshake(N1, stale), undefined);
 });
 
-test("a refusal has a name and both values", () => {
+test("handshake: a rejection has a code and reports the values of both sides", () => {
   const cases: readonly (readonly [HandshakeMessage, ConnectionRejection])[] = [
     [
       { ...N2, clusterId: "blue" },
-      { code: "WRONG_CLUSTER", message: "n1 is of cluster red, n2 of blue" },
+      { code: "WRONG_CLUSTER", message: "n1 is in cluster red, but n2 is in blue" },
     ],
     [
       { ...CLIENT, clusterId: "blue" },
-      { code: "WRONG_CLUSTER", message: "n1 is of cluster red, the client of blue" },
+      { code: "WRONG_CLUSTER", message: "n1 is in cluster red, but the client is in blue" },
     ],
     [
       { ...N2, protocolMin: 2, protocolMax: 3 },
-      { code: "WRONG_VERSION", message: "n1 speaks protocol 1 to 1, n2 speaks 2 to 3" },
+      { code: "WRONG_VERSION", message: "n1 supports protocol 1 to 1, but n2 supports 2 to 3" },
     ],
     [
       { ...N2, nodeId: N1.nodeId },
       {
         code: "SAME_NODE",
-        message: "two nodes call themselves n1: generation 3 at a:1 and generation 9 at b:2",
+        message: "two nodes have the id n1: generation 3 at a:1 and generation 9 at b:2",
       },
     ],
     [
       { ...N2, layoutFingerprint: "00fe" },
-      { code: "LAYOUT_DIFFERS", message: "layout epoch 7 is 00ff at n1, 00fe at n2" },
+      { code: "LAYOUT_DIFFERS", message: "the layouts of epoch 7 differ: 00ff at n1, 00fe at n2" },
     ],
   ];
   for (const [remote, rejection] of cases) {
@@ -192,7 +192,7 @@ test("a refusal has a name and both values", () => {
   }
 });
 
-test("both sides find the same version: the highest that both speak", () => {
+test("handshake: both sides choose the highest common protocol version", () => {
   const withProtocols = (protocolMin: number, protocolMax: number): HandshakeMessage => ({
     ...N1,
     protocolMin,
@@ -209,7 +209,7 @@ test("both sides find the same version: the highest that both speak", () => {
   }
 });
 
-test("a refusal arrives as it was sent, or cut, and ignores what a later version adds", () => {
+test("rejection: round-trips, truncates a long message and ignores trailing fields", () => {
   const sent = { code: "A_CODE_OF_TOMORROW", message: "so it is: é" };
   const body = bodyOf((writer) => encodeRejection(writer, sent));
   assert.deepEqual(decodeRejection(body, 0, body.length), sent);
@@ -224,14 +224,14 @@ test("a refusal arrives as it was sent, or cut, and ignores what a later version
   assert.deepEqual(decodeRejection(cut, 0, cut.length), { code: "LONG", message });
 });
 
-test("a refusal cannot write to a terminal", () => {
+test("rejection: a message with control characters is malformed", () => {
   for (const message of ["\u001b[2J", "two\nlines", "\u009b0m"]) {
     const body = bodyOf((writer) => encodeRejection(writer, { code: "EVIL", message }));
     assert.equal(decodeRejection(body, 0, body.length), undefined);
   }
 });
 
-test("a status is bounded on both sides, and its limit fits beside a value", () => {
+test("status: both sides enforce the size limit, which fits within the frame overhead", () => {
   const writer = new ByteWriter();
   assert.equal(encodeStatusResponse(writer, new Uint8Array(STATUS_BYTES_MAX + 1)), false);
   assert.equal(writer.length, 0);

@@ -1,19 +1,20 @@
 /**
- * The greeting: the first frame of each side of a connection, sent without waiting for the other's.
+ * The handshake: the first frame that each side of a connection sends, without waiting for the
+ * other side.
  *
  *     │ 47 52 4d 4d │ protocolMin │ protocolMax │ role │ clusterId │ nodeId │ generation │
  *       "GRMM"        u16           u16           u8     name        name     varint
  *
- *                                   │ layoutEpoch │ layoutFingerprint │ address │ era    │ …
+ *                                   │ layoutEpoch │ layoutFingerprint │ address │ gcEpoch │ …
  *                                     varint        name                text      varint
  *
- * Nothing else is sent before the other's greeting was read and `checkGreeting` found nothing
- * against it: a node that joins the wrong cluster would mix two data sets for ever. Whoever does
- * find something says so with a refusal, then closes.
+ * Neither side sends anything else until it has read the other's handshake and `checkHandshake` has
+ * accepted it, because a node that joined the wrong cluster would mix two data sets permanently. A
+ * side that finds a problem sends a rejection and closes the connection.
  *
- * Each side names the versions it speaks, and both use the highest that both do. The greeting
- * itself is the same in all versions: fields are only added at its end, and a reader ignores what
- * follows those it knows.
+ * Each side lists the protocol versions that it supports, and both use the highest common one. The
+ * handshake has the same format in all versions: new fields are only appended, and a reader ignores
+ * trailing bytes.
  */
 import { assert } from "../base/assert.ts";
 import { type ByteWriter, ByteReader } from "../base/bytes.ts";
@@ -23,13 +24,13 @@ import { FRAME_KIND, beginFrame, endFrame } from "./frame.ts";
 import type { ConnectionRejection } from "./rejection.ts";
 import { nameOrEmpty, nodeNameOrEmpty, oneOf, struct, utf8Text, u16, varint } from "./schema.ts";
 
-/** The versions that this code speaks. */
+/** The range of protocol versions that this code supports. */
 export const PROTOCOL_MIN = 1;
 export const PROTOCOL_MAX = 1;
 
 /**
- * Order is the wire's: append only. A scout is a node that only asks who is there: when both have
- * greeted, both know the other's address, and the connection has done its work.
+ * The index is the wire code. Append only. A probe is a node that connects only to learn the id and
+ * address of the other side, and closes after the handshake.
  */
 const ROLES = ["node", "client", "probe"] as const;
 export type PeerRole = (typeof ROLES)[number];
@@ -38,22 +39,28 @@ export interface HandshakeMessage {
   readonly protocolMin: number;
   readonly protocolMax: number;
   readonly role: PeerRole;
-  /** Empty for a client that takes any cluster. */
+  /** Empty for a client that accepts any cluster. */
   readonly clusterId: string;
   /** Empty for a client. */
   readonly nodeId: NodeId | "";
-  /** Grows with every boot of a node; 0 for a client, and for a node that has no cluster yet. */
+  /**
+   * Increases with every boot of a node. It is 0 for a client, and for a node that has no cluster
+   * yet.
+   */
   readonly generation: number;
-  /** Of the layout that the sender has; 0 and empty when it has none. */
+  /** The epoch and fingerprint of the sender's layout, or 0 and empty if it has none. */
   readonly layoutEpoch: number;
   readonly layoutFingerprint: string;
-  /** Where a node can be reached; empty for a client. */
+  /** The node's advertised address, or empty for a client. */
   readonly address: string;
-  /** In which a node is (`purge/eras.ts`): of those before the last it listens to nothing. */
+  /**
+   * The node's GC epoch (see docs/internals/tombstone-gc.md). A node ignores writes from epochs
+   * before its previous one.
+   */
   readonly gcEpoch: number;
 }
 
-/** Of who knows no layout. */
+/** Returns the handshake of a client that has no layout. */
 export function clientHandshake(clusterId: string): HandshakeMessage {
   return {
     protocolMin: PROTOCOL_MIN,
@@ -69,7 +76,7 @@ export function clientHandshake(clusterId: string): HandshakeMessage {
   };
 }
 
-/** A code means the same for ever. */
+/** The meaning of a code never changes. */
 export type HandshakeRejectionCode =
   | "WRONG_CLUSTER"
   | "WRONG_VERSION"
@@ -110,8 +117,8 @@ export function encodeHandshake(writer: ByteWriter, handshake: HandshakeMessage)
 }
 
 /**
- * The greeting in the body bytes[start, end) of a frame; undefined when it is malformed, or nothing
- * of ours.
+ * Decodes the frame body bytes[start, end). Returns undefined if it is malformed or lacks the magic
+ * number.
  */
 export function decodeHandshake(
   bytes: Uint8Array,
@@ -124,7 +131,7 @@ export function decodeHandshake(
   return !reader.failed && handshakeProblem(handshake) === undefined ? handshake : undefined;
 }
 
-/** The highest version that both speak, or undefined. */
+/** Returns the highest version that both sides support, or undefined if there is none. */
 export function commonProtocol(
   local: HandshakeMessage,
   remote: HandshakeMessage,
@@ -134,8 +141,8 @@ export function commonProtocol(
 }
 
 /**
- * Why these two must not talk, with both values, or undefined when they may. Both sides come to the
- * same answer.
+ * Returns the reason to reject the connection, or undefined to accept it. Both sides compute the
+ * same code.
  */
 export function checkHandshake(
   local: HandshakeMessage,
@@ -144,29 +151,28 @@ export function checkHandshake(
   const [localName, remoteName] = [displayName(local), displayName(remote)];
   if (!sameCluster(local, remote)) {
     const message =
-      `${localName} is of cluster ${local.clusterId}, ` + `${remoteName} of ${remote.clusterId}`;
+      `${localName} is in cluster ${local.clusterId}, but ${remoteName} is in ` +
+      `${remote.clusterId}`;
     return { code: "WRONG_CLUSTER", message };
   }
   if (commonProtocol(local, remote) === undefined) {
     const message =
-      `${localName} speaks protocol ${formatProtocolRange(local)}, ` +
-      `${remoteName} speaks ${formatProtocolRange(remote)}`;
+      `${localName} supports protocol ${formatProtocolRange(local)}, but ${remoteName} ` +
+      `supports ${formatProtocolRange(remote)}`;
     return { code: "WRONG_VERSION", message };
   }
-  // A client's layout is a hint for its routing; between nodes it says who owns what.
+  // A client's layout is only a routing hint. Between nodes it defines ownership and must match.
   if (local.role === "client" || remote.role === "client") return undefined;
   if (isSelf(local, remote)) {
-    return { code: "SELF", message: `${local.nodeId} has found itself, at ${local.address}` };
+    return { code: "SELF", message: `${local.nodeId} connected to itself at ${local.address}` };
   }
   if (local.nodeId === remote.nodeId) {
-    const message =
-      `two nodes call themselves ${local.nodeId}: ` +
-      `${formatBoot(local)} and ${formatBoot(remote)}`;
+    const message = `two nodes have the id ${local.nodeId}: ${formatBoot(local)} and ${formatBoot(remote)}`;
     return { code: "SAME_NODE", message };
   }
   const unbootstrapped = [local, remote].find(({ generation }) => generation === 0);
   if (unbootstrapped !== undefined) {
-    const message = `${unbootstrapped.nodeId} waits until its cluster is founded, or takes it in`;
+    const message = `${unbootstrapped.nodeId} is waiting to bootstrap or join its cluster`;
     return { code: "UNFOUNDED", message };
   }
   if (
@@ -176,28 +182,33 @@ export function checkHandshake(
     const layouts =
       `${local.layoutFingerprint} at ${localName}, ` +
       `${remote.layoutFingerprint} at ${remoteName}`;
-    return { code: "LAYOUT_DIFFERS", message: `layout epoch ${local.layoutEpoch} is ${layouts}` };
+    return {
+      code: "LAYOUT_DIFFERS",
+      message: `the layouts of epoch ${local.layoutEpoch} differ: ${layouts}`,
+    };
   }
   return undefined;
 }
 
-/** What is wrong with a greeting on its own, or undefined when nothing is. */
+/** Validates a single handshake. Returns an error message, or undefined if it is valid. */
 export function handshakeProblem(handshake: HandshakeMessage): string | undefined {
   const { protocolMin, protocolMax, role, clusterId, nodeId, layoutFingerprint, address } =
     handshake;
   if (protocolMin < 1 || protocolMin > protocolMax || protocolMax > 0xffff) {
-    return `a protocol range of ${protocolMin} to ${protocolMax}`;
+    return `invalid protocol range ${protocolMin} to ${protocolMax}`;
   }
   const mayBeEmpty = role === "client";
-  if (!matches(NAME, clusterId, mayBeEmpty)) return `bad cluster id ${quote(clusterId)}`;
-  if (role === "client" && nodeId !== "") return `a client with a node id, ${quote(nodeId)}`;
-  if (!mayBeEmpty && !NAME.test(nodeId)) return `bad node id ${quote(nodeId)}`;
-  if (!matches(NAME, layoutFingerprint, true)) return `bad fingerprint ${quote(layoutFingerprint)}`;
-  if (!matches(ADDRESS, address, mayBeEmpty)) return `bad address ${quote(address)}`;
+  if (!matches(NAME, clusterId, mayBeEmpty)) return `invalid cluster id ${quote(clusterId)}`;
+  if (role === "client" && nodeId !== "")
+    return `a client must not have a node id, got ${quote(nodeId)}`;
+  if (!mayBeEmpty && !NAME.test(nodeId)) return `invalid node id ${quote(nodeId)}`;
+  if (!matches(NAME, layoutFingerprint, true))
+    return `invalid layout fingerprint ${quote(layoutFingerprint)}`;
+  if (!matches(ADDRESS, address, mayBeEmpty)) return `invalid address ${quote(address)}`;
   return undefined;
 }
 
-/** A scout does not know whom it will meet; a node dialled by its id is never itself. */
+/** Only a probe can reach its own node, because other connections are dialed to a known node id. */
 function isSelf(local: HandshakeMessage, remote: HandshakeMessage): boolean {
   if (local.role !== "probe" && remote.role !== "probe") return false;
   return (
@@ -227,7 +238,7 @@ function matches(pattern: RegExp, text: string, mayBeEmpty: boolean): boolean {
   return (mayBeEmpty && text === "") || pattern.test(text);
 }
 
-/** Cut short: a stranger's text must not fill our logs. */
+/** Truncates the text so that untrusted input cannot flood the logs. */
 function quote(text: string): string {
   return JSON.stringify(text.slice(0, 80));
 }

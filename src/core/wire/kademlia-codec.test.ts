@@ -1,6 +1,4 @@
-/**
- * The bytes of an overlay, and the sizes that the simulator counts by.
- */
+/** Tests the encoding of overlay messages, and the message sizes that the simulator uses. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ByteReader, EMPTY_BYTES } from "../base/bytes.ts";
@@ -60,7 +58,7 @@ testPayloadCodec({
   bytesOf: kademliaMessageBytes,
 });
 
-test("what nobody of an overlay would write is not read", () => {
+test("kademlia codec: rejects invalid contacts and counts", () => {
   const one = contacts[0]!;
   const forged: readonly Contact[] = [
     { ...one, address: "" },
@@ -75,5 +73,9 @@ test("what nobody of an overlay would write is not read", () => {
   }
   const none = bytesOf({ id: 1, sender: SENDER, body: { kind: "nodes", contacts: [] } });
   none[none.length - 1] = 200;
-  assert.equal(readKademlia(new ByteReader(none)), undefined, "a count of what is not there");
+  assert.equal(
+    readKademlia(new ByteReader(none)),
+    undefined,
+    "the count exceeds the remaining bytes",
+  );
 });

@@ -86,14 +86,14 @@ const BODIES = new MessageTable<KademliaBody>({
   leave: { code: 9, fields: {} },
 });
 
-/** As a whole frame. */
+/** Writes the message as a complete frame. */
 export function encodeKademlia(writer: ByteWriter, message: KademliaMessage): void {
   const frame = beginFrame(writer, FRAME_KIND.overlayMessage);
   writeKademlia(writer, message);
   endFrame(writer, frame);
 }
 
-/** Of the body bytes[start, end) of a frame. Its record is a view of them. */
+/** Decodes the frame body bytes[start, end). A record in the message is a view of those bytes. */
 export function decodeKademlia(
   bytes: Uint8Array,
   start: number,

@@ -1,6 +1,4 @@
-/**
- * The bytes of membership, and the sizes that packets are planned by.
- */
+/** Tests the encoding of membership messages, and the sizes used to fill packets. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ByteReader } from "../base/bytes.ts";
@@ -27,7 +25,7 @@ import { nodeId } from "../model/ring/node-id.ts";
 import { readMembership, writeMembership } from "./membership-codec.ts";
 import { testPayloadCodec, written } from "./payload-codec.test.ts";
 
-/** Length and kind, which are the frame's. */
+/** The length and kind of the frame. */
 const FRAME_HEAD_BYTES = 5;
 
 const SENDER: SenderInfo = {
@@ -88,20 +86,20 @@ testPayloadCodec({
   bytesOf: membershipMessageBytes,
 });
 
-test("a rumour takes what the planner of packets thinks", () => {
+test("membership codec: updateBytes matches the encoded size of an update", () => {
   const none = bytesOf(gossip(SENDER, [])).length;
   for (const update of [...UPDATES, ...UPDATES_BY_STATE]) {
     assert.equal(bytesOf(gossip(SENDER, [update])).length - none, updateBytes(update));
   }
 });
 
-test("no head is larger than what is set aside for it", () => {
+test("membership codec: the largest header fits in MESSAGE_HEADER_BYTES_MAX", () => {
   const sender = { ...SENDER, generation: 2 ** 48, incarnation: 2 ** 48 };
   const { length } = bytesOf(indirectProbeRequest(sender, 1, nodeId("x".repeat(64)), []));
   assert.ok(length + FRAME_HEAD_BYTES + 2 <= MESSAGE_HEADER_BYTES_MAX);
 });
 
-test("what nobody would write is not read", () => {
+test("membership codec: rejects values that a correct node never sends", () => {
   const update = UPDATES[0]!;
   const forged: readonly GossipUpdate[] = [
     { ...update, generation: 0 },
@@ -118,7 +116,7 @@ test("what nobody would write is not read", () => {
   assert.equal(readMembership(new ByteReader(bootless)), undefined);
 });
 
-test("a count of rumours that are not there costs nothing", () => {
+test("membership codec: rejects an update count beyond the input", () => {
   const bytes = bytesOf(gossip(SENDER, []));
   const claim = Uint8Array.of(...bytes.subarray(0, -1), 0xff, 0xff, 0xff, 0xff, 0x07);
   assert.equal(readMembership(new ByteReader(claim)), undefined);

@@ -152,14 +152,12 @@ const BY_KIND: Readonly<Record<string, fc.Arbitrary<Message>>> = {
   pong: integer.map(messages.pong),
   clientRequest: request.map(messages.forwardRequest),
   clientResponse: fc.tuple(integer, outcome).map((args) => messages.forwardResponse(...args)),
-  condition: fc.tuple(integer, fc.boolean()).map((args) => messages.diskHealthMessage(...args)),
+  diskHealth: fc.tuple(integer, fc.boolean()).map((args) => messages.diskHealthMessage(...args)),
   layoutRequest: fc.constant(LAYOUT_REQUEST),
   layoutResponse: layout.map(layoutResponse),
 };
 
-/**
- * What comes out of the bytes of these messages, written one behind the other and cut at one place.
- */
+/** Encodes the messages into one stream, splits it at `cutAt`, and decodes it. */
 function overTheWire(sent: readonly Message[], cutAt: number): Message[] {
   const writer = new ByteWriter(8);
   for (const message of sent) encodeMessage(writer, message);
@@ -182,7 +180,7 @@ function roundTrip(message: Message): Message {
   return overTheWire([message], 0)[0]!;
 }
 
-/** The body of the message's frame. */
+/** Returns the body of the message's frame. */
 function bodyOf(message: Message): Uint8Array {
   const writer = new ByteWriter();
   encodeMessage(writer, message);
@@ -192,7 +190,7 @@ function bodyOf(message: Message): Uint8Array {
 const KEY = keyOf("b", "k");
 
 for (const [kind, arbitrary] of Object.entries(BY_KIND)) {
-  test(`what is sent is what arrives: ${kind}`, () => {
+  test(`message codec: round-trips ${kind}`, () => {
     fc.assert(
       fc.property(fc.array(arbitrary, { maxLength: 3 }), fc.nat({ max: 500 }), (sent, cutAt) => {
         assert.deepEqual(overTheWire(sent, cutAt), sent);
@@ -202,7 +200,9 @@ for (const [kind, arbitrary] of Object.entries(BY_KIND)) {
   });
 }
 
-/** The others end in bytes of any length, and are some other message when they are cut. */
+/**
+ * The other kinds end in a variable-length field, so truncating them yields another valid message.
+ */
 for (const kind of [
   "writeAck",
   "read",
@@ -214,7 +214,7 @@ for (const kind of [
   "layoutRequest",
   "layoutResponse",
 ] as const) {
-  test(`a byte too many or too few is malformed: ${kind}`, () => {
+  test(`message codec: rejects a truncated or extended ${kind}`, () => {
     fc.assert(
       fc.property(BY_KIND[kind]!, fc.nat(), (message, cut) => {
         const body = bodyOf(message);
@@ -229,7 +229,7 @@ for (const kind of [
   });
 }
 
-test("a layout that arrives answers as the one that was sent", () => {
+test("message codec: a decoded layout has the same fingerprint and owners", () => {
   fc.assert(
     fc.property(layout, (sent) => {
       const received = roundTrip(layoutResponse(sent));
@@ -241,7 +241,7 @@ test("a layout that arrives answers as the one that was sent", () => {
   );
 });
 
-test("the largest layout fits beside the largest value", () => {
+test("message codec: the largest layout takes less than 1 MiB", () => {
   const pad = (index: number): string => String(index).padStart(4, "0");
   const nodes = Array.from({ length: LAYOUT_NODES_MAX }, (_, index) => ({
     id: nodeId(`${"n".repeat(60)}${pad(index)}`),
@@ -268,7 +268,7 @@ test("the largest layout fits beside the largest value", () => {
   assert.equal(received.layout.fingerprint(), largest.fingerprint());
 });
 
-test("durations are rounded up: the last fraction of a millisecond is not the default", () => {
+test("message codec: rounds durations up, so that a fraction never becomes the default timeout", () => {
   const sent = messages.forwardRequest(
     clientRequest({ operation: "get", key: KEY, timeoutMs: 0.2 }),
   );
@@ -280,7 +280,7 @@ test("durations are rounded up: the last fraction of a millisecond is not the de
   assert.equal(write.remainingMs, 3);
 });
 
-test("wall time stays at home", () => {
+test("message codec: does not send wall-clock time", () => {
   const received = roundTrip(
     messages.forwardRequest(
       clientRequest({ operation: "get", key: KEY, wallMs: 1_790_000_000_000 }),
@@ -290,7 +290,7 @@ test("wall time stays at home", () => {
   assert.equal(received.request.wallMs, 0);
 });
 
-test("a detail that is too long is cut between two characters", () => {
+test("message codec: truncates a long failure detail at a character boundary", () => {
   const received = roundTrip(
     messages.forwardResponse(1, failed("OVERLOADED", `a${"é".repeat(2_000)}`)),
   );
@@ -298,22 +298,22 @@ test("a detail that is too long is cut between two characters", () => {
   assert.equal(received.outcome.detail, `a${"é".repeat((DETAIL_BYTES_MAX - 2) / 2)}`);
 });
 
-test("a level that no message can say is a bug, not another level", () => {
+test("message codec: throws on a consistency level that cannot be encoded", () => {
   for (const wrong of [-1, -4, 1.5, Number.NaN, Infinity]) {
     const message = messages.forwardRequest(
       clientRequest({ operation: "get", key: KEY, r: wrong }),
     );
-    assert.throws(() => encodeMessage(new ByteWriter(), message), /a level of/);
+    assert.throws(() => encodeMessage(new ByteWriter(), message), /invalid consistency level/);
   }
 });
 
-test("hello and goodbye are not frames", () => {
+test("message codec: throws when encoding hello or goodbye", () => {
   for (const message of [messages.hello(1, 1, 0), messages.GOODBYE]) {
     assert.throws(() => encodeMessage(new ByteWriter(), message), /is not a frame/);
   }
 });
 
-test("other kinds of frame are no messages", () => {
+test("message codec: does not decode other frame kinds", () => {
   const known = new Set<number>(
     Object.keys(BY_KIND).map((kind) => FRAME_KIND[kind as keyof typeof FRAME_KIND]),
   );
@@ -324,14 +324,14 @@ test("other kinds of frame are no messages", () => {
   }
 });
 
-test("bytes in a message are views of its frame", () => {
+test("message codec: decoded byte fields are views of the frame", () => {
   const body = bodyOf(messages.write(1, 1, 0, 1, KEY, Uint8Array.of(1, 2, 3)));
   const message = decodeMessage(FRAME_KIND.write, body, 0, body.length);
   assert.ok(message?.kind === "write");
   assert.equal(message.delta.buffer, body.buffer);
 });
 
-test("a count of siblings that cannot be true is malformed", () => {
+test("message codec: rejects an impossible sibling count", () => {
   const receiptOf = {
     coordinator: nodeId("n"),
     epoch: 1,

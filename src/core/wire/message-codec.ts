@@ -1,30 +1,32 @@
 /**
- * Messages as frames, and back. `docs/internals/formats/wire.md` draws every body; a change here is a change
- * there first.
+ * Encodes and decodes the core's messages as frames. docs/internals/formats/wire.md specifies every
+ * body; update it before changing a format here.
  *
- *     write   │ id u64 │ epoch │ remainingMs │ key │ delta … │
- *     read    │ id u64 │ epoch │ remainingMs │ key │ digestHigh u32 │ digestLow u32 │
- *     held    │ id u64 │ record … │
- *     written │ id u64 │                       same, ping and pong alike
- *     refused │ id u64 │ reason u8 │ epoch │
- *     repair  │ epoch │ key │ record … │
- *     hint    │ id u64 │ epoch │ remainingMs │ target │ key │ delta … │
- *     write, repair, hint of an era: the same kinds in-era, and era before all else
- *     hinted-ask │ id u64 │ epoch │ remainingMs │ target │ key │
- *     condition │ latencyMs │ degraded u8 │
+ *     write          │ id u64 │ epoch │ remainingMs │ key │ delta … │
+ *     read           │ id u64 │ epoch │ remainingMs │ key │ digestHigh u32 │ digestLow u32 │
+ *     read-response  │ id u64 │ record … │
+ *     write-ack      │ id u64 │                     also digest-match, ping and pong
+ *     rejected       │ id u64 │ reason u8 │ epoch │
+ *     read-repair    │ epoch │ key │ record … │
+ *     hint           │ id u64 │ epoch │ remainingMs │ target │ key │ delta … │
+ *     hint-read      │ id u64 │ epoch │ remainingMs │ target │ key │
+ *     disk-health    │ latencyMs │ degraded u8 │
  *
- * Example, `written` for request 7:
+ * After GC epoch 0, `write`, `read-repair` and `hint` use other frame kinds and start with the GC
+ * epoch.
+ *
+ * Example: the `write-ack` for request 7.
  *
  *     00 00 00 09 | 11 | 00 00 00 00 00 00 00 07
  *     length        kind id
  *
- * Encoding appends a whole frame to a writer, which is the send buffer of a peer: no message
- * becomes bytes of its own. Decoding reads straight through and looks once, at the end, whether all
- * of it was well formed and nothing is left over. It never throws: whatever a peer sends is a
- * message or `undefined`. Bytes in a message are views of the frame.
+ * Encoding appends a frame directly to a peer's send buffer, so no message needs its own
+ * allocation. Decoding reads all fields and then checks once that they were valid and that no bytes
+ * remain. It never throws, and returns `undefined` for malformed input. Byte fields in a message
+ * are views of the frame.
  *
- * `hello` and `goodbye` are not on the wire: the transport makes them of the greeting and of the
- * end of a connection.
+ * `hello`, `goodbye` and `located` have no wire form. The transport generates them from handshakes
+ * and closed connections.
  */
 import { assert, unreachable } from "../base/assert.ts";
 import { type ByteWriter, ByteReader } from "../base/bytes.ts";
@@ -106,7 +108,7 @@ export function encodeMessage(writer: ByteWriter, message: Message): void {
     case "tombstone-gc":
       return encodeGcEnvelope(writer, message);
     case "disk-health":
-      return encodeCondition(writer, message);
+      return encodeDiskHealth(writer, message);
     case "rebalance":
       return encodeRebalanceEnvelope(writer, message);
     case "cas":
@@ -125,8 +127,8 @@ export function encodeMessage(writer: ByteWriter, message: Message): void {
 }
 
 /**
- * The message in the body bytes[start, end) of a frame; undefined when it is malformed, or no
- * message at all.
+ * Decodes the frame body bytes[start, end). Returns undefined if it is malformed or the frame kind
+ * is not a core message.
  */
 export function decodeMessage(
   kind: number,
@@ -174,8 +176,8 @@ export function decodeMessage(
       return decodeAntiEntropyEnvelope(reader);
     case FRAME_KIND.gcEnvelope:
       return decodeGcEnvelope(reader);
-    case FRAME_KIND.condition:
-      return decodeCondition(reader);
+    case FRAME_KIND.diskHealth:
+      return decodeDiskHealth(reader);
     case FRAME_KIND.rebalanceEnvelope:
       return decodeRebalanceEnvelope(reader);
     case FRAME_KIND.casEnvelope:
@@ -189,7 +191,10 @@ export function decodeMessage(
   }
 }
 
-/** The first era is said by the kind of the frame: most clusters are in it for long. */
+/**
+ * GC epoch 0 is implied by the frame kind and takes no bytes, because most clusters stay in it for
+ * a long time.
+ */
 function writeGcEpoch(writer: ByteWriter, gcEpoch: number): void {
   if (gcEpoch !== 0) writer.varint(gcEpoch);
 }
@@ -223,7 +228,7 @@ function decodeWrite(reader: ByteReader, gcEpoch: number): WriteMessage | undefi
     : undefined;
 }
 
-/** These are their request's number and nothing else. */
+/** Encodes a message that consists only of a request id. */
 function encodeId(
   writer: ByteWriter,
   kind: (typeof FRAME_KIND)["writeAck" | "digestMatch" | "ping" | "pong"],
@@ -449,14 +454,14 @@ function decodeGcEnvelope(reader: ByteReader): GcEnvelope | undefined {
   return payload !== undefined && reader.finished ? { kind: "tombstone-gc", payload } : undefined;
 }
 
-function encodeCondition(writer: ByteWriter, { latencyMs, isDegraded }: DiskHealthMessage): void {
-  const frame = beginFrame(writer, FRAME_KIND.condition);
+function encodeDiskHealth(writer: ByteWriter, { latencyMs, isDegraded }: DiskHealthMessage): void {
+  const frame = beginFrame(writer, FRAME_KIND.diskHealth);
   writer.varint(latencyMs);
   writer.u8(isDegraded ? 1 : 0);
   endFrame(writer, frame);
 }
 
-function decodeCondition(reader: ByteReader): DiskHealthMessage | undefined {
+function decodeDiskHealth(reader: ByteReader): DiskHealthMessage | undefined {
   const latencyMs = reader.varint();
   const degraded = reader.u8();
   return reader.finished && degraded <= 1

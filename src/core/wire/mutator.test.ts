@@ -1,12 +1,12 @@
-/** Inputs for fuzzers: the same each time, and a longer run begins with those of the shorter. */
+/** Generates deterministic fuzzer inputs. A longer run starts with the inputs of a shorter one. */
 import type { Random } from "../base/random.ts";
 
 export const INPUTS: number = Number(process.env["GRAMME_FUZZ"] ?? 200_000);
-/** An input lies in the middle of an array, among bytes that no decoder may touch. */
+/** Each input is surrounded by this many bytes, which a decoder must not read. */
 export const MARGIN = 64;
 const BODY_BYTES_MAX = 1_024;
 
-/** Lengths and counts that are just not right, as a varint or as an integer. */
+/** Boundary values for lengths and counts, as varints and as fixed-width integers. */
 const INTERESTING_BYTES: readonly (readonly number[])[] = [
   [0x7f],
   [0x80],
@@ -22,7 +22,9 @@ const INTERESTING_BYTES: readonly (readonly number[])[] = [
   [0x2f],
 ];
 
-/** Bytes to decode: a fixture with some things done to it, or, now and then, nothing but chance. */
+/**
+ * Produces inputs in `bytes[MARGIN, end)`: usually a mutated fixture, and sometimes random bytes.
+ */
 export class Mutator {
   readonly bytes: Uint8Array = new Uint8Array(MARGIN + BODY_BYTES_MAX + MARGIN);
   end: number = MARGIN;

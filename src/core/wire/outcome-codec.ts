@@ -1,21 +1,21 @@
 /**
- * How a request ended, as the body of an `answer`.
+ * The encoding of a request's outcome in a `clientResponse` frame.
  *
  *     0 found      │ receipt │ context │ count │ count × ( writtenMs · value )
  *     1 not-found  │ receipt │ context
  *     2 stored     │ receipt │ context
  *     3 deleted    │ existed │ receipt │ context
  *     4 failed     │ code │ needed │ got │ retryAfterMs │ detail │ context
- *     5 shown      │ receipt │ context │ record
+ *     5 parts      │ receipt │ context │ record
  *
  *     receipt      coordinator (name) · epoch · needed · answered · masks · siblings
- *     masks        held + 65536 × hinted
+ *     masks        stored + 65536 × hinted
  *
- * Example, stored under epoch 1, two of two owners needed, owners 0 and 1 answered and hold it, one
- * sibling, no context:
+ * Example: a write in epoch 1 that needed two replicas. Replicas 0 and 1 responded and stored it,
+ * there is one sibling, and the context is empty.
  *
  *     02 | 02 6e 31 | 01 | 02 | 03 | 03 | 01 | 00
- *     stored, "n1", epoch, needed, answered, held, siblings, length of the context
+ *     stored, "n1", epoch, needed, answered, masks, siblings, context length
  */
 import { assert, unreachable } from "../base/assert.ts";
 import type { ByteReader, ByteWriter } from "../base/bytes.ts";
@@ -35,12 +35,12 @@ import { REPLICAS_MAX } from "../model/ring/layout.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
 import { readBytes, readName, readText, writeText } from "../protocol/field-codec.ts";
 
-/** More siblings than any policy leaves behind; fewer than would hurt who reads them. */
+/** More siblings than any configuration allows, but few enough to decode safely. */
 export const SIBLINGS_MAX = 65_535;
-/** Detail is a sentence for a person; what goes beyond is cut. */
+/** The limit on a failure's human-readable detail. Longer text is truncated. */
 export const DETAIL_BYTES_MAX = 1024;
 
-/** Append only, as every number that travels. */
+/** These are wire codes. Append only. */
 const FOUND = 0;
 const NOT_FOUND = 1;
 const STORED = 2;
@@ -48,9 +48,9 @@ const DELETED = 3;
 const FAILED = 4;
 const QUERY_RESULT = 5;
 
-/** One more than a mask of owners can be. */
+/** The exclusive upper bound of a replica bit mask. */
 const MASK_END: number = 1 << REPLICAS_MAX;
-/** A sibling is at least its time and the length of its value. */
+/** A sibling has at least a timestamp and a value length. */
 const SIBLING_BYTES_MIN = 2;
 
 export function writeOutcome(writer: ByteWriter, outcome: Outcome): void {
@@ -79,7 +79,8 @@ export function writeOutcome(writer: ByteWriter, outcome: Outcome): void {
 }
 
 /**
- * Nothing, or a failed reader, for malformed bytes. What follows the outcome is left to be read.
+ * Reads one outcome and leaves any following bytes unread. For malformed input it returns undefined
+ * or fails the reader, so check both.
  */
 export function readOutcome(reader: ByteReader): Outcome | undefined {
   switch (reader.u8()) {
@@ -102,7 +103,7 @@ export function readOutcome(reader: ByteReader): Outcome | undefined {
 
 function writeFound(writer: ByteWriter, outcome: FoundOutcome): void {
   const { siblings } = outcome;
-  assert(siblings.length <= SIBLINGS_MAX, "{} siblings in one answer", siblings.length);
+  assert(siblings.length <= SIBLINGS_MAX, "too many siblings in one response: {}", siblings.length);
   writer.u8(FOUND);
   writeReceiptAndContext(writer, outcome);
   writer.varint(siblings.length);
@@ -174,7 +175,7 @@ function readFailed(reader: ByteReader): Failed | undefined {
   return { kind: "failed", code, needed, got, retryAfterMs, detail, context };
 }
 
-/** What stands behind an answer, and what a client carries on with. */
+/** Writes the two fields that all successful outcomes share. */
 function writeReceiptAndContext(writer: ByteWriter, outcome: Exclude<Outcome, Failed>): void {
   const { receipt, context } = outcome;
   writer.binary(receipt.coordinator);

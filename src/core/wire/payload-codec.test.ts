@@ -1,7 +1,6 @@
 /**
- * What the codec of a talk between nodes is held to, whatever they talk about: fixtures that are
- * the format, sizes that others plan by, and bytes that are almost right. GRAMME_FUZZ=1000000 tries
- * that many.
+ * Shared tests for the codec of a subsystem's messages: golden fixtures, predicted message sizes,
+ * and fuzzing. Set GRAMME_FUZZ=1000000 to try that many inputs.
  */
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
@@ -10,23 +9,26 @@ import { ByteReader, ByteWriter } from "../base/bytes.ts";
 import { Random } from "../base/random.ts";
 
 export interface PayloadCodec<Message> {
-  /** The name of its file of fixtures. */
+  /** The name of the fixture file. */
   readonly fixtures: string;
   readonly messages: readonly (readonly [name: string, message: Message])[];
   readonly write: (writer: ByteWriter, message: Message) => void;
   readonly read: (reader: ByteReader) => Message | undefined;
-  /** Of the whole frame. */
+  /** Predicts the size of the whole frame. */
   readonly bytesOf: (message: Message) => number;
 }
 
 const INPUTS = Number(process.env["GRAMME_FUZZ"] ?? 100_000);
 const FIXTURES = new URL("../../../src/core/wire/fixtures/", import.meta.url);
-/** Length and kind, which are the frame's. */
+/** The length and kind of the frame. */
 const FRAME_HEAD_BYTES = 5;
-/** An input lies among bytes that no decoder may touch. */
+/** Each input is surrounded by this many bytes, which a decoder must not read. */
 const MARGIN = 64;
 
-/** Lines of a name and its bytes in hexadecimal, in blocks as a person reads them. */
+/**
+ * Reads a fixture file. Each line has a name followed by hex bytes, which may be grouped with
+ * spaces.
+ */
 export function readFixtures(file: string): ReadonlyMap<string, Buffer> {
   const lines = readFileSync(new URL(file, FIXTURES), "utf8").split("\n");
   return new Map(
@@ -73,7 +75,7 @@ export function testPayloadCodec<Message>(codec: PayloadCodec<Message>): void {
       if (message === undefined) continue;
       accepted++;
       const body = hexOf(bytes.subarray(MARGIN, end));
-      assert.equal(hexOf(written(write, message)), body, "two forms of one message");
+      assert.equal(hexOf(written(write, message)), body, "two encodings of one message");
     }
     assert.ok(accepted > INPUTS / 100 && accepted < INPUTS, `${accepted} of ${INPUTS} well formed`);
   });

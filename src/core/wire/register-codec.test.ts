@@ -42,13 +42,13 @@ function decoded(bytes: Uint8Array): PaxosMessage | undefined {
   return readRegister(new ByteReader(bytes));
 }
 
-test("register codec: every message comes back, and no part or extension of one does", () => {
+test("register codec: round-trips every message and rejects truncated or extended ones", () => {
   for (const message of samples) {
     const bytes = encoded(message);
     assert.deepEqual(decoded(bytes), message);
     for (let end = 0; end < bytes.length; end++) {
       const part = decoded(bytes.subarray(0, end));
-      // A value goes on to the end of the frame: a shorter one is another message.
+      // A value extends to the end of the frame, so a truncated value is another valid message.
       if (part !== undefined) assert.deepEqual(encoded(part), bytes.subarray(0, end));
       if (part !== undefined) assert.ok(["promised", "accept"].includes(part.kind));
     }
@@ -57,7 +57,7 @@ test("register codec: every message comes back, and no part or extension of one 
   }
 });
 
-test("register codec: what no honest node says is malformed", () => {
+test("register codec: rejects values that a correct node never sends", () => {
   const wrong: readonly PaxosMessage[] = [
     { kind: "promised", id, ballot, accepted: floor, floor, value: EMPTY_BYTES },
     { kind: "promised", id, ballot, accepted: NO_BALLOT, floor, value },
@@ -74,7 +74,7 @@ test("register codec: what no honest node says is malformed", () => {
   assert.equal(decoded(encoded(samples[0]!).with(0, 7)), undefined);
 });
 
-test("register codec: nothing throws, and what is accepted has one form", () => {
+test("register codec: mutated input never throws, and accepted input re-encodes identically", () => {
   const random = new Random("register codec");
   const originals = samples.map(encoded);
   let accepted = 0;

@@ -1,35 +1,35 @@
 /**
- * The last word to a connection: why this side does not go on.
+ * The rejection frame: the last frame on a connection, which gives the reason for closing it.
  *
- *     │ code │ message │ known │ …
+ *     │ code │ message │ knownGeneration │ …
  *       name   text      varint
  *
- * The code is text, so that a node can show a code that was invented after it, and the layout is
- * the same in every version: whoever is refused for its version must be able to read why. What is
- * known is there for a node that is refused for an older boot, which has to go above it. What
- * follows is for later versions.
+ * The code is text, so that a node can display codes that were added in later versions. The format
+ * is the same in every version, because a peer that is rejected for its version must be able to
+ * read the reason. `knownGeneration` is sent only with `OLDER_BOOT`; the rejected node must restart
+ * with a higher generation. Trailing bytes are reserved for later versions.
  */
 import { type ByteWriter, ByteReader } from "../base/bytes.ts";
 import { FRAME_KIND, beginFrame, endFrame } from "./frame.ts";
 import { name, struct, utf8Text, where } from "./schema.ts";
 
-/** Room for two ids and two addresses, and still within the first frame's limit. */
+/** Fits two ids and two addresses, and stays within the handshake frame limit. */
 export const REJECTION_MESSAGE_BYTES_MAX = 768;
 
-/** The code of a node that was met in a younger boot. */
+/** The code for a node of which the sender has already seen a later boot. */
 export const OLDER_BOOT = "OLDER_BOOT";
-/** The code of a node that is being closed. What it has not answered has changed nothing. */
+/** The code that a node sends when it shuts down. Requests without a response had no effect. */
 export const CLOSING = "CLOSING";
 
-/** A message goes into logs and terminals of people who do not know who sent it. */
+/** Control characters are rejected because untrusted messages end up in logs and terminals. */
 const CONTROL_CHARACTER = /[\u0000-\u001f\u007f-\u009f]/;
 
 export interface ConnectionRejection {
-  /** One word that means the same for ever, as WRONG_CLUSTER. */
+  /** A stable identifier, such as WRONG_CLUSTER. */
   readonly code: string;
-  /** A sentence with both values. */
+  /** A human-readable explanation with the conflicting values. */
   readonly message: string;
-  /** The generation that an older boot came after. */
+  /** For `OLDER_BOOT`, the later generation that the sender has seen. */
   readonly knownGeneration?: number;
 }
 
@@ -45,7 +45,7 @@ export function encodeRejection(writer: ByteWriter, rejection: ConnectionRejecti
   endFrame(writer, frame);
 }
 
-/** The refusal in the body bytes[start, end) of a frame; undefined when it is malformed. */
+/** Decodes the frame body bytes[start, end). Returns undefined if it is malformed. */
 export function decodeRejection(
   bytes: Uint8Array,
   start: number,
@@ -56,6 +56,6 @@ export function decodeRejection(
   if (reader.failed) return undefined;
   if (code !== OLDER_BOOT) return { code, message };
   const knownGeneration = reader.varint();
-  // Earlier releases say no more than the message.
+  // The generation is optional.
   return reader.failed ? { code, message } : { code, message, knownGeneration };
 }

@@ -1,19 +1,19 @@
 /**
- * A client's request as the body of an `ask`.
+ * The encoding of a request in a `clientRequest` frame.
  *
  *     ├────┼───────────┼──────┼───────┼───┼───┼────┼────┼───────────┼─────┼─────────┼───────┤
  *     │ id │ operation │ mode │ flags │ r │ w │ pr │ pw │ timeoutMs │ key │ context │ value │
  *     └────┴───────────┴──────┴───────┴───┴───┴────┴────┴───────────┴─────┴─────────┴───────┘
  *       u64  u8          u8     u8      varint each       varint      blob  blob      rest
  *
- *     ttlMs varint and traceparent blob stand behind timeoutMs when the flags say so
+ *     ttlMs (varint) and traceparent (blob) follow timeoutMs if their flags are set
  *
  *     level   0 default · 1 one · 2 quorum · 3 all · 4 + n for the number n
  *     flags   bit 0 forwarded, bit 1 session, bit 2 expires, bit 3 traced, the others zero
  *
- * Wall time does not travel: whoever runs the request stamps its own, so `wallMs` is 0 in what is
- * read. A number of owners travels as it was asked, however wrong: to refuse it by name is the
- * node's business.
+ * Wall-clock time is not sent. The node that runs the request uses its own, so a decoded `wallMs`
+ * is 0. A numeric level is sent even if it is out of range, so that the node can reject it with a
+ * specific error.
  */
 import { assert } from "../base/assert.ts";
 import type { ByteReader, ByteWriter } from "../base/bytes.ts";
@@ -22,7 +22,7 @@ import { readBytes, readRest } from "../protocol/field-codec.ts";
 import { readKey, writeKey } from "../protocol/key-codec.ts";
 import { isTraceparent } from "../base/trace-context.ts";
 
-/** Order is the wire's in the lists: append only. */
+/** In these three lists the index is the wire code. Append only. */
 const OPERATIONS = [
   "get",
   "put",
@@ -53,8 +53,7 @@ export function writeRequest(writer: ByteWriter, request: ClientRequest): void {
   writeLevel(writer, request.w);
   writeLevel(writer, request.pr);
   writeLevel(writer, request.pw);
-  // Rounded up: 0 would be the node's default, and the last fraction of a millisecond would last a
-  // second.
+  // Round up, because 0 selects the node's default timeout.
   writer.varint(Math.ceil(request.timeoutMs));
   if (request.ttlMs !== 0) writer.varint(request.ttlMs);
   if (request.traceparent !== "") writer.binary(request.traceparent);
@@ -63,9 +62,7 @@ export function writeRequest(writer: ByteWriter, request: ClientRequest): void {
   writer.raw(request.value);
 }
 
-/**
- * Takes the reader to its end. On malformed bytes the reader has failed and the answer is nothing.
- */
+/** Reads to the end of the frame. Returns undefined if the bytes are malformed. */
 export function readRequest(reader: ByteReader): ClientRequest | undefined {
   const id = reader.u64();
   const operation = OPERATIONS[reader.u8()];
@@ -113,8 +110,8 @@ function flagsOf({ forwarded, session, ttlMs, traceparent }: ClientRequest): num
 
 function writeLevel(writer: ByteWriter, level: Level): void {
   if (typeof level === "number") {
-    // Unchecked, the word behind -1 would be "all", and 1.5 owners would silently become one.
-    assert(Number.isInteger(level) && level >= 0, "a level of {} owners", level);
+    // Without this check, -1 would be encoded as "all", and 1.5 would silently become 1.
+    assert(Number.isInteger(level) && level >= 0, "invalid consistency level {}", level);
     writer.varint(LEVEL_NAMES.length + level);
   } else {
     writer.u8(LEVEL_NAMES.indexOf(level));
