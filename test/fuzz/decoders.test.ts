@@ -85,8 +85,9 @@ fuzz(
 
 fuzz("contexts", [sealContext(SECRET, "b/k", RECORD.context)], (input) => {
   const context = openContext(SECRET, "b/k", input, 100);
-  if (context !== undefined)
+  if (context !== undefined) {
     assert.deepEqual(context, RECORD.context, "a forged context was accepted");
+  }
   return context !== undefined;
 });
 

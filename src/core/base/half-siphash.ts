@@ -2,7 +2,7 @@
  * HalfSipHash-1-3, a keyed 32-bit hash for tables with untrusted keys. Without the secret, an
  * attacker cannot choose keys that collide.
  *
- *     message words:  4 characters, little-endian; the last has 0-3 characters and the length on top
+ *     message words:  4 characters, little-endian; the last has 0-3 of them and the length on top
  *     each word:      v3 ^= m, one round, v0 ^= m
  *     finalization:   v2 ^= 0xff, three rounds, v1 ^ v3
  *

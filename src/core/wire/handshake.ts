@@ -167,7 +167,8 @@ export function checkHandshake(
     return { code: "SELF", message: `${local.nodeId} connected to itself at ${local.address}` };
   }
   if (local.nodeId === remote.nodeId) {
-    const message = `two nodes have the id ${local.nodeId}: ${formatBoot(local)} and ${formatBoot(remote)}`;
+    const message =
+      `two nodes have the id ${local.nodeId}: ` + `${formatBoot(local)} and ${formatBoot(remote)}`;
     return { code: "SAME_NODE", message };
   }
   const unbootstrapped = [local, remote].find(({ generation }) => generation === 0);
@@ -199,11 +200,13 @@ export function handshakeProblem(handshake: HandshakeMessage): string | undefine
   }
   const mayBeEmpty = role === "client";
   if (!matches(NAME, clusterId, mayBeEmpty)) return `invalid cluster id ${quote(clusterId)}`;
-  if (role === "client" && nodeId !== "")
+  if (role === "client" && nodeId !== "") {
     return `a client must not have a node id, got ${quote(nodeId)}`;
+  }
   if (!mayBeEmpty && !NAME.test(nodeId)) return `invalid node id ${quote(nodeId)}`;
-  if (!matches(NAME, layoutFingerprint, true))
+  if (!matches(NAME, layoutFingerprint, true)) {
     return `invalid layout fingerprint ${quote(layoutFingerprint)}`;
+  }
   if (!matches(ADDRESS, address, mayBeEmpty)) return `invalid address ${quote(address)}`;
   return undefined;
 }

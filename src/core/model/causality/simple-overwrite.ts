@@ -3,7 +3,7 @@
  * everything in the stored record.
  *
  *     record   seen a1..7 b1..3      live a7
- *     delta    seen a1..7 b1..4      live b4      the join equals the delta, which becomes the new row
+ *     delta    seen a1..7 b1..4      live b4      the join is the delta, stored as the new row
  *
  * Without concurrent writers, nearly every delta that a replica receives has this form. Decoding
  * and joining two records only to get one of them back costs as much as the rest of the write. This

@@ -71,7 +71,7 @@ export interface MutationError {
 /** The path of the `KEY_TTL` dot. No data type uses this prefix. */
 const TTL_PATH = "!";
 
-/** Runs the steps in order and returns their delta. A failed `require` skips the remaining steps. */
+/** Runs the steps in order and returns their delta. A failed `require` skips the rest. */
 export function applyMutation(
   record: CausalRecord,
   { dataType, steps }: CrdtMutation,

@@ -12,7 +12,7 @@
  *     3 clear                                               removes all seen dots
  *     4 expire-at          until varint                     sets the key TTL; 0 clears it
  *     5 expire-after       ms varint                        sets it from the coordinator's clock
- *     6 require            when u8                          stops unless the key exists, or is absent
+ *     6 require            when u8                          stops unless the key meets `when`
  *     7 require-unchanged  version tag                      stops if the named parts have changed
  */
 import { ByteReader, ByteWriter } from "../../base/bytes.ts";

@@ -38,7 +38,9 @@ export function planChange(
   const { nodes, replicas, strategy, virtualNodes } = target;
   if (from.change !== undefined) {
     return {
-      problem: `a layout change is in progress at epoch ${epoch}: wait for it to finish, or revert it`,
+      problem:
+        `a layout change is in progress at epoch ${epoch}: ` +
+        "wait for it to finish, or revert it",
     };
   }
   const former = nodes.find(({ id }) => removed.includes(id));

@@ -4,8 +4,8 @@
  *
  *     stage          reads and coordination   writes need a quorum of   meanwhile
  *     waiting        old owners               old owners
- *     transferring   old owners               old and new owners        data is copied to new owners
- *     draining       new owners               new and old owners        nodes stop reading old owners
+ *     transferring   old owners               old and new owners        new owners receive data
+ *     draining       new owners               new and old owners        reads leave the old owners
  *     moved          new owners               new owners
  *
  * In the two middle stages, a write needs W of the old owners and also W of the new owners.

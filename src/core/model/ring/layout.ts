@@ -289,8 +289,9 @@ function checkRemoved({ nodes, removed = [] }: LayoutData): string | undefined {
   for (const id of removed) {
     const problem = checkNodeId(id);
     if (problem !== undefined) return problem;
-    if (id <= previous)
+    if (id <= previous) {
       return `removed nodes must be unique and sorted by id, got ${id} after ${previous}`;
+    }
     if (members.has(id)) return `${id} was removed and cannot be a member again`;
     previous = id;
   }
@@ -323,8 +324,8 @@ function checkHolders(data: LayoutData, change: LayoutChange): string | undefine
     });
     const { size } = new Set(indexes);
     if (size <= HOLDERS_MAX) continue;
-    const problem = `${size} nodes would hold partition ${partition}, but the limit is ${HOLDERS_MAX}`;
-    return `${problem}: split the change into smaller ones`;
+    const problem = `${size} nodes would hold partition ${partition}`;
+    return `${problem}, but the limit is ${HOLDERS_MAX}: split the change into smaller ones`;
   }
   return undefined;
 }
@@ -340,8 +341,9 @@ function checkTable(
 ): string | undefined {
   const members = new Set(data.nodes.map(({ id }) => id));
   const nonMember = excluded.find((id) => !members.delete(id));
-  if (nonMember !== undefined)
+  if (nonMember !== undefined) {
     return `${nonMember} is not a member, so it cannot be joining or leaving`;
+  }
   if (members.size === 0) return "a cluster must have members before and after a change";
   const problem = checkOwners(data, ownerIndexes, Math.min(replicas, members.size));
   if (problem !== undefined) return problem;

@@ -119,10 +119,11 @@ function downMax({ ownersEach }: Layout): number {
 function risksOf(from: Layout, to: Layout): readonly string[] {
   const risks: string[] = [];
   const { ownersEach, nodes, replicas } = to;
-  if (ownersEach === 1)
+  if (ownersEach === 1) {
     risks.push("each key has one replica: if that node loses data, the data is gone");
-  else if (ownersEach === 2)
+  } else if (ownersEach === 2) {
     risks.push("each key has two replicas: if one is down, there is no quorum");
+  }
   if (ownersEach < from.ownersEach) {
     risks.push(`each key will have ${ownersEach} replicas instead of ${from.ownersEach}`);
   }
