@@ -5,23 +5,23 @@ import { test } from "node:test";
 import { connect } from "./connect.ts";
 import { ConnectError } from "./remote/connect-error.ts";
 
-test("what cannot be an address or a setting is refused by name", async () => {
+test("connect: an invalid address or option is named in the error", async () => {
   await assert.rejects(connect([]), { code: "INVALID_ARGUMENT" });
   await assert.rejects(connect("127.0.0.1:1" as never), { code: "INVALID_ARGUMENT" });
   await assert.rejects(connect(["no-port"]), {
     code: "INVALID_ARGUMENT",
-    message: /an address is written host:port, got "no-port"/,
+    message: /an address must have the form host:port, got "no-port"/,
   });
   const address = ["127.0.0.1:1"];
   await assert.rejects(
     connect(address, { reconnectDelayMs: 5 } as never),
-    /no setting reconnectDelayMs of a client/,
+    /unknown client option reconnectDelayMs/,
   );
   await assert.rejects(connect(address, { connectTimeoutMs: 0 }), /connectTimeoutMs must be/);
   await assert.rejects(connect(address, { clusterId: "a b" }), /clusterId must have/);
 });
 
-test("nobody at the address: OPEN_FAILED names it and why", async () => {
+test("connect: OPEN_FAILED names an unreachable address and has a cause", async () => {
   const server = createServer().listen(0, "127.0.0.1");
   await new Promise((resolve) => server.once("listening", resolve));
   const { port } = server.address() as AddressInfo;

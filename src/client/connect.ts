@@ -1,6 +1,4 @@
-/**
- * A store over sockets: `gramme/client` in one function, without any server code behind it.
- */
+/** Opens a store on a remote cluster, without loading any server code. */
 import type { NodeStatus } from "../core/node/status.ts";
 import { loadTelemetry } from "../net/telemetry.ts";
 import { Store } from "./api/store.ts";
@@ -11,16 +9,28 @@ import { checkRemoteOptions, type RemoteOptions } from "./remote/remote-options.
 import { GrammeError } from "./request/gramme-error.ts";
 
 /**
- * Resolves when one of the addresses, "host:port", has told who the members are; the others are
- * found through it. Rejects with OPEN_FAILED when none does.
+ * Connects to a cluster and returns a store. One reachable address is enough, because the client
+ * learns the other members from it.
+ *
+ * @param cluster The "host:port" addresses of one or more nodes.
+ * @throws {@link GrammeError} with code `OPEN_FAILED` if no node returns the layout, or
+ * `INVALID_ARGUMENT` for an invalid address or option.
+ *
+ * @example
+ * ```ts
+ * await using db = await connect(["db1:7411", "db2:7411"], { requestTimeoutMs: 500 });
+ * await db.put("greeting", "hello");
+ * ```
  */
 export async function connect(
   cluster: readonly string[],
   options: Partial<RemoteOptions> = {},
 ): Promise<Store> {
   if (!Array.isArray(cluster) || cluster.length === 0) {
-    const hint = 'Name one node or more, like ["127.0.0.1:7411"]';
-    throw new GrammeError("INVALID_ARGUMENT", "no address of the cluster is given", { hint });
+    const hint = 'Pass the address of at least one node, such as ["127.0.0.1:7411"]';
+    throw new GrammeError("INVALID_ARGUMENT", "cluster must be a non-empty array of addresses", {
+      hint,
+    });
   }
   checkRemoteOptions(options);
   await loadTelemetry();
@@ -43,24 +53,23 @@ async function connectClient(
 function connectFailure(cause: ConnectError): GrammeError {
   const { code, message } = cause;
   if (code === "INVALID_ADDRESS") {
-    const hint = "Write an address like 127.0.0.1:7411 or [::1]:7411";
+    const hint = "Use an address such as 127.0.0.1:7411 or [::1]:7411";
     return new GrammeError("INVALID_ARGUMENT", message, { hint, cause });
   }
   const retryable = code === "UNAVAILABLE";
   const hint = retryable
-    ? "Check the addresses and that the nodes run, and try again"
-    : "Check that the addresses belong to this cluster and speak this version";
+    ? "Check the addresses and that the nodes are running, then retry"
+    : "Check that the addresses belong to this cluster, and that protocol versions and " +
+      "TLS settings match";
   return new GrammeError("OPEN_FAILED", message, { hint, retryable, cause });
 }
 
-/**
- * Of all members that answer. A member that does not is left out: its peers say how they see it.
- */
+/** Returns the status of each member that responds. The others appear in their peers' status. */
 async function statuses(client: RemoteClient): Promise<readonly NodeStatus[]> {
   const replies = await queryAllNodes(client.layout().nodes, (id) => client.status(id));
   const known = replies.flatMap(({ report }) => report ?? []);
   if (known.length > 0) return known;
-  throw new GrammeError("UNAVAILABLE", replies[0]?.reason ?? "no node answered", {
+  throw new GrammeError("UNAVAILABLE", replies[0]?.reason ?? "no node responded", {
     retryable: true,
   });
 }

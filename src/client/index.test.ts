@@ -3,7 +3,7 @@ import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import * as client from "./index.ts";
 
-test("a client loads no server: no host, no node, no engine", () => {
+test("gramme/client loads no server code", () => {
   const loaded = new Set<string>();
   const load = (url: URL): void => {
     if (loaded.has(url.href)) return;
@@ -20,7 +20,7 @@ test("a client loads no server: no host, no node, no engine", () => {
   assert.ok(loaded.size > 20, "the imports were found");
 });
 
-test("the door opens on these names, and no others", () => {
+test("gramme/client exports exactly these values", () => {
   assert.deepEqual(Object.keys(client).sort(), [
     "Context",
     "GrammeError",

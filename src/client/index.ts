@@ -1,9 +1,13 @@
 /**
- * `gramme/client`: a remote client and nothing else. It loads no server code; the store it opens is
- * the same as that of `gramme`.
+ * The `gramme/client` entry point: the remote client, without any server code. It returns the same
+ * `Store` as the `gramme` entry point.
  *
- *     import { connect, json } from "gramme/client";
- *     await using db = await connect(["127.0.0.1:7411"]);
+ * @example
+ * ```ts
+ * import { connect } from "gramme/client";
+ *
+ * await using db = await connect(["127.0.0.1:7411"]);
+ * ```
  */
 export { connect } from "./connect.ts";
 export type { RemoteOptions } from "./remote/remote-options.ts";

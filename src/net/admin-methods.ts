@@ -1,7 +1,7 @@
 /**
  * The admin API of a node: the name, parameters and result of every method. The native protocol
- * carries both as JSON (see `core/wire/admin.ts`), and the HTTP and gRPC gateways call the same
- * methods.
+ * carries both as JSON (see `core/protocol/wire/admin.ts`), and the HTTP and gRPC gateways call the
+ * same methods.
  *
  * Parameters and results are untrusted input, so the receiver validates them. Unknown fields are
  * rejected in parameters and ignored in results, which lets a newer node report more.

@@ -1,12 +1,12 @@
 /**
- * OpenTelemetry, for processes that have set it up: calls carry the span in which they are made,
- * and each node that handles such a request adds a span below that one.
+ * Optional OpenTelemetry tracing. A call carries the caller's active span, and each node that
+ * handles the request records a child span.
  *
- *     checkout ──────────────────────────        the program's own
- *        gramme put   n1 ─────────               it sent the request on
- *        gramme put     n2 ─────                 the owner that coordinated
+ *     checkout ──────────────────────────        the application's span
+ *        gramme put   n1 ─────────               the node that forwarded the request
+ *        gramme put     n2 ─────                 the replica that coordinated it
  *
- * Its API is an optional peer, and is loaded only where an SDK has registered itself.
+ * `@opentelemetry/api` is an optional peer dependency. It is loaded only if an SDK is registered.
  */
 import type * as OpenTelemetry from "@opentelemetry/api";
 import type { RequestFinished } from "../core/protocol/events.ts";
@@ -15,24 +15,24 @@ import { bucketOf } from "../core/model/ring/key.ts";
 
 const OTEL_API_SYMBOL = Symbol.for("opentelemetry.js.api.1");
 
-/** There is one for a process, as there is one SDK. */
+/** Shared by the whole process, like the SDK. */
 let api: typeof OpenTelemetry | undefined = undefined;
 
-/** When a store is opened, or a node started. */
+/** Loads the API if an SDK is registered. It is called when a store opens or a node starts. */
 export async function loadTelemetry(): Promise<void> {
   if (!(OTEL_API_SYMBOL in globalThis)) return;
-  // An agent may have brought a copy that we cannot find: that is no reason not to start.
+  // An instrumentation agent may bundle a copy that cannot be imported here. Start without tracing.
   api ??= await import("@opentelemetry/api").catch(() => undefined);
 }
 
-/** Of the span in which the caller is. */
+/** Returns the W3C traceparent of the active span, if there is one. */
 export function activeTraceparent(): string | undefined {
   const span = api?.trace.getActiveSpan()?.spanContext();
   if (span === undefined || !api!.isSpanContextValid(span)) return undefined;
   return `00-${span.traceId}-${span.spanId}-0${span.traceFlags & 1}`.toLowerCase();
 }
 
-/** Made when the request is over: one that is not traced costs nothing. */
+/** Records the span after the request has finished, so that untraced requests cost nothing. */
 export function recordSpan(node: string, finished: RequestFinished): void {
   const { traceparent, operation, key, outcome, elapsedMs, needed, isForwarded } = finished;
   if (api === undefined || traceparent === "") return;

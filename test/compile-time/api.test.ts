@@ -1,6 +1,6 @@
 /**
- * What the compiler promises to users of the API. The checks are the types; that this file compiles
- * is the test, and every `@ts-expect-error` must find its error.
+ * Type-level tests of the public API. They pass if this file compiles, which requires every
+ * `@ts-expect-error` to match an error.
  */
 import { test } from "node:test";
 import { expectTypeOf } from "expect-type";
@@ -31,15 +31,15 @@ declare const users: Bucket<User>;
 declare const userSchema: StandardSchema<{ name: string; age?: number }, User>;
 declare const anyOutput: StandardSchema<string, Date>;
 
-/** Compiled, never called. */
-function promises(..._checks: readonly (() => unknown)[]): void {}
+/** The checks are compiled but never called. */
+function typeChecks(..._checks: readonly (() => unknown)[]): void {}
 
 test("values have the type of their codec", () => {
   expectTypeOf(json<User>()).toEqualTypeOf<Codec<User>>();
   expectTypeOf(json()).toEqualTypeOf<Codec<unknown>>();
   expectTypeOf(text).toEqualTypeOf<Codec<string>>();
   expectTypeOf(bytes).toEqualTypeOf<Codec<Uint8Array>>();
-  promises(() => {
+  typeChecks(() => {
     expectTypeOf(json(userSchema)).toEqualTypeOf<Codec<User>>();
     expectTypeOf(json(anyOutput)).toEqualTypeOf<Codec<Date>>();
     expectTypeOf(db.bucket("users", json(userSchema))).toEqualTypeOf<Bucket<User>>();
@@ -51,8 +51,8 @@ test("values have the type of their codec", () => {
   });
 });
 
-test("what may be missing is undefined", () => {
-  promises(async () => {
+test("results have the documented types, with undefined for a missing value", () => {
+  typeChecks(async () => {
     expectTypeOf(await users.get("ada")).toEqualTypeOf<User | undefined>();
     expectTypeOf(await db.get("motto")).toEqualTypeOf<unknown>();
     expectTypeOf(await users.getSiblings("ada")).toEqualTypeOf<Siblings<User>>();
@@ -68,8 +68,8 @@ test("what may be missing is undefined", () => {
   });
 });
 
-test("getMany has as many values as it was given keys", () => {
-  promises(async () => {
+test("getMany returns a tuple with one value per key", () => {
+  typeChecks(async () => {
     const [first, second] = await users.getMany(["ada", new Uint8Array(3)]);
     expectTypeOf(first).toEqualTypeOf<User | undefined>();
     expectTypeOf(second).toEqualTypeOf<User | undefined>();
@@ -79,23 +79,23 @@ test("getMany has as many values as it was given keys", () => {
   });
 });
 
-test("an update sees what get shows, and all siblings", () => {
-  promises(
+test("an update callback receives the current value and all siblings", () => {
+  typeChecks(
     () =>
       users.update("ada", (user, siblings) => {
         expectTypeOf(user).toEqualTypeOf<User | undefined>();
         expectTypeOf(siblings).toEqualTypeOf<readonly User[]>();
         return undefined;
       }),
-    // @ts-expect-error a change answers at once
+    // @ts-expect-error the callback must be synchronous
     () => users.update("ada", async () => ({ name: "Ada", age: 36 })),
-    // @ts-expect-error a change returns a whole value
+    // @ts-expect-error the callback must return a complete value
     () => users.update("ada", () => ({ name: "Ada" })),
   );
 });
 
 test("a value of another type does not compile", () => {
-  promises(
+  typeChecks(
     // @ts-expect-error no age
     () => users.put("ada", { name: "Ada" }),
     // @ts-expect-error undefined is not a value
@@ -111,10 +111,10 @@ test("a value of another type does not compile", () => {
   );
 });
 
-test("options are exact", () => {
+test("each call accepts only its own options", () => {
   const { signal } = new AbortController();
   const maybe = undefined as AbortSignal | undefined;
-  promises(
+  typeChecks(
     () =>
       users.get("ada", { signal, timeoutMs: 5, retries: 0, consistency: "all", r: 2, pr: "one" }),
     () => users.get("ada", { signal: maybe }),
@@ -126,18 +126,18 @@ test("options are exact", () => {
     () => users.get("ada", { w: 1 }),
     // @ts-expect-error a put has no r
     () => users.put("ada", { name: "Ada", age: 36 }, { r: 1 }),
-    // @ts-expect-error not a word for a number of owners
+    // @ts-expect-error not a consistency level
     () => users.get("ada", { r: "most" }),
     // @ts-expect-error a context is not text
     () => users.put("ada", { name: "Ada", age: 36 }, { context: "abc" }),
-    // @ts-expect-error an update brings its own context
+    // @ts-expect-error update uses the context of its own read
     () => users.update("ada", (user) => user, { context: Context.parse("") }),
   );
 });
 
-test("a mode and its resolver belong together", () => {
+test("the merge mode requires a resolver, and other modes reject one", () => {
   const rule = resolver("longest", (siblings: readonly string[]) => siblings[0]!);
-  promises(
+  typeChecks(
     () => db.bucket("a", text, { mode: "siblings" }),
     () => db.bucket("a", text, { mode: "merge", merge: rule }),
     // @ts-expect-error merge needs a resolver
@@ -151,8 +151,8 @@ test("a mode and its resolver belong together", () => {
   );
 });
 
-test("open takes one way", () => {
-  promises(
+test("open accepts exactly one kind of store", () => {
+  typeChecks(
     () => open({ memory: true, request: { r: "one" }, onEvent: (event: NodeEvent) => event.kind }),
     () => open({ node: { id: "n1", listen: "127.0.0.1:0" }, connectTimeoutMs: 0 }),
     () => open({ cluster: ["127.0.0.1:7411"], requestTimeoutMs: 500 }),
@@ -160,7 +160,7 @@ test("open takes one way", () => {
     () => open({}),
     // @ts-expect-error two
     () => open({ memory: true, cluster: ["127.0.0.1:7411"] }),
-    // @ts-expect-error false is not a way
+    // @ts-expect-error memory must be true
     () => open({ memory: false }),
     // @ts-expect-error unknown setting
     () => open({ node: { id: "n1", listen: "127.0.0.1:0", port: 1 } }),
@@ -172,7 +172,7 @@ test("open takes one way", () => {
 });
 
 test("an error narrows by its code", () => {
-  promises((error?: unknown) => {
+  typeChecks((error?: unknown) => {
     if (GrammeError.is(error)) expectTypeOf(error.code).toEqualTypeOf<ErrorCode>();
     if (GrammeError.is(error, "QUORUM_NOT_MET")) {
       expectTypeOf(error.code).toEqualTypeOf<"QUORUM_NOT_MET">();

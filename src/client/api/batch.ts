@@ -1,8 +1,8 @@
 /**
- * Many writes in one call: each for itself, through a few lanes, with a result for every one.
+ * Implements `Bucket.batch`: independent writes with bounded concurrency and one result per item.
  *
- * A key may stand in a batch once: items have no order, and of two writes to one key nobody could
- * say which is the last.
+ * A key may appear only once in a batch. Items are unordered, so two writes to the same key would
+ * have no defined winner.
  */
 import type { UpdateOptions } from "../request/call-options.ts";
 import { checkOptions } from "../request/call-options.ts";
@@ -13,6 +13,7 @@ import type { SingleKeyOps, PutResult } from "./single-key.ts";
 import { TimeBudget } from "../request/time-budget.ts";
 import type { UserKey } from "../request/user-key.ts";
 
+/** One write in a {@link Bucket.batch}. `context` has the same meaning as in `put` and `delete`. */
 export type BatchItem<V> =
   | {
       readonly type: "put";
@@ -26,6 +27,7 @@ export type BatchItem<V> =
       readonly context?: Context | undefined;
     };
 
+/** The result of one batch item. Check `ok` first, and then `type`. */
 export type BatchResult =
   | ({ readonly ok: true; readonly type: "put" } & PutResult)
   | { readonly ok: true; readonly type: "delete"; readonly existed: boolean }
@@ -66,18 +68,18 @@ async function runItem<V>(
   return { ok: true, type: "put", context: stored.context, receipt: stored.receipt };
 }
 
-/** All of them before the first is sent: a batch with a mistake in it changes nothing. */
+/** Validates every item before the first is sent, so that an invalid batch has no effect. */
 function checkItems<V>(bucket: SingleKeyOps<V>, items: readonly BatchItem<V>[]): void {
   const keys = new Set<string>();
   for (const [index, { type, key }] of items.entries()) {
     if (type !== "put" && type !== "delete") {
-      const problem = `item ${index} has the type ${JSON.stringify(type)}`;
-      throw new GrammeError("INVALID_ARGUMENT", problem, { hint: "A type is put or delete" });
+      const problem = `item ${index} has the unknown type ${JSON.stringify(type)}`;
+      throw new GrammeError("INVALID_ARGUMENT", problem, { hint: "Use the type put or delete" });
     }
     keys.add(bucket.fullKey(key));
     if (keys.size > index) continue;
-    const hint = "Keep one item for each key: a batch has no order";
-    const problem = `item ${index} has the key of an earlier item`;
+    const hint = "Use one item per key, because a batch is unordered";
+    const problem = `item ${index} has the same key as an earlier item`;
     throw new GrammeError("INVALID_ARGUMENT", problem, { hint });
   }
 }

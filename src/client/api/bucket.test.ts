@@ -42,7 +42,7 @@ function createBucket(
   return { bucket: new Bucket(scope, "texts", text, options), backend };
 }
 
-test("a get asks for the key and decodes what it finds", async () => {
+test("get: requests the key and decodes the value", async () => {
   const { bucket, backend } = createBucket(() => foundTexts(["one"]));
   assert.equal(await bucket.get("né"), "one");
   const request = backend.requests[0]!;
@@ -53,12 +53,12 @@ test("a get asks for the key and decodes what it finds", async () => {
   assert.equal(request.timeoutMs, 0);
 });
 
-test("a missing key is undefined, an empty value is a value", async () => {
+test("get: returns undefined for a missing key, and an empty value as it is", async () => {
   assert.equal(await createBucket(() => NOT_FOUND).bucket.get("k"), undefined);
   assert.equal(await createBucket(() => foundTexts([""])).bucket.get("k"), "");
 });
 
-test("of siblings get shows the newest, or what the resolver makes of them", async () => {
+test("get: returns the newest sibling, or the resolver's result in a merge bucket", async () => {
   const found = foundTexts(["b", "a"]);
   for (const mode of ["overwrite", "siblings", "lww"] as const) {
     assert.equal(await createBucket(() => found, { mode }).bucket.get("k"), "b");
@@ -69,12 +69,12 @@ test("of siblings get shows the newest, or what the resolver makes of them", asy
   assert.equal(backend.requests[0]!.mode, "merge");
 });
 
-test("a resolver is not asked about a single value", async () => {
+test("get: does not call the resolver for a single value", async () => {
   const merge = resolver<string>("never", () => assert.fail("asked"));
   assert.equal(await createBucket(() => foundTexts(["a"]), { merge }).bucket.get("k"), "a");
 });
 
-test("a resolver that throws is named", async () => {
+test("get: the error names a resolver that throws", async () => {
   const cause = new Error("no");
   const merge = resolver<string>("broken-rule", () => {
     throw cause;
@@ -87,7 +87,7 @@ test("a resolver that throws is named", async () => {
   });
 });
 
-test("getSiblings shows all there is, the context, and what stands behind it", async () => {
+test("getSiblings: returns all values, the context and the receipt", async () => {
   const { bucket } = createBucket(() => foundTexts(["b", "a"], "seen"), { merge: JOINED });
   const { values, context, receipt } = await bucket.getSiblings("k");
   assert.deepEqual(values, ["b", "a"]);
@@ -104,7 +104,7 @@ test("getSiblings shows all there is, the context, and what stands behind it", a
   assert.deepEqual((await createBucket(() => NOT_FOUND).bucket.getSiblings("k")).values, []);
 });
 
-test("a put sends the value, its context and its levels, and returns the new context", async () => {
+test("put: sends the value, context and levels, and returns the new context", async () => {
   const { bucket, backend } = createBucket(() => STORED);
   const context = new Context(utf8Encode("seen"));
   const options = { context, w: "all", pw: 2, timeoutMs: 99.5 } as const;
@@ -118,14 +118,14 @@ test("a put sends the value, its context and its levels, and returns the new con
   assert.equal(request.timeoutMs, 100);
 });
 
-test("consistency sets both levels of a delete, which tells whether there was something", async () => {
+test("delete: consistency sets both levels, and the result reports whether the key existed", async () => {
   const { bucket, backend } = createBucket((_request, index) => deleted(index === 0));
   assert.equal(await bucket.delete("k", { consistency: "all", r: 1 }), true);
   assert.equal(await bucket.delete("k"), false);
   assert.deepEqual([backend.requests[0]!.r, backend.requests[0]!.w], [1, "all"]);
 });
 
-test("a session is one of reads and writes, of both parts of an update, and of a batch", async () => {
+test("the session option reaches every request of reads, writes, updates and batches", async () => {
   const { bucket, backend } = createBucket(({ operation }) => {
     if (operation === "get") return foundTexts(["one"]);
     return operation === "put" ? STORED : deleted(true);
@@ -144,7 +144,7 @@ test("a session is one of reads and writes, of both parts of an update, and of a
   assert.equal(backend.requests.at(-1)!.session, false);
 });
 
-test("every mistake is a rejection, none is thrown and nothing is sent", async () => {
+test("invalid arguments reject the promise without throwing or sending a request", async () => {
   const { bucket, backend } = createBucket(() => NOT_FOUND);
   const mistakes = [
     bucket.get(""),
@@ -161,24 +161,24 @@ test("every mistake is a rejection, none is thrown and nothing is sent", async (
   assert.deepEqual(
     backend.requests.map(({ operation }) => operation),
     ["get"],
-    "the good key of getMany is all that was asked",
+    "only the valid key of getMany is requested",
   );
 });
 
-test("an answer to another question is a bug, not a value", async () => {
+test("an outcome of the wrong kind fails an assertion", async () => {
   await assert.rejects(createBucket(() => STORED).bucket.get("k"), { name: "AssertionFailure" });
   await assert.rejects(
     createBucket(() => NOT_FOUND).bucket.put("k", "v"),
-    /not-found is no answer/,
+    /unexpected outcome not-found/,
   );
 });
 
-test("getMany keeps the order and tells what is missing", async () => {
+test("getMany: preserves the order and returns undefined for missing keys", async () => {
   const { bucket } = createBucket(({ key }) => (key.endsWith("b") ? NOT_FOUND : foundTexts([key])));
   assert.deepEqual(await bucket.getMany(["a", "b", "c"]), ["texts/a", undefined, "texts/c"]);
 });
 
-test("getMany is over with its time, not with that of each key", async () => {
+test("getMany: the timeout covers the whole call", async () => {
   const { bucket, backend } = createBucket(() => "silence");
   const keys = Array.from({ length: CONCURRENCY_MAX + 1 }, (_, index) => `k${index}`);
   void bucket.getMany(keys, { timeoutMs: 50 });
@@ -187,7 +187,7 @@ test("getMany is over with its time, not with that of each key", async () => {
   for (const { timeoutMs } of backend.requests) assert.ok(timeoutMs > 0 && timeoutMs <= 50);
 });
 
-test("ownersOf names the owners, home first; fullKey is what errors call the key", () => {
+test("ownersOf lists the replicas in preference order, and fullKey prefixes the bucket", () => {
   const { bucket, backend } = createBucket(() => NOT_FOUND);
   const owners = bucket.ownersOf("k");
   assert.deepEqual(owners.toSorted(), ["n1", "n2", "n3"]);
@@ -213,7 +213,7 @@ test("update: reads, changes, and puts with the context of the read", async () =
   assert.deepEqual(put!.value, utf8Encode("c"));
 });
 
-test("update: a merge bucket gives the resolved value", async () => {
+test("update: passes the resolved value in a merge bucket", async () => {
   const { bucket } = createBucket(
     ({ operation }) => (operation === "get" ? foundTexts(["b", "a"]) : STORED),
     { merge: JOINED },
@@ -221,7 +221,7 @@ test("update: a merge bucket gives the resolved value", async () => {
   assert.equal(await bucket.update("k", (current) => `<${current}>`), "<a+b>");
 });
 
-test("update: undefined deletes what was read, and does nothing where nothing was", async () => {
+test("update: undefined deletes the values read, and sends no write for a missing key", async () => {
   const { bucket, backend } = createBucket(({ operation }) =>
     operation === "get" ? foundTexts(["a"], "seen") : deleted(true),
   );
@@ -234,7 +234,7 @@ test("update: undefined deletes what was read, and does nothing where nothing wa
   assert.equal(empty.backend.requests.length, 1);
 });
 
-test("update: too many siblings, so read again what the others have added", async () => {
+test("update: reads again after TOO_MANY_SIBLINGS, a limited number of times", async () => {
   let reads = 0;
   const { bucket, backend } = createBucket(({ operation }, index) => {
     if (operation === "get") return foundTexts([`v${++reads}`], `seen ${reads}`);
@@ -256,7 +256,7 @@ test("update: too many siblings, so read again what the others have added", asyn
   assert.equal(hopeless.backend.requests.length, 4);
 });
 
-test("update: an unknown outcome is told, not repeated", async () => {
+test("update: reports OUTCOME_UNKNOWN without retrying", async () => {
   let changes = 0;
   const { bucket, backend } = createBucket(({ operation }) =>
     operation === "get" ? foundTexts(["1"], "seen") : UNKNOWN,
@@ -269,7 +269,7 @@ test("update: an unknown outcome is told, not repeated", async () => {
   assert.equal(backend.requests.length, 2);
 });
 
-test("update: what change throws is what the caller gets, and the next one has its turn", async () => {
+test("update: rejects with the callback's error and releases the key lock", async () => {
   const { bucket, backend } = createBucket(({ operation }) =>
     operation === "get" ? NOT_FOUND : STORED,
   );
@@ -282,7 +282,7 @@ test("update: what change throws is what the caller gets, and the next one has i
   assert.equal(backend.requests.length, 3);
 });
 
-test("update: a change that returns a promise is refused", async () => {
+test("update: rejects a callback that returns a promise", async () => {
   const { bucket } = createBucket(() => NOT_FOUND);
   await assert.rejects(bucket.update("k", (async () => "v") as never), {
     code: "INVALID_ARGUMENT",
@@ -290,7 +290,7 @@ test("update: a change that returns a promise is refused", async () => {
   });
 });
 
-test("update: an aborted signal ends it before anything is read", async () => {
+test("update: sends no request if the signal is already aborted", async () => {
   const { bucket, backend } = createBucket(() => NOT_FOUND);
   const signal = AbortSignal.abort();
   await assert.rejects(
@@ -300,7 +300,7 @@ test("update: an aborted signal ends it before anything is read", async () => {
   assert.equal(backend.requests.length, 0);
 });
 
-test("batch: every item has its own result, in the order of the items", async () => {
+test("batch: returns one result per item, in order", async () => {
   const { bucket, backend } = createBucket(({ key, operation }) => {
     if (key === "texts/bad") return failed("VALUE_TOO_LARGE", "too large", { needed: 1, got: 2 });
     return operation === "put" ? STORED : deleted(false);
@@ -324,7 +324,7 @@ test("batch: every item has its own result, in the order of the items", async ()
   for (const request of backend.requests) assert.equal(request.w, 2);
 });
 
-test("batch: a key that stands there twice is refused before anything is sent", async () => {
+test("batch: rejects a duplicate key before sending any request", async () => {
   const { bucket, backend } = createBucket(() => STORED);
   const items = [
     { type: "put", key: "né", value: "1" },
@@ -332,7 +332,7 @@ test("batch: a key that stands there twice is refused before anything is sent", 
   ] as const;
   await assert.rejects(bucket.batch(items), {
     code: "INVALID_ARGUMENT",
-    message: /item 1 has the key of an earlier item/,
+    message: /item 1 has the same key as an earlier item/,
   });
   assert.equal(backend.requests.length, 0);
 });

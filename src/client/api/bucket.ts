@@ -1,18 +1,6 @@
 /**
- * A named set of keys whose values are of one type, and the calls on them.
- *
- * A bucket is a view, not a thing that is created: its name, its codec, and its rule for concurrent
- * values.
- *
- *     overwrite   a put replaces what there is; of concurrent puts get shows the newest (default)
- *     siblings    puts without a context are concurrent; all stay until one with a context comes
- *     lww         of concurrent values only the newest is ever shown
- *     merge       as siblings, and every read folds them with the resolver
- *     cas         there is one value, and one order of changes: a put may demand what it replaces
- *
- * Whatever the rule, a put with a context replaces exactly what its read saw. What it did not see
- * stays beside it as a sibling, and nothing is lost silently; `lww` alone lets go of the older
- * ones, which is what it is for.
+ * The `Bucket` class, which has all of the public API's operations on keys. Each method validates
+ * its options, builds a request, runs it as a `Call`, and decodes the outcome.
  */
 import { AssertionFailure } from "../../core/base/assert.ts";
 import { EMPTY_BYTES } from "../../core/base/bytes.ts";
@@ -67,7 +55,21 @@ import { requestContext, versionOf } from "../request/version.ts";
 import type { ChangeFeedSource } from "./change-feed.ts";
 import { Watch, type WatchOptions } from "./watch.ts";
 
-/** A resolver means `merge`, and `merge` needs one. */
+/**
+ * Selects how a bucket handles concurrent writes. Concurrent values of one key are called siblings.
+ *
+ * - `overwrite` (default): a put replaces the current value, and `get` returns the newest sibling.
+ * - `siblings`: puts without a context are concurrent, and remain until a put with a context
+ *   replaces them.
+ * - `lww`: last write wins. Only the newest of concurrent values is ever returned.
+ * - `merge`: like `siblings`, but `get` combines the siblings with the resolver.
+ * - `cas`: a key has one value and linearizable operations, and writes can be conditional.
+ *
+ * A put with a context replaces the values that its read returned. Other values remain as siblings,
+ * so no write is lost silently. Only `lww` discards older values, by design.
+ *
+ * Passing `merge` implies the mode `merge`, which requires a resolver.
+ */
 export type BucketOptions<V> =
   | {
       readonly mode?: Exclude<BucketMode, "merge"> | undefined;
@@ -75,26 +77,48 @@ export type BucketOptions<V> =
     }
   | { readonly mode?: "merge" | undefined; readonly merge: Resolver<V> };
 
-/** How often an update starts over, by default: of those that meet each other, one wins. */
+/**
+ * The default retry limit of `update` in a `cas` bucket, where one of the contenders wins each
+ * round.
+ */
 const CAS_ATTEMPTS_DEFAULT = 100;
 
-/** What a scan hands out. */
+/** A key and its value, as returned by {@link Bucket.scan}. */
 export interface ScanEntry<V> {
+  /** A string, or a `Uint8Array` if the key is not valid UTF-8. */
   readonly key: UserKey;
+  /** The value that `get` returns for the key. */
   readonly value: V;
 }
 
-/** What the buckets of a store share. */
+/** The state shared by all buckets of a store. */
 export interface StoreScope extends CallScope {
   readonly updates: KeyQueue;
-  /** Nothing where nobody can say which keys there are. */
+  /** Undefined in an overlay, which cannot list its keys. */
   readonly pages: ScanPages | undefined;
   readonly changeFeed: ChangeFeedSource | undefined;
   ownersOf(key: Key): readonly string[];
 }
 
+/**
+ * A named set of keys whose values have type `V`. Get one from {@link Buckets.bucket}.
+ *
+ * A bucket is a client-side view that consists of a name, a codec and a mode. You do not create it
+ * on the server. Every program that uses the bucket must open it with the same codec and mode.
+ *
+ * Methods fail with a {@link GrammeError}.
+ *
+ * @example
+ * ```ts
+ * const users = db.bucket("users", json<{ name: string }>());
+ * await users.put("ada", { name: "Ada" });
+ * const ada = await users.get("ada"); // { name: "Ada" }
+ * ```
+ */
 export class Bucket<V> implements SingleKeyOps<V> {
+  /** The name of the bucket. */
   readonly name: string;
+  /** How the bucket handles concurrent writes. See {@link BucketOptions}. */
   readonly mode: BucketMode;
   readonly #scope: StoreScope;
   readonly #codec: Codec<V>;
@@ -109,8 +133,13 @@ export class Bucket<V> implements SingleKeyOps<V> {
   }
 
   /**
-   * The value, or undefined when there is none. Of several siblings: in a merge bucket what the
-   * resolver makes of them, in the others the newest.
+   * Returns the value of a key, or undefined if it has none. If the key has several siblings, a
+   * `merge` bucket returns the resolver's result, and other buckets return the newest.
+   *
+   * @example
+   * ```ts
+   * const user = await users.get("ada", { consistency: "all", timeoutMs: 200 });
+   * ```
    */
   get(key: UserKey, options?: GetOptions): Promise<V | undefined> {
     return new Promise((resolve, reject) => {
@@ -122,8 +151,14 @@ export class Bucket<V> implements SingleKeyOps<V> {
   }
 
   /**
-   * All siblings as they are stored, and the context to replace them with. No values: there is
-   * nothing.
+   * Returns all concurrent values of a key, unmerged, and the context that replaces them in a later
+   * write. `values` is empty if the key has no value.
+   *
+   * @example
+   * ```ts
+   * const { values, context } = await tags.getSiblings("post");
+   * await tags.put("post", [...new Set(values.flat())], { context });
+   * ```
    */
   getSiblings(key: UserKey, options?: GetOptions): Promise<Siblings<V>> {
     return new Promise((resolve, reject) => {
@@ -135,12 +170,18 @@ export class Bucket<V> implements SingleKeyOps<V> {
   }
 
   /**
-   * Of a `cas` bucket: the value, undefined when there is none, and its version, to be replaced by
-   * a put with `ifVersion`.
+   * Returns the value of a key in a `cas` bucket, and its version for use with `ifVersion`. In
+   * other buckets it fails with `INVALID_ARGUMENT`.
+   *
+   * @example
+   * ```ts
+   * const { value = 0, version } = await stock.getVersioned("tea");
+   * await stock.put("tea", value + 1, { ifVersion: version }); // CONFLICT if it has changed
+   * ```
    */
   async getVersioned(key: UserKey, options?: GetOptions): Promise<Versioned<V>> {
     if (this.mode !== "cas") {
-      const hint = "Use getSiblings, whose context does the same there";
+      const hint = 'Use getSiblings and its context, or open the bucket with { mode: "cas" }';
       const problem = `a bucket of mode ${this.mode} has no versions`;
       throw new GrammeError("INVALID_ARGUMENT", problem, { hint });
     }
@@ -148,6 +189,17 @@ export class Bucket<V> implements SingleKeyOps<V> {
     return { value: values[0], version: context.toString() };
   }
 
+  /**
+   * Stores a value, and resolves when `w` nodes have stored it. The bucket's mode and the `context`
+   * option determine which existing values it replaces.
+   *
+   * If it fails with `OUTCOME_UNKNOWN` or `ABORTED`, the value may still have been stored.
+   *
+   * @example
+   * ```ts
+   * await users.put("ada", { name: "Ada" }, { w: "all", ttlMs: 60_000 });
+   * ```
+   */
   put(key: UserKey, value: V, options?: PutOptions): Promise<PutResult> {
     return new Promise((resolve, reject) => {
       const checked = checkOptions("put", options);
@@ -158,8 +210,8 @@ export class Bucket<V> implements SingleKeyOps<V> {
   }
 
   /**
-   * Whether there was something to delete. When a first try got lost and was repeated, it may be
-   * the one that deleted, and the answer is false.
+   * Deletes a key and returns whether it had a value. The result can also be false after a retry,
+   * if the first attempt deleted the key and its response was lost.
    */
   delete(key: UserKey, options?: DeleteOptions): Promise<boolean> {
     return new Promise((resolve, reject) => {
@@ -170,14 +222,18 @@ export class Bucket<V> implements SingleKeyOps<V> {
   }
 
   /**
-   * Reads, lets `change` make a new value, and puts it with the context of the read. Undefined
-   * deletes.
+   * Reads a key, calls `change` to compute a new value, and writes it with the context of the read.
+   * Returns the new value. If `change` returns undefined, the key is deleted.
    *
-   * Updates of one key through this store run one after the other; in a `cas` bucket all updates
-   * of it do, of whichever store. In the others it is no compare-and-set between stores: of two
-   * updates at the same time both are kept, as siblings, and the next update is given both. So a
-   * value that several processes update belongs into a merge bucket, or `change` looks at all
-   * siblings.
+   * Updates of one key through the same store run one at a time. In a `cas` bucket, updates from
+   * all stores are atomic. In other buckets this is not a compare-and-set: concurrent updates from
+   * different stores are both stored, as siblings, and the next update receives both. If several
+   * processes update a key, use a `merge` or `cas` bucket, or handle all siblings in `change`.
+   *
+   * @example
+   * ```ts
+   * await users.update("ada", (user) => user && { ...user, logins: user.logins + 1 });
+   * ```
    */
   update(key: UserKey, change: Updater<V>, options?: UpdateOptions): Promise<V | undefined> {
     const { updates } = this.#scope;
@@ -188,7 +244,13 @@ export class Bucket<V> implements SingleKeyOps<V> {
   }
 
   /**
-   * As many values as keys, in their order. Each is read for itself: together they are no snapshot.
+   * Returns the values of several keys, in the order of `keys`. Each key is read separately, so the
+   * result is not a snapshot. The call fails if any read fails.
+   *
+   * @example
+   * ```ts
+   * const [ada, bob] = await users.getMany(["ada", "bob"]);
+   * ```
    */
   async getMany<const Keys extends readonly UserKey[]>(
     keys: Keys,
@@ -203,38 +265,58 @@ export class Bucket<V> implements SingleKeyOps<V> {
   }
 
   /**
-   * Many puts and deletes, each for itself, in no order: some may fail and others not, so every
-   * item has its own result. It saves round trips; it is no transaction.
+   * Runs several puts and deletes concurrently, and returns one result per item, in the order of
+   * `items`. A batch is not a transaction: each item succeeds or fails independently. A key may
+   * appear only once.
+   *
+   * @example
+   * ```ts
+   * const results = await users.batch([
+   *   { type: "put", key: "bob", value: { name: "Bob" } },
+   *   { type: "delete", key: "eve" },
+   * ]);
+   * const failed = results.filter((result) => !result.ok);
+   * ```
    */
   batch(items: readonly BatchItem<V>[], options?: UpdateOptions): Promise<BatchResult[]> {
     return runBatch(this, items, options);
   }
 
-  /** A number that many add to. */
+  /** Returns a handle to the counter at this key. It sends no request. */
   counter(key: UserKey): Counter {
     return new Counter(this.#collection("text", key));
   }
 
-  /** Texts, each once. */
+  /**
+   * Returns a handle to the set of strings at this key. It sends no request. To store a plain
+   * value, use `put`.
+   */
   set(key: UserKey): MemberSet {
     return new MemberSet(this.#collection("set", key));
   }
 
-  /** Fields, whose values are of the type of this bucket. */
+  /** Returns a handle to the map at this key. Field values use the bucket's codec. */
   map(key: UserKey): FieldMap<V> {
     return new FieldMap(this.#collection("hash", key), this.#codec);
   }
 
-  /** Members in the order of their scores. */
+  /** Returns a handle to the sorted set at this key. It sends no request. */
   sortedSet(key: UserKey): SortedSet {
     return new SortedSet(this.#collection("sorted-set", key));
   }
 
   /**
-   * Everything in the bucket, in no order that means anything. What is there from before the scan
-   * until its end comes exactly once, as a get shows it; what comes or goes meanwhile may come, and
-   * what a get does not show, as sets and maps, does not. The options of a get are those of each
-   * read; with `r` so many owners are enough to say which keys there are.
+   * Iterates over the keys and values of the bucket, in no particular order.
+   *
+   * A key that exists during the whole scan is returned exactly once, with the value that `get`
+   * returns. Keys that are written or deleted during the scan may or may not appear. Sets, maps and
+   * sorted sets have no such value and appear only in `keys`. Read options apply to each read, and
+   * `r` also sets how many replicas must list their keys.
+   *
+   * @example
+   * ```ts
+   * for await (const { key, value } of users.scan({ prefix: "a" })) console.log(key, value);
+   * ```
    */
   scan(options: ScanOptions & GetOptions = {}): Scan<ScanEntry<V>> {
     const { prefix, limit, cursor, ...readOptions } = options;
@@ -246,7 +328,7 @@ export class Bucket<V> implements SingleKeyOps<V> {
     });
   }
 
-  /** The keys of everything in the bucket, as `scan` finds them. */
+  /** Iterates over the keys of the bucket, including collections, with the guarantees of `scan`. */
   keys(options: ScanOptions = {}): Scan<UserKey> {
     const { signal } = options;
     return this.#scan(options, async (key) => {
@@ -256,8 +338,8 @@ export class Bucket<V> implements SingleKeyOps<V> {
   }
 
   /**
-   * Deletes what is there, key by key, and answers how many it were. What is written meanwhile may
-   * stay.
+   * Deletes every key that a scan finds and returns the number deleted. It is not atomic, so keys
+   * that are written concurrently may remain.
    */
   async clear(options: UpdateOptions = {}): Promise<number> {
     const { ttlMs: _, ...deleteOptions } = checkOptions("update", options);
@@ -270,7 +352,19 @@ export class Bucket<V> implements SingleKeyOps<V> {
     return count;
   }
 
-  /** Tells of keys that are written after it has resolved, through whichever node or door. */
+  /**
+   * Subscribes to changes in the bucket. The watch reports every key that is written after the
+   * promise resolves, through any node or gateway.
+   *
+   * @example
+   * ```ts
+   * using watch = await prices.watch({ prefix: "tea:" });
+   * for await (const event of watch) {
+   *   if (event.type === "gap") cache.clear();
+   *   else cache.set(event.key, event.value);
+   * }
+   * ```
+   */
   async watch({ prefix, ...getOptions }: WatchOptions = {}): Promise<Watch<V>> {
     const { changeFeed } = this.#scope;
     checkOptions("get", getOptions);
@@ -278,12 +372,15 @@ export class Bucket<V> implements SingleKeyOps<V> {
     return Watch.start(changeFeed, this, { prefix, ...getOptions });
   }
 
-  /** How errors and facts call this key: "bucket/key", with its bytes as characters 0 to 255. */
+  /**
+   * Returns the key as it appears in errors and events: "bucket/key", with one character (0 to 255)
+   * per byte of the key.
+   */
   fullKey(key: UserKey): string {
     return toFullKey(this.name, key);
   }
 
-  /** The names of the nodes that own this key, home first. */
+  /** Returns the IDs of the key's replicas, starting with the preferred coordinator. */
   ownersOf(key: UserKey): readonly string[] {
     return this.#scope.ownersOf(toFullKey(this.name, key));
   }
@@ -343,7 +440,7 @@ export class Bucket<V> implements SingleKeyOps<V> {
     });
   }
 
-  /** One function for all calls, made once. */
+  /** The outcome readers are created once per bucket, which avoids a closure per call. */
   readonly #readValue = (done: SuccessOutcome, { key }: ClientRequest): V | undefined => {
     if (done.kind === "not-found") return undefined;
     if (done.kind !== "found") return unexpectedOutcome(done);
@@ -386,10 +483,10 @@ function readDeleted(done: SuccessOutcome): boolean {
 }
 
 function unexpectedOutcome(done: SuccessOutcome): never {
-  throw new AssertionFailure(`${done.kind} is no answer to what was asked`);
+  throw new AssertionFailure(`unexpected outcome ${done.kind} for this request`);
 }
 
 function scanUnsupported(): GrammeError {
-  const hint = "Open a cluster, a member or a directory: there owners list what they have";
-  return new GrammeError("INVALID_ARGUMENT", "nobody here knows all keys", { hint });
+  const hint = "Use a store from open() or connect() for scans and watches";
+  return new GrammeError("INVALID_ARGUMENT", "an overlay cannot list or watch keys", { hint });
 }

@@ -1,11 +1,6 @@
 /**
- * What is open: the default bucket, and the way to all the others.
- *
- *     db.put("motto", { text: "…" })        bucket "default", JSON, values of unknown type
- *     db.bucket<User>("users")              bucket "users", JSON, values of type User
- *
- * It is the same whether a cluster stands behind it or an overlay: what they differ in is their
- * own.
+ * The base class of `Store` and `OverlayStore`. It opens buckets, tracks their modes and closes the
+ * backend.
  */
 import type { RatioBudget } from "../../core/base/ratio-budget.ts";
 import { retryBudget } from "../../core/retry/retries.ts";
@@ -26,23 +21,32 @@ import { ChangeFeedClient } from "./change-feed.ts";
 export const BUCKET_DEFAULT = "default";
 
 /**
- * Buckets whose rule is remembered. A program that opens more forgets the oldest rules, not the
- * buckets.
+ * The number of buckets whose mode is remembered. Beyond it, the oldest buckets still work but are
+ * no longer checked.
  */
 const RULES_MAX = 10_000;
 
 const MODES: ReadonlySet<string> = new Set(["overwrite", "siblings", "lww", "merge", "cas"]);
 
+/**
+ * The operations common to cluster stores and overlay stores. A store is itself the bucket
+ * `default`, which has JSON values of type `unknown`, and it opens all other buckets.
+ *
+ * @example
+ * ```ts
+ * await db.put("greeting", { text: "hello" }); // bucket "default"
+ * const users = db.bucket<User>("users"); // bucket "users", JSON values of type User
+ * ```
+ */
 export class Buckets extends Bucket<unknown> implements AsyncDisposable {
   readonly #scope: OpenStoreScope;
   /**
-   * The rule of each bucket that was opened: two parts of a program must not read one bucket by two
-   * rules.
+   * The mode and resolver of each opened bucket, so that one program cannot open it in two ways.
    */
   readonly #rules: Map<string, string> = new Map([[BUCKET_DEFAULT, "overwrite"]]);
   #closing: Promise<void> | undefined = undefined;
 
-  /** Without a way to the rows of each node nobody can say which keys there are. */
+  /** Scans and watches are unavailable without `rows`. */
   constructor(
     backend: RequestBackend,
     ownersOf: (key: Key) => readonly string[],
@@ -54,7 +58,15 @@ export class Buckets extends Bucket<unknown> implements AsyncDisposable {
   }
 
   /**
-   * A view of the bucket with this name; JSON if no codec is given. Opening it again costs little.
+   * Returns a view of the named bucket. The codec defaults to JSON. The call sends no request and
+   * is cheap to repeat. It throws `INVALID_ARGUMENT` if this store has already opened the bucket
+   * with a different mode or resolver.
+   *
+   * @example
+   * ```ts
+   * const users = db.bucket("users", json<User>());
+   * const locks = db.bucket("locks", text, { mode: "cas" });
+   * ```
    */
   bucket<V = unknown>(
     name: string,
@@ -72,8 +84,8 @@ export class Buckets extends Bucket<unknown> implements AsyncDisposable {
   }
 
   /**
-   * Takes no further calls, waits a bounded time for those that are open, and lets go of
-   * everything: sockets, and the node if it runs in this process. Again is no error.
+   * Closes the store. It rejects new calls, waits a bounded time for pending ones, and releases the
+   * sockets and the embedded node, if any. Calling it again is safe.
    */
   close(): Promise<void> {
     this.#scope.isClosed = true;
@@ -82,11 +94,12 @@ export class Buckets extends Bucket<unknown> implements AsyncDisposable {
     return this.#closing;
   }
 
+  /** Closes the store at the end of an `await using` block. */
   [Symbol.asyncDispose](): Promise<void> {
     return this.close();
   }
 
-  /** Throws once it is closed. */
+  /** Throws `CLOSED` if the store is closed. */
   protected assertOpen(): void {
     if (this.#scope.isClosed) throw closed();
   }
@@ -94,8 +107,8 @@ export class Buckets extends Bucket<unknown> implements AsyncDisposable {
   #registerRule(name: string, rule: string): void {
     const known = this.#rules.get(name);
     if (known !== undefined && known !== rule) {
-      const problem = `bucket ${name} is open as ${known} and cannot be ${rule} too`;
-      throw invalid(problem, "Open a bucket with one rule in the whole program");
+      const problem = `bucket ${name} is already open as ${known} and cannot be opened as ${rule}`;
+      throw invalid(problem, "Use the same mode and resolver wherever you open this bucket");
     }
     if (known === undefined && this.#rules.size >= RULES_MAX) {
       this.#rules.delete(this.#rules.keys().next().value!);
@@ -125,16 +138,16 @@ class OpenStoreScope implements StoreScope {
   }
 }
 
-/** For callers without a compiler. */
+/** Validates options at run time, for JavaScript callers. */
 function checkBucketOptions({ mode, merge, ...others }: BucketOptions<unknown>): void {
   const unknown = Object.keys(others)[0];
   if (unknown !== undefined) {
-    throw invalid(`there is no bucket option ${unknown}`, "A bucket knows mode and merge");
+    throw invalid(`unknown bucket option ${unknown}`, "Valid options are mode and merge");
   }
   if (mode !== undefined && !MODES.has(mode)) {
     throw invalid(
-      `there is no mode ${String(mode)}`,
-      "A mode is overwrite, siblings, lww, merge or cas",
+      `unknown bucket mode ${String(mode)}`,
+      "Valid modes are overwrite, siblings, lww, merge and cas",
     );
   }
   const hasResolver = merge !== undefined;
@@ -143,7 +156,7 @@ function checkBucketOptions({ mode, merge, ...others }: BucketOptions<unknown>):
   const problem = `mode ${mode} ${hasResolver ? "takes no" : "needs a"} resolver`;
   throw invalid(
     problem,
-    "Give mode merge a resolver, { merge: resolver(name, …) }, and the others none",
+    "Pass { merge: resolver(name, …) } with mode merge, and with no other mode",
   );
 }
 

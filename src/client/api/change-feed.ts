@@ -1,9 +1,10 @@
 /**
- * What is new in a whole cluster: each member is asked again and again, and answers when it has
- * something to tell (`host/news-board.ts`).
+ * The client side of the cluster's change feed. Each subscription long-polls every member, which
+ * responds when it has new items (see `server/admin/change-feed.ts`).
  *
- * What one member tells comes in its order, and once. Nothing is left out in silence: a gap is told
- * when a member stops answering, and again when it is back and cannot go on where it was.
+ * Items from one member arrive in order and at most once. Loss is always reported: the listener
+ * gets a gap when a member stops responding, and another if the member cannot resume from its last
+ * position.
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
@@ -15,16 +16,16 @@ import { GrammeError } from "../request/gramme-error.ts";
 export interface ChangeFeedListener {
   onItem(item: ChangeFeedItem): void;
   onGap?(): void;
-  /** Nothing comes any more. */
+  /** Called when the subscription ends. */
   onEnd?(): void;
 }
 
 export interface ChangeFeedSource {
-  /** Resolves when every member has answered or failed to, with the way to end it. */
+  /** Resolves, with a function that unsubscribes, once every member has responded or failed. */
   listen(keyPrefix: string, listener: ChangeFeedListener): Promise<() => void>;
 }
 
-/** Each has a question open at every node, beside the requests of the same connection. */
+/** Each subscription has a poll pending at every node, on the connection that requests also use. */
 const SUBSCRIPTIONS_MAX = 512;
 const POLL_TIMEOUT_MS = 3_000;
 const RETRY_DELAY_MS = 250;
@@ -41,8 +42,12 @@ export class ChangeFeedClient implements ChangeFeedSource {
   async listen(keyPrefix: string, listener: ChangeFeedListener): Promise<() => void> {
     if (this.#isClosed) throw closed();
     if (this.#subscriptions.size >= SUBSCRIPTIONS_MAX) {
-      const problem = `${this.#subscriptions.size} watches are open, at most ${SUBSCRIPTIONS_MAX}`;
-      throw new GrammeError("OVERLOADED", problem, { hint: "Watch a common prefix once" });
+      const problem =
+        `${this.#subscriptions.size} watches are open, which is the limit of ` +
+        `${SUBSCRIPTIONS_MAX}`;
+      throw new GrammeError("OVERLOADED", problem, {
+        hint: "Close a watch, or use one watch for a common prefix",
+      });
     }
     const subscription = new Subscription(this.#backend, keyPrefix, listener);
     this.#subscriptions.add(subscription);
@@ -60,14 +65,14 @@ export class ChangeFeedClient implements ChangeFeedSource {
   }
 }
 
-/** How far a member was heard. */
+/** The read position in one member's feed. */
 interface NodeCursor {
   readonly id: NodeId;
   from: number;
   isUnresponsive: boolean;
 }
 
-/** The asking of all members for one listener. */
+/** Polls all members on behalf of one listener. */
 class Subscription {
   readonly #backend: RowBackend;
   readonly #keyPrefix: string;
@@ -100,7 +105,7 @@ class Subscription {
     return members.map(({ id }) => ({ id, from: FROM_NOW, isUnresponsive: false }));
   }
 
-  /** One that was removed is heard to its end. */
+  /** Polls one member. A member that left the layout is polled until it stops responding. */
   async #follow(cursor: NodeCursor): Promise<void> {
     while (!this.#isDone) {
       await this.#poll(cursor);

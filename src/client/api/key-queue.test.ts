@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { KeyQueue } from "./key-queue.ts";
 
-test("the first is inside at once, the others follow in their order", async () => {
+test("key queue: the first caller acquires immediately, and the others follow in order", async () => {
   const queue = new KeyQueue();
   const order: number[] = [];
   assert.equal(queue.acquire("a", undefined, Infinity), undefined);
@@ -18,13 +18,13 @@ test("the first is inside at once, the others follow in their order", async () =
   assert.equal(queue.size, 0);
 });
 
-test("keys do not wait for each other", () => {
+test("key queue: different keys do not block each other", () => {
   const queue = new KeyQueue();
   assert.equal(queue.acquire("a", undefined, Infinity), undefined);
   assert.equal(queue.acquire("b", undefined, Infinity), undefined);
 });
 
-test("whoever gives up waiting is skipped", async () => {
+test("key queue: skips waiters that were aborted or timed out", async () => {
   const queue = new KeyQueue();
   const controller = new AbortController();
   assert.equal(queue.acquire("a", undefined, Infinity), undefined);

@@ -1,10 +1,8 @@
 /**
- * One at a time per key, in the order of arrival.
+ * A first-in, first-out lock per key, which serializes the `update` calls of one store.
  *
- *     enter a ──▶ inside at once          leave a ──▶ the first of those who wait is inside
- *     enter a ──▶ waits; its signal or its deadline may end the waiting
- *
- * Nothing is kept for a key that nobody is inside of or waits for.
+ * A waiter leaves the queue when its signal is aborted or its deadline passes. An unlocked key uses
+ * no memory.
  */
 import { aborted } from "../request/call.ts";
 import type { GrammeError } from "../request/gramme-error.ts";
@@ -15,21 +13,22 @@ interface Waiter {
 }
 
 export class KeyQueue {
-  /** Whoever waits for a key; an empty list says that somebody is inside and nobody waits. */
+  /**
+   * The waiters of each locked key. An empty list means that the key is locked and has no waiters.
+   */
   readonly #waiters: Map<string, Waiter[]> = new Map();
 
   get size(): number {
     return this.#waiters.size;
   }
 
-  /** Whether somebody is inside. */
   isLocked(key: string): boolean {
     return this.#waiters.size > 0 && this.#waiters.has(key);
   }
 
   /**
-   * Undefined when the way is free: then the caller is inside already. `deadlineAt` is an instant,
-   * or Infinity.
+   * Acquires the lock. Returns undefined if it was free, and otherwise a promise that resolves once
+   * it is acquired. `deadlineAt` is a `performance.now()` time, or Infinity.
    */
   acquire(
     key: string,

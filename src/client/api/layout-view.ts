@@ -1,58 +1,72 @@
-/**
- * The layout as plain data, for people and programs that look at it: JSON.stringify shows all of
- * it.
- */
+/** Converts a `Layout` to the plain data that `Store.layout` returns. */
 import { balanceOf } from "../../core/model/ring/balance.ts";
 import { MOVED } from "../../core/model/ring/layout-change.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import { resolveStrategy } from "../../core/model/ring/strategies.ts";
 
+/** The cluster's members and the assignment of partitions to them, as JSON-serializable data. */
 export interface LayoutView {
+  /** The ID of the cluster. */
   readonly clusterId: string;
+  /** The version of the layout. It increases with every change. */
   readonly epoch: number;
-  /** Equal on two nodes exactly when they agree on every owner. */
+  /** A hash that is equal on two nodes exactly when they agree on every partition's owners. */
   readonly fingerprint: string;
-  /** The placement strategy that made it, and the tokens of a node where it has any, else 0. */
+  /** The placement strategy that produced the layout. */
   readonly strategy: string;
+  /** The number of ring tokens per node, or 0 if the strategy does not use tokens. */
   readonly virtualNodes: number;
+  /** The replication factor, N. */
   readonly replicas: number;
+  /** The number of partitions into which keys are hashed. */
   readonly partitionCount: number;
-  /** Ascending by id. */
+  /** The members, sorted by ID. */
   readonly nodes: readonly NodeView[];
-  /** The owners of each partition, home first. */
+  /** The owners of each partition, starting with the preferred coordinator. */
   readonly owners: readonly (readonly string[])[];
-  /** The share of the node that owns most, over the mean: 1 is perfectly even. */
+  /** The largest share of any node divided by the mean share. 1 is perfectly balanced. */
   readonly maxOverMean: number;
-  /** Null while the cluster stays as it is. */
+  /** The layout change in progress, or null if there is none. */
   readonly change: ChangeView | null;
 }
 
-/** On its way to another layout, partition by partition. */
+/** A layout change in progress. Partitions move to the target layout individually. */
 export interface ChangeView {
+  /** The placement strategy of the target layout. */
   readonly strategy: string;
+  /** The number of ring tokens per node in the target layout, or 0. */
   readonly virtualNodes: number;
+  /** The replication factor of the target layout. */
   readonly replicas: number;
-  /** Nodes that are none any more when it is over. */
+  /** The nodes that stop being members when the change completes. */
   readonly leaving: readonly string[];
-  /** The owners of each partition then, home first. */
+  /** The owners of each partition in the target layout, starting with the preferred coordinator. */
   readonly owners: readonly (readonly string[])[];
-  /** Partitions whose owners are those already, and all that there are. */
+  /** The number of partitions that already have their target owners. */
   readonly moved: number;
+  /** The total number of partitions. */
   readonly partitions: number;
-  /** Nothing moves before an operator lets it go on. */
+  /** Whether an operator has paused the change. */
   readonly isPaused: boolean;
 }
 
+/** One member of a {@link LayoutView}. */
 export interface NodeView {
+  /** The ID of the node. */
   readonly id: string;
-  /** Empty where the settings left it to seeds, and nobody has told it. */
+  /**
+   * The node's "host:port". It is empty if it was not configured and has not been discovered yet.
+   */
   readonly address: string;
+  /** The node's relative capacity, which determines its share of partitions. */
   readonly weight: number;
+  /** The node's failure domain, or empty if it has none. */
   readonly zone: string;
-  /** Partitions it owns, and how many of those it is the home of. */
+  /** The number of partitions that the node owns. */
   readonly partitions: number;
+  /** The number of partitions for which the node is the preferred coordinator. */
   readonly preferred: number;
-  /** What it owns over what its weight entitles it to. */
+  /** The node's actual share of partitions divided by the share that its weight calls for. */
   readonly share: number;
 }
 

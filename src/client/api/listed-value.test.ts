@@ -5,9 +5,9 @@ import { GrammeError } from "../request/gramme-error.ts";
 import { readListedValue, type ListedRead, NEVER_SEEN } from "./listed-value.ts";
 import { GONE } from "./scan.ts";
 
-const NOT_ENOUGH = new GrammeError("QUORUM_NOT_MET", "an owner is away");
+const NOT_ENOUGH = new GrammeError("QUORUM_NOT_MET", "a replica is down");
 
-/** Reads find these, one after the other. */
+/** Runs `readListedValue` with reads that return these results in order. */
 async function valueFrom(
   finds: readonly (ListedRead<string> | GrammeError)[],
   options: GetOptions = {},
@@ -21,12 +21,12 @@ async function valueFrom(
   return { value, asked };
 }
 
-test("a listed value: what is found, or known to be deleted, is not asked for again", async () => {
+test("listed value: a value or a tombstone needs no second read", async () => {
   assert.deepEqual(await valueFrom(["v"]), { value: "v", asked: [undefined] });
   assert.deepEqual(await valueFrom([GONE]), { value: GONE, asked: [undefined] });
 });
 
-test("a listed value: of what nobody has heard all owners are asked, until all are there", async () => {
+test("listed value: an unknown key is read from all replicas, with retries while one is down", async () => {
   assert.deepEqual(await valueFrom([NEVER_SEEN, "v"]), { value: "v", asked: [undefined, "all"] });
   const forgotten = await valueFrom([NEVER_SEEN, NEVER_SEEN]);
   assert.equal(forgotten.value, GONE);

@@ -1,24 +1,24 @@
 /**
- * The value of a key that owners have listed, which is there as far as they know.
+ * Reads the value of a key that a scan has listed.
  *
- *     a read finds it ──────────────────────────────▶ the value
- *     or finds that it was deleted ─────────────────▶ gone
- *     nobody who was asked has ever heard of it ────▶ all owners are asked
+ *     the read finds a value ─────────────────────▶ the value
+ *     the read finds a tombstone ─────────────────▶ GONE
+ *     no queried replica has ever seen the key ───▶ read again from all replicas
  *
- * The last happens when others stood in for some owners as it was written: it is on its way home
- * then, and the one owner that has it may not have been among those who were asked.
+ * The last case occurs when fallbacks accepted the write for some replicas. Until the hints are
+ * delivered, only one replica may have the key, and the read may not have queried it.
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import type { GetOptions } from "../request/call-options.ts";
 import { GrammeError } from "../request/gramme-error.ts";
 import { GONE } from "./scan.ts";
 
-export const NEVER_SEEN: unique symbol = Symbol("unheard");
+export const NEVER_SEEN: unique symbol = Symbol("never-seen");
 
-/** What one read has found. */
+/** The result of one read. */
 export type ListedRead<V> = V | typeof GONE | typeof NEVER_SEEN;
 
-/** What waits for an owner that is back is told it within a few seconds. */
+/** The retries span a few seconds, which is enough for hints to reach a recovered replica. */
 const TRIES_MAX = 20;
 const RETRY_DELAY_MS = 250;
 
@@ -26,7 +26,7 @@ export async function readListedValue<V>(
   options: GetOptions,
   read: (options: GetOptions) => Promise<ListedRead<V>>,
 ): Promise<V | typeof GONE> {
-  // Who says how many owners are to be asked wants no more of them.
+  // An explicit read level is respected: the read is not widened to all replicas.
   const hasExplicitLevel = options.r !== undefined || options.consistency !== undefined;
   for (let tries = 1; ; tries++) {
     const seen = await read(options);

@@ -1,13 +1,6 @@
 /**
- * What is in a bucket, handed out as it is found.
- *
- *     for await (const { key, value } of users.scan({ prefix: "a" })) …
- *     const first = users.keys({ limit: 100 });
- *     await first.toArray();                        100 keys, in no order that means anything
- *     users.keys({ cursor: first.cursor });         the others, now or next week
- *
- * Keys come page by page, and each page is asked for when the one before was taken: who stops
- * taking stops the scan.
+ * The iterator behind `Bucket.scan` and `Bucket.keys`. It fetches pages of keys from `KeyPages` on
+ * demand and tracks a resumable cursor.
  */
 import { binaryToBytes, bytesToBinary, fromBinary, toBinary } from "../../core/base/utf8.ts";
 import type { Level } from "../../core/protocol/requests.ts";
@@ -20,32 +13,34 @@ import { checkOptions, type ConsistencyLevel } from "../request/call-options.ts"
 import { GrammeError } from "../request/gramme-error.ts";
 import type { UserKey } from "../request/user-key.ts";
 
+/** Options for {@link Bucket.scan} and {@link Bucket.keys}. */
 export interface ScanOptions {
-  /** Only keys that begin so. */
+  /** Returns only keys that start with this prefix. */
   readonly prefix?: UserKey | undefined;
-  /** Ends after so many. */
+  /** The maximum number of items to return. */
   readonly limit?: number | undefined;
-  /** Goes on where another scan of this bucket has stopped. */
+  /** Resumes from the {@link Scan.cursor} of an earlier scan of this bucket. */
   readonly cursor?: string | undefined;
+  /** Aborts the scan, which then fails with `ABORTED`. */
   readonly signal?: AbortSignal | undefined;
   /**
-   * So many owners of each key must tell theirs. By default they must be so many that no key is
-   * missing.
+   * The number of replicas per partition that must list their keys. By default the scan queries
+   * enough nodes to guarantee that no key is missing. An explicit level gives up that guarantee.
    */
   readonly r?: ConsistencyLevel | undefined;
 }
 
-/** Where scans find the keys. */
+/** The source of a scan's keys. */
 export type ScanPages = Pick<KeyPages, "page" | "cursorAt">;
 
 export interface ScanDeps<Item> {
   readonly pages: ScanPages;
   readonly bucket: string;
-  /** Of a `cas` bucket. */
+  /** Whether the bucket has mode `cas`. */
   readonly isCas: boolean;
-  /** What is handed out of a key that is listed; `GONE` when it is not there any more. */
+  /** Returns the item for a listed key, or `GONE` if the key no longer exists. */
   readonly read: (key: Key) => Promise<Item | typeof GONE>;
-  /** Throws once the store is closed. */
+  /** Throws `CLOSED` if the store is closed. */
   readonly assertOpen: () => void;
 }
 
@@ -59,22 +54,33 @@ const OPTIONS: ReadonlySet<string> = new Set<keyof ScanOptions>([
   "r",
 ]);
 const PAGE_KEYS = 512;
-/** Other callers want some of the cluster too, and values are held until they are taken. */
+/** Kept low, because other callers share the cluster and values stay in memory until consumed. */
 const READ_CONCURRENCY = 16;
 
-/** After this page, or after this key within it. */
+/** A resume position: a page cursor and, optionally, the last key consumed at that cursor. */
 interface ScanCheckpoint {
   readonly cursor: number;
   readonly after?: Key;
 }
 
+/**
+ * A lazy, resumable iterator over a bucket. It fetches the next page only when you have consumed
+ * the previous one, so you stop a scan by no longer iterating.
+ *
+ * @example
+ * ```ts
+ * const page = users.keys({ limit: 100 });
+ * const keys = await page.toArray();
+ * if (page.cursor !== undefined) await users.keys({ cursor: page.cursor }).toArray();
+ * ```
+ */
 export class Scan<Item> implements AsyncIterable<Item> {
   readonly #deps: ScanDeps<Item>;
   readonly #prefix: string;
   readonly #signal: AbortSignal | undefined;
   readonly #r: Level;
   #remaining: number;
-  /** Nothing at the end. */
+  /** Undefined when the scan is complete. */
   #checkpoint: ScanCheckpoint | undefined;
 
   constructor(deps: ScanDeps<Item>, options: ScanOptions) {
@@ -87,7 +93,10 @@ export class Scan<Item> implements AsyncIterable<Item> {
     this.#checkpoint = cursor === undefined ? { cursor: 0 } : parseCursor(cursor, deps.bucket);
   }
 
-  /** Where to go on after what was handed out so far; undefined when that was all. */
+  /**
+   * The position after the last returned item, or undefined if the scan is complete. A cursor does
+   * not expire and works with any client of the same cluster.
+   */
   get cursor(): string | undefined {
     if (this.#checkpoint === undefined) return undefined;
     const { cursor, after } = this.#checkpoint;
@@ -95,7 +104,7 @@ export class Scan<Item> implements AsyncIterable<Item> {
     return `${cursor}.${Buffer.from(userKeyOf(after), "latin1").toString("base64url")}`;
   }
 
-  /** To iterate again is to go on. */
+  /** Yields the remaining items. Iterating again continues from the current position. */
   async *[Symbol.asyncIterator](): AsyncGenerator<Item, void> {
     const { pages, read } = this.#deps;
     while (this.#checkpoint !== undefined && this.#remaining > 0) {
@@ -116,6 +125,7 @@ export class Scan<Item> implements AsyncIterable<Item> {
     }
   }
 
+  /** Collects the remaining items, up to the `limit`, in an array. */
   async toArray(): Promise<Item[]> {
     const items: Item[] = [];
     for await (const item of this) items.push(item);
@@ -132,13 +142,13 @@ export class Scan<Item> implements AsyncIterable<Item> {
       throw error instanceof ScanFailure ? scanError(error) : error;
     });
     if (after === undefined) return fetchPage;
-    // Keys of one hash are at one place, in the order of their bytes.
+    // Keys with the same hash share a cursor and are ordered by their bytes.
     const isRemaining = (key: Key): boolean => key > after || pages.cursorAt(key) !== cursor;
     return { ...fetchPage, keys: fetchPage.keys.filter(isRemaining) };
   }
 }
 
-/** Text where it is, else the bytes: in both forms it is good for a get. */
+/** Returns the key as a string if it is valid UTF-8, and otherwise as bytes. `get` accepts both. */
 export function toUserKey(key: Key): UserKey {
   const binary = userKeyOf(key);
   const text = fromBinary(binary);
@@ -148,16 +158,16 @@ export function toUserKey(key: Key): UserKey {
 export function scanError({ failure }: ScanFailure): GrammeError {
   const { code, detail, needed, got } = failure;
   const problem = `scan failed, needed ${needed}, got ${got}: ${detail}`;
-  const hint = "Go on from its cursor when those nodes are back";
+  const hint = "Resume from the scan's cursor when those nodes are available";
   return new GrammeError(code, problem, { hint, retryable: true, needed, got });
 }
 
-/** For callers without a compiler. */
+/** Validates options at run time, for JavaScript callers. */
 export function checkScanOptions(options: ScanOptions): void {
   const unknown = Object.keys(options).find((name) => !OPTIONS.has(name));
   if (unknown !== undefined) {
-    const hint = `It knows ${[...OPTIONS].join(", ")}`;
-    throw new GrammeError("INVALID_ARGUMENT", `there is no option ${unknown} for it`, { hint });
+    const hint = `Valid options are ${[...OPTIONS].join(", ")}`;
+    throw new GrammeError("INVALID_ARGUMENT", `unknown option ${unknown} for a scan`, { hint });
   }
   const { limit, signal, r } = options;
   checkOptions("get", { signal, r });
@@ -169,8 +179,8 @@ function parseCursor(text: string, bucket: string): ScanCheckpoint {
   const [, number, after] = /^(\d{1,16})(?:\.([A-Za-z0-9_-]+))?$/.exec(text) ?? [];
   const cursor = Number(number);
   if (!Number.isSafeInteger(cursor)) {
-    const hint = "Pass the cursor of another scan as it is, or none";
-    throw new GrammeError("INVALID_ARGUMENT", "this is no cursor", { hint });
+    const hint = "Pass the unmodified cursor of an earlier scan, or omit it";
+    throw new GrammeError("INVALID_ARGUMENT", "cursor is not a valid scan cursor", { hint });
   }
   if (after === undefined) return { cursor };
   return {

@@ -1,31 +1,37 @@
 /**
- * The calls on one key, which a batch and an update are made of, and what they answer. They need no
- * more of a bucket than this.
+ * The single-key operations and their results. `batch` and `update` depend on this interface
+ * instead of on `Bucket`.
  */
 import type { DeleteOptions, GetOptions, PutOptions } from "../request/call-options.ts";
 import type { Context } from "../request/context.ts";
 import type { Receipt } from "../request/receipt.ts";
 import type { UserKey } from "../request/user-key.ts";
 
-/** Everything there is under a key, newest first, and the context that covers it. */
+/** The result of {@link Bucket.getSiblings}. */
 export interface Siblings<V> {
+  /** All concurrent values, newest first. It is empty if the key has no value. */
   readonly values: readonly V[];
+  /** Pass this to `put` or `delete` to replace these values. */
   readonly context: Context;
+  /** How the replicas responded to the read. */
   readonly receipt: Receipt;
 }
 
-/** A put that is held by as many owners as it asked for. */
+/** The result of a put that reached its write quorum. */
 export interface PutResult {
-  /** Covers the new value and all that it replaced: the context for a next put. */
+  /** Covers the new value and the values that it replaced. Pass it to the next put of this key. */
   readonly context: Context;
+  /** How the replicas responded to the write. */
   readonly receipt: Receipt;
-  /** In a `cas` bucket: names the new value. */
+  /** The version of the new value. It is set only in a `cas` bucket. */
   readonly version?: string;
 }
 
-/** A value of a `cas` bucket, and what names it. Also an absent one has a version. */
+/** The result of {@link Bucket.getVersioned}. */
 export interface Versioned<V> {
+  /** The value, or undefined if the key has none. */
   readonly value: V | undefined;
+  /** An opaque token for `ifVersion`. A key without a value also has a version. */
   readonly version: string;
 }
 

@@ -14,7 +14,7 @@ function createStore(backend: ScriptedBackend): Store {
   return new Store({ backend, rows: new ScriptedBackend(() => NOT_FOUND), status: async () => [] });
 }
 
-test("a store is its default bucket, in JSON", async () => {
+test("a store acts as the default bucket, with JSON values", async () => {
   const backend = new ScriptedBackend(() => foundTexts(['{"n":1}']));
   const store = createStore(backend);
   assert.deepEqual(await store.get("k"), { n: 1 });
@@ -22,13 +22,13 @@ test("a store is its default bucket, in JSON", async () => {
   assert.equal(store.name, "default");
 });
 
-test("a bucket without a codec is JSON too", async () => {
+test("a bucket's codec defaults to JSON", async () => {
   const backend = new ScriptedBackend(() => foundTexts(["[1]"]));
   assert.deepEqual(await createStore(backend).bucket<number[]>("lists").get("k"), [1]);
   assert.equal(backend.requests[0]!.key, "lists/k");
 });
 
-test("a bucket may be opened again, by any codec and by one rule", () => {
+test("a bucket can be reopened with any codec, but only with the same mode and resolver", () => {
   const store = createStore(new ScriptedBackend(() => NOT_FOUND));
   const merge = resolver<string>("longest", (siblings) => siblings[0]!);
   store.bucket("a", text, { merge });
@@ -37,26 +37,29 @@ test("a bucket may be opened again, by any codec and by one rule", () => {
   store.bucket("b", bytes, { mode: "overwrite" });
   assert.throws(() => store.bucket("a", text), {
     code: "INVALID_ARGUMENT",
-    message: /bucket a is open as merge by longest and cannot be overwrite too/,
+    message: /bucket a is already open as merge by longest and cannot be opened as overwrite/,
   });
   const other = resolver<string>("shortest", (siblings) => siblings[0]!);
-  assert.throws(() => store.bucket("a", text, { merge: other }), /cannot be merge by shortest/);
+  assert.throws(
+    () => store.bucket("a", text, { merge: other }),
+    /cannot be opened as merge by shortest/,
+  );
   assert.throws(() => store.bucket("default", text, { mode: "siblings" }), /open as overwrite/);
 });
 
-test("a bucket that cannot be is refused by name", () => {
+test("an invalid bucket name or option is named in the error", () => {
   const store = createStore(new ScriptedBackend(() => NOT_FOUND));
   const merge = resolver<string>("longest", (siblings) => siblings[0]!);
   const open = (name: string, options: object): unknown => store.bucket(name, text, options);
   assert.throws(() => open("a/b", {}), /a bucket name may contain only/);
-  assert.throws(() => open("a", { ttl: 1 }), /there is no bucket option ttl/);
-  assert.throws(() => open("a", { mode: "crdt" }), /there is no mode crdt/);
+  assert.throws(() => open("a", { ttl: 1 }), /unknown bucket option ttl/);
+  assert.throws(() => open("a", { mode: "crdt" }), /unknown bucket mode crdt/);
   assert.throws(() => open("a", { mode: "merge" }), /mode merge needs a resolver/);
   assert.throws(() => open("a", { mode: "lww", merge }), /mode lww takes no resolver/);
-  assert.throws(() => resolver("a b", () => 1), /a resolver name has/);
+  assert.throws(() => resolver("a b", () => 1), /a resolver name must have/);
 });
 
-test("close is idempotent, and what comes after it is refused", async () => {
+test("close is idempotent, and later calls fail with CLOSED", async () => {
   const backend = new ScriptedBackend(() => STORED);
   const store = createStore(backend);
   const bucket = store.bucket("texts", text);
@@ -77,7 +80,7 @@ test("close is idempotent, and what comes after it is refused", async () => {
   assert.equal(backend.requests.length, 0);
 });
 
-test("layout is plain data that says who owns what", () => {
+test("layout returns the partition owners as plain data", () => {
   const view = createStore(new ScriptedBackend(() => NOT_FOUND)).layout();
   assert.deepEqual(JSON.parse(JSON.stringify(view)), view);
   assert.equal(view.owners.length, view.partitionCount);

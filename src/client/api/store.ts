@@ -1,8 +1,6 @@
 /**
- * An open store: the buckets of a cluster, who owns what, and how its nodes are.
- *
- * It is the same class whoever stands behind it, a node in this process or sockets to nodes
- * elsewhere: all of the difference is in the `Access` that it is made of.
+ * The `Store` class, which `open` and `connect` return. It is the same for an embedded node and a
+ * remote cluster. Only its `StoreAccess` differs.
  */
 import type { NodeStatus } from "../../core/node/status.ts";
 import type { RowBackend } from "../scan/row-backend.ts";
@@ -11,19 +9,30 @@ import type { Backend } from "../request/backend.ts";
 import type { LayoutView } from "./layout-view.ts";
 import { layoutView } from "./layout-view.ts";
 
-/** The way to the rows of all nodes; closing it again is no error. */
+/** Access to the rows of all nodes. `close` may be called more than once. */
 export interface StoreRows extends RowBackend {
   close(): Promise<void>;
 }
 
-/** What stands behind a store. */
+/** The backend of a store. */
 export interface StoreAccess {
   readonly backend: Backend;
   readonly rows: StoreRows;
-  /** Of the nodes that can be asked: the own one, or all that are reached. */
+  /** Returns the status of the embedded node, or of all reachable nodes for a remote client. */
   status(): Promise<readonly NodeStatus[]>;
 }
 
+/**
+ * An open Gramme store, backed by an embedded node or by connections to a cluster. It acts as the
+ * bucket `default` and opens other buckets with `bucket`.
+ *
+ * @example
+ * ```ts
+ * await using db = await open({ memory: true });
+ * await db.put("greeting", "hello");
+ * const users = db.bucket("users", json<User>());
+ * ```
+ */
 export class Store extends Buckets {
   readonly #access: StoreAccess;
 
@@ -32,15 +41,23 @@ export class Store extends Buckets {
     this.#access = access;
   }
 
+  /**
+   * Closes the store. It rejects new calls, waits a bounded time for pending ones, and releases the
+   * sockets and the embedded node, if any. Calling it again is safe.
+   */
   override async close(): Promise<void> {
     await Promise.all([super.close(), this.#access.rows.close()]);
   }
 
-  /** Who owns what, as this store knows it now. */
+  /** Returns the store's current view of the members and partition owners, without a request. */
   layout(): LayoutView {
     return layoutView(this.#access.backend.layout());
   }
 
+  /**
+   * Returns the status of the embedded node. A remote client returns the status of every member
+   * that responds, and fails with `UNAVAILABLE` if none does.
+   */
   async status(): Promise<readonly NodeStatus[]> {
     this.assertOpen();
     return this.#access.status();

@@ -1,12 +1,12 @@
 /**
- * Read, change, put with the context of the read.
+ * Implements `Bucket.update`: a read-modify-write that passes the read's context to the write.
  *
- *     wait for the turn ─▶ getSiblings ─▶ change ─▶ put │ delete, with the context
- *                               ▲                        │
- *                               └────── start over ──────┘
+ *     lock the key ─▶ getSiblings ─▶ change ─▶ put or delete, with the context
+ *                          ▲                        │
+ *                          └──────── retry ─────────┘
  *
- * What to write and when to start over, `core/caller/update-rounds.ts` decides. After a put whose
- * outcome is unknown the caller is told, and looks before it changes again.
+ * `core/retry/update-retries.ts` selects the write and decides when to retry. `OUTCOME_UNKNOWN` is
+ * reported to the caller, which should read the key before updating it again.
  */
 import { UpdateRetries, writeKindFor } from "../../core/retry/update-retries.ts";
 import type { GetOptions, PutOptions, UpdateOptions } from "../request/call-options.ts";
@@ -19,8 +19,12 @@ import { TimeBudget } from "../request/time-budget.ts";
 import type { UserKey } from "../request/user-key.ts";
 
 /**
- * From what get would show, and all siblings behind it, newest first, to the new value; undefined
- * for none. It may run more than once, so it does nothing else.
+ * The callback of {@link Bucket.update}. It may run more than once, so it must be synchronous and
+ * free of side effects.
+ *
+ * @param current The value that `get` would return.
+ * @param siblings All concurrent values, newest first.
+ * @returns The new value, or undefined to delete the key.
  */
 export type Updater<V> = (current: V | undefined, siblings: readonly V[]) => V | undefined;
 
@@ -29,7 +33,7 @@ export interface UpdateJob<V> {
   readonly queue: KeyQueue;
   readonly fold: (siblings: readonly V[]) => V | undefined;
   readonly change: Updater<V>;
-  /** How often it starts over when others were faster, unless the caller says. */
+  /** The default number of retries after a conflict with another writer. */
   readonly rounds: number;
 }
 
@@ -89,8 +93,8 @@ async function updateOnce<V>(
 
 function asyncUpdaterError(value: Promise<unknown>): GrammeError {
   value.catch(() => undefined);
-  const hint = "Prepare what it needs before the update, or use getSiblings and put";
-  return new GrammeError("INVALID_ARGUMENT", "the change of an update returned a promise", {
+  const hint = "Do asynchronous work before calling update, or use getSiblings and put";
+  return new GrammeError("INVALID_ARGUMENT", "the update callback returned a promise", {
     hint,
   });
 }

@@ -1,9 +1,9 @@
 /**
- * The keys of a bucket that are written, each with what it holds then.
+ * Implements `Bucket.watch` on top of the change feed.
  *
- * Nodes tell only which key it was; the value is read when the program asks for the next event. So
- * events of different nodes need no order, and a program that is slow gets the latest state of a
- * key, once, instead of falling ever further behind.
+ * Nodes report only which key changed, and the value is read when the consumer requests the next
+ * event. Events from different nodes therefore need no ordering, and a slow consumer gets the
+ * latest value of each key once instead of falling further behind.
  */
 import type { Key } from "../../core/model/ring/key.ts";
 import { aborted } from "../request/call.ts";
@@ -13,19 +13,22 @@ import type { ChangeFeedSource } from "./change-feed.ts";
 import { toUserKey } from "./scan.ts";
 import { toFullKey, type UserKey } from "../request/user-key.ts";
 
-/** Those of a get are for each read; the signal ends the watch. */
+/**
+ * Options for {@link Bucket.watch}. Read options apply to each read, and `signal` ends the watch.
+ */
 export interface WatchOptions extends GetOptions {
-  /** Only keys that begin so. */
+  /** Watches only keys that start with this prefix. */
   readonly prefix?: UserKey | undefined;
 }
 
+/** An event of a {@link Watch}: either a changed key or a gap in the notifications. */
 export type WatchEvent<V> =
-  /** The value is what a get shows: undefined of a key that was deleted, and of sets and maps. */
+  /** A key was written. `value` is undefined for a deleted key, a set or a map, as with `get`. */
   | { readonly type: "change"; readonly key: UserKey; readonly value: V | undefined }
-  /** Changes may have been missed: read again what matters. */
+  /** Changes may have been missed. Read the keys that you depend on again. */
   | { readonly type: "gap" };
 
-/** What a watch needs of its bucket. */
+/** The part of a bucket that a watch uses. */
 interface WatchedBucket<V> {
   readonly name: string;
   get(key: UserKey, options: GetOptions): Promise<V | undefined>;
@@ -35,6 +38,12 @@ const GAP = { type: "gap" } as const;
 const CHANGED_MAX = 16_384;
 const READ_CONCURRENCY = 8;
 
+/**
+ * An async iterator over the changes in a bucket. Get one from {@link Bucket.watch}.
+ *
+ * A watch is not a log. Several writes to a key may produce one event, and the same value may be
+ * reported twice. Expiry produces no event.
+ */
 export class Watch<V> implements AsyncIterable<WatchEvent<V>>, Disposable {
   readonly #bucket: WatchedBucket<V>;
   readonly #getOptions: GetOptions;
@@ -44,6 +53,7 @@ export class Watch<V> implements AsyncIterable<WatchEvent<V>>, Disposable {
   #wake: () => void = () => {};
   #stop: () => void = () => {};
 
+  /** Used by {@link Bucket.watch}. Call that method instead. */
   static async start<V>(
     changeFeed: ChangeFeedSource,
     bucket: WatchedBucket<V>,
@@ -72,15 +82,17 @@ export class Watch<V> implements AsyncIterable<WatchEvent<V>>, Disposable {
     this.#getOptions = getOptions;
   }
 
-  /** Ends a loop over it. So do its signal, a `break`, and the closing of the store. */
+  /** Ends the watch and any loop over it. So do its signal, a `break`, and closing the store. */
   close(): void {
     this.#stop();
   }
 
+  /** Closes the watch at the end of a `using` block. */
   [Symbol.dispose](): void {
     this.close();
   }
 
+  /** Yields events until the watch ends. Leaving the loop closes the watch. */
   async *[Symbol.asyncIterator](): AsyncGenerator<WatchEvent<V>, void> {
     try {
       while (!this.#isDone) {

@@ -9,7 +9,7 @@ const key = keyOf("test", "a");
 const put = (bytes: number): ReturnType<typeof clientRequest> =>
   clientRequest({ operation: "put", key, value: new Uint8Array(bytes) });
 
-test("admission: what was let in and is done makes room again", () => {
+test("admission: a completed request frees its capacity", () => {
   const admission = new ClientAdmission({ ...DEFAULT_REMOTE_OPTIONS, inFlightMax: 2 });
   assert.equal(admission.isEmpty, true);
   for (let count = 0; count < 2; count++) {
@@ -26,7 +26,7 @@ test("admission: what was let in and is done makes room again", () => {
   assert.equal(admission.isEmpty, true);
 });
 
-test("admission: bytes count with key and context, and one request always fits", () => {
+test("admission: the size includes key and context, and a sole request always fits", () => {
   const admission = new ClientAdmission({ ...DEFAULT_REMOTE_OPTIONS, inFlightBytesMax: 100 });
   assert.equal(admission.rejection(put(1_000)), undefined);
   admission.add(put(100 - key.length - 1));

@@ -1,14 +1,13 @@
 /**
- * What a client may have open at a time, in requests and in bytes, and what it refuses beyond that
- * (law 7). One request is always let in, however large: a bound that nothing can pass would be no
- * bound but a wall.
+ * Limits a client's pending requests by count and by size, so that its memory use is bounded. The
+ * size limit never applies to a sole request, which could otherwise never be sent.
  */
 import type { Outcome } from "../../core/protocol/outcomes.ts";
 import { failed } from "../../core/protocol/outcomes.ts";
 import type { ClientRequest } from "../../core/protocol/requests.ts";
 import type { RemoteOptions } from "./remote-options.ts";
 
-/** About as long as a full client takes to get some answers. */
+/** Roughly the time that a saturated client needs to receive some responses. */
 export const OVERLOADED_RETRY_MS = 50;
 
 export class ClientAdmission {
@@ -24,23 +23,31 @@ export class ClientAdmission {
     return this.#count === 0;
   }
 
-  /** Why this one cannot be let in now, or undefined. */
+  /** Returns the failure if the request cannot be admitted now, or undefined. */
   rejection(request: ClientRequest): Outcome | undefined {
     const { inFlightMax, inFlightBytesMax, valueBytesMax } = this.#limits;
     const { length } = request.value;
     if (length > valueBytesMax) {
-      const detail = `a value has at most ${valueBytesMax} bytes, got ${length}`;
+      const detail = `the value has ${length} bytes, and the client's valueBytesMax is ${valueBytesMax}`;
       return failed("VALUE_TOO_LARGE", detail, { needed: length, got: valueBytesMax });
     }
     const retryAfterMs = OVERLOADED_RETRY_MS;
     if (this.#count >= inFlightMax) {
       const numbers = { needed: this.#count + 1, got: inFlightMax, retryAfterMs };
-      return failed("OVERLOADED", `${inFlightMax} requests are open in this client`, numbers);
+      return failed(
+        "OVERLOADED",
+        `this client has ${inFlightMax} pending requests (inFlightMax)`,
+        numbers,
+      );
     }
     const bytes = this.#bytes + sizeOf(request);
     if (bytes <= inFlightBytesMax || this.#count === 0) return undefined;
     const numbers = { needed: bytes, got: inFlightBytesMax, retryAfterMs };
-    return failed("OVERLOADED", "the open requests of this client are too large", numbers);
+    return failed(
+      "OVERLOADED",
+      "this client's pending requests would exceed inFlightBytesMax",
+      numbers,
+    );
   }
 
   add(request: ClientRequest): void {

@@ -1,13 +1,13 @@
 /**
- * Questions on one connection, each until it is answered, given up, or the connection ends. What
- * was asked before the other side has greeted is sent once it has.
+ * Tracks the bulk or admin calls on one connection until each gets a response, is abandoned, or
+ * loses the connection. Calls made during the handshake are sent when it completes.
  */
 import type { ByteWriter } from "../../core/base/bytes.ts";
 
-/** How the questions of a kind are written, and their answers read. */
+/** Encodes the requests and decodes the responses of one kind of call. */
 export interface CallCodec<Request, Response> {
   readonly encode: (writer: ByteWriter, id: number, request: Request) => void;
-  /** Undefined when the frame is none of these answers. */
+  /** Returns undefined if the frame is not a response of this kind. */
   readonly decode: (
     kind: number,
     bytes: Uint8Array,
@@ -31,8 +31,8 @@ export class CallTable<Request, Response extends { readonly id: number }> {
   }
 
   /**
-   * Answers the number, to give it up by. Nothing is sent without a writer. The answer is undefined
-   * when the connection ended first.
+   * Registers a call and returns its ID for `abandon`. Without a writer, the call waits for
+   * `sendAll`. `onResponse` receives undefined if the connection is lost first.
    */
   send(
     request: Request,
@@ -53,7 +53,7 @@ export class CallTable<Request, Response extends { readonly id: number }> {
     for (const [id, { request }] of this.#calls) this.#codec.encode(writer, id, request);
   }
 
-  /** False when the frame is none of these answers. */
+  /** Returns false if the frame is not a response of this kind. */
   onFrame(kind: number, bytes: Uint8Array, start: number, end: number): boolean {
     const response = this.#codec.decode(kind, bytes, start, end);
     if (response === undefined) return false;

@@ -1,6 +1,4 @@
-/**
- * No seed led to a cluster: what was tried, and how each try ended.
- */
+/** The error for a client that could not connect through any seed, with the reason for each. */
 export interface ConnectAttempt {
   readonly address: string;
   readonly reason: string;
@@ -8,9 +6,7 @@ export interface ConnectAttempt {
 
 export class ConnectError extends Error {
   override readonly name = "ConnectError";
-  /**
-   * `UNAVAILABLE`, `INVALID_ADDRESS`, or the name by which a node refused us, as `WRONG_CLUSTER`.
-   */
+  /** `UNAVAILABLE`, `INVALID_ADDRESS`, or a handshake rejection code such as `WRONG_CLUSTER`. */
   readonly code: string;
   readonly attempts: readonly ConnectAttempt[];
 

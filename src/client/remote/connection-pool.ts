@@ -1,10 +1,10 @@
 /**
- * The connections of a client, and which of them a key should take.
+ * Holds a client's connections and selects one for each key.
  *
- * Nodes are known by id and dialled by address. The addresses of the layout are the nodes' own
- * words; the seeds are what the user wrote, and may lead to the same nodes by other names. So a
- * connection belongs to whoever answered on it, and a node that is reached by a seed is not dialled
- * a second time.
+ * Nodes are identified by ID and dialed by address. The layout has the addresses that nodes
+ * advertise, while seeds come from the user and may be other names for the same nodes. A connection
+ * is therefore indexed by the node that completed its handshake, so a node that was reached through
+ * a seed is not dialed again.
  */
 import type { Key } from "../../core/model/ring/key.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
@@ -15,9 +15,9 @@ import { Connection } from "./connection.ts";
 import type { LayoutCache } from "./layout-cache.ts";
 
 export interface PoolDelegate extends ConnectionDelegate {
-  /** Nobody has told where a node is. */
+  /** Called when the layout has no usable address for a node. */
   onAddressUnknown(): void;
-  /** It takes much longer than others: from now on it is left alone. */
+  /** Called when the pool starts avoiding a node that is much slower than others. */
   onSlow(connection: Connection): void;
 }
 
@@ -26,9 +26,9 @@ export class ConnectionPool {
   readonly #cache: LayoutCache;
   readonly #seeds: ReadonlySet<string>;
   readonly #byAddress: Map<string, Connection> = new Map();
-  /** To whom the layout's addresses lead, by its own words. */
+  /** Connections to the addresses in the layout, by the node expected there. */
   readonly #named: Map<NodeId, Connection> = new Map();
-  /** Who really answered, from when it is ready to when it is lost. */
+  /** Ready connections, by the node that completed the handshake. */
   readonly #byNode: Map<NodeId, Connection> = new Map();
 
   constructor(seeds: readonly Address[], cache: LayoutCache, delegate: PoolDelegate) {
@@ -39,10 +39,11 @@ export class ConnectionPool {
   }
 
   /**
-   * A connection that takes requests: to the first owner of the key that has one, else to any node.
-   * Owners that would have been better are dialled meanwhile. The avoided one has just failed, and
-   * is taken only when there is no other; so is an owner that is much slower than another, and one
-   * that reaches too few of its peers, when another owner does not.
+   * Returns a ready connection to the key's first connected replica, or else to any node, and
+   * starts dialing the more preferred replicas.
+   *
+   * Slow replicas, and those that recently missed a quorum, are used only if no other replica is
+   * usable. `avoided` has just failed and is the last resort.
    */
   pick(key: Key, avoided: Connection | undefined, now: number): Connection | undefined {
     const owners = this.#cache.ownersOf(key);
@@ -67,7 +68,7 @@ export class ConnectionPool {
     return last;
   }
 
-  /** The connection to a node, ready or not; undefined when nobody has told where it is. */
+  /** Returns the connection to a node, ready or not, or undefined if its address is unknown. */
   connectionTo(node: NodeId): Connection | undefined {
     const connection = this.#byNode.get(node) ?? this.#named.get(node);
     if (connection !== undefined) return connection;
@@ -86,13 +87,13 @@ export class ConnectionPool {
     return undefined;
   }
 
-  /** Tries every address there is: some request has nowhere to go. */
+  /** Dials every known address. It is used when a request has no usable connection. */
   dialAll(): void {
     for (const { id } of this.#cache.layout?.nodes ?? []) this.connectionTo(id)?.connect();
     for (const connection of this.#byAddress.values()) connection.connect();
   }
 
-  /** When the next `dialAll` may do something; undefined while every address is being dialled. */
+  /** The earliest time at which `dialAll` can dial, or undefined if no connection is idle. */
   get retryAt(): number | undefined {
     let earliest: number | undefined = undefined;
     for (const { retryAt } of this.#byAddress.values()) {
@@ -112,7 +113,7 @@ export class ConnectionPool {
     if (node !== undefined && this.#byNode.get(node) === connection) this.#byNode.delete(node);
   }
 
-  /** Forgets the addresses that nobody names any more. What is connected stays, until it is not. */
+  /** Drops idle connections whose address is neither a seed nor in the layout. Open ones remain. */
   onLayout(): void {
     this.#named.clear();
     const named = new Set(this.#cache.layout?.nodes.map(({ address }) => address));

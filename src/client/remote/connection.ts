@@ -1,12 +1,11 @@
 /**
- * A client's connection to one address: dialled when somebody wants it, dialled again when somebody
- * wants it later.
+ * A client's connection to one address, which is dialed and redialed on demand.
  *
- *     idle ──connect──▶ dialling ──greeted──▶ ready ──closed──▶ idle, until retryAt at least
+ *     idle ──connect──▶ dialing ──handshake──▶ ready ──closed──▶ idle, at least until retryAt
  *
- * It keeps no requests and no timers of its own. Whoever sends decides what a loss means for what
- * was sent, and asks `connect` again when it would like to use it; between two failures that is
- * answered with patience (backoff).
+ * It does not track key requests or redial by itself. The sender decides how to handle requests on
+ * a lost connection, and calls `connect` when it needs the connection again. `connect` does nothing
+ * during the backoff after a failure.
  */
 import { utf8Decode } from "../../core/base/utf8.ts";
 import { LAYOUT_REQUEST } from "../../core/cluster/rebalance/messages.ts";
@@ -62,24 +61,24 @@ export interface ConnectionDelegate {
   onReady(connection: Connection, peerHello: HandshakeMessage): void;
   onResponse(connection: Connection, id: number, outcome: Outcome): void;
   onLayout(layout: Layout): void;
-  /** Once for each end of a dial or of a connection that was ready. */
+  /** Called once for each failed dial and each lost connection. */
   onLost(connection: Connection, reason: string): void;
 }
 
-/** Bytes that wait so long without any coming back wait for nobody. */
+/** A connection with unsent bytes is considered dead after receiving nothing for this long. */
 const STUCK_MS = 10_000;
 
-/** A node without its peers is left alone for so long, then tried again, and longer each time. */
+/** A node that misses a quorum is avoided for this long, doubling each time it happens again. */
 const ISOLATED_MS_MIN = 500;
 const ISOLATED_MS_MAX = 8_000;
 
 export class Connection implements FrameHandler, DialDelegate {
   readonly address: Address;
-  /** Who answered there last. */
+  /** The node that completed the latest handshake. */
   node: NodeId | undefined = undefined;
-  /** Why it ended last. */
+  /** The reason for the latest disconnect. */
   lossReason = "not tried yet";
-  /** The name of the refusal, if the last end was one. */
+  /** The code of the latest handshake rejection, until a handshake succeeds. */
   rejectionCode: string | undefined = undefined;
   readonly latencyTracker: LatencyTracker = new LatencyTracker();
   readonly #delegate: ConnectionDelegate;
@@ -104,22 +103,22 @@ export class Connection implements FrameHandler, DialDelegate {
     this.#dialer = new Dialer(delegate.socketEnv, delegate.limits, this);
   }
 
-  /** It was given up by this side: its node may be there, and have too much to do. */
+  /** Whether the client closed the connection after a timeout. The node may just be overloaded. */
   get timedOut(): boolean {
     return this.#timedOut;
   }
 
-  /** Its node was closed in order: what it has not answered has changed nothing. */
+  /** Whether the node shut down gracefully, in which case unanswered requests had no effect. */
   get hasClosed(): boolean {
     return this.#hasClosed;
   }
 
-  /** Its node could not reach enough others lately: another owner may. */
+  /** Whether the node recently missed a quorum. Another replica may reach more peers. */
   get isIsolated(): boolean {
     return performance.now() < this.#isolatedUntil;
   }
 
-  /** A request was answered: did its node reach enough others? */
+  /** Records whether the node reached a quorum for a request. */
   onQuorumResult(isEnough: boolean): void {
     if (isEnough) {
       this.#isolatedMs = ISOLATED_MS_MIN;
@@ -134,20 +133,19 @@ export class Connection implements FrameHandler, DialDelegate {
     return this.#isReady && this.#frames!.isOpen;
   }
 
-  /** Whether its node takes requests. One that is being closed answers those that it has. */
+  /**
+   * Whether the node accepts new requests. A node that is shutting down only finishes pending ones.
+   */
   get isServing(): boolean {
     return this.isReady && !this.#isLeaving;
   }
 
-  /** Its node has said that it is being closed. */
+  /** Records that the node has reported that it is shutting down. */
   onLeaving(): void {
     this.#isLeaving = true;
   }
 
-  /**
-   * When a `connect` would dial: at once, at some instant, or (undefined) not before this dial has
-   * ended.
-   */
+  /** The earliest time at which `connect` dials, or undefined while dialing or connected. */
   get retryAt(): number | undefined {
     return this.#frames === undefined ? this.#dialer.retryAt : undefined;
   }
@@ -160,13 +158,15 @@ export class Connection implements FrameHandler, DialDelegate {
     return this.#frames?.receivedBytes ?? 0;
   }
 
-  /** Dials, unless it is there, under way, or failed a moment ago. */
+  /** Dials, unless the connection is open, being dialed, or backing off. */
   connect(): void {
     if (this.#frames !== undefined || performance.now() < this.#dialer.retryAt) return;
     this.#frames = this.#dialer.dial(this.address);
   }
 
-  /** Only when ready. What cannot be encoded throws, and leaves no trace in the buffer. */
+  /**
+   * Requires a ready connection. If encoding throws, the partial frame is removed from the buffer.
+   */
   send(message: Message): void {
     const writer = this.#frames!.writer;
     const start = writer.length;
@@ -185,8 +185,7 @@ export class Connection implements FrameHandler, DialDelegate {
   }
 
   /**
-   * Connects if need be. Hands over the node's status, or undefined when the connection fails or
-   * ends first.
+   * Requests the node's status, dialing if necessary. The waiter gets undefined on a disconnect.
    */
   requestStatus(waiter: (json: string | undefined) => void): void {
     this.connect();
@@ -196,8 +195,8 @@ export class Connection implements FrameHandler, DialDelegate {
   }
 
   /**
-   * Connects if need be. Answers how to give the question up; the connection may have ended before
-   * it was asked.
+   * Sends a bulk request, dialing if necessary, and returns a function that abandons it. During a
+   * backoff, `onResponse` is called immediately with undefined.
    */
   requestCopy(
     request: BulkRequestBody,
@@ -215,9 +214,9 @@ export class Connection implements FrameHandler, DialDelegate {
   }
 
   /**
-   * A deadline has passed since so many bytes were received. If nothing came after it, the other
-   * side is gone, whatever TCP believes; but while our own bytes still wait to leave, the way may
-   * just be narrow, and it gets more time.
+   * Handles a request timeout. If nothing was received since the request was sent, the peer is
+   * considered dead, regardless of the TCP state. While outbound bytes are still queued, the
+   * network may just be slow, so the connection gets `STUCK_MS` more.
    */
   suspect(receivedBytesBefore: number): void {
     const { receivedBytes } = this;
@@ -229,10 +228,10 @@ export class Connection implements FrameHandler, DialDelegate {
     }
     if (this.outboundBytes > 0 && now - this.#suspectAt < STUCK_MS) return;
     this.#timedOut = true;
-    this.destroy("it fell silent");
+    this.destroy("the node stopped responding");
   }
 
-  /** A dial that is still under way has nothing to say, and is not waited for. */
+  /** Closes gracefully. A dial in progress has nothing to flush and is closed immediately. */
   end(reason: string): void {
     if (this.#isReady) this.#frames?.end(reason);
     else this.#frames?.destroy(reason);
@@ -242,7 +241,7 @@ export class Connection implements FrameHandler, DialDelegate {
     this.#frames?.destroy(reason);
   }
 
-  // The handshake
+  // Handshake callbacks
 
   localHandshake(): HandshakeMessage {
     return this.#delegate.localHandshake();
@@ -272,7 +271,7 @@ export class Connection implements FrameHandler, DialDelegate {
     this.#onLost(reasonOf(failure.rejection));
   }
 
-  // The connection
+  // Frame callbacks
 
   onFrame(kind: number, bytes: Uint8Array, start: number, end: number): boolean {
     if (kind === FRAME_KIND.statusResponse) return this.#onStatus(bytes, start, end);
@@ -287,7 +286,7 @@ export class Connection implements FrameHandler, DialDelegate {
         kind === FRAME_KIND.rejection ? decodeRejection(bytes, start, end) : undefined;
       this.#hasClosed = rejection?.code === CLOSING;
       this.destroy(
-        rejection === undefined ? `a strange frame of kind ${kind}` : reasonOf(rejection),
+        rejection === undefined ? `unexpected frame of kind ${kind}` : reasonOf(rejection),
       );
       return false;
     }
@@ -324,7 +323,7 @@ export class Connection implements FrameHandler, DialDelegate {
   #onStatus(bytes: Uint8Array, start: number, end: number): boolean {
     const document = decodeStatusResponse(bytes, start, end);
     const json = document === undefined ? undefined : utf8Decode(document, 0, document.length);
-    // One answer tells all who asked before it.
+    // One response serves all current waiters.
     for (const waiter of this.#statusWaiters.splice(0)) waiter(json);
     return true;
   }

@@ -4,7 +4,10 @@ import { LatencyTracker } from "./latency-tracker.ts";
 
 const OTHER_MS = 1;
 
-/** As many answers as it takes for the mean, one a millisecond; answers when the last one came. */
+/**
+ * Records enough responses, one per millisecond, to settle the average. Returns the last one's
+ * time.
+ */
 function answered(latencyTracker: LatencyTracker, from: number, elapsedMs: number): number {
   let now = from;
   for (let answers = 0; answers < 100; answers++) {
@@ -15,19 +18,19 @@ function answered(latencyTracker: LatencyTracker, from: number, elapsedMs: numbe
   return now;
 }
 
-/** As a client asks before each request. */
+/** The check that a client makes before each request. */
 function isAvoided(latencyTracker: LatencyTracker, now: number, otherMs = OTHER_MS): boolean {
   return latencyTracker.isSuspect(now) && latencyTracker.isAvoided(now, otherMs);
 }
 
-test("one that takes as long as the others is never in doubt", () => {
+test("latency tracker: a node with normal latency is not suspected", () => {
   const latencyTracker = new LatencyTracker();
   const now = answered(latencyTracker, 1_000, 2);
   assert.equal(latencyTracker.isSuspect(now), false);
   assert.ok(Math.abs(latencyTracker.expectedMs(now) - 2) < 0.01);
 });
 
-test("one that is much slower than another is left alone, if it stays so for a moment", () => {
+test("latency tracker: avoids a much slower node after the confirmation delay", () => {
   const latencyTracker = new LatencyTracker();
   const now = answered(latencyTracker, 1_000, 40);
   assert.equal(isAvoided(latencyTracker, now), false);
@@ -36,7 +39,7 @@ test("one that is much slower than another is left alone, if it stays so for a m
   assert.ok(latencyTracker.isSlow);
 });
 
-test("when the others are as slow, or there are none, nobody is left alone", () => {
+test("latency tracker: does not avoid a node if the others are equally slow or absent", () => {
   for (const otherMs of [12, Infinity]) {
     const latencyTracker = new LatencyTracker();
     const now = answered(latencyTracker, 1_000, 40);
@@ -46,7 +49,7 @@ test("when the others are as slow, or there are none, nobody is left alone", () 
   }
 });
 
-test("one that stands still is left alone after some milliseconds, and not while it is unasked", () => {
+test("latency tracker: avoids a stalled node, but not an idle one", () => {
   const latencyTracker = new LatencyTracker();
   const now = answered(latencyTracker, 1_000, 1);
   assert.equal(isAvoided(latencyTracker, now + 1_000), false);
@@ -56,7 +59,7 @@ test("one that stands still is left alone after some milliseconds, and not while
   assert.equal(isAvoided(latencyTracker, now + 1_021), true);
 });
 
-test("a doubt that answers have removed begins anew", () => {
+test("latency tracker: a response resets the suspicion", () => {
   const latencyTracker = new LatencyTracker();
   const now = answered(latencyTracker, 1_000, 1);
   latencyTracker.onSent(now);
@@ -67,7 +70,7 @@ test("a doubt that answers have removed begins anew", () => {
   assert.equal(isAvoided(latencyTracker, now + 30), false);
 });
 
-test("it is tried with one request, then left alone twice as long; a quick answer brings it back", () => {
+test("latency tracker: probes with one request, doubles the delay, and recovers on a fast response", () => {
   const latencyTracker = new LatencyTracker();
   let now = answered(latencyTracker, 1_000, 40);
   isAvoided(latencyTracker, now);
@@ -76,9 +79,9 @@ test("it is tried with one request, then left alone twice as long; a quick answe
   for (const avoidMs of [500, 1_000, 2_000, 4_000, 8_000, 8_000]) {
     assert.equal(isAvoided(latencyTracker, now + avoidMs - 1), true);
     now += avoidMs;
-    assert.equal(isAvoided(latencyTracker, now), false, `a trial after ${avoidMs} ms`);
+    assert.equal(isAvoided(latencyTracker, now), false, `a probe is allowed after ${avoidMs} ms`);
     latencyTracker.onSent(now);
-    assert.equal(isAvoided(latencyTracker, now), true, "only one");
+    assert.equal(isAvoided(latencyTracker, now), true, "only one probe is allowed");
     latencyTracker.onResponse(now + 40, 40);
     assert.equal(isAvoided(latencyTracker, now + 40), true);
   }
@@ -90,7 +93,7 @@ test("it is tried with one request, then left alone twice as long; a quick answe
   assert.equal(isAvoided(latencyTracker, now + 2), false);
 });
 
-test("what was asked before it was left alone is no trial", () => {
+test("latency tracker: a request sent before the node was avoided is not a probe", () => {
   const latencyTracker = new LatencyTracker();
   let now = answered(latencyTracker, 1_000, 40);
   isAvoided(latencyTracker, now);
@@ -101,7 +104,7 @@ test("what was asked before it was left alone is no trial", () => {
   assert.ok(latencyTracker.isSlow);
 });
 
-test("what is lost or called off is not waited for", () => {
+test("latency tracker: lost and canceled requests no longer count as pending", () => {
   const latencyTracker = new LatencyTracker();
   const now = answered(latencyTracker, 1_000, 1);
   latencyTracker.onSent(now);

@@ -1,45 +1,50 @@
 /**
- * How soon a node answers this client of late, so that one that is much slower than another owner
- * can be left alone.
+ * Tracks a node's recent latency, so that the client can avoid a node that is much slower than
+ * another replica.
  *
- *     expected = the longer of   a mean of the last answers, each a sixteenth of it
- *                                the time since anything came, while something is waited for
+ *     expected = max(moving average of response times, with weight 1/16,
+ *                    time since the last response, while requests are pending)
  *
- * The second is for a node that stands still: it gives no late answers, it gives none. A node that
- * refuses counts with the time after which it would have room, or it would look quick.
+ * The second term detects a stalled node, which produces no samples. A rejection counts with its
+ * `retryAfterMs`, because an overloaded node would otherwise look fast.
  *
- *     well ── slower than another for 10 ms ──▶ left alone for 500 ms … 8 s ──▶ one trial
- *      ▲                                              ▲                           │ │
- *      └────────────── answered like the others ──────┼───────────────────────────┘ │
- *                                                     └──── slow again: twice as long
+ *     healthy ── slower than another for 10 ms ──▶ avoided for 500 ms … 8 s ──▶ one probe
+ *        ▲                                              ▲                         │ │
+ *        └────────────── fast response ─────────────────┼─────────────────────────┘ │
+ *                                                       └── still slow: twice as long
  *
- * So to find out that it is still slow costs one request. Slow is always slower than another: when
- * all are, nobody is left alone.
+ * Checking whether a node is still slow costs one request. Slowness is relative, so no node is
+ * avoided when all are slow.
  */
 import type { Instant } from "../../core/base/instant.ts";
 
-/** Whoever takes longer than this, and so many times as long as another, is slow. */
+/**
+ * A node is slow if its latency exceeds both `SLOW_MS` and `SLOW_FACTOR` times another replica's.
+ */
 const SLOW_MS = 10;
 const SLOW_FACTOR = 4;
-/** After this process stood still, the answers of one node are read before those of the next. */
+/**
+ * After this process pauses, one node's responses are read before another's, so a node can briefly
+ * look slow.
+ */
 const SLOW_CONFIRM_MS = 10;
 const SAMPLE_WEIGHT = 1 / 16;
 const AVOID_MS_MIN = 500;
 const AVOID_MS_MAX = 8_000;
-/** Whoever was well for so long is left alone as shortly as at the first time. */
+/** The avoidance period resets to its minimum after a node has been healthy for this long. */
 const BACKOFF_RESET_MS = 10_000;
 
 export class LatencyTracker {
   #open = 0;
   #meanMs = 0;
-  /** When it last answered, or when the first of those was sent that it has not answered. */
+  /** The time of the last response, or of the first send after an idle period. */
   #lastActivityAt: Instant = 0;
   #suspectedAt: Instant | undefined = undefined;
   #isSlow = false;
   #avoidMs = AVOID_MS_MIN;
   #avoidUntil: Instant = 0;
   #triedAt: Instant = 0;
-  /** What the trial may take. */
+  /** The latency within which the probe must respond. */
   #trialMs = 0;
 
   get isSlow(): boolean {
@@ -50,14 +55,14 @@ export class LatencyTracker {
     return this.#open === 0 ? this.#meanMs : Math.max(this.#meanMs, now - this.#lastActivityAt);
   }
 
-  /** Whether it has to be compared with another one at all. */
+  /** Whether the node is slow enough to be worth comparing with other replicas. */
   isSuspect(now: Instant): boolean {
     if (this.#isSlow || this.expectedMs(now) > SLOW_MS) return true;
     this.#suspectedAt = undefined;
     return false;
   }
 
-  /** Whether this request goes to another one, of which an answer is expected after so long. */
+  /** Whether to route this request to another replica, whose expected latency is `otherMs`. */
   isAvoided(now: Instant, otherMs: number): boolean {
     const thresholdMs = Math.max(SLOW_MS, SLOW_FACTOR * otherMs);
     if (this.#isSlow) return otherMs !== Infinity && !this.#mayTry(now, thresholdMs);
@@ -80,7 +85,9 @@ export class LatencyTracker {
     this.onTimeout(now, elapsedMs);
   }
 
-  /** It has not answered for so long, and is not waited for any more. */
+  /**
+   * Records a request that ended after `elapsedMs`. Responses are recorded through this method too.
+   */
   onTimeout(now: Instant, elapsedMs: number): void {
     this.onAbandoned();
     if (!this.#isSlow) {
@@ -92,12 +99,12 @@ export class LatencyTracker {
     }
   }
 
-  /** Nobody waits for it any more, whatever it would have said. */
+  /** Stops waiting for a request without recording a sample. */
   onAbandoned(): void {
     if (this.#open > 0) this.#open--;
   }
 
-  /** The connection is gone, with all that was waited for. */
+  /** Forgets all pending requests after the connection is lost. */
   onLost(): void {
     this.#open = 0;
   }

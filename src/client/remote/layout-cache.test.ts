@@ -17,7 +17,7 @@ function layoutAt(epoch: number, clusterId = "one", address = `host-${epoch}:1`)
   });
 }
 
-test("layout cache: it knows nothing until it is told, and says that it is behind", () => {
+test("layout cache: starts empty and reports that it is behind", () => {
   const cache = new LayoutCache();
   assert.equal(cache.layout, undefined);
   assert.equal(cache.isBehind(0), true);
@@ -25,7 +25,7 @@ test("layout cache: it knows nothing until it is told, and says that it is behin
   assert.equal(cache.addressOf(nodeId("n1")), undefined);
 });
 
-test("layout cache: a later epoch is adopted; the same, an earlier, or another cluster's is not", () => {
+test("layout cache: adopts only a newer epoch of the same cluster", () => {
   const cache = new LayoutCache();
   assert.equal(cache.adopt(layoutAt(2)), true);
   assert.equal(cache.adopt(layoutAt(2)), false);
@@ -37,7 +37,7 @@ test("layout cache: a later epoch is adopted; the same, an earlier, or another c
   assert.deepEqual([cache.isBehind(3), cache.isBehind(4)], [false, true]);
 });
 
-test("layout cache: of the same layout the addresses are taken, but nobody's ignorance", () => {
+test("layout cache: adopts new addresses at the same epoch, but not empty ones", () => {
   const cache = new LayoutCache();
   const n1 = nodeId("n1");
   assert.equal(cache.adopt(layoutAt(2, "one", "")), true);

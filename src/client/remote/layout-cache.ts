@@ -1,9 +1,9 @@
 /**
- * What a client believes about who owns what, and when it should ask again.
+ * A client's cached copy of the layout.
  *
- * A layout is a value with an epoch, so a cache of it is never half right: it is the newest epoch
- * that a node has told us, or it is behind. That it is behind shows in every greeting and every
- * receipt, and costs at most a forwarded request.
+ * Layouts are immutable and ordered by epoch, so the cache is either current or behind, and never
+ * inconsistent. Handshakes and receipts carry an epoch, which reveals a stale cache. Staleness
+ * costs at most a forwarded request.
  */
 import type { Key } from "../../core/model/ring/key.ts";
 import type { Layout, LayoutNode } from "../../core/model/ring/layout.ts";
@@ -19,8 +19,9 @@ export class LayoutCache {
   }
 
   /**
-   * True when it is news. A node that is behind tells old layouts, and a misled seed those of
-   * another cluster. Of the same layout only where nodes are may be news.
+   * Returns true if the cache changed. It ignores older layouts, which a lagging node can send, and
+   * layouts of another cluster, which a wrong seed can send. At the same epoch, only addresses are
+   * updated.
    */
   adopt(layout: Layout): boolean {
     const current = this.#layout;
@@ -36,17 +37,17 @@ export class LayoutCache {
     return this.#layout === undefined || epoch > this.#layout.epoch;
   }
 
-  /** In order of preference; none while no layout is known. */
+  /** Returns the key's replicas in preference order, or none if no layout is cached. */
   ownersOf(key: Key): readonly NodeId[] {
     return this.#layout === undefined ? NO_OWNERS : this.#layout.ownersOf(key);
   }
 
-  /** Empty when nobody has said it. */
+  /** Returns an empty string if the member's address is unknown. */
   addressOf(node: NodeId): string | undefined {
     return this.#layout?.node(node)?.address;
   }
 
-  /** A node that does not know where another one is does not take it from those who do. */
+  /** Adopts changed addresses. An empty address never replaces a known one. */
   #adoptAddresses(current: Layout, received: Layout): boolean {
     if (current.fingerprint() !== received.fingerprint()) return false;
     const hasMoved = ({ id, address }: LayoutNode): boolean =>

@@ -1,7 +1,7 @@
 /**
- * The way to the rows of all nodes for a program that is one of them: its own are read here, the
- * others are asked as any client asks. That takes connections of its own, so that lists of keys do
- * not stand in the way of what members say to each other. They are made when they are needed first.
+ * Gives an embedded node access to the rows of all members, for scans and watches. It reads local
+ * rows directly and queries other members as a client. It opens separate connections on first use,
+ * so that key listings do not delay replication traffic.
  */
 import type { CallFailure } from "../../core/retry/call-outcome.ts";
 import { unavailable } from "../../core/retry/call-outcome.ts";
@@ -15,12 +15,12 @@ import { RemoteClient } from "./remote-client.ts";
 import type { StoreRows } from "../api/store.ts";
 import type { SocketEnv } from "../../net/tcp/batching-socket.ts";
 
-/** The node in this process: `RunningNode`. */
+/** The part of `RunningNode` that this module uses. */
 export interface LocalNodeRows {
   readonly host: { readonly id: NodeId };
-  /** It shows others its own certificate. */
+  /** Provides the node's certificate for connections to other members. */
   readonly socketEnv?: SocketEnv;
-  /** With addresses that can be dialled. */
+  /** Returns the layout with dialable addresses. */
   layout(): Layout;
   handleBulkRequest(
     request: BulkRequest,
@@ -56,7 +56,7 @@ export class MemberRows implements StoreRows {
     }
   }
 
-  /** How another member is. */
+  /** Returns the status of another member. */
   async status(node: NodeId, timeoutMs: number): Promise<NodeStatus | CallFailure> {
     try {
       return await (await this.#connected(timeoutMs)).status(node);
@@ -78,10 +78,10 @@ export class MemberRows implements StoreRows {
   ): Promise<BulkResponse | CallFailure> {
     const answer = await withTimeout<BulkResponse>(timeoutMs, (settle) => {
       this.#local.handleBulkRequest({ ...request, id: 0 }, { respond: settle });
-      // An answer that nobody waits for any more settles nothing.
+      // Nothing needs to be canceled: a late response is ignored.
       return () => {};
     });
-    return answer ?? unavailable(`no answer within ${timeoutMs} ms`);
+    return answer ?? unavailable(`no response within ${timeoutMs} ms`);
   }
 
   #connected(connectTimeoutMs: number): Promise<RemoteClient> {
@@ -92,7 +92,7 @@ export class MemberRows implements StoreRows {
     const options = { clusterId, connectTimeoutMs };
     const connecting = RemoteClient.connect(addresses, options, this.#local.socketEnv?.security);
     this.#peers = connecting;
-    // The next one tries again.
+    // After a failure, the next call connects again.
     connecting.catch(() => (this.#peers = undefined));
     return connecting;
   }

@@ -1,17 +1,16 @@
 /**
- * A cluster elsewhere, as a door: it knows the layout and sends each request straight to a node
- * that owns the key.
+ * The `Backend` for a remote cluster. It caches the layout and sends each request directly to a
+ * replica of the key.
  *
- *     submit ─▶ the first owner that is connected, home first; else any node; else wait for one
- *     answer ─▶ settle; refused for an old layout: ask for the new one and send it again
- *     loss   ─▶ a read goes elsewhere; of a write nobody knows whether it happened: we say so,
- *               unless its node was closed in order: that has answered whatever it had begun
- *     slow   ─▶ a read goes elsewhere; a write waits
+ *     submit     ─▶ the first connected replica; else any node; else wait for a connection
+ *     response   ─▶ settle; if the layout was stale, fetch the new one and resend
+ *     disconnect ─▶ resend reads; writes fail with OUTCOME_UNKNOWN, unless the node shut
+ *                   down gracefully and so responded to every write that it had started
+ *     slow node  ─▶ reroute reads; writes keep waiting
  *
- * Connections are dialled when a request would like to use them; until then it takes what is there,
- * and the node that it reaches sends it on. Only a read, or what was refused without effect, is
- * ever sent again, and only a few times: to repeat a write whose answer was lost is for the caller,
- * who knows what the write means.
+ * Connections are dialed on demand. Until one is ready, requests use any connected node, which
+ * forwards them. Only reads and requests that had no effect are resent, a limited number of times.
+ * Retrying a write with a lost response is left to the caller, which knows whether that is safe.
  */
 import { assert } from "../../core/base/assert.ts";
 import { type DeadlineTarget, Deadline } from "../../core/base/deadlines.ts";
@@ -48,7 +47,7 @@ import { type RemoteOptions, DEFAULT_REMOTE_OPTIONS } from "./remote-options.ts"
 import { CLIENT_CLOSED, type PendingRequest, RequestTable } from "./request-table.ts";
 import { withTimeout } from "./with-timeout.ts";
 
-/** A node that is down fails again and again, and moves seldom. */
+/** Limits address lookups, because a down node fails repeatedly but rarely changes its address. */
 const ADDRESS_REFRESH_INTERVAL_MS = 1_000;
 
 export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget, TickTask {
@@ -64,7 +63,7 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget, Tick
   #closing: Promise<void> | undefined = undefined;
   #addressesRequestedAt = Number.NEGATIVE_INFINITY;
 
-  /** Resolves when a seed has told the layout. Rejects with a ConnectError when none does. */
+  /** Resolves when a seed has returned the layout. Rejects with a ConnectError if none does. */
   static async connect(
     addresses: readonly string[],
     options: Partial<RemoteOptions> = {},
@@ -88,7 +87,7 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget, Tick
 
   layout(): Layout {
     const { layout } = this.#cache;
-    assert(layout !== undefined, "a client is handed out when it has a layout");
+    assert(layout !== undefined, "a connected client must have a layout");
     return layout;
   }
 
@@ -107,25 +106,26 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget, Tick
     this.#requests.cancel(id);
   }
 
-  /** How a node is; without an id, any. A node that cannot be asked is an outcome like others. */
+  /** Returns the status of a node, or of any connected node if `node` is undefined. */
   async status(node?: NodeId): Promise<NodeStatus | CallFailure> {
     const connection = node === undefined ? this.#pool.anyReady() : this.#pool.connectionTo(node);
-    if (connection === undefined) return unavailable(`no way to ${node ?? "any node"} is known`);
+    if (connection === undefined)
+      return unavailable(`no known address or connection for ${node ?? "any node"}`);
     const json = await this.#statusJson(connection);
     if (json !== undefined) return JSON.parse(json) as NodeStatus;
     const isOpen = connection.retryAt === undefined;
-    const reason = isOpen ? "no answer in time" : connection.lossReason;
+    const reason = isOpen ? "no response in time" : connection.lossReason;
     return unavailable(`${formatAddress(connection.address)}: ${reason}`);
   }
 
-  /** What a backup reads and a restore writes, from and to one node. */
+  /** Sends a bulk request to one node. Scans, watches, backups and restores use it. */
   async copy(
     node: NodeId,
     request: BulkRequestBody,
     timeoutMs: number,
   ): Promise<BulkResponse | CallFailure> {
     const connection = this.#pool.connectionTo(node);
-    if (connection === undefined) return unavailable(`no way to ${node} is known`);
+    if (connection === undefined) return unavailable(`no known address for ${node}`);
     const response = await withTimeout<BulkResponse>(timeoutMs, (settle) =>
       connection.requestCopy(request, settle),
     );
@@ -148,7 +148,8 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget, Tick
     timeoutMs: number,
   ): Promise<AdminResult<Method> | CallFailure> {
     const connection = node === undefined ? this.#pool.anyReady() : this.#pool.connectionTo(node);
-    if (connection === undefined) return unavailable(`no way to ${node ?? "any node"} is known`);
+    if (connection === undefined)
+      return unavailable(`no known address or connection for ${node ?? "any node"}`);
     const response = await withTimeout<AdminFrame>(timeoutMs, (settle) =>
       connection.requestAdmin({ method, json: JSON.stringify(params) }, settle),
     );
@@ -166,11 +167,11 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget, Tick
     return this.#closing;
   }
 
-  // What connections report
+  // Connection callbacks
 
   localHandshake(): HandshakeMessage {
     const { layout } = this.#cache;
-    // Once it is known, an address that moved to another cluster is refused.
+    // Once the cluster ID is known, an address that now belongs to another cluster is rejected.
     const localHandshake = clientHandshake(layout?.clusterId ?? this.limits.clusterId);
     if (layout === undefined) return localHandshake;
     return {
@@ -189,7 +190,7 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget, Tick
 
   onResponse(connection: Connection, id: number, outcome: Outcome): void {
     const pending = this.#requests.get(id);
-    // What was sent elsewhere since is answered there.
+    // Ignore the response if the request has completed or was resent on another connection.
     if (pending?.connection !== connection) return;
     this.#recordLatency(connection, pending, outcome);
     const isRejected = outcome.kind === "failed" && outcome.code === "OVERLOADED";
@@ -219,7 +220,7 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget, Tick
     this.#dispatchWaiting();
   }
 
-  /** Where a node is that cannot be found, others may know by now. */
+  /** Refreshes the layout, because other nodes may know the missing node's current address. */
   onAddressUnknown(): void {
     const now = performance.now();
     if (now < this.#addressesRequestedAt + ADDRESS_REFRESH_INTERVAL_MS) return;
@@ -227,7 +228,7 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget, Tick
     this.#pool.anyReady()?.requestLayout();
   }
 
-  /** In the middle of sending: what follows waits until that is done. */
+  /** Called during dispatch, so rerouting is deferred to the end of the tick. */
   onSlow(connection: Connection): void {
     this.#newlySlow.push(connection);
   }
@@ -245,7 +246,7 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget, Tick
 
   // Deadlines
 
-  /** Some requests have nowhere to go: time to dial again. */
+  /** Redials for the requests that are waiting for a connection. */
   onDeadline(): void {
     this.#dispatchWaiting();
   }
@@ -255,7 +256,7 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget, Tick
     this.#requests.onTickEnd();
   }
 
-  /** One that refuses says itself how long it would take. */
+  /** A rejection counts with its `retryAfterMs`, so that an overloaded node does not look fast. */
   #recordLatency(
     { latencyTracker }: Connection,
     { sentAt }: PendingRequest,
@@ -282,7 +283,7 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget, Tick
     });
   }
 
-  /** All seeds have been tried and none is left: waiting longer would not help. */
+  /** Fails the connection attempt early once every seed has failed. */
   #checkStart(): void {
     for (const { retryAt } of this.#pool.values()) if (retryAt === undefined) return;
     this.#onStart?.(this.#connectError());
@@ -290,7 +291,7 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget, Tick
 
   #connectError(): ConnectError {
     const attempts = [...this.#pool.values()].map(({ address, lossReason, retryAt }) => {
-      const reason = retryAt === undefined ? "no answer in time" : lossReason;
+      const reason = retryAt === undefined ? "no response in time" : lossReason;
       return { address: formatAddress(address), reason };
     });
     const rejected = [...this.#pool.values()].find(
@@ -310,7 +311,7 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget, Tick
     const { inFlightBytesMax } = this.limits;
     if (connection.outboundBytes >= inFlightBytesMax) {
       const numbers = { needed: 1, got: 0, retryAfterMs: OVERLOADED_RETRY_MS };
-      const detail = "the node does not take what waits for it";
+      const detail = "the node is not reading requests fast enough";
       return this.#requests.fail(pending, failed("OVERLOADED", detail, numbers));
     }
     const timeoutMs = Math.max(1, Math.round(pending.respondBy - now));
@@ -325,7 +326,7 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget, Tick
     if (this.#requests.waitingCount === 1) this.#dialForWaiting();
   }
 
-  /** Reads that wait for nodes that are slow. */
+  /** Resends the reads that are pending at slow nodes. */
   #rerouteReads(slow: readonly Connection[]): void {
     const now = performance.now();
     for (const pending of this.#requests.values()) {
@@ -373,22 +374,20 @@ function onRequestTimeout(pending: PendingRequest, connection: Connection): void
 function parseSeed(text: string): Address {
   const address = parseAddress(text);
   if (!("problem" in address) && address.port > 0) return address;
-  const reason = "problem" in address ? address.problem : "port 0 cannot be dialled";
+  const reason = "problem" in address ? address.problem : "cannot connect to port 0";
   throw new ConnectError("INVALID_ADDRESS", [{ address: text, reason }]);
 }
 
 function noResponse(connection: Connection, timeoutMs: number): CallFailure {
   const isOpen = connection.retryAt === undefined;
-  const reason = isOpen ? `no answer within ${timeoutMs} ms` : connection.lossReason;
+  const reason = isOpen ? `no response within ${timeoutMs} ms` : connection.lossReason;
   return unavailable(`${formatAddress(connection.address)}: ${reason}`);
 }
 
 /**
- * TLS for a client, loaded only where it is asked for: a command that lives for a moment should not
- * wait for what it does not use.
+ * Sets up TLS. The modules are loaded on demand, which keeps short-lived commands without TLS fast.
+ * Rejects with `INVALID_ARGUMENT` if a file is unusable.
  */
-
-/** Rejects with INVALID_ARGUMENT for a file that cannot be used. */
 async function clientSecurity(files: TlsFiles): Promise<TransportSecurity> {
   const { Credentials, CredentialsError } = await import("../../net/tls/credentials.ts");
   const { TlsSecurity } = await import("../../net/tls/tls-security.ts");
@@ -396,7 +395,7 @@ async function clientSecurity(files: TlsFiles): Promise<TransportSecurity> {
     return new TlsSecurity(new Credentials(files), {});
   } catch (error) {
     if (!(error instanceof CredentialsError)) throw error;
-    const hint = "gramme certs client makes one: see docs/reference/security.md";
+    const hint = "Create a certificate with gramme certs client (see docs/reference/security.md)";
     const { message } = error;
     throw new GrammeError("INVALID_ARGUMENT", `tls.${error.field}: ${message}`, {
       hint,

@@ -1,34 +1,38 @@
-/**
- * What a remote client may spend and how long it waits: default and unit. The bounds are checked
- * where the public API takes them from a user.
- */
+/** The options of a remote client, with their defaults and validation. */
 import type { TlsFiles } from "../../net/tls/credentials.ts";
 import { GrammeError } from "../request/gramme-error.ts";
 
+/** Options for {@link connect} and `open({ cluster })`. Each one can be omitted. */
 export interface RemoteOptions {
   /**
-   * Paths of PEM files: `ca` for whom to believe, and a certificate of its own with its key, unless
-   * the nodes let in anybody. Without it connections are plain TCP.
+   * Enables TLS. `cert` and `key` are required unless the nodes accept clients without a
+   * certificate. The default is plain TCP.
    */
   readonly tls?: TlsFiles;
-  /** Empty for whatever cluster the seeds are of. */
+  /** The expected cluster ID. The default, an empty string, accepts the cluster of the seeds. */
   readonly clusterId: string;
-  /** For the seeds to tell the layout, and for a node to tell its status. */
+  /** The time limit for the initial connection and for status requests. The default is 5,000. */
   readonly connectTimeoutMs: number;
-  /** From a dial to the greeting that answers it. */
+  /** The time limit for one dial and its handshake. The default is 5,000. */
   readonly handshakeTimeoutMs: number;
-  /** For a request that does not say. */
+  /** The time limit for each attempt of a call without `timeoutMs`. The default is 1,000. */
   readonly requestTimeoutMs: number;
-  /** Requests that may be open at a time, and the bytes of their keys, values and contexts. */
+  /**
+   * The maximum number of pending requests, beyond which calls fail with `OVERLOADED`. The default
+   * is 65,536.
+   */
   readonly inFlightMax: number;
+  /** The maximum total size of pending keys, values and contexts. The default is 256 MiB. */
   readonly inFlightBytesMax: number;
+  /** The largest value that the client sends. The default is 16 MiB. Nodes have their own limit. */
   readonly valueBytesMax: number;
-  /** The longest answer: all siblings of a value travel in one. */
+  /** The largest response, which includes all siblings of a key. The default is 256 MiB. */
   readonly frameBytesMax: number;
-  /** Between two dials of one address: the shortest and the longest wait. */
+  /** The initial backoff before redialing an address. The default is 50. */
   readonly reconnectDelayMsMin: number;
+  /** The maximum backoff before redialing an address. The default is 1,000. */
   readonly reconnectDelayMsMax: number;
-  /** How long `close` waits for the requests that are open. */
+  /** The time that `close` waits for pending requests. The default is 5,000. */
   readonly drainMs: number;
 }
 
@@ -48,10 +52,7 @@ export const DEFAULT_REMOTE_OPTIONS: RemoteOptions = {
   drainMs: 5_000,
 };
 
-/**
- * What a user may set for a remote client, and between which bounds. An unknown or impossible
- * setting is refused by name.
- */
+/** The inclusive range of a numeric option. */
 
 interface Bound {
   readonly min: number;
@@ -74,7 +75,7 @@ const BOUNDS: { readonly [Field in Exclude<keyof RemoteOptions, "clusterId" | "t
   drainMs: { min: 0, max: 600_000 },
 };
 
-/** Throws for the first setting that cannot be. */
+/** Throws `INVALID_ARGUMENT` for the first unknown or invalid option. */
 export function checkRemoteOptions(options: Partial<RemoteOptions>): void {
   for (const [field, value] of Object.entries(options)) {
     if (field === "clusterId") checkClusterId(value);
@@ -88,13 +89,13 @@ function checkNumber(field: keyof typeof BOUNDS, value: unknown): void {
   const { min, max } = BOUNDS[field];
   if (Number.isInteger(value) && (value as number) >= min && (value as number) <= max) return;
   const problem = `${field} must be an integer from ${min} to ${max}, got ${String(value)}`;
-  throw new GrammeError("INVALID_ARGUMENT", problem, { hint: "Leave it out for the default" });
+  throw new GrammeError("INVALID_ARGUMENT", problem, { hint: "Omit it to use the default" });
 }
 
 function checkClusterId(value: unknown): void {
   if (typeof value === "string" && CLUSTER_ID.test(value)) return;
   const problem = "clusterId must have at most 64 characters of A-Z a-z 0-9 . _ -";
-  throw new GrammeError("INVALID_ARGUMENT", problem, { hint: "Leave it out to take any cluster" });
+  throw new GrammeError("INVALID_ARGUMENT", problem, { hint: "Omit it to accept any cluster" });
 }
 
 function checkTls(value: unknown): void {
@@ -105,12 +106,13 @@ function checkTls(value: unknown): void {
   const { cert, key, ca } = Object.fromEntries(paths) as Record<string, unknown>;
   const isComplete = ca !== undefined && (cert === undefined) === (key === undefined);
   if (value === undefined || (isKnown && isComplete)) return;
-  const problem = "tls needs the path of a PEM file in ca, and in cert and key or in neither";
-  const hint = 'Write it like { ca: "ca.crt", cert: "client-app.crt", key: "client-app.key" }';
+  const problem =
+    "tls needs the path of a PEM file in ca, and either both or neither of cert and key";
+  const hint = 'For example: { ca: "ca.crt", cert: "client-app.crt", key: "client-app.key" }';
   throw new GrammeError("INVALID_ARGUMENT", problem, { hint });
 }
 
 function unknownSetting(field: string): GrammeError {
-  const hint = `Known are clusterId, tls, ${Object.keys(BOUNDS).join(", ")}`;
-  return new GrammeError("INVALID_ARGUMENT", `there is no setting ${field} of a client`, { hint });
+  const hint = `Valid options are clusterId, tls, ${Object.keys(BOUNDS).join(", ")}`;
+  return new GrammeError("INVALID_ARGUMENT", `unknown client option ${field}`, { hint });
 }

@@ -228,9 +228,9 @@ export class RequestTable<Route = undefined> implements TickTask {
     const { connection, request } = pending;
     const waitedMs = request.timeoutMs || this.#limits.requestTimeoutMs;
     if (connection === undefined) {
-      return this.fail(pending, unavailable(`no node took the request within ${waitedMs} ms`));
+      return this.fail(pending, unavailable(`no node accepted the request within ${waitedMs} ms`));
     }
-    const detail = `${nameOf(connection)} did not answer within ${waitedMs} ms`;
+    const detail = `${nameOf(connection)} did not respond within ${waitedMs} ms`;
     this.fail(pending, lostResponse(pending.isRead, detail));
     this.#onTimeout?.(pending, connection);
   }

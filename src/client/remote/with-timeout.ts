@@ -1,10 +1,10 @@
 /**
- * A question to one node, with a time limit: of the operator's tools and of backups, which ask
- * seldom enough for a timer and a promise each.
+ * Adds a timeout to a bulk or admin call. These calls are rare enough to afford a timer and a
+ * promise each.
  */
 /**
- * Undefined when the connection ends, or the time is over, first. `question` answers how to give it
- * up.
+ * Resolves with undefined on a timeout or a lost connection. `request` starts the call and returns
+ * a function that abandons it.
  */
 export function withTimeout<Response>(
   timeoutMs: number,

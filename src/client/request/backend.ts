@@ -1,10 +1,10 @@
 /**
- * The one way to what is stored, whoever stands behind it: a node in this process, sockets to nodes
- * elsewhere, or an overlay without any layout.
+ * The interface between the public API and the component that executes requests: an embedded node,
+ * a remote client or an overlay.
  *
- * A request goes in with the function that settles it. No promise is made here: the public API
- * makes one for each request of its user, and a program that wants none pays for none. Everything
- * that can go wrong with a connection arrives as an outcome; a door never throws for it.
+ * It uses callbacks, so that callers that need no promise do not pay for one. The public API
+ * creates one promise per call. A backend reports connection failures as outcomes and never throws
+ * for them.
  */
 import type { CallOutcome } from "../../core/retry/call-outcome.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
@@ -14,21 +14,20 @@ export type OutcomeCallback = (outcome: CallOutcome) => void;
 
 export interface RequestBackend {
   /**
-   * Starts a request and answers its number. `request.id` is ignored, the number is the door's own.
-   * `settle` is called exactly once and never inside this call, or not at all after `cancel`; what
-   * it throws is nobody's to catch.
+   * Starts a request and returns an ID that the backend assigns; `request.id` is ignored. `settle`
+   * is called exactly once, and never synchronously, unless the request is canceled. An error
+   * thrown by `settle` becomes an uncaught exception.
    */
   submit(request: ClientRequest, settle: OutcomeCallback): number;
   /**
-   * Forgets who waits. A write that is on its way may still take effect. An unknown number is no
-   * error.
+   * Drops the request's callback. A write in flight may still take effect. Unknown IDs are ignored.
    */
   cancel(id: number): void;
-  /** Waits a bounded time for open requests, then ends; whatever is still open settles. */
+  /** Waits a bounded time for pending requests, and then settles the rest and shuts down. */
   close(): Promise<void>;
 }
 
-/** Into a cluster, which has a layout. */
+/** A backend for a cluster, which unlike an overlay has a layout. */
 export interface Backend extends RequestBackend {
   layout(): Layout;
 }

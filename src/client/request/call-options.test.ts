@@ -2,24 +2,24 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { checkOptions, readLevel, requestTimeoutMs, writeLevel } from "./call-options.ts";
 
-test("no options are fine, and so are undefined ones", () => {
+test("missing and undefined options are accepted", () => {
   assert.deepEqual(checkOptions("get", undefined), {});
   checkOptions("delete", { signal: undefined, timeoutMs: undefined, r: undefined, w: undefined });
 });
 
-test("an option that does not exist is refused by name", () => {
+test("an unknown option is named in the error", () => {
   assert.throws(() => checkOptions("get", { timeout: 5 } as never), {
     code: "INVALID_ARGUMENT",
     message:
-      "INVALID_ARGUMENT: there is no option timeout for a get. " +
-      "A get knows signal, timeoutMs, retries, consistency, session, traceparent, r, pr.",
+      "INVALID_ARGUMENT: unknown option timeout for get. Valid options are signal, " +
+      "timeoutMs, retries, consistency, session, traceparent, r, pr.",
   });
-  assert.throws(() => checkOptions("get", { w: 1 }), /no option w for a get/);
-  assert.throws(() => checkOptions("put", { r: 1 }), /no option r for a put/);
-  assert.throws(() => checkOptions("update", { context: {} as never }), /no option context/);
+  assert.throws(() => checkOptions("get", { w: 1 }), /unknown option w for get/);
+  assert.throws(() => checkOptions("put", { r: 1 }), /unknown option r for put/);
+  assert.throws(() => checkOptions("update", { context: {} as never }), /unknown option context/);
 });
 
-test("what cannot be is refused with what was given", () => {
+test("the error for an invalid option includes its value", () => {
   const table: readonly [object, RegExp][] = [
     [{ timeoutMs: 0 }, /timeoutMs must be above 0 .*, got 0/],
     [{ timeoutMs: NaN }, /timeoutMs .*, got NaN/],
@@ -40,7 +40,7 @@ test("what cannot be is refused with what was given", () => {
   }
 });
 
-test("consistency stands for r and w, where they do not stand for themselves", () => {
+test("consistency sets r and w unless they are explicit", () => {
   assert.equal(readLevel({}), "default");
   assert.equal(writeLevel({}), "default");
   assert.equal(readLevel({ consistency: "all" }), "all");
@@ -48,7 +48,7 @@ test("consistency stands for r and w, where they do not stand for themselves", (
   assert.equal(readLevel({ consistency: "all", w: 2 }), "all");
 });
 
-test("a request has whole milliseconds, and none for no limit", () => {
+test("the request timeout is rounded up to whole milliseconds, and is 0 by default", () => {
   assert.equal(requestTimeoutMs({}), 0);
   assert.equal(requestTimeoutMs({ timeoutMs: 0.2 }), 1);
   assert.equal(requestTimeoutMs({ timeoutMs: 250 }), 250);

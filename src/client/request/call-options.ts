@@ -1,8 +1,8 @@
 /**
- * What every call may say beside its key and value, and what follows from it for the request.
+ * The per-call options of the public API, and their validation.
  *
- * All of it is optional, comes last, and concerns this one call. An option that does not exist or
- * cannot be is refused by name: one that silently does nothing is the dearest kind of mistake.
+ * Unknown and invalid options are rejected by name, because a silently ignored option is an
+ * expensive bug to find.
  */
 import { type ClientRequest, type Level, TTL_MS_MAX } from "../../core/protocol/requests.ts";
 import type { Context } from "./context.ts";
@@ -10,73 +10,91 @@ import { kindOf } from "./codec.ts";
 import { GrammeError } from "./gramme-error.ts";
 import { isTraceparent } from "../../core/base/trace-context.ts";
 
-/** So many owners, or a word that means a number of them. */
+/** A number of replicas: an integer from 1 to 16, `"one"`, `"quorum"` (a majority) or `"all"`. */
 export type ConsistencyLevel = number | "one" | "quorum" | "all";
 
+/** Options that every request accepts. They apply to one call only. */
 export interface CallOptions {
-  /** Aborts waiting. A write that has left may still be stored. */
+  /** Aborts the call with `ABORTED`. A write that was already sent may still be stored. */
   readonly signal?: AbortSignal | undefined;
   /**
-   * For the whole call, retries included. Without it every try has the time that the nodes'
-   * settings give it.
+   * The time limit in milliseconds for the whole call, including retries, at most 600,000. By
+   * default each attempt gets the request timeout of the client or the embedded node.
    */
   readonly timeoutMs?: number | undefined;
-  /** How often to try again after a failure where that is right. */
+  /**
+   * The maximum number of retries after a failure that is safe to retry, from 0 to 100. The default
+   * is 1. It also limits how often `update` restarts after a conflict, where the default in a `cas`
+   * bucket is 100.
+   */
   readonly retries?: number | undefined;
-  /** Sets r and w, where they are not set themselves. */
+  /** Sets both `r` and `w`. An explicit `r` or `w` takes precedence. */
   readonly consistency?: "one" | "quorum" | "all" | undefined;
   /**
-   * What a read or write of a session has shown, every later read of a session shows, whoever makes
-   * it: a majority of the owners at least, no stand-ins, and a read that waits until a majority
-   * holds what it returns.
+   * Guarantees that a session read sees every value that an earlier session read returned or an
+   * earlier session write stored, from any client. The call needs a majority of the primary
+   * replicas, and a read waits until a majority has stored its result.
    */
   readonly session?: boolean | undefined;
-  /** The W3C trace that it is part of; by default that of the active span of OpenTelemetry. */
+  /** The W3C `traceparent` header of the call. The default is the active OpenTelemetry span. */
   readonly traceparent?: string | undefined;
 }
 
+/** Options for reads. */
 export interface GetOptions extends CallOptions {
-  /** Owners that must answer, and how many of them must be owners proper. */
+  /** The number of replicas that must respond. The default is the node's `request.r`. */
   readonly r?: ConsistencyLevel | undefined;
+  /** The number of responses that must come from primary replicas instead of fallbacks. */
   readonly pr?: ConsistencyLevel | undefined;
 }
 
 interface WriteOptions extends CallOptions {
-  /** Owners that must hold the write, and how many of them must be owners proper. */
+  /** The number of nodes that must store the write. The default is the node's `request.w`. */
   readonly w?: ConsistencyLevel | undefined;
+  /** The number of those nodes that must be primary replicas instead of fallbacks. */
   readonly pw?: ConsistencyLevel | undefined;
 }
 
 interface TtlOptions {
-  /** For how long the value lives, in milliseconds. Without it, for ever. */
+  /** The value's time to live in milliseconds. By default it does not expire. */
   readonly ttlMs?: number | undefined;
 }
 
 interface ContextOptions {
-  /** From a read: replace what it saw, and leave what it did not. */
+  /**
+   * The context of an earlier read or write. The write replaces the values that the context covers,
+   * and concurrent values remain as siblings.
+   */
   readonly context?: Context | undefined;
 }
 
 interface VersionOptions {
-  /** Only if this version of the value is still there; else CONFLICT. In a `cas` bucket. */
+  /** Fails with `CONFLICT` unless the key still has this version. Requires a `cas` bucket. */
   readonly ifVersion?: string | undefined;
 }
 
+/** Options for {@link Bucket.put}. */
 export interface PutOptions extends WriteOptions, ContextOptions, VersionOptions, TtlOptions {
-  /** Only if there is no value; else CONFLICT. In a `cas` bucket. */
+  /**
+   * Fails with `CONFLICT` if the key has a value. Requires a `cas` bucket, and excludes
+   * `ifVersion`.
+   */
   readonly ifAbsent?: boolean | undefined;
 }
 
-/** Without a context a deletion first reads what there is to delete, from r owners. */
+/**
+ * Options for {@link Bucket.delete}. Without a context, a delete first reads from `r` replicas to
+ * find the values to delete.
+ */
 export interface DeleteOptions extends GetOptions, WriteOptions, ContextOptions, VersionOptions {}
 
-/** `ttlMs` is that of the value which the update puts. */
+/** Options for `update`, `batch` and `clear`. `ttlMs` applies to the values that are written. */
 export interface UpdateOptions extends GetOptions, WriteOptions, TtlOptions {}
 
-/** Of counters, maps and sets. */
+/** Options for mutations of counters, maps, sets and sorted sets. */
 export interface ChangeOptions extends WriteOptions {}
 
-/** Everything that a call may be given: what they all are checked against. */
+/** The union of all options, used for validation. */
 export type AnyOptions = DeleteOptions & PutOptions;
 
 export const RETRIES_DEFAULT = 1;
@@ -124,17 +142,17 @@ const KNOWN: { readonly [Name in CallName]: ReadonlySet<string> } = {
   mutate: CHANGE,
 };
 
-/** The options, checked; no options are none. Throws for the first one that cannot be. */
+/** Returns the options, or an empty object if there are none. Throws for the first invalid one. */
 export function checkOptions(call: CallName, options: AnyOptions | undefined): AnyOptions {
   if (options === undefined) return NONE;
   const known = KNOWN[call];
   for (const name in options) {
     if (known.has(name)) continue;
-    const hint = `A ${call} knows ${[...known].join(", ")}`;
-    throw new GrammeError("INVALID_ARGUMENT", `there is no option ${name} for a ${call}`, { hint });
+    const hint = `Valid options are ${[...known].join(", ")}`;
+    throw new GrammeError("INVALID_ARGUMENT", `unknown option ${name} for ${call}`, { hint });
   }
   const { signal, timeoutMs, retries, consistency, session, r, pr, w, pw } = options;
-  // Not instanceof: a test environment brings an AbortSignal of its own.
+  // `instanceof` would fail in test environments that provide their own AbortSignal.
   if (signal !== undefined && typeof signal?.addEventListener !== "function") {
     throw invalid("signal", "an AbortSignal", signal);
   }
@@ -152,13 +170,13 @@ export function checkOptions(call: CallName, options: AnyOptions | undefined): A
   }
   const { ttlMs, ifAbsent, ifVersion, traceparent } = options;
   if (traceparent !== undefined && !isTraceparent(traceparent)) {
-    throw invalid("traceparent", "as the W3C writes it", traceparent);
+    throw invalid("traceparent", "a W3C traceparent header", traceparent);
   }
   if (ifAbsent !== undefined && typeof ifAbsent !== "boolean") {
     throw invalid("ifAbsent", "true or false", ifAbsent);
   }
   if (ifAbsent === true && ifVersion !== undefined) {
-    throw invalid("ifAbsent", "without ifVersion", ifAbsent);
+    throw invalid("ifAbsent", "used without ifVersion", ifAbsent);
   }
   if (ttlMs !== undefined && !isIntegerIn(ttlMs, 1, TTL_MS_MAX)) {
     throw invalid("ttlMs", `an integer from 1 to ${TTL_MS_MAX}`, ttlMs);
@@ -178,7 +196,7 @@ export function writeLevel(options: AnyOptions): Level {
   return options.w ?? options.consistency ?? "default";
 }
 
-/** Whole milliseconds for a request; 0 leaves it to the node. */
+/** Returns the timeout in whole milliseconds, or 0 for the backend's default. */
 export function requestTimeoutMs(options: AnyOptions): ClientRequest["timeoutMs"] {
   return options.timeoutMs === undefined ? 0 : Math.ceil(options.timeoutMs);
 }

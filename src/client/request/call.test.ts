@@ -32,13 +32,13 @@ function call(
   });
 }
 
-test("what is done resolves", async () => {
+test("call: resolves on success", async () => {
   const backend = new ScriptedBackend(() => STORED);
   assert.equal(await call(backend, PUT), "stored");
   assert.equal(backend.requests.length, 1);
 });
 
-test("what reading throws rejects", async () => {
+test("call: rejects if reading the outcome throws", async () => {
   const backend = new ScriptedBackend(() => NOT_FOUND);
   const read = (): never => {
     throw new Error("cannot be read");
@@ -50,7 +50,7 @@ test("what reading throws rejects", async () => {
   await assert.rejects(promise, /cannot be read/);
 });
 
-test("a failure is tried once more, and then told", async () => {
+test("call: retries once by default and then reports the failure", async () => {
   const twice = new ScriptedBackend((_request, index) => (index === 0 ? NO_QUORUM : NOT_FOUND));
   assert.equal(await call(twice, GET), "not-found");
   assert.equal(twice.requests.length, 2);
@@ -59,26 +59,26 @@ test("a failure is tried once more, and then told", async () => {
   assert.equal(never.requests.length, 2);
 });
 
-test("retries says how often", async () => {
+test("call: the retries option sets the number of retries", async () => {
   for (const retries of [0, 3]) {
-    const backend = new ScriptedBackend(() => unavailable("nobody is there"));
+    const backend = new ScriptedBackend(() => unavailable("no node is reachable"));
     await assert.rejects(call(backend, GET, { retries }), { code: "UNAVAILABLE", retryable: true });
     assert.equal(backend.requests.length, retries + 1);
   }
 });
 
-test("when too many calls fail, most are not tried again, and the error says so", async () => {
+test("call: stops retrying when the retry budget is empty, and reports that in the error", async () => {
   const backend = new ScriptedBackend(() => NO_QUORUM);
   const scope = scopeFor(backend);
   const calls = Array.from({ length: 300 }, () => call(backend, GET, {}, scope).catch((e) => e));
   const errors = (await Promise.all(calls)) as GrammeError[];
   const throttleReason = errors.filter((error) => error.throttleReason === "retry-budget");
-  // A hundred at once, and a tenth of the requests; that is all earned before the first fails.
+  // The budget is capped at 100 retries, and all deposits happen before the first failure.
   assert.equal(throttleReason.length, 200);
   assert.equal(backend.requests.length, 400);
   assert.match(
     throttleReason[0]!.message,
-    /too few owners; not asked again: the retry budget is empty/,
+    /too few replicas; not retried because the retry budget is empty/,
   );
   assert.deepEqual(
     [throttleReason[0]!.code, throttleReason[0]!.retryable],
@@ -86,26 +86,26 @@ test("when too many calls fail, most are not tried again, and the error says so"
   );
 });
 
-test("what would fail again is not tried again", async () => {
+test("call: does not retry a permanent failure", async () => {
   const backend = new ScriptedBackend(() => failed("VALUE_TOO_LARGE", "too large"));
   await assert.rejects(call(backend, PUT), { code: "VALUE_TOO_LARGE", retryable: false });
   assert.equal(backend.requests.length, 1);
 });
 
-test("a blind put that keeps siblings is not repeated when nobody knows whether it was done", async () => {
+test("call: does not retry a put to a siblings bucket after OUTCOME_UNKNOWN", async () => {
   const backend = new ScriptedBackend(() => UNKNOWN);
   const request = clientRequest({ operation: "put", mode: "siblings", key: KEY });
   await assert.rejects(call(backend, request), { code: "OUTCOME_UNKNOWN", retryable: false });
   assert.equal(backend.requests.length, 1);
 });
 
-test("a later failure does not hide that the first try may have been done", async () => {
+test("call: a later failure does not hide an earlier OUTCOME_UNKNOWN", async () => {
   const backend = new ScriptedBackend((_request, index) => (index === 0 ? UNKNOWN : NO_QUORUM));
   await assert.rejects(call(backend, PUT), { code: "OUTCOME_UNKNOWN" });
   assert.equal(backend.requests.length, 2);
 });
 
-test("a repetition has what is left of the time, and none is made without", async () => {
+test("call: a retry gets the remaining time, and is skipped if there is too little", async () => {
   const backend = new ScriptedBackend((_request, index) => (index === 0 ? NO_QUORUM : NOT_FOUND));
   const request = clientRequest({ operation: "get", key: KEY, timeoutMs: 500 });
   await call(backend, request, { timeoutMs: 500 });
@@ -118,7 +118,7 @@ test("a repetition has what is left of the time, and none is made without", asyn
   assert.equal(late.requests.length, 1);
 });
 
-test("without a time limit every try leaves it to the node", async () => {
+test("call: without timeoutMs, every attempt uses the backend's default", async () => {
   const backend = new ScriptedBackend((_request, index) => (index === 0 ? NO_QUORUM : NOT_FOUND));
   await call(backend, GET);
   assert.deepEqual(
@@ -127,7 +127,7 @@ test("without a time limit every try leaves it to the node", async () => {
   );
 });
 
-test("the node is left alone for as long as it asks", async () => {
+test("call: waits for retryAfterMs before retrying", async () => {
   const times: number[] = [];
   const backend = new ScriptedBackend((_request, index) => {
     times.push(performance.now());
@@ -137,7 +137,7 @@ test("the node is left alone for as long as it asks", async () => {
   assert.ok(times[1]! - times[0]! >= 29, `${times[1]! - times[0]!} ms`);
 });
 
-test("a signal that is aborted already: nothing is sent", async () => {
+test("call: sends nothing if the signal is already aborted", async () => {
   const backend = new ScriptedBackend(() => STORED);
   const reason = new Error("changed my mind");
   const signal = AbortSignal.abort(reason);
@@ -145,7 +145,7 @@ test("a signal that is aborted already: nothing is sent", async () => {
   assert.equal(backend.requests.length, 0);
 });
 
-test("a signal that is aborted while the door is asked: it is told to forget", async () => {
+test("call: aborting cancels the pending request in the backend", async () => {
   const controller = new AbortController();
   const backend = new ScriptedBackend(() => "silence");
   const promise = call(backend, PUT, { signal: controller.signal });
@@ -154,7 +154,7 @@ test("a signal that is aborted while the door is asked: it is told to forget", a
   assert.deepEqual(backend.cancelled, [1]);
 });
 
-test("an outcome that was on its way when the signal was aborted starts nothing", async () => {
+test("call: an outcome that arrives after an abort triggers no retry", async () => {
   const controller = new AbortController();
   const backend = new ScriptedBackend(() => "silence");
   const promise = call(backend, PUT, { signal: controller.signal, retries: 5 });
@@ -165,7 +165,7 @@ test("an outcome that was on its way when the signal was aborted starts nothing"
   assert.equal(backend.requests.length, 1);
 });
 
-test("a signal that is aborted while waiting to try again: it is not tried again", async () => {
+test("call: aborting during the backoff prevents the retry", async () => {
   const controller = new AbortController();
   const backend = new ScriptedBackend(() => {
     setImmediate(() => controller.abort());
@@ -176,7 +176,7 @@ test("a signal that is aborted while waiting to try again: it is not tried again
   assert.deepEqual(backend.cancelled, []);
 });
 
-test("a signal outlives many calls and keeps none of them", async () => {
+test("call: removes its listener from a long-lived signal", async () => {
   const { signal } = new AbortController();
   const listeners = new Set<unknown>();
   const add = signal.addEventListener.bind(signal);
@@ -194,7 +194,7 @@ test("a signal outlives many calls and keeps none of them", async () => {
   assert.equal(listeners.size, 0);
 });
 
-test("a closed store sends nothing, and repeats nothing", async () => {
+test("call: a closed store neither sends nor retries requests", async () => {
   const backend = new ScriptedBackend(() => STORED);
   await assert.rejects(call(backend, PUT, {}, scopeFor(backend, true)), { code: "CLOSED" });
   assert.equal(backend.requests.length, 0);

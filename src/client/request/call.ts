@@ -1,14 +1,14 @@
 /**
- * One request of the API, from its first try to the end of its promise.
+ * Runs one API request, including its retries, and settles the caller's promise.
  *
- *     start ─▶ door ─▶ done ──────────────────────────────▶ resolve
- *                 └──▶ failed ─ may be repeated, time left ─▶ wait ─▶ door
- *                            └─ else ──────────────────────▶ reject
- *     signal aborted, at any time ────────────────────────▶ reject
+ *     start ─▶ backend ─▶ success ───────────────────────────▶ resolve
+ *                    └──▶ failure ─ retryable, time left ─▶ wait ─▶ backend
+ *                                 └─ otherwise ──────────────▶ reject
+ *     signal aborted, at any time ───────────────────────────▶ reject
  *
- * This is the hot path: a call costs one promise (its caller makes it), this object, and one
- * function for the door. Timers, listeners and clocks are touched only when somebody asked for them
- * or something failed. What a failure means, `core/caller/retries.ts` decides.
+ * This is the hot path. A call allocates one promise (in its caller), this object and one callback.
+ * It uses timers, listeners and the clock only if an option requires them or an attempt fails. The
+ * retry policy is in `core/retry/retries.ts`.
  */
 import type { RatioBudget } from "../../core/base/ratio-budget.ts";
 import type { CallFailure, CallOutcome } from "../../core/retry/call-outcome.ts";
@@ -20,20 +20,18 @@ import type { RequestBackend } from "./backend.ts";
 import { toGrammeError, GrammeError } from "./gramme-error.ts";
 import { activeTraceparent } from "../../net/telemetry.ts";
 
-/** How a request ended that did not fail. */
+/** Any outcome other than a failure. */
 export type SuccessOutcome = Exclude<CallOutcome, CallFailure>;
 
-/** What a call needs of its store. */
+/** The part of a store that a call uses. */
 export interface CallScope {
   readonly backend: RequestBackend;
-  /** What its calls may ask again, all together. */
+  /** The retry budget shared by all calls of the store. */
   readonly retryBudget: RatioBudget;
   readonly isClosed: boolean;
 }
 
-/**
- * Who gets the result of a call: what `read` makes of the outcome, or the reason why there is none.
- */
+/** Receives the result of a call. `read` converts a successful outcome to the resolved value. */
 export interface ResultHandler<T> {
   readonly read: (done: SuccessOutcome, request: ClientRequest) => T;
   readonly resolve: (value: T) => void;
@@ -83,9 +81,9 @@ export class Call<T> {
     this.#id = this.#scope.backend.submit(request, this.#onOutcome);
   }
 
-  /** The door calls this: nothing that it throws would reach anybody. */
+  /** The backend's callback. It must not throw, because the error would not reach the caller. */
   readonly #onOutcome = (outcome: CallOutcome): void => {
-    // Aborted while the outcome was on its way here.
+    // The call was aborted while this outcome was queued.
     if (this.#isDone) return;
     if (outcome.kind === "failed") return this.#onFailed(outcome);
     this.#cleanUp();

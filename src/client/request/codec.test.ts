@@ -7,7 +7,7 @@ import { GrammeError } from "./gramme-error.ts";
 
 const KEY = "bucket/key";
 
-test("bytes: a get hands out a copy, also of a Buffer's view", () => {
+test("bytes: decoding returns a copy, also for a Buffer", () => {
   for (const stored of [Uint8Array.of(1, 2, 3), Buffer.from([1, 2, 3])]) {
     const value = decodeWith(bytes, stored, KEY);
     value[0] = 9;
@@ -16,13 +16,13 @@ test("bytes: a get hands out a copy, also of a Buffer's view", () => {
   }
 });
 
-test("bytes: a Buffer is taken as the plain bytes it shows", () => {
+test("bytes: a Buffer is encoded as a plain Uint8Array", () => {
   const encoded = encodeWith(bytes, Buffer.from("abc").subarray(1), KEY);
   assert.deepEqual(encoded, Uint8Array.of(0x62, 0x63));
   assert.equal(encoded.constructor, Uint8Array);
 });
 
-test("text comes back as it was, whatever it holds", () => {
+test("text: round-trips any well-formed string", () => {
   fc.assert(
     fc.property(fc.string({ unit: "grapheme" }), (value) => {
       assert.equal(decodeWith(text, encodeWith(text, value, KEY), KEY), value);
@@ -33,27 +33,27 @@ test("text comes back as it was, whatever it holds", () => {
   }
 });
 
-test("text: half a surrogate pair is refused, not replaced", () => {
+test("text: rejects a lone surrogate instead of replacing it", () => {
   for (const value of ["\ud800", "a\udc00b", "né\ud83d"]) {
     assert.throws(() => encodeWith(text, value, KEY), { code: "CODEC_FAILED", key: KEY });
   }
 });
 
-test("text: bytes that are not UTF-8 are refused", () => {
+test("text: rejects invalid UTF-8", () => {
   assert.throws(() => decodeWith(text, Uint8Array.of(0x61, 0xff), KEY), {
     message:
-      "CODEC_FAILED: codec text could not decode what is stored: it found 2 bytes that are not " +
-      "UTF-8. Open the bucket with the codec that its values were put with.",
+      "CODEC_FAILED: codec text could not decode the stored value: found 2 bytes that " +
+      "are not UTF-8. Open the bucket with the codec that wrote its values.",
   });
 });
 
-test("a value of another type is refused by name", () => {
-  assert.throws(() => encodeWith(text, 7 as never, KEY), /takes a string, not number/);
-  assert.throws(() => encodeWith(bytes, null as never, KEY), /takes a Uint8Array, not null/);
-  assert.throws(() => encodeWith(bytes, [1] as never, KEY), /takes a Uint8Array, not array/);
+test("the error for a value of the wrong type names that type", () => {
+  assert.throws(() => encodeWith(text, 7 as never, KEY), /expected a string, got number/);
+  assert.throws(() => encodeWith(bytes, null as never, KEY), /expected a Uint8Array, got null/);
+  assert.throws(() => encodeWith(bytes, [1] as never, KEY), /expected a Uint8Array, got array/);
 });
 
-test("what a custom codec throws is the cause, and no part of the message", () => {
+test("a custom codec's error becomes the cause and is not in the message", () => {
   const cause = new Error("cannot read 4711");
   const broken: Codec<number> = {
     name: "broken",
@@ -78,10 +78,10 @@ test("what a custom codec throws is the cause, and no part of the message", () =
   }
 });
 
-test("a codec that makes no bytes is named", () => {
+test("the error names a codec that does not return bytes", () => {
   const wrong = { name: "wrong", encode: () => "text", decode: () => 0 };
   assert.throws(
     () => encodeWith(wrong as never, 1, KEY),
-    /codec wrong .* it made string where bytes/,
+    /codec wrong .* must return a Uint8Array, got string/,
   );
 });

@@ -1,57 +1,73 @@
 /**
- * How the values of a bucket become bytes and come back.
- *
- * A codec is not stored: whoever opens a bucket brings the one that its values were written with.
- * It may refuse a value by throwing, in both directions; the caller gets CODEC_FAILED, with what
- * was thrown as the cause. The ones of this package throw nothing that contains the value.
+ * The `Codec` interface, the `bytes` and `text` codecs, and the wrappers that turn codec errors
+ * into `CODEC_FAILED`. Errors from the built-in codecs never contain the value.
  */
 import { GrammeError } from "./gramme-error.ts";
 
+/**
+ * Converts the values of a bucket to and from bytes.
+ *
+ * The codec is not stored, so you must open a bucket with the codec that wrote its values. Either
+ * method may throw to reject a value. The call then fails with `CODEC_FAILED`, and the thrown error
+ * is its `cause`.
+ *
+ * @example
+ * ```ts
+ * const date: Codec<Date> = {
+ *   name: "date",
+ *   encode: (value) => text.encode(value.toISOString()),
+ *   decode: (stored) => new Date(text.decode(stored)),
+ * };
+ * ```
+ */
 export interface Codec<V> {
-  /** For error messages. */
+  /** Identifies the codec in error messages. */
   readonly name: string;
-  /** The bytes are left alone until the put has settled. */
+  /** Encodes a value. The returned bytes must not be modified until the put has settled. */
   encode(value: V): Uint8Array;
-  /** The bytes belong to the store: neither keep nor change them, copy what you need. */
+  /** Decodes a value. The store owns the bytes: do not retain or modify them, but make a copy. */
   decode(bytes: Uint8Array): V;
 }
 
 const HINTS = {
-  encode: "Put a value that the codec of the bucket takes",
-  decode: "Open the bucket with the codec that its values were put with",
+  encode: "Pass a value that the bucket's codec accepts",
+  decode: "Open the bucket with the codec that wrote its values",
 };
 const ENCODER = new TextEncoder();
 const DECODER = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 const LONE_SURROGATE = /\p{Surrogate}/u;
 
-/** Bytes as they are. A get hands out a copy. */
+/** A codec for raw bytes. Reads return a copy. Do not modify a value until its put has settled. */
 export const bytes: Codec<Uint8Array> = {
   name: "bytes",
   encode: (value) => {
     if (value instanceof Uint8Array) return value;
-    throw new CodecRejection(`takes a Uint8Array, not ${kindOf(value)}`);
+    throw new CodecRejection(`expected a Uint8Array, got ${kindOf(value)}`);
   },
-  // A slice of a Buffer would be a view.
+  // `slice` would return a view if `stored` is a Buffer.
   decode: (stored) => new Uint8Array(stored),
 };
 
-/** Text as UTF-8. Half a surrogate pair has no UTF-8 and is refused, not replaced. */
+/** A codec for strings, stored as UTF-8. It rejects lone surrogates and invalid UTF-8. */
 export const text: Codec<string> = {
   name: "text",
   encode: (value) => {
-    if (typeof value !== "string") throw new CodecRejection(`takes a string, not ${kindOf(value)}`);
+    if (typeof value !== "string")
+      throw new CodecRejection(`expected a string, got ${kindOf(value)}`);
     const encoded = ENCODER.encode(value);
     if (encoded.length !== value.length && LONE_SURROGATE.test(value)) {
-      throw new CodecRejection("cannot write half a surrogate pair as UTF-8");
+      throw new CodecRejection("a lone surrogate cannot be encoded as UTF-8");
     }
     return encoded;
   },
   decode: (stored) => textOf(stored),
 };
 
-/** What a codec of this package throws: its message says which rule, never which value. */
+/**
+ * Thrown by the built-in codecs. The message describes the problem and never contains the value.
+ */
 export class CodecRejection extends Error {
-  override readonly name = "CodecRefusal";
+  override readonly name = "CodecRejection";
 }
 
 export function textOf(stored: Uint8Array): string {
@@ -75,11 +91,14 @@ export function encodeWith<V>(codec: Codec<V>, value: V, key: string): Uint8Arra
     throw codecFailure(codec, "encode", key, error);
   }
   if (encoded instanceof Uint8Array) return plain(encoded);
-  const rejection = new CodecRejection(`made ${kindOf(encoded)} where bytes belong`);
+  const rejection = new CodecRejection(`encode must return a Uint8Array, got ${kindOf(encoded)}`);
   throw codecFailure(codec, "encode", key, rejection);
 }
 
-/** The core's bytes are of one shape, and a Buffer's `slice` means something else. */
+/**
+ * Converts a Buffer to a plain Uint8Array. The core relies on one array type, and `Buffer.slice`
+ * does not copy.
+ */
 function plain(encoded: Uint8Array): Uint8Array {
   if (encoded.constructor === Uint8Array) return encoded;
   return new Uint8Array(encoded.buffer, encoded.byteOffset, encoded.length);
@@ -93,7 +112,7 @@ export function decodeWith<V>(codec: Codec<V>, stored: Uint8Array, key: string):
   }
 }
 
-/** A misuse that was found inside a codec stays what it is. */
+/** Wraps a codec's error in `CODEC_FAILED`. A GrammeError is passed through unchanged. */
 function codecFailure<V>(
   codec: Codec<V>,
   attempt: "encode" | "decode",
@@ -101,8 +120,8 @@ function codecFailure<V>(
   cause: unknown,
 ): GrammeError {
   if (cause instanceof GrammeError) return cause;
-  const because = cause instanceof CodecRejection ? `: it ${cause.message}` : "";
-  const subject = attempt === "encode" ? "the value of a put" : "what is stored";
+  const because = cause instanceof CodecRejection ? `: ${cause.message}` : "";
+  const subject = attempt === "encode" ? "the value" : "the stored value";
   const problem = `codec ${codec.name} could not ${attempt} ${subject}${because}`;
   return new GrammeError("CODEC_FAILED", problem, { hint: HINTS[attempt], key, cause });
 }

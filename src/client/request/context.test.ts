@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Context, contextBytes } from "./context.ts";
 
-test("a context leaves as text and comes back", () => {
+test("context: round-trips through text", () => {
   const context = new Context(Uint8Array.of(0, 251, 255, 62, 63));
   const text = context.toString();
   assert.match(text, /^[A-Za-z0-9_-]+$/);
@@ -11,12 +11,12 @@ test("a context leaves as text and comes back", () => {
   assert.equal(Context.parse(text).bytes.constructor, Uint8Array);
 });
 
-test("other text is refused", () => {
+test("context: parse rejects invalid text", () => {
   assert.throws(() => Context.parse("a b"), { code: "INVALID_ARGUMENT" });
   assert.throws(() => Context.parse(7 as never), { code: "INVALID_ARGUMENT" });
 });
 
-test("where a context belongs, nothing else will do", () => {
+test("context: the option accepts only a Context", () => {
   assert.equal(contextBytes(undefined).length, 0);
   assert.throws(() => contextBytes("AAAA" as never), { code: "INVALID_ARGUMENT" });
 });

@@ -1,37 +1,50 @@
-/**
- * What a client has seen of a key, as the cluster wrote it down: opaque, sealed, and valid for that
- * key only.
- *
- * A read hands it out, a write takes it back: "replace these, and leave what I have not seen". It
- * can leave the process as text, into a form or a cookie, and come back from there. Nobody can make
- * one up: nodes check the seal.
- */
+/** The client's wrapper for the causal context that nodes return with each read and write. */
 import { EMPTY_BYTES } from "../../core/base/bytes.ts";
 import { GrammeError } from "./gramme-error.ts";
 
 const BASE64URL = /^[A-Za-z0-9_-]*$/;
 
+/**
+ * An opaque token that records which values of a key a client has seen. Pass it to a write to
+ * replace those values and preserve any concurrent ones.
+ *
+ * A context is valid only for its own key and cluster, and nodes verify its seal. You can convert
+ * it to text, for example for a form or a cookie, and parse it later.
+ *
+ * @example
+ * ```ts
+ * const token = (await carts.getSiblings("ada")).context.toString();
+ * await carts.put("ada", cart, { context: Context.parse(token) });
+ * ```
+ */
 export class Context {
+  /** The encoded context. Treat it as opaque. */
   readonly bytes: Uint8Array;
 
+  /** Wraps the `bytes` of another context. */
   constructor(bytes: Uint8Array) {
     this.bytes = bytes;
   }
 
-  /** From what `toString` made. Whether the cluster accepts it shows when it is used. */
+  /**
+   * Parses the output of `toString`. It throws `INVALID_ARGUMENT` unless the text is base64url.
+   * Nodes validate the content when the context is used.
+   */
   static parse(text: string): Context {
     if (typeof text !== "string" || !BASE64URL.test(text)) {
-      const hint = "Pass the text that toString() of a context made";
-      throw new GrammeError("INVALID_ARGUMENT", "this is not the text of a context", { hint });
+      const hint = "Pass the result of a context's toString()";
+      throw new GrammeError("INVALID_ARGUMENT", "the text is not a valid context", { hint });
     }
     return new Context(new Uint8Array(Buffer.from(text, "base64url")));
   }
 
+  /** Returns the context as base64url text. */
   toString(): string {
     const { buffer, byteOffset, length } = this.bytes;
     return Buffer.from(buffer, byteOffset, length).toString("base64url");
   }
 
+  /** Returns the same text as `toString`, for `JSON.stringify`. */
   toJSON(): string {
     return this.toString();
   }
@@ -40,6 +53,6 @@ export class Context {
 export function contextBytes(context: Context | undefined): Uint8Array {
   if (context === undefined) return EMPTY_BYTES;
   if (context instanceof Context) return context.bytes;
-  const hint = "Pass the context of a get or put, or Context.parse of its text";
+  const hint = "Pass the context from getSiblings or put, or the result of Context.parse";
   throw new GrammeError("INVALID_ARGUMENT", "context is not a Context", { hint });
 }

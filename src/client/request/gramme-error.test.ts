@@ -9,14 +9,14 @@ import { toGrammeError, GrammeError } from "./gramme-error.ts";
 
 const KEY = keyOf("users", "ada@example.com");
 
-test("a failure says what happened, with both numbers, and what to do", () => {
+test("the message has the cause, both numbers and a hint, but no key or value", () => {
   const request = clientRequest({ operation: "put", key: KEY, value: utf8Encode("top secret") });
-  const failure = failed("QUORUM_NOT_MET", "too few owners can be reached", { needed: 2, got: 1 });
+  const failure = failed("QUORUM_NOT_MET", "too few replicas are reachable", { needed: 2, got: 1 });
   const error = toGrammeError(failure, request);
   assert.equal(
     error.message,
-    "QUORUM_NOT_MET: put failed, needed 2, got 1: too few owners can be reached. " +
-      "Try again, bring back the owners, or ask for fewer with r or w.",
+    "QUORUM_NOT_MET: put failed, needed 2, got 1: too few replicas are reachable. " +
+      "Retry, restore the unavailable replicas, or lower r or w.",
   );
   assert.equal(error.code, "QUORUM_NOT_MET");
   assert.deepEqual([error.needed, error.got, error.retryable], [2, 1, true]);
@@ -25,29 +25,29 @@ test("a failure says what happened, with both numbers, and what to do", () => {
   assert.ok(!error.message.includes("secret"));
 });
 
-test("every code of a node has a hint", () => {
+test("every node failure code has a hint", () => {
   const request = clientRequest({ operation: "get", key: KEY });
   for (const code of FAILURE_CODES) {
-    const error = toGrammeError(failed(code, "so it is"), request);
-    assert.equal(error.message, `${code}: get failed, so it is. ${error.hint}.`);
+    const error = toGrammeError(failed(code, "some detail"), request);
+    assert.equal(error.message, `${code}: get failed, some detail. ${error.hint}.`);
     assert.ok(error.hint.length > 10);
   }
 });
 
-test("what there is nothing to say of is absent", () => {
+test("unset fields are absent from the error", () => {
   const error = new GrammeError("CLOSED", "the store is closed");
   assert.deepEqual(Object.keys(error).sort(), ["code", "hint", "name", "retryable"]);
   assert.equal("cause" in error, false);
 });
 
-test("an error carries what the node asked for and what it was caused by", () => {
+test("an error carries retryAfterMs and its cause", () => {
   const request = clientRequest({ operation: "get", key: KEY });
-  assert.equal(toGrammeError(unavailable("nobody is there", 70), request).retryAfterMs, 70);
+  assert.equal(toGrammeError(unavailable("no node is reachable", 70), request).retryAfterMs, 70);
   const cause = new Error("cause");
   assert.equal(new GrammeError("OPEN_FAILED", "no", { cause }).cause, cause);
 });
 
-test("is narrows by class and by code", () => {
+test("GrammeError.is narrows by class and by code", () => {
   const error: unknown = new GrammeError("ABORTED", "the signal was aborted");
   assert.equal(GrammeError.is(error), true);
   assert.equal(GrammeError.is(error, "ABORTED"), true);

@@ -1,10 +1,8 @@
 /**
- * The one error that the public API throws or rejects with.
+ * `GrammeError`, the error type of the public API, and the default hint for each code.
  *
- * A program decides by `code` (a closed union) and by `retryable`, a person reads the message: it
- * says what happened, with both numbers where there are two, and what to do. It names fields,
- * limits, nodes, buckets and resolvers; it never holds a value, because messages end up in logs.
- * For the same reason the key is a field and not in the message.
+ * Messages name options, limits, nodes, buckets and resolvers. They never contain a value or a key,
+ * because messages end up in logs.
  */
 import type { CallFailure, ThrottleReason } from "../../core/retry/call-outcome.ts";
 import type { FailureCode } from "../../core/protocol/outcomes.ts";
@@ -12,15 +10,16 @@ import { isRetryable } from "../../core/retry/retries.ts";
 import type { ClientRequest } from "../../core/protocol/requests.ts";
 
 /**
- * The codes of a node and of the way to it, and those of this side:
+ * Identifies the cause of a {@link GrammeError}. See docs/reference/errors.md for all codes. In
+ * addition to the failures of nodes and connections, the client library reports these:
  *
- *     ABORTED            the call's signal was aborted
- *     TIMED_OUT          its time was over before anything was sent
- *     CLOSED             the store is closed
- *     OPEN_FAILED        the store could not be opened; `cause` says why
- *     CODEC_FAILED       a codec refused a value, or cannot read what is stored
- *     RESOLVER_FAILED    a merge resolver threw
- *     INVALID_ARGUMENT   a key, option or setting that cannot be
+ * - `ABORTED`: the call's signal was aborted.
+ * - `TIMED_OUT`: the call ran out of time before its next request was sent.
+ * - `CLOSED`: the store is closed.
+ * - `OPEN_FAILED`: the store could not be opened. See `cause`.
+ * - `CODEC_FAILED`: a codec could not encode or decode a value.
+ * - `RESOLVER_FAILED`: a merge resolver threw.
+ * - `INVALID_ARGUMENT`: a key, option or setting is invalid.
  */
 export type ErrorCode =
   | FailureCode
@@ -33,7 +32,7 @@ export type ErrorCode =
   | "INVALID_ARGUMENT";
 
 export interface ErrorDetails {
-  /** What to do instead of the usual hint for this code. */
+  /** Overrides the default hint for the code. */
   readonly hint?: string;
   readonly retryable?: boolean;
   readonly needed?: number;
@@ -45,31 +44,48 @@ export interface ErrorDetails {
   readonly cause?: unknown;
 }
 
+/**
+ * The error that the API throws or rejects with. Branch on `code` and `retryable`. The message is
+ * for people, and never contains a key or a value.
+ *
+ * @example
+ * ```ts
+ * try {
+ *   await locks.put("job:7", "worker-1", { ifAbsent: true });
+ * } catch (error) {
+ *   if (!GrammeError.is(error, "CONFLICT")) throw error;
+ *   console.log("another worker holds the lock");
+ * }
+ * ```
+ */
 export class GrammeError extends Error {
   override readonly name = "GrammeError";
+  /** Identifies the cause of the error. */
   readonly code: ErrorCode;
-  /** Whether the same call may be made again and means the same then. */
+  /** Whether the failure may be temporary and repeating the same request is safe. */
   readonly retryable: boolean;
-  /** What to do about it. */
+  /** The suggested next step. It is also the last sentence of the message. */
   readonly hint: string;
   /**
-   * For a quorum: owners needed and owners that said yes. For a limit: the limit and what was
-   * asked.
+   * For a quorum, the number of replicas required. For a limit, the limit or the amount requested.
    */
   declare readonly needed?: number;
+  /** The number that fell short of or exceeded `needed`, such as the replicas that responded. */
   declare readonly got?: number;
-  /** How long the node asks to be left alone. */
+  /** The time in milliseconds to wait before retrying. */
   declare readonly retryAfterMs?: number;
   /**
-   * The client kept to its own bounds: `retry-budget`, it has asked a tenth of its requests again
-   * and did not ask this one again; `throttle`, it did not send it, because the nodes refuse most.
+   * Set if the client limited its own traffic. `retry-budget` means that it skipped a retry,
+   * because retries are limited to 10% of requests. `throttle` means that it did not send the
+   * request, because the nodes are rejecting most requests.
    */
   declare readonly throttleReason?: ThrottleReason;
-  /** Of a conflict: what is there instead. */
+  /** For `CONFLICT`, the key's current version. */
   declare readonly version?: string;
-  /** Bucket and key, as "bucket/key"; the key's bytes as characters 0 to 255. */
+  /** The affected key as "bucket/key", with one character (0 to 255) per byte of the key. */
   declare readonly key?: string;
 
+  /** Creates an error with the message "CODE: problem. Hint." */
   constructor(code: ErrorCode, problem: string, details: ErrorDetails = {}) {
     const {
       hint = HINTS[code],
@@ -85,8 +101,7 @@ export class GrammeError extends Error {
     this.code = code;
     this.retryable = retryable;
     this.hint = hint;
-    // What there is nothing to say of is not there, so that a printed error shows only what it
-    // says.
+    // Unset fields are omitted, so that a printed error shows only the relevant ones.
     if (needed !== undefined) this.needed = needed;
     if (got !== undefined) this.got = got;
     if (retryAfterMs !== undefined) this.retryAfterMs = retryAfterMs;
@@ -95,7 +110,7 @@ export class GrammeError extends Error {
     if (version !== undefined) this.version = version;
   }
 
-  /** Narrows what a catch clause caught, to this class and to a code if one is named. */
+  /** A type guard for caught errors. If you pass `code`, the error must also have that code. */
   static is<Code extends ErrorCode = ErrorCode>(
     error: unknown,
     code?: Code,
@@ -105,37 +120,38 @@ export class GrammeError extends Error {
 }
 
 const HINTS: { readonly [Code in ErrorCode]: string } = {
-  INVALID_REQUEST: "Change what the request asks for",
-  CONTEXT_INVALID: "Read the key again and write with the context of that read",
-  VALUE_TOO_LARGE: "Store less under one key, or raise valueBytesMax on every node",
-  TOO_MANY_SIBLINGS: "Merge them: use update, or getSiblings and a put with its context",
-  QUORUM_NOT_MET: "Try again, bring back the owners, or ask for fewer with r or w",
+  INVALID_REQUEST: "Correct the request's options or arguments",
+  CONTEXT_INVALID: "Read the key again and use the context of that read",
+  VALUE_TOO_LARGE: "Store a smaller value, or raise request.valueBytesMax on every node",
+  TOO_MANY_SIBLINGS:
+    "Merge the siblings with update, or with getSiblings and a put with its context",
+  QUORUM_NOT_MET: "Retry, restore the unavailable replicas, or lower r or w",
   OUTCOME_UNKNOWN:
-    "Read the key before deciding: the write may have been stored, or may appear later",
-  OVERLOADED: "Try again after retryAfterMs, with fewer requests at a time",
-  NOT_OWNER: "Try again: the layout has just changed",
-  STALE_EPOCH: "Try again: the layout has just changed",
-  CONFLICT: "Read the key again and decide anew, or use update; version is what is there now",
-  DAMAGED: "Read the key, which mends it from the other owners, and try again",
-  UNAVAILABLE: "Check the addresses and that the nodes run, and try again",
-  WRONG_TYPE: "Use the calls for what the key holds, or delete it first",
-  NOT_A_NUMBER: "Count at a key that holds a number, or put one there first",
-  FORBIDDEN: "Come with a token that allows it: gramme tokens",
-  ABORTED: "The caller asked for it; a write that had left may still be stored",
-  TIMED_OUT: "Give it more time with timeoutMs",
-  CLOSED: "Open the store again",
-  OPEN_FAILED: "See the cause",
-  CODEC_FAILED: "Put and get the key with the same codec; see the cause",
-  RESOLVER_FAILED: "A resolver takes every list of siblings and throws for none; see the cause",
-  INVALID_ARGUMENT: "Change the argument",
+    "Read the key before retrying: the write may have been stored, or may appear later",
+  OVERLOADED: "Retry after retryAfterMs, with fewer concurrent requests",
+  NOT_OWNER: "The layout has just changed, so retry the request",
+  STALE_EPOCH: "The layout has just changed, so retry the request",
+  CONFLICT: "Read the key again and retry with its current version, or use update",
+  DAMAGED: "Read the key to repair it from the other replicas, then retry",
+  UNAVAILABLE: "Check the addresses and that the nodes are running, then retry",
+  WRONG_TYPE: "Use the operations for the key's type, or delete the key first",
+  NOT_A_NUMBER: "Add only to a key or field that is missing or holds a number",
+  FORBIDDEN: "Use a token that permits this operation (see gramme tokens)",
+  ABORTED: "A write that was already sent may still be stored",
+  TIMED_OUT: "Increase timeoutMs",
+  CLOSED: "Open a new store",
+  OPEN_FAILED: "See the error's cause",
+  CODEC_FAILED: "Use the same codec for reads and writes, and see the error's cause",
+  RESOLVER_FAILED: "Make the resolver handle any list of siblings, and see the error's cause",
+  INVALID_ARGUMENT: "Correct the argument",
 };
 
-/** A failure at the door, as the error that the caller of the API gets. */
+/** Converts a backend failure to the error that the API caller receives. */
 export function toGrammeError(failure: CallFailure, request: ClientRequest): GrammeError {
   const { code, detail, needed, got, retryAfterMs, throttled: throttleReason } = failure;
   const numbers = needed === 0 && got === 0 ? "" : `needed ${needed}, got ${got}: `;
   const repetition =
-    throttleReason === "retry-budget" ? "; not asked again: the retry budget is empty" : "";
+    throttleReason === "retry-budget" ? "; not retried because the retry budget is empty" : "";
   return new GrammeError(code, `${request.operation} failed, ${numbers}${detail}${repetition}`, {
     retryable: isRetryable(code, request),
     ...(numbers === "" ? {} : { needed, got }),
@@ -146,7 +162,7 @@ export function toGrammeError(failure: CallFailure, request: ClientRequest): Gra
   });
 }
 
-/** As a context is written; that class throws these errors itself. */
+/** Duplicates `Context.toString`, because importing `Context` here would create a cycle. */
 function textOf(context: Uint8Array): string {
   return Buffer.from(context).toString("base64url");
 }

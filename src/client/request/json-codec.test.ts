@@ -14,7 +14,10 @@ interface User {
   readonly age: number;
 }
 
-/** Fills in an age, drops what it does not know, and quotes values in its messages, as some do. */
+/**
+ * Fills in a default age, drops unknown fields, and quotes values in messages, as some libraries
+ * do.
+ */
 const USER: StandardSchema<{ name: string; age?: number }, User> = {
   "~standard": {
     version: 1,
@@ -28,7 +31,7 @@ const USER: StandardSchema<{ name: string; age?: number }, User> = {
   },
 };
 
-test("what JSON can say comes back as it was", () => {
+test("json: round-trips any JSON value", () => {
   const codec = json();
   fc.assert(
     fc.property(fc.jsonValue(), (value) => {
@@ -38,14 +41,14 @@ test("what JSON can say comes back as it was", () => {
   );
 });
 
-test("what has no JSON is refused", () => {
+test("json: rejects values that have no JSON representation", () => {
   for (const value of [undefined, () => 1, Symbol("s")]) {
     assert.throws(() => encodeWith(json(), value, KEY), { code: "CODEC_FAILED" });
   }
   assert.throws(() => encodeWith(json(), { n: 1n }, KEY), { code: "CODEC_FAILED" });
 });
 
-test("bytes that are not JSON are refused, without quoting them", () => {
+test("json: rejects invalid JSON without quoting it", () => {
   assert.throws(
     () => decodeWith(json(), utf8Encode("secret"), KEY),
     (error) => {
@@ -57,21 +60,21 @@ test("bytes that are not JSON are refused, without quoting them", () => {
   );
 });
 
-test("a schema checks what goes in, and what it lets through is stored", () => {
+test("json: validates writes and stores the schema's output", () => {
   const codec = json(USER);
   const stored = encodeWith(codec, { name: "Ada", extra: 1 } as never, KEY);
   assert.deepEqual(decodeWith(json(), stored, KEY), { name: "Ada", age: 0 });
   assert.throws(() => encodeWith(codec, { age: 3 } as never, KEY), { code: "CODEC_FAILED" });
 });
 
-test("a schema checks what comes out", () => {
+test("json: validates reads", () => {
   const codec = json(USER);
   assert.deepEqual(decodeWith(codec, utf8Encode('{"name":"Ada"}'), KEY), { name: "Ada", age: 0 });
   assert.throws(
     () => decodeWith(codec, utf8Encode('{"name":"Ada","age":"secret"}'), KEY),
     (error) => {
       assert.ok(GrammeError.is(error, "CODEC_FAILED"));
-      assert.match(error.message, /codec json \(by-hand\) .* refuses the value at profile\.age/);
+      assert.match(error.message, /codec json \(by-hand\) .* rejected the value at profile\.age/);
       assert.ok(!error.message.includes("secret"));
       assert.ok(!String(error.cause).includes("secret"));
       return true;
@@ -79,32 +82,32 @@ test("a schema checks what comes out", () => {
   );
 });
 
-test("many issues are named by their places, and no more than a few", () => {
+test("json: lists the paths of the first few issues", () => {
   const issues = ["a", "b", "c", "d", "e", "e"].map((name) => ({ message: "no", path: [name] }));
   const schema: StandardSchema<string> = {
     "~standard": { version: 1, vendor: "strict", validate: () => ({ issues }) },
   };
   assert.throws(
     () => encodeWith(json(schema), "x", KEY),
-    /refuses the value at a, b, c and 2 more/,
+    /rejected the value at a, b, c and 2 more/,
   );
 });
 
-test("a schema that validates later is refused, and its rejection harms nobody", () => {
+test("json: rejects an asynchronous schema without an unhandled rejection", () => {
   const schema: StandardSchema<string> = {
     "~standard": {
       version: 1,
       vendor: "slow",
-      validate: () => Promise.reject(new Error("nobody hears this")),
+      validate: () => Promise.reject(new Error("ignored rejection")),
     },
   };
   assert.throws(() => encodeWith(json(schema), "x", KEY), {
     code: "INVALID_ARGUMENT",
-    message: /the slow schema validates later\. Use a schema without asynchronous checks/,
+    message: /the slow schema is asynchronous\. Use a schema without asynchronous checks/,
   });
 });
 
-test("something else than a schema is refused at once", () => {
+test("json: throws immediately for an argument that is not a schema", () => {
   assert.throws(() => json({} as never), { code: "INVALID_ARGUMENT" });
   assert.throws(() => json(null as never), { code: "INVALID_ARGUMENT" });
 });

@@ -1,19 +1,12 @@
-/**
- * Values as JSON, and checked by a schema if there is one.
- *
- *     json<Cart>()      believes the type
- *     json(CartSchema)  checks it: zod, valibot, arktype, and whoever else speaks Standard Schema
- *
- * A schema is asked in both directions. On the way in, what is stored is what the schema let
- * through, with its defaults filled in; on the way out, bytes that somebody else wrote are checked
- * before they get a type. So a schema must accept its own output as its input, which all do that do
- * not change the type.
- */
+/** The JSON codec, with optional validation by any library that implements Standard Schema. */
 import type { Codec } from "./codec.ts";
 import { CodecRejection, kindOf, textOf } from "./codec.ts";
 import { GrammeError } from "./gramme-error.ts";
 
-/** The part of Standard Schema, version 1, that is used here. */
+/**
+ * The subset of Standard Schema version 1 (https://standardschema.dev) that {@link json} uses. Zod,
+ * Valibot and ArkType schemas implement it.
+ */
 export interface StandardSchema<Input = unknown, Output = Input> {
   readonly "~standard": {
     readonly version: 1;
@@ -23,16 +16,22 @@ export interface StandardSchema<Input = unknown, Output = Input> {
   };
 }
 
+/**
+ * The result of validating with a {@link StandardSchema}: the output value, or a list of issues.
+ */
 export type SchemaResult<Output> =
   | { readonly value: Output; readonly issues?: undefined }
   | { readonly issues: readonly SchemaIssue[] };
 
+/** One validation problem reported by a {@link StandardSchema}. */
 export interface SchemaIssue {
+  /** The schema's description. It is left out of error messages, because it may quote the value. */
   readonly message: string;
+  /** The location of the problem within the value. */
   readonly path?: readonly (PropertyKey | { readonly key: PropertyKey })[] | undefined;
 }
 
-/** What a value is after this schema has let it through. */
+/** The type of the values that a schema outputs. */
 export type OutputOf<Schema extends StandardSchema> = NonNullable<
   Schema["~standard"]["types"]
 >["output"];
@@ -40,14 +39,36 @@ export type OutputOf<Schema extends StandardSchema> = NonNullable<
 const ENCODER = new TextEncoder();
 const PATHS_SHOWN_MAX = 3;
 
+/**
+ * Returns a codec that stores values as JSON. The type `V` is not checked at run time.
+ *
+ * @example
+ * ```ts
+ * const carts = db.bucket("carts", json<Cart>());
+ * ```
+ */
 export function json<V = unknown>(): Codec<V>;
+/**
+ * Returns a JSON codec that validates values with a schema, and infers their type from it.
+ *
+ * A write stores the schema's output, with defaults filled in. A read validates the stored value,
+ * which another program may have written. The schema must therefore accept its own output, and it
+ * must be synchronous.
+ *
+ * @example
+ * ```ts
+ * const users = db.bucket("users", json(z.object({ name: z.string() })));
+ * ```
+ */
 export function json<Schema extends StandardSchema>(schema: Schema): Codec<OutputOf<Schema>>;
 export function json(schema?: StandardSchema): Codec<unknown> {
   if (schema === undefined) return PLAIN;
   const standard = (schema as Partial<StandardSchema> | null)?.["~standard"];
   if (typeof standard?.validate !== "function") {
-    const hint = "Pass a schema that has a ~standard property, or json<Type>() for none";
-    throw new GrammeError("INVALID_ARGUMENT", "json was given no Standard Schema", { hint });
+    const hint = "Pass a schema with a ~standard property, or use json<Type>() without validation";
+    throw new GrammeError("INVALID_ARGUMENT", "the argument of json() is not a Standard Schema", {
+      hint,
+    });
   }
   return {
     name: `json (${standard.vendor})`,
@@ -59,9 +80,11 @@ export function json(schema?: StandardSchema): Codec<unknown> {
 const PLAIN: Codec<unknown> = {
   name: "json",
   encode: (value) => {
-    // undefined, a function and a symbol have no JSON: the typings of stringify leave that out.
+    // `stringify` returns undefined for undefined, functions and symbols, despite its declared
+    // type.
     const written = JSON.stringify(value) as string | undefined;
-    if (written === undefined) throw new CodecRejection(`has no JSON for ${kindOf(value)}`);
+    if (written === undefined)
+      throw new CodecRejection(`a value of type ${kindOf(value)} has no JSON representation`);
     return ENCODER.encode(written);
   },
   decode: (stored) => {
@@ -69,7 +92,7 @@ const PLAIN: Codec<unknown> = {
     try {
       return JSON.parse(written) as unknown;
     } catch {
-      // The parser's own message quotes the value.
+      // The parser's error is dropped, because its message quotes the value.
       throw new CodecRejection(`found ${stored.length} bytes that are not JSON`);
     }
   },
@@ -78,17 +101,19 @@ const PLAIN: Codec<unknown> = {
 function checked(standard: StandardSchema["~standard"], value: unknown): unknown {
   const result = standard.validate(value);
   if (result instanceof Promise) {
-    // Whatever becomes of it is nobody's to handle any more.
+    // The result is discarded, so a rejection must not become an unhandled one.
     result.catch(() => undefined);
-    throw new GrammeError("INVALID_ARGUMENT", `the ${standard.vendor} schema validates later`, {
-      hint: "Use a schema without asynchronous checks: a codec answers at once",
+    throw new GrammeError("INVALID_ARGUMENT", `the ${standard.vendor} schema is asynchronous`, {
+      hint: "Use a schema without asynchronous checks",
     });
   }
   if (result.issues === undefined) return result.value;
-  throw new CodecRejection(`has a schema that refuses the value${formatIssuePaths(result.issues)}`);
+  throw new CodecRejection(`the schema rejected the value${formatIssuePaths(result.issues)}`);
 }
 
-/** Where the issues are, without their messages: those may quote the value. */
+/**
+ * Formats the paths of the issues. Their messages are omitted, because they may quote the value.
+ */
 function formatIssuePaths(issues: readonly SchemaIssue[]): string {
   const paths = issues.map(({ path = [] }) =>
     path.map((step) => String(typeof step === "object" ? step.key : step)).join("."),

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { CONCURRENCY_MAX, mapConcurrent } from "./map-concurrent.ts";
 
-test("results stand in the order of the items, and only so many are open", async () => {
+test("mapConcurrent: preserves the order and bounds the concurrency", async () => {
   let open = 0;
   let openMax = 0;
   const items = Array.from({ length: 1_000 }, (_, index) => index);
@@ -19,11 +19,11 @@ test("results stand in the order of the items, and only so many are open", async
   assert.equal(openMax, CONCURRENCY_MAX);
 });
 
-test("no items, no results", async () => {
+test("mapConcurrent: returns an empty list for no items", async () => {
   assert.deepEqual(await mapConcurrent([], async () => 1), []);
 });
 
-test("after the first rejection nothing more is started", async () => {
+test("mapConcurrent: starts no more items after a rejection", async () => {
   let started = 0;
   const items = Array.from({ length: 1_000 }, (_, index) => index);
   const run = mapConcurrent(items, async (item) => {

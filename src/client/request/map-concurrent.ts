@@ -1,17 +1,13 @@
 /**
- * Many calls through a few lanes: so many are open at a time, and the next starts when one has
- * ended.
- *
- * A list of a million keys must not become a million open requests: the nodes would refuse most of
- * them, and rightly.
+ * Maps over a list with bounded concurrency. A list of a million keys must not become a million
+ * pending requests, which the nodes would reject as overload.
  */
 
-/** Open at a time for one list. A connection carries many more, and other callers want some too. */
+/** The concurrency per list. A connection can carry far more, but other callers share it. */
 export const CONCURRENCY_MAX = 64;
 
 /**
- * The results in the order of the items. The first rejection is the answer, and no further item is
- * started.
+ * Returns the results in item order. After the first rejection it rejects and starts no more items.
  */
 export async function mapConcurrent<Item, Result>(
   items: readonly Item[],

@@ -1,23 +1,35 @@
-/**
- * What stands behind an answer, in numbers: plain data, to be shown or logged.
- *
- *     { coordinator: "n2", epoch: 4, needed: 2, answered: 2, held: 2, hinted: 1, siblings: 1 }
- */
+/** The public form of a receipt, which has counts where the core has replica bitmasks. */
 import { bitCount } from "../../core/replication/coordinator/quorum.ts";
 import type { CoreReceipt } from "../../core/protocol/outcomes.ts";
 
+/**
+ * Describes how the replicas responded to a request. It is plain data that you can log.
+ *
+ * @example
+ * ```ts
+ * const { receipt } = await db.put("greeting", "hello");
+ * if (receipt.hinted > 0) console.warn("a fallback node stored this write");
+ * ```
+ */
 export interface Receipt {
-  /** The node that ran the request. */
+  /** The ID of the node that coordinated the request. */
   readonly coordinator: string;
-  /** In which the key came to these owners, or the last step of that was made. */
+  /**
+   * The layout epoch in which the key's partition last changed its owners or its stage of a move.
+   */
   readonly epoch: number;
-  /** Owners that had to agree, and owners that answered in time. */
+  /** The number of responses that the quorum required. */
   readonly needed: number;
+  /** The number of replicas that responded in time. */
   readonly answered: number;
-  /** Owners that hold the write durably; for a read, owners that hold exactly what was returned. */
+  /**
+   * For a write, the number of replicas that stored it durably. For a read, the number that hold
+   * exactly the returned values.
+   */
   readonly stored: number;
-  /** Owners that could not be reached, and for which another node holds it until they can. */
+  /** The number of unreachable replicas for which a fallback node stored a hint. */
   readonly hinted: number;
+  /** The number of concurrent values of the key. */
   readonly siblings: number;
 }
 

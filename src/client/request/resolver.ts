@@ -1,26 +1,36 @@
-/**
- * A rule that makes one value of concurrent ones, with a name that errors can call it by.
- *
- * Clients run it when they read, not the nodes: so every program that opens the bucket must bring
- * the same rule, and the rule must not care about order or repetition. Given siblings in any order,
- * and merging merged values again, it must come to the same value: unions and maxima do, sums and
- * "the first" do not.
- */
+/** Resolvers, which merge the siblings of a key on the client when a `merge` bucket is read. */
 import { GrammeError } from "./gramme-error.ts";
 
+/** A named function that merges concurrent values. Create one with {@link resolver}. */
 export interface Resolver<V> {
+  /** Identifies the resolver in errors, and when a bucket is opened again. */
   readonly name: string;
-  /** Of two or more siblings, newest first. */
+  /** Merges two or more siblings, which are passed newest first. */
   readonly resolve: (siblings: readonly V[]) => V;
 }
 
 const NAME = /^[A-Za-z0-9._-]{1,64}$/;
 
+/**
+ * Creates a resolver for a `merge` bucket.
+ *
+ * Resolvers run on the client during reads, so every program that opens the bucket must use the
+ * same one. The function must be commutative, associative and idempotent, because merged values are
+ * merged again. A union or a maximum qualifies. A sum or "take the first" does not.
+ *
+ * @param name 1 to 64 characters from `A-Z a-z 0-9 . _ -`.
+ *
+ * @example
+ * ```ts
+ * const union = resolver<string[]>("tag-union", (all) => [...new Set(all.flat())].sort());
+ * const tags = db.bucket("tags", json<string[]>(), { merge: union });
+ * ```
+ */
 export function resolver<V>(name: string, resolve: (siblings: readonly V[]) => V): Resolver<V> {
   if (!NAME.test(name)) {
     const shown = JSON.stringify(name);
-    const problem = `a resolver name has 1 to 64 characters of A-Z a-z 0-9 . _ -, got ${shown}`;
-    throw new GrammeError("INVALID_ARGUMENT", problem, { hint: "Name it like cart-union" });
+    const problem = `a resolver name must have 1 to 64 characters from A-Z a-z 0-9 . _ -, got ${shown}`;
+    throw new GrammeError("INVALID_ARGUMENT", problem, { hint: "Use a name such as cart-union" });
   }
   return { name, resolve };
 }

@@ -1,8 +1,6 @@
 /**
- * A door that answers what a test tells it to, for the tests of the calls in front of it.
- *
- * It answers in a microtask, never inside `submit`, as every door does; and it keeps what it was
- * asked.
+ * A test backend that records requests and responds from a script. Like a real backend, it never
+ * responds synchronously from `submit`.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -24,7 +22,7 @@ export class ScriptedBackend implements Backend {
   readonly requests: ClientRequest[] = [];
   readonly cancelled: number[] = [];
   closeCount = 0;
-  /** The settle function of the last request, to be called again or late. */
+  /** The callback of the latest request, so that a test can call it late or twice. */
   lastSettle: OutcomeCallback | undefined = undefined;
   readonly #script: Script;
 
@@ -49,7 +47,7 @@ export class ScriptedBackend implements Backend {
   }
 
   async copy(): Promise<CallFailure> {
-    return unavailable("nobody tells rows");
+    return unavailable("this backend has no rows");
   }
 
   async close(): Promise<void> {
@@ -57,7 +55,7 @@ export class ScriptedBackend implements Backend {
   }
 }
 
-/** Three nodes that own everything, each the home of a third. */
+/** Three nodes that own every partition. Each is the preferred coordinator of a third. */
 const LAYOUT = new Layout({
   epoch: 1,
   clusterId: "scripted",
@@ -90,17 +88,20 @@ export function foundTexts(texts: readonly string[], context = "seen"): Outcome 
 
 export const NOT_FOUND: Outcome = { kind: "not-found", context: EMPTY_BYTES, receipt: RECEIPT };
 export const STORED: Outcome = { kind: "stored", context: utf8Encode("new"), receipt: RECEIPT };
-export const UNKNOWN: Outcome = failed("OUTCOME_UNKNOWN", "owners were lost", {
+export const UNKNOWN: Outcome = failed("OUTCOME_UNKNOWN", "replicas were lost", {
   needed: 2,
   got: 1,
 });
-export const NO_QUORUM: Outcome = failed("QUORUM_NOT_MET", "too few owners", { needed: 2, got: 1 });
+export const NO_QUORUM: Outcome = failed("QUORUM_NOT_MET", "too few replicas", {
+  needed: 2,
+  got: 1,
+});
 
 export function deleted(existed: boolean): Outcome {
   return { kind: "deleted", existed, context: EMPTY_BYTES, receipt: RECEIPT };
 }
 
-test("a scripted door settles after submit, and keeps what it was asked", async () => {
+test("scripted backend: settles asynchronously and records requests", async () => {
   const backend = new ScriptedBackend(() => NOT_FOUND);
   const request = clientRequest({ operation: "get", key: keyOf("b", "k") });
   let isInside = true;

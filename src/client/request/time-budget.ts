@@ -1,18 +1,16 @@
-/**
- * The time of a call that takes several requests: each of them gets what is left.
- */
+/** Shares one timeout among the requests of a call: each request gets the remaining time. */
 import type { CallOptions } from "./call-options.ts";
 import { GrammeError } from "./gramme-error.ts";
 
 export class TimeBudget {
-  /** An instant of `performance.now()`; Infinity when nobody limited the call. */
+  /** A `performance.now()` time, or Infinity if the call has no timeout. */
   readonly deadlineAt: number;
 
   constructor(timeoutMs: number | undefined) {
     this.deadlineAt = timeoutMs === undefined ? Infinity : performance.now() + timeoutMs;
   }
 
-  /** The options for the next request. Throws when there is no time for one. */
+  /** Returns the options for the next request. Throws `TIMED_OUT` if no time remains. */
   withRemaining<Options extends CallOptions>(options: Options): Options {
     if (this.deadlineAt === Infinity) return options;
     const timeoutMs = this.deadlineAt - performance.now();
@@ -22,5 +20,5 @@ export class TimeBudget {
 }
 
 export function timedOut(): GrammeError {
-  return new GrammeError("TIMED_OUT", "the time of the call was over before the next request");
+  return new GrammeError("TIMED_OUT", "the call timed out before its next request was sent");
 }

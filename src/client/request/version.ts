@@ -1,8 +1,8 @@
 /**
- * Versions of values in `cas` buckets, and what a request says of them.
+ * Builds the context field of a request, which in a `cas` bucket holds the expected version.
  *
- * A version is opaque text that names one value of one key. Every call on such a bucket carries an
- * id of its own as well, the same for all its tries: so it is done once, however often it is sent.
+ * A version is an opaque token for one value of one key. Each `cas` write also carries a random
+ * operation ID that its retries share, so that it is applied at most once.
  */
 import type { CasOptions } from "../../core/protocol/cas-options.ts";
 import {
@@ -16,7 +16,7 @@ import type { AnyOptions } from "./call-options.ts";
 import { Context, contextBytes } from "./context.ts";
 import { GrammeError } from "./gramme-error.ts";
 
-/** What a request carries as its context. */
+/** Returns the causal context for an ordinary request, or the encoded options of a `cas` write. */
 export function requestContext(
   mode: BucketMode,
   operation: OperationKind,
@@ -26,7 +26,7 @@ export function requestContext(
   if (mode !== "cas") {
     if (ifVersion === undefined && ifAbsent === undefined) return contextBytes(context);
     const hint = 'Open the bucket with { mode: "cas" }';
-    const problem = `a bucket of mode ${mode} takes no ifVersion and no ifAbsent`;
+    const problem = `ifVersion and ifAbsent require a cas bucket, but this bucket has mode ${mode}`;
     throw new GrammeError("INVALID_ARGUMENT", problem, { hint });
   }
   if (operation === "get") return contextBytes(context);
@@ -34,7 +34,7 @@ export function requestContext(
   return encodeCasOptions({ operation: randomOperationId(), since: 0, expected });
 }
 
-/** The text of a version, from the context of an answer. */
+/** Returns the version token for the context of a `cas` response. */
 export function versionOf(context: Uint8Array): string {
   return new Context(context).toString();
 }
@@ -44,8 +44,10 @@ function expectedVersion(context: Context | undefined, ifVersion: unknown): CasO
   const source = ifVersion === undefined ? context : Context.parse(ifVersion as string);
   const expected = decodeVersion(contextBytes(source));
   if (expected !== undefined) return expected;
-  const hint = "Pass the version that getVersioned, put or a CONFLICT told";
-  throw new GrammeError("INVALID_ARGUMENT", "this is no version", { hint });
+  const hint = "Pass a version from getVersioned, put or a CONFLICT error";
+  throw new GrammeError("INVALID_ARGUMENT", "the expected version is not a valid version", {
+    hint,
+  });
 }
 
 function randomOperationId(): number {

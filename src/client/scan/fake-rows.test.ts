@@ -1,6 +1,6 @@
 /**
- * Five nodes in memory of which three own every key, and what they tell of their rows: for the
- * tests of who asks. Between any two answers writes that were kept for others may go home.
+ * An in-memory `RowBackend` for scan tests. It has five nodes, three of which own every key. Hints
+ * may be delivered between any two responses.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -61,7 +61,9 @@ export class FakeRows implements RowBackend {
     return this.#layout;
   }
 
-  /** At these owners, and at others in place of the owners beside them. */
+  /**
+   * Writes a key to the replicas in `at`, and stores a hint on a fallback for each of `hintFor`.
+   */
   put(
     key: Key,
     at: readonly NodeId[],
@@ -86,7 +88,7 @@ export class FakeRows implements RowBackend {
     assert.ok(request.kind === "keys-request");
     this.requests.push(request);
     if (this.#random?.chance(0.3) === true) this.#deliverOne();
-    if (this.down.has(node)) return unavailable(`${node} is away`);
+    if (this.down.has(node)) return unavailable(`${node} is down`);
     const { isHinted, partition, prefix: keyPrefix, position } = request;
     const records: KeyRecord[] = [];
     const rows = isHinted ? this.#hints.get(node)! : this.#own.get(node)!;
@@ -108,7 +110,7 @@ export class FakeRows implements RowBackend {
     for (const [index, target] of hintFor.entries()) {
       const hints = this.#hints.get(OTHERS[index]!)!;
       const before = hints.get(key);
-      // One that is for somebody else has gone home by now.
+      // An existing hint for a different target is delivered first.
       const isSame = before?.target === target;
       if (before !== undefined && !isSame) this.#join(before.target, key, before.record);
       hints.set(key, { target, record: isSame ? before.record.join(delta) : delta });
@@ -139,7 +141,7 @@ function positionOf(key: Key): Uint8Array {
   return writer.finish();
 }
 
-test("told rows: what was put at an owner is told by it alone", async () => {
+test("fake rows: only the replica that stored a key lists it", async () => {
   const rows = new FakeRows();
   const key = "b/k" as Key;
   rows.put(key, [OWNERS[0]!]);

@@ -12,7 +12,7 @@ function rowsWith(count: number, bucket = "b"): { readonly rows: FakeRows; reado
   return { rows, keys };
 }
 
-test("key pages: each key is told once, whoever is asked for the next page", async () => {
+test("key pages: returns each key once, even if each page comes from a different instance", async () => {
   const { rows, keys } = rowsWith(100);
   rows.put("other/key" as Key, OWNERS);
   for (const isOneBackend of [true, false]) {
@@ -34,19 +34,19 @@ test("key pages: each key is told once, whoever is asked for the next page", asy
   }
 });
 
-test("key pages: what was read beyond a page is not read again", async () => {
+test("key pages: serves the next page from the read-ahead cache", async () => {
   const { rows } = rowsWith(100);
   const pages = new KeyPages(rows);
   const { next } = await pages.page({ bucket: "b", cursor: 0, count: 1 });
   const before = rows.requests.length;
   await pages.page({ bucket: "b", cursor: next, count: 1 });
   assert.equal(rows.requests.length, before);
-  // It is given once: whoever comes again is told anew.
+  // A cache entry is used once, so repeating the cursor reads from the nodes again.
   await pages.page({ bucket: "b", cursor: next, count: 1 });
   assert.ok(rows.requests.length > before);
 });
 
-test("key pages: a prefix leaves the others where they are", async () => {
+test("key pages: returns only keys with the prefix", async () => {
   const { rows, keys } = rowsWith(40);
   const page = await new KeyPages(rows).page({
     bucket: "b",
@@ -59,7 +59,7 @@ test("key pages: a prefix leaves the others where they are", async () => {
   assert.deepEqual(page.keys.toSorted(), wanted.toSorted());
 });
 
-test("key pages: keys are counted", async () => {
+test("key pages: counts keys", async () => {
   const { rows } = rowsWith(50);
   const pages = new KeyPages(rows);
   assert.deepEqual(await pages.count({ bucket: "b" }), { count: 50, isExact: true });
@@ -72,12 +72,12 @@ test("key pages: keys are counted", async () => {
   );
 });
 
-test("key union: where there are too many, the first of them are kept, and the others named", () => {
+test("key union: keeps the lowest hashes when full, and reports where to resume", () => {
   const { keys } = rowsWith(500);
   const found: Key[] = [];
   let from = 0;
   for (let rounds = 1; from < HASH_END; rounds++) {
-    assert.ok(rounds < 50, "it never ends");
+    assert.ok(rounds < 50, "the listing does not terminate");
     const union = new KeyUnion(from, 40);
     for (const key of keys) union.add({ records: [], damaged: [key] });
     const present = union.present();

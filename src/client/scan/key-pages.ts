@@ -1,14 +1,14 @@
 /**
- * The keys of a bucket page by page: what every door of a database wants that lists keys.
+ * Lists and counts the keys of a bucket page by page, for the client API and the gateways.
  *
  *     0 ─▶ 100 keys, 7301444403 ─▶ 100 keys, 18253611019 ─▶ 41 keys, 0
  *
- * A cursor is a number that says it all: a partition, a hash, and by which lot the keys are kept
- * that were read beyond the page. Whoever does not have those reads the partition again. So a
- * cursor is good for ever, at every door into this cluster, whoever has joined or restarted since.
- * 0 begins, and 0 is the end.
+ * A cursor is a self-contained number: a partition, a hash, and a nonce that identifies the keys
+ * read ahead of the page. Without those cached keys, the partition is read again. A cursor
+ * therefore never expires, works at any gateway of the cluster, and survives restarts and
+ * membership changes. Cursor 0 marks both the start and the end.
  *
- *     place = partition · 2^24 + hash          cursor = place · 2^15 + lot
+ *     position = partition · 2^24 + hash          cursor = position · 2^15 + nonce
  */
 import type { Key } from "../../core/model/ring/key.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
@@ -23,49 +23,52 @@ import { ScanFailure } from "./scan-failure.ts";
 
 export interface KeyQuery {
   readonly bucket: string;
-  /** How the keys begin, as a binary string. */
+  /** The key prefix, as a binary string. */
   readonly prefix?: string;
-  /** So many owners are enough. By default there must be so many that no key is missing. */
+  /** The number of replicas that suffices. The default is as many as needed to miss no key. */
   readonly r?: Level;
-  /** Only of the partitions whose home this node is: for who asks each of them for its part. */
+  /** Restricts the query to one node's partitions, for clients that query each node separately. */
   readonly isCoordinator?: CoordinatorFilter;
-  /** Of a `cas` bucket: its keys are told also when they were deleted, so each must be read. */
+  /** Whether the bucket has mode `cas`. Its listing includes deleted keys, so each must be read. */
   readonly isCas?: boolean;
 }
 
 export interface KeyPageQuery extends KeyQuery {
-  /** 0, or the `next` of the page before. */
+  /** 0, or the `next` of the previous page. */
   readonly cursor: number;
-  /** About so many keys: a few more when their hashes are equal. */
+  /** The page size. A page has a few more keys if their hashes are equal. */
   readonly count: number;
 }
 
 export interface KeyPage {
   readonly keys: readonly Key[];
-  /** The cursor of the next page; 0 when there is none. */
+  /** The cursor of the next page, or 0 after the last page. */
   readonly next: number;
 }
 
 export interface KeyCount {
   readonly count: number;
-  /** Else it is what the partitions that were read have, as if the others were like them. */
+  /** If false, the count is extrapolated from a sample of partitions. */
   readonly isExact: boolean;
 }
 
-/** Of a partition, from a hash on. */
+/** Lists the keys of a partition, starting at a hash. */
 type ListKeys = (partition: number, from: number) => Promise<KeyUnion>;
 
 const CURSOR_NONCES = 2 ** 15;
-/** A node to which many come with such questions takes a while for each. */
+/** A node that serves many listings at once can be slow to respond to each. */
 const NODE_TIMEOUT_MS = 3_000;
 const TRIES_MAX = 2;
-/** No more questions than a node takes of one asker. */
+/** Matches the number of concurrent listings that a node accepts from one requester. */
 const PARTITION_CONCURRENCY_MAX = 8;
-/** So many keys say how many there are, to a percent or so. */
+/** A sample of this size estimates the count to about 1%. */
 const SAMPLE_KEYS_MIN = 20_000;
-/** A small bucket may lie among many rows of others, and who counts wants to know it now. */
+/**
+ * Bounds the time of a count, because a small bucket may be spread among many rows of other
+ * buckets.
+ */
 const SAMPLE_MS_MAX = 5_000;
-/** Odd, and so without a common divisor: partitions that are counted lie all over the ring. */
+/** Odd, and so coprime with the partition count. It spreads the sample over the whole ring. */
 const COUNT_STRIDE = 0x9e37;
 
 export class KeyPages {
@@ -81,7 +84,7 @@ export class KeyPages {
     this.#partitions = new PartitionKeys(this.#calls);
   }
 
-  /** Rejects with a ScanFailure when too few nodes can be asked. */
+  /** Rejects with a ScanFailure if too few nodes are reachable. */
   async page(query: KeyPageQuery): Promise<KeyPage> {
     const { cursor, count } = query;
     const keyPrefix = keyPrefixOf(query);
@@ -96,7 +99,7 @@ export class KeyPages {
     return this.#takePage(buffer, keyPrefix, count);
   }
 
-  /** Exact for small buckets, and whenever it must be. Rejects as `page` does. */
+  /** Counts keys, exactly for small buckets or if `mustBeExact` is set. Rejects like `page`. */
   async count(query: KeyQuery, mustBeExact = false): Promise<KeyCount> {
     const list = this.#listing(query);
     const { partitionCount } = this.#backend.layout();
@@ -115,7 +118,7 @@ export class KeyPages {
     return { count: isExact ? count : Math.round((count / read) * partitionCount), isExact };
   }
 
-  /** To go on with this key, and whatever has its hash. */
+  /** Returns the cursor that resumes at this key and the other keys with its hash. */
   cursorAt(key: Key): number {
     return (this.#backend.layout().partitioner.of(key) * HASH_END + hashOf(key)) * CURSOR_NONCES;
   }
@@ -127,7 +130,7 @@ export class KeyPages {
   #listing(query: KeyQuery): ListKeys {
     const { isCoordinator, r = "default", isCas = false } = query;
     const keyPrefix = keyPrefixOf(query);
-    // Who has told that it has no registers has said so in this scan, not before it.
+    // The lister caches which nodes have no registers, so it must not be reused by a later query.
     const all = isCas ? new RegisterLister(this.#calls) : this.#partitions;
     const lister =
       isCoordinator === undefined ? all : new CoordinatorLister(this.#backend, isCoordinator, all);
@@ -154,7 +157,7 @@ export class KeyPages {
         positions.push(start + hash);
       }
       nextPosition = start + union.until;
-      // The rest of this partition comes before all that lies behind it.
+      // The partition was truncated, and its remaining keys must precede those of later partitions.
       if (union.until !== HASH_END) break;
     }
     return { keys, positions, returned: 0, next: nextPosition };
@@ -163,7 +166,7 @@ export class KeyPages {
   #takePage(buffer: ReadAhead, keyPrefix: string, count: number): KeyPage {
     const { keys, positions, returned, next } = buffer;
     let end = Math.min(returned + count, keys.length);
-    // Of equal hashes none is left for the next page: a cursor could not tell them apart.
+    // Keys with equal hashes stay on one page, because a cursor cannot point between them.
     while (end > returned && end < keys.length && positions[end] === positions[end - 1]) end++;
     const page = keys.slice(returned, end);
     if (end === keys.length) {
@@ -190,28 +193,28 @@ function emptyBufferAt(next: number): ReadAhead {
 }
 
 /**
- * Keys that were read beyond a page and not told yet, kept for whoever comes for the next one.
+ * Keys that were read beyond a page, cached for the next page request.
  *
- * They are found by a cursor that was drawn for them: a scan that began later is never given what
- * was read before it began, also when it comes to the same place.
+ * The cache key includes the cursor's random nonce, so a later scan that reaches the same position
+ * does not receive keys that were read before it started.
  */
 
 interface ReadAhead {
   readonly keys: readonly Key[];
-  /** The place of each. */
+  /** The position of each key. */
   readonly positions: readonly number[];
-  /** So many of them are told. */
+  /** The number of keys already returned. */
   readonly returned: number;
-  /** Where reading goes on. */
+  /** The position at which reading continues. */
   readonly next: number;
 }
 
 const ENTRIES_MAX = 64;
-/** In all of them together, but for one that is longer by itself. */
+/** The limit for all entries together. A single entry may exceed it. */
 const KEYS_MAX = 1_000_000;
 
 class ReadAheadCache {
-  /** The oldest first. */
+  /** Ordered from oldest to newest. */
   readonly #readAhead: Map<string, ReadAhead> = new Map();
   #keys = 0;
 
@@ -243,15 +246,15 @@ function nameOf(keyPrefix: string, cursor: number): string {
 }
 
 /**
- * Only the partitions whose home is one node: for clients that ask every node for its part and add
- * up, as those of a Redis Cluster do. What changes its home between two of those is their loss.
- */
-
-/**
- * Whether the asked node is the home of a partition with these owners, of whom some may be away.
+ * Returns whether the queried node is the preferred coordinator of a partition with these owners,
+ * some of which may be down.
  */
 export type CoordinatorFilter = (owners: readonly NodeId[]) => boolean;
 
+/**
+ * Lists only the partitions that one node coordinates. Redis Cluster clients scan every node and
+ * combine the results. They can miss a partition whose coordinator changes in between.
+ */
 class CoordinatorLister implements KeyLister {
   readonly #backend: RowBackend;
   readonly #isCoordinator: CoordinatorFilter;
@@ -270,8 +273,7 @@ class CoordinatorLister implements KeyLister {
 }
 
 /**
- * The keys of `cas` buckets in a partition, as its owners name them: also those that were deleted,
- * which only a read can tell.
+ * Lists the `cas` keys of a partition. It includes deleted keys, which only a read can identify.
  */
 
 class RegisterLister implements KeyLister {

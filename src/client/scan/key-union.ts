@@ -1,14 +1,14 @@
 /**
- * The keys that a few nodes tell of one partition, each of them once, and whether they are there.
+ * Merges the key listings of several nodes for one partition, and determines which keys exist.
  *
- *     n1 ─▶ a, b      ┐
- *     n2 ─▶ a, c      ├─▶ a, c          b was deleted, and n1 does not know it yet
- *     n3 ─▶ b (gone)  ┘
+ *     n1 ─▶ a, b         ┐
+ *     n2 ─▶ a, c         ├─▶ a, c          b was deleted, and n1 missed the delete
+ *     n3 ─▶ b (deleted)  ┘
  *
- * Each node has an order of its own, so all are held until the last has told its keys. They come
- * out in the order of a hash, which is the same everywhere and always: so a scan can go on from any
- * place, whoever is asked then. Where there are more than fit, the first half is kept, and the rest
- * is for another time.
+ * Each node lists keys in its own order, so all keys are buffered until the last node finishes.
+ * They are returned in the order of a fixed hash, so a scan can resume at any position with any
+ * replicas. If the buffer overflows, the lower half of the hashes is kept and the rest is left for
+ * a later listing.
  *
  *     hash   0 ────── from ═══════════ until ────────── 2^24
  */
@@ -20,11 +20,11 @@ import type { Key } from "../../core/model/ring/key.ts";
 import type { BulkRowsResponse } from "../../core/wire/bulk-codec.ts";
 
 const HASH_BITS = 24;
-/** All hashes are below this. */
+/** The exclusive upper bound of hashes. */
 export const HASH_END: number = 2 ** HASH_BITS;
 const SEED = 0x7363616e;
 const KEYS_MAX = 200_000;
-/** Somebody has it and cannot read it; nobody has told more. */
+/** Marks a key that is damaged on one node and that no other node has listed yet. */
 const UNREADABLE: Uint8Array = EMPTY_BYTES;
 
 interface HashedKey {
@@ -43,7 +43,7 @@ export class KeyUnion {
     this.#keysMax = keysMax;
   }
 
-  /** Of keys from this hash on nothing is said. */
+  /** The exclusive upper bound of the hashes that this union covers. */
   get until(): number {
     return this.#until;
   }
@@ -58,7 +58,7 @@ export class KeyUnion {
     if (this.#metadataByKey.size > this.#keysMax) this.#halve();
   }
 
-  /** Those that are there, in their order. */
+  /** Returns the existing keys, sorted by hash and then by key. */
   present(): readonly HashedKey[] {
     const present: HashedKey[] = [];
     for (const [key, metadata] of this.#metadataByKey) {
@@ -81,7 +81,9 @@ export class KeyUnion {
     }
   }
 
-  /** Equal hashes stay together: nobody could go on between them. */
+  /**
+   * Drops the upper half. Equal hashes stay together, because a scan cannot resume between them.
+   */
   #halve(): void {
     const hashes = Float64Array.from(this.#metadataByKey.keys(), hashOf).sort();
     const middle = hashes[hashes.length >> 1]!;
@@ -98,7 +100,7 @@ export function hashOf(key: Key): number {
   return hash32OfString(key, SEED) >>> (32 - HASH_BITS);
 }
 
-/** What is no record says that somebody cannot read it, and the other one counts. */
+/** Merges the metadata of two replicas. If one cannot be decoded, the other is used. */
 function joined(existing: Uint8Array, metadata: Uint8Array): Uint8Array {
   const left = decodeRecord(existing);
   const right = decodeRecord(metadata);
@@ -106,9 +108,11 @@ function joined(existing: Uint8Array, metadata: Uint8Array): Uint8Array {
   return encodeRecord(left.join(right));
 }
 
-/** What nobody can read is there, for all that is known. How long others live is no part itself. */
+/**
+ * Whether a key exists. An unreadable record is assumed to exist, and a TTL alone is not a value.
+ */
 function isPresent(metadata: Uint8Array): boolean {
-  // Most are, and nothing is decoded for them.
+  // Most records are live, and this check avoids decoding them.
   if (!mayBeDead(metadata)) return true;
   const record = decodeRecord(metadata);
   return record === undefined || record.dots.some(({ kind }) => kind !== KEY_TTL);

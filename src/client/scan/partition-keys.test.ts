@@ -28,7 +28,7 @@ function keyAt(index: number): Key {
   return `b/{same}${index}` as Key;
 }
 
-test("partition keys: one owner that has it is enough, and one that knows it was deleted", async () => {
+test("partition keys: one replica suffices to list a key or to report its deletion", async () => {
   const rows = new FakeRows();
   rows.put(keyAt(1), [C]);
   const deleted = rows.put(keyAt(2), [A, B, C]);
@@ -37,7 +37,7 @@ test("partition keys: one owner that has it is enough, and one that knows it was
   assert.ok(rows.requests.every((request) => request.kind === "keys-request" && !request.isHinted));
 });
 
-test("partition keys: while an owner is away, what others keep for owners counts", async () => {
+test("partition keys: includes hints while a replica is down", async () => {
   const rows = new FakeRows();
   rows.put(keyAt(1), [A], [B]);
   assert.deepEqual(await listed(rows, keyAt(1)), [keyAt(1)]);
@@ -47,7 +47,7 @@ test("partition keys: while an owner is away, what others keep for owners counts
   await assert.rejects(listed(rows, keyAt(1)), ScanFailure);
 });
 
-test("partition keys: without most of the owners nothing is said", async () => {
+test("partition keys: fails without a majority of replicas, unless r is lower", async () => {
   const rows = new FakeRows();
   rows.put(keyAt(1), [A, B, C]);
   rows.down.add(A).add(C);
@@ -62,10 +62,10 @@ test("partition keys: without most of the owners nothing is said", async () => {
 });
 
 /**
- * Every write is held by two nodes, one of them an owner at least. Then one node goes, and what is
- * kept for others goes home while the keys are read.
+ * Every write is stored on at least two nodes, including one replica. Then a node fails, and hints
+ * are delivered during the listing.
  */
-test("partition keys: with any node away no key is missing, and no deleted one comes back", async () => {
+test("partition keys: with any one node down, lists every live key and no deleted key", async () => {
   for (let seed = 0; seed < RUNS; seed++) {
     const random = new Random(`scan ${seed}`);
     const rows = new FakeRows(random);

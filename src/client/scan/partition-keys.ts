@@ -1,15 +1,15 @@
 /**
- * Which keys a partition has, so that none is missing whose write was acknowledged before.
+ * Lists the keys of a partition without missing any write that was acknowledged at quorum.
  *
- *     all owners tell theirs ───────────────────────────────────▶ complete: one of them has it
- *     one is away ─▶ others tell what they keep for owners
- *                 ─▶ the owners that are there tell theirs ─────▶ complete, if fewer are silent
- *                                                                  than hold every write
+ *     all replicas list their keys ────────────────▶ complete: one of them has each write
+ *     a replica is down ─▶ other nodes list hints
+ *                       ─▶ live replicas list keys ─▶ complete, if fewer nodes are
+ *                                                     unresponsive than a write quorum
  *
- * A write is held by as many nodes as it asked for, most of the owners at least, and only one of
- * them must be an owner: others may have stood in. So with an owner away, what the others keep
- * counts. They tell it first: what has gone home by the time that they are asked is with an owner,
- * who is asked after that.
+ * A quorum write is stored on a majority of N nodes, but only one of them must be a primary
+ * replica. While a replica is down, the hints on fallbacks must therefore be included. Hints are
+ * listed first: a hint that has been delivered by then is found on its replica, which is queried
+ * afterwards.
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { levelCount } from "../../core/replication/coordinator/quorum.ts";
@@ -22,29 +22,29 @@ import { readReplica, type ReadFailure } from "./read-replica.ts";
 import type { RetryingCalls } from "./retrying-calls.ts";
 import { ScanFailure } from "./scan-failure.ts";
 
-/** For nodes that are restarting, or that nobody has tried since they are back. */
+/** Allows for nodes that are restarting, or that have recovered but were not rechecked yet. */
 const RETRY_WINDOW_MS = 3_000;
 const RETRY_DELAY_MS = 100;
 
 export interface KeyRange {
   readonly partition: number;
-  /** A bucket, a slash, and how its keys begin. */
+  /** The bucket name, a slash and the key prefix. */
   readonly keyPrefix: string;
-  /** A hash: those before are passed over. */
+  /** The lowest hash to include. */
   readonly from: number;
-  /** So many owners are enough. By default there must be so many that no key is missing. */
+  /** The number of replicas that suffices. The default is as many as needed to miss no key. */
   readonly r: Level;
 }
 
 export interface KeyLister {
-  /** Rejects with a ScanFailure when too few nodes can be asked. */
+  /** Rejects with a ScanFailure if too few nodes are reachable. */
   list(range: KeyRange): Promise<KeyUnion>;
 }
 
 export class PartitionKeys implements KeyLister {
   readonly #calls: RetryingCalls;
   readonly #retryWindowMs: number;
-  /** Owners that were silent: while they are, others are asked at once what they keep. */
+  /** Replicas that did not respond. Listings of their partitions read hints from the start. */
   readonly #unresponsive: Set<NodeId> = new Set();
 
   constructor(calls: RetryingCalls, retryWindowMs: number = RETRY_WINDOW_MS) {
@@ -68,9 +68,9 @@ export class PartitionKeys implements KeyLister {
       const allUnresponsive = failures.every(({ isUnresponsive }) => isUnresponsive);
       const isEnough = failures.length + hintFailures.length < (owners.length >> 1) + 1;
       if (isAnyDown && allUnresponsive && isEnough) return union;
-      // An owner is away since just now: then others are asked as well.
+      // A replica has just become unresponsive. Start again, this time including hints.
       if (!isAnyDown && allUnresponsive) continue;
-      // Nodes come back, and a partition that has gone to others is found there in a moment.
+      // Retry for a while, because nodes recover and a moved partition soon appears in the layout.
       if (performance.now() > deadlineAt) {
         throw quorumFailure(range, owners, [...failures, ...hintFailures]);
       }
@@ -92,7 +92,9 @@ export class PartitionKeys implements KeyLister {
     return failuresOf(await Promise.all(owners.map(reading)));
   }
 
-  /** Owners tell what they have anyway. */
+  /**
+   * Reads hints from the nodes that are not replicas. Replicas are queried for their rows anyway.
+   */
   async #readHints(
     layout: Layout,
     range: KeyRange,
@@ -134,7 +136,7 @@ function quorumFailure(
 ): ScanFailure {
   const problems = failures.map(({ problem }) => problem).join("; ");
   const detail = `keys of partition ${partition} may be missing: ${problems}`;
-  // So many nodes hold a write, so one of them is among all others.
+  // This many replicas intersect every majority.
   const needed = owners.length - (owners.length >> 1);
   const got = Math.max(0, owners.length - failures.length);
   return new ScanFailure(failed("QUORUM_NOT_MET", detail, { needed, got }));

@@ -1,9 +1,9 @@
 /**
- * All that one node tells of a partition, slice by slice.
+ * Reads a partition from one node, slice by slice.
  *
- *     beginning ─▶ slice ─▶ slice ─▶ … ─▶ end
- *        ▲           │ it has restarted, and has forgotten where it was
- *        └───────────┘
+ *     start ─▶ slice ─▶ slice ─▶ … ─▶ end
+ *       ▲        │ the node restarted and lost the position
+ *       └────────┘
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { EMPTY_BYTES } from "../../core/base/bytes.ts";
@@ -12,26 +12,26 @@ import type { BulkRequestBody, BulkRowsResponse } from "../../core/wire/bulk-cod
 import type { RetryingCalls } from "./retrying-calls.ts";
 
 export interface RowReadPlan {
-  /** The question for the next slice. */
+  /** Builds the request for the next slice. */
   readonly nextRequest: (epoch: number, position: Uint8Array) => BulkRequestBody;
-  /** The next is asked for when it resolves. After a restart slices come again. */
+  /** The next slice is requested after this resolves. Slices are repeated if the node restarts. */
   readonly onSlice: (slice: BulkRowsResponse) => void | Promise<void>;
 }
 
-/** Why a node was not read to its end. */
+/** The reason why a node was not read completely. */
 export interface ReadFailure {
   readonly problem: string;
-  /** It has not said anything; else it has refused. */
+  /** True if the node did not respond, and false if it rejected the request. */
   readonly isUnresponsive: boolean;
 }
 
-/** A node that restarts while it is read forgets where it was: so often it may. */
+/** The number of times that a read may start over because the node lost its position. */
 const RESTARTS_MAX = 8;
-/** So often a partition may take a step to other owners while it is read. */
+/** The number of layout changes that a read of one partition tolerates. */
 export const MOVES_MAX = 8;
 export const MOVE_RETRY_DELAY_MS = 100;
 
-/** Nothing when it was read to its end. */
+/** Returns undefined if the partition was read completely. */
 export async function readReplica(
   calls: RetryingCalls,
   owner: NodeId,
@@ -44,17 +44,20 @@ export async function readReplica(
     if (response.kind === "no-response") return { problem: response.problem, isUnresponsive: true };
     if (response.kind === "bulk-rejected") {
       if (response.reason === "stale-epoch" && moves++ < MOVES_MAX) {
-        // The layout that it goes by is on its way.
+        // The client is already fetching the node's newer layout.
         await sleep(MOVE_RETRY_DELAY_MS);
       } else if (response.reason === "unknown-position" && restarts++ <= RESTARTS_MAX) {
         position = EMPTY_BYTES;
       } else {
-        return { problem: `${owner} refuses: ${response.reason}`, isUnresponsive: false };
+        return {
+          problem: `${owner} rejected the request: ${response.reason}`,
+          isUnresponsive: false,
+        };
       }
       continue;
     }
     if (response.kind !== "rows-response") {
-      return { problem: `${owner} answers with ${response.kind}`, isUnresponsive: false };
+      return { problem: `${owner} sent an unexpected ${response.kind}`, isUnresponsive: false };
     }
     await onSlice(response);
     position = response.next;

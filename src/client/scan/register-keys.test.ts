@@ -10,7 +10,7 @@ const NODES = ["n1", "n2", "n3", "n4"].map((id) => nodeId(id));
 const LOCK = keyOf("locks", "door");
 const PARTITIONS = 16;
 
-/** Partition 0 has the first owners, all others the second ones. */
+/** Partition 0 has the owners in `first`, and all other partitions have those in `second`. */
 function layoutOf(epoch: number, first: readonly number[], second: readonly number[]): Layout {
   const rows = Array.from({ length: PARTITIONS }, (_, at) => (at === 0 ? first : second));
   return new Layout({
@@ -24,7 +24,7 @@ function layoutOf(epoch: number, first: readonly number[], second: readonly numb
   });
 }
 
-/** These nodes know one register, and the others of none. */
+/** The nodes in `using` have one register, and the others have none. */
 interface Fixture {
   layout: Layout;
   using: readonly NodeId[];
@@ -46,7 +46,7 @@ function keysOf(fixture: Fixture): RegisterKeys {
 const NONE = { keys: new Set(), problem: undefined };
 const ONE = { keys: new Set([LOCK]), problem: undefined };
 
-test("register keys: who had none is asked again once there are some", async () => {
+test("register keys: queries an empty node again once registers are in use", async () => {
   const fixture: Fixture = { layout: layoutOf(1, [0, 1, 2], [0, 1, 3]), using: [] };
   const keys = keysOf(fixture);
   assert.deepEqual(await keys.list(0), NONE);
@@ -54,7 +54,7 @@ test("register keys: who had none is asked again once there are some", async () 
   assert.deepEqual(await keys.list(1), ONE);
 });
 
-test("register keys: who had none may have been given a partition with some", async () => {
+test("register keys: queries an empty node again after a layout change", async () => {
   const fixture: Fixture = { layout: layoutOf(1, [0], [1]), using: [NODES[1]!] };
   const keys = keysOf(fixture);
   assert.deepEqual(await keys.list(0), NONE);

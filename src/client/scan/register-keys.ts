@@ -1,14 +1,14 @@
 /**
- * Which registers a partition has: its owners name them, page by page, until so many have named all
- * of theirs that none can be missing.
+ * Lists the `cas` registers of a partition, for scans and backups. The listing is complete when the
+ * replicas that have listed all their keys intersect every majority.
  *
  *     n1 ─▶ a, b       ┐
- *     n2 ─▶ b, c       ├─▶ a, b, c: any majority of the three has one of these two
- *     n3 is away       ┘
+ *     n2 ─▶ b, c       ├─▶ a, b, c: every majority of the three includes n1 or n2
+ *     n3 is down       ┘
  *
- * Who knows of no register in any partition is not asked again in that epoch: what is made later
- * need not be in the backup, but it may be given partitions that have some. So a cluster without
- * any is asked one question a node.
+ * A node that has no registers in any partition is not queried again in the same epoch, so a
+ * cluster without registers costs one request per node. Registers created later need not be listed,
+ * but a layout change can give the node partitions with existing ones.
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { hasEnoughResponses } from "../../core/consensus/cas/register-migration.ts";
@@ -19,19 +19,19 @@ import { LIST_ID_LIMIT, type RegisterKeysResponse } from "../../core/wire/bulk-c
 import type { RetryingCalls } from "./retrying-calls.ts";
 
 export interface RegisterListing {
-  /** Also of those that were deleted. */
+  /** Includes deleted registers. */
   readonly keys: ReadonlySet<Key>;
-  /** Why there may be others; nothing when there are none. */
+  /** The reason why keys may be missing, or undefined if the listing is complete. */
   readonly problem: string | undefined;
 }
 
-/** An owner that has named all that it knows. */
+/** The state of a replica that has listed all its keys. */
 type ReplicaListing = Pick<RegisterKeysResponse, "isUsed" | "isIntact">;
 
-/** Why an owner does not count. */
+/** The reason why a replica does not count towards a complete listing. */
 interface ListingGap {
   readonly problem: string;
-  /** It may count in a moment. Silence has been waited for already. */
+  /** Whether a retry may help. Unresponsive nodes have already been retried. */
   readonly isTransient: boolean;
 }
 
@@ -41,7 +41,7 @@ const NONE: ReplicaListing = { isUsed: false, isIntact: false };
 
 export class RegisterKeys {
   readonly #calls: RetryingCalls;
-  /** The epoch in which they said so. */
+  /** The epoch in which each node reported that it has no registers. */
   readonly #emptyAtEpoch: Map<NodeId, number> = new Map();
 
   constructor(calls: RetryingCalls) {
@@ -58,7 +58,7 @@ export class RegisterKeys {
         const response = await this.#queryReplica(partition, owner, keys);
         if ("problem" in response) return void gaps.push(response);
         listings.set(owner, response);
-        const problem = `${owner} may have lost some`;
+        const problem = `${owner} may have lost registers`;
         if (!response.isIntact) gaps.push({ problem, isTransient: true });
       };
       await Promise.all(holders.all.map(queryOne));
@@ -66,7 +66,7 @@ export class RegisterKeys {
       if (tries === TRIES_MAX || !gaps.some(({ isTransient }) => isTransient)) {
         return { keys, problem: gaps.map(({ problem }) => problem).join("; ") };
       }
-      // Registers may be in use since it was asked.
+      // Registers may have been created since these nodes reported none.
       for (const owner of holders.all) this.#emptyAtEpoch.delete(owner);
       await sleep(RETRY_DELAY_MS);
     }
@@ -86,7 +86,7 @@ export class RegisterKeys {
       if (response.kind === "no-response") return { problem: response.problem, isTransient: false };
       if (response.kind !== "register-keys-response") {
         const reason = response.kind === "bulk-rejected" ? response.reason : response.kind;
-        return { problem: `${owner} refuses: ${reason}`, isTransient: true };
+        return { problem: `${owner} rejected the request: ${reason}`, isTransient: true };
       }
       for (const key of response.keys) keys.add(key);
       if (response.hasNoRegisters) this.#emptyAtEpoch.set(owner, epoch);
@@ -100,10 +100,10 @@ function isListingComplete(
   listings: ReadonlyMap<NodeId, ReplicaListing>,
   keys: ReadonlySet<Key>,
 ): boolean {
-  // As soon as there are registers, the owners hear of it.
+  // Every replica learns that registers are in use as soon as the first one is created.
   const isUsed = keys.size > 0 || [...listings.values()].some((listing) => listing.isUsed);
   if (!isUsed && listings.size > 0) return true;
-  // While it moves, what is new may be with a majority of those alone to whom it goes.
+  // During a move, a new register may exist only on a majority of the next owners.
   return [owners, coOwners].every((set) => {
     return hasEnoughResponses(set, new Map([...listings].filter(([owner]) => set.includes(owner))));
   });

@@ -23,15 +23,15 @@ const RESPONSE: BulkResponse = {
   records: [],
 };
 const BUSY: BulkResponse = { kind: "bulk-rejected", id: 1, reason: "busy", epoch: 1 };
-const NO_RESPONSE = unavailable("it is away");
+const NO_RESPONSE = unavailable("node is down");
 
-/** Gives these answers one after the other, and then the last again and again. */
+/** Returns these responses in order, and then repeats the last one. */
 function calls(...responses: readonly (BulkResponse | CallFailure)[]): {
   readonly calls: RetryingCalls;
   readonly requests: NodeId[];
 } {
   const requests: NodeId[] = [];
-  const needless = (): never => assert.fail("nobody needs it");
+  const needless = (): never => assert.fail("the layout must not be requested");
   const backend = {
     layout: needless,
     copy: (node: NodeId) => {
@@ -42,7 +42,7 @@ function calls(...responses: readonly (BulkResponse | CallFailure)[]): {
   return { calls: new RetryingCalls(backend, { timeoutMs: 10, pauseMs: 0 }), requests };
 }
 
-test("patient calls: a node that is silent or busy for a while is asked again", async () => {
+test("retrying calls: retries a node that is temporarily unresponsive or busy", async () => {
   const down = calls(NO_RESPONSE, NO_RESPONSE, RESPONSE);
   assert.equal(await down.calls.send(N1, REQUEST), RESPONSE);
   assert.equal(down.calls.problems.size, 0);
@@ -50,31 +50,31 @@ test("patient calls: a node that is silent or busy for a while is asked again", 
   assert.equal(await busy.calls.send(N1, REQUEST), RESPONSE);
 });
 
-test("patient calls: a node that stays silent is given up, and then let alone for a while", async () => {
+test("retrying calls: gives up on an unresponsive node and then fails fast", async () => {
   const { calls: unresponsive, requests } = calls(NO_RESPONSE);
   const response = await unresponsive.send(N1, REQUEST);
-  assert.deepEqual(response, { kind: "no-response", problem: "it is away" });
+  assert.deepEqual(response, { kind: "no-response", problem: "node is down" });
   const before = requests.length;
   assert.ok(before > 2);
   assert.equal((await unresponsive.send(N1, REQUEST)).kind, "no-response");
   assert.equal(requests.length, before);
-  assert.deepEqual([...unresponsive.problems], [[N1, "it is away"]]);
+  assert.deepEqual([...unresponsive.problems], [[N1, "node is down"]]);
   await unresponsive.send(N2, REQUEST);
-  assert.ok(requests.length > before, "the other one is asked");
+  assert.ok(requests.length > before, "the other node is still queried");
 });
 
-test("patient calls: a refusal that waiting does not change is an answer", async () => {
+test("retrying calls: returns a permanent rejection without retrying", async () => {
   const rejected: BulkResponse = { ...BUSY, reason: "not-owner" };
   const { calls: rejecting, requests } = calls(rejected);
   assert.equal(await rejecting.send(N1, REQUEST), rejected);
   assert.equal(requests.length, 1);
 });
 
-test("patient calls: a long question that nobody answers says nothing about the node", async () => {
+test("retrying calls: a failed large request does not mark the node as unreachable", async () => {
   const { calls: long, requests } = calls(BUSY, NO_RESPONSE, NO_RESPONSE, RESPONSE);
   const response = await long.requestLarge(N1, REQUEST, "a long one");
-  assert.deepEqual(response, { kind: "no-response", problem: "it is away" });
-  assert.deepEqual([...long.problems], [[N1, "a long one: it is away"]]);
+  assert.deepEqual(response, { kind: "no-response", problem: "node is down" });
+  assert.deepEqual([...long.problems], [[N1, "a long one: node is down"]]);
   assert.equal(requests.length, 3);
   assert.equal(await long.send(N1, REQUEST), RESPONSE);
 });

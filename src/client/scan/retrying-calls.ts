@@ -1,31 +1,32 @@
 /**
- * Questions to nodes that may be restarting, busy or gone: each is asked a few times with pauses,
- * and of a node that just did not answer others ask only once in a while.
+ * Sends bulk requests to nodes that may be restarting, busy or down. It retries with backoff, and
+ * then acts as a circuit breaker for each unreachable node.
  *
- *     asked ─▶ no answer ─▶ 100 ms ─▶ no answer ─▶ 200 ms ─▶ … ─▶ given up: out of reach
- *     out of reach ─▶ once in two seconds somebody tries, everybody else is told at once
+ *     send ─▶ no response ─▶ 100 ms ─▶ no response ─▶ 200 ms ─▶ … ─▶ unreachable
+ *     unreachable ─▶ one request probes the node every 2 s, and the others fail immediately
  *
- * A question that is longer than every node takes ends the connection, however well the node is: it
- * is asked twice, and says nothing about the node. All that is asked here may be asked twice.
+ * A request that exceeds a node's frame limit closes the connection even if the node is healthy.
+ * `requestLarge` therefore tries twice and does not mark the node as unreachable. All requests sent
+ * here must be idempotent.
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { BulkResponse, BulkRequestBody, BulkRejected } from "../../core/wire/bulk-codec.ts";
 import type { RowBackend } from "./row-backend.ts";
 
-/** A node that could not be asked, or does not want to be. */
+/** The result for a node that was unreachable or stayed busy. */
 export interface NoResponse {
   readonly kind: "no-response";
   readonly problem: string;
 }
 
 export interface RetryingCallOptions {
-  /** For one answer. */
+  /** The time limit for one attempt. */
   readonly timeoutMs: number;
   readonly pauseMs?: number;
-  /** How often a silent node is asked before it is given up. */
+  /** The number of failed attempts after which a node is considered unreachable. */
   readonly triesMax?: number;
-  /** Nobody waits for a node that is out of reach while somebody tries it again. */
+  /** Probes an unreachable node in the background, so that no caller waits for it. */
   readonly failFast?: boolean;
 }
 
@@ -33,19 +34,19 @@ const PAUSE_MS = 100;
 const PAUSE_DOUBLINGS_MAX = 4;
 const TRIES_MAX = 6;
 const LONG_TRIES_MAX = 2;
-/** A busy node is there: it is asked for longer. */
+/** A busy node is alive, so it gets more attempts. */
 const BUSY_TRIES_MAX = 60;
 const RECHECK_INTERVAL_MS = 2_000;
 
 export class RetryingCalls<Rows extends RowBackend = RowBackend> {
   readonly backend: Rows;
-  /** Why each node was given up, that was: it may have answered since. */
+  /** The latest reason why each node was given up on. The node may have responded since. */
   readonly problems: Map<NodeId, string> = new Map();
   readonly #timeoutMs: number;
   readonly #pauseMs: number;
   readonly #triesMax: number;
   readonly #failFast: boolean;
-  /** When somebody may try the nodes that are out of reach again. */
+  /** The time of the next probe of each unreachable node. */
   readonly #recheckAt: Map<NodeId, number> = new Map();
 
   constructor(
@@ -59,11 +60,11 @@ export class RetryingCalls<Rows extends RowBackend = RowBackend> {
     this.#failFast = failFast;
   }
 
-  /** Every answer but "busy". */
+  /** Returns the node's response, retrying failures and "busy" rejections. */
   async send(node: NodeId, request: BulkRequestBody): Promise<BulkResponse | NoResponse> {
     const recheckAt = this.#recheckAt.get(node);
     if (recheckAt !== undefined && performance.now() < recheckAt) return this.#noResponse(node);
-    // Others are told at once while this one tries.
+    // Other requests fail immediately while this one probes the node.
     if (recheckAt !== undefined) this.#deferRecheck(node);
     const response = this.#send(node, request, recheckAt === undefined ? this.#triesMax : 1);
     return recheckAt !== undefined && this.#failFast ? this.#noResponse(node) : response;
@@ -83,7 +84,9 @@ export class RetryingCalls<Rows extends RowBackend = RowBackend> {
     return response;
   }
 
-  /** A question that the node may find too long: nothing else may be open to it. */
+  /**
+   * Sends a request that may exceed the node's frame limit. No other request may be pending there.
+   */
   async requestLarge(
     node: NodeId,
     request: BulkRequestBody,
@@ -116,7 +119,7 @@ export class RetryingCalls<Rows extends RowBackend = RowBackend> {
   }
 
   #noResponse(node: NodeId): NoResponse {
-    return { kind: "no-response", problem: this.problems.get(node) ?? `${node} is out of reach` };
+    return { kind: "no-response", problem: this.problems.get(node) ?? `${node} is unreachable` };
   }
 
   #pause(tries: number): Promise<void> {

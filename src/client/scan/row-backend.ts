@@ -1,4 +1,4 @@
-/** The way to the rows of each node as it stores them: a client, or a node in this process. */
+/** Sends bulk requests for the raw rows of individual nodes, from a client or an embedded node. */
 import type { CallFailure } from "../../core/retry/call-outcome.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";

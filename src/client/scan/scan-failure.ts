@@ -1,4 +1,4 @@
-/** A scan that cannot go on, in the words of a request that failed. */
+/** The error for a scan that cannot continue. It wraps the equivalent request failure. */
 import type { CallFailure } from "../../core/retry/call-outcome.ts";
 
 export class ScanFailure extends Error {

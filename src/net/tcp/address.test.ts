@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { formatAddress, parseAddress } from "./address.ts";
 
-test("address: what is well formed is read and written back as it was", () => {
+test("address: valid addresses round-trip", () => {
   for (const text of [
     "127.0.0.1:7411",
     "localhost:0",
@@ -19,22 +19,22 @@ test("address: what is well formed is read and written back as it was", () => {
   }
 });
 
-test("address: what is not is refused with what was wrong", () => {
+test("address: the problem identifies the invalid part", () => {
   for (const [text, problem] of [
     ["", /host:port/],
     ["localhost", /host:port/],
-    [":7411", /a host is/],
-    ["localhost:", /a port is/],
-    ["localhost:65536", /a port is/],
-    ["localhost:-1", /a port is/],
-    ["localhost:7x", /a port is/],
-    ["::1:7411", /a host is/],
-    ["[localhost]:7411", /a host is/],
-    ["[::1:7411", /a host is/],
-    ["user@host:1", /a host is/],
-    ["ho st:1", /a host is/],
-    ["-a:1", /a host is/],
-    [`${"a".repeat(254)}:1`, /a host is/],
+    [":7411", /a host must be/],
+    ["localhost:", /a port must be/],
+    ["localhost:65536", /a port must be/],
+    ["localhost:-1", /a port must be/],
+    ["localhost:7x", /a port must be/],
+    ["::1:7411", /a host must be/],
+    ["[localhost]:7411", /a host must be/],
+    ["[::1:7411", /a host must be/],
+    ["user@host:1", /a host must be/],
+    ["ho st:1", /a host must be/],
+    ["-a:1", /a host must be/],
+    [`${"a".repeat(254)}:1`, /a host must be/],
   ] as const) {
     const address = parseAddress(text);
     assert.ok("problem" in address, text);

@@ -1,9 +1,9 @@
 /**
- * Where a node listens: a host name or IP address, and a port.
+ * Parses and formats network addresses, which consist of a host name or IP address and a port.
  *
- *     "db1.example.com:7411"    a name, resolved anew at each dial
+ *     "db1.example.com:7411"    a name, resolved on every dial
  *     "10.0.0.5:7411"           IPv4
- *     "[::1]:7411"              IPv6 stands in brackets, since it has colons of its own
+ *     "[::1]:7411"              IPv6, in brackets because it contains colons
  */
 export interface Address {
   readonly host: string;
@@ -16,15 +16,15 @@ const IPV6 = /^[0-9A-Fa-f:.]+(?:%[A-Za-z0-9._-]+)?$/;
 const PORT = /^[0-9]{1,5}$/;
 
 /**
- * The address, or the sentence that says what is wrong with the text. Port 0 (any free one) is for
- * listening.
+ * Returns the address, or a description of the problem. Port 0 lets a listener use any free port.
  */
 export function parseAddress(text: string): Address | { readonly problem: string } {
   const colon = text.lastIndexOf(":");
-  if (colon < 0) return { problem: `an address is written host:port, got ${JSON.stringify(text)}` };
+  if (colon < 0)
+    return { problem: `an address must have the form host:port, got ${JSON.stringify(text)}` };
   const port = text.slice(colon + 1);
   if (!PORT.test(port) || Number(port) > 65_535) {
-    return { problem: `a port is a number from 0 to 65535, got ${JSON.stringify(port)}` };
+    return { problem: `a port must be a number from 0 to 65535, got ${JSON.stringify(port)}` };
   }
   const hostText = text.slice(0, colon);
   const bracketed = hostText.startsWith("[") && hostText.endsWith("]");
@@ -32,7 +32,7 @@ export function parseAddress(text: string): Address | { readonly problem: string
   const isValid = bracketed ? IPV6.test(host) && host.includes(":") : NAME.test(host);
   if (!isValid || host.length > HOST_LENGTH_MAX) {
     const found = JSON.stringify(hostText);
-    return { problem: `a host is a name, an IPv4 address or [an IPv6 address], got ${found}` };
+    return { problem: `a host must be a name, an IPv4 address or [an IPv6 address], got ${found}` };
   }
   return { host, port: Number(port) };
 }

@@ -1,9 +1,9 @@
 /**
- * How long to wait before the next try: exponential with full jitter.
+ * Exponential backoff with full jitter.
  *
- * The n-th wait is drawn from all of 0 … min(max, min·2ⁿ). Drawing from the whole range, not around
- * its top, is what keeps the many who lost the same node from coming back to it in step. A floor of
- * a tenth keeps a lucky draw of zero from becoming a busy loop.
+ * The n-th delay is random in the range up to min(max, min·2ⁿ). Using the whole range keeps the
+ * clients that lost the same node from reconnecting at the same time. A floor of 10% of the range
+ * prevents a busy loop.
  */
 const JITTER_MIN = 0.1;
 
@@ -13,21 +13,21 @@ export class Backoff {
   readonly #random: () => number;
   #failures = 0;
 
-  /** `draw` answers numbers in [0, 1). */
+  /** `random` returns numbers in [0, 1). */
   constructor(range: { readonly msMin: number; readonly msMax: number }, random: () => number) {
     this.#msMin = range.msMin;
     this.#msMax = range.msMax;
     this.#random = random;
   }
 
-  /** The wait after one more failure. */
+  /** Records a failure and returns the delay before the next attempt. */
   next(): number {
     const capMs = Math.min(this.#msMax, this.#msMin * 2 ** Math.min(this.#failures, 30));
     this.#failures++;
     return capMs * (JITTER_MIN + (1 - JITTER_MIN) * this.#random());
   }
 
-  /** It worked: the next failure starts from the shortest wait again. */
+  /** Returns to the shortest delay after a success. */
   reset(): void {
     this.#failures = 0;
   }

@@ -1,15 +1,14 @@
 /**
- * A TCP connection whose bytes leave together: what is said in a turn of the event loop is gathered
- * and written once, at its end.
+ * A TCP connection that batches its output: all bytes produced during an event-loop tick are
+ * written once, at the end of the tick.
  *
- *     writer ──▶ filling ──(end of turn)──▶ in flight ──(the kernel has it)──▶ pool
+ *     writer ──▶ pending ──(end of tick)──▶ in flight ──(write callback)──▶ pool
  *
- * At most one write is in flight. While the other side reads slowly, what is said gathers in
- * `filling` and leaves with the next write, so a slow reader costs one buffer, and `outboundBytes`
- * is what it costs: whoever writes looks at it first (law 7). A buffer is used again only after the
- * callback of its write: until then the kernel may still read from it.
+ * At most one write is in flight. If the peer reads slowly, output accumulates in the pending
+ * buffer, so senders must check `outboundBytes` to keep memory bounded. A buffer is reused only
+ * after its write callback, because the kernel may read it until then.
  *
- * What the bytes that arrive mean, those know who extend this: frames, or Redis commands.
+ * Subclasses parse the incoming bytes, as frames or as Redis commands.
  */
 import type { Socket } from "node:net";
 import type { ByteWriter } from "../../core/base/bytes.ts";
@@ -17,35 +16,34 @@ import type { TransportSecurity } from "./security.ts";
 import type { Tick, TickTask } from "./tick.ts";
 import type { WriterPool } from "./writer-pool.ts";
 
-/**
- * A silent connection is probed by the kernel after this long: also a peer whose machine vanished
- * is noticed.
- */
+/** The kernel probes an idle connection after this delay, which detects a vanished peer machine. */
 const KEEP_ALIVE_AFTER_MS = 5_000;
-/** How long the other side has to read our last words and close. */
+/** The time that the peer has to read the final bytes and close the connection. */
 const LINGER_MS = 1_000;
 
 export interface SocketHandler {
-  /** A write has left: `outboundBytes` has shrunk. */
+  /** Called when a write has completed and `outboundBytes` has decreased. */
   onWritten(): void;
-  /** Once, whoever closed. The reason is a phrase for a person. */
+  /** Called once, regardless of which side closed. The reason is human-readable. */
   onClose(reason: string): void;
 }
 
-/** What all the connections of a process share. */
+/** The state shared by all connections of a node or client. */
 export interface SocketEnv {
   readonly tick: Tick;
   readonly pool: WriterPool;
-  /** Without it connections are plain TCP. */
+  /** If undefined, connections use plain TCP. */
   readonly security?: TransportSecurity;
 }
 
 export abstract class BatchingSocket<Handler extends SocketHandler> implements TickTask {
   handler: Handler;
-  /** Writes so far: while it stays the same, what was written into `writer` has not left. */
+  /**
+   * The number of writes started. While it is unchanged, bytes added to `writer` are still unsent.
+   */
   writeCount = 0;
   receivedBytes = 0;
-  /** For facts and logs; a dialled one does not know it yet. */
+  /** The remote address, for events and logs. It is "unknown:0" for an outbound connection. */
   readonly remote: string;
   readonly #socket: Socket;
   readonly #env: SocketEnv;
@@ -70,8 +68,7 @@ export abstract class BatchingSocket<Handler extends SocketHandler> implements T
   }
 
   /**
-   * What is said next goes in here, whole, before anything else runs; it leaves at the end of the
-   * turn.
+   * The output buffer, which is flushed at the end of the tick. Write each message synchronously.
    */
   get writer(): ByteWriter {
     this.#scheduleFlush();
@@ -83,22 +80,22 @@ export abstract class BatchingSocket<Handler extends SocketHandler> implements T
     return this.#pending === undefined ? inFlight : inFlight + this.#pending.length;
   }
 
-  /** A write has not left yet: what is written into `writer` waits for it. */
+  /** Whether a write is in flight, in which case new output waits for it. */
   get isWriting(): boolean {
     return this.#inFlight !== undefined;
   }
 
-  /** Bytes of the next write. */
+  /** The size of the next write. */
   get pendingBytes(): number {
     return this.#pending === undefined ? 0 : this.#pending.length;
   }
 
-  /** True until the first word about closing. What is written afterwards goes nowhere. */
+  /** False once either side has started closing. Later output is discarded. */
   get isOpen(): boolean {
     return !this.#isEnding && !this.#isClosed;
   }
 
-  /** Stops reading. What this chunk still holds is handed on. */
+  /** Stops reading. The rest of the current chunk is still delivered. */
   pause(): void {
     this.#socket.pause();
   }
@@ -108,24 +105,25 @@ export abstract class BatchingSocket<Handler extends SocketHandler> implements T
   }
 
   /**
-   * Closes a connection on which nothing was said, in either direction, for so long. 0 for never.
+   * Closes the connection after `idleMs` without traffic in either direction. 0 disables the
+   * timeout.
    */
   closeWhenIdle(idleMs: number): void {
     this.#socket.setTimeout(idleMs, () => this.destroy(`idle for ${idleMs} ms`));
   }
 
-  /** Says what is still to be said, then closes. Nothing more is handed on. */
+  /** Flushes the pending output and then closes. No more input is delivered. */
   end(reason: string): void {
     if (!this.isOpen) return;
     this.#isEnding = true;
     this.#reason = reason;
     this.#scheduleFlush();
-    // Bytes that nobody reads would turn our close into a reset that overtakes our last words.
+    // Unread input would turn the close into a TCP reset, which can discard the final output.
     this.#socket.resume();
     this.#lingerTimer = setTimeout(() => this.#socket.destroy(), LINGER_MS);
   }
 
-  /** Closes at once. `onClose` follows in a later turn. */
+  /** Closes immediately. `onClose` is called in a later tick. */
   destroy(reason: string): void {
     if (this.#isClosed) return;
     if (this.isOpen) this.#reason = reason;
@@ -147,7 +145,7 @@ export abstract class BatchingSocket<Handler extends SocketHandler> implements T
     }
   }
 
-  /** What has arrived, as the socket cut it. */
+  /** Receives input in arbitrary chunks. */
   protected abstract onData(chunk: Uint8Array): void;
 
   #scheduleFlush(): void {
@@ -157,8 +155,7 @@ export abstract class BatchingSocket<Handler extends SocketHandler> implements T
   }
 
   readonly #onWritten = (): void => {
-    // After a close nobody can say what the kernel still reads: such a buffer goes to the
-    // collector.
+    // After a close, the kernel may still be reading the buffer, so it is not returned to the pool.
     if (this.#isClosed || this.#inFlight === undefined) return;
     this.#env.pool.release(this.#inFlight);
     this.#inFlight = undefined;
@@ -172,7 +169,7 @@ export abstract class BatchingSocket<Handler extends SocketHandler> implements T
   };
 
   readonly #onError = (error: Error): void => {
-    // Of several addresses that failed, each has a message of its own, and all together have none.
+    // If several addresses failed, the AggregateError has a code but an empty message.
     const { code } = error as NodeJS.ErrnoException;
     const message = this.#env.security?.describeError(error) ?? error.message;
     if (this.isOpen) this.#reason = message === "" ? `${code}` : message;

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { CallbackQueue } from "./callback-queue.ts";
 
-test("callback queue: each is called once, in order", () => {
+test("callback queue: runs each callback once, in order", () => {
   const queue = new CallbackQueue<string>();
   const called: string[] = [];
   queue.push(2, (outcome) => called.push(outcome), "a");
@@ -14,7 +14,7 @@ test("callback queue: each is called once, in order", () => {
   assert.equal(queue.isEmpty, true);
 });
 
-test("callback queue: one that pushes again does not keep the others waiting for ever", () => {
+test("callback queue: a callback queued during a run waits for the next run", () => {
   const queue = new CallbackQueue<number>();
   let calls = 0;
   const again = (): void => {
@@ -29,7 +29,7 @@ test("callback queue: one that pushes again does not keep the others waiting for
   assert.equal(calls, 2);
 });
 
-test("callback queue: a cancelled one is not called, also when another cancels it", () => {
+test("callback queue: skips a canceled callback, even if it is canceled during the run", () => {
   const queue = new CallbackQueue<string>();
   const called: string[] = [];
   queue.push(1, () => queue.cancel(3), "");

@@ -1,21 +1,22 @@
 /**
- * Callbacks of callers, kept for a moment when nothing of ours runs.
+ * Defers callers' callbacks to the end of the tick.
  *
- * A caller may ask again, throw, or take long. Called in the middle of things it would meet them
- * half done, so what it waits for is put here, and all are called one after the other at the end of
- * the turn. What one throws is its own mistake: it goes to the process's handler, and the next is
- * called.
+ * A callback may submit requests, throw, or run for a long time, so it must not run while internal
+ * state is being updated. An error thrown by a callback is rethrown as an uncaught exception, and
+ * the remaining callbacks still run.
  */
 import { throwLater } from "./throw-later.ts";
 
 interface QueuedCallback<Outcome> {
   readonly id: number;
-  /** None once it is cancelled. */
+  /** Undefined after cancellation. */
   callback: ((outcome: Outcome) => void) | undefined;
   readonly outcome: Outcome;
 }
 
-/** Lists, where a `Map` would carry every request into the old generation (`numbered.ts`). */
+/**
+ * Uses arrays, because a `Map` would promote every request to V8's old generation (see `IdTable`).
+ */
 export class CallbackQueue<Outcome> {
   #queued: QueuedCallback<Outcome>[] = [];
   #running: QueuedCallback<Outcome>[] = [];
@@ -24,14 +25,17 @@ export class CallbackQueue<Outcome> {
     this.#queued.push({ id, callback, outcome });
   }
 
-  /** The callback of this number, if it was not called yet, never will be. */
+  /** Cancels the callback with this ID, unless it has already run. */
   cancel(id: number): void {
     const matches = (entry: QueuedCallback<Outcome>): boolean => entry.id === id;
     const found = this.#queued.find(matches) ?? this.#running.find(matches);
     if (found !== undefined) found.callback = undefined;
   }
 
-  /** Calls as many as are here now: what they push may wait, or a caller could keep us for ever. */
+  /**
+   * Runs the queued callbacks. Those that they add wait for the next run, which prevents
+   * starvation.
+   */
   run(): void {
     if (this.isEmpty) return;
     this.#running = this.#queued;

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { DeadlineTimer } from "./deadline-timer.ts";
 
-test("alarm: it rings once, not before its instant", async () => {
+test("deadline timer: fires once, and not before the earliest deadline", async () => {
   const start = performance.now();
   let fired = 0;
   await new Promise<void>((resolve) => {
@@ -18,7 +18,7 @@ test("alarm: it rings once, not before its instant", async () => {
   assert.equal(fired, 1);
 });
 
-test("alarm: an earlier instant takes the place of a later, and it can be set again when it rings", async () => {
+test("deadline timer: an earlier deadline replaces a later one, and the callback can reschedule", async () => {
   const start = performance.now();
   const fired: number[] = [];
   await new Promise<void>((resolve) => {
@@ -33,7 +33,7 @@ test("alarm: an earlier instant takes the place of a later, and it can be set ag
   assert.ok(fired[1]! < 30_000);
 });
 
-test("alarm: stopped, it never rings", async () => {
+test("deadline timer: never fires after stop", async () => {
   let fired = 0;
   const timer = new DeadlineTimer(() => fired++);
   timer.schedule(performance.now());

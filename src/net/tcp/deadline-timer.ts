@@ -1,13 +1,13 @@
 /**
- * One timer for a deadline that moves.
+ * One timer for a deadline that changes frequently.
  *
- * A busy owner's next deadline changes with every request, and arming a timer each time would cost
- * more than the request. So the timer is only ever re-armed to ring earlier; when the deadline has
- * moved away in the meantime it rings for nothing and is armed again.
+ * The next deadline changes with every request, and rearming a timer each time would cost more than
+ * the request. The timer is therefore rearmed only for an earlier deadline. If the deadline moves
+ * later, the timer fires early and its owner schedules it again.
  *
- * The event loop runs timers before it reads sockets. After a pause (a long collection, a suspended
- * process) answers lie in the sockets whose deadlines look missed, so the alarm lets the sockets be
- * read before it rings.
+ * The event loop runs timers before it reads sockets. After a pause, such as a long garbage
+ * collection, responses may be waiting in sockets while their deadlines appear missed. The callback
+ * is therefore delayed until the sockets have been read.
  */
 export class DeadlineTimer {
   readonly #onFire: () => void;
@@ -15,25 +15,22 @@ export class DeadlineTimer {
   #armedFor: number = Infinity;
   #isStopped = false;
 
-  /** `ring` may be called early: the owner looks at its own deadlines and calls `at` again. */
+  /** `onFire` may be called early. The owner checks its deadlines and calls `schedule` again. */
   constructor(onFire: () => void) {
     this.#onFire = onFire;
   }
 
-  /**
-   * Rings at this instant of `performance.now()`, or before it. Undefined needs no ring and disarms
-   * nothing.
-   */
+  /** Fires at this `performance.now()` time or earlier. Passing undefined has no effect. */
   schedule(deadline: number | undefined): void {
     if (deadline === undefined || deadline >= this.#armedFor || this.#isStopped) return;
     clearTimeout(this.#timer);
     this.#armedFor = deadline;
-    // Timers have whole milliseconds and would ring just before a fraction of one.
+    // Timers have millisecond resolution, so round up to avoid firing just before the deadline.
     const waitMs = Math.ceil(Math.max(0, deadline - performance.now()));
     this.#timer = setTimeout(this.#onTimer, waitMs);
   }
 
-  /** For good: it never rings again. */
+  /** Stops the timer permanently. */
   stop(): void {
     this.#isStopped = true;
     clearTimeout(this.#timer);

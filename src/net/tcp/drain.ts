@@ -1,10 +1,8 @@
-/**
- * Waiting, for a bounded time, until nothing is open any more.
- */
+/** Waits a bounded time for pending work to finish during shutdown. */
 export class Drain {
   #finish: (() => void) | undefined = undefined;
 
-  /** Resolves with the next `finish`, or when the time is over. */
+  /** Resolves on the next `finish`, or after `budgetMs`. */
   wait(budgetMs: number): Promise<void> {
     return new Promise((resolve) => {
       const timer = setTimeout(resolve, budgetMs);
@@ -15,7 +13,7 @@ export class Drain {
     });
   }
 
-  /** Nothing is open. Without anybody waiting it means nothing. */
+  /** Signals that no work is pending. It has no effect without a waiter. */
   finish(): void {
     this.#finish?.();
   }

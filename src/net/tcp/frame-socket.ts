@@ -1,6 +1,6 @@
 /**
- * A TCP connection that speaks frames: what arrives is cut into frames, what leaves is gathered
- * (`turn-socket.ts`).
+ * A connection for the native protocol. It splits input into frames, and batches output through
+ * `BatchingSocket`.
  */
 import type { Socket } from "node:net";
 import { FrameReader } from "../../core/wire/frame.ts";
@@ -10,17 +10,17 @@ import { type SocketEnv, type SocketHandler, BatchingSocket } from "./batching-s
 
 export type { SocketEnv } from "./batching-socket.ts";
 
-/** How every record of TLS begins that is a greeting of its own, or an alert: kind and version. */
+/** The first two bytes (type and major version) of a TLS handshake record and of a TLS alert. */
 const TLS_RECORDS = [0x16_03, 0x15_03];
 
 export interface FrameHandler extends SocketHandler {
-  /** One whole frame, body at bytes[start, end), a view. False ends the reading for good. */
+  /** Receives one frame, whose body is the view bytes[start, end). Return false to stop reading. */
   onFrame(kind: number, bytes: Uint8Array, start: number, end: number): boolean;
 }
 
 export class FrameSocket extends BatchingSocket<FrameHandler> {
   readonly reader: FrameReader = new FrameReader();
-  /** What speaks against this greeting on this connection. */
+  /** Returns a rejection if the peer's certificate does not match its handshake. */
   readonly verifyPeer: (remote: HandshakeMessage) => ConnectionRejection | undefined;
 
   constructor(socket: Socket, handler: FrameHandler, env: SocketEnv) {
@@ -33,9 +33,12 @@ export class FrameSocket extends BatchingSocket<FrameHandler> {
     if (problem === undefined) return;
     const isFirst = this.receivedBytes === chunk.length;
     if (isFirst && TLS_RECORDS.includes(chunk[0]! * 256 + (chunk[1] ?? 0))) {
-      return this.destroy("it speaks TLS, and this side does not");
+      return this.destroy("the other side uses TLS, and this side does not");
     }
-    this.destroy(`${problem.kind}: a length of ${problem.length}, the limit is ${problem.limit}`);
+    this.destroy(
+      `${problem.kind}: the frame length is ${problem.length}, and the limit is ` +
+        `${problem.limit}`,
+    );
   }
 
   readonly #onFrame = (kind: number, bytes: Uint8Array, start: number, end: number): boolean => {

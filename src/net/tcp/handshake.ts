@@ -1,14 +1,15 @@
 /**
- * The beginning of a connection, the same on both sides and for nodes and clients.
+ * The handshake that starts every native connection. It is symmetric, and the same for nodes and
+ * clients.
  *
- *     we                                they
- *     │── greeting ───────────────────▶│     both at once, nobody waits
- *     │◀────────────────── greeting ───│
- *     │         judge theirs           │     the same cluster, a common version, another node …
- *     │── refusal, then close ────────▶│     … or why not, by name
+ *     local                             remote
+ *     │── handshake ──────────────────▶│     both sides send without waiting
+ *     │◀───────────────── handshake ───│
+ *     │          validate              │     same cluster, common version, expected node …
+ *     │── rejection, then close ──────▶│     only if validation fails
  *
- * Until the other side has greeted, nothing is believed of it and it gets little: frames of at most
- * a kilobyte, and a time after which it is cut off. One handshake has one end: `onGreeted` or
+ * Until the handshake completes, the peer is untrusted: frames are limited to one kilobyte, and a
+ * timeout closes the connection. Each handshake ends with either `onHandshakeComplete` or
  * `onFailed`.
  */
 import { FRAME_KIND } from "../../core/wire/frame.ts";
@@ -34,11 +35,11 @@ export type HandshakeFailure =
   | { readonly kind: "ended"; readonly reason: string };
 
 export interface HandshakeDelegate {
-  /** What we say of ourselves, as of now. */
+  /** Returns the current handshake message of this side. */
   localHandshake(): HandshakeMessage;
-  /** What we have against them beyond what `checkGreeting` finds; called at most once. */
+  /** Performs checks in addition to `checkHandshake`. It is called at most once. */
   validatePeer(remote: HandshakeMessage): ConnectionRejection | undefined;
-  /** They are good. Gives the frame socket its next handler, and its limit. */
+  /** Called when the peer is accepted. It must set the socket's next handler and frame limit. */
   onHandshakeComplete(frames: FrameSocket, remote: HandshakeMessage): void;
   onFailed(frames: FrameSocket, failure: HandshakeFailure): void;
 }
@@ -50,13 +51,16 @@ export class Handshake implements FrameHandler {
   #isDone = false;
 
   /**
-   * Takes over the frame socket and greets. The time counts from here, so for a dial it includes
-   * the connecting.
+   * Takes over the socket and sends the handshake. The timeout starts now, so for an outbound
+   * connection it includes connecting.
    */
   constructor(frames: FrameSocket, delegate: HandshakeDelegate, timeoutMs: number) {
     this.#delegate = delegate;
     this.#frames = frames;
-    this.#timer = setTimeout(() => frames.destroy(`no greeting within ${timeoutMs} ms`), timeoutMs);
+    this.#timer = setTimeout(
+      () => frames.destroy(`no handshake within ${timeoutMs} ms`),
+      timeoutMs,
+    );
     frames.handler = this;
     encodeHandshake(frames.writer, delegate.localHandshake());
   }
@@ -70,7 +74,7 @@ export class Handshake implements FrameHandler {
       const rejection = decodeRejection(bytes, start, end);
       if (rejection !== undefined) return this.#onRejected(rejection);
     }
-    this.#frames.destroy(`a first frame of kind ${kind} that is no greeting`);
+    this.#frames.destroy(`expected a handshake, got a frame of kind ${kind}`);
     return false;
   }
 
@@ -83,7 +87,7 @@ export class Handshake implements FrameHandler {
 
   #onPeerHandshake(remote: HandshakeMessage | undefined): boolean {
     if (remote === undefined) {
-      this.#frames.destroy("a malformed greeting");
+      this.#frames.destroy("malformed handshake");
       return false;
     }
     const rejection =
@@ -118,7 +122,7 @@ export class Handshake implements FrameHandler {
   }
 }
 
-/** Of a connection that nobody is interested in any more. */
+/** Ignores all events of a connection that has no owner. */
 export const DISCARD_HANDLER: FrameHandler = {
   onFrame: () => false,
   onWritten: () => {},

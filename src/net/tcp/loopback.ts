@@ -1,10 +1,10 @@
 /**
- * Which hosts are this machine alone: who listens there is reached by nobody else, and who is asked
- * for by such a name was not found by a page in a browser.
+ * Detects loopback hosts. A loopback listener is unreachable from other machines, and a request for
+ * a loopback host name cannot be the result of DNS rebinding in a browser.
  */
 import { isIP } from "node:net";
 
-/** Names of the loopback interface, and its addresses. */
+/** Whether the host is a loopback name or address. */
 export function isLoopback(host: string): boolean {
   const name = host.toLowerCase();
   if (name === "localhost" || name.endsWith(".localhost")) return true;

@@ -1,9 +1,9 @@
 /**
- * What a process does about strangers on the wire, where it does something: TLS, in `tls/`. The
- * sockets that come out of it carry frames like any other.
+ * The interface through which connections are secured. `net/tls` implements it, and the resulting
+ * sockets carry frames like plain ones.
  *
- *     dial ─────▶ certificates are shown ──▶ greeting ──▶ judge: is it who it says it is?
- *     entrance ─▶ certificates are shown ──▶ refuseStranger ──▶ greeting ──▶ judge
+ *     dial ───▶ TLS handshake ─────────────────▶ Gramme handshake ──▶ verifyPeer
+ *     accept ─▶ TLS handshake ──▶ checkClient ─▶ Gramme handshake ──▶ verifyPeer
  */
 import type { LookupFunction, Socket } from "node:net";
 import type { HandshakeMessage } from "../../core/wire/handshake.ts";
@@ -15,30 +15,30 @@ export interface DialTarget {
   readonly lookup?: LookupFunction;
 }
 
-/** What connections come to when they have shown what they have. */
+/** Receives inbound connections from a `SecureAcceptor`. */
 export interface AcceptHandler {
   onSocket(socket: Socket): void;
-  /** It ended before that. */
+  /** Called if the TLS handshake fails. */
   onFailure(remote: string, reason: string): void;
 }
 
 export interface SecureAcceptor {
   accept(socket: Socket): void;
-  /** Ends those that have not come to the door. */
+  /** Closes the connections that have not been passed to the handler yet. */
   close(): void;
 }
 
 export interface TransportSecurity {
-  /** When our own certificate expires; nothing for who has none. */
+  /** The expiry time of the local certificate, or undefined if there is none. */
   readonly expiresAt: Date | undefined;
-  /** What is written before the other side has shown its certificate waits for that. */
+  /** Opens a connection. Output is buffered until the peer's certificate has been verified. */
   dial(to: DialTarget): Socket;
-  /** Whoever is silent for so long is turned away. */
+  /** Creates an acceptor that closes connections that stay idle for `timeoutMs`. */
   createAcceptor(handler: AcceptHandler, timeoutMs: number): SecureAcceptor;
-  /** Why somebody who has come to the door is not even greeted. */
+  /** Returns a rejection if an inbound connection may not start the Gramme handshake. */
   checkClient(socket: Socket): ConnectionRejection | undefined;
-  /** What speaks against this greeting on this socket. */
+  /** Returns a rejection if the peer's certificate does not match its handshake. */
   verifyPeer(socket: Socket, remote: HandshakeMessage): ConnectionRejection | undefined;
-  /** For a person: what went wrong. */
+  /** Returns a human-readable description of a socket error. */
   describeError(error: Error): string;
 }

@@ -1,11 +1,8 @@
 /**
- * Somebody's callback has thrown. It is their mistake, and must neither end our loop over all the
- * others nor vanish.
+ * Reports an error from a user callback without interrupting the loop that runs other callbacks.
  */
 
-/**
- * Throws outside of everything that runs now, where only the process's own handler stands above.
- */
+/** Rethrows the error on an empty stack, where it becomes an uncaught exception. */
 export function throwLater(error: unknown): void {
   setImmediate(() => {
     throw error;

@@ -4,7 +4,7 @@ import { Tick } from "./tick.ts";
 
 const endOfTick = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 
-test("turn: the first task runs before the others, each once for each time it was added", async () => {
+test("tick: runs the first task before the others, and each task once per add", async () => {
   const tick = new Tick();
   const ran: string[] = [];
   tick.first = { onTickEnd: () => ran.push("first") };
@@ -19,7 +19,7 @@ test("turn: the first task runs before the others, each once for each time it wa
   assert.deepEqual(ran, ["first", "socket"]);
 });
 
-test("turn: what a task adds runs in the same end of turn", async () => {
+test("tick: a task added by another task runs in the same tick", async () => {
   const tick = new Tick();
   const ran: string[] = [];
   const late = { onTickEnd: () => ran.push("late") };

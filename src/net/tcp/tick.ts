@@ -1,34 +1,31 @@
 /**
- * What is done once at the end of an event-loop turn, however much arrived in it.
+ * Runs tasks once at the end of an event-loop tick, regardless of how many messages arrived in it.
  *
- * The loop reads all sockets that have bytes in its poll phase and runs `setImmediate` after it.
- * Work that each of a thousand messages would repeat (a write to a socket, arming a timer) is done
- * there once: the largest single factor in the throughput of the whole system.
+ * The event loop reads all ready sockets in its poll phase and then runs `setImmediate` callbacks.
+ * Work that every message would otherwise repeat, such as writing to a socket or arming a timer,
+ * runs there once. This batching is the largest single factor in the system's throughput.
  *
- *     poll    chunk → frames → node, again and again: every frame out goes into a buffer
- *     check   the first task: completions, answers, timer · then each marked socket: one write
+ *     poll    chunk → frames → node, repeatedly; outgoing frames are buffered
+ *     check   the first task (completions, responses, timer), then one write per socket
  */
 export interface TickTask {
   onTickEnd(): void;
 }
 
 export class Tick {
-  /** Runs before the sockets, since it is what makes their last frames. */
+  /** Runs before the socket tasks, because it produces their last frames. */
   first: TickTask | undefined = undefined;
   readonly #tasks: TickTask[] = [];
   #isScheduled = false;
 
-  /** There will be an end of turn, also when no socket has asked for one. */
+  /** Ensures that the end of the tick runs, even if no task was added. */
   schedule(): void {
     if (this.#isScheduled) return;
     this.#isScheduled = true;
     setImmediate(this.#onEnd);
   }
 
-  /**
-   * The task runs at the end of this turn. Its owner remembers that it asked: asking twice runs it
-   * twice.
-   */
+  /** Runs the task at the end of this tick. A task that is added twice runs twice. */
   add(task: TickTask): void {
     this.#tasks.push(task);
     this.schedule();

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { WriterPool } from "./writer-pool.ts";
 
-test("writer pool: what was given back is taken again, empty", () => {
+test("writer pool: reuses a released writer and resets it", () => {
   const pool = new WriterPool();
   const writer = pool.acquire();
   writer.raw(new Uint8Array(100_000));
@@ -13,7 +13,7 @@ test("writer pool: what was given back is taken again, empty", () => {
   assert.notEqual(pool.acquire(), writer);
 });
 
-test("writer pool: it keeps a bounded number of bytes", () => {
+test("writer pool: retains a bounded number of bytes", () => {
   const pool = new WriterPool();
   const writers = Array.from({ length: 100 }, () => pool.acquire());
   for (const writer of writers) {

@@ -1,9 +1,8 @@
 /**
- * Buffers for bytes on their way to a socket, used again and again.
+ * A pool of reusable output buffers.
  *
- * A socket holds one only while it has something to say, so ten thousand silent connections cost
- * none. What is kept for the next is bounded in bytes: after a burst of large values the pool gives
- * back to the collector what it cannot keep.
+ * A socket holds a buffer only while it has output, so idle connections hold none. The pool's total
+ * size is bounded, and excess buffers are garbage collected after a burst of large values.
  */
 import { ByteWriter } from "../../core/base/bytes.ts";
 
@@ -21,7 +20,7 @@ export class WriterPool {
     return writer;
   }
 
-  /** Only when nobody reads the bytes any more: the next to take it writes over them. */
+  /** Call only when the bytes are no longer in use, because the next user overwrites them. */
   release(writer: ByteWriter): void {
     if (this.#pooledBytes + writer.bytes.length > POOLED_BYTES_MAX) return;
     writer.reset();

@@ -1,11 +1,11 @@
 /**
- * Whom a certificate is for, as a URI among its names:
+ * The identity in a certificate, encoded as a URI among its subject alternative names:
  *
- *     gramme:shop/node/n0        node n0 of cluster shop, and nobody else
- *     gramme:shop/client/app     a client that goes by the name of app
+ *     gramme:shop/node/n0        node n0 of cluster shop
+ *     gramme:shop/client/app     the client named app
  *
- * Addresses prove nothing here, since they move: a node is who its certificate says, wherever it is
- * met. The host names beside the URI are for those who know nothing of Gramme, like a browser.
+ * Nodes are authenticated by this identity and not by address, because addresses change. Host names
+ * in the certificate are for other clients, such as browsers.
  */
 import type { X509Certificate } from "node:crypto";
 
@@ -24,7 +24,7 @@ export function identityUri({ cluster, role, name }: CertificateIdentity): strin
   return `gramme:${cluster}/${role}/${name}`;
 }
 
-/** All of them: one certificate may be good for several. */
+/** Returns all identities of a certificate, which may have several. */
 export function identitiesOf(certificate: X509Certificate): readonly CertificateIdentity[] {
   return subjectAltNames(certificate).flatMap((name) => {
     const match = name.startsWith(URI) ? IDENTITY_PATTERN.exec(name.slice(URI.length)) : null;
@@ -34,8 +34,11 @@ export function identitiesOf(certificate: X509Certificate): readonly Certificate
   });
 }
 
-/** As OpenSSL writes them: `URI:gramme:shop/node/n0`, `DNS:db0`, `IP Address:10.0.0.5`. */
+/**
+ * Returns the names in OpenSSL's format: `URI:gramme:shop/node/n0`, `DNS:db0`, `IP
+ * Address:10.0.0.5`.
+ */
 export function subjectAltNames({ subjectAltName = "" }: X509Certificate): readonly string[] {
-  // A name with a comma in it comes in quotes, and could pass for several. No name of ours has one.
+  // A name that contains a comma is quoted and could be mistaken for several. Gramme issues none.
   return subjectAltName === "" || subjectAltName.includes('"') ? [] : subjectAltName.split(", ");
 }

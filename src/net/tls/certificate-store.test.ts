@@ -27,7 +27,7 @@ function certificateAt(path: string): X509Certificate {
   return new X509Certificate(readFileSync(path));
 }
 
-test("certificate store: what it signs is of its authority, names its holder, and ends with it", () => {
+test("certificate store: a certificate is signed by the CA, has its identity, and expires with the CA", () => {
   inDirectory((dir) => {
     const authority = certificateAt(createAuthority(dir, "shop", 20).cert);
     const hosts = ["db0", "10.0.0.5", "::1", "fe80::1:2"];
@@ -47,22 +47,22 @@ test("certificate store: what it signs is of its authority, names its holder, an
   });
 });
 
-test("certificate store: nothing is written over unless that is asked for", () => {
+test("certificate store: overwrites files only on request", () => {
   inDirectory((dir) => {
-    assert.throws(() => createCertificate(dir, N0), /no authority is there/);
+    assert.throws(() => createCertificate(dir, N0), /no certificate authority found/);
     const { key } = createAuthority(dir, "shop", 20);
     assert.equal(statSync(key).mode & 0o777, 0o600);
-    assert.throws(() => createAuthority(dir, "shop", 20), /ca\.crt is there already/);
+    assert.throws(() => createAuthority(dir, "shop", 20), /ca\.crt already exists/);
     const { cert } = createCertificate(dir, N0);
     const before = readFileSync(cert, "utf8");
-    assert.throws(() => createCertificate(dir, N0), /node-n0\.crt is there already/);
+    assert.throws(() => createCertificate(dir, N0), /node-n0\.crt already exists/);
     assert.equal(readFileSync(cert, "utf8"), before);
     createCertificate(dir, { ...N0, overwrite: true });
     assert.notEqual(readFileSync(cert, "utf8"), before);
   });
 });
 
-test("holder: a host name that holds a comma does not pass for a holder", () => {
+test("certificate identity: a host name with a comma cannot forge an identity", () => {
   const subjectAltName = 'DNS:"a, URI:gramme:shop/node/n0, b"';
   assert.deepEqual(identitiesOf({ subjectAltName } as X509Certificate), []);
   const plain = { subjectAltName: "DNS:a, URI:gramme:shop/node/n0" } as X509Certificate;

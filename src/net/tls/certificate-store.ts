@@ -1,13 +1,13 @@
 /**
- * An authority and what it has signed, in a directory:
+ * Stores a certificate authority and the certificates that it issued in a directory:
  *
- *     ca.crt           whom nodes and clients believe: a copy goes everywhere
- *     ca.key           signs for anybody, and goes nowhere
- *     node-n0.crt      node-n0.key            for node n0
- *     client-app.crt   client-app.key         for a client
+ *     ca.crt                            the trust root; copy it to every node and client
+ *     ca.key                            signs certificates; do not distribute it
+ *     node-n0.crt      node-n0.key      for node n0
+ *     client-app.crt   client-app.key   for a client
  *
- * Keys are readable by their owner alone. Nothing is written over unless that is asked for, and
- * then each file is replaced in one step, so that a node reads the old one or the new one.
+ * Only the file owner can read keys. Files are overwritten only on request, and each is replaced
+ * atomically, so a node never reads a partial file.
  */
 import { X509Certificate } from "node:crypto";
 import { existsSync, mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
@@ -29,7 +29,7 @@ export interface CertificateRequest {
   readonly overwrite: boolean;
 }
 
-/** What stands in the way; the message says it all. */
+/** An error whose message can be shown to the user as it is. */
 export class CertificateStoreError extends Error {
   override readonly name = "CertificateStoreError";
 }
@@ -47,7 +47,7 @@ export function createCertificate(dir: string, request: CertificateRequest): Sto
   const authority = readAuthority(dir);
   const cluster = clusterOf(new X509Certificate(authority.cert));
   if (cluster === undefined) {
-    throw new CertificateStoreError(`${dir}: ca.crt was not made by gramme certs init`);
+    throw new CertificateStoreError(`${dir}: ca.crt was not created by gramme certs init`);
   }
   const { role, name, overwrite } = request;
   return store(dir, `${role}-${name}`, overwrite, () =>
@@ -58,7 +58,9 @@ export function createCertificate(dir: string, request: CertificateRequest): Sto
 function readAuthority(dir: string): KeyPair {
   const [cert, key] = pathsOf(dir, AUTHORITY);
   if (!existsSync(cert) || !existsSync(key)) {
-    throw new CertificateStoreError(`${dir}: no authority is there: make one, gramme certs init`);
+    throw new CertificateStoreError(
+      `${dir}: no certificate authority found; create one with gramme certs init`,
+    );
   }
   return { cert: readFileSync(cert, "utf8"), key: readFileSync(key, "utf8") };
 }
@@ -71,7 +73,7 @@ function store(
 ): StoredKeyPair {
   const [cert, key] = pathsOf(dir, name);
   const old = [cert, key].find((path) => existsSync(path));
-  if (old !== undefined && !overwrite) throw new CertificateStoreError(`${old} is there already`);
+  if (old !== undefined && !overwrite) throw new CertificateStoreError(`${old} already exists`);
   const pair = create();
   replace(key, pair.key, KEY_MODE);
   replace(cert, pair.cert, CERTIFICATE_MODE);
@@ -80,7 +82,7 @@ function store(
 
 function replace(path: string, content: string, mode: number): void {
   const tempPath = `${path}.new`;
-  // The mode counts for a file that is made, not for one that was left there.
+  // Remove any leftover file, because the mode applies only to newly created files.
   rmSync(tempPath, { force: true });
   writeFileSync(tempPath, content, { mode, flag: "wx" });
   renameSync(tempPath, path);

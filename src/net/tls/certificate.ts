@@ -1,9 +1,8 @@
 /**
- * Certificates, made: an authority of its own for a cluster, and what it signs for nodes and
- * clients.
+ * Generates a cluster's certificate authority and issues X.509 certificates for nodes and clients.
  *
- * Keys are of P-256 and signatures of SHA-256, which every TLS library takes. A client's
- * certificate is good for clients alone, so that whoever has one cannot pose as a server.
+ * Keys use P-256 and signatures use SHA-256, which every TLS library supports. A client certificate
+ * is limited to client authentication, so its holder cannot impersonate a server.
  */
 import {
   createHash,
@@ -19,7 +18,7 @@ import { isIP } from "node:net";
 import { bits, integer, octets, oid, sequence, set, tagged, text, time, TRUE } from "./der.ts";
 import { type CertificateIdentity, identityUri } from "./certificate-identity.ts";
 
-/** Both as PEM. */
+/** A certificate and its private key, both in PEM format. */
 export interface KeyPair {
   readonly cert: string;
   readonly key: string;
@@ -40,17 +39,17 @@ const OID = {
 } as const;
 const SIGNATURE = sequence(oid(OID.ecdsaWithSha256));
 
-/** Kinds of names, by their tags. */
+/** The DER tags of subject alternative name types. */
 const NAME = { dns: 0x82, uri: 0x86, ip: 0x87 } as const;
 const VERSION_3 = tagged(0xa0, integer(Buffer.from([2])));
 const EXTENSIONS = 0xa3;
 const KEY_ID = 0x80;
-/** May sign certificates and lists of revoked ones; may sign a handshake. */
+/** Key usage bits: keyCertSign and cRLSign for an authority, digitalSignature for a leaf. */
 const USAGE = { authority: bits(Buffer.from([0x06]), 1), leaf: bits(Buffer.from([0x80]), 7) };
 
 const AUTHORITY_NAME = "Gramme authority";
 const DAY_MS = 24 * 60 * 60 * 1_000;
-/** Clocks differ: what was made just now is good everywhere. */
+/** Certificates are backdated, so that a new one is valid despite clock skew. */
 const BACKDATED_MS = 60 * 60 * 1_000;
 const SERIAL_BYTES = 16;
 const KEY_ID_BYTES = 20;
@@ -62,7 +61,7 @@ interface CertificateFields {
   readonly extensions: readonly Buffer[];
 }
 
-/** Signs for the nodes and clients of this cluster, and itself. */
+/** Generates a self-signed certificate authority for a cluster. */
 export function generateAuthority(cluster: string, days: number): KeyPair {
   const { publicKey, privateKey } = generateKeyPairSync("ec", { namedCurve: "prime256v1" });
   const subject = nameOf(cluster, AUTHORITY_NAME);
@@ -79,15 +78,15 @@ export function generateAuthority(cluster: string, days: number): KeyPair {
   return { cert: signCertificate(content, subject, privateKey), key: pem(privateKey) };
 }
 
-/** Of which cluster an authority is that was made here; nothing for any other certificate. */
+/** Returns the cluster ID of an authority from `generateAuthority`, and otherwise undefined. */
 export function clusterOf(authority: X509Certificate): string | undefined {
   const match = /^O=(.+)\nCN=(.+)$/.exec(authority.subject);
   return authority.ca && match?.[2] === AUTHORITY_NAME ? match[1] : undefined;
 }
 
 /**
- * For one node or client. `hosts`: names and IP addresses at which a node is reached. It never
- * outlives its authority.
+ * Issues a certificate for a node or client. `hosts` lists a node's DNS names and IP addresses. The
+ * certificate expires no later than its authority.
  */
 export function issueCertificate(
   authority: KeyPair,
@@ -139,12 +138,12 @@ function extension(type: string, content: Buffer): Buffer {
   return sequence(oid(type), octets(content));
 }
 
-/** Whoever does not understand it must refuse the certificate. */
+/** A verifier that does not recognize a critical extension must reject the certificate. */
 function critical(type: string, content: Buffer): Buffer {
   return sequence(oid(type), TRUE, octets(content));
 }
 
-/** Unguessable, and positive without a zero in front. */
+/** Returns a random serial number that is positive and has no leading zero byte. */
 function serialNumber(): Buffer {
   const serial = randomBytes(SERIAL_BYTES);
   serial[0] = (serial[0]! & 0x7f) | 0x40;
@@ -171,7 +170,7 @@ function hostName(host: string): Buffer {
 }
 
 function ipv6(address: string): readonly number[] {
-  // The parser of URLs brings every way to write one into groups of hexadecimal digits.
+  // The URL parser normalizes every IPv6 notation to groups of hexadecimal digits.
   const canonical = new URL(`http://[${address}]`).hostname.slice(1, -1);
   const [before = [], after = []] = canonical
     .split("::")

@@ -1,10 +1,10 @@
 /**
- * The files by which a process proves who it is and knows whom to believe: its certificate, its
- * key, and the certificates of authorities.
+ * Loads and reloads the TLS files of a process: its certificate, its key and the trusted
+ * authorities.
  *
- * They are looked at again whenever a connection is made, so a renewed certificate is used from the
- * next one on, without a restart and without a signal. Files that do not fit together, as while
- * they are being replaced, change nothing: what was read last stays in use, and somebody is told.
+ * The files are checked for changes on every new connection, so a renewed certificate takes effect
+ * without a restart or a signal. If the files are inconsistent, for example during a replacement,
+ * the previous credentials stay in use and the listener is notified.
  */
 import { constants, createPrivateKey, X509Certificate } from "node:crypto";
 import { readFileSync, statSync } from "node:fs";
@@ -15,14 +15,20 @@ import {
   type Server,
 } from "node:tls";
 
-/** Paths of PEM files. Without a certificate it proves nothing, and only knows whom to believe. */
+/**
+ * The paths of the PEM files for TLS. Without `cert` and `key`, the process verifies its peers but
+ * does not authenticate itself.
+ */
 export interface TlsFiles {
+  /** The path of this process's certificate. */
   readonly cert?: string;
+  /** The path of the certificate's private key. */
   readonly key?: string;
+  /** The path of the trusted certificate authorities. */
   readonly ca: string;
 }
 
-/** A file that cannot be used, by the name of its setting. */
+/** An unusable TLS file. `field` names its setting. */
 export class CredentialsError extends Error {
   override readonly name = "CredentialsError";
   readonly field: keyof TlsFiles;
@@ -38,14 +44,16 @@ export class CredentialsError extends Error {
 }
 
 export interface LoadedCredentials {
-  /** For a server or a connection of `node:tls`. */
+  /** The options for a `node:tls` server or connection. */
   readonly options: SecureContextOptions;
   readonly context: SecureContext;
-  /** Its own. */
+  /** The local certificate, if any. */
   readonly certificate: X509Certificate | undefined;
 }
 
-/** Heard when the files have changed: what is used now, or why that stays as it was. */
+/**
+ * Called when the files change, with the new credentials or the error that prevented the reload.
+ */
 export type CredentialsListener = (change: LoadedCredentials | CredentialsError) => void;
 
 export class Credentials {
@@ -54,7 +62,7 @@ export class Credentials {
   #loaded: LoadedCredentials;
   #fingerprint: string;
 
-  /** Throws a CredentialsError for the first file that cannot be used. */
+  /** Throws a CredentialsError for the first unusable file. */
   constructor(files: TlsFiles, onChange: CredentialsListener = () => {}) {
     this.#files = files;
     this.#onChange = onChange;
@@ -62,7 +70,7 @@ export class Credentials {
     this.#loaded = loadCredentials(files);
   }
 
-  /** As the files are now. */
+  /** The current credentials, reloaded if the files have changed. */
   get current(): LoadedCredentials {
     const fingerprint = fingerprintOf(this.#files);
     if (fingerprint === this.#fingerprint) return this.#loaded;
@@ -77,10 +85,10 @@ export class Credentials {
     return this.#loaded;
   }
 
-  /** A server of `node:tls`, `node:https` or `node:http2` goes by them, also when they change. */
+  /** Keeps the credentials of a `node:tls`, `node:https` or `node:http2` server up to date. */
   attachTo(server: Server): void {
     let used: LoadedCredentials | undefined = undefined;
-    // The server's own listener makes the connection secure, so this one comes before it.
+    // This listener must run before the server's own listener, which starts the TLS handshake.
     server.prependListener("connection", () => {
       const { current } = this;
       if (current !== used) server.setSecureContext(current.options);
@@ -95,7 +103,7 @@ function loadCredentials(files: TlsFiles): LoadedCredentials {
   const options: SecureContextOptions = {
     ca,
     minVersion: "TLSv1.3",
-    // Nobody comes back by a ticket: each connection shows its certificate.
+    // Session tickets are disabled, so that every connection presents its certificate.
     secureOptions: constants.SSL_OP_NO_TICKET,
   };
   if (files.cert === undefined) {
@@ -104,17 +112,21 @@ function loadCredentials(files: TlsFiles): LoadedCredentials {
   const cert = readPem(files, "cert");
   const certificate = parseCertificate(files, "cert", cert);
   if (new Date(certificate.validTo).getTime() <= Date.now()) {
-    throw new CredentialsError("cert", files.cert, `it has expired: ${certificate.validTo}`);
+    throw new CredentialsError(
+      "cert",
+      files.cert,
+      `the certificate has expired: ${certificate.validTo}`,
+    );
   }
   const key = readPem(files, "key");
   if (!certificate.checkPrivateKey(parsePrivateKey(files, key))) {
-    throw new CredentialsError("key", files.key!, `it does not belong to ${files.cert}`);
+    throw new CredentialsError("key", files.key!, `the key does not belong to ${files.cert}`);
   }
   const all = { ...options, cert, key };
   return { options: all, context: createContext(files, "cert", all), certificate };
 }
 
-/** OpenSSL has rules of its own, as for the length of keys. */
+/** OpenSSL applies further checks, such as a minimum key length. */
 function createContext(
   files: TlsFiles,
   field: "cert" | "ca",
@@ -123,7 +135,11 @@ function createContext(
   try {
     return createSecureContext(options);
   } catch (error) {
-    throw new CredentialsError(field, files[field]!, `it cannot be used: ${errorMessage(error)}`);
+    throw new CredentialsError(
+      field,
+      files[field]!,
+      `the file cannot be used: ${errorMessage(error)}`,
+    );
   }
 }
 
@@ -132,7 +148,7 @@ function readPem(files: TlsFiles, field: keyof TlsFiles): string {
   try {
     return readFileSync(path, "utf8");
   } catch (error) {
-    throw new CredentialsError(field, path, `it cannot be read: ${errorMessage(error)}`);
+    throw new CredentialsError(field, path, `the file cannot be read: ${errorMessage(error)}`);
   }
 }
 
@@ -141,7 +157,7 @@ function parseCertificate(files: TlsFiles, field: "cert" | "ca", pem: string): X
   try {
     return new X509Certificate(pem);
   } catch (error) {
-    throw new CredentialsError(field, path, `it is no certificate: ${errorMessage(error)}`);
+    throw new CredentialsError(field, path, `not a valid certificate: ${errorMessage(error)}`);
   }
 }
 
@@ -149,11 +165,15 @@ function parsePrivateKey(files: TlsFiles, pem: string): ReturnType<typeof create
   try {
     return createPrivateKey(pem);
   } catch (error) {
-    throw new CredentialsError("key", files.key!, `it is no private key: ${errorMessage(error)}`);
+    throw new CredentialsError(
+      "key",
+      files.key!,
+      `not a valid private key: ${errorMessage(error)}`,
+    );
   }
 }
 
-/** Another one when a file was written or replaced, also by way of a link. */
+/** Returns a value that changes when a file is written or replaced, including through a symlink. */
 function fingerprintOf({ cert, key, ca }: TlsFiles): string {
   return [cert, key, ca].map((path) => (path === undefined ? "" : fileFingerprint(path))).join(" ");
 }

@@ -1,9 +1,9 @@
 /**
- * The few forms of DER that a certificate is written in: a tag, a length, the content.
+ * A minimal DER encoder for X.509 certificates. Each value is a tag, a length and the content.
  *
  *     sequence(oid("2.5.4.3"), text("n0"))      30 09 06 03 55 04 03 0c 02 6e 30
  *
- * Only writing: what others made is read by OpenSSL alone.
+ * It only encodes. OpenSSL does all parsing.
  */
 const TAG = {
   integer: 0x02,
@@ -17,7 +17,7 @@ const TAG = {
   set: 0x31,
 } as const;
 
-/** From 2050 on a year has four digits. */
+/** X.509 requires four-digit years from 2050 on. */
 const SHORT_YEARS_END = 2050;
 
 export const TRUE: Buffer = Buffer.from([0x01, 0x01, 0xff]);
@@ -43,14 +43,14 @@ export function text(content: string): Buffer {
   return tagged(TAG.text, Buffer.from(content, "utf8"));
 }
 
-/** Bits by the byte; of the last one so many are not meant. */
+/** Encodes a BIT STRING. `unused` is the number of padding bits in the last byte. */
 export function bits(content: Uint8Array, unused = 0): Buffer {
   return tagged(TAG.bits, Buffer.from([unused]), content);
 }
 
-/** A positive number of any length, its highest byte first. */
+/** Encodes a positive big-endian integer of any length. */
 export function integer(bytes: Uint8Array): Buffer {
-  // A highest bit would make it negative.
+  // A leading zero keeps the number positive if its top bit is set.
   const sign = bytes[0]! >= 0x80 ? [0] : [];
   return tagged(TAG.integer, Buffer.from(sign), bytes);
 }
@@ -74,7 +74,7 @@ function lengthOf(length: number): readonly number[] {
   return [0x80 + bytes.length, ...bytes];
 }
 
-/** Seven bits a byte, all but the last with the highest bit set. */
+/** Encodes seven bits per byte, with the top bit set in all bytes but the last. */
 function base128(value: number): readonly number[] {
   const bytes = [value % 128];
   for (let rest = Math.floor(value / 128); rest > 0; rest = Math.floor(rest / 128)) {

@@ -1,11 +1,11 @@
 /**
- * Where connections wait until TLS has made them secure.
+ * Holds inbound connections until their TLS handshake completes.
  *
- *     socket ──first byte──▶ of TLS: certificates are shown ──▶ door
- *                            of anything else ────────────────▶ door, which says what is missing
+ *     socket ──first byte──▶ TLS: handshake ──▶ handler
+ *                            plaintext ───────▶ handler, which can reject it with a reason
  *
- * OpenSSL would end a plain connection without a word that its other side understands. Those who
- * wait are strangers: their number and their time are bounded.
+ * Plaintext is detected here because OpenSSL would close it without an error that the peer can
+ * read. Pending connections are unauthenticated, so their number and duration are bounded.
  */
 import type { Socket } from "node:net";
 import { createServer, type Server, type TlsOptions } from "node:tls";
@@ -19,9 +19,9 @@ const HANDSHAKE_RECORD = 0x16;
 export class TlsAcceptor implements SecureAcceptor {
   readonly #handler: AcceptHandler;
   readonly #timeoutMs: number;
-  /** It never listens: connections are handed to it. */
+  /** This server does not listen. `accept` passes connections to it. */
   readonly #server: Server;
-  /** By where they come from, since TLS gives back another socket than it was given. */
+  /** Indexed by remote address, because TLS wraps each socket in a different object. */
   readonly #pending: Map<string, Socket> = new Map();
 
   constructor(credentials: Credentials, handler: AcceptHandler, timeoutMs: number) {
@@ -29,7 +29,7 @@ export class TlsAcceptor implements SecureAcceptor {
     this.#timeoutMs = timeoutMs;
     const options: TlsOptions = {
       requestCert: true,
-      // Whoever shows none, or a wrong one, is told so by the door.
+      // The handler rejects a missing or invalid certificate, so that the peer learns the reason.
       rejectUnauthorized: false,
       handshakeTimeout: timeoutMs,
     };
@@ -46,12 +46,12 @@ export class TlsAcceptor implements SecureAcceptor {
     if (this.#pending.size >= PENDING_MAX) this.#dropOldest();
     this.#pending.set(remote, socket);
     socket.once("close", () => this.#pending.delete(remote));
-    // What goes wrong later is told by whoever has the socket then.
+    // Later errors are reported by the socket's next owner.
     socket.on("error", () => {});
     const onTimeout = (): void => void socket.destroy();
     socket.setTimeout(this.#timeoutMs, onTimeout);
     socket.once("data", (chunk: Buffer) => {
-      // The listener goes with it: from here on others say how long it may be silent.
+      // This also removes the listener. The next owner sets its own timeout.
       socket.setTimeout(0, onTimeout);
       socket.pause();
       socket.unshift(chunk);
@@ -86,25 +86,23 @@ function remoteOf({ remoteAddress, remotePort }: Socket): string {
   return `${remoteAddress ?? "unknown"}:${remotePort ?? 0}`;
 }
 
-/**
- * What went wrong with TLS, for a person: OpenSSL speaks in the words of a library.
- */
+/** Human-readable descriptions of OpenSSL error codes. */
 
-const UNKNOWN_AUTHORITY = "its certificate is of an authority that is not known here";
-const PLAIN = "it does not speak TLS, and this side does";
+const UNKNOWN_AUTHORITY = "its certificate is signed by an unknown authority";
+const PLAIN = "the other side does not use TLS, and this side does";
 
 const REASONS: Readonly<Record<string, string>> = {
   ERR_SSL_WRONG_VERSION_NUMBER: PLAIN,
   ERR_SSL_PACKET_LENGTH_TOO_LONG: PLAIN,
-  ERR_SSL_UNSUPPORTED_PROTOCOL: "it speaks an older TLS than 1.3",
+  ERR_SSL_UNSUPPORTED_PROTOCOL: "the other side uses a TLS version older than 1.3",
   UNABLE_TO_GET_ISSUER_CERT_LOCALLY: UNKNOWN_AUTHORITY,
   UNABLE_TO_VERIFY_LEAF_SIGNATURE: UNKNOWN_AUTHORITY,
   SELF_SIGNED_CERT_IN_CHAIN: UNKNOWN_AUTHORITY,
   DEPTH_ZERO_SELF_SIGNED_CERT: UNKNOWN_AUTHORITY,
   CERT_SIGNATURE_FAILURE: UNKNOWN_AUTHORITY,
   CERT_HAS_EXPIRED: "its certificate has expired",
-  CERT_NOT_YET_VALID: "its certificate is not valid yet: do the clocks differ?",
-  INVALID_PURPOSE: "its certificate is not for a server",
+  CERT_NOT_YET_VALID: "its certificate is not valid yet; check for clock skew",
+  INVALID_PURPOSE: "its certificate is not valid for a server",
 };
 
 interface TlsError {
@@ -112,7 +110,7 @@ interface TlsError {
   readonly message: string;
 }
 
-/** The other side is no TLS. */
+/** Whether the error indicates that the peer does not use TLS. */
 export function isPlaintextPeer({ code = "" }: TlsError): boolean {
   return REASONS[code] === PLAIN;
 }

@@ -1,7 +1,7 @@
 /**
- * TLS 1.3 under the frames. Both sides show a certificate of an authority that the other knows, and
- * a node is believed to be who its certificate says, wherever it is met: addresses move, and prove
- * nothing.
+ * Mutual TLS 1.3 for the native protocol. Each side presents a certificate from an authority that
+ * the other trusts. A node is identified by its certificate and not by its address, which can
+ * change.
  */
 import type { X509Certificate } from "node:crypto";
 import { createConnection, type Socket } from "node:net";
@@ -22,22 +22,20 @@ export const CLIENT_AUTH_MODES = ["certified", "any"] as const;
 export type ClientAuthMode = (typeof CLIENT_AUTH_MODES)[number];
 
 export interface TlsPolicy {
-  /** `certified`, the default: also clients need a certificate. `any`: only nodes do. */
+  /** With `certified`, the default, clients need a certificate. With `any`, only nodes do. */
   readonly clients?: ClientAuthMode;
-  /**
-   * While a cluster goes over to TLS: whoever speaks plain TCP is let in and spoken to as before.
-   */
+  /** Also accepts and dials plain TCP connections, for migrating a running cluster to TLS. */
   readonly optional?: boolean;
 }
 
-/** Some certificates have very many names. */
+/** Limits the length of error messages, because a certificate can have many names. */
 const REPORTED_IDENTITIES_MAX = 3;
 
 export class TlsSecurity implements TransportSecurity {
   readonly #credentials: Credentials;
   readonly #clients: ClientAuthMode;
   readonly #isOptional: boolean;
-  /** Who answered there last did not speak TLS. */
+  /** Addresses whose latest TLS attempt found a plaintext peer. */
   readonly #plaintextAddresses: Set<string> = new Set();
 
   constructor(credentials: Credentials, { clients = "certified", optional = false }: TlsPolicy) {
@@ -53,15 +51,15 @@ export class TlsSecurity implements TransportSecurity {
 
   dial(to: DialTarget): Socket {
     const address = `${to.host}:${to.port}`;
-    // Once: the next time it may have gone over.
+    // Plain TCP is used for one dial only, because the peer may have enabled TLS by the next.
     if (this.#plaintextAddresses.delete(address)) return createConnection(to);
     const { context } = this.#credentials.current;
     const socket = connect({
       ...to,
       secureContext: context,
-      // Also where the environment says otherwise.
+      // Explicit, so that NODE_TLS_REJECT_UNAUTHORIZED cannot disable verification.
       rejectUnauthorized: true,
-      // Who it is, its greeting says and `judge` checks.
+      // `verifyPeer` checks the identity against the Gramme handshake instead of the host name.
       checkServerIdentity: () => undefined,
     });
     socket.cork();
@@ -79,17 +77,19 @@ export class TlsSecurity implements TransportSecurity {
   checkClient(socket: Socket): ConnectionRejection | undefined {
     if (!(socket instanceof TLSSocket)) {
       if (this.#isOptional) return undefined;
-      return { code: "NOT_SECURE", message: "connections are made by TLS here" };
+      return { code: "NOT_SECURE", message: "this node requires TLS" };
     }
     if (this.#clients === "any" || certificateOf(socket) !== undefined) return undefined;
-    // Typed as an error, it is the code of one.
+    // `authorizationError` is declared as an Error, but is an error code at run time.
     const code = socket.getPeerX509Certificate() && String(socket.authorizationError);
     const reason =
-      code === undefined ? "it has shown none" : describeTlsError({ code, message: code });
-    return { code: "NO_CERTIFICATE", message: `a certificate is needed here: ${reason}` };
+      code === undefined ? "none was presented" : describeTlsError({ code, message: code });
+    return { code: "NO_CERTIFICATE", message: `a client certificate is required: ${reason}` };
   }
 
-  /** A client was let in or not; a node is somebody, and has to prove it. */
+  /**
+   * Checks that a node's certificate matches its ID. Clients were already checked by `checkClient`.
+   */
   verifyPeer(
     socket: Socket,
     { role, clusterId, nodeId }: HandshakeMessage,
@@ -100,8 +100,9 @@ export class TlsSecurity implements TransportSecurity {
     const certificate = certificateOf(socket);
     const identities = certificate === undefined ? [] : identitiesOf(certificate).map(identityUri);
     if (identities.includes(expected)) return undefined;
-    const presented = identities.slice(0, REPORTED_IDENTITIES_MAX).join(", ") || "nobody of ours";
-    const message = `${nodeId} needs a certificate for ${expected}, and has shown one for ${presented}`;
+    const presented =
+      identities.slice(0, REPORTED_IDENTITIES_MAX).join(", ") || "no Gramme identity";
+    const message = `${nodeId} needs a certificate for ${expected}, but presented one for ${presented}`;
     return { code: "WRONG_CERTIFICATE", message };
   }
 
@@ -110,7 +111,10 @@ export class TlsSecurity implements TransportSecurity {
   }
 }
 
-/** Only one that was verified. A connection without any can pass for verified if it was resumed. */
+/**
+ * Returns the peer's verified certificate. `authorized` alone is not enough, because it can be true
+ * for a resumed session without a certificate.
+ */
 function certificateOf(socket: Socket): X509Certificate | undefined {
   if (!(socket instanceof TLSSocket) || !socket.authorized) return undefined;
   return socket.getPeerX509Certificate();

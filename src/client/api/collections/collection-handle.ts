@@ -1,6 +1,6 @@
 /**
- * The two calls that counters, maps and sets are made of: a look at some parts of a key, and a
- * change of them.
+ * The two requests on which counters, maps and sets are built: a query of some parts of a key, and
+ * a mutation of them. A part is one field or member.
  */
 import { AssertionFailure } from "../../../core/base/assert.ts";
 import { fromBinary, toBinary } from "../../../core/base/utf8.ts";
@@ -35,7 +35,9 @@ export interface CollectionRef {
   readonly shape: DataType;
 }
 
-/** What is over was left out by the node, whose clock counts. */
+/**
+ * The node has already removed expired parts by its own clock, so the client must not check again.
+ */
 export const NO_EXPIRY_CHECK = 0;
 
 export class CollectionHandle {
@@ -45,7 +47,7 @@ export class CollectionHandle {
     this.#ref = ref;
   }
 
-  /** Names with their values: of these parts as far as they are there, or of all. */
+  /** Returns the names and values of the requested parts that exist, or of all parts. */
   async query(
     options: GetOptions | undefined,
     names?: readonly string[],
@@ -56,7 +58,7 @@ export class CollectionHandle {
     return this.#visible(await this.#send("query", encodeQuery({ dataType, paths }), checked));
   }
 
-  /** Answers what there was before of the parts that the steps name. */
+  /** Applies the steps and returns the previous values of the parts that they name. */
   async mutate(
     steps: readonly MutationStep[],
     options: ChangeOptions | undefined,
@@ -66,7 +68,7 @@ export class CollectionHandle {
     return this.#visible(await this.#send("mutate", encodeMutation({ dataType, steps }), checked));
   }
 
-  /** All of it is gone after so long; without a time it stays. Nothing happens where nothing is. */
+  /** Sets the collection's TTL, or removes it if undefined. It has no effect on a missing key. */
   async expire(ttlMs: number | undefined, options: ChangeOptions | undefined): Promise<void> {
     if (ttlMs !== undefined && !(Number.isInteger(ttlMs) && ttlMs > 0 && ttlMs <= TTL_MS_MAX)) {
       const problem = `ttlMs must be an integer from 1 to ${TTL_MS_MAX}, got ${ttlMs}`;
@@ -113,6 +115,7 @@ export class CollectionHandle {
 
 export function collectionRecord(done: SuccessOutcome): CausalRecord {
   const record = done.kind === "parts" ? decodeRecord(done.parts) : undefined;
-  if (record === undefined) throw new AssertionFailure(`${done.kind} does not show any parts`);
+  if (record === undefined)
+    throw new AssertionFailure(`expected collection parts, got outcome ${done.kind}`);
   return record;
 }

@@ -13,12 +13,12 @@ import { GrammeError } from "../../request/gramme-error.ts";
 import { ScriptedBackend, STORED } from "../../request/scripted-backend.test.ts";
 import { Store } from "../store.ts";
 
-test("counter: all that is added is there, and a plain get shows it", async () => {
+test("counter: counts every increment, and a plain get returns the total", async () => {
   await using db = await open({ memory: true });
   const visits = db.counter("visits");
   assert.equal(await visits.value(), 0);
   const answers = await Promise.all(Array.from({ length: 50 }, () => visits.add()));
-  assert.equal(new Set(answers).size, 50, "each has a number of its own");
+  assert.equal(new Set(answers).size, 50, "each caller gets a distinct total");
   assert.equal(await visits.add(-0.5), 49.5);
   assert.equal(await db.get("visits"), 49.5);
   await db.put("visits", 7);
@@ -28,7 +28,7 @@ test("counter: all that is added is there, and a plain get shows it", async () =
   assert.equal(await db.get("visits"), undefined);
 });
 
-test("set, map, sorted set: parts come and go without the others", async () => {
+test("set, map, sorted set: parts are added and removed independently", async () => {
   await using db = await open({ memory: true });
   const online = db.set("online");
   assert.equal(await online.add(["ada", "grace", "ada"]), 2);
@@ -47,7 +47,11 @@ test("set, map, sorted set: parts come and go without the others", async () => {
   assert.equal(await user.add("n", 3), 5);
   assert.equal(await user.delete(""), true);
   await user.set("half \ud800", 1);
-  assert.equal(await user.get("half \ud800"), 1, "as it can be written");
+  assert.equal(
+    await user.get("half \ud800"),
+    1,
+    "a field with a lone surrogate is found under its encoded name",
+  );
   assert.equal(await user.delete("half \ud800"), true);
   assert.deepEqual(Object.fromEntries(await user.entries()), { name: { first: "Zoë" }, n: 5 });
 
@@ -62,7 +66,7 @@ test("set, map, sorted set: parts come and go without the others", async () => {
   assert.equal(await points.score("nobody"), undefined);
 });
 
-test("collections: how long something lives is for the nodes to say, whatever the clock here", async () => {
+test("collections: expiry follows the node's clock, not the client's", async () => {
   const actor = { high: 1, low: 1, epoch: 1 };
   const value = { ...actor, n: 1, kind: REGISTER, path: "ma", payload: new Uint8Array(8) };
   const life = { ...actor, n: 2, kind: KEY_TTL, path: "!", payload: ttlPayload(1) };
@@ -81,7 +85,7 @@ test("collections: how long something lives is for the nodes to say, whatever th
   assert.deepEqual(steps, [{ kind: "expire-after", ms: 1_000 }]);
 });
 
-test("collections: a value that is put beside what expires, does not", async () => {
+test("collections: a plain value does not inherit the TTL of a sibling collection", async () => {
   await using db = await open({ memory: true });
   const siblings = db.bucket("siblings", undefined, { mode: "siblings" });
   await siblings.counter("k").add();
@@ -91,7 +95,7 @@ test("collections: a value that is put beside what expires, does not", async () 
   assert.notEqual(await siblings.get("k"), undefined);
 });
 
-test("collections: a key holds one thing, and what it holds may expire", async () => {
+test("collections: a key has one type, and can be reused after it expires", async () => {
   await using db = await open({ memory: true });
   await db.set("k").add("x");
   const isWrong = (error: unknown): boolean => GrammeError.is(error, "WRONG_TYPE");
@@ -105,7 +109,7 @@ test("collections: a key holds one thing, and what it holds may expire", async (
   await db.set("k").add("x");
   await db.set("k").expire(1);
   while (await db.set("k").has("x")) await sleep(1);
-  assert.equal(await db.delete("k"), false, "what is over was not there");
+  assert.equal(await db.delete("k"), false, "an expired key does not count as existing");
   const cas = db.bucket("registers", undefined, { mode: "cas" });
   await assert.rejects(cas.counter("k").add(), (error) => GrammeError.is(error, "INVALID_REQUEST"));
 });

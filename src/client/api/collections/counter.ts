@@ -1,16 +1,18 @@
-/**
- * A number that many add to at the same time, and none of it is lost.
- *
- *     await db.counter("visits").add();            1
- *     await db.counter("visits").add(10);          11
- *
- * `add` answers what its coordinator has come to. As long as the home of the key is there that is a
- * number which nobody else gets; while owners cannot reach each other two may get the same one.
- */
+/** The client API of replicated counters. */
 import { parseNumber } from "../../../core/model/causality/counter.ts";
 import type { ChangeOptions, GetOptions } from "../../request/call-options.ts";
 import type { CollectionHandle } from "./collection-handle.ts";
 
+/**
+ * A number that many clients can add to concurrently without losing increments. Get one from {@link
+ * Bucket.counter}.
+ *
+ * @example
+ * ```ts
+ * await db.counter("visits").add(); // 1
+ * await db.counter("visits").add(10); // 11
+ * ```
+ */
 export class Counter {
   readonly #collection: CollectionHandle;
 
@@ -18,22 +20,29 @@ export class Counter {
     this.#collection = collection;
   }
 
-  /** Also what is below zero, and what is no integer. */
+  /**
+   * Adds `amount`, which may be negative or fractional, and returns the new total as seen by the
+   * coordinator.
+   *
+   * Concurrent increments return distinct totals while one coordinator serves the key. During a
+   * network partition or a failover, two callers may get the same total.
+   */
   async add(amount = 1, options?: ChangeOptions): Promise<number> {
     const step = { kind: "add", path: "", amount, isInteger: false } as const;
     return counterValue(await this.#collection.mutate([step], options)) + amount;
   }
 
-  /** 0 where nobody has counted. */
+  /** Returns the current total, or 0 if the key does not exist. */
   async value(options?: GetOptions): Promise<number> {
     return counterValue(await this.#collection.query(options));
   }
 
-  /** Back to 0: what others add at the same time stays. */
+  /** Resets the counter to 0. Concurrent increments are preserved. */
   async reset(options?: ChangeOptions): Promise<void> {
     await this.#collection.mutate([{ kind: "clear" }], options);
   }
 
+  /** Expires the counter after `ttlMs` milliseconds. Without `ttlMs`, it removes the expiry. */
   expire(ttlMs?: number, options?: ChangeOptions): Promise<void> {
     return this.#collection.expire(ttlMs, options);
   }

@@ -1,22 +1,27 @@
-/**
- * Members with scores, in the order of these: a leaderboard.
- *
- *     await db.sortedSet("points").add("ada", 3);
- *     await db.sortedSet("points").entries({ limit: 10, reverse: true });       [["ada", 3]]
- *
- * Of scores that are set at the same time the newest counts; what is added to them is added.
- */
+/** The client API of replicated sorted sets. Members are stored unordered and sorted here. */
 import { encodeNumber, parseNumber } from "../../../core/model/causality/counter.ts";
 import type { ChangeOptions, GetOptions } from "../../request/call-options.ts";
 import { GrammeError } from "../../request/gramme-error.ts";
 import type { CollectionHandle } from "./collection-handle.ts";
 
+/** Selects the order and number of results of {@link SortedSet.entries}. */
 export interface OrderOptions {
-  /** Highest first. */
+  /** Returns the highest scores first. The default is false. */
   readonly reverse?: boolean;
+  /** The maximum number of entries to return. The default is all. */
   readonly limit?: number;
 }
 
+/**
+ * A set of strings ordered by score, such as a leaderboard. Of concurrently set scores the newest
+ * wins, and concurrent increments all count. Get one from {@link Bucket.sortedSet}.
+ *
+ * @example
+ * ```ts
+ * await db.sortedSet("points").add("ada", 3);
+ * await db.sortedSet("points").entries({ limit: 10, reverse: true }); // [["ada", 3]]
+ * ```
+ */
 export class SortedSet {
   readonly #collection: CollectionHandle;
 
@@ -24,6 +29,7 @@ export class SortedSet {
     this.#collection = collection;
   }
 
+  /** Sets a member's score, which must be finite, and adds the member if necessary. */
   async set(member: string, score: number, options?: ChangeOptions): Promise<void> {
     if (!Number.isFinite(score)) {
       throw new GrammeError("INVALID_ARGUMENT", `a score must be a finite number, got ${score}`);
@@ -33,7 +39,7 @@ export class SortedSet {
     await this.#collection.mutate([{ kind: "put", path, value, when: "always" }], options);
   }
 
-  /** Answers the score that it has come to, as a counter does. */
+  /** Adds to a member's score and returns the new score, like {@link Counter.add}. */
   async add(member: string, amount: number, options?: ChangeOptions): Promise<number> {
     const path = this.#collection.path(member);
     const step = { kind: "add", path, amount, isInteger: false } as const;
@@ -41,18 +47,22 @@ export class SortedSet {
     return (before === undefined ? 0 : decodeScore(before)) + amount;
   }
 
+  /** Returns a member's score, or undefined if it is not a member. */
   async score(member: string, options?: GetOptions): Promise<number | undefined> {
     const [value] = (await this.#collection.query(options, [member])).values();
     return value === undefined ? undefined : decodeScore(value);
   }
 
-  /** Whether it was there. */
+  /** Deletes a member and returns whether it existed. */
   async delete(member: string, options?: ChangeOptions): Promise<boolean> {
     const step = { kind: "remove", path: this.#collection.path(member) } as const;
     return (await this.#collection.mutate([step], options)).size > 0;
   }
 
-  /** Lowest first; members with one score in the order of their texts. */
+  /**
+   * Returns members and scores, lowest score first, with ties ordered by member. It reads the whole
+   * set, even with a `limit`.
+   */
   async entries(
     { reverse = false, limit }: OrderOptions = {},
     options?: GetOptions,
@@ -69,6 +79,7 @@ export class SortedSet {
     return entries.slice(0, limit);
   }
 
+  /** Expires the whole set after `ttlMs` milliseconds. Without `ttlMs`, it removes the expiry. */
   expire(ttlMs?: number, options?: ChangeOptions): Promise<void> {
     return this.#collection.expire(ttlMs, options);
   }
