@@ -29,7 +29,7 @@ test("open takes one way, and no option that does not exist", async () => {
     [{ node: { id: "n 1", listen: "127.0.0.1:0" } }, /a node id may contain only/],
     [{ node: { id: "n1", listen: "127.0.0.1:0", port: 1 } }, /port: there is no such setting/],
     [{ node: { id: "n1", listen: "127.0.0.1:0" }, connectTimeoutMs: -1 }, /connectTimeoutMs/],
-    [{ cluster: [] }, /no address/],
+    [{ cluster: [] }, /cluster must be a non-empty array/],
   ];
   for (const [options, message] of wrong) {
     await assert.rejects(open(options as never), (error: Error) => {

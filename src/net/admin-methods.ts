@@ -1,6 +1,6 @@
 /**
  * The admin API of a node: the name, parameters and result of every method. The native protocol
- * carries both as JSON (see `core/protocol/wire/admin.ts`), and the HTTP and gRPC gateways call the
+ * carries both as JSON (see `core/wire/admin.ts`), and the HTTP and gRPC gateways call the
  * same methods.
  *
  * Parameters and results are untrusted input, so the receiver validates them. Unknown fields are

@@ -108,7 +108,7 @@ test("acceptance 13: --timeout bounds the waiting for who is silent, whatever th
       const args = [...command.split(" "), "--node", at(port), "--timeout", "50"];
       const { code, stderr } = await gramme(args);
       assert.equal(code, 3, `${command}: ${stderr}`);
-      assert.match(stderr, /no answer in time/, command);
+      assert.match(stderr, /no response in time/, command);
     }
     const { stderr } = await gramme(["get", "k", "--node", at(port), "--timeout", "0"]);
     assert.match(stderr, /--timeout/);

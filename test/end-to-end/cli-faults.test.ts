@@ -128,7 +128,7 @@ test("cli: a node that is frozen counts as down, and holds up nobody for long", 
     const { nodes } = await dev.json(["status"]);
     const frozen = (nodes as readonly Record<string, unknown>[])[1]!;
     assert.deepEqual([frozen["id"], frozen["state"], frozen["pid"]], ["n1", "down", undefined]);
-    assert.match(frozen["reason"] as string, /no answer in time/);
+    assert.match(frozen["reason"] as string, /no response in time/);
   } finally {
     process.kill(pid, "SIGCONT");
     await dev.stop();

@@ -27,7 +27,9 @@ test("host: hints of each node, of one that is down, and of one that nobody know
     const down = await client.admin(nodeId("n3"), "hints.list", {}, TIMEOUT_MS);
     assert.ok("kind" in down && down.code === "UNAVAILABLE");
     const unreachable = await client.admin(nodeId("n9"), "hints.list", {}, TIMEOUT_MS);
-    assert.ok("kind" in unreachable && /no way to n9/.test(unreachable.detail));
+    assert.ok(
+      "kind" in unreachable && /no known address or connection for n9/.test(unreachable.detail),
+    );
     await cluster.startNode(2);
     await until("all is told", () => cluster.nodes[0]!.status().hints === 0);
   } finally {

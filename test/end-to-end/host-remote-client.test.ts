@@ -107,7 +107,7 @@ test("remote client: a listener that says nothing is not waited for beyond the l
     RemoteClient.connect([at(bound.port)], { handshakeTimeoutMs: 50 }),
     (error) => {
       assert.ok(error instanceof ConnectError);
-      assert.match(error.attempts[0]!.reason, /no greeting within 50 ms/);
+      assert.match(error.attempts[0]!.reason, /no handshake within 50 ms/);
       return true;
     },
   );

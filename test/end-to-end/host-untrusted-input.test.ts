@@ -99,7 +99,7 @@ test("strangers: whoever does not greet in time is cut off", async () => {
   const slow = new RawConnection(address);
   slow.write(new Uint8Array([0, 0]));
   await until("closed", () => silent.isClosed && slow.isClosed);
-  assert.match(cluster.eventsOf(0, "handshake-failed")[0]!.reason, /no greeting within 50 ms/);
+  assert.match(cluster.eventsOf(0, "handshake-failed")[0]!.reason, /no handshake within 50 ms/);
   await cluster.stop();
 });
 

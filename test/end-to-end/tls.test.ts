@@ -104,10 +104,10 @@ test("tls: who has no certificate of the authority is told so, and so is the nod
   const outsiders = new Certificates();
   const theirs = { ...outsiders.make("client", "app"), ca: ours.ca };
   const refused = [
-    [{ ca: ours.ca }, /NO_CERTIFICATE.*it has shown none/],
-    [theirs, /NO_CERTIFICATE.*of an authority that is not known here/],
-    [{ ...app, ca: outsiders.ca }, /its certificate is of an authority that is not known here/],
-    [undefined, /NOT_SECURE: connections are made by TLS here/],
+    [{ ca: ours.ca }, /NO_CERTIFICATE.*none was presented/],
+    [theirs, /NO_CERTIFICATE.*signed by an unknown authority/],
+    [{ ...app, ca: outsiders.ca }, /its certificate is signed by an unknown authority/],
+    [undefined, /NOT_SECURE: this node requires TLS/],
   ] as const;
   for (const [tls, expectedError] of refused) {
     await assert.rejects(connect([node.address], { ...QUICK, ...(tls && { tls }) }), expectedError);
@@ -153,9 +153,12 @@ test("tls: a connection that is resumed is no way around the certificate", async
 
 test("tls: a plain port tells a TLS client what it is, and hears what came", async () => {
   const { node, events } = await alone(undefined);
-  await assert.rejects(connect([node.address], { tls: app, ...QUICK }), /does not speak TLS/);
+  await assert.rejects(
+    connect([node.address], { tls: app, ...QUICK }),
+    /the other side does not use TLS/,
+  );
   const isNotified = (event: NodeEvent): boolean =>
-    event.kind === "handshake-failed" && /it speaks TLS/.test(event.reason);
+    event.kind === "handshake-failed" && /the other side uses TLS/.test(event.reason);
   await until("the node has noticed", () => events.some(isNotified));
   await node.stop();
 });
@@ -173,7 +176,7 @@ test("tls: clients: any lets in clients without a certificate, and no node", asy
 test("tls: a node that says it is another is refused, and a fact says so", async () => {
   const { node, events } = await alone({});
   for (const files of [ours.make("node", "n3"), app]) {
-    assert.match(await greeted(node, files, "n2"), /WRONG_CERTIFICATE.*has shown one for gramme:/);
+    assert.match(await greeted(node, files, "n2"), /WRONG_CERTIFICATE.*presented one for gramme:/);
   }
   const codes = events.flatMap((event) =>
     event.kind === "connection-rejected" ? [event.code] : [],
@@ -185,7 +188,7 @@ test("tls: a node that says it is another is refused, and a fact says so", async
 test("tls: a client talks with no node that has the certificate of another", async () => {
   const security = new TlsSecurity(new Credentials(ours.make("node", "n3")), {});
   const fake = await FakeNode.start(() => undefined, "n1", security);
-  const expectedError = /WRONG_CERTIFICATE: n1 needs .* has shown one for gramme:gramme\/node\/n3/;
+  const expectedError = /WRONG_CERTIFICATE: n1 needs .* presented one for gramme:gramme\/node\/n3/;
   await assert.rejects(connect([fake.address], { tls: app, ...QUICK }), expectedError);
   assert.deepEqual(fake.heard, []);
   await fake.stop();
@@ -195,7 +198,7 @@ test("tls: a client's certificate is good for no server", async () => {
   const server = createServer({ cert: readFileSync(app.cert), key: readFileSync(app.key) });
   await once(server.listen(0, "127.0.0.1"), "listening");
   const { port } = server.address() as AddressInfo;
-  await assert.rejects(connect([at(port)], { tls: app, ...QUICK }), /is not for a server/);
+  await assert.rejects(connect([at(port)], { tls: app, ...QUICK }), /is not valid for a server/);
   server.close();
 });
 
@@ -239,9 +242,9 @@ test("tls: while the authority changes, both are believed", async () => {
 
 test("tls: files that do not fit are refused by name before anything is open", async () => {
   const wrong = [
-    [{ cert: "/nowhere" }, /^tls\.cert: it cannot be read: ENOENT/],
-    [{ key: app.key }, /^tls\.key: it does not belong to /],
-    [{ ca: app.key }, /^tls\.ca: it is no certificate/],
+    [{ cert: "/nowhere" }, /^tls\.cert: the file cannot be read: ENOENT/],
+    [{ key: app.key }, /^tls\.key: the key does not belong to /],
+    [{ ca: app.key }, /^tls\.ca: not a valid certificate/],
     [app, /^tls\.cert: it is for gramme:gramme\/client\/app, and not for gramme:gramme\/node\/n1/],
   ] as const;
   for (const [tls, expectedError] of wrong) {

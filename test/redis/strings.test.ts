@@ -31,7 +31,7 @@ test("redis strings: sets, gets, measures and deletes values", async () => {
   );
   assert.equal(
     await client.send('SET "" x'),
-    "-ERR a key needs 1 to 4096 bytes, got 0. Use another key or bucket name.\r\n",
+    "-ERR a key needs 1 to 4096 bytes, got 0. Use a valid key and bucket name.\r\n",
   );
 });
 
