@@ -36,11 +36,11 @@ export type MembershipEvent =
       readonly from: NodeId;
       readonly reason: MemberRejectionReason;
     }
-  /** A peer rejected this node. Every reason except `wrong-cluster` means that it must stop. */
+  /** A peer rejected a membership message from this node. */
   | { readonly kind: "rejected-by"; readonly peer: NodeId; readonly reason: MemberRejectionReason }
   /**
    * Two processes run with the same ID and generation, or a later generation of this node's own ID
-   * is running. The process with the lower generation stops. With equal generations, both stop.
+   * is running. A node stops when it learns of a later generation of itself.
    */
   | {
       readonly kind: "clone-detected";
