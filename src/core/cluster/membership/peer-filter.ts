@@ -4,7 +4,7 @@
  *     wrong-cluster     from another cluster; mixing the member lists would merge the clusters
  *     removed           an ID that the layout removed; its keys have other owners permanently
  *     old-generation    an outdated boot, from a copied or rolled-back disk
- *     clone             a second process with the same ID and generation; either may be the original
+ *     clone             a second process with the same ID and generation; either may be genuine
  *
  * A rejection never gets a response, so two nodes that reject each other do not loop. The alarm for
  * each offending node is raised periodically rather than for every message.

@@ -3,7 +3,7 @@
  * the rebalance module. See docs/internals/rebalancing.md.
  *
  *     layout-response ─▶ PersistedLayout ──durable──▶ adopted by the whole node
- *                                  ├─▶ TransferReceiver   fetches partitions that this node will own
+ *                                  ├─▶ TransferReceiver   fetches the partitions it will own
  *       page requests ─────────────┼─▶ TransferSender     serves its partitions to new owners
  *                                  ├─▶ PartitionCleanup   erases partitions that it no longer owns
  *       progress reports ──────────┴─▶ RebalanceLeader    decides when to take the next step

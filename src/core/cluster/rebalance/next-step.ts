@@ -3,7 +3,7 @@
  *
  *     waiting      ──▶ transferring  the new owners have no stale rows of it, and spare capacity
  *     transferring ──▶ draining      all new owners have received it
- *     draining     ──▶ moved         half of each owner set, and all reachable owners, have the epoch
+ *     draining     ──▶ moved         half of each owner set and all live owners have the epoch
  *     all moved    ──▶ complete      leaving members have nothing left to hand off
  *
  * All partitions that can advance do so together, in one epoch and one consensus round.
