@@ -1,6 +1,6 @@
 /**
- * The snippets of docs/reference/api.md, in its order. The first test finds each of them in this file, word
- * for word; the others run them and look at what they promise.
+ * Tests the snippets of docs/reference/api.md. The first test checks that each snippet appears in
+ * this file, and the others run them and check their results.
  */
 import assert from "node:assert/strict";
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
@@ -14,7 +14,7 @@ import { connect } from "gramme/client";
 import { startCluster } from "./api-cluster.ts";
 import { at, freeBasePort, freePorts } from "../support/ports.ts";
 
-test("every snippet of docs/reference/api.md stands in this file", () => {
+test("every snippet of docs/reference/api.md appears in this file", () => {
   const doc = readFileSync("docs/reference/api.md", "utf8");
   const here = normal(readFileSync("test/end-to-end/api-doc.test.ts", "utf8"));
   const snippets = [...doc.matchAll(/```ts\n(.*?)```/gs)].map(([, snippet]) => snippet!);
@@ -26,7 +26,7 @@ test("every snippet of docs/reference/api.md stands in this file", () => {
   }
 });
 
-/** Lines may be indented, and folded by the formatter, otherwise than on the page. */
+/** Ignores the whitespace and trailing commas that the formatter changes. */
 function normal(code: string): string {
   return code.replace(/\s+/g, "").replace(/,(?=[)\]}])/g, "");
 }
@@ -38,20 +38,20 @@ async function withStore(body: (db: Store) => Promise<void>): Promise<void> {
 
 test("open a store", async () => {
   await using db = await open({ memory: true });
-  await db.put("motto", "every node will do");
-  const motto = await db.get("motto");
-  assert.equal(motto, "every node will do");
+  await db.put("greeting", "hello");
+  const greeting = await db.get("greeting");
+  assert.equal(greeting, "hello");
 });
 
 test("open a directory", async (t) => {
   const dataDir = mkdtempSync(join(tmpdir(), "gramme-doc-"));
   t.after(() => rmSync(dataDir, { recursive: true, force: true }));
   {
-    await using kept = await open({ dataDir });
-    await kept.put("motto", "every disk will do");
+    await using durable = await open({ dataDir });
+    await durable.put("greeting", "hello");
   }
   await using again = await open({ dataDir });
-  assert.equal(await again.get("motto"), "every disk will do");
+  assert.equal(await again.get("greeting"), "hello");
 });
 
 test("open members in one process", async () => {
@@ -68,12 +68,12 @@ test("open members in one process", async () => {
 });
 
 test("connect", async () => {
-  // The port of the page may be taken: whoever answers there is not ours.
-  const written = async (): Promise<void> => {
+  // The documented port may be in use, so that snippet is only compiled.
+  const documented = async (): Promise<void> => {
     await using remote = await connect(["127.0.0.1:7411"], { requestTimeoutMs: 500 });
     await remote.status();
   };
-  assert.equal(typeof written, "function");
+  assert.equal(typeof documented, "function");
   const cluster = await startCluster();
   await using remote = await connect(cluster.addresses, { requestTimeoutMs: 500 });
   await remote.put("k", 1);
@@ -81,14 +81,14 @@ test("connect", async () => {
   await cluster.close();
 });
 
-test("open a member that answers HTTP", async () => {
+test("open a member that serves HTTP", async () => {
   const node = { id: "n1", listen: "127.0.0.1:0" };
-  // As below, where the port is any free one.
-  const written = async (): Promise<void> => {
+  // The documented snippet is only compiled. The test below uses a free port.
+  const documented = async (): Promise<void> => {
     await using member = await open({ node, http: { listen: "127.0.0.1:7480" } });
     await member.put("k", 1);
   };
-  assert.equal(typeof written, "function");
+  assert.equal(typeof documented, "function");
   const [port = 0] = await freePorts(1);
   const url = `http://${at(port)}/v1/kv/default/k`;
   {
@@ -97,22 +97,22 @@ test("open a member that answers HTTP", async () => {
     assert.deepEqual(await (await fetch(url)).json(), { a: 1 });
     const taken = open({ node, http: { listen: at(port) } });
     await assert.rejects(taken, { code: "OPEN_FAILED" });
-    const strange = open({ node, http: { listen: "0.0.0.0:0" } });
-    await assert.rejects(strange, { code: "INVALID_ARGUMENT" });
+    const exposed = open({ node, http: { listen: "0.0.0.0:0" } });
+    await assert.rejects(exposed, { code: "INVALID_ARGUMENT" });
   }
   await assert.rejects(fetch(url));
 });
 
 test("open an overlay", async () => {
-  // As above.
-  const written = async (): Promise<void> => {
+  // The documented port may be in use, so that snippet is only compiled.
+  const documented = async (): Promise<void> => {
     await using overlay = await openOverlay({ listen: "127.0.0.1:7500" });
-    await overlay.put("motto", "whoever is close will do", { w: 1 });
+    await overlay.put("greeting", "hello", { w: 1 });
   };
-  assert.equal(typeof written, "function");
+  assert.equal(typeof documented, "function");
   await using overlay = await openOverlay({ listen: "127.0.0.1:0" });
-  await overlay.put("motto", "whoever is close will do", { w: 1 });
-  assert.equal(await overlay.get("motto", { r: 1 }), "whoever is close will do");
+  await overlay.put("greeting", "hello", { w: 1 });
+  assert.equal(await overlay.get("greeting", { r: 1 }), "hello");
 });
 
 interface User {
@@ -135,7 +135,7 @@ test("buckets, options, contexts, update, batch, errors", () =>
     );
 
     await users.put("ada", { name: "Ada", logins: 2 }, { session: true });
-    const seen = await users.get("ada", { session: true }); // no session sees less any more
+    const seen = await users.get("ada", { session: true }); // later session reads are never older
     assert.deepEqual(seen, { name: "Ada", logins: 2 });
     await users.put("ada", { name: "Ada", logins: 1 });
 
@@ -165,9 +165,10 @@ test("buckets, options, contexts, update, batch, errors", () =>
 
     const page = users.keys({ limit: 100 });
     const keys = await page.toArray();
-    const rest = users.keys({ cursor: page.cursor }); // the others, now or next week
+    const rest = page.cursor === undefined ? [] : await users.keys({ cursor: page.cursor }).toArray();
     assert.deepEqual(keys.map(String).toSorted(), ["ada", "bob", "session:7"]);
-    assert.equal(rest.cursor, "0");
+    assert.equal(page.cursor, undefined);
+    assert.deepEqual(rest, []);
 
     try {
       await users.put("ada", { name: "Ada", logins: 2 }, { w: 2 });
@@ -189,7 +190,7 @@ test("a resolver", () =>
     assert.deepEqual(all, ["a", "b", "c"]);
   }));
 
-test("facts", async () => {
+test("events", async () => {
   const counts = new Map<string, number>();
   await using observed = await open({
     memory: true,
