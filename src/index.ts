@@ -1,12 +1,17 @@
 /**
- * `gramme`: a leaderless, always-writable, replicated key-value store, in this process or
- * elsewhere.
+ * The `gramme` entry point. Gramme is a leaderless, replicated key-value store that you can embed
+ * in a process or use as a remote cluster.
  *
- *     import { open } from "gramme";
- *     await using db = await open({ memory: true });
- *     await db.put("motto", "every node will do");
+ * `open` returns a `Store`, which has the same API in both cases. This module also exports
+ * everything in `gramme/client`. See docs/reference/api.md.
  *
- * `open` leads everywhere; everything else comes from the client, whose calls are the same for all.
+ * @example
+ * ```ts
+ * import { open } from "gramme";
+ *
+ * await using db = await open({ memory: true });
+ * await db.put("greeting", "hello");
+ * ```
  */
 export { open } from "./open.ts";
 export type { ClusterOptions, MemoryOptions, NodeOptions, OpenOptions } from "./open.ts";

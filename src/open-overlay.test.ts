@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { openOverlay } from "./open.ts";
 import { temporaryDirectory } from "./server/disk/temporary-directory.test.ts";
 
-test("an overlay: what cannot be, or would do nothing, is refused by name", async () => {
+test("openOverlay: names an invalid or ineffective setting in the error", async () => {
   const [listen, seeds] = ["127.0.0.1:0", ["127.0.0.1:7500"]];
   const wrong: readonly [object, RegExp][] = [
     [{}, /seeds: a process that does not listen has nobody to ask/],
@@ -29,7 +29,7 @@ test("an overlay: what cannot be, or would do nothing, is refused by name", asyn
   }
 });
 
-test("a node of an overlay comes back to its place from its directory", async (context) => {
+test("openOverlay: a node restores its ID from its data directory", async (context) => {
   const settings = { listen: "127.0.0.1:0", dataDir: temporaryDirectory(context) };
   const first = await openOverlay(settings);
   const { id } = first.status();

@@ -9,13 +9,13 @@ import { temporaryDirectory } from "./server/disk/temporary-directory.test.ts";
 import type { Context } from "./client/request/context.ts";
 import { open } from "./open.ts";
 
-test("open takes one way, and no option that does not exist", async () => {
+test("open: requires exactly one kind of store and rejects invalid options", async () => {
   const wrong: readonly [object, RegExp][] = [
-    [{}, /one of four ways/],
-    [{ memory: true, cluster: ["a:1"] }, /one of four ways/],
+    [{}, /exactly one of/],
+    [{ memory: true, cluster: ["a:1"] }, /exactly one of/],
     [{ memory: "yes" }, /memory must be true/],
-    [{ memory: true, dataDir: "x" }, /one of four ways/],
-    [{ memory: true, engine: "log" }, /there is no option engine for open/],
+    [{ memory: true, dataDir: "x" }, /exactly one of/],
+    [{ memory: true, engine: "log" }, /unknown option engine for open/],
     [{ dataDir: "" }, /dataDir: must be a path/],
     [{ dataDir: "x", engine: "paper" }, /storage\.engine: must be log, lmdb or level/],
     [
@@ -40,7 +40,7 @@ test("open takes one way, and no option that does not exist", async () => {
   }
 });
 
-test("a port that is taken: OPEN_FAILED, with the system's error as the cause", async () => {
+test("open: a port in use fails with OPEN_FAILED and the system error as its cause", async () => {
   const server = createServer().listen(0, "127.0.0.1");
   await new Promise((resolve) => server.once("listening", resolve));
   const { port } = server.address() as AddressInfo;
@@ -53,7 +53,7 @@ test("a port that is taken: OPEN_FAILED, with the system's error as the cause", 
   await new Promise((resolve) => server.close(resolve));
 });
 
-test("a memory store is a node of its own, and its facts are heard", async () => {
+test("open: each memory store is a separate node and reports its events", async () => {
   const events: NodeEvent[] = [];
   await using db = await open({ memory: true, onEvent: (event) => events.push(event) });
   await using other = await open({ memory: true });
@@ -62,14 +62,14 @@ test("a memory store is a node of its own, and its facts are heard", async () =>
   assert.equal(await other.get("k"), undefined);
   assert.notEqual(db.layout().clusterId, other.layout().clusterId);
   const [status] = await db.status();
-  // Its own row of the era comes to the key when it is ready.
+  // The node's GC epoch row also counts as a key once it has been written.
   assert.ok([1, 2].includes(status!.keys), `${status!.keys} keys`);
   assert.equal(status!.state, "running");
   const finished = events.filter(({ kind }) => kind === "request-finished");
   assert.equal(finished.length, 2);
 });
 
-test("a context of one store is nothing to another", async () => {
+test("open: a context is valid only for its own store and key", async () => {
   await using db = await open({ memory: true });
   await using other = await open({ memory: true });
   const { context } = await db.put("k", 1);
@@ -78,32 +78,32 @@ test("a context of one store is nothing to another", async () => {
 });
 
 for (const engine of ["log", "lmdb", "level"] as const) {
-  test(`a directory keeps what was stored, contexts included: ${engine}`, async (t) => {
+  test(`open: data and contexts survive reopening a directory with the ${engine} engine`, async (t) => {
     const dir = temporaryDirectory(t);
     let context: Context | undefined;
     {
       await using db = await open({ dataDir: dir, engine });
-      await db.put("motto", "every node will do");
+      await db.put("greeting", "hello");
       await db.put("gone", 1);
       await db.delete("gone");
-      ({ context } = await db.getSiblings("motto"));
+      ({ context } = await db.getSiblings("greeting"));
       await assert.rejects(
         open({ dataDir: dir, engine }),
         /OPEN_FAILED: .*is in use by this process/,
       );
     }
     await using db = await open({ dataDir: dir, engine });
-    assert.equal(await db.get("motto"), "every node will do");
+    assert.equal(await db.get("greeting"), "hello");
     assert.equal(await db.get("gone"), undefined);
-    await db.put("motto", "still", { context });
-    assert.deepEqual((await db.getSiblings("motto")).values, ["still"]);
+    await db.put("greeting", "still", { context });
+    assert.deepEqual((await db.getSiblings("greeting")).values, ["still"]);
     const [status] = await db.status();
     assert.equal(status!.storage!.boot, "clean");
     assert.equal(status!.storage!.engine, engine);
   });
 }
 
-test("a directory that is none is refused by name", async (t) => {
+test("open: the error names a dataDir that is not a directory", async (t) => {
   const file = join(temporaryDirectory(t), "file");
   writeFileSync(file, "x");
   await assert.rejects(

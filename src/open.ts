@@ -1,10 +1,6 @@
 /**
- * The four ways to a store. What comes back is the same for all of them.
- *
- *     open({ memory: true })                  one node, in this process: no sockets, no files
- *     open({ dataDir: "data" })               the same, and what it stores stays in that directory
- *     open({ node: { id: "n1", … } })         a member of a cluster, in this process
- *     open({ cluster: ["db1:7411", …] })      a cluster elsewhere
+ * Implements `open` and `openOverlay`. It connects the client API to an
+ * embedded node, its gateways or an overlay.
  */
 import { Store } from "./client/api/store.ts";
 import { connect } from "./client/connect.ts";
@@ -38,47 +34,53 @@ import {
 } from "./server/lifecycle/start-node.ts";
 import type { NodeEvent } from "./server/runtime/events.ts";
 
+/** Options for a single in-memory node in this process, without sockets or files. */
 export interface MemoryOptions extends ReplicationOptions {
+  /** Selects an in-memory store. Its data is lost when it closes. */
   readonly memory: true;
-  /**
-   * Hears what the node observes, from the first fact on. It looks and records, and calls nothing
-   * of the store.
-   */
+  /** Receives every event of the node. It should only record them and must not call the store. */
   readonly onEvent?: (event: NodeEvent) => void;
 }
 
-/** One durable node in this process, without a server. */
+/** Options for a single durable node in this process, without sockets. */
 export interface DirOptions extends StorageOptions, ReplicationOptions {
+  /** The directory that holds the data. Only one store can use it at a time. */
   readonly dataDir: string;
+  /** Receives every event of the node. It should only record them and must not call the store. */
   readonly onEvent?: (event: NodeEvent) => void;
 }
 
+/** Options for a cluster member that runs in this process. */
 export interface NodeOptions {
+  /** The node's settings. See docs/reference/configuration.md. */
   readonly node: NodeSettings;
   /**
-   * A node of an overlay beside it, where the member says who owns what: for clients that know
-   * nothing but a node of the overlay.
+   * Also runs an overlay node, on which the member announces the cluster's layout. Clients can then
+   * find the cluster through any node of the overlay.
    */
   readonly overlay?: OverlaySettings;
-  /** Answers HTTP too, as `docs/reference/http.md` says. */
+  /** Also serves the HTTP API. See docs/reference/http.md. */
   readonly http?: GatewaySettings;
-  /** Serves Redis clients too, as `docs/reference/redis.md` says. */
+  /** Also serves Redis clients. See docs/reference/redis.md. */
   readonly redis?: RespSettings;
   /**
-   * How long to wait for connections to the other members; 0 for not at all. Members that are down
-   * then are no error: the node goes on without them, as it would later.
+   * The time to wait for connections to the other members, or 0 to not wait. The default is 1,000.
+   * Members that are still unreachable are not an error: the node continues without them.
    */
   readonly connectTimeoutMs?: number;
+  /** Receives every event of the node. It should only record them and must not call the store. */
   readonly onEvent?: (event: NodeEvent) => void;
-  /** Ends an `open` that waits for other members to say whether rows that were put back count. */
+  /** Aborts an `open` that is waiting for other members to check a restored data directory. */
   readonly signal?: AbortSignal;
 }
 
+/** Options for a client of a remote cluster. */
 export interface ClusterOptions extends Partial<RemoteOptions> {
-  /** The addresses of some members, host:port; one that answers is enough. */
+  /** The "host:port" addresses of one or more members. One reachable address is enough. */
   readonly cluster: readonly string[];
 }
 
+/** The options of {@link open}. Set exactly one of `memory`, `dataDir`, `node` and `cluster`. */
 export type OpenOptions =
   | (MemoryOptions & { readonly dataDir?: never; readonly node?: never; readonly cluster?: never })
   | (DirOptions & { readonly memory?: never; readonly node?: never; readonly cluster?: never })
@@ -105,14 +107,29 @@ const NODE_OPTION_NAMES: ReadonlySet<string> = new Set<keyof NodeOptions>([
 ]);
 
 /**
- * Rejects with INVALID_ARGUMENT for a setting that cannot be, with OPEN_FAILED when it cannot
- * listen or connect.
+ * Opens a store. It can be a standalone node, a cluster member or a client, and has the same API in
+ * every case. Close it with `close()` or `await using`.
+ *
+ * @throws {@link GrammeError} with code `INVALID_ARGUMENT` for an invalid setting, or `OPEN_FAILED`
+ * if it cannot listen, connect or use its data directory.
+ *
+ * @example
+ * ```ts
+ * await open({ memory: true }); // one node, without sockets or files
+ * await open({ dataDir: "data" }); // one node that stores its data on disk
+ * await open({ node: { id: "n1", listen: "127.0.0.1:7411", peers } }); // a cluster member
+ * await open({ cluster: ["db1:7411", "db2:7411"] }); // a client of a remote cluster
+ * ```
  */
 export async function open(options: OpenOptions): Promise<Store> {
   const modes = [options.memory, options.dataDir, options.node, options.cluster];
   if (modes.filter((mode) => mode !== undefined).length !== 1) {
     const hint = "Pass { memory: true }, { dataDir: … }, { node: { … } } or { cluster: [ … ] }";
-    throw new GrammeError("INVALID_ARGUMENT", "open takes one of four ways", { hint });
+    throw new GrammeError(
+      "INVALID_ARGUMENT",
+      "open needs exactly one of memory, dataDir, node and cluster",
+      { hint },
+    );
   }
   if (options.cluster !== undefined) {
     const { cluster, ...remote } = options;
@@ -230,14 +247,14 @@ async function startNodeOrThrow(
 function rejectUnknownOptions(options: object, known: ReadonlySet<string>): void {
   for (const name of Object.keys(options)) {
     if (known.has(name)) continue;
-    const hint = `Known are ${[...known].join(", ")}`;
-    throw new GrammeError("INVALID_ARGUMENT", `there is no option ${name} for open`, { hint });
+    const hint = `Valid options are ${[...known].join(", ")}`;
+    throw new GrammeError("INVALID_ARGUMENT", `unknown option ${name} for open`, { hint });
   }
 }
 
-/** Why nothing could be opened, as the error that the caller of the API gets. */
-
-/** What is none of these is a bug, and comes back as it was. */
+/**
+ * Converts a startup error to a GrammeError. Any other error is a bug and is returned unchanged.
+ */
 export function toOpenError(error: unknown): unknown {
   if (error instanceof SettingsError) {
     const { message, hint, cause = error } = error;
@@ -248,8 +265,7 @@ export function toOpenError(error: unknown): unknown {
     return new GrammeError("OPEN_FAILED", message, { hint: capitalize(hint), cause: error });
   }
   if (error instanceof StartupAbortedError) {
-    const hint =
-      "Its rows were put back: see docs/reference/durability.md, A disk that is put back";
+    const hint = "The data directory was restored from a copy (see docs/reference/durability.md)";
     return new GrammeError("OPEN_FAILED", error.message, { hint, cause: error });
   }
   if (error instanceof MissingPackageError) {
@@ -268,11 +284,7 @@ function capitalize(hint: string): string {
   return hint.slice(0, 1).toUpperCase() + hint.slice(1);
 }
 
-/**
- * A member that answers HTTP beside its own program.
- *
- * The code of the door is loaded only for those who have one.
- */
+/** Starts the HTTP gateway of an embedded member. Its code is loaded only when it is used. */
 
 async function openHttp(settings: GatewaySettings): Promise<HttpGateway> {
   const { HttpGateway: Gateway } = await import("./gateway/http/http-gateway.ts");
@@ -283,7 +295,7 @@ async function openHttp(settings: GatewaySettings): Promise<HttpGateway> {
   }
 }
 
-/** To the program it is the same door, and closing it closes both: HTTP first. */
+/** Wraps a backend so that closing it first closes the HTTP gateway. */
 function withHttp(backend: Backend, http: HttpGateway): Backend {
   return {
     submit: (request, settle) => backend.submit(request, settle),
@@ -296,24 +308,30 @@ function withHttp(backend: Backend, http: HttpGateway): Backend {
   };
 }
 
-/**
- * A process in an overlay: a store without a cluster, in which the closest to a key hold its
- * record.
- *
- *     openOverlay({ listen: "127.0.0.1:7500" })                                  the first node
- *     openOverlay({ listen: "127.0.0.1:7501", seeds: ["127.0.0.1:7500"] })       another
- *     openOverlay({ seeds: ["127.0.0.1:7500"] })                                 one that only asks
- */
+/** Options for {@link openOverlay}. */
 
 export interface OverlayOptions extends OverlaySettings {
-  /** Hears what this process observes. It looks and records, and calls nothing of the store. */
+  /** Receives the overlay's events. It should only record them and must not call the store. */
   readonly onEvent?: (event: OverlayEvent) => void;
 }
 
 /**
- * Resolves when a seed has answered, or after a second: seeds that are down are asked again, and
- * are no error. Rejects with INVALID_ARGUMENT for a setting that cannot be, with OPEN_FAILED when
- * it cannot listen or use its directory.
+ * Opens a store on a Kademlia overlay. An overlay has no fixed membership: the nodes closest to a
+ * key store its record. Its guarantees are weaker than a cluster's (see
+ * docs/internals/kademlia.md).
+ *
+ * It resolves when a seed responds, or after one second. Unreachable seeds are retried and are not
+ * an error.
+ *
+ * @throws {@link GrammeError} with code `INVALID_ARGUMENT` for an invalid setting, or `OPEN_FAILED`
+ * if it cannot listen or use its data directory.
+ *
+ * @example
+ * ```ts
+ * await openOverlay({ listen: "127.0.0.1:7500" }); // the first node
+ * await openOverlay({ listen: "127.0.0.1:7501", seeds: ["127.0.0.1:7500"] }); // another node
+ * await openOverlay({ seeds: ["127.0.0.1:7500"] }); // a client that stores no records
+ * ```
  */
 export async function openOverlay({ onEvent, ...settings }: OverlayOptions): Promise<OverlayStore> {
   try {

@@ -165,7 +165,8 @@ test("buckets, options, contexts, update, batch, errors", () =>
 
     const page = users.keys({ limit: 100 });
     const keys = await page.toArray();
-    const rest = page.cursor === undefined ? [] : await users.keys({ cursor: page.cursor }).toArray();
+    const rest =
+      page.cursor === undefined ? [] : await users.keys({ cursor: page.cursor }).toArray();
     assert.deepEqual(keys.map(String).toSorted(), ["ada", "bob", "session:7"]);
     assert.equal(page.cursor, undefined);
     assert.deepEqual(rest, []);
