@@ -10,10 +10,10 @@ import type { NodeStatus } from "#src/core/node/status.ts";
 import { SHARED_SETTINGS } from "#src/server/config/process-settings.ts";
 import { gramme, helpPages } from "../support/cli.ts";
 import { DurableCluster, SMALL_RESERVE } from "../support/durable-cluster.ts";
-import { FLAGS } from "./effects-shown.ts";
-import type { CoveringTest } from "./shown.ts";
-import { SETTINGS } from "./settings-shown.ts";
-import { STATUS_FIELDS } from "./status-shown.ts";
+import { FLAGS } from "./flag-coverage.ts";
+import type { CoveringTest } from "./covering-test.ts";
+import { SETTINGS } from "./setting-coverage.ts";
+import { STATUS_FIELDS } from "./status-coverage.ts";
 
 /** The named test is there, and its file speaks of the name in question. */
 function assertShown(name: string, word: string, [file, title]: CoveringTest): void {

@@ -1,5 +1,5 @@
 /** For everything that a node can be told in its settings, the test that shows its effect. */
-import { byName, type CoveringTest } from "./shown.ts";
+import { byName, type CoveringTest } from "./covering-test.ts";
 
 export const SETTINGS: Readonly<Record<string, CoveringTest>> = byName([
   [
@@ -23,7 +23,7 @@ export const SETTINGS: Readonly<Record<string, CoveringTest>> = byName([
     ["request.hedgeRatio"],
   ],
   [
-    "test/acceptance/effects-flags",
+    "test/acceptance/flags",
     "acceptance 13: standInAfterMs is how long a silent owner is waited for",
     ["request.fallbackDelayMs"],
   ],
@@ -43,7 +43,7 @@ export const SETTINGS: Readonly<Record<string, CoveringTest>> = byName([
     ["request.valueBytesMax"],
   ],
   [
-    "test/acceptance/effects-flags",
+    "test/acceptance/flags",
     "acceptance 13: recordBytesMax bounds all siblings of a key together",
     ["request.recordBytesMax"],
   ],
@@ -59,17 +59,17 @@ export const SETTINGS: Readonly<Record<string, CoveringTest>> = byName([
   ],
   [
     "core/replication/handoff/hint-store",
-    "hints: a target has a cap, and what needs no more room passes under it",
+    "hint store: enforces the per-target limit, but accepts a write that does not grow the hint",
     ["hints.bytesPerTargetMax"],
   ],
   [
     "core/replication/handoff/hint-store",
-    "hints: all targets together have a cap",
+    "hint store: enforces the total limit",
     ["hints.bytesMax"],
   ],
   [
     "core/replication/handoff/handoff",
-    "handoff: for who is away too long nothing more is kept, from its loss on",
+    "handoff: stores no new hints once the target has been down for longer than the hint window",
     ["hints.windowMs"],
   ],
   [
@@ -79,7 +79,7 @@ export const SETTINGS: Readonly<Record<string, CoveringTest>> = byName([
   ],
   [
     "core/replication/handoff/delivery",
-    "delivery: so many in a second, after a first burst",
+    "hint delivery: keeps to the configured rate after an initial burst",
     ["hints.rowsPerSecond"],
   ],
   [
@@ -128,7 +128,7 @@ export const SETTINGS: Readonly<Record<string, CoveringTest>> = byName([
     ["limits.peerTimeoutMs"],
   ],
   [
-    "test/acceptance/effects-flags",
+    "test/acceptance/flags",
     "acceptance 13: redialMsMin and redialMsMax are how often a lost peer is dialled",
     ["limits.reconnectDelayMsMin", "limits.reconnectDelayMsMax"],
   ],
@@ -149,7 +149,7 @@ export const SETTINGS: Readonly<Record<string, CoveringTest>> = byName([
     ["storage.sync", "storage.syncIntervalMs"],
   ],
   [
-    "test/acceptance/effects-flags",
+    "test/acceptance/flags",
     "acceptance 13: recentBytes of the log are read without the disk",
     ["storage.tailCacheBytes"],
   ],

@@ -1,9 +1,9 @@
 /** For everything that the status tells, the test that shows that it is so. */
-import { byName, type CoveringTest } from "./shown.ts";
+import { byName, type CoveringTest } from "./covering-test.ts";
 
 export const STATUS_FIELDS: Readonly<Record<string, CoveringTest>> = byName([
   [
-    "test/acceptance/effects",
+    "test/acceptance/coverage",
     "acceptance 13: every field of the status says what is so",
     [
       "clusterId",
@@ -69,7 +69,7 @@ export const STATUS_FIELDS: Readonly<Record<string, CoveringTest>> = byName([
   ],
   [
     "core/replication/tombstone-gc/participant",
-    "witness: a member says what era it may still be led to",
+    "gc participant: gcEpochAhead includes a round that awaits only step 4",
     ["nodes[].tombstones.gcEpochAhead"],
   ],
   [
@@ -108,17 +108,17 @@ export const STATUS_FIELDS: Readonly<Record<string, CoveringTest>> = byName([
   ],
   [
     "core/replication/admission/background-budget",
-    "background: with more in flight anti-entropy gives way first, read repair last",
+    "background budget: as requests pile up, anti-entropy yields first and read repair last",
     ["nodes[].load.inFlight", "nodes[].load.inFlightLimit"],
   ],
   [
     "core/replication/admission/background-budget",
-    "strain: latency counts against the own best",
+    "load pressure: latency is relative to the node's best, and counts only with requests in flight",
     ["nodes[].load.latencyMs", "nodes[].load.pressure"],
   ],
   [
     "core/replication/admission/background-budget",
-    "background: with more in flight",
+    "background budget: as requests pile up, anti-entropy yields first and read repair last",
     [
       "nodes[].load.readRepairsSkipped",
       "nodes[].load.shares[].kind",
@@ -132,7 +132,7 @@ export const STATUS_FIELDS: Readonly<Record<string, CoveringTest>> = byName([
   ],
   [
     "core/replication/admission/disk-health",
-    "disk health: what another said holds for ten seconds",
+    "disk health: a peer's report expires after ten seconds",
     ["nodes[].load.disk.degraded"],
   ],
   [

@@ -2,7 +2,7 @@
  * For every flag, the test that shows its effect: its file, its name or the beginning of it, and
  * what it shows. What is added needs a line here; settings have theirs in `settings-shown.ts`.
  */
-import { byName, type CoveringTest } from "./shown.ts";
+import { byName, type CoveringTest } from "./covering-test.ts";
 
 export const FLAGS: Readonly<Record<string, CoveringTest>> = byName([
   [
@@ -143,7 +143,7 @@ export const FLAGS: Readonly<Record<string, CoveringTest>> = byName([
     ["put --node", "get --node", "delete --node", "batch --node"],
   ],
   [
-    "test/acceptance/effects-flags",
+    "test/acceptance/flags",
     "acceptance 13: --timeout bounds the waiting for who is silent, whatever the verb",
     [
       "put --timeout",
@@ -166,7 +166,7 @@ export const FLAGS: Readonly<Record<string, CoveringTest>> = byName([
   ["test/end-to-end/cli", "cli: what a put tells in JSON", ["put --json"]],
   ["test/end-to-end/cli", "cli: a put with --ttl is gone when its time is over", ["put --ttl"]],
   [
-    "test/acceptance/effects-flags",
+    "test/acceptance/flags",
     "acceptance 13: flags of requests do what they say, with one of three owners left",
     [
       "put --bucket --mode --consistency --w --pw --session",
@@ -241,7 +241,7 @@ export const FLAGS: Readonly<Record<string, CoveringTest>> = byName([
     ["backup --json", "verify --json", "restore --json"],
   ],
   [
-    "test/acceptance/effects-flags",
+    "test/acceptance/flags",
     "acceptance 13: flags of bench choose what is done, how, and to whom",
     ["bench --operation --value-bytes --keys --seconds --warm-up --r --w --local --json"],
   ],
@@ -309,7 +309,7 @@ export const FLAGS: Readonly<Record<string, CoveringTest>> = byName([
     ["sim --seeds --jobs"],
   ],
   [
-    "test/acceptance/effects-flags",
+    "test/acceptance/flags",
     "acceptance 13: flags of sim choose how large and how long a run is",
     ["sim --nodes --virtual-seconds"],
   ],
