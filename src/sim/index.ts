@@ -1,10 +1,10 @@
 /**
- * `gramme/sim`: whole clusters in one thread, under virtual time.
+ * `gramme/sim` simulates whole clusters in one thread, in virtual time.
  *
- *     const sim = new Simulation({ seed: 7 });     one situation, told by its verbs
- *     runSeed(7)                                   a random run with faults, checked
- *     for (const result of sweep(1, 200)) …        many of them
- *     for (const step of shrink(7)) …              a failing one made small
+ *     const sim = new Simulation({ seed: 7 });     script one scenario
+ *     runSeed(7)                                   run and check a random scenario with faults
+ *     for (const result of sweep(1, 200)) …        run many seeds
+ *     for (const step of shrink(7)) …              minimize a failing run
  */
 export { Simulation } from "./cluster/simulation.ts";
 export type { NodeException } from "./cluster/simulation.ts";

@@ -1,6 +1,6 @@
 /**
- * A checker that has never found anything has shown nothing: each must find the bugs that are
- * planted for it, within a bounded number of seeds, and find nothing in the same runs without them.
+ * Mutation tests for the checkers. Each checker must find its injected bugs within a bounded number
+ * of seeds, and must report nothing for the same runs without the bug.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -13,7 +13,7 @@ import { drawRun, type RunOptions } from "#src/sim/runner/swarm.ts";
 
 type Findings = readonly { readonly checker: string; readonly detail: string }[];
 
-/** The rarest of them shows in one run of six. */
+/** The rarest bug shows in about one run in six. */
 const SEEDS_MAX = 100;
 
 for (const [name, bug] of INJECTED_BUGS) {
@@ -25,7 +25,7 @@ for (const [name, bug] of INJECTED_BUGS) {
   });
 }
 
-test("every checker has a planted bug to find", () => {
+test("every checker has an injected bug to find", () => {
   const sim = new Simulation({ seed: 1 });
   const others = ["S10", "S19", "L1", "L2"];
   const checkers = [...ALL_CHECKERS.map((factory) => factory(sim).id), ...others];
@@ -33,7 +33,7 @@ test("every checker has a planted bug to find", () => {
   assert.deepEqual([...injected].toSorted(), checkers.toSorted());
 });
 
-test("a planted bug that is taken out again leaves nothing behind", () => {
+test("removing an injected bug restores the original behavior", () => {
   const { traceHash } = runSeed(1);
   for (const { apply } of INJECTED_BUGS.values()) apply()();
   assert.equal(runSeed(1).traceHash, traceHash);
@@ -53,7 +53,7 @@ function firstFound(bug: InjectedBug): number | undefined {
 
 const withoutBugs = new Map<string, Findings>();
 
-/** Most bugs are looked for in the same runs, which need not be tried for each. */
+/** Caches the results, because most bugs use the same bug-free runs. */
 function findingsWithout(bug: InjectedBug, seed: number): Findings {
   const name = JSON.stringify([seed, bug.checker === "S19", optionsOf(bug, seed)]);
   const findings = withoutBugs.get(name) ?? findingsOf(bug, seed);

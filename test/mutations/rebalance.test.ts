@@ -1,9 +1,10 @@
 /**
- * Every step of a move is needed: n3 hands over to n4 while a client writes, and each weaker way to
- * do that leaves acknowledged writes where a read at quorum would not find them.
+ * Shows that every step of a partition move is necessary. n3 hands over to n4 while a client
+ * writes, and each shortcut leaves acknowledged writes that a quorum read could miss.
  *
- * Drawn runs seldom show it, since hints and anti-entropy mend the harm before somebody reads. So
- * here every write misses one old owner, and a partition is judged when its new owners take over.
+ * Random runs rarely expose this, because hints and anti-entropy repair the data before it is read.
+ * Here every write misses one old replica, and each partition is checked when its new replicas take
+ * over.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -17,7 +18,7 @@ import { Simulation } from "#src/sim/index.ts";
 import { INJECTED_BUGS } from "#src/sim/mutations/index.ts";
 import { patchGetter, patchMethod, type Undo } from "#src/sim/mutations/patch.ts";
 
-/** Beside lost writes: n3 dies before it is replaced, or n2 does not hear that it is. */
+/** An extra fault besides lost messages: n3 dies before it is replaced, or n2 misses the change. */
 type FaultScenario = "none" | "dead-leaver" | "unaware-owner";
 
 interface Shortcut {
@@ -30,7 +31,7 @@ const NEW_OWNERS = ["n1", "n2", "n4"] as NodeId[];
 
 const SHORTCUTS: readonly Shortcut[] = [
   {
-    name: "the new owner takes no writes while it is filled",
+    name: "the new replica drops writes during the transfer",
     provoke: "none",
     inject: ({ network, nodes }) =>
       filters((node, from, message) => {
@@ -41,12 +42,12 @@ const SHORTCUTS: readonly Shortcut[] = [
       }),
   },
   {
-    name: "any two of old and new owners are enough for a write",
+    name: "any two of the old and new replicas form a write quorum",
     provoke: "none",
     inject: INJECTED_BUGS.get("joint-quorum-ignored")!.apply,
   },
   {
-    name: "the new owner is filled by one that stays",
+    name: "the new replica copies only from a replica that stays",
     provoke: "none",
     inject: () =>
       patchMethod(
@@ -60,7 +61,7 @@ const SHORTCUTS: readonly Shortcut[] = [
       ),
   },
   {
-    name: "old owners take writes by the layout before",
+    name: "old replicas accept writes for the previous layout",
     provoke: "unaware-owner",
     inject: () =>
       filters(({ layout }, _from, message) => {
@@ -70,7 +71,7 @@ const SHORTCUTS: readonly Shortcut[] = [
       }),
   },
   {
-    name: "a dead owner is replaced from one of those that are left",
+    name: "a dead replica is replaced from only one of the remaining replicas",
     provoke: "dead-leaver",
     inject: () =>
       patchGetter(Transfer.prototype, "isComplete", function (this: Transfer) {
@@ -80,9 +81,9 @@ const SHORTCUTS: readonly Shortcut[] = [
 ];
 
 for (const { name, provoke, inject } of SHORTCUTS) {
-  test(`moves: acknowledged writes are missed when ${name}`, (t) => {
+  test(`rebalance: acknowledged writes are missed when ${name}`, (t) => {
     for (const seed of [1, 2, 3]) {
-      assert.equal(missedWrites(seed, provoke), 0, `seed ${seed}, as it is`);
+      assert.equal(missedWrites(seed, provoke), 0, `seed ${seed}, without the shortcut`);
       const missed = missedWrites(seed, provoke, inject);
       assert.ok(missed > 0, `seed ${seed}, with the shortcut`);
       t.diagnostic(`seed ${seed}: ${missed}`);
@@ -90,7 +91,7 @@ for (const { name, provoke, inject } of SHORTCUTS) {
   });
 }
 
-/** Those that two of the new owners lack, when reads have gone over to them. */
+/** Counts the acknowledged writes that two of the new replicas lack once reads switch to them. */
 function missedWrites(seed: number, provoke: FaultScenario, inject?: Shortcut["inject"]): number {
   const config = { hintBytesMax: 0 };
   const [rebalance, connections] = [{ downTimeoutMs: 500, transfersMax: 2 }, { timeoutMs: 100 }];
@@ -120,22 +121,25 @@ function missedWrites(seed: number, provoke: FaultScenario, inject?: Shortcut["i
   }
 }
 
-/** From then on the change can do without the vote of n2. */
+/** Once the new voters are elected, the change can proceed without the vote of n2. */
 function isElected({ voters, votersSince, epoch }: Layout): boolean {
   return voters.join() === NEW_OWNERS.join() && epoch > votersSince;
 }
 
-/** A new key, through n1 and n2 in turns. */
+/** Writes a new key, alternating between n1 and n2 as the coordinator. */
 function write(sim: Simulation): void {
   const { length } = sim.history;
   sim.client("c1", { node: `n${1 + (length % 2)}`, w: 2 }).put(`k${length}`, `v${length}`);
   sim.runFor(10);
 }
 
-/** What a node makes of a message; nothing when it is lost. */
+/** Returns the message that a node receives, or undefined to drop it. */
 type MessageFilter = (node: Node, from: NodeId, message: Message) => Message | undefined;
 
-/** n1 and n2 miss each other's writes, n4 every third, and nothing is mended. */
+/**
+ * n1 and n2 miss each other's writes, n4 misses every third, and hints and anti-entropy are
+ * dropped.
+ */
 function lossy(provoke: FaultScenario): MessageFilter {
   return ({ id }, _from, message) => {
     const { kind } = message;

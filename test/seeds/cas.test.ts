@@ -1,4 +1,4 @@
-/** Runs on `cas` buckets: all that clients saw can have happened in one order. */
+/** Checks that simulated runs on `cas` buckets are linearizable. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { drawCasRun, withRegisters } from "#src/sim/runner/cas-run.ts";
@@ -8,10 +8,10 @@ import { runSeed } from "#src/sim/runner/run.ts";
 const SEEDS = 12;
 
 for (const [name, draw] of [
-  ["usual trouble", drawCasRun],
-  ["members that come and go", (seed: number) => withRegisters(drawElasticRun(seed))],
+  ["default faults", drawCasRun],
+  ["membership changes", (seed: number) => withRegisters(drawElasticRun(seed))],
 ] as const) {
-  test(`registers keep one order under ${name}`, () => {
+  test(`cas buckets stay linearizable under ${name}`, () => {
     let checked = 0;
     for (let seed = 1; seed <= SEEDS; seed++) {
       const result = runSeed(seed, draw(seed));

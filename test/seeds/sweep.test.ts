@@ -1,9 +1,9 @@
 /**
- * Fresh seeds in every test run, and all that ever failed.
+ * Runs fresh random seeds and every seed in `seeds/known.json`.
  *
- * Where the seeds begin is drawn anew each time, so that no two runs of the tests try the same
- * ones; it is printed, and `GRAMME_TEST_FIRST_SEED` sets it. How many there are, `npm test --
- * --seeds` says. Every cluster has five nodes here; `gramme sim --seed N` alone draws their number.
+ * The first seed is random, so each test run covers different seeds. It appears in the test title,
+ * and `GRAMME_TEST_FIRST_SEED` overrides it. `npm test -- --seeds` sets the count. The main sweep
+ * uses five nodes, whereas `gramme sim --seed N` draws the cluster size unless you pass `--nodes`.
  */
 import assert from "node:assert/strict";
 import { randomInt } from "node:crypto";
@@ -18,20 +18,20 @@ import { SweepTotals, type SweepSummary } from "#src/sim/runner/sweep.ts";
 interface KnownSeed {
   readonly seed: number;
   readonly checker: string;
-  readonly what: string;
-  /** Set where the seed draws another now than when it failed. */
+  readonly description: string;
+  /** Set if the seed failed on model storage and may now draw log storage. */
   readonly storage?: "model";
   readonly options?: RunOptions;
 }
 
 const SEED_MAX = 2 ** 31 - 1;
-/** Every so many seeds, one runs twice: the two traces must be the same. */
+/** One in this many seeds runs twice to check that the traces match. */
 const TWICE_EVERY = 20;
 const ELASTIC_SEEDS = 20;
 const count = Number(process.env["GRAMME_TEST_SEEDS"] ?? 200);
 const first = Number(process.env["GRAMME_TEST_FIRST_SEED"] ?? randomInt(SEED_MAX - count));
 
-test(`${count} fresh seeds, from ${first} on, break no promise`, (t) => {
+test(`${count} fresh seeds starting at ${first} violate no invariant`, (t) => {
   const totals = new SweepTotals();
   const violations: string[] = [];
   const startedAt = performance.now();
@@ -44,13 +44,13 @@ test(`${count} fresh seeds, from ${first} on, break no promise`, (t) => {
   }
   const hours = (performance.now() - startedAt) / 3_600_000;
   const summary = totals.summary();
-  t.diagnostic(`seeds ${first} to ${first + count - 1}, ${Math.round(count / hours)} in an hour`);
+  t.diagnostic(`seeds ${first} to ${first + count - 1}, ${Math.round(count / hours)} per hour`);
   for (const line of reportOf(summary)) t.diagnostic(line);
   assert.deepEqual(violations, []);
-  assert.deepEqual(summary.missing, [], "these never happened");
+  assert.deepEqual(summary.missing, [], "required coverage is missing");
 });
 
-test(`${ELASTIC_SEEDS} fresh seeds in which members come and go, from ${first} on, too`, () => {
+test(`${ELASTIC_SEEDS} fresh elastic seeds starting at ${first} violate no invariant`, () => {
   const violations: string[] = [];
   for (let seed = first; seed < first + ELASTIC_SEEDS; seed++) {
     violations.push(...violationsOf(runSeed(seed, drawElasticRun(seed)), " --elastic"));
@@ -59,8 +59,8 @@ test(`${ELASTIC_SEEDS} fresh seeds in which members come and go, from ${first} o
 });
 
 for (const known of knownSeeds()) {
-  const { seed, checker, what } = known;
-  test(`seed ${seed}, which ${checker} once failed (${what}), is well`, () => {
+  const { seed, checker, description } = known;
+  test(`seed ${seed} no longer fails ${checker} (${description})`, () => {
     assert.deepEqual(violationsOf(runSeed(seed, optionsOf(known))), []);
   });
 }
@@ -85,7 +85,7 @@ function reportOf(summary: SweepSummary): readonly string[] {
     `${runs} runs, ${events} events, ${Math.round(virtualMs / 1_000)} virtual seconds`,
     `operations: ${countsOf(operations)}`,
     `faults: ${countsOf(faults)}`,
-    `sometimes: ${countsOf(eventCounts)}`,
+    `events: ${countsOf(eventCounts)}`,
     `checked: ${countsOf(checked)}`,
   ];
 }

@@ -13,11 +13,11 @@ const AS_DRAWN: SimPlan = {
   twice: false,
 };
 
-test("sim plan: without wishes a seed runs as it is drawn", () => {
+test("sim plan: uses the drawn options when there are no overrides", () => {
   assert.deepEqual(optionsOf(11, AS_DRAWN), drawRun(11));
 });
 
-test("sim plan: fewer nodes than were drawn never lose more than the draw allowed", () => {
+test("sim plan: a smaller cluster never loses more data than the drawn options allow", () => {
   for (let seed = 1; seed <= 60; seed++) {
     const drawn = drawRun(seed);
     const { simulation, nemesis } = optionsOf(seed, { ...AS_DRAWN, nodes: 3 });
@@ -29,11 +29,11 @@ test("sim plan: fewer nodes than were drawn never lose more than the draw allowe
   }
 });
 
-test("sim plan: as long as it was asked for", () => {
+test("sim plan: --virtual-seconds sets the duration of the fault phase", () => {
   assert.equal(optionsOf(11, { ...AS_DRAWN, virtualSeconds: 1.5 }).safetyMs, 1_500);
 });
 
-test("sim plan: a bug is planted until it is taken out", () => {
+test("sim plan: an injected bug stays active until it is removed", () => {
   const plan = { ...AS_DRAWN, injected: "newest-only", virtualSeconds: 10 };
   const undo = injectBug(plan);
   const verdicts = [1, 2, 3, 4].map((seed) => checkedRun(seed, plan).verdict);

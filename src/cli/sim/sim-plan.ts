@@ -1,7 +1,7 @@
 /**
- * What a simulation is asked to do with a seed: the options that the seed draws, changed where the
- * command line says so, with a bug planted in it if one is named. Plain data, so that it can be
- * handed to a worker.
+ * Describes how `gramme sim` runs a seed: the options that the seed draws, the overrides from the
+ * command line, and an optional injected bug. A plan is plain data, so it can be passed to a worker
+ * thread.
  */
 import { differencesBetween } from "../../sim/runner/determinism.ts";
 import { INJECTED_BUGS } from "../../sim/mutations/index.ts";
@@ -12,16 +12,16 @@ import { drawFullRun } from "../../sim/runner/full-run.ts";
 import { drawRun, type RunOptions } from "../../sim/runner/swarm.ts";
 
 export interface SimPlan {
-  /** Runs with all that a cluster has to stand: `full-run.ts`. */
+  /** Uses the full fault mix of `full-run.ts`. */
   readonly full: boolean;
-  /** The same, and members that come and go: `elastic-run.ts`. */
+  /** Like `full`, while members join and leave (`elastic-run.ts`). */
   readonly elastic: boolean;
-  /** Runs on registers: `cas-run.ts`. */
+  /** Uses only `cas` buckets (`cas-run.ts`). */
   readonly cas: boolean;
   readonly nodes: number | undefined;
   readonly virtualSeconds: number | undefined;
   readonly injected: string | undefined;
-  /** Every seed runs twice, and both runs must have the same trace. */
+  /** Runs every seed twice and requires both traces to match. */
   readonly twice: boolean;
 }
 
@@ -53,14 +53,15 @@ export function checkedRun(seed: number, plan: SimPlan, extras: RunHooks = {}): 
   return { ...result, verdict, findings: [...result.findings, ...differences] };
 }
 
-/** Plants the bug that the plan names, and answers how to take it out again. */
+/** Injects the bug that the plan names. Returns a function that removes it. */
 export function injectBug({ injected }: SimPlan): () => void {
   if (injected === undefined) return () => {};
   return INJECTED_BUGS.get(injected)!.apply();
 }
 
 /**
- * With fewer nodes than replicas were drawn, nobody may lose rows: the draw counted on more owners.
+ * Overrides the cluster size. With fewer nodes than the drawn replica count, data loss is disabled,
+ * because the drawn limit assumed more replicas.
  */
 function withNodes(options: RunOptions, nodes: number): RunOptions {
   const { simulation, nemesis } = options;

@@ -1,6 +1,6 @@
 /**
- * Seeds spread over threads: each gets the next seed when it has done one, so that a long run holds
- * up nobody else. Results arrive in no particular order.
+ * Distributes seeds over worker threads. A worker takes the next seed when it finishes one, so a
+ * long run does not delay the others. Results arrive in no particular order.
  */
 import { Worker } from "node:worker_threads";
 import type { RunResult } from "../../sim/runner/run.ts";

@@ -1,6 +1,4 @@
-/**
- * Simulations told: as lines for people, and as documents with stable fields for scripts.
- */
+/** Formats simulation results as text, or as JSON documents with stable fields for scripts. */
 import type { Finding, RunResult, Verdict } from "../../sim/runner/run.ts";
 import { describeRun } from "../../sim/runner/swarm.ts";
 import type { SweepSummary } from "../../sim/runner/sweep.ts";
@@ -9,7 +7,7 @@ import type { SeedRange } from "./sim-pool.ts";
 
 export interface SimRunReport {
   readonly result: RunResult;
-  /** The smallest run that still fails, if one was looked for. */
+  /** The smallest run that still fails, if `--shrink` was set. */
   readonly smallest: RunResult | undefined;
   readonly elapsedMs: number;
 }
@@ -17,11 +15,11 @@ export interface SimRunReport {
 export interface SimSweepReport {
   readonly seeds: SeedRange;
   readonly summary: SweepSummary;
-  /** By seed. */
+  /** Sorted by seed. */
   readonly failures: readonly RunResult[];
   readonly smallest: RunResult | undefined;
   readonly elapsedMs: number;
-  /** The command that runs one of the seeds again, but for the seed. */
+  /** The command that replays a seed of this sweep, without the `--seed` flag. */
   readonly replay: string;
 }
 
@@ -31,9 +29,9 @@ const FAILURES_PRINTED_MAX = 20;
 const LABEL_WIDTH = 13;
 const COUNTS_WIDTH = 84;
 const VERDICTS: Readonly<Record<Verdict, string>> = {
-  ok: "ok: every promise was kept, and the cluster recovered",
-  crash: "CRASH: a node threw",
-  safety: "SAFETY: a promise was broken",
+  ok: "ok: all invariants held and the cluster recovered",
+  crash: "CRASH: a node threw an exception",
+  safety: "SAFETY: an invariant was violated",
   liveness: "LIVENESS: the cluster did not recover",
 };
 
@@ -42,7 +40,7 @@ export function printRun({ result, smallest, elapsedMs }: SimRunReport): void {
   print(indent(describeRun(result.options)));
   print("");
   printOutcome(result);
-  print(`real time    ${formatDuration(elapsedMs)}, ${perHour(1, elapsedMs)} seeds an hour`);
+  print(`real time    ${formatDuration(elapsedMs)}, ${perHour(1, elapsedMs)} seeds per hour`);
   if (smallest !== undefined) printSmallest(smallest);
 }
 
@@ -54,11 +52,11 @@ export function printSweep(report: SimSweepReport): void {
   print(`verdicts     ${formatCounts(verdicts)}`);
   print(`virtual time ${(virtualMs / YEAR_MS).toFixed(4)} years, ${events} events`);
   print(`operations   ${totalOf(operations)}: ${formatCounts(operations)}`);
-  print(`strikes      ${hits} that hit, ${fewestHits} in the quietest run`);
+  print(`injections   ${hits} took effect, at least ${fewestHits} per run`);
   print(`faults       ${formatCounts(faults)}`);
-  print(`facts        ${formatCounts(eventCounts)}`);
-  print(`purged       ${eventCounts.get("tombstone-collected") ?? 0} tombstones`);
-  print(`real time    ${formatDuration(elapsedMs)}, ${perHour(runs, elapsedMs)} seeds an hour`);
+  print(`events       ${formatCounts(eventCounts)}`);
+  print(`collected    ${eventCounts.get("tombstone-collected") ?? 0} tombstones`);
+  print(`real time    ${formatDuration(elapsedMs)}, ${perHour(runs, elapsedMs)} seeds per hour`);
   for (const { seed, findings } of failures.slice(0, FAILURES_PRINTED_MAX)) {
     print(`${colorize("red", `seed ${seed}`)}: ${formatFinding(findings[0]!)}`);
   }
@@ -67,7 +65,7 @@ export function printSweep(report: SimSweepReport): void {
   }
   for (const gap of missing) print(`${colorize("red", "never happened")}: ${gap}`);
   if (smallest !== undefined) printSmallest(smallest);
-  if (failures.length > 0) print(`\nsee it with  ${replay} --seed ${failures[0]!.seed} --trace`);
+  if (failures.length > 0) print(`\nreplay with  ${replay} --seed ${failures[0]!.seed} --trace`);
 }
 
 export function runDocument({ result, smallest, elapsedMs }: SimRunReport): object {
@@ -126,9 +124,9 @@ function printOutcome(result: RunResult): void {
     result;
   print(`virtual time ${formatDuration(virtualMs)}, ${events} events`);
   print(`operations   ${formatCounts(Object.entries(operations))}`);
-  print(`strikes      ${result.hits} that hit`);
+  print(`injections   ${result.hits} took effect`);
   print(`faults       ${formatCounts(faults)}`);
-  print(`facts        ${formatCounts(eventCounts)}`);
+  print(`events       ${formatCounts(eventCounts)}`);
   print(`checked      ${formatCounts(result.checked)}`);
   print(`trace        ${traceHash}`);
   print(`verdict      ${colorize(verdict === "ok" ? "green" : "red", VERDICTS[verdict])}`);
@@ -147,7 +145,7 @@ function formatFinding({ checker, detail }: Finding): string {
   return `${colorize("red", checker)} ${detail}`;
 }
 
-/** `name count`, by name, whatever order they came in; as many on a line as fit. */
+/** Formats the entries as `name count`, sorted by name and wrapped to the line width. */
 function formatCounts(entries: Iterable<readonly [string, number]>): string {
   const shown = [...entries].map(([name, count]) => `${name} ${count}`).sort();
   const lines: string[] = [];

@@ -1,6 +1,4 @@
-/**
- * A thread that simulates: seeds come in, results go out, one after the other.
- */
+/** The worker thread of `sim-pool.ts`. It runs one seed at a time and posts each result. */
 import { parentPort, workerData } from "node:worker_threads";
 import { checkedRun, injectBug, type SimPlan } from "./sim-plan.ts";
 

@@ -1,17 +1,16 @@
 /**
- * `gramme sim`: clusters in virtual time, with every fault there is, and judges who have seen it
- * all.
+ * `gramme sim` runs clusters in virtual time, injects faults and checks invariants.
  *
- *     --seed 7             one run: what was drawn, what happened, the verdict
- *     --seeds 1..1000      many: what they add up to, and which failed
+ *     --seed 7             one run: its options, statistics and verdict
+ *     --seeds 1..1000      many runs: their totals and the seeds that failed
  *     --full               five nodes, at least 30 virtual seconds and 40 faults in each run
- *     --elastic            the same, while members join, leave and are replaced
- *     --cas                with any of these, on `cas` buckets alone
- *     --shrink             the first that failed, made small
- *     --inject-bug <name>  with a known bug that the checkers must find
+ *     --elastic            like --full, while members join, leave and are replaced
+ *     --cas                use only `cas` buckets; combines with any of the above
+ *     --shrink             minimize the first failing run
+ *     --inject-bug <name>  inject a known bug that the checkers must find
  *
- * The same seed is the same run, on every machine. The exit code tells a node that threw from a
- * broken promise from a cluster that did not recover.
+ * A seed produces the same run on every machine. The exit code distinguishes a node crash, a safety
+ * violation and a liveness violation.
  */
 import { randomInt } from "node:crypto";
 import { availableParallelism } from "node:os";
@@ -124,7 +123,7 @@ function simulateOne(seed: number, plan: SimPlan, flags: SimFlags): void {
     process.exitCode = EXIT_BY_VERDICT[result.verdict];
     const smallest =
       flags.shrink && result.verdict !== "ok" ? shrinkFailure(result, plan) : undefined;
-    // Of a run that was made small, the small one is the one to be read.
+    // With `--shrink`, the trace shows the minimized run.
     if (flags.shrink) runSeed(seed, (smallest ?? result).options, traceOptions(flags));
     if (flags.json) printJson(runDocument({ result, smallest, elapsedMs }));
     else printRun({ result, smallest, elapsedMs });
@@ -142,7 +141,7 @@ async function simulateMany(seeds: SeedRange, plan: SimPlan, flags: SimFlags): P
     totals.add(result);
     if (result.verdict !== "ok") failures.push(result);
     const last = failures.at(-1);
-    progress.step(last === undefined ? "" : `${failures.length} failed, seed ${last.seed} last`);
+    progress.step(last === undefined ? "" : `${failures.length} failed, latest: seed ${last.seed}`);
   });
   progress.end();
   const elapsedMs = performance.now() - startedAt;
@@ -160,8 +159,8 @@ async function simulateMany(seeds: SeedRange, plan: SimPlan, flags: SimFlags): P
 }
 
 /**
- * The gravest verdict. Runs that all went well prove nothing if what they should have met was
- * missing.
+ * Returns the exit code of the most severe verdict. A sweep without failures still fails if
+ * required coverage is missing.
  */
 function exitCodeOfSweep(failures: readonly RunResult[], missing: readonly string[]): ExitCode {
   const verdicts = new Set(failures.map(({ verdict }) => verdict));
@@ -171,7 +170,7 @@ function exitCodeOfSweep(failures: readonly RunResult[], missing: readonly strin
 }
 
 function shrinkFailure(failed: RunResult, plan: SimPlan): RunResult | undefined {
-  // That two runs differ cannot be seen in one: there is nothing for a smaller run to show.
+  // Nondeterminism only shows across two runs, so the shrinker cannot reproduce it.
   if (failed.findings[0]?.checker === "S19") return undefined;
   const attempts = shrink(failed.seed, { options: optionsOf(failed.seed, plan) });
   for (;;) {
@@ -194,7 +193,7 @@ function replayCommand({ full, elastic, cas, nodes, virtualSeconds, injected }: 
 
 function traceOptions({ trace, json }: SimFlags): Parameters<typeof checkedRun>[2] {
   if (trace === undefined) return {};
-  // The document stays alone on stdout.
+  // With `--json`, stdout carries only the document.
   const write = json === true ? printStderr : print;
   const filter = trace === true ? "" : trace;
   return { prepare: (sim) => sim.observe(transcript(write, filter)) };
@@ -206,12 +205,12 @@ function listInjected(json: boolean): void {
   });
   if (json) return printJson(bugs);
   const rows = bugs.map(({ name, checker, description }) => [name, checker, description]);
-  print(formatTable({ head: ["NAME", "FOUND BY", "WHAT IS WRONG"], rows }));
+  print(formatTable({ head: ["NAME", "FOUND BY", "DESCRIPTION"], rows }));
 }
 
 function parseSeedRange(text: string): SeedRange {
   const [, from, to] = /^([0-9]{1,10})\.\.([0-9]{1,10})$/.exec(text) ?? [];
   const seeds = { from: Number(from), to: Number(to) };
   if (seeds.from <= seeds.to && seeds.to <= SEED_MAX) return seeds;
-  throw new InvalidArgumentError(`Write 1..200, at most ${SEED_MAX}.`);
+  throw new InvalidArgumentError(`Expected a range such as 1..200, with seeds up to ${SEED_MAX}.`);
 }

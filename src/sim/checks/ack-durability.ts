@@ -1,19 +1,19 @@
 /**
- * S6: an acknowledgement is true when it is given.
+ * Checker S6: a write is durable on W nodes when it is acknowledged.
  *
- * When a client hears that its write is stored or its deletion done, at least W distinct owners of
- * the key hold it durably: were all of them to crash at that very moment, their disks would still
- * have it. W is what the client asked for, never what the product says it needed. For an owner that
- * cannot be reached a node that owns nothing of the key counts, if it keeps the write for that one;
- * but each node counts once, and at least `pw` are owners. A receipt never names an owner that does
- * not hold the write, nor says that somebody stands in for one when nobody does.
+ * When a client receives the acknowledgement of a put or delete, at least W distinct nodes must
+ * hold it durably, so that it would survive if all of them crashed at that moment. W comes from the
+ * client's request, never from the number that the node reports. A fallback that stores a hint
+ * counts in place of an unreachable replica, but each node counts once and at least `pw` must be
+ * primary replicas. A receipt must not name a replica that lacks the write, or claim a hint that no
+ * fallback stores.
  *
- * "Holds it" means that the owner's record knows everything in the context of the answer: the dot
- * of the put, and what put or deletion replaced. A deletion that found nothing has nothing to hold.
+ * A node holds the write if its record covers the context of the response: the dot of the put and
+ * everything that the put or delete replaced. A delete that found nothing has nothing to hold.
  *
- * Where it holds: when no owner of the key lost durable rows while the operation ran, and nobody at
- * all when others stood in. Who confirms and then loses its disk leaves the coordinator with a true
- * word about the past.
+ * Applies if no replica of the key lost durable rows during the operation or, when fallbacks were
+ * used, no node at all. A node may correctly confirm a write and lose its disk before the
+ * coordinator responds.
  */
 import type { CausalContext } from "../../core/model/causality/context.ts";
 import { descends } from "../../core/model/causality/context.ts";
@@ -33,7 +33,7 @@ export function ackDurability(run: RunView): Checker {
 
 class AckDurabilityChecker extends BaseChecker {
   readonly id = "S6";
-  readonly rule = "at the acknowledgement of a write, W distinct nodes hold it durably";
+  readonly rule = "W distinct nodes hold a write durably when it is acknowledged";
   readonly #losses: DataLossTracker = this.track(new DataLossTracker(this.run));
   readonly #collected: CollectedTombstones = this.track(new CollectedTombstones());
 
@@ -62,7 +62,7 @@ class AckDurabilityChecker extends BaseChecker {
     this.checked++;
     const { layout } = this.run;
     if (receipt.epoch !== layout.epochOf(layout.partitioner.of(key))) {
-      // The key has moved since, with all that was acknowledged: those who own it now have it.
+      // The key has moved since, along with all acknowledged writes, so check its current replicas.
       const owners = this.run.replicas(key);
       const { length } = this.#fallbacksOf(owners, key, context);
       return this.#checkReplicaSet(entry, label, owners, length);
@@ -72,16 +72,18 @@ class AckDurabilityChecker extends BaseChecker {
       if ((receipt.stored & (1 << index)) === 0 || this.#holds(node, key, context)) continue;
       this.violations.push(`${label}: its receipt names ${node}, which does not hold it`);
     }
-    // A hint that was delivered already is held by its owner.
+    // If the hint was already delivered, the replica itself holds the write.
     const missing = all.filter((replica, index) => {
       return (receipt.hinted & (1 << index)) !== 0 && !this.#holds(replica, key, context);
     });
     const fallbacks = missing.length === 0 ? [] : this.#fallbacksOf(all, key, context);
     for (const replica of missing) {
       if (fallbacks.some((names) => names.has(replica))) continue;
-      this.violations.push(`${label}: nobody stands in for ${replica}, as its receipt says`);
+      this.violations.push(
+        `${label}: its receipt claims a hint for ${replica}, but no fallback stores one`,
+      );
     }
-    // While the key moves, its old owners and its new ones must each hold it.
+    // While the key moves, the old and the new replica set must each reach the quorum.
     for (const replicaSet of coOwners.length === 0 ? [owners] : [owners, coOwners]) {
       this.#checkReplicaSet(entry, label, replicaSet, Math.min(missing.length, fallbacks.length));
     }
@@ -99,11 +101,13 @@ class AckDurabilityChecker extends BaseChecker {
     const needed = writeQuorumOf(this.run, entry);
     const primaries = Math.min(primariesRequired(this.run, entry), needed);
     if (holders < primaries) {
-      this.violations.push(`${label} was acknowledged for ${primaries} owners, ${holders} hold it`);
+      this.violations.push(
+        `${label} needed ${primaries} primary replicas, but only ${holders} hold it`,
+      );
     }
     const nodes = holders + fallbacks;
     if (nodes >= needed) return;
-    this.violations.push(`${label} was acknowledged for ${needed} nodes, and ${nodes} hold it`);
+    this.violations.push(`${label} needed ${needed} nodes, but only ${nodes} hold it`);
   }
 
   #holds(replica: NodeId, key: Key, context: CausalContext): boolean {
@@ -111,7 +115,7 @@ class AckDurabilityChecker extends BaseChecker {
     return record !== undefined && descends(this.#collected.with(key, record.context), context);
   }
 
-  /** Of each node that is no owner and keeps at least this of the key: for whom. */
+  /** Returns the hint targets of each non-replica whose durable hint covers `context`. */
   #fallbacksOf(
     owners: readonly NodeId[],
     key: Key,

@@ -1,8 +1,7 @@
 /**
- * Every checker of a run, by the order of their names. What is not here is not checked.
+ * The lists of checkers that a run uses. A checker that is not listed here does not run by default.
  *
- * S19, that the same seed gives the same trace, takes two runs and so stands apart in
- * `determinism.ts`.
+ * S19 (the same seed gives the same trace) needs two runs, so it is in `runner/determinism.ts`.
  */
 import type { CheckerFactory } from "../cluster/checker.ts";
 import { ackDurability } from "./ack-durability.ts";
@@ -27,7 +26,7 @@ import { resurrection } from "./resurrection.ts";
 import { sessions } from "./sessions.ts";
 import { storageDurability } from "./storage-durability.ts";
 
-/** Of a run on `cas` buckets: what is about contexts and siblings has nothing to check there. */
+/** The checkers for a run on `cas` buckets, which have no contexts or siblings to check. */
 export const REGISTER_CHECKERS: readonly CheckerFactory[] = [
   registers,
   fencing,

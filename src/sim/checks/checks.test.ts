@@ -50,8 +50,8 @@ import { sessions } from "./sessions.ts";
 import { recordOf } from "./stored-records.ts";
 
 const KEY = keyOf("b", "k");
-/** What a client was told is in its entry. */
-const UNUSED = unavailable("nobody asked");
+/** A placeholder. Checkers read the result of an operation from its history entry. */
+const UNUSED = unavailable("unused outcome");
 const OTHER = keyOf("b", "other");
 const [A, B, C, D] = ["a", "b", "c", "d"].map(nodeId) as [NodeId, NodeId, NodeId, NodeId];
 const ACTORS = new Map([
@@ -60,7 +60,7 @@ const ACTORS = new Map([
   [C, { high: 3, low: 3 }],
 ]);
 
-/** Everything belongs to a, b and c. */
+/** The replicas of every partition are a, b and c. */
 const LAYOUT = new Layout({
   epoch: 1,
   clusterId: "scripted",
@@ -73,10 +73,7 @@ const LAYOUT = new Layout({
 
 const noLoss = (_run: ScriptedRun): void => {};
 
-/**
- * A run that a test tells: owners a, b and c hold what they are given, and clients see what is
- * said.
- */
+/** A run scripted by a test, which sets the rows on each node and the responses to clients. */
 class ScriptedRun implements RunView {
   now = 0;
   phase: Phase = "done";
@@ -139,7 +136,7 @@ class ScriptedRun implements RunView {
     return 0;
   }
 
-  /** What a node keeps for others. */
+  /** The hint row that each node stores. */
   readonly hints: Map<NodeId, RowRead> = new Map();
 
   hint(node: NodeId): RowRead {
@@ -166,7 +163,7 @@ class ScriptedRun implements RunView {
     return 0;
   }
 
-  /** The findings, and how often the rule was applied. */
+  /** Returns the violations and the number of checks performed. */
   findings(): { violations: readonly string[]; checked: number } {
     const violations = this.#checker.finish(this);
     return { violations, checked: this.#checker.checked };
@@ -186,8 +183,7 @@ class ScriptedRun implements RunView {
   }
 
   /**
-   * A coordinator makes a put or, without a dot, a deletion: at its own row, and as a delta to
-   * `to`.
+   * Applies a put, or a delete if there is no dot, at the coordinator and sends the delta to `to`.
    */
   coordinate(at: NodeId, to: readonly NodeId[], covered: CausalContext, dot?: Dot): CausalRecord {
     const delta = dot === undefined ? deleteDelta(covered) : putDelta(covered, dot);
@@ -252,7 +248,7 @@ class ScriptedRun implements RunView {
     return recordOf(this.row(node, KEY)) ?? EMPTY_RECORD;
   }
 
-  /** A put that goes as it should: coordinated at `at`, stored by it and by `to`, acknowledged. */
+  /** Performs a successful put that is coordinated by `at` and stored by `at` and `to`. */
   put(value: string, at: NodeId, to: readonly NodeId[], covered: CausalContext, n: number): Dot {
     const entry = this.begin({ operation: "put", value, node: at });
     const dot = dotOf(at, n, value);
@@ -292,21 +288,24 @@ function fails(run: ScriptedRun, pattern: RegExp): void {
   assert.match(violations[0]!, pattern);
 }
 
-test("S1: a put that was replaced by a later one need not be there", () => {
+test("S1: accepts a missing put that a later put replaced", () => {
   const run = new ScriptedRun(lostWrites);
   run.put("one", A, [B, C], EMPTY_CONTEXT, 1);
   run.put("two", A, [B, C], seen(A, 1), 2);
   passes(run, 2);
 });
 
-test("S1: a put that no owner has, and that nothing replaced, is lost", () => {
+test("S1: reports a put that no replica stores and no write replaced", () => {
   const run = new ScriptedRun(lostWrites);
   run.put("one", A, [B, C], EMPTY_CONTEXT, 1);
   for (const node of [A, B, C]) run.loseData(node, undefined);
-  fails(run, /put 0 of one was acknowledged to client-1 as .*#1, nobody who saw it replaced it/);
+  fails(
+    run,
+    /put 0 of one was acknowledged to client-1 as .*#1 and is missing, but no write that observed it/,
+  );
 });
 
-test("S1: a write that covered a dot does not excuse the loss of a second value under that dot", () => {
+test("S1: a write that covers a dot does not excuse losing a second value with that dot", () => {
   const run = new ScriptedRun(lostWrites);
   run.put("one", A, [B, C], EMPTY_CONTEXT, 1);
   run.put("two", A, [B, C], seen(A, 1), 2);
@@ -314,15 +313,15 @@ test("S1: a write that covered a dot does not excuse the loss of a second value 
   fails(run, /put 2 of again was acknowledged to client-1 as .*#1/);
 });
 
-test("S1: a put whose dot was known to its own coordinator is never stored at all", () => {
+test("S1: reports a put that was never stored because its coordinator reused a dot", () => {
   const run = new ScriptedRun(lostWrites);
   run.put("one", A, [B, C], EMPTY_CONTEXT, 1);
   run.put("two", A, [B, C], seen(A, 1), 2);
   run.put("again", A, [], EMPTY_CONTEXT, 1);
-  fails(run, /put 2 of again was acknowledged to client-1 and never stored/);
+  fails(run, /put 2 of again was acknowledged to client-1 but never stored/);
 });
 
-test("S21: of a put that was tried twice the later end counts, be it on no disk", () => {
+test("S21: uses the later expiry of a retried put, even if no disk stores it", () => {
   const run = new ScriptedRun(expiry);
   const until = (n: number, end: number): Dot => {
     const payload = expiringPayload({ ms: n, tick: 0 }, end, utf8Encode("one"));
@@ -344,7 +343,7 @@ test("S21: of a put that was tried twice the later end counts, be it on no disk"
   });
 });
 
-test("S1: a put is known that its coordinator only keeps for others before it sends it", () => {
+test("S1: tracks a put that its coordinator stores only as a hint before sending it", () => {
   const run = new ScriptedRun(lostWrites);
   const entry = run.begin({ operation: "put", value: "one" });
   const dot = dotOf(A, 1, "one");
@@ -358,7 +357,7 @@ test("S1: a put is known that its coordinator only keeps for others before it se
   passes(run, 1);
 });
 
-test("S1: what a coordinator replaces beyond the client's context is lost", () => {
+test("S1: reports a value that a coordinator replaces beyond the client's context", () => {
   const run = new ScriptedRun(lostWrites);
   run.put("one", A, [B, C], EMPTY_CONTEXT, 1);
   const entry = run.begin({ operation: "put", value: "two", node: B, inputContext: EMPTY_CONTEXT });
@@ -367,7 +366,7 @@ test("S1: what a coordinator replaces beyond the client's context is lost", () =
   fails(run, /put 0 of one/);
 });
 
-test("S1: a put without effect covers nothing, and an unknown one covers what it replaced", () => {
+test("S1: a failed put cannot replace a value, but a put with an unknown outcome can", () => {
   for (const status of ["fail", "info"] as const) {
     const run = new ScriptedRun(lostWrites);
     run.put("one", A, [B, C], EMPTY_CONTEXT, 1);
@@ -378,7 +377,7 @@ test("S1: a put without effect covers nothing, and an unknown one covers what it
   }
 });
 
-test("S1: a coordinator that reached nobody is known by its row", () => {
+test("S1: tracks a put that reached no peer through its coordinator's row", () => {
   const run = new ScriptedRun(lostWrites);
   run.put("one", A, [B, C], EMPTY_CONTEXT, 1);
   const entry = run.begin({ operation: "put", value: "two", node: B });
@@ -388,7 +387,7 @@ test("S1: a coordinator that reached nobody is known by its row", () => {
   passes(run, 1);
 });
 
-test("S1: so is a deletion that reached nobody", () => {
+test("S1: tracks a delete that reached no peer through its coordinator's row", () => {
   const run = new ScriptedRun(lostWrites);
   run.put("one", A, [B, C], EMPTY_CONTEXT, 1);
   const entry = run.begin({ operation: "delete", node: B });
@@ -398,7 +397,7 @@ test("S1: so is a deletion that reached nobody", () => {
   passes(run, 1);
 });
 
-test("S1: so is one by a node that keeps something for the owner that it tells", () => {
+test("S1: tracks a delete whose coordinator also stores a hint for the recipient", () => {
   const run = new ScriptedRun(lostWrites);
   run.put("one", A, [B, C], EMPTY_CONTEXT, 1);
   const priorValues = run.begin({ operation: "put", value: "two", node: B, mode: "siblings" });
@@ -413,7 +412,7 @@ test("S1: so is one by a node that keeps something for the owner that it tells",
   passes(run, 2);
 });
 
-test("S1: a value that an acknowledged deletion replaced may not be back", () => {
+test("S1: reports a value that reappears after an acknowledged delete", () => {
   const run = new ScriptedRun(lostWrites);
   run.put("one", A, [B, C], EMPTY_CONTEXT, 1);
   const before = run.recordAt(A);
@@ -424,7 +423,7 @@ test("S1: a value that an acknowledged deletion replaced may not be back", () =>
   fails(run, /one as .* is stored, though delete 1 replaced it/);
 });
 
-test("S1: a put that only its lost owner stored is excused, one that another stored is not", () => {
+test("S1: excuses a lost put only if no surviving replica stored it", () => {
   for (const others of [[], [B]]) {
     const run = new ScriptedRun(lostWrites);
     run.put("one", A, others, EMPTY_CONTEXT, 1);
@@ -435,13 +434,13 @@ test("S1: a put that only its lost owner stored is excused, one that another sto
   }
 });
 
-test("S1: a value that nobody put is found", () => {
+test("S1: reports a stored value that no client wrote", () => {
   const run = new ScriptedRun(lostWrites);
   run.store([A, B, C], putDelta(EMPTY_CONTEXT, dotOf(A, 1, "made up")));
-  fails(run, /made up as .* is stored, and nobody put it there/);
+  fails(run, /made up as .* is stored, but no successful put wrote it/);
 });
 
-test("S1: a damaged row excuses the loss of what only it stored, and of no other key", () => {
+test("S1: a damaged row excuses the loss of its only copy, but not of another key", () => {
   for (const [damaged, violations] of [
     [KEY, 0],
     [OTHER, 1],
@@ -454,7 +453,7 @@ test("S1: a damaged row excuses the loss of what only it stored, and of no other
   }
 });
 
-test("S2: what is read was put to that key, by a write that did not fail, before the read ended", () => {
+test("S2: reports a read of an unwritten, failed or duplicated value", () => {
   const run = new ScriptedRun(phantomValues);
   run.put("one", A, [B, C], EMPTY_CONTEXT, 1);
   run.get(run.recordAt(A), ["one"]);
@@ -462,7 +461,7 @@ test("S2: what is read was put to that key, by a write that did not fail, before
 
   const phantom = new ScriptedRun(phantomValues);
   phantom.get(EMPTY_RECORD, ["made up"]);
-  fails(phantom, /get 0 returned made up, which nobody put/);
+  fails(phantom, /get 0 returned made up, which no client put/);
 
   const rejected = new ScriptedRun(phantomValues);
   const entry = rejected.begin({ operation: "put", value: "one" });
@@ -476,13 +475,13 @@ test("S2: what is read was put to that key, by a write that did not fail, before
   fails(twice, /returned a value twice/);
 });
 
-test("S3: a dot that a node saw go does not come back to it, unless the node forgot", () => {
+test("S3: reports a removed dot that reappears on a node, unless the node crashed", () => {
   const run = new ScriptedRun(resurrection);
   run.put("one", A, [B, C], EMPTY_CONTEXT, 1);
   const before = run.recordAt(C);
   run.delete(A, [B, C], seen(A, 1));
   run.store([C], before);
-  fails(run, /one was gone at c and is live there again/);
+  fails(run, /one was removed at c and is live there again/);
 
   const crashed = new ScriptedRun(resurrection);
   crashed.put("one", A, [B, C], EMPTY_CONTEXT, 1);
@@ -493,14 +492,14 @@ test("S3: a dot that a node saw go does not come back to it, unless the node for
   passes(crashed, 3);
 });
 
-test("S3: a node does not forget what it knew", () => {
+test("S3: reports a record whose context shrinks", () => {
   const run = new ScriptedRun(resurrection);
   run.put("one", A, [B, C], EMPTY_CONTEXT, 1);
   run.store([C], EMPTY_RECORD);
-  fails(run, /c stored a record that knows less/);
+  fails(run, /c stored a record whose context does not cover/);
 });
 
-test("S3: a value that a read saw gone at enough owners is not read again", () => {
+test("S3: reports a value that is read after enough replicas showed it as removed", () => {
   for (const [stored, violations] of [
     [0b011, 1],
     [0b001, 0],
@@ -515,14 +514,14 @@ test("S3: a value that a read saw gone at enough owners is not read again", () =
   }
 });
 
-test("S3: a value that a read saw gone is not there at the end", () => {
+test("S3: reports a value in the final state that a read showed as removed", () => {
   const run = new ScriptedRun(resurrection);
   run.put("one", A, [B, C], EMPTY_CONTEXT, 1);
   run.get(deleteDelta(seen(A, 1)), []);
-  fails(run, /one is stored at the end, though get 1 saw it gone/);
+  fails(run, /one is stored at the end, though get 1 showed it as removed/);
 });
 
-test("S4: one dot, one value; one try, one dot", () => {
+test("S4: requires one value per dot and one dot per attempt", () => {
   const run = new ScriptedRun(dotUniqueness);
   run.put("one", A, [B], EMPTY_CONTEXT, 1);
   run.put("two", A, [B], seen(A, 1), 2);
@@ -532,16 +531,16 @@ test("S4: one dot, one value; one try, one dot", () => {
   reused.put("one", A, [B], EMPTY_CONTEXT, 1);
   reused.put("two", A, [B], EMPTY_CONTEXT, 1);
   const { violations } = reused.findings();
-  assert.match(violations[0]!, /a minted .*#1, as a had before/);
-  assert.match(violations[1]!, /names one of b\/k and two of b\/k/);
+  assert.match(violations[0]!, /a minted .*#1, which a had already minted/);
+  assert.match(violations[1]!, /identifies both one of b\/k and two of b\/k/);
 
   const retries = new ScriptedRun(dotUniqueness);
   retries.put("one", A, [B], EMPTY_CONTEXT, 1);
   retries.coordinate(B, [A], EMPTY_CONTEXT, dotOf(B, 1, "one"));
-  fails(retries, /one was put once and is \S+ and \S+/);
+  fails(retries, /one was put once but has dots \S+ and \S+/);
 });
 
-test("S5: owners hold the same context, dots and bytes", () => {
+test("S5: requires replicas to hold the same context, dots and bytes", () => {
   const one = putDelta(EMPTY_CONTEXT, dotOf(A, 1, "one"));
   const run = new ScriptedRun(convergence);
   run.store([A, B, C], one);
@@ -549,17 +548,17 @@ test("S5: owners hold the same context, dots and bytes", () => {
 
   const behind = new ScriptedRun(convergence);
   behind.store([A, B], one);
-  fails(behind, /row at c has seen other writes/);
+  fails(behind, /row at c has a different context/);
 
   const stored = new ScriptedRun(convergence);
   stored.store([A, B], one);
   stored.store([C], deleteDelta(one.context));
-  fails(stored, /row at c has seen the same writes and keeps , not one/);
+  fails(stored, /row at c has the same context but holds , not one/);
 
   const bytes = new ScriptedRun(convergence);
   bytes.store([A, B], one);
   bytes.store([C], putDelta(EMPTY_CONTEXT, dotOf(A, 1, "uno")));
-  fails(bytes, /row at c has other bytes for one/);
+  fails(bytes, /row at c has different bytes for one/);
 
   const damaged = new ScriptedRun(convergence);
   damaged.store([A, B], one);
@@ -567,14 +566,14 @@ test("S5: owners hold the same context, dots and bytes", () => {
   fails(damaged, /row at c is still damaged/);
 });
 
-test("S6: W owners hold what is acknowledged, and a receipt names nobody else", () => {
+test("S6: requires W holders for an acknowledged write and an accurate receipt", () => {
   const run = new ScriptedRun(ackDurability);
   run.put("one", A, [B], EMPTY_CONTEXT, 1);
   passes(run, 1);
 
   const early = new ScriptedRun(ackDurability);
   early.put("one", A, [], EMPTY_CONTEXT, 1);
-  fails(early, /put 0 was acknowledged for 2 nodes, and 1 hold it/);
+  fails(early, /put 0 needed 2 nodes, but only 1 hold it/);
 
   const overclaiming = new ScriptedRun(ackDurability);
   const entry = overclaiming.begin({ operation: "put", value: "one" });
@@ -589,7 +588,7 @@ test("S6: W owners hold what is acknowledged, and a receipt names nobody else", 
   passes(lost, 0);
 });
 
-test("S8: a client's read knows what it wrote and what it read", () => {
+test("S8: requires a read to cover the client's earlier writes and reads", () => {
   const run = new ScriptedRun(sessions);
   run.put("one", A, [B], EMPTY_CONTEXT, 1);
   run.get(run.recordAt(A), ["one"]);
@@ -599,22 +598,22 @@ test("S8: a client's read knows what it wrote and what it read", () => {
   const unread = new ScriptedRun(sessions);
   unread.put("one", A, [B], EMPTY_CONTEXT, 1);
   unread.get(EMPTY_RECORD, []);
-  fails(unread, /get 1 of client-1 at a does not know a write of its own/);
+  fails(unread, /get 1 of client-1 at a misses the client's own write/);
 
   const back = new ScriptedRun(sessions);
   back.get(putDelta(EMPTY_CONTEXT, dotOf(A, 1, "one")), ["one"]);
   back.get(EMPTY_RECORD, []);
-  fails(back, /does not know what it had read before/);
+  fails(back, /misses the result of the client's earlier read/);
 });
 
-test("S8: a read of what one owner holds binds nobody", () => {
+test("S8: a read backed by one replica does not constrain later reads", () => {
   const run = new ScriptedRun(sessions);
   run.get(putDelta(EMPTY_CONTEXT, dotOf(A, 1, "one")), ["one"], 0b001);
   run.get(EMPTY_RECORD, []);
   passes(run, 0);
 });
 
-test("S8: a session read knows what any session read had returned, also from one owner", () => {
+test("S8: requires a session read to cover every earlier session read", () => {
   const record = putDelta(EMPTY_CONTEXT, dotOf(A, 1, "one"));
   const emit = (
     second: Partial<HistoryEntry>,
@@ -629,7 +628,10 @@ test("S8: a session read knows what any session read had returned, also from one
     run.end(entry, { context: found.context, returned: [] });
     return run;
   };
-  fails(emit({}, EMPTY_RECORD), /get 1 of client-2 at a does not know what another session read/);
+  fails(
+    emit({}, EMPTY_RECORD),
+    /get 1 of client-2 at a misses the result of an earlier session read/,
+  );
   passes(emit({}, record), 1);
   passes(emit({ session: false }, EMPTY_RECORD), 0);
   passes(
@@ -638,7 +640,7 @@ test("S8: a session read knows what any session read had returned, also from one
   );
 });
 
-test("S8: a session read that began before the other ended is not bound by it", () => {
+test("S8: concurrent session reads do not constrain each other", () => {
   const run = new ScriptedRun(sessions);
   const first = run.begin({ operation: "get", session: true });
   const second = run.begin({ operation: "get", client: "client-2", session: true });
@@ -647,23 +649,23 @@ test("S8: a session read that began before the other ended is not bound by it", 
   passes(run, 0);
 });
 
-test("S9: a read in a session asks a majority, whatever its level says", () => {
+test("S9: treats a session read as a majority read at any level", () => {
   const run = new ScriptedRun(regularReads);
   run.put("one", A, [B], EMPTY_CONTEXT, 1);
   const stale = run.begin({ operation: "get", r: "one", session: true });
   run.end(stale, { context: EMPTY_CONTEXT, returned: [] });
-  fails(run, /does not know everything that was acknowledged/);
+  fails(run, /misses a write that was acknowledged/);
 });
 
-test("S9: a read knows what anybody was told is stored before it began", () => {
+test("S9: requires a read to cover every write acknowledged before it started", () => {
   const run = new ScriptedRun(regularReads);
   run.put("one", A, [B], EMPTY_CONTEXT, 1);
   const stale = run.begin({ operation: "get", client: "client-2" });
   run.end(stale, { context: EMPTY_CONTEXT, returned: [] });
-  fails(run, /get 1 at a with r quorum does not know everything that was acknowledged/);
+  fails(run, /get 1 at a with r quorum misses a write that was acknowledged/);
 });
 
-test("S9: a read that began earlier, asks too few, or follows a loss is not bound", () => {
+test("S9: exempts a read that started earlier, has a small R, or follows data loss", () => {
   const early = new ScriptedRun(regularReads);
   const read = early.begin({ operation: "get" });
   early.put("one", A, [B], EMPTY_CONTEXT, 1);
@@ -683,7 +685,7 @@ test("S9: a read that began earlier, asks too few, or follows a loss is not boun
   passes(lost, 0);
 });
 
-test("S9: a damaged row excuses what was written of its own key, and of no other", () => {
+test("S9: a damaged row on a replica excuses only writes to its own key", () => {
   for (const [damaged, node, violations] of [
     [KEY, B, 0],
     [OTHER, B, 1],
@@ -697,17 +699,17 @@ test("S9: a damaged row excuses what was written of its own key, and of no other
   }
 });
 
-test("S13: only owners hold a key", () => {
+test("S13: reports a key that is stored on a non-replica", () => {
   const run = new ScriptedRun(placement);
   run.store([A, B, C], putDelta(EMPTY_CONTEXT, dotOf(A, 1, "one")));
   passes(run, 3);
 
   const misplaced = new ScriptedRun(placement);
   misplaced.store([D], putDelta(EMPTY_CONTEXT, dotOf(A, 1, "one")));
-  fails(misplaced, /stored at d, owned by a, b, c/);
+  fails(misplaced, /stored at d, but its replicas are a, b, c/);
 });
 
-/** `one` is put, in doubt, seen and deleted; and tried again, it is stored once more. */
+/** Puts `one` with an unknown outcome, reads and deletes it, then stores it again by a retry. */
 function putTwice(run: ScriptedRun, fields: Partial<HistoryEntry>): void {
   const put = run.begin({ operation: "put", value: "one", ...fields });
   run.coordinate(A, [B, C], EMPTY_CONTEXT, dotOf(A, 1, "one"));
@@ -721,18 +723,18 @@ function putTwice(run: ScriptedRun, fields: Partial<HistoryEntry>): void {
   run.get(run.recordAt(A), ["one"]);
 }
 
-test("S20: a put that says what it replaces is not carried out a second time", () => {
+test("S20: reports a replayed put that has a context or is in siblings mode", () => {
   for (const fields of [{ inputContext: EMPTY_CONTEXT }, { mode: "siblings" }] as const) {
     const run = new ScriptedRun(replayedValues);
     putTwice(run, fields);
     const { violations } = run.findings();
     assert.equal(violations.length, 2);
-    assert.match(violations[0]!, /get 3 returned one, which write 2 had replaced at 2 owners/);
+    assert.match(violations[0]!, /get 3 returned one, which write 2 had replaced on 2 replicas/);
     assert.match(violations[1]!, /one is stored at the end, though write 2 had replaced it/);
   }
 });
 
-test("S20: one that replaces whatever there is may be, and S3 and S4 let it pass as well", () => {
+test("S20, S3 and S4: accept a replayed blind overwrite", () => {
   for (const factory of [replayedValues, resurrection, dotUniqueness]) {
     const run = new ScriptedRun(factory);
     putTwice(run, { mode: "overwrite" });
@@ -740,7 +742,7 @@ test("S20: one that replaces whatever there is may be, and S3 and S4 let it pass
   }
 });
 
-test("S20: nothing is said of a replacement that was forgotten, or that had no answer", () => {
+test("S20: ignores a replacement that was lost or not acknowledged", () => {
   const afterLoss = new ScriptedRun(replayedValues);
   afterLoss.put("one", A, [B, C], EMPTY_CONTEXT, 1);
   const record = afterLoss.recordAt(A);
@@ -758,17 +760,17 @@ test("S20: nothing is said of a replacement that was forgotten, or that had no a
   passes(unanswered, 0);
 });
 
-test("B1: siblings stay under the limit at their coordinator", () => {
+test("B1: reports a coordinator that exceeds the sibling limit", () => {
   const run = new ScriptedRun(recordGrowth);
   for (let n = 1; n <= 4; n++) run.coordinate(A, [], EMPTY_CONTEXT, dotOf(A, n, `value ${n}`));
-  fails(run, /a put a value beside others, 4 in all, the limit is 3/);
+  fails(run, /a put at a resulted in 4 siblings, but the limit is 3/);
 });
 
-test("B1: a context has no more entries than owners, stops, losses and purges explain", () => {
+test("B1: bounds a context by replicas, restarts, data losses and tombstone GC", () => {
   const context = [1, 2, 3, 4].map((epoch) => createEntry({ high: 1, low: 1, epoch }, 1));
   const run = new ScriptedRun(recordGrowth);
   run.store([B], deleteDelta(context));
-  fails(run, /context at b has 4 entries, owners, stops, losses and purges explain 3/);
+  fails(run, /context at b has 4 entries, but replicas, restarts, losses and GC explain 3/);
 
   const crashed = new ScriptedRun(recordGrowth);
   crashed.hooks.onRestart?.(A, "unclean", crashed.now);
@@ -776,7 +778,7 @@ test("B1: a context has no more entries than owners, stops, losses and purges ex
   passes(crashed, 1);
 });
 
-test("B1: what a full disk refused is no row, and the next one need not be its own", () => {
+test("B1: does not attribute the next row to a put that a full disk rejected", () => {
   const run = new ScriptedRun(recordGrowth);
   for (let n = 1; n <= 3; n++) run.coordinate(A, [], EMPTY_CONTEXT, dotOf(A, n, `value ${n}`));
   const { high, low } = ACTORS.get(A)!;
@@ -787,7 +789,7 @@ test("B1: what a full disk refused is no row, and the next one need not be its o
   assert.deepEqual(run.findings().violations, []);
 });
 
-test("B5: a client repeats a tenth of what it asks, and a hundred once", () => {
+test("B5: allows retries for 10% of a client's requests plus a burst of 100", () => {
   for (const [retries, exceedsBudget] of [
     [110, false],
     [111, true],
@@ -800,12 +802,13 @@ test("B5: a client repeats a tenth of what it asks, and a hundred once", () => {
       const attempts = [...lost, ...again, last];
       run.end(run.begin({ operation: "get", attempts }), { context: EMPTY_CONTEXT });
     }
-    if (exceedsBudget) fails(run, /client-1 repeated 111 of 100, above 110/);
+    if (exceedsBudget)
+      fails(run, /client-1: 111 retries for 100 requests exceed the budget of 110/);
     else passes(run, 110);
   }
 });
 
-test("B5: a loss is repeated beside that, once for each call", () => {
+test("B5: allows one extra retry per call after a connection loss", () => {
   for (const [retries, exceedsBudget] of [
     [1, false],
     [2, true],
@@ -822,12 +825,13 @@ test("B5: a loss is repeated beside that, once for each call", () => {
       const attempts = [...Array.from({ length: retries }, () => lost), last];
       run.end(run.begin({ operation: "get", attempts }), { context: EMPTY_CONTEXT });
     }
-    if (exceedsBudget) fails(run, /client-1 repeated 200 of 200, above 120/);
+    if (exceedsBudget)
+      fails(run, /client-1: 200 retries for 200 requests exceed the budget of 120/);
     else passes(run, 0);
   }
 });
 
-test("B5: hedges are a twentieth of the reads, and twenty for each life of a node", () => {
+test("B5: allows hedges for 5% of reads plus a burst of 20 per boot", () => {
   const withHedges = (hedges: number): ScriptedRun => {
     const run = new ScriptedRun(retryBudgets);
     for (let count = 0; count < 100; count++) {
@@ -837,13 +841,13 @@ test("B5: hedges are a twentieth of the reads, and twenty for each life of a nod
     return run;
   };
   passes(withHedges(85), 85);
-  fails(withHedges(86), /86 hedges of 100 reads, above 85/);
+  fails(withHedges(86), /86 hedges for 100 reads exceed the budget of 85/);
   const restarted = withHedges(86);
   restarted.hooks.onRestart?.(A, "unclean", restarted.now);
   passes(restarted, 86);
 });
 
-test("B2: a node has so many requests in flight, and three times as many open", () => {
+test("B2: bounds requests in flight by inFlightMax and open requests by three times that", () => {
   const { inFlightMax } = DEFAULT_CONFIG;
   const request = messages.read(1, 1, 100, KEY, { high: 0, low: 0 });
   const run = new ScriptedRun(requestBounds);
@@ -853,14 +857,14 @@ test("B2: a node has so many requests in flight, and three times as many open", 
   run.hooks.onSend?.(A, B, request, run.now);
   passes(run, 1);
   run.hooks.onSend?.(B, A, request, run.now);
-  fails(run, /b has 0 requests in flight and 12289 open, 4096 and 12288 are the most/);
+  fails(run, /b has 0 requests in flight and 12289 open, but the limits are 4096 and 12288/);
   const taken = new ScriptedRun(requestBounds);
   taken.inFlight.set(A, inFlightMax + 1);
   taken.hooks.onSend?.(A, B, request, taken.now);
   fails(taken, /a has 4097 requests in flight/);
 });
 
-test("B3: nothing is open at rest", () => {
+test("B3: reports requests that are still open at the end", () => {
   const run = new ScriptedRun(requestLeaks);
   run.put("one", A, [B], EMPTY_CONTEXT, 1);
   passes(run, 1);
@@ -871,10 +875,10 @@ test("B3: nothing is open at rest", () => {
 
   const unanswered = new ScriptedRun(requestLeaks);
   unanswered.begin({ operation: "put", value: "one" });
-  fails(unanswered, /put 0 of client-1 at a was never answered/);
+  fails(unanswered, /put 0 of client-1 at a never completed/);
 });
 
-test("S14: nobody talks to an older boot than it has met, until it starts anew itself", () => {
+test("S14: reports a connection to an older boot of a peer, unless the node restarted", () => {
   const run = new ScriptedRun(fencing);
   const connected = (generation: number): void =>
     run.hooks.onEvent?.(A, { kind: "peer-connected", peer: B, generation }, run.now);
@@ -889,7 +893,7 @@ test("S14: nobody talks to an older boot than it has met, until it starts anew i
   assert.equal(run.findings().violations.length, 1);
 });
 
-test("S14: nobody goes back to an older layout", () => {
+test("S14: reports a return to an older layout", () => {
   const run = new ScriptedRun(fencing);
   const adopts = (epoch: number): void =>
     run.hooks.onEvent?.(A, { kind: "layout-adopted", epoch }, run.now);

@@ -1,7 +1,9 @@
 /**
- * What was known of a key when its tombstone was removed somewhere. It is removed once nobody knows
- * anything else, so who no longer knows of it has forgotten nothing: rules that demand knowledge
- * count it as known to everybody, and what it calls gone is gone for ever.
+ * Tracks the contexts of tombstones that any node has garbage-collected.
+ *
+ * A tombstone is collected only after every node agrees with it, so a node that no longer has its
+ * context has lost nothing. Checkers treat a collected context as known to every node, and the
+ * values that it covers as permanently deleted.
  */
 import {
   type CausalContext,
@@ -25,7 +27,7 @@ export class CollectedTombstones {
     return this.#contexts.get(key) ?? EMPTY_CONTEXT;
   }
 
-  /** What somebody who knows this much of the key knows, or need not know any more. */
+  /** Returns `context` joined with the collected context of the key. */
   with(key: Key, context: CausalContext): CausalContext {
     const collected = this.#contexts.get(key);
     return collected === undefined ? context : joinContexts(context, collected);

@@ -1,12 +1,12 @@
 /**
- * S5: after heal, the copies of a key are equal.
+ * Checker S5: after healing, all replicas of a key are equal.
  *
- * All owners of a key hold the same context, the same dots and the same bytes under each dot. Equal
- * vectors are not enough: two copies can have seen the same writes and kept different ones, and
- * nothing would ever mend a difference that digests do not show.
+ * Every replica must hold the same context, the same dots and the same bytes for each dot. Equal
+ * contexts are not enough: two replicas can have seen the same writes but kept different ones, and
+ * a difference that digests do not show would never be repaired.
  *
- * Where it holds: at the end, when every node is up, every link works, and every key was read from
- * all of its owners. A row that is still damaged then is a difference like any other.
+ * Applies at the end of a run, when every node is up, every link works and every key has been read
+ * from all of its replicas. A row that is still damaged counts as a difference.
  */
 import { bytesEqual } from "../../core/base/bytes.ts";
 import { sameContext } from "../../core/model/causality/context.ts";
@@ -22,7 +22,7 @@ export function convergence(run: RunView): Checker {
 
 class ConvergenceChecker extends BaseChecker {
   readonly id = "S5";
-  readonly rule = "after heal all owners of a key hold the same record";
+  readonly rule = "after healing, all replicas of a key hold the same record";
 
   protected override checkFinalState(run: RunView): void {
     for (const key of run.keys) this.#compareReplicas(run, key);
@@ -46,17 +46,17 @@ class ConvergenceChecker extends BaseChecker {
 }
 
 function differenceOf(reference: CausalRecord, copy: CausalRecord): string | undefined {
-  if (!sameContext(reference.context, copy.context)) return "has seen other writes";
+  if (!sameContext(reference.context, copy.context)) return "has a different context";
   const referenceValues = reference.dots.map(valueOf).join(", ");
   if (reference.dots.length !== copy.dots.length) {
     const copyValues = copy.dots.map(valueOf).join(", ");
-    return `has seen the same writes and keeps ${copyValues}, not ${referenceValues}`;
+    return `has the same context but holds ${copyValues}, not ${referenceValues}`;
   }
   for (let i = 0; i < reference.dots.length; i++) {
     const left = reference.dots[i]!;
     const right = copy.dots[i]!;
-    if (!sameDot(left, right)) return `keeps ${valueOf(right)} in place of ${valueOf(left)}`;
-    if (!bytesEqual(left.payload, right.payload)) return `has other bytes for ${valueOf(left)}`;
+    if (!sameDot(left, right)) return `holds ${valueOf(right)} instead of ${valueOf(left)}`;
+    if (!bytesEqual(left.payload, right.payload)) return `has different bytes for ${valueOf(left)}`;
   }
   return undefined;
 }

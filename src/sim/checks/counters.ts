@@ -1,10 +1,11 @@
 /**
- * S22: what was added to a counter is in it, once.
+ * Checker S22: a counter includes each addition exactly once.
  *
- * Each addition to a counter is another power of two, so its sum says which of them it holds: every
- * acknowledged one, none that failed, and none twice, which would look like the next power.
+ * Each addition is a different power of two, so the sum shows which ones were applied. It must
+ * include every acknowledged addition and no failed one. An addition that was applied twice looks
+ * like the next power.
  *
- * Where it holds: at the end, at every owner, in runs in which nobody forgets.
+ * Applies to every replica at the end of a run without data loss.
  */
 import { utf8Decode } from "../../core/base/utf8.ts";
 import { siblingsOf } from "../../core/model/causality/register.ts";
@@ -14,7 +15,7 @@ import type { ClientOperation } from "../cluster/client-operation.ts";
 import { BaseChecker } from "./base-checker.ts";
 import { recordOf } from "./stored-records.ts";
 
-/** In order: the first is 1, the next 2, then 4. */
+/** The additions to each counter, in order. Their amounts are 1, 2, 4 and so on. */
 export type Additions = ReadonlyMap<Key, readonly ClientOperation[]>;
 
 export function counters(run: RunView, additions: Additions): Checker {
@@ -23,7 +24,7 @@ export function counters(run: RunView, additions: Additions): Checker {
 
 class CountersChecker extends BaseChecker {
   readonly id = "S22";
-  readonly rule = "an acknowledged addition counts, and none counts twice";
+  readonly rule = "every acknowledged addition is counted exactly once";
   readonly #additions: Additions;
 
   constructor(run: RunView, additions: Additions) {
@@ -55,9 +56,9 @@ function findMiscounts(sum: number, additions: readonly ClientOperation[]): read
     if (entry.status === "info" || entry.status === "open") continue;
     if (isIncluded === (entry.status === "ok")) continue;
     violations.push(
-      `${sum} ${isIncluded ? "has" : "lacks"} 2^${index}, which was answered ${entry.status}`,
+      `${sum} ${isIncluded ? "has" : "lacks"} 2^${index}, whose status is ${entry.status}`,
     );
   }
-  if (rest !== 0) violations.push(`${sum} is more than was ever added`);
+  if (rest !== 0) violations.push(`${sum} exceeds the sum of all additions`);
   return violations;
 }

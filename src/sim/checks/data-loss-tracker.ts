@@ -1,18 +1,19 @@
 /**
- * Who forgot what it had promised to remember, and when: the condition under which most rules hold.
+ * Counts data loss per key. Most invariants only apply while there is none.
  *
- *     lost      a node forgot durable rows: all of them when its disk was replaced, and the row of
- *               one key when that was damaged
- *     stopped   a node forgot, at most, rows that were visible and not durable yet
+ *     durable loss   a node lost durable rows: all of them if its disk was replaced, or the row of
+ *                    one key if it was damaged
+ *     stop           a node lost, at most, rows that were visible but not yet durable
  *
- * A quorum rule says "of any w owners that hold it and any r that are asked, one is both". It says
- * nothing once an owner that held it does so no longer, so the counts are remembered when an
- * operation begins, and a checker applies its rule only if they are the same when it ends. What
- * happened to other keys excuses nothing.
+ * Quorum invariants rely on the overlap between the W replicas that hold a write and the R that are
+ * read. That fails once a replica loses the write. The tracker therefore records the counts when an
+ * operation starts, and a checker applies its rule only if they are unchanged when it ends. Losses
+ * of other keys are no excuse.
  *
- * What counts is who held a key at that moment. An owner that was away while others took its place
- * has lost what it had: they were filled without it. And where others are read from now on, what
- * was never acknowledged may be seen no more, though it was read.
+ * A loss counts against the nodes that held the key at that moment. A partition transfer that
+ * completes without an unavailable replica counts as a durable loss of that replica's data. A
+ * change of replicas counts as a stop, because an unacknowledged write may disappear even though it
+ * was read.
  */
 import { assert } from "../../core/base/assert.ts";
 import type { Key } from "../../core/model/ring/key.ts";
@@ -25,7 +26,7 @@ import type { HistoryEntry } from "../cluster/history.ts";
 import type { Observer } from "../cluster/observer.ts";
 import type { RestartKind } from "../storage/model-identity.ts";
 
-/** What the owners of its key had forgotten when an operation began. */
+/** The loss counts of an operation's key when the operation started. */
 interface LossCounts {
   readonly durableLossesAnywhere: number;
   readonly durableLosses: number;
@@ -40,15 +41,15 @@ export function losesDurableData(kind: RestartKind): boolean {
 export class DataLossTracker {
   readonly observer: Observer;
   readonly #run: RunView;
-  /** By partition. */
+  /** Durable losses, by partition. */
   readonly #wipes: Map<number, number> = new Map();
   #wipesAnywhere = 0;
   #layout: Layout;
   readonly #damaged: Map<Key, number> = new Map();
-  /** At nodes that are no owners: what they kept for owners is gone. */
+  /** Damaged rows on non-replicas, which lose their hints for the key. */
   readonly #damagedElsewhere: Map<Key, number> = new Map();
   readonly #stopped: Map<number, number> = new Map();
-  /** Kept as long as the history, which holds the operations themselves. */
+  /** Entries are never removed, because the history retains the operations anyway. */
   readonly #countsAtInvoke: Map<HistoryEntry, LossCounts> = new Map();
 
   constructor(run: RunView) {
@@ -63,29 +64,29 @@ export class DataLossTracker {
     };
   }
 
-  /** How often an owner of the key forgot durable rows so far. */
+  /** Returns how many times a replica of the key has lost durable rows. */
   durableLosses(key: Key): number {
     return (this.#wipes.get(this.#partitionOf(key)) ?? 0) + (this.#damaged.get(key) ?? 0);
   }
 
-  /** How often an owner of the key forgot anything at all so far. */
+  /** Returns how many times a replica of the key has lost any rows, durable or not. */
   anyLosses(key: Key): number {
     return this.durableLosses(key) + (this.#stopped.get(this.#partitionOf(key)) ?? 0);
   }
 
-  /** True when an owner of its key forgot durable rows since this operation began. */
+  /** Returns true if a replica of the key lost durable rows since the operation started. */
   durableLossSince(entry: HistoryEntry): boolean {
     return this.durableLosses(entry.key) !== this.#countsAtInvokeOf(entry).durableLosses;
   }
 
-  /** The same of any node: one that owns nothing of the key may have kept it for an owner. */
+  /** Like `durableLossSince`, but for any node, since a non-replica may have stored a hint. */
   durableLossAnywhereSince(entry: HistoryEntry): boolean {
     return (
       this.#durableLossesAnywhere(entry.key) !== this.#countsAtInvokeOf(entry).durableLossesAnywhere
     );
   }
 
-  /** True when an owner of its key forgot anything at all since this operation began. */
+  /** Returns true if a replica of the key lost any rows since the operation started. */
   anyLossSince(entry: HistoryEntry): boolean {
     return this.anyLosses(entry.key) !== this.#countsAtInvokeOf(entry).anyLosses;
   }
@@ -113,7 +114,7 @@ export class DataLossTracker {
   }
 
   #onRestart(node: NodeId, kind: RestartKind): void {
-    // Also after a stop in order: a disk without room may have kept it from storing the rest.
+    // A graceful stop can also be unclean, if a full disk rejected some of its writes.
     if (kind === "unclean") this.#onCrash(node);
     if (!losesDurableData(kind)) return;
     this.#wipesAnywhere++;
@@ -145,7 +146,7 @@ export class DataLossTracker {
     }
   }
 
-  /** Something has happened to all that this node holds now. */
+  /** Increments `counts` for every partition that the node currently holds. */
   #countFor(node: NodeId, counts: Map<number, number>): void {
     const { layout } = this.#run;
     for (let partition = 0; partition < layout.partitionCount; partition++) {
@@ -158,10 +159,10 @@ export class DataLossTracker {
     return this.#run.layout.partitioner.of(key);
   }
 
-  /** A checker that did not say when operations begin would find an excuse for each of them. */
+  /** Asserts, because a checker that did not register this tracker would excuse every operation. */
   #countsAtInvokeOf(entry: HistoryEntry): LossCounts {
     const atInvoke = this.#countsAtInvoke.get(entry);
-    assert(atInvoke !== undefined, "nobody said when operation {} began", entry.sequence);
+    assert(atInvoke !== undefined, "the start of operation {} was not recorded", entry.sequence);
     return atInvoke;
   }
 }

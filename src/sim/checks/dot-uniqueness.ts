@@ -1,18 +1,17 @@
 /**
- * S4: one dot, one write.
+ * Checker S4: a dot identifies exactly one write.
  *
- *     one dot names one value   over the whole run and all nodes, also of a node that crashed, lost
- *                               its disk or read a stale row. Whoever has seen the first of two
- *                               values under one dot drops the second unread
- *     one try has one dot       a request that is carried out again, because the network doubled
- *                               it, replaces whatever was put since with what was there before
+ *     one value per dot     across the run and all nodes, including nodes that crashed, lost a disk
+ *                           or read a stale row. A node that has seen one of two values with the
+ *                           same dot silently drops the other.
+ *     one dot per attempt   a request that ran again because the network duplicated it would
+ *                           replace newer values with an old one.
  *
- * So no dot is minted twice, and wherever a dot is seen, in a delta on its way or in the final
- * rows, it carries the same key and the same bytes; and no value, since values are unique, has more
- * dots than its put has tries that may have had an effect. Which puts may be tried again after
- * such a try is S20's matter.
+ * No dot may be minted twice. Wherever a dot appears, in a delta or in the final rows, it must have
+ * the same key and bytes. Values are unique, so no value may have more dots than its put has
+ * attempts that may have taken effect. S20 checks which puts may be retried after such an attempt.
  *
- * Where it holds: always.
+ * Applies always.
  */
 import { bytesEqual } from "../../core/base/bytes.ts";
 import { formatActor } from "../../core/model/causality/actor.ts";
@@ -36,7 +35,7 @@ export function dotUniqueness(run: RunView): Checker {
 
 class DotUniquenessChecker extends BaseChecker {
   readonly id = "S4";
-  readonly rule = "one dot names one value of one key, for ever and everywhere";
+  readonly rule = "a dot identifies one value of one key, on all nodes and at all times";
   readonly #minters: Map<string, NodeId> = new Map();
   readonly #bindings: Map<string, DotBinding> = new Map();
   readonly #names: Map<string, string[]> = new Map();
@@ -53,7 +52,10 @@ class DotUniquenessChecker extends BaseChecker {
         const name = `${formatActor(event)}#${event.n}`;
         const minter = this.#minters.get(name);
         if (minter === undefined) this.#minters.set(name, node);
-        else this.violations.push(`${event.key}: ${node} minted ${name}, as ${minter} had before`);
+        else
+          this.violations.push(
+            `${event.key}: ${node} minted ${name}, which ${minter} had already minted`,
+          );
       },
       onSend: (_from, _to, message) => {
         if (message.kind !== "write" && message.kind !== "hint") return;
@@ -81,7 +83,8 @@ class DotUniquenessChecker extends BaseChecker {
     }
     if (before.key === key && bytesEqual(before.dot.payload, dot.payload)) return;
     this.violations.push(
-      `${name} names ${valueOf(before.dot)} of ${before.key} and ${valueOf(dot)} of ${key}`,
+      `${name} identifies both ${valueOf(before.dot)} of ${before.key} and ` +
+        `${valueOf(dot)} of ${key}`,
     );
   }
 
@@ -93,6 +96,6 @@ class DotUniquenessChecker extends BaseChecker {
     const dotsMax = put === undefined ? 1 : executionsMax(put);
     if (names.length <= dotsMax) return;
     const times = dotsMax === 1 ? "once" : `${dotsMax} times`;
-    this.violations.push(`${key}: ${value} was put ${times} and is ${names.join(" and ")}`);
+    this.violations.push(`${key}: ${value} was put ${times} but has dots ${names.join(" and ")}`);
   }
 }

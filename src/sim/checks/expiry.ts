@@ -1,13 +1,13 @@
 /**
- * S21: what has expired is not shown.
+ * Checker S21: reads do not return expired values.
  *
- * A value that was put for a time names the moment of its end, once and for all owners: no later
- * than that time from when its coordinator took it, by that one's clock. A read whose coordinator
- * has met that moment, by its own clock, before the read began does not return it, whatever clocks
- * do afterwards.
+ * A value with a TTL has one expiry time for all replicas. It is at most the TTL after the
+ * coordinator accepted the put, by that node's clock. If the clock of a read's coordinator reached
+ * the expiry time before the read started, the read must not return the value, even if clocks
+ * change afterwards.
  *
- * Where it holds: in every mode. A node that starts anew has met nothing yet, so a read is judged
- * only if its coordinator has not started since it began.
+ * Applies in every bucket mode. A restart resets the latest wall time that a node has seen, so a
+ * read is not checked if its coordinator restarted during the read.
  */
 import { EXPIRING, type CausalRecord } from "../../core/model/causality/record.ts";
 import { expiryOf } from "../../core/model/causality/register.ts";
@@ -23,11 +23,11 @@ export function expiry(run: RunView): Checker {
 
 class ExpiryChecker extends BaseChecker {
   readonly id = "S21";
-  readonly rule = "a read does not return what had expired for its coordinator when it began";
-  /** By value, how long it was to live at most, and when it ends. */
+  readonly rule = "a read does not return a value that had already expired on its coordinator";
+  /** The requested TTL of each value. `#expiries` holds the expiry times. */
   readonly #ttls: Map<string, number> = new Map();
   readonly #expiries: Map<string, number> = new Map();
-  /** By read under way, what each node goes by when it begins. */
+  /** For each pending read, the wall time of each node when the read started. */
   readonly #wallTimes: Map<HistoryEntry, ReadonlyMap<NodeId, number>> = new Map();
 
   constructor(run: RunView) {
@@ -36,7 +36,7 @@ class ExpiryChecker extends BaseChecker {
       onPersist: (node, writes) => {
         for (const { row } of writes) this.#trackExpiries(node, recordOf(row)!);
       },
-      // A disk may have no room for it: then it is kept by others, as something for that owner.
+      // If the coordinator's disk is full, the value appears only in messages and hints.
       onSend: (from, _to, message) => {
         if (message.kind === "write" || message.kind === "hint") {
           this.#trackExpiries(from, deltaOf(message.delta));
@@ -61,14 +61,14 @@ class ExpiryChecker extends BaseChecker {
       if (dot.kind !== EXPIRING) continue;
       const value = valueOf(dot);
       const expiresAt = expiryOf(dot);
-      // A put that was tried twice may have left two dots: the later one counts.
+      // A retried put may have two dots. The later expiry applies.
       if (expiresAt <= (this.#expiries.get(value) ?? Number.NEGATIVE_INFINITY)) continue;
       this.#expiries.set(value, expiresAt);
       this.#checkExpiry(node, value, expiresAt);
     }
   }
 
-  /** Who has it first is who took it. */
+  /** Checks the expiry against the clock of the first node seen with the value, its coordinator. */
   #checkExpiry(node: NodeId, value: string, expiresAt: number): void {
     const ttlMs = this.#ttls.get(value);
     if (ttlMs === undefined) return;
@@ -76,8 +76,8 @@ class ExpiryChecker extends BaseChecker {
     const remainingMs = expiresAt - this.run.wallMs(node);
     if (remainingMs <= ttlMs) return;
     this.violations.push(
-      `${value}: put for ${ttlMs} ms,` +
-        ` and ${node} lets it live for ${remainingMs} (${this.run.now} ms)`,
+      `${value}: the TTL is ${ttlMs} ms, but ${node} expires it in ${remainingMs} ms ` +
+        `(at ${this.run.now} ms)`,
     );
   }
 
@@ -92,8 +92,8 @@ class ExpiryChecker extends BaseChecker {
       const expiresAt = this.#expiries.get(value);
       if (expiresAt === undefined || expiresAt > wallMs) continue;
       this.violations.push(
-        `${read.key}: get ${read.sequence} at ${coordinator} returned ${value},` +
-          ` which had expired ${wallMs - expiresAt} ms before (${this.run.now} ms)`,
+        `${read.key}: get ${read.sequence} at ${coordinator} returned ${value}, which ` +
+          `had expired ${wallMs - expiresAt} ms earlier (at ${this.run.now} ms)`,
       );
     }
   }

@@ -1,13 +1,13 @@
 /**
- * S14: nobody is two at once, and nobody goes back to an older ring.
+ * Checker S14: older boots are fenced off, and layout epochs never go back.
  *
- *     boots      a node that has met a boot of a peer talks to no older one of it: not to a clone,
- *                not to a copy that was put back, not to a process that is late to die
- *     layouts    a node's layout only gets younger, what it tells others of it included; nodes with
+ *     boots      after a node has connected to one boot of a peer, it accepts no older one, such as
+ *                a clone, a restored copy or a process that is slow to exit
+ *     layouts    the layout epoch that a node uses and announces never decreases, and nodes with
  *                the same epoch have the same layout
  *
- * Where it holds: what a node believes of a peer, from its start to its end, since it learns that
- * anew. What a peer tells of layouts, within one of its boots: a disk may be put back.
+ * Applies within one boot of each node: a restarted node learns about its peers again, and a
+ * restored disk may hold an older layout.
  */
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { CoreEvent } from "../../core/node/events.ts";
@@ -22,14 +22,14 @@ export function fencing(run: RunView): Checker {
 
 class FencingChecker extends BaseChecker {
   readonly id = "S14";
-  readonly rule = "nobody believes two boots of one node, and layouts only get younger";
-  /** By who believes it, then by peer: the youngest boot. */
+  readonly rule = "no node accepts an older boot of a peer, and layout epochs never decrease";
+  /** The newest generation seen, by observing node and then by peer. */
   readonly #knownGenerations: Map<NodeId, Map<NodeId, number>> = new Map();
-  /** By who was told, then by who told it: the last layout. */
+  /** The last hello, by receiver and then by sender. */
   readonly #lastHellos: Map<NodeId, Map<NodeId, Hello>> = new Map();
-  /** By who has adopted one. */
+  /** The last layout epoch that each node adopted. */
   readonly #adopted: Map<NodeId, number> = new Map();
-  /** Of each epoch that was seen, and where. */
+  /** The fingerprint of each layout epoch and the first node that sent it. */
   readonly #layouts: Map<number, { readonly node: NodeId; readonly fingerprint: string }> =
     new Map();
 
@@ -48,7 +48,7 @@ class FencingChecker extends BaseChecker {
       const before = this.#adopted.get(node) ?? 0;
       this.#adopted.set(node, event.epoch);
       if (event.epoch > before) return;
-      this.violations.push(`${node} went from the layout of epoch ${before} to ${event.epoch}`);
+      this.violations.push(`${node} went from layout epoch ${before} to ${event.epoch}`);
     }
     if (event.kind !== "peer-connected") return;
     const { peer, generation } = event;
@@ -57,7 +57,7 @@ class FencingChecker extends BaseChecker {
     this.checked++;
     boots.set(peer, Math.max(known, generation));
     if (generation >= known) return;
-    this.violations.push(`${node} talks to boot ${generation} of ${peer}, and has met ${known}`);
+    this.violations.push(`${node} connected to boot ${generation} of ${peer} after boot ${known}`);
   }
 
   #onReceive(from: NodeId, to: NodeId, message: Message): void {
@@ -67,8 +67,8 @@ class FencingChecker extends BaseChecker {
       lastHellos.set(from, message);
       const { generation, layoutEpoch } = message;
       if (before?.generation !== generation || layoutEpoch >= before.layoutEpoch) return;
-      const epochs = `${before.layoutEpoch}, then of ${layoutEpoch}`;
-      this.violations.push(`${from} told ${to} of layout ${epochs}`);
+      const epochs = `${before.layoutEpoch}, then ${layoutEpoch}`;
+      this.violations.push(`${from} sent ${to} layout epoch ${epochs}`);
     }
     if (message.kind !== "layout-response") return;
     const { epoch } = message.layout;
@@ -80,7 +80,7 @@ class FencingChecker extends BaseChecker {
     }
   }
 
-  /** Who starts anew has met nobody, and may have been set back with its disk. */
+  /** A restarted node remembers no peers, and its disk may have been restored to an older state. */
   #onProcessEnd(node: NodeId): void {
     this.#knownGenerations.delete(node);
     this.#lastHellos.delete(node);

@@ -1,17 +1,17 @@
 /**
- * S7: a copy that an acknowledgement may stand on does not go away before there is another.
+ * Checker S7: a hint is removed only after its target holds the write durably.
  *
- * A node that keeps a write for an owner takes it off only when that owner holds it durably. W
- * counts such copies, so one that goes earlier leaves an acknowledged write on fewer nodes than its
- * client was told.
+ * Hints count towards W, so removing one early leaves an acknowledged write on fewer nodes than the
+ * client was promised.
  *
- *     kept for n3: {a, b}  ──taken off──▶  n3 durably holds a and b at that moment
+ *     hint for n3: {a, b}  ──removed──▶  n3 durably holds a and b at that moment
  *
- * When n3 owns the key no more, most of those who do must hold it in its place.
+ * If n3 is no longer a replica of the key, a majority of the current replicas must hold the write
+ * instead.
  *
- * Where it holds: unless the owner lost durable rows since the hint was kept, since it may have
- * confirmed before. What was purged counts as held: a hint of a tombstone may be kept just when
- * that goes, and its owner removes what it was brought.
+ * Applies unless a replica lost durable rows after the hint was stored, because the target may have
+ * confirmed the write before the loss. Collected tombstones count as held: a hint for a tombstone
+ * can be stored just as the tombstone is collected, and the target then removes the delivered copy.
  */
 import { descends, EMPTY_CONTEXT } from "../../core/model/causality/context.ts";
 import type { Key } from "../../core/model/ring/key.ts";
@@ -30,16 +30,16 @@ export function hintDurability(run: RunView): Checker {
 
 interface StoredHint {
   readonly hint: DecodedHint;
-  /** What owners of the key had lost when this record was first kept. */
+  /** The key's durable loss count when this record was first stored as a hint. */
   readonly lossCount: number;
 }
 
-/** No count of losses. */
+/** A loss count that matches no real count. */
 const UNKNOWN = -1;
 
 class HintDurabilityChecker extends BaseChecker {
   readonly id = "S7";
-  readonly rule = "what is kept for an owner is taken off when that owner holds it durably";
+  readonly rule = "a hint is removed only after its target holds the write durably";
   readonly #losses: DataLossTracker = this.track(new DataLossTracker(this.run));
   readonly #collected: CollectedTombstones = this.track(new CollectedTombstones());
   readonly #hints: Map<NodeId, Map<Key, StoredHint>> = new Map();
@@ -48,7 +48,7 @@ class HintDurabilityChecker extends BaseChecker {
     super(run);
     this.observe({
       onHint: (node, write) => this.#onHint(node, write),
-      // What was not durable may be back or gone, and what was durable was maybe lost.
+      // A restart may undo writes and removals that were not durable, or lose durable hints.
       onRestart: (node) => this.#reload(node),
       onFault: (kind, node) => {
         if (kind === "row-damaged") this.#reload(node!);
@@ -76,7 +76,7 @@ class HintDurabilityChecker extends BaseChecker {
     }
   }
 
-  /** Since when the node keeps what it finds is not known: nothing is said of it. */
+  /** Reloads the node's hints from disk. Their age is unknown, so their removal is not checked. */
   #reload(node: NodeId): void {
     const nodeHints = new Map<Key, StoredHint>();
     for (const key of this.run.keys) {
@@ -98,7 +98,7 @@ class HintDurabilityChecker extends BaseChecker {
     const { owners } = this.run.holders(key);
     const isOwner = owners.includes(target);
     if (!isOwner && owners.filter(holds).length * 2 > owners.length) return;
-    this.violations.push(`${key}: ${node} gave up what it kept for ${target}, which lacks it`);
+    this.violations.push(`${key}: ${node} removed its hint for ${target}, which lacks the write`);
   }
 }
 

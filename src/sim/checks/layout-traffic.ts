@@ -1,11 +1,11 @@
 /**
- * B4: what members tell each other of the layout stays little.
+ * Checker B4: the rate of layout messages between two members is bounded.
  *
- * Each telling may be answered, and an answer told on: a mistake there harms no write and is seen
- * nowhere else, but takes the nodes' time when they have the least. A node that has news at every
- * step of a change sends some 150 in the busiest second.
+ * Each message can trigger a response, which can trigger further messages. Such a loop loses no
+ * data and shows in no other checker, but it overloads nodes during a layout change. A node that
+ * reports every step of a change sends about 150 messages in its busiest second.
  *
- * Where it holds: always.
+ * Applies always.
  */
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { Checker, RunView } from "../cluster/checker.ts";
@@ -20,7 +20,7 @@ export function layoutTraffic(run: RunView): Checker {
 
 class LayoutTrafficChecker extends BaseChecker {
   readonly id = "B4";
-  readonly rule = `in a second a node tells another of the layout ${PER_SECOND_MAX} times at most`;
+  readonly rule = `a node sends a peer at most ${PER_SECOND_MAX} layout messages per second`;
   readonly #countsByPair: Map<string, number> = new Map();
   #second = 0;
 
@@ -43,8 +43,10 @@ class LayoutTrafficChecker extends BaseChecker {
     const pair = `${from} → ${to}`;
     const count = (this.#countsByPair.get(pair) ?? 0) + 1;
     this.#countsByPair.set(pair, count);
-    // Once for each pair and second.
+    // Report once per pair and second.
     if (count !== PER_SECOND_MAX + 1) return;
-    this.violations.push(`${pair}: more than ${PER_SECOND_MAX} times in second ${second}`);
+    this.violations.push(
+      `${pair}: more than ${PER_SECOND_MAX} layout messages in second ${second}`,
+    );
   }
 }

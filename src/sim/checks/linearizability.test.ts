@@ -32,42 +32,58 @@ function cas(
   return { kind: "cas", expected, value, isDone, ...times(at) };
 }
 
-test("linearizability: histories whose verdict is known", () => {
+test("linearizability: returns the expected verdict for known histories", () => {
   const none = undefined;
   const table: readonly (readonly [string, LinearizabilityVerdict, readonly RegisterEvent[]])[] = [
-    ["nothing happened", "linearizable", []],
-    ["absent at first", "linearizable", [read(none, 0, 1)]],
-    ["out of nowhere", "violated", [read("a", 0, 1)]],
-    ["read what was written", "linearizable", [write("a", 0, 1), read("a", 2, 3)]],
+    ["empty history", "linearizable", []],
+    ["initially absent", "linearizable", [read(none, 0, 1)]],
+    ["read of an unwritten value", "violated", [read("a", 0, 1)]],
+    ["read after write", "linearizable", [write("a", 0, 1), read("a", 2, 3)]],
     ["lost write", "violated", [write("a", 0, 1), read(none, 2, 3)]],
     ["deleted", "linearizable", [write("a", 0, 1), write(none, 2, 3), read(none, 4, 5)]],
-    ["back after a deletion", "violated", [write("a", 0, 1), write(none, 2, 3), read("a", 4, 5)]],
-    ["read before it is written", "violated", [read("a", 0, 1), write("a", 2, 3)]],
-    ["read while it is written", "linearizable", [write("a", 0, 9), read("a", 1, 2)]],
-    ["not yet while it is written", "linearizable", [write("a", 0, 9), read(none, 1, 2)]],
-    ["there and gone", "violated", [write("a", 0, 9), read("a", 1, 2), read(none, 3, 4)]],
     [
-      "two orders seen",
+      "value reappears after a delete",
+      "violated",
+      [write("a", 0, 1), write(none, 2, 3), read("a", 4, 5)],
+    ],
+    ["read before the write", "violated", [read("a", 0, 1), write("a", 2, 3)]],
+    ["read sees a concurrent write", "linearizable", [write("a", 0, 9), read("a", 1, 2)]],
+    ["read misses a concurrent write", "linearizable", [write("a", 0, 9), read(none, 1, 2)]],
+    [
+      "value appears and disappears",
+      "violated",
+      [write("a", 0, 9), read("a", 1, 2), read(none, 3, 4)],
+    ],
+    [
+      "two orders observed",
       "violated",
       [write("a", 0, 9), write("b", 0, 9), read("a", 1, 2), read("b", 3, 4), read("a", 5, 6)],
     ],
-    ["unknown, and happened", "linearizable", [write("a", 0), read(none, 1, 2), read("a", 3, 4)]],
-    ["unknown, and did not", "linearizable", [write("a", 0), read(none, 8, 9)]],
     [
-      "unknown, and twice",
+      "unknown write takes effect",
+      "linearizable",
+      [write("a", 0), read(none, 1, 2), read("a", 3, 4)],
+    ],
+    ["unknown write has no effect", "linearizable", [write("a", 0), read(none, 8, 9)]],
+    [
+      "unknown write takes effect twice",
       "violated",
       [write("a", 0), read("a", 1, 2), write("b", 3, 4), read("a", 5, 6)],
     ],
-    ["unknown, before its call", "violated", [read("a", 0, 1), write("a", 2)]],
+    ["unknown write observed before its invocation", "violated", [read("a", 0, 1), write("a", 2)]],
     [
-      "two that found the same",
+      "two successful cas on the same value",
       "violated",
       [cas(none, "a", true, 0, 9), cas(none, "b", true, 0, 9)],
     ],
-    ["one that did not", "linearizable", [cas(none, "a", true, 0, 9), cas(none, "b", false, 0, 9)]],
-    ["refused for no reason", "violated", [cas(none, "a", false, 0, 1)]],
     [
-      "a chain out of order",
+      "one of two cas fails",
+      "linearizable",
+      [cas(none, "a", true, 0, 9), cas(none, "b", false, 0, 9)],
+    ],
+    ["cas fails without a conflict", "violated", [cas(none, "a", false, 0, 1)]],
+    [
+      "cas chain out of order",
       "linearizable",
       [
         cas("b", "c", true, 0, 9),
@@ -76,8 +92,12 @@ test("linearizability: histories whose verdict is known", () => {
         read("c", 10, 11),
       ],
     ],
-    ["unknown in a chain", "linearizable", [cas(none, "a", true, 0), cas("a", "b", true, 1, 2)]],
-    ["touching times overlap", "linearizable", [read("a", 0, 1), write("a", 1, 2)]],
+    [
+      "unknown cas in a chain",
+      "linearizable",
+      [cas(none, "a", true, 0), cas("a", "b", true, 1, 2)],
+    ],
+    ["touching intervals overlap", "linearizable", [read("a", 0, 1), write("a", 1, 2)]],
   ];
   for (const [name, verdict, history] of table) {
     assert.equal(checkLinearizability(history, STEPS_MAX), verdict, name);
@@ -89,7 +109,7 @@ test("linearizability: histories whose verdict is known", () => {
   }
 });
 
-/** Every order of every subset, tried one by one. */
+/** Tries every order of every subset of the history. */
 function checkByBruteForce(history: readonly RegisterEvent[]): LinearizabilityVerdict {
   const tryFrom = (left: readonly RegisterEvent[], state: RegisterState): boolean => {
     const due = left.filter((event) => event.completedAt !== undefined);
@@ -108,7 +128,7 @@ function checkByBruteForce(history: readonly RegisterEvent[]): LinearizabilityVe
   return tryFrom(history, undefined) ? "linearizable" : "violated";
 }
 
-test("linearizability: as trying every order, for every history of three operations", () => {
+test("linearizability: matches brute force for every history of three operations", () => {
   const kinds: readonly ((...at: Times) => RegisterEvent)[] = [
     (...at) => read(undefined, ...at),
     (...at) => read("a", ...at),
@@ -137,7 +157,7 @@ test("linearizability: as trying every order, for every history of three operati
   assert.ok(Math.min(counts.linearizable, counts.violated) > 10_000, JSON.stringify(counts));
 });
 
-test("linearizability: as trying every order, for drawn histories with many unknown outcomes", () => {
+test("linearizability: matches brute force for random histories with unknown outcomes", () => {
   const random = new Random(1);
   const counts = { linearizable: 0, violated: 0, undecided: 0 };
   const drawEvent = (values: readonly RegisterState[]): RegisterEvent => {
@@ -161,7 +181,7 @@ test("linearizability: as trying every order, for drawn histories with many unkn
   assert.ok(Math.min(counts.linearizable, counts.violated) > 5_000, JSON.stringify(counts));
 });
 
-test("linearizability: many unknown outcomes that nobody has seen", () => {
+test("linearizability: decides a history with many unobserved unknown outcomes", () => {
   const lost = Array.from({ length: 200 }, (_, index) => write(`lost ${index}`, index));
   const rejected = cas("a", "b", false, 300, 301);
   const history = [...lost, write("a", 250, 251), rejected];
@@ -169,14 +189,14 @@ test("linearizability: many unknown outcomes that nobody has seen", () => {
   assert.equal(checkLinearizability([...history, read("a", 400, 401)], STEPS_MAX), "violated");
 });
 
-test("linearizability: a search that was cut off is no pass", () => {
+test("linearizability: returns undecided at the step limit", () => {
   const writes = Array.from({ length: 12 }, (_, index) => write(`v${index}`, 0, 9));
   const history = [...writes, read("nowhere", 10, 11)];
   assert.equal(checkLinearizability(history, 100), "undecided");
   assert.equal(checkLinearizability(history, 1_000_000), "violated");
 });
 
-test("linearizability: more operations than a word has bits", () => {
+test("linearizability: handles more than 32 operations", () => {
   const history = Array.from({ length: 100 }, (_, index) =>
     index % 2 === 0
       ? write(`v${index}`, 10 * index, 10 * index + 25)

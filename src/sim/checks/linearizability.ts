@@ -1,39 +1,39 @@
 /**
- * S10: a register is linearizable.
+ * The linearizability search for one register, used by checker S10.
  *
- * Each operation must seem to happen at one moment between its call and its answer:
+ * Each operation must appear to take effect at one instant between its invocation and its response:
  *
  *     write 1  ├──────┤
- *     write 2     ├──────────┤             1, read 1, 2, read 2: fine
- *     read            ├ 1 ┤    ├ 2 ┤       a read of 1 after the one of 2 would not be
+ *     write 2     ├──────────┤             write 1, read 1, write 2, read 2 is a valid order;
+ *     read            ├ 1 ┤    ├ 2 ┤       reading 1 after 2 would not be
  *
- * The search is that of Wing and Gong, with the memory of Lowe: from a set of operations that have
- * happened and the value that they left, each operation may be next that was called before any
- * other one was answered; what was found a dead end once is not entered again. An operation with an
- * unknown outcome has no answer: it may happen at any time after its call, or never.
+ * This is the Wing and Gong algorithm with Lowe's memoization. A configuration is a set of
+ * linearized operations and the resulting value. Any operation that was invoked before the earliest
+ * remaining response may come next, and no configuration is visited twice. An operation with an
+ * unknown outcome has no response: it may take effect at any time after its invocation, or never.
  *
- * Of many unknown ones there are more subsets than can be tried. So these are not looked at:
+ * Unknown outcomes have too many subsets to enumerate, so the search prunes steps that:
  *
- *     a value is left that somebody has to find yet, and nobody can bring back
- *     one happens that was unknown, and helps nobody: what it leaves is not found by others, and
- *       nobody waits for what was there to be gone
- *     of two that are alike and unknown, the later one happens first
+ * - overwrite a value that a remaining operation must observe and none can write again;
+ * - apply an unknown operation whose value no other operation observes, unless a failed
+ *   compare-and-set needs the current value to change;
+ * - apply the later of two equivalent unknown operations first.
  *
- * The worst case is exponential, so the work is bounded, and a search that was cut off says so: it
- * is no pass.
+ * The worst case is exponential, so the number of steps is limited. A search that reaches the limit
+ * returns `undecided`, which is not a pass.
  */
 import type { Instant } from "../../core/base/instant.ts";
 
-/** Nothing is an absent value. */
+/** The value of a register, or undefined if it is absent. */
 export type RegisterState = string | undefined;
 
 /**
- * `write` leaves its value. `cas` leaves it if it finds `expected`, and must have found it when it
- * `isDone`; one that is not done has found something else. `read` has found its value.
+ * An operation on a register. A `write` stores `value` and a `read` observed `value`. A `cas` with
+ * `isDone` observed `expected` and stored `value`; without `isDone` it observed a different value.
  */
 export type RegisterEvent = {
   readonly invokedAt: Instant;
-  /** Nothing when the outcome is unknown. */
+  /** Undefined if the outcome is unknown. */
   readonly completedAt: Instant | undefined;
   readonly value: RegisterState;
 } & (
@@ -44,12 +44,12 @@ export type RegisterEvent = {
 export type LinearizabilityVerdict = "linearizable" | "violated" | "undecided";
 
 interface Configuration {
-  /** A bit for each event that has happened, 32 a word. */
+  /** A bit set of the linearized events, 32 per word. */
   readonly linearized: Uint32Array;
   readonly state: RegisterState;
 }
 
-/** The register is absent at first. */
+/** Searches for a linearization of the history. The register is initially absent. */
 export function checkLinearizability(
   history: readonly RegisterEvent[],
   stepsMax: number,
@@ -72,14 +72,16 @@ export function checkLinearizability(
   return "violated";
 }
 
-/** Events go by their place in the order of their calls. */
+/** Generates successor configurations. Events are identified by their index in invocation order. */
 class LinearizabilitySearch {
   readonly #events: readonly RegisterEvent[];
-  /** By value: who leaves it. */
+  /** The events that store each value. */
   readonly #writersByValue: Map<RegisterState, number[]> = new Map();
-  /** By value: who has to find it, and who helps others when it does. */
+  /**
+   * The events that must observe each value, including unknown ones that another event depends on.
+   */
   readonly #readersByValue: Map<RegisterState, number[]> = new Map();
-  /** Of one with an unknown outcome: the last one before it that is alike. */
+  /** Maps an event with an unknown outcome to the latest equivalent event before it. */
   readonly #previousEquivalent: Map<number, number> = new Map();
 
   constructor(history: readonly RegisterEvent[]) {
@@ -104,7 +106,7 @@ class LinearizabilitySearch {
     return { linearized: new Uint32Array(words), state: undefined };
   }
 
-  /** Nothing when every answer is accounted for. */
+  /** Returns undefined once every completed event is linearized. */
   successors({ linearized, state }: Configuration): readonly Configuration[] | undefined {
     const completedAt = this.#earliestCompletion(linearized);
     if (completedAt === undefined) return undefined;
@@ -120,7 +122,7 @@ class LinearizabilitySearch {
       }
       const left = isMutation(event) ? event.value : state;
       const successor = { linearized: withBit(linearized, index), state: left };
-      // It changes nothing and is possible now: to let it happen later can only be harder.
+      // The event changes nothing and is possible now, so postponing it cannot help.
       if (!isMutation(event)) return [successor];
       if (left !== state && this.#strandsReader(state, successor.linearized)) continue;
       const equivalent = this.#previousEquivalent.get(index);
@@ -131,7 +133,7 @@ class LinearizabilitySearch {
     return blocksFailedCas ? [...others, ...useful] : useful;
   }
 
-  /** An unknown one that leaves what this one finds is of use, and so is whoever it finds. */
+  /** Registers a reader and, recursively, the unknown events that store the value it observes. */
   #addReader(index: number): void {
     const event = this.#events[index]!;
     if (event.kind === "write" || (event.kind === "cas" && !event.isDone)) return;
@@ -144,12 +146,12 @@ class LinearizabilitySearch {
     }
   }
 
-  /** Somebody may find this value yet. */
+  /** Returns true if a remaining event may observe the current value. */
   #hasPendingReader({ linearized, state }: Configuration): boolean {
     return this.#readersByValue.get(state)?.some((index) => !hasBit(linearized, index)) ?? false;
   }
 
-  /** Somebody has to find this value yet, and nobody can bring it back. */
+  /** Returns true if a remaining event must observe `value` and none can store it again. */
   #strandsReader(value: RegisterState, linearized: Uint32Array): boolean {
     const isDue = (index: number): boolean =>
       !hasBit(linearized, index) && this.#events[index]!.completedAt !== undefined;
@@ -157,7 +159,7 @@ class LinearizabilitySearch {
     return !this.#writersByValue.get(value)?.some((index) => !hasBit(linearized, index));
   }
 
-  /** Of those that have not happened. */
+  /** Returns the earliest response time among the events that are not linearized yet. */
   #earliestCompletion(linearized: Uint32Array): Instant | undefined {
     let earliest: Instant | undefined = undefined;
     for (const [index, { invokedAt, completedAt }] of this.#events.entries()) {

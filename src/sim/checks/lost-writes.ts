@@ -1,21 +1,21 @@
 /**
- * S1: no acknowledged write is lost, and none that was replaced comes back.
+ * Checker S1: no acknowledged write is lost, and no replaced value comes back.
  *
- * The rule, per key, over the final record of all its owners together (F):
+ * For each key, let F be the merged final record of all replicas:
  *
- *     replaceable   what a write that did not fail saw, and was told to replace (C+)
- *     replaced      what an acknowledged write has replaced for certain (C°)
- *     (a)           an acknowledged put that was not replaceable is in F
- *     (b)           what is in F was put to that key by somebody, and is not replaced
+ *     replaceable   a value that a non-failed write observed and was meant to replace (C+)
+ *     replaced      a value that an acknowledged write definitely replaced (C°)
+ *     (a)           an acknowledged put that is not replaceable is in F
+ *     (b)           every value in F was put to that key by a client and is not replaced
  *
- * Who saw what, `write-evidence.ts` says. What an acknowledged write replaced for certain stands in
- * the context of its answer.
+ * `write-evidence.ts` determines the values that each write observed. The context in the response
+ * to a write identifies the values that it definitely replaced.
  *
- * A put for a time may be replaced by anybody for whom its time is over: (a) does not judge it.
+ * Rule (a) skips puts with a TTL, because any node on which they have expired may replace them.
  *
- * Where it holds: in every mode and at every level, as long as memory lasts. When a node forgets
- * durable rows, what the others then know of the key is kept, owners and who keeps something for
- * them, and a put which none of them knew is excused, as is a replacement which none had seen.
+ * Applies in every bucket mode and at every level. When a node loses durable rows, the checker
+ * records the surviving state of the key across replicas and hints. A put or a replacement that is
+ * missing from that state is excused.
  */
 import { formatActor } from "../../core/model/causality/actor.ts";
 import { contains } from "../../core/model/causality/context.ts";
@@ -29,10 +29,10 @@ import { durableRecord, isSuperseded, mergedRecord, valueOf } from "./stored-rec
 import type { MintedDot } from "./write-evidence.ts";
 import { WriteEvidence } from "./write-evidence.ts";
 
-/** What the owners of a key still knew, durably, after one of them forgot. */
+/** The durable state of a key that survived a data loss. */
 interface Survivors {
   readonly order: number;
-  /** Operations that had begun by then. */
+  /** The number of operations that had started at the time of the loss. */
   readonly invokedCount: number;
   readonly record: CausalRecord;
 }
@@ -44,7 +44,7 @@ export function lostWrites(run: RunView): Checker {
 class LostWritesChecker extends BaseChecker {
   readonly id = "S1";
   readonly rule =
-    "an acknowledged put that nothing may replace is there at the end, a replaced one is not";
+    "an acknowledged put survives unless a write may replace it, and a replaced put does not";
   readonly #evidence: WriteEvidence = this.track(new WriteEvidence(this.run));
   readonly #survivors: Map<Key, Survivors[]> = new Map();
 
@@ -88,10 +88,11 @@ class LostWritesChecker extends BaseChecker {
         .mintedOf(put)
         .findLast(({ dot }) => contains(put.context!, dot, dot.n));
       if (minted === undefined) {
-        this.violations.push(`${prefix} and never stored`);
+        this.violations.push(`${prefix} but never stored`);
       } else if (!replaceable.has(value, minted.dot) && !this.#isExcusedByLoss(key, minted)) {
         this.violations.push(
-          `${prefix} as ${describeDot(minted.dot)}, nobody who saw it replaced it, and it is gone`,
+          `${prefix} as ${describeDot(minted.dot)} and is missing, but no write that ` +
+            "observed it replaced it",
         );
       }
     }
@@ -104,7 +105,7 @@ class LostWritesChecker extends BaseChecker {
       const put = writes.find((write) => write.value === value);
       if (put === undefined || put.status === "fail") {
         this.violations.push(
-          `${key}: ${value} as ${describeDot(dot)} is stored, and nobody put it there`,
+          `${key}: ${value} as ${describeDot(dot)} is stored, but no successful put wrote it`,
         );
         continue;
       }

@@ -1,16 +1,16 @@
 /**
- * S17: who a node is only goes forward.
+ * Checker S17: a node's identity only moves forward.
  *
- *     of one actor   every boot has a higher generation, and no lower lease end or boot floor
- *     of its epochs  each is above all that were taken before, and below the end of a lease that is
- *                    durable at that moment
+ *     boots    each boot of an actor has a higher generation, and no lower lease end or boot floor
+ *     epochs   each allocated epoch is higher than all earlier ones, and below the end of the lease
+ *              that is durable at that moment
  *
- * The second is what the first is for: an epoch that is taken twice hands out dots twice, and one
- * beyond the durable lease is taken twice when the machine dies at the wrong moment, which is too
- * seldom to wait for.
+ * The first rule exists to support the second: an epoch that is allocated twice produces duplicate
+ * dots. An epoch beyond the durable lease is reused only if the machine crashes at exactly the
+ * wrong moment, which is too rare to wait for, so the lease is checked directly.
  *
- * Where it holds: always, for nodes with identity files. Of a disk that was harmed until none of
- * them can be read nobody can say what is durable.
+ * Applies to nodes with identity files. The lease check is skipped if corruption has made all of
+ * the files unreadable.
  */
 import { formatActor } from "../../core/model/causality/actor.ts";
 import type { NodeIdentity } from "../../core/cluster/identity/identity.ts";
@@ -20,7 +20,7 @@ import { BaseChecker } from "./base-checker.ts";
 
 interface Progress {
   readonly identity: NodeIdentity;
-  /** The highest that was taken. */
+  /** The highest epoch allocated so far. */
   readonly epoch: number;
 }
 
@@ -30,7 +30,8 @@ export function monotonicIdentity(run: RunView): Checker {
 
 class MonotonicIdentityChecker extends BaseChecker {
   readonly id = "S17";
-  readonly rule = "generations, leases and floors only grow, and no epoch is taken twice";
+  readonly rule =
+    "generations, leases and boot floors never decrease, and no epoch is allocated twice";
   readonly #progress: Map<string, Progress> = new Map();
   readonly #actors: Map<NodeId, string> = new Map();
 
@@ -69,14 +70,14 @@ class MonotonicIdentityChecker extends BaseChecker {
     if (name === undefined || progress === undefined) return;
     this.checked++;
     if (epoch <= progress.epoch) {
-      this.violations.push(`${node} took epoch ${epoch} of ${name} after ${progress.epoch}`);
+      this.violations.push(`${node} allocated epoch ${epoch} of ${name} after ${progress.epoch}`);
     }
     this.#progress.set(name, { ...progress, epoch: Math.max(epoch, progress.epoch) });
     const stored = this.run.storedIdentity(node);
     if (stored?.kind !== "found" || stored.identity.leaseEnd > epoch) return;
     this.violations.push(
-      `${node} took epoch ${epoch} of ${name}, and its durable lease ends at` +
-        ` ${stored.identity.leaseEnd}`,
+      `${node} allocated epoch ${epoch} of ${name}, but its durable lease ends at ` +
+        `${stored.identity.leaseEnd}`,
     );
   }
 }

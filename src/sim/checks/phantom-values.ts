@@ -1,12 +1,11 @@
 /**
- * S2: nothing is invented.
+ * Checker S2: there are no phantom values.
  *
- * Every value that a read returns, and every value in the final state, was put to that key by an
- * operation that began before the read ended and did not fail: `fail` means that it provably had no
- * effect, so a value of a failed put is as much an invention as one that nobody ever put. Nor does
- * a read return one value twice.
+ * Every value that a read returns or the final state contains must come from a put to that key that
+ * did not fail and that started before the read ended. `fail` means that the put provably had no
+ * effect, so its value is a phantom too. A read must not return the same value twice.
  *
- * Where it holds: always, whatever was lost. This rule reads the history alone, and the final rows.
+ * Applies always, even after data loss. It uses only the history and the final rows.
  */
 import type { Checker, RunView } from "../cluster/checker.ts";
 import type { HistoryEntry } from "../cluster/history.ts";
@@ -41,11 +40,11 @@ class PhantomValuesChecker extends BaseChecker {
       for (const value of returned) {
         const put = puts.get(value);
         if (put === undefined || put.key !== read.key) {
-          this.violations.push(`${where} returned ${value}, which nobody put to this key`);
+          this.violations.push(`${where} returned ${value}, which no client put to this key`);
         } else if (put.status === "fail") {
           this.violations.push(`${where} returned ${value}, whose put failed with ${put.code}`);
         } else if (put.invokedAt > read.completedAt!) {
-          this.violations.push(`${where} returned ${value} before anybody put it`);
+          this.violations.push(`${where} returned ${value} before its put started`);
         }
       }
     }
@@ -60,7 +59,7 @@ class PhantomValuesChecker extends BaseChecker {
           const put = puts.get(value);
           if (put !== undefined && put.key === key && put.status !== "fail") continue;
           const reason =
-            put?.status === "fail" ? `whose put failed with ${put.code}` : "which nobody put";
+            put?.status === "fail" ? `whose put failed with ${put.code}` : "which no client put";
           this.violations.push(`${key}: ${node} holds ${value}, ${reason}`);
         }
       }

@@ -1,11 +1,11 @@
 /**
- * S13: a key is stored by its owners and by nobody else.
+ * Checker S13: a key is stored only on its replicas.
  *
- * A copy at a node that does not own the key is read by nobody and mended by nobody, until the node
- * becomes an owner and serves it as the truth.
+ * A copy on any other node is never read or repaired. If that node later becomes a replica, it
+ * serves the stale copy.
  *
- * Where it holds: at the end, of members: what was removed is asked by nobody. That every owner
- * does hold the key is convergence (S5).
+ * Applies to members at the end of a run, since removed nodes are never queried. S5 checks that
+ * every replica does hold the key.
  */
 import type { Checker, RunView } from "../cluster/checker.ts";
 import { BaseChecker } from "./base-checker.ts";
@@ -16,14 +16,16 @@ export function placement(run: RunView): Checker {
 
 class PlacementChecker extends BaseChecker {
   readonly id = "S13";
-  readonly rule = "a key is stored at its owners only";
+  readonly rule = "a key is stored only on its replicas";
 
   protected override checkFinalState(run: RunView): void {
     for (const node of run.members) {
       for (const { key } of run.contents(node)) {
         this.checked++;
         if (run.replicas(key).includes(node)) continue;
-        this.violations.push(`${key}: stored at ${node}, owned by ${run.replicas(key).join(", ")}`);
+        this.violations.push(
+          `${key}: stored at ${node}, but its replicas are ${run.replicas(key).join(", ")}`,
+        );
       }
     }
   }

@@ -1,31 +1,31 @@
 /**
- * What a level means in numbers, worked out apart from the core: a checker that asked the product
- * what it promised would believe whatever it was told.
+ * Converts consistency levels to node counts for the checkers. This deliberately duplicates the
+ * core's logic, because a checker that reused it would share its bugs.
  */
 import type { Level } from "../../core/protocol/requests.ts";
 import type { RunView } from "../cluster/checker.ts";
 import type { HistoryEntry } from "../cluster/history.ts";
 
-/** How many owners had to answer this read. */
+/** Returns the number of replicas that had to respond to this read. */
 export function readQuorumOf(run: RunView, entry: HistoryEntry): number {
   return quorumOf(entry, run.replicas(entry.key).length, entry.r, run.config.r);
 }
 
-/** How many nodes had to hold this write before it was acknowledged. */
+/** Returns the number of nodes that had to hold this write before it was acknowledged. */
 export function writeQuorumOf(run: RunView, entry: HistoryEntry): number {
   return quorumOf(entry, run.replicas(entry.key).length, entry.w, run.config.w);
 }
 
 /**
- * How many owners held this write when it was acknowledged: those for which another node stood in
- * did not. `ack-honesty.ts` sees to it that somebody did.
+ * Returns the minimum number of replicas that held this write when it was acknowledged. Replicas
+ * covered by a fallback do not count; `ack-durability.ts` verifies those hints.
  */
 export function minReplicasWritten(run: RunView, entry: HistoryEntry): number {
   const primaries = Math.min(primariesRequired(run, entry), writeQuorumOf(run, entry));
   return Math.max(primaries, writeQuorumOf(run, entry) - hintedCount(entry));
 }
 
-/** How many of the owners had to hold this write, or to answer this read, by themselves. */
+/** Returns the number of primary replicas that had to hold this write or respond to this read. */
 export function primariesRequired(run: RunView, entry: HistoryEntry): number {
   const isRead = entry.operation === "get";
   if (entry.session) return isRead ? readQuorumOf(run, entry) : writeQuorumOf(run, entry);
@@ -33,7 +33,7 @@ export function primariesRequired(run: RunView, entry: HistoryEntry): number {
   return resolveLevel("default", isRead ? run.config.pr : run.config.pw, replicas);
 }
 
-/** Others answered for owners that could not be reached: of such a read nothing is promised. */
+/** Returns the number of replicas covered by fallbacks. A read that used any has no guarantees. */
 export function hintedCount(entry: HistoryEntry): number {
   return popCount(entry.receipt?.hinted ?? 0);
 }
@@ -45,7 +45,7 @@ export function resolveLevel(level: Level, defaultLevel: Level, replicas: number
   return resolved === "all" ? replicas : resolved;
 }
 
-/** A session asks a majority, whatever less its level says. */
+/** A session uses at least a majority, even if its level is lower. */
 function quorumOf(
   entry: HistoryEntry,
   replicas: number,
@@ -57,8 +57,9 @@ function quorumOf(
 }
 
 /**
- * How many owners a receipt names as holding the write durably, or exactly what a read returned.
- * Those who are about to be owners stand behind them, and answer no reads yet.
+ * Returns the number of replicas that, according to the receipt, hold the write durably or hold
+ * exactly the record that the read returned. Incoming replicas follow them in the bit mask and are
+ * excluded, because they do not serve reads yet.
  */
 export function storedCount(run: RunView, entry: HistoryEntry): number {
   const replicas = (1 << run.replicas(entry.key).length) - 1;

@@ -1,12 +1,13 @@
 /**
- * What reads have shown of each key, and which later ones must agree with them.
+ * Tracks recent reads of each key and finds the earlier reads that a new one must agree with.
  *
- * Two reads are comparable when their owners must overlap: `held` of the first receipt counts the
- * owners that held exactly what was returned, and with those that the second had to ask they are
- * more than there are. Without that overlap an older value may rightly be seen again (no blocking
- * repair). Nor does the first bind the second when an owner forgot anything in between: it may have
- * returned what was not durable yet. And reads by different steps of a layout ask others, who have
- * what was acknowledged, but maybe not all that was seen.
+ * Two reads are comparable if their replicas must overlap: the replicas that held exactly the first
+ * result (`stored` in its receipt) plus the R of the second read exceed N. Without that overlap,
+ * the second read may return an older value, because read repair does not block.
+ *
+ * Reads are not comparable if a replica lost any rows in between, because the first may have
+ * returned data that was not durable yet. Reads in different layout epochs are not comparable
+ * either: new replicas have all acknowledged writes, but not necessarily every value that was read.
  */
 import type { CausalContext } from "../../core/model/causality/context.ts";
 import type { Key } from "../../core/model/ring/key.ts";
@@ -15,10 +16,10 @@ import type { HistoryEntry } from "../cluster/history.ts";
 import { storedCount, hintedCount, readQuorumOf } from "./quorum-sizes.ts";
 import type { DataLossTracker } from "./data-loss-tracker.ts";
 
-/** Earlier reads that a later one is compared with, per key: the latest say the most. */
+/** The number of reads retained per key. The latest ones impose the strongest constraints. */
 const READS_MAX = 8;
 
-/** What a read showed, and what its owners had forgotten by then. */
+/** The result of a read and the key's loss count at that time. */
 export interface ObservedRead {
   readonly read: HistoryEntry;
   readonly context: CausalContext;
@@ -36,7 +37,7 @@ export class ReadHistory {
     this.#losses = losses;
   }
 
-  /** Remembers a read that has ended, and answers the earlier ones that it is comparable with. */
+  /** Records a completed read and returns the earlier reads that are comparable with it. */
   add(read: HistoryEntry): readonly ObservedRead[] {
     const { key, context, status } = read;
     if (status !== "ok" || context === undefined || this.#losses.anyLossSince(read)) return [];
@@ -59,7 +60,7 @@ export class ReadHistory {
     return comparable;
   }
 
-  /** Those of a key since which no owner forgot anything. */
+  /** Returns the reads of the key since a replica last lost any rows. */
   sinceLastLoss(key: Key): readonly ObservedRead[] {
     const anyLosses = this.#losses.anyLosses(key);
     return (this.#readsByKey.get(key) ?? []).filter((seen) => seen.anyLosses === anyLosses);

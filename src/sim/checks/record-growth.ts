@@ -1,17 +1,17 @@
 /**
- * B1: a record stays small.
+ * Checker B1: the size of a record is bounded.
  *
- *     siblings   after its own put a coordinator holds at most `siblingsMax` values
- *     context    one entry for each node that has owned it, one more each time that one came back
- *                to it, began again after a stop that was not clean, or forgot, be it that a
- *                tombstone was purged
+ *     siblings   after its own put, a coordinator holds at most `siblingsMax` values
+ *     context    one entry each time a node became a replica of the key, plus one for each unclean
+ *                restart of such a node, each data loss and each tombstone collection
  *
- * A record that grows with every write makes every later write slower, until the key is unusable.
- * The bound on siblings is checked where it is promised: at the coordinator, right after the put.
- * Elsewhere a row may hold more, since what others put concurrently is never refused; that none of
- * them outlives its replacement is S1.
+ * A record that grows with every write slows down later writes until the key is unusable. The
+ * sibling limit is only guaranteed on the coordinator, right after the put. Other rows may hold
+ * more, because concurrent puts from other nodes are never rejected. S1 checks that replaced
+ * siblings disappear.
  *
- * Where it holds: siblings, always. Context, at the end, at every node.
+ * The sibling limit applies always. The context limit is checked on every member at the end of a
+ * run.
  */
 import type { Key } from "../../core/model/ring/key.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
@@ -32,13 +32,13 @@ export function recordGrowth(run: RunView): Checker {
 class RecordGrowthChecker extends BaseChecker {
   readonly id = "B1";
   readonly rule =
-    "siblings stay under their limit, and a context grows with stops, not with writes";
+    "siblings stay within their limit, and contexts grow with restarts, not with writes";
   readonly #losses: DataLossTracker = this.track(new DataLossTracker(this.run));
   readonly #minting: Map<NodeId, DotMinted> = new Map();
-  /** Boots after stops that were not clean. */
+  /** The number of unclean restarts of each node. */
   readonly #restarts: Map<NodeId, number> = new Map();
   readonly #collections: Map<Key, number> = new Map();
-  /** By partition: who has held it, and how often it came to that. */
+  /** For each partition, how many times each node has become one of its holders. */
   readonly #ownershipCounts: readonly Map<NodeId, number>[];
   #layout: Layout;
 
@@ -60,7 +60,7 @@ class RecordGrowthChecker extends BaseChecker {
         if (kind !== "clean") this.#restarts.set(node, (this.#restarts.get(node) ?? 0) + 1);
       },
       onFault: (kind, node) => {
-        // What the disk refused is in no row: the next one of this key is another write.
+        // The rejected put is in no row, so the next row for this key belongs to another write.
         if (kind === "write-rejected") this.#minting.delete(node!);
       },
     });
@@ -82,12 +82,12 @@ class RecordGrowthChecker extends BaseChecker {
     }
     if (entries <= bound) return;
     this.violations.push(
-      `${key}: the context at ${node} has ${entries} entries,` +
-        ` owners, stops, losses and purges explain ${bound}`,
+      `${key}: the context at ${node} has ${entries} entries, but replicas, restarts, ` +
+        `losses and GC explain ${bound}`,
     );
   }
 
-  /** Who holds a partition now and did not before. */
+  /** Counts the nodes that became holders of a partition in the new layout. */
   #onLayout(): void {
     const { layout } = this.run;
     if (layout.epoch === this.#layout.epoch) return;
@@ -115,8 +115,8 @@ class RecordGrowthChecker extends BaseChecker {
       const { siblingsMax } = this.run.config;
       if (siblings <= siblingsMax) continue;
       this.violations.push(
-        `${key}: ${node} put a value beside others, ${siblings} in all,` +
-          ` the limit is ${siblingsMax}`,
+        `${key}: a put at ${node} resulted in ${siblings} siblings, but the limit is ` +
+          `${siblingsMax}`,
       );
     }
   }

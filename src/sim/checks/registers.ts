@@ -1,14 +1,13 @@
 /**
- * S10: every key of a `cas` bucket is a linearizable register.
+ * Checker S10: every key of a `cas` bucket is a linearizable register.
  *
- * Each operation seems to happen at one moment between its call and its answer:
- * `linearizability.ts` searches for such moments, key by key. A put that names a version has found
- * exactly the value of that version; one that was refused as a conflict has found the value that
- * the refusal names. What failed in any other way has done nothing; an operation with an unknown
- * outcome may have happened at any time after its call, or never. A search that was cut off is no
- * pass.
+ * `linearizability.ts` searches for a valid order, one key at a time. A successful conditional put
+ * observed the value of its expected version, and a put that failed with a conflict observed the
+ * version in the rejection. Any other failure had no effect. An operation with an unknown outcome
+ * may take effect at any time after its invocation, or never. A search that reaches its step limit
+ * is a violation.
  *
- * Where it holds: always.
+ * Applies always.
  */
 import type { Key } from "../../core/model/ring/key.ts";
 import type { Checker, RunView } from "../cluster/checker.ts";
@@ -24,7 +23,7 @@ export function registers(run: RunView): Checker {
 
 class RegistersChecker extends BaseChecker {
   readonly id = "S10";
-  readonly rule = "the operations on a key of a cas bucket happen one after the other";
+  readonly rule = "the operations on each key of a cas bucket are linearizable";
 
   protected override checkFinalState({ registerHistory }: RunView): void {
     const values = new Map<number, string>();
@@ -45,8 +44,8 @@ class RegistersChecker extends BaseChecker {
     const description = `the ${events.length} operations on ${key}`;
     this.violations.push(
       verdict === "violated"
-        ? `there is no order in which ${description} can have happened`
-        : `the search for an order of ${description} was cut off after ${STEPS_MAX} steps`,
+        ? `${description} are not linearizable`
+        : `the search for a linearization of ${description} stopped after ${STEPS_MAX} steps`,
     );
   }
 }
@@ -66,7 +65,8 @@ function eventOf(
   if (expected === undefined) return [{ kind: "write", invokedAt, completedAt, value }];
   const isDone = code !== "CONFLICT";
   const present = entry.version;
-  // An earlier try may have been refused, for what is not there any more when the last is.
+  // The conflict may come from an earlier attempt, and the version may have changed by the last
+  // one.
   if (!isDone && present !== undefined && present.operationId !== expected.operationId) {
     return [{ kind: "read", invokedAt, completedAt, value: values.get(present.operationId) }];
   }

@@ -1,14 +1,13 @@
 /**
- * S9: a read knows every write that was acknowledged before it began.
+ * Checker S9: a read covers every write that was acknowledged before the read started.
  *
- * Of any client, whenever the two quorums must overlap: W of the write plus R of the read is more
- * than there are owners. "Knows" means that the context of the answer holds everything in the
- * context of the acknowledgement: the value is returned, or something that replaced it, and what
- * was replaced or deleted is not returned. A write that began before the read and ended after it
- * may be seen or not: this is regular, not linearizable.
+ * This holds across clients whenever the quorums must overlap (R + W > N). "Covers" means that the
+ * context of the read includes the context of the acknowledgement: the read returns the value or
+ * its replacement, and no value that the write replaced or deleted. A concurrent write may or may
+ * not be visible, so the guarantee is regularity, not linearizability.
  *
- * Where it holds: while no owner of the key lost durable rows between the beginning of the write
- * and the end of the read. After a loss the rule begins anew with the writes that begin after it.
+ * Applies if no replica of the key lost durable rows between the start of the write and the end of
+ * the read. After a loss, only writes that start later are considered.
  */
 import type { CausalContext } from "../../core/model/causality/context.ts";
 import { descends, EMPTY_CONTEXT, joinContexts } from "../../core/model/causality/context.ts";
@@ -20,7 +19,7 @@ import { hintedCount, minReplicasWritten, readQuorumOf } from "./quorum-sizes.ts
 import { DataLossTracker } from "./data-loss-tracker.ts";
 import { CollectedTombstones } from "./collected-tombstones.ts";
 
-/** What was acknowledged of a key since the last loss, joined by the number of its holders. */
+/** The contexts acknowledged for a key since the last loss, indexed by their number of holders. */
 interface Acknowledged {
   readonly lost: number;
   readonly contexts: CausalContext[];
@@ -32,10 +31,10 @@ export function regularReads(run: RunView): Checker {
 
 class RegularReadsChecker extends BaseChecker {
   readonly id = "S9";
-  readonly rule = "when R + W > N, a read knows every write acknowledged before it began";
+  readonly rule = "when R + W > N, a read covers every write acknowledged before it started";
   readonly #losses: DataLossTracker = this.track(new DataLossTracker(this.run));
   readonly #acknowledged: Map<Key, Acknowledged> = new Map();
-  /** What a read that is under way has to know. */
+  /** The context that each pending read must cover. */
   readonly #expected: Map<HistoryEntry, CausalContext> = new Map();
   readonly #collected: CollectedTombstones = this.track(new CollectedTombstones());
 
@@ -61,8 +60,8 @@ class RegularReadsChecker extends BaseChecker {
     this.checked++;
     if (descends(this.#collected.with(read.key, read.context!), expected)) return;
     this.violations.push(
-      `${read.key}: get ${read.sequence} at ${read.node} with r ${read.r} does not know` +
-        ` everything that was acknowledged before ${read.invokedAt} ms`,
+      `${read.key}: get ${read.sequence} at ${read.node} with r ${read.r} misses a ` +
+        `write that was acknowledged before ${read.invokedAt} ms`,
     );
   }
 

@@ -1,20 +1,20 @@
 /**
- * S20: a value that was replaced does not come back, under whatever dot.
+ * Checker S20: a replaced value does not come back, even with a new dot.
  *
- *     put P of v ──▶ in doubt
+ *     put P of v ──▶ outcome unknown
  *                       read: v, context ──▶ D: put or delete with it ──▶ acknowledged
- *     put P of v again ────────────────────────────────────────────────▶ v is a new dot: it is back
+ *     retry of P ──────────────────────────────────────────────────────▶ v is back with a new dot
  *
- * The other rules know a value by its dot, and the second v has one that nobody has replaced. Here
- * it is known by itself: values are unique, and one put, however often it is tried, is one value.
- * D has replaced v when the context of its answer covers a context that came with v, to a reader or
- * to P itself. A read that begins after the end of D does not return v then, nor is v there at the
- * end.
+ * Other checkers identify a value by its dot, and no write has replaced the second dot of v. This
+ * checker identifies it by its bytes: values are unique, and all attempts of a put write the same
+ * value. D has replaced v if the context of its response covers a context that was returned with v,
+ * to a reader or to P itself. After D completes, neither a new read nor the final state may contain
+ * v.
  *
- * Where it holds: when the owners that hold D and those that the read asks are together more than
- * there are, and no owner of the key lost durable rows between the beginning of D and the end of
- * the read. A blind put that overwrites is let off when more than one try of it may have been
- * carried out: it replaces whatever there is, and so was the last to replace v.
+ * Applies if the replicas that hold D must overlap those of the read, and no replica of the key
+ * lost durable rows between the start of D and the end of the read. A blind overwrite is exempt if
+ * more than one attempt may have run, because its last attempt legitimately replaces the current
+ * value.
  */
 import type { Instant } from "../../core/base/instant.ts";
 import { type CausalContext, descends } from "../../core/model/causality/context.ts";
@@ -26,10 +26,12 @@ import { hintedCount, minReplicasWritten, readQuorumOf } from "./quorum-sizes.ts
 import { DataLossTracker } from "./data-loss-tracker.ts";
 import { mergedRecord, valueOf } from "./stored-records.ts";
 
-/** Contexts that a value came with: any of them will do, and the first are covered first. */
+/**
+ * The number of contexts retained per value. Any one suffices, and the earliest are covered first.
+ */
 const CONTEXTS_MAX = 4;
 
-/** A write has replaced the value at so many owners. */
+/** Records that write `by` replaced the value on `replicaCount` replicas. */
 interface Replacement {
   readonly by: number;
   readonly at: Instant;
@@ -40,7 +42,7 @@ interface Replacement {
 interface TrackedValue {
   readonly put: HistoryEntry;
   readonly contexts: CausalContext[];
-  /** Each at more owners than the one before. */
+  /** In order of increasing replica count. */
   replaced: Replacement[];
 }
 
@@ -50,7 +52,7 @@ export function replayedValues(run: RunView): Checker {
 
 class ReplayedValuesChecker extends BaseChecker {
   readonly id = "S20";
-  readonly rule = "a value that an acknowledged write replaced does not come back under a new dot";
+  readonly rule = "a value that an acknowledged write replaced does not come back with a new dot";
   readonly #losses: DataLossTracker = this.track(new DataLossTracker(this.run));
   readonly #values: Map<Key, Map<string, TrackedValue>> = new Map();
 
@@ -113,12 +115,12 @@ class ReplayedValuesChecker extends BaseChecker {
     });
     if (replaced === undefined || mayReappear(value.put)) return;
     this.violations.push(
-      `${read.key}: get ${read.sequence} returned ${name}, which write ${replaced.by}` +
-        ` had replaced at ${replaced.replicaCount} owners`,
+      `${read.key}: get ${read.sequence} returned ${name}, which write ${replaced.by} ` +
+        `had replaced on ${replaced.replicaCount} replicas`,
     );
   }
 
-  /** What an acknowledged write covers, it has replaced, but for its own value. */
+  /** Marks every value that an acknowledged write covers as replaced, except its own. */
   #replace(write: HistoryEntry, context: CausalContext, lossCount: number): void {
     const replicaCount = minReplicasWritten(this.run, write);
     for (const value of this.#valuesOf(write.key).values()) {
@@ -147,7 +149,7 @@ function addContext({ contexts }: TrackedValue, context: CausalContext): void {
   if (contexts.length < CONTEXTS_MAX) contexts.push(context);
 }
 
-/** Whoever replaces whatever there is may do so twice; who says what it replaces may not. */
+/** A retried blind overwrite may take effect twice. A put with a context may not. */
 function mayReappear(put: HistoryEntry): boolean {
   const overwrites = put.mode === "overwrite" || put.mode === "lww";
   return overwrites && put.inputContext === undefined && executionsMax(put) > 1;

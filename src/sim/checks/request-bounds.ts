@@ -1,20 +1,20 @@
 /**
- * B2: what a node has open is bounded, at all times.
+ * Checker B2: the number of requests that a node has open is bounded.
  *
- *     in flight   at most `inFlightMax` requests without an answer
- *     open        answered ones that wait for late owners too: three times as many at most
+ *     in flight   at most `inFlightMax` requests without a response
+ *     open        at most three times as many, including completed ones that await late replicas
  *
- * A queue without a bound is a failure that has not happened yet. Looked at whenever a node speaks
- * to another: that is when it has just begun something.
+ * An unbounded queue eventually fails. The check runs whenever a node sends a read, write or
+ * forwarded request, because the counts have just increased at that point.
  *
- * Where it holds: always.
+ * Applies always.
  */
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { Checker, RunView } from "../cluster/checker.ts";
 import { BaseChecker } from "./base-checker.ts";
 
 const OPEN_FACTOR = 3;
-/** One node says the same again and again. */
+/** Limits the output, because a node over its limit repeats the same violation. */
 const VIOLATIONS_MAX = 10;
 
 export function requestBounds(run: RunView): Checker {
@@ -23,8 +23,7 @@ export function requestBounds(run: RunView): Checker {
 
 class RequestBoundsChecker extends BaseChecker {
   readonly id = "B2";
-  readonly rule =
-    "the requests of a node in flight, and those it has open, stay under their limits";
+  readonly rule = "a node's in-flight and open requests stay within their limits";
 
   constructor(run: RunView) {
     super(run);
@@ -49,8 +48,8 @@ class RequestBoundsChecker extends BaseChecker {
     if (inFlight <= inFlightMax && open <= OPEN_FACTOR * inFlightMax) return;
     if (this.violations.length >= VIOLATIONS_MAX) return;
     this.violations.push(
-      `${node} has ${inFlight} requests in flight and ${open} open, ` +
-        `${inFlightMax} and ${OPEN_FACTOR * inFlightMax} are the most`,
+      `${node} has ${inFlight} requests in flight and ${open} open, but the limits are ` +
+        `${inFlightMax} and ${OPEN_FACTOR * inFlightMax}`,
     );
   }
 }

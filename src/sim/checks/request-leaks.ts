@@ -1,11 +1,11 @@
 /**
- * B3: nothing is left open.
+ * Checker B3: no request is leaked.
  *
- * When the clients are silent and every message has arrived, no node waits for anything and every
- * operation of every client has ended. A request that is never answered holds its client, its bytes
- * and its place among the requests in flight for ever.
+ * Once clients are idle and every message has arrived, no node may have an open request and every
+ * client operation must have completed. A leaked request blocks its client and holds its memory and
+ * its in-flight slot forever.
  *
- * Where it holds: at the end.
+ * Applies at the end of a run.
  */
 import type { Checker, RunView } from "../cluster/checker.ts";
 import { BaseChecker } from "./base-checker.ts";
@@ -16,7 +16,7 @@ export function requestLeaks(run: RunView): Checker {
 
 class RequestLeaksChecker extends BaseChecker {
   readonly id = "B3";
-  readonly rule = "at rest no request is open, at any node or client";
+  readonly rule = "an idle cluster has no open requests on any node or client";
 
   protected override checkFinalState(run: RunView): void {
     for (const node of run.nodes) {
@@ -28,7 +28,7 @@ class RequestLeaksChecker extends BaseChecker {
       if (entry.status !== "open") continue;
       const { key, operation, sequence, node, client } = entry;
       this.violations.push(
-        `${key}: ${operation} ${sequence} of ${client} at ${node} was never answered`,
+        `${key}: ${operation} ${sequence} of ${client} at ${node} never completed`,
       );
     }
   }

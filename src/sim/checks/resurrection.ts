@@ -1,17 +1,17 @@
 /**
- * S3: what is gone stays gone.
+ * Checker S3: deleted and replaced values are not resurrected.
  *
- *     at one node    a record only grows: a dot that it knows and no longer holds never comes back,
- *                    and what it knows it goes on knowing
- *     purged         a value whose tombstone was removed anywhere is live nowhere, for ever
- *     to readers     a value that a read saw replaced or deleted is not returned by a later,
- *                    comparable read (`seen-reads.ts`), and is not there at the end
+ *     on a node      a record's context only grows, and a dot that it covers but no longer holds
+ *                    never comes back
+ *     after GC       a value whose tombstone was collected on any node is never live again
+ *     for readers    a value that a read showed as replaced or deleted is not returned by a later
+ *                    comparable read (`read-history.ts`) and is not in the final state
  *
- * Where it holds: at a node, between its crashes, since a crash may undo what was not durable yet,
- * and between its memory losses. To readers, while no owner of the key crashed or forgot from the
- * beginning of the first read on, in modes that return every live value, and for values whose put
- * may not have been carried out twice, nor be over for one node and not for another. (Whether a put
- * may be carried out twice is S20's matter, and who sees its end S21's.)
+ * The node rule applies between crashes, which may undo writes that were not durable, and between
+ * data losses. The reader rule applies in bucket modes that return all siblings, while no replica
+ * of the key has crashed or lost data since the first read started. It skips puts that may have run
+ * twice (see S20) and values with a TTL, which expire at different times on different nodes (see
+ * S21).
  */
 import { contains, descends } from "../../core/model/causality/context.ts";
 import { EXPIRING, type Dot, type CausalRecord } from "../../core/model/causality/record.ts";
@@ -33,7 +33,7 @@ export function resurrection(run: RunView): Checker {
 
 class ResurrectionChecker extends BaseChecker {
   readonly id = "S3";
-  readonly rule = "a value that was seen replaced or deleted is never seen again";
+  readonly rule = "a value that was observed as replaced or deleted never reappears";
   readonly #losses: DataLossTracker = this.track(new DataLossTracker(this.run));
   readonly #known: Map<NodeId, Map<Key, CausalRecord>> = new Map();
   readonly #dots: Map<string, Dot> = new Map();
@@ -70,7 +70,8 @@ class ResurrectionChecker extends BaseChecker {
         const seen = earlier.find((each) => sawRemoved(each, dot, value));
         if (seen === undefined) continue;
         this.violations.push(
-          `${key}: ${value} is stored at the end, though get ${seen.read.sequence} saw it gone`,
+          `${key}: ${value} is stored at the end, though get ${seen.read.sequence} ` +
+            "showed it as removed",
         );
       }
     }
@@ -97,22 +98,23 @@ class ResurrectionChecker extends BaseChecker {
       this.checked++;
       for (const dot of after.dots) {
         if (!isSuperseded(before, dot)) continue;
-        this.violations.push(`${key}: ${valueOf(dot)} was gone at ${node} and is live there again`);
+        this.violations.push(
+          `${key}: ${valueOf(dot)} was removed at ${node} and is live there again`,
+        );
       }
       if (descends(after.context, before.context)) continue;
-      this.violations.push(`${key}: ${node} stored a record that knows less than the one before`);
+      this.violations.push(
+        `${key}: ${node} stored a record whose context does not cover the previous one`,
+      );
     }
   }
 
-  /**
-   * Nothing but a tombstone is removed, and what it knew of is gone for ever, everywhere; but for
-   * rows that are not this node's any more.
-   */
+  /** A node may remove a row only if it is a tombstone or the node no longer holds the key. */
   #onRemoved(node: NodeId, key: Key, before: CausalRecord | undefined): void {
     this.#rowsOf(node).delete(key);
     if (before === undefined || before.isTombstone) return;
     if (!this.run.holders(key).all.includes(node)) return;
-    this.violations.push(`${key}: ${node} removed a row that is live`);
+    this.violations.push(`${key}: ${node} removed a live row`);
   }
 
   #checkCollected(node: NodeId, key: Key, after: CausalRecord): void {
@@ -121,7 +123,9 @@ class ResurrectionChecker extends BaseChecker {
     this.checked++;
     for (const dot of after.dots) {
       if (!contains(collected, dot, dot.n)) continue;
-      this.violations.push(`${key}: ${valueOf(dot)} was purged, and is live at ${node}`);
+      this.violations.push(
+        `${key}: ${valueOf(dot)} is live at ${node} after its tombstone was collected`,
+      );
     }
   }
 
@@ -141,8 +145,8 @@ class ResurrectionChecker extends BaseChecker {
       const put = this.#puts.get(value)!;
       if (executionsMax(put) > 1 || put.ttlMs > 0) continue;
       this.violations.push(
-        `${read.key}: get ${read.sequence} returned ${value}, which get ${seen.read.sequence}` +
-          ` before it had seen gone at ${seen.replicaCount} owners`,
+        `${read.key}: get ${read.sequence} returned ${value}, which the earlier get ` +
+          `${seen.read.sequence} showed as removed on ${seen.replicaCount} replicas`,
       );
     }
   }
@@ -156,7 +160,7 @@ class ResurrectionChecker extends BaseChecker {
     return rows;
   }
 
-  /** What a node knows after it stopped. */
+  /** Reloads the records that survived a stop of the node. */
   #reload(node: NodeId): void {
     const rows = this.#rowsOf(node);
     rows.clear();

@@ -1,15 +1,15 @@
 /**
- * B5: what is asked twice is bounded, whatever goes wrong.
+ * Checker B5: hedges and retries stay within their budgets under any faults.
  *
- *     hedges         at most `hedgeShare` of the reads, and for each life of a node 20 once
- *     repetitions    at most a tenth of what each client asks, and 100 once; and one of each call
- *                    whose node stopped
+ *     hedges    at most `hedgeRatio` of the reads, plus a burst of 20 per boot of a node
+ *     retries   at most 10% of each client's requests, plus a burst of 100, plus one for each call
+ *               whose node stopped
  *
- * The numbers stand here as they are promised: a checker that asked the product for its budget
- * would believe whatever it was told. A read counts wherever one may have begun, at a node that
- * was asked and at one that it was sent on to.
+ * The documented limits are repeated here because a checker that read them from the core would
+ * share its bugs. A read counts on every node where it may have started: the node that received it
+ * and any node that it was forwarded to.
  *
- * Where it holds: always.
+ * Applies always.
  */
 import type { Checker, RunView } from "../cluster/checker.ts";
 import type { HistoryEntry } from "../cluster/history.ts";
@@ -25,7 +25,7 @@ export function retryBudgets(run: RunView): Checker {
 
 class RetryBudgetsChecker extends BaseChecker {
   readonly id = "B5";
-  readonly rule = "hedges and repetitions are a small share of the requests, and so many once";
+  readonly rule = "hedges and retries stay within a fraction of the requests plus a fixed burst";
   #boots: number;
   #forwarded = 0;
 
@@ -48,7 +48,7 @@ class RetryBudgetsChecker extends BaseChecker {
     const hedgesMax = run.config.hedgeRatio * reads + HEDGE_BURST * this.#boots;
     this.checked = hedges;
     if (hedges > hedgesMax) {
-      this.violations.push(`${hedges} hedges of ${reads} reads, above ${hedgesMax}`);
+      this.violations.push(`${hedges} hedges for ${reads} reads exceed the budget of ${hedgesMax}`);
     }
     for (const [client, entries] of byClient(run.history)) {
       const retries = countAttempts(entries) - entries.length - countFailoverRetries(entries);
@@ -56,7 +56,8 @@ class RetryBudgetsChecker extends BaseChecker {
       const retriesMax = RETRY_RATIO * entries.length + RETRY_BURST;
       if (retries <= retriesMax) continue;
       this.violations.push(
-        `${client} repeated ${retries} of ${entries.length}, above ${retriesMax}`,
+        `${client}: ${retries} retries for ${entries.length} requests exceed the ` +
+          `budget of ${retriesMax}`,
       );
     }
   }
@@ -80,7 +81,7 @@ function countAttempts(entries: readonly HistoryEntry[]): number {
   return entries.reduce((sum, { attempts }) => sum + attempts.length, 0);
 }
 
-/** Calls that were repeated after a loss. */
+/** Counts the calls that were retried after a connection loss. */
 function countFailoverRetries(entries: readonly HistoryEntry[]): number {
   return entries.filter(({ attempts }) =>
     attempts.slice(0, -1).some(({ wasDisconnected }) => wasDisconnected === true),

@@ -1,19 +1,19 @@
 /**
- * S8: what a client has seen, it goes on seeing.
+ * Checker S8: session guarantees.
  *
- *     read your writes   a read knows every write of this client that was acknowledged before it
- *     monotonic reads    a read knows everything that an earlier read of this client knew
- *     session reads      one that begins after another ended, whoever made it, knows all of that
+ *     read your writes   a read covers every earlier acknowledged write of the same client
+ *     monotonic reads    a read covers every earlier read of the same client
+ *     session reads      a session read covers every earlier session read of any client
  *
- * The first two as far as quorums carry them: the owners that held the write, or that held exactly
- * what the earlier read returned, and the owners that the later read asked must be more than there
- * are. (A read at a quorum can return what only one owner holds. Without blocking repair a second
- * read may miss that owner, and this rule does not apply to the pair.) The third as it stands: a
- * session read answers when a majority holds what it returns, and asks a majority.
+ * The first two hold only if the quorums overlap: the replicas that held the write, or exactly the
+ * earlier result, plus the R of the later read must exceed N. (A quorum read can return a value
+ * that only one replica holds. Read repair does not block, so a second read may miss it.) The third
+ * is unconditional, because a session read queries a majority and responds only once a majority
+ * holds its result.
  *
- * Where it holds: for writes, while no owner of the key lost durable rows in between. For reads,
- * while none crashed either, since a read may return what is not durable yet; and two reads by the
- * same step of a layout, unless they are session reads: others are asked after the next one.
+ * Applies to writes while no replica of the key loses durable rows. For reads, no replica may crash
+ * either, since a read can return data that is not durable yet. Reads outside a session must also
+ * be in the same layout epoch, because the next epoch may query different replicas.
  */
 import type { CausalContext } from "../../core/model/causality/context.ts";
 import { descends, EMPTY_CONTEXT, joinContexts } from "../../core/model/causality/context.ts";
@@ -25,10 +25,10 @@ import { storedCount, hintedCount, minReplicasWritten, readQuorumOf } from "./qu
 import { DataLossTracker } from "./data-loss-tracker.ts";
 import { CollectedTombstones } from "./collected-tombstones.ts";
 
-/** What one client knows of one key, by the number of owners that hold it for certain. */
+/** The contexts that a client has seen for a key, indexed by their guaranteed number of holders. */
 interface ClientView {
   losses: number;
-  /** Of the partition, when it was read. */
+  /** The layout epoch of the partition at the time of the read. */
   epoch: number;
   readonly contexts: CausalContext[];
 }
@@ -40,13 +40,13 @@ interface Expectation {
   readonly sessions: CausalContext;
 }
 
-/** What session reads of a key returned, joined, since an owner forgot something. */
+/** The joined results of a key's session reads since a replica last lost any rows. */
 interface SessionReadState {
   readonly losses: number;
   readonly context: CausalContext;
 }
 
-/** Acknowledged writes are on whoever is asked, whatever the layout. */
+/** Used for acknowledged writes, which must be visible in every layout epoch. */
 const ANY_EPOCH = 0;
 
 export function sessions(run: RunView): Checker {
@@ -56,8 +56,8 @@ export function sessions(run: RunView): Checker {
 class SessionsChecker extends BaseChecker {
   readonly id = "S8";
   readonly rule =
-    "a client's read knows its own acknowledged writes and what it read before;" +
-    " a session read, what any had returned";
+    "a read covers the client's own writes and reads, and a session read covers all " +
+    "earlier session reads";
   readonly #losses: DataLossTracker = this.track(new DataLossTracker(this.run));
   readonly #written: Map<string, ClientView> = new Map();
   readonly #read: Map<string, ClientView> = new Map();
@@ -106,12 +106,12 @@ class SessionsChecker extends BaseChecker {
     }
     if (entry.session) this.#onSessionRead(entry, expected.sessions);
     if (hintedCount(entry) > 0) return;
-    if (!isLost) this.#expect(entry, expected.writes, "a write of its own");
+    if (!isLost) this.#expect(entry, expected.writes, "the client's own write");
     if (this.#losses.anyLossSince(entry)) return;
     const { epoch } = entry.receipt!;
     const replicaCount = storedCount(this.run, entry);
     if (epoch === expected.readsEpoch) {
-      this.#expect(entry, expected.reads, "what it had read before");
+      this.#expect(entry, expected.reads, "the result of the client's earlier read");
     }
     recordContext(
       this.#read,
@@ -121,10 +121,10 @@ class SessionsChecker extends BaseChecker {
     );
   }
 
-  /** Owners proper have answered it, in the number that it asked for, whoever else did. */
+  /** A session read always has a quorum of primary replicas, even if fallbacks also responded. */
   #onSessionRead(entry: HistoryEntry, expected: CausalContext): void {
     if (this.#losses.anyLossSince(entry)) return;
-    this.#expect(entry, expected, "what another session read had returned");
+    this.#expect(entry, expected, "the result of an earlier session read");
     const losses = this.#losses.anyLosses(entry.key);
     const context = joinContexts(this.#sessionContextOf(entry.key, losses), entry.context!);
     this.#sessionState.set(entry.key, { losses, context });
@@ -140,13 +140,13 @@ class SessionsChecker extends BaseChecker {
     this.checked++;
     if (descends(this.#collected.with(read.key, read.context!), context)) return;
     this.violations.push(
-      `${read.key}: get ${read.sequence} of ${read.client} at ${read.node}` +
-        ` does not know ${description}`,
+      `${read.key}: get ${read.sequence} of ${read.client} at ${read.node} misses ` +
+        `${description}`,
     );
   }
 }
 
-/** What at least `enough` owners hold of what this client knows, and have not lost since. */
+/** Joins the client's contexts that at least `overlapMin` replicas hold and have not lost since. */
 function requiredContext(
   views: ReadonlyMap<string, ClientView>,
   entry: HistoryEntry,

@@ -1,20 +1,20 @@
 /**
- * S15: what a disk was said to hold, it holds, or it says that it does not.
+ * Checker S15: storage either returns a durable row or reports it as damaged.
  *
  *     written    a    b    c    d           completed: a, b
- *     restart    a    b                     or a b c, or all four: in their order
- *                a   DAMAGED                only where the disk was harmed
- *                a   nothing, or before b   never
+ *     restart    a    b                     or a b c, or all four: always a prefix
+ *                a   DAMAGED                only if the disk was corrupted
+ *                a   absent, or before b    never
  *
- * So after a restart every row is the last one that was completed, or one of those that were
- * written after it, and whatever a node reads in between is what was written last.
+ * After a restart, every row must be the last completed write or a later one. Between restarts, a
+ * read must return the last write.
  *
- * One thing nobody can tell: that the end of a log was harmed, from a write that was under way when
- * the power failed. So a harmed disk may be without the end of its log after a stop that was not
- * clean. Of a row that cannot be read at that restart, it shows when the row can be read again.
+ * Corruption at the end of a log is indistinguishable from a write that was torn by a power loss. A
+ * corrupted disk may therefore lack the tail of its log after an unclean stop. If a row is
+ * unreadable at that restart, the loss only shows once the row is readable again.
  *
- * Where it holds: at restarts with what survived the stop. After the others, what is found is where
- * the account begins anew.
+ * Applies to restarts that keep the disk. After any other restart, the rows found become the new
+ * baseline.
  */
 import { bytesEqual } from "../../core/base/bytes.ts";
 import type { Instant } from "../../core/base/instant.ts";
@@ -26,7 +26,7 @@ import type { FaultKind } from "../cluster/faults.ts";
 import type { RestartKind } from "../storage/model-identity.ts";
 import { BaseChecker } from "./base-checker.ts";
 
-/** Also of these a disk may lose what was durable. */
+/** Faults that may destroy durable data. */
 const CORRUPTING_FAULTS: ReadonlySet<FaultKind> = new Set<FaultKind>([
   "sector-rotted",
   "sector-broken",
@@ -48,13 +48,13 @@ interface Restart {
 }
 
 interface NodeLedger {
-  /** The last one that was called durable. */
+  /** The last row of each key that was reported as durable. */
   readonly completed: Map<Key, RowRead>;
   readonly visible: Map<Key, RowRead>;
   readonly written: Map<Key, RowRead[]>;
-  /** What a damaged row may be when compaction finds it whole after all. */
+  /** The rows that a damaged row may turn out to be if compaction finds it intact. */
   readonly candidates: Map<Key, readonly RowRead[]>;
-  /** Damaged on an older disk that was put back: what they held nobody has written down. */
+  /** Rows that were damaged on a restored disk, so their contents are unknown. */
   readonly unknown: Set<Key>;
   pending: Pending[];
   isCorrupted: boolean;
@@ -66,7 +66,8 @@ export function storageDurability(run: RunView): Checker {
 
 class StorageDurabilityChecker extends BaseChecker {
   readonly id = "S15";
-  readonly rule = "after a restart, what was durable is there or damaged, never absent or other";
+  readonly rule =
+    "after a restart, a durable row is intact or reported as damaged, never absent or different";
   readonly #ledgers: Map<NodeId, NodeLedger> = new Map();
 
   constructor(run: RunView) {
@@ -98,7 +99,7 @@ class StorageDurabilityChecker extends BaseChecker {
     const ledger = this.#ledgerOf(node);
     const first = ledger.pending.shift();
     if (first?.token !== token) {
-      this.violations.push(`${node} completed ${token}, and ${first?.token} was its turn`);
+      this.violations.push(`${node} completed write ${token}, but write ${first?.token} was next`);
       return;
     }
     for (const { key, row } of first.writes) ledger.completed.set(key, row);
@@ -114,7 +115,7 @@ class StorageDurabilityChecker extends BaseChecker {
       visible.set(key, row);
       return;
     }
-    this.violations.push(`${key}: ${node} reads ${describe(row)}, and wrote ${describe(last)}`);
+    this.violations.push(`${key}: ${node} read ${describe(row)}, but last wrote ${describe(last)}`);
   }
 
   #onRestart(node: NodeId, kind: RestartKind, at: Instant): void {
@@ -150,11 +151,12 @@ class StorageDurabilityChecker extends BaseChecker {
       return;
     }
     this.violations.push(
-      `${key}: ${node} restarted at ${at} with ${describe(row)}, and ${describe(last)} was durable`,
+      `${key}: ${node} restarted at ${at} with ${describe(row)}, but ${describe(last)} ` +
+        "was durable",
     );
   }
 
-  /** Of what was not completed a front part is there; all of it after a stop in order. */
+  /** Checks that a prefix of the uncompleted writes survived, or all of them after a clean stop. */
   #checkOrder(
     node: NodeId,
     { pending, completed, isCorrupted }: NodeLedger,
@@ -178,7 +180,8 @@ class StorageDurabilityChecker extends BaseChecker {
       const at = positions.findLast((index) => isSame(found, rowAt(index)));
       const isBefore = at === undefined && isSame(found, completed.get(key));
       if (at === undefined && !isBefore) continue;
-      // Equal rows: the first that can be meant asks for least, the last one allows most.
+      // If several writes have equal rows, use the first for the lower bound and the last for the
+      // upper.
       const first = isSame(found, completed.get(key))
         ? -1
         : positions.find((index) => isSame(found, rowAt(index)))!;
@@ -188,7 +191,7 @@ class StorageDurabilityChecker extends BaseChecker {
     }
     if (from <= to) return;
     this.violations.push(
-      `${node}: write ${from + 1} of ${pending.length} is there and write ${to + 2} is not`,
+      `${node}: write ${from + 1} of ${pending.length} survived, but write ${to + 2} did not`,
     );
   }
 
@@ -224,5 +227,5 @@ function isSame(left: RowRead, right: RowRead): boolean {
 
 function describe(row: RowRead): string {
   if (row === undefined) return "nothing";
-  return row === DAMAGED ? "a damaged row" : `${row.length} other bytes`;
+  return row === DAMAGED ? "a damaged row" : `a row of ${row.length} bytes`;
 }

@@ -1,9 +1,8 @@
 /**
- * How a checker reads what nodes store and send: opened, and each array of bytes only once.
+ * Decodes the rows and deltas that nodes store and send, for use by checkers.
  *
- * Rows and deltas never change after they were handed over, so the bytes themselves are the name
- * under which the opened record is remembered. Ten checkers may look at one row for the price of
- * one.
+ * Rows and deltas are immutable, so each decoded record is cached by the identity of its byte
+ * array. All checkers share one decoding of a row.
  */
 import { assert } from "../../core/base/assert.ts";
 import { utf8Decode } from "../../core/base/utf8.ts";
@@ -23,39 +22,40 @@ import type { RunView } from "../cluster/checker.ts";
 const decodedRows = new WeakMap<Uint8Array, CausalRecord>();
 const decodedDeltas = new WeakMap<Uint8Array, CausalRecord>();
 
-/** The record in a row; the empty one when there is no row, undefined when it cannot be read. */
+/** Returns the record in a row: empty if there is no row, undefined if the row is damaged. */
 export function recordOf(row: RowRead): CausalRecord | undefined {
   if (row === DAMAGED) return undefined;
   if (row === undefined) return EMPTY_RECORD;
   let record = decodedRows.get(row);
   if (record === undefined) {
     record = decodeRow(row)?.record;
-    assert(record !== undefined, "a node stored a row of {} bytes that is no row", row.length);
+    assert(record !== undefined, "a node stored a malformed row of {} bytes", row.length);
     decodedRows.set(row, record);
   }
   return record;
 }
 
-/** The record in a `write` message: a new dot, if any, and what it replaces. */
+/**
+ * Returns the record in a `write` message: the new dot, if any, and the context that it replaces.
+ */
 export function deltaOf(bytes: Uint8Array): CausalRecord {
   let record = decodedDeltas.get(bytes);
   if (record === undefined) {
     record = decodeRecord(bytes);
-    assert(record !== undefined, "a node sent a delta of {} bytes that is no record", bytes.length);
+    assert(record !== undefined, "a node sent a malformed delta of {} bytes", bytes.length);
     decodedDeltas.set(bytes, record);
   }
   return record;
 }
 
-/** Everything that the owners of a key know together, as they would answer a read of all. */
+/** Returns the merged record of all holders of a key, as a read of all replicas would. */
 export function mergedRecord(run: RunView, key: Key): CausalRecord {
   return unionOf(run, key, (node) => run.row(node, key));
 }
 
 /**
- * The same, of what is sure to be left if all of them crash: a row that cannot be read now is not
- * counted on, though a crash might bring back the one before it. What others keep for owners that
- * cannot be reached is left too.
+ * Returns the merged record that is certain to survive if all nodes crash, including hints. A
+ * damaged row is excluded, even though a crash might bring back its previous version.
  */
 export function durableRecord(run: RunView, key: Key): CausalRecord {
   let record = unionOf(run, key, (node) => {
@@ -73,12 +73,12 @@ export interface DecodedHint {
   readonly record: CausalRecord;
 }
 
-/** What a node keeps for owners that cannot be reached. */
+/** Decodes a hint row. Returns undefined if it is absent or damaged. */
 export function hintOf(row: RowRead): DecodedHint | undefined {
   if (row === undefined || row === DAMAGED) return undefined;
   const hint = decodeHintRow(row);
   const record = hint === undefined ? undefined : decodeRecord(hint.record);
-  assert(record !== undefined, "a node stored {} bytes that are no hint", row.length);
+  assert(record !== undefined, "a node stored a malformed hint of {} bytes", row.length);
   return { targets: new Set(hint!.targets), record };
 }
 
@@ -90,7 +90,7 @@ export function isLive(record: CausalRecord, dot: Dot): boolean {
   return record.dots.some((live) => sameDot(live, dot));
 }
 
-/** The record knows the dot, and knows that it was replaced or deleted. */
+/** Returns true if the record's context covers the dot but the dot is no longer live. */
 export function isSuperseded(record: CausalRecord, dot: Dot): boolean {
   return contains(record.context, dot, dot.n) && !isLive(record, dot);
 }
@@ -104,7 +104,7 @@ export function sameDot(left: DotId, right: DotId): boolean {
   );
 }
 
-/** What tells one dot from another. */
+/** The fields that identify a dot. */
 type DotId = Pick<Dot, "high" | "low" | "epoch" | "n">;
 
 function unionOf(run: RunView, key: Key, rowOf: (node: NodeId) => RowRead): CausalRecord {

@@ -1,25 +1,24 @@
 /**
- * What a run shows of its writes: which dot a put was given, and whose values each write may
+ * Collects evidence for checker S1: the dot of each put, and the values that each write may
  * replace.
  *
- * A value may be replaced by whoever saw it. Contexts claim more than that, namely all that was
- * ever seen, and a claim is what a node that forgot gets wrong; so not the contexts are believed
- * here but what stood beside them. The first write that replaces a value always saw it alive, in
- * one of four places, and a value that nobody saw there has been lost:
+ * A write may replace a value only if it observed it. A context claims more, namely everything ever
+ * seen, and a node that lost data can get that claim wrong. This class therefore relies on the
+ * values that accompanied a context, not on the context itself. The first write that replaces a
+ * value always observed it live, as listed below. A missing value that no write observed has been
+ * lost.
  *
- *     a write with a context       the values of the reads that returned this context, and the
- *                                  value of the put that did
- *     a blind put that overwrites  the row of its coordinator, just before
- *     a blind put beside others    nothing
- *     a blind deletion             the rows of all owners, and what is kept for them, when its
- *                                  coordinator sent it out
+ *     a write with a context     the values of the reads or the put that returned this context
+ *     a blind overwrite          the coordinator's row just before the put
+ *     a blind put of a sibling   nothing
+ *     a blind delete             the rows and hints of all replicas when the coordinator sent it
  *
- * Two kinds of context are believed as they stand, since their readers are not shown every value:
- * those of `lww` buckets, and those that come with a refusal. A blind deletion that reaches nobody
- * leaves no trace but a row without values: what that row held before is taken for deleted.
+ * Two kinds of context are trusted as they are, because clients do not receive all of their values:
+ * those of `lww` buckets and those returned with a rejection. A blind delete that reaches no peer
+ * only leaves a row without values, so the previous values of that row count as deleted.
  *
- * The dot of a put is learned where it is made. Values are unique, so the value in a delta or in
- * the coordinator's row says which put it belongs to.
+ * The dot of a put is captured when it is minted. Values are unique, so the value in a delta or in
+ * the coordinator's row identifies the put.
  */
 import type { Instant } from "../../core/base/instant.ts";
 import { formatActor } from "../../core/model/causality/actor.ts";
@@ -40,16 +39,16 @@ import { type HistoryEntry, executionsMax } from "../cluster/history.ts";
 import type { Observer } from "../cluster/observer.ts";
 import { deltaOf, hintOf, isSuperseded, recordOf, sameDot, valueOf } from "./stored-records.ts";
 
-/** A put as its coordinator made it. */
+/** The dot that a coordinator minted for a put. */
 export interface MintedDot {
   readonly dot: Dot;
-  /** Position among everything that was minted in the run. */
+  /** The position among all dots minted in the run. */
   readonly order: number;
-  /** Values in the coordinator's row just before. */
+  /** The values in the coordinator's row just before the put. */
   readonly priorValues: readonly string[];
 }
 
-/** What the writes of one key were entitled to replace. */
+/** The values that the writes to one key were allowed to replace. */
 export interface Replaceable {
   has(value: string, dot: Dot): boolean;
 }
@@ -73,14 +72,14 @@ export class WriteEvidence {
   readonly #minted: Map<string, MintedDot[]> = new Map();
   /** Dots whose value has not been seen yet, by the node that minted them. */
   readonly #pendingDots: Map<NodeId, PendingDot> = new Map();
-  /** Values that were alive at some owner when a deletion of the key was carried out. */
+  /** The values that were live on some replica when a delete of the key ran. */
   readonly #deleted: Map<Key, Set<string>> = new Map();
   readonly #rows: Map<NodeId, Map<Key, CausalRecord>> = new Map();
-  /** What the last write to the disk of a node left out of a row. */
+  /** The values that each node's last disk write dropped from a row. */
   readonly #dropped: Map<NodeId, DroppedValues> = new Map();
-  /** Blind deletions whose end is not known: they may be carried out at any later time. */
+  /** The number of blind deletes with no known outcome, which may still run at any time. */
   readonly #undecided: Map<Key, number> = new Map();
-  /** What was shown together with a context. */
+  /** The values that were returned with each context. */
   readonly #returnedValues: Map<string, Set<string>> = new Map();
   readonly #trusted: Map<Key, CausalContext> = new Map();
   #order = 0;
@@ -100,12 +99,12 @@ export class WriteEvidence {
     };
   }
 
-  /** How much has been minted so far. */
+  /** The number of dots minted so far. */
   get order(): number {
     return this.#order;
   }
 
-  /** The dots that a put was given: more than one if it was carried out more than once. */
+  /** Returns the dots of a put. There are several if it ran more than once. */
   mintedOf(put: HistoryEntry): readonly MintedDot[] {
     return this.#minted.get(put.value!) ?? [];
   }
@@ -125,7 +124,7 @@ export class WriteEvidence {
       const overwrites = mode === "lww" || (mode === "overwrite" && inputContext === undefined);
       if (operation === "delete" || !overwrites) continue;
       for (const { priorValues } of this.mintedOf(write)) {
-        // Carried out twice it replaces itself, which takes its value away from nobody.
+        // A put that runs twice replaces itself, which does not excuse the loss of its value.
         for (const value of priorValues) if (value !== write.value) values.add(value);
       }
     }
@@ -154,7 +153,7 @@ export class WriteEvidence {
     for (const value of entry.returned ?? []) returnedValues.add(value);
   }
 
-  /** Noted before the put is stored: the row is still as the coordinator found it. */
+  /** The event is emitted before the put is stored, so the row still has its previous values. */
   #onMinted(node: NodeId, event: DotMinted): void {
     const row = recordOf(this.#run.row(node, event.key));
     this.#pendingDots.set(node, { event, priorValues: row?.dots.map(valueOf) ?? [] });
@@ -183,7 +182,7 @@ export class WriteEvidence {
       return;
     }
     if (isDelivery(this.#run, from, to, message) && !this.#hasDropped(from, message, at)) return;
-    // The coordinator's own row is without them already.
+    // The coordinator has already removed the values from its own row.
     const dropped = this.#dropped.get(from);
     if (dropped?.key === key && dropped.at === at) this.#addDeleted(key, dropped.values);
     for (const replica of this.#run.holders(key).all) {
@@ -196,8 +195,9 @@ export class WriteEvidence {
   }
 
   /**
-   * Who carries out a deletion while it keeps something for the owner that it tells: what it keeps
-   * knows of the deletion by then, which therefore looks like a delivery.
+   * Returns true if the sender has just dropped values of this key. If a coordinator runs a delete
+   * while it stores a hint for the recipient, the hint already includes the delete, so the message
+   * would otherwise look like a hint delivery.
    */
   #hasDropped(from: NodeId, message: Message, at: Instant): boolean {
     const dropped = this.#dropped.get(from);
@@ -206,8 +206,8 @@ export class WriteEvidence {
   }
 
   /**
-   * The coordinator's own row comes first, but it drops a dot that it has known before, and its
-   * disk may have no room for it.
+   * Finds the value of a pending dot in a row or delta. The coordinator's row comes first, but it
+   * lacks the dot if its context already covered it or the disk was full.
    */
   #resolvePendingDot(node: NodeId, record: CausalRecord): void {
     const { event, priorValues } = this.#pendingDots.get(node)!;
@@ -244,7 +244,7 @@ export class WriteEvidence {
   }
 }
 
-/** What was kept for an owner is brought to it: nobody decides anything then. */
+/** Returns true if the message delivers a hint and so is not a new write. */
 function isDelivery(run: RunView, from: NodeId, to: NodeId, message: Message): boolean {
   if (message.kind !== "write") return false;
   const hint = hintOf(run.hint(from, message.key));
@@ -255,7 +255,7 @@ function isBlindDeletion(entry: HistoryEntry): boolean {
   return entry.operation === "delete" && entry.inputContext === undefined;
 }
 
-/** A context of a key, as the key of a map. */
+/** Formats a key and a context as a map key. */
 function nameOf(key: Key, context: CausalContext): string {
   const entries = context.map((entry) => `${formatActor(entry)}:${entry.n}+${entry.ahead.join()}`);
   return `${key}\n${entries.join(" ")}`;

@@ -1,10 +1,10 @@
 /**
- * The contract between a run and those who judge it: one invariant a checker, one checker a file.
+ * The interface between a run and its checkers. Each checker verifies one invariant.
  *
- * A checker is made at the start of a run with a view of it, may watch through the hooks of an
- * observer, and gives its findings at the end, after heal and quiesce. An empty list is a pass. The
- * view is the whole truth of the run (white box); a checker that wants to judge as a client would
- * reads `history` alone.
+ * A checker is created with a view of the run when the run starts. It may watch events through
+ * observer hooks, and it returns its violations at the end, after the cluster has healed and become
+ * idle. An empty list is a pass. The view exposes all internal state; a black-box checker reads
+ * only `history`.
  */
 import type { Instant } from "../../core/base/instant.ts";
 import type { SipKey } from "../../core/base/siphash.ts";
@@ -26,61 +26,60 @@ export type Phase = "safety" | "liveness" | "done";
 export interface RunView {
   readonly now: Instant;
   readonly phase: Phase;
-  /** In order of invocation; entries are filled in as operations end. */
+  /** Client operations in invocation order. Each entry is filled in when its operation ends. */
   readonly history: readonly HistoryEntry[];
-  /** Of operations on keys in `cas` buckets, which are not among the others. */
+  /** Operations on `cas` buckets, which are not included in `history`. */
   readonly registerHistory: readonly HistoryEntry[];
-  /** Every node there is, up or down, in the order of its making. */
+  /** All nodes, up or down, in creation order. */
   readonly nodes: readonly NodeId[];
-  /** Those that belong to it now. */
+  /** The nodes that are currently members of the cluster. */
   readonly members: readonly NodeId[];
   readonly layout: Layout;
-  /** What every node of the run was configured with. */
+  /** The configuration that all nodes share. */
   readonly config: NodeConfig;
-  /** Seals and opens the contexts of clients. */
+  /** The key that seals and opens client contexts. */
   readonly secret: SipKey;
-  /** Every key that a client has named, in order of first use. */
+  /** Every key that a client has used, in order of first use. */
   readonly keys: readonly Key[];
-  /** What the nodes keep their data in. */
+  /** The kind of storage that the nodes use. */
   readonly storage: StorageKind;
   isUp(node: NodeId): boolean;
-  /** `Node.openRequests` of a node that is up; 0 for one that is down. */
+  /** Returns `Node.openRequests`, or 0 if the node is down. */
   openRequests(node: NodeId): number;
-  /** Of those, what has no answer yet. */
+  /** Returns the number of open requests that have no response yet. */
   requestsInFlight(node: NodeId): number;
-  /** The latest wall time that the node was told in this life: what it goes by. */
+  /** Returns the latest wall time that the node has seen since it booted. */
   wallMs(node: NodeId): number;
-  /** The key's owners, in the order of its preference list. */
+  /** Returns the replicas of the key in preference order. */
   replicas(key: Key): readonly NodeId[];
-  /** And who else has to hold what is written. */
+  /**
+   * Returns the replicas of the key and any other nodes that must store its writes during a move.
+   */
   holders(key: Key): PartitionHolders;
-  /** Every row a node holds, as its next read would see them; also of a node that is down. */
+  /** Returns all rows of a node as its next read would see them, even if the node is down. */
   contents(node: NodeId): readonly RowEntry[];
   row(node: NodeId, key: Key): RowRead;
-  /** What is left of the row if the node crashes now and every uncompleted write of it is lost. */
+  /** Returns the row that remains if the node crashes now and loses all uncompleted writes. */
   durableRow(node: NodeId, key: Key): RowRead;
-  /** Both of what the node keeps of this key for owners that cannot be reached. */
+  /** Returns the node's hint row for the key. */
   hint(node: NodeId, key: Key): RowRead;
   durableHint(node: NodeId, key: Key): RowRead;
-  /** What a crash leaves of who a node is; undefined where that is kept in no file. */
+  /** Returns the node's durable identity, or undefined if its storage has no identity files. */
   storedIdentity(node: NodeId): StoredIdentity | undefined;
-  /** How often a kind of fact was noted, and a kind of fault injected, so far. */
+  /** Returns the number of events of this kind so far. */
   eventCount(kind: CoreEvent["kind"]): number;
   faultCount(kind: FaultKind): number;
 }
 
 export interface Checker {
-  /** Short and stable, as `S1`. */
+  /** A short, stable id such as `S1`. */
   readonly id: string;
   /** The invariant in one sentence. */
   readonly rule: string;
   readonly observer?: Observer;
-  /**
-   * How many operations or rows the rule could be applied to so far: a pass over none proves
-   * nothing.
-   */
+  /** The number of operations or rows checked so far. A pass with a count of 0 proves nothing. */
   readonly checked: number;
-  /** One sentence a violation, naming the key, the node and both values. Called once. */
+  /** Called once at the end. Returns one message per violation, naming the key, node and values. */
   finish(run: RunView): readonly string[];
 }
 

@@ -1,12 +1,12 @@
 /**
- * One operation of a client, from its first try to its end.
+ * One operation of a simulated client, from its first attempt to its completion.
  *
- *     try ──▶ done ──────────────────────────────────▶ ok
- *      ▲└───▶ failed ── else ────────────────────────▶ fail · info
- *      └ wait ◀─ may be tried again
+ *     attempt ──▶ succeeded ─────────────────────────▶ ok
+ *      ▲    └───▶ failed ── not retryable ───────────▶ fail · info
+ *      └ backoff ◀─ retryable
  *
- * Whether and after which wait it is tried again, the client library's own rule decides. That a
- * node was down, died or kept silent is a failure like others.
+ * The client library's retry policy decides whether and when to retry. A node that is down, crashes
+ * or does not respond counts as an ordinary failure.
  */
 import { EMPTY_BYTES } from "../../core/base/bytes.ts";
 import type { RatioBudget } from "../../core/base/ratio-budget.ts";
@@ -16,22 +16,24 @@ import { Retries } from "../../core/retry/retries.ts";
 import type { Throttle } from "../../core/retry/throttle.ts";
 import type { RecordedEntry } from "./history.ts";
 
-/** Whose operation it is. Once closed, nothing is tried again for it. */
+/** The client that issued an operation. A closed client does not retry. */
 export interface ClientState {
   readonly name: string;
   readonly isClosed: boolean;
   readonly retryBudget: RatioBudget;
-  /** Undefined for who asks however often it is refused. */
+  /** Undefined if the client bypasses throttling. */
   readonly throttle: Throttle | undefined;
 }
 
-/** A handle: filled in when the operation ends. */
+/** A handle to a client operation. It is filled in when the operation ends. */
 export class ClientOperation {
   readonly client: ClientState;
   readonly entry: RecordedEntry;
   readonly retries: Retries;
   outcome: CallOutcome | undefined = undefined;
-  /** Called once, when the operation ends, maybe from inside a node: it may schedule, not act. */
+  /**
+   * Called once when the operation ends. It may run inside a node, so it must only schedule work.
+   */
   onDone: (() => void) | undefined = undefined;
 
   constructor(
@@ -48,7 +50,7 @@ export class ClientOperation {
     client.retryBudget.deposit();
   }
 
-  /** The context for a later write; no bytes when there was none. */
+  /** The context to pass to a later write. It is empty if the response had none. */
   get context(): Uint8Array {
     return this.outcome?.context ?? EMPTY_BYTES;
   }

@@ -1,11 +1,13 @@
 /**
- * The verbs of one client, as a test's author would say them.
+ * A simulated client. Each operation returns a handle immediately, which is filled in as virtual
+ * time passes.
  *
- *     const read = sim.client("c1").get("cart");
- *     ...
- *     sim.client("c1").put("cart", "book", { context: read.context, w: "all" });
- *
- * Every verb answers a handle at once; time must pass before it is filled in.
+ * @example
+ * ```ts
+ * const read = sim.client("c1").get("cart");
+ * sim.runFor(100);
+ * sim.client("c1").put("cart", "book", { context: read.context, w: "all" });
+ * ```
  */
 import type { RatioBudget } from "../../core/base/ratio-budget.ts";
 import { retryBudget } from "../../core/retry/retries.ts";
@@ -24,7 +26,7 @@ export class Client implements ClientState {
   readonly #clients: Clients;
   readonly #defaults: OperationOptions;
 
-  /** What `usual` says holds for every operation whose own options do not say another. */
+  /** `defaults` apply to every operation that does not override them. */
   constructor(clients: Clients, name: string, defaults: OperationOptions) {
     this.#clients = clients;
     this.name = name;
@@ -49,12 +51,12 @@ export class Client implements ClientState {
     return this.#change(key, { kind: "add", path: "", amount, isInteger: true }, options);
   }
 
-  /** A counter begins anew. */
+  /** Resets a counter. */
   reset(key: string, options?: OperationOptions): ClientOperation {
     return this.#change(key, { kind: "clear" }, options);
   }
 
-  /** What is under way ends, and is not tried again. */
+  /** Disables retries. Attempts that are in flight still complete. */
   close(): void {
     this.isClosed = true;
   }

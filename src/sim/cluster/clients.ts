@@ -1,17 +1,17 @@
 /**
- * The clients of a run: what they ask, of which node, and what came of it.
+ * Sends the requests of all simulated clients and records their outcomes in the history.
  *
  *     open ──reply──▶ ok · fail · info
- *       ├──no node up──▶ fail          ├──node died──▶ info, a get: fail
- *       └──no reply for long──▶ info, a get: fail; the node still owes the reply
+ *       ├──no node up──▶ fail          ├──node stopped──▶ info (fail for a get)
+ *       └──timeout──▶ info (fail for a get); the node must still reply
  *
- * `info` is for ever: the write may surface at any time. A get has no effect, so one without an
- * answer has failed. A client sits beside its node: its requests and replies take no time, which
- * makes every interval of the history as short, and every rule about what comes before what as
- * strict, as it can be.
+ * `info` is final: the write may take effect at any later time. A get has no effect, so a get
+ * without a response has failed. Requests and replies between a client and its node take no time.
+ * This keeps the intervals in the history as short as possible, which makes ordering checks as
+ * strict as possible.
  *
- * A client that may ask again does so as the client library would: by the same rule, and then of
- * the first owner that is up. All its tries are one operation.
+ * Retries follow the client library's policy and go to the first replica that is up. All attempts
+ * form one operation.
  */
 import { assert } from "../../core/base/assert.ts";
 import { EMPTY_BYTES } from "../../core/base/bytes.ts";
@@ -46,22 +46,24 @@ import type { Scheduler } from "./scheduler.ts";
 import type { SimulatedHost } from "./simulated-host.ts";
 
 export interface OperationOptions {
-  /** The node asked; by default the client's own, or else one that is up. */
+  /**
+   * The node to send the request to. Defaults to the client's node, or a random node that is up.
+   */
   readonly node?: string;
-  /** A context as some operation of this key returned it. */
+  /** A context that an earlier operation on this key returned. */
   readonly context?: Uint8Array;
-  /** Also the name of the bucket: one key is never written in two modes. */
+  /** The bucket mode. It is also the bucket name, so a key is never written in two modes. */
   readonly mode?: BucketMode;
   readonly r?: Level;
   readonly w?: Level;
   readonly session?: boolean;
-  /** Of a put. */
+  /** The TTL of a put, in milliseconds. */
   readonly ttlMs?: number;
-  /** For the whole operation, all its tries. */
+  /** The timeout for the whole operation, including retries. */
   readonly timeoutMs?: number;
-  /** How often to try again after a failure where that is right; by default never. */
+  /** The maximum number of retries after retryable failures. Defaults to 0. */
   readonly retries?: number;
-  /** Of a client as a whole: it asks no less of nodes that are overloaded. Judges do so. */
+  /** Disables throttling of overloaded nodes for the whole client. Liveness probes use this. */
   readonly bypassThrottle?: boolean;
 }
 
@@ -75,19 +77,19 @@ export interface ClientsDeps {
   readonly secret: SipKey;
 }
 
-/** A try on its way. When its client has given up, its node still owes the reply. */
+/** An attempt in flight. It stays pending after a client timeout, until the node replies. */
 interface PendingRequest {
   readonly operation: ClientOperation;
   readonly host: SimulatedHost;
   isDone: boolean;
 }
 
-/** The key of this text in the bucket of this mode. */
+/** Returns the key with this name in the bucket for this mode. */
 export function keyIn(mode: BucketMode, text: string): Key {
   return keyOf(mode, toBinary(text));
 }
 
-/** A client waits so much longer than its node has time, then gives up. */
+/** A client gives up this long after the node's own timeout. */
 const TIMEOUT_GRACE_MS = 250;
 
 export class Clients {
@@ -96,7 +98,7 @@ export class Clients {
   readonly #deps: ClientsDeps;
   readonly #keys: Map<BucketMode, Map<string, Key>> = new Map();
   readonly #hosts: ReadonlyMap<string, SimulatedHost>;
-  /** How long each client waits before it tries again. */
+  /** Draws retry backoff and throttling decisions. */
   readonly #backoffRandom: Random;
   readonly #pending: Map<number, PendingRequest> = new Map();
   #lastId = 0;
@@ -113,7 +115,7 @@ export class Clients {
     operation: OperationKind,
     input: {
       readonly key: string;
-      /** Text, or a change of parts. */
+      /** Text, or an encoded mutation. */
       readonly value: string | Uint8Array | undefined;
       readonly options: OperationOptions;
     },
@@ -139,7 +141,7 @@ export class Clients {
     const pending = this.#pending.get(id);
     assert(
       pending?.host === host,
-      "{} replied to request {}, which it does not owe a reply",
+      "{} replied to request {}, which is not pending on that node",
       host.id,
       id,
     );
@@ -153,7 +155,7 @@ export class Clients {
     this.#onOutcome(pending.operation, outcome);
   }
 
-  /** The node is down: nobody will hear from it what became of these. */
+  /** Abandons the requests that were pending on a node that has stopped. */
   onStopped(host: SimulatedHost): void {
     for (const [id, pending] of this.#pending) {
       if (pending.host !== host) continue;
@@ -162,7 +164,7 @@ export class Clients {
     }
   }
 
-  /** Operations whose node has not replied, though it may have had time enough. */
+  /** Operations whose node has not replied, including those that timed out on the client. */
   get pending(): readonly ClientOperation[] {
     return [...this.#pending.values()].map(({ operation }) => operation);
   }
@@ -192,7 +194,7 @@ export class Clients {
     const clientTimeoutMs =
       (timeoutMs === 0 ? config.requestTimeoutMs : timeoutMs) + TIMEOUT_GRACE_MS;
     scheduler.schedule(clientTimeoutMs, () =>
-      this.#abandon(pending, noResponseFailure(pending, "no answer in time")),
+      this.#abandon(pending, noResponseFailure(pending, "the request timed out")),
     );
   }
 
@@ -275,14 +277,14 @@ export class Clients {
     });
   }
 
-  /** What the library makes of the options for such a bucket: its operations have ids. */
+  /** Builds the options for a `cas` bucket as the client library does, with an operation id. */
   #casOptions({ r: _r, w: _w, context, ...others }: OperationOptions): OperationOptions {
     const expected = context === undefined ? undefined : decodeVersion(context);
     const casOptions = { operation: ++this.#lastOperation, since: 0, expected };
     return { ...others, context: encodeCasOptions(casOptions) };
   }
 
-  /** Made and checked at its first use. */
+  /** Returns the key, creating and validating it on first use. */
   #key(mode: BucketMode, text: string): Key {
     let keys = this.#keys.get(mode);
     if (keys === undefined) {
@@ -298,7 +300,10 @@ export class Clients {
     return key;
   }
 
-  /** Where the library's connections lead: to the first owner that is up, else to anybody. */
+  /**
+   * Routes like the client library: to the first replica that is up, or else to any node that is
+   * up.
+   */
   #preferredCoordinator(key: Key): SimulatedHost | undefined {
     const { hosts, layout } = this.#deps;
     const coordinator = layout()
@@ -325,7 +330,7 @@ function noResponseFailure({ operation }: PendingRequest, detail: string): CallF
   return lostResponse(isReadOnly(operation.entry.operation), detail);
 }
 
-/** Of the failures, only one leaves open whether the write had an effect. */
+/** `OUTCOME_UNKNOWN` is the only failure after which the write may have taken effect. */
 function statusOf(outcome: CallOutcome): OperationStatus {
   if (outcome.kind !== "failed") return "ok";
   return outcome.code === "OUTCOME_UNKNOWN" ? "info" : "fail";

@@ -8,7 +8,7 @@ import { Network, RELIABLE_NETWORK } from "./network.ts";
 import { Scheduler } from "./scheduler.ts";
 import { nodeNames } from "./settings.ts";
 
-/** Two machines and the words their transports speak. */
+/** Two nodes and the hello and goodbye messages that they receive. */
 class ConnectionHarness {
   readonly scheduler = new Scheduler();
   readonly network: Network;
@@ -31,7 +31,7 @@ class ConnectionHarness {
         isUp: (node) => this.isUp[node]!,
         helloOf: (node) => hello(node, 1, 0),
         receive: (source, target, message) => {
-          this.received.push(`${target} hears ${message.kind} of ${source}`);
+          this.received.push(`${target} receives ${message.kind} from ${source}`);
         },
       },
       options: { ...DEFAULT_CONNECTIONS, ...options },
@@ -59,22 +59,22 @@ class ConnectionHarness {
   }
 }
 
-const BOTH_HELLO = ["1 hears hello of 0", "0 hears hello of 1"];
+const BOTH_HELLO = ["1 receives hello from 0", "0 receives hello from 1"];
 
-test("connections: both sides hear hello when both are up", () => {
+test("connections: both nodes receive hello when both are up", () => {
   assert.deepEqual(new ConnectionHarness().run(100), BOTH_HELLO);
 });
 
-test("connections: the survivor of a crash hears goodbye, and hello when the other is back", () => {
+test("connections: a peer receives goodbye after a crash and hello after the restart", () => {
   const harness = new ConnectionHarness();
   harness.run(100);
   harness.stop(1);
-  assert.deepEqual(harness.run(100), ["0 hears goodbye of 1"]);
+  assert.deepEqual(harness.run(100), ["0 receives goodbye from 1"]);
   harness.restart(1);
   assert.deepEqual(harness.run(100), BOTH_HELLO);
 });
 
-test("connections: of a silent death nobody hears, or only after the time-out", () => {
+test("connections: a silent crash is only noticed after the timeout", () => {
   const harness = new ConnectionHarness();
   harness.run(100);
   harness.stop(1, { silent: true });
@@ -84,10 +84,10 @@ test("connections: of a silent death nobody hears, or only after the time-out", 
   withTimeout.run(100);
   withTimeout.stop(1, { silent: true });
   assert.deepEqual(withTimeout.run(2_999), []);
-  assert.deepEqual(withTimeout.run(1), ["0 hears goodbye of 1"]);
+  assert.deepEqual(withTimeout.run(1), ["0 receives goodbye from 1"]);
 });
 
-test("connections: a restart that is quicker than the goodbye leaves only the new connection", () => {
+test("connections: a restart before the goodbye leaves only the new connection", () => {
   const harness = new ConnectionHarness({ disconnectMs: 50, connectMs: 1 });
   harness.run(100);
   harness.stop(1);
@@ -95,26 +95,26 @@ test("connections: a restart that is quicker than the goodbye leaves only the ne
   assert.deepEqual(harness.run(1_000), BOTH_HELLO);
 });
 
-test("connections: a partition is silent, and after the time-out it is the end of the connection", () => {
+test("connections: a partition closes the connection only after the timeout", () => {
   const harness = new ConnectionHarness();
   harness.run(100);
   harness.network.partition(["n1"]);
   assert.deepEqual(harness.run(100_000), []);
   harness.network.heal();
-  assert.deepEqual(harness.run(1_000), [], "the old connection goes on");
+  assert.deepEqual(harness.run(1_000), [], "the old connection stays open");
 
   const withTimeout = new ConnectionHarness({ timeoutMs: 3_000 });
   withTimeout.run(100);
   withTimeout.network.partition(["n1"]);
   assert.deepEqual(
     withTimeout.run(3_000),
-    ["0 hears goodbye of 1", "1 hears goodbye of 0"].toReversed(),
+    ["0 receives goodbye from 1", "1 receives goodbye from 0"].toReversed(),
   );
   withTimeout.network.heal();
   assert.deepEqual(withTimeout.run(1_000), BOTH_HELLO);
 });
 
-test("connections: a short partition does not end a connection that lasts longer", () => {
+test("connections: a partition shorter than the timeout keeps the connection open", () => {
   const harness = new ConnectionHarness({ timeoutMs: 3_000 });
   harness.run(100);
   harness.network.partition(["n1"]);
@@ -123,17 +123,17 @@ test("connections: a short partition does not end a connection that lasts longer
   assert.deepEqual(harness.run(10_000), []);
 });
 
-test("connections: a goodbye that a partition kept back is heard when it heals", () => {
+test("connections: a goodbye blocked by a partition is delivered after healing", () => {
   const harness = new ConnectionHarness();
   harness.run(100);
   harness.network.partition(["n1"]);
   harness.stop(1);
   assert.deepEqual(harness.run(1_000), []);
   harness.network.heal();
-  assert.deepEqual(harness.run(1_000), ["0 hears goodbye of 1"]);
+  assert.deepEqual(harness.run(1_000), ["0 receives goodbye from 1"]);
 });
 
-test("connections: a node that restarts behind a partition is greeted when it heals", () => {
+test("connections: a node that restarts behind a partition reconnects after healing", () => {
   const harness = new ConnectionHarness();
   harness.run(100);
   harness.network.partition(["n1"]);

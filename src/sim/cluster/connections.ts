@@ -1,13 +1,13 @@
 /**
- * Who has a connection to whom, as the transport of each node tells it: with `hello` and `goodbye`.
+ * Simulates the connections between nodes, which a transport reports as `hello` and `goodbye`
+ * messages.
  *
  *     both up, link not cut ──connectMs──▶ hello to both
- *     one stops ──disconnectMs──▶ goodbye to the survivor, unless death is silent or the link cut
- *     link cut, or silent death ──▶ nothing; with `timeoutMs`, goodbye when it lasts so long
- *     heal, restart ──▶ connects again; a goodbye that could not pass is delivered now
+ *     one stops ──disconnectMs──▶ goodbye to the survivor, unless the crash is silent or the link cut
+ *     link cut or silent crash ──▶ nothing, or a goodbye after `timeoutMs` if that is set
+ *     heal or restart ──▶ reconnect; a goodbye that was blocked is delivered now
  *
- * Each connection has a number, so that the end of an old one is never taken for the end of its
- * successor.
+ * Connections are numbered, so the end of an old connection is never applied to its successor.
  */
 import type { Message } from "../../core/node/messages.ts";
 import { GOODBYE } from "../../core/protocol/messages.ts";
@@ -17,7 +17,7 @@ import type { Scheduler } from "./scheduler.ts";
 export interface SimulatedConnectionOptions {
   readonly connectMs: number;
   readonly disconnectMs: number;
-  /** How long a connection over a cut link lasts; for ever without. */
+  /** How long a connection survives a cut link or a silent crash. Undefined means forever. */
   readonly timeoutMs: number | undefined;
 }
 
@@ -27,7 +27,7 @@ export const DEFAULT_CONNECTIONS: SimulatedConnectionOptions = {
   timeoutMs: undefined,
 };
 
-/** The machines at the two ends. */
+/** The nodes at the ends of the connections. */
 export interface Endpoints {
   readonly count: number;
   isUp(node: number): boolean;
@@ -42,7 +42,7 @@ class Pair {
   isOpen = false;
   isConnecting = false;
   isTimeoutPending = false;
-  /** The survivor that has not heard of the end yet; -1 for none. */
+  /** The survivor that has not received its goodbye yet, or -1. */
   unnotified = -1;
 
   constructor(one: number, other: number) {
@@ -77,7 +77,7 @@ export class Connections {
     }
   }
 
-  /** Call whenever a node has come up or links were cut or healed. */
+  /** Updates all connections. Call it whenever a node starts or links are cut or healed. */
   refresh(): void {
     for (const pair of this.#pairs) {
       const isReachable = this.#network.isConnected(pair.one, pair.other);
@@ -89,7 +89,7 @@ export class Connections {
     }
   }
 
-  /** A node has stopped: its connections end, and the others learn of it, or not. */
+  /** Closes the connections of a stopped node. If `silent`, peers only notice after the timeout. */
   onStopped(node: number, { silent }: { readonly silent: boolean }): void {
     for (const pair of this.#pairs) {
       if (pair.one !== node && pair.other !== node) continue;

@@ -1,6 +1,6 @@
 /**
- * The faults a run can meet, by name. Each injection is counted, and a sweep in which one of them
- * never happened is red: a fault that does not occur proves nothing.
+ * The names of the faults that a run can inject. Each injection is counted, and a sweep fails if
+ * one of them never occurs, because that fault would be untested.
  */
 import type { DiskFault } from "../storage/disk/disk-faults.ts";
 import { DISK_FAULTS } from "../storage/disk/disk-faults.ts";
@@ -30,14 +30,14 @@ const CLUSTER_FAULTS = [
   "disk-full",
   "write-rejected",
   "clock-jump",
-  // Of nodes whose storage is a log on a disk.
+  // Faults of nodes with log storage.
   "power-loss",
   "restart-restored",
   "restart-copied",
   "fail-stop",
   "boot-failed",
   "superseded",
-  // Of runs in which members come and go.
+  // Faults of runs with membership changes.
   "members-changed",
   "change-reverted",
   "change-paused",

@@ -1,10 +1,10 @@
 /**
- * What the clients of a run saw, one record an operation, however often it was tried: the only
- * evidence a black-box checker may use.
+ * The history of a run as its clients saw it, with one entry per operation regardless of retries.
+ * It is the only evidence that a black-box checker may use.
  *
- * `info` means that the operation may or may not have had an effect, for ever. `fail` is used only
- * when it provably had none. Every value written in a run is unique, so a value names its write.
- * Contexts are kept opened: a checker compares what was claimed with what was stored.
+ * `info` means that the operation may or may not take effect, at any time. `fail` means that it
+ * provably had no effect. Every value in a run is unique, so a value identifies its write. Contexts
+ * are exposed decoded, so that checkers can compare them with stored records.
  */
 import { EMPTY_BYTES } from "../../core/base/bytes.ts";
 import type { Instant } from "../../core/base/instant.ts";
@@ -24,23 +24,23 @@ import type { BucketMode, Level, OperationKind } from "../../core/protocol/reque
 
 export type OperationStatus = "open" | "ok" | "fail" | "info";
 
-/** One request of an operation. */
+/** One attempt of an operation. */
 export interface RequestAttempt {
   readonly node: NodeId;
   readonly at: number;
-  /** How it failed; undefined while it has not. */
+  /** The failure code, or undefined if the attempt has not failed. */
   failure: FailureCode | undefined;
-  /** Its node stopped before it had answered. */
+  /** True if the node stopped before it responded. */
   wasDisconnected?: true;
 }
 
 export interface HistoryEntry {
   readonly client: string;
-  /** Position in the run: entries are numbered in order of invocation. */
+  /** The position of the operation in invocation order. */
   readonly sequence: number;
-  /** The node that was asked first. */
+  /** The node that received the first attempt. */
   readonly node: NodeId;
-  /** In the order in which they were made. */
+  /** All attempts, oldest first. */
   readonly attempts: readonly RequestAttempt[];
   readonly operation: OperationKind;
   readonly key: Key;
@@ -48,31 +48,31 @@ export interface HistoryEntry {
   readonly r: Level;
   readonly w: Level;
   readonly session: boolean;
-  /** For how long a put was to live; 0 for ever. */
+  /** The TTL of a put, or 0 for no expiry. */
   readonly ttlMs: number;
-  /** The value of a put, as text; unique in the run. */
+  /** The value of a put as text. It is unique within the run. */
   readonly value: string | undefined;
-  /** The causal context that the operation carried, opened. */
+  /** The decoded causal context that the request carried. */
   readonly inputContext: CausalContext | undefined;
-  /** What an operation on a `cas` bucket demanded; there are no contexts then. */
+  /** The conditions of an operation on a `cas` bucket, which has no contexts. */
   readonly casOptions?: CasOptions | undefined;
-  /** What the answer of a `cas` bucket says to be there now. */
+  /** The current version according to the response from a `cas` bucket. */
   readonly version?: Version | undefined;
-  /** Virtual milliseconds of the run. */
+  /** The start time in virtual milliseconds. */
   readonly invokedAt: number;
   completedAt: number | undefined;
   status: OperationStatus;
   code: FailureCode | undefined;
-  /** Values a get returned, newest first; empty for not found. */
+  /** The values that a get returned, newest first. Empty if the key was not found. */
   returned: readonly string[] | undefined;
-  /** The context that the answer carried, opened. */
+  /** The decoded context of the response. */
   context: CausalContext | undefined;
   receipt: CoreReceipt | undefined;
 }
 
 /**
- * How often it may have been carried out: once for each try that has not provably been without
- * effect. Above 1 a write may be stored again at any later time, also when it was acknowledged.
+ * Returns the number of attempts that may have taken effect. If it is above 1, the write may be
+ * stored again at any later time, even after it was acknowledged.
  */
 export function executionsMax({ attempts }: HistoryEntry): number {
   let count = 0;
@@ -83,8 +83,8 @@ export function executionsMax({ attempts }: HistoryEntry): number {
 }
 
 /**
- * A line of the history as the clients keep it. Contexts stay sealed until somebody asks: most runs
- * are never looked at that closely, and to open every context would be a fifth of the work.
+ * The fields of a history entry that are known at invocation. Contexts are decoded lazily: most are
+ * never inspected, and decoding all of them would take a fifth of the run time.
  */
 
 interface Invocation {
@@ -103,7 +103,7 @@ interface Invocation {
   readonly invokedAt: Instant;
 }
 
-/** Nothing in a run comes near. */
+/** The limit on context entries when decoding. No run comes close to it. */
 const ENTRIES_MAX = 4_096;
 
 export class RecordedEntry implements HistoryEntry {
@@ -125,7 +125,7 @@ export class RecordedEntry implements HistoryEntry {
   code: FailureCode | undefined = undefined;
   returned: readonly string[] | undefined = undefined;
   receipt: CoreReceipt | undefined = undefined;
-  /** The context of the answer, as it came. */
+  /** The context of the response, still sealed. */
   sealed: Uint8Array = EMPTY_BYTES;
   readonly #secret: SipKey;
   readonly #sealedInput: Uint8Array;

@@ -34,7 +34,7 @@ class NetworkHarness {
     this.network.send(source, target, writeAck(id));
   }
 
-  /** Everything that is due within so many milliseconds. */
+  /** Runs for `ms` and returns the messages that arrived. */
   run(ms: number): readonly string[] {
     const end = this.scheduler.now + ms;
     for (;;) {
@@ -53,7 +53,7 @@ function idOf(message: Message): number {
   return message.kind === "write-ack" ? message.id : -1;
 }
 
-test("network: a message takes its time and arrives", () => {
+test("network: delivers a message after its delay", () => {
   const harness = new NetworkHarness({ delayMs: 5, delayMsMean: 1 });
   harness.send(N1, N2);
   assert.deepEqual(harness.run(5), []);
@@ -75,7 +75,7 @@ test("network: a partition cuts both directions, a one-way partition only one", 
   assert.equal(harness.network.isConnected(N1, N2), false);
 });
 
-test("network: without a right side a partition cuts off everybody else", () => {
+test("network: a partition without a right side isolates the left side", () => {
   const harness = new NetworkHarness();
   harness.network.partition(["n1"]);
   harness.send(N1, N2);
@@ -84,7 +84,7 @@ test("network: without a right side a partition cuts off everybody else", () => 
   assert.deepEqual(harness.run(100), ["1→2 1"]);
 });
 
-test("network: what is in flight when a partition begins is lost", () => {
+test("network: a partition drops messages in flight", () => {
   const harness = new NetworkHarness({ delayMs: 10 });
   harness.send(N1, N2);
   harness.run(5);
@@ -94,7 +94,7 @@ test("network: what is in flight when a partition begins is lost", () => {
   assert.deepEqual(harness.run(100), []);
 });
 
-test("network: a link carries again when every partition that cut it is healed", () => {
+test("network: a link works again once every partition that cut it is healed", () => {
   const harness = new NetworkHarness();
   const first = harness.network.partition(["n1"], ["n2"]);
   const second = harness.network.partition(["n1"]);
@@ -106,7 +106,7 @@ test("network: a link carries again when every partition that cut it is healed",
   assert.equal(harness.rebalance, 4);
 });
 
-test("network: a held link keeps what comes due, shows it, and lets it go in order", () => {
+test("network: a held link queues messages and releases them in order", () => {
   const harness = new NetworkHarness({ inOrder: true });
   harness.send(N1, N2, 1);
   harness.network.hold("n1", "n2");
@@ -118,7 +118,7 @@ test("network: a held link keeps what comes due, shows it, and lets it go in ord
   assert.throws(() => harness.network.release("n1", "n2"), /not held/);
 });
 
-test("network: a clogged link lets go by itself", () => {
+test("network: a clogged link is released automatically", () => {
   const harness = new NetworkHarness();
   harness.network.clog("n1", "n2", 500);
   harness.send(N1, N2);
@@ -126,7 +126,7 @@ test("network: a clogged link lets go by itself", () => {
   assert.deepEqual(harness.run(1), ["0→1 1"]);
 });
 
-test("network: messages are lost, doubled and come late at the given rates, and each is counted", () => {
+test("network: loses, duplicates and replays messages at the configured rates", () => {
   const harness = new NetworkHarness({
     lossRate: 0.2,
     duplicateRate: 0.3,
@@ -145,7 +145,7 @@ test("network: messages are lost, doubled and come late at the given rates, and 
   assert.equal(late, count("message-late"));
 });
 
-test("network: an ask is never doubled: it alone is not idempotent", () => {
+test("network: never duplicates a forwarded request, which is not idempotent", () => {
   const harness = new NetworkHarness({
     duplicateRate: 1,
     lateRate: 1,
@@ -157,7 +157,7 @@ test("network: an ask is never doubled: it alone is not idempotent", () => {
   assert.equal(harness.run(1_000).length, 1);
 });
 
-test("network: messages overtake each other unless the link keeps its order", () => {
+test("network: reorders messages unless inOrder is set", () => {
   for (const inOrder of [false, true]) {
     const harness = new NetworkHarness({ inOrder, delayMsMean: 10 });
     const sent = Array.from({ length: 50 }, (_, id) => id);

@@ -1,15 +1,13 @@
 /**
- * The simulated network: a link for each direction between two nodes, and everything that goes
- * wrong on one.
+ * The simulated network: one link per direction between each pair of nodes, with its faults.
  *
  *     send ──lost?──▶ delay, spike ──▶ due ──cut?──▶ lost
- *        └─ doubled? a second copy, soon     └─ clogged or held? waits for `release`
- *        └─ late? a further copy, seconds later, also to another life of the receiver
+ *        └─ duplicated? a second copy    └─ clogged or held? waits for `release`
+ *        └─ late? another copy seconds later, possibly to a later boot of the receiver
  *
- * Messages overtake each other unless `inOrder` says that a link keeps its order, as one connection
- * would. A cut is looked at twice, at sending and when due: what is in flight when a network
- * partition begins is lost. Partitions overlap: a link carries again when every partition that cut
- * it is healed.
+ * Messages can be reordered unless `inOrder` is set, which models a single connection. A cut is
+ * checked both on send and on delivery, so a partition also drops messages in flight. Partitions
+ * can overlap: a link works again once every partition that cut it is healed.
  */
 import { assert } from "../../core/base/assert.ts";
 import type { Instant } from "../../core/base/instant.ts";
@@ -20,15 +18,15 @@ import type { FaultKind } from "./faults.ts";
 import type { Scheduler } from "./scheduler.ts";
 
 export interface NetworkOptions {
-  /** Every message takes `delayMs`, and exponentially more with the given mean. */
+  /** The minimum delay. An exponentially distributed delay with mean `delayMsMean` is added. */
   readonly delayMs: number;
   readonly delayMsMean: number;
-  /** Probability of a delay of up to `spikeMsMax` on top. */
+  /** The probability of an extra delay of up to `spikeMsMax`. */
   readonly spikeRate: number;
   readonly spikeMsMax: number;
   readonly lossRate: number;
   readonly duplicateRate: number;
-  /** Probability that a message comes once more after `lateMsMin` to `lateMsMax`. */
+  /** The probability that a message is delivered again after `lateMsMin` to `lateMsMax`. */
   readonly lateRate: number;
   readonly lateMsMin: number;
   readonly lateMsMax: number;
@@ -51,17 +49,19 @@ export const RELIABLE_NETWORK: NetworkOptions = {
 export type Direction = "both" | "one-way";
 
 interface Link {
-  /** Each link draws for itself: traffic on one does not move the fate of another's. */
+  /**
+   * Each link has its own generator, so traffic on one link does not affect the draws of another.
+   */
   readonly random: Random;
-  /** Partitions that cut it, and holds that stop it. */
+  /** The number of partitions that cut the link. `holds` counts the holds that block it. */
   cuts: number;
   holds: number;
-  /** Due while held, in order. */
+  /** Messages that became due while the link was held, in order. */
   readonly waiting: Message[];
   lastDueAt: Instant;
 }
 
-/** A network partition in force. */
+/** An active network partition. */
 export interface Partition {
   readonly isHealed: boolean;
   heal(): void;
@@ -73,7 +73,7 @@ export interface NetworkDeps {
   readonly nodes: readonly NodeId[];
   readonly options: NetworkOptions;
   onFault(kind: FaultKind): void;
-  /** Links were cut or healed. */
+  /** Called when links are cut or healed. */
   onChange(): void;
 }
 
@@ -108,8 +108,8 @@ export class Network {
     } else {
       this.#scheduleDelivery(link, source, target, message);
     }
-    // A connection delivers a frame once, and nobody sends an `ask` again: it alone is not
-    // idempotent.
+    // A forwarded request is the only message that is not idempotent. A real connection delivers it
+    // once and nodes never resend it, so it is not duplicated here.
     if (message.kind === "forward-request") return;
     if (duplicateRate > 0 && random.chance(duplicateRate)) {
       this.#deps.onFault("message-duplicated");
@@ -123,7 +123,9 @@ export class Network {
     }
   }
 
-  /** A message is due: true when it arrives, false when its link is cut or makes it wait. */
+  /**
+   * Called when a message is due. Returns false if the link is cut (drops it) or held (queues it).
+   */
   admits(source: number, target: number, message: Message): boolean {
     const link = this.#link(source, target);
     if (link.cuts > 0) return false;
@@ -132,14 +134,14 @@ export class Network {
     return false;
   }
 
-  /** True when messages pass both ways. */
+  /** Returns true if neither direction between the two node indexes is cut. */
   isConnected(one: number, other: number): boolean {
     return this.#link(one, other).cuts === 0 && this.#link(other, one).cuts === 0;
   }
 
   /**
-   * Nothing passes from `left` to `right` (by default: everybody else), nor back unless it is
-   * one-way.
+   * Cuts the links from `left` to `right` (default: all other nodes), and the reverse links unless
+   * `direction` is `one-way`.
    */
   partition(
     left: readonly string[],
@@ -170,7 +172,7 @@ export class Network {
     return partition;
   }
 
-  /** Ends every partition, and lets go what was held. */
+  /** Heals every partition and releases all held links. */
   heal(): void {
     for (const partition of [...this.#partitions]) partition.heal();
     const { nodes } = this.#deps;
@@ -179,23 +181,25 @@ export class Network {
     }
   }
 
-  /** Messages of this direction wait, also those in flight, until `release`. */
+  /** Holds back messages in this direction, including those in flight, until `release`. */
   hold(from: string, to: string): void {
     this.#linkOf(from, to).holds++;
   }
 
-  /** What waits on a held link, in the order in which it came due. */
+  /** Returns the messages waiting on a held link, in the order in which they became due. */
   held(from: string, to: string): readonly Message[] {
     return this.#linkOf(from, to).waiting;
   }
 
-  /** Takes back one `hold`; after the last, what waited arrives at once and in order. */
+  /**
+   * Undoes one `hold`. After the last one, the waiting messages arrive immediately and in order.
+   */
   release(from: string, to: string): void {
     assert(this.#linkOf(from, to).holds > 0, "the link from {} to {} is not held", from, to);
     this.#releaseLink(from, to, false);
   }
 
-  /** Holds the link for a while. */
+  /** Holds the link for `forMs` virtual milliseconds. */
   clog(from: string, to: string, forMs: number): void {
     const link = this.#linkOf(from, to);
     link.holds++;

@@ -1,5 +1,5 @@
 /**
- * The verbs of one node, as a test's author would say them. Each fault is counted.
+ * Controls one simulated node and injects faults into it. Each fault is counted.
  *
  *     sim.node("n2").crash()
  *     sim.node("n2").restart("lost")
@@ -49,7 +49,7 @@ export class NodeHandle {
     return this.#deps.host.isUp;
   }
 
-  /** Nothing of it runs, and nothing is about to: it can be restarted. */
+  /** True if the node is neither running nor starting, so it can be restarted. */
   get isDown(): boolean {
     return this.#deps.host.isDown;
   }
@@ -58,12 +58,15 @@ export class NodeHandle {
     return this.#deps.host.hasAcceptorState;
   }
 
-  /** As an operator asks it about votes that it has lost; of one that is down nothing is known. */
+  /**
+   * Runs an operator's recovery command for lost acceptor state. Returns undefined if the node is
+   * down.
+   */
   casRecovery(command: CasRecoveryCommand): CasRecoveryReport | undefined {
     return this.#deps.host.casRecovery(command);
   }
 
-  /** The latest wall time that it was told in this life. */
+  /** The latest wall time that the node has seen since it booted. */
   get wallMs(): number {
     return this.#deps.host.wallMs;
   }
@@ -76,29 +79,32 @@ export class NodeHandle {
     return [...this.#deps.host.storage.rows()];
   }
 
-  /** Keys of which it keeps something for other nodes; of one that is down nothing is known. */
+  /** The keys for which the node stores hints. Empty if the node is down. */
   get hints(): readonly Key[] {
     return this.#rowsFromPartition(HINT_PARTITIONS).map(({ key }) => key);
   }
 
-  /** What it holds of registers, as far as that can be read. */
+  /** The readable acceptor rows of the node's registers. */
   get acceptorRows(): readonly RowEntry[] {
     return this.#rowsFromPartition(ACCEPTOR_PARTITION_BASE);
   }
 
   /**
-   * Kill -9, or the end of its machine: of what is not durable yet, any prefix survives. Silent:
-   * the peers are not told either. One that is starting can be hit as well.
+   * Kills the process or, with `crashScope: "machine"`, cuts its power. Any prefix of the writes
+   * that are not durable may survive. With `silent`, peers are not notified. A node can also crash
+   * while it is starting.
    */
   crash({ silent = false, crashScope = "process" }: CrashOptions = {}): void {
-    assert(!this.isDown, "{} is down: it cannot crash", this.id);
+    assert(!this.isDown, "cannot crash {}: it is down", this.id);
     this.#deps.recorder.fault(silent ? "crash-silent" : "crash", this.id);
     if (crashScope === "machine") this.#deps.recorder.fault("power-loss", this.id);
     this.#deps.host.crash(crashScope);
     this.onDown({ silent });
   }
 
-  /** A stop in order; one that cannot be proven clean is restarted as `kept`. */
+  /**
+   * Stops the node gracefully. The next restart is `unclean` if the stop cannot be proven clean.
+   */
   stop(): void {
     this.#assertUp("stop");
     this.#deps.recorder.fault("stop", this.id);
@@ -106,13 +112,13 @@ export class NodeHandle {
     this.onDown({ silent: false });
   }
 
-  /** By default with everything that survived the stop. */
+  /** Starts a node that is down. By default it keeps all data that survived the stop. */
   restart(boot: BootMode = "default"): void {
-    assert(this.isDown, "{} is up and cannot be restarted", this.id);
+    assert(this.isDown, "cannot restart {}: it is not down", this.id);
     this.#deps.host.boot(boot);
   }
 
-  /** SIGSTOP: nothing is lost, everything waits. */
+  /** Pauses the process like SIGSTOP. Inputs are queued, not lost. */
   pause(): void {
     this.#assertUp("pause");
     this.#deps.recorder.fault("pause", this.id);
@@ -123,13 +129,13 @@ export class NodeHandle {
     this.#deps.host.resume();
   }
 
-  /** Every input takes `factor` times as long, and the next ones wait; 1 ends it. */
+  /** Makes each input take `factor` times as long, queueing later ones. Pass 1 for normal speed. */
   slow(factor: number): void {
     if (factor > 1) this.#deps.recorder.fault("slow", this.id);
     this.#deps.host.slow(factor);
   }
 
-  /** Every sync takes at least so long, until `quickDisk`. */
+  /** Makes every sync take at least `syncMs`, until `resetDiskSpeed`. */
   slowDisk(syncMs: number): void {
     this.#deps.recorder.fault("disk-slow", this.id);
     this.#faults.slow(syncMs);
@@ -139,7 +145,7 @@ export class NodeHandle {
     this.#faults.resetSpeed();
   }
 
-  /** From now on what needs room is answered "full" and not stored, until `freeDisk`. */
+  /** Makes the disk reject writes that need space, until `freeDisk`. */
   fillDisk(): void {
     this.#deps.recorder.fault("disk-full", this.id);
     this.#faults.fill();
@@ -150,8 +156,8 @@ export class NodeHandle {
   }
 
   /**
-   * The row of this key cannot be read any more, or some place of a disk that is real enough. False
-   * when no row was hit for certain.
+   * Makes the row of this key unreadable or, on log storage, corrupts a random sector. Returns true
+   * only if the row is known to be damaged.
    */
   damage(key: Key): boolean {
     const damaged = this.#faults.damage(this.#storagePartitionOf(key), key);
@@ -163,23 +169,26 @@ export class NodeHandle {
     return this.#deps.host.storage.visible(this.#storagePartitionOf(key), key) === DAMAGED;
   }
 
-  /** Only for a disk that is real enough; the disk itself says when it did harm. */
+  /**
+   * Injects disk corruption. It requires log storage, and the fault is counted when it takes
+   * effect.
+   */
   injectCorruption(corruption: Corruption): boolean {
     return this.#faults.injectCorruption(corruption);
   }
 
-  /** A copy of the disk as it is, for a restart as `restored` or `copied`. */
+  /** Saves a copy of the disk for a later `restored` or `copied` restart. */
   backUp(): void {
     this.#faults.backUp();
   }
 
-  /** Somebody sets this machine's wall clock. */
+  /** Moves the node's wall clock by `ms`, which may be negative. */
   jumpClock(ms: number): void {
     this.#deps.recorder.fault("clock-jump", this.id);
     this.#deps.host.wall.jump(ms);
   }
 
-  /** The host is down already: tell those who depend on it. */
+  /** Notifies connections and clients that the host has gone down. */
   onDown({ silent }: { readonly silent: boolean }): void {
     this.#deps.connections.onStopped(this.#deps.host.index, { silent });
     this.#deps.clients.onStopped(this.#deps.host);
@@ -195,7 +204,10 @@ export class NodeHandle {
     return rows;
   }
 
-  /** A key is used in one way: its row is that of a record, or that of a register. */
+  /**
+   * Returns the storage partition of the key, which holds either a record or a register, never
+   * both.
+   */
   #storagePartitionOf(key: Key): number {
     const partition = this.#deps.partitionOf(key);
     const acceptorRows = ACCEPTOR_PARTITION_BASE + partition;
@@ -209,6 +221,6 @@ export class NodeHandle {
   }
 
   #assertUp(action: string): void {
-    assert(this.isUp, "{} is down: it cannot {}", this.id, action);
+    assert(this.isUp, "{} is down and cannot {}", this.id, action);
   }
 }

@@ -1,9 +1,8 @@
 /**
- * What happens in a run, for whoever wants to watch: checkers, the trace, a dashboard.
+ * Hooks for watching a run, as used by checkers and the transcript.
  *
- * Every hook is optional. An observer is called after the thing has happened and never acts on the
- * cluster: with or without it a seed gives the same trace. What it is handed belongs to the run and
- * is never altered.
+ * Every hook is optional and is called after the event. An observer must not act on the cluster or
+ * modify its arguments, so that a seed gives the same trace with or without it.
  */
 import type { Instant } from "../../core/base/instant.ts";
 import type { NodeIdentity } from "../../core/cluster/identity/identity.ts";
@@ -18,30 +17,32 @@ import type { FaultKind } from "./faults.ts";
 import type { HistoryEntry } from "./history.ts";
 
 export interface Observer {
-  /** A client's operation has begun and is in the history. */
+  /** A client operation has started and is in the history. */
   onInvoke?(entry: HistoryEntry, at: Instant): void;
-  /** It has ended, maybe after several tries, and its entry has been filled in. */
+  /** An operation has ended, possibly after retries, and its entry is filled in. */
   onReply?(entry: HistoryEntry, outcome: CallOutcome, at: Instant): void;
   onEvent?(node: NodeId, event: CoreEvent, at: Instant): void;
   /**
-   * A node handed rows to its disk: they are visible to it now, and durable at `onDurable`. Rows
-   * that a full disk refused are no such rows: each of them is a fault `write-rejected`.
+   * A node has written rows. They are visible now and durable at `onDurable`. Rows that a full disk
+   * rejects are reported as `write-rejected` faults instead.
    */
   onPersist?(node: NodeId, writes: readonly RowWrite[], token: number, at: Instant): void;
   onDurable?(node: NodeId, token: number, at: Instant): void;
-  /** A node changed what it keeps of a key for others; the row is gone when it is undefined. */
+  /** A node has changed its hint for a key. An undefined row means that the hint was removed. */
   onHint?(node: NodeId, write: RowWrite, at: Instant): void;
-  /** A node has read a row from its disk. Of a storage that cannot be wrong, nobody is told. */
+  /** A node has read a row from its disk. Not called for model storage. */
   onRead?(node: NodeId, key: Key, row: RowRead, at: Instant): void;
-  /** A node has made durable who it is in this life; of a model nobody is told. */
+  /** A booting node has made its identity durable. Not called for model storage. */
   onBoot?(node: NodeId, identity: NodeIdentity, at: Instant): void;
-  /** The disk failed a node, or what it found there: the process ends, and says why. */
+  /** A node is stopping because of a disk error or invalid data on its disk. */
   onFailed?(node: NodeId, problem: string, at: Instant): void;
   onSend?(from: NodeId, to: NodeId, message: Message, at: Instant): void;
   onReceive?(from: NodeId, to: NodeId, message: Message, at: Instant): void;
-  /** A node died; uncompleted writes have been cut back already. */
+  /** A node has crashed. Its lost uncompleted writes have already been rolled back. */
   onCrash?(node: NodeId, at: Instant): void;
   onRestart?(node: NodeId, kind: RestartKind, at: Instant): void;
-  /** `key` is named by the faults of one row, `node` by those of one node. */
+  /**
+   * A fault was injected. `node` is set for faults of one node, and `key` for faults of one row.
+   */
   onFault?(kind: FaultKind, node: NodeId | undefined, key: Key | undefined, at: Instant): void;
 }

@@ -1,8 +1,8 @@
 /**
- * What a run leaves behind: its history, its counts, its trace, and whoever watches.
+ * Records the history, counters and trace of a run, and notifies its observers.
  *
- * Nothing here acts on the cluster. The hooks of observers are sorted into one list a hook, so that
- * a hook that nobody has costs an empty loop.
+ * The recorder never acts on the cluster. It keeps one list per hook, so an unused hook costs only
+ * an empty loop.
  */
 import type { Instant } from "../../core/base/instant.ts";
 import type { NodeIdentity } from "../../core/cluster/identity/identity.ts";
@@ -43,12 +43,12 @@ type Hooks = { readonly [Hook in keyof Observer]-?: NonNullable<Observer[Hook]>[
 export class Recorder {
   readonly trace: Trace = new Trace();
   readonly history: HistoryEntry[] = [];
-  /** Of `cas` buckets: they have no contexts and no siblings, and a judge of their own. */
+  /** Operations on `cas` buckets, which have no contexts or siblings and use their own checker. */
   readonly registerHistory: HistoryEntry[] = [];
-  /** By kind, or by kind and detail where there is one that matters. */
+  /** Event counts by kind, or by kind and detail where the detail matters. */
   readonly eventDetails: Map<EventName, number> = new Map();
   readonly faults: Map<FaultKind, number> = new Map();
-  /** Of every kind together. */
+  /** The total number of faults of all kinds. */
   faultsInjected = 0;
   readonly #clock: { readonly now: Instant };
   readonly #hooks: Hooks = {
@@ -102,7 +102,7 @@ export class Recorder {
     for (const hook of this.#hooks.onReply) hook(entry, outcome, this.#clock.now);
   }
 
-  /** Something worth counting that no node noted: it stands among the facts. */
+  /** Counts an occurrence that is not emitted by a node along with the node events. */
   count(name: EventName): void {
     this.eventDetails.set(name, (this.eventDetails.get(name) ?? 0) + 1);
   }
@@ -160,7 +160,9 @@ export class Recorder {
   }
 }
 
-/** The kind of a fact and which of its branches it was, as `epoch-allocated/boot-floor`. */
+/**
+ * Returns the event's kind and, where relevant, its detail, such as `epoch-allocated/boot-floor`.
+ */
 function detailOf(event: CoreEvent): CoreEventName {
   switch (event.kind) {
     case "epoch-allocated":
@@ -178,7 +180,9 @@ function detailOf(event: CoreEvent): CoreEventName {
 
 const joinedNames: Map<string, Map<string, string>> = new Map();
 
-/** Made once: a new string for every fact would be the dearest part of counting it. */
+/**
+ * Caches the joined names, because building a string would dominate the cost of counting an event.
+ */
 function joined<Kind extends string, Detail extends string>(
   kind: Kind,
   detail: Detail,

@@ -1,10 +1,10 @@
 /**
- * What a host does whose rows were put back, before there is a node: it asks the others, again and
- * again, until it knows whether they count (`core/identity/settling.ts`).
+ * Simulates the restore check that a host runs on a restored disk before it starts its node. The
+ * host polls its peers until `RestoreCheck` decides whether the data is safe to use.
  *
- *     opened ──▶ asks ──answers──▶ keep       durable that they are settled, then the node begins
- *                 ▲                give up    as a disk that is lost
- *                 └── wait         operator   after a while somebody comes
+ *     opened ──▶ poll ──responses──▶ keep       mark the data as verified, then start the node
+ *                 ▲                  give-up    discard the data, as if the disk were lost
+ *                 └── wait           operator   keep polling, then escalate to the operator
  */
 import { type GcEpochReport, RestoreCheck } from "../../core/cluster/identity/restore-check.ts";
 import { GcEpochs } from "../../core/replication/tombstone-gc/gc-epochs.ts";
@@ -13,27 +13,27 @@ import type { EventName } from "./recorder.ts";
 
 export interface SimulatedRestoreCheckDeps {
   readonly storage: SimulatedStorage;
-  /** How many further members there are. */
+  /** The number of other members. */
   readonly peerCount: number;
   later(delayMs: number, action: () => void): void;
   count(name: EventName): void;
-  /** Leads to `hear`. */
+  /** Polls the peers, which leads to a call of `onResponses`. */
   poll(): void;
   startNode(opened: OpenedStorage): void;
   discardData(): void;
-  /** Nobody who could say more is going to. */
+  /** Called when the peers cannot decide the check and an operator has to intervene. */
   escalate(): void;
 }
 
 const POLL_INTERVAL_MS = 200;
-/** So often is it asked in vain before somebody comes. */
+/** The number of consecutive inconclusive polls before the operator intervenes. */
 const FAILED_POLLS_MAX = 25;
 
 export class SimulatedRestoreCheck {
   readonly #deps: SimulatedRestoreCheckDeps;
   #opened: OpenedStorage | undefined = undefined;
   #failedPolls = 0;
-  /** Of the asking: what belongs to an earlier one is void. */
+  /** Identifies the current check, so that callbacks from an earlier one are ignored. */
   #round = 0;
 
   constructor(deps: SimulatedRestoreCheckDeps) {
@@ -44,7 +44,7 @@ export class SimulatedRestoreCheck {
     return this.#opened !== undefined;
   }
 
-  /** What it says itself to others who ask. */
+  /** This host's own response to polls from its peers. */
   get response(): GcEpochReport | undefined {
     return this.isWaiting ? { gcEpoch: this.#ownGcEpoch, isVerified: false } : undefined;
   }
@@ -56,13 +56,13 @@ export class SimulatedRestoreCheck {
     this.#deps.poll();
   }
 
-  /** The process ends. */
+  /** Abandons the check, for example because the process ends. */
   cancel(): void {
     this.#opened = undefined;
     this.#round++;
   }
 
-  /** What the others have answered, those that have. */
+  /** Handles the responses that arrived for one poll. */
   onResponses(responses: readonly GcEpochReport[]): void {
     const opened = this.#opened!;
     const deps = this.#deps;
@@ -85,7 +85,7 @@ export class SimulatedRestoreCheck {
       if (round !== this.#round) return;
       if (!isDurable) return this.#schedulePoll();
       this.cancel();
-      // Whoever watches knows already what the restart has found.
+      // Observers have already been notified of the restart.
       this.#deps.startNode({ ...opened, restart: undefined });
     });
   }

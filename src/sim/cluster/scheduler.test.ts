@@ -14,7 +14,7 @@ function drain(scheduler: Scheduler): ScheduledEvent[] {
   }
 }
 
-test("scheduler: events come in the order of their instants, and equal ones as they were scheduled", () => {
+test("scheduler: orders events by instant, then by scheduling order", () => {
   const scheduler = new Scheduler();
   const random = new Random(1);
   for (let i = 0; i < 2_000; i++) scheduler.deliver(random.integer(50), i, 0, GOODBYE);
@@ -29,7 +29,7 @@ test("scheduler: events come in the order of their instants, and equal ones as t
   }
 });
 
-test("scheduler: time stands at the event that runs, and goes to the limit when there is none before it", () => {
+test("scheduler: advances to the next event, or to the limit if there is none", () => {
   const scheduler = new Scheduler();
   scheduler.deliver(10, 0, 0, GOODBYE);
   assert.equal(scheduler.next(5), undefined);
@@ -49,11 +49,11 @@ test("scheduler: instants lie on a grid on which sums are exact", () => {
   assert.equal(origin + at - origin, at);
 });
 
-test("scheduler: nothing is scheduled into the past", () => {
-  assert.throws(() => new Scheduler().deliver(-1, 0, 0, GOODBYE), /ago/);
+test("scheduler: rejects an event in the past", () => {
+  assert.throws(() => new Scheduler().deliver(-1, 0, 0, GOODBYE), /in the past/);
 });
 
-test("scheduler: what is scheduled while events run takes its place among those that wait", () => {
+test("scheduler: orders events scheduled during a run among the pending ones", () => {
   const scheduler = new Scheduler();
   const seen: string[] = [];
   scheduler.schedule(1, () => {

@@ -1,13 +1,12 @@
 /**
- * Virtual time: what happens next, and when it is now.
+ * The event queue and virtual clock of the simulator.
  *
- * Events run in the order (instant, sequence), so that two events of one instant run in the order
- * in which they were scheduled, in every JavaScript engine. Instants lie on a grid of 1/1024
- * millisecond: such numbers add and subtract exactly, and a node that asks to be woken at a
- * deadline is woken at it, not a rounding error before.
+ * Events run in (instant, sequence) order, so events at the same instant run in scheduling order on
+ * every JavaScript engine. Instants lie on a grid of 1/1024 ms. Such numbers add and subtract
+ * exactly, so a node is woken at its deadline and not a rounding error before it.
  *
- * Hot events carry numbers and a message instead of a closure. What happens seldom (a fault, a
- * client's next step) brings a closure as its `action`.
+ * Frequent events carry numbers and a message instead of a closure. Rare ones, such as a fault or a
+ * client's next step, carry a closure in `action`.
  */
 import { assert } from "../../core/base/assert.ts";
 import type { Instant } from "../../core/base/instant.ts";
@@ -25,17 +24,17 @@ export type EventKind =
   | typeof WORK
   | typeof ACTION;
 
-/** Every event has every field: one hidden class, whatever happens. */
+/** All events have all fields, so that they share one hidden class. */
 export interface ScheduledEvent {
-  /** When, in steps of the grid: a small integer, which costs no memory of its own. */
+  /** The time in grid steps. A small integer needs no heap allocation. */
   readonly step: number;
   readonly sequence: number;
   readonly kind: EventKind;
-  /** Index of the node it happens to; -1 for none. */
+  /** The index of the target node, or -1. */
   readonly target: number;
-  /** Index of the node that sent the message. */
+  /** The index of the node that sent the message. */
   readonly source: number;
-  /** A disk token, or the life of a node that the event belongs to. */
+  /** The token of a disk completion. */
   readonly token: number;
   readonly bootId: number;
   readonly message: Message | undefined;
@@ -44,7 +43,7 @@ export interface ScheduledEvent {
 
 const STEPS_PER_MS = 1024;
 
-/** The first instant of the grid that is not before this one. */
+/** Rounds `ms` up to the grid. */
 export function onGrid(ms: number): number {
   return Math.ceil(ms * STEPS_PER_MS) / STEPS_PER_MS;
 }
@@ -60,7 +59,7 @@ export class Scheduler {
     return this.#step / STEPS_PER_MS;
   }
 
-  /** Events handed out so far. */
+  /** The number of events returned so far. */
   get executed(): number {
     return this.#executed;
   }
@@ -77,7 +76,7 @@ export class Scheduler {
     this.#push(delayMs, COMPLETE, target, -1, token, bootId, undefined, undefined);
   }
 
-  /** Time for a node to look at its deadlines, or to take the next input off its queue. */
+  /** Schedules a deadline check on a node. `work` schedules its next queued input. */
   wake(delayMs: number, target: number, bootId: number): void {
     this.#push(delayMs, WAKE, target, -1, 0, bootId, undefined, undefined);
   }
@@ -91,8 +90,8 @@ export class Scheduler {
   }
 
   /**
-   * The next event up to and including `limit` (the next instant of the grid, if it is none), and
-   * time with it; without such an event, time goes to the limit.
+   * Returns the next event at or before `limit` (rounded up to the grid) and advances the clock to
+   * it. If there is none, advances the clock to the limit.
    */
   next(limit: Instant): ScheduledEvent | undefined {
     const event = this.#heap[0];
@@ -117,14 +116,14 @@ export class Scheduler {
     message: Message | undefined,
     action: (() => void) | undefined,
   ): void {
-    assert(delayMs >= 0, "an event cannot be scheduled {} ms ago", -delayMs);
+    assert(delayMs >= 0, "cannot schedule an event {} ms in the past", -delayMs);
     const step = this.#step + Math.ceil(delayMs * STEPS_PER_MS);
     const sequence = this.#sequence++;
     const event = { step, sequence, kind, target, source, token, bootId, message, action };
     this.#siftUp(event, this.#size++);
   }
 
-  // A heap of four children a knot: half as deep as a binary one, and the comparison stands inline.
+  // The heap is 4-ary, which makes it half as deep as a binary heap. The comparison is inlined.
 
   #siftUp(event: ScheduledEvent, from: number): void {
     const heap = this.#heap;
@@ -132,7 +131,7 @@ export class Scheduler {
     while (index > 0) {
       const parent = (index - 1) >> 2;
       const above = heap[parent]!;
-      // A new event has the highest sequence of all: among equals it stays below.
+      // A new event has the highest sequence, so it stays below events with the same step.
       if (above.step <= event.step) break;
       heap[index] = above;
       index = parent;

@@ -1,7 +1,6 @@
 /**
- * What a simulation is made of. Everything has a default; the defaults are a quiet cluster without
- * faults, as a test of one situation wants it. `swarm.ts` draws the settings of a run that wants
- * trouble.
+ * The settings of a simulation. The defaults describe a cluster without faults, which suits a test
+ * of one scenario. `runner/swarm.ts` draws settings with faults for random runs.
  */
 import { assert } from "../../core/base/assert.ts";
 import {
@@ -29,7 +28,7 @@ import type { StorageKind } from "../storage/simulated-storage.ts";
 import { type SimulatedConnectionOptions, DEFAULT_CONNECTIONS } from "./connections.ts";
 import { type NetworkOptions, RELIABLE_NETWORK } from "./network.ts";
 
-/** Each node draws its offset and its drift from these, in both directions. */
+/** The limits, in both directions, from which each node draws its clock offset and drift. */
 export interface ClockSkewOptions {
   readonly offsetMsMax: number;
   readonly driftPpmMax: number;
@@ -37,11 +36,11 @@ export interface ClockSkewOptions {
 
 export interface SimulationSettings {
   readonly seed: number;
-  /** How many; they are called n1, n2, n3 … */
+  /** The number of nodes. They are named n1, n2, n3 and so on. */
   readonly nodes: number;
-  /** Of those, how many are members at first: the others are there to join. */
+  /** The number of initial members. The remaining nodes can join later. */
   readonly members: number;
-  /** Owners of each partition. */
+  /** The number of replicas per partition. */
   readonly replicas: number;
   readonly partitions: number;
   readonly placement: StrategyName;
@@ -51,17 +50,17 @@ export interface SimulationSettings {
   readonly rebalance: LayoutConfig;
   readonly network: NetworkOptions;
   readonly connections: SimulatedConnectionOptions;
-  /** What the nodes keep their data in: a model, or the log engine over simulated disks. */
+  /** The storage of the nodes: an in-memory model, or the log engine on simulated disks. */
   readonly storage: StorageKind;
   readonly disk: DiskOptions;
-  /** How a log uses its disk. */
+  /** The segment, reserve and buffer sizes of the log engine. */
   readonly log: LogSizes;
   readonly wall: ClockSkewOptions;
-  /** Epochs leased at a time; few make the lease a bottleneck. */
+  /** The number of epochs leased at a time. A small number makes the lease a bottleneck. */
   readonly leaseBlock: number;
-  /** Messages pass through the wire codec. */
+  /** Whether messages pass through the wire codec. */
   readonly wire: boolean;
-  /** What an exception inside a node does: stop the test, or be kept in `bugs`. */
+  /** Whether an exception in a node is rethrown or recorded in `Simulation.exceptions`. */
   readonly onBug: "throw" | "keep";
 }
 
@@ -91,7 +90,7 @@ export interface SimulationOptions extends Partial<
   readonly wall?: Partial<ClockSkewOptions>;
 }
 
-/** So small that a run of seconds meets every border there is. */
+/** Small enough that a run of a few seconds crosses every size boundary. */
 const TINY_LOG: LogSizes = {
   segmentBytes: 4096,
   reserveBytes: 8192,
@@ -130,7 +129,7 @@ export function nodeNames(count: number): readonly NodeId[] {
   return Array.from({ length: count }, (_, index) => nodeId(`n${index + 1}`));
 }
 
-/** The layout of these members, as the first or as what follows `previous`. */
+/** Plans a layout for these members, either the first one or the successor of `previous`. */
 export function clusterLayout(
   settings: SimulationSettings,
   names: readonly NodeId[],

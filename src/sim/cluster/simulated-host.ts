@@ -1,16 +1,16 @@
 /**
- * The process around one node: it boots it, feeds it one input at a time, and carries out its
- * effects.
+ * The simulated process around one node. It boots the node, feeds it one input at a time and
+ * executes its effects.
  *
- *     down ──boot──▶ running ──pause──▶ paused: inputs queue, disk and clocks go on (SIGSTOP)
- *              │       │  ◀─resume── all that queued runs at once
- *              │       ├──slow──▶ every input takes its time, later ones queue behind it
- *              │       └──crash, stop──▶ down: the node and its queue are forgotten
- *              └──▶ put back: there is no node yet, the others are asked what its rows are worth
+ *     down ──boot──▶ running ──pause──▶ paused: inputs queue, disk and clocks continue (SIGSTOP)
+ *              │       │  ◀─resume── all queued inputs run at once
+ *              │       ├──slow──▶ each input takes time, and later ones queue behind it
+ *              │       └──crash, stop──▶ down: the node and its queue are discarded
+ *              └──▶ restore check: no node runs until peers have verified the restored data
  *
- * A node is told the instants of its own process, which begin somewhere else at every boot: to
- * compare two nodes' instants is a bug that shows here. Whatever a node throws is a bug too (law
- * 9): it is reported and the host goes down.
+ * Each boot has a different monotonic clock origin, which exposes code that compares the instants
+ * of two nodes. Any exception from a node is a bug: it is reported and the host goes down (fail
+ * stop).
  */
 import type { Instant } from "../../core/base/instant.ts";
 import type { Random } from "../../core/base/random.ts";
@@ -62,8 +62,6 @@ import {
 import type { WallClock } from "./wall-clock.ts";
 import { frameOf, messageOf, roundTripOutcome, roundTrip } from "./wire.ts";
 
-/** What a simulated host is made of, and where the effects of its node go. */
-
 interface SimulatedHostDeps {
   readonly index: number;
   readonly nodes: readonly NodeId[];
@@ -78,38 +76,38 @@ interface SimulatedHostDeps {
   readonly secret: SipKey;
   readonly storage: StorageKind;
   readonly disk: DiskOptions;
-  /** Of a storage that is a log. */
+  /** Used only by log storage. */
   readonly log: LogSizes;
   readonly leaseBlock: number;
   readonly wall: WallClock;
-  /** Messages and outcomes pass as bytes, which are overwritten once they were read. */
+  /** Passes messages and outcomes as bytes, and overwrites each frame after it is read. */
   readonly wire: boolean;
   readonly delegate: SimulatedHostDelegate;
 }
 
-/** Where the effects of this node go. */
+/** Receives the node's effects and the host's lifecycle events. */
 interface SimulatedHostDelegate {
   send(target: number, message: Message): void;
   reply(request: number, outcome: Outcome): void;
-  /** It has booted, and its peers may meet it. */
+  /** The node has booted and can accept connections. */
   onUp(): void;
-  /** It goes by another layout from now on. */
+  /** The node has adopted a new layout. */
   onLayout(layout: Layout): void;
-  /** It asks the other members for their eras, and hears within a moment who has answered. */
+  /** Polls the other members for their GC epochs. The responses arrive shortly afterwards. */
   pollGcEpochs(): void;
-  /** It waits for somebody to say what its rows are worth, and nobody else can. */
+  /** The restore check is inconclusive and needs an operator. */
   onOperatorNeeded(): void;
-  /** This peer's boot is older than one of this generation, which was met before. */
+  /** The current boot of `peer` was rejected because the newer `generation` is already known. */
   onRejected(peer: NodeId, generation: number): void;
-  /** Its disk failed it: it is down. */
+  /** The host is down because of a disk failure. */
   onFailed(): void;
-  /** The node threw: it is wrong, and now it is down. */
+  /** The host is down because its node threw an exception. */
   onBug(input: string, error: unknown): void;
 }
 
-/** What one input costs a node that runs at full speed; slower ones take a multiple. */
+/** The base cost of one input, which is multiplied by the slowdown factor of a slow node. */
 const INPUT_MS = 0.05;
-/** What a used frame is filled with. */
+/** The byte that overwrites a frame after use. */
 const POISON_BYTE = 0xdb;
 const GRID_STEP_MS = 1 / 1024;
 const ORIGIN_MS_MAX = 1_000_000;
@@ -118,7 +116,7 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
   readonly id: NodeId;
   readonly storage: SimulatedStorage;
   readonly wall: WallClock;
-  /** While it is not known what its rows are worth, there is no node. */
+  /** The node does not start while this check is pending. */
   readonly restoreCheck: SimulatedRestoreCheck;
   readonly #deps: SimulatedHostDeps;
   readonly #scheduler: Scheduler;
@@ -126,9 +124,9 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
   readonly #delegate: SimulatedHostDelegate;
   readonly #indexes: ReadonlyMap<NodeId, number>;
   #node: Node | undefined = undefined;
-  /** The youngest boot of each peer that this life has met. */
+  /** The newest generation of each peer seen during this boot. */
   readonly #generations: Map<NodeId, number> = new Map();
-  /** Grows with every end: events of an earlier life are void. */
+  /** Incremented when the process ends, so that events from an earlier boot are ignored. */
   #bootId = 0;
   #originMs = 0;
   #wallMs = 0;
@@ -138,9 +136,9 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
   #slowdown = 1;
   #busyUntil: Instant = 0;
   #isWorkDue = false;
-  /** What a stop in order has left, for the next life if that one finds it clean. */
+  /** The Merkle tree snapshot from a clean stop, which is used if the next boot is clean. */
   #trees: Uint8Array | undefined = undefined;
-  /** The disk had no room for a row in this life. */
+  /** True if a full disk has rejected a row during this boot. */
   #hadRejectedWrite = false;
 
   constructor(deps: SimulatedHostDeps) {
@@ -169,17 +167,17 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
     return this.#node !== undefined;
   }
 
-  /** Nothing of it runs, and nothing is about to. */
+  /** True if the node is neither running nor starting. */
   get isDown(): boolean {
     return this.#node === undefined && !this.restoreCheck.isWaiting && !this.storage.isStarting;
   }
 
-  /** Numbers the lives of the process. */
+  /** Identifies the current boot of the process. */
   get bootId(): number {
     return this.#bootId;
   }
 
-  /** What it says of itself to one that is not settled. */
+  /** This host's response to the restore check of a peer. */
   get gcEpochAnswer(): GcEpochReport | undefined {
     if (this.#isPaused) return undefined;
     if (this.#node !== undefined) {
@@ -192,12 +190,12 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
     return this.#isPaused;
   }
 
-  /** The latest that its node was told in this life. */
+  /** The latest wall time that the node has seen since it booted. */
   get wallMs(): number {
     return this.#wallMs;
   }
 
-  /** It has all the votes that it ever gave, on registers and on layouts. */
+  /** True if the node has all of its acceptor state, for both registers and layouts. */
   get hasAcceptorState(): boolean {
     const node = this.#node;
     return node?.registers.isIntact === true && node.layoutReport().hasVote;
@@ -207,7 +205,7 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
     return this.#node?.registers.executeRecoveryCommand(command);
   }
 
-  /** The one that its node goes by. */
+  /** The node's current layout, or the initial one if it is down. */
   get layout(): Layout {
     return this.#node?.layout ?? this.#deps.layout;
   }
@@ -216,7 +214,7 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
     return this.#node?.layoutReport();
   }
 
-  /** Plans what follows the layout that its node goes by, and proposes that to the voters. */
+  /** Plans a successor to the node's current layout and proposes it to the voters. */
   change(
     plan: (layout: Layout) => Layout | undefined,
     done: (agreement: LayoutAgreement) => void,
@@ -250,7 +248,7 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
     this.storage.open(boot);
   }
 
-  /** The process dies between two inputs, or with its machine. */
+  /** Kills the process between two inputs, optionally with a power loss. */
   crash(crashScope: CrashScope = "process"): void {
     this.storage.crash(crashScope);
     this.#resetProcessState();
@@ -258,13 +256,13 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
   }
 
   /**
-   * The process ends in order: what was written is durable. That does not make it a clean stop when
-   * only the node's memory knows of a dot whose row the disk refused, and other owners may hold it:
-   * the next life must not go on from the row.
+   * Stops the process gracefully, making all writes durable. The stop is not clean if the disk
+   * rejected a row: other replicas may hold a dot that this node has only in memory, so the next
+   * boot must not continue from the stored row.
    */
   stop(): void {
     this.#drainStorageInputs();
-    // Its disk may have failed it meanwhile.
+    // A queued disk failure may have stopped the node.
     if (!this.isUp) return;
     const isClean = !this.#hadRejectedWrite;
     this.#trees = isClean ? this.#node!.snapshotTrees() : undefined;
@@ -283,7 +281,7 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
     this.#scheduleWork();
   }
 
-  /** Every input takes `factor` times as long; 1 is full speed again. */
+  /** Makes each input take `factor` times as long. Pass 1 for normal speed. */
   slow(factor: number): void {
     this.#slowdown = factor;
     this.#scheduleWork();
@@ -300,7 +298,7 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
     this.#input(WAKE, -1, 0, undefined, undefined);
   }
 
-  /** A message of a peer, a hello or a goodbye has arrived at the machine. */
+  /** Handles a peer message, hello or goodbye that has arrived at the host. */
   receive(source: number, message: Message): void {
     this.#input(DELIVER, source, 0, message, undefined);
   }
@@ -309,7 +307,7 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
     this.#input(REQUEST, -1, 0, undefined, request);
   }
 
-  // Effects: the five doors out of the node.
+  // The next five methods implement `Effects`.
 
   send(to: NodeId, message: Message): void {
     const sent = this.#deps.wire ? roundTrip(message) : message;
@@ -320,7 +318,7 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
   persist(writes: readonly RowWrite[], token: number): void {
     const isStored = this.storage.write(writes, token);
     const first = writes[0]!;
-    // Behind them lie the few rows of a node itself, and its votes.
+    // The partitions from here on hold the node's own metadata and its acceptor state.
     if (first.partition >= GC_EPOCH_PARTITION) return;
     if (first.partition >= HINT_PARTITIONS) {
       return isStored ? this.#recorder.hint(this.id, first) : undefined;
@@ -335,7 +333,7 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
     this.#delegate.reply(request, delivered);
   }
 
-  /** Nobody moves here: the network knows everybody by id. */
+  /** Does nothing, because simulated nodes never move and the network routes by node id. */
   contact(): void {}
 
   emit(event: CoreEvent): void {
@@ -360,7 +358,7 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
     this.restoreCheck.start(opened);
   }
 
-  /** The rows are moved out of the way: the process goes on as one whose disk is gone. */
+  /** Discards restored data and restarts the process as if its rows were lost. */
   #discardData(): void {
     this.storage.crash("process");
     this.#resetProcessState();
@@ -409,10 +407,7 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
     this.#delegate.onFailed();
   }
 
-  /**
-   * Runs the input now, or queues it: behind a pause, or behind what a slow node is still busy
-   * with.
-   */
+  /** Runs the input now, or queues it if the node is paused, slow or has earlier inputs waiting. */
   #input(
     kind: InputKind,
     source: number,
@@ -429,7 +424,7 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
     this.#scheduleWork();
   }
 
-  /** The same for what the storage does, also while there is no node yet or any more. */
+  /** Like `#input`, for storage callbacks. These also run while there is no node. */
   #storageInput(store: () => void): void {
     if (!this.#isPaused && this.#slowdown === 1 && this.#inbox.length === 0) {
       return this.#runStore(store);
@@ -439,7 +434,7 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
     this.#scheduleWork();
   }
 
-  /** What the disk has answered and nobody has looked at, before the process ends in order. */
+  /** Runs the queued storage callbacks before a graceful stop. */
   #drainStorageInputs(): void {
     const inbox = this.#inbox;
     this.#inbox = [];
@@ -453,7 +448,7 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
     this.#scheduler.work(waitMs, this.index, this.#bootId);
   }
 
-  /** Takes the queue up again: all of it at full speed, one input at a time on a slow node. */
+  /** Processes the queue: all of it at normal speed, or one input at a time on a slow node. */
   #work(): void {
     this.#isWorkDue = false;
     while (!this.#isPaused && this.#inbox.length > 0) {
@@ -494,7 +489,7 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
       store();
       this.storage.endInput();
     } catch (error) {
-      this.#onBug("answer of its disk", error);
+      this.#onBug("storage callback", error);
     }
   }
 
@@ -513,8 +508,8 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
         ? forwardRequest(this.#stamped(received.request))
         : received;
     node.receive(now, from, stamped);
-    // Bytes in a message are views of its frame: whoever kept one instead of a copy finds it
-    // changed.
+    // Bytes in a message are views of its frame. Overwriting it exposes code that fails to copy
+    // them.
     frame?.fill(POISON_BYTE);
   }
 
@@ -533,7 +528,7 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
     const deadline = node.nextDeadline;
     if (deadline === undefined) return;
     const { now } = this.#scheduler;
-    // A deadline that has passed is looked at again, but time goes on meanwhile.
+    // An overdue deadline fires one grid step later, so that time always advances.
     const at = Math.max(onGrid(deadline - this.#originMs), now + GRID_STEP_MS);
     if (at >= this.#wakeAt) return;
     this.#wakeAt = at;
@@ -569,12 +564,12 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
   }
 }
 
-/** What a simulated process is given, in turn: events of the run, and what its own disk says. */
+/** A client request. This and the next two input kinds extend the scheduler's event kinds. */
 
 const REQUEST = 5;
-/** The other end of a write: the disk had no room. */
+/** The completion of a write that a full disk rejected. */
 const DISK_FULL = 6;
-/** The storage does something within the process. */
+/** A storage callback. */
 const STORE = 7;
 
 type InputKind = ScheduledEvent["kind"] | typeof REQUEST | typeof DISK_FULL | typeof STORE;
@@ -595,18 +590,18 @@ function describeInput(
 ): string {
   if (message !== undefined) return `message ${message.kind}`;
   if (request !== undefined) return `request ${request.operation} ${request.key}`;
-  if (kind === DISK_FULL) return "disk refusal";
+  if (kind === DISK_FULL) return "disk rejection";
   return kind === COMPLETE ? "disk completion" : "deadline";
 }
 
-/** The storage of a simulated host, of either kind, tied to the scheduler. */
-
-/** An append only changes memory: of the time that a sync takes, it takes so much. */
+/** The mean latency of an append, which only changes memory, as a fraction of the sync latency. */
 const APPEND_RATIO = 0.1;
-/** Events of a disk are its own matter, whoever lives. */
+/** Marks disk events, which are delivered regardless of the current boot. */
 const ANY_BOOT = -1;
 
-/** `life`: that of the process, which grows with every end. */
+/**
+ * Creates the host's storage and connects it to the scheduler. `bootId` returns the current boot.
+ */
 function hostStorage(
   deps: SimulatedHostDeps,
   process: LogProcess,

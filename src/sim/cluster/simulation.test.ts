@@ -5,14 +5,14 @@ import { keyIn } from "./clients.ts";
 import type { SimulationOptions } from "./settings.ts";
 import { Simulation } from "./simulation.ts";
 
-/** A cluster whose nodes have met. */
+/** Creates a cluster whose nodes are connected. */
 function cluster(options: Partial<SimulationOptions> = {}): Simulation {
   const sim = new Simulation({ seed: 7, nodes: 3, ...options });
   sim.runFor(100);
   return sim;
 }
 
-test("simulation: what is put is read, everywhere, and the replicas agree", () => {
+test("simulation: a put is readable through every node and the replicas converge", () => {
   const sim = cluster({ nodes: 5 });
   const put = sim.client("c1").put("cart", "book");
   assert.equal(put.entry.status, "open");
@@ -27,7 +27,7 @@ test("simulation: what is put is read, everywhere, and the replicas agree", () =
   assert.ok(sim.converged);
 });
 
-test("simulation: the same seed and verbs give the same run, another seed another", () => {
+test("simulation: the same seed gives the same trace, and another seed a different one", () => {
   const hashes = [7, 7, 8].map((seed) => {
     const sim = cluster({ seed, network: { lossRate: 0.1, duplicateRate: 0.1 } });
     for (let i = 0; i < 50; i++) {
@@ -43,7 +43,7 @@ test("simulation: the same seed and verbs give the same run, another seed anothe
   assert.notEqual(hashes[0], hashes[2]);
 });
 
-test("simulation: messages that pass as bytes make the same run", () => {
+test("simulation: the wire codec does not change the run", () => {
   const [objects, bytes] = [false, true].map((wire) => {
     const sim = cluster({ wire });
     for (let i = 0; i < 50; i++) sim.client("c1").put(`k${i % 5}`, `v${i}`);
@@ -55,7 +55,7 @@ test("simulation: messages that pass as bytes make the same run", () => {
   assert.deepEqual(objects, bytes);
 });
 
-test("simulation: an observer sees the run and does not change it", () => {
+test("simulation: an observer sees the run without changing it", () => {
   const [watched, alone] = [true, false].map((isWatched) => {
     const sim = cluster();
     const seen: string[] = [];
@@ -93,11 +93,11 @@ test("simulation: an observer sees the run and does not change it", () => {
     "restart unclean",
     "fault crash",
   ]) {
-    assert.ok(watched!.seen.has(item), `nobody saw ${item}`);
+    assert.ok(watched!.seen.has(item), `the observer missed ${item}`);
   }
 });
 
-test("simulation: a paused node answers when it is resumed, and time has passed for it", () => {
+test("simulation: a paused node responds after it resumes", () => {
   const sim = cluster();
   sim.node("n1").pause();
   const put = sim.client("c1").put("k", "v", { node: "n1", timeoutMs: 500 });
@@ -110,7 +110,7 @@ test("simulation: a paused node answers when it is resumed, and time has passed 
   assert.equal(slow.entry.status, "ok");
 });
 
-test("simulation: a client gives up on a node that stays silent, and a late reply changes nothing", () => {
+test("simulation: a client times out on an unresponsive node and ignores the late reply", () => {
   const sim = cluster();
   sim.node("n1").pause();
   const put = sim.client("c1").put("k", "v", { node: "n1", timeoutMs: 100 });
@@ -125,7 +125,7 @@ test("simulation: a client gives up on a node that stays silent, and a late repl
   assert.equal(sim.pendingOperations.length, 0);
 });
 
-test("simulation: a slow node takes its inputs one after the other", () => {
+test("simulation: a slow node processes its inputs one at a time", () => {
   const ended = [1, 100].map((factor) => {
     const sim = cluster();
     sim.node("n1").slow(factor);
@@ -140,7 +140,7 @@ test("simulation: a slow node takes its inputs one after the other", () => {
   assert.ok(ended[1]! > 40, `slow ${ended[1]} ms`);
 });
 
-test("simulation: what becomes of operations when their node dies or is dead", () => {
+test("simulation: a crash makes a pending put unknown and fails other operations", () => {
   const sim = cluster();
   const put = sim.client("c1").put("k", "v", { node: "n1" });
   const get = sim.client("c1").get("k", { node: "n1" });
@@ -155,7 +155,7 @@ test("simulation: what becomes of operations when their node dies or is dead", (
   );
 });
 
-test("simulation: what each restart finds", () => {
+test("simulation: the restart kind determines which rows survive", () => {
   for (const [kind, left] of [
     ["unclean", 1],
     ["lost", 0],
@@ -176,7 +176,7 @@ test("simulation: what each restart finds", () => {
   assert.throws(() => sim.node("n2").restart("clean"), /did not stop in order/);
 });
 
-test("simulation: an owner whose disk is full reads on and holds no write, until there is room", () => {
+test("simulation: a replica with a full disk serves reads but stores no writes until freed", () => {
   const sim = cluster();
   const [n1] = sim.nodes as [NodeId];
   const key = keyIn("overwrite", "k");
@@ -192,21 +192,25 @@ test("simulation: an owner whose disk is full reads on and holds no write, until
   sim.runFor(100);
   assert.equal(put.outcome?.kind, "stored");
   assert.equal(put.entry.receipt?.needed, 2);
-  assert.equal(sim.row(n1, key), before, "neither of them");
+  assert.equal(sim.row(n1, key), before, "neither put is stored on n1");
   assert.ok(sim.faultCount("write-rejected") >= 2);
   const own = client.get("k", { r: "one" });
   const get = client.get("k");
   sim.runFor(100);
   assert.deepEqual(own.entry.returned, ["before"]);
-  assert.deepEqual(get.entry.returned?.toSorted(), ["after", "of all"], "what n1 never saw stays");
-  assert.ok(!sim.converged, "the repair was refused as well");
+  assert.deepEqual(
+    get.entry.returned?.toSorted(),
+    ["after", "of all"],
+    "the value that n1 never stored remains a sibling",
+  );
+  assert.ok(!sim.converged, "the read repair was also rejected");
   sim.node("n1").freeDisk();
   client.get("k", { r: "all" });
   sim.runFor(100);
   assert.ok(sim.converged);
 });
 
-test("simulation: a stop in order is not clean when the disk refused a row", () => {
+test("simulation: a graceful stop is unclean if the disk rejected a row", () => {
   const sim = cluster();
   sim.node("n1").fillDisk();
   sim.client("c1").put("k", "v", { node: "n1" });
@@ -217,10 +221,10 @@ test("simulation: a stop in order is not clean when the disk refused a row", () 
   assert.equal(sim.faultCount("restart-unclean"), 1);
   sim.node("n1").stop();
   sim.node("n1").restart();
-  assert.equal(sim.faultCount("restart-clean"), 1, "what another life was refused is over");
+  assert.equal(sim.faultCount("restart-clean"), 1, "a rejection in an earlier boot does not count");
 });
 
-test("simulation: a write that is visible and not durable may be gone after a crash", () => {
+test("simulation: a write is visible before it is durable", () => {
   const sim = cluster({ disk: { syncMs: 1_000 } });
   const key = keyIn("overwrite", "k");
   sim.client("c1").put("k", "v", { node: "n1" });
@@ -229,7 +233,7 @@ test("simulation: a write that is visible and not durable may be gone after a cr
   assert.equal(sim.durableRow(sim.nodes[0]!, key), undefined);
 });
 
-test("simulation: a node that throws is reported with what it was given, and is down", () => {
+test("simulation: a node that throws goes down and is reported with its input", () => {
   const breakAll = (sim: Simulation): void =>
     sim.observe({
       onEvent: (node, event) => {
@@ -250,7 +254,7 @@ test("simulation: a node that throws is reported with what it was given, and is 
   assert.throws(() => strict.client("c1").put("k", "v", { node: "n2" }), /broken/);
 });
 
-test("simulation: runUntil stops when its condition holds, and says when it does not", () => {
+test("simulation: runUntil returns true when its condition holds and false on timeout", () => {
   const sim = cluster();
   const put = sim.client("c1").put("k", "v");
   assert.equal(
@@ -266,12 +270,12 @@ test("simulation: runUntil stops when its condition holds, and says when it does
   assert.equal(sim.now, end);
 });
 
-test("simulation: settings that cannot be are refused by name", () => {
+test("simulation: rejects an invalid node count or node name", () => {
   assert.throws(() => new Simulation({ seed: 1, nodes: 0 }), /1 to 100 nodes/);
   assert.throws(() => new Simulation({ seed: 1 }).node("n99"), /no node n99/);
 });
 
-test("simulation: a client that may asks again, of a node that is up, and it is one operation", () => {
+test("simulation: a retry goes to a node that is up and belongs to the same operation", () => {
   const sim = cluster();
   sim.node("n1").pause();
   const baseline = { node: "n1", timeoutMs: 100, retries: 2 };
@@ -292,7 +296,7 @@ test("simulation: a client that may asks again, of a node that is up, and it is 
   );
 });
 
-test("simulation: what may have been done is in doubt, whatever came after it", () => {
+test("simulation: an unknown outcome stays unknown after a failed retry", () => {
   const sim = cluster();
   const put = sim.client("c1").put("k", "v", { node: "n1", retries: 1 });
   for (const node of sim.nodes) sim.node(node).crash();
@@ -305,7 +309,7 @@ test("simulation: what may have been done is in doubt, whatever came after it", 
   assert.equal(put.entry.code, "OUTCOME_UNKNOWN");
 });
 
-test("simulation: a client that is closed asks nothing again", () => {
+test("simulation: a closed client does not retry", () => {
   const sim = cluster();
   sim.node("n1").pause();
   const client = sim.client("c1");
@@ -317,7 +321,7 @@ test("simulation: a client that is closed asks nothing again", () => {
   assert.equal(get.entry.attempts.length, 1);
 });
 
-test("simulation: a node on a log is up when it is durable who it is, and keeps what it promised", () => {
+test("simulation: a node on log storage starts asynchronously and keeps acknowledged writes", () => {
   for (const crashScope of ["process", "machine"] as const) {
     const sim = new Simulation({ seed: 7, nodes: 3, storage: "log" });
     assert.equal(sim.isUp("n1" as NodeId), false);
@@ -337,7 +341,7 @@ test("simulation: a node on a log is up when it is durable who it is, and keeps 
   }
 });
 
-test("simulation: a restart waits for a stop on a log, which leaves a clean identity", () => {
+test("simulation: a restart on log storage waits for the clean stop to finish", () => {
   const sim = cluster({ storage: "log" });
   sim.client("c1").put("cart", "book");
   sim.node("n1").stop();
@@ -349,7 +353,7 @@ test("simulation: a restart waits for a stop on a log, which leaves a clean iden
   assert.equal(sim.eventDetails.get("boot/clean"), 1);
 });
 
-test("simulation: a copied directory is another actor, and peers that know more are believed", () => {
+test("simulation: detects a copied directory and a superseded generation", () => {
   const sim = cluster({ storage: "log" });
   sim.node("n1").backUp();
   sim.node("n1").crash();
@@ -365,7 +369,7 @@ test("simulation: a copied directory is another actor, and peers that know more 
   assert.equal(sim.eventDetails.get("boot/superseded"), 1);
 });
 
-test("simulation: a node whose sync fails goes down, and its keeper starts it again", () => {
+test("simulation: a node stops after a failed sync and the supervisor restarts it", () => {
   const sim = cluster({ storage: "log" });
   sim.node("n1").injectCorruption("sync-failed");
   sim.client("c1").put("cart", "book", { node: "n1" });

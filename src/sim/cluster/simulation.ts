@@ -1,17 +1,10 @@
 /**
- * A whole cluster in one thread: virtual time, a network, disks, clients, and the verbs that make
- * their lives hard.
+ * The deterministic cluster simulator. It connects nodes, a network, disks and clients to one
+ * virtual clock.
  *
- *     const sim = new Simulation({ seed: 7, nodes: 3 });
- *     const put = sim.client("c1").put("cart", "book");      a handle, not a promise
- *     sim.network.partition(["n1"], ["n2", "n3"]);
- *     sim.runFor(2_000);                                     virtual milliseconds
- *     sim.network.heal();
- *     sim.runUntil(() => sim.converged, { within: 60_000 });
- *
- * Nothing is random but by the seed, nothing happens but by an event, and events run in one order:
- * the same seed and the same verbs give the same run. Parts that draw have generators of their own,
- * so that one that draws more often leaves the others as they were.
+ * All randomness comes from the seed and all work happens in totally ordered events, so the same
+ * seed and the same calls produce the same run. Each component has its own random generator, so
+ * extra draws in one do not affect the others.
  */
 import { assert, AssertionFailure } from "../../core/base/assert.ts";
 import { bytesEqual } from "../../core/base/bytes.ts";
@@ -64,16 +57,16 @@ import {
 import { SimulatedHost } from "./simulated-host.ts";
 import { WallClock } from "./wall-clock.ts";
 
-/** A node threw. It is down from then on. */
+/** An exception thrown by a node, which is down afterwards. */
 export interface NodeException {
   readonly node: NodeId;
-  /** What it was given when it threw. */
+  /** The input that the node was processing. */
   readonly input: string;
   readonly at: Instant;
   readonly error: Error;
 }
 
-/** How often `runUntil` looks at its condition, in virtual milliseconds. */
+/** How often `runUntil` checks its condition, in virtual milliseconds. */
 const POLL_INTERVAL_MS = 1;
 
 export class Simulation implements RunView {
@@ -126,7 +119,7 @@ export class Simulation implements RunView {
     this.#connections.refresh();
   }
 
-  // The verbs.
+  // Creates a client. `defaults` apply to all of its operations.
 
   client(name: string, defaults: OperationOptions = {}): Client {
     return new Client(this.#clients, name, defaults);
@@ -143,8 +136,7 @@ export class Simulation implements RunView {
   }
 
   /**
-   * True as soon as the condition holds; false when it does not within so many virtual
-   * milliseconds.
+   * Runs until the condition holds and returns true, or returns false after `within` virtual ms.
    */
   runUntil(condition: () => boolean, { within }: { readonly within: number }): boolean {
     const end = this.now + within;
@@ -155,13 +147,13 @@ export class Simulation implements RunView {
     return true;
   }
 
-  /** Calls back after so many virtual milliseconds, between two events. */
+  /** Runs `action` between two events after `ms` virtual milliseconds. */
   after(ms: number, action: () => void): void {
     this.#scheduler.schedule(ms, action);
   }
 
   /**
-   * From now on network and disks are at their best. What is cut, clogged, paused or down stays so.
+   * Turns off random network and disk faults. Partitions, clogs, pauses and crashes stay in effect.
    */
   disableFaults(): void {
     this.network.options = RELIABLE_NETWORK;
@@ -172,19 +164,19 @@ export class Simulation implements RunView {
     this.#recorder.observe(observer);
   }
 
-  /** A fault that is made of several verbs, counted by its name. */
+  /** Counts a fault that the caller composes from other calls. */
   countFault(kind: FaultKind): void {
     this.#recorder.fault(kind);
   }
 
-  /** Something worth counting that no node noted. */
+  /** Counts an occurrence that is not emitted by a node. */
   countEvent(name: EventName): void {
     this.#recorder.count(name);
   }
 
   /**
-   * The cluster shall have these members: asked of one of them, who proposes it to the voters. The
-   * answer says what was agreed on; rows move afterwards.
+   * Makes node `at` propose a layout with these members. `done` receives the result of the vote,
+   * and the data moves afterwards.
    */
   changeMembers(
     members: readonly string[],
@@ -195,12 +187,12 @@ export class Simulation implements RunView {
     this.#host(at as NodeId).change(planMembers(this.settings, names), done);
   }
 
-  /** The change under way shall go back to where it came from. */
+  /** Makes node `at` propose to revert the layout change in progress. */
   revertChange(at: string, done: (agreement: LayoutAgreement) => void): void {
     this.#host(at as NodeId).change(planRevert, done);
   }
 
-  /** The change under way shall stay as it is, or go on. */
+  /** Makes node `at` propose to pause or resume the layout change in progress. */
   pauseChange(
     isPaused: boolean,
     at: string,
@@ -209,14 +201,12 @@ export class Simulation implements RunView {
     this.#host(at as NodeId).change(planPause(isPaused), done);
   }
 
-  // The view.
-
-  /** The latest that anybody goes by. */
+  /** The latest layout that any node has adopted. */
   get layout(): Layout {
     return this.#layouts.latest;
   }
 
-  /** The nodes that belong to the cluster now. */
+  /** The nodes that are currently members of the cluster. */
   get members(): readonly NodeId[] {
     return this.nodes.filter((node) => this.layout.node(node) !== undefined);
   }
@@ -225,12 +215,12 @@ export class Simulation implements RunView {
     return this.#layouts.holders(key);
   }
 
-  /** Why a change of the layout does not go on, by what the nodes say. */
+  /** Describes, per node, the conditions that a layout change is waiting for. */
   get layoutBlockers(): string {
     return describeWaits(this.#hosts);
   }
 
-  /** No change is under way, every member knows that, and nobody keeps what is not its own. */
+  /** True if no change is in progress and every member has the latest layout and no stale rows. */
   get isRebalanced(): boolean {
     const { epoch, change } = this.layout;
     if (change !== undefined) return false;
@@ -268,7 +258,7 @@ export class Simulation implements RunView {
     return this.#recorder.trace.hash;
   }
 
-  /** Facts by kind and detail, as `epoch-taken/boot-floor`. */
+  /** Event counts by kind and detail, such as `epoch-allocated/boot-floor`. */
   get eventDetails(): ReadonlyMap<EventName, number> {
     return this.#recorder.eventDetails;
   }
@@ -277,7 +267,7 @@ export class Simulation implements RunView {
     return this.#recorder.faults;
   }
 
-  /** Operations that a node still owes a reply for. */
+  /** The operations that a node has not replied to yet. */
   get pendingOperations(): readonly ClientOperation[] {
     return this.#clients.pending;
   }
@@ -290,7 +280,7 @@ export class Simulation implements RunView {
     return this.#host(node).isUp;
   }
 
-  /** It has rows that were put back, and has not found out yet what they are worth. */
+  /** Returns true if the node has a restored disk and its restore check is still pending. */
   isCheckingRestore(node: NodeId): boolean {
     return this.#host(node).restoreCheck.isWaiting;
   }
@@ -333,7 +323,7 @@ export class Simulation implements RunView {
     return this.node(node).wallMs;
   }
 
-  /** Rows that nobody needs any more. */
+  /** The rows that garbage collection has yet to remove. */
   get tombstones(): readonly NodeKey[] {
     const wallMs = Math.min(...this.nodes.map((node) => this.wallMs(node)));
     return tombstonesOf(
@@ -342,7 +332,7 @@ export class Simulation implements RunView {
     );
   }
 
-  /** All that nodes keep for others. */
+  /** All hints that members currently store. */
   get hints(): readonly NodeKey[] {
     return this.members.flatMap((node) => this.node(node).hints.map((key) => ({ node, key })));
   }
@@ -363,7 +353,7 @@ export class Simulation implements RunView {
     return total;
   }
 
-  /** Of every kind together. */
+  /** The total number of faults of all kinds. */
   get faultsInjected(): number {
     return this.#recorder.faultsInjected;
   }
@@ -372,7 +362,7 @@ export class Simulation implements RunView {
     return this.faults.get(kind) ?? 0;
   }
 
-  /** Every owner of every key holds the same record, byte for byte. */
+  /** True if all replicas of every key hold the same record, byte for byte. */
   get converged(): boolean {
     return this.keys.every((key) => this.isConverged(key));
   }
@@ -505,7 +495,7 @@ function sameRecord(left: RowRead, right: RowRead): boolean {
 
 const EMPTY_RECORD_BYTES = encodeRecord(EMPTY_RECORD);
 
-/** A row that has seen nothing says the same as no row. */
+/** A missing row is equivalent to a row with an empty record. */
 function recordBytesOrEmpty(row: Uint8Array | undefined): Uint8Array {
   return row === undefined ? EMPTY_RECORD_BYTES : recordBytesOf(row);
 }
@@ -515,11 +505,11 @@ function randomSecret(random: Random): SipKey {
 }
 
 /**
- * Rows that are to go in the end: in which nothing is alive for anybody, and what is left of
- * registers without a value.
+ * Identifies a row on a node. `tombstonesOf` returns one for each row that GC must remove: records
+ * without a live value, and registers whose highest accepted ballot has no value.
  *
- *     n1: x under 4    n2: a tombstone under 3    a value: n2 is behind, and may stay so
- *     n1: x under 4    n2: a tombstone under 6    deleted: both rows are to go
+ *     n1: x at ballot 4    n2: tombstone at ballot 3    live: n2 is behind and may stay so
+ *     n1: x at ballot 4    n2: tombstone at ballot 6    deleted: both rows must be removed
  */
 
 interface NodeKey {
@@ -551,13 +541,13 @@ function deletedRegisters(nodes: readonly NodeHandle[]): readonly NodeKey[] {
 }
 
 /**
- * The layouts that the nodes of a run have gone by. Two of one epoch that differ would be the end
- * of everything, so that is looked at here and not left to a checker.
+ * The layouts that nodes have adopted. Two different layouts with the same epoch would invalidate
+ * every other check, so this class asserts against that instead of leaving it to a checker.
  */
 
 class LayoutHistory {
   readonly first: Layout;
-  /** By epoch. */
+  /** Keyed by epoch. */
   readonly #fingerprints: Map<number, string> = new Map();
   #latest: Layout;
 
@@ -567,7 +557,7 @@ class LayoutHistory {
     this.add(first);
   }
 
-  /** The latest that anybody goes by. */
+  /** The latest layout that any node has adopted. */
   get latest(): Layout {
     return this.#latest;
   }
@@ -575,7 +565,7 @@ class LayoutHistory {
   add(layout: Layout): void {
     const fingerprint = layout.fingerprint();
     const known = this.#fingerprints.get(layout.epoch) ?? fingerprint;
-    assert(known === fingerprint, "two layouts of epoch {}", layout.epoch);
+    assert(known === fingerprint, "two different layouts have epoch {}", layout.epoch);
     this.#fingerprints.set(layout.epoch, fingerprint);
     if (layout.epoch > this.#latest.epoch) this.#latest = layout;
   }
@@ -587,7 +577,7 @@ class LayoutHistory {
 
 type LayoutPlan = (layout: Layout) => Layout | undefined;
 
-/** The cluster shall have these members; not while it is on its way to others. */
+/** Plans a change to these members, unless another change is in progress. */
 function planMembers(settings: SimulationSettings, members: readonly NodeId[]): LayoutPlan {
   return (layout) => {
     if (layout.change !== undefined) return undefined;
@@ -595,12 +585,12 @@ function planMembers(settings: SimulationSettings, members: readonly NodeId[]): 
   };
 }
 
-/** The change under way shall go back to where it came from. */
+/** Plans to revert the change in progress, if there is one. */
 function planRevert(layout: Layout): Layout | undefined {
   return layout.change === undefined ? undefined : revertChange(layout);
 }
 
-/** The change under way shall stay as it is, or go on. */
+/** Plans to pause or resume the change in progress, if there is one. */
 function planPause(isPaused: boolean): LayoutPlan {
   return (layout) => {
     const { change } = layout;
@@ -609,7 +599,7 @@ function planPause(isPaused: boolean): LayoutPlan {
   };
 }
 
-/** Why a change does not go on, by what the nodes say. */
+/** Describes, per node, the conditions that a layout change is waiting for. */
 function describeWaits(
   hosts: readonly { readonly id: NodeId; readonly layoutReport: ChangeReport | undefined }[],
 ): string {

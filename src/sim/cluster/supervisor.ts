@@ -1,6 +1,6 @@
 /**
- * Whoever looks after the machines: starts again what has ended by itself, and carries questions
- * between nodes that are not connected yet.
+ * Simulates the process supervisor and the operator. It restarts processes that exit on their own,
+ * and carries restore check polls between nodes that are not connected yet.
  */
 import type { GcEpochReport } from "../../core/cluster/identity/restore-check.ts";
 import type { Network } from "./network.ts";
@@ -13,14 +13,14 @@ export interface SupervisorDeps {
   readonly network: Network;
   readonly hosts: () => readonly SimulatedHost[];
   readonly node: (host: SimulatedHost) => NodeHandle;
-  /** Until a process notices that it is refused. */
+  /** The delay until a process notices that it was rejected. */
   readonly disconnectMs: number;
   readonly onSuperseded: () => void;
 }
 
-/** From a question to its answer, half of it for each way. */
+/** The one-way latency of a poll. */
 const POLL_LATENCY_MS = 2;
-/** A process that its disk failed is started again after this, in virtual milliseconds. */
+/** The delay before restarting a process after a disk failure, in virtual milliseconds. */
 const RESTART_DELAY_MS = 300;
 
 export class Supervisor {
@@ -30,7 +30,7 @@ export class Supervisor {
     this.#deps = deps;
   }
 
-  /** A process has ended by itself. */
+  /** Handles a process that has exited on its own. */
   onFailed(host: SimulatedHost): void {
     const node = this.#deps.node(host);
     node.onDown({ silent: false });
@@ -39,7 +39,7 @@ export class Supervisor {
     });
   }
 
-  /** Over connections of their own: who cannot be reached, or is asleep, says nothing. */
+  /** Polls peers outside the normal connections. Unreachable and paused peers do not respond. */
   pollGcEpochs(requester: SimulatedHost): void {
     const { scheduler, network, hosts } = this.#deps;
     const { bootId } = requester;
@@ -62,7 +62,7 @@ export class Supervisor {
     });
   }
 
-  /** Somebody looks at who has which rows, and lets this node begin without any. */
+  /** Acts as the operator by restarting the node with an empty disk and a new identity. */
   onOperatorNeeded(host: SimulatedHost): void {
     const node = this.#deps.node(host);
     node.crash();
@@ -70,13 +70,13 @@ export class Supervisor {
   }
 
   /**
-   * A peer refuses a boot for an older one than it knows: a transport says so, and the process
-   * ends, to begin again as somebody else.
+   * Handles a boot that a peer rejected because it knows a newer generation. The process exits and
+   * restarts with a new identity.
    */
   onRejected(host: SimulatedHost, generation: number): void {
     const { storage } = host;
     const rejected = storage.generation;
-    // It was a late hello of an earlier process, whose connection this one does not have.
+    // The rejection was for a late hello from an earlier process, not for the current one.
     if (generation < rejected) return;
     this.#deps.scheduler.schedule(this.#deps.disconnectMs, () => {
       const node = this.#deps.node(host);

@@ -24,7 +24,7 @@ function bytes(...values: number[]): Uint8Array {
   return Uint8Array.from(values);
 }
 
-test("trace: every field of an event counts, and so does the order", () => {
+test("trace: the hash depends on every event field and on the order", () => {
   const hashes = [
     (trace: Trace) => trace.event(1, DELIVER, 0, 1),
     (trace: Trace) => trace.event(2, DELIVER, 0, 1),
@@ -46,7 +46,7 @@ test("trace: every field of an event counts, and so does the order", () => {
   assert.notEqual(forth.hash, back.hash);
 });
 
-test("trace: messages that say different things have different digests", () => {
+test("trace: different messages have different digests", () => {
   const put = clientRequest({ operation: "put", key: KEY, value: bytes(1) });
   const messages: Message[] = [
     hello(1, 1, 0),

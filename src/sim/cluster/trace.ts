@@ -1,10 +1,10 @@
 /**
- * A running 64-bit hash over everything that happens: two runs with the same hash are the same run.
+ * A running 64-bit hash of every event in a run, used to check determinism.
  *
- * The same seed and options must give the same trace, twice in one process and in every JavaScript
- * engine (law 8). Each event adds its instant, its kind, who it was between, and a digest of what
- * the message said. Two lanes of 32 bits mix every word with different constants, in integer
- * arithmetic only.
+ * The same seed and options must give the same hash, both within one process and on every
+ * JavaScript engine. Each event contributes its instant, kind, source and target, and a digest of
+ * its message. Two 32-bit lanes mix each word with different constants, using only integer
+ * arithmetic.
  */
 import { hash32, hash32OfString } from "../../core/base/hash.ts";
 import type { Message } from "../../core/node/messages.ts";
@@ -37,7 +37,7 @@ export class Trace {
     this.#word(value | 0);
   }
 
-  /** 16 hexadecimal digits. */
+  /** The hash as 16 hexadecimal digits. */
   get hash(): string {
     return hex(this.#high) + hex(this.#low);
   }
@@ -50,7 +50,7 @@ export class Trace {
   }
 }
 
-/** 32 bits that change when anything in the message does. */
+/** Returns a 32-bit digest of the main fields of a message. */
 export function messageDigest(message: Message): number {
   switch (message.kind) {
     case "hello":

@@ -32,7 +32,7 @@ function values(sim: Simulation, options: OperationOptions): readonly string[] |
   return get.entry.returned;
 }
 
-test("an update replaces all that its read returned", () => {
+test("update: replaces all values that its read returned", () => {
   const sim = cluster();
   const options = { mode: "siblings", node: "n1", w: "all" } as const;
   for (const value of ["one", "two"]) sim.client("c2").put(KEY, value, options);
@@ -41,7 +41,7 @@ test("an update replaces all that its read returned", () => {
   assert.deepEqual(values(sim, options), ["three"]);
 });
 
-test("an update to no value deletes what there is, and writes nothing where nothing is", () => {
+test("update: an undefined value deletes an existing key and skips a missing one", () => {
   const sim = cluster();
   const options = { node: "n1", w: "all" } as const;
   assert.equal(update(sim, options, () => undefined)?.entry.operation, "get");
@@ -50,7 +50,7 @@ test("an update to no value deletes what there is, and writes nothing where noth
   assert.deepEqual(values(sim, options), []);
 });
 
-test("an update that others overtook starts over with what they put, as often as it may", () => {
+test("update: starts over after concurrent writes, up to the retry limit", () => {
   for (const retries of [0, 1]) {
     const sim = cluster();
     const options = { mode: "siblings", node: "n1", w: "all", retries } as const;

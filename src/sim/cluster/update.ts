@@ -1,8 +1,9 @@
 /**
- * The library's `update` in virtual time: read, change, write with the context of the read.
+ * The client library's `update` in virtual time: read, modify, and write with the context of the
+ * read.
  *
- * What is written and when it starts over, the library's own rules decide. Every read and every
- * write is an operation of its own in the history, which may be tried several times.
+ * The library's own rules decide which write to send and when to start over. Each read and write is
+ * a separate operation in the history and may be retried.
  */
 import type { Instant } from "../../core/base/instant.ts";
 import { UpdateRetries, writeKindFor } from "../../core/retry/update-retries.ts";
@@ -14,10 +15,10 @@ export interface UpdateDeps {
   readonly client: Client;
   readonly key: string;
   readonly options: OperationOptions;
-  /** The value that a round writes; undefined to leave none. */
+  /** Returns the value to write in this round, or undefined to delete the key. */
   readonly change: (round: number) => string | undefined;
   readonly clock: UpdateClock;
-  /** Called once, with the last operation. */
+  /** Called once with the last operation. */
   readonly onDone: (last: ClientOperation) => void;
 }
 
@@ -65,7 +66,7 @@ export class Update {
     this.start();
   }
 
-  /** A closed client asks nothing new, and an update has the time that it was given. */
+  /** True if the client is closed or the update's deadline has passed. */
   get #isExpired(): boolean {
     return this.#deps.client.isClosed || this.#deadlineAt <= this.#deps.clock.now;
   }

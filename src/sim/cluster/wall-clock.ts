@@ -1,17 +1,17 @@
 /**
- * The wall clock of one simulated machine: off, drifting, and sometimes set to another time.
+ * The wall clock of one simulated machine, with offset, drift and jumps.
  *
- * Nodes read it only to stamp requests. However wrong it is, no acknowledged write may be lost:
- * order comes from dots.
+ * Nodes use it only for timestamps. Ordering comes from dots, so no clock error may cause the loss
+ * of an acknowledged write.
  */
 import type { Instant } from "../../core/base/instant.ts";
 
-/** The wall time at which every run begins: a round number, the same in all runs. */
+/** The wall time at which every run starts. */
 export const EPOCH_WALL_MS = 1_700_000_000_000;
 
 export interface WallClockOptions {
   readonly offsetMs: number;
-  /** Millionths by which it runs fast (or slow, when negative). */
+  /** The drift in parts per million. A negative value makes the clock run slow. */
   readonly driftPpm: number;
 }
 
@@ -26,13 +26,13 @@ export class WallClock {
     this.#driftPpm = options.driftPpm;
   }
 
-  /** Whole milliseconds, as a host would read them. */
+  /** Returns the wall time in whole milliseconds. */
   read(now: Instant): number {
     const drifted = now + (now * this.#driftPpm) / 1_000_000;
     return EPOCH_WALL_MS + Math.floor(drifted) + this.#offsetMs;
   }
 
-  /** Somebody sets the clock, forwards or backwards. */
+  /** Moves the clock forward or backward. */
   jump(ms: number): void {
     this.#offsetMs += ms;
   }

@@ -1,8 +1,8 @@
 /**
- * Messages as they would cross a socket: encoded, copied, decoded.
+ * Encodes, copies and decodes messages as if they crossed a socket.
  *
- * Most runs pass messages as objects, for speed. Runs that take this way show that the codec keeps
- * everything a node relies on, and that nobody keeps a view of bytes that belong to somebody else.
+ * Most runs pass messages as objects for speed. Runs that use the codec verify that it preserves
+ * every field that nodes rely on, and that no code retains a view of a buffer that it does not own.
  */
 import { assert } from "../../core/base/assert.ts";
 import { ByteWriter } from "../../core/base/bytes.ts";
@@ -11,14 +11,11 @@ import { forwardResponse } from "../../core/protocol/messages.ts";
 import type { Outcome } from "../../core/protocol/outcomes.ts";
 import { decodeMessage, encodeMessage } from "../../core/wire/message-codec.ts";
 
-/** A frame begins with four bytes of length and one of kind. */
+/** A frame starts with a 4-byte length and a 1-byte kind. */
 const KIND_OFFSET = 4;
 const BODY_OFFSET = 5;
 
-/**
- * The frame of a message; undefined for those that are not on the wire but at the ends of a
- * connection.
- */
+/** Encodes a message. Returns undefined for messages that the transport generates locally. */
 export function frameOf(message: Message): Uint8Array | undefined {
   const { kind } = message;
   if (kind === "hello" || kind === "goodbye" || kind === "located") return undefined;
@@ -29,15 +26,11 @@ export function frameOf(message: Message): Uint8Array | undefined {
 
 export function messageOf(frame: Uint8Array): Message {
   const message = decodeMessage(frame[KIND_OFFSET]!, frame, BODY_OFFSET, frame.length);
-  assert(
-    message !== undefined,
-    "a frame of kind {} cannot be read by its own codec",
-    frame[KIND_OFFSET],
-  );
+  assert(message !== undefined, "cannot decode a frame of kind {}", frame[KIND_OFFSET]);
   return message;
 }
 
-/** The same message on bytes of its own. */
+/** Returns a copy of the message that has passed through the codec. */
 export function roundTrip(message: Message): Message {
   const frame = frameOf(message);
   return frame === undefined ? message : messageOf(frame);
@@ -45,6 +38,6 @@ export function roundTrip(message: Message): Message {
 
 export function roundTripOutcome(outcome: Outcome): Outcome {
   const decoded = roundTrip(forwardResponse(0, outcome));
-  assert(decoded.kind === "forward-response", "an answer became a {}", decoded.kind);
+  assert(decoded.kind === "forward-response", "a forward-response was decoded as {}", decoded.kind);
   return decoded.outcome;
 }

@@ -1,4 +1,4 @@
-/** Planted bugs of `cas` buckets: who votes, and what is carried over. */
+/** Injected bugs in `cas` buckets: quorums, migration, register GC and acceptor recovery. */
 import { RegisterMigration } from "../../core/consensus/cas/register-migration.ts";
 import { AcceptorRecovery } from "../../core/consensus/cas/acceptor-recovery.ts";
 import { AcceptorStore } from "../../core/consensus/cas/acceptor-store.ts";
@@ -13,14 +13,14 @@ import { frequentRebalances } from "./rebalance-bugs.ts";
 import { type Undo, patchMethod, patchGetter } from "./patch.ts";
 import type { InjectedBug } from "./injected-bug.ts";
 
-/** One owner is enough for everything. */
+/** A single acceptor satisfies every quorum. */
 function minorityQuorum(): Undo {
   return patchGetter(JointQuorum.prototype, "isMet", function (this: JointQuorum) {
     return this.shortfall.got > 0;
   });
 }
 
-/** New owners of a partition begin without its registers. */
+/** New replicas of a partition start without its registers. */
 function registersNotMigrated(): Undo {
   return patchMethod(
     RegisterMigration.prototype,
@@ -32,19 +32,19 @@ function registersNotMigrated(): Undo {
   );
 }
 
-/** What was removed with a tombstone is as if it had never been. */
+/** Register GC keeps no ballot floor, so old messages are accepted again. */
 function registerGcWithoutFloor(): Undo {
   return patchMethod(AcceptorStore.prototype, "floor", () => () => NO_BALLOT);
 }
 
-/** A removal that comes to nothing is not tried again. */
+/** A failed register removal is not retried. */
 function registerGcNotRetried(): Undo {
   return patchMethod(TombstoneScanner.prototype, "next", () => () => []);
 }
 
 /**
- * One key is written and deleted by everybody, and forgotten at once, while messages come late and
- * nodes die. Nothing else is wrong, for only with all owners there anything is forgotten.
+ * All clients write and delete one key, which is collected immediately, while messages arrive late
+ * and nodes crash. Other faults are off, because GC needs all replicas to be available.
  */
 function frequentRegisterGc(base: RunOptions): RunOptions {
   const { simulation, workload, nemesis, ...others } = withRegisters(base);
@@ -93,7 +93,7 @@ export const CAS_BUGS: readonly (readonly [string, InjectedBug])[] = [
   [
     "minority-quorum",
     {
-      description: "a register is changed as soon as one owner has accepted it",
+      description: "a register changes as soon as one replica accepts the value",
       checker: "S10",
       apply: minorityQuorum,
       provoke: onRegisters,
@@ -102,7 +102,7 @@ export const CAS_BUGS: readonly (readonly [string, InjectedBug])[] = [
   [
     "registers-not-migrated",
     {
-      description: "new owners of a partition begin without its registers",
+      description: "new replicas of a partition start without its registers",
       checker: "S10",
       apply: registersNotMigrated,
       provoke: onMovingRegisters,
@@ -111,7 +111,7 @@ export const CAS_BUGS: readonly (readonly [string, InjectedBug])[] = [
   [
     "register-gc-without-floor",
     {
-      description: "a deletion is forgotten, and so is that there was anything before it",
+      description: "a deleted register is collected without keeping a ballot floor",
       checker: "S10",
       apply: registerGcWithoutFloor,
       provoke: frequentRegisterGc,
@@ -120,7 +120,7 @@ export const CAS_BUGS: readonly (readonly [string, InjectedBug])[] = [
   [
     "register-gc-not-retried",
     {
-      description: "a deletion that could not be forgotten at once never is",
+      description: "a deleted register is never collected if the first attempt fails",
       checker: "B3",
       apply: registerGcNotRetried,
       provoke: onRegisters,
@@ -128,19 +128,17 @@ export const CAS_BUGS: readonly (readonly [string, InjectedBug])[] = [
   ],
 ];
 
-/** Planted bugs of owners that lost their votes on registers, and vote again too early. */
-
-/** An owner that lost its disk has the others note that, and votes at once. */
+/** A replica that lost its disk votes immediately, without recovering its acceptor state. */
 function acceptorRecoverySkipped(): Undo {
   return patchMethod(AcceptorRecovery.prototype, "hasLost", () => () => false);
 }
 
-/** An owner that lost its disk learns a register from whoever answers first. */
+/** A replica that lost its disk recovers a register from the first peer that responds. */
 function acceptorRecoveryFromOne(): Undo {
   return patchMethod(RegisterRecovery.prototype, "needed", () => () => 1);
 }
 
-/** Disks are lost as often as they are learned again, and clients change what there is. */
+/** Disks are lost about as fast as they are recovered, while clients keep writing. */
 function onLostDisks(base: RunOptions): RunOptions {
   const { simulation, ...others } = withRegisters(base);
   const { workload, nemesis } = others;
@@ -175,7 +173,7 @@ export const ACCEPTOR_BUGS: readonly (readonly [string, InjectedBug])[] = [
   [
     "acceptor-recovery-skipped",
     {
-      description: "an owner that lost its disk votes on registers before it has learned them",
+      description: "a replica that lost its disk votes on registers before recovering them",
       checker: "S10",
       apply: acceptorRecoverySkipped,
       provoke: onLostDisks,
@@ -184,7 +182,7 @@ export const ACCEPTOR_BUGS: readonly (readonly [string, InjectedBug])[] = [
   [
     "acceptor-recovery-from-one",
     {
-      description: "an owner that lost its disk learns a register from one other, where all know",
+      description: "a replica that lost its disk recovers a register from only one peer",
       checker: "S10",
       apply: acceptorRecoveryFromOne,
       provoke: onLostDisks,

@@ -1,6 +1,4 @@
-/**
- * Planted bugs of the cluster: copies where they do not belong, and runs that do not repeat.
- */
+/** Injected bugs that break placement and determinism. */
 import { Peers } from "../../core/cluster/membership/peers.ts";
 import { Layout } from "../../core/model/ring/layout.ts";
 import { nodeId } from "../../core/model/ring/node-id.ts";
@@ -9,7 +7,7 @@ import type { Undo } from "./patch.ts";
 import { patchMethod, undoAll } from "./patch.ts";
 import type { InjectedBug } from "./injected-bug.ts";
 
-/** Every fourth write goes to one node more, and that node does not ask whether it owns the key. */
+/** Every fourth write also goes to n1, and nodes accept writes for keys that they do not own. */
 function strayCopies(): Undo {
   const stray = nodeId("n1");
   const sends = patchMethod(
@@ -26,7 +24,7 @@ function strayCopies(): Undo {
   return undoAll([sends, accepts]);
 }
 
-/** Something of one run lives on in the next. */
+/** A counter survives from one run to the next and changes peer costs. */
 function stateLeaksBetweenRuns(): Undo {
   let calls = 0;
   return patchMethod(
@@ -44,7 +42,7 @@ export const CLUSTER_BUGS: readonly (readonly [string, InjectedBug])[] = [
   [
     "stray-copies",
     {
-      description: "a node stores what it does not own",
+      description: "a node stores keys for which it is not a replica",
       checker: "S13",
       apply: strayCopies,
     },
@@ -52,7 +50,7 @@ export const CLUSTER_BUGS: readonly (readonly [string, InjectedBug])[] = [
   [
     "state-leaks-between-runs",
     {
-      description: "a counter lives on from one run to the next",
+      description: "a counter leaks from one run into the next",
       checker: "S19",
       apply: stateLeaksBetweenRuns,
     },

@@ -1,6 +1,4 @@
-/**
- * Planted bugs of hinted hand-off: copies that count and are none, or go too early.
- */
+/** Injected bugs in hinted handoff: hints that are counted or removed too early. */
 import { DeleteOperation } from "../../core/replication/coordinator/delete.ts";
 import { QuorumTracker } from "../../core/replication/coordinator/quorum.ts";
 import { HintStore } from "../../core/replication/handoff/hint-store.ts";
@@ -9,7 +7,7 @@ import type { Undo } from "./patch.ts";
 import { patchMethod } from "./patch.ts";
 import type { InjectedBug } from "./injected-bug.ts";
 
-/** Who is asked to stand in counts from then on. */
+/** A fallback counts towards the quorum as soon as the request is sent to it. */
 function fallbackCountedEarly(): Undo {
   return patchMethod(
     QuorumTracker.prototype,
@@ -21,7 +19,7 @@ function fallbackCountedEarly(): Undo {
   );
 }
 
-/** What a node keeps already counts for the deletion that is under way. */
+/** A fallback's existing hint counts as an acknowledgement of the pending delete. */
 function hintCountedAsDelete(): Undo {
   return patchMethod(
     DeleteOperation.prototype,
@@ -34,7 +32,7 @@ function hintCountedAsDelete(): Undo {
   );
 }
 
-/** A hint goes when it is sent. */
+/** A hint is removed as soon as it is sent. */
 function hintDroppedOnSend(): Undo {
   return patchMethod(
     HintStore.prototype,
@@ -52,7 +50,7 @@ function hintDroppedOnSend(): Undo {
   );
 }
 
-/** More nodes than owners, so that others can stand in, and owners that are often away. */
+/** Uses more nodes than replicas, so that fallbacks exist, and isolates nodes frequently. */
 export function isolatedReplicas(base: RunOptions): RunOptions {
   const partitions = {
     intervalMsMean: 400,
@@ -71,7 +69,7 @@ export const HANDOFF_BUGS: readonly (readonly [string, InjectedBug])[] = [
   [
     "fallback-counted-early",
     {
-      description: "a node that is asked to keep a write for an owner counts before it does",
+      description: "a fallback counts towards the quorum before it stores the hint",
       checker: "S6",
       apply: fallbackCountedEarly,
       provoke: isolatedReplicas,
@@ -80,7 +78,7 @@ export const HANDOFF_BUGS: readonly (readonly [string, InjectedBug])[] = [
   [
     "hint-counted-as-delete",
     {
-      description: "what a node keeps of a key counts for a deletion that it has not heard of",
+      description: "a fallback's existing hint counts as an acknowledgement of a delete",
       checker: "S6",
       apply: hintCountedAsDelete,
       provoke: isolatedReplicas,
@@ -89,7 +87,7 @@ export const HANDOFF_BUGS: readonly (readonly [string, InjectedBug])[] = [
   [
     "hint-dropped-on-send",
     {
-      description: "what is kept for an owner goes when it is sent, not when it has arrived",
+      description: "a hint is removed when it is sent, not when it is acknowledged",
       checker: "S7",
       apply: hintDroppedOnSend,
       provoke: isolatedReplicas,

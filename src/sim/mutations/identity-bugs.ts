@@ -1,6 +1,6 @@
 /**
- * Planted bugs of identity: a node that gives out a dot it has given out before. Each leaves out
- * one of the rules of `replica/replica.ts`, so that each of them is shown to be needed.
+ * Injected bugs in dot allocation, most of which make a node reuse a dot. Each omits one rule
+ * behind `Replica.nextDot`, which shows that the rule is necessary.
  */
 import { EMPTY_RECORD } from "../../core/model/causality/record.ts";
 import type { Key } from "../../core/model/ring/key.ts";
@@ -10,7 +10,7 @@ import { ModelIdentity } from "../storage/model-identity.ts";
 import { type Undo, patchMethod } from "./patch.ts";
 import { ISOLATION, type InjectedBug } from "./injected-bug.ts";
 
-/** Nodes die all the time, on disks so slow that something is always not durable yet. */
+/** Nodes crash frequently, on disks so slow that some writes are always pending. */
 function crashesOnSlowDisks(base: RunOptions): RunOptions {
   const { simulation, nemesis } = withModel(base);
   const crashes = {
@@ -27,7 +27,7 @@ function crashesOnSlowDisks(base: RunOptions): RunOptions {
   };
 }
 
-/** One node forgets all it has, again and again, while others are cut off and fall behind. */
+/** One node repeatedly loses its data while others are isolated and fall behind. */
 function frequentDataLoss(base: RunOptions): RunOptions {
   const crashes = {
     intervalMsMean: 300,
@@ -44,8 +44,8 @@ function frequentDataLoss(base: RunOptions): RunOptions {
 }
 
 /**
- * There is one epoch for each key, for ever: plain dotted version vectors, in which a node that
- * forgot counts from 1 again.
+ * Each key has one fixed epoch, as in plain dotted version vectors, so a node that lost its data
+ * counts from 1 again.
  */
 function epochsUnused(): Undo {
   const epochs = new Map<Key, number>();
@@ -64,7 +64,7 @@ function epochsUnused(): Undo {
 }
 
 /**
- * A copy of its own past reaches a node that forgot it, and the node goes on where that copy ends.
+ * A node that lost its data receives an old copy of its own writes and continues counting from it.
  */
 function reservedEpochIgnored(): Undo {
   return patchMethod(
@@ -77,7 +77,7 @@ function reservedEpochIgnored(): Undo {
   );
 }
 
-/** After a kill -9 a node trusts that its rows are as new as everything it ever sent. */
+/** After a kill, a node assumes that its rows include every dot that it ever sent. */
 function bootFloorIgnored(): Undo {
   return patchMethod(
     ModelIdentity.prototype,
@@ -89,7 +89,7 @@ function bootFloorIgnored(): Undo {
   );
 }
 
-/** Safe, and ruinous: no dot ever follows another, so the context grows with every put. */
+/** Every put starts a new epoch. This is safe, but the context grows with every put. */
 function epochPerPut(): Undo {
   return patchMethod(
     Replica.prototype,
@@ -105,7 +105,7 @@ export const IDENTITY_BUGS: readonly (readonly [string, InjectedBug])[] = [
   [
     "epochs-unused",
     {
-      description: "a node that forgot a key numbers its dots from 1 again",
+      description: "a node that lost a key numbers its dots from 1 again",
       checker: "S1",
       apply: epochsUnused,
       provoke: frequentDataLoss,
@@ -114,7 +114,7 @@ export const IDENTITY_BUGS: readonly (readonly [string, InjectedBug])[] = [
   [
     "reserved-epoch-ignored",
     {
-      description: "a node goes on from an old copy of its own past, as a peer brought it",
+      description: "a node continues its dots from a stale copy received from a peer",
       checker: "S4",
       apply: reservedEpochIgnored,
       provoke: frequentDataLoss,
@@ -123,7 +123,7 @@ export const IDENTITY_BUGS: readonly (readonly [string, InjectedBug])[] = [
   [
     "boot-floor-ignored",
     {
-      description: "after an unclean stop a node goes on from rows whose tail is gone",
+      description: "after an unclean stop, a node continues its dots from stale rows",
       checker: "S4",
       apply: bootFloorIgnored,
       provoke: crashesOnSlowDisks,
@@ -132,7 +132,7 @@ export const IDENTITY_BUGS: readonly (readonly [string, InjectedBug])[] = [
   [
     "epoch-per-put",
     {
-      description: "every put takes an epoch of its own, and the context grows with each",
+      description: "every put allocates a new epoch, so the context grows without bound",
       checker: "B1",
       apply: epochPerPut,
     },

@@ -1,8 +1,9 @@
 /**
- * Bugs to find: for every checker at least one that it must see.
+ * The registry of injected bugs. Every default checker has at least one bug that it must find,
+ * which proves that the checker works.
  *
- * A checker that has never found anything has shown nothing. `apply` plants the bug in the classes
- * of this process, for every run until it is undone; `gramme sim --inject-bug <name>` applies one.
+ * `apply` patches the classes in this process, so the bug affects every run until it is undone.
+ * `gramme sim --inject-bug <name>` applies one.
  */
 import { CAS_BUGS, ACCEPTOR_BUGS } from "./cas-bugs.ts";
 import { REBALANCE_BUGS } from "./rebalance-bugs.ts";

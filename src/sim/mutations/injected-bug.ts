@@ -1,11 +1,10 @@
-/** A bug that a checker must find. */
+/** The definition of an injected bug, which a checker must find. */
 import type { NemesisOptions } from "../runner/nemesis.ts";
 import type { RunOptions } from "../runner/swarm.ts";
 import type { Undo } from "./patch.ts";
 
 /**
- * One node after another is cut off from all the others and falls behind: the trouble that planted
- * bugs of different kinds need to show often.
+ * Isolates one node after another so that they fall behind. Several bugs need this to show often.
  */
 
 export const ISOLATION: NonNullable<NemesisOptions["partitions"]> = {
@@ -17,9 +16,9 @@ export const ISOLATION: NonNullable<NemesisOptions["partitions"]> = {
 
 export interface InjectedBug {
   readonly description: string;
-  /** The id of the checker that must find it; others may as well. */
+  /** The id of the checker that must find the bug. Other checkers may find it too. */
   readonly checker: string;
   readonly apply: () => Undo;
-  /** A bug that shows only now and then: what makes of a drawn run one in which it shows often. */
+  /** Adjusts the drawn options so that a rare bug shows often. */
   readonly provoke?: (base: RunOptions) => RunOptions;
 }

@@ -1,6 +1,6 @@
 /**
- * Planted bugs of liveness and of who is believed: clusters that could serve and do not, and nodes
- * that listen to a boot that is over.
+ * Injected bugs in liveness and fencing: a cluster fails requests that it could serve, or a node
+ * accepts an outdated boot of a peer.
  */
 import { QuorumRead } from "../../core/replication/coordinator/quorum-read.ts";
 import { QuorumTracker } from "../../core/replication/coordinator/quorum.ts";
@@ -11,7 +11,7 @@ import type { Undo } from "./patch.ts";
 import { patchMethod, undoAll } from "./patch.ts";
 import type { InjectedBug } from "./injected-bug.ts";
 
-/** Any boot of a peer is as good as any other. */
+/** A node accepts any generation of a peer. */
 function staleGenerationAccepted(): Undo {
   return patchMethod(
     Peers.prototype,
@@ -24,7 +24,7 @@ function staleGenerationAccepted(): Undo {
   );
 }
 
-/** Who was asked first is waited for, though it is lost or silent. */
+/** A read waits for the replicas that it queried first, even if they are unresponsive. */
 function noSpeculativeReads(): Undo {
   return undoAll([
     patchMethod(QuorumRead.prototype, "speculate", () => () => {}),
@@ -41,8 +41,8 @@ function noSpeculativeReads(): Undo {
 }
 
 /**
- * A stand-in that hears and is not heard holds up every write that it is the first for: nobody is
- * asked in its place, and the next write begins with it again.
+ * A fallback that can receive but not send blocks every write that tries it first: no other
+ * fallback replaces it, and the next write tries it again.
  */
 function unresponsiveFallbackNotReplaced(): Undo {
   return undoAll([
@@ -58,7 +58,7 @@ function unresponsiveFallbackNotReplaced(): Undo {
   ]);
 }
 
-/** Two of five nodes stay away when the faults have ended. */
+/** Two of five nodes stay unavailable after the fault phase. */
 function twoNodesDown(base: RunOptions): RunOptions {
   const { simulation } = base;
   const config = { ...simulation.config, requestTimeoutMs: 3_000 };
@@ -69,7 +69,7 @@ function twoNodesDown(base: RunOptions): RunOptions {
   };
 }
 
-/** Of the two owners of each key often one alone is left, and others have to stand in. */
+/** Often only one of a key's two replicas is available, so writes need fallbacks. */
 function fewReplicasLeft(base: RunOptions): RunOptions {
   const { simulation, workload, nemesis } = base;
   return {
@@ -81,7 +81,9 @@ function fewReplicasLeft(base: RunOptions): RunOptions {
   };
 }
 
-/** Disks are put back all the time, and clocks too, so that a boot looks older than the last. */
+/**
+ * Disks are restored and clocks jump frequently, so a new boot can look older than the last one.
+ */
 function frequentRestores(base: RunOptions): RunOptions {
   const { simulation, nemesis, workload } = base;
   return {
@@ -107,7 +109,7 @@ export const LIVENESS_BUGS: readonly (readonly [string, InjectedBug])[] = [
   [
     "stale-generation-accepted",
     {
-      description: "a node talks to an older boot of a peer than it has met before",
+      description: "a node accepts an older boot of a peer after seeing a newer one",
       checker: "S14",
       apply: staleGenerationAccepted,
       provoke: frequentRestores,
@@ -116,7 +118,7 @@ export const LIVENESS_BUGS: readonly (readonly [string, InjectedBug])[] = [
   [
     "no-speculative-reads",
     {
-      description: "a read waits for the owners that it asked first, and asks nobody else",
+      description: "a read waits for its first replicas and never queries others",
       checker: "L1",
       apply: noSpeculativeReads,
       provoke: twoNodesDown,
@@ -125,7 +127,7 @@ export const LIVENESS_BUGS: readonly (readonly [string, InjectedBug])[] = [
   [
     "unresponsive-fallback-not-replaced",
     {
-      description: "who is asked to stand in and is silent makes way for nobody",
+      description: "an unresponsive fallback is never replaced",
       checker: "L2",
       apply: unresponsiveFallbackNotReplaced,
       provoke: fewReplicasLeft,

@@ -1,6 +1,6 @@
 /**
- * Planted bugs of nodes with much to do: they take whatever comes, or choose without looking at who
- * is busy.
+ * Injected bugs in admission control, replica selection and the client library's retry policy,
+ * which simulated clients also use.
  */
 import { RatioBudget } from "../../core/base/ratio-budget.ts";
 import { Reachability } from "../../core/cluster/membership/reachability.ts";
@@ -10,7 +10,7 @@ import type { RunOptions } from "../runner/swarm.ts";
 import { type Undo, patchMethod } from "./patch.ts";
 import { ISOLATION, type InjectedBug } from "./injected-bug.ts";
 
-/** Many clients that hardly think, and nodes that take two requests at a time. */
+/** Many fast clients, and nodes that admit two requests at a time. */
 function overloadedNodes(base: RunOptions): RunOptions {
   const { simulation, workload } = base;
   return {
@@ -20,7 +20,7 @@ function overloadedNodes(base: RunOptions): RunOptions {
   };
 }
 
-/** What is configured is forgotten at the first request. */
+/** The first admitted request removes the in-flight limit. */
 function inFlightLimitIgnored(): Undo {
   return patchMethod(
     InFlightLimit.prototype,
@@ -32,7 +32,7 @@ function inFlightLimitIgnored(): Undo {
   );
 }
 
-/** However late the answers are, as many are let in. */
+/** The in-flight limit does not adapt to latency. */
 export function limitFixed(): Undo {
   return patchMethod(
     InFlightLimit.prototype,
@@ -41,7 +41,7 @@ export function limitFixed(): Undo {
   );
 }
 
-/** Everybody is as good as everybody else. */
+/** All peers have the same cost, regardless of their load. */
 export function costIgnored(): Undo {
   return patchMethod(
     Reachability.prototype,
@@ -57,7 +57,7 @@ export const LOAD_BUGS: readonly (readonly [string, InjectedBug])[] = [
   [
     "in-flight-limit-ignored",
     {
-      description: "a node takes however many requests come",
+      description: "a node admits an unlimited number of requests",
       checker: "B2",
       apply: inFlightLimitIgnored,
       provoke: overloadedNodes,
@@ -66,13 +66,8 @@ export const LOAD_BUGS: readonly (readonly [string, InjectedBug])[] = [
 ];
 
 /**
- * Planted bugs of the caller: the client library's own rules, which the simulator's clients follow,
- * with one of them left out.
- */
-
-/**
- * Everybody writes what they read, soon gives up waiting, and asks again: of a few keys, and of
- * nodes that are cut off from each other all the time.
+ * Clients write a few keys with contexts and retry up to five times, while nodes are frequently
+ * isolated.
  */
 function retryingWriters(base: RunOptions): RunOptions {
   const { workload, nemesis } = base;
@@ -92,7 +87,7 @@ function retryingWriters(base: RunOptions): RunOptions {
   };
 }
 
-/** There is always enough for one more. */
+/** The budget for retries and hedges never runs out. */
 function unlimitedRetryBudget(): Undo {
   return patchMethod(
     RatioBudget.prototype,
@@ -104,7 +99,7 @@ function unlimitedRetryBudget(): Undo {
   );
 }
 
-/** After an unknown outcome a put is sent again, whatever it said it replaces. */
+/** A put is retried after an unknown outcome, even if it has a context. */
 function retryUnknownPuts(): Undo {
   return patchMethod(
     Retries.prototype,
@@ -113,7 +108,7 @@ function retryUnknownPuts(): Undo {
       function (this: Retries, failure, now, fraction) {
         const waitMs = original.call(this, failure, now, fraction);
         if (waitMs !== undefined || failure.code !== "OUTCOME_UNKNOWN") return waitMs;
-        // What is told stays unknown: only the decision is another.
+        // This changes only the retry decision. The reported outcome stays unknown.
         return original.call(this, { ...failure, code: "UNAVAILABLE" }, now, fraction);
       },
   );
@@ -123,7 +118,7 @@ export const RETRY_BUGS: readonly (readonly [string, InjectedBug])[] = [
   [
     "retry-unknown-puts",
     {
-      description: "a put with a context is sent again after an unknown outcome",
+      description: "a put with a context is retried after an unknown outcome",
       checker: "S20",
       apply: retryUnknownPuts,
       provoke: retryingWriters,
@@ -132,7 +127,7 @@ export const RETRY_BUGS: readonly (readonly [string, InjectedBug])[] = [
   [
     "unlimited-retry-budget",
     {
-      description: "hedges and repetitions are asked as often as anybody would like",
+      description: "hedges and retries have no budget",
       checker: "B5",
       apply: unlimitedRetryBudget,
       provoke: retryingWriters,

@@ -1,6 +1,4 @@
-/**
- * Planted bugs of the join: ways to merge two records that look right on an easy day.
- */
+/** Injected bugs in merging records and counters. Each behaves correctly in simple cases. */
 import { joinContexts } from "../../core/model/causality/context.ts";
 import { compareTimes } from "../../core/model/causality/hybrid-time.ts";
 import { CausalRecord } from "../../core/model/causality/record.ts";
@@ -10,7 +8,7 @@ import { Replica } from "../../core/replication/replica/replica.ts";
 import { type Undo, patchMethod } from "./patch.ts";
 import type { InjectedBug } from "./injected-bug.ts";
 
-/** Of concurrent values only the newest is kept, by the wall clock. */
+/** The join keeps only the concurrent value with the newest timestamp. */
 function newestOnly(): Undo {
   return patchMethod(
     CausalRecord.prototype,
@@ -27,7 +25,7 @@ function newestOnly(): Undo {
   );
 }
 
-/** A tombstone is taken for "nothing here" and dropped when it meets a value. */
+/** The join treats a tombstone as an absent record and drops it in favor of a value. */
 function tombstoneDropped(): Undo {
   return patchMethod(
     CausalRecord.prototype,
@@ -45,7 +43,7 @@ function coversAll(tombstone: CausalRecord, record: CausalRecord): boolean {
   return joinContexts(tombstone.context, record.context) === tombstone.context;
 }
 
-/** What a read found elsewhere is noted and forgotten. */
+/** A replica reports success for a read repair without storing it. */
 function repairIgnored(): Undo {
   return patchMethod(Replica.prototype, "repair", () => () => true);
 }
@@ -54,7 +52,7 @@ export const MERGE_BUGS: readonly (readonly [string, InjectedBug])[] = [
   [
     "newest-only",
     {
-      description: "of concurrent values the join keeps only the newest",
+      description: "the join keeps only the newest of several concurrent values",
       checker: "S1",
       apply: newestOnly,
     },
@@ -62,7 +60,7 @@ export const MERGE_BUGS: readonly (readonly [string, InjectedBug])[] = [
   [
     "tombstone-dropped",
     {
-      description: "the join drops a tombstone when it meets a value",
+      description: "the join drops a tombstone in favor of a value",
       checker: "S3",
       apply: tombstoneDropped,
     },
@@ -70,16 +68,14 @@ export const MERGE_BUGS: readonly (readonly [string, InjectedBug])[] = [
   [
     "repair-ignored",
     {
-      description: "a replica does not store what read repair sends it",
+      description: "a replica ignores read repairs",
       checker: "S5",
       apply: repairIgnored,
     },
   ],
 ];
 
-/** Planted bugs of counters. */
-
-/** A change replaces all that its coordinator sees, as a put does. */
+/** A counter mutation replaces all siblings on its coordinator, as a put does. */
 export function counterOverwritesSiblings(): Undo {
   return patchMethod(
     MutateOperation.prototype,

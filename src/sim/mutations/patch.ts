@@ -1,13 +1,13 @@
 /**
- * Bugs are planted from outside: the product has no hooks for its tests, so a method of a class is
- * replaced for the length of one run and put back afterwards.
+ * Injects bugs by temporarily replacing methods on class prototypes, so that production code needs
+ * no test hooks.
  */
 import { assert } from "../../core/base/assert.ts";
 
-/** Puts everything back. */
+/** Restores the original behavior. */
 export type Undo = () => void;
 
-/** Replaces a method by one that is made of it; the method is called with `this` as ever. */
+/** Replaces a method with `wrap(original)`. The replacement is called with the usual `this`. */
 export function patchMethod<Target extends object, Name extends keyof Target>(
   target: Target,
   name: Name,
@@ -37,7 +37,7 @@ function redefine(
   wrap: (before: PropertyDescriptor) => PropertyDescriptor,
 ): Undo {
   const before = Object.getOwnPropertyDescriptor(target, name);
-  assert(before !== undefined, "there is no {} to replace", String(name));
+  assert(before !== undefined, "cannot patch {}: no such own property", String(name));
   Object.defineProperty(target, name, wrap(before));
   return () => Object.defineProperty(target, name, before);
 }

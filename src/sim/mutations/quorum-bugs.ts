@@ -1,6 +1,4 @@
-/**
- * Planted bugs of the quorum: an answer that says more than the owners did.
- */
+/** Injected bugs in quorum handling: responses that claim more than the replicas did. */
 import type { Instant } from "../../core/base/instant.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { Outcome } from "../../core/protocol/outcomes.ts";
@@ -17,7 +15,7 @@ import type { RunOptions } from "../runner/swarm.ts";
 import type { InjectedBug } from "./injected-bug.ts";
 import { type Undo, patchGetter, patchMethod, undoAll } from "./patch.ts";
 
-/** What an operation shows its own subclasses only. */
+/** The protected members of a coordinator operation. */
 interface OperationInternals {
   readonly admitted: AdmittedRequest;
   readonly env: { readonly self: NodeId };
@@ -28,7 +26,7 @@ interface SessionInternals {
   onQuorum(now: Instant): void;
 }
 
-/** An owner whose acknowledgement arrives twice counts for two. */
+/** A duplicated acknowledgement counts as two replicas. */
 export function duplicateAcksCounted(): Undo {
   const counts = new WeakMap<QuorumTracker, number>();
   const accept = patchMethod(
@@ -46,7 +44,7 @@ export function duplicateAcksCounted(): Undo {
   return undoAll([accept, got]);
 }
 
-/** The coordinator's own copy counts as soon as it is written, not when it is durable. */
+/** The coordinator's own copy counts when it is written, before it is durable. */
 function ackBeforeDurable(): Undo {
   return patchMethod(
     PutOperation.prototype,
@@ -60,7 +58,7 @@ function ackBeforeDurable(): Undo {
   );
 }
 
-/** Whatever the client asked for, one owner is enough for a read. */
+/** One replica satisfies a read at any level. */
 function readQuorumIgnored(): Undo {
   return patchMethod(
     QuorumRead.prototype,
@@ -73,7 +71,7 @@ function readQuorumIgnored(): Undo {
   );
 }
 
-/** An owner that holds something else counts as one that holds the same. */
+/** A replica with a different record counts as a digest match. */
 function digestMismatchIgnored(): Undo {
   return patchMethod(
     QuorumRead.prototype,
@@ -85,7 +83,7 @@ function digestMismatchIgnored(): Undo {
   );
 }
 
-/** A put that timed out is reported as one that never was. */
+/** A write with an unknown outcome is reported as having had no effect. */
 function unknownReportedAsFailed(): Undo {
   return patchMethod(
     CoordinatorOperation.prototype as unknown as OperationInternals,
@@ -98,7 +96,7 @@ function unknownReportedAsFailed(): Undo {
   );
 }
 
-/** Now and then an operation that is over is not put away. */
+/** One in 64 finished operations is never closed. */
 function operationsLeaked(): Undo {
   return patchMethod(
     Coordinator.prototype,
@@ -110,7 +108,7 @@ function operationsLeaked(): Undo {
   );
 }
 
-/** A session read sends what it found to the owners that lack it, and answers meanwhile. */
+/** A session read responds without waiting for its write-back. */
 function writeBackNotAwaited(): Undo {
   return patchMethod(
     WriteBack.prototype,
@@ -125,7 +123,7 @@ function writeBackNotAwaited(): Undo {
   );
 }
 
-/** A session read takes what one owner holds for what a majority holds. */
+/** A session read skips the check that a majority holds its result. */
 function sessionsUnchecked(): Undo {
   const read = SessionGetOperation.prototype as unknown as SessionInternals;
   return patchMethod(
@@ -139,8 +137,8 @@ function sessionsUnchecked(): Undo {
 }
 
 /**
- * Few keys that many read and write in sessions, over a network that loses so much that owners
- * often differ. Nobody crashes: what an owner had not synced then would be an excuse.
+ * Many clients use sessions on a few keys over a lossy network, so replicas often differ. Crashes
+ * are off, because the loss of unsynced rows would excuse a violation.
  */
 function busySessions(base: RunOptions): RunOptions {
   const { simulation, workload, nemesis } = base;
@@ -176,7 +174,7 @@ export const QUORUM_BUGS: readonly (readonly [string, InjectedBug])[] = [
   [
     "duplicate-acks-counted",
     {
-      description: "a quorum counts replies instead of distinct owners",
+      description: "a quorum counts replies instead of distinct replicas",
       checker: "S6",
       apply: duplicateAcksCounted,
     },
@@ -192,7 +190,7 @@ export const QUORUM_BUGS: readonly (readonly [string, InjectedBug])[] = [
   [
     "read-quorum-ignored",
     {
-      description: "a read is answered by one owner, whatever its level",
+      description: "one replica satisfies a read at any level",
       checker: "S8",
       apply: readQuorumIgnored,
     },
@@ -200,7 +198,7 @@ export const QUORUM_BUGS: readonly (readonly [string, InjectedBug])[] = [
   [
     "write-back-not-awaited",
     {
-      description: "a session read writes back what it found, and answers before that is held",
+      description: "a session read responds before its write-back completes",
       checker: "S8",
       apply: writeBackNotAwaited,
       provoke: busySessions,
@@ -209,7 +207,7 @@ export const QUORUM_BUGS: readonly (readonly [string, InjectedBug])[] = [
   [
     "sessions-unchecked",
     {
-      description: "a session read returns what one owner holds, as any read does",
+      description: "a session read returns a value that only one replica holds",
       checker: "S8",
       apply: sessionsUnchecked,
       provoke: busySessions,
@@ -218,7 +216,7 @@ export const QUORUM_BUGS: readonly (readonly [string, InjectedBug])[] = [
   [
     "digest-mismatch-ignored",
     {
-      description: "a read counts an owner that differs, and does not look at what it holds",
+      description: "a read treats a digest mismatch as a match",
       checker: "S9",
       apply: digestMismatchIgnored,
     },
@@ -226,7 +224,7 @@ export const QUORUM_BUGS: readonly (readonly [string, InjectedBug])[] = [
   [
     "operations-leaked",
     {
-      description: "an operation that is over stays in the table of the open ones",
+      description: "a finished operation stays in the table of open operations",
       checker: "B3",
       apply: operationsLeaked,
     },

@@ -1,4 +1,4 @@
-/** Planted bugs of a layout that changes: steps that could be left out, and lose writes then. */
+/** Injected bugs in rebalancing. Each omits or breaks one step of a layout change. */
 import { bitCount, QuorumTracker } from "../../core/replication/coordinator/quorum.ts";
 import { TransferSender } from "../../core/cluster/rebalance/transfer-sender.ts";
 import { PartitionCleanup } from "../../core/cluster/rebalance/partition-cleanup.ts";
@@ -8,14 +8,14 @@ import type { Undo } from "./patch.ts";
 import { patchGetter, patchMethod, undoAll } from "./patch.ts";
 import type { InjectedBug } from "./injected-bug.ts";
 
-/** While a partition moves, W of all who have to do with it hold a write, old or new. */
+/** During a move, any W of the old and new replicas form a write quorum. */
 function jointQuorumIgnored(): Undo {
   return patchGetter(QuorumTracker.prototype, "isMet", function (this: QuorumTracker) {
     return bitCount(this.acked | this.hinted) >= this.needed;
   });
 }
 
-/** A new owner takes a few rows for all. */
+/** A transfer ends after its first page. */
 function transferTruncated(): Undo {
   return patchMethod(
     TransferSender.prototype,
@@ -28,7 +28,7 @@ function transferTruncated(): Undo {
   );
 }
 
-/** What is not owned any more stays for ever. */
+/** Stale partitions are never removed. */
 function cleanupSkipped(): Undo {
   return undoAll([
     patchMethod(PartitionCleanup.prototype, "advance", () => () => {}),
@@ -37,7 +37,7 @@ function cleanupSkipped(): Undo {
   ]);
 }
 
-/** Members tell how far they are all the time, whether it is new or not: in some seconds. */
+/** For one second in twenty, members repeat their progress reports continuously. */
 function progressFlood(): Undo {
   return patchMethod(
     ProgressReporter.prototype,
@@ -50,7 +50,7 @@ function progressFlood(): Undo {
   );
 }
 
-/** Members come and go all the time, and everything is written and read at quorum. */
+/** Members join and leave frequently, and all operations use quorum. */
 export function frequentRebalances(base: RunOptions): RunOptions {
   const { simulation, workload, nemesis } = base;
   return {
@@ -83,7 +83,7 @@ export const REBALANCE_BUGS: readonly (readonly [string, InjectedBug])[] = [
   [
     "joint-quorum-ignored",
     {
-      description: "while a partition moves, W of old and new owners together hold a write",
+      description: "during a move, any W of the old and new replicas form a write quorum",
       checker: "S6",
       apply: jointQuorumIgnored,
       provoke: frequentRebalances,
@@ -92,7 +92,7 @@ export const REBALANCE_BUGS: readonly (readonly [string, InjectedBug])[] = [
   [
     "transfer-truncated",
     {
-      description: "a new owner serves with a part of the rows that the old ones had",
+      description: "a new replica starts serving after a partial transfer",
       checker: "S9",
       apply: transferTruncated,
       provoke: frequentRebalances,
@@ -101,7 +101,7 @@ export const REBALANCE_BUGS: readonly (readonly [string, InjectedBug])[] = [
   [
     "cleanup-skipped",
     {
-      description: "rows stay where nobody owns them any more",
+      description: "a node keeps the rows of partitions that it no longer owns",
       checker: "L1",
       apply: cleanupSkipped,
       provoke: frequentRebalances,
@@ -110,7 +110,7 @@ export const REBALANCE_BUGS: readonly (readonly [string, InjectedBug])[] = [
   [
     "progress-flood",
     {
-      description: "members tell how far they are again and again, without a pause",
+      description: "members repeat their progress reports without a delay",
       checker: "B4",
       apply: progressFlood,
       provoke: frequentRebalances,

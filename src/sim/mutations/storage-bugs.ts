@@ -1,6 +1,6 @@
 /**
- * Planted bugs of the log engine and of the identity files. Most of them sit in the ports between
- * the two and the disk: what lies there makes an engine that is right behave as a wrong one would.
+ * Injected bugs in the log engine, the identity files and the handling of a full disk. Most patch
+ * the layer between storage and the disk, which makes a correct engine behave like a faulty one.
  */
 import { IdentityFile } from "../../core/cluster/identity/identity-file.ts";
 import type { NodeIdentity } from "../../core/cluster/identity/identity.ts";
@@ -14,10 +14,10 @@ import { ProcessDisk } from "../storage/process-disk.ts";
 import { type Undo, patchMethod, undoAll } from "./patch.ts";
 import type { InjectedBug } from "./injected-bug.ts";
 
-/** So much of a log is taken away with its torn end. */
+/** The number of extra bytes that are truncated along with the torn tail of a log. */
 const CUT_BYTES = 300;
 
-/** Machines die all the time, on disks that are well. */
+/** Machines lose power frequently, and their disks are not corrupted. */
 function frequentPowerLoss(base: RunOptions): RunOptions {
   const { simulation, nemesis } = base;
   const crashes = {
@@ -46,7 +46,7 @@ function frequentPowerLoss(base: RunOptions): RunOptions {
   };
 }
 
-/** The same, and disks too slow to keep up. */
+/** Frequent power loss on disks that cannot keep up with the writes. */
 function powerLossOnSlowDisks(base: RunOptions): RunOptions {
   const frequent = frequentPowerLoss(base);
   const { simulation } = frequent;
@@ -56,7 +56,7 @@ function powerLossOnSlowDisks(base: RunOptions): RunOptions {
   };
 }
 
-/** The same, and now and then a sync fails. */
+/** Frequent power loss with occasional sync failures. */
 function syncsFail(base: RunOptions): RunOptions {
   const frequent = frequentPowerLoss(base);
   const kinds: readonly Corruption[] = ["sync-failed"];
@@ -64,7 +64,7 @@ function syncsFail(base: RunOptions): RunOptions {
   return { ...frequent, nemesis: { ...frequent.nemesis, harms, dataLossNodes: 1 } };
 }
 
-/** A row is called durable when the system has it. */
+/** A row is reported as durable once it is in the page cache. */
 function ackBeforeSync(): Undo {
   return patchMethod(
     ProcessDisk.prototype,
@@ -77,7 +77,7 @@ function ackBeforeSync(): Undo {
   );
 }
 
-/** A sync that failed is tried again, and the second time it works. */
+/** A failed sync is retried, and the success of the retry is trusted. */
 function failedSyncRetried(): Undo {
   return patchMethod(
     ProcessDisk.prototype,
@@ -92,7 +92,7 @@ function failedSyncRetried(): Undo {
   );
 }
 
-/** With the torn end of a log something goes that was whole. */
+/** Recovery truncates intact rows along with the torn tail of a log. */
 function recoveryTruncatesTooMuch(): Undo {
   return patchMethod(
     ProcessDisk.prototype,
@@ -104,7 +104,7 @@ function recoveryTruncatesTooMuch(): Undo {
   );
 }
 
-/** Hint files and compaction do not wait until what has replaced a row is durable. */
+/** Hint files and compaction do not wait for the replacement of a row to become durable. */
 function barrierIgnored(): Undo {
   return patchMethod(
     LogWriter.prototype,
@@ -117,7 +117,7 @@ function barrierIgnored(): Undo {
   );
 }
 
-/** Every life says of itself from the beginning that it stopped in order. */
+/** The identity is always marked as cleanly stopped, even while the node runs. */
 function alwaysMarkedClean(): Undo {
   return patchMethod(
     IdentityFile.prototype,
@@ -130,7 +130,7 @@ function alwaysMarkedClean(): Undo {
   );
 }
 
-/** The next block of epochs is handed out while it is still on its way to the disk. */
+/** Epochs are allocated from a lease that is still being written. */
 function leaseBeforeDurable(): Undo {
   return patchMethod(
     IdentityFile.prototype,
@@ -147,7 +147,7 @@ export const STORAGE_BUGS: readonly (readonly [string, InjectedBug])[] = [
   [
     "ack-before-sync",
     {
-      description: "the log engine calls a row durable before its sync",
+      description: "the log engine reports a row as durable before syncing it",
       checker: "S15",
       apply: ackBeforeSync,
       provoke: frequentPowerLoss,
@@ -156,7 +156,7 @@ export const STORAGE_BUGS: readonly (readonly [string, InjectedBug])[] = [
   [
     "failed-sync-retried",
     {
-      description: "a sync that failed is tried again, and believed",
+      description: "a failed sync is retried and its success is trusted",
       checker: "S15",
       apply: failedSyncRetried,
       provoke: syncsFail,
@@ -165,7 +165,7 @@ export const STORAGE_BUGS: readonly (readonly [string, InjectedBug])[] = [
   [
     "recovery-truncates-too-much",
     {
-      description: "a recovery cuts more off the log than its torn end",
+      description: "recovery truncates more than the torn tail of the log",
       checker: "S15",
       apply: recoveryTruncatesTooMuch,
       provoke: frequentPowerLoss,
@@ -174,7 +174,7 @@ export const STORAGE_BUGS: readonly (readonly [string, InjectedBug])[] = [
   [
     "barrier-ignored",
     {
-      description: "a hint file leaves out what was replaced by a row that is not durable",
+      description: "a hint file omits a row whose replacement is not durable yet",
       checker: "S15",
       apply: barrierIgnored,
       provoke: powerLossOnSlowDisks,
@@ -183,7 +183,7 @@ export const STORAGE_BUGS: readonly (readonly [string, InjectedBug])[] = [
   [
     "always-marked-clean",
     {
-      description: "a node boots as after a stop in order, though it was killed",
+      description: "a killed node boots as if it had stopped cleanly",
       checker: "S4",
       apply: alwaysMarkedClean,
       provoke: powerLossOnSlowDisks,
@@ -192,7 +192,7 @@ export const STORAGE_BUGS: readonly (readonly [string, InjectedBug])[] = [
   [
     "lease-before-durable",
     {
-      description: "epochs of a block are handed out before its lease is durable",
+      description: "epochs are allocated before their lease is durable",
       checker: "S17",
       apply: leaseBeforeDurable,
       provoke: frequentPowerLoss,
@@ -200,17 +200,13 @@ export const STORAGE_BUGS: readonly (readonly [string, InjectedBug])[] = [
   ],
 ];
 
-/**
- * Planted bugs of the full disk: nothing was written, and somebody goes on as if it had been.
- */
-
-/** Disks fill up all the time, and are soon emptied. */
+/** Disks fill up frequently for short periods. */
 function frequentFullDisks(base: RunOptions): RunOptions {
   const fullDisks = { intervalMsMean: 300, durationMsMax: 1_000 };
   return { ...base, nemesis: { ...base.nemesis, fullDisks } };
 }
 
-/** The same, and nodes are stopped in order and started again all the time. */
+/** Frequently full disks, combined with frequent graceful restarts. */
 function stopsWithFullDisks(base: RunOptions): RunOptions {
   const { nemesis } = frequentFullDisks(base);
   const crashes = {
@@ -223,7 +219,7 @@ function stopsWithFullDisks(base: RunOptions): RunOptions {
   return { ...base, nemesis: { ...nemesis, crashes } };
 }
 
-/** A replica hears that there was no room, and acknowledges all the same. */
+/** A replica acknowledges a write that its full disk rejected. */
 function ackOnFullDisk(): Undo {
   return patchMethod(
     Replica.prototype,
@@ -236,8 +232,8 @@ function ackOnFullDisk(): Undo {
 }
 
 /**
- * A stop in order counts as clean, though the disk has no row for the last dots: the next life goes
- * on from the row.
+ * A graceful stop counts as clean even though the disk rejected the rows with the latest dots, so
+ * the next boot continues from a stale row.
  */
 function cleanStopAfterRejectedWrite(): Undo {
   const trusted = (storage: SimulatedStorage): Undo =>
@@ -256,7 +252,7 @@ export const DISK_BUGS: readonly (readonly [string, InjectedBug])[] = [
   [
     "clean-stop-after-rejected-write",
     {
-      description: "after a stop in order a node goes on from rows that a full disk did not take",
+      description: "a stop counts as clean even though a full disk rejected rows",
       checker: "S4",
       apply: cleanStopAfterRejectedWrite,
       provoke: stopsWithFullDisks,
@@ -265,7 +261,7 @@ export const DISK_BUGS: readonly (readonly [string, InjectedBug])[] = [
   [
     "ack-on-full-disk",
     {
-      description: "a write that a full disk refused is acknowledged like any other",
+      description: "a write that a full disk rejected is acknowledged",
       checker: "S6",
       apply: ackOnFullDisk,
       provoke: frequentFullDisks,

@@ -1,6 +1,6 @@
 /**
- * Planted bugs of purging and expiry: tombstones that go while somebody still knows what was
- * deleted, values that stay when their time is over.
+ * Injected bugs in tombstone GC and expiry: tombstones that are collected while a copy of the
+ * deleted value exists, and values that outlive their TTL.
  */
 import { WallTime } from "../../core/base/wall-time.ts";
 import { Coordinator } from "../../core/replication/coordinator/coordinator.ts";
@@ -15,12 +15,12 @@ import { patchGetter, patchMethod, undoAll } from "./patch.ts";
 import { isolatedReplicas } from "./handoff-bugs.ts";
 import type { InjectedBug } from "./injected-bug.ts";
 
-/** What was under way for long is listened to. */
+/** Delayed messages from an old GC epoch are accepted. */
 function staleGcEpochAccepted(): Undo {
   return patchGetter(GcEpochs.prototype, "oldest", () => 0);
 }
 
-/** What is kept for an owner that is away does not hold up anything. */
+/** A pending hint does not block tombstone GC. */
 function gcIgnoresHints(): Undo {
   return undoAll([
     patchMethod(Handoff.prototype, "hasHint", () => () => false),
@@ -28,7 +28,7 @@ function gcIgnoresHints(): Undo {
   ]);
 }
 
-/** An owner vouches for a tombstone that it does not have. */
+/** A replica confirms a tombstone that it does not have. */
 function gcIgnoresReplicas(): Undo {
   let isCollecting = false;
   return undoAll([
@@ -53,12 +53,12 @@ function gcIgnoresReplicas(): Undo {
   ]);
 }
 
-/** Rows that were put back are kept, however old they are. */
+/** Restored data is always kept, regardless of its age. */
 function restoreCheckSkipped(): Undo {
   return patchMethod(RestoreCheck.prototype, "verdict", () => () => "keep");
 }
 
-/** One disk is replaced by an older copy of itself, again and again. */
+/** One disk is repeatedly restored from an older copy. */
 function restoresAfterDeletes(base: RunOptions): RunOptions {
   const frequent = frequentDeletes(base);
   const { nemesis, workload } = frequent;
@@ -74,12 +74,12 @@ function restoresAfterDeletes(base: RunOptions): RunOptions {
   };
 }
 
-/** Nothing is ever over. */
+/** Values never expire. */
 function expiryIgnored(): Undo {
   return patchGetter(WallTime.prototype, "ms", () => 0);
 }
 
-/** How long a value is to live is taken for seconds. */
+/** A TTL in milliseconds is interpreted as seconds. */
 function ttlInSeconds(): Undo {
   return patchMethod(
     Coordinator.prototype,
@@ -91,12 +91,14 @@ function ttlInSeconds(): Undo {
   );
 }
 
-/** Half of the values live for a moment. */
+/** Half of the puts have a short TTL. */
 function shortTtls(base: RunOptions): RunOptions {
   return { ...base, workload: { ...base.workload, expiryRate: 0.5, ttlMsMax: 2_000 } };
 }
 
-/** Few keys, deleted again and again, purged as soon as may be; messages that come very late. */
+/**
+ * A few keys are deleted repeatedly and collected quickly, while some messages arrive very late.
+ */
 function frequentDeletes(base: RunOptions): RunOptions {
   const { simulation, workload } = base;
   const lateMessages = { lateRate: 0.05, lateMsMin: 1_000, lateMsMax: 5_000 };
@@ -120,7 +122,7 @@ export const TOMBSTONE_GC_BUGS: readonly (readonly [string, InjectedBug])[] = [
   [
     "stale-gc-epoch-accepted",
     {
-      description: "what was under way while a tombstone was purged is listened to afterwards",
+      description: "a message from before a tombstone was collected is still accepted",
       checker: "S3",
       apply: staleGcEpochAccepted,
       provoke: frequentDeletes,
@@ -129,7 +131,7 @@ export const TOMBSTONE_GC_BUGS: readonly (readonly [string, InjectedBug])[] = [
   [
     "gc-ignores-hints",
     {
-      description: "a tombstone is purged while the value is kept for an owner that is away",
+      description: "a tombstone is collected while a hint still holds the value",
       checker: "S3",
       apply: gcIgnoresHints,
       provoke: (base) => isolatedReplicas(frequentDeletes(base)),
@@ -138,7 +140,7 @@ export const TOMBSTONE_GC_BUGS: readonly (readonly [string, InjectedBug])[] = [
   [
     "gc-ignores-replicas",
     {
-      description: "a tombstone is purged although an owner still has the value",
+      description: "a tombstone is collected while a replica still holds the value",
       checker: "S3",
       apply: gcIgnoresReplicas,
       provoke: frequentDeletes,
@@ -147,7 +149,7 @@ export const TOMBSTONE_GC_BUGS: readonly (readonly [string, InjectedBug])[] = [
   [
     "restore-check-skipped",
     {
-      description: "an older copy of a disk is put back, and believed without asking anybody",
+      description: "a restored disk is accepted without checking with peers",
       checker: "S3",
       apply: restoreCheckSkipped,
       provoke: restoresAfterDeletes,
@@ -156,7 +158,7 @@ export const TOMBSTONE_GC_BUGS: readonly (readonly [string, InjectedBug])[] = [
   [
     "expiry-ignored",
     {
-      description: "values are shown for ever, also those that were put for a time",
+      description: "values with a TTL never expire",
       checker: "S21",
       apply: expiryIgnored,
       provoke: shortTtls,
@@ -165,7 +167,7 @@ export const TOMBSTONE_GC_BUGS: readonly (readonly [string, InjectedBug])[] = [
   [
     "ttl-in-seconds",
     {
-      description: "a value that was put for so many milliseconds lives for so many seconds",
+      description: "a TTL in milliseconds is interpreted as seconds",
       checker: "S21",
       apply: ttlInSeconds,
       provoke: shortTtls,

@@ -1,18 +1,20 @@
 /**
- * Runs on `cas` buckets alone: `gramme sim --cas`.
+ * Draws runs that use only `cas` buckets, for `gramme sim --cas`.
  *
- *     drawn by the seed as ever     network, clients, which faults and how often
- *     and changed                   few keys, so that clients meet; most writes name what they
- *                                   replace; nobody asks for levels, sessions or an end
+ *     drawn from the seed   network, clients, fault kinds and rates
+ *     overridden            few keys, so that clients conflict; at least half of the writes are
+ *                           conditional; no levels, sessions or TTLs
  *
- * Any node loses its rows, but none while another one is still learning what it has lost: of most
- * owners that forget at once nobody could tell what they knew.
+ * Any node may lose its rows, but not while another is still recovering. If a majority lost its
+ * state at once, no protocol could recover it.
  */
 import { drawRun, type RunOptions, withModel } from "./swarm.ts";
 
 const KEYS = 4;
 const DELETES_MIN = 0.3;
-/** The search for an order takes long where many operations on a key are open at a time. */
+/**
+ * Limits the history, because the linearizability search is slow with many concurrent operations.
+ */
 const OPERATIONS_MAX = 250;
 
 export function drawCasRun(seed: number): RunOptions {
@@ -22,7 +24,7 @@ export function drawCasRun(seed: number): RunOptions {
 export function withRegisters(drawn: RunOptions): RunOptions {
   const { workload, nemesis, ...others } = withModel(drawn);
   const { nodes = 5, replicas = 3 } = others.simulation;
-  // One of two voters on layouts is all there are.
+  // With fewer than three voters, a majority does not survive the loss of one.
   const dataLossNodes = Math.min(nodes, replicas) < 3 || nemesis.dataLossNodes === 0 ? 0 : nodes;
   return {
     ...others,

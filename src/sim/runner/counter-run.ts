@@ -1,8 +1,8 @@
 /**
- * Runs in which clients add to the same few counters, beside all that they do in every run.
+ * Runs in which a client adds to a few counters alongside the normal workload.
  *
- *     drawn by the seed as ever     network, clients, which faults and how often
- *     and changed                   nobody forgets: what was acknowledged at a quorum is there
+ *     drawn from the seed   network, clients, fault kinds and rates
+ *     overridden            no data loss, so every addition acknowledged at quorum must survive
  */
 import { keyIn } from "../cluster/clients.ts";
 import { counters } from "../checks/counters.ts";
@@ -15,7 +15,7 @@ import type { Simulation } from "../cluster/simulation.ts";
 import { drawRun, withModel } from "./swarm.ts";
 
 const COUNTERS = ["count-0", "count-1", "count-2"];
-/** Powers of two up to this one are added up without rounding. */
+/** This many powers of two can be summed without rounding. */
 const ADDITIONS_MAX = 50;
 const POWERS = [1];
 while (POWERS.length < ADDITIONS_MAX) POWERS.push(2 * POWERS.at(-1)!);
@@ -57,10 +57,10 @@ function addAtRandom(
   sim.after(0, () => repair(sim));
 }
 
-/** A read finds what owners differ in, sooner than they do by themselves. */
+/** Triggers read repair, which makes replicas converge sooner than anti-entropy does. */
 function repair(sim: Simulation): void {
   if (sim.phase === "done") return;
-  const reader = sim.client("mending");
+  const reader = sim.client("repair");
   if (sim.phase === "liveness") for (const counter of COUNTERS) reader.get(counter, { r: "all" });
   sim.after(REPAIR_EVERY_MS, () => repair(sim));
 }

@@ -1,18 +1,18 @@
 /**
- * S19: the same seed gives the same trace.
+ * Check S19: the same seed gives the same trace.
  *
- * A run whose trace changes from one execution to the next cannot be replayed, shrunk or stepped
- * through, and a seed in `seeds/known.json` would prove nothing. The hash covers every event: its
- * instant, its kind, its ends, and what its message said.
+ * A nondeterministic run cannot be replayed, shrunk or debugged, and the seeds in
+ * `seeds/known.json` would prove nothing. The trace hash covers the instant, kind, endpoints and
+ * message of every event.
  *
- * Where it holds: always, in one process and in every JavaScript engine. It takes two runs, so it
- * is not one of the checkers that watch a run.
+ * Applies always, within one process and across JavaScript engines. It needs two runs, so it is not
+ * a `Checker`.
  */
 import type { RunResult } from "./run.ts";
 
 export const DETERMINISM_RULE = "the same seed gives the same trace, event for event";
 
-/** What differs between two runs of one seed; empty when they are the same run. */
+/** Describes the differences between two runs of one seed. The list is empty if they match. */
 export function differencesBetween(first: RunResult, second: RunResult): readonly string[] {
   if (first.traceHash === second.traceHash && first.events === second.events) return [];
   return [

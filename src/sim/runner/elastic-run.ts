@@ -1,12 +1,11 @@
 /**
- * Runs in which members come and go under all other trouble: `gramme sim --elastic`.
+ * Draws runs with membership changes on top of all other faults, for `gramme sim --elastic`.
  *
- *     a full run (full-run.ts)        five members, 30 virtual seconds, 40 strikes and more
- *     and beside it                   up to three nodes that join, members that leave or are
- *                                     replaced, changes that are paused, or called off in the
- *                                     middle, voters that are lost
+ *     a full run (full-run.ts)   five members, at least 30 virtual seconds and 40 injected faults
+ *     in addition                up to three nodes join, members leave or are replaced, changes
+ *                                are paused or reverted, and voters are lost
  *
- * An id is used once: who has left does not come back.
+ * Node ids are not reused: a node that has left does not rejoin.
  */
 import { Random } from "../../core/base/random.ts";
 import { STRATEGIES } from "../../core/model/ring/strategies.ts";

@@ -5,7 +5,7 @@ import { runSeed } from "./run.ts";
 import { minWriteQuorum } from "./swarm.ts";
 import { SweepTotals } from "./sweep.ts";
 
-test("full run: every seed has five nodes, skew, lost disks, and copies that are kept", () => {
+test("full run: every seed has five nodes, clock skew, disk swaps and backups", () => {
   for (let seed = 1; seed <= 300; seed++) {
     const { simulation, workload, nemesis, safetyMs } = drawFullRun(seed);
     const writes = minWriteQuorum(workload, simulation.replicas ?? 3);
@@ -17,14 +17,14 @@ test("full run: every seed has five nodes, skew, lost disks, and copies that are
   }
 });
 
-test("full run: it goes on until enough has struck", () => {
+test("full run: continues until enough faults have taken effect", () => {
   const result = runSeed(3, drawFullRun(3));
   assert.deepEqual(result.findings, []);
   assert.ok(result.hits >= FULL_HITS_MIN, `${result.hits}`);
   assert.ok(result.injections.length >= result.hits);
 });
 
-test("full run: one that had too little trouble is named by the sweep", () => {
+test("full run: the sweep reports a run with too few faults", () => {
   const options = drawFullRun(3);
   const quiet = runSeed(3, { ...options, safetyMs: 100, hitsMin: 1_000 });
   const totals = new SweepTotals();

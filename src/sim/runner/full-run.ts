@@ -1,15 +1,13 @@
 /**
- * Runs that have everything a cluster must stand: `gramme sim --full`.
+ * Draws runs with the full fault mix, for `gramme sim --full`.
  *
- *     drawn by the seed as ever     workload, network, levels, which faults and how often
- *     the same in all of them       five nodes, 30 virtual seconds or more, 40 strikes that hit,
- *                                   wall clocks off by up to ten minutes, disks that are lost,
- *                                   put back from a copy, and moved
+ *     drawn from the seed   workload, network, levels, fault kinds and rates
+ *     fixed                 five nodes, at least 30 virtual seconds and 40 effective faults, clock
+ *                           skew of up to ten minutes, and lost, restored or copied disks
  *
- * Usual runs draw a subset of the faults, often a small one, since faults hide each other; that
- * stays so here: the plans that are drawn anyway strike often enough, and only what is always there
- * is added to them. Nobody writes to one node alone, for disks are lost, fewer of them than a write
- * needs: whatever is lost is a bug.
+ * Like a default run, a full run draws a subset of the fault kinds, because faults can mask each
+ * other. The drawn faults are made frequent enough, and only the fixed ones are added. Every write
+ * uses W ≥ 2 and fewer than W disks are lost, so any lost write is a bug.
  */
 import { Random } from "../../core/base/random.ts";
 import type { FaultPlan, NemesisOptions } from "./nemesis.ts";
@@ -21,16 +19,16 @@ export const FULL_NODES = 5;
 export const FULL_SAFETY_MS = 30_000;
 export const FULL_HITS_MIN = 40;
 const SKEW_MS_MAX = 600_000;
-/** Expected; some of them hit a node that is down. */
+/** The expected number of injections. Some have no effect because their node is down. */
 const INJECTIONS_TARGET = 70;
-/** For runs that drew no other trouble. */
+/** Used if the seed draws no other faults. */
 const DEFAULT_PARTITIONS: NemesisOptions["partitions"] = {
   intervalMsMean: 1_000,
   durationMsMax: 1_000,
   kinds: ["split", "isolate", "bridge"],
   oneWayRate: 0.3,
 };
-/** Holders that every write has at least. */
+/** The minimum W of every write. */
 const WRITE_QUORUM_MIN = 2;
 
 export function drawFullRun(seed: number): RunOptions {
@@ -72,7 +70,7 @@ function drawDisks(random: Random): Pick<NemesisOptions, "backups" | "diskSwaps"
   };
 }
 
-/** What there is strikes as much oftener as it takes. */
+/** Speeds up the drawn fault plans until the expected number of injections reaches the target. */
 function withMinFaultRate(nemesis: NemesisOptions): NemesisOptions {
   const { clogs, crashes, pauses, slowness, slowDisks, fullDisks } = nemesis;
   const others = { clogs, crashes, pauses, slowness, slowDisks, fullDisks };
@@ -88,7 +86,10 @@ function withMinFaultRate(nemesis: NemesisOptions): NemesisOptions {
   return { ...nemesis, ...(Object.fromEntries(accelerated) as Partial<NemesisOptions>) };
 }
 
-/** More of them, and each the shorter: a cluster that is always cut in two shows little. */
+/**
+ * Makes faults more frequent but shorter, because a cluster that is always partitioned tests
+ * little.
+ */
 function speedUp(plan: FaultPlan, times: number): FaultPlan {
   const intervalMsMean = Math.ceil(plan.intervalMsMean / times);
   return {

@@ -14,7 +14,7 @@ function cluster(replicas: number): Simulation {
   return sim;
 }
 
-test("core: with enough owners left everything is to be had, and is", () => {
+test("healthy subset: reads and writes are feasible with enough replicas", () => {
   const sim = cluster(5);
   const subset = new HealthySubset(sim, new Random(1), 2);
   subset.isolate();
@@ -25,7 +25,7 @@ test("core: with enough owners left everything is to be had, and is", () => {
   assert.ok(sim.runUntil(() => sim.areAllUp, { within: 1_000 }));
 });
 
-test("core: it proves what it cannot do", () => {
+test("healthy subset: explains why an operation is infeasible", () => {
   const sim = cluster(2);
   const seen = new Set<string>();
   for (let seed = 1; seed <= 50; seed++) {
@@ -43,7 +43,7 @@ test("core: it proves what it cannot do", () => {
   assert.deepEqual([...seen].toSorted(), ["0 undefined", "1 write", "2 read-write"]);
 });
 
-test("core: without a read nothing is written where it would stand beside the rest", () => {
+test("healthy subset: never probes a siblings bucket with a blind write", () => {
   const sim = cluster(2);
   for (let seed = 1; seed <= 50; seed++) {
     const subset = new HealthySubset(sim, new Random(seed), 2);

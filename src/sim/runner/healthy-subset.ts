@@ -1,16 +1,15 @@
 /**
- * Those who are left when the others do not come back: a core of nodes that are well and can talk,
- * while everybody outside stays as it is, down, cut off or asleep.
+ * Isolates a healthy, connected subset of the members for an availability check. The excluded nodes
+ * stay down, partitioned or paused.
  *
- *     n1 ── n2 ── n4     the core: healed, at its best
- *     n3 (down)  n5 ─▶   outside: nothing of it is mended while the core is tried
+ *     n1 ── n2 ── n4     the subset: healed, without faults
+ *     n3 (down)  n5 ─▶   excluded: not healed while the subset is probed
  *
- * What the core can do at all, `unattainable` says, apart from what the product says of itself: a
- * read at quorum takes so many owners in the core that can read their row; a write takes owners
- * that can, to mint its dot, and so many of those and of the nodes that own nothing of the key, to
- * hold it. An owner that cannot read its row holds nothing until a read has mended it. While the
- * key moves, the same goes for those who own it next. Whatever fails without such a reason is a
- * failure of the cluster.
+ * `infeasibleReason` determines, independently of the core, which operations the subset cannot
+ * serve. A quorum read needs enough replicas in the subset with a readable row. A write needs
+ * readable replicas to mint its dot, and enough replicas and fallbacks to store it. A replica with
+ * a damaged row stores nothing until a read repairs it. While a key moves, the same applies to its
+ * new replicas. Any other failure is a liveness violation.
  */
 import type { Random } from "../../core/base/random.ts";
 import { MOVED } from "../../core/model/ring/layout-change.ts";
@@ -21,7 +20,7 @@ import { resolveLevel } from "../checks/quorum-sizes.ts";
 import type { Simulation } from "../cluster/simulation.ts";
 import type { WorkloadKey } from "./workload.ts";
 
-/** What becomes of a node outside. */
+/** The ways in which an excluded node is unavailable. */
 const OUTAGE_KINDS = ["crash", "crash-silent", "pause", "cut", "cut-one-way"] as const;
 
 export class HealthySubset {
@@ -30,7 +29,7 @@ export class HealthySubset {
   readonly #random: Random;
   readonly #excluded: readonly NodeId[];
 
-  /** `outside`: how many nodes it has to do without. */
+  /** `excluded` is the number of members to make unavailable. */
   constructor(sim: Simulation, random: Random, excluded: number) {
     const nodes = [...sim.members];
     random.shuffle(nodes);
@@ -40,7 +39,7 @@ export class HealthySubset {
     this.members = nodes.slice(excluded);
   }
 
-  /** From a cluster in which every fault has ended. */
+  /** Makes the excluded nodes unavailable. All other faults must have ended. */
   isolate(): void {
     for (const id of this.#excluded) this.#exclude(id);
   }
@@ -55,7 +54,7 @@ export class HealthySubset {
     }
   }
 
-  /** Who has to ask those outside before it may speak cannot be part of it. */
+  /** Removes nodes with a pending restore check, which may need the excluded nodes to finish. */
   excludeRestoring(): void {
     this.members = this.members.filter((id) => !this.#sim.isCheckingRestore(id));
   }
@@ -64,18 +63,18 @@ export class HealthySubset {
     return this.members.every((id) => this.#sim.isUp(id));
   }
 
-  /** What to try of a key: as much as can be had. Undefined when that is nothing. */
+  /** Returns the most demanding feasible probe for a key, or undefined if there is none. */
   goalFor(target: WorkloadKey, writes: boolean): ProbeGoal | undefined {
     if (this.infeasibleReason(target, "read") === undefined) {
       const mayWrite = writes && this.infeasibleReason(target, "write") === undefined;
       return mayWrite ? "read-write" : "read";
     }
-    // Without a read, a put leaves what it did not see beside it, and there may be too much of it.
+    // In other modes, a put without a read adds a sibling and may exceed the sibling limit.
     const isBlind = target.mode === "overwrite" || target.mode === "lww";
     return isBlind && this.infeasibleReason(target, "write") === undefined ? "write" : undefined;
   }
 
-  /** Too few owners, copies or nodes are left for it: the sentence that proves it. */
+  /** Returns the reason why the subset cannot achieve the goal, or undefined if it can. */
   infeasibleReason(target: WorkloadKey, goal: ProbeGoal): string | undefined {
     const { owners, coOwners } = this.#sim.holders(target.id);
     if (target.mode === "cas") {
@@ -90,8 +89,8 @@ export class HealthySubset {
   }
 
   /**
-   * While a partition moves, each row has its own stand-ins, but for owners that are in both. Who
-   * is an owner in one of them holds the write itself, and keeps it for nobody.
+   * While a partition moves, each replica set needs its own fallbacks, except for replicas that are
+   * in both sets. A replica in either set stores the write itself and cannot be a fallback.
    */
   #fallbackShortage(owners: readonly NodeId[], coOwners: readonly NodeId[]): string | undefined {
     const unavailable = (row: readonly NodeId[]): readonly NodeId[] =>
@@ -102,13 +101,13 @@ export class HealthySubset {
     const shared = unavailable(owners).filter((replica) => coOwners.includes(replica)).length;
     const needed = one + other - Math.min(one, other, shared);
     const available = this.#fallbacks([...owners, ...coOwners]).length;
-    return available >= needed ? undefined : `${available} of ${needed} are left to stand in`;
+    return available >= needed ? undefined : `${available} of ${needed} fallbacks are left`;
   }
 
   #majorityShortage(voters: readonly NodeId[]): string | undefined {
     const available = voters.filter((voter) => this.members.includes(voter)).length;
     if (available > voters.length >> 1 || voters.length === 0) return undefined;
-    return `${available} of ${voters.length} who vote are left`;
+    return `${available} of ${voters.length} voters are left`;
   }
 
   #infeasibleReasonFor(
@@ -124,16 +123,18 @@ export class HealthySubset {
     if (goal !== "write" && readable < read) return `${readable} of ${read} copies are left`;
     if (goal === "read") return undefined;
     const primaries = Math.min(quorum, resolveLevel("default", config.pw, owners.length));
-    // It is not handed on by an owner that would have to read its own row first.
+    // A replica that has to read its own row first does not forward the write.
     const areAllReadable = readable === available.length;
     if (readable < primaries || !areAllReadable) {
-      return `${readable} of ${available.length} owners can read it`;
+      return `${readable} of ${available.length} replicas can read the row`;
     }
     const writable = available.length + this.#fallbacks(owners).length;
     return writable >= quorum ? undefined : `${writable} of ${quorum} nodes are left`;
   }
 
-  /** Who leaves when all has moved keeps nothing more for others: it may be gone any moment. */
+  /**
+   * Once all partitions have moved, a leaving node accepts no hints, since it may stop at any time.
+   */
   #fallbacks(holders: readonly NodeId[]): readonly NodeId[] {
     const { change } = this.#sim.layout;
     const hasMoved = change?.stages.every((stage) => stage === MOVED) === true;

@@ -1,9 +1,9 @@
 /**
- * One key through one node, tried until it succeeds: how a run asks whether the cluster serves.
+ * Checks availability by retrying operations on one key through one node until they succeed.
  *
- *     read          at quorum
- *     read, write   at quorum, the write with what was read
- *     write         at quorum, of a key that too few owners are left to read
+ *     read         a quorum read
+ *     read-write   a quorum read, then a quorum write with its context
+ *     write        a blind quorum write, for a key with too few replicas left to read
  */
 import type { Instant } from "../../core/base/instant.ts";
 import type { ClientOperation } from "../cluster/client-operation.ts";
@@ -25,7 +25,7 @@ export class LivenessProbe {
   #infeasibleAt: Instant = 0;
   #isInfeasible = false;
   isDone = false;
-  /** How often it was found to be futile, or to be so no longer. */
+  /** The number of times that the goal changed between feasible and infeasible. */
   feasibilityChanges = 0;
 
   constructor(sim: Simulation, node: string, target: WorkloadKey, goal: ProbeGoal) {
@@ -37,7 +37,10 @@ export class LivenessProbe {
     this.#current = this.#start();
   }
 
-  /** While `isFutile`, it is not asked again: what can be had need not wait for what cannot. */
+  /**
+   * Advances the probe. It does not retry while infeasible, so that it cannot delay feasible
+   * probes.
+   */
   poll(now: Instant, isInfeasible: () => boolean): void {
     const { operation, status, completedAt } = this.#current.entry;
     if (this.isDone || status === "open") return;
@@ -50,7 +53,7 @@ export class LivenessProbe {
         this.feasibilityChanges++;
       }
       if (this.#isInfeasible) this.#infeasibleAt = now;
-      // A refused write may need what another read finds: too many siblings, a damaged row.
+      // Start over with a read, which a write rejected for siblings or a damaged row may need.
       else this.#current = this.#start();
     }
   }

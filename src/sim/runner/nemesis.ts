@@ -1,15 +1,14 @@
 /**
- * The one who breaks things: faults at random instants, each for a drawn while.
+ * The nemesis injects faults at random instants and for random durations.
  *
- * Every kind of fault is a plan of its own with its own generator, so that leaving one out does not
- * move the others.
+ * Each kind of fault has its own plan and random generator, so omitting one does not affect the
+ * others.
  *
- * Permanent loss is limited: only nodes in `forgetful` ever lose rows, and there are fewer of them
- * than the smallest write quorum has members. So some owner always remembers every acknowledged
- * write, and whatever is lost is a bug.
+ * Permanent data loss is limited to `dataLossNodes` nodes, which is fewer than the smallest write
+ * quorum. Some node therefore retains every acknowledged write, and any lost write is a bug.
  *
- * An older copy of a disk is put back however old it is: what the others have forgotten since, the
- * node has to find out.
+ * A disk may be restored from a backup of any age. The node has to detect whether tombstones were
+ * collected since then.
  */
 import type { Random } from "../../core/base/random.ts";
 import type { Key } from "../../core/model/ring/key.ts";
@@ -18,7 +17,7 @@ import type { Simulation } from "../cluster/simulation.ts";
 import type { RestartKind } from "../storage/model-identity.ts";
 import type { Corruption } from "../storage/simulated-storage.ts";
 
-/** How often, on average, and for how long at most. */
+/** The mean interval between injections of a fault, and its maximum duration. */
 export interface FaultPlan {
   readonly intervalMsMean: number;
   readonly durationMsMax: number;
@@ -34,9 +33,9 @@ export interface NemesisOptions {
   readonly crashes:
     | (FaultPlan & {
         readonly silentRate: number;
-        /** Probability of a stop in order instead. */
+        /** The probability of a graceful stop instead of a crash. */
         readonly stopRate: number;
-        /** Probability that a forgetful node forgets when it crashes. */
+        /** The probability that a crash of a data-loss node loses its rows. */
         readonly dataLossRate: number;
       })
     | undefined;
@@ -45,30 +44,30 @@ export interface NemesisOptions {
   readonly slowDisks: (FaultPlan & { readonly syncMsMax: number }) | undefined;
   readonly fullDisks: FaultPlan | undefined;
   readonly damage: FaultPlan | undefined;
-  /** Of a forgetful node that has a real enough disk. */
+  /** Disk corruption on a data-loss node with log storage. */
   readonly harms: (FaultPlan & { readonly kinds: readonly Corruption[] }) | undefined;
   readonly backups: FaultPlan | undefined;
-  /** A machine of a forgetful node dies, and comes back with another disk than it had. */
+  /** A data-loss node loses power and restarts with a different disk. */
   readonly diskSwaps?: (FaultPlan & { readonly kinds: readonly DiskSwap[] }) | undefined;
   /**
-   * The cluster gets other members, or goes back to those before. `isPatient`: who leaves is waited
-   * for while it is down, so that it can be anybody; otherwise only those leave that may lose rows.
+   * Membership changes and their reversal. With `waitsForDownNodes`, a change waits for a leaving
+   * node that is down, so any member may leave. Otherwise only data-loss nodes leave.
    */
   readonly changes?: (FaultPlan & { readonly waitsForDownNodes: boolean }) | undefined;
-  /** The change under way is paused for a while. */
+  /** Temporary pauses of the layout change in progress. */
   readonly changePauses?: FaultPlan | undefined;
   readonly wallJumps: (FaultPlan & { readonly jumpMsMax: number }) | undefined;
-  /** Probability that a crash is that of the machine. */
+  /** The probability that a crash is a power loss. */
   readonly powerLossRate: number;
-  /** Number of nodes that may lose rows. */
+  /** The number of nodes that may lose rows. */
   readonly dataLossNodes: number;
-  /** None of them does while another one has not got its votes back. */
+  /** Prevents data loss while another node is still recovering its acceptor state. */
   readonly oneLossAtATime?: boolean;
-  /** Strikes, as `crashes 3`, that are drawn and not done: how a failing run is made smaller. */
+  /** Injections to draw but not perform, such as `crashes 3`. The shrinker sets this. */
   readonly skipped: readonly string[];
 }
 
-/** The parts of the options that are faults. */
+/** The keys of `NemesisOptions` that are fault plans. */
 export const PLANS = [
   "partitions",
   "clogs",
@@ -86,7 +85,7 @@ export const PLANS = [
   "wallJumps",
 ] as const;
 
-/** The disk that a node finds: none of its rows, or those of an older copy. */
+/** The disks that a node may find after a swap: one without rows, or an older copy. */
 export const DISK_SWAPS = ["lost", "new-identity", "restored", "copied"] as const;
 
 export type DiskSwap = (typeof DISK_SWAPS)[number];
@@ -101,11 +100,11 @@ export class Nemesis {
   readonly #dataLossNodes: readonly NodeId[];
   readonly #skipped: ReadonlySet<string>;
   readonly #done: string[] = [];
-  /** Who had all its votes when it ran last, and has lost nothing since. */
+  /** Nodes that had all of their acceptor state when last up and have lost nothing since. */
   readonly #voting: Set<NodeId> = new Set();
-  /** Who has a copy of its disk. */
+  /** Nodes that have a backup. */
   readonly #backedUp: Set<NodeId> = new Set();
-  /** Rows that nobody has mended yet. */
+  /** Damaged rows that have not been repaired yet. */
   readonly #damaged: Set<{ readonly id: NodeId; readonly key: Key }> = new Set();
   #hits = 0;
   #isStopped = false;
@@ -142,17 +141,19 @@ export class Nemesis {
     );
   }
 
-  /** Every strike that was done, by its name: what `skipped` may name. */
+  /** The names of the injections performed, in the format of `skipped`. */
   get injections(): readonly string[] {
     return this.#done;
   }
 
-  /** Strikes that did something: one that finds its node down already does nothing. */
+  /**
+   * The number of injections that took effect. Crashing a node that is down, for example, does not.
+   */
   get hits(): number {
     return this.#hits;
   }
 
-  /** No further fault, and every fault that lasts ends now. */
+  /** Stops injecting faults and ends all active ones. */
   stop(): void {
     this.#isStopped = true;
     const sim = this.#sim;
@@ -180,7 +181,7 @@ export class Nemesis {
       this.#sim.after(random.exponential(plan.intervalMsMean), () => {
         if (this.#isStopped) return;
         const injectionName = `${name} ${++count}`;
-        // A generator for each strike: one that is left out leaves the next as they were.
+        // Each injection has its own generator, so skipping one does not affect the next.
         const drawn = random.fork(injectionName);
         if (!this.#skipped.has(injectionName)) {
           this.#done.push(injectionName);
@@ -206,7 +207,7 @@ export class Nemesis {
     const oneWay = random.chance(plan.oneWayRate);
     const size = kind === "isolate" ? 1 : random.between(1, nodes.length - 1);
     const left = nodes.slice(0, size);
-    // A bridge is a node that both sides reach, though they do not reach each other.
+    // In a bridge partition, both sides can reach one node but not each other.
     const right = nodes.slice(kind === "bridge" ? size + 1 : size);
     if (right.length === 0) return;
     this.#sim.countFault(`partition-${kind}`);
@@ -264,7 +265,7 @@ export class Nemesis {
     }
     const isRecovered = (other: NodeId): boolean =>
       this.#voting.has(other) && [...this.#damaged].every((each) => each.id !== other);
-    // Who is no member yet may become one, and would then be a second one without its votes.
+    // A non-member may join later and would then be a second member without acceptor state.
     const isAllowed =
       members.includes(id) && members.every((other) => other === id || isRecovered(other));
     if (isAllowed) this.#voting.delete(id);
@@ -325,12 +326,12 @@ export class Nemesis {
     });
   }
 
-  /** Without a copy the disk is an empty one. */
+  /** Falls back to an empty disk if the node has no backup. */
   #feasibleRestart(id: NodeId, kind: RestartKind): RestartKind {
     return RESTORE_KINDS.includes(kind) && !this.#backedUp.has(id) ? "new-identity" : kind;
   }
 
-  /** The end of something that lasts, unless all of it has ended meanwhile. */
+  /** Schedules the end of a fault, unless `stop` ends all faults first. */
   #later(ms: number, action: () => void): void {
     this.#sim.after(ms, () => {
       if (!this.#isStopped) action();
@@ -387,7 +388,7 @@ export class Nemesis {
     if (this.#isStopped || !sim.isUp(at) || sim.node(at).isPaused) return;
     sim.pauseChange(true, at, (agreement) => {
       if (agreement.kind !== "agreed") return;
-      // The next step was agreed on just before.
+      // A competing proposal for the next step won, so try again.
       if (!agreement.isOurs) return this.#pauseChange(random, durationMs);
       sim.countFault("change-paused");
       sim.after(durationMs, () => this.#resumeChange());
@@ -395,8 +396,8 @@ export class Nemesis {
   }
 
   /**
-   * By whoever can, until it goes on. When all other trouble is over somebody looks after it to the
-   * end: whoever asked for a pause and was not answered may get it only then.
+   * Retries through any available member until the change resumes. After `stop`, it keeps checking
+   * until the run ends, because a pause request without a response may still take effect.
    */
   #resumeChange(): void {
     const sim = this.#sim;

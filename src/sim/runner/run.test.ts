@@ -6,10 +6,10 @@ import { shrink } from "./shrink.ts";
 import { COVERAGE_SEEDS_MIN, sweep } from "./sweep.ts";
 import { drawRun } from "./swarm.ts";
 
-/** Finds a fault in every deletion that was asked of n2. */
+/** A checker that reports every delete sent to n2. */
 const noDeletionsAtN2: CheckerFactory = () => ({
   id: "X1",
-  rule: "nobody deletes through n2",
+  rule: "no delete is sent to n2",
   checked: 1,
   finish: ({ history }) =>
     history
@@ -19,12 +19,12 @@ const noDeletionsAtN2: CheckerFactory = () => ({
 
 const nothing: CheckerFactory = () => ({
   id: "X0",
-  rule: "all is well",
+  rule: "always passes",
   checked: 0,
   finish: () => [],
 });
 
-test("run: the same seed twice is the same run", () => {
+test("run: the same seed produces the same run", () => {
   for (const seed of [1, 5, 11]) {
     const [one, two] = [runSeed(seed), runSeed(seed)];
     assert.equal(one.traceHash, two.traceHash, `seed ${seed}`);
@@ -33,18 +33,18 @@ test("run: the same seed twice is the same run", () => {
   }
 });
 
-test("run: checkers do not change it", () => {
+test("run: checkers do not affect the trace", () => {
   assert.equal(runSeed(5).traceHash, runSeed(5, drawRun(5), { checkers: [] }).traceHash);
 });
 
-test("run: a finding of a checker is a verdict with its name", () => {
+test("run: a violation produces a safety verdict with the checker's id", () => {
   const seed = seedWithDeletions();
   const result = runSeed(seed, drawRun(seed), { checkers: [noDeletionsAtN2] });
   assert.equal(result.verdict, "safety");
   assert.equal(result.findings[0]?.checker, "X1");
 });
 
-test("run: a node that throws is a crash, whatever else is found", () => {
+test("run: a node exception takes precedence over other findings", () => {
   const seed = seedWithDeletions();
   const result = runSeed(seed, drawRun(seed), {
     checkers: [noDeletionsAtN2],
@@ -59,11 +59,11 @@ test("run: a node that throws is a crash, whatever else is found", () => {
   assert.match(result.findings[0]!.detail, /broken/);
 });
 
-test("run: a cluster that cannot recover is a liveness finding", () => {
+test("run: a cluster that cannot recover produces a liveness verdict", () => {
   const options = drawRun(5);
   const result = runSeed(5, options, {
     checkers: [],
-    // Nobody puts the network back: every link is held for ever, and heal does not know of it.
+    // Hold every link forever by disabling `heal`.
     prepare: (sim) => {
       sim.observe({ onReply: () => {} });
       sim.network.heal = (): void => {};
@@ -75,7 +75,7 @@ test("run: a cluster that cannot recover is a liveness finding", () => {
   assert.equal(result.verdict, "liveness");
 });
 
-test("sweep: adds up its runs, and one that is too short does not judge what is missing", () => {
+test("sweep: totals its runs and skips the coverage check for a short sweep", () => {
   const sweeping = sweep(1, 5, { checkers: [nothing] });
   let runs = 0;
   let events = 0;
@@ -94,7 +94,7 @@ test("sweep: adds up its runs, and one that is too short does not judge what is 
   assert.equal(runs, 5);
 });
 
-test("shrink: leaves nothing but what the failure needs", () => {
+test("shrink: keeps only the steps that the failure needs", () => {
   const seed = seedWithDeletions();
   const before = runSeed(seed, drawRun(seed), { checkers: [noDeletionsAtN2] });
   const shrinking = shrink(seed, { checkers: [noDeletionsAtN2], runsMax: 300 });
@@ -108,7 +108,7 @@ test("shrink: leaves nothing but what the failure needs", () => {
     const smallest = next.value;
     assert.ok(before.steps.length > 20);
     assert.equal(smallest.steps.length, 1, "one deletion through n2 is enough");
-    assert.equal(smallest.injections.length, 0, "and no fault");
+    assert.equal(smallest.injections.length, 0, "no fault is needed");
     assert.equal(smallest.options.workload.clients, 1);
     assert.equal(smallest.findings[0]?.checker, "X1");
     assert.ok(attempts < 300, `${attempts} attempts`);
@@ -116,11 +116,11 @@ test("shrink: leaves nothing but what the failure needs", () => {
   }
 });
 
-test("shrink: a seed that does not fail cannot be shrunk", () => {
+test("shrink: rejects a seed that does not fail", () => {
   assert.throws(() => shrink(5, { checkers: [nothing] }).next(), /does not fail/);
 });
 
-/** The first seed whose clients delete through n2. */
+/** Returns the first suitable seed whose clients delete through n2. */
 function seedWithDeletions(): number {
   for (let seed = 1; ; seed++) {
     const { workload, nemesis } = drawRun(seed);

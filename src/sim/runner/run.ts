@@ -1,16 +1,15 @@
 /**
- * One run: trouble, then healing, then judgement.
+ * Runs one seed: injects faults, heals the cluster and collects the findings of the checkers.
  *
- *     safety     clients and nemesis at work; late messages and crashes as drawn
- *     core       in some runs: a few nodes stay away, and those that are left must serve
- *     liveness   everything is healed and stays so: every quorum operation must succeed within
- *                5 s, and once late messages have drained, every hint must come home and reads
- *                of all owners must bring every replica to the same state, within 2 min; then
- *                every tombstone must be forgotten, within 2 min
- *     done       nothing is under way; every checker gives its findings
+ *     safety     clients and the nemesis are active
+ *     subset     in some runs, a few nodes stay unavailable and the rest must serve
+ *     liveness   all faults are healed. Every quorum operation must succeed within 5 s. After late
+ *                messages have drained, all hints must be delivered and all replicas must converge
+ *                within 2 min. Then all tombstones must be collected within 2 min.
+ *     done       the cluster is idle and every checker reports its violations
  *
- * The verdict names the gravest of what was found: a node that threw, a broken promise, a cluster
- * that did not recover.
+ * The verdict is the most severe finding: a node exception, then a safety violation, then a
+ * liveness violation.
  */
 import { LivenessProbe } from "./liveness-probe.ts";
 import { Random } from "../../core/base/random.ts";
@@ -33,7 +32,7 @@ export type Verdict = "ok" | "crash" | "safety" | "liveness";
 
 export interface Finding {
   readonly verdict: Exclude<Verdict, "ok">;
-  /** The checker's id; `node` for one that threw, `L1`, `L2` for what was not done in time. */
+  /** The checker id: `node` for an exception, and `L1` or `L2` for a missed liveness deadline. */
   readonly checker: string;
   readonly detail: string;
 }
@@ -45,24 +44,24 @@ export interface RunResult {
   readonly findings: readonly Finding[];
   readonly events: number;
   readonly virtualMs: number;
-  /** Of the whole run, by how they ended. */
+  /** The number of operations by final status. */
   readonly operations: Readonly<Record<OperationStatus, number>>;
-  /** What a smaller run could leave out: steps of clients, and strikes of the nemesis. */
+  /** The client steps that ran, which the shrinker can skip. */
   readonly steps: readonly number[];
   readonly injections: readonly string[];
-  /** How many of the strikes did something. */
+  /** The number of injections that took effect. */
   readonly hits: number;
   readonly faults: ReadonlyMap<FaultKind, number>;
-  /** By kind, or by kind and detail as `epoch-allocated/boot-floor`. */
+  /** Event counts by kind, or by kind and detail such as `epoch-allocated/boot-floor`. */
   readonly eventCounts: ReadonlyMap<EventName, number>;
-  /** How often each checker could apply its rule. */
+  /** The number of checks that each checker performed. */
   readonly checked: ReadonlyMap<string, number>;
   readonly traceHash: string;
 }
 
 export interface RunHooks {
   readonly checkers?: readonly CheckerFactory[];
-  /** Called with the simulation before it starts: to listen, or to observe. */
+  /** Called before the simulation starts, for example to add an observer. */
   readonly prepare?: (sim: Simulation) => void;
 }
 
@@ -72,13 +71,20 @@ const CONVERGE_WITHIN_MS = 120_000;
 const REBALANCE_WITHIN_MS = 120_000;
 const ACCEPTOR_RECOVERY_WITHIN_MS = 60_000;
 const GC_WITHIN_MS = 120_000;
-/** Nobody asks a node for long that is gone. */
+/** The time after which peers have stopped sending requests to an unavailable node. */
 const FAILURE_DETECTION_MS = 8_000;
 const ROUND_MS = 500;
-/** A run with more events than this does not come to rest. */
+/** A run with more events than this is considered livelocked. */
 const EVENTS_MAX = 50_000_000;
 
-/** The run of a seed, with the options that it draws or with others. */
+/**
+ * Runs one seed with faults and checks the result. `options` defaults to those that the seed draws.
+ *
+ * @example
+ * ```ts
+ * const { verdict, findings } = runSeed(7);
+ * ```
+ */
 export function runSeed(
   seed: number,
   options: RunOptions = drawRun(seed),
@@ -146,7 +152,7 @@ class Run {
     this.#expectConvergence();
     this.#runFor(this.#drainMs());
     this.#expectTombstoneGc();
-    // A change that was asked for in the trouble may have been agreed on only now.
+    // A layout change that was proposed during the fault phase may only have been agreed on now.
     const isLate = sim.layout.epoch > epoch && !sim.isRebalanced;
     if (isLate && this.#isHealthy && this.#findings.length === 0) {
       this.#expectRebalanced();
@@ -155,9 +161,7 @@ class Run {
     this.#expectIdle();
   }
 
-  /**
-   * Late messages, and requests and connections that time out: after this long nothing old is left.
-   */
+  /** Returns the time after which all late messages have arrived and all timeouts have fired. */
   #drainMs(): number {
     const { network, connections, config } = this.#sim.settings;
     const lateMs = this.#options.simulation.network?.lateRate === 0 ? 0 : network.lateMsMax;
@@ -169,7 +173,7 @@ class Run {
     return this.#options.workload.modes.includes("cas");
   }
 
-  /** Whoever has lost its votes on registers learns them again, and counts like the others. */
+  /** Expects every member that lost acceptor state to recover it and vote again. */
   #expectAcceptorRecovery(): void {
     const sim = this.#sim;
     sim.disableFaults();
@@ -178,7 +182,7 @@ class Run {
         const node = sim.node(id);
         return !node.hasAcceptorState || this.#targets.some((target) => node.isDamaged(target.id));
       });
-    // A damaged row is found by whoever looks for it.
+    // A damaged row is only detected when it is read.
     const read = (): void => {
       for (const { key, mode } of this.#targets) this.#reader.get(key, { mode });
     };
@@ -188,14 +192,14 @@ class Run {
       this.#report(
         "liveness",
         "L1",
-        `${node} did not vote again in ${ACCEPTOR_RECOVERY_WITHIN_MS} ms`,
+        `${node} did not recover its acceptor state in ${ACCEPTOR_RECOVERY_WITHIN_MS} ms`,
       );
     }
   }
 
   /**
-   * Some nodes stay away. Those that are left must serve whatever they have enough of; what they do
-   * not serve, the core must prove to be impossible.
+   * Makes some nodes unavailable and expects the rest to serve every operation that `HealthySubset`
+   * cannot prove infeasible.
    */
   #expectAvailableWithout(unavailableNodes: number, random: Random): void {
     const sim = this.#sim;
@@ -206,7 +210,8 @@ class Run {
     const isReady = (): boolean => subset.areUp || sim.exceptions.length > 0;
     sim.runUntil(isReady, { within: BOOT_WITHIN_MS });
     this.#runFor(FAILURE_DETECTION_MS);
-    // Not before: that rows were put back a node may learn from a peer that knows a younger boot.
+    // This must follow the wait, because a node may learn of its restore from a peer that knows a
+    // newer boot.
     subset.excludeRestoring();
     for (const node of subset.members) this.#expectAvailable(subset, node);
     subset.heal();
@@ -220,8 +225,8 @@ class Run {
       if (goal === undefined) sim.countEvent("subset/skipped");
       else probes.push(new LivenessProbe(sim, node, target, goal));
     }
-    // What is found to be damaged only now may leave too few. And a change of the layout goes on
-    // meanwhile: who has left it serves nobody.
+    // Newly detected damage may leave too few copies. A layout change may also remove the node
+    // meanwhile.
     const isInfeasible = ({ target, goal }: LivenessProbe): boolean =>
       !sim.members.includes(node) || subset.infeasibleReason(target, goal) !== undefined;
     this.#untilDone(probes, isInfeasible);
@@ -235,7 +240,7 @@ class Run {
     }
   }
 
-  /** A boot that trouble has slowed down goes on at its pace. */
+  /** Waits for all nodes to boot. A boot that faults have slowed down continues at that pace. */
   #expectBoot(): void {
     const sim = this.#sim;
     const areUp = (): boolean => sim.areAllUp || sim.exceptions.length > 0;
@@ -245,10 +250,10 @@ class Run {
     }
   }
 
-  /** A change of the layout goes on to its end, and everybody has what it owns and nothing else. */
+  /** Expects the layout change to finish and every member to store only its own partitions. */
   #expectRebalanced(): void {
     const sim = this.#sim;
-    // Who leaves brings home what it keeps for others, also to rows that have to be mended first.
+    // A leaving node must deliver its hints, which may first require the repair of damaged rows.
     this.#until(
       () => sim.isRebalanced,
       REBALANCE_WITHIN_MS,
@@ -256,15 +261,14 @@ class Run {
     );
     if (sim.isRebalanced || !this.#isHealthy) return;
     const { epoch, change } = sim.layout;
-    const stages = change === undefined ? "no change is under way" : change.stages.join("");
-    const detail = `layout ${epoch} did not settle in ${REBALANCE_WITHIN_MS} ms: ${stages}`;
+    const stages = change === undefined ? "no change is in progress" : change.stages.join("");
+    const detail = `layout ${epoch} did not finish rebalancing in ${REBALANCE_WITHIN_MS} ms: ${stages}`;
     this.#report("liveness", "L1", `${detail}; ${sim.layoutBlockers}`);
   }
 
   /**
-   * Every node must serve every key: a read at quorum, then a write with what it read. One node
-   * after the other. Every second key is only read, so that what trouble left behind, siblings and
-   * deletions, is still there to be judged.
+   * Expects every member in turn to serve a quorum read and write of every key. Every second key is
+   * only read, so that the siblings and tombstones from the fault phase remain for the checkers.
    */
   #expectQuorumOperations(): void {
     const sim = this.#sim;
@@ -274,7 +278,7 @@ class Run {
           new LivenessProbe(sim, node, target, index % 2 === 0 ? "read-write" : "read"),
       );
       this.#untilDone(probes);
-      // By a change that was agreed on late.
+      // A late layout change may have removed the node.
       if (!sim.members.includes(node)) continue;
       for (const probe of probes.filter(({ isDone }) => !isDone)) {
         const detail = `${probe.describe()} did not succeed in ${SUCCEED_WITHIN_MS} ms`;
@@ -294,8 +298,9 @@ class Run {
     };
     const feasibilityChanges = (): number =>
       probes.reduce((sum, probe) => sum + probe.feasibilityChanges, 0);
-    // What is found to be futile has held up the others for all of its own time, where a node takes
-    // few at a time; what is futile no longer, since a row was mended, begins only now.
+    // Extend the deadline when feasibility changes. An infeasible probe may have blocked the others
+    // on a node with a low in-flight limit, and a probe that a repair made feasible has only just
+    // started.
     let before: number;
     do {
       before = feasibilityChanges();
@@ -308,22 +313,22 @@ class Run {
   }
 
   /**
-   * What was kept for nodes that could not be reached is brought to them. Beside that, reading is
-   * all that mends so far: each owner reads all others until they agree.
+   * Expects all hints to be delivered and all replicas to converge. Divergent keys are read through
+   * each of their replicas to trigger read repair.
    */
   #expectConvergence(): void {
     const sim = this.#sim;
     const isDone = (): boolean => sim.converged && sim.hints.length === 0;
     this.#until(isDone, CONVERGE_WITHIN_MS, () => this.#readDivergentKeys());
     for (const { node, key } of sim.hints) {
-      const detail = `${node} still keeps a hint of ${key} after ${CONVERGE_WITHIN_MS} ms`;
+      const detail = `${node} still stores a hint for ${key} after ${CONVERGE_WITHIN_MS} ms`;
       this.#report("liveness", "L1", detail);
     }
     for (const key of sim.keys.filter((each) => !sim.isConverged(each))) {
       this.#report(
         "liveness",
         "L1",
-        `the owners of ${key} still differ after ${CONVERGE_WITHIN_MS} ms`,
+        `the replicas of ${key} still differ after ${CONVERGE_WITHIN_MS} ms`,
       );
     }
   }
@@ -334,15 +339,15 @@ class Run {
       if (sim.isConverged(id)) continue;
       for (const node of sim.replicas(id)) {
         this.#reader.get(key, { mode, node, r: "all" });
-        // A damaged row fails a read of all; one that needs fewer finds it and mends it.
+        // A damaged row fails a read of all replicas. A read with a smaller R repairs it.
         this.#reader.get(key, { mode, node, r: "one" });
       }
     }
   }
 
-  /** With everybody there, nothing that was deleted needs to be remembered. */
+  /** Expects every tombstone to be collected now that all nodes are available. */
   #expectTombstoneGc(): void {
-    // What is red already need not be waited for as well.
+    // Skip the wait if the run has already failed.
     if (this.#findings.length > 0) return;
     const sim = this.#sim;
     this.#until(() => sim.tombstones.length === 0, GC_WITHIN_MS);
@@ -365,7 +370,11 @@ class Run {
     sim.phase = "done";
     for (const { node, input, at, error } of sim.exceptions) {
       const where = error.stack ?? error.message;
-      this.#report("crash", "node", `${node} at ${at} ms, given a ${input}: ${where}`);
+      this.#report(
+        "crash",
+        "node",
+        `${node} threw at ${at} ms while handling a ${input}: ${where}`,
+      );
     }
     if (sim.exceptions.length > 0) return;
     for (const checker of this.#checkers) {
@@ -395,7 +404,7 @@ class Run {
     };
   }
 
-  /** In rounds, while anything can happen: time stands still once a node has thrown. */
+  /** Runs in rounds until the condition holds. Stops early after an exception, which halts time. */
   #until(condition: () => boolean, withinMs: number, beforeRound: () => void = () => {}): void {
     const end = this.#sim.now + withinMs;
     while (!condition() && this.#sim.now < end && this.#isHealthy) {
@@ -408,7 +417,11 @@ class Run {
     const end = this.#sim.now + ms;
     while (this.#sim.now < end && this.#sim.exceptions.length === 0) {
       if (this.#sim.events > EVENTS_MAX) {
-        return this.#report("liveness", "L1", `no rest after ${EVENTS_MAX} events`);
+        return this.#report(
+          "liveness",
+          "L1",
+          `the cluster is still busy after ${EVENTS_MAX} events`,
+        );
       }
       this.#sim.runFor(Math.min(1_000, end - this.#sim.now));
     }

@@ -1,18 +1,17 @@
 /**
- * A failing run made smaller: fewer nodes, clients, operations and faults, less time, that still
- * fails the same way.
+ * Minimizes a failing run to fewer nodes, clients, operations and faults, and less time.
  *
- * "The same way" is the same verdict by the same checker. The seed stays, and with it the draws of
- * everything that is left, since each client, link and fault draws for itself. The search is
- * greedy. Whole options go first; then steps of clients and strikes of the nemesis are left out,
- * half of them at a time, then a quarter, down to single ones:
+ * A reduced run must fail with the same verdict from the same checker. The seed is unchanged, and
+ * so are the remaining draws, because each client, link and fault has its own generator. The search
+ * is greedy. It first removes whole options, then skips fault injections and client steps in chunks
+ * that halve in size:
  *
  *     1 2 3 4 5 6 7 8    fails
- *     · · · · 5 6 7 8    passes: 1 to 4 are needed, or some of them
- *     1 2 3 4 · · · ·    fails: 5 to 8 are left out for good
+ *     · · · · 5 6 7 8    passes: some of 1 to 4 are needed
+ *     1 2 3 4 · · · ·    fails: 5 to 8 are dropped
  *     · · 3 4            passes ...
  *
- * It ends when nothing more can be left out, or when the allowed number of runs is used up.
+ * It ends when nothing more can be removed or the run limit is reached.
  */
 import { assert } from "../../core/base/assert.ts";
 import type { NemesisOptions } from "./nemesis.ts";
@@ -24,11 +23,11 @@ import type { RunOptions } from "./swarm.ts";
 import { drawRun, withModel } from "./swarm.ts";
 
 export interface ShrinkStep {
-  /** Runs so far. */
+  /** The number of runs so far. */
   readonly runs: number;
-  /** What was left out. */
+  /** Describes the part that this attempt removed. */
   readonly reduction: string;
-  /** It still fails: the smaller run is kept. */
+  /** True if the reduced run still fails and is kept. */
   readonly isAccepted: boolean;
   readonly smallest: RunResult;
 }
@@ -42,7 +41,15 @@ type Shrinking = Generator<ShrinkStep, void, undefined>;
 
 const RUNS_MAX = 500;
 
-/** Yields every attempt, returns the smallest run that fails as the first did. */
+/**
+ * Minimizes a failing seed. Yields every attempt and returns the smallest run that fails in the
+ * same way. Throws if the seed does not fail.
+ *
+ * @example
+ * ```ts
+ * for (const step of shrink(7)) console.log(step.reduction, step.isAccepted);
+ * ```
+ */
 export function* shrink(
   seed: number,
   shrinkOptions: ShrinkOptions = {},
@@ -59,7 +66,7 @@ export function* shrink(
 
 class Shrinker {
   smallest: RunResult;
-  /** How many reductions were kept. */
+  /** The number of reductions that were kept. */
   acceptedCount = 0;
   readonly #seed: number;
   readonly #shrinkOptions: ShrinkOptions;
@@ -71,13 +78,13 @@ class Shrinker {
     this.#shrinkOptions = shrinkOptions;
     this.smallest = runSeed(seed, shrinkOptions.options ?? drawRun(seed), shrinkOptions);
     const failure = this.smallest.findings[0];
-    assert(failure !== undefined, "seed {} does not fail: there is nothing to shrink", seed);
+    assert(failure !== undefined, "seed {} does not fail, so there is nothing to shrink", seed);
     this.#failure = failure;
   }
 
   *reduceOptions(): Shrinking {
     for (const { name, reduce } of REDUCTIONS) {
-      // One that helped is tried again at once: halving goes on while it may.
+      // Repeat a successful reduction immediately, so that halving continues as far as possible.
       for (let stillFails = true; stillFails;) {
         const options = reduce(this.smallest.options);
         if (options === undefined) break;
@@ -99,7 +106,7 @@ class Shrinker {
 
   *injections(): Shrinking {
     yield* this.#without(
-      "strikes",
+      "injections",
       () => this.smallest.injections,
       (options, omitted) => {
         const skipped = [...options.nemesis.skipped, ...omitted];
@@ -108,7 +115,7 @@ class Shrinker {
     );
   }
 
-  /** Leaves out runs of neighbours, shorter and shorter ones. */
+  /** Tries to omit chunks of consecutive items, halving the chunk size on each pass. */
   *#without<Item>(
     name: string,
     items: () => readonly Item[],
@@ -129,16 +136,16 @@ class Shrinker {
     if (this.#isExhausted) return false;
     const attempt = runSeed(this.#seed, options, this.#shrinkOptions);
     this.#runs++;
-    const acceptedCount = attempt.findings.some(
+    const isAccepted = attempt.findings.some(
       ({ verdict, checker }) =>
         verdict === this.#failure.verdict && checker === this.#failure.checker,
     );
-    if (acceptedCount) {
+    if (isAccepted) {
       this.smallest = attempt;
       this.acceptedCount++;
     }
-    yield { runs: this.#runs, reduction, isAccepted: acceptedCount, smallest: this.smallest };
-    return acceptedCount;
+    yield { runs: this.#runs, reduction, isAccepted, smallest: this.smallest };
+    return isAccepted;
   }
 
   get #isExhausted(): boolean {
@@ -148,7 +155,7 @@ class Shrinker {
 
 interface Reduction {
   readonly name: string;
-  /** Smaller options, or undefined when this is as small as it goes. */
+  /** Returns smaller options, or undefined if this reduction no longer applies. */
   readonly reduce: (options: RunOptions) => RunOptions | undefined;
 }
 
@@ -163,7 +170,7 @@ const REDUCTIONS: readonly Reduction[] = [
     name: rate,
     reduce: (options: RunOptions) => withoutRate(options, rate),
   })),
-  { name: "the log", reduce: withoutLog },
+  { name: "log storage", reduce: withoutLog },
   { name: "the wire codec", reduce: withoutWire },
   { name: "a slow disk", reduce: withFastDisk },
   { name: "retries", reduce: withoutRetries },
@@ -215,9 +222,7 @@ function halfTheTime(options: RunOptions): RunOptions | undefined {
   return safetyMs < 100 ? undefined : { ...options, safetyMs };
 }
 
-/**
- * The numbers of steps depend on how many clients there are, so this comes before any is skipped.
- */
+/** Step numbers depend on the client count, so this applies only before any step is skipped. */
 function oneClientLess(options: RunOptions): RunOptions | undefined {
   const { clients, skipped } = options.workload;
   if (clients === 1 || skipped.length > 0) return undefined;

@@ -19,7 +19,7 @@ test("swarm: a seed always draws the same options, and seeds differ", () => {
   assert.equal(texts.size, 100);
 });
 
-test("swarm: fewer nodes may forget than the smallest write quorum has members", () => {
+test("swarm: fewer nodes may lose data than the smallest write quorum", () => {
   let dataLossRuns = 0;
   for (let seed = 0; seed < 1_000; seed++) {
     const { nemesis, workload, simulation } = drawRun(seed);
@@ -33,10 +33,10 @@ test("swarm: fewer nodes may forget than the smallest write quorum has members",
     if (nemesis.dataLossNodes > 0) dataLossRuns++;
     assert.ok(nemesis.dataLossNodes > 0 || nemesis.damage === undefined, `seed ${seed}`);
   }
-  assert.ok(dataLossRuns > 300, `only ${dataLossRuns} of 1000 runs lose any memory`);
+  assert.ok(dataLossRuns > 300, `only ${dataLossRuns} of 1000 runs allow data loss`);
 });
 
-test("swarm: a run leaves most faults out, and every fault is in some run", () => {
+test("swarm: every fault appears in some runs but not in all", () => {
   const drawn = Array.from({ length: 200 }, (_, seed) => drawRun(seed).nemesis);
   for (const plan of [
     "partitions",
@@ -53,7 +53,7 @@ test("swarm: a run leaves most faults out, and every fault is in some run", () =
   }
 });
 
-test("swarm: what a seed drew for an option stays when other options are added", () => {
+test("swarm: adding options does not change a seed's existing draws", () => {
   const lines = new Set(
     describeRun(drawRun(7))
       .split("\n")

@@ -1,12 +1,12 @@
 /**
- * The options of a run, drawn from its seed.
+ * Draws the options of a run from its seed (swarm testing).
  *
- * A run with every fault at once is a bad run: one fault hides another (a cluster that is always
- * partitioned never loses a row at an interesting moment). So each seed draws a subset and its
- * rates, and the sweep covers the combinations.
+ * Enabling every fault at once is ineffective, because faults mask each other: a cluster that is
+ * always partitioned never loses a row at an interesting moment. Each seed therefore draws a subset
+ * of the faults and their rates, and a sweep covers the combinations.
  *
- * Each option has a generator of its own, named after it: an option that is added later leaves what
- * older seeds draw for the others as it was.
+ * Each option has its own named generator, so adding an option does not change the values that
+ * existing seeds draw for the others. Renaming a generator does.
  */
 import { Random } from "../../core/base/random.ts";
 import { levelCount } from "../../core/replication/coordinator/quorum.ts";
@@ -22,11 +22,16 @@ export interface RunOptions {
   readonly simulation: SimulationOptions;
   readonly workload: WorkloadOptions;
   readonly nemesis: NemesisOptions;
-  /** How long faults and clients go on before everything is healed. */
+  /** The duration of the fault phase in virtual milliseconds. */
   readonly safetyMs: number;
-  /** They go on beyond that until so many strikes have hit, at most `SAFETY_STRETCH` as long. */
+  /**
+   * Extends the fault phase, up to `SAFETY_EXTENSION_MAX` times, until this many faults take
+   * effect.
+   */
   readonly hitsMin?: number;
-  /** How many nodes stay away for a while when faults have ended, and the others must serve. */
+  /**
+   * The number of nodes that stay unavailable after the fault phase while the others must serve.
+   */
   readonly unavailableNodes?: number;
 }
 
@@ -51,10 +56,10 @@ export const LEVELS: readonly (readonly Level[])[] = [
   ["one"],
 ];
 
-/** A log takes several times the time of a model. */
+/** The fraction of runs on log storage, which is several times slower than the model. */
 const LOG_RATIO = 0.25;
 
-/** Each name is drawn for itself; calling twice with one name answers the same. */
+/** Draws each name from its own generator, so the same name always gives the same value. */
 class Draws {
   readonly #seed: Random;
 
@@ -70,7 +75,7 @@ class Draws {
     return this.of(name).pick(items);
   }
 
-  /** With the given probability a number up to `max`, else nothing. */
+  /** Returns a rate of up to `max` with the given probability, and 0 otherwise. */
   rate(name: string, probability: number, max: number): number {
     const random = this.of(name);
     return random.chance(probability) ? round(random.fraction() * max) : 0;
@@ -98,7 +103,7 @@ export function drawRun(seed: number): RunOptions {
   };
 }
 
-/** The same run on model storage, which is what every run was on before there was another. */
+/** Returns the same options with model storage and without the faults that need log storage. */
 export function withModel(options: RunOptions): RunOptions {
   const { simulation, nemesis } = options;
   return {
@@ -108,14 +113,14 @@ export function withModel(options: RunOptions): RunOptions {
   };
 }
 
-/** One line an option, for people. */
+/** Formats the options of a run as text, one per line. */
 export function describeRun(options: RunOptions): string {
   const lines: string[] = [];
   describe("", options, lines);
   return lines.join("\n");
 }
 
-/** The smallest number of owners that any write of the run waits for. */
+/** Returns the smallest W that any write of the workload uses. */
 export function minWriteQuorum(workload: Pick<WorkloadOptions, "w">, replicas: number): number {
   const counts = workload.w.map((level) =>
     levelCount(level === "default" ? "quorum" : level, replicas),
@@ -152,7 +157,7 @@ function drawSimulation(seed: number, draws: Draws): SimulationOptions {
       sliceRows: draws.pick("purgeSliceRows", [256, 1]),
     },
     registerGc: {
-      // Shorter than is of use: it must be safe at any moment.
+      // Shorter than any practical setting, because GC must be safe at any time.
       graceMs: draws.pick("forgetRestMs", [0, 100, 3_000]),
       scanIntervalMs: draws.pick("forgetWalkMs", [1_000, 5_000]),
       candidatesMax: draws.pick("forgetRestingMax", [16_384, 2]),
@@ -291,7 +296,7 @@ function drawNemesis(
 
 type DiskFaultOptions = Pick<NemesisOptions, "harms" | "backups" | "powerLossRate">;
 
-/** A model has no disk that could have it. */
+/** Model storage does not support these faults. */
 const NO_DISK_FAULT_OPTIONS: DiskFaultOptions = {
   harms: undefined,
   backups: undefined,
@@ -325,7 +330,7 @@ function describe(path: string, value: object, lines: string[]): void {
   }
 }
 
-/** Rates with three digits are easier to read, and to type again. */
+/** Rounds up to three decimals, which makes rates easier to read and retype. */
 function round(rate: number): number {
   return Math.ceil(rate * 1_000) / 1_000;
 }

@@ -1,9 +1,9 @@
 /**
- * Many runs, and what they add up to.
+ * Runs a range of seeds and totals the results.
  *
- * A sweep is red for two reasons: a run failed, or something that must happen now and then did not
- * happen at all. A fault that was never injected, a branch that was never taken and a checker that
- * never had anything to check prove nothing, however green the runs are; such a hole is named.
+ * A sweep fails if a run fails or if coverage is missing. Passing runs prove nothing about a fault
+ * that was never injected, an event that never occurred or a checker that had nothing to check, so
+ * the summary lists such gaps.
  */
 import { DISK_FAULTS } from "../storage/disk/disk-faults.ts";
 import type { FaultKind } from "../cluster/faults.ts";
@@ -16,26 +16,26 @@ import { drawRun } from "./swarm.ts";
 export interface SweepSummary {
   readonly runs: number;
   readonly verdicts: ReadonlyMap<Verdict, number>;
-  /** Seeds that did not end well. */
+  /** The seeds whose verdict was not `ok`. */
   readonly failed: readonly number[];
   readonly events: number;
   readonly virtualMs: number;
   readonly operations: ReadonlyMap<string, number>;
-  /** Strikes of the nemesis that did something, and the fewest of a run. */
+  /** The total number of injections that took effect. */
   readonly hits: number;
   readonly fewestHits: number;
   readonly faults: ReadonlyMap<FaultKind, number>;
   readonly eventCounts: ReadonlyMap<EventName, number>;
   readonly checked: ReadonlyMap<string, number>;
-  /** What should have happened and did not. Empty for a sweep too short to tell. */
+  /** The coverage gaps. A short sweep only reports runs with too few faults. */
   readonly missing: readonly string[];
   readonly ok: boolean;
 }
 
-/** From so many seeds on, everything must have happened. */
+/** The number of seeds from which a sweep checks its coverage. */
 export const COVERAGE_SEEDS_MIN = 200;
 
-/** Facts that every sweep must come to, by kind and detail. */
+/** The events that must occur in every sweep of at least `COVERAGE_SEEDS_MIN` seeds. */
 export const REQUIRED_EVENTS: readonly EventName[] = [
   "peer-connected",
   "peer-lost",
@@ -73,14 +73,14 @@ export const REQUIRED_EVENTS: readonly EventName[] = [
   "request-finished/TOO_MANY_SIBLINGS",
   "request-finished/OVERLOADED",
   "request-finished/DAMAGED",
-  // Of nodes whose storage is a log.
+  // Events of nodes with log storage.
   "boot/first",
   "boot/clean",
   "boot/unclean",
   "log-full",
 ];
 
-/** From so many seeds on, also what needs several accidents at once. */
+/** The number of seeds from which a sweep also requires events that need several faults at once. */
 export const RARE_COVERAGE_SEEDS_MIN = 2_000;
 
 export const RARE_EVENTS: readonly EventName[] = [
@@ -97,14 +97,16 @@ export const RARE_EVENTS: readonly EventName[] = [
   "restore-check/give-up",
 ];
 
-/** Where members come and go. */
+/** Faults that only occur in runs with membership changes. */
 const CHANGE_FAULTS: ReadonlySet<FaultKind> = new Set<FaultKind>([
   "members-changed",
   "change-reverted",
   "change-paused",
 ]);
 
-/** One run in four has disks that can have them, and most of those are spared most of them. */
+/**
+ * These need log storage, which one run in four uses, and most such runs draw only a few of them.
+ */
 const RARE_FAULTS: ReadonlySet<FaultKind> = new Set<FaultKind>([
   ...DISK_FAULTS.filter((fault) => fault !== "disk-stalled"),
   "restart-restored",
@@ -114,12 +116,19 @@ const RARE_FAULTS: ReadonlySet<FaultKind> = new Set<FaultKind>([
 ]);
 
 /**
- * A start syncs what it has cut off at once: a crash would have to come within a millisecond of it.
- * What it would do is shown by the tests of the disk.
+ * Recovery syncs a truncation immediately, so a crash would have to follow within a millisecond.
+ * The tests of the simulated disk cover this fault instead.
  */
 const EXEMPT_FAULT: FaultKind = "truncation-undone";
 
-/** Runs the seeds from `from` to `to`, both included. */
+/**
+ * Runs the seeds from `from` to `to` inclusive. Yields each result and returns the summary.
+ *
+ * @example
+ * ```ts
+ * for (const { seed, verdict } of sweep(1, 200)) console.log(seed, verdict);
+ * ```
+ */
 export function* sweep(
   from: number,
   to: number,
@@ -134,7 +143,7 @@ export function* sweep(
   return total.summary();
 }
 
-/** Adds up results, from whichever threads they come. */
+/** Accumulates run results, in any order, into a `SweepSummary`. */
 export class SweepTotals {
   readonly #verdicts: Map<Verdict, number> = new Map();
   readonly #operations: Map<string, number> = new Map();
@@ -142,9 +151,9 @@ export class SweepTotals {
   readonly #eventCounts: Map<EventName, number> = new Map();
   readonly #checked: Map<string, number> = new Map();
   readonly #failed: number[] = [];
-  /** Seeds whose runs had fewer strikes than they should have had. */
+  /** Describes the runs that had fewer effective faults than required. */
   readonly #tooFewFaults: string[] = [];
-  /** Runs on registers come to other things, and few of those that others must come to. */
+  /** Runs on `cas` buckets emit few of the required events, so their coverage is not checked. */
   #isCasRun = false;
   #isElastic = false;
   #hits = 0;
@@ -209,7 +218,7 @@ export class SweepTotals {
     return [
       ...faults.map((kind) => `fault ${kind}`),
       ...eventCounts.map((event) => `event ${event}`),
-      ...idle.map(([checker]) => `anything for checker ${checker} to check`),
+      ...idle.map(([checker]) => `a check by ${checker}`),
     ];
   }
 }

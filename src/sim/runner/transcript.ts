@@ -1,11 +1,11 @@
 /**
- * A run told in lines, for people: `gramme sim --trace`.
+ * Prints a run as readable lines, for `gramme sim --trace`.
  *
- *        102.038 n1 → n2    write 81.. overwrite/cart  [n1/1#1 book]
- *        103.110 n2 disk    durable 3
- *        103.402 n1 fact    request-finished stored
+ *        102.038 n1 → n2   sends write 81 overwrite/cart {...}
+ *        103.110 n2 disk   3 durable
+ *        103.402 n1 event  request-finished outcome stored ...
  *
- * It is an observer like any other: with or without it the run is the same.
+ * The transcript is an ordinary observer, so it does not affect the run.
  */
 import type { Instant } from "../../core/base/instant.ts";
 import { utf8Decode } from "../../core/base/utf8.ts";
@@ -21,19 +21,27 @@ import type { CallOutcome } from "../../core/retry/call-outcome.ts";
 import type { HistoryEntry } from "../cluster/history.ts";
 import type { Observer } from "../cluster/observer.ts";
 
-/** Only lines that mention `about` (a key, a node, a value) are told, when it is given. */
-export function transcript(sink: (line: string) => void, about = ""): Observer {
+/**
+ * Returns an observer that passes one line per event to `sink`. If `filter` is set, such as to a
+ * key, node or value, only lines that contain it are passed.
+ *
+ * @example
+ * ```ts
+ * runSeed(7, drawRun(7), { prepare: (sim) => sim.observe(transcript(console.log, "n2")) });
+ * ```
+ */
+export function transcript(sink: (line: string) => void, filter = ""): Observer {
   const print = (at: Instant, source: string, text: string): void => {
     const line = `${at.toFixed(3).padStart(12)} ${source.padEnd(9)} ${text}`;
-    if (line.includes(about)) sink(line);
+    if (line.includes(filter)) sink(line);
   };
   return {
     onInvoke: (entry, at) =>
-      print(at, entry.client, `asks ${entry.node}: ${describeInvocation(entry)}`),
+      print(at, entry.client, `request to ${entry.node}: ${describeInvocation(entry)}`),
     onReply: (entry, outcome, at) => print(at, entry.client, describeCompletion(entry, outcome)),
-    onEvent: (node, event, at) => print(at, `${node} fact`, describeEvent(event)),
+    onEvent: (node, event, at) => print(at, `${node} event`, describeEvent(event)),
     onPersist: (node, writes, token, at) => {
-      for (const { key } of writes) print(at, `${node} disk`, `${key} written as ${token}`);
+      for (const { key } of writes) print(at, `${node} disk`, `${key} written with token ${token}`);
     },
     onDurable: (node, token, at) => print(at, `${node} disk`, `${token} durable`),
     onSend: (from, to, message, at) =>
@@ -76,15 +84,15 @@ function describeMessage(message: Message): string {
     case "read":
       return `read ${message.id} ${message.key}`;
     case "read-response":
-      return `held ${message.id} ${describeBytes(message.record)}`;
+      return `read-response ${message.id} ${describeBytes(message.record)}`;
     case "rejected":
-      return `refused ${message.id} ${message.reason}`;
+      return `rejected ${message.id} ${message.reason}`;
     case "read-repair":
-      return `repair ${message.key} ${describeBytes(message.record)}`;
+      return `read-repair ${message.key} ${describeBytes(message.record)}`;
     case "forward-request":
-      return `ask ${message.request.id} ${message.request.operation} ${message.request.key}`;
+      return `forward-request ${message.request.id} ${message.request.operation} ${message.request.key}`;
     case "forward-response":
-      return `answer ${message.id} ${describeOutcome(message.outcome)}`;
+      return `forward-response ${message.id} ${describeOutcome(message.outcome)}`;
     case "write-ack":
     case "digest-match":
     case "ping":
@@ -118,7 +126,7 @@ function describeCompletion(entry: HistoryEntry, outcome: CallOutcome): string {
   const context = entry.context === undefined ? "" : ` ${describeContext(entry.context)}`;
   const values = entry.returned === undefined ? "" : ` [${entry.returned.join(", ")}]`;
   const { sequence, operation, key, status, attempts } = entry;
-  const result = `${status}${attempts.length > 1 ? ` after ${attempts.length} tries` : ""}`;
+  const result = `${status}${attempts.length > 1 ? ` after ${attempts.length} attempts` : ""}`;
   const details = `${describeOutcome(outcome)}${values}${context}`;
   return `#${sequence} ${operation} ${key} ${result}: ${details}`;
 }

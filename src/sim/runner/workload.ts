@@ -1,10 +1,10 @@
 /**
- * Random clients: each reads, writes and deletes in a closed loop, with pauses to think.
+ * The random workload: each client reads, writes and deletes in a closed loop with think time.
  *
- * What it writes is unique in the run, so a value names its write. The context of a write is what
- * makes trouble: none at all, that of the client's last read, an older one, or one that another
- * client read. Some clients try again what failed, or write by way of an update, as the client
- * library does. Every key belongs to one bucket mode for the whole run.
+ * Every value is unique in the run, so it identifies its write. Conflicts come from the choice of
+ * context: none, the client's latest, an older one, or another client's. Some operations are
+ * retried or use `update`, as in the client library. Each key has one bucket mode for the whole
+ * run.
  */
 import type { Random } from "../../core/base/random.ts";
 import { EMPTY_BYTES } from "../../core/base/bytes.ts";
@@ -20,46 +20,48 @@ import { Update } from "../cluster/update.ts";
 export interface WorkloadOptions {
   readonly clients: number;
   readonly keys: number;
-  /** Key number i is in bucket mode i modulo the length. */
+  /** Key `i` uses `modes[i % modes.length]`. */
   readonly modes: readonly BucketMode[];
   readonly thinkMsMean: number;
-  /** No client starts another operation after so many. */
+  /** The maximum number of steps across all clients. */
   readonly operationsMax: number;
-  /** Weights of the three operations. */
+  /** The relative weights of gets, puts and deletes. */
   readonly gets: number;
   readonly puts: number;
   readonly deletes: number;
-  /** Probability that a write brings a context; of those, that it is an old or a borrowed one. */
+  /**
+   * The probability that a write has a context. The next two rates make it old or another client's.
+   */
   readonly contextRate: number;
   readonly oldContextRate: number;
   readonly foreignContextRate: number;
-  /** Drawn for each request; a level may stand here more than once. */
+  /** Drawn for each request. Repeat a level to give it more weight. */
   readonly r: readonly Level[];
   readonly w: readonly Level[];
-  /** Probability that a client goes to an owner of the key and not just to any node. */
+  /** The probability that a request goes to a replica of the key instead of a random node. */
   readonly replicaRate: number;
   readonly timeoutMs: readonly number[];
-  /** How often to try again: drawn for each request. */
+  /** The retry limits, one of which is drawn for each request. */
   readonly retries: readonly number[];
-  /** Probability that a write is an update, which takes the context of a read of its own. */
+  /** The probability that a write is an update, which reads its own context first. */
   readonly updateRate: number;
-  /** Probability that an operation is one of a session. */
+  /** The probability that an operation uses a session. */
   readonly sessionRate: number;
-  /** The share of the puts that expire, after so long at most. */
+  /** The fraction of puts that have a TTL, which is at most `ttlMsMax`. */
   readonly expiryRate: number;
   readonly ttlMsMax: number;
-  /** Numbers of steps that are drawn and not done: how a failing run is made smaller. */
+  /** The numbers of the steps to draw but not perform. The shrinker sets this. */
   readonly skipped: readonly number[];
 }
 
-/** A key as a client names it, and as the cluster does. */
+/** A key under its client-side name and its internal id. */
 export interface WorkloadKey {
   readonly key: string;
   readonly mode: BucketMode;
   readonly id: Key;
 }
 
-/** One client and where it is. Its draws are its own; how it asks is drawn apart. */
+/** The state of one client. Retries, sessions and TTLs are drawn from separate generators. */
 interface ClientLoop {
   readonly number: number;
   readonly client: Client;
@@ -67,21 +69,23 @@ interface ClientLoop {
   readonly retryRandom: Random;
   readonly sessionRandom: Random;
   readonly ttlRandom: Random;
-  /** By key, latest last. */
+  /** The contexts received for each key, newest last. */
   readonly contexts: Map<string, Uint8Array[]>;
   steps: number;
 }
 
-/** How many contexts of a key a client remembers. */
+/** The number of contexts that a client retains per key. */
 const CONTEXTS_MAX = 4;
 
-/** One step of a client's loop, drawn whole: what is skipped draws as much as what is done. */
+/**
+ * One step of a client. It is drawn in full, so a skipped step consumes the same random numbers.
+ */
 interface Step {
   readonly operation: OperationKind;
   readonly target: WorkloadKey;
   readonly options: OperationOptions;
   readonly updates: boolean;
-  /** Of a put. */
+  /** Used only by a put. */
   readonly ttlMs: number;
 }
 
@@ -115,13 +119,13 @@ export class RandomWorkload {
     for (const loop of this.#loops) this.#think(loop);
   }
 
-  /** Operations under way end and are not tried again, no further one begins. */
+  /** Starts no more operations. Pending ones finish without retries. */
   stop(): void {
     this.#isStopped = true;
     for (const { client } of this.#loops) client.close();
   }
 
-  /** Numbers of the steps that were taken, skipped ones left out: what `skipped` may name. */
+  /** The numbers of the steps performed, in the format of `skipped`. */
   get stepsDone(): readonly number[] {
     return this.#loops.flatMap((loop) =>
       Array.from({ length: loop.steps }, (_, step) => this.#numberOf(loop, step)).filter(
@@ -130,7 +134,7 @@ export class RandomWorkload {
     );
   }
 
-  /** The keys of the run with their bucket modes, also those that no client came to. */
+  /** Returns all keys of the workload with their bucket modes, including unused ones. */
   static targets({ keys, modes }: WorkloadOptions): readonly WorkloadKey[] {
     return Array.from({ length: keys }, (_, index) => {
       const key = `k${index}`;
@@ -157,12 +161,12 @@ export class RandomWorkload {
     };
     if (step.updates) return this.#update(loop, number, step, onDone);
     const started = this.#send(loop, number, step);
-    // A node that refuses at once has answered before anybody could listen.
+    // An immediate rejection completes the operation before `onDone` can be set.
     if (started.isDone) onDone(started);
     else started.onDone = () => onDone(started);
   }
 
-  /** The same whatever the other clients do, and however long anything takes. */
+  /** Returns a step number that does not depend on timing or on the progress of other clients. */
   #numberOf(loop: ClientLoop, step: number): number {
     return step * this.#options.clients + loop.number;
   }
@@ -181,7 +185,7 @@ export class RandomWorkload {
     { operation, target, options }: Step,
     onDone: (last: ClientOperation) => void,
   ): void {
-    // A round that starts over has stored nothing, and writes a value of its own all the same.
+    // A round that starts over has stored nothing, but each round still uses a unique value.
     const change = (round: number): string | undefined =>
       operation === "delete" ? undefined : `${valueOf(client, number)}+${round}`;
     new Update({ client, key: target.key, options, change, clock: this.#sim, onDone }).start();
@@ -227,7 +231,7 @@ export class RandomWorkload {
     const replica = random.pick(this.#sim.replicas(id));
     const first = random.integer(nodes.length);
     if (random.chance(this.#options.replicaRate)) return replica;
-    // Whoever does not insist on an owner turns to a node that is up, if there is one.
+    // Otherwise use a node that is up, if there is one.
     for (let offset = 0; offset < nodes.length; offset++) {
       const node = nodes[(first + offset) % nodes.length]!;
       if (this.#sim.isUp(node)) return node;
@@ -249,7 +253,7 @@ export class RandomWorkload {
   }
 }
 
-/** Lengths differ, so that a row that is cut or padded somewhere cannot go unnoticed. */
+/** Values vary in length, so that a truncated or padded row is detected. */
 function valueOf(client: Client, number: number): string {
   return `${client.name}.${number}${"-".repeat(number % 7)}`;
 }
