@@ -88,8 +88,9 @@ function roundTrip([kind, method, value]: Sample): unknown {
 }
 
 test("admin methods: the longest lists fit in a frame, and longer lists are rejected", () => {
-  for (const sample of listSamples((limit) => limit))
+  for (const sample of listSamples((limit) => limit)) {
     assert.deepEqual(roundTrip(sample), sample[2]);
+  }
   for (const sample of listSamples((limit) => limit + 1)) {
     assert.equal(roundTrip(sample), undefined, sample[1]);
   }

@@ -28,7 +28,7 @@ export class ClientAdmission {
     const { inFlightMax, inFlightBytesMax, valueBytesMax } = this.#limits;
     const { length } = request.value;
     if (length > valueBytesMax) {
-      const detail = `the value has ${length} bytes, and the client's valueBytesMax is ${valueBytesMax}`;
+      const detail = `the value has ${length} bytes, but valueBytesMax is ${valueBytesMax}`;
       return failed("VALUE_TOO_LARGE", detail, { needed: length, got: valueBytesMax });
     }
     const retryAfterMs = OVERLOADED_RETRY_MS;

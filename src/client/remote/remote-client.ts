@@ -109,8 +109,9 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget, Tick
   /** Returns the status of a node, or of any connected node if `node` is undefined. */
   async status(node?: NodeId): Promise<NodeStatus | CallFailure> {
     const connection = node === undefined ? this.#pool.anyReady() : this.#pool.connectionTo(node);
-    if (connection === undefined)
+    if (connection === undefined) {
       return unavailable(`no known address or connection for ${node ?? "any node"}`);
+    }
     const json = await this.#statusJson(connection);
     if (json !== undefined) return JSON.parse(json) as NodeStatus;
     const isOpen = connection.retryAt === undefined;
@@ -148,8 +149,9 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget, Tick
     timeoutMs: number,
   ): Promise<AdminResult<Method> | CallFailure> {
     const connection = node === undefined ? this.#pool.anyReady() : this.#pool.connectionTo(node);
-    if (connection === undefined)
+    if (connection === undefined) {
       return unavailable(`no known address or connection for ${node ?? "any node"}`);
+    }
     const response = await withTimeout<AdminFrame>(timeoutMs, (settle) =>
       connection.requestAdmin({ method, json: JSON.stringify(params) }, settle),
     );

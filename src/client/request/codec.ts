@@ -52,8 +52,9 @@ export const bytes: Codec<Uint8Array> = {
 export const text: Codec<string> = {
   name: "text",
   encode: (value) => {
-    if (typeof value !== "string")
+    if (typeof value !== "string") {
       throw new CodecRejection(`expected a string, got ${kindOf(value)}`);
+    }
     const encoded = ENCODER.encode(value);
     if (encoded.length !== value.length && LONE_SURROGATE.test(value)) {
       throw new CodecRejection("a lone surrogate cannot be encoded as UTF-8");

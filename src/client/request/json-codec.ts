@@ -83,8 +83,9 @@ const PLAIN: Codec<unknown> = {
     // `stringify` returns undefined for undefined, functions and symbols, despite its declared
     // type.
     const written = JSON.stringify(value) as string | undefined;
-    if (written === undefined)
+    if (written === undefined) {
       throw new CodecRejection(`a value of type ${kindOf(value)} has no JSON representation`);
+    }
     return ENCODER.encode(written);
   },
   decode: (stored) => {

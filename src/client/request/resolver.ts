@@ -29,7 +29,8 @@ const NAME = /^[A-Za-z0-9._-]{1,64}$/;
 export function resolver<V>(name: string, resolve: (siblings: readonly V[]) => V): Resolver<V> {
   if (!NAME.test(name)) {
     const shown = JSON.stringify(name);
-    const problem = `a resolver name must have 1 to 64 characters from A-Z a-z 0-9 . _ -, got ${shown}`;
+    const problem =
+      `a resolver name must have 1 to 64 characters ` + `from A-Z a-z 0-9 . _ -, got ${shown}`;
     throw new GrammeError("INVALID_ARGUMENT", problem, { hint: "Use a name such as cart-union" });
   }
   return { name, resolve };

@@ -20,8 +20,9 @@ const PORT = /^[0-9]{1,5}$/;
  */
 export function parseAddress(text: string): Address | { readonly problem: string } {
   const colon = text.lastIndexOf(":");
-  if (colon < 0)
+  if (colon < 0) {
     return { problem: `an address must have the form host:port, got ${JSON.stringify(text)}` };
+  }
   const port = text.slice(colon + 1);
   if (!PORT.test(port) || Number(port) > 65_535) {
     return { problem: `a port must be a number from 0 to 65535, got ${JSON.stringify(port)}` };

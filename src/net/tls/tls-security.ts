@@ -102,7 +102,8 @@ export class TlsSecurity implements TransportSecurity {
     if (identities.includes(expected)) return undefined;
     const presented =
       identities.slice(0, REPORTED_IDENTITIES_MAX).join(", ") || "no Gramme identity";
-    const message = `${nodeId} needs a certificate for ${expected}, but presented one for ${presented}`;
+    const message =
+      `${nodeId} needs a certificate for ${expected}, ` + `but presented one for ${presented}`;
     return { code: "WRONG_CERTIFICATE", message };
   }
 

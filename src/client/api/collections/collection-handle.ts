@@ -115,7 +115,8 @@ export class CollectionHandle {
 
 export function collectionRecord(done: SuccessOutcome): CausalRecord {
   const record = done.kind === "parts" ? decodeRecord(done.parts) : undefined;
-  if (record === undefined)
+  if (record === undefined) {
     throw new AssertionFailure(`expected collection parts, got outcome ${done.kind}`);
+  }
   return record;
 }

@@ -4,8 +4,8 @@ import type { ChangeOptions, GetOptions } from "../../request/call-options.ts";
 import type { CollectionHandle } from "./collection-handle.ts";
 
 /**
- * A number that many clients can add to concurrently without losing increments. Get one from {@link
- * Bucket.counter}.
+ * A number that many clients can add to concurrently without losing increments. Get one from
+ * {@link Bucket.counter}.
  *
  * @example
  * ```ts
