@@ -1,4 +1,4 @@
-# Enums become plain objects, which Node.js can run without compiling.
+# erasable_syntax emits enums as plain objects, which Node.js can run without compiling.
 version: v2
 clean: true
 plugins:

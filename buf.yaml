@@ -1,12 +1,12 @@
-# The schemas of the gRPC door: `npm run proto` checks them and generates their code.
+# The gRPC schemas. `npm run proto` lints them and generates their code.
 version: v2
 modules:
   - path: proto
 lint:
   use: [STANDARD]
-  # `gramme.v1.KV/Get` says all there is to say.
+  # Service names stay short: `gramme.v1.KV`, not `gramme.v1.KVService`.
   except: [SERVICE_SUFFIX]
-  # Others have named those.
+  # The standard gRPC schemas have fixed names.
   ignore: [proto/grpc]
 breaking:
   use: [FILE]

@@ -6,7 +6,7 @@ import { temporaryDirectory } from "./server/disk/temporary-directory.test.ts";
 test("openOverlay: names an invalid or ineffective setting in the error", async () => {
   const [listen, seeds] = ["127.0.0.1:0", ["127.0.0.1:7500"]];
   const wrong: readonly [object, RegExp][] = [
-    [{}, /seeds: a process that does not listen has nobody to ask/],
+    [{}, /seeds: at least one seed is required when listen is not set/],
     [{ listen: "here" }, /listen: .*"here"/],
     [{ listen: "0.0.0.0:7500" }, /listen: other nodes cannot connect to a wildcard/],
     [{ listen, port: 1 }, /port: there is no such setting/],

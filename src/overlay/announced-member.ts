@@ -1,6 +1,6 @@
 /**
- * A member of a cluster with a node of an overlay beside it, in which it says who owns what. To its
- * program it is the same door as without.
+ * Runs a cluster member together with an overlay node, through which it announces partition owners.
+ * To the application it is the same `Backend` as a plain member.
  */
 import type { Backend, OutcomeCallback } from "../client/request/backend.ts";
 import type { OwnerAnnouncement } from "../core/kademlia/owner-announcement.ts";
@@ -17,7 +17,7 @@ export class AnnouncedMember implements Backend {
   readonly #overlay: OverlayHost;
   readonly #announcer: Announcer;
 
-  /** Rejects as `startOverlay` does, and then the member is stopped too. */
+  /** If `startOverlay` fails, stops the member and rejects with that error. */
   static async start(node: RunningNode, settings: OverlaySettings): Promise<AnnouncedMember> {
     try {
       return new AnnouncedMember(node, await startOverlay(settings));
@@ -56,34 +56,33 @@ export class AnnouncedMember implements Backend {
   }
 }
 
-/**
- * A member of a cluster that says in an overlay who owns what, for those who hold no layout.
- *
- *     at the start, at every new layout, and long before a notice expires
- *       └─▶ each partition that it owns ──▶ its owners, where they are, and since which epoch
- *
- * Every owner says it, so that the notice stays when some of them are gone. One at a time: a notice
- * that comes a moment later costs nobody more than a look.
- */
-
 interface AnnouncingMember {
   readonly id: NodeId;
-  /** With the addresses as they are now. */
+  /** Returns the layout with the members' current addresses. */
   layout(): Layout;
 }
 
-/** A new layout comes in many steps, and members find each other at the start. */
+/** Coalesces the many updates during a layout change and during peer discovery at startup. */
 const DEBOUNCE_MS = 500;
-/** Something could not be said. */
+/** Delay before repeating a round in which an announcement failed. */
 const RETRY_MS = 10_000;
 
+/**
+ * Publishes a member's partition owners for clients that hold no layout.
+ *
+ *     at startup, after each layout change, and four times per record TTL
+ *       └─▶ for each owned partition ──▶ announce its owners, their addresses and the epoch
+ *
+ * Every owner announces, so the record is still renewed when some owners are down. Partitions are
+ * announced one at a time, because a slightly late announcement costs a client only another lookup.
+ */
 class Announcer {
   readonly #member: AnnouncingMember;
   readonly #overlay: OverlayHost;
   readonly #intervalMs: number;
   #timer: NodeJS.Timeout | undefined = undefined;
   #isAnnouncing = false;
-  /** The layout has changed since the round began. */
+  /** True if the layout changed after the current round started. */
   #isStale = false;
   #isStopped = false;
 
@@ -93,7 +92,7 @@ class Announcer {
     this.#intervalMs = overlay.recordTtlMs / 4;
   }
 
-  /** Once at the start, and at every new layout. */
+  /** Schedules a round. It is called at startup and after each layout change. */
   onLayout(): void {
     this.#isStale = true;
     if (!this.#isAnnouncing) this.#schedule(DEBOUNCE_MS);

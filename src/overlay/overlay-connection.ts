@@ -1,13 +1,13 @@
 /**
- * One connection of an overlay, dialled by this node or by the other.
+ * One inbound or outbound overlay connection.
  *
- *     messages ──▶ waiting ──(greeted)──▶ as much as the other side takes ──▶ socket
+ *     messages ──▶ queue ──(after the handshake)──▶ up to the outbound limit ──▶ socket
  *
- * Who is there shows in its greeting. A message for somebody else is then dropped: whoever was
- * asked by name is silent, and soon forgotten at this address.
+ * The handshake identifies the peer. Messages addressed to a different node are dropped, so that
+ * node times out and is soon removed from the routing table.
  *
- * What waits are the messages themselves, not their bytes: a node that leaves gives away all that
- * it holds at once, and needs no second copy of it.
+ * The queue holds message objects rather than encoded bytes. A leaving node sends all its records
+ * at once, and this avoids a second copy of them.
  */
 import type { KademliaMessage } from "../core/kademlia/messages.ts";
 import { OVERLAY_RECORD_BYTES_MAX } from "../core/kademlia/messages.ts";
@@ -20,7 +20,7 @@ import type { HandshakeFailure } from "../net/tcp/handshake.ts";
 
 export interface OverlayConnectionDelegate {
   localHandshake(): HandshakeMessage;
-  /** A whole frame, a view. False for one that has no place here: the connection ends. */
+  /** Receives a view of one complete frame. Returning false closes the connection. */
   onFrame(
     connection: OverlayConnection,
     kind: number,
@@ -28,37 +28,41 @@ export interface OverlayConnectionDelegate {
     start: number,
     end: number,
   ): boolean;
-  /** All that waited has left. */
+  /** Called when all queued messages have been written. */
   onIdle(): void;
-  /** Once, whoever ended it, and whether they had greeted or not. */
+  /** Called once, regardless of which side closed and whether the handshake completed. */
   onClosed(connection: OverlayConnection, failure: HandshakeFailure): void;
 }
 
 interface QueuedMessage {
-  /** Whoever is there, when it is nobody by name. */
+  /** The intended recipient, or undefined for any peer. */
   readonly to: NodeId | undefined;
   readonly message: KademliaMessage;
 }
 
-/** A record, with as many contacts as an answer may have and whatever else is around it. */
+/** The largest record, plus space for the contacts and the envelope. */
 const FRAME_BYTES_MAX = OVERLAY_RECORD_BYTES_MAX + 32 * 1024;
-/** Bytes on their way to one node; what follows waits. */
+/** Limit on the unsent bytes per connection. Further messages stay in the queue. */
 const OUTBOUND_BYTES_MAX: number = 1024 * 1024;
-/** All that a node holds may go to one neighbour when it leaves. Beyond that messages are lost. */
+/**
+ * Messages beyond this limit are dropped. A leaving node may send all its records to one neighbor.
+ */
 const QUEUED_MAX = 65_536;
 
 export class OverlayConnection implements DialDelegate, FrameHandler {
   readonly frames: FrameSocket;
-  /** Where it was dialled; empty for one that came in. */
+  /** The dialed address. Empty for an inbound connection. */
   readonly address: string;
-  /** Undefined before the greeting, and for a client: it has no name that others could know. */
+  /** The peer's node id. Undefined before the handshake, and for clients. */
   node: NodeId | undefined = undefined;
   readonly #delegate: OverlayConnectionDelegate;
   readonly #idleMs: number;
   #queue: QueuedMessage[] = [];
   #isEstablished = false;
 
-  /** `connect` returns the socket: an accepted one, or one that it dials for this connection. */
+  /**
+   * `connect` returns the socket, either an accepted one or one that it dials for this connection.
+   */
   constructor(
     connect: (connection: OverlayConnection) => FrameSocket,
     address: string,
@@ -75,7 +79,7 @@ export class OverlayConnection implements DialDelegate, FrameHandler {
     return this.#queue.length === 0 && this.frames.outboundBytes === 0;
   }
 
-  /** The other side does not take what it asks for. */
+  /** True if the peer is not reading fast enough. */
   get isFull(): boolean {
     return this.frames.outboundBytes >= OUTBOUND_BYTES_MAX;
   }
@@ -86,7 +90,7 @@ export class OverlayConnection implements DialDelegate, FrameHandler {
     this.#flush();
   }
 
-  // The handshake of one that was dialled
+  // Handshake of an outbound connection
 
   localHandshake(): HandshakeMessage {
     return this.#delegate.localHandshake();
@@ -101,7 +105,7 @@ export class OverlayConnection implements DialDelegate, FrameHandler {
     this.#delegate.onClosed(this, failure);
   }
 
-  // After it
+  // Established connection
 
   open(node: NodeId | undefined): void {
     this.node = node;
@@ -115,7 +119,7 @@ export class OverlayConnection implements DialDelegate, FrameHandler {
 
   onFrame(kind: number, bytes: Uint8Array, start: number, end: number): boolean {
     const isValid = this.#delegate.onFrame(this, kind, bytes, start, end);
-    if (!isValid) this.frames.destroy(`a frame of kind ${kind} is malformed, or has no place here`);
+    if (!isValid) this.frames.destroy(`malformed or unexpected frame of kind ${kind}`);
     return isValid;
   }
 

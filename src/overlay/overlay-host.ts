@@ -1,12 +1,12 @@
 /**
- * One process of an overlay: gives the state machines of `core/kademlia` a clock and connections,
- * and a program its answers.
+ * The runtime of one overlay process. It supplies the `core/kademlia` state machine with a clock
+ * and connections, and serves client requests.
  *
- *     submit ──▶ order ──▶ overlay ──▶ links ──▶ other nodes
- *     settle ◀── end of turn ◀──────────────────────┘
+ *     submit ──▶ OverlayOperation ──▶ Overlay ──▶ OverlayTransport ──▶ other nodes
+ *     settle ◀── end of tick ◀───────────────────────────────────────────┘
  *
- * A throw from inside the overlay means that its state is unknown: it stops, and the process is
- * told (law 9).
+ * An exception from the state machine leaves it in an unknown state. The host then stops and
+ * rethrows the exception as uncaught (fail stop).
  */
 import { createHash, randomBytes } from "node:crypto";
 import type { RequestBackend } from "../client/request/backend.ts";
@@ -51,38 +51,44 @@ import { type OverlayTransportDelegate, OverlayTransport } from "./overlay-trans
 import { type OverlayOperationEnv, OverlayOperation } from "./overlay-operation.ts";
 import { clusterIdOf } from "./overlay-settings.ts";
 
-/** How a node of an overlay is: a JSON document that gains fields with releases and loses none. */
+/** The status of an overlay node. Later releases may add fields but do not remove any. */
 
 export interface OverlayStatus {
-  /** Of the overlay. */
+  /** The overlay's name. */
   readonly name: string;
+  /** The node id. */
   readonly id: string;
-  /** Empty for a process that only asks. */
+  /** The advertised address. Empty for a client-only process. */
   readonly address: string;
+  /** The Gramme version. */
   readonly version: string;
+  /** The process id. */
   readonly pid: number;
-  /** Nodes that it knows, since they have answered. */
+  /** The number of nodes in the routing table. */
   readonly contacts: number;
-  /** What it holds for the others, deletions included. */
+  /** The number of records stored on this node, including tombstones. */
   readonly records: number;
+  /** The number of requests in progress. */
   readonly openRequests: number;
+  /** Time since the node started. */
   readonly uptimeMs: number;
 }
 
+/** An event from the Kademlia protocol or from its connections. */
 export type OverlayEvent = KademliaEvent | TransportEvent;
 
 export interface OverlayHostDeps {
-  /** Of the overlay. */
+  /** The overlay's name. */
   readonly name: string;
   readonly node: NodeId;
-  /** Where others reach it; empty for a process that only asks. */
+  /** The advertised address. Empty for a client-only process. */
   readonly address: string;
   readonly seeds: readonly string[];
   readonly config: OverlayConfig;
   readonly socketEnv: SocketEnv;
   readonly listener: NodeListener | undefined;
   readonly onEvent: ((event: OverlayEvent) => void) | undefined;
-  /** Once, when it has ended. */
+  /** Called when the host has stopped. */
   readonly onEnd: () => void;
 }
 
@@ -90,16 +96,16 @@ type OutcomeCallback = (outcome: Outcome) => void;
 
 type OverlayCall = (overlay: Overlay, now: Instant, requestId: number) => void;
 
-/** What the overlay was asked. It gets an outcome, or none. */
+/** A request in progress. Either `onOutcome` or `onAbort` ends it, unless it is canceled. */
 interface PendingRequest {
   readonly timer?: NodeJS.Timeout | undefined;
   onOutcome(outcome: OverlayOutcome): void;
   onAbort(reason: string): void;
 }
 
-/** How long a process that leaves waits: for what is open, and for what it gives away. */
+/** How long shutdown waits for pending requests, and then again for sending its records. */
 const DRAIN_MS = 5_000;
-const CLOSED = "the overlay is being closed";
+const CLOSED = "the overlay is closing";
 
 export class OverlayHost
   implements RequestBackend, OverlayEffects, OverlayTransportDelegate, TickTask
@@ -115,7 +121,7 @@ export class OverlayHost
   readonly #callbacks: CallbackQueue<Outcome> = new CallbackQueue();
   readonly #drain: Drain = new Drain();
   readonly #startedAt: number = performance.now();
-  /** Grows with every boot, as a greeting wants it. */
+  /** Increases with every boot, as the handshake requires. */
   readonly #generation: number = Date.now();
   #replyConnection: OverlayConnection | undefined = undefined;
   #closing: Promise<void> | undefined = undefined;
@@ -125,7 +131,7 @@ export class OverlayHost
   constructor(deps: OverlayHostDeps) {
     const { name, node, config, socketEnv } = deps;
     this.#deps = deps;
-    // It detects accidents, and forgery by nobody who knows that name.
+    // The key derives from the overlay name, so it detects mistakes but does not prevent forgery.
     const secret = createHash("sha256").update(`gramme overlay ${name}`).digest();
     const { replicas } = config;
     this.#env = { node, replicas, secret: parseSipKey(new Uint8Array(secret.subarray(0, 16))) };
@@ -140,9 +146,7 @@ export class OverlayHost
     socketEnv.tick.first = this;
   }
 
-  /**
-   * Resolves when somebody has answered, or the time is over: the first one has nobody to wait for.
-   */
+  /** Resolves at the first contact or after the timeout. Without seeds, it resolves immediately. */
   start(contactTimeoutMs: number): Promise<void> {
     this.#run((now) => this.#overlay.start(now));
     if (this.#deps.seeds.length === 0) return Promise.resolve();
@@ -175,17 +179,17 @@ export class OverlayHost
     };
   }
 
-  /** Who would hold this key, as far as this node knows without asking. */
+  /** Returns the ids of the closest contacts to a key, using only the local routing table. */
   closestTo(key: Key): readonly string[] {
     return this.contactsNear(key).map(({ node }) => node);
   }
 
-  /** The same, and where they are. */
+  /** Like `closestTo`, but includes the addresses. */
   contactsNear(key: Key): readonly Contact[] {
     return this.#overlay.table.closest(overlayIdOfKey(key), this.#deps.config.replicas);
   }
 
-  // The door
+  // Client requests
 
   submit(request: ClientRequest, settle: OutcomeCallback): number {
     const id = this.#pending.nextId();
@@ -212,7 +216,7 @@ export class OverlayHost
     this.#callbacks.cancel(id);
   }
 
-  /** Whom the layout of a cluster has made owners, if any of them has said it here. */
+  /** Returns the announced owners of a cluster's partition, or undefined if none are found. */
   ownersOf(clusterId: string, partition: number): Promise<OwnerAnnouncement | undefined> {
     const keyId = overlayIdOfPartition(clusterId, partition);
     return this.#execute((overlay, now, requestId) =>
@@ -220,7 +224,7 @@ export class OverlayHost
     ).then((outcome) => (outcome?.kind === "owners" ? outcome.announcement : undefined));
   }
 
-  /** Whether the notice is there now, or a later one. */
+  /** Resolves to true if this announcement was stored or a newer one exists. */
   announce(
     clusterId: string,
     partition: number,
@@ -232,16 +236,16 @@ export class OverlayHost
     ).then((outcome) => outcome?.kind === "stored" || outcome?.kind === "superseded");
   }
 
-  /** Waits for what is open, gives away what it holds, and ends. */
+  /** Waits for pending requests, hands the local records to other nodes, and stops. */
   close(): Promise<void> {
     this.#closing ??= this.#close();
     return this.#closing;
   }
 
-  // What the overlay does
+  // OverlayEffects
 
   send(to: OverlayDestination, message: KademliaMessage): void {
-    // An answer is given while its question is heard, and goes back the way that came.
+    // Replies are sent synchronously while handling a request, on the request's connection.
     if (isReply(message.body)) this.#replyConnection?.send(undefined, message);
     else this.#connections.send(to, message);
   }
@@ -255,7 +259,7 @@ export class OverlayHost
     this.#deps.onEvent?.(event);
   }
 
-  // What comes in
+  // OverlayTransportDelegate
 
   localHandshake(): HandshakeMessage {
     const { name, node, address } = this.#deps;
@@ -311,7 +315,7 @@ export class OverlayHost
     this.#run((now) => call(this.#overlay, now, id));
   }
 
-  /** Undefined when it ends before. */
+  /** Resolves to undefined if the host stops first. */
   #execute(call: OverlayCall): Promise<OverlayOutcome | undefined> {
     if (this.#closing !== undefined || this.#isStopped) return Promise.resolve(undefined);
     return new Promise((resolve) => {
@@ -333,7 +337,7 @@ export class OverlayHost
   }
 
   #expire(id: number): void {
-    this.#removePending(id)?.onAbort("the time for the request is over");
+    this.#removePending(id)?.onAbort("the request timed out");
   }
 
   async #close(): Promise<void> {

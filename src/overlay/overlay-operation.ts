@@ -1,11 +1,12 @@
 /**
- * One request of a client, in the words of an overlay, and its outcome in those of a client.
+ * Translates a client request into an overlay call, and the overlay's outcome into a client
+ * outcome.
  *
- *     get      ──▶ find (place of the key, R)    ──▶ found, not-found
- *     put      ──▶ store (a value, W)            ──▶ stored
- *     delete   ──▶ store (nothing, W)            ──▶ deleted; what is not there needs no deletion
+ *     get      ──▶ find (key id, R)        ──▶ found, not-found
+ *     put      ──▶ store (value, W)        ──▶ stored
+ *     delete   ──▶ store (tombstone, W)    ──▶ deleted; a missing key gets no tombstone
  *
- * What only a cluster can promise is refused by name, and nothing is lowered in silence.
+ * Options that require a cluster are rejected by name. No guarantee is weakened silently.
  */
 import type { Instant } from "../core/base/instant.ts";
 import type { SipKey } from "../core/base/siphash.ts";
@@ -21,16 +22,16 @@ import { type Failed, type Outcome, type CoreReceipt, failed } from "../core/pro
 import type { ClientRequest, Level } from "../core/protocol/requests.ts";
 import { levelCount } from "../core/replication/coordinator/quorum.ts";
 
-/** What all requests of a process share. */
+/** Values shared by all requests of a process. */
 export interface OverlayOperationEnv {
   readonly node: NodeId;
-  /** N. */
+  /** The replication factor, N. */
   readonly replicas: number;
-  /** Seals contexts, so that one of another key is found out. */
+  /** Seals contexts, so that a context from another key is detected. */
   readonly secret: SipKey;
 }
 
-/** Entries of a context, which the size of a record bounds anyway. */
+/** Limit on the entries of a context. The record size limit also bounds them. */
 const ENTRIES_MAX = 65_536;
 const RETRY_AFTER_MS = 100;
 
@@ -39,7 +40,7 @@ export class OverlayOperation {
   readonly #env: OverlayOperationEnv;
   readonly #needed: number;
   readonly #context: CausalContext | undefined;
-  /** Of a deletion: it found something to delete. */
+  /** For a delete: whether the key had a value. */
   #existed = false;
 
   private constructor(
@@ -54,18 +55,18 @@ export class OverlayOperation {
     this.#context = context;
   }
 
-  /** The order, or why there can be none. */
+  /** Validates a request and returns its operation, or the failure. */
   static of(env: OverlayOperationEnv, request: ClientRequest): OverlayOperation | Failed {
     const { operation, r, w, mode, key, context: token } = request;
     const problem = unsupportedReason(request);
     if (problem !== undefined) return failed("INVALID_REQUEST", problem);
-    // A deletion reads what it deletes: as many must answer as are to hold it.
+    // A delete reads before it writes, so it uses the larger of R and W.
     const levels = operation === "get" ? [r] : operation === "put" ? [w] : [r, w];
     let needed = 1;
     for (const level of levels) {
       const count = countOf(level, env.replicas);
       if (count === undefined) {
-        const detail = `${level} were asked for, and ${env.replicas} nodes hold a record`;
+        const detail = `the request needs ${level} replicas, but the overlay stores only ${env.replicas}`;
         return failed("INVALID_REQUEST", detail, { needed: env.replicas, got: Number(level) });
       }
       needed = Math.max(needed, count);
@@ -76,10 +77,10 @@ export class OverlayOperation {
     }
     const context = openContext(env.secret, key, token, ENTRIES_MAX);
     if (context !== undefined) return new OverlayOperation(env, request, needed, context);
-    return failed("CONTEXT_INVALID", "the context is none of this key in this overlay");
+    return failed("CONTEXT_INVALID", "the context does not belong to this key in this overlay");
   }
 
-  /** Asks for it under this number. */
+  /** Starts the overlay call with the given request id. */
   start(now: Instant, overlay: Overlay, requestId: number): void {
     const { operation, key, value, wallMs } = this.request;
     const params = { keyId: overlayIdOfKey(key), needed: this.#needed, wallMs };
@@ -97,7 +98,7 @@ export class OverlayOperation {
     switch (outcome.kind) {
       case "found": {
         const { responded, stored, context } = outcome;
-        // Of values that are all there, a bucket of mode lww wants the newest.
+        // The overlay stores all siblings. In mode lww, return only the newest.
         const isLww = this.request.mode === "lww";
         const siblings = isLww ? outcome.siblings.slice(0, 1) : outcome.siblings;
         const receipt = this.#receipt(responded, stored, siblings.length);
@@ -121,7 +122,7 @@ export class OverlayOperation {
         return failureOf(outcome);
       case "located":
       case "owners":
-        throw new Error(`${outcome.kind} is no answer to a ${this.request.operation}`);
+        throw new Error(`unexpected outcome ${outcome.kind} for a ${this.request.operation}`);
     }
   }
 
@@ -129,7 +130,7 @@ export class OverlayOperation {
     return sealContext(this.#env.secret, this.request.key, context).slice();
   }
 
-  /** Nobody knows the closest by their positions: the masks say how many they are. */
+  /** Overlay replicas have no fixed positions, so the bit masks encode only counts. */
   #receipt(responded: number, stored: number, siblings: number): CoreReceipt {
     return {
       coordinator: this.#env.node,
@@ -152,13 +153,13 @@ function unsupportedReason({
   pw,
 }: ClientRequest): string | undefined {
   if (operation === "query" || operation === "mutate") {
-    return "counters, sets and maps need a cluster: here a record is a value alone";
+    return "counters, sets and maps require a cluster: an overlay stores only plain values";
   }
-  if (mode === "cas") return "mode cas needs a cluster: an overlay has no one order of changes";
-  if (session) return "a session needs a cluster: the nodes that hold a record change";
-  if (ttlMs !== 0) return "ttlMs needs a cluster: here all records live equally long";
+  if (mode === "cas") return "mode cas requires a cluster: an overlay cannot order writes";
+  if (session) return "session requires a cluster: the replicas of an overlay record can change";
+  if (ttlMs !== 0) return "ttlMs requires a cluster: all overlay records have the same TTL";
   if (pr === "default" && pw === "default") return undefined;
-  return "pr and pw need a cluster: here nobody stands in for anybody";
+  return "pr and pw require a cluster: an overlay has no fallback replicas";
 }
 
 function countOf(level: Level, replicas: number): number | undefined {
@@ -172,18 +173,18 @@ function maskOf(count: number): number {
 function failureOf({ code, needed, got }: Extract<OverlayOutcome, { kind: "failed" }>): Failed {
   switch (code) {
     case "QUORUM_NOT_MET":
-      return failed(code, "too few nodes were found near the key", { needed, got });
+      return failed(code, "too few of the nodes closest to the key are available", { needed, got });
     case "OUTCOME_UNKNOWN":
-      return failed(code, "some nodes did not say whether they hold it", { needed, got });
+      return failed(code, "some nodes did not acknowledge the write", { needed, got });
     case "OVERLOADED": {
-      const detail = `this process has its ${needed} requests to the overlay`;
+      const detail = `this process has reached its limit of ${needed} concurrent overlay requests`;
       return failed(code, detail, { needed, got, retryAfterMs: RETRY_AFTER_MS });
     }
     case "VALUE_TOO_LARGE": {
-      const detail = `with its siblings the record has ${got} bytes, and ${needed} are the most`;
+      const detail = `the record and its siblings have ${got} bytes, which exceeds the limit of ${needed}`;
       return failed(code, detail, { needed, got });
     }
     case "EPOCHS_EXHAUSTED":
-      return failed("QUORUM_NOT_MET", "this process has used up its epochs: start it again");
+      return failed("QUORUM_NOT_MET", "this process has exhausted its write epochs; restart it");
   }
 }

@@ -1,10 +1,10 @@
 /**
- * The settings of one process in an overlay, checked.
+ * The settings of an overlay process, and their validation.
  *
  *     { listen: "0.0.0.0:7500", advertise: "db1:7500", seeds: ["db2:7500"], allowInsecure: true }
- *     { seeds: ["db2:7500"] }              it asks, and holds nothing for others
+ *     { seeds: ["db2:7500"] }              client only: stores no records
  *
- * As everywhere, what cannot be or would do nothing is refused by name.
+ * A setting that is invalid or would have no effect is rejected by name.
  */
 import * as v from "valibot";
 import type { OverlayConfig } from "../core/kademlia/overlay-config.ts";
@@ -25,26 +25,27 @@ import {
 import { type Address, formatAddress } from "../net/tcp/address.ts";
 import { isLoopback } from "../net/tcp/loopback.ts";
 
+/** The settings of a process that joins an overlay, as a node or as a client. */
 export interface OverlaySettings {
-  /** Nodes of different overlays refuse each other. Without it, `open`. */
+  /** The overlay's name. Nodes with different names reject each other. Default: `open`. */
   readonly name?: string;
-  /** Where to listen. Without it this process only asks, and nobody else will know it. */
+  /** The host:port to listen on. If omitted, the process is a client and stores no records. */
   readonly listen?: string;
-  /** It may listen beyond this machine, though it asks nobody who he is. */
+  /** Allows a non-loopback `listen` address, although overlay connections are unauthenticated. */
   readonly allowInsecure?: boolean;
-  /** How others reach it, where that differs. */
+  /** The host:port that other nodes dial, if it differs from `listen`. */
   readonly advertise?: string;
-  /** Some nodes of the overlay, host:port; none for the first. */
+  /** The host:port addresses of existing overlay nodes. Omit it for the first node. */
   readonly seeds?: readonly string[];
-  /** Where its id is kept, so that it comes back to the same place. Nothing else is. */
+  /** A directory that keeps the node id across restarts. Records are never written to disk. */
   readonly dataDir?: string;
-  /** The same on all nodes. */
+  /** Tuning parameters. Use the same values on all nodes. */
   readonly config?: Partial<OverlayConfig>;
 }
 
 export interface ResolvedOverlaySettings {
   readonly name: string;
-  /** Nothing for a process that only asks. */
+  /** Undefined for a client-only process. */
   readonly endpoint: { readonly listen: Address; readonly advertise: Address } | undefined;
   readonly seeds: readonly string[];
   readonly dataDir: string | undefined;
@@ -53,8 +54,8 @@ export interface ResolvedOverlaySettings {
 
 export const OVERLAY_NAME_DEFAULT = "open";
 /**
- * A process on a busy machine answers later than any network. Those that are gone are seldom waited
- * for: their machine refuses the connection.
+ * A busy process can respond more slowly than any network, so the RPC timeout is longer. Dead nodes
+ * rarely cost the full timeout, because their machine rejects the connection.
  */
 const PROCESS_OVERLAY: OverlayConfig = { ...CLUSTER_OVERLAY, rpcTimeoutMs: 2_000 };
 const OVERLAY = section<OverlaySettings>({
@@ -70,12 +71,14 @@ const OVERLAY = section<OverlaySettings>({
   config: v.optional(v.any()),
 });
 
-/** In a greeting, where no cluster has this name by accident. */
+/**
+ * Returns the cluster id for handshakes. The prefix avoids accidental matches with real clusters.
+ */
 export function clusterIdOf(name: string): string {
   return `overlay.${name}`;
 }
 
-/** Throws a SettingsError for the first thing that cannot be. */
+/** Throws a SettingsError for the first invalid setting. */
 export function resolveOverlaySettings(input: OverlaySettings): ResolvedOverlaySettings {
   const {
     name = OVERLAY_NAME_DEFAULT,
@@ -106,12 +109,22 @@ export function resolveOverlaySettings(input: OverlaySettings): ResolvedOverlayS
     return { ...checked, endpoint, dataDir };
   }
   if (checked.seeds.length === 0) {
-    const problem = "a process that does not listen has nobody to ask without any";
-    throw new SettingsError("seeds", seeds, problem, "name a node of the overlay, or set listen");
+    const problem = "at least one seed is required when listen is not set";
+    throw new SettingsError(
+      "seeds",
+      seeds,
+      problem,
+      "add the address of an overlay node, or set listen",
+    );
   }
   for (const [field, value] of Object.entries({ advertise, dataDir })) {
     if (value === undefined) continue;
-    throw new SettingsError(field, value, "has no effect without listen", "leave it out");
+    throw new SettingsError(
+      field,
+      value,
+      "has no effect without listen",
+      "remove it, or set listen",
+    );
   }
   return { ...checked, endpoint: undefined, dataDir: undefined };
 }
@@ -120,7 +133,12 @@ function resolveConfig(input: Partial<OverlayConfig>): OverlayConfig {
   const config = overlayConfig(input, PROCESS_OVERLAY);
   if ("problem" in config) {
     const field = /overlay\.(\w+)/.exec(config.problem)?.[1] as keyof OverlayConfig;
-    throw new SettingsError(`config.${field}`, input[field], config.problem, "leave it out");
+    throw new SettingsError(
+      `config.${field}`,
+      input[field],
+      config.problem,
+      "correct it, or remove it to use the default",
+    );
   }
   validate(integer(1, REPLICAS_MAX), config.replicas, "config.replicas");
   return config;

@@ -1,16 +1,15 @@
 /**
- * How the nodes of an overlay reach each other: by TCP, with the frames, the greeting and the
- * listener of a cluster's nodes.
+ * The TCP transport between overlay nodes. It reuses the frames, handshake and listener of cluster
+ * nodes.
  *
- *     our questions ──▶ dialled by us    ──▶ and their answers come back on it
- *     our answers   ◀── dialled by them  ◀── their questions
+ *     our requests  ──▶ outbound connection ──▶ replies return on the same connection
+ *     our replies   ◀── inbound connection  ◀── their requests
  *
- * Not by UDP, though most messages are small: a record may have 256 KiB, and who answers on a
- * connection that was dialled is at that address. So nobody can speak in the name of another
- * address, nor have this node send more to somebody than it was sent from there.
+ * It uses TCP rather than UDP because a record can have 256 KiB, and because a reply on a dialed
+ * connection proves the peer's address. This prevents address spoofing and traffic amplification.
  *
- * A connection lives as long as it is used. Whoever is asked now and then is dialled anew: a node
- * knows hundreds, and talks to a few at a time.
+ * Idle connections are closed and dialed again on demand. A node has hundreds of contacts but uses
+ * only a few at a time.
  */
 import type { Contact, KademliaMessage } from "../core/kademlia/messages.ts";
 import type { OverlayDestination } from "../core/kademlia/env.ts";
@@ -29,32 +28,37 @@ import type { NodeListener, ListenerDelegate } from "../server/transport/listene
 import { emitHandshakeFailure } from "../server/transport/peer.ts";
 import { OverlayConnection, type OverlayConnectionDelegate } from "./overlay-connection.ts";
 
-/** Whom the connections serve. */
+/** Receives the transport's messages and events. */
 export interface OverlayTransportDelegate {
   localHandshake(): HandshakeMessage;
-  /** `link` is where an answer to it goes. */
+  /** Receives a message. A reply must be sent on `connection`. */
   onMessage(from: NodeId, message: KademliaMessage, connection: OverlayConnection): void;
-  /** No answer comes from there to what was asked before. */
+  /** Called when an outbound connection closes. Its pending requests will get no reply. */
   onUnreachable(address: string): void;
-  /** What a client asks that is no talk of an overlay; false when nobody may ask that. */
+  /**
+   * Receives a client frame that is not a Kademlia message. Returning false closes the connection.
+   */
   onClientFrame(connection: OverlayConnection, kind: number, bytes: Uint8Array): boolean;
   emit(event: TransportEvent): void;
 }
 
 export const HANDSHAKE_TIMEOUT_MS = 3_000;
-/** Who dials closes first, so that nobody asks on a connection that is just being closed. */
+/**
+ * The dialing side times out first, so that it never sends on a connection that the peer is
+ * closing.
+ */
 const OUTBOUND_IDLE_MS = 30_000;
 const INBOUND_IDLE_MS = 60_000;
-/** Beyond that the idle one that was used the longest ago is ended. */
+/** At this limit, the least recently used idle connection is closed. */
 const OUTBOUND_MAX = 256;
-/** Beyond that whoever comes is refused by name. */
+/** At this limit, new connections are rejected with BUSY. */
 const INBOUND_MAX = 512;
 
 export class OverlayTransport implements ListenerDelegate, OverlayConnectionDelegate {
   readonly #delegate: OverlayTransportDelegate;
   readonly #socketEnv: SocketEnv;
   readonly #listener: NodeListener | undefined;
-  /** By address; the one that was used last is the last. */
+  /** Connections by address, least recently used first. */
   readonly #outbound: Map<string, OverlayConnection> = new Map();
   readonly #inbound: Set<OverlayConnection> = new Set();
   readonly #drain: Drain = new Drain();
@@ -78,7 +82,7 @@ export class OverlayTransport implements ListenerDelegate, OverlayConnectionDele
     connection.send(node, message);
   }
 
-  /** When everything has left, or the time is over. */
+  /** Resolves when all outbound messages are written, or after the timeout. */
   async flush(timeoutMs: number): Promise<void> {
     if (!this.#isIdle) await this.#drain.wait(timeoutMs);
   }
@@ -86,25 +90,28 @@ export class OverlayTransport implements ListenerDelegate, OverlayConnectionDele
   async close(): Promise<void> {
     const stopped = this.#listener?.stop();
     for (const connection of [...this.#outbound.values(), ...this.#inbound]) {
-      connection.frames.end("the node is being closed");
+      connection.frames.end("the node is shutting down");
     }
     await stopped;
   }
 
-  // What the listener needs
+  // ListenerDelegate
 
   localHandshake(): HandshakeMessage {
     return this.#delegate.localHandshake();
   }
 
-  /** Whoever speaks here says of which overlay it is: a client of clusters is told by name. */
+  /** Peers must name their overlay. A cluster client without a cluster id gets WRONG_CLUSTER. */
   validatePeer({ clusterId }: HandshakeMessage): ConnectionRejection | undefined {
     if (clusterId === "") {
-      const message = `this is no node of a cluster, but of ${this.localHandshake().clusterId}`;
+      const message = `this node belongs to ${this.localHandshake().clusterId}, not to a cluster`;
       return { code: "WRONG_CLUSTER", message };
     }
     if (this.#inbound.size < INBOUND_MAX) return undefined;
-    return { code: "BUSY", message: `the node has its ${INBOUND_MAX} connections` };
+    return {
+      code: "BUSY",
+      message: `the node has reached its limit of ${INBOUND_MAX} connections`,
+    };
   }
 
   onNode(frames: FrameSocket, { nodeId }: HandshakeMessage): void {
@@ -124,7 +131,7 @@ export class OverlayTransport implements ListenerDelegate, OverlayConnectionDele
     this.#delegate.emit(event);
   }
 
-  // What the links need
+  // OverlayConnectionDelegate
 
   onFrame(
     connection: OverlayConnection,
@@ -133,7 +140,7 @@ export class OverlayTransport implements ListenerDelegate, OverlayConnectionDele
     start: number,
     end: number,
   ): boolean {
-    // Answers are looked at when a look-up is over, long after the frame.
+    // Copy the frame, because a lookup reads its replies after the buffer has been reused.
     const body = bytes.slice(start, end);
     if (kind !== FRAME_KIND.overlayMessage) {
       return connection.node === undefined && this.#delegate.onClientFrame(connection, kind, body);
@@ -142,7 +149,7 @@ export class OverlayTransport implements ListenerDelegate, OverlayConnectionDele
     if (message === undefined) return false;
     const from = connection.node ?? clientIdOf(message.sender);
     if (from === undefined) return false;
-    // Whoever asks and does not listen is not answered.
+    // Drop messages from a peer that is not reading its replies.
     if (!connection.isFull) this.#delegate.onMessage(from, message, connection);
     return true;
   }
@@ -172,7 +179,7 @@ export class OverlayTransport implements ListenerDelegate, OverlayConnectionDele
     connection.open(node);
   }
 
-  /** Nothing for an address that a stranger made up. */
+  /** Returns undefined for an invalid address, which an untrusted peer may have supplied. */
   #dial(text: string): OverlayConnection | undefined {
     const address = parseAddress(text);
     if ("problem" in address || address.port === 0) return undefined;
@@ -182,15 +189,19 @@ export class OverlayTransport implements ListenerDelegate, OverlayConnectionDele
     return new OverlayConnection(dial, text, this, OUTBOUND_IDLE_MS);
   }
 
-  /** One that has something to say is left alone: it may be all that a node gives away. */
+  /** Skips connections with unsent messages, which may carry the records of a leaving node. */
   #closeOldest(): void {
     for (const connection of this.#outbound.values()) {
-      if (connection.isIdle) return connection.frames.end("not used for long");
+      if (connection.isIdle)
+        return connection.frames.end("closed to stay within the connection limit");
     }
   }
 }
 
-/** A client goes by the name that it gives, since nobody can ask for it: it has no address. */
+/**
+ * Accepts the id that a client claims. This is harmless, because a client has no address and never
+ * becomes a contact.
+ */
 function clientIdOf({ node, address }: Contact): NodeId | undefined {
   return address === "" ? node : undefined;
 }

@@ -1,14 +1,15 @@
 /**
- * A cluster elsewhere, as a door for who holds no layout: whom to ask for a key is looked up in an
- * overlay, where the owners say it.
+ * A cluster client that holds no layout. It finds a key's owners through their announcements in an
+ * overlay.
  *
- *     submit ─▶ partition of the key ─▶ its notice, kept or looked up ─▶ the first owner there is
- *     answer ─▶ settle; of a later epoch than the notice: the next request looks it up anew
- *     loss   ─▶ a read goes to another owner; of a write nobody knows whether it happened
- *     nobody ─▶ the notice is looked up anew, once
+ *     submit           ─▶ partition ─▶ announcement (cached or looked up) ─▶ first connected owner
+ *     response         ─▶ settle; a newer epoch invalidates the cached announcement
+ *     connection lost  ─▶ a read goes to another owner; a write has an unknown outcome
+ *     no owner is up   ─▶ look up the announcement again, once
  *
- * What it keeps does not grow with the cluster: contacts, the notices that it used last, and
- * connections to their owners. Whoever is asked by an old notice hands the request on.
+ * Its memory is bounded regardless of cluster size: it keeps the overlay contacts and the most
+ * recently used announcements and connections. A node reached through a stale announcement forwards
+ * the request.
  */
 import { unavailable } from "../core/retry/call-outcome.ts";
 import type { OwnerAnnouncement } from "../core/kademlia/owner-announcement.ts";
@@ -37,7 +38,7 @@ interface RouteState {
   hasRetriedLookup: boolean;
 }
 
-/** For a request that does not say: a look-up, and then what a node allows it. */
+/** The default request timeout, which covers a lookup and the node's own timeout. */
 const TIMEOUT_MS = 10_000;
 const CACHED_ANNOUNCEMENTS_MAX = 4_096;
 const CONNECTIONS_MAX = 256;
@@ -47,17 +48,20 @@ export class RoutedClient implements RequestBackend, ConnectionDelegate {
   readonly limits: RemoteOptions = { ...DEFAULT_REMOTE_OPTIONS, requestTimeoutMs: TIMEOUT_MS };
   readonly #clusterId: string;
   readonly #partitioner: Partitioner;
-  /** Any member hands on what it does not own: for partitions of which nobody says anything. */
+  /**
+   * Used for partitions without an announcement. Any member forwards requests for keys it does not
+   * own.
+   */
   readonly #fallback: OwnerAnnouncement;
   readonly #overlay: OverlayHost;
-  /** The one that was used last is the last. */
+  /** Announcements by partition, least recently used first. */
   readonly #announcements: Map<number, OwnerAnnouncement> = new Map();
   readonly #lookups: Map<number, Promise<OwnerAnnouncement | undefined>> = new Map();
   readonly #connections: Map<string, Connection> = new Map();
   readonly #requests: RequestTable<RouteState> = new RequestTable(this.limits, this.socketEnv.tick);
   #closing: Promise<void> | undefined = undefined;
 
-  /** Undefined when none of its members has said anything. */
+  /** Resolves to undefined if the overlay has no announcement for the cluster. */
   static async find(overlay: OverlayHost, clusterId: string): Promise<RoutedClient | undefined> {
     const announcement = await overlay.ownersOf(clusterId, 0);
     return announcement && new RoutedClient(overlay, clusterId, announcement);
@@ -72,7 +76,7 @@ export class RoutedClient implements RequestBackend, ConnectionDelegate {
     this.socketEnv.tick.first = this.#requests;
   }
 
-  /** As far as it was looked up already. */
+  /** Returns a key's owners from the cache, or an empty list. It never starts a lookup. */
   ownersOf(key: Key): readonly string[] {
     const announcement = this.#announcements.get(this.#partitioner.of(key));
     return announcement?.owners.map(({ node }) => node) ?? [];
@@ -96,7 +100,7 @@ export class RoutedClient implements RequestBackend, ConnectionDelegate {
     return this.#closing;
   }
 
-  // What connections report
+  // ConnectionDelegate
 
   localHandshake(): HandshakeMessage {
     return clientHandshake(this.#clusterId);
@@ -108,7 +112,7 @@ export class RoutedClient implements RequestBackend, ConnectionDelegate {
 
   onResponse(connection: Connection, id: number, outcome: Outcome): void {
     const pending = this.#requests.get(id);
-    // What was sent elsewhere since is answered there.
+    // Ignore the response if the request was resent on another connection.
     if (pending?.connection !== connection) return;
     if (outcome.kind !== "failed") {
       this.#onEpoch(pending.route.partition, outcome.receipt.epoch);
@@ -119,7 +123,7 @@ export class RoutedClient implements RequestBackend, ConnectionDelegate {
     this.#requests.complete(pending, outcome);
   }
 
-  /** Nobody asks for it here. */
+  /** This client never requests the layout. */
   onLayout(): void {}
 
   onLost(connection: Connection, reason: string): void {
@@ -131,7 +135,7 @@ export class RoutedClient implements RequestBackend, ConnectionDelegate {
     for (const pending of this.#requests.takeWaiting()) void this.#route(pending);
   }
 
-  /** To the first owner that is connected; the others are dialled meanwhile. */
+  /** Sends the request to the first connected owner, and dials the owners listed before it. */
   async #route(pending: PendingRequest<RouteState>): Promise<void> {
     const { partition } = pending.route;
     pending.connection = undefined;
@@ -151,7 +155,7 @@ export class RoutedClient implements RequestBackend, ConnectionDelegate {
       this.#announcements.delete(partition);
       await this.#route(pending);
     } else {
-      const detail = `no owner of partition ${partition} of ${this.#clusterId} can be reached`;
+      const detail = `no owner of partition ${partition} in cluster ${this.#clusterId} is reachable`;
       this.#requests.fail(pending, unavailable(detail));
     }
   }
@@ -163,7 +167,7 @@ export class RoutedClient implements RequestBackend, ConnectionDelegate {
     }
   }
 
-  /** One look-up at a time for a partition, however many wait for it. */
+  /** Concurrent requests for the same partition share one lookup. */
   async #announcementOf(partition: number): Promise<OwnerAnnouncement | undefined> {
     const cached = this.#announcements.get(partition);
     if (cached !== undefined) return this.#cache(partition, cached);
@@ -185,7 +189,10 @@ export class RoutedClient implements RequestBackend, ConnectionDelegate {
     return announcement;
   }
 
-  /** Nothing for an address that nobody can dial. The one that was used last is the last. */
+  /**
+   * Returns the connection and marks it most recently used. Returns undefined for an invalid
+   * address.
+   */
   #connectionTo(text: string): Connection | undefined {
     let connection = this.#connections.get(text);
     if (connection === undefined) {
@@ -204,7 +211,7 @@ export class RoutedClient implements RequestBackend, ConnectionDelegate {
     for (const [address, connection] of this.#connections) {
       if (used.has(connection)) continue;
       this.#connections.delete(address);
-      return connection.end("not used for long");
+      return connection.end("closed to stay within the connection limit");
     }
   }
 

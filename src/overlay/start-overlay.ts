@@ -1,4 +1,4 @@
-/** From settings to a running process of an overlay. */
+/** Starts an overlay process from its settings. */
 import { randomOverlayNodeId, loadOverlayNodeId } from "../server/disk/overlay-node-id.ts";
 import { NodeListener } from "../server/transport/listener.ts";
 import { resolveAdvertise } from "../server/lifecycle/create-node.ts";
@@ -10,10 +10,10 @@ import { type OverlayEvent, OverlayHost } from "./overlay-host.ts";
 import { HANDSHAKE_TIMEOUT_MS } from "./overlay-transport.ts";
 import { resolveOverlaySettings, type OverlaySettings } from "./overlay-settings.ts";
 
-/** For one of the seeds to answer. The others are found meanwhile, or later. */
+/** How long startup waits for a seed to respond. Discovery continues in the background. */
 const FIRST_CONTACT_TIMEOUT_MS = 1_000;
 
-/** Rejects with a SettingsError, a DirectoryError, or the system's error when it cannot listen. */
+/** Rejects with a SettingsError, a DirectoryError, or the system error if it cannot listen. */
 export async function startOverlay(
   settings: OverlaySettings,
   onEvent?: (event: OverlayEvent) => void,

@@ -43,7 +43,7 @@ test("cli: an overlay keeps what it was given, also without one of its nodes", a
   assert.equal((await overlay("get greeting --name other", first)).code, 3);
   assert.equal((await overlay("status", third)).code, 3);
   const strange = await gramme(["get", "greeting", "--node", first]);
-  assert.match(strange.stderr, /this is no node of a cluster, but of overlay\.open/);
+  assert.match(strange.stderr, /this node belongs to overlay\.open, not to a cluster/);
 });
 
 test("cli: a member tells an overlay where it is", async (context) => {

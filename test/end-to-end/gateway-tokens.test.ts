@@ -179,7 +179,7 @@ test("doors: a token has its rate, and its channels", async () => {
   await payload.send(`HELLO 3 AUTH shop ${stdout.trim()}`);
   assert.match(await payload.send("PSUBSCRIBE shop.*"), /^>3/);
   const output = await payload.send(...Array<string>(100).fill("GET a"));
-  assert.match(output, /^(?:_\r\n){4}[^]*-OVERLOADED .*allows 5 requests a second/);
+  assert.match(output, /^(?:_\r\n){4}[^]*-OVERLOADED .*is limited to 5 requests per second/);
   assert.match(await payload.send(...Array<string>(30).fill("KEYS a*")), /-OVERLOADED/);
   for (const line of ["PSUBSCRIBE *", "SUBSCRIBE other", "PUBLISH shop.a x"]) {
     assert.match(await payload.send(line), /^-NOPERM/, line);

@@ -103,7 +103,7 @@ test("grpc: it is open to this machine alone, unless somebody says otherwise", a
   const args = ["start", "--id", "n0", "--listen", "127.0.0.1:0"];
   const refused = await gramme([...args, "--grpc", "0.0.0.0:0"]);
   assert.equal(refused.code, 2);
-  assert.match(refused.stderr, /could read and write everything.*\n.*--grpc-allow-anonymous/);
+  assert.match(refused.stderr, /could read and write all data.*\n.*--grpc-allow-anonymous/);
   assert.equal((await gramme([...args, "--grpc-allow-anonymous"])).code, 2);
 });
 

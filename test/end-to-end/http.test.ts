@@ -93,7 +93,7 @@ test("http: a node that is told to stop says so first, serves meanwhile, and end
 test("http: an address that others can reach is refused, unless that is meant", async () => {
   const refused = await gramme(["start", "--id", "n0", "--http", "0.0.0.0:7480"]);
   assert.equal(refused.code, 2);
-  assert.match(refused.stderr, /could read and write everything/);
+  assert.match(refused.stderr, /could read and write all data/);
   assert.match(refused.stderr, /--http-allow-anonymous/);
   const homeless = await gramme(["start", "--id", "n0", "--http-allow-anonymous"]);
   assert.equal(homeless.code, 2);

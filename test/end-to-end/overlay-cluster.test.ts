@@ -26,10 +26,7 @@ test("overlay: who knows one node of it finds the owners of a cluster, also late
   context.after(() => Promise.all(members.map((member) => member.close())));
   await using client = await openOverlay({ seeds });
   const shop = await eventually("the cluster is announced", () => client.cluster(clusterId));
-  await assert.rejects(
-    client.cluster("elsewhere"),
-    /OPEN_FAILED: no member of the cluster elsewhere/,
-  );
+  await assert.rejects(client.cluster("elsewhere"), /OPEN_FAILED: no member of cluster elsewhere/);
 
   for (const result of await shop.batch(putsOf(0))) assert.ok(result.ok);
   assert.deepEqual(await members[1]!.getMany(KEYS), valuesOf(0), "it is the cluster's own store");

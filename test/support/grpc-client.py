@@ -1,6 +1,6 @@
-"""Calls of a program in Python, with the schemas that it is given on stdin.
+"""A Python gRPC client for tests. It reads the schemas from stdin as a FileDescriptorSet.
 
-    grpc-client.py HOST:PORT SERVICE/METHOD REQUEST …      one line of JSON for each call
+    grpc-client.py HOST:PORT SERVICE/METHOD REQUEST …      prints one JSON line per call
 """
 import json
 import sys

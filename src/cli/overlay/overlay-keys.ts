@@ -1,4 +1,4 @@
-/** `gramme overlay put`, `get` and `delete`: as without `overlay`, by way of one of its nodes. */
+/** `gramme overlay put`, `get` and `delete`: the key commands, sent through one overlay node. */
 import type { Command } from "commander";
 import { GrammeError } from "../../client/request/gramme-error.ts";
 import { bitCount } from "../../core/replication/coordinator/quorum.ts";
@@ -104,11 +104,11 @@ async function runOperation(
   return { done, receipt, context: formatContext(done), elapsedMs };
 }
 
-/** No node reads such a frame. */
+/** Checks the size before sending, because a node would reject the oversized frame. */
 function assertValueFits(bytes: number): void {
   if (bytes <= OVERLAY_RECORD_BYTES_MAX) return;
-  const problem = `the value has ${bytes} bytes, and no overlay holds more than`;
-  const hint = "Store it in a cluster, or in pieces";
+  const problem = `the value has ${bytes} bytes, which exceeds the overlay limit of`;
+  const hint = "Split the value, or store it in a cluster";
   throw new GrammeError("VALUE_TOO_LARGE", `${problem} ${OVERLAY_RECORD_BYTES_MAX}`, { hint });
 }
 

@@ -1,9 +1,9 @@
 /**
- * The way of the command line to one node of an overlay: a question, and its answer.
+ * Sends one CLI request to an overlay node and returns its response.
  *
- * The node does the rest. It has been there for long and knows the others, and what it writes, it
- * writes under a name of its own: were every command a new writer, a key that many commands write
- * would have to remember them all.
+ * The node coordinates the request. It already has a routing table, and it writes under its own
+ * actor id. If each CLI invocation were a new actor, the context of a frequently written key would
+ * grow with every command.
  */
 import { Option, type Command } from "commander";
 import type { SuccessOutcome } from "../../client/request/call.ts";
@@ -28,7 +28,7 @@ export interface OverlayNodeFlags {
   readonly json?: true;
 }
 
-/** For the node to tell that it could not: its own time is over first. */
+/** Extra wait, so that the node times out first and can report the reason. */
 const GRACE_MS = 1_000;
 
 export function overlayNodeFlags(command: Command): Command {
@@ -55,7 +55,7 @@ export function nameFlag(command: Command): Command {
   );
 }
 
-/** Rejects with a GrammeError when there is no answer. */
+/** Rejects with a GrammeError if the node does not respond. */
 export async function queryOverlayNode<Response>(
   flags: OverlayNodeFlags,
   query: NodeQuery<Response>,
@@ -66,11 +66,12 @@ export async function queryOverlayNode<Response>(
   const { result: response } = new OneShotRequest(query, parseAddress(node) as Address, deps);
   const result = await response;
   if ("response" in result) return result.response;
-  const hint = "Check that the node runs (gramme overlay start), or name another with --node";
+  const hint =
+    "Check that the node is running (gramme overlay start), or choose another with --node";
   throw new GrammeError("UNAVAILABLE", `${node}: ${result.problem}`, { hint, retryable: true });
 }
 
-/** Rejects with a GrammeError for every outcome that is a failure. */
+/** Rejects with a GrammeError if the request fails. */
 export async function sendOverlayRequest(
   flags: OverlayNodeFlags,
   request: ClientRequest,
@@ -88,7 +89,7 @@ export async function sendOverlayRequest(
   };
   const outcome = await queryOverlayNode(flags, query).catch((error: unknown) => {
     if (!wasSent || request.operation === "get" || !(error instanceof GrammeError)) throw error;
-    return failed("OUTCOME_UNKNOWN", `the write had left for ${flags.node}, which did not answer`);
+    return failed("OUTCOME_UNKNOWN", `the write was sent to ${flags.node}, which did not respond`);
   });
   if (outcome.kind === "failed") throw toGrammeError(outcome, request);
   return outcome;

@@ -1,9 +1,9 @@
 /**
- * `gramme overlay start`: one node of an overlay in the foreground.
+ * `gramme overlay start`: runs one overlay node in the foreground.
  *
  *     ready 3f0c… at 127.0.0.1:7500, knows 12 nodes
  *
- * Told to stop it gives away what it holds, and ends with 0.
+ * On a stop signal, the node hands its records to other nodes and exits with code 0.
  */
 import { Option, type Command } from "commander";
 import type { OverlayConfig } from "../../core/kademlia/overlay-config.ts";
@@ -28,7 +28,7 @@ interface OverlayStartFlags {
   readonly seeds?: readonly string[];
   readonly dataDir?: string;
   readonly replicas?: number;
-  /** Milliseconds. */
+  /** In milliseconds. */
   readonly ttl?: number;
 }
 
@@ -89,7 +89,9 @@ async function run(
     const { id, address, contacts } = host.status();
     print(`ready ${id} at ${address}, knows ${contacts} nodes`);
     if (contacts === 0 && settings.seeds !== undefined) {
-      printStderr(`no seed has answered yet: ${settings.seeds.join(" ")}. They are asked again`);
+      printStderr(
+        `no seed has responded yet: ${settings.seeds.join(" ")}. Retrying in the background.`,
+      );
     }
     await stop;
     await grpc?.close();
@@ -97,13 +99,15 @@ async function run(
     print(`stopped ${id}`);
   } finally {
     await grpc?.close();
-    // To listen for the end of the channel keeps the process alive.
+    // Listening for the IPC channel to close keeps the process alive.
     if (process.connected) process.disconnect();
   }
 }
 
-/** What an operator has to mend: the others come and go as they like. */
+/**
+ * Warns when another node rejects this one, which needs an operator. Normal churn is not logged.
+ */
 function warnOnRejection(event: OverlayEvent): void {
   if (event.kind !== "connection-rejected" || event.by !== "them") return;
-  printStderr(`refused by ${event.remote}: ${event.code}: ${event.message}`);
+  printStderr(`rejected by ${event.remote}: ${event.code}: ${event.message}`);
 }

@@ -1,14 +1,14 @@
 /**
- * Finds the first contacts, and keeps every bucket filled.
+ * Bootstraps the routing table and keeps its buckets filled.
  *
- *     nobody known      seeds are asked, again and again: after 1, 2, 4 … 64 s
- *     somebody known    looks itself up: now its neighbours know it, and it knows them all
- *     after that        looks up a place in every bucket that is farther away than those
- *     later             the same, whenever the last time was long ago; the neighbours soon again,
- *                       since others may have come at the same time
+ *     no contacts       query the seeds, retrying after 1, 2, 4 … 64 s
+ *     first contact     look up the local id, so this node and its neighbors learn of each other
+ *     after that        look up a random id in each bucket farther away than the neighbors
+ *     periodically      repeat both; the neighbor lookup is repeated sooner at first, because
+ *                       other nodes may have joined at the same time
  *
- * One look-up at a time. At every look at the neighbours one seed is asked as well: two overlays
- * that began apart, or were cut apart for long, find together in this way.
+ * One lookup runs at a time. Each neighbor lookup also queries one seed, which merges overlays that
+ * started separately or were partitioned for a long time.
  */
 import { type DeadlineTarget, Deadline } from "../base/deadlines.ts";
 import type { Instant } from "../base/instant.ts";
@@ -21,9 +21,9 @@ import type { KademliaEnv } from "./env.ts";
 
 const RETRY_MS_MIN = 1_000;
 const RETRY_MS_MAX = 64_000;
-/** The first look at the neighbours is repeated after this part of an interval, then twice that. */
+/** The first neighbor lookup is repeated after 1/16 of the interval, and the delay then doubles. */
 const INITIAL_DIVISOR = 16;
-/** Intervals are shortened by up to a quarter, so that no two nodes keep step. */
+/** Intervals are shortened by up to a quarter, so that nodes do not synchronize. */
 const JITTER = 0.25;
 
 export class BucketRefresher implements DeadlineTarget, RpcHandler {
@@ -31,11 +31,11 @@ export class BucketRefresher implements DeadlineTarget, RpcHandler {
   readonly #rpcs: RpcTable;
   readonly #seeds: readonly string[];
   readonly #deadline: Deadline = new Deadline(this);
-  /** When each bucket is to be filled again; those not looked into yet are due. */
+  /** The next refresh time of each bucket. A bucket without an entry is due now. */
   readonly #dueAt: Instant[] = [];
   #neighborsDueAt: Instant = 0;
   #neighborDivisor = INITIAL_DIVISOR;
-  /** Buckets before this one reach beyond the neighbours. */
+  /** The number of buckets to refresh: those that cover ids beyond the nearest neighbors. */
   #farBuckets = 0;
   #retryMs = RETRY_MS_MIN;
   #isStopped = false;
@@ -55,7 +55,9 @@ export class BucketRefresher implements DeadlineTarget, RpcHandler {
     this.#env.deadlines.cancel(this.#deadline);
   }
 
-  /** Everything has been looked up already. */
+  /**
+   * Starts with a table that is already filled, spreading the first refreshes over one interval.
+   */
   postpone(now: Instant): void {
     const { config, table, random, self } = this.#env;
     this.#neighborDivisor = 1;
@@ -93,7 +95,7 @@ export class BucketRefresher implements DeadlineTarget, RpcHandler {
     this.#scheduleNext(now);
   }
 
-  /** A seed has answered, and is a contact now, by the name it gave. */
+  /** A seed responded and is now a contact, under the node id that it reported. */
   onReply(now: Instant, _from: unknown, _reply: KademliaReply): void {
     if (this.#farBuckets > 0 || this.#isStopped) return;
     this.#env.deadlines.set(this.#deadline, now);
@@ -121,7 +123,10 @@ export class BucketRefresher implements DeadlineTarget, RpcHandler {
     }).start(now);
   }
 
-  /** Nearer than the farthest neighbour there is nobody else to be found. */
+  /**
+   * The neighbor lookup finds every node closer than the farthest neighbor, so deeper buckets need
+   * no refresh.
+   */
   #onNeighbors(closest: readonly Contact[]): void {
     const farthest = closest.at(-1);
     if (farthest === undefined) return;

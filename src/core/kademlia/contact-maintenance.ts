@@ -1,13 +1,15 @@
 /**
- * Who gets to know whom: every answer, every silence and every stranger's question ends here.
+ * Updates the routing table from replies, timeouts and incoming requests.
  *
- *     answer of anybody       known, or in waiting when the bucket is full of the living
- *     question of a stranger  pinged, if there is room: a name in a message is only a claim.
- *                             Else it waits, and who was heard least is pinged
- *     silence                 pinged again; silent again: its place is free, who waits is pinged
- *     nothing to do           the contact left alone for longest is pinged
+ *     reply                   add the sender, as a replacement if its bucket is full
+ *     request, unknown node   ping it if the bucket has space, since its address is unverified;
+ *                             otherwise make it a replacement and ping the longest-idle contact
+ *     timeout                 ping again; after a second timeout, mark the contact stale and
+ *                             ping a replacement
+ *     periodically            ping the longest-idle contact
  *
- * Names that others mention are never contacts. They are asked by look-ups, and who answers is.
+ * A node that is only listed in another node's reply is never added. It becomes a contact when a
+ * lookup queries it and it responds.
  */
 import { type DeadlineTarget, Deadline } from "../base/deadlines.ts";
 import type { Instant } from "../base/instant.ts";
@@ -17,15 +19,15 @@ import { type Contact, LEAVE_NOTICE, PING } from "./messages.ts";
 import type { OverlayId } from "./overlay-id.ts";
 import type { OverlayDestination, KademliaEnv } from "./env.ts";
 
-/** Strangers and doubtful contacts pinged at a time. */
+/** Limit on concurrent pings. */
 const PINGS_MAX = 32;
-/** Who left so many questions in a row unanswered is forgotten, when others do answer. */
+/** A contact is evicted after this many consecutive timeouts, provided that other nodes respond. */
 const FAILURES_MAX = 5;
-/** A stranger who finds no room is reason to doubt who was left alone for so many intervals. */
+/** When a new node finds its bucket full, a contact idle for this many ping intervals is pinged. */
 const IDLE_INTERVALS = 30;
 
 export class ContactManager implements RpcHandler, DeadlineTarget {
-  /** Told of everybody who is new. */
+  /** Called for each new contact. */
   onContactAdded: (now: Instant, contact: Contact) => void = () => {};
   readonly rpcs: RpcTable;
   readonly #env: KademliaEnv;
@@ -43,7 +45,7 @@ export class ContactManager implements RpcHandler, DeadlineTarget {
     deadlines.set(this.#deadline, now + random.fraction() * config.pingIntervalMs);
   }
 
-  /** Tells its neighbours, who would go on naming it. */
+  /** Notifies the neighbors, so that they stop returning this node in their replies. */
   leave(): void {
     const { deadlines, table, config, self, effects } = this.#env;
     deadlines.cancel(this.#deadline);
@@ -65,7 +67,7 @@ export class ContactManager implements RpcHandler, DeadlineTarget {
     this.onContactAdded(now, from);
   }
 
-  /** Somebody asks this node something. */
+  /** Handles the sender of an incoming request. */
   onRequest(now: Instant, from: Contact): void {
     if (from.address === "") return;
     const bucket = this.#env.table.bucketOf(from.id);
@@ -104,7 +106,7 @@ export class ContactManager implements RpcHandler, DeadlineTarget {
     this.#pingOldest(now, table.entries(), 1);
   }
 
-  /** Whoever was left alone for longest, if that was so many intervals. */
+  /** Pings the longest-idle contact if it has been idle for at least `intervals` ping intervals. */
   #pingOldest(now: Instant, entries: Iterable<RoutingEntry>, intervals: number): void {
     let oldest: RoutingEntry | undefined;
     for (const entry of entries) {
@@ -122,12 +124,14 @@ export class ContactManager implements RpcHandler, DeadlineTarget {
     this.rpcs.send(now, contact, PING, NO_OP_HANDLER, isRetry);
   }
 
-  /** If nobody else answers either, it is this node that is cut off. */
+  /**
+   * Keeps the contact if no other node has responded either, because this node may be partitioned.
+   */
   #evict({ contact, failures, lastSeenAt }: RoutingEntry): void {
     if (failures < FAILURES_MAX || this.#lastReplyAt <= lastSeenAt) return;
     this.#env.table.bucketOf(contact.id).remove(contact.id);
   }
 }
 
-/** The keeper hears of every end anyway. */
+/** Pings need no handler, because `ContactManager` observes every RPC result. */
 const NO_OP_HANDLER: RpcHandler = { onReply: () => {}, onTimeout: () => {} };

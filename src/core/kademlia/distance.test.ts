@@ -1,4 +1,4 @@
-/** The laws of the metric, of every three places in a space of five bits. */
+/** Checks the metric's properties exhaustively in a five-bit id space. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Random } from "../base/random.ts";
@@ -14,7 +14,7 @@ import { compareDistance, randomIdInBucket, sharedBits } from "./distance.ts";
 
 const BITS = 5;
 
-/** Five bits that lie across two bytes. */
+/** Builds an id whose five variable bits span a byte boundary. */
 function id(number: number): OverlayId {
   const bytes = Array.from({ length: OVERLAY_ID_BYTES }, () => 0x5a);
   bytes[6] = number >> 2;
@@ -28,7 +28,7 @@ function distance(left: OverlayId, right: OverlayId): bigint {
   return BigInt(`0x${formatOverlayId(left)}`) ^ BigInt(`0x${formatOverlayId(right)}`);
 }
 
-test("XOR distance: comparing says what the numbers say, for every three places", () => {
+test("XOR distance: comparison matches the numeric distance for every triple of ids", () => {
   for (const target of SPACE) {
     for (const left of SPACE) {
       for (const right of SPACE) {
@@ -37,7 +37,7 @@ test("XOR distance: comparing says what the numbers say, for every three places"
           Math.sign(compareDistance(target, left, right)),
           Number(order > 0n) - Number(order < 0n),
         );
-        // Neither way is longer than the way round, and both directions are as far.
+        // Triangle inequality and symmetry.
         assert.ok(distance(target, right) <= distance(target, left) + distance(left, right));
         assert.equal(distance(target, left), distance(left, target));
       }
@@ -45,7 +45,7 @@ test("XOR distance: comparing says what the numbers say, for every three places"
   }
 });
 
-test("XOR distance: one place, and only one, lies at each distance", () => {
+test("XOR distance: exactly one id lies at each distance", () => {
   for (const target of SPACE) {
     const sorted = SPACE.toSorted((left, right) => compareDistance(target, left, right));
     assert.equal(sorted[0], target);
@@ -54,7 +54,7 @@ test("XOR distance: one place, and only one, lies at each distance", () => {
   }
 });
 
-test("shared bits: whoever shares more is closer", () => {
+test("sharedBits: a longer common prefix means a smaller distance", () => {
   for (const one of SPACE) {
     for (const other of SPACE) {
       const bits = distance(one, other).toString(2).length;
@@ -66,7 +66,7 @@ test("shared bits: whoever shares more is closer", () => {
   }
 });
 
-test("a random place of a bucket is in that bucket", () => {
+test("randomIdInBucket: returns an id in the requested bucket", () => {
   const random = new Random(1);
   const self = randomOverlayId(random);
   for (let bits = 0; bits < OVERLAY_ID_BITS; bits++) {

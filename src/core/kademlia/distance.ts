@@ -1,13 +1,12 @@
 /**
- * How far apart two places are: their bits, XORed, read as a number.
+ * The XOR metric: the distance between two ids is their bitwise XOR, read as a number.
  *
- *     a        1011…        prefix of a and b: 2 bits
- *     b        1000…        d(a, b) = 0011…, as far as from b to a
+ *     a        1011…        common prefix of a and b: 2 bits
+ *     b        1000…        d(a, b) = d(b, a) = 0011…
  *
- * It is a metric, and one with a direction: for every place and distance there is exactly one other
- * place. So all look-ups for a key come together on the way, and a list that is sorted by distance
- * holds each node once. The distance itself is never made: comparing looks at the first byte in
- * which two places differ, and at no more.
+ * The metric is unidirectional: for each id and distance there is exactly one other id. Lookups for
+ * the same key therefore converge, and a list sorted by distance has no ties. The distance itself
+ * is never computed; a comparison reads only up to the first differing byte.
  */
 import type { Random } from "../base/random.ts";
 import type { OverlayId } from "./overlay-id.ts";
@@ -18,7 +17,7 @@ import {
   randomOverlayId,
 } from "./overlay-id.ts";
 
-/** Below zero when `left` is closer to the target than `right`; zero only for one and the same. */
+/** Negative if `left` is closer to the target than `right`. Zero only if they are equal. */
 export function compareDistance(target: OverlayId, left: OverlayId, right: OverlayId): number {
   for (let i = 0; i < OVERLAY_ID_BYTES; i++) {
     const one = left.charCodeAt(i);
@@ -30,7 +29,7 @@ export function compareDistance(target: OverlayId, left: OverlayId, right: Overl
   return 0;
 }
 
-/** How many leading bits two places share: 160 when they are one. */
+/** Returns the length of the common prefix in bits: 160 for equal ids. */
 export function sharedBits(left: OverlayId, right: OverlayId): number {
   for (let i = 0; i < OVERLAY_ID_BYTES; i++) {
     const difference = left.charCodeAt(i) ^ right.charCodeAt(i);
@@ -39,12 +38,15 @@ export function sharedBits(left: OverlayId, right: OverlayId): number {
   return OVERLAY_ID_BITS;
 }
 
-/** A random place that shares exactly so many bits with this one: somewhere in that bucket. */
+/**
+ * Returns a random id that shares exactly `bits` leading bits with `self`, so it falls in that
+ * bucket.
+ */
 export function randomIdInBucket(self: OverlayId, bits: number, random: Random): OverlayId {
   const id = Array.from(randomOverlayId(random), (byte) => byte.charCodeAt(0));
   const wholeBytes = bits >> 3;
   for (let i = 0; i < wholeBytes; i++) id[i] = self.charCodeAt(i);
-  // The bits up to the one that must differ come from self, the rest from chance.
+  // Copy the prefix from `self`, flip the next bit, and keep the remaining bits random.
   const flipped = 0x80 >> (bits & 7);
   const own = self.charCodeAt(wholeBytes) ^ flipped;
   id[wholeBytes] = (own & ~(flipped - 1)) | (id[wholeBytes]! & (flipped - 1));

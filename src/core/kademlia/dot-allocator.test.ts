@@ -13,7 +13,7 @@ function dots(epochs: number): DotAllocator {
   return new DotAllocator(IDENTITY, { take: () => (last < epochs ? ++last : undefined) });
 }
 
-test("own dots: numbers go on where this process remembers them", () => {
+test("dot allocator: continues the counter of a cached key", () => {
   const own = dots(9);
   const other = overlayIdOfNode(nodeId("other"));
   assert.deepEqual(own.next(KEY_ID, []), { epoch: 1, n: 1 });
@@ -23,14 +23,14 @@ test("own dots: numbers go on where this process remembers them", () => {
   assert.deepEqual(own.next(KEY_ID, seen), { epoch: 1, n: 3 });
 });
 
-test("own dots: where a record knows more, a new epoch begins", () => {
+test("dot allocator: starts a new epoch when the record has a later dot", () => {
   const own = dots(9);
   own.next(KEY_ID, []);
   const ahead = [createEntry({ ...IDENTITY, epoch: 1 }, 7)];
   assert.deepEqual(own.next(KEY_ID, ahead), { epoch: 2, n: 1 });
 });
 
-test("own dots: what is forgotten is never numbered again, and the end of epochs is said", () => {
+test("dot allocator: never continues an evicted counter, and reports exhausted epochs", () => {
   const own = dots(5_001);
   const first = own.next(KEY_ID, []);
   for (let i = 1; i < 5_000; i++) own.next(overlayIdOfNode(nodeId(`n${i}`)), []);

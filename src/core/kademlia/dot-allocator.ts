@@ -1,16 +1,16 @@
 /**
- * The dots of this node's own writes. A dot that is handed out twice loses a write, as everywhere
- * (see `replica/replica.ts`), and here the rule is simpler, since whoever writes need not be among
- * those who hold: numbers go on only where this process remembers the last one. Whatever it does
- * not remember, or of which a record knows more than it does, goes on in an epoch that nobody has
- * seen.
+ * Allocates dots for this node's overlay writes. Issuing a dot twice would lose a write.
+ *
+ * Unlike in a cluster, the writer need not store the record, so it cannot rely on a local copy. A
+ * key's counter continues only while this process has its last dot cached. After a cache miss, or
+ * if the record contains a later dot, the allocator starts an unused epoch.
  */
 import type { ActorId } from "../model/causality/actor.ts";
 import type { CausalContext } from "../model/causality/context.ts";
 import { highestDotOf } from "../model/causality/context.ts";
 import type { OverlayId } from "./overlay-id.ts";
 
-/** Epochs that this identity has never used: `EpochLease` of the replica room is one. */
+/** Supplies epochs that this actor has never used. `EpochLease` implements it. */
 export interface EpochSource {
   take(): number | undefined;
 }
@@ -32,7 +32,7 @@ export class DotAllocator {
     this.#epochs = epochs;
   }
 
-  /** Undefined when no epoch is left. */
+  /** Returns the next dot for a key, or undefined if the epochs are exhausted. */
   next(keyId: OverlayId, seen: CausalContext): OverlayDot | undefined {
     const last = this.#last.get(keyId);
     const known = highestDotOf(seen, this.identity);

@@ -1,6 +1,4 @@
-/**
- * What the parts of an overlay share: one table of contacts, one wheel of deadlines, the doors out.
- */
+/** The state that the overlay's components share: the routing table, deadlines and effects. */
 import type { Random } from "../base/random.ts";
 import type { DeadlineWheel } from "../base/deadlines.ts";
 import type { KademliaEvent } from "./events.ts";
@@ -9,14 +7,16 @@ import type { OverlayConfig } from "./overlay-config.ts";
 import type { OverlayOutcome } from "./overlay-outcomes.ts";
 import type { RoutingTable } from "./routing-table.ts";
 
-/** Somebody to be asked: a contact, or whoever is found at an address. */
+/** The recipient of a message: a contact, or an address whose node id is not known yet. */
 export type OverlayDestination = Contact | { readonly node: undefined; readonly address: string };
 
-/** The doors out: they record, return nothing, and never call back in. */
+/**
+ * The overlay's outputs. An implementation records each call and never calls back into the overlay.
+ */
 export interface OverlayEffects {
-  /** Best effort. A node that is named and is not the one at that address hears nothing. */
+  /** Best effort. The message is dropped if the node at the address is not the one named. */
   send(to: OverlayDestination, message: KademliaMessage): void;
-  /** Exactly once for each request. */
+  /** Called exactly once per request. */
   reply(request: number, outcome: OverlayOutcome): void;
   emit(event: KademliaEvent): void;
 }
@@ -30,7 +30,7 @@ export interface KademliaEnv {
   readonly table: RoutingTable;
 }
 
-/** A client asks and is never asked: it is in no table and holds no record. */
+/** A client only sends requests. It appears in no routing table and stores no records. */
 export function isClient({ self }: KademliaEnv): boolean {
   return self.address === "";
 }

@@ -1,29 +1,29 @@
 /**
- * What a node observed of its overlay. Contacts are acquaintances, not members: that one is lost
- * says nothing about who owns what.
+ * Events emitted by an overlay node. Contacts are not cluster members, so losing one has no effect
+ * on partition ownership.
  */
 import type { OverlayId } from "./overlay-id.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
 
 export type KademliaEvent =
-  /** Somebody answered, and is known from now on. */
+  /** A node responded and was added to the routing table. */
   | { readonly kind: "contact-added"; readonly node: NodeId }
-  /** Two questions in a row went unanswered. */
+  /** Two consecutive requests to the contact timed out. */
   | { readonly kind: "contact-stale"; readonly node: NodeId }
   | {
       readonly kind: "lookup-finished";
       readonly target: OverlayId;
-      /** From contacts of this node to the closest that answered. */
+      /** Hops from the local routing table to the closest responder. */
       readonly hops: number;
       readonly queries: number;
       readonly timeouts: number;
       readonly elapsedMs: number;
     }
-  /** The closest nodes to a place were given the record again; `held` of them said so. */
+  /** The record was sent to the closest nodes again, and `acks` of them stored it. */
   | { readonly kind: "record-republished"; readonly keyId: OverlayId; readonly acks: number }
-  /** So many records were sent to a new neighbour, to whom they belong as well. */
+  /** `count` records were sent to a new neighbor that is now one of their replicas. */
   | { readonly kind: "records-transferred"; readonly to: NodeId; readonly count: number }
-  /** Others hold it who are closer, or its time is over. */
+  /** The local copy was removed, because closer nodes store the record or it expired. */
   | {
       readonly kind: "record-dropped";
       readonly keyId: OverlayId;

@@ -1,14 +1,15 @@
 /**
- * The contacts that share so many bits with this node: at most k, and those in waiting.
+ * A k-bucket: up to k contacts that share the same number of leading bits with the local id, and a
+ * cache of replacements.
  *
- *     n12 ● heard 2 s ago         ● n40, n7            waiting: they answered once, and there
- *     n3  ● heard 9 min ago                            was no room; the newest is tried first
- *     n99 ○ silent        ◀────────────────────────── whoever answers next takes this place
+ *     n12 ● seen 2 s ago          ● n40, n7            replacements: seen while the bucket
+ *     n3  ● seen 9 min ago                             was full; the newest is tried first
+ *     n99 ○ stale         ◀────────────────────────── the next responder takes this slot
  *
- * Who is old and alive stays: nodes that were up for long are likely to stay up, and a flood of new
- * ones cannot wash them out. A place becomes free only when its holder left two questions in a row
- * unanswered (the second is the ping that makes sure). Even then it is kept until somebody wants
- * it: a node that is itself cut off would else forget everybody.
+ * Live contacts are never displaced. Nodes with a long uptime are likely to stay up, and a flood of
+ * new nodes cannot flush them out. A slot becomes available only after two consecutive timeouts,
+ * the second being a confirming ping. The stale contact then stays until its slot is needed, so
+ * that a partitioned node does not lose all its contacts.
  */
 import type { Instant } from "../base/instant.ts";
 import type { Contact } from "./messages.ts";
@@ -19,11 +20,11 @@ const REPLACEMENTS_MAX = 8;
 
 export interface RoutingEntry {
   contact: Contact;
-  /** The last sign of life. */
+  /** When a message from the contact last arrived. */
   lastSeenAt: Instant;
-  /** The last question or sign of life: who was left alone for longest is pinged next. */
+  /** When the contact was last pinged or seen. The contact with the oldest value is pinged next. */
   lastTriedAt: Instant;
-  /** Questions that went unanswered since. */
+  /** Consecutive timeouts since the contact was last seen. */
   failures: number;
 }
 
@@ -55,7 +56,7 @@ export class KBucket {
     return undefined;
   }
 
-  /** Somebody answered; true when it was not held, and now is. */
+  /** Records a reply from a node. Returns true if the node was newly added. */
   admit(now: Instant, contact: Contact): boolean {
     const known = this.get(contact.id);
     if (known !== undefined) {
@@ -73,13 +74,13 @@ export class KBucket {
     return true;
   }
 
-  /** Whether somebody new would be held, did it answer. */
+  /** Returns whether this new node would be added if it responded. */
   hasCapacityFor(contact: Contact): boolean {
     const slot = this.#slotFor(contact);
     return slot !== undefined && slot < this.#sizeMax;
   }
 
-  /** Whoever waits and was heard last; it waits no more. */
+  /** Removes and returns the most recently seen replacement. */
   takeReplacement(): Contact | undefined {
     return this.#replacements.pop();
   }
@@ -89,7 +90,7 @@ export class KBucket {
     if (index >= 0) this.#entries.splice(index, 1);
   }
 
-  /** There may be room later. Whoever waits is asked before it is believed. */
+  /** Remembers a node for when a slot becomes available. It is pinged before it is added. */
   addReplacement(contact: Contact): void {
     this.#replacements = this.#replacements
       .filter(({ id }) => id !== contact.id)
@@ -97,7 +98,10 @@ export class KBucket {
     this.#replacements.push(contact);
   }
 
-  /** Undefined when its subnet has its share; the size when there is no room. */
+  /**
+   * Returns the slot index, the bucket size if it is full, or undefined if the subnet limit is
+   * reached.
+   */
   #slotFor(contact: Contact): number | undefined {
     if (this.#subnetMax < this.#sizeMax && this.#isSubnetFull(contact)) return undefined;
     if (this.#entries.length < this.#sizeMax) return this.#entries.length;
@@ -116,24 +120,23 @@ export class KBucket {
   }
 }
 
+const IPV4 = /^(\d+\.\d+\.\d+)\.\d+(?::\d+)?$/;
+const PORT = /:\d+$/;
+const IPV6_GROUPS = 3;
+
 /**
- * Whose neighbour an address is. Nodes are cheap to invent and addresses are not, so an open
- * overlay lets only a few contacts of one subnet into a bucket.
+ * Returns the subnet of an address. Node ids are cheap to create and addresses are not, so a
+ * bucket can limit its contacts per subnet.
  *
  *     10.1.2.3:7400              10.1.2           IPv4: /24
  *     [2001:db8:7:1::5]:7400     2001:db8:7       IPv6: /48
  *     db1.example.org:7400       db1.example.org
  */
-
-const IPV4 = /^(\d+\.\d+\.\d+)\.\d+(?::\d+)?$/;
-const PORT = /:\d+$/;
-const IPV6_GROUPS = 3;
-
 export function subnetOf(address: string): string {
   const ipv4 = IPV4.exec(address)?.[1];
   if (ipv4 !== undefined) return ipv4;
   if (!address.startsWith("[")) return address.replace(PORT, "");
-  // "::" stands for at least one group of zeros, and behind it nothing says where a network ends.
+  // "::" replaces one or more zero groups, so only the groups before it identify the network.
   const [before = ""] = address.slice(1).split("::");
   return before.split(":").slice(0, IPV6_GROUPS).join(":");
 }

@@ -1,17 +1,17 @@
 /**
- * Finds the nodes closest to a target, from a few contacts to begin with.
+ * The iterative Kademlia lookup, which finds the nodes closest to a target id.
  *
- *     ask the closest that are known, alpha at a time ◀─────────────┐
- *     each names k that it knows nearer ── the closest of all change┘
- *     until the closest have all answered
+ *     query the closest known candidates, alpha at a time ◀───────┐
+ *     each returns its k closest contacts ── update the shortlist ┘
+ *     until the closest candidates have all responded
  *
- * It ends, whatever it is told: it asks so many times at most, and no longer than its deadline. Of
- * one answer no more than k contacts are taken, and none is believed: only who answers itself is in
- * the result.
+ * A lookup terminates even with malicious peers, because it has a query limit and a deadline. It
+ * takes at most k contacts from a reply, and its result includes only nodes that responded
+ * themselves.
  *
- * With several disjoint paths the first contacts are dealt out, and no node is asked by two of
- * them: a liar can lead astray the one path that meets it (S/Kademlia, Baumgart and Mies 2007). The
- * result is the closest that any of them found.
+ * With several disjoint paths, the initial contacts are divided among the paths and no node is
+ * queried by two of them. A malicious node can then mislead only one path (S/Kademlia, Baumgart and
+ * Mies 2007). The result merges the responders of all paths.
  */
 import { type DeadlineTarget, Deadline } from "../base/deadlines.ts";
 import type { Instant } from "../base/instant.ts";
@@ -23,19 +23,19 @@ import type { OverlayDestination, KademliaEnv } from "./env.ts";
 
 export interface LookupParams {
   readonly request: FindNodeRequest | FindValueRequest;
-  /** How many of the closest must have answered. */
+  /** How many of the closest nodes must respond. */
   readonly resultCount: number;
   readonly paths: number;
 }
 
 export interface LookupResult {
-  /** Everybody who answered, closest first: the first `wanted` are the closest there are. */
+  /** All nodes that responded, closest first. The first `resultCount` are the result. */
   readonly responders: readonly LookupCandidate[];
   readonly hops: number;
   readonly queries: number;
 }
 
-/** Candidates of one path, in buckets. */
+/** The length of one path's shortlist, as a multiple of the bucket size. */
 const SHORTLIST_BUCKETS = 5;
 
 export class Lookup implements RpcHandler, DeadlineTarget {
@@ -47,7 +47,7 @@ export class Lookup implements RpcHandler, DeadlineTarget {
   readonly #deadline: Deadline = new Deadline(this);
   readonly #paths: LookupPath[] = [];
   #queries = 0;
-  /** By which path. */
+  /** The path that queried each node. */
   readonly #queriedBy: Map<OverlayId, LookupPath> = new Map();
   #startedAt: Instant = 0;
   #timeouts = 0;
@@ -101,14 +101,14 @@ export class Lookup implements RpcHandler, DeadlineTarget {
     this.#timeouts++;
     const candidate = path.shortlist.get(id);
     if (candidate !== undefined) {
-      // Dead, or a message was lost: one of the closest that is left out is an owner left out.
+      // Retry once: the message may have been lost, and skipping a close node could skip a replica.
       candidate.state = candidate.isRetry ? "failed" : "new";
       candidate.isRetry = true;
     }
     this.#advance(now);
   }
 
-  /** Out of time: what was found is what there is. */
+  /** On timeout, the lookup returns the nodes found so far. */
   onDeadline(now: Instant): void {
     this.#finish(now);
   }
@@ -144,7 +144,7 @@ export class Lookup implements RpcHandler, DeadlineTarget {
   #query(now: Instant, path: LookupPath, candidate: LookupCandidate): void {
     const { contact } = candidate;
     if (!candidate.isRetry && this.#queriedBy.has(contact.id)) {
-      // Another path was faster: here it is as if it were silent.
+      // Another path has queried this node, so this path treats it as failed.
       candidate.state = "failed";
       return;
     }
@@ -180,35 +180,34 @@ class LookupPath {
   }
 }
 
-/** What came in a frame is a view of it, and gone with the next one. */
+/** Copies the record, which is a view into a frame buffer that will be reused. */
 function copyReply(reply: KademliaReply): KademliaReply {
   if (reply.kind !== "value" || reply.record.length === 0) return reply;
   return { ...reply, record: reply.record.slice() };
 }
 
-/**
- * The way of one look-up: whom it has heard of, closest to the target first.
- *
- *     n3  answered   ┐
- *     n8  asked      │ the `wanted` closest that are not silent: the look-up is over
- *     n1  answered   ┘ when all of these have answered
- *     n5  fresh
- *     n9  silent
- *
- * Distances are never equal, so whoever is mentioned twice is found at its place. The list is
- * bounded, and its far end is what falls off.
- */
-
 interface LookupCandidate {
   readonly contact: Contact;
-  /** Steps from this node's own contacts, which are the first. */
+  /** Hops from the local node. Contacts from the routing table have 1. */
   readonly hops: number;
   state: "new" | "in-flight" | "responded" | "failed";
-  /** It was silent once, and is asked once more. */
+  /** True after the first timeout. The candidate is queried once more. */
   isRetry: boolean;
   reply: KademliaReply | undefined;
 }
 
+/**
+ * The candidates of one lookup path, closest first.
+ *
+ *     n3  responded  ┐
+ *     n8  in-flight  │ the `resultCount` closest that have not failed: the path has
+ *     n1  responded  ┘ converged when all of them have responded
+ *     n5  new
+ *     n9  failed
+ *
+ * Distinct ids never have equal distances, so the binary search also detects duplicates. The list
+ * is bounded and drops its farthest entry.
+ */
 class Shortlist {
   readonly #target: OverlayId;
   readonly #lengthMax: number;
@@ -246,7 +245,9 @@ class Shortlist {
     return this.#candidates.find(({ contact }) => contact.id === id);
   }
 
-  /** The closest who was not asked, if it is among the `wanted` closest that count. */
+  /**
+   * Returns the closest unqueried candidate among the `resultCount` closest that have not failed.
+   */
   next(resultCount: number): LookupCandidate | undefined {
     let count = 0;
     for (const candidate of this.#candidates) {
@@ -256,7 +257,7 @@ class Shortlist {
     return undefined;
   }
 
-  /** Whether nothing that is still to be heard could change the `wanted` closest. */
+  /** Returns whether no unqueried or in-flight candidate could change the `resultCount` closest. */
   isConverged(resultCount: number): boolean {
     let count = 0;
     for (const { state } of this.#candidates) {

@@ -1,31 +1,31 @@
 /**
- * What nodes of an overlay ask each other. Nearly every message is a question or its one answer, in
- * an envelope that names the question by a number and says who speaks and where it can be reached.
+ * The messages between overlay nodes. Except for `leave`, each is a request or its reply. The
+ * envelope carries the request id and the sender's node id and address.
  *
- *     ping                    pong           are you there?
- *     find-node (target)      nodes          whom do you know near it?
- *     find-value (target)     value          the same, and what you hold at that place
- *     store (place, record)   stored         hold this, as one of the closest
- *     farewell                               I am leaving: pass my name on to nobody
+ *     ping                    pong           liveness check
+ *     find-node (target)      nodes          the closest known contacts
+ *     find-value (target)     value          the same, plus the stored record
+ *     store (keyId, record)   stored         store the record as one of its replicas
+ *     leave                                  remove the sender from the routing table
  *
- * All are best effort: lost, doubled and late messages change nothing but time. An answer is as
- * large as its bounds allow, whatever the question was.
+ * Delivery is best effort: lost, duplicated and delayed messages affect only latency. The size of a
+ * reply is bounded regardless of the request.
  */
 import { varintBytes } from "../base/bytes.ts";
 import type { OverlayId } from "./overlay-id.ts";
 import { OVERLAY_ID_BYTES } from "./overlay-id.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
 
-/** In one answer. */
+/** Limit on the contacts in one reply. */
 export const CONTACTS_MAX = 32;
-/** A record in a message, encoded. */
+/** Limit on the size of an encoded record in a message. */
 export const OVERLAY_RECORD_BYTES_MAX: number = 256 * 1024;
 
 export interface Contact {
-  /** Follows from the node, and is not on the wire. */
+  /** Derived from `node`. It is not sent on the wire. */
   readonly id: OverlayId;
   readonly node: NodeId;
-  /** Empty for a client: it asks, and nobody asks it. */
+  /** Empty for a client, which sends requests but receives none. */
   readonly address: string;
 }
 
@@ -46,9 +46,9 @@ export interface FindValueRequest {
 export interface StoreRequest {
   readonly kind: "store";
   readonly keyId: OverlayId;
-  /** How long the record lives from now on: no clock of another node is needed. */
+  /** The remaining TTL. It is relative, so nodes do not need synchronized clocks. */
   readonly remainingMs: number;
-  /** Encoded as in `causality/record-codec.ts`. */
+  /** Encoded by `encodeRecord`. */
   readonly record: Uint8Array;
 }
 
@@ -65,11 +65,11 @@ export interface ValueResponse {
   readonly kind: "value";
   readonly contacts: readonly Contact[];
   readonly remainingMs: number;
-  /** No bytes: nothing is held there. */
+  /** Empty if the node has no record for the key. */
   readonly record: Uint8Array;
 }
 
-/** Order is the wire's: append only. */
+/** The index is sent on the wire, so only append to this list. */
 export const STORE_RESULTS = ["ok", "full", "malformed"] as const;
 export type StoreResult = (typeof STORE_RESULTS)[number];
 
@@ -78,7 +78,7 @@ export interface StoreResponse {
   readonly result: StoreResult;
 }
 
-/** Nobody answers it. */
+/** A one-way message without a reply. */
 export interface LeaveNotice {
   readonly kind: "leave";
 }
@@ -88,7 +88,7 @@ export type KademliaReply = KademliaPong | NodesResponse | ValueResponse | Store
 export type KademliaBody = KademliaRequest | KademliaReply | LeaveNotice;
 
 export interface KademliaMessage {
-  /** A question's number, which its answer repeats. */
+  /** The request id, which the reply echoes. */
   readonly id: number;
   readonly sender: Contact;
   readonly body: KademliaBody;
@@ -103,10 +103,10 @@ export function isReply(body: KademliaBody): body is KademliaReply {
   return kind === "pong" || kind === "nodes" || kind === "value" || kind === "stored";
 }
 
-/** Length and kind of the frame, kind of the body, number of the question. */
+/** Frame length, frame kind, body kind and request id. */
 const HEADER_BYTES = 10;
 
-/** The frame as it travels; the codec's tests hold this to what is written. */
+/** Returns the encoded frame size. The codec's tests check it against the actual encoding. */
 export function kademliaMessageBytes({ sender, body }: KademliaMessage): number {
   return HEADER_BYTES + contactBytes(sender) + bodyBytes(body);
 }

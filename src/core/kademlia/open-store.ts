@@ -1,10 +1,11 @@
 /**
- * Reading and writing where no layout says who owns what: the N closest to a key hold its record.
+ * Reads and writes in open mode, where there is no layout and the N nodes closest to a key store
+ * its record.
  *
- * Each request begins with one look-up that also brings what the nodes on its way hold. A read
- * needs R of the N closest that answered, and gives whoever of them is behind what they miss
- * together. A write needs W of them to hold it. R and W are never lowered, also when fewer nodes
- * are found.
+ * Each request starts with one lookup, which also collects the records of the nodes that it
+ * queries. A read needs responses from R of the N closest responders and repairs those that are
+ * stale. A write needs W of them to store it. R and W are never lowered, even if fewer nodes are
+ * found.
  */
 import type { Instant } from "../base/instant.ts";
 import { type CausalContext, joinContexts } from "../model/causality/context.ts";
@@ -30,21 +31,24 @@ import { StoreFanout } from "./store-fanout.ts";
 
 export interface OverlayFindParams {
   readonly keyId: OverlayId;
-  /** R. */
+  /** The read quorum, R. */
   readonly needed: number;
   readonly wallMs: number;
 }
 
 export interface OverlayStoreParams {
   readonly keyId: OverlayId;
-  /** W. */
+  /** The write quorum, W. */
   readonly needed: number;
   readonly wallMs: number;
-  /** Undefined deletes. */
+  /** Undefined for a delete. */
   readonly value: Uint8Array | undefined;
-  /** What the writer has read, and replaces. Without it, it replaces what its look-up finds. */
+  /** The versions that the write replaces. If undefined, it replaces all that its lookup finds. */
   readonly context: CausalContext | undefined;
-  /** Asked before anything is written; false leaves everything as it is. */
+  /**
+   * Checked before writing. If it returns false, nothing is written and the outcome is
+   * `superseded`.
+   */
   readonly precondition?: (existing: CausalRecord) => boolean;
 }
 
@@ -89,7 +93,7 @@ export class OpenStore {
     });
   }
 
-  /** Whoever of the closest is behind is given what all know together. */
+  /** Read repair: sends the merged record to the stale replicas. */
   #repair(
     now: Instant,
     keyId: OverlayId,
@@ -101,7 +105,7 @@ export class OpenStore {
     if (stale.some(({ contact }) => contact.id === id)) {
       this.#records.join(now, keyId, joined, remainingMs);
     }
-    // Siblings that are too large together: a write that has seen them makes one of them.
+    // The merged siblings are too large to send. A write with their context will resolve them.
     if (recordBytes(joined) > this.#env.config.recordBytesMax) return;
     const record = encodeRecord(joined).slice();
     const store = { kind: "store", keyId, remainingMs: Math.ceil(remainingMs), record } as const;
@@ -134,14 +138,7 @@ export class OpenStore {
   }
 }
 
-/**
- * What a look-up for a record has found: the N closest that answered, and what everybody knows
- * together.
- *
- * Only the closest count towards a quorum. But whoever was asked on the way and holds something is
- * listened to: after nodes came and went, an acknowledged write may lie with somebody who was close
- * and is not any more.
- */
+/** One node's copy of a record. */
 
 interface ReplicaRecord {
   readonly contact: Contact;
@@ -149,6 +146,12 @@ interface ReplicaRecord {
   readonly remainingMs: number;
 }
 
+/**
+ * The result of a record lookup: the N closest responders, and the merge of all copies found.
+ *
+ * Only the closest nodes count toward a quorum, but the copy of every queried node is merged. After
+ * churn, an acknowledged write may exist only on a node that is no longer among the closest.
+ */
 export interface LookupRecords {
   readonly closest: readonly ReplicaRecord[];
   readonly joined: CausalRecord;
@@ -185,8 +188,8 @@ function collectRecords(
 }
 
 /**
- * Undefined for an answer that cannot be read, or is larger than what anybody should hold: it is no
- * word about the key, not even "nothing".
+ * Returns undefined for a malformed or oversized reply. Such a reply counts as no response, not as
+ * an absent key.
  */
 function replicaRecordOf(
   contact: Contact,
@@ -199,23 +202,12 @@ function replicaRecordOf(
   return record === undefined ? undefined : { contact, record, remainingMs };
 }
 
-/**
- * One write to the overlay: look up the closest and what they hold, add a dot, give it to them.
- *
- *     look-up ──▶ fewer than W answered?   QUORUM_NOT_MET, and nothing was written
- *             ──▶ what is held ⊔ the new dot and what it covers ──▶ the N closest
- *             ──▶ W of them hold it:       stored
- *             ──▶ all have had their word: OUTCOME_UNKNOWN, some may hold it
- *
- * What is sent is the whole record, not the delta: whoever was behind is not any more.
- */
-
-/** What is to be written over what is held: a delta, a failure, or nothing. */
+/** Computes the delta from the existing record, or returns the reason not to write. */
 type DeltaFunction = (existing: CausalRecord) => CausalRecord | OverlayFailure | "superseded";
 
 interface OverlayWriteParams {
   readonly keyId: OverlayId;
-  /** W. */
+  /** The write quorum, W. */
   readonly needed: number;
   readonly change: DeltaFunction;
 }
@@ -228,6 +220,17 @@ interface OverlayWriteDeps {
 
 type OnDone = (outcome: OverlayOutcome) => void;
 
+/**
+ * Completes a write after its lookup.
+ *
+ *     lookup ──▶ fewer than W responded:  QUORUM_NOT_MET, and nothing was written
+ *            ──▶ existing record ⊔ delta ──▶ the N closest nodes
+ *            ──▶ W stored it:             stored
+ *            ──▶ all rejected it:         QUORUM_NOT_MET
+ *            ──▶ otherwise:               OUTCOME_UNKNOWN, since some may have stored it
+ *
+ * It sends the whole record rather than the delta, which also repairs stale replicas.
+ */
 function writeRecord(
   now: Instant,
   deps: OverlayWriteDeps,
@@ -257,14 +260,17 @@ function writeRecord(
 interface RecordWrite {
   readonly keyId: OverlayId;
   readonly record: CausalRecord;
-  /** What the writer knows of it: its own dot, and what that replaced. */
+  /** The context returned to the writer: the new dot and the versions that it replaced. */
   readonly context: CausalContext;
   readonly remainingMs: number;
   readonly needed: number;
   readonly closest: LookupRecords["closest"];
 }
 
-/** To the closest, maybe this node too; done when W of them hold it, or cannot any more. */
+/**
+ * Sends the record to the closest nodes, which may include this one. Completes when W have stored
+ * it, or when no reply is pending.
+ */
 function replicate(
   now: Instant,
   { env, rpcs, records }: OverlayWriteDeps,
@@ -290,6 +296,6 @@ function replicate(
   const bytes = encodeRecord(record).slice();
   const fanout = new StoreFanout(rpcs, { kind: "store", keyId, remainingMs, record: bytes }, count);
   fanout.start(now, targets);
-  // Where this node's own copy is enough, nobody is waited for.
+  // Complete immediately if the local copy already satisfies W.
   count(now, fanout);
 }

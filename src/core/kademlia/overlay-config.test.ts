@@ -8,25 +8,25 @@ import {
   overlayConfig,
 } from "./overlay-config.ts";
 
-test("overlay config: what cannot be is said in a sentence", () => {
+test("overlay config: an error names the invalid field", () => {
   assert.deepEqual(overlayConfig({}), CLUSTER_OVERLAY);
   assert.deepEqual(overlayConfig({}, OPEN_OVERLAY), OPEN_OVERLAY);
   const cases = [
     [{ bucketSize: 0 }, /bucketSize must be an integer from 1 to 32, got 0/],
     [{ bucketSize: 2.5 }, /bucketSize/],
-    [{ replicas: 21 }, /replicas 21 is above bucketSize 20/],
-    [{ recordTtlMs: 1_000 }, /must be above republishIntervalMs/],
+    [{ replicas: 21 }, /replicas 21 must not exceed bucketSize 20/],
+    [{ recordTtlMs: 1_000 }, /must be greater than republishIntervalMs/],
     [{ alpha: 3 }, /overlay.alpha is not a known field/],
-  ] as readonly (readonly [given: Partial<OverlayConfig>, sentence: RegExp])[];
+  ] as readonly (readonly [overrides: Partial<OverlayConfig>, message: RegExp])[];
   for (const [overrides, message] of cases) {
     const config = overlayConfig(overrides);
     assert.match("problem" in config ? config.problem : "", message);
   }
 });
 
-test("patience: as long as answers take, within bounds, and longer after silence", () => {
+test("RTT estimator: follows the samples within bounds, and grows after a timeout", () => {
   const rtt = new RttEstimator(500);
-  assert.equal(rtt.timeoutMs, 500, "nothing is known");
+  assert.equal(rtt.timeoutMs, 500, "without samples, the timeout is the maximum");
   for (let i = 0; i < 100; i++) rtt.onSample(60 + (i % 2) * 20);
   assert.ok(rtt.timeoutMs > 80 && rtt.timeoutMs < 150, `${rtt.timeoutMs} ms`);
   const before = rtt.timeoutMs;
@@ -34,5 +34,5 @@ test("patience: as long as answers take, within bounds, and longer after silence
   rtt.onTimeout();
   assert.ok(rtt.timeoutMs > before);
   for (let i = 0; i < 100; i++) rtt.onSample(0.1);
-  assert.equal(rtt.timeoutMs, 50, "never shorter than a tenth");
+  assert.equal(rtt.timeoutMs, 50, "the timeout is at least a tenth of the maximum");
 });

@@ -1,41 +1,50 @@
 /**
- * The knobs of an overlay. docs/internals/kademlia.md says what these values measured.
+ * The overlay's tuning parameters. docs/internals/kademlia.md has measurements for the defaults.
  *
- * The names of the paper: bucketSize is k, parallelAsks is alpha. `ownersCount` is N of the open
- * mode, and nothing else: in a cluster the layout says who owns what.
+ * In the terms of the Kademlia paper, `bucketSize` is k and `lookupConcurrency` is alpha.
+ * `replicas` is N for overlay records only; in a cluster, the layout determines the replicas.
  */
 import { CONTACTS_MAX, OVERLAY_RECORD_BYTES_MAX } from "./messages.ts";
 
+/** The overlay's tuning parameters. Use the same values on all nodes. */
 export interface OverlayConfig {
+  /** Contacts per bucket, and per reply. */
   readonly bucketSize: number;
-  /** Contacts of one subnet in a bucket; as many as there is room for where all are trusted. */
+  /** Limit on contacts from one subnet per bucket. Use `bucketSize` if all nodes are trusted. */
   readonly subnetContactsMax: number;
-  /** Questions of one look-up that wait for answers at a time. */
+  /** Concurrent queries per lookup. */
   readonly lookupConcurrency: number;
+  /** The longest wait for one reply. The actual timeout adapts to round-trip times. */
   readonly rpcTimeoutMs: number;
-  /** The most that one look-up asks, whatever it is told. */
+  /** Limit on the total queries of one lookup. */
   readonly lookupQueriesMax: number;
+  /** Time limit for one lookup. */
   readonly lookupTimeoutMs: number;
-  /** Look-ups, reads and writes at a time; more are refused. */
+  /** Limit on concurrent lookups, reads and writes. Further requests fail with OVERLOADED. */
   readonly requestsMax: number;
-  /** The contact that was silent for longest is pinged so often. */
+  /** Interval between pings to the longest-idle contact. */
   readonly pingIntervalMs: number;
-  /** A bucket nobody looked into for so long is filled again. */
+  /** Interval between refreshes of each bucket. */
   readonly refreshIntervalMs: number;
-  /** The same for the closest neighbours, who matter most. */
+  /** Interval between lookups of the nearest neighbors, which are the most important contacts. */
   readonly neighborIntervalMs: number;
-  /** The closest nodes to a place that hold its record. */
+  /** How many of the nodes closest to a key store its record. */
   readonly replicas: number;
+  /** Interval at which each record is sent to the closest nodes again. */
   readonly republishIntervalMs: number;
-  /** From the write on. Deletions live longer, so that nothing they delete outlives them. */
+  /**
+   * Record lifetime after a write. Tombstones live longer, so that they outlive the deleted values.
+   */
   readonly recordTtlMs: number;
+  /** Limit on the records that one node stores. */
   readonly recordsMax: number;
+  /** Limit on a record's encoded size, including its siblings. */
   readonly recordBytesMax: number;
 }
 
 const HOUR_MS = 3_600_000;
 
-/** For nodes that trust each other. */
+/** Defaults for nodes that trust each other. */
 export const CLUSTER_OVERLAY: OverlayConfig = {
   bucketSize: 20,
   subnetContactsMax: 20,
@@ -54,7 +63,7 @@ export const CLUSTER_OVERLAY: OverlayConfig = {
   recordBytesMax: 65_536,
 };
 
-/** For nodes of strangers. */
+/** Defaults for an overlay with untrusted nodes. */
 export const OPEN_OVERLAY: OverlayConfig = { ...CLUSTER_OVERLAY, subnetContactsMax: 2 };
 
 const BOUNDS: { readonly [Field in keyof OverlayConfig]: readonly [min: number, max: number] } = {
@@ -75,7 +84,7 @@ const BOUNDS: { readonly [Field in keyof OverlayConfig]: readonly [min: number, 
   recordBytesMax: [64, OVERLAY_RECORD_BYTES_MAX],
 };
 
-/** The given fields over the others, or the sentence that says which cannot be. */
+/** Applies the overrides to the defaults. Returns a problem description if a field is invalid. */
 export function overlayConfig(
   overrides: Partial<OverlayConfig>,
   defaults: OverlayConfig = CLUSTER_OVERLAY,
@@ -92,12 +101,12 @@ export function overlayConfig(
   }
   const { replicas, bucketSize, republishIntervalMs, recordTtlMs } = config;
   if (replicas > bucketSize) {
-    return { problem: `overlay.replicas ${replicas} is above bucketSize ${bucketSize}` };
+    return { problem: `overlay.replicas ${replicas} must not exceed bucketSize ${bucketSize}` };
   }
   if (recordTtlMs > republishIntervalMs) return config;
   return {
     problem:
-      `overlay.recordTtlMs ${recordTtlMs} must be above ` +
-      `republishIntervalMs ${republishIntervalMs}`,
+      `overlay.recordTtlMs ${recordTtlMs} must be greater than republishIntervalMs ` +
+      `${republishIntervalMs}`,
   };
 }

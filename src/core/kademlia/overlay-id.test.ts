@@ -7,14 +7,14 @@ import { OVERLAY_ID_BYTES, formatOverlayId } from "./overlay-id.ts";
 import { keyOf } from "../model/ring/key.ts";
 import { checkNodeId, nodeId } from "../model/ring/node-id.ts";
 
-test("overlay ids: places follow from names, and keys are not nodes", () => {
+test("overlay ids: are derived from names, with separate hashes for keys and nodes", () => {
   const expected = createHash("sha256").update("node/n7").digest("hex").slice(0, 40);
   assert.equal(formatOverlayId(overlayIdOfNode(nodeId("n7"))), expected);
   assert.equal(overlayIdOfKey(keyOf("b", "k")).length, OVERLAY_ID_BYTES);
   assert.notEqual(overlayIdOfKey(keyOf("b", "k")), overlayIdOfNode(nodeId("k")));
 });
 
-test("overlay ids: what is shown can be read, and is a node id", () => {
+test("overlay ids: the hex form round-trips and is a valid node id", () => {
   const random = new Random(7);
   for (let i = 0; i < 100; i++) {
     const id = randomOverlayId(random);

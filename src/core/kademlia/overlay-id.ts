@@ -1,17 +1,15 @@
 /**
- * Places in the overlay: 160 bits, the same space for nodes and for keys.
+ * Overlay ids: one 160-bit space for both nodes and keys.
  *
- *     node "n7"             ──▶ sha256("node/n7")            its first 20 bytes
+ *     node "n7"             ──▶ sha256("node/n7")            the first 20 bytes
  *     key  "carts/alice"    ──▶ sha256("key/carts/alice")
  *
- * A node's place follows from its node id, which the host persists and a certificate can be bound
- * to. So places are never sent along with nodes: whoever reads a name computes the place, and
- * nobody can claim to be closer to a key than it is. To sit next to a chosen key one has to try
- * names, and 2^b of them for b bits. (A host without a node id draws a `randomOverlayId`, persists
- * what `showOverlayId` says, and that is its node id.)
+ * A node's overlay id is derived from its node id, which the host persists and a certificate can be
+ * bound to. Receivers compute the overlay id themselves, so a node cannot claim to be closer to a
+ * key than it is. Matching b bits of a chosen key takes about 2^b attempts at a node id. A host
+ * without a configured node id uses a random one of 40 hex digits.
  *
- * An id is a binary string of 20 characters, one for each byte: the one byte sequence that a Map
- * compares by content.
+ * An id is a binary string with one character per byte, so that a Map compares it by content.
  */
 import { assert } from "../base/assert.ts";
 import type { Random } from "../base/random.ts";
@@ -38,18 +36,22 @@ export function randomOverlayId(random: Random): OverlayId {
   return overlayIdOfBytes(Array.from({ length: OVERLAY_ID_BYTES }, () => random.integer(256)));
 }
 
-/** Of exactly 20 bytes. */
+/** Requires exactly 20 bytes. */
 export function overlayIdOfBytes(bytes: ArrayLike<number> & Iterable<number>): OverlayId {
-  assert(bytes.length === OVERLAY_ID_BYTES, "an overlay id of {} bytes", bytes.length);
+  assert(
+    bytes.length === OVERLAY_ID_BYTES,
+    "an overlay id must have 20 bytes, got {}",
+    bytes.length,
+  );
   return String.fromCharCode(...bytes) as OverlayId;
 }
 
-/** 40 hexadecimal digits: for people, files and names. */
+/** Formats an id as 40 hex digits, for display, files and node ids. */
 export function formatOverlayId(id: OverlayId): string {
   return Array.from(id, (byte) => byte.charCodeAt(0).toString(16).padStart(2, "0")).join("");
 }
 
-/** The id that `showOverlayId` has shown so; undefined for any other text. */
+/** The inverse of `formatOverlayId`. Returns undefined for any other text. */
 export function parseOverlayId(text: string): OverlayId | undefined {
   if (!HEX.test(text)) return undefined;
   const byteAt = (index: number): number =>

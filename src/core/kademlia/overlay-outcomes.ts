@@ -1,14 +1,14 @@
 /**
- * How a request to the overlay ended. Absent, not enough answers and unknown are different things
- * here too (law 4), and a failure names both numbers.
+ * The outcome of an overlay request. As in a cluster, a missing key, a missed quorum and an unknown
+ * outcome are distinct results, and a failure reports `needed` and `got`.
  *
- *     located     the closest nodes to a place that answered
- *     found       what the closest hold, newest value first, and the context that covers it
- *     not-found   enough of the closest answered, and none holds a live value
- *     stored      at least W of the closest hold it; a deletion is stored as well
- *     superseded  what is held already is newer: nothing was written
- *     owners      whom the layout has made owners of a partition, as they last said
- *     failed      only OUTCOME_UNKNOWN may have had an effect
+ *     located     the closest nodes that responded
+ *     found       the siblings, newest first, and the context that covers them
+ *     not-found   enough of the closest nodes responded, and none has a live value
+ *     stored      at least W of the closest nodes stored the value or tombstone
+ *     superseded  the write's precondition failed, and nothing was written
+ *     owners      the latest announcement of a partition's owners
+ *     failed      the request had no effect, unless the code is OUTCOME_UNKNOWN
  */
 import type { CausalContext } from "../model/causality/context.ts";
 import type { Sibling } from "../model/causality/register.ts";
@@ -26,7 +26,7 @@ export type OverlayOutcome =
       readonly kind: "found";
       readonly siblings: readonly Sibling[];
       readonly context: CausalContext;
-      /** Of the N closest, how many answered, and how many of them hold all that was found. */
+      /** How many of the N closest responded. `stored` counts those that were up to date. */
       readonly responded: number;
       readonly stored: number;
     }
@@ -38,9 +38,11 @@ export type OverlayOutcome =
     }
   | {
       readonly kind: "stored";
-      /** Covers the write and what it replaced, and no sibling that its writer has not seen. */
+      /**
+       * Covers the write and the versions that it replaced, but no sibling unknown to the writer.
+       */
       readonly context: CausalContext;
-      /** When W was reached; more may follow. */
+      /** The acknowledgments when W was reached. More nodes may store the record later. */
       readonly stored: number;
     }
   | { readonly kind: "superseded" }

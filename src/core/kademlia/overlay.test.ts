@@ -1,4 +1,4 @@
-/** One node among strangers who answer what a test lets them answer, true or not. */
+/** Tests one overlay node against scripted peers, which may be malicious. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Random } from "../base/random.ts";
@@ -26,7 +26,7 @@ function contact(name: string): Contact {
   return { id: overlayIdOfNode(node), node, address: `${name}:1` };
 }
 
-/** One entry, one dot, its payload: the example of the record codec. */
+/** An encoded record with one context entry and one dot, from the record codec's example. */
 const RECORD: Uint8Array = Uint8Array.from(
   Buffer.from("01110100000001000000020301000100010100026869", "hex"),
 );
@@ -58,7 +58,7 @@ class Harness {
     });
   }
 
-  /** Answers everything for so long. */
+  /** Advances time by `ms`, passing each request to the scripted peers. */
   run(ms: number): void {
     const until = this.now + ms;
     while (this.now < until) {
@@ -86,19 +86,19 @@ class Harness {
 
 const missing: FakePeer = () => undefined;
 
-test("a seed is known by the name it gives, and by no other", () => {
+test("overlay: a seed becomes a contact only after it responds with its node id", () => {
   const seed = contact("seed");
   const harness = new Harness(missing, ["seed:1", "dead:1"]);
   harness.overlay.start(0);
   harness.run(10_000);
-  assert.deepEqual(harness.known, [], "an address is not a contact");
+  assert.deepEqual(harness.known, [], "an unresponsive seed must not become a contact");
   harness.replies = ({ address }) =>
     address === "seed:1" ? { node: seed, reply: { kind: "nodes", contacts: [] } } : undefined;
   harness.run(100_000);
   assert.deepEqual(harness.known, ["seed"]);
 });
 
-test("names in an answer are asked, and whoever does not answer is nobody", () => {
+test("overlay: a node listed in a reply becomes a contact only if it responds", () => {
   const [seed, real, unknown] = [contact("seed"), contact("real"), contact("ghost")];
   const contacts = [real, unknown, contact("self"), seed, seed];
   const harness = new Harness(
@@ -118,7 +118,7 @@ test("names in an answer are asked, and whoever does not answer is nobody", () =
   assert.deepEqual(outcome.closest.map(({ node }) => node).toSorted(), ["real", "seed"]);
 });
 
-test("whoever cannot be reached is not waited for", () => {
+test("overlay: a lookup does not wait for an unreachable address", () => {
   const [real, gone] = [contact("real"), contact("gone")];
   const harness = new Harness(
     ({ address }) => {
@@ -135,12 +135,12 @@ test("whoever cannot be reached is not waited for", () => {
   harness.overlay.lookup(harness.now, 1, gone.id);
   const before = harness.now;
   while (harness.outcomes.length === 0) harness.run(1);
-  assert.ok(harness.now - before <= 2, `it took ${harness.now - before} ms`);
+  assert.ok(harness.now - before <= 2, `the lookup took ${harness.now - before} ms`);
   const [located] = harness.outcomes;
   assert.deepEqual(located?.kind === "located" && located.closest, [real]);
 });
 
-test("an answer of somebody else is no answer", () => {
+test("overlay: ignores a reply from a node other than the one queried", () => {
   const [seed, other] = [contact("seed"), contact("other")];
   const harness = new Harness(
     () => ({ node: seed, reply: { kind: "nodes", contacts: [] } }),
@@ -156,8 +156,8 @@ test("an answer of somebody else is no answer", () => {
   );
 });
 
-test("a look-up ends though everybody it asks knows somebody closer still", () => {
-  // No codec would let them choose their places like this.
+test("overlay: a lookup terminates even if every reply lists closer nodes", () => {
+  // Real peers cannot choose their ids like this, because the codec derives them.
   let fabricated = 0;
   const target = overlayIdOfNode(nodeId("target"));
   const closer = (): Contact => {
@@ -185,7 +185,7 @@ test("a look-up ends though everybody it asks knows somebody closer still", () =
   assert.ok(outcome?.kind === "located" && outcome.queries <= 40);
 });
 
-test("who claims to be somebody else is not listened to", () => {
+test("overlay: ignores a message with a forged sender", () => {
   const harness = new Harness(missing, []);
   harness.overlay.start(0);
   harness.deliver(nodeId("liar"), { id: 1, sender: contact("honest"), body: PING });
@@ -194,12 +194,12 @@ test("who claims to be somebody else is not listened to", () => {
   assert.deepEqual(
     harness.sent.map(({ message }) => message.body.kind),
     ["pong", "ping"],
-    "it is answered, and asked back before it is known",
+    "the sender gets a reply and is pinged before it becomes a contact",
   );
   assert.deepEqual(harness.known, []);
 });
 
-test("a client asks, and nobody hears of it", () => {
+test("overlay: a client gets a reply but is not pinged", () => {
   const harness = new Harness(missing, []);
   harness.overlay.start(0);
   harness.deliver(nodeId("client"), {
@@ -213,7 +213,7 @@ test("a client asks, and nobody hears of it", () => {
   );
 });
 
-test("records: hostile ones are refused, honest ones have their time", () => {
+test("overlay: rejects malformed and excess records, and caps the TTL", () => {
   const harness = new Harness(missing, [], {
     recordsMax: 1,
     recordTtlMs: 10_000,
@@ -238,11 +238,11 @@ test("records: hostile ones are refused, honest ones have their time", () => {
   assert.equal(
     harness.overlay.records.get(20_000, keyId),
     undefined,
-    "no claim makes it live longer",
+    "the sender must not be able to extend the TTL beyond the cap",
   );
 });
 
-test("everything that is held is republished within one interval, however much it is", () => {
+test("overlay: republishes a large backlog of records within one interval", () => {
   const [one, other] = [contact("one"), contact("other")];
   const harness = new Harness(
     ({ node }, { kind }) => ({
@@ -267,7 +267,7 @@ test("everything that is held is republished within one interval, however much i
   assert.equal(keyIds.size, 3_000);
 });
 
-test("requests beyond the bound are refused at once", () => {
+test("overlay: rejects requests above requestsMax immediately", () => {
   const harness = new Harness(missing, [], { requestsMax: 1, replicas: 1 });
   harness.overlay.start(0, [contact("a")]);
   harness.overlay.lookup(0, 1, harness.self.id);

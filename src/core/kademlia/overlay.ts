@@ -1,19 +1,21 @@
 /**
- * An overlay after Kademlia (Maymounkov and Mazières 2002): nodes that know O(log n) others find
- * whoever is closest to a place among any number of them.
+ * One node of a Kademlia overlay (Maymounkov and Mazières 2002). Each node has O(log n) contacts
+ * and can find the nodes closest to any id.
  *
- *     start, receive, unreached          ┐
- *     advance, leave                     │                         ┌─▶ send
- *     lookUp                             ├─▶ keeper, refresher, ───┼─▶ reply
- *     find, store                        │   republisher, look-ups └─▶ note
- *     announce, ownersOf                 ┘
+ *     start, receive, onUnreachable  ┐
+ *     advance, leave                 │   ContactManager,          ┌─▶ send
+ *     lookup                         ├─▶ BucketRefresher,      ───┼─▶ reply
+ *     find, store                    │   Republisher, Lookup      └─▶ emit
+ *     announce, ownersOf             ┘
  *
- * It has two uses, which must not be mixed up:
+ * It has two separate uses:
  *
- *     in a cluster     the layout says who owns a key, and the overlay only where that can be read:
- *                      `announce` and `ownersOf`, for clients and nodes that hold no layout
- *     in the open      there is no layout: the N closest to a key hold its record, and `find` and
- *                      `store` ask R and W of them. docs/internals/kademlia.md says what is weaker about that
+ *     cluster routing  The layout determines ownership. The overlay only publishes it, through
+ *                      `announce` and `ownersOf`, for clients that hold no layout.
+ *     open mode        There is no layout. The N nodes closest to a key store its record, and
+ *                      `find` and `store` need R and W of them.
+ *
+ * docs/internals/kademlia.md describes the weaker guarantees of open mode.
  */
 import { EMPTY_BYTES } from "../base/bytes.ts";
 import { DeadlineWheel } from "../base/deadlines.ts";
@@ -50,21 +52,23 @@ import { type OverlayEffects, type KademliaEnv, isClient } from "./env.ts";
 
 export interface OverlayDeps {
   readonly node: NodeId;
-  /** Where others reach this node; empty for a client, which asks and is never asked. */
+  /** The address that other nodes dial. Empty for a client, which only sends requests. */
   readonly address: string;
   readonly seeds: readonly string[];
   readonly config: OverlayConfig;
   readonly random: Random;
-  /** Whose dots this process hands out, and epochs it has never used: see `own-dots.ts`. */
+  /**
+   * The actor of this process's writes, and its source of unused epochs; see `dot-allocator.ts`.
+   */
   readonly identity: ActorId;
   readonly epochs: EpochSource;
   readonly effects: OverlayEffects;
 }
 
 export interface LookupOptions {
-  /** How many of the closest; k of them otherwise. */
+  /** How many of the closest nodes to find. The default is k. */
   readonly resultCount?: number;
-  /** Ways that have no node in common: more than one where some of the nodes may lie. */
+  /** The number of disjoint paths. Use more than one if some nodes may be malicious. */
   readonly paths?: number;
 }
 
@@ -97,8 +101,8 @@ export class Overlay {
   }
 
   /**
-   * Contacts that answered in an earlier boot, a moment ago, need not be found again. Without any,
-   * the seeds are asked.
+   * Starts the node. `known` preloads contacts that responded recently, such as just before a
+   * restart. Without any, the node queries the seeds.
    */
   start(now: Instant, known: readonly Contact[] = []): void {
     for (const contact of known) this.table.admit(now, contact);
@@ -108,7 +112,7 @@ export class Overlay {
     else this.#refresher.start(now);
   }
 
-  /** `from` is who the transport knows it to be. */
+  /** Handles a message. `from` is the sender as identified by the transport. */
   receive(now: Instant, from: NodeId, message: KademliaMessage): void {
     const { id, sender, body } = message;
     if (this.#hasLeft || sender.node !== from || from === this.#env.self.node) return;
@@ -120,7 +124,7 @@ export class Overlay {
     this.#contacts.onRequest(now, sender);
   }
 
-  /** Nobody is at this address now: whatever was asked there has no answer. */
+  /** Fails all pending requests to an address that the transport cannot reach. */
   onUnreachable(now: Instant, address: string): void {
     if (!this.#hasLeft) this.#contacts.rpcs.onUnreachable(now, address);
   }
@@ -129,12 +133,12 @@ export class Overlay {
     this.#env.deadlines.advance(now);
   }
 
-  /** When to call `advance` next; early is harmless. */
+  /** The next time to call `advance`. Calling it earlier is harmless. */
   get nextDeadline(): Instant | undefined {
     return this.#env.deadlines.earliest;
   }
 
-  /** Gives what it holds to the next ones, waits for nobody, and answers nobody any more. */
+  /** Sends all records to the next closest nodes without waiting, and stops handling messages. */
   leave(now: Instant): void {
     this.#republisher.leave(now);
     this.#contacts.leave();
@@ -142,7 +146,7 @@ export class Overlay {
     this.#hasLeft = true;
   }
 
-  /** The closest nodes to a place. */
+  /** Finds the nodes closest to an id. */
   lookup(now: Instant, request: number, target: OverlayId, options: LookupOptions = {}): void {
     const reply = this.#admit(request);
     if (reply === undefined) return;
@@ -154,21 +158,21 @@ export class Overlay {
     }).start(now);
   }
 
-  /** Open mode: what R of the N closest hold. */
+  /** Open mode: reads a record from R of the N closest nodes. */
   find(now: Instant, request: number, params: OverlayFindParams): void {
     const reply = this.#admit(request);
     if (reply !== undefined) this.#store.find(now, params, reply);
   }
 
-  /** Open mode: a value, or a deletion, that W of the N closest hold. */
+  /** Open mode: writes a value or tombstone to W of the N closest nodes. */
   store(now: Instant, request: number, params: OverlayStoreParams): void {
     const reply = this.#admit(request);
     if (reply !== undefined) this.#store.store(now, params, reply);
   }
 
   /**
-   * In a cluster: an owner says who owns a partition by its layout, unless somebody already knows
-   * better. To be repeated before the record's lifetime is over.
+   * Cluster routing: publishes a partition's owners, unless an announcement with a later epoch
+   * exists. The caller must repeat it before the record expires.
    */
   announce(
     now: Instant,
@@ -191,7 +195,7 @@ export class Overlay {
     });
   }
 
-  /** In a cluster: whom to ask for the keys of a partition, at a `placeOfPartition`. */
+  /** Cluster routing: looks up a partition's owners. `keyId` comes from `overlayIdOfPartition`. */
   ownersOf(now: Instant, request: number, keyId: OverlayId, wallMs: number): void {
     const reply = this.#admit(request);
     if (reply === undefined) return;
@@ -202,7 +206,7 @@ export class Overlay {
     });
   }
 
-  /** The one way to answer a request; undefined when it was refused. */
+  /** Returns the reply callback for a request, or undefined after rejecting it as OVERLOADED. */
   #admit(request: number): ((outcome: OverlayOutcome) => void) | undefined {
     const { config, effects } = this.#env;
     const { requestsMax } = config;

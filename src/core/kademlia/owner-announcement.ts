@@ -1,16 +1,15 @@
 /**
- * Who owns a partition, as an owner says it in the overlay: for those who hold no layout.
+ * The overlay record that lists a partition's owners, for clients that hold no layout.
  *
- *     epoch varint │ partitions varint │ count u8 │ node, address (each behind its length) …
+ *     epoch varint │ partitions varint │ count u8 │ node, address (each length-prefixed) …
  *
- * The layout alone decides who owns what (law 5). This is news of it, like a card in a shop window:
- * an owner puts it up, and again before it expires. Whoever follows an old one asks a node that
- * hands the request on to an owner, or refuses it by name; the epoch of the answer says that there
- * is news. So a wrong notice costs a detour and never a key. Of several notices the one of the
- * latest epoch holds.
+ * Only the layout determines ownership; an announcement is a cached copy that owners publish and
+ * renew before it expires. With a stale announcement, a client reaches a node that forwards or
+ * explicitly rejects the request, and the epoch in the response reveals the change. A stale
+ * announcement therefore costs an extra hop but never data. Among siblings, the highest epoch wins.
  *
- * How many partitions there are stands in each notice: who knows nothing of a cluster but its id
- * reads the one of partition 0, which every cluster has.
+ * Each announcement includes the partition count. A client that knows only the cluster id starts
+ * with partition 0, which always exists.
  */
 import { ByteReader, ByteWriter } from "../base/bytes.ts";
 import type { Sibling } from "../model/causality/register.ts";
@@ -27,11 +26,11 @@ export interface OwnerAddress {
 }
 
 export interface OwnerAnnouncement {
-  /** In which the partition came to these owners. */
+  /** The epoch at which these nodes became the partition's owners. */
   readonly epoch: number;
-  /** Of the whole cluster. */
+  /** The cluster's partition count. */
   readonly partitions: number;
-  /** The home first. */
+  /** The preferred coordinator comes first. */
   readonly owners: readonly OwnerAddress[];
 }
 

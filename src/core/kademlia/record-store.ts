@@ -1,10 +1,10 @@
 /**
- * What this node holds for others: the records of the places it is closest to, in memory.
+ * The in-memory store for the overlay records of which this node is a replica.
  *
- * A record lives for a time that its writer began, and that only another write extends: whoever
- * passes it on says how much is left. A copy is thus gone when its time is over, wherever it is,
- * and what deleted it, which came later, lives longer. When there is no room a record is refused,
- * and never another one pushed out: that one was acknowledged.
+ * A record's TTL starts at a write, and only another write extends it. Republishing passes on the
+ * remaining time, so all copies expire together and a tombstone outlives the values that it
+ * deleted. A full store rejects new records and never evicts existing ones, because those were
+ * acknowledged.
  */
 import type { Instant } from "../base/instant.ts";
 import type { Random } from "../base/random.ts";
@@ -14,14 +14,14 @@ import type { StoreResult } from "./messages.ts";
 import type { OverlayConfig } from "./overlay-config.ts";
 import type { OverlayId } from "./overlay-id.ts";
 
-/** A deletion lives so many times as long as a value. */
+/** A tombstone's TTL as a multiple of a value's TTL. */
 export const TOMBSTONE_TTL_FACTOR = 2;
 
 export interface OverlayRecordEntry {
   readonly record: CausalRecord;
   readonly bytes: Uint8Array;
   readonly expiresAt: Instant;
-  /** When this node will see to it that the closest hold it. */
+  /** When this node next republishes the record. */
   republishAt: Instant;
 }
 
@@ -48,18 +48,18 @@ export class RecordStore {
     return entry === undefined || entry.expiresAt <= now ? undefined : entry;
   }
 
-  /** Bytes of a stranger. */
+  /** Validates and merges an encoded record from an untrusted peer. */
   receive(now: Instant, keyId: OverlayId, bytes: Uint8Array, remainingMs: number): StoreResult {
     if (bytes.length > this.#config.recordBytesMax) return "full";
-    // What is kept must not be a view of a frame.
+    // Copy the bytes, because the stored record must not reference the frame buffer.
     const record = decodeRecord(bytes.slice());
     if (record === undefined || record.context.length === 0) return "malformed";
     return this.join(now, keyId, record, remainingMs);
   }
 
   /**
-   * Whoever sends a record sends it to all of the closest. So it is somebody else's turn to
-   * republish it, until this node has heard nothing for nearly as long as one interval.
+   * Merges a record and postpones its republication by nearly one interval. The sender has sent it
+   * to all replicas, so this node does not need to republish it yet.
    */
   join(now: Instant, keyId: OverlayId, record: CausalRecord, remainingMs: number): StoreResult {
     const { recordsMax, recordBytesMax, recordTtlMs } = this.#config;

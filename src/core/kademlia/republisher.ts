@@ -1,13 +1,13 @@
 /**
- * Sees to it that records are where they are looked for, while nodes come and go.
+ * Keeps each record on the nodes closest to its key as nodes join and leave.
  *
- *     once an interval     the closest are looked up, and given the record again
- *     a new neighbour      is given what it is close to, by the closest of those who hold it
- *     before leaving       everything is given to the next ones
+ *     once per interval    look up the closest nodes and send them the record
+ *     new neighbor         the closest existing replica sends it the records that it should store
+ *     before leaving       send every record to the next closest nodes
  *
- * Whoever is not among the N closest any more gives its copy up, when N that are closer have said
- * that they hold it, and nothing was added to it meanwhile. A republication that did not reach all
- * of the closest is repeated soon.
+ * A node that is no longer among the N closest drops its copy once N closer nodes have acknowledged
+ * it, provided that the record did not change meanwhile. A republication that misses any of the
+ * closest nodes is retried early.
  */
 import { type DeadlineTarget, Deadline } from "../base/deadlines.ts";
 import type { Instant } from "../base/instant.ts";
@@ -20,12 +20,12 @@ import type { OverlayRecordEntry, RecordStore } from "./record-store.ts";
 import type { KademliaEnv } from "./env.ts";
 import { StoreFanout } from "./store-fanout.ts";
 
-/** Looks at the clock of every record so many times an interval. */
+/** How many times per republish interval the records are checked for being due. */
 const SCANS_PER_INTERVAL = 64;
 const CONCURRENT_REPUBLISHES_MAX = 16;
-/** A republication that failed is repeated after this part of an interval. */
+/** A failed republication is retried after the interval divided by this number. */
 const RETRY_DIVISOR = 16;
-/** To one new neighbour; it gets the rest when they are republished. */
+/** Limit on the records sent to one new neighbor. It receives the rest through republication. */
 const TRANSFER_RECORDS_MAX = 64;
 
 export class Republisher implements DeadlineTarget {
@@ -34,7 +34,7 @@ export class Republisher implements DeadlineTarget {
   readonly #records: RecordStore;
   readonly #deadline: Deadline = new Deadline(this);
   #inFlight = 0;
-  /** More are due than can be under way: the next ones follow at once. */
+  /** True if due records exceed the concurrency limit. They start as soon as capacity frees up. */
   #hasBacklog = false;
 
   constructor(env: KademliaEnv, rpcs: RpcTable, records: RecordStore) {
@@ -59,7 +59,7 @@ export class Republisher implements DeadlineTarget {
     }
   }
 
-  /** Somebody new is known: what it is close to should be with it before anybody asks. */
+  /** Sends a new contact the records that it should store, before reads reach it. */
   onContactAdded(now: Instant, contact: Contact): void {
     let count = 0;
     for (const [keyId, entry] of this.#records.entries()) {
@@ -72,7 +72,10 @@ export class Republisher implements DeadlineTarget {
     this.#env.effects.emit({ kind: "records-transferred", to: contact.node, count });
   }
 
-  /** The last thing that this node does: nobody is looked up, and nothing waited for. */
+  /**
+   * Sends all records to the closest known contacts, without lookups and without waiting for
+   * replies.
+   */
   leave(now: Instant): void {
     const { table, config, deadlines } = this.#env;
     deadlines.cancel(this.#deadline);
@@ -82,10 +85,12 @@ export class Republisher implements DeadlineTarget {
     }
   }
 
-  /** True when the newcomer belongs to the closest, and of those before it this one is closest. */
+  /**
+   * True if the new contact is among the closest, and this node is the closest of the other nodes.
+   */
   #shouldTransfer(keyId: OverlayId, { id }: Contact): boolean {
     const { table, config, self } = this.#env;
-    // Far fewer bits in common than this node has: not worth a look into the table.
+    // Skip the table search if the contact is much farther from the key than this node.
     if (sharedBits(keyId, id) + config.replicas < sharedBits(keyId, self.id)) return false;
     const closest = table.closest(keyId, config.replicas);
     if (!closest.some((contact) => contact.id === id)) return false;

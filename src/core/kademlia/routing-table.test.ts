@@ -14,22 +14,22 @@ function contact(number: number, subnet: number = number): Contact {
   return { id: overlayIdOfNode(node), node, address: `10.0.${subnet}.${number & 255}:7400` };
 }
 
-test("a bucket: the old and living stay, whoever comes", () => {
+test("k-bucket: new nodes never displace live contacts", () => {
   const bucket = new KBucket(3, 3);
   for (let number = 0; number < 3; number++) assert.ok(bucket.admit(number, contact(number)));
   for (let number = 3; number < 50; number++) assert.ok(!bucket.admit(number, contact(number)));
   const names = bucket.entries.map((entry) => entry.contact.node);
   assert.deepEqual(names, ["n0", "n1", "n2"]);
-  assert.ok(bucket.replacements.length <= 8, "those in waiting are bounded");
+  assert.ok(bucket.replacements.length <= 8, "the replacement cache must be bounded");
   assert.equal(bucket.takeReplacement()?.node, "n49");
 });
 
-test("a bucket: the place of the silent is taken, and not before somebody wants it", () => {
+test("k-bucket: a stale contact stays until a new node needs its slot", () => {
   const bucket = new KBucket(3, 3);
   for (let number = 0; number < 3; number++) bucket.admit(0, contact(number));
   const stale = bucket.entries[1]!;
   stale.failures = 1;
-  assert.ok(!bucket.admit(1, contact(3)), "one question may have been lost");
+  assert.ok(!bucket.admit(1, contact(3)), "one timeout must not free the slot");
   stale.failures = 2;
   assert.ok(isStale(stale) && bucket.get(stale.contact.id) !== undefined);
   assert.ok(bucket.admit(2, contact(3)));
@@ -37,7 +37,7 @@ test("a bucket: the place of the silent is taken, and not before somebody wants 
   assert.equal(bucket.entries.length, 3);
 });
 
-test("a bucket: one subnet has its share and no more", () => {
+test("k-bucket: limits the contacts per subnet", () => {
   const bucket = new KBucket(8, 2);
   for (let number = 0; number < 20; number++) bucket.admit(0, contact(number, 1));
   assert.equal(bucket.entries.length, 2);
@@ -45,7 +45,7 @@ test("a bucket: one subnet has its share and no more", () => {
   assert.ok(bucket.admit(0, contact(20, 2)));
 });
 
-test("subnets", () => {
+test("subnetOf: returns the /24, the /48 or the host name", () => {
   const cases: readonly (readonly [address: string, subnet: string])[] = [
     ["10.1.2.3:7400", "10.1.2"],
     ["[2001:db8:7:1::5]:7400", "2001:db8:7"],
@@ -55,7 +55,7 @@ test("subnets", () => {
   for (const [address, subnet] of cases) assert.equal(subnetOf(address), subnet);
 });
 
-test("a table: the closest are the closest of all that are known", () => {
+test("routing table: closest matches a full sort of all contacts", () => {
   const random = new Random(3);
   const self = contact(0);
   const table = new RoutingTable(self.id, { ...CLUSTER_OVERLAY, bucketSize: 8 });
@@ -71,7 +71,7 @@ test("a table: the closest are the closest of all that are known", () => {
   }
 });
 
-test("a table: the silent are not passed on", () => {
+test("routing table: closest omits stale contacts", () => {
   const table = new RoutingTable(contact(0).id, CLUSTER_OVERLAY);
   const [one, other] = [contact(1), contact(2)];
   table.admit(0, one);

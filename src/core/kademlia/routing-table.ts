@@ -1,17 +1,17 @@
 /**
- * Whom a node knows: many near itself, few far away, k for each halving of the distance.
+ * The Kademlia routing table: up to k contacts for each halving of the distance.
  *
- *     self 0110…        bucket 0   1…        half of all nodes, of whom it knows k
- *                       bucket 1   00…       a quarter, and k of them
- *                       bucket 2   010…      an eighth
- *                       …                    until it knows everybody
+ *     self 0110…        bucket 0   1…        k contacts from half of all nodes
+ *                       bucket 1   00…       k from a quarter
+ *                       bucket 2   010…      k from an eighth
+ *                       …                    until a bucket holds every node in its range
  *
- * So of n nodes it knows about k · log2(n / k), and of any half in which a target lies it knows
- * somebody: each step of a look-up halves the distance at least.
+ * With n nodes, the table has about k · log2(n / k) contacts. It has a contact in every populated
+ * range, so each lookup step at least halves the distance to the target.
  *
- * The closest to a target need no sorting of the whole table. Let c be the bits that target and
- * self share: whoever is in bucket c shares more with the target than anybody else; all deeper
- * buckets share exactly c bits, and those before it fewer the nearer they are to bucket 0.
+ * `closest` does not need to sort the whole table. If the target and the local id share c bits, the
+ * contacts in bucket c are closest to the target. Contacts in deeper buckets share exactly c bits
+ * with it, and those in a bucket i < c share i bits.
  */
 import type { Instant } from "../base/instant.ts";
 import { type RoutingEntry, KBucket, isStale } from "./k-bucket.ts";
@@ -30,7 +30,7 @@ export class RoutingTable {
     this.#config = config;
   }
 
-  /** Contacts that are not silent. */
+  /** The number of contacts that are not stale. */
   get size(): number {
     let size = 0;
     for (const contact of this.entries()) if (!isStale(contact)) size++;
@@ -49,12 +49,12 @@ export class RoutingTable {
     return this.#buckets[sharedBits(this.#self, id)]?.get(id);
   }
 
-  /** Somebody answered; true when it is new here, and is known from now on. */
+  /** Records a reply from a node. Returns true if the node was newly added. */
   admit(now: Instant, contact: Contact): boolean {
     return this.bucketOf(contact.id).admit(now, contact);
   }
 
-  /** Of any place but this node's own. */
+  /** Returns the bucket for any id other than the local one. */
   bucketOf(id: OverlayId): KBucket {
     const index = Math.min(sharedBits(this.#self, id), OVERLAY_ID_BITS - 1);
     const { bucketSize, subnetContactsMax } = this.#config;
@@ -64,7 +64,7 @@ export class RoutingTable {
     return this.#buckets[index]!;
   }
 
-  /** The closest to a target who are not silent, closest first, without one of them. */
+  /** Returns up to `count` contacts, closest first, skipping stale contacts and `excluded`. */
   closest(target: OverlayId, count: number, excluded?: OverlayId): Contact[] {
     const found: Contact[] = [];
     const center = sharedBits(this.#self, target);
@@ -78,7 +78,7 @@ export class RoutingTable {
     return found;
   }
 
-  /** Everybody of buckets [from, end), sorted behind who was found before. */
+  /** Sorts the contacts of buckets [from, end) by distance and appends them to `found`. */
   #collect(
     found: Contact[],
     target: OverlayId,

@@ -1,10 +1,10 @@
 /**
- * Questions that wait for an answer. Each gets exactly one end: the answer, or silence after so
- * long, or at once when nobody can be reached there.
+ * Tracks outgoing requests. Each ends exactly once: with a reply, with a timeout, or immediately if
+ * its address is unreachable.
  *
- * An answer counts when it names the question's number and comes from the node that was asked. Of
- * whoever was asked by its address alone, a seed, the answer is the first that is known of it: only
- * then, and by its own name, it can become a contact.
+ * A reply is accepted only if it has the request's id and comes from the node that was queried. A
+ * seed is queried by address alone, so any sender is accepted, and the seed becomes a contact under
+ * the node id in its reply.
  */
 import { type DeadlineTarget, Deadline } from "../base/deadlines.ts";
 import { IdTable } from "../base/id-table.ts";
@@ -17,12 +17,12 @@ export interface RpcHandler {
   onTimeout(now: Instant, to: OverlayDestination): void;
 }
 
-/** Numbers fit into the four bytes that they have in a message. */
+/** Request ids must fit in four bytes on the wire. */
 const RPC_ID_END = 0xffff_ffff;
 
 export class RpcTable {
   readonly #env: KademliaEnv;
-  /** Hears of every end before the one who asked does. */
+  /** Notified of every reply and timeout before the request's own handler. */
   readonly #observer: RpcHandler;
   readonly #pending: IdTable<PendingRpc>;
   readonly #rtt: RttEstimator;
@@ -31,7 +31,7 @@ export class RpcTable {
     this.#env = env;
     this.#observer = observer;
     this.#rtt = new RttEstimator(env.config.rpcTimeoutMs);
-    // An answer to a question of an earlier boot names a number that means nothing now.
+    // Start at a random id, so that a reply to a request from an earlier boot matches nothing.
     this.#pending = new IdTable(env.random.integer(RPC_ID_END - 1), RPC_ID_END);
   }
 
@@ -39,7 +39,10 @@ export class RpcTable {
     return this.#pending.size;
   }
 
-  /** The second time more patiently: silence then has consequences. */
+  /**
+   * Sends a request. A retry gets a longer timeout, because a second timeout marks the contact
+   * stale.
+   */
   send(
     now: Instant,
     to: OverlayDestination,
@@ -67,7 +70,7 @@ export class RpcTable {
     rpc.handler.onReply(now, sender, reply);
   }
 
-  /** Of whoever was asked at this address, the silence begins now. */
+  /** Fails all pending requests to an address immediately. */
   onUnreachable(now: Instant, address: string): void {
     for (const id of this.#pending.ids()) {
       const rpc = this.#pending.get(id);
@@ -116,21 +119,22 @@ class PendingRpc implements DeadlineTarget {
   }
 }
 
-/**
- * How long to wait for an answer: as long as answers have taken lately, and four times what they
- * vary by (RFC 6298), within bounds.
- *
- * In an overlay somebody who was asked is often gone. Every such question costs its look-up this
- * wait, and one that fits the network is several times shorter than one that fits every network.
- */
-
 const MEAN_GAIN = 1 / 8;
 const DEVIATION_GAIN = 1 / 4;
 const DEVIATION_FACTOR = 4;
 const RETRY_FACTOR = 3;
-/** Of the longest wait: an event loop is slower than a network now and then. */
+/**
+ * The minimum timeout as a fraction of the maximum. Event loop stalls can exceed network delays.
+ */
 const MIN_TIMEOUT_RATIO = 1 / 10;
 
+/**
+ * Sets the RPC timeout to the smoothed round-trip time plus
+ * four times its deviation (RFC 6298), within bounds.
+ *
+ * Queried nodes are often gone, and each such query delays its lookup by one timeout. An adaptive
+ * timeout is several times shorter than a fixed one that suits every network.
+ */
 export class RttEstimator {
   readonly #timeoutMsMax: number;
   #meanMs = 0;
@@ -150,7 +154,7 @@ export class RttEstimator {
     );
   }
 
-  /** For whoever was silent once. */
+  /** The timeout for a node that has already timed out once. */
   get retryTimeoutMs(): number {
     return Math.min(this.timeoutMs * RETRY_FACTOR, this.#timeoutMsMax);
   }
@@ -167,7 +171,7 @@ export class RttEstimator {
     this.#meanMs += errorMs * MEAN_GAIN;
   }
 
-  /** Nobody may have been slow, or everybody is: the next one is given more time. */
+  /** Increases the timeout slightly, because the network may have become slower. */
   onTimeout(): void {
     this.#deviationMs = Math.min(this.#deviationMs * (1 + MEAN_GAIN), this.#timeoutMsMax);
   }

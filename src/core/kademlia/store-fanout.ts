@@ -1,6 +1,6 @@
 /**
- * Gives a record to some nodes, and counts who holds it. Whoever is silent is asked once more: a
- * record that is stored twice is stored once.
+ * Sends a record to several nodes and counts their replies. A node that times out is retried once,
+ * which is safe because storing a record is idempotent.
  */
 import type { Instant } from "../base/instant.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
@@ -9,21 +9,21 @@ import type { Contact, KademliaReply, StoreRequest } from "./messages.ts";
 import type { OverlayDestination } from "./env.ts";
 
 export class StoreFanout implements RpcHandler {
-  /** Nodes that said that they hold it. */
+  /** Nodes that stored the record. */
   acks = 0;
-  /** Nodes that said no. */
+  /** Nodes that rejected the record. */
   rejections = 0;
-  /** Nodes that have not had their last word. */
+  /** Nodes that have neither replied nor timed out twice. */
   pending = 0;
   readonly #rpcs: RpcTable;
   readonly #store: StoreRequest;
-  readonly #onProgress: (now: Instant, spread: StoreFanout) => void;
+  readonly #onProgress: (now: Instant, fanout: StoreFanout) => void;
   readonly #retried: Set<NodeId | undefined> = new Set();
 
   constructor(
     rpcs: RpcTable,
     store: StoreRequest,
-    onProgress: (now: Instant, spread: StoreFanout) => void,
+    onProgress: (now: Instant, fanout: StoreFanout) => void,
   ) {
     this.#rpcs = rpcs;
     this.#store = store;

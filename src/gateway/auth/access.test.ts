@@ -12,7 +12,7 @@ import { AuthorizedBackend } from "./authorized-backend.ts";
 import { generateToken, hashToken, type Token } from "./token.ts";
 import { TokenFile, TokenFileError, writeTokens } from "./token-file.ts";
 
-test("grants are read as they are written, and nothing else is one", () => {
+test("grants: valid grants round-trip and invalid ones are rejected", () => {
   for (const scope of ["read *", "write carts/*", "read carts/user:7*", "admin"]) {
     const grant = parseGrant(scope);
     assert.ok(!("problem" in grant), scope);
@@ -23,7 +23,7 @@ test("grants are read as they are written, and nothing else is one", () => {
   }
 });
 
-test("a token lets in whom it names, to what it allows, until it is taken back", async (t) => {
+test("tokens: a token allows only its grants, until it is revoked", async (t) => {
   const path = join(temporaryDirectory(t), "tokens");
   const secret = generateToken("shop");
   const shop = tokenOf("shop", secret, ["read carts/*", "write carts/user:*"]);
@@ -31,7 +31,11 @@ test("a token lets in whom it names, to what it allows, until it is taken back",
   writeTokens(path, [shop, old]);
   const errors: string[] = [];
   const file = new TokenFile(path, (problem) => errors.push(problem));
-  assert.equal(file.find(generateToken("shop")), undefined, "another word with the same name");
+  assert.equal(
+    file.find(generateToken("shop")),
+    undefined,
+    "a different secret with the same name must not match",
+  );
   assert.equal(file.find("shop"), undefined);
   assert.equal(file.find(generateToken("old")), undefined);
   const token = file.find(secret)!;
@@ -50,8 +54,12 @@ test("a token lets in whom it names, to what it allows, until it is taken back",
 
     writeFileSync(path, "{");
     await sleep(1_100);
-    assert.deepEqual(await carts.get("user:7"), ["book"], "half a file shuts nobody out");
-    assert.match(errors.join(), /is no JSON document$/);
+    assert.deepEqual(
+      await carts.get("user:7"),
+      ["book"],
+      "a truncated file must leave the previous tokens valid",
+    );
+    assert.match(errors.join(), /is not valid JSON$/);
     writeTokens(path, []);
     await sleep(1_100);
     await assert.rejects(carts.get("user:7"), isForbidden);
@@ -60,15 +68,18 @@ test("a token lets in whom it names, to what it allows, until it is taken back",
   }
 });
 
-test("a file of tokens that is none says which field is wrong", (t) => {
+test("token file: an error names the invalid field", (t) => {
   const path = join(temporaryDirectory(t), "tokens");
   const fail: readonly [unknown, RegExp][] = [
-    [[], /must hold an object/],
-    [{ "a b": {} }, /"a b" is no name/],
-    [{ a: { hash: "1" } }, /needs a hash/],
-    [{ a: { hash: "0".repeat(64), grants: ["eat *"] } }, /a grant is written as/],
-    [{ a: { hash: "0".repeat(64), grants: [], user: "x" } }, /has a field user/],
-    [{ a: { hash: "0".repeat(64), grants: [], expires: "soon" } }, /expires at no time/],
+    [[], /must contain an object/],
+    [{ "a b": {} }, /"a b" is not a valid token name/],
+    [{ a: { hash: "1" } }, /must have a hash/],
+    [{ a: { hash: "0".repeat(64), grants: ["eat *"] } }, /a grant must look like/],
+    [{ a: { hash: "0".repeat(64), grants: [], user: "x" } }, /has an unknown field user/],
+    [
+      { a: { hash: "0".repeat(64), grants: [], expires: "soon" } },
+      /invalid date in the field expires/,
+    ],
   ];
   for (const [document, message] of fail) {
     writeFileSync(path, JSON.stringify(document));

@@ -1,10 +1,10 @@
 /**
- * Who may come in by a door for many, and how far.
+ * Authenticates gateway requests by bearer token.
  *
- *     Authorization: Bearer gramme_shop_…  ─▶  a pass: the way to what is stored, as his token
- *                                              allows it
+ *     Authorization: Bearer gramme_shop_…  ─▶  a ScopeGuard, which limits access to the store
+ *                                              to the grants of that token
  *
- * Without a file of tokens nobody is asked, and everybody has the same pass.
+ * Without a token file, every request gets full access.
  */
 import type { StoreScope } from "../../client/api/bucket.ts";
 import { GrammeError } from "../../client/request/gramme-error.ts";
@@ -14,20 +14,20 @@ import type { TokenFile } from "./token-file.ts";
 import type { Token } from "./token.ts";
 
 /**
- * What somebody must show for a request to be looked at. With a `token` it is seen at each key what
- * that allows.
+ * The credential that a route or service requires. With `token`, any valid token is accepted and
+ * its grants are checked for each key.
  */
 export type AuthRequirement = "none" | "token" | "admin";
 
-/** The way to what is stored, made as narrow as it is for somebody. */
+/** Restricts a store scope to the caller's permissions. */
 export type ScopeGuard = (scope: StoreScope) => StoreScope;
 
-/** Whoever asks has shown no token, or none that is good. */
+/** The caller sent no token, or an invalid one. */
 export class UnauthenticatedError extends Error {
   override readonly name = "UnauthenticatedError";
 
   constructor() {
-    super("this needs a token that is good here");
+    super("a valid token is required");
   }
 }
 
@@ -46,8 +46,8 @@ export class Authenticator {
   }
 
   /**
-   * For what the header `authorization` says. Throws an UnauthenticatedError, or a FORBIDDEN for somebody
-   * who is known and no operator.
+   * Returns the guard for an `authorization` header. Throws UnauthenticatedError if the token is
+   * missing or invalid, and FORBIDDEN if it lacks a required admin grant.
    */
   authenticate(authorization: string | undefined, requirement: AuthRequirement): ScopeGuard {
     const { file } = this;
@@ -56,7 +56,7 @@ export class Authenticator {
     const token = this.#parseToken(authorization);
     if (token === undefined) throw new UnauthenticatedError();
     if (requirement === "admin" && !allows(token.grants, "admin", "")) {
-      throw new GrammeError("FORBIDDEN", `the token ${token.name} is not one for admin`);
+      throw new GrammeError("FORBIDDEN", `token ${token.name} does not have the admin grant`);
     }
     return guardFor(file, token);
   }
@@ -75,7 +75,7 @@ function guardFor(file: TokenFile, token: Token): ScopeGuard {
     ...scope,
     backend: new AuthorizedBackend(scope.backend, file, token),
     pages: scope.pages && new AuthorizedScanPages(scope.pages, file, token),
-    // Each key is read before it is told: a token that is taken back ends a watch there.
+    // A watch reads each key before reporting it, so a revoked token ends the watch at that read.
     changeFeed: scope.changeFeed && {
       listen: (prefix, listener) => {
         assertReadable(file, token, prefix);

@@ -1,6 +1,7 @@
 /**
- * The door as somebody sees it who may not do everything: what his token does not allow is refused
- * before anybody is asked. A token that is taken back closes it at once.
+ * Wrappers that enforce a token's grants and rate limit. A forbidden request is rejected before any
+ * replica is contacted. The token is checked on every request, so revocation also affects wrappers
+ * that already exist.
  */
 import type { ScanPages } from "../../client/api/scan.ts";
 import type { RequestBackend, OutcomeCallback } from "../../client/request/backend.ts";
@@ -14,7 +15,7 @@ import { allows, requiredPermissions } from "./grant.ts";
 import type { TokenFile } from "./token-file.ts";
 import type { Token } from "./token.ts";
 
-/** No request of the door behind it has this number. */
+/** The id of a rejected request. The wrapped backend never uses it. */
 const REJECTED_ID = -1;
 
 export class AuthorizedBackend implements RequestBackend {
@@ -39,7 +40,7 @@ export class AuthorizedBackend implements RequestBackend {
     if (id !== REJECTED_ID) this.#backend.cancel(id);
   }
 
-  /** The door behind it is everybody's. */
+  /** Does nothing, because the wrapped backend is shared with other callers. */
   close(): Promise<void> {
     return Promise.resolve();
   }
@@ -47,18 +48,20 @@ export class AuthorizedBackend implements RequestBackend {
   #rejectionFor({ operation, key }: ClientRequest): CallFailure | undefined {
     const token = this.#file.revalidate(this.#token);
     const { name } = this.#token;
-    if (token === undefined) return failed("FORBIDDEN", `the token ${name} is not good any more`);
+    if (token === undefined) return failed("FORBIDDEN", `token ${name} has expired or was revoked`);
     const permission = requiredPermissions(operation).find(
       (each) => !allows(token.grants, each, key),
     );
     if (permission === undefined) {
       return this.#file.rateLimiter.tryAcquire(token, performance.now());
     }
-    return failed("FORBIDDEN", `the token ${name} does not allow to ${permission} this key`);
+    return failed("FORBIDDEN", `token ${name} does not have ${permission} permission for this key`);
   }
 }
 
-/** Lists of keys as somebody sees them who may not read everything: all of a list, or none. */
+/**
+ * Allows a key listing only if the token may read the whole prefix. Listings are never filtered.
+ */
 
 export class AuthorizedScanPages implements ScanPages {
   readonly #pages: ScanPages;
@@ -82,11 +85,14 @@ export class AuthorizedScanPages implements ScanPages {
   }
 }
 
-/** Throws unless all keys that begin so may be read. It counts as a request. */
+/**
+ * Throws unless the token may read every key with this prefix. The check counts as one request
+ * toward the rate limit.
+ */
 export function assertReadable(file: TokenFile, presented: Token, prefix: string): void {
   const token = file.revalidate(presented);
   if (token === undefined || !allows(token.grants, "read", prefix)) {
-    const problem = `the token ${presented.name} does not allow to read all of these keys`;
+    const problem = `token ${presented.name} does not have read permission for all keys with this prefix`;
     throw new GrammeError("FORBIDDEN", problem);
   }
   const {

@@ -1,14 +1,13 @@
 /**
- * What somebody may do, in one line each:
+ * Grants: the permissions of a token, each written as one line.
  *
- *     read carts/*             get, scan and look in the bucket carts
- *     write carts/user:7*      put, delete and change keys there that begin so
- *     read *                   everywhere
+ *     read carts/*             get, scan and query keys in the bucket carts
+ *     write carts/user:7*      put, delete and mutate keys with this prefix
+ *     read *                   read in every bucket
  *     admin                    members, layout, hints, repair, backups
  *
- * To write is not to read: who may do both has both. To change a part of a value, as to count,
- * takes both, since the answer tells what was there. Nothing is forbidden by name, since what is
- * not allowed is not allowed.
+ * Write does not imply read. A mutation, such as incrementing a counter, requires both because its
+ * response reveals the stored value. There are no deny rules: anything not granted is forbidden.
  */
 import { fromBinary, toBinary } from "../../core/base/utf8.ts";
 import type { OperationKind } from "../../core/protocol/requests.ts";
@@ -18,7 +17,7 @@ export type Permission = (typeof PERMISSIONS)[number];
 
 export interface Grant {
   readonly permission: Permission;
-  /** How the keys begin, "bucket/…", as a binary string like them; empty for all. */
+  /** The key prefix, "bucket/…", as a binary string like keys. Empty matches all keys. */
   readonly prefix: string;
 }
 
@@ -31,7 +30,7 @@ const REQUIRED_PERMISSIONS: Readonly<Record<OperationKind, readonly Permission[]
 };
 const GRANT_PATTERN = /^(read|write) (?:\*|([A-Za-z0-9._-]{1,64}\/[^*]*)\*)$/;
 
-/** Or the sentence that says what is wrong with it. */
+/** Returns the grant, or a description of the syntax error. */
 export function parseGrant(scope: string): Grant | { readonly problem: string } {
   if (scope === "admin") return { permission: "admin", prefix: "" };
   const match = GRANT_PATTERN.exec(scope);
@@ -39,19 +38,19 @@ export function parseGrant(scope: string): Grant | { readonly problem: string } 
     return { permission: match[1] as Permission, prefix: toBinary(match[2] ?? "") };
   }
   const known = '"read *", "write carts/user:7*" or "admin"';
-  return { problem: `a grant is written as ${known}, got ${JSON.stringify(scope)}` };
+  return { problem: `a grant must look like ${known}, got ${JSON.stringify(scope)}` };
 }
 
 export function formatGrant({ permission, prefix }: Grant): string {
   return permission === "admin" ? permission : `${permission} ${fromBinary(prefix)}*`;
 }
 
-/** What somebody does who asks for it: all of these he must be allowed. */
+/** Returns the permissions that an operation requires. The token must have all of them. */
 export function requiredPermissions(operation: OperationKind): readonly Permission[] {
   return REQUIRED_PERMISSIONS[operation];
 }
 
-/** `under`: a key, or how all keys begin that are meant. */
+/** Returns whether a grant covers `prefix`, which is a full key or a key prefix. */
 export function allows(grants: readonly Grant[], permission: Permission, prefix: string): boolean {
   return grants.some((grant) => grant.permission === permission && prefix.startsWith(grant.prefix));
 }

@@ -1,6 +1,6 @@
 /**
- * How much the holders of tokens have asked of late. Each request takes its part of a second, and
- * nobody may be more than a second ahead: so a token's rate is its burst as well.
+ * Per-token rate limiting. Each request reserves 1/rate seconds, and a token may reserve at most
+ * one second ahead. A token's rate is therefore also its burst size.
  */
 import { type Failed, failed } from "../../core/protocol/outcomes.ts";
 import type { Token } from "./token.ts";
@@ -10,13 +10,13 @@ const AHEAD_MS_MAX = 1_000;
 export class RateLimiter {
   readonly #usedUntil: Map<string, number> = new Map();
 
-  /** Nothing when there is room for one more request, which then counts. */
+  /** Counts one request and returns undefined, or returns OVERLOADED if the rate is exceeded. */
   tryAcquire({ name, rate }: Token, now: number): Failed | undefined {
     if (rate === undefined) return undefined;
     const aheadMs = Math.max(0, (this.#usedUntil.get(name) ?? now) - now) + 1_000 / rate;
     if (aheadMs > AHEAD_MS_MAX) {
       const retryAfterMs = Math.ceil(aheadMs - AHEAD_MS_MAX);
-      const detail = `the token ${name} allows ${rate} requests a second`;
+      const detail = `token ${name} is limited to ${rate} requests per second`;
       return failed("OVERLOADED", detail, { retryAfterMs });
     }
     this.#usedUntil.set(name, now + aheadMs);

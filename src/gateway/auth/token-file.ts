@@ -1,7 +1,6 @@
 /**
- * The file in which a node finds who may do what. The same file serves all nodes of a cluster; it
- * is read again when it has changed, so nobody is restarted for a new token or for one that was
- * lost.
+ * The token file, which lists the valid tokens and their grants. All nodes of a cluster can use the
+ * same file. It is reloaded when it changes, so adding or revoking a token needs no restart.
  *
  *     {
  *       "shop": {
@@ -11,7 +10,8 @@
  *       }
  *     }
  *
- * Who can read it learns no token. Who can write it lets in whom he likes.
+ * The file stores only hashes, so reading it reveals no token. Write access to it grants any
+ * access.
  */
 import { readFileSync, renameSync, statSync, writeFileSync } from "node:fs";
 import { type Grant, formatGrant, parseGrant } from "./grant.ts";
@@ -22,7 +22,7 @@ export class TokenFileError extends Error {
   override readonly name = "TokenFileError";
 }
 
-/** It is looked at again after so long, when somebody comes. */
+/** Minimum time between checks for changes. Checks are triggered by requests. */
 const RELOAD_INTERVAL_MS = 1_000;
 const HASH = /^[0-9a-f]{64}$/;
 
@@ -33,12 +33,12 @@ export class TokenFile {
   #modifiedAt: number;
   #checkedAt: number = performance.now();
   readonly #onReloadError: (problem: string) => void;
-  /** Why the last change of it does not count; undefined when it does. */
+  /** The reason the last reload failed, or undefined if it succeeded. */
   #problem: string | undefined = undefined;
 
   /**
-   * Throws a TokenFileError when it is not there, or is none. `onRefused` hears why a later change
-   * of it does not count.
+   * Throws TokenFileError if the file is missing or invalid. Later reload failures are reported to
+   * `onReloadError`.
    */
   constructor(path: string, onReloadError: (problem: string) => void = () => {}) {
     this.#path = path;
@@ -47,7 +47,7 @@ export class TokenFile {
     this.#tokens = readTokens(path);
   }
 
-  /** Whose word this is; undefined for a stranger, and for one whose time is over. */
+  /** Returns the token for a secret, or undefined if it is unknown or expired. */
   find(secret: string): Token | undefined {
     this.#reloadIfChanged();
     const token = this.#tokens.get(tokenName(secret) ?? "");
@@ -55,7 +55,7 @@ export class TokenFile {
     return (token.expiresMs ?? Infinity) > Date.now() ? token : undefined;
   }
 
-  /** Whether the token that somebody came with is still good, with what it allows now. */
+  /** Returns the token with its current grants, or undefined if it has expired or was revoked. */
   revalidate({ name, hash }: Token): Token | undefined {
     this.#reloadIfChanged();
     const token = this.#tokens.get(name);
@@ -63,7 +63,7 @@ export class TokenFile {
     return isSame ? token : undefined;
   }
 
-  /** A file that is half written or wrong shuts nobody out: what was there before still holds. */
+  /** If the new file is truncated or invalid, the previously loaded tokens stay in effect. */
   #reloadIfChanged(): void {
     const now = performance.now();
     if (now - this.#checkedAt < RELOAD_INTERVAL_MS) return;
@@ -82,7 +82,7 @@ export class TokenFile {
   }
 }
 
-/** Nothing when the file is not there yet. */
+/** Returns an empty map if the file does not exist. */
 export function readTokensIfPresent(path: string): ReadonlyMap<string, Token> {
   try {
     return readTokens(path);
@@ -92,7 +92,7 @@ export function readTokensIfPresent(path: string): ReadonlyMap<string, Token> {
   }
 }
 
-/** Whole or not at all, and for its owner alone. */
+/** Replaces the file atomically. Only the file's owner can read it. */
 export function writeTokens(path: string, tokens: Iterable<Token>): void {
   const document = Object.fromEntries(
     [...tokens].map(({ name, hash, grants, expiresMs, rate }) => {
@@ -124,10 +124,10 @@ function readTokens(path: string): ReadonlyMap<string, Token> {
   try {
     document = JSON.parse(text);
   } catch {
-    throw new TokenFileError(`${path} is no JSON document`);
+    throw new TokenFileError(`${path} is not valid JSON`);
   }
   if (typeof document !== "object" || document === null || Array.isArray(document)) {
-    throw new TokenFileError(`${path} must hold an object with a field for each token`);
+    throw new TokenFileError(`${path} must contain an object with one field per token`);
   }
   const tokens = Object.entries(document).map(([name, entry]) => parseToken(path, name, entry));
   return new Map(tokens.map((token) => [token.name, token]));
@@ -137,25 +137,29 @@ function parseToken(path: string, name: string, entry: unknown): Token {
   const fail = (problem: string): never => {
     throw new TokenFileError(`${path}: ${JSON.stringify(name)} ${problem}`);
   };
-  if (!isTokenName(name)) return fail("is no name: letters, digits, dots and hyphens, at most 64");
+  if (!isTokenName(name))
+    return fail("is not a valid token name: use 1 to 64 letters, digits, dots and hyphens");
   if (typeof entry !== "object" || entry === null) return fail("must be an object");
   const { hash, grants, expires, rate, ...others } = entry as { readonly [field: string]: unknown };
   const [unknown] = Object.keys(others);
-  if (unknown !== undefined) return fail(`has a field ${unknown}, which there is not`);
-  if (typeof hash !== "string" || !HASH.test(hash)) return fail("needs a hash of 64 hex digits");
-  if (!Array.isArray(grants)) return fail("needs a list of grants");
+  if (unknown !== undefined) return fail(`has an unknown field ${unknown}`);
+  if (typeof hash !== "string" || !HASH.test(hash))
+    return fail("must have a hash of 64 hex digits");
+  if (!Array.isArray(grants)) return fail("must have a list of grants");
   const read = grants.map((scope): Grant => {
     const grant = parseGrant(String(scope));
-    return "problem" in grant ? fail(`has a wrong grant: ${grant.problem}`) : grant;
+    return "problem" in grant ? fail(`has an invalid grant: ${grant.problem}`) : grant;
   });
   const expiresMs = expires === undefined ? undefined : Date.parse(`${expires as string}`);
-  if (Number.isNaN(expiresMs)) return fail("expires at no time that can be read");
+  if (Number.isNaN(expiresMs)) return fail("has an invalid date in the field expires");
   const token = { name, hash, grants: read, expiresMs };
   if (rate === undefined) return token;
-  return typeof rate === "number" && rate >= 1 ? { ...token, rate } : fail("has a rate below 1");
+  return typeof rate === "number" && rate >= 1
+    ? { ...token, rate }
+    : fail("must have a rate of at least 1");
 }
 
 function unreadableError(path: string, error: unknown): TokenFileError {
   const { code = "", message } = error as NodeJS.ErrnoException;
-  return new TokenFileError(`${path} cannot be read: ${message}`, { cause: code });
+  return new TokenFileError(`cannot read ${path}: ${message}`, { cause: code });
 }

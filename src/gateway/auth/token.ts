@@ -1,10 +1,10 @@
 /**
- * A token: who somebody is, as a word that only he and whoever he shows it to know.
+ * Bearer tokens: format, generation and hashing.
  *
  *     gramme_shop_Zk3u…        "gramme", a name, 256 random bits
  *
- * What is kept of it is a hash. The bits are drawn and not thought of, so a fast hash is enough:
- * there is nothing to guess.
+ * Only a hash of the token is stored. The secret is random rather than chosen by a person, so it
+ * cannot be guessed and a fast hash is sufficient.
  */
 import { createHash, randomBytes, timingSafeEqual } from "node:crypto";
 import type { Grant } from "./grant.ts";
@@ -15,12 +15,12 @@ const TOKEN = /^gramme_([A-Za-z0-9.-]{1,64})_[A-Za-z0-9_-]{43}$/;
 
 export interface Token {
   readonly name: string;
-  /** SHA-256 of the whole word, in hexadecimal digits. */
+  /** SHA-256 of the whole token string, in hex. */
   readonly hash: string;
   readonly grants: readonly Grant[];
-  /** In wall milliseconds; undefined when it stays good. */
+  /** Expiry as Unix time in milliseconds, or undefined if the token never expires. */
   readonly expiresMs: number | undefined;
-  /** Requests a second, at each door of each node; without it as many as come. */
+  /** Requests per second, counted separately by each gateway of each node. Unlimited if absent. */
   readonly rate?: number;
 }
 
@@ -32,7 +32,7 @@ export function generateToken(name: string): string {
   return `gramme_${name}_${randomBytes(SECRET_BYTES).toString("base64url")}`;
 }
 
-/** Undefined for what is no token. */
+/** Returns the name in a token string, or undefined if the string is malformed. */
 export function tokenName(secret: string): string | undefined {
   return TOKEN.exec(secret)?.[1];
 }

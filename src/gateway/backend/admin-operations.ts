@@ -19,7 +19,7 @@ import { validateMember } from "../../server/config/member-settings.ts";
 import { SettingsError } from "../../server/config/settings-error.ts";
 import type { ServedNode } from "./gateway-backend.ts";
 
-/** What the cluster shall be. A number that is 0, like one that is not said, stays as it is. */
+/** The desired layout. An omitted number, or 0, keeps the current value. */
 export interface DesiredLayoutInput {
   readonly members: readonly DesiredMemberInput[];
   readonly replicas?: number;
@@ -45,7 +45,7 @@ interface LayoutPlan {
   readonly risks: string[];
 }
 
-/** From this epoch on it is so, or on its way there. */
+/** The epoch at which the change was committed. Data may still be moving. */
 interface CommittedEpoch {
   readonly epoch: number;
 }
@@ -107,28 +107,33 @@ function committedEpoch(result: LayoutCommandResult): CommittedEpoch {
 }
 
 function toError(response: Exclude<LayoutCommandResult, { kind: "agreed" }>): GrammeError {
-  const hint = "The layout shows whether it was; the same order can be given again";
+  const hint =
+    "Check the layout to see whether it was committed, and repeat the request if it was not";
   switch (response.kind) {
     case "refused":
       return invalidRequest(response.problem);
     case "outdated": {
-      const problem = `the layout is at epoch ${response.epoch} by now: nothing was changed`;
-      return new GrammeError("CONFLICT", problem, { hint: "Look at the plan again" });
+      const problem = `the layout is now at epoch ${response.epoch}, so the change was not applied`;
+      return new GrammeError("CONFLICT", problem, {
+        hint: "Plan the change again and apply it with the new epoch",
+      });
     }
     case "unavailable": {
       const { needed, got } = response;
-      const problem = `${needed} voters have to agree, and ${got} can be reached`;
+      const problem = `the layout change needs ${needed} voters, but only ${got} are reachable`;
       return new GrammeError("QUORUM_NOT_MET", problem, { needed, got, retryable: true });
     }
     default:
-      return new GrammeError("OUTCOME_UNKNOWN", "it may have been agreed on", { hint });
+      return new GrammeError("OUTCOME_UNKNOWN", "the layout change may have been committed", {
+        hint,
+      });
   }
 }
 
-/** What is not said of a member stays as it is. */
+/** Builds the goal from the input. Omitted member fields keep their current values. */
 function toGoal(layout: Layout, desired: DesiredLayoutInput | undefined): Goal {
   if (desired === undefined || desired.members.length === 0) {
-    throw invalidRequest("a goal names all members that the cluster shall have");
+    throw invalidRequest("desired.members must list every member of the new layout");
   }
   const before = targetLayoutOf(layout);
   const known = new Map<string, LayoutNode>(before.nodes.map((node) => [node.id, node]));
@@ -148,7 +153,7 @@ function toGoal(layout: Layout, desired: DesiredLayoutInput | undefined): Goal {
   }
 }
 
-/** Where a member is, it says itself; only of who comes it has to be said. */
+/** Existing members advertise their own address, so only a new member needs one in the input. */
 function toLayoutNode(
   path: string,
   member: DesiredMemberInput,

@@ -1,9 +1,9 @@
 /**
- * What stands behind a door for other protocols: a member of a cluster or a node of an overlay,
- * once it runs, and the way to what is stored there.
+ * Gives the HTTP and gRPC gateways access to the local node, which is either a cluster member or an
+ * overlay node.
  *
- * The door is open before the node runs, so that a probe can tell a node that waits from one that
- * is dead. Until then whatever needs the node is UNAVAILABLE, and why.
+ * A gateway listens before the node has started, so that a probe can distinguish a waiting node
+ * from a dead one. Until then, calls that need the node fail with UNAVAILABLE and the reason.
  */
 import type { ScopeGuard } from "../auth/authenticator.ts";
 import { Bucket, type StoreScope } from "../../client/api/bucket.ts";
@@ -21,20 +21,23 @@ import { KeyPages } from "../../client/scan/key-pages.ts";
 import { Readiness } from "./readiness.ts";
 import { ChangeFeedClient } from "../../client/api/change-feed.ts";
 
-/** A running node, as `startNode` answers it, or one that is alone. */
+/** A running node: the result of `startNode`, or a standalone node. */
 export interface ServedNode extends LocalNodeRows {
   readonly host: Host;
   status(): NodeStatus;
   readonly traffic?: TrafficStats;
 }
 
-/** A resolver is a function, and none can come over the wire. */
+/**
+ * The bucket modes available over the network. `merge` needs a resolver function, which a request
+ * cannot carry.
+ */
 export type WireMode = Exclude<BucketMode, "merge">;
 
-/** On their way into a socket: small ones are cut from the pool of Node.js. */
+/** Decodes values into Buffers for writing to a socket. Small ones come from the Node.js pool. */
 const POOLED_BYTES_CODEC: Codec<Uint8Array> = { ...bytes, decode: (stored) => Buffer.from(stored) };
 
-/** What is asked for is part of another kind of node. */
+/** A cluster call reached an overlay node, or an overlay call reached a cluster member. */
 export class WrongNodeKindError extends Error {
   override readonly name = "WrongNodeKindError";
 }
@@ -75,31 +78,34 @@ export class GatewayBackend {
   }
 
   get node(): ServedNode {
-    return this.#node ?? this.#throwUnavailable("a node of an overlay is no member of a cluster");
+    return (
+      this.#node ??
+      this.#throwUnavailable("this call requires a cluster member, but this is an overlay node")
+    );
   }
 
   get overlay(): OverlayHost {
     return (
       this.#overlay ??
-      this.#throwUnavailable("this node is a member of a cluster, not of an overlay")
+      this.#throwUnavailable("this call requires an overlay node, but this is a cluster member")
     );
   }
 
-  /** Nothing before it runs. */
+  /** The cluster node, or undefined until it is running. */
   get running(): ServedNode | undefined {
     return this.#node;
   }
 
   /**
-   * A view of a bucket for one request. Each says its own rule: unlike two parts of a program, two
-   * clients do not know of each other.
+   * Returns a bucket handle for one request. Each request chooses its own mode: unlike two parts of
+   * one program, two clients cannot be expected to coordinate.
    */
   bucket(name: string, mode: WireMode, guard: ScopeGuard): Bucket<Uint8Array> {
-    const scope = this.#scope ?? this.#throwUnavailable("nothing is stored here");
+    const scope = this.#scope ?? this.#throwUnavailable("this node has no store");
     return new Bucket(guard(scope), name, POOLED_BYTES_CODEC, { mode });
   }
 
-  /** The ways to the rows of other nodes. */
+  /** Closes the connections used to read rows from other nodes. */
   async close(): Promise<void> {
     await this.#rows?.close();
   }
@@ -107,7 +113,10 @@ export class GatewayBackend {
   #throwUnavailable(reason: string): never {
     if (this.#scope !== undefined) throw new WrongNodeKindError(reason);
     const problem = this.readiness.reasons.join("; ");
-    throw new GrammeError("UNAVAILABLE", problem, { retryable: true, hint: "Ask again later" });
+    throw new GrammeError("UNAVAILABLE", problem, {
+      retryable: true,
+      hint: "Retry when the node is ready",
+    });
   }
 }
 

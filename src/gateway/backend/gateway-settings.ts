@@ -1,8 +1,8 @@
 /**
- * Where a door for other protocols is, who may come in, and whether what is said there is secret.
+ * Settings shared by the HTTP, gRPC and Redis gateways: address, authentication and TLS.
  *
- * Who can reach a database that asks nobody owns what is in it. So a door without tokens is open to
- * this machine alone, and to others only when an operator says so.
+ * Without authentication, any client that can connect controls all data. A gateway without tokens
+ * therefore listens only on loopback, unless the operator allows anonymous access.
  */
 import * as v from "valibot";
 import { Authenticator } from "../auth/authenticator.ts";
@@ -21,32 +21,32 @@ import { isLoopback } from "../../net/tcp/loopback.ts";
 import type { Credentials, TlsFiles } from "../../net/tls/credentials.ts";
 
 export interface GatewaySettings {
-  /** As host:port; port 0 takes any free one. */
+  /** The address to listen on, as host:port. Port 0 picks a free port. */
   readonly listen: string;
-  /** A file of `gramme tokens`: who comes shows one, and may do what that allows. */
+  /** Path of a token file written by `gramme tokens`. Clients must send one of its tokens. */
   readonly tokens?: string;
-  /** Without tokens: others than this machine may come in, all of them. */
+  /** Allows a non-loopback address without `tokens`. Every client then has full access. */
   readonly allowAnonymous?: boolean;
-  /** Speaks TLS, with this certificate. Nobody is asked for his. */
+  /** Enables TLS with this certificate. Client certificates are not requested. */
   readonly tls?: Required<TlsFiles>;
 }
 
-/** What whoever opens a door may change, and hear of it. */
+/** Limit overrides and callbacks for a gateway. */
 export interface GatewayOptions<Limits> {
   readonly limits?: Partial<Limits>;
-  /** What nobody foresaw; whoever asked was told no more than that. */
+  /** Called with an unexpected exception. The client receives only a generic internal error. */
   readonly onBug?: (error: unknown) => void;
-  /** The file of tokens has changed and cannot be used: what it said before still holds. */
+  /** Called when the changed token file is invalid. The previous tokens stay in effect. */
   readonly onTokenReloadError?: (problem: string) => void;
 }
 
-/** What a door goes by. */
+/** Validated gateway settings, with the token file and certificates loaded. */
 export interface GatewayConfig {
   readonly address: Address;
   readonly authenticator: Authenticator;
-  /** Nothing for plain TCP. */
+  /** Undefined for plain TCP. */
   readonly credentials: Credentials | undefined;
-  /** It asks nobody, and is for this machine alone. */
+  /** True if the gateway has no authentication and serves only this machine. */
   readonly isLocal: boolean;
 }
 
@@ -57,7 +57,10 @@ const GATEWAY = section<GatewaySettings>({
   tls: v.optional(section(TLS_FILE_ENTRIES)),
 });
 
-/** Throws a SettingsError for what cannot be, or for an address that strangers could reach. */
+/**
+ * Throws SettingsError for an invalid setting, or for a non-loopback address without `tokens` or
+ * `allowAnonymous`.
+ */
 export function resolveGatewayConfig(
   name: "http" | "grpc" | "redis",
   settings: GatewaySettings,
@@ -85,11 +88,19 @@ function openTokenFile(
     return new TokenFile(path, onReloadError);
   } catch (error) {
     if (!(error instanceof TokenFileError)) throw error;
-    throw new SettingsError("tokens", path, error.message, "gramme tokens create makes one");
+    throw new SettingsError(
+      "tokens",
+      path,
+      error.message,
+      "create the file with gramme tokens create",
+    );
   }
 }
 
-/** The certificate of a node for its other doors. Those stay plain while a cluster goes over. */
+/**
+ * Returns the node's certificate for use by its gateways. They stay on plain TCP while the cluster
+ * migrates to TLS (`tls.optional`).
+ */
 export function gatewayTls(tls: TlsSettings | undefined): Pick<GatewaySettings, "tls"> {
   if (tls === undefined || tls.optional === true) return {};
   const { cert, key, ca } = tls;

@@ -1,20 +1,20 @@
-/** The port of a door: how it is opened, and how it is closed in a bounded time. */
+/** Opens a gateway's listening socket, and closes it within a time limit. */
 import type { Server } from "node:net";
 import type { Address } from "../../net/tcp/address.ts";
 
-/** With the port that listening found. Rejects with the system's error. */
+/** Returns the bound address, with the actual port. Rejects with the system error. */
 export async function listenAt(server: Server, { host, port }: Address): Promise<Address> {
   await new Promise<void>((resolve, reject) => {
     server.once("error", reject);
     server.listen(port, host, resolve);
   });
-  // Running out of file descriptors is reported here; the next connection may find one again.
+  // File descriptor exhaustion is reported here. Ignore it, since a later accept may succeed.
   server.removeAllListeners("error").on("error", () => {});
   const bound = server.address();
   return { host, port: typeof bound === "object" && bound !== null ? bound.port : port };
 }
 
-/** Lets nobody in any more. `cutOff` ends the connections that are still there after so long. */
+/** Stops accepting connections. Calls `forceClose` if any are still open after `drainMs`. */
 export async function closeWithin(
   server: Server,
   drainMs: number,

@@ -1,55 +1,57 @@
 /**
- * Whether clients should be sent to this node, and if not, why not.
+ * Tracks whether this node should receive client traffic, and the reasons if it should not.
  *
- *     starting ──▶ waits: for members to take it in, or to say whether its rows count
- *              ──▶ ready ──told to stop──▶ leaving
+ *     starting ──▶ waiting (to join the cluster, or for the restore check)
+ *              ──▶ ready ──shutdown──▶ leaving
  *
- * That others are away is no reason: when all nodes of a cluster lose each other, each still does
- * what it can.
+ * Unreachable peers do not make a node unready. If all nodes lose contact with each other, each
+ * should still serve the requests that it can.
  */
 import type { Host } from "../../server/runtime/host.ts";
 import type { NodeEvent } from "../../server/runtime/events.ts";
 
 export class Readiness {
   #host: Host | undefined = undefined;
-  /** Nothing once it runs. */
+  /** Undefined once the node is running. */
   #waitReason: string | undefined = "the node is starting";
   readonly #leaving: AbortController = new AbortController();
 
-  /** What a node waits for it says before it runs. */
+  /** Records the wait reason that the node reports during startup. */
   onEvent(event: NodeEvent): void {
     const isWaiting = event.kind === "restore-check-waiting" || event.kind === "join-waiting";
     if (isWaiting && this.#waitReason !== undefined) this.#waitReason = event.reason;
   }
 
-  /** The node runs. One of an overlay has no host of a member. */
+  /** Marks the node as running. `host` is undefined for an overlay node. */
   serve(host: Host | undefined): void {
     this.#host = host;
     this.#waitReason = undefined;
   }
 
-  /** From now on clients should go elsewhere; those that come are served for as long as it runs. */
+  /** Marks the node as unready. Requests that still arrive are served while it runs. */
   leave(): void {
     this.#leaving.abort();
   }
 
-  /** Ends what would go on for ever. Requests that have an end are served to it. */
+  /**
+   * Aborted at shutdown to end unbounded streams such as watches. Other requests complete normally.
+   */
   get leaving(): AbortSignal {
     return this.#leaving.signal;
   }
 
-  /** None when it is ready. */
+  /** The reasons the node is not ready. Empty when it is ready. */
   get reasons(): readonly string[] {
-    if (this.leaving.aborted) return ["the node is about to stop"];
+    if (this.leaving.aborted) return ["the node is shutting down"];
     if (this.#waitReason !== undefined) return [this.#waitReason];
     const host = this.#host;
     if (host === undefined) return [];
     if (host.state !== "running") return [`the node is ${host.state}`];
     const isMember = host.layout().node(host.id) !== undefined;
-    return isMember ? [] : [`${host.id} is no member of its cluster`];
+    return isMember ? [] : [`${host.id} is not a member of the cluster`];
   }
 
-  /** Whether it is worth waiting for: a node that has stopped is none. */
+  /** Liveness: false only after the node has stopped. */
   get isAlive(): boolean {
     return this.#host?.state !== "stopped";
   }

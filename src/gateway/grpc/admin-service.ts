@@ -1,4 +1,7 @@
-/** What operators ask of a node, and order it to do: as the command line does over its own wire. */
+/**
+ * The `gramme.v1.Admin` service: the status and admin calls that the CLI makes over the native
+ * protocol.
+ */
 import type { JsonObject, MessageInitShape } from "@bufbuild/protobuf";
 import type { ServiceImpl } from "@connectrpc/connect";
 import { type LayoutView, layoutView } from "../../client/api/layout-view.ts";
@@ -56,7 +59,8 @@ function toClusterResponse(node: ServedNode): MessageInitShape<typeof GetCluster
   const { clusterId, epoch, replicas, partitionCount: partitions, strategy } = view;
   const peers = new Map(node.status().peers.map((peer) => [peer.id, peer]));
   const members = view.nodes.map(({ id, address, weight, zone, partitions: owned, preferred }) => {
-    const problem = id === host.id ? "" : (peers.get(id)?.problem ?? "it was not met yet");
+    const problem =
+      id === host.id ? "" : (peers.get(id)?.problem ?? "no connection has been made yet");
     return { id, address, weight, zone, owned, preferred, isConnected: problem === "", problem };
   });
   return { clusterId, epoch, replicas, partitions, strategy, members, ...toLayoutChange(view) };

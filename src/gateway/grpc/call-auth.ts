@@ -1,6 +1,6 @@
 /**
- * Who makes a call, by the token in its metadata, and what a service needs of him. What his token
- * allows is seen at each key.
+ * Authenticates a gRPC call by the token in its metadata, and stores the resulting guard and the
+ * trace context with the call. Grants are checked later, for each key.
  */
 import {
   type ContextKey,
@@ -22,21 +22,21 @@ import { Admin } from "./generated/gramme/v1/admin_pb.ts";
 import { Replica } from "./generated/gramme/v1/replica_pb.ts";
 import { Health } from "./generated/grpc/health/v1/health_pb.ts";
 
-/** All others need a token. */
+/** Services that are not listed require any valid token. */
 const AUTH_REQUIREMENTS: ReadonlyMap<string, AuthRequirement> = new Map([
   [Health.typeName, "none"],
   [Admin.typeName, "admin"],
   [Replica.typeName, "admin"],
 ]);
-/** A call that nobody has let in comes nowhere. */
-const GUARD: ContextKey<ScopeGuard> = createContextKey(DENY_ALL, { description: "pass" });
+/** The default denies everything, so a call that skipped authentication cannot reach the store. */
+const GUARD: ContextKey<ScopeGuard> = createContextKey(DENY_ALL, { description: "guard" });
 const TRACE: ContextKey<unknown> = createContextKey(undefined, { description: "trace" });
 
 export function guardOf({ values }: Pick<HandlerContext, "values">): ScopeGuard {
   return values.get(GUARD);
 }
 
-/** Nothing when it is part of no trace. */
+/** Returns the call's `traceparent`, or undefined if it is missing or invalid. */
 export function traceparentOf({ values }: Pick<HandlerContext, "values">): string | undefined {
   const traceparent = values.get(TRACE);
   return isTraceparent(traceparent) ? traceparent : undefined;
@@ -54,7 +54,7 @@ export function authInterceptor(authenticator: Authenticator): Interceptor {
   };
 }
 
-/** The same for a call that comes by the short way. */
+/** The equivalent of `authInterceptor` for calls on the fast path. */
 export function createCallValues(
   authenticator: Authenticator,
   headers: IncomingHttpHeaders,

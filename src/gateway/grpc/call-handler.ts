@@ -1,10 +1,9 @@
 /**
- * Serves calls on connections, whoever listens for those: a door of its own, or one that lets in
- * others too.
+ * Serves gRPC, gRPC-Web and Connect calls on accepted connections.
  *
- *     connection ─▶ HTTP/2   ─▶ Get, Put, Delete by gRPC ─▶ hot-calls.ts ─┐
- *                            ─▶ all else ─────────────────┐               ├─▶ services ─▶ node
- *                ─▶ HTTP/1.1 ─▶ gRPC-Web, Connect ────────┴─▶ connect ────┘
+ *     connection ─▶ HTTP/2   ─▶ gRPC Get, Put, Delete ─▶ fast-path.ts ────┐
+ *                            ─▶ everything else ──────────┐               ├─▶ services ─▶ node
+ *                ─▶ HTTP/1.1 ─▶ gRPC-Web, Connect ────────┴─▶ Connect ────┘
  */
 import {
   createServer as createHttp,
@@ -40,19 +39,19 @@ interface CallDeps {
   readonly backend: GatewayBackend;
   readonly limits: GrpcLimits;
   readonly authenticator: Authenticator;
-  /** Nobody but this machine is let in. */
+  /** True if only clients on this machine are allowed. */
   readonly isLocal: boolean;
   readonly onBug: (error: unknown) => void;
 }
 
-/** What a client may send before it is told to go on: with the usual 64 KiB large values crawl. */
+/** The HTTP/2 flow control window. The default of 64 KiB makes large values slow. */
 const STREAM_WINDOW_BYTES = 1024 * 1024;
 const SESSION_WINDOW_BYTES = 8 * STREAM_WINDOW_BYTES;
-/** Of one connection, with the answers that it has not taken yet. */
+/** Memory limit per connection, including responses that the client has not read yet. */
 const SESSION_MEMORY_MB = 128;
 const KEEP_ALIVE_MS = 60_000;
 const IDLE_MS = 120_000;
-/** On the long way a message is read before its token is looked at. */
+/** Message size limit without a valid token. Connect reads the message before it authenticates. */
 const UNAUTHENTICATED_BYTES_MAX = 4_096;
 const MISDIRECTED = 421;
 
@@ -63,7 +62,7 @@ export class GrpcCallHandler {
   readonly #http2: Http2Server;
   readonly #http: HttpServer;
   readonly #sessions: Set<ServerHttp2Session> = new Set();
-  /** Connections without a call: they are no reason to stay open. */
+  /** Connections with no call in progress. They are closed immediately at shutdown. */
   readonly #idleSockets: Set<Socket> = new Set();
 
   constructor(deps: CallDeps) {
@@ -105,7 +104,7 @@ export class GrpcCallHandler {
     this.#http.setTimeout(IDLE_MS);
   }
 
-  /** A connection on which nothing was read yet. */
+  /** Takes over a connection from which nothing has been read yet. */
   accept(socket: Socket): void {
     this.#idleSockets.add(socket);
     socket.once("close", () => this.#idleSockets.delete(socket));
@@ -124,7 +123,7 @@ export class GrpcCallHandler {
     });
   }
 
-  /** Each connection ends with the last of its calls. */
+  /** Closes each connection after its last call completes. */
   drain(): void {
     for (const session of this.#sessions) session.close();
     for (const socket of this.#idleSockets) socket.destroy();
@@ -150,9 +149,9 @@ export class GrpcCallHandler {
 }
 
 /**
- * A page in a browser of this machine could give a name of its own our address, and would then be
- * let in. Names of this machine it cannot have. Browsers speak HTTP/2 only with TLS, and no
- * certificate of a node is for such a name.
+ * Guards against DNS rebinding. A web page in a local browser can point its own host name at this
+ * address, but it cannot send a loopback name as `Host`. HTTP/2 needs no such check: browsers use
+ * it only over TLS, and the node's certificate does not cover the attacker's name.
  */
 function isLocalHostHeader(host = "localhost"): boolean {
   const address = parseAddress(/:[0-9]+$/.test(host) ? host : `${host}:80`);
@@ -160,17 +159,16 @@ function isLocalHostHeader(host = "localhost"): boolean {
 }
 
 /**
- * Which HTTP a new connection speaks: gRPC needs HTTP/2, browsers and curl begin with HTTP/1.1, and
- * without TLS only the first bytes tell.
- *
- *     PRI * HTTP/2.0        so HTTP/2 begins, and no request of HTTP/1.1
+ * The start of the HTTP/2 connection preface, `PRI * HTTP/2.0`, which no HTTP/1.1 request begins
+ * with. gRPC uses HTTP/2, while browsers and curl start with HTTP/1.1. Without TLS, only the first
+ * bytes distinguish them.
  */
 
 const PREFACE = new TextEncoder().encode("PRI ");
 
 /**
- * Calls back once, never for a connection that ends: it is paused then, as if nothing had been
- * read.
+ * Calls `onDetected` once, with the socket paused and the bytes pushed back. It is not called if
+ * the connection ends first.
  */
 function detectHttpVersion(socket: Socket, onDetected: (isHttp2: boolean) => unknown): void {
   let first = Buffer.alloc(0);

@@ -1,4 +1,4 @@
-/** Counters, sets, maps and sorted sets: the calls of the client library, one by one. */
+/** The Counters, Sets, Maps and SortedSets services. Each call maps to one client library call. */
 import type { ServiceImpl } from "@connectrpc/connect";
 import type { Bucket } from "../../client/api/bucket.ts";
 import { GrammeError } from "../../client/request/gramme-error.ts";
@@ -19,15 +19,15 @@ interface LocatedRequest {
   readonly options?: RequestOptions | undefined;
 }
 
-/** The bucket that is meant, and the key in it. */
+/** Returns the bucket and key that a request addresses. */
 function resolveLocation(
   backend: GatewayBackend,
   { location, options }: LocatedRequest,
   scope: GrpcCallContext,
 ): { readonly bucket: Bucket<Uint8Array>; readonly key: UserKey } {
   if (location === undefined) {
-    throw new GrammeError("INVALID_ARGUMENT", "the call names no location", {
-      hint: "Say in which bucket, and under which key",
+    throw new GrammeError("INVALID_ARGUMENT", "location is required", {
+      hint: "Set location.key, and location.bucket unless you use the default bucket",
     });
   }
   return {

@@ -1,10 +1,10 @@
 /**
- * What went wrong, as a status that every gRPC client understands, with a detail that says it all.
+ * Maps errors to a standard gRPC status, with a `Failure` detail that carries the full error.
  *
  *     UNAVAILABLE   QUORUM_NOT_MET: put failed, needed 2, got 1: …
  *                   Failure { code: "QUORUM_NOT_MET", needed: 2, got: 1, retryable: true, … }
  *
- * Clients repeat UNAVAILABLE by themselves, so it is said only of what had no effect.
+ * Clients retry UNAVAILABLE automatically, so it is used only for calls that had no effect.
  */
 import { create } from "@bufbuild/protobuf";
 import { Code, ConnectError, type Interceptor } from "@connectrpc/connect";
@@ -23,7 +23,7 @@ export const STATUS_OF: { readonly [Name in ErrorCode]: Code } = {
   WRONG_TYPE: Code.FailedPrecondition,
   NOT_A_NUMBER: Code.FailedPrecondition,
   FORBIDDEN: Code.PermissionDenied,
-  // Read again and decide anew, says the standard of it.
+  // In gRPC, ABORTED means that the client should restart its read-modify-write sequence.
   CONFLICT: Code.Aborted,
   QUORUM_NOT_MET: Code.Unavailable,
   NOT_OWNER: Code.Unavailable,
@@ -33,7 +33,7 @@ export const STATUS_OF: { readonly [Name in ErrorCode]: Code } = {
   CLOSED: Code.Unavailable,
   OPEN_FAILED: Code.Unavailable,
   OVERLOADED: Code.ResourceExhausted,
-  // Nobody knows whether it was done: nothing in between may repeat it.
+  // The write may have been applied, so clients and proxies must not retry it automatically.
   OUTCOME_UNKNOWN: Code.Unknown,
   TIMED_OUT: Code.DeadlineExceeded,
   ABORTED: Code.Canceled,
@@ -41,8 +41,8 @@ export const STATUS_OF: { readonly [Name in ErrorCode]: Code } = {
   RESOLVER_FAILED: Code.Internal,
 };
 
-/** What nobody foresaw is a bug, and whoever caused it learns no more than that. */
-const INTERNAL = "the node could not answer this";
+/** The message for an unexpected exception. It reveals no details to the caller. */
+const INTERNAL = "internal error";
 
 export function toConnectError(error: unknown, onBug: (error: unknown) => void): ConnectError {
   if (error instanceof ConnectError) return error;
@@ -56,13 +56,13 @@ export function toConnectError(error: unknown, onBug: (error: unknown) => void):
     onBug(error);
     return new ConnectError(INTERNAL, Code.Internal);
   }
-  // Clients that repeat by themselves wait for so long.
+  // Clients with automatic retries wait this long before the next attempt.
   const pause = error.retryAfterMs && { "grpc-retry-pushback-ms": `${error.retryAfterMs}` };
   const detail = { desc: FailureSchema, value: toFailure(error) };
   return new ConnectError(error.message, STATUS_OF[error.code], pause || undefined, [detail]);
 }
 
-/** Also for each item of a batch. */
+/** Builds the `Failure` detail for a failed call or batch item. */
 export function toFailure(error: GrammeError): Failure {
   const { code, message, hint, retryable } = error;
   const { needed = 0, got = 0, retryAfterMs = 0, version = "" } = error;
@@ -71,7 +71,7 @@ export function toFailure(error: GrammeError): Failure {
   return create(FailureSchema, { code, message, hint, retryable, ...numbers, context });
 }
 
-/** For every call, and for every message of a stream. */
+/** Converts the errors of every call, including errors in the middle of a response stream. */
 export function errorInterceptor(onBug: (error: unknown) => void): Interceptor {
   return (next) => async (request) => {
     try {

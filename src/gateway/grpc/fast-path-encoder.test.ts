@@ -14,14 +14,22 @@ function compare<Schema extends DescMessage, Result extends MessageInitShape<Sch
   const writer = new ByteWriter();
   write(writer, result);
   assert.deepEqual(writer.finish(), toBinary(schema, create(schema, result)));
-  assert.equal(Object.keys(result).length, schema.fields.length, "a field was added");
+  assert.equal(
+    Object.keys(result).length,
+    schema.fields.length,
+    "the schema has a field that this test does not cover",
+  );
 }
 
-test("hot answers: they are the bytes that the general encoder makes", () => {
+test("fast path encoder: produces the same bytes as the generic encoder", () => {
   for (const size of [0, 1, 127, 128, 70_000]) {
     const counts = { needed: 2, answered: 3, stored: 4, hinted: size % 5, siblings: 2 * size };
     const receipt = { coordinator: "n".repeat(1 + (size % 64)), epoch: size, ...counts };
-    assert.equal(Object.keys(receipt).length, ReceiptSchema.fields.length, "a field was added");
+    assert.equal(
+      Object.keys(receipt).length,
+      ReceiptSchema.fields.length,
+      "the schema has a field that this test does not cover",
+    );
     const context = new Uint8Array(10 + size).fill(7);
     const value = new Uint8Array(size).fill(200);
     for (const values of [[], [value], [value, context]]) {

@@ -1,6 +1,7 @@
 /**
- * The answers of `Get`, `Put` and `Delete`, laid by hand: the general encoder makes a message and
- * two buffers for each. The numbers are those of `kv.proto` and `call.proto`; a test compares.
+ * Hand-written protobuf encoders for the `Get`, `Put` and `Delete` responses. The generic encoder
+ * allocates a message and two buffers per response. Field numbers follow `kv.proto` and
+ * `call.proto`, and a test compares the output of both encoders.
  */
 import type { Receipt } from "../../client/request/receipt.ts";
 import { ByteWriter } from "../../core/base/bytes.ts";
@@ -19,7 +20,7 @@ export interface DeleteReply {
 }
 
 const LENGTH_DELIMITED = 2;
-/** None is written inside another. */
+/** A shared scratch buffer. This is safe because receipts are never nested. */
 const RECEIPT = new ByteWriter();
 
 export function writeGet(writer: ByteWriter, { values, context, receipt }: GetReply): void {
@@ -39,7 +40,7 @@ export function writeDelete(writer: ByteWriter, { existed }: DeleteReply): void 
 
 function writeReceipt(writer: ByteWriter, field: number, receipt: Receipt): void {
   RECEIPT.reset();
-  // The id of a node is ASCII.
+  // Node ids are ASCII, so they need no UTF-8 encoding.
   RECEIPT.u8((1 << 3) | LENGTH_DELIMITED);
   RECEIPT.binary(receipt.coordinator);
   writeNumber(RECEIPT, 2, receipt.epoch);

@@ -1,7 +1,7 @@
 /**
- * The short way for calls that come by the thousands: gRPC with one message in and one out, on the
- * bare stream. It does what the long way does for a third of the processor time; whatever is
- * unusual about a call (compression, another protocol) is left to that.
+ * The fast path for high-volume unary gRPC calls, served directly on the HTTP/2 stream. It behaves
+ * like the Connect handler and uses a third of the CPU time. Unusual calls (compression, other
+ * protocols) are left to Connect.
  */
 import {
   type DescMethodUnary,
@@ -63,7 +63,7 @@ export class FastPath {
     return this;
   }
 
-  /** Whether it does: if not, the stream was not touched. */
+  /** Returns whether the call was handled. If false, the stream is untouched. */
   serve(stream: ServerHttp2Stream, headers: IncomingHttpHeaders): boolean {
     const call = this.#calls.get(headers[":path"] ?? "");
     const { "grpc-encoding": encoding = "identity", "content-type": type = "" } = headers;
@@ -78,11 +78,11 @@ function read<Input extends DescMessage>(input: Input, message: Uint8Array): Mes
   try {
     return fromBinary(input, message);
   } catch {
-    throw new ConnectError(`this is no ${input.typeName}`, Code.InvalidArgument);
+    throw new ConnectError(`the request is not a valid ${input.typeName}`, Code.InvalidArgument);
   }
 }
 
-/** What is left of the time, whenever it is asked. */
+/** Parses `grpc-timeout` into a function that returns the remaining time. */
 function parseDeadline(header: unknown): GrpcCallContext["timeoutMs"] {
   if (typeof header !== "string") return () => undefined;
   const { timeoutMs, error } = parseTimeout(header, Number.MAX_SAFE_INTEGER);

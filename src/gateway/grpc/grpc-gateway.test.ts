@@ -1,4 +1,4 @@
-/** The door with a node of its own behind it, by the calls that clients of each protocol make. */
+/** Tests the gRPC gateway with a standalone node, using a real client for each protocol. */
 import { Code, ConnectError, createClient, type Transport } from "@connectrpc/connect";
 import {
   createConnectTransport,
@@ -34,7 +34,7 @@ import {
 import * as v1alpha from "./generated/grpc/reflection/v1alpha/reflection_pb.ts";
 import { GrpcGateway } from "./grpc-gateway.ts";
 
-/** As far as both versions of it are the same. */
+/** The request fields that reflection `v1` and `v1alpha` share. */
 interface ReflectionRequest {
   readonly messageRequest: Exclude<
     ServerReflectionRequest["messageRequest"],
@@ -71,7 +71,7 @@ after(async () => {
 
 async function toFailure(call: Promise<unknown>): Promise<[Code, string, number, number]> {
   const error = await call.then(
-    () => assert.fail("it did not fail"),
+    () => assert.fail("expected the call to fail"),
     (reason: unknown) => ConnectError.from(reason),
   );
   const [failure] = error.findDetails(FailureSchema);
@@ -80,11 +80,11 @@ async function toFailure(call: Promise<unknown>): Promise<[Code, string, number,
 
 async function until(condition: () => boolean): Promise<void> {
   for (const end = performance.now() + 10_000; !condition(); await sleep(5)) {
-    assert.ok(performance.now() < end, "it did not come to that");
+    assert.ok(performance.now() < end, "timed out waiting for the condition");
   }
 }
 
-test("grpc: bytes in, bytes out, by each protocol", async () => {
+test("grpc: binary keys and values round-trip over every protocol", async () => {
   const baseUrl = `http://${gateway.address}`;
   const transports = [
     grpc,
@@ -105,7 +105,7 @@ test("grpc: bytes in, bytes out, by each protocol", async () => {
   }
 });
 
-test("grpc: concurrent values come together, and a context replaces them all", async () => {
+test("grpc: a get returns all siblings, and a put with its context replaces them", async () => {
   const kv = createClient(KV, grpc);
   const at = { key: text("cart"), options: { mode: Mode.SIBLINGS } };
   await kv.put({ ...at, value: text("pen") });
@@ -116,7 +116,7 @@ test("grpc: concurrent values come together, and a context replaces them all", a
   assert.deepEqual((await kv.get(at)).values, [text("both")]);
 });
 
-test("grpc: each failure has its status, and a detail with both numbers", async () => {
+test("grpc: a failure has the right status and a detail with needed and got", async () => {
   const kv = createClient(KV, grpc);
   const key = text("one");
   const all = { kind: { case: "count", value: 2 } } as const;
@@ -146,7 +146,7 @@ test("grpc: each failure has its status, and a detail with both numbers", async 
   assert.deepEqual((await toFailure(wrong)).slice(0, 2), [Code.FailedPrecondition, "WRONG_TYPE"]);
 });
 
-test("grpc: a message that is too long is refused by either way", async () => {
+test("grpc: an oversized message is rejected on the fast path and by Connect", async () => {
   const kv = createClient(KV, grpc);
   const value = new Uint8Array(MESSAGE_BYTES_MAX);
   const key = text("long");
@@ -156,7 +156,7 @@ test("grpc: a message that is too long is refused by either way", async () => {
   assert.deepEqual((await kv.get({ key })).values, []);
 });
 
-test("grpc: a deadline and a client that leaves reach the store", async () => {
+test("grpc: deadlines and cancellation propagate to the store", async () => {
   const { host } = node;
   const submitted: number[] = [];
   const cancelled: number[] = [];
@@ -187,7 +187,7 @@ test("grpc: a deadline and a client that leaves reach the store", async () => {
   }
 });
 
-test("grpc: a batch says of each item how it went", async () => {
+test("grpc: a batch returns a result for each item", async () => {
   const kv = createClient(KV, grpc);
   const { results } = await kv.batch({
     bucket: "batch",
@@ -205,7 +205,7 @@ test("grpc: a batch says of each item how it went", async () => {
   assert.equal(summaries[2]?.case === "failure" && summaries[2].value.code, "CONTEXT_INVALID");
 });
 
-test("grpc: a scan comes in messages, and goes on from any of them", async () => {
+test("grpc: a scan streams pages and resumes from a cursor", async () => {
   const kv = createClient(KV, grpc);
   const keys = Array.from({ length: 300 }, (_, index) => `k${index}`).toSorted();
   const items = keys.map((key) => {
@@ -238,7 +238,7 @@ test("grpc: a scan comes in messages, and goes on from any of them", async () =>
   }
 });
 
-test("grpc: counters, sets, maps and sorted sets", async () => {
+test("grpc: counters, sets, maps and sorted sets can be updated and read", async () => {
   const counters = createClient(Counters, grpc);
   const visits = { location: { key: text("visits") } };
   assert.equal((await counters.add(visits)).value, 1);
@@ -265,7 +265,7 @@ test("grpc: counters, sets, maps and sorted sets", async () => {
   );
 });
 
-test("grpc: one replica shows what it holds, and an operator what the node is", async () => {
+test("grpc: Replica returns local rows, and Admin reports status and plans layouts", async () => {
   const replica = createClient(Replica, grpc);
   const kv = createClient(KV, grpc);
   const at = { bucket: "raw", key: text("a") };
@@ -293,7 +293,7 @@ test("grpc: one replica shows what it holds, and an operator what the node is", 
   }
 });
 
-test("grpc: a watch tells of what is written after its first message", async () => {
+test("grpc: a watch reports writes made after its first message", async () => {
   const kv = createClient(KV, grpc);
   const stop = new AbortController();
   const location = { bucket: "watched", key: text("a") };
@@ -312,7 +312,7 @@ test("grpc: a watch tells of what is written after its first message", async () 
   stop.abort();
 });
 
-test("grpc: records leave a replica and enter it", async () => {
+test("grpc: Replica imports and exports records", async () => {
   const [kv, replica] = [createClient(KV, grpc), createClient(Replica, grpc)];
   const location = { bucket: "raw", key: text("{raw}a") };
   await kv.put({ ...location, value: text("1") });
@@ -330,7 +330,7 @@ test("grpc: records leave a replica and enter it", async () => {
   await assert.rejects(replica.getTree({ partition: 1e6 }), invalid);
 });
 
-test("grpc: strangers are told from the first bytes, and what they send does no harm", async () => {
+test("grpc: HTTP/1.1 is detected, and foreign hosts and invalid bytes are rejected", async () => {
   const [host, port] = gateway.address.split(":");
   const submitted = await fetch(`http://${gateway.address}/gramme.v1.KV/Get`, {
     method: "POST",
@@ -341,7 +341,7 @@ test("grpc: strangers are told from the first bytes, and what they send does no 
     [submitted.status, Object.keys((await submitted.json()) as object)],
     [200, ["context", "receipt"]],
   );
-  // A page whose name leads here.
+  // A DNS rebinding attempt.
   const socket = dial(Number(port), host);
   socket.write(
     "POST /gramme.v1.KV/Get HTTP/1.1\r\nhost: evil.example\r\ncontent-length: 0\r\n\r\n",
@@ -358,7 +358,7 @@ test("grpc: strangers are told from the first bytes, and what they send does no 
   }
 });
 
-test("grpc: tools without schemas are told them, by both names of reflection", async () => {
+test("grpc: reflection v1 and v1alpha return the schemas", async () => {
   for (const service of [ServerReflection, v1alpha.ServerReflection]) {
     const submitted = async function* (): AsyncGenerator<ReflectionRequest> {
       yield { messageRequest: { case: "listServices", value: "" } };
@@ -377,7 +377,7 @@ test("grpc: tools without schemas are told them, by both names of reflection", a
   }
 });
 
-test("grpc: a node of an overlay finds and stores, and has no cluster", async () => {
+test("grpc: an overlay node serves Kademlia and KV, and rejects cluster calls", async () => {
   const near = await startOverlay({ listen: "127.0.0.1:0", config: { replicas: 2 } });
   const { address } = near.status();
   const far = await startOverlay({
@@ -408,7 +408,7 @@ test("grpc: a node of an overlay finds and stores, and has no cluster", async ()
   }
 });
 
-test("grpc: a door that closes answers what is due, and nobody else", async () => {
+test("grpc: shutdown completes calls in flight and rejects new connections", async () => {
   const overlayGateway = await GrpcGateway.listen(LOOPBACK);
   overlayGateway.serve(node);
   const baseUrl = `http://${overlayGateway.address}`;

@@ -1,12 +1,11 @@
 /**
- * The gRPC door of a node, in its process: a call goes from here into the node without another
- * connection in between.
+ * The gRPC gateway. It runs in the node's process and calls the node directly.
  *
  *     listen ─▶ serve(node) ─▶ close
- *     alive     ready          nobody is let in any more, and what is due is answered
+ *     alive     ready          accepts no connections, completes the calls in flight
  *
- * Strangers knock here. Whatever they send is answered or cut off: it never throws out of here, and
- * what it may cost stands in `grpc-limits.ts`.
+ * All input is untrusted. A call gets a response or its connection is closed, and no exception
+ * escapes. `grpc-limits.ts` bounds the resources that clients can use.
  */
 import { createServer, type Server, type Socket } from "node:net";
 import { createServer as createSecureServer } from "node:tls";
@@ -33,7 +32,7 @@ interface GrpcGatewayDeps extends Required<Pick<GrpcOptions, "onBug">> {
 }
 
 export class GrpcGateway {
-  /** With the port that listening found. */
+  /** The bound address, with the actual port. */
   readonly address: string;
   readonly #server: Server;
   readonly #drainMs: number;
@@ -42,7 +41,7 @@ export class GrpcGateway {
   readonly #sockets: Set<Socket> = new Set();
   #closing: Promise<void> | undefined = undefined;
 
-  /** Rejects with a SettingsError, or with the system's error when it cannot listen. */
+  /** Rejects with a SettingsError, or with the system error if it cannot listen. */
   static async listen(settings: GatewaySettings, options: GrpcOptions = {}): Promise<GrpcGateway> {
     const config = resolveGatewayConfig("grpc", settings, options);
     const { address, credentials } = config;
@@ -76,17 +75,17 @@ export class GrpcGateway {
     server.on(accepted, (socket: Socket) => this.#calls.accept(socket));
   }
 
-  /** The node runs: calls go there from now on. */
+  /** Starts sending calls to a running node. */
   serve(node: ServedNode): void {
     this.#backend.serve(node);
   }
 
-  /** As `serve`, of a node without a cluster. */
+  /** Like `serve`, for an overlay node. */
   serveOverlay(overlay: OverlayHost): void {
     this.#backend.serveOverlay(overlay);
   }
 
-  /** The way out, in a bounded time. The node is to be closed after it. */
+  /** Shuts down gracefully within a time limit. Close the node afterward. */
   close(): Promise<void> {
     this.#closing ??= this.#close();
     return this.#closing;
@@ -102,7 +101,7 @@ export class GrpcGateway {
   }
 }
 
-/** What is spoken is agreed on with TLS, as clients of HTTP/2 demand it. */
+/** Negotiates the protocol with ALPN, which HTTP/2 clients require over TLS. */
 function createTlsServer(credentials: Credentials, handshakeTimeout: number): Server {
   const server = createSecureServer({
     ...credentials.current.options,

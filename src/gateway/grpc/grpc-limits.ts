@@ -1,17 +1,17 @@
-/** How much the gRPC door holds for strangers: every number has a bound (law 7). */
+/** Limits on the resources that untrusted clients can use in the gRPC gateway. */
 import { DEFAULT_CONFIG } from "../../core/protocol/config.ts";
 
 export interface GrpcLimits {
   readonly connectionsMax: number;
-  /** Calls that one connection may have open. */
+  /** Concurrent calls per connection. */
   readonly callsMax: number;
-  /** Of one message, before it is read and before it is sent. */
+  /** Size of one request message. */
   readonly messageBytesMax: number;
-  /** Of all messages together that are being read by the short way: see `unary-stream.ts`. */
+  /** Total size of the requests buffered by the fast path; see `unary-stream.ts`. */
   readonly bufferedBytesMax: number;
-  /** In which a new connection has to say something. */
+  /** Time for a new connection to send its first bytes. */
   readonly handshakeTimeoutMs: number;
-  /** How long a door that closes waits for the answers that are due. */
+  /** Time that shutdown waits for calls in flight. */
   readonly drainMs: number;
 }
 
@@ -20,7 +20,7 @@ const MIB = 1024 * 1024;
 export const GRPC_LIMITS: GrpcLimits = {
   connectionsMax: 1_024,
   callsMax: 256,
-  // The longest value, with everything that stands around it.
+  // The largest value, plus space for the rest of the message.
   messageBytesMax: DEFAULT_CONFIG.valueBytesMax + MIB,
   bufferedBytesMax: 256 * MIB,
   handshakeTimeoutMs: 10_000,

@@ -1,4 +1,4 @@
-/** Values under keys: the calls of a bucket of the client library, one by one. */
+/** The `gramme.v1.KV` service. Each call maps to a `Bucket` method of the client library. */
 import type { MessageInitShape } from "@bufbuild/protobuf";
 import type { ServiceImpl } from "@connectrpc/connect";
 import { setMaxListeners } from "node:events";
@@ -35,7 +35,7 @@ interface ScanEntry {
   readonly value?: Uint8Array;
 }
 
-/** Of one message of a scan; a value that is longer is one by itself. */
+/** A scan message is sent once it reaches either of these limits. A value is never split. */
 const PAGE_ENTRIES = 256;
 const PAGE_BYTES = 256 * 1024;
 
@@ -91,7 +91,10 @@ export class KvService {
     return { results: (await into.batch(items.map(toBatchItem), callOptions)).map(toBatchResult) };
   };
 
-  /** The last message has no cursor, also when there is nothing more to say in it. */
+  /**
+   * Always ends with a final message, even one without entries. Its cursor is empty if the scan is
+   * complete.
+   */
   async *scan(
     request: ScanRequest,
     scope: GrpcCallContext,
@@ -117,7 +120,7 @@ export class KvService {
     scope: GrpcCallContext,
   ): AsyncGenerator<MessageInitShape<typeof WatchResponseSchema>> {
     const { prefix, options } = request;
-    // The deadline ends it by the signal, and is none for each read.
+    // The call's deadline ends the watch through the signal. It does not apply to each read.
     const callOptions = toCallOptions(options, { ...scope, timeoutMs: () => undefined });
     const watch = await bucketFor(this.#backend, request, scope).watch({ prefix, ...callOptions });
     yield {};
@@ -138,12 +141,12 @@ function scanOf(
   const range = scanRange(request);
   const callOptions = toCallOptions(request.options, scope);
   if (!request.keysOnly) return from.scan({ ...range, ...callOptions });
-  // The deadline ends it by the signal; what else a list cannot use is refused.
+  // The deadline ends the listing through the signal. `keys` rejects other unsupported options.
   const { timeoutMs: _, traceparent: __, ...listing } = callOptions;
   return from.keys({ ...range, ...listing });
 }
 
-/** Many requests listen at once for the end of the call, which is no leak. */
+/** Disables the listener leak warning, because many concurrent requests share the call's signal. */
 function allowManyListeners(scope: GrpcCallContext): GrpcCallContext {
   setMaxListeners(0, scope.signal);
   return scope;
@@ -171,7 +174,7 @@ function toBatchItem(
   const seen = contextOption(context);
   if (operation.case === "put") return { type: "put", key, value: operation.value, ...seen };
   if (operation.case === "delete") return { type: "delete", key, ...seen };
-  throw new GrammeError("INVALID_ARGUMENT", `item ${index} neither puts nor deletes`);
+  throw new GrammeError("INVALID_ARGUMENT", `items[${index}] must set put or delete`);
 }
 
 function toBatchResult(result: BatchResult): MessageInitShape<typeof BatchResultSchema> {

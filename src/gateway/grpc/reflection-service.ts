@@ -1,12 +1,9 @@
-/**
- * Reflection: which services there are and how their messages look, for tools that were given no
- * schemas.
- */
+/** gRPC server reflection, which describes the services to tools that have no .proto files. */
 import { createRegistry, type DescFile, toBinary } from "@bufbuild/protobuf";
 import { FileDescriptorProtoSchema } from "@bufbuild/protobuf/wkt";
 import { Code } from "@connectrpc/connect";
 
-/** What `v1` and `v1alpha` have in common, which is all but the names of their messages. */
+/** The request shape of both `v1` and `v1alpha`, which differ only in their message names. */
 interface ReflectionRequest {
   readonly host: string;
   readonly messageRequest:
@@ -60,19 +57,22 @@ export class Reflection {
         return fileResponse(this.#files.get(request.value), request.value);
       case "fileContainingSymbol":
         return fileResponse(this.#fileOf(request.value), request.value);
-      // There are none.
+      // The schemas define no extensions.
       case "fileContainingExtension":
       case "allExtensionNumbersOfType":
-        return errorResponse(Code.NotFound, "there are no extensions");
+        return errorResponse(Code.NotFound, "this server defines no extensions");
       case undefined:
         return errorResponse(
           Code.InvalidArgument,
-          "the request asks for nothing that is known here",
+          "the reflection request is empty or of an unknown kind",
         );
     }
   }
 
-  /** Of a method, a field or a value: that of what it belongs to. */
+  /**
+   * Returns the file that defines a symbol. A method, field or enum value resolves through its
+   * parent.
+   */
   #fileOf(symbol: string): DescFile | undefined {
     const parent = symbol.slice(0, Math.max(0, symbol.lastIndexOf(".")));
     const found = this.#registry.get(symbol) ?? this.#registry.get(parent);
@@ -80,9 +80,9 @@ export class Reflection {
   }
 }
 
-/** With all that it needs, so that nobody has to ask again. */
+/** Includes all dependencies, so that the client needs no further requests. */
 function fileResponse(file: DescFile | undefined, name: string): MessageResponse {
-  if (file === undefined) return errorResponse(Code.NotFound, `there is no ${name}`);
+  if (file === undefined) return errorResponse(Code.NotFound, `${name} was not found`);
   const fileDescriptorProto = withDependencies([file]).map(({ proto }) =>
     toBinary(FileDescriptorProtoSchema, proto),
   );
@@ -93,7 +93,7 @@ function errorResponse(errorCode: Code, errorMessage: string): MessageResponse {
   return { case: "errorResponse", value: { errorCode, errorMessage } };
 }
 
-/** Each once, and whoever is needed behind who needs it. */
+/** Returns the files followed by their transitive dependencies, without duplicates. */
 function withDependencies(files: readonly DescFile[]): readonly DescFile[] {
   const all = new Set(files);
   for (const file of all) for (const needed of file.dependencies) all.add(needed);

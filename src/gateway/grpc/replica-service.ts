@@ -1,4 +1,7 @@
-/** The raw view of one replica: nothing here asks another node. */
+/**
+ * The `gramme.v1.Replica` service: raw access to the local replica. It never contacts other nodes.
+ * Records are imported and exported through the bulk data service that backups use.
+ */
 import type { MessageInitShape } from "@bufbuild/protobuf";
 import type { ServiceImpl } from "@connectrpc/connect";
 import { BUCKET_DEFAULT } from "../../client/api/buckets.ts";
@@ -86,7 +89,7 @@ function toRowDetails(row: RowRead): RowDetails {
   };
 }
 
-/** Records into and out of one owner, by the way that backups take, and the sums over them. */
+/** A key with its encoded record. */
 
 interface RawRow {
   readonly bucket: string;
@@ -131,11 +134,15 @@ async function* streamRows(
 function treeHashes({ host }: ServedNode, partition: number): { root: bigint; branches: bigint[] } {
   const layout = host.layout();
   if (layout.ownersEach === 1) {
-    throw new GrammeError("INVALID_REQUEST", "where keys have one owner no trees are kept");
+    throw new GrammeError(
+      "INVALID_REQUEST",
+      "Merkle trees are not maintained when keys have only one replica",
+    );
   }
   const isOwner = partition < layout.partitionCount && layout.isOwner(host.id, partition);
   const tree = isOwner ? host.tree(partition) : undefined;
-  if (tree === undefined) throw rejection(isOwner ? "the tree is not made yet" : "not-owner");
+  if (tree === undefined)
+    throw rejection(isOwner ? "the Merkle tree is not built yet" : "not-owner");
   const hashes = tree.branchHashes();
   const branches = Array.from({ length: hashes.length / 2 }, (_, at) =>
     toUint64(hashes[2 * at]!, hashes[2 * at + 1]!),
@@ -162,5 +169,5 @@ async function sendCopyRequest(node: ServedNode, request: BulkRequest): Promise<
 function rejection(reason: string): GrammeError {
   const retryable = reason !== "malformed" && reason !== "not-owner";
   const code = retryable ? "UNAVAILABLE" : "INVALID_REQUEST";
-  return new GrammeError(code, `this node refuses: ${reason}`, { retryable });
+  return new GrammeError(code, `the node rejected the request: ${reason}`, { retryable });
 }

@@ -1,6 +1,6 @@
 /**
- * What a call may say beside its key and value, and how that becomes the options of the client
- * library, which checks them: what a call cannot use is refused by name.
+ * Converts gRPC `RequestOptions` to client library options. The library validates them and rejects,
+ * by name, any option that the call does not support.
  */
 import type { HandlerContext } from "@connectrpc/connect";
 import type { Bucket } from "../../client/api/bucket.ts";
@@ -21,11 +21,11 @@ import {
   type RequestOptions,
 } from "./generated/gramme/v1/call_pb.ts";
 
-/** Who the caller is, how long he waits, and whether he still does. */
+/** The caller's authorization and trace context, cancellation signal and deadline. */
 export type GrpcCallContext = Pick<HandlerContext, "values" | "signal" | "timeoutMs">;
 
 interface BucketRequest {
-  /** Nothing for the default one. */
+  /** Empty for the default bucket. */
   readonly bucket: string;
   readonly options?: RequestOptions | undefined;
 }
@@ -49,7 +49,7 @@ const MODES: Readonly<Record<Mode, WireMode>> = {
   [Mode.CAS]: "cas",
 };
 
-/** The bucket that a call means, as its caller may use it. */
+/** Returns the requested bucket, restricted to the caller's permissions. */
 export function bucketFor(
   backend: GatewayBackend,
   { bucket, options }: BucketRequest,
@@ -61,10 +61,13 @@ export function bucketFor(
 function toMode(options: RequestOptions | undefined): WireMode {
   const mode = MODES[options?.mode ?? Mode.UNSPECIFIED];
   if (mode !== undefined) return mode;
-  throw new GrammeError("INVALID_ARGUMENT", `there is no mode ${options?.mode}`);
+  throw new GrammeError("INVALID_ARGUMENT", `unknown mode ${options?.mode}`);
 }
 
-/** Only what was said: an option that is there counts as one. */
+/**
+ * Includes only the options that the request sets, because the library validates every option that
+ * is present.
+ */
 export function toCallOptions(
   options: RequestOptions | undefined,
   scope: GrpcCallContext,
@@ -92,7 +95,7 @@ export function toCallOptions(
   };
 }
 
-/** Of no bytes there is none. */
+/** An empty byte string means no context. */
 export function contextOption(context: Uint8Array): { readonly context?: Context } {
   return context.length === 0 ? {} : { context: new Context(toPlainBytes(context)) };
 }
@@ -101,12 +104,12 @@ export function ttlOption(ttlMs: bigint): { readonly ttlMs?: number } {
   return ttlMs === 0n ? {} : { ttlMs: Number(ttlMs) };
 }
 
-/** The store's bytes are of one shape, and a Buffer's `slice` means something else. */
+/** The store expects a plain Uint8Array: `Buffer.slice` returns a view instead of a copy. */
 function toPlainBytes(input: Uint8Array): Uint8Array {
   return new Uint8Array(input.buffer, input.byteOffset, input.length);
 }
 
-/** A deadline that has just passed still is one. */
+/** Returns at least 1, so that a deadline that has just passed still acts as a timeout. */
 function clampTimeout(max: number, timeoutMs: number): number {
   return Math.max(1, Math.min(max, timeoutMs));
 }
@@ -117,5 +120,5 @@ function toConsistencyLevel({ kind }: ReplicaCount): ConsistencyLevel | undefine
 
 function toNamedLevel(level: Level): CallOptions["consistency"] {
   if (level in LEVELS) return LEVELS[level];
-  throw new GrammeError("INVALID_ARGUMENT", `there is no level ${level}`);
+  throw new GrammeError("INVALID_ARGUMENT", `unknown consistency level ${level}`);
 }

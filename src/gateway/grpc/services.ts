@@ -1,4 +1,4 @@
-/** Everything that can be called here. */
+/** Registers all gRPC services, and implements the small Health and Kademlia services. */
 import { setTimeout as sleep } from "node:timers/promises";
 import type { MessageInitShape } from "@bufbuild/protobuf";
 import { type ServiceImpl, Code, ConnectError, type ConnectRouter } from "@connectrpc/connect";
@@ -52,16 +52,16 @@ export function registerServices(
     });
 }
 
-/**
- * Health as balancers and orchestrators ask for it. There is one answer for the whole node: where
- * one service can be served, all can.
- */
+/** How often a Health watch checks for a status change. */
 
 const POLL_INTERVAL_MS = 1_000;
 
 type HealthResponse = MessageInitShape<typeof HealthCheckResponseSchema>;
 
-/** `names`: of the services that there are. */
+/**
+ * The standard health service for load balancers and orchestrators. All services in `names` share
+ * one status, because a node can serve either all of them or none.
+ */
 function health(backend: GatewayBackend, names: ReadonlySet<string>): ServiceImpl<typeof Health> {
   const isKnown = (service: string): boolean => service === "" || names.has(service);
   const { readiness } = backend;
@@ -70,7 +70,7 @@ function health(backend: GatewayBackend, names: ReadonlySet<string>): ServiceImp
   return {
     check: ({ service }) => {
       if (isKnown(service)) return { status: currentStatus() };
-      throw new ConnectError(`there is no service ${service}`, Code.NotFound);
+      throw new ConnectError(`unknown service ${service}`, Code.NotFound);
     },
     watch: async function* ({ service }, { signal }): AsyncGenerator<HealthResponse> {
       const stopSignal = AbortSignal.any([signal, readiness.leaving]);
@@ -86,7 +86,7 @@ function health(backend: GatewayBackend, names: ReadonlySet<string>): ServiceImp
   };
 }
 
-/** An overlay by the words of Kademlia. What is found and stored goes the way of KV. */
+/** The Kademlia service of an overlay node. FindValue and Store behave like KV Get and Put. */
 
 function kademlia(backend: GatewayBackend): ServiceImpl<typeof Kademlia> {
   return {

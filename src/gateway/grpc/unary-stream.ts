@@ -1,5 +1,6 @@
 /**
- * One call of gRPC on its bare HTTP/2 stream: one message in, and one out or a status.
+ * One unary gRPC call on a raw HTTP/2 stream: one request message, then one response message or an
+ * error status.
  *
  *     flag u8, length u32, message ─▶     ◀─ flag, length, message, then the trailers
  */
@@ -9,19 +10,19 @@ import { constants, type OutgoingHttpHeaders, type ServerHttp2Stream } from "nod
 import { ByteWriter } from "../../core/base/bytes.ts";
 import type { GrpcLimits } from "./grpc-limits.ts";
 
-/** Of all calls together, what was read and is not answered. */
+/** The request bytes buffered by all calls that have not been answered yet. */
 export interface ByteCounter {
   count: number;
 }
 
 const FRAME_HEADER_BYTES = 5;
-/** Where an answer is laid, unless it outgrows it. */
+/** A shared buffer for encoding responses. The writer allocates a larger one when needed. */
 const SCRATCH = new Uint8Array(64 * 1024);
 const HEADERS = { ":status": 200, "content-type": "application/grpc+proto" };
-/** All that Node.js would add to its copy is there already, which spares it another shape. */
+/** Sets every option that Node.js would add to its copy, which avoids an object shape change. */
 const WITH_TRAILERS = { waitForTrailers: true, endStream: false, sendDate: false };
 const TRAILERS = { "grpc-status": "0" };
-/** Of calls that are over, to be used again: to make one takes a tenth of the time of a call. */
+/** Controllers of completed calls, kept for reuse. Creating one costs a tenth of a call's time. */
 const controllerPool: AbortController[] = [];
 const CONTROLLER_POOL_MAX = 1_024;
 
@@ -37,19 +38,19 @@ export class UnaryStream {
     this.#stream = stream;
     this.#limits = limits;
     this.#buffered = buffered;
-    // That a client is gone is told by the end of its stream.
+    // The close event already reports a client disconnect.
     stream.on("error", () => {});
     stream.on("close", () => {
       if (!this.#isDone) this.#abortController.abort();
     });
   }
 
-  /** Aborted when the client does not wait any more. */
+  /** Aborted when the client cancels or disconnects. */
   get signal(): AbortSignal {
     return this.#abortController.signal;
   }
 
-  /** Rejects with a ConnectError for what is none, or longer than it may be. */
+  /** Reads the request message. Rejects with a ConnectError if it is malformed or too large. */
   message(): Promise<Uint8Array> {
     const stream = this.#stream;
     return new Promise((resolve, reject) => {
@@ -66,10 +67,15 @@ export class UnaryStream {
       stream.on("end", () => {
         const message = unframeMessage(chunks.length === 1 ? chunks[0]! : Buffer.concat(chunks));
         if (message !== undefined) return resolve(message);
-        reject(new ConnectError("the call is not one plain message", Code.InvalidArgument));
+        reject(
+          new ConnectError(
+            "the request must be exactly one uncompressed message",
+            Code.InvalidArgument,
+          ),
+        );
       });
       stream.on("close", () => {
-        if (!this.#isDone) reject(new ConnectError("the client is gone", Code.Canceled));
+        if (!this.#isDone) reject(new ConnectError("the client canceled the call", Code.Canceled));
       });
     });
   }
@@ -87,7 +93,7 @@ export class UnaryStream {
     this.#stream.end(Buffer.from(frame.bytes.subarray(0, frame.length)));
   }
 
-  /** All of it in the headers. What is still on its way here is not wanted any more. */
+  /** Sends a trailers-only response and discards any request data that has not arrived yet. */
   respondWithError(error: ConnectError): void {
     this.#end();
     if (this.#stream.closed) return;
@@ -109,20 +115,22 @@ export class UnaryStream {
   #checkLimits(): string | undefined {
     const { messageBytesMax, bufferedBytesMax } = this.#limits;
     if (this.#bytes > messageBytesMax + FRAME_HEADER_BYTES) {
-      return `a message has at most ${messageBytesMax} bytes`;
+      return `the message exceeds the limit of ${messageBytesMax} bytes`;
     }
-    return this.#buffered.count > bufferedBytesMax ? "the node reads too much at once" : undefined;
+    return this.#buffered.count > bufferedBytesMax
+      ? "the node is buffering too much request data; retry later"
+      : undefined;
   }
 }
 
-/** A signal builds its table anew whenever its last listener goes: so one stays. */
+/** A signal rebuilds its listener table when its last listener is removed, so keep one attached. */
 function createReusableController(): AbortController {
   const controller = new AbortController();
   controller.signal.addEventListener("abort", () => {});
   return controller;
 }
 
-/** Nothing when it is compressed, cut off, or not the only one. */
+/** Returns undefined if the message is compressed, truncated or followed by more data. */
 function unframeMessage(bytes: Buffer): Uint8Array | undefined {
   if (bytes.length < FRAME_HEADER_BYTES || bytes[0] !== 0) return undefined;
   const message = bytes.subarray(FRAME_HEADER_BYTES);

@@ -1,6 +1,6 @@
 /**
- * What operators order. Each takes a JSON document, also where that has nothing to say: no page of
- * another origin can make a browser send one.
+ * The admin routes for layout changes, repair and hints. Each requires a JSON body, even an empty
+ * one, because a cross-origin page cannot make a browser send that content type (CSRF protection).
  */
 import * as v from "valibot";
 import {
@@ -33,22 +33,22 @@ const DESIRED_LAYOUT = v.strictObject({
   replicas: v.exactOptional(COUNT),
   isForced: v.exactOptional(v.boolean()),
 });
-const EPOCH_DESCRIPTION = "The epoch from which on it is so, or on its way";
-const HINTS_DESCRIPTION = "What this node still keeps, and for whom";
+const EPOCH_DESCRIPTION = "The epoch at which the change was committed";
+const HINTS_DESCRIPTION = "The hints that this node still stores, by target";
 
 export const ADMIN_ROUTES: readonly Route[] = [
   route({
     path: "/v1/layout/plan",
     name: "planLayout",
-    description: "What it would mean to have exactly these members; nothing is changed",
+    description: "Previews a layout with exactly these members, without changing anything",
     requestBody: v.strictObject({ desired: DESIRED_LAYOUT }),
-    responses: "What would move, the risks, and the epoch that it is planned from",
+    responses: "The partitions that would move, the risks, and the epoch that the plan is based on",
     execute: (node, { desired }) => planLayout(node, desired),
   }),
   route({
     path: "/v1/layout/apply",
     name: "applyLayout",
-    description: "The cluster shall be so, if its layout is still of the plan's epoch",
+    description: "Starts a change to the desired layout if the current epoch matches the plan",
     requestBody: v.strictObject({ desired: DESIRED_LAYOUT, epoch: COUNT }),
     responses: EPOCH_DESCRIPTION,
     execute: (node, { desired, epoch }) => applyLayout(node, desired, epoch),
@@ -62,15 +62,15 @@ export const ADMIN_ROUTES: readonly Route[] = [
   route({
     path: "/v1/repair",
     name: "repair",
-    description: "This node compares what it holds with the other owners, now",
+    description: "Starts anti-entropy between this node and the other replicas",
     requestBody: v.strictObject({ partition: v.exactOptional(COUNT) }),
-    responses: "How many comparisons are left",
+    responses: "The number of comparisons that remain",
     execute: (node, { partition }) => startRepair(node, partition),
   }),
   route({
     path: "/v1/hints/deliver",
     name: "deliverHints",
-    description: "This node brings home what it keeps for others, now",
+    description: "Starts delivering the hints stored on this node",
     requestBody: v.strictObject({ target: v.exactOptional(v.string()) }),
     responses: HINTS_DESCRIPTION,
     execute: (node, { target }) =>
@@ -79,7 +79,7 @@ export const ADMIN_ROUTES: readonly Route[] = [
   route({
     path: "/v1/hints/drop",
     name: "dropHints",
-    description: "This node gives up what it keeps for one owner",
+    description: "Discards the hints that this node stores for one target",
     requestBody: v.strictObject({ target: v.string() }),
     responses: HINTS_DESCRIPTION,
     execute: (node, { target }) => callAdmin(node, "hints.drop", { target }),
@@ -103,7 +103,11 @@ function route<Input>({ requestBody, responses, execute, ...named }: AdminRouteS
     method: "POST",
     auth: "admin",
     parameters: [],
-    requestBody: { type: JSON_TYPE, description: "The order", schema: bodySchemaOf(requestBody) },
+    requestBody: {
+      type: JSON_TYPE,
+      description: "The parameters of the command",
+      schema: bodySchemaOf(requestBody),
+    },
     responses: { 200: { type: JSON_TYPE, description: responses, schema: { type: "object" } } },
     handle: async (request, ctx) => {
       const input = await readJsonBody(request, requestBody);

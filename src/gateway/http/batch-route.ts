@@ -1,13 +1,13 @@
 /**
- * Many writes in one request, each for itself.
+ * `POST /v1/batch`: many independent writes in one request.
  *
  *     { "bucket": "users", "items": [
  *         { "type": "put", "key": "ada", "value": "text" },
  *         { "type": "put", "key": { "base64": "AP8=" }, "value": { "base64": "AAEC" } },
  *         { "type": "delete", "key": "bob", "context": "…" } ] }
  *
- * Its type must say that it is JSON: a page in a browser can send any other without being asked
- * where it comes from.
+ * The content type must be JSON, because a cross-origin page can send form and text bodies without
+ * a CORS preflight.
  */
 import type { JsonSchema } from "@valibot/to-json-schema";
 import * as v from "valibot";
@@ -68,8 +68,8 @@ const RESULT: JsonSchema = {
   required: ["ok"],
   properties: {
     ok: { type: "boolean" },
-    existed: { type: "boolean", description: "Of a deletion: whether there was something" },
-    context: { type: "string", description: "Of a put: for the next one" },
+    existed: { type: "boolean", description: "For a delete: whether the key had a value" },
+    context: { type: "string", description: "For a put: the context to send with the next write" },
     error: { $ref: "#/components/schemas/Error" },
   },
 };
@@ -79,7 +79,7 @@ export const BATCH_ROUTE: Route = {
   path: "/v1/batch",
   auth: "token",
   name: "runBatch",
-  description: "Puts and deletes many values, each for itself and in no order: no transaction",
+  description: "Runs many puts and deletes, independently and in any order (not a transaction)",
   parameters: [...COMMON_PARAMETERS, ...READ_QUORUM, ...WRITE_QUORUM, TTL],
   requestBody: {
     type: "application/json",
@@ -89,7 +89,7 @@ export const BATCH_ROUTE: Route = {
   responses: {
     200: {
       type: "application/json",
-      description: "A result for each item, in their order: some may have failed",
+      description: "One result per item, in request order; individual items may fail",
       schema: {
         type: "object",
         required: ["results"],

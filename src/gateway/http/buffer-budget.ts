@@ -1,6 +1,6 @@
 /**
- * What strangers make this process hold: bodies that came and are not stored yet, answers that are
- * not taken yet. Together they have a bound, whoever they are from.
+ * A shared limit on the memory that HTTP clients can occupy. It counts request bodies that are not
+ * stored yet and responses that have not been read yet, across all clients.
  */
 import { HttpError } from "./http-error.ts";
 
@@ -16,16 +16,16 @@ export class BufferBudget {
     return this.#bytes;
   }
 
-  /** For one request and its answer. */
+  /** Creates a lease that tracks the bytes of one request and its response. */
   lease(): BufferLease {
     return new BufferLease(this);
   }
 
-  /** Throws a Problem when there is no room. One alone is let in, however much it is. */
+  /** Throws OVERLOADED if the budget would be exceeded. An unused budget accepts any size. */
   acquire(bytes: number): void {
     if (this.#bytes > 0 && this.#bytes + bytes > this.#max) {
-      const problem = `${this.#bytes} bytes of requests and answers are open`;
-      throw new HttpError("OVERLOADED", problem, "Ask again a little later");
+      const problem = `the HTTP gateway is already buffering ${this.#bytes} bytes of requests and responses`;
+      throw new HttpError("OVERLOADED", problem, "Retry after a short delay");
     }
     this.#bytes += bytes;
   }

@@ -1,12 +1,12 @@
 /**
- * What went wrong, as an answer: a status that machines in between understand, and a document that
- * says it all.
+ * Maps errors to HTTP responses: a status that proxies understand, and a JSON body with the
+ * details.
  *
  *     503  Retry-After: 1
  *     { "error": { "code": "QUORUM_NOT_MET", "message": "…", "hint": "…", "retryable": true,
  *                  "needed": 2, "got": 1 } }
  *
- * The codes are those of `GrammeError`, and a few that only a door has.
+ * The codes are those of `GrammeError`, plus a few that are specific to HTTP.
  */
 import { UnauthenticatedError } from "../auth/authenticator.ts";
 import { type ErrorCode, GrammeError } from "../../client/request/gramme-error.ts";
@@ -45,7 +45,7 @@ export const STATUS_OF: { readonly [Code in HttpErrorCode]: number } = {
   INTERNAL: 500,
   CODEC_FAILED: 500,
   RESOLVER_FAILED: 500,
-  // Whoever asked may ask again; who asks when is in Retry-After.
+  // The client may retry after the delay in Retry-After.
   QUORUM_NOT_MET: 503,
   OVERLOADED: 503,
   NOT_OWNER: 503,
@@ -55,12 +55,12 @@ export const STATUS_OF: { readonly [Code in HttpErrorCode]: number } = {
   CLOSED: 503,
   OPEN_FAILED: 503,
   ABORTED: 503,
-  // Nobody knows whether it was done: nothing in between may repeat it.
+  // The write may have been applied, so clients and proxies must not retry it automatically.
   OUTCOME_UNKNOWN: 504,
   TIMED_OUT: 504,
 };
 
-/** A failure of the door itself. */
+/** An error raised by the HTTP gateway itself rather than by the store. */
 export class HttpError extends Error {
   override readonly name = "HttpError";
   readonly code: HttpErrorCode;
@@ -77,7 +77,7 @@ export class HttpError extends Error {
 
 const RETRY_AFTER_S = 1;
 
-/** Nothing for what nobody foresaw: that is a bug, and whoever caused it learns no more. */
+/** Returns undefined for an unexpected exception, whose details must not reach the client. */
 export function errorResponse(error: unknown): HttpResponse | undefined {
   if (error instanceof UnauthenticatedError) return errorResponse(unauthenticatedError(error));
   if (!(error instanceof HttpError || GrammeError.is(error))) return undefined;
@@ -93,11 +93,12 @@ export function errorResponse(error: unknown): HttpResponse | undefined {
 }
 
 function unauthenticatedError({ message }: UnauthenticatedError): HttpError {
-  const hint = "Send one as Authorization: Bearer gramme_…; gramme tokens makes them";
+  const hint =
+    "Send the header Authorization: Bearer gramme_…; create a token with gramme tokens create";
   return new HttpError("UNAUTHENTICATED", message, hint, { "www-authenticate": "Bearer" });
 }
 
-/** Also for each item of a batch. */
+/** Builds the JSON error object for a failed request or batch item. */
 export function errorDocument(error: GrammeError | HttpError): object {
   const { code, message, hint } = error;
   if (error instanceof HttpError) return { code, message, hint, retryable: code === "UNAVAILABLE" };
@@ -105,7 +106,7 @@ export function errorDocument(error: GrammeError | HttpError): object {
   return { code, message, hint, retryable, needed, got, retryAfterMs, version };
 }
 
-/** Whole seconds are all that the header can say. */
+/** Rounds up, because Retry-After is in whole seconds. */
 function secondsAfter(retryAfterMs: number | undefined): number {
   return Math.max(RETRY_AFTER_S, Math.ceil((retryAfterMs ?? 0) / 1_000));
 }

@@ -1,4 +1,4 @@
-/** The door with a node of its own behind it, by the calls that anybody's program makes. */
+/** Tests the HTTP gateway with a standalone node, using `fetch` and raw sockets. */
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { connect, type Socket } from "node:net";
@@ -51,7 +51,7 @@ async function codeOf(response: Response): Promise<[number, string]> {
   return [response.status, error.code];
 }
 
-test("http: bytes in, bytes out, under any key", async () => {
+test("http: binary keys and values round-trip", async () => {
   const value = new Uint8Array([0, 255, 10]);
   const path = "/v1/kv/things/%00%ff%2F%25";
   const stored = await request(path, { method: "PUT", body: value });
@@ -69,7 +69,7 @@ test("http: bytes in, bytes out, under any key", async () => {
   assert.deepEqual(await codeOf(await request(path)), [404, "NOT_FOUND"]);
 });
 
-test("http: concurrent values all come back, and the context of the answer replaces them", async () => {
+test("http: a get returns all siblings, and a put with its context replaces them", async () => {
   const path = "/v1/kv/carts/alice";
   for (const body of ["milk", "eggs"]) {
     await request(`${path}?mode=siblings`, { method: "PUT", body });
@@ -87,7 +87,7 @@ test("http: concurrent values all come back, and the context of the answer repla
   assert.equal(await (await request(path)).text(), "milk, eggs");
 });
 
-test("http: versions of a cas bucket are entity tags", async () => {
+test("http: a cas bucket exposes versions as entity tags", async () => {
   const path = "/v1/kv/stock/shoes?mode=cas";
   const first = await request(path, {
     method: "PUT",
@@ -110,13 +110,13 @@ test("http: versions of a cas bucket are entity tags", async () => {
   assert.equal(await (await request(path)).text(), "6");
 });
 
-test("http: a value with a time to live is gone when that is over", async () => {
+test("http: a value expires after its TTL", async () => {
   const path = "/v1/kv/sessions/a";
   await request(`${path}?ttlMs=1`, { method: "PUT", body: "x" });
   for (let tries = 0; (await request(path)).status !== 404; tries++) assert.ok(tries < 1_000);
 });
 
-test("http: a batch has a result for each item, and changes nothing when it cannot be read", async () => {
+test("http: a batch returns a result for each item, and a malformed batch is rejected", async () => {
   const headers = { "content-type": "application/json" };
   const post = (document: unknown): Promise<Response> =>
     request("/v1/batch", { method: "POST", headers, body: JSON.stringify(document) });
@@ -176,7 +176,7 @@ async function linesOf(path: string): Promise<readonly Line[]> {
     .map((line) => JSON.parse(line) as Line);
 }
 
-test("http: a bucket is listed line by line, and the last line says where to go on", async () => {
+test("http: a scan returns one line per key and ends with a cursor", async () => {
   const names = ["a1", "a2", "a3", "b%ff"];
   for (const name of names) {
     await request(`/v1/kv/list/${name}`, { method: "PUT", body: `of ${name}` });
@@ -198,7 +198,7 @@ test("http: a bucket is listed line by line, and the last line says where to go 
   assert.equal((await request("/v1/kv/list", { method: "HEAD" })).status, 200);
 });
 
-test("http: a watch is a stream of events", async () => {
+test("http: a watch streams server-sent events", async () => {
   const response = await request("/v1/watch/watched?prefix=a");
   assert.equal(response.headers.get("content-type"), "text/event-stream");
   const events = response.body!.pipeThrough(new TextDecoderStream()).getReader();
@@ -212,7 +212,7 @@ test("http: a watch is a stream of events", async () => {
   await events.cancel();
 });
 
-test("http: answers that waited behind another one hold nothing when their client is gone", async () => {
+test("http: pipelined responses release their buffers when the client disconnects", async () => {
   const path = "/v1/kv/held/a";
   await request(path, { method: "PUT", body: "x".repeat(900) });
   const statusFor = async (status: number): Promise<void> => {
@@ -227,7 +227,7 @@ test("http: answers that waited behind another one hold nothing when their clien
   await statusFor(200);
 });
 
-test("http: operators give orders, in documents that are as their schemas say", async () => {
+test("http: admin routes validate their JSON bodies and run the command", async () => {
   const headers = { "content-type": "application/json" };
   const postCommand = async (path: string, body: unknown): Promise<string> => {
     const response = await request(`/v1/${path}`, {
@@ -260,7 +260,7 @@ test("http: operators give orders, in documents that are as their schemas say", 
   assert.match(await invalidValue.text(), /consistency must be one, quorum or all/);
 });
 
-test("http: what cannot be is refused by name", async () => {
+test("http: invalid requests get a specific status and error code", async () => {
   const put = { method: "PUT", body: "x" };
   const cases: readonly [string, RequestInit, number, string][] = [
     ["/v1/kv/a/b/c", {}, 404, "NO_SUCH_ROUTE"],
@@ -288,7 +288,7 @@ test("http: what cannot be is refused by name", async () => {
   assert.deepEqual([error.needed, error.got], [3, 1]);
 });
 
-test("http: a body without a length is cut off where it gets too long", async () => {
+test("http: a chunked body is rejected when it exceeds the limit", async () => {
   const body = new ReadableStream({
     pull: (controller) => {
       controller.enqueue(new Uint8Array(600));
@@ -300,7 +300,7 @@ test("http: a body without a length is cut off where it gets too long", async ()
   assert.deepEqual(await codeOf(await request("/v1/kv/a/long", init)), [413, "VALUE_TOO_LARGE"]);
 });
 
-test("http: how the node is", async () => {
+test("http: status, layout, hints, probes and metrics report the node's state", async () => {
   const status = (await (await request("/v1/status")).json()) as { id: string };
   assert.equal(status.id, "solo");
   const layout = (await (await request("/v1/layout")).json()) as { owners: string[][] };
@@ -314,7 +314,7 @@ test("http: how the node is", async () => {
   assert.match(metrics, /^gramme_http_connections [1-9]/m);
 });
 
-test("http: the OpenAPI document has every route, and refers to nothing that it lacks", async () => {
+test("http: the OpenAPI document has every route and no dangling references", async () => {
   const text = await (await request("/openapi.json")).text();
   const document = JSON.parse(text) as {
     paths: Record<string, Record<string, { operationId: string; parameters: { name: string }[] }>>;
@@ -332,7 +332,7 @@ test("http: the OpenAPI document has every route, and refers to nothing that it 
   }
 });
 
-/** Sends the pieces as they are, and answers all that comes back. */
+/** Sends raw bytes and returns everything received until the connection closes. */
 function raw(chunks: readonly string[], at: HttpGateway = gateway): Promise<string> {
   return new Promise((resolve) => {
     const { hostname, port } = new URL(`http://${at.address}`);
@@ -345,7 +345,7 @@ function raw(chunks: readonly string[], at: HttpGateway = gateway): Promise<stri
   });
 }
 
-test("http: a name that a page could have is not let in", async () => {
+test("http: a non-loopback Host header is rejected", async () => {
   const end = "connection: close\r\n\r\n";
   const invalidValue = await raw([`GET /v1/kv/a/b HTTP/1.1\r\nhost: evil.example\r\n${end}`]);
   assert.match(invalidValue, /^HTTP\/1.1 421 [^]*WRONG_HOST/);
@@ -356,7 +356,7 @@ test("http: a name that a page could have is not let in", async () => {
   assert.match(await raw([`GET /healthz HTTP/1.0\r\n\r\n`]), /^HTTP\/1.1 200 /);
 });
 
-test("http: what is no request is cut off, and the next one is served", async () => {
+test("http: invalid HTTP closes the connection and does not affect later requests", async () => {
   assert.match(await raw(["\x00\xff nonsense\r\n\r\n"]), /^HTTP\/1.1 400 /);
   assert.match(await raw(["GET / HTTP/1.1\r\n", `x: ${"y".repeat(9_000)}\r\n`]), /^HTTP\/1.1 431 /);
   assert.match(
@@ -369,7 +369,7 @@ test("http: what is no request is cut off, and the next one is served", async ()
   assert.equal((await request("/healthz")).status, 200);
 });
 
-test("http: who is slow with a head or a body is told so, and makes room", async () => {
+test("http: slow headers and slow bodies time out with 408", async () => {
   const limits = { headerTimeoutMs: 50, requestTimeoutMs: 100 };
   const strict = await HttpGateway.listen(LOOPBACK, { limits });
   strict.serve(node);
@@ -380,7 +380,7 @@ test("http: who is slow with a head or a body is told so, and makes room", async
   await strict.close();
 });
 
-test("http: before there is a node it is alive, and says what it waits for", async () => {
+test("http: before the node starts, the gateway is alive and reports the wait reason", async () => {
   const early = await HttpGateway.listen(LOOPBACK);
   early.onEvent({ kind: "restore-check-waiting", gcEpoch: 1, reason: "n2 cannot be asked" });
   assert.equal((await request("/healthz", {}, early)).status, 200);
@@ -394,7 +394,7 @@ test("http: before there is a node it is alive, and says what it waits for", asy
   await early.close();
 });
 
-test("http: what is due is answered, however late; who has asked nothing is no reason to wait", async () => {
+test("http: shutdown completes requests in flight and closes unused connections", async () => {
   const closing = await HttpGateway.listen(LOOPBACK, { limits: { drainMs: 600_000 } });
   closing.serve(node);
   const { hostname, port } = new URL(`http://${closing.address}`);
@@ -411,7 +411,7 @@ test("http: what is due is answered, however late; who has asked nothing is no r
   assert.equal(await (await request("/v1/kv/a/d")).text(), "x");
 });
 
-test("http: nobody else is let in unless somebody says so", async () => {
+test("http: a non-loopback address without tokens requires allowAnonymous", async () => {
   for (const listen of ["0.0.0.0:0", "[::]:0", "10.0.0.1:7480", "example.com:80", "nowhere"]) {
     await assert.rejects(HttpGateway.listen({ listen }), { name: "SettingsError" });
   }

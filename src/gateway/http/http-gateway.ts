@@ -1,13 +1,12 @@
 /**
- * The HTTP door of a node, in its process: a request goes from here into the node without another
- * connection in between.
+ * The HTTP gateway. It runs in the node's process and calls the node directly.
  *
- *     listen ─▶ onFact … ─▶ serve(node) ─▶ close
- *     alive     why it       ready          not ready, and all goes on for a while; then nobody
- *               waits                       is let in, and what is due is answered
+ *     listen ─▶ onEvent … ─▶ serve(node) ─▶ close
+ *     alive     records the   ready          unready but serving for the shutdown delay; then
+ *               wait reason                  stops accepting and completes requests in flight
  *
- * Strangers knock here. Whatever they send is answered or cut off: it never throws out of here, and
- * what it may cost stands in `http-limits.ts`.
+ * All input is untrusted. A request gets a response or its connection is closed, and no exception
+ * escapes. `http-limits.ts` bounds the resources that clients can use.
  */
 import {
   type IncomingMessage,
@@ -56,19 +55,15 @@ interface HttpGatewayDeps extends Required<Pick<HttpOptions, "onBug">> {
   readonly limits: HttpLimits;
 }
 
-/** Slow clients are noticed so late at most. */
+/** How often Node.js checks connections for header and request timeouts. */
 const CHECK_EVERY_MS = 1_000;
 const NO_ROUTE = "none";
-/** The client was gone before it was answered. */
+/** The status label when the client disconnected before the response. */
 const NO_STATUS = "none";
-const INTERNAL = new HttpError(
-  "INTERNAL",
-  "the node could not answer this",
-  "See what the node says",
-);
+const INTERNAL = new HttpError("INTERNAL", "internal error", "Check the node's log");
 
 export class HttpGateway {
-  /** With the port that listening found. */
+  /** The bound address, with the actual port. */
   readonly address: string;
   readonly #server: Server;
   readonly #limits: HttpLimits;
@@ -80,11 +75,13 @@ export class HttpGateway {
   readonly #backend: GatewayBackend = new GatewayBackend();
   readonly #router: Router = new Router(ROUTES);
   readonly #bufferBudget: BufferBudget;
-  /** Connections on which nothing was asked yet: they are no reason to stay open. */
+  /** Connections that have not sent a request yet. They are closed immediately at shutdown. */
   readonly #unusedSockets: Set<Socket> = new Set();
-  /** An answer that waits behind another one does not hear when its connection ends. */
+  /**
+   * Leases by connection. A queued pipelined response gets no close event when its socket closes.
+   */
   readonly #leases: Map<Socket, BufferLease[]> = new Map();
-  /** What the last request has called this machine. */
+  /** The last `Host` header that passed the loopback check, cached to avoid parsing it again. */
   #knownHost = "";
   #closing: Promise<void> | undefined = undefined;
 
@@ -112,7 +109,7 @@ export class HttpGateway {
     server.on("request", (request, response) => void this.#serve(request, response));
   }
 
-  /** Rejects with a SettingsError, or with the system's error when it cannot listen. */
+  /** Rejects with a SettingsError, or with the system error if it cannot listen. */
   static async listen(settings: GatewaySettings, options: HttpOptions = {}): Promise<HttpGateway> {
     const config = resolveGatewayConfig("http", settings, options);
     const { address, credentials } = config;
@@ -132,18 +129,21 @@ export class HttpGateway {
     return new HttpGateway({ server, config: found, limits, onBug });
   }
 
-  /** What the node notes, from the first fact on. It calls nothing and does not throw. */
+  /**
+   * Updates metrics and readiness. Pass it every node event from startup on. It never throws or
+   * calls into the node.
+   */
   onEvent(event: NodeEvent): void {
     this.#metrics.onEvent(event);
     this.#backend.readiness.onEvent(event);
   }
 
-  /** The node runs: requests go there from now on. */
+  /** Starts sending requests to a running node. */
   serve(node: ServedNode): void {
     this.#backend.serve(node);
   }
 
-  /** The way out, in a bounded time. The node is to be closed after it. */
+  /** Shuts down gracefully within a time limit. Close the node afterward. */
   close(): Promise<void> {
     this.#closing ??= this.#close();
     return this.#closing;
@@ -175,21 +175,21 @@ export class HttpGateway {
       const status = response.headersSent ? String(response.statusCode) : NO_STATUS;
       this.#httpMetrics.onResponse(route, status, performance.now() - startedAt);
     });
-    // A client that is gone hears nothing.
+    // Write errors mean that the client has disconnected, so there is nothing to report.
     response.on("error", () => {});
     const result = await this.#dispatch(request, response, lease);
     if (response.destroyed) return;
-    // Clients that stay would come back by this connection.
+    // During shutdown, close the connection so that keep-alive clients do not reuse it.
     write(response, result, this.#closing !== undefined);
     const { chunks } = result;
     if (chunks !== undefined) this.#stream(chunks, response);
   }
 
-  /** Piece by piece, as fast as it is taken. A client that goes away ends the looking for more. */
+  /** Streams the chunks with backpressure. A client disconnect stops the producer. */
   #stream(chunks: AsyncIterable<string>, response: ServerResponse): void {
     const wantsBody = response.req.method !== "HEAD";
     pipeline(Readable.from(wantsBody ? chunks : [], { highWaterMark: 1 }), response, (error) => {
-      // It began before the door was to close, and has not said that it is the last.
+      // The response may have started before shutdown, without `connection: close`.
       if (this.#closing !== undefined) response.req.socket.end();
       if (error && error.code !== "ERR_STREAM_PREMATURE_CLOSE") this.#onBug(error);
     });
@@ -218,7 +218,7 @@ export class HttpGateway {
         { pathParams, query, header, body, closeSignal: ended },
         ctx,
       );
-      // What was written is told in any case.
+      // Only reads can be rejected here. The result of a completed write is always returned.
       if (route.method === "GET") lease.acquire(result.body?.length ?? 0);
       return result;
     } catch (error) {
@@ -230,19 +230,19 @@ export class HttpGateway {
   }
 
   /**
-   * A page in a browser of this machine could give a name of its own our address, and would then be
-   * let in. Names of this machine it cannot have.
+   * Guards against DNS rebinding. A web page in a local browser can point its own host name at this
+   * address, but it cannot send a loopback name as `Host`.
    */
   #assertLocalHost({ headers: { host = "" } }: IncomingMessage): void {
-    // No browser leaves it out.
+    // Browsers always send `Host`, so a request without it is safe.
     if (!this.#isLocal || host === "" || host === this.#knownHost) return;
     const address = parseAddress(/:[0-9]+$/.test(host) ? host : `${host}:80`);
     if (!("problem" in address) && isLoopback(address.host)) {
       this.#knownHost = host;
       return;
     }
-    const hint = `Ask at ${this.address}`;
-    throw new HttpError("WRONG_HOST", "this door is for this machine alone", hint);
+    const hint = `Send the request to ${this.address}`;
+    throw new HttpError("WRONG_HOST", "the Host header must be a loopback name or address", hint);
   }
 }
 
@@ -254,7 +254,7 @@ function createTlsServer(credentials: Credentials, deps: ServerOptions): Server 
 
 function write(response: ServerResponse, result: HttpResponse, isLast: boolean): void {
   const { status, headers = {}, type, body = "", chunks } = result;
-  // What is stored is nobody's page.
+  // Browsers must not render stored values as pages, or cache them.
   const lines = ["x-content-type-options", "nosniff", "cache-control", "no-store"];
   for (const name in headers) lines.push(name, headers[name]!);
   if (type !== undefined) lines.push("content-type", type);
@@ -265,10 +265,17 @@ function write(response: ServerResponse, result: HttpResponse, isLast: boolean):
   if (chunks === undefined) response.end(body);
 }
 
-/** For answers without an end. Behind another answer one might never begin. */
+/**
+ * Returns the close signal for an unbounded response. Pipelined requests are rejected, because the
+ * response might never start.
+ */
 function createCloseSignal(response: ServerResponse): AbortSignal {
   if (response.socket === null) {
-    throw new HttpError("MALFORMED", "this cannot be pipelined", "Wait for the answer before");
+    throw new HttpError(
+      "MALFORMED",
+      "this request cannot be pipelined",
+      "Wait for the previous response, or use a new connection",
+    );
   }
   const ended = new AbortController();
   response.once("close", () => ended.abort());
@@ -280,14 +287,14 @@ const CLIENT_ERROR_STATUS: Readonly<Record<string, string>> = {
   ERR_HTTP_REQUEST_TIMEOUT: "408 Request Timeout",
 };
 
-/** What is no HTTP, too long a head, or too slow: there is no request to answer. */
+/** Handles invalid HTTP, oversized headers and timeouts, for which there is no request object. */
 function rejectConnection(error: NodeJS.ErrnoException, socket: Socket): void {
   if (!socket.writable) return void socket.destroy();
   const status = CLIENT_ERROR_STATUS[error.code ?? ""] ?? "400 Bad Request";
   socket.end(`HTTP/1.1 ${status}\r\nconnection: close\r\ncontent-length: 0\r\n\r\n`);
 }
 
-/** What the HTTP door counts: by route, never by path. */
+/** The metrics of the HTTP gateway. Labels use the route, never the path, to bound cardinality. */
 
 export class HttpMetrics {
   readonly #requests: CounterMetric;
@@ -298,16 +305,16 @@ export class HttpMetrics {
   constructor(registry: MetricRegistry) {
     this.#requests = registry.counter(
       "gramme_http_requests_total",
-      "Requests over HTTP that were answered",
+      "HTTP requests completed, by route and status",
       "route",
       "status",
     );
     this.#durations = registry.histogram(
       "gramme_http_request_duration_seconds",
-      "From the head of a request over HTTP to the end of its answer",
+      "Time from receiving the headers of an HTTP request to the end of its response",
       "route",
     );
-    this.#connections = registry.gauge("gramme_http_connections", "Connections over HTTP now");
+    this.#connections = registry.gauge("gramme_http_connections", "Open HTTP connections");
     this.#connections.set(0);
   }
 
@@ -323,11 +330,10 @@ export class HttpMetrics {
 }
 
 /**
- * The body of a request, whole: it is a value, or a document that means nothing in part.
+ * Reads the whole request body. Values and JSON documents cannot be processed in parts.
  *
- * One that says that it is too long is refused before a byte of it is read, and one that turns out
- * to be is left unread from there on. Node.js throws away what nobody reads, for as long as a
- * request may take.
+ * An oversized Content-Length is rejected before any byte is read. A body that exceeds the limit
+ * while streaming is no longer buffered, and Node.js discards the rest until the request timeout.
  */
 
 function readBody(
@@ -361,14 +367,19 @@ function readBody(
       resolve(chunks.length === 1 ? chunks[0]! : Buffer.concat(chunks, length)),
     );
     request.on("close", () => {
-      // Nobody hears this: the connection is gone.
-      if (!request.complete) reject(new HttpError("MALFORMED", "the body broke off", ""));
+      // The connection is closed, so the client never receives this error.
+      if (!request.complete)
+        reject(new HttpError("MALFORMED", "the request body is incomplete", ""));
     });
     request.on("error", reject);
   });
 }
 
 function tooLong(bytesMax: number): HttpError {
-  const hint = "Send less in one request";
-  return new HttpError("VALUE_TOO_LARGE", `a body has at most ${bytesMax} bytes`, hint);
+  const hint = "Send a smaller value, or split the batch";
+  return new HttpError(
+    "VALUE_TOO_LARGE",
+    `the request body exceeds the limit of ${bytesMax} bytes`,
+    hint,
+  );
 }

@@ -1,25 +1,25 @@
-/** How much the HTTP door holds for strangers: every number has a bound (law 7). */
+/** Limits on the resources that untrusted clients can use in the HTTP gateway. */
 import { DEFAULT_CONFIG } from "../../core/protocol/config.ts";
 
 export interface HttpLimits {
   readonly connectionsMax: number;
-  /** Of one request: a value, or a batch of them. */
+  /** Size of one request body: a value or a batch. */
   readonly bodyBytesMax: number;
-  /** Of all requests and answers together that are not over. */
+  /** Total size of all buffered requests and responses. */
   readonly bufferedBytesMax: number;
-  /** The first line and all headers: a context may have thousands of entries. */
+  /** Size of the request line and headers. A context can have thousands of entries. */
   readonly headerBytesMax: number;
   readonly headerTimeoutMs: number;
-  /** From the first byte of a request to its last. */
+  /** Time from the first byte of a request to the last. */
   readonly requestTimeoutMs: number;
-  /** In which nothing is sent or taken. */
+  /** Time after which a connection without traffic is closed. */
   readonly idleMs: number;
   /**
-   * Before a door closes, `/readyz` says no for so long, and all else goes on: whoever sends
-   * clients here has the time to notice.
+   * At shutdown, `/readyz` fails for this long while requests are still served, so that load
+   * balancers have time to notice.
    */
   readonly shutdownDelayMs: number;
-  /** How long it then waits for the answers that are due. */
+  /** Time that shutdown then waits for requests in flight. */
   readonly drainMs: number;
 }
 

@@ -5,7 +5,9 @@ import { HttpError } from "./http-error.ts";
 import type { RouteRequest } from "./route.ts";
 
 const DEPTH_MAX = 8;
-/** Each takes many times the memory of its two bytes. */
+/**
+ * Limit on arrays and objects. Once parsed, each uses far more memory than its two bytes of JSON.
+ */
 const CONTAINERS_MAX = 500_000;
 
 /** Error wording by valibot issue type. Other types use valibot's list of expected values. */
@@ -24,8 +26,8 @@ export async function readJsonBody<Body>(
 ): Promise<Body> {
   const type = request.header("content-type") ?? "";
   if (!/^application\/json *(;|$)/i.test(type)) {
-    const hint = "Send it with content-type: application/json";
-    throw new HttpError("NOT_JSON", "the body is a JSON document, and says so", hint);
+    const hint = "Set the header Content-Type: application/json";
+    throw new HttpError("NOT_JSON", "the content type must be application/json", hint);
   }
   return parseJsonBody(await request.body(), schema);
 }
@@ -62,11 +64,11 @@ function parseJson({ buffer, byteOffset, length }: Uint8Array): unknown {
   try {
     return JSON.parse(text) as unknown;
   } catch {
-    throw malformed("the body is no JSON document");
+    throw malformed("body is not valid JSON");
   }
 }
 
-/** Before it is parsed. */
+/** Checks the nesting depth and container count before parsing. */
 function assertJsonLimits(text: string): void {
   let [depth, containers, isQuoted] = [0, 0, false];
   for (let at = 0; at < text.length; at++) {
@@ -76,7 +78,10 @@ function assertJsonLimits(text: string): void {
     else if (character === "]" || character === "}") depth--;
     else if (character === "[" || character === "{") {
       if (++depth <= DEPTH_MAX && ++containers <= CONTAINERS_MAX) continue;
-      throw malformed(`a body has at most ${CONTAINERS_MAX} lists and objects, ${DEPTH_MAX} deep`);
+      throw malformed(
+        `body may contain at most ${CONTAINERS_MAX} arrays and objects, nested at most ` +
+          `${DEPTH_MAX} deep`,
+      );
     }
   }
 }

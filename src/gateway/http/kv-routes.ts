@@ -1,6 +1,6 @@
 /**
- * One key: bytes in, bytes out. Of several concurrent values a reader is told all, since none of
- * them may be lost; whoever does not care asks for the newest.
+ * The routes for a single key. Values are raw bytes. A read returns all siblings, so that no
+ * concurrent write is hidden, unless the client requests only the newest.
  */
 import { errorDocument, HttpError } from "./http-error.ts";
 import {
@@ -25,7 +25,7 @@ const KEY_PARAMETERS: readonly RouteParameter[] = [
     name: "key",
     in: "path",
     valueType: "text",
-    description: "Any bytes, percent-encoded, / as %2F: 1 to 4096 of them",
+    description: "The key: 1 to 4096 bytes, percent-encoded (write / as %2F)",
   },
 ];
 const SIBLINGS: RouteParameter = {
@@ -33,13 +33,13 @@ const SIBLINGS: RouteParameter = {
   in: "query",
   valueType: "text",
   allowedValues: ["all", "newest"],
-  description: "Of several concurrent values: all of them (the default), or the newest alone",
+  description: "Whether to return all siblings (the default) or only the newest",
 };
 const VALUE: BodySpec = { type: BYTES_TYPE, description: "The value" };
 const SIBLING_VALUES: BodySpec = {
   type: "application/json",
   description:
-    "Several concurrent values, newest first: put one with the Gramme-Context of this answer",
+    "Siblings, newest first; to resolve them, put a value with this response's Gramme-Context",
   schema: { type: "array", items: { type: "string", contentEncoding: "base64" } },
 };
 
@@ -51,7 +51,7 @@ export const KV_ROUTES: readonly Route[] = [
     name: "getValue",
     description: "Reads a value",
     parameters: [...KEY_PARAMETERS, SIBLINGS, ...READ_PARAMETERS],
-    responses: { 200: VALUE, 300: SIBLING_VALUES, 404: "There is no value" },
+    responses: { 200: VALUE, 300: SIBLING_VALUES, 404: "The key has no value" },
     handle: get,
   },
   {
@@ -62,7 +62,7 @@ export const KV_ROUTES: readonly Route[] = [
     description: "Stores a value",
     parameters: [...KEY_PARAMETERS, ...WRITE_PARAMETERS, IF_NONE_MATCH, TTL],
     requestBody: VALUE,
-    responses: { 204: "It is held by as many owners as were asked for" },
+    responses: { 204: "The requested number of replicas stored the value" },
     handle: put,
   },
   {
@@ -72,7 +72,7 @@ export const KV_ROUTES: readonly Route[] = [
     name: "deleteValue",
     description: "Deletes a value",
     parameters: [...KEY_PARAMETERS, ...WRITE_PARAMETERS, ...READ_QUORUM],
-    responses: { 204: "It is gone", 404: "There was nothing to delete" },
+    responses: { 204: "The value was deleted", 404: "The key had no value" },
     handle: remove,
   },
 ];
@@ -115,8 +115,12 @@ async function remove(request: RouteRequest, ctx: RouteContext): Promise<HttpRes
   return existed ? { status: 204 } : notFound({});
 }
 
-/** Also nothing has a context: a put with it leaves what somebody else puts meanwhile. */
+/** A 404 from a read also has a context. A put with it preserves any concurrent write. */
 function notFound(headers: Record<string, string>): HttpResponse {
-  const problem = new HttpError("NOT_FOUND", "there is no value under this key", "Put one");
+  const problem = new HttpError(
+    "NOT_FOUND",
+    "the key has no value",
+    "Check the bucket and key, or store a value with PUT",
+  );
   return { ...jsonResponse({ error: errorDocument(problem) }, 404), headers };
 }

@@ -1,4 +1,4 @@
-/** How the node is, for people, probes and Prometheus. */
+/** Read-only routes for the node's status, health probes and Prometheus metrics. */
 import { layoutView } from "../../client/api/layout-view.ts";
 import { METRICS_CONTENT_TYPE } from "../../server/telemetry/registry.ts";
 import { jsonResponse, JSON_TYPE } from "./response.ts";
@@ -11,33 +11,37 @@ export const NODE_ROUTES: readonly Route[] = [
     path: "/v1/status",
     auth: "admin",
     name: "getStatus",
-    description: "How this node is: the document that gramme status --json has for each",
-    responses: { 200: document("See docs/reference/cli.md for its fields") },
-    handle: (_ask, { node }) => jsonResponse(node.status()),
+    description: "Returns this node's status, in the per-node format of gramme status --json",
+    responses: { 200: document("The status; docs/reference/cli.md describes its fields") },
+    handle: (_request, { node }) => jsonResponse(node.status()),
   }),
   getRoute({
     path: "/v1/layout",
     auth: "admin",
     name: "getLayout",
-    description: "Who owns what, as this node knows it",
-    responses: { 200: document("Its nodes, and the owners of each partition, home first") },
-    handle: (_ask, { node }) => jsonResponse(layoutView(node.layout())),
+    description: "Returns this node's view of the cluster layout",
+    responses: {
+      200: document(
+        "The members, and the replicas of each partition with the preferred coordinator first",
+      ),
+    },
+    handle: (_request, { node }) => jsonResponse(layoutView(node.layout())),
   }),
   getRoute({
     path: "/v1/hints",
     auth: "admin",
     name: "getHints",
-    description: "What this node keeps for owners that could not be reached",
-    responses: { 200: document("How much for whom, and what is being done about it") },
-    handle: (_ask, { node }) => jsonResponse(node.host.hints({ kind: "list" })),
+    description: "Lists the hints that this node stores for unreachable replicas",
+    responses: { 200: document("The size and delivery state of the hints, by target") },
+    handle: (_request, { node }) => jsonResponse(node.host.hints({ kind: "list" })),
   }),
   getRoute({
     path: "/healthz",
     auth: "none",
     name: "getHealth",
-    description: "Whether the process is worth keeping: no more than that",
-    responses: { 200: document("It is"), 503: document("The node has stopped") },
-    handle: (_ask, { readiness: { isAlive } }) => {
+    description: "Liveness probe",
+    responses: { 200: document("The process is alive"), 503: document("The node has stopped") },
+    handle: (_request, { readiness: { isAlive } }) => {
       return jsonResponse({ alive: isAlive }, isAlive ? 200 : 503);
     },
   }),
@@ -45,9 +49,12 @@ export const NODE_ROUTES: readonly Route[] = [
     path: "/readyz",
     auth: "none",
     name: "getReadiness",
-    description: "Whether clients should be sent to this node",
-    responses: { 200: document("They should"), 503: document("They should not, and why") },
-    handle: (_ask, { readiness: { reasons } }) => {
+    description: "Readiness probe",
+    responses: {
+      200: document("The node is ready for client traffic"),
+      503: document("The node is not ready; the body lists the reasons"),
+    },
+    handle: (_request, { readiness: { reasons } }) => {
       const isReady = reasons.length === 0;
       return jsonResponse({ ready: isReady, reasons }, isReady ? 200 : 503);
     },
@@ -56,9 +63,9 @@ export const NODE_ROUTES: readonly Route[] = [
     path: "/metrics",
     auth: "admin",
     name: "getMetrics",
-    description: "All metrics, as Prometheus reads them",
+    description: "Returns all metrics in the Prometheus text format",
     responses: { 200: { type: "text/plain", description: "See docs/reference/metrics.md" } },
-    handle: (_ask, ctx) => {
+    handle: (_request, ctx) => {
       return { status: 200, type: METRICS_CONTENT_TYPE, body: ctx.metrics() };
     },
   }),

@@ -1,4 +1,4 @@
-/** The route table as an OpenAPI 3.1 document. */
+/** Generates the OpenAPI 3.1 document from the route table. */
 import type { JsonSchema } from "@valibot/to-json-schema";
 import { VERSION } from "../../server/version.ts";
 import { STATUS_OF } from "./http-error.ts";
@@ -21,20 +21,23 @@ const ERROR_SCHEMA: JsonSchema = {
   required: ["code", "message", "hint", "retryable"],
   properties: {
     code: { type: "string", enum: Object.keys(STATUS_OF) },
-    message: { type: "string", description: "What happened, for a person" },
-    hint: { type: "string", description: "What to do about it" },
+    message: { type: "string", description: "A human-readable description of the error" },
+    hint: { type: "string", description: "The suggested next step" },
     retryable: {
       type: "boolean",
-      description: "Whether the same request may be sent again and means the same then",
+      description: "Whether it is safe to send the same request again",
     },
-    needed: { type: "integer", description: "Owners that were needed, or the limit" },
-    got: { type: "integer", description: "Owners that said yes, or what was asked" },
+    needed: { type: "integer", description: "The number of replicas required, or the limit" },
+    got: {
+      type: "integer",
+      description: "The number of replicas that succeeded, or the requested amount",
+    },
     retryAfterMs: { type: "integer" },
-    version: { type: "string", description: "Of a conflict: what is there instead" },
+    version: { type: "string", description: "For a conflict: the current version" },
   },
 };
 const FAILED = {
-  description: "What went wrong. With 503 Retry-After says when to ask again",
+  description: "An error. With status 503, Retry-After gives the delay before a retry",
   content: {
     [JSON_TYPE]: {
       schema: {
@@ -57,10 +60,11 @@ export function openApi(routes: readonly Route[]): object {
       title: "Gramme",
       version: VERSION,
       license: { name: "MIT", identifier: "MIT" },
-      description: "One node of a leaderless, replicated key-value store. Any node will do.",
+      description:
+        "The HTTP API of a leaderless, replicated key-value store. Any node can serve any key.",
     },
     servers: [{ url: "/" }],
-    // A door without tokens asks nobody for one.
+    // The token is optional, because a gateway without a token file requires none.
     security: [{}, { token: [] }],
     paths,
     components: {

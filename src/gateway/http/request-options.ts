@@ -1,10 +1,9 @@
 /**
- * What a request over HTTP may say beside its key and value, and how that becomes the options of
- * the client library, which checks them.
+ * Converts query parameters and headers to client library options, which the library validates.
  *
- *     ?consistency=all&timeoutMs=500      the names of the library
- *     Gramme-Context: …                   what the client has seen: see client/context.ts
- *     If-Match: "…", If-None-Match: *     in cas buckets, whose versions are entity tags
+ *     ?consistency=all&timeoutMs=500      the same names as in the library
+ *     Gramme-Context: …                   the causal context from an earlier response
+ *     If-Match: "…", If-None-Match: *     for cas buckets, whose versions are entity tags
  */
 import type { CallOptions, PutOptions } from "../../client/request/call-options.ts";
 import { Context } from "../../client/request/context.ts";
@@ -30,54 +29,60 @@ function query(
 }
 
 export const COMMON_PARAMETERS: readonly RouteParameter[] = [
-  { ...query("mode", "text", "The rule of the bucket, else overwrite"), allowedValues: MODES },
+  { ...query("mode", "text", "The bucket mode (default: overwrite)"), allowedValues: MODES },
   { ...query("consistency", "text", "Sets r and w"), allowedValues: LEVELS },
-  query("session", "flag", "Later reads of sessions show what this one shows or writes"),
-  query("timeoutMs", "number", "For the whole request, in milliseconds"),
+  query(
+    "session",
+    "flag",
+    "Makes later session reads reflect the data that this request reads or writes",
+  ),
+  query("timeoutMs", "number", "Timeout for the whole request, in milliseconds"),
   {
     name: "Gramme-Consistency",
     in: "header",
     valueType: "text",
-    description: "Sets r and w, where the query does not",
+    description: "Sets r and w, unless the query sets them",
     allowedValues: LEVELS,
   },
   {
     name: "traceparent",
     in: "header",
     valueType: "text",
-    description: "The W3C trace that it is part of",
+    description: "The W3C trace context",
   },
 ];
 export const READ_QUORUM: readonly RouteParameter[] = [
-  query("r", "count", "Owners that must answer"),
-  query("pr", "count", "Of those, owners proper: no stand-ins"),
+  query("r", "count", "Replicas that must respond"),
+  query("pr", "count", "Primary replicas (not fallbacks) that must respond"),
 ];
 export const WRITE_QUORUM: readonly RouteParameter[] = [
-  query("w", "count", "Owners that must hold the write"),
-  query("pw", "count", "Of those, owners proper: no stand-ins"),
+  query("w", "count", "Replicas that must store the write"),
+  query("pw", "count", "Primary replicas (not fallbacks) that must store the write"),
 ];
-export const TTL: RouteParameter = query("ttlMs", "number", "For how long the value lives");
-export const PREFIX: RouteParameter = query("prefix", "text", "Only keys that begin so");
+export const TTL: RouteParameter = query("ttlMs", "number", "Time to live, in milliseconds");
+export const PREFIX: RouteParameter = query("prefix", "text", "Selects only keys with this prefix");
 
 const PRECONDITIONS: readonly RouteParameter[] = [
   {
     name: "Gramme-Context",
     in: "header",
     valueType: "text",
-    description: "From an earlier answer: replace what that saw, and leave the rest",
+    description:
+      "The context of an earlier response; the write replaces only the values that it covers",
   },
   {
     name: "If-Match",
     in: "header",
     valueType: "text",
-    description: "In a cas bucket: only if this version is still there, else 412",
+    description: "For cas buckets: write only if this is the current version, otherwise return 412",
   },
 ];
 export const IF_NONE_MATCH: RouteParameter = {
   name: "If-None-Match",
   in: "header",
   valueType: "text",
-  description: "In a cas bucket: `*`, only if there is no value, else 412",
+  description:
+    "For cas buckets: with `*`, write only if the key has no value, otherwise return 412",
 };
 
 export const READ_PARAMETERS: readonly RouteParameter[] = [...COMMON_PARAMETERS, ...READ_QUORUM];
@@ -91,15 +96,15 @@ export const BUCKET: RouteParameter = {
   name: "bucket",
   in: "path",
   valueType: "text",
-  description: "1 to 64 of A-Z a-z 0-9 . _ -",
+  description: "The bucket name: 1 to 64 characters from A-Z a-z 0-9 . _ -",
 };
 
-/** What is no name is refused as one, whatever bytes it has. */
+/** Returns the bucket name as a binary string, so that any invalid bytes fail name validation. */
 export function bucketParam({ pathParams }: RouteRequest): string {
   return bytesToBinary(pathParams["bucket"]!);
 }
 
-/** The options of the call, and the rule of the bucket. */
+/** Returns the bucket mode and the call options of a request. */
 export function parseCallOptions(request: RouteRequest): { mode: WireMode; options: CallOptions } {
   const { mode = "overwrite" } = request.query;
   const options: Record<string, unknown> = {};
@@ -115,7 +120,7 @@ export function parseCallOptions(request: RouteRequest): { mode: WireMode; optio
   return { mode: mode as WireMode, options };
 }
 
-/** What the client has seen, for a write. */
+/** Returns the context and the conditions of a write from its headers. */
 export function parsePreconditions(
   request: RouteRequest,
 ): Pick<PutOptions, "context" | "ifVersion" | "ifAbsent"> {
@@ -123,7 +128,11 @@ export function parsePreconditions(
   const version = request.header("if-match");
   const absent = request.header("if-none-match");
   if (absent !== undefined && absent !== "*") {
-    throw new HttpError("MALFORMED", "If-None-Match is * or not there", "Leave it out, or send *");
+    throw new HttpError(
+      "MALFORMED",
+      "If-None-Match supports only *",
+      "Remove the header, or set it to *",
+    );
   }
   return {
     ...(context === undefined ? {} : { context: Context.parse(context) }),
@@ -132,7 +141,7 @@ export function parsePreconditions(
   };
 }
 
-/** What an answer tells of where it comes from, and of what a next write should say. */
+/** Returns the receipt header, and the context or ETag to send with the next write. */
 export function responseHeaders(
   mode: WireMode,
   { context, receipt }: { readonly context: Context; readonly receipt: Receipt },
@@ -149,6 +158,6 @@ export function responseHeaders(
 function parseEntityTag(tag: string): string {
   const match = /^"([A-Za-z0-9_-]+)"$/.exec(tag);
   if (match !== null) return match[1]!;
-  const hint = "Send the ETag of an earlier answer as it is";
-  throw new HttpError("MALFORMED", "If-Match holds one strong entity tag", hint);
+  const hint = "Send the ETag of an earlier response unchanged, including the quotes";
+  throw new HttpError("MALFORMED", "If-Match must contain exactly one strong entity tag", hint);
 }

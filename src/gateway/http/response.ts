@@ -1,4 +1,4 @@
-/** What a route says, before it becomes bytes on a connection. */
+/** The response that a route handler returns, and helpers for JSON bodies. */
 import { isUtf8 } from "node:buffer";
 
 export interface HttpResponse {
@@ -6,7 +6,7 @@ export interface HttpResponse {
   readonly headers?: Readonly<Record<string, string>>;
   readonly type?: string;
   readonly body?: string | Uint8Array;
-  /** In place of a body that is whole: pieces as they are found. */
+  /** A streamed body, used instead of `body`. */
   readonly chunks?: AsyncIterable<string>;
 }
 
@@ -17,12 +17,12 @@ export function jsonResponse(document: unknown, status = 200): HttpResponse {
   return { status, type: JSON_TYPE, body: `${JSON.stringify(document)}\n` };
 }
 
-/** Bytes inside a JSON document. */
+/** Encodes bytes for a JSON document. */
 export function base64Of(value: Uint8Array): string {
   return Buffer.from(value.buffer, value.byteOffset, value.length).toString("base64");
 }
 
-/** In a JSON document, for values and keys alike: text where they are text, else their bytes. */
+/** A key or value in a JSON document: a string if it is valid UTF-8, otherwise base64. */
 export type TextOrBytes = string | { readonly base64: string };
 
 export function textOrBytes(value: string | Uint8Array): TextOrBytes {

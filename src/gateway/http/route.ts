@@ -1,6 +1,6 @@
 /**
- * One line of the route table: what may be asked, what is answered, and by whom. The router, the
- * OpenAPI document and the tests of the page about it all read the same table.
+ * The definition of a route: its parameters, responses and handler. The router, the OpenAPI
+ * document and the documentation tests all read these definitions.
  */
 import type { JsonSchema } from "@valibot/to-json-schema";
 import type { Bucket } from "../../client/api/bucket.ts";
@@ -13,10 +13,10 @@ import type { HttpResponse } from "./response.ts";
 export type HttpMethod = "GET" | "PUT" | "DELETE" | "POST";
 
 /**
- * How the text of a parameter is read.
+ * How a parameter's text is parsed.
  *
- *     count    a number of owners, or one, quorum or all
- *     number   whole and not negative
+ *     count    a number of replicas, or one, quorum or all
+ *     number   a non-negative integer
  *     flag     true or false
  */
 export type ParameterType = "text" | "count" | "number" | "flag";
@@ -26,7 +26,7 @@ export interface RouteParameter {
   readonly in: "path" | "query" | "header";
   readonly valueType: ParameterType;
   readonly description: string;
-  /** If it is one of a few words. */
+  /** The allowed values, if the parameter is an enumeration. */
   readonly allowedValues?: readonly string[];
 }
 
@@ -38,16 +38,16 @@ export interface BodySpec {
 
 export interface Route {
   readonly method: HttpMethod;
-  /** Its parameters in braces, each a whole segment. */
+  /** The path template. A parameter in braces matches one whole segment. */
   readonly path: string;
-  /** Of whoever asks, where tokens are asked for. */
+  /** The credential required when the gateway has a token file. */
   readonly auth: AuthRequirement;
-  /** For programs that are made from the OpenAPI document. */
+  /** The OpenAPI `operationId`, which generated clients use as the method name. */
   readonly name: string;
   readonly description: string;
   readonly parameters: readonly RouteParameter[];
   readonly requestBody?: BodySpec;
-  /** By status. What can go wrong everywhere is not repeated. */
+  /** Responses by status. Errors that every route can return are omitted. */
   readonly responses: Readonly<Record<number, BodySpec | string>>;
   readonly handle: (
     request: RouteRequest,
@@ -55,20 +55,20 @@ export interface Route {
   ) => HttpResponse | Promise<HttpResponse>;
 }
 
-/** A request that found its route. */
+/** A request that matched a route. */
 export interface RouteRequest {
-  /** Parts of the path, as bytes: a key need not be text. */
+  /** Path parameters as bytes, because a key need not be text. */
   readonly pathParams: Readonly<Record<string, Uint8Array>>;
-  /** What the query says, read as the table tells; what it does not say is not there. */
+  /** The query parameters present in the request, parsed by their declared types. */
   readonly query: Readonly<Record<string, string | number | boolean>>;
   header(name: string): string | undefined;
-  /** All of it. Rejects with a Problem when it is too much. */
+  /** Reads the whole body. Rejects with an HttpError if it exceeds a limit. */
   body(): Promise<Uint8Array>;
-  /** Aborted when its answer has ended, or its client is gone. */
+  /** Returns a signal that is aborted when the response ends or the client disconnects. */
   closeSignal(): AbortSignal;
 }
 
-/** What a request has before it: the node, as whoever asks may use it, and what was counted. */
+/** Gives a handler access to the node and its metrics. Buckets enforce the caller's grants. */
 
 export class RouteContext {
   readonly #backend: GatewayBackend;

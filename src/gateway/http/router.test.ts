@@ -8,7 +8,7 @@ import { ROUTES } from "./routes.ts";
 
 const router = new Router(ROUTES);
 
-test("router: a path is any bytes, and what a query says is read as the table tells", () => {
+test("router: decodes path parameters as bytes and query parameters by type", () => {
   const { route, pathParams, query } = router.find(
     "GET",
     "/v1/kv/b/%2fé%00?r=2&pr=all&session=true",
@@ -18,7 +18,7 @@ test("router: a path is any bytes, and what a query says is read as the table te
   assert.deepEqual(query, { r: 2, pr: "all", session: true });
 });
 
-test("router: whatever is asked, it answers or says what is wrong", () => {
+test("router: any input either matches a route or throws an HttpError", () => {
   const methods = fc.constantFrom("GET", "PUT", "HEAD", "OPTIONS", "");
   const chunk = fc.oneof(
     fc.constantFrom("/", "?", "&", "=", "%", "%2", "%2f", "v1", "kv", "r", "constructor", "{key}"),
@@ -37,7 +37,7 @@ test("router: whatever is asked, it answers or says what is wrong", () => {
   );
 });
 
-test("held bytes: together they have a bound, and one alone is let in", () => {
+test("buffer budget: limits the total, but accepts one oversized lease", () => {
   const budget = new BufferBudget(10);
   const [one, other, third] = [budget.lease(), budget.lease(), budget.lease()];
   one.acquire(12);

@@ -1,8 +1,8 @@
 /**
- * From the first line of a request to its route, with what its path and its query say.
+ * Matches a request's method and URL to a route, and parses its path and query parameters.
  *
- * A query that the table does not know is refused by name: one that silently does nothing is the
- * dearest kind of mistake.
+ * An unknown query parameter is rejected by name, because a silently ignored option is a costly
+ * mistake.
  */
 import { HttpError } from "./http-error.ts";
 import type { RouteRequest, RouteParameter, Route } from "./route.ts";
@@ -14,7 +14,7 @@ export interface RouteMatch extends Pick<RouteRequest, "pathParams" | "query"> {
 interface CompiledRoute {
   readonly route: Route;
   readonly pattern: RegExp;
-  /** Of the segments that are parameters, as the pattern captures them. */
+  /** The path parameter names, in the order of the pattern's capture groups. */
   readonly names: readonly string[];
 }
 
@@ -31,12 +31,12 @@ export class Router {
     });
   }
 
-  /** The route alone, for who only counts; it throws nothing. */
+  /** Returns only the route, for use as a metric label. It never throws. */
   routeOf(method: string, url: string): Route | undefined {
     return this.#match(method, pathOf(url))?.route;
   }
 
-  /** Throws a Problem when there is none, or when it is asked what it does not know. */
+  /** Throws an HttpError if no route matches or a parameter is invalid. */
   find(method: string, url: string): RouteMatch {
     const path = pathOf(url);
     const entry = this.#match(method, path);
@@ -51,8 +51,12 @@ export class Router {
     for (const [index, name] of entry.names.entries()) {
       const bytes = percentDecode(input[index + 1]!);
       if (bytes === undefined) {
-        const hint = "Write a byte as % and two hexadecimal digits, and % itself as %25";
-        throw new HttpError("MALFORMED", `the ${name} in the path is not percent-encoded`, hint);
+        const hint = "Encode a byte as % and two hex digits, and % itself as %25";
+        throw new HttpError(
+          "MALFORMED",
+          `the ${name} in the path has invalid percent-encoding`,
+          hint,
+        );
       }
       pathParams[name] = bytes;
     }
@@ -73,7 +77,7 @@ function pathOf(url: string): string {
   return end < 0 ? url : url.slice(0, end);
 }
 
-/** Who asks for the head of an answer asks for the answer; Node.js leaves out its body. */
+/** HEAD matches GET routes. Node.js omits the response body. */
 function matchesMethod({ route }: CompiledRoute, method: string): boolean {
   return route.method === (method === "HEAD" ? "GET" : method);
 }
@@ -86,12 +90,9 @@ function parseQuery(route: Route, text: string): RouteRequest["query"] {
     const parameter = known.find((each) => each.name === name);
     if (parameter === undefined) {
       const names = known.map((each) => each.name).join(", ");
-      const hint = names === "" ? "It takes no query" : `It knows ${names}`;
-      throw new HttpError(
-        "MALFORMED",
-        `the query has ${quote(name)}, which means nothing here`,
-        hint,
-      );
+      const hint =
+        names === "" ? "This route has no query parameters" : `Supported parameters: ${names}`;
+      throw new HttpError("MALFORMED", `unknown query parameter ${quote(name)}`, hint);
     }
     query[name] = valueOf(parameter, value);
   }
@@ -112,7 +113,7 @@ function valueOf(
     case "count":
       return isNumber ? Number(value) : value;
     case "number":
-      if (!isNumber) throw invalidValue(name, "a whole number", value);
+      if (!isNumber) throw invalidValue(name, "a non-negative integer", value);
       return Number(value);
     case "flag":
       if (value !== "true" && value !== "false") throw invalidValue(name, "true or false", value);
@@ -121,33 +122,36 @@ function valueOf(
 }
 
 function invalidValue(name: string, expected: string, value: string): HttpError {
-  return new HttpError("MALFORMED", `${name} is ${quote(value)}`, `It may be ${expected}`);
+  return new HttpError(
+    "MALFORMED",
+    `invalid value ${quote(value)} for ${name}`,
+    `Expected ${expected}`,
+  );
 }
 
 function notFoundError(path: string): HttpError {
   const hint = path.startsWith("/v1/kv/")
-    ? "A value is at /v1/kv/BUCKET/KEY; a / inside of a key is written %2F"
+    ? "Use /v1/kv/BUCKET/KEY, and write a / inside a key as %2F"
     : "See /openapi.json";
-  return new HttpError("NO_SUCH_ROUTE", `there is nothing at ${quote(path)}`, hint);
+  return new HttpError("NO_SUCH_ROUTE", `no route matches ${quote(path)}`, hint);
 }
 
 function methodNotAllowedError(method: string, candidates: readonly CompiledRoute[]): HttpError {
   const allow = candidates.map(({ route }) => route.method).join(", ");
-  const problem = `this path takes no ${quote(method)}`;
-  return new HttpError("METHOD_NOT_ALLOWED", problem, `It takes ${allow}`, { allow });
+  const problem = `method ${quote(method)} is not allowed for this path`;
+  return new HttpError("METHOD_NOT_ALLOWED", problem, `Allowed methods: ${allow}`, { allow });
 }
 
 function quote(text: string): string {
   return JSON.stringify(text.slice(0, 40));
 }
 
-/**
- * Bytes in a path: as they are, or as `%2F`. What comes out need not be text.
- */
-
 const PERCENT = "%".charCodeAt(0);
 
-/** Nothing when a percent sign has not two hexadecimal digits behind it. */
+/**
+ * Decodes a path segment to bytes, which need not be UTF-8. Returns undefined if a percent sign is
+ * not followed by two hex digits.
+ */
 function percentDecode(text: string): Uint8Array | undefined {
   const bytes = new Uint8Array(text.length);
   let length = 0;

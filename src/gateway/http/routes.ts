@@ -1,4 +1,4 @@
-/** All routes: the table that the router, the OpenAPI document and the tests read. */
+/** The table of all HTTP routes, used by the router, the OpenAPI document and the tests. */
 import { jsonResponse, JSON_TYPE } from "./response.ts";
 import { BATCH_ROUTE } from "./batch-route.ts";
 import { KV_ROUTES } from "./kv-routes.ts";
@@ -21,7 +21,7 @@ export const ROUTES: readonly Route[] = [
     path: "/openapi.json",
     auth: "token",
     name: "getOpenApi",
-    description: "This table, for programs",
+    description: "Returns the OpenAPI description of this API",
     parameters: [],
     responses: {
       200: { type: JSON_TYPE, description: "An OpenAPI 3.1 document", schema: { type: "object" } },

@@ -1,13 +1,12 @@
 /**
- * What is in a bucket, a line for each value as it is found, and a last line that says where to go
- * on.
+ * `GET /v1/kv/{bucket}`: streams one JSON line per key, and a final line with the cursor.
  *
  *     {"key":"ada","value":"1815"}
  *     {"key":{"base64":"AP8="},"value":{"base64":"AAEC"}}
  *     {"next":null}
  *
- * An answer that has begun cannot turn into another status: what goes wrong later is the last line
- * instead. One that ends without either was cut off.
+ * The status cannot change once the response has started, so a later error is reported in the final
+ * line. A response without a final line was truncated.
  */
 import type { Scan, ScanOptions } from "../../client/api/scan.ts";
 import type { CallOptions } from "../../client/request/call-options.ts";
@@ -26,18 +25,18 @@ import type { RouteRequest, RouteParameter, Route, RouteContext } from "./route.
 const LINES = "application/x-ndjson";
 const PARAMETERS: readonly RouteParameter[] = [
   PREFIX,
-  { name: "limit", in: "query", valueType: "number", description: "Ends after so many" },
+  { name: "limit", in: "query", valueType: "number", description: "Maximum number of entries" },
   {
     name: "cursor",
     in: "query",
     valueType: "text",
-    description: "Goes on from the `next` of another",
+    description: "Resumes from the `next` value of an earlier scan",
   },
   {
     name: "values",
     in: "query",
     valueType: "flag",
-    description: "false: keys alone, which costs less",
+    description: "Set to false to list only keys, which is cheaper",
   },
 ];
 
@@ -46,10 +45,10 @@ export const SCAN_ROUTE: Route = {
   path: "/v1/kv/{bucket}",
   auth: "token",
   name: "scanBucket",
-  description: "Lists a bucket, in no order that means anything",
+  description: "Lists the keys and values of a bucket, in unspecified order",
   parameters: [BUCKET, ...PARAMETERS, ...READ_PARAMETERS],
   responses: {
-    200: { type: LINES, description: "A JSON document in each line; the last has `next`" },
+    200: { type: LINES, description: "One JSON object per line; the last line has `next`" },
   },
   handle: scan,
 };
@@ -64,7 +63,7 @@ async function scan(request: RouteRequest, ctx: RouteContext): Promise<HttpRespo
         return { key: textOrBytes(key), value: textOrBytes(value) };
       })
     : lines(bucket.keys({ r, ...listing }), (key) => ({ key: textOrBytes(key) }));
-  // What cannot begin is refused like anything else.
+  // Fetch the first line before responding, so that an early failure gets an error status.
   const first = await chunks.next();
   return { status: 200, type: LINES, chunks: withFirst(first.value ?? "", chunks) };
 }

@@ -1,10 +1,10 @@
 /**
- * The keys of a bucket as they are written, as server-sent events.
+ * `GET /v1/watch/{bucket}`: streams changes as server-sent events.
  *
- *     event: ready     data: {}                              from here on nothing is missed
- *     event: change    data: {"key":"ada","value":"1815"}    null when it was deleted
- *     event: gap       data: {}                              something may have been
- *     event: failure   data: {"error":{…}}                   the last one
+ *     event: ready     data: {}                              the watch is active
+ *     event: change    data: {"key":"ada","value":"1815"}    the value is null after a delete
+ *     event: gap       data: {}                              changes may have been missed
+ *     event: failure   data: {"error":{…}}                   the stream ends
  */
 import { GrammeError } from "../../client/request/gramme-error.ts";
 import type { Watch } from "../../client/api/watch.ts";
@@ -20,7 +20,7 @@ import { errorDocument } from "./http-error.ts";
 import type { Route } from "./route.ts";
 
 const EVENTS = "text/event-stream";
-/** Proxies close what is silent for long, and so does this door. */
+/** Proxies and this gateway both close idle connections. */
 const KEEP_ALIVE_MS = 15_000;
 
 export const WATCH_ROUTE: Route = {
@@ -28,9 +28,11 @@ export const WATCH_ROUTE: Route = {
   path: "/v1/watch/{bucket}",
   auth: "token",
   name: "watchBucket",
-  description: "Tells of keys as they are written",
+  description: "Streams changes to the keys of a bucket",
   parameters: [BUCKET, PREFIX, ...READ_PARAMETERS],
-  responses: { 200: { type: EVENTS, description: "Events: ready, change, gap, failure" } },
+  responses: {
+    200: { type: EVENTS, description: "Server-sent events: ready, change, gap, failure" },
+  },
   handle: async (request, ctx) => {
     const { mode, options } = parseCallOptions(request);
     const watch = await ctx
@@ -56,7 +58,7 @@ async function* events(watch: Watch<Uint8Array>): AsyncGenerator<string, void> {
   }
 }
 
-/** With an empty comment whenever there is nothing to say for a while. */
+/** Inserts an empty SSE comment after each `KEEP_ALIVE_MS` without an event. */
 async function* withKeepAlive(chunks: AsyncGenerator<string, void>): AsyncGenerator<string, void> {
   for (let next = chunks.next(); ;) {
     let timer: NodeJS.Timeout | undefined;
