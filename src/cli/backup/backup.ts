@@ -147,37 +147,34 @@ function printSummary(dir: string, manifest: Manifest, elapsedMs: number): void 
   const coverage = `${partitions - missing.length} of ${partitions} partitions`;
   const label = manifest.complete ? "backup" : "partial backup";
   print(`${label} of cluster ${manifest.cluster.id} in ${dir}: ${totals} in ${coverage}`);
-  print(`taken in ${formatDuration(elapsedMs)}, consistent for each key`);
+  print(`finished in ${formatDuration(elapsedMs)}; the backup is consistent per key`);
 }
 
 /** Most clusters have none, and need not read of them. */
 function formatRegisterCount(count: number): string {
-  return count === 0 ? "" : `${count} registers, `;
+  return count === 0 ? "" : `${count} cas keys, `;
 }
 
 function warn(manifest: Manifest): void {
   const { missing, belowQuorum, damaged, lost, nodes, ...summary } = summarize(manifest);
   for (const { id, reached, findings } of nodes) {
-    if (!reached) printStderr(`${id} did not answer all along: what it alone has may be missing`);
-    if (findings !== "") printStderr(`${id} found at its start: ${findings}`);
+    if (!reached)
+      printStderr(`${id} was unreachable at times: data stored only on it may be missing`);
+    if (findings !== "") printStderr(`${id} reported at startup: ${findings}`);
   }
-  if (missing.length > 0) printStderr(`partitions that could not be read: ${missing.join(" ")}`);
+  if (missing.length > 0) printStderr(`unreadable partitions: ${missing.join(" ")}`);
   if (summary.missingRegisters.length > 0) {
-    printStderr(
-      `partitions without some of their registers: ${summary.missingRegisters.join(" ")}`,
-    );
+    printStderr(`partitions with missing cas keys: ${summary.missingRegisters.join(" ")}`);
   }
   if (belowQuorum > missing.length) {
-    printStderr(`${belowQuorum} partitions were read from less than a quorum of their owners:`);
-    printStderr("writes that only the others acknowledged are missing");
+    printStderr(`${belowQuorum} partitions were read from less than a quorum of replicas:`);
+    printStderr("writes acknowledged only by the other replicas are missing");
   }
   if (damaged === 0) return;
-  printStderr(
-    `${damaged} rows cannot be read where they are stored; ${lost} of those named are lost`,
-  );
+  printStderr(`${damaged} rows are corrupt on a replica; ${lost} of the listed rows are lost`);
   for (const { node, bucket, key, isSaved } of manifest.damaged.rows.slice(0, LISTED_MAX)) {
-    const end = isSaved ? "taken from another owner" : "not in the backup";
+    const end = isSaved ? "copied from another replica" : "not in the backup";
     printStderr(`  ${node}: ${bucket}/${JSON.stringify(key)}, ${end}`);
   }
-  if (damaged > LISTED_MAX) printStderr("  and others: the manifest names up to 1000");
+  if (damaged > LISTED_MAX) printStderr("  and more: the manifest lists up to 1000");
 }

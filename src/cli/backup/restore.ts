@@ -23,9 +23,9 @@ import { withBackupErrors, ByteProgress } from "./reporting.ts";
 const RESPONSE_TIMEOUT_MS = 5_000;
 const LISTED_MAX = 10;
 const SKIP_MESSAGES: { readonly [Obstacle in RegisterSkipReason]: string } = {
-  "another-value": "another value is there, and stays",
-  deleted: "it was deleted there, and stays so",
-  "ordinary-value": "a value of another mode is there, and stays",
+  "another-value": "skipped, the key has a different value",
+  deleted: "skipped, the key was deleted",
+  "ordinary-value": "skipped, the key has a non-cas value",
 };
 
 const EXTRA_HELP = `
@@ -127,36 +127,38 @@ function printReport(clusterId: string, report: RestoreReport, elapsedMs: number
   print(`restored into cluster ${clusterId}: ${keys} in ${formatDuration(elapsedMs)}`);
   for (let count = replicas; count >= 0; count--) {
     if (byReplicaCount[count]! > 0) {
-      print(`  ${byReplicaCount[count]} held by ${count} of ${replicas} owners`);
+      print(`  ${byReplicaCount[count]} stored on ${count} of ${replicas} replicas`);
     }
   }
   if (backup.registers === 0) return;
   const { created, unchanged, skipped } = report.registers;
-  const others = `${unchanged} there already, ${skipped.count} left as they are`;
-  print(`  ${backup.registers} registers: ${created} put, ${others}`);
+  const others = `${unchanged} unchanged, ${skipped.count} skipped`;
+  print(`  ${backup.registers} cas keys: ${created} created, ${others}`);
 }
 
 function warn({ backup, records, byReplicaCount, replicas, ...report }: RestoreReport): void {
   const { quorum, belowQuorum, rejections, unresponsive } = report;
   for (const [node, problem] of unresponsive) {
-    printStderr(`${node} did not answer all along: ${problem}`);
+    printStderr(`${node} was unreachable at times: ${problem}`);
   }
   for (const [reason, count] of rejections) {
-    if (reason !== "no-response") printStderr(`refused as ${reason}: ${count}`);
+    if (reason !== "no-response") printStderr(`rejected as ${reason}: ${count}`);
   }
   if (backup.missing.length > 0) {
-    printStderr(`the backup is partial: it lacks partitions ${backup.missing.join(" ")}`);
+    printStderr(`the backup is partial: missing partitions ${backup.missing.join(" ")}`);
   }
   if (byReplicaCount[replicas] === records) return;
   const warning = colorize("yellow", "warning:", process.stderr);
   if (belowQuorum === 0) {
-    printStderr(`${warning} not all owners hold every key, though ${quorum} or more hold each`);
+    printStderr(
+      `${warning} some keys did not reach all replicas, but each reached at least ${quorum}`,
+    );
   } else {
     printStderr(
-      `${warning} ${belowQuorum} keys are held by less than ${quorum} of ${replicas} owners`,
+      `${warning} ${belowQuorum} keys reached fewer than ${quorum} of ${replicas} replicas`,
     );
   }
-  printStderr("run it again when all nodes are up: what is there already stays as it is");
+  printStderr("run the restore again when all nodes are up; repeating it is safe");
 }
 
 function warnAboutRegisters({ backup, registers }: RestoreReport, clusterId: string): void {
@@ -164,23 +166,22 @@ function warnAboutRegisters({ backup, registers }: RestoreReport, clusterId: str
   // A new cluster may have the same id: whether this is the one, its operator knows.
   if (created > 0 && backup.manifest.cluster.id === clusterId) {
     printStderr(
-      `if the backup is of this very cluster: some of the ${created} registers that were put may`,
+      `if this backup came from this cluster, some of the ${created} restored cas keys may`,
     );
-    printStderr("have been deleted since, which is forgotten after a minute");
+    printStderr("have been deleted since: the cluster keeps a cas delete for only about a minute");
   }
   const incomplete = missingRegisters(backup.manifest);
   if (incomplete.length > 0) {
-    printStderr(
-      `the backup is partial: it lacks some registers of partitions ${incomplete.join(" ")}`,
-    );
+    printStderr(`the backup is partial: missing cas keys in partitions ${incomplete.join(" ")}`);
   }
   for (const { bucket, key, reason } of skipped.rows.slice(0, LISTED_MAX)) {
     printStderr(`  ${bucket}/${JSON.stringify(key)}: ${SKIP_MESSAGES[reason]}`);
   }
-  if (skipped.count > LISTED_MAX) printStderr("  and others: --json names up to 1000");
+  if (skipped.count > LISTED_MAX) printStderr("  and more: --json lists up to 1000");
   for (const [code, count] of failures) {
     printStderr(
-      `${count} registers may not be there (${code}): run it again when most owners are up`,
+      `${count} cas keys may not be restored (${code}): retry when a majority of ` +
+        "replicas is up",
     );
   }
 }

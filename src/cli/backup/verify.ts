@@ -62,19 +62,19 @@ function toDocument(dir: string, verified: VerifiedBackup): object {
 function printVerification(dir: string, verified: VerifiedBackup): void {
   const { manifest, tombstones, registers, bytes, damage, missing } = verified;
   const { cluster, startedAt, damaged } = manifest;
-  const registerCount = registers === 0 ? "" : `${registers} registers, `;
+  const registerCount = registers === 0 ? "" : `${registers} cas keys, `;
   const size = `${registerCount}${formatBytes(bytes)}`;
   const keys = `${countKeys(verified)} keys (${tombstones} deleted), ${size}`;
   const incomplete = missingRegisters(manifest);
-  print(`backup ${manifest.id} of cluster ${colorize("bold", cluster.id)}, begun ${startedAt}`);
+  print(`backup ${manifest.id} of cluster ${colorize("bold", cluster.id)}, started ${startedAt}`);
   print(`${keys}, ${cluster.partitions} partitions, ${manifest.files.length} files`);
-  if (missing.length > 0) print(`partial: without partitions ${missing.join(" ")}`);
-  if (incomplete.length > 0) print(`partial: without some registers of ${incomplete.join(" ")}`);
-  if (damaged.count > 0) print(`${damaged.count} rows could not be read when it was taken`);
-  if (damage.length === 0) return print(`${dir}: ${colorize("green", "good")}`);
+  if (missing.length > 0) print(`partial: missing partitions ${missing.join(" ")}`);
+  if (incomplete.length > 0) print(`partial: missing cas keys in ${incomplete.join(" ")}`);
+  if (damaged.count > 0) print(`${damaged.count} rows were unreadable during the backup`);
+  if (damage.length === 0) return print(`${dir}: ${colorize("green", "ok")}`);
   for (const { file, offset, partition, problem } of damage.slice(0, LISTED_MAX)) {
     const location = file === null ? `partition ${partition}` : `${file}, byte ${offset}`;
-    print(`${colorize("red", "damaged")}  ${location}: ${problem}`);
+    print(`${colorize("red", "corrupt")}  ${location}: ${problem}`);
   }
   if (damage.length > LISTED_MAX) printStderr(`and ${damage.length - LISTED_MAX} more, see --json`);
 }

@@ -94,7 +94,7 @@ async function benchLocalCluster(flags: BenchFlags): Promise<void> {
     isNative ? [] : [`--${flags.protocol}`, node[members.indexOf(member)]!],
   );
   const stopped = waitForStopSignal().then(() => "stop" as const);
-  cluster.start(({ id }, status) => printStderr(`${id} has ended (${status})`));
+  cluster.start(({ id }, status) => printStderr(`${id} exited (${status})`));
   try {
     await cluster.ready();
     const done = bench({ ...flags, node });
@@ -118,7 +118,8 @@ async function bench(flags: BenchFlags): Promise<void> {
     r,
     w,
   });
-  if (!flags.json) printStderr(`storing ${keys} keys, then ${operation} for ${warmUp + seconds} s`);
+  if (!flags.json)
+    printStderr(`preloading ${keys} keys, then running ${operation} for ${warmUp + seconds} s`);
   await preload(target, plan);
   const progress = new Progress(Math.ceil(warmUp + seconds), "seconds");
   const ticks = setInterval(() => progress.step(), 1_000);
@@ -126,7 +127,7 @@ async function bench(flags: BenchFlags): Promise<void> {
   clearInterval(ticks);
   progress.end();
   target.close();
-  const pace = rate === undefined ? `${inFlight} in flight` : `${rate} a second`;
+  const pace = rate === undefined ? `${inFlight} in flight` : `${rate} per second`;
   const title = `${protocol}: ${operation}, ${valueBytes} bytes, ${pace}`;
   if (flags.json) printJson({ protocol, valueBytes, r, w, ...plan, ...result });
   else printResult(title, result);

@@ -25,7 +25,7 @@ export function reportPage(title: string, plan: LoadPlan, result: LoadResult): s
     `<!doctype html><html lang="en"><meta charset="utf-8"><title>gramme bench</title>`,
     `<style>${STYLE}</style><h1>${escapeHtml(title)}</h1>`,
     `<table>${row("th", 0)}${row("td", 1)}</table>`,
-    `<p>${escapeHtml(formatFailures(result).join("; ")) || "Nothing failed."}</p>`,
+    `<p>${escapeHtml(formatFailures(result).join("; ")) || "No requests failed."}</p>`,
     ...plotsOf(plan, result).map(renderPlot),
     "</html>\n",
   ].join("\n");
@@ -44,7 +44,9 @@ export function summaryColumns({
 
 export function formatFailures({ failures, unsent }: LoadResult): readonly string[] {
   const failed = Object.entries(failures).map(([code, count]) => `${count} failed with ${code}`);
-  return unsent === 0 ? failed : [...failed, `${unsent} were never sent: the rate was not kept`];
+  return unsent === 0
+    ? failed
+    : [...failed, `${unsent} were not sent: the target rate was not reached`];
 }
 
 function plotsOf({ seconds }: LoadPlan, { percentiles, intervals }: LoadResult): readonly Plot[] {
@@ -58,7 +60,7 @@ function plotsOf({ seconds }: LoadPlan, { percentiles, intervals }: LoadResult):
       labels: ["0", "90 %", "99 %", "99.9 %", "99.99 %", "99.999 %"],
       lines: { ms: percentiles.map(({ ms }) => ms) },
     },
-    { title: "Operations a second", labels, lines: { done } },
+    { title: "Operations per second", labels, lines: { done } },
     {
       title: "Latency in ms",
       labels,

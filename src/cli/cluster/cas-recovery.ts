@@ -82,36 +82,37 @@ function printRecovery(view: CasRecoveryView): void {
   const { recovering } = view;
   const summary =
     recovering.length === 0
-      ? "no node has lost votes on registers"
-      : `${recovering.length} of ${view.nodes.length} nodes have lost votes on registers`;
+      ? "no node is recovering cas state"
+      : `${recovering.length} of ${view.nodes.length} nodes are recovering cas state`;
   print(`cluster ${colorize("bold", clusterId)}, epoch ${epoch}: ${summary}`);
   if (recovering.length > 0) {
     print("");
-    const head = ["NODE", "PARTITIONS", "FORCED", "WAITS FOR"];
+    const head = ["NODE", "PARTITIONS", "FORCED", "WAITING FOR"];
     print(formatTable({ head, right: ["PARTITIONS", "FORCED"], rows: recovering.map(tableRow) }));
   }
-  for (const { id, reason } of view.down) printStderr(`${id} does not answer: ${reason}`);
+  for (const { id, reason } of view.down) printStderr(`${id} is unreachable: ${reason}`);
 }
 
 function tableRow({ id, partitions, forced, waits }: CasRecoveryDocument): readonly string[] {
   // Before the voters on layouts have begun an epoch for it, it cannot say of which partitions.
-  if (partitions === 0) return [id, "-", "-", "the voters on layouts"];
+  if (partitions === 0) return [id, "-", "-", "the layout voters"];
   return [id, String(partitions), String(forced), waits.map(formatWait).join(", ") || "-"];
 }
 
 function formatWait({ node, reason, partitions }: CasRecoveryWait): string {
-  const summary = { away: "is away", some: "has lost a part", none: "has lost all" }[reason];
-  return `${node} (${summary} of ${partitions})`;
+  const summary = { away: "down", some: "partial state", none: "no state" }[reason];
+  return `${node} (${summary}, ${partitions} partitions)`;
 }
 
 function rejectUnconfirmed(view: CasRecoveryView, isJson: boolean): void {
   if (!isJson) printRecovery(view);
   throw new CommandError(
     EXIT.usage,
-    `${view.partitions} partitions would go on with what the owners that are left have of their ` +
-      "registers: nothing was changed, since it was not confirmed",
-    "what only lost disks had is gone then: values may be older, deleted keys may be back, and " +
-      "two may have the same lock; add --yes to force recovery",
+    `this would recover ${view.partitions} partitions from the surviving replicas ` +
+      "only; nothing was changed",
+    "writes that existed only on the lost disks will be gone: values may be older, " +
+      "deleted keys may reappear, and two clients may hold the same lock; add --yes to " +
+      "force recovery",
   );
 }
 
@@ -134,7 +135,8 @@ async function forceRecovery(
   const isDone = view.haveRecovered(recovering);
   if (!isDone) process.exitCode = EXIT.unavailable;
   if (json) return printJson({ ...view.document, remaining: view.partitions });
-  if (isDone) return print(`all nodes vote again on the registers of ${partitions} partitions`);
+  if (isDone)
+    return print(`recovered the cas state of ${partitions} partitions; all nodes are voting again`);
   printRecovery(view);
-  printStderr("who is away or has a part is waited for: what it has is not given up");
+  printStderr("recovery still waits for replicas that are down or have part of the state");
 }

@@ -103,9 +103,9 @@ export class HintsView {
 
   warnUnreachable(target?: NodeId): void {
     for (const { id, reason } of this.unreachable(target)) {
-      printStderr(`${id} does not answer, and what it keeps is not known: ${reason}`);
+      printStderr(`${id} is unreachable, so its hints are not counted: ${reason}`);
     }
-    if (!this.isCounted) printStderr("a node that has just started still counts what it keeps");
+    if (!this.isCounted) printStderr("a node has just started and is still counting its hints");
   }
 }
 
@@ -128,8 +128,8 @@ export function resolveTarget(view: HintsView, name: string): NodeId {
   const members = layout.nodes.map((node) => node.id).join(" ");
   throw new CommandError(
     EXIT.usage,
-    `--target: cluster ${layout.clusterId} has no node ${JSON.stringify(name)}, nor hints for it`,
-    `its nodes are ${members}`,
+    `--target: cluster ${layout.clusterId} has no node or hint target ${JSON.stringify(name)}`,
+    `the members are ${members}`,
   );
 }
 

@@ -95,12 +95,12 @@ function printHints(view: HintsView): void {
   const targets = new Set(view.backlogs.map(({ target }) => target)).size;
   const summary =
     keys === 0
-      ? "nothing is kept for anybody"
+      ? "no hints"
       : `${keys} hints, ${formatBytes(bytes)}, for ${targets} ${targets === 1 ? "node" : "nodes"}`;
   print(`cluster ${colorize("bold", clusterId)}, epoch ${epoch}: ${summary}`);
   if (view.backlogs.length > 0) {
     const right = ["KEYS", "BYTES", "RATE"];
-    const head = ["NODE", "FOR", "KEYS", "BYTES", "AWAY", "DELIVERY", "RATE"];
+    const head = ["NODE", "TARGET", "KEYS", "BYTES", "DOWNTIME", "DELIVERY", "RATE"];
     print("");
     print(formatTable({ head, right, rows: view.backlogs.map(tableRow) }));
   }
@@ -141,16 +141,16 @@ function rejectUnconfirmed(view: HintsView, target: NodeId, isJson: boolean): vo
   if (!isJson) {
     for (const backlog of view.forTarget(target)) {
       const summary = `${backlog.keys} keys, ${formatBytes(backlog.bytes)}`;
-      print(`${backlog.holder} keeps for ${target}: ${summary}`);
+      print(`${backlog.holder} stores hints for ${target}: ${summary}`);
     }
     view.warnUnreachable(target);
   }
   const size = formatBytes(bytes);
-  const summary = `${keys} keys (${size}) that are kept for ${target} would be forgotten`;
+  const summary = `this would drop ${keys} hints (${size}) for ${target}`;
   throw new CommandError(
     EXIT.usage,
-    `${summary}: nothing was changed, since it was not confirmed`,
-    "what no other owner holds is lost with them; add --yes to drop them",
+    `${summary}; nothing was changed`,
+    "writes that no other replica has will be lost; add --yes to drop the hints",
   );
 }
 
@@ -173,10 +173,10 @@ function printDropResult(first: HintsView, last: HintsView, target: NodeId, isJs
   const remaining = totalsOf(last.forTarget(target)).keys;
   if (first.unreachable(target).length > 0) process.exitCode = EXIT.unavailable;
   if (isJson) printJson({ target, keys, bytes, remaining, ...last.document });
-  else print(`dropped ${keys} keys, ${formatBytes(bytes)}, that were kept for ${target}`);
+  else print(`dropped ${keys} hints (${formatBytes(bytes)}) for ${target}`);
   first.warnUnreachable(target);
   if (remaining > 0) {
-    printStderr(`${remaining} are kept for it: from later writes, or on a disk that is full`);
+    printStderr(`${remaining} hints remain: they are from later writes, or a disk is full`);
   }
 }
 
@@ -213,16 +213,15 @@ async function deliverHints(
   const elapsedMs = Math.round(performance.now() - startedAt);
   if (remaining > 0 && !isStopped()) process.exitCode = EXIT.unavailable;
   if (flags.json) printJson({ ...last.document, delivered, remaining, elapsedMs });
-  else print(`delivered ${delivered} hints in ${formatDuration(elapsedMs)}, ${remaining} are left`);
+  else
+    print(`delivered ${delivered} hints in ${formatDuration(elapsedMs)}, ${remaining} remaining`);
   last.warnUnreachable(target);
   if (pending > 0) {
-    const prefix = isStopped() ? "" : `nothing was taken for ${formatDuration(STALLED_MS)}: `;
-    return printStderr(`${prefix}the nodes go on by themselves`);
+    const prefix = isStopped() ? "" : `no progress for ${formatDuration(STALLED_MS)}; `;
+    return printStderr(`${prefix}delivery continues in the background`);
   }
   for (const [node, keys] of pendingByTarget(last, target)) {
-    printStderr(
-      `${node} cannot be reached: ${keys} hints wait for it, and it is told when it is back`,
-    );
+    printStderr(`${node} is unreachable: ${keys} hints will be delivered when it returns`);
   }
 }
 
@@ -260,7 +259,7 @@ async function watchDelivery(
 function formatRate(view: HintsView, target: NodeId | undefined): string {
   const rate = view.forTarget(target).reduce((sum, { rowsPerSecond }) => sum + rowsPerSecond, 0);
   const isBackingOff = view.deliverable(target).some(({ state }) => state === "backing-off");
-  return `${rate} a second${isBackingOff ? ", and some rest after a refusal" : ""}`;
+  return `${rate}/s${isBackingOff ? ", backing off after a rejection" : ""}`;
 }
 
 async function targetOf(

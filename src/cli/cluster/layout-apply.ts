@@ -58,7 +58,9 @@ export async function applyLayout(
         return watchChange(client, flags, baseEpoch, timeoutMs, isApplied);
       }
       if (flags.json) return printJson({ ...layoutDocument(view), changed: false });
-      return print(`cluster ${clusterId} is so already, at epoch ${baseEpoch}`);
+      return print(
+        `nothing to change: cluster ${clusterId} already has this layout at epoch ${baseEpoch}`,
+      );
     }
     if (flags.epoch !== undefined && flags.epoch !== baseEpoch) {
       throw staleEpochError(flags.epoch, baseEpoch);
@@ -91,7 +93,7 @@ export async function revertLayout(
   const epoch = await controlChange(client, "revert");
   const lost = change?.joining.join(", ") ?? "";
   if (lost !== "") {
-    printStderr(`${lost} will leave, and an id is used once: add it under another one`);
+    printStderr(`${lost} will be removed, and ids cannot be reused: rejoin with a new id`);
   }
   await watchChange(client, flags, epoch, timeoutMs);
 }
@@ -122,8 +124,8 @@ async function controlChange(
   const response = await client.admin(undefined, `layout.${kind}`, {}, COMMAND_TIMEOUT_MS);
   if (response.kind === "agreed") return response.epoch;
   if (response.kind !== "outdated") throw failureOf(response);
-  const problem = "the change takes its steps faster than that can be agreed on";
-  throw new CommandError(EXIT.unavailable, problem, "nothing was changed: try again");
+  const problem = "the layout advanced before the command could be committed";
+  throw new CommandError(EXIT.unavailable, problem, "nothing was changed; try again");
 }
 
 /**
@@ -144,8 +146,8 @@ async function watchChange(
     const now = performance.now();
     if (next.reports.size > 0) respondedAt = now;
     if (now < respondedAt + NO_RESPONSE_TIMEOUT_MS) return next;
-    const hint = "the change goes on when they are back: gramme layout shows how far it is";
-    throw new CommandError(EXIT.unavailable, "no node answers any more", hint);
+    const hint = "the change continues when the nodes return; check it with gramme layout";
+    throw new CommandError(EXIT.unavailable, "all nodes stopped responding", hint);
   };
   let isStopped = false;
   void waitForStopSignal().then(() => (isStopped = true));
@@ -170,44 +172,57 @@ async function watchChange(
   const { layout } = view;
   const names = layout.nodes.map(({ id }) => id).join(" ");
   if (layout.change === undefined && layout.epoch >= epoch && !isApplied(layout)) {
-    const problem = "somebody has turned the change back, or made another one since";
-    const now = `cluster ${layout.clusterId} is ${names}, at epoch ${layout.epoch}`;
+    const problem = "the change was reverted or superseded by another change";
+    const now = `cluster ${layout.clusterId} has members ${names} at epoch ${layout.epoch}`;
     throw new CommandError(EXIT.unavailable, `${problem}: ${now}`);
   }
   if (json) return printJson({ ...layoutDocument(view), changed: true, elapsedMs });
   if (layout.change === undefined) {
     const after = formatDuration(elapsedMs);
     return print(
-      `cluster ${layout.clusterId} is ${names}, at epoch ${layout.epoch}, after ${after}`,
+      `done in ${after}: cluster ${layout.clusterId} has members ${names} at epoch ` +
+        `${layout.epoch}`,
     );
   }
   print(`cluster ${layout.clusterId} is ${formatChange(layout)}`);
   if (layout.change.isPaused) return view.waitReasons.forEach(printStderr);
-  printStderr("the nodes go on by themselves: gramme layout shows how far they are");
+  printStderr("the change continues in the background; check it with gramme layout");
 }
 
 function staleEpochError(expected: number, epoch: number): CommandError {
-  const problem = `the layout is at epoch ${epoch} by now, and the change is for ${expected}`;
-  return new CommandError(EXIT.usage, `${problem}: nothing was changed`, "look at the plan again");
+  const problem = `the change is for epoch ${expected}, but the layout is now at epoch ${epoch}`;
+  return new CommandError(
+    EXIT.usage,
+    `${problem}; nothing was changed`,
+    "run gramme layout plan again",
+  );
 }
 
 function failureOf(
   response: Exclude<LayoutCommandResult, { kind: "agreed" }> | CallFailure,
 ): CommandError {
   const view =
-    "gramme layout shows whether it was, a quarter of a minute after all voters are there; " +
-    "the same order can be given again";
+    "check gramme layout 15 seconds after all voters are reachable; repeating the " +
+    "command is safe";
   switch (response.kind) {
     case "refused":
       return new CommandError(EXIT.usage, response.problem);
     case "unavailable": {
       const { needed, got } = response;
-      const problem = `${needed} voters have to agree, and ${got} can be reached`;
-      return new CommandError(EXIT.unavailable, `${problem}: nothing was changed`);
+      const problem = `a layout change needs ${needed} voters, but only ${got} can be reached`;
+      return new CommandError(EXIT.unavailable, `${problem}; nothing was changed`);
     }
     case "failed":
-      return new CommandError(EXIT.unknownOutcome, `${response.detail}: it may be agreed on`, view);
+      return new CommandError(
+        EXIT.unknownOutcome,
+        `${response.detail}; the change may have been committed`,
+        view,
+      );
     default:
-      return new CommandError(EXIT.unknownOutcome, "nobody knows whether it was agreed on", view);
+      return new CommandError(
+        EXIT.unknownOutcome,
+        "it is unknown whether the change was committed",
+        view,
+      );
   }
 }

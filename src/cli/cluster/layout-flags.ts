@@ -47,7 +47,11 @@ interface Replacement {
 export function desiredLayoutFrom(layout: Layout, flags: DesiredLayoutFlags): TargetLayout {
   const { add, remove, replace, weight, zone, replicas, placement, virtualNodes } = flags;
   if ([add, remove, replace, weight, zone, replicas, placement, virtualNodes].every(isUndefined)) {
-    throw new CommandError(EXIT.usage, "what shall be different?", "say it with --add, --remove …");
+    throw new CommandError(
+      EXIT.usage,
+      "no change specified",
+      "use a flag such as --add or --remove",
+    );
   }
   const before = targetLayoutOf(layout);
   const nodes = new Map(before.nodes.map((node) => [node.id as string, node]));
@@ -59,15 +63,15 @@ export function desiredLayoutFrom(layout: Layout, flags: DesiredLayoutFlags): Ta
     const node = nodes.get(id);
     if (node !== undefined || removedIds.has(id)) return node;
     const problem = `--${flag}: cluster ${layout.clusterId} has no node ${JSON.stringify(id)}`;
-    throw new CommandError(EXIT.usage, problem, `its nodes are ${[...nodes.keys()].join(" ")}`);
+    throw new CommandError(EXIT.usage, problem, `the members are ${[...nodes.keys()].join(" ")}`);
   };
   for (const member of add ?? []) nodes.set(member.id, memberOf(member, nodes.get(member.id)));
   for (const { oldId, newMember } of replace ?? []) {
     const old = lookUp("replace", oldId);
     // That would only remove the old one.
     if (old !== undefined && nodes.has(newMember.id)) {
-      const problem = `--replace: ${newMember.id} is a member already, and cannot replace ${oldId}`;
-      throw new CommandError(EXIT.usage, problem, "an id is used once: choose another one");
+      const problem = `--replace: ${newMember.id} is already a member and cannot replace ${oldId}`;
+      throw new CommandError(EXIT.usage, problem, "ids cannot be reused; choose a new one");
     }
     nodes.set(newMember.id, memberOf(newMember, nodes.get(newMember.id) ?? old));
     nodes.delete(oldId);
@@ -97,8 +101,8 @@ export function addressMismatches(
   return add.flatMap(({ id, address = "" }) => {
     const current = nodes.find((node) => node.id === id)?.address ?? address;
     if (current === address) return [];
-    const problem = `${id} is a member already, at ${current}, and is not looked for at ${address}`;
-    return [`${problem}: members say themselves where they are (gramme start --advertise)`];
+    const problem = `${id} is already a member at ${current}, so the address ${address} is ignored`;
+    return [`${problem}; to change an address, restart the node with --advertise`];
   });
 }
 
@@ -106,7 +110,7 @@ function parseMembers(text: string): readonly MemberSettings[] {
   return text.split(",").map((item) => {
     const member = parseMember(item);
     if (member !== undefined) return member;
-    throw new InvalidArgumentError(`Write id or id=host:port, got ${JSON.stringify(item)}.`);
+    throw new InvalidArgumentError(`Expected id or id=host:port, got ${JSON.stringify(item)}.`);
   });
 }
 
@@ -126,7 +130,7 @@ export function parseReplacement(
 ): readonly Replacement[] {
   const [, oldId = "", rest = ""] = /^([^=@*:,]+)=([^=,]+=[^,]+)$/.exec(text.trim()) ?? [];
   const [newMember] = rest === "" ? [] : parseMembers(rest);
-  if (newMember === undefined) throw new InvalidArgumentError("Write old=new=host:port.");
+  if (newMember === undefined) throw new InvalidArgumentError("Expected old=new=host:port.");
   assertMemberAddress(newMember.id, newMember.address);
   return [...(before ?? []), { oldId, newMember }];
 }
@@ -158,15 +162,18 @@ function memberOf(input: MemberSettings, known: LayoutNode | undefined): LayoutN
 
 function requireMember(node: LayoutNode | undefined, id: string): LayoutNode {
   if (node !== undefined) return node;
-  throw new CommandError(EXIT.usage, `${id} was removed, and has neither weight nor zone`);
+  throw new CommandError(EXIT.usage, `cannot set the weight or zone of ${id}: it was removed`);
 }
 
 /** A member that cannot be dialled is waited for, and to turn that back uses up its id. */
 function assertMemberAddress(id: string, address: string | undefined): void {
-  if (address === undefined) throw new InvalidArgumentError(`Say where ${id} is: ${id}=host:port.`);
+  if (address === undefined)
+    throw new InvalidArgumentError(`Missing address: use ${id}=host:port.`);
   assertDialable(address);
   if (!/^(?:0\.0\.0\.0|\[::\]):/.test(address)) return;
-  throw new InvalidArgumentError(`Say where others reach ${id}, not where it listens.`);
+  throw new InvalidArgumentError(
+    `Use an address at which other nodes can reach ${id}, not a wildcard.`,
+  );
 }
 
 function isUndefined(value: unknown): boolean {

@@ -46,10 +46,13 @@ export async function planLayoutChange(
   const estimate = estimateMove(report, moves);
   const { epoch, clusterId } = layout;
   if (flags.json) return printJson({ clusterId, epoch, isNoop, ...report, ...estimate });
-  if (isNoop) return print(`cluster ${clusterId} is so already, at epoch ${epoch}`);
+  if (isNoop)
+    return print(
+      `nothing to change: cluster ${clusterId} already has this layout at epoch ${epoch}`,
+    );
   printReport(report, estimate);
   print("");
-  print(`for epoch ${epoch}: nothing was changed; apply the same flags, with --epoch ${epoch}`);
+  print(`nothing was changed; run gramme layout apply with the same flags and --epoch ${epoch}`);
 }
 
 /** Throws what a node would say. */
@@ -67,13 +70,13 @@ async function fetchStatuses(
   const statuses = new Map<NodeId, NodeStatus>();
   for (const { node, report } of await queryAllNodes(nodes, (id) => client.status(id))) {
     if (report !== undefined) statuses.set(node.id, report);
-    else printStderr(`${node.id} does not answer, and what it holds is not counted`);
+    else printStderr(`${node.id} is unreachable, so its data is not counted`);
   }
   return statuses;
 }
 
 function printReport(report: PlanReport, estimate: MoveEstimate): void {
-  const head = ["NODE", "OWNS", "THEN", "COMES", "GOES", "TO FETCH"];
+  const head = ["NODE", "BEFORE", "AFTER", "GAINS", "LOSES", "TO FETCH"];
   const rows = report.nodes.map(({ id, before, after, gained, lost, incomingBytes }) => {
     return [id, `${before}`, `${after}`, `${gained}`, `${lost}`, formatBytes(incomingBytes)];
   });
@@ -83,12 +86,13 @@ function printReport(report: PlanReport, estimate: MoveEstimate): void {
   print("");
   const { moved, movedMin, movedBytes, maxOverMeanBefore, maxOverMeanAfter } = report;
   print(
-    `moves     ${moved} partitions, ${formatBytes(movedBytes)}; ${movedMin} is the least possible`,
+    `moves     ${moved} partitions, ${formatBytes(movedBytes)} (minimum possible: ` +
+      `${movedMin})`,
   );
   const { etaMs, bytesPerSecond, isMeasured } = estimate;
   const basis = isMeasured ? ", the rate of the last transfer" : "";
   const throughput = `${formatBytes(bytesPerSecond)}/s${basis}`;
-  print(`takes     about ${formatDuration(etaMs)} at ${throughput}; longer under client load`);
+  print(`duration  about ${formatDuration(etaMs)} at ${throughput}; longer under client load`);
   print(
     `balance   ${percent(maxOverMeanBefore)} ─▶ ${percent(maxOverMeanAfter)} for the fullest node`,
   );
@@ -102,27 +106,27 @@ function stepsTable({ steps }: PlanReport): string {
     "PARTITIONS",
     "NODE THAT MAY FAIL",
     "ZONE THAT MAY FAIL",
-    "OWNERS IN A ZONE",
+    "REPLICAS PER ZONE",
   ];
   const rows = steps.map((risk) => {
     const { step, partitions, withoutQuorum, neededNodes, neededZones, inZoneMax } = risk;
     if (partitions === 0) return [step, "0"];
     const node =
       withoutQuorum > 0
-        ? `none: ${withoutQuorum} have no quorum`
+        ? `none: ${withoutQuorum} lack a quorum`
         : formatTolerance(neededNodes, risk.nodes);
     const zone = risk.zones < 2 ? "-" : formatTolerance(neededZones, risk.zones);
     return [step, `${partitions}`, node, zone, `${inZoneMax}`];
   });
-  return formatTable({ head, right: ["PARTITIONS", "OWNERS IN A ZONE"], rows });
+  return formatTable({ head, right: ["PARTITIONS", "REPLICAS PER ZONE"], rows });
 }
 
 function formatTolerance(needed: readonly string[], all: number): string {
   if (needed.length === 0) return "any";
   if (needed.length >= all) return "none";
-  const names = needed.slice(0, NAMES_SHOWN).map((name) => name || "those without one");
+  const names = needed.slice(0, NAMES_SHOWN).map((name) => name || "(no zone)");
   const more = needed.length - names.length;
-  return `any but ${names.join(", ")}${more === 0 ? "" : ` and ${more} more`}`;
+  return `any except ${names.join(", ")}${more === 0 ? "" : ` and ${more} more`}`;
 }
 
 /** 100 % is exactly fair. */

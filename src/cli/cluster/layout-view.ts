@@ -23,7 +23,7 @@ import { colorize, print, printJson, printStderr, formatTable } from "../shared/
 
 const LAYOUT_TIMEOUT_MS = 1_000;
 const POLL_INTERVAL_MS = 10;
-const PAUSED = "it moves nothing before gramme layout resume, or revert";
+const PAUSED = "no data moves until you run gramme layout resume or gramme layout revert";
 
 export class ClusterLayoutView {
   readonly layout: Layout;
@@ -119,29 +119,29 @@ export function formatChange(layout: Layout): string {
   const { change, partitionCount, nodes } = layout;
   const leaving = change?.leaving ?? [];
   const members = nodes.length - leaving.length;
-  const phase = change?.isPaused === true ? "paused on its way" : "on its way";
+  const phase = change?.isPaused === true ? "paused while changing" : "changing";
   const end = `${phase} to ${members} ${members === 1 ? "node" : "nodes"}`;
   const remaining = remainingPartitions(layout);
-  const out = leaving.length === 0 ? "" : `, without ${leaving.join(", ")}`;
-  if (remaining === 0) return `${end}${out}: all partitions are in their place`;
-  return `${end}${out}: ${remaining} of ${partitionCount} partitions are not in their place yet`;
+  const out = leaving.length === 0 ? "" : `, removing ${leaving.join(", ")}`;
+  if (remaining === 0) return `${end}${out}: all partitions are in place`;
+  return `${end}${out}: ${remaining} of ${partitionCount} partitions left to move`;
 }
 
 function formatWait({ node, reason, partitions }: LayoutWait): string {
   const count = `${partitions} ${partitions === 1 ? "partition" : "partitions"}`;
   switch (reason) {
     case "down":
-      return `${node} cannot be reached, and ${count} wait for it`;
+      return `${node} is unreachable, which blocks ${count}`;
     case "behind":
-      return `${node} does not go by the last step yet, for ${count}`;
+      return `${node} has not applied the latest step for ${count}`;
     case "receiving":
-      return `${node} is being brought ${count}`;
+      return `${node} is receiving ${count}`;
     case "erasing":
-      return `${node} still erases what it once held of ${count}`;
+      return `${node} is erasing stale data of ${count}`;
     case "voting":
-      return `${node} finds no majority of the voters for the next step`;
+      return `${node} cannot reach a majority of voters for the next step`;
     case "handing-off":
-      return `${node} still keeps what others need`;
+      return `${node} is still handing off data`;
   }
 }
 
@@ -195,7 +195,7 @@ function membersTable({ layout, problems }: ClusterLayoutView): string {
   const { nodes, voters, change } = layout;
   const { perNode } = balanceOf(layout);
   const isVoter = new Set(voters.flat());
-  const head = ["NODE", "ADDRESS", "ZONE", "WEIGHT", "OWNS", "HOME OF", "VOTES", "STATE"];
+  const head = ["NODE", "ADDRESS", "ZONE", "WEIGHT", "OWNS", "COORDINATES", "VOTER", "STATE"];
   const rows = nodes.map(({ id, address, zone, weight }) => {
     const { partitions, coordinated } = perNode.get(id)!;
     const next = countNextPartitions(layout, id);
@@ -206,7 +206,7 @@ function membersTable({ layout, problems }: ClusterLayoutView): string {
     const votes = isVoter.has(id) ? "yes" : "-";
     return [id, address, zone || "-", `${weight}`, owns, `${coordinated}`, votes, state];
   });
-  return formatTable({ head, right: ["WEIGHT", "OWNS", "HOME OF"], rows });
+  return formatTable({ head, right: ["WEIGHT", "OWNS", "COORDINATES"], rows });
 }
 
 function countNextPartitions(layout: Layout, id: string): number {
@@ -218,5 +218,5 @@ function countNextPartitions(layout: Layout, id: string): number {
 }
 
 function warnUnreachable({ problems }: ClusterLayoutView): void {
-  for (const [id, reason] of problems) printStderr(`${id} does not answer: ${reason}`);
+  for (const [id, reason] of problems) printStderr(`${id} is unreachable: ${reason}`);
 }

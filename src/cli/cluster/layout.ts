@@ -118,12 +118,15 @@ function changeFlags(command: Command): Command {
     .option(
       "--weight <id=number,...>",
       "set the relative capacity of members",
-      nodeValueParser(/^[0-9]{1,7}$/, "Write id=number."),
+      nodeValueParser(/^[0-9]{1,7}$/, "Expected id=number."),
     )
     .option(
       "--zone <id=name,...>",
       "set the failure zone of members",
-      nodeValueParser(/^[A-Za-z0-9._-]{0,64}$/, "Write id=name, of A-Z a-z 0-9 . _ -"),
+      nodeValueParser(
+        /^[A-Za-z0-9._-]{0,64}$/,
+        "Expected id=name, where name uses A-Z a-z 0-9 . _ -",
+      ),
     )
     .option("--replicas <count>", "set the number of replicas per key", integerIn(1, 16))
     .addOption(placement.choices(STRATEGIES))

@@ -102,7 +102,7 @@ export class RepairRun {
   }
 
   get #extra(): string {
-    return `${this.keysMoved} keys moved`;
+    return `${this.keysMoved} keys transferred`;
   }
 
   get #isEnded(): boolean {

@@ -77,7 +77,7 @@ async function repair(client: RemoteClient, flags: RepairFlags, timeoutMs: numbe
   if (isWatched) warnRemaining(remaining);
   if (run.remaining > 0 && wait !== false) {
     printStderr(
-      `${run.isStalled ? "nothing has moved for a while: " : ""}the nodes go on by themselves`,
+      `${run.isStalled ? "no recent progress; " : ""}the repair continues in the background`,
     );
   }
 }
@@ -85,15 +85,15 @@ async function repair(client: RemoteClient, flags: RepairFlags, timeoutMs: numbe
 function nodesOf(layout: Layout, { partition, replica }: RepairFlags): readonly LayoutNode[] {
   const { clusterId, partitionCount, nodes } = layout;
   if (partition !== undefined && partition >= partitionCount) {
-    const problem = `--partition: cluster ${clusterId} has none of number ${partition}`;
-    throw new CommandError(EXIT.usage, problem, `they are 0 to ${partitionCount - 1}`);
+    const problem = `--partition: cluster ${clusterId} has no partition ${partition}`;
+    throw new CommandError(EXIT.usage, problem, `the partitions are 0 to ${partitionCount - 1}`);
   }
   if (replica !== undefined) {
     const node = nodes.find(({ id }) => id === replica);
     if (node !== undefined) return [node];
     const problem = `--replica: cluster ${clusterId} has no node ${JSON.stringify(replica)}`;
     const names = nodes.map(({ id }) => id).join(" ");
-    throw new CommandError(EXIT.usage, problem, `its nodes are ${names}`);
+    throw new CommandError(EXIT.usage, problem, `the members are ${names}`);
   }
   if (partition === undefined) return nodes;
   return nodes.filter(({ id }) => layout.isOwner(id, partition));
@@ -139,15 +139,15 @@ function toDocument(
 
 function formatSummary(run: RepairRun, elapsedMs: number, isWatched: boolean): string {
   const { requested, remaining, keysMoved, keysUnchanged } = run;
-  if (!isWatched) return `asked to compare ${requested} pairs: the nodes go on by themselves`;
-  const keys = `${keysMoved} keys moved, ${keysUnchanged} of them unchanged`;
-  const proven = `${requested - remaining} of ${requested} pairs are proven in sync`;
+  if (!isWatched) return `started repairing ${requested} pairs in the background`;
+  const keys = `${keysMoved} keys transferred, ${keysUnchanged} of them unchanged`;
+  const proven = `${requested - remaining} of ${requested} pairs verified in sync`;
   return `${proven} after ${formatDuration(elapsedMs)}: ${keys}`;
 }
 
 function warnUnreachable(run: RepairRun): void {
   for (const { node, reason } of run.nodes) {
-    if (reason !== "") printStderr(`${node.id} does not answer, and compares nothing: ${reason}`);
+    if (reason !== "") printStderr(`${node.id} is unreachable and was not repaired: ${reason}`);
   }
 }
 
@@ -163,31 +163,31 @@ function warnRemaining(remaining: readonly NodePair[]): void {
   for (const [name, pairs] of groups) {
     const shown = pairs.slice(0, PARTITIONS_SHOWN).map(({ partition }) => partition);
     const more = pairs.length > shown.length ? " …" : "";
-    printStderr(`${name}: ${pairs.length} left, partition ${shown.join(" ")}${more}`);
+    printStderr(`${name}: ${pairs.length} remaining, partition ${shown.join(" ")}${more}`);
   }
 }
 
 function reasonOf(state: PairState, peer: string): string {
   switch (state) {
     case "down":
-      return `${peer} cannot be reached`;
+      return `${peer} is unreachable`;
     case "building":
-      return "one of the two still makes its sums from its rows";
+      return "one replica is still building its Merkle tree";
     case "busy":
-      return `${peer} is busy with others`;
+      return `${peer} is busy with other rounds`;
     case "unstable":
-      return "what differs is being written to";
+      return "the differing keys are being written";
     case "repaired":
-      return "records have moved, and are to be compared once more";
+      return "records were transferred and must be compared again";
     case "stuck":
-      return "there are rows that cannot be read, and no copy mends them";
+      return "some rows are corrupt and no replica can repair them";
     case "unresponsive":
-      return `${peer} has not answered in time`;
+      return `${peer} did not respond in time`;
     case "moved":
-      return "the connection or the layout changed meanwhile";
+      return "the connection or the layout changed during the round";
     case "waiting":
     case "comparing":
     case "verified":
-      return "it was not its turn yet";
+      return "the comparison has not finished yet";
   }
 }

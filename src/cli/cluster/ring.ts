@@ -95,10 +95,10 @@ function printLoads(layout: Layout): void {
     "WEIGHT",
     "OWNS",
     "SHARE",
-    "HOME OF",
-    "SHARE OF HOMES",
+    "COORDINATES",
+    "COORD SHARE",
   ];
-  const right = ["WEIGHT", "OWNS", "SHARE", "HOME OF", "SHARE OF HOMES"];
+  const right = ["WEIGHT", "OWNS", "SHARE", "COORDINATES", "COORD SHARE"];
   const rows = layout.nodes.map(({ id, address, zone, weight }) => {
     const { partitions, coordinated, share, coordinatorShare }: NodeLoad = perNode.get(id)!;
     const numbers = [
@@ -112,8 +112,8 @@ function printLoads(layout: Layout): void {
   print(formatTable({ head, right, rows }));
   print("");
   print(
-    `the fullest node owns ${formatPercent(maxOverMean)} of its fair share, ` +
-      `and is home of ${formatPercent(coordinatorMaxOverMean)}`,
+    `the fullest node owns ${formatPercent(maxOverMean)} of its fair share; the ` +
+      `busiest coordinator has ${formatPercent(coordinatorMaxOverMean)}`,
   );
 }
 
@@ -129,9 +129,9 @@ function printKeyLocation(
   const others = location.coOwners.filter((owner) => !location.owners.includes(owner));
   print("");
   print(`key ${JSON.stringify(key)}: slot ${slot}, partition ${partition}`);
-  print(`  home   ${names[0] ?? ""}`);
-  for (const name of names.slice(1)) print(`  owner  ${name}`);
-  for (const other of others) print(`  also   ${nameOf(other)}, while it moves`);
+  print(`  coordinator  ${names[0] ?? ""}`);
+  for (const name of names.slice(1)) print(`  replica      ${name}`);
+  for (const other of others) print(`  pending      ${nameOf(other)}, while the partition moves`);
 }
 
 /** 1 is exactly fair. */

@@ -97,8 +97,8 @@ function printCluster(layout: Layout, nodes: readonly NodeEntry[]): void {
       `${replicas} replicas, ${partitionCount} partitions (${strategy})`,
   );
   print("");
-  const right = ["PID", "KEYS", "BYTES", "OPEN", "HINTS"];
-  const head = ["NODE", "ADDRESS", "STATE", "PID", "UPTIME", "KEYS", "BYTES", "OPEN"];
+  const right = ["PID", "KEYS", "BYTES", "IN FLIGHT", "HINTS"];
+  const head = ["NODE", "ADDRESS", "STATE", "PID", "UPTIME", "KEYS", "BYTES", "IN FLIGHT"];
   print(
     formatTable({
       head: [...head, "HINTS", "PEERS", "IN SYNC", "OLDEST"],
@@ -116,9 +116,9 @@ function printCluster(layout: Layout, nodes: readonly NodeEntry[]): void {
 }
 
 function* warningsOf(node: NodeEntry): Iterable<string> {
-  if (node.state === "down") return yield `does not answer: ${node.reason}`;
+  if (node.state === "down") return yield `is unreachable: ${node.reason}`;
   const { restoreCheck, load, tombstones, casRecovering, certificateExpiresAt } = node;
-  if (restoreCheck !== null) yield `waits: ${restoreCheck}`;
+  if (restoreCheck !== null) yield `is waiting: ${restoreCheck}`;
   const busy = formatThrottling(load);
   if (busy !== "") yield `is busy: ${busy}`;
   if (load.disk.isDegraded) yield `has a slow disk: ${formatSlowDisk(load)}`;
@@ -144,19 +144,19 @@ function missingConnections(nodes: readonly NodeEntry[]): readonly string[] {
   return up.flatMap(({ id, peers }) =>
     peers
       .filter(({ state }) => state !== "connected")
-      .map((peer) => `${id} is not connected with ${peer.id}: ${peer.problem}`),
+      .map((peer) => `${id} is not connected to ${peer.id}: ${peer.problem}`),
   );
 }
 
 /** Deletions that cannot be forgotten while somebody is away; empty when there are none. */
 function formatBlockedGc({ tombstones, waitingFor }: TombstoneGcReport): string {
   if (tombstones === 0 || waitingFor.length === 0) return "";
-  return `keeps ${tombstones} tombstones until ${waitingFor.join(", ")} can be reached`;
+  return `keeps ${tombstones} tombstones until it can reach ${waitingFor.join(", ")}`;
 }
 
 function formatSlowDisk({ disk }: LoadReport): string {
   const ms = Math.round(disk.latencyMs);
-  return `a write takes ${ms} ms; it coordinates only what no other owner can`;
+  return `a write takes ${ms} ms; it coordinates requests only when no other replica can`;
 }
 
 /** What gives way to the clients, and how far; empty where nothing does. */
@@ -164,7 +164,7 @@ function formatThrottling({ inFlight, inFlightLimit, shares }: LoadReport): stri
   const waiting = shares.filter(({ share }) => share < 1);
   if (waiting.length === 0) return "";
   const slowed = waiting.map(({ kind, share }) => `${kind} at ${Math.round(share * 100)} %`);
-  return `${inFlight} of ${inFlightLimit} requests in flight; ${slowed.join(", ")} of its pace`;
+  return `${inFlight} of ${inFlightLimit} requests in flight; throttling ${slowed.join(", ")}`;
 }
 
 function tableRow(node: NodeEntry): readonly string[] {
@@ -197,7 +197,7 @@ function syncCells({ pairs, verified, oldestVerifiedMs }: AntiEntropyStatus): re
 }
 
 function printPairs(pairs: readonly NodePair[]): void {
-  const head = ["PARTITION", "NODE", "PEER", "LAST", "PROVEN"];
+  const head = ["PARTITION", "NODE", "PEER", "STATE", "VERIFIED"];
   const rows = pairs.map(({ partition, node, peer, state, verifiedMs }) => {
     const proven = verifiedMs === undefined ? "never" : `${formatDuration(verifiedMs)} ago`;
     return [String(partition), node, peer, state, proven];

@@ -34,7 +34,18 @@ interface Row {
 }
 
 const CLEAR_SCREEN = "\u001b[H\u001b[J";
-const NUMERIC_COLUMNS = "READS/S WRITES/S FAILED/S P50 P99 OPEN CPU MEMORY ROWS HINTS".split(" ");
+const NUMERIC_COLUMNS = [
+  "READS/S",
+  "WRITES/S",
+  "FAILED/S",
+  "P50",
+  "P99",
+  "IN FLIGHT",
+  "CPU",
+  "MEMORY",
+  "KEYS",
+  "HINTS",
+];
 
 export function defineTop(command: Command): void {
   adminFlags(command)

@@ -111,7 +111,7 @@ function worstExitCode(failures: readonly PairFailure[]): ExitCode {
 function pairsFromArgs(args: readonly string[]): readonly Pair[] {
   if (args.length % 2 !== 0) {
     const last = JSON.stringify(args.at(-1));
-    throw new CommandError(EXIT.usage, `keys and values come in pairs, ${last} has no value`);
+    throw new CommandError(EXIT.usage, `expected key-value pairs, but key ${last} has no value`);
   }
   const pairs: Pair[] = [];
   for (let at = 0; at < args.length; at += 2) {
@@ -122,7 +122,7 @@ function pairsFromArgs(args: readonly string[]): readonly Pair[] {
 
 async function readPairsFromStdin(): Promise<readonly Pair[]> {
   const text = utf8Decode(await readInput());
-  if (text === undefined) throw new CommandError(EXIT.usage, "the input is not UTF-8");
+  if (text === undefined) throw new CommandError(EXIT.usage, "the input is not valid UTF-8");
   return text
     .split("\n")
     .flatMap((line, index) => (line.trim() === "" ? [] : [parsePair(line, index)]));
@@ -131,7 +131,7 @@ async function readPairsFromStdin(): Promise<readonly Pair[]> {
 function parsePair(line: string, index: number): Pair {
   const { key, value } = tryParseJson(line) as { readonly key?: unknown; readonly value?: unknown };
   if (typeof key === "string" && typeof value === "string") return { key, value };
-  const message = `line ${index + 1} is no {"key": text, "value": text}`;
+  const message = `line ${index + 1}: expected {"key": string, "value": string}`;
   throw new CommandError(EXIT.usage, `${message}, got ${line.slice(0, 80)}`);
 }
 

@@ -48,6 +48,6 @@ function assertExpectedValue(read: SuccessOutcome, expected: string | undefined)
   if (found !== undefined && expected !== undefined && bytesEqual(found, utf8Encode(expected))) {
     return;
   }
-  const problem = `the key holds ${found === undefined ? "no" : "another"} value`;
-  throw new GrammeError("CONFLICT", problem, { hint: "See what is there: gramme get -m cas" });
+  const problem = `the key has ${found === undefined ? "no" : "a different"} value`;
+  throw new GrammeError("CONFLICT", problem, { hint: "Read the value with gramme get -m cas" });
 }

@@ -98,7 +98,7 @@ export function defineDelete(command: Command): void {
     const { done, receipt, context, elapsedMs } = await runOperation("delete", flags, { key });
     const existed = done.kind === "deleted" && done.existed;
     if (flags.json) printJson({ key, deleted: true, existed, context, receipt, elapsedMs });
-    else print(existed ? `deleted, ${formatAcks(receipt)}` : "nothing was there");
+    else print(existed ? `deleted, ${formatAcks(receipt)}` : "nothing to delete");
   });
 }
 
@@ -141,11 +141,11 @@ export function printValues(done: SuccessOutcome, isRaw: boolean, put: string): 
   }
   if (siblings.length === 1) return;
   printStderr(
-    `${siblings.length} values, written concurrently; the newest first. To make them one:`,
+    `${siblings.length} siblings from concurrent writes, newest first. To resolve them, run:`,
   );
   printStderr(`  ${put} KEY VALUE --context TOKEN     with the context that get --json prints`);
 }
 
 function formatAcks({ stored, needed }: ReceiptDocument): string {
-  return `held by ${stored.join(" ")} (needed ${needed})`;
+  return `acknowledged by ${stored.join(" ")} (needed ${needed})`;
 }

@@ -27,11 +27,11 @@ const RESPONSE_TIMEOUT_MS = 2_000;
 
 /** What a person makes of it. */
 const STATE_DESCRIPTIONS: { readonly [State in KeyReplicaState["state"]]: string } = {
-  current: "all there is",
-  behind: "misses something: a read or anti-entropy mends it, or a hint",
-  absent: "nothing",
-  damaged: "cannot be read: a read at quorum mends it",
-  unresponsive: "no answer",
+  current: "up to date",
+  behind: "stale; read repair, hinted handoff or anti-entropy will update it",
+  absent: "missing",
+  damaged: "corrupt; a quorum read will repair it",
+  unresponsive: "no response",
 };
 
 export function defineLocate(command: Command): void {
@@ -51,10 +51,14 @@ export function defineLocate(command: Command): void {
       const read = receiptDocument(receipt, request, layout);
       const location = { key, slot: slotOf(key), partition, epoch: layout.epochOf(partition) };
       if (flags.json) return printJson({ ...location, replicas, read });
-      print(`${key}: slot ${location.slot}, partition ${partition} since layout ${location.epoch}`);
+      print(
+        `${key}: slot ${location.slot}, partition ${partition}, unchanged since epoch ` +
+          `${location.epoch}`,
+      );
       printReplicas(replicas);
       print(
-        `read by ${read.coordinator}: ${read.answered.join(" ")} answered, ${read.needed} needed`,
+        `read via ${read.coordinator}: ${read.answered.join(" ")} responded, ` +
+          `${read.needed} needed`,
       );
     });
   });
@@ -63,11 +67,13 @@ export function defineLocate(command: Command): void {
 function printReplicas(replicas: readonly KeyReplicaState[]): void {
   const rows = replicas.map(({ node, role, state, versions, problem }) => {
     const description =
-      role === "hint holder" ? "kept for owners that were away" : STATE_DESCRIPTIONS[state];
+      role === "hint holder"
+        ? "stores a hint for an unavailable replica"
+        : STATE_DESCRIPTIONS[state];
     const text = problem === "" ? description : `${description}: ${problem}`;
     return [node, role, String(versions), state === "current" ? text : colorize("yellow", text)];
   });
-  print(formatTable({ head: ["node", "as", "versions", "has"], rows, right: ["versions"] }));
+  print(formatTable({ head: ["NODE", "ROLE", "VERSIONS", "STATE"], rows, right: ["VERSIONS"] }));
 }
 
 /**

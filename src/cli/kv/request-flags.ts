@@ -84,7 +84,7 @@ export function contextFlag(command: Command): Command {
     new Option("--context <token>", "replace only the versions read by this get --json").argParser(
       (token) => {
         if (!/^[A-Za-z0-9_-]+$/.test(token)) {
-          throw new InvalidArgumentError("It is the context that a get --json has printed.");
+          throw new InvalidArgumentError("Expected the context printed by get --json.");
         }
         return Context.parse(token).bytes;
       },
@@ -120,7 +120,7 @@ export function parseDuration(text: string): number {
   const ms = Math.round(Number(count) * (UNIT_MS[unit ?? ""] ?? Number.NaN));
   if (ms >= 1 && ms <= TTL_MS_MAX) return ms;
   const days = TTL_MS_MAX / UNIT_MS["d"]!;
-  throw new InvalidArgumentError(`It is a time from 1ms to ${days}d, as 500ms, 90s, 15m, 12h, 7d.`);
+  throw new InvalidArgumentError(`Expected a duration from 1ms to ${days}d, such as 90s or 12h.`);
 }
 
 export function buildRequest(

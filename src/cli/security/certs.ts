@@ -62,8 +62,8 @@ function defineInit(command: Command): void {
   addExamples(command, [["gramme certs init certs --cluster shop", ""]]);
   command.action((dir: string, { cluster, days }: { cluster: string; days: number }) => {
     const pair = orCommandError(() => createAuthority(dir, cluster, days));
-    printIssued(`the authority of cluster ${cluster}`, pair);
-    printStderr(`whoever has ${pair.key} can pass for any node: keep it away from all of them`);
+    printIssued(`CA for cluster ${cluster}`, pair);
+    printStderr(`${pair.key} can sign a certificate for any node: do not store it on the nodes`);
   });
 }
 
@@ -109,9 +109,9 @@ function defineShow(command: Command): void {
       const [of, by] = [oneLine(subject), oneLine(issuer)];
       return printJson({ subject: of, names, issuer: by, isAuthority, from, until });
     }
-    print(`${isAuthority ? "an authority" : "a certificate"} for ${oneLine(subject)}`);
+    print(`${isAuthority ? "CA certificate" : "certificate"} for ${oneLine(subject)}`);
     for (const each of names) print(`  ${each}`);
-    print(`signed by ${oneLine(issuer)}`);
+    print(`issued by ${oneLine(issuer)}`);
     print(formatValidity(until));
   });
 }
@@ -163,7 +163,9 @@ function hosts(text: string): readonly string[] {
   return text.split(",").map((item) => {
     const host = item.trim();
     if (isIP(host) > 0 || HOST.test(host)) return host;
-    throw new InvalidArgumentError(`Write names or IP addresses, got ${JSON.stringify(host)}.`);
+    throw new InvalidArgumentError(
+      `Expected DNS names or IP addresses, got ${JSON.stringify(host)}.`,
+    );
   });
 }
 

@@ -91,15 +91,24 @@ function list({ file, json }: TokensFlags): void {
   if (json) return printJson({ tokens });
   if (tokens.length === 0) return printStderr(`${file} has no tokens`);
   const rows = tokens.map(({ name, grants: allowed, expires, rate }) => {
-    return [name, allowed.join(", "), expires ?? "never", rate === null ? "any" : `${rate}/s`];
+    return [
+      name,
+      allowed.join(", "),
+      expires ?? "never",
+      rate === null ? "unlimited" : `${rate}/s`,
+    ];
   });
-  print(formatTable({ head: ["name", "may", "expires", "rate"], rows }));
+  print(formatTable({ head: ["NAME", "GRANTS", "EXPIRES", "RATE"], rows }));
 }
 
 function create(name: string, { file, allow, ttl: ttlMs, rate, json }: CreateFlags): void {
   const tokens = new Map(readTokensIfPresent(file));
   if (tokens.has(name)) {
-    throw new CommandError(EXIT.usage, `${name} has a token`, `gramme tokens revoke ${name} first`);
+    throw new CommandError(
+      EXIT.usage,
+      `token ${name} already exists`,
+      `run gramme tokens revoke ${name} first`,
+    );
   }
   const secret = generateToken(name);
   const expiresMs = ttlMs === undefined ? undefined : Date.now() + ttlMs;
@@ -113,17 +122,17 @@ function create(name: string, { file, allow, ttl: ttlMs, rate, json }: CreateFla
   writeTokens(file, [...tokens.values(), token]);
   if (json) return printJson({ name, token: secret });
   print(secret);
-  printStderr("it is shown this once: keep it where only its user reads it");
+  printStderr("store this token securely: it will not be shown again");
 }
 
 function revoke(name: string, { file, json }: TokensFlags): void {
   const tokens = new Map(readTokensIfPresent(file));
   if (!tokens.delete(name)) {
-    throw new CommandError(EXIT.notFound, `${name} has no token in ${file}`);
+    throw new CommandError(EXIT.notFound, `${file} has no token named ${name}`);
   }
   writeTokens(file, tokens.values());
   if (json) printJson({ name, revoked: true });
-  else print(`${name} is not let in any more`);
+  else print(`revoked token ${name}`);
 }
 
 function parseName(name: string): string {

@@ -35,7 +35,7 @@ export async function connectToCluster(
     return await RemoteClient.connect(parseAddresses, { ...options, ...(tls && { tls }) });
   } catch (error) {
     if (!(error instanceof ConnectError)) throw error;
-    const hint = "Check that the nodes run (gramme dev), or name others with --node or GRAMME_NODE";
+    const hint = "Check that the nodes are running (gramme dev), or set --node or GRAMME_NODE";
     throw new GrammeError("UNAVAILABLE", error.message, { hint, retryable: true, cause: error });
   }
 }

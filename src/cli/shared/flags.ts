@@ -19,7 +19,7 @@ export function integerIn(min: number, max: number): (text: string) => number {
   return (text) => {
     const value = /^[0-9]+$/.test(text) ? Number(text) : NaN;
     if (value >= min && value <= max) return value;
-    throw new InvalidArgumentError(`It is an integer from ${min} to ${max}.`);
+    throw new InvalidArgumentError(`Expected an integer from ${min} to ${max}.`);
   };
 }
 
@@ -27,7 +27,7 @@ export function numberIn(min: number, max: number): (text: string) => number {
   return (text) => {
     const value = /^[0-9]*\.?[0-9]+$/.test(text) ? Number(text) : NaN;
     if (value >= min && value <= max) return value;
-    throw new InvalidArgumentError(`It is a number from ${min} to ${max}.`);
+    throw new InvalidArgumentError(`Expected a number from ${min} to ${max}.`);
   };
 }
 
@@ -35,7 +35,7 @@ export function numberIn(min: number, max: number): (text: string) => number {
 export function parseLevel(text: string): Exclude<Level, "default"> {
   if (text === "one" || text === "quorum" || text === "all") return text;
   if (/^[0-9]{1,2}$/.test(text) && Number(text) >= 1 && Number(text) <= 16) return Number(text);
-  throw new InvalidArgumentError("It is one, quorum, all, or a number from 1 to 16.");
+  throw new InvalidArgumentError("Expected one, quorum, all, or a number from 1 to 16.");
 }
 
 /** A flag that may be repeated, or given once with commas. */
@@ -52,7 +52,7 @@ export function parseAddresses(
 export function assertDialable(address: string): void {
   const parsed = parseAddress(address);
   if ("problem" in parsed) throw new InvalidArgumentError(`${capitalize(parsed.problem)}.`);
-  if (parsed.port === 0) throw new InvalidArgumentError("Nobody can be reached at port 0.");
+  if (parsed.port === 0) throw new InvalidArgumentError("Cannot connect to port 0.");
 }
 
 /** What every verb that talks to a cluster has. */
@@ -136,14 +136,18 @@ export interface TlsFlags {
 export function tlsOf({ tlsCert, tlsKey, tlsCa }: TlsFlags): TlsFiles | undefined {
   if (tlsCert === undefined && tlsKey === undefined && tlsCa === undefined) return undefined;
   if (tlsCa === undefined) {
-    throw new CommandError(EXIT.usage, "nobody is known to believe", "name a file with --tls-ca");
+    throw new CommandError(
+      EXIT.usage,
+      "--tls-cert and --tls-key require --tls-ca",
+      "set --tls-ca to the file with the trusted CA certificates",
+    );
   }
   if (tlsCert === undefined && tlsKey === undefined) return { ca: tlsCa };
   if (tlsCert !== undefined && tlsKey !== undefined) {
     return { ca: tlsCa, cert: tlsCert, key: tlsKey };
   }
-  const problem = "a certificate and its key go together";
-  throw new CommandError(EXIT.usage, problem, "name both, with --tls-cert and --tls-key");
+  const problem = "--tls-cert and --tls-key must be used together";
+  throw new CommandError(EXIT.usage, problem, "set both flags, or neither");
 }
 
 /** Returns a copy without the fields that are undefined. */

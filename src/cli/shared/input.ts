@@ -11,7 +11,7 @@ export async function readInput(): Promise<Uint8Array> {
   for await (const chunk of process.stdin as AsyncIterable<Uint8Array>) {
     length += chunk.length;
     if (length > INPUT_BYTES_MAX) {
-      throw new CommandError(EXIT.usage, `the input has more than ${INPUT_BYTES_MAX} bytes`);
+      throw new CommandError(EXIT.usage, `the input exceeds the limit of ${INPUT_BYTES_MAX} bytes`);
     }
     chunks.push(chunk);
   }

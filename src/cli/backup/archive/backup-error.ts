@@ -18,7 +18,9 @@ export class BackupError extends Error {
     const code = systemErrorCode(error);
     if (code === undefined) return error;
     const isFull = code === "ENOSPC" || code === "EDQUOT";
-    const hint = isFull ? "make room there, or name a directory elsewhere; then begin again" : "";
+    const hint = isFull
+      ? "free some disk space or choose another directory, then run the backup again"
+      : "";
     return new BackupError("directory", `${path}: ${(error as Error).message}`, hint);
   }
 }

@@ -57,7 +57,7 @@ export interface BlockHeader {
 }
 
 export function encodeFileHeader(id: Uint8Array, number: number): Uint8Array {
-  assert(id.length === ID_BYTES, `a backup's id has ${ID_BYTES} bytes, got ${id.length}`);
+  assert(id.length === ID_BYTES, `a backup id must have ${ID_BYTES} bytes, got ${id.length}`);
   const writer = new ByteWriter(new Uint8Array(FILE_HEADER_BYTES));
   writer.u32(MAGIC);
   writer.u16(FILE_VERSION);

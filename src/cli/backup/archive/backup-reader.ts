@@ -47,14 +47,14 @@ export async function readManifest(dir: string): Promise<Manifest> {
   try {
     const { size } = await stat(path);
     if (size > MANIFEST_BYTES_MAX) {
-      const limit = `a manifest has at most ${MANIFEST_BYTES_MAX}`;
+      const limit = `the limit for a manifest is ${MANIFEST_BYTES_MAX}`;
       throw new BackupError("damaged", `${path}: ${size} bytes, ${limit}`);
     }
     const manifest = decodeManifest(await readFile(path));
     if (!("problem" in manifest)) return manifest;
     const { problem, isNewer } = manifest;
     if (!isNewer) throw new BackupError("damaged", `${path}: ${problem}`);
-    throw new BackupError("directory", `${path}: ${problem}`, "read it with a newer gramme");
+    throw new BackupError("directory", `${path}: ${problem}`, "upgrade gramme to read this backup");
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code === "ENOENT") {
       throw await missingManifestError(resolve(dir));
@@ -86,18 +86,18 @@ async function* readFileBlocks(
   try {
     handle = await open(path, "r");
   } catch (error) {
-    return yield bad(0, `it cannot be opened: ${(error as NodeJS.ErrnoException).code}`);
+    return yield bad(0, `cannot open the file: ${(error as NodeJS.ErrnoException).code}`);
   }
   try {
     const { size } = await handle.stat();
-    if (size !== file.bytes) yield bad(size, `${size} bytes, it should have ${file.bytes}`);
+    if (size !== file.bytes) yield bad(size, `found ${size} bytes, expected ${file.bytes}`);
     const found = await readBytesAt(handle, 0, FILE_HEADER_BYTES);
     if (found === undefined || Buffer.compare(found, header) !== 0) {
-      return yield bad(0, "it does not begin like this file of this backup");
+      return yield bad(0, "the file header does not match the backup id and file number");
     }
     yield* readBlockRange(handle, Math.min(size, file.bytes), file, fileHeaderChecksum(header));
   } catch (error) {
-    yield bad(0, `it cannot be read: ${(error as NodeJS.ErrnoException).code ?? String(error)}`);
+    yield bad(0, `cannot read the file: ${(error as NodeJS.ErrnoException).code ?? String(error)}`);
   } finally {
     await handle.close();
   }
@@ -114,7 +114,7 @@ async function* readBlockRange(
   while (offset < end) {
     const header = await readHeaderAt(handle, offset, end, checksum);
     if (header === undefined) {
-      const problem = `no block begins here, and ${end - offset} bytes cannot be read`;
+      const problem = `invalid block header; the remaining ${end - offset} bytes are unreadable`;
       return yield { kind: "bad", file: file.name, offset, problem };
     }
     const { length, partition, content } = header;
@@ -122,14 +122,14 @@ async function* readBlockRange(
     if (body !== undefined && isValidBlockBody(header, body)) {
       yield { kind: "block", file: file.name, offset, partition, content, body, length };
     } else {
-      const problem = `${length} bytes of entries of partition ${partition} are damaged`;
+      const problem = `checksum mismatch in ${length} bytes of partition ${partition}`;
       yield { kind: "bad", file: file.name, offset, problem };
     }
     blocks++;
     offset += BLOCK_OVERHEAD_BYTES + length;
   }
   if (blocks === file.blocks) return;
-  const problem = `${blocks} blocks, it should have ${file.blocks}`;
+  const problem = `found ${blocks} blocks, expected ${file.blocks}`;
   yield { kind: "bad", file: file.name, offset, problem };
 }
 
@@ -165,11 +165,11 @@ async function readBytesAt(
 
 async function missingManifestError(dir: string): Promise<BackupError> {
   const names = await readdir(dir).catch(() => undefined);
-  if (names === undefined) return new BackupError("directory", `${dir}: it is not there`);
-  if (names.length === 0) return new BackupError("directory", `${dir}: it is empty`);
+  if (names === undefined) return new BackupError("directory", `${dir}: no such directory`);
+  if (names.length === 0) return new BackupError("directory", `${dir}: the directory is empty`);
   const isIncomplete = names.some((name) => /^(data-|manifest\.json\.unfinished$)/.test(name));
   const problem = isIncomplete
-    ? "a backup that was interrupted: it has no manifest"
-    : "no backup, there is no manifest in it";
+    ? "the backup was interrupted and has no manifest"
+    : "not a backup: manifest.json is missing";
   return new BackupError(isIncomplete ? "damaged" : "directory", `${dir}: ${problem}`);
 }

@@ -113,7 +113,7 @@ export class BackupWriter {
   }
 
   async #append(block: Block): Promise<void> {
-    if (this.#isAborted) throw new BackupError("directory", `${this.#dir}: it was given up`);
+    if (this.#isAborted) throw new BackupError("directory", `${this.#dir}: the backup was aborted`);
     const file = this.#open ?? (await this.#openNext());
     const bytes = block.seal(file.checksum, file.bytes);
     await writeAll(file.handle, bytes);
@@ -179,10 +179,12 @@ async function syncDirectory(path: string): Promise<void> {
 function notEmptyError(path: string, names: readonly string[]): BackupError {
   const isBackup = names.includes(MANIFEST_NAME);
   const isIncomplete = !isBackup && names.some((name) => name.endsWith(UNFINISHED_SUFFIX));
-  const incomplete = isIncomplete ? "it holds half a backup" : "it is not empty";
-  const problem = isBackup ? "it holds a backup" : incomplete;
+  const incomplete = isIncomplete
+    ? "the directory contains an unfinished backup"
+    : "the directory is not empty";
+  const problem = isBackup ? "the directory already contains a backup" : incomplete;
   const hint = isIncomplete
-    ? "remove it if nobody is taking a backup there, or name another directory"
-    : "name a new or an empty directory";
+    ? "remove it if no backup is running, or choose another directory"
+    : "choose a new or empty directory";
   return new BackupError("directory", `${path}: ${problem}`, hint);
 }

@@ -169,26 +169,26 @@ export function encodeManifest(manifest: Manifest): Uint8Array {
 export function decodeManifest(bytes: Uint8Array): Manifest | ManifestError {
   const text = utf8Decode(bytes, 0, bytes.length);
   if (text === undefined || !text.startsWith(ENVELOPE_PREFIX)) {
-    return manifestError("it is no manifest");
+    return manifestError("not a backup manifest");
   }
   const end = text.lastIndexOf(CHECKSUM_PREFIX);
-  if (end < 0) return manifestError("its end is missing");
+  if (end < 0) return manifestError("the manifest is truncated");
   const document = text.slice(ENVELOPE_PREFIX.length, end);
   if (text.slice(end) !== `${CHECKSUM_PREFIX}${checksumOf(document)}${ENVELOPE_SUFFIX}`) {
-    return manifestError("its checksum does not match");
+    return manifestError("checksum mismatch");
   }
   const manifest = tryParseJson(document);
   const version = (manifest as Partial<Manifest> | null | undefined)?.version;
   const isKnown = version === VERSION_RECORDS_ONLY || version === VERSION_WITH_REGISTERS;
   if (typeof version === "number" && !isKnown) {
-    const problem = `it has version ${version}, and this program reads versions 1 and 2`;
+    const problem = `unsupported format version ${version}; this program reads versions 1 and 2`;
     return { problem, isNewer: version > VERSION_WITH_REGISTERS };
   }
   const result = v.safeParse(MANIFEST, manifest, { abortEarly: true });
   if (!result.success) {
     const keys = result.issues[0].path?.map(({ key }) => key) ?? [];
     const steps = keys.map((key) => (typeof key === "number" ? `[${key}]` : `.${String(key)}`));
-    return manifestError(`its field backup${steps.join("")} is missing or invalid`);
+    return manifestError(`field backup${steps.join("")} is missing or invalid`);
   }
   const problem = checkConsistency(result.output);
   return problem === undefined ? result.output : manifestError(problem);
@@ -214,13 +214,13 @@ function checkConsistency({ cluster, files, partitions }: Manifest): string | un
   const problem = checkPartitionCount(cluster.partitions);
   if (problem !== undefined) return problem;
   if (partitions.length !== cluster.partitions) {
-    return `it lists ${partitions.length} of ${cluster.partitions} partitions`;
+    return `the manifest lists ${partitions.length} of ${cluster.partitions} partitions`;
   }
   const misplaced = partitions.findIndex(({ partition }, index) => partition !== index);
-  if (misplaced >= 0) return `partition ${misplaced} is not where it should be`;
+  if (misplaced >= 0) return `partition ${misplaced} is out of order`;
   const misnamed = files.findIndex(({ name }, index) => name !== dataFileName(index + 1));
   if (misnamed < 0) return undefined;
-  return `its file ${misnamed + 1} is named ${files[misnamed]!.name}`;
+  return `file ${misnamed + 1} has the unexpected name ${files[misnamed]!.name}`;
 }
 
 function manifestError(problem: string): ManifestError {

@@ -60,8 +60,8 @@ export async function restoreBackup(
   if (first !== undefined) {
     const block = first.file === null ? `partition ${first.partition}` : first.file;
     const cause = `${block}: ${first.problem}`;
-    const message = `${dir}: the backup is damaged, nothing was restored: ${cause}`;
-    throw new BackupError("damaged", message, "gramme verify names every damaged place");
+    const message = `${dir}: the backup is corrupt, so nothing was restored: ${cause}`;
+    throw new BackupError("damaged", message, "run gramme verify to list all corruption");
   }
   const restore = new Restore(calls);
   const registers = new RegisterRestore(calls.backend);
@@ -193,7 +193,7 @@ class Restore {
 }
 
 function changedError(dir: string, file: string): BackupError {
-  return new BackupError("damaged", `${dir}: ${file} has changed since it was checked`);
+  return new BackupError("damaged", `${dir}: ${file} changed after it was verified`);
 }
 
 /**
@@ -263,7 +263,7 @@ class RecordSender {
   ): Promise<void> {
     await Promise.all(this.#inFlight);
     const { epoch } = this.#calls.backend.layout();
-    const description = `a record of ${bytes} bytes, and its request.valueBytesMax may be less`;
+    const description = `a record of ${bytes} bytes, which may exceed its request.valueBytesMax`;
     const request = { kind: "merge-request", epoch, records } as const;
     dispatchResults(waiting, await this.#calls.requestLarge(this.#node, request, description));
   }

@@ -140,8 +140,8 @@ class BackupRun {
       const names = owners.join(", ");
       throw new BackupError(
         "unavailable",
-        `no owner of partition ${partition} can be read (${names}): ${problems.join("; ")}`,
-        "try again when one of them runs, or add --partial for a backup without such partitions",
+        `no replica of partition ${partition} is readable (${names}): ${problems.join("; ")}`,
+        "retry when one of them is up, or add --partial to skip unreadable partitions",
       );
     }
   }
@@ -278,7 +278,7 @@ class RegisterBackup {
     const { keys, problem } = await this.#keys.list(partition);
     if (problem !== undefined) {
       this.#failUnlessPartial(
-        `too few owners of partition ${partition} can name its registers: ${problem}`,
+        `too few replicas of partition ${partition} can list its cas keys: ${problem}`,
       );
     }
     const blocks = new BlockBuffer(partition, "registers", this.#sink);
@@ -312,9 +312,7 @@ class RegisterBackup {
     } catch (error) {
       if (!(error instanceof GrammeError)) throw error;
       if (error.retryable) {
-        this.#failUnlessPartial(
-          `the register of ${JSON.stringify(key)} cannot be read: ${error.message}`,
-        );
+        this.#failUnlessPartial(`cannot read cas key ${JSON.stringify(key)}: ${error.message}`);
         return NO_QUORUM;
       }
       this.#options.onUnreadable(partition, key);
@@ -324,7 +322,7 @@ class RegisterBackup {
 
   #failUnlessPartial(problem: string): void {
     if (this.#options.isPartial) return;
-    const hint = "try again when most owners run, or add --partial for a backup without some";
+    const hint = "retry when a majority of replicas is up, or add --partial to skip these keys";
     throw new BackupError("unavailable", problem, hint);
   }
 }

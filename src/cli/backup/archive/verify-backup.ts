@@ -67,7 +67,7 @@ class BackupVerifier {
     const sum = (content === "registers" ? this.#registerDigests : this.#digests)[partition];
     const damage = (problem: string): number =>
       this.#damage.push({ file, offset, partition, problem });
-    if (sum === undefined) return void damage("a partition that the backup does not have");
+    if (sum === undefined) return void damage("the block's partition is not in the manifest");
     for (const entry of decodeEntries(body, length)) {
       if (entry === undefined) return void damage("the entries are malformed");
       const { key, record, start, end } = entry;
@@ -94,7 +94,7 @@ class BackupVerifier {
       if (read.length === 0) missing.push(partition);
       this.#compare(partition, describeMismatch(sum, expected, "entries"));
       const registersExpected = registerTotals(expected.registers);
-      this.#compare(partition, describeMismatch(registerDigest, registersExpected, "registers"));
+      this.#compare(partition, describeMismatch(registerDigest, registersExpected, "cas keys"));
     }
     const damage = this.#damage;
     const tombstones = this.#tombstones;
@@ -127,8 +127,8 @@ function describeMismatch(
   { entries, bytes, digest }: PartitionTotals,
   unit: string,
 ): string | undefined {
-  if (sum.entries !== entries) return `${sum.entries} ${unit}, it should have ${entries}`;
-  if (sum.bytes !== bytes) return `${sum.bytes} bytes, it should have ${bytes}`;
+  if (sum.entries !== entries) return `found ${sum.entries} ${unit}, expected ${entries}`;
+  if (sum.bytes !== bytes) return `found ${sum.bytes} bytes, expected ${bytes}`;
   const found = sum.digest();
-  return found === digest ? undefined : `the digest ${found}, it should have ${digest}`;
+  return found === digest ? undefined : `found digest ${found}, expected ${digest}`;
 }
