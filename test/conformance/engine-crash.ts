@@ -1,10 +1,9 @@
 /**
- * What an engine owes to those it said "durable" to, when its process is killed: a process writes,
- * is ended by SIGKILL at a moment of chance, and its rows are opened again and looked at, over and
- * over in the same directory.
+ * Tests that an engine keeps every completed write when its process is killed. A child process
+ * writes until it receives SIGKILL at a random time, and the test then reopens and checks the
+ * store. This repeats in the same directory.
  *
- * It proves nothing about power failures: what a killed process gave to the operating system is
- * still there.
+ * It does not test power failures, because the page cache survives a killed process.
  */
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
@@ -24,17 +23,17 @@ import {
   writerKeys,
 } from "./engine-writer.ts";
 
-/** CRASH_CYCLES in the environment asks for more of them. */
+/** Set the environment variable CRASH_CYCLES to run more cycles. */
 const CYCLES = Number(process.env["CRASH_CYCLES"] ?? 10);
 const KILLED_AFTER_MS_MAX = 250;
 const WRITER = fileURLToPath(new URL("./engine-writer.js", import.meta.url));
 
-/** The engine is the class of this name in this module, "#src/….ts". */
+/** The child process loads the engine as `className` from `module`, such as "#src/….ts". */
 export function testCrashes(
   name: string,
   { module, className, open }: { module: string; className: string; open: OpenEngine },
 ): void {
-  void test(`${name}: killed ${CYCLES} times, it has everything it completed`, async (t) => {
+  void test(`${name}: keeps every completed write across ${CYCLES} kills`, async (t) => {
     const directory = temporaryDirectory();
     const random = new Random(`crash ${process.pid}`);
     const completed: number[] = new Array<number>(WRITER_KEYS).fill(-1);
@@ -43,7 +42,7 @@ export function testCrashes(
     for (let cycle = 0; cycle < CYCLES; cycle++) {
       const killAfterMs = random.integer(KILLED_AFTER_MS_MAX);
       const output = await killedWriter([module, className, directory, `${first}`], killAfterMs);
-      // The last line may be cut off.
+      // The last line may be incomplete.
       for (const line of output.split("\n").slice(0, -1)) {
         completed[indexOf(Number(line))] = numberOf(Number(line));
         first = Math.max(first, numberOf(Number(line)) + 1);
@@ -53,11 +52,11 @@ export function testCrashes(
       first = Math.max(first, highest + 1);
     }
     assert.ok(writes > CYCLES, `only ${writes} writes were completed`);
-    t.diagnostic(`${writes} completed writes in ${CYCLES} lives`);
+    t.diagnostic(`${writes} completed writes in ${CYCLES} boots`);
   });
 }
 
-/** What it said until it was killed, that long after its first words. */
+/** Runs a writer, kills it `killAfterMs` after its first output, and returns the output. */
 function killedWriter(args: readonly string[], killAfterMs: number): Promise<string> {
   const writer = spawn(process.execPath, [WRITER, ...args], { stdio: ["ignore", "pipe", "pipe"] });
   let output = "";
@@ -71,12 +70,12 @@ function killedWriter(args: readonly string[], killAfterMs: number): Promise<str
     writer.on("error", reject);
     writer.on("close", (code, signal) => {
       if (signal === "SIGKILL") resolve(output);
-      else reject(new Error(`the writer ended by itself, ${code}: ${problem}`));
+      else reject(new Error(`the writer exited with code ${code}: ${problem}`));
     });
   });
 }
 
-/** Answers the highest number of all rows, completed or not. */
+/** Checks the store, and returns the highest write number in it, whether completed or not. */
 async function check(
   open: OpenEngine,
   directory: string,
@@ -88,7 +87,7 @@ async function check(
   let keys = 0;
   for (const [index, number] of completed.entries()) {
     const found = storedNumber(engine, index);
-    assert.ok(found >= number, `write ${number} of ${index} was completed, ${found} is there`);
+    assert.ok(found >= number, `write ${number} to key ${index} was completed, but ${found} is stored`);
     if (found >= 0) keys += found % 2 === 0 ? 3 : 2;
     highest = Math.max(highest, found);
   }
@@ -98,7 +97,10 @@ async function check(
   return highest;
 }
 
-/** Of the last write of these keys, which is there as a whole; -1 for none. */
+/**
+ * Checks that the last write to these keys is atomic, and returns its number, or -1 if there is
+ * none.
+ */
 function storedNumber(engine: Engine, index: number): number {
   const read = (key: Key): number => {
     const row = engine.get(WRITER_PARTITION, key);
@@ -106,8 +108,8 @@ function storedNumber(engine: Engine, index: number): number {
     return row instanceof Uint8Array ? numberIn(row) : -1;
   };
   const [number, other] = writerKeys(index).map(read) as [number, number];
-  assert.equal(number, other, "half a write is there");
+  assert.equal(number, other, "a write was applied partially");
   const third = number % 2 === 0 ? number : -1;
-  assert.equal(read(toggledKey(index)), third, "a removal is not there, or half of a write");
+  assert.equal(read(toggledKey(index)), third, "a removal is missing, or a write was applied partially");
   return number;
 }

@@ -1,9 +1,9 @@
 /**
- * What the conformance tests stand on: an engine with the account of its completions, and a model
- * of what it should hold.
+ * Support for the conformance tests: a harness that records an engine's completions, and a model of
+ * its expected contents.
  *
- * An engine is told apart from the others only by how it is made and how its completions come:
- * `settle` makes everything that was written durable, however long that takes a real one.
+ * Engines differ here only in how they are created and how their writes complete. `settle` waits
+ * until all writes are durable.
  */
 import assert from "node:assert/strict";
 import type { Random } from "#src/core/base/random.ts";
@@ -18,14 +18,11 @@ import type {
 
 export interface EngineUnderTest {
   readonly engine: Engine;
-  /** Flushes, and comes back when all that was written has been completed. */
+  /** Flushes, and returns when all writes have completed. */
   settle(): void | Promise<void>;
-  /**
-   * A disk that stands still until it is told to go on goes on. Asked for again and again while the
-   * engine closes.
-   */
+  /** Advances a simulated disk. It is called repeatedly while the engine closes. */
   advance?(): void;
-  /** Opens the rows of this engine, which was closed, again. An engine that forgets has none. */
+  /** Reopens the store after the engine was closed. Absent for an engine without persistence. */
   readonly reopen?: EngineFactory;
 }
 
@@ -35,7 +32,7 @@ export interface EngineHarness extends EngineUnderTest {
   readonly completions: [token: number, answer: DiskWriteResult][];
   readonly canRestart: boolean;
   readonly close: () => Promise<void>;
-  /** Closes, opens again and goes on counting completions. */
+  /** Closes and reopens the engine, and keeps the recorded completions. */
   readonly restart: () => Promise<EngineHarness>;
 }
 
@@ -58,7 +55,7 @@ export async function openHarness(
     close,
     restart: async () => {
       await close();
-      assert.ok(instance.reopen !== undefined, "an engine that remembers can be reopened");
+      assert.ok(instance.reopen !== undefined, "a durable engine must provide reopen");
       return openHarness(instance.reopen, completions);
     },
   };
@@ -73,7 +70,7 @@ export async function closed(instance: EngineUnderTest): Promise<void> {
   }
 }
 
-/** Whatever is ready in the event loop happens. */
+/** Lets the event loop run one iteration. */
 export function nextTick(): Promise<void> {
   return new Promise((resolve) => setImmediate(resolve));
 }
@@ -92,7 +89,7 @@ export function scanInSlices(engine: Engine, partition: number, limit: number): 
 
 export type Model = Map<number, Map<Key, Uint8Array>>;
 
-/** A write of one to four rows, some of them removed, to the engine and to the model. */
+/** Applies a write of one to four rows, some of them removals, to the engine and the model. */
 export function writeBoth(
   harness: EngineHarness,
   model: Model,
@@ -105,7 +102,7 @@ export function writeBoth(
     const row = random.chance(0.25) ? undefined : new Uint8Array(length).fill(token);
     return { partition, key: key(`${random.integer(random.chance(0.5) ? 10 : 500)}`), row };
   });
-  // The bytes are the caller's again after the call.
+  // Overwrite the buffers after the call, to check that the engine copied them.
   const borrowed = writes.map((write) => ({ ...write, row: write.row?.slice() }));
   harness.engine.write(borrowed, token);
   for (const { row } of borrowed) row?.fill(0xee);

@@ -1,6 +1,6 @@
 /**
- * A directory of its own for an engine over real files, and the stand for the conformance suite
- * around it: it counts what is not completed yet, so that it can wait for it.
+ * Adapts an engine on real files to the conformance suite. It counts pending writes, so that
+ * `settle` can wait for them.
  */
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -14,7 +14,7 @@ export interface Opened {
 }
 export type OpenEngine = (directory: string) => Promise<Opened>;
 
-/** Gone when the tests of the file are over. */
+/** Creates a directory that is deleted after the tests. */
 export function temporaryDirectory(): string {
   const directory = mkdtempSync(join(tmpdir(), "gramme-engine-"));
   after(() => rmSync(directory, { recursive: true, force: true }));

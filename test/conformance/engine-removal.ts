@@ -1,4 +1,4 @@
-/** Removing rows, as every engine has to. */
+/** The conformance tests for removing rows. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Random } from "#src/core/base/random.ts";
@@ -21,7 +21,7 @@ export function testRemoval(name: string, open: OpenHarness): void {
 }
 
 function testOneRemoved(name: string, open: OpenHarness): void {
-  void test(`${name}: a removed row is gone at once, and can be written again`, async () => {
+  void test(`${name}: a removed row is absent immediately and can be written again`, async () => {
     const { engine, close } = await open();
     const [one, other] = [key("a"), key("b")];
     engine.write([{ partition: 1, key: one, row: bytes(1, 2) }], 1);
@@ -30,7 +30,7 @@ function testOneRemoved(name: string, open: OpenHarness): void {
     const before = engine.get(1, one);
     engine.write([{ partition: 1, key: one, row: undefined }], 2);
     assert.equal(engine.get(1, one), undefined);
-    assert.deepEqual(before, bytes(1, 2), "a row that was read stays as it was");
+    assert.deepEqual(before, bytes(1, 2), "a row that was already read does not change");
     assert.deepEqual(engine.get(1, other), bytes(3));
     assert.deepEqual(engine.get(2, one), bytes(4));
     assert.deepEqual(scanInSlices(engine, 1, 10), [other]);
@@ -41,7 +41,7 @@ function testOneRemoved(name: string, open: OpenHarness): void {
     await close();
   });
 
-  void test(`${name}: in a batch of writes and removals the last one of a key wins`, async () => {
+  void test(`${name}: the last write or removal of a key in a batch wins`, async () => {
     const harness = await open();
     const { engine, completions, close } = harness;
     const [partition, row] = [1, bytes(1)];
@@ -69,7 +69,7 @@ function testOneRemoved(name: string, open: OpenHarness): void {
 }
 
 function testAbsentRemoved(name: string, open: OpenHarness): void {
-  void test(`${name}: removing what is not there changes nothing, and completes`, async () => {
+  void test(`${name}: removing an absent key completes and changes nothing`, async () => {
     const harness = await open();
     const { engine, completions, close } = harness;
     const write = (text: string, row: Uint8Array | undefined, token: number): void =>
@@ -93,7 +93,7 @@ function testAbsentRemoved(name: string, open: OpenHarness): void {
 }
 
 function testScanWhileRemoving(name: string, open: OpenHarness): void {
-  void test(`${name}: removals behind, before and at a scan do not disturb it`, async () => {
+  void test(`${name}: removals during a scan do not skip or repeat other keys`, async () => {
     const harness = await open();
     const { engine, close } = harness;
     const random = new Random("engine scan removals");
@@ -113,13 +113,13 @@ function testScanWhileRemoving(name: string, open: OpenHarness): void {
           left.delete(each);
           engine.write([{ partition: 7, key: each, row: undefined }], 1);
         }
-        // Others take the places of those that are gone.
+        // New keys reuse the positions of removed ones.
         const other = key(`other ${random.integer(1000)}`);
         engine.write([{ partition: 7, key: other, row: bytes(2) }], 1);
         if (random.chance(0.2)) engine.flush();
         if (isSettled && random.chance(0.1)) await harness.settle();
       } while (from !== undefined);
-      assert.equal(new Set(visited).size, visited.length, "a key came twice");
+      assert.equal(new Set(visited).size, visited.length, "a key was returned twice");
       const stayed = visited.filter((each) => left.has(each));
       assert.deepEqual(stayed.sort(), [...left].sort());
     }
@@ -128,9 +128,9 @@ function testScanWhileRemoving(name: string, open: OpenHarness): void {
   });
 }
 
-/** For engines that remember. */
+/** For durable engines only. */
 export function testRemovalIsDurable(name: string, open: OpenHarness): void {
-  void test(`${name}: reopened again and again, what was removed never comes back`, async () => {
+  void test(`${name}: removed rows stay absent across repeated restarts`, async () => {
     let harness = await open();
     const model: Model = new Map([[4, new Map()]]);
     const rows = model.get(4)!;
@@ -139,7 +139,7 @@ export function testRemovalIsDurable(name: string, open: OpenHarness): void {
     for (let round = 0; round < 12; round++) {
       for (let i = 0; i < 250; i++) {
         const each = key(`${random.integer(random.chance(0.3) ? 8 : 400)}`);
-        // Long rows fill segments, so that some engines compact; later there is hardly anything.
+        // Long rows fill segments and trigger compaction. Every fourth round removes most keys.
         const isRemoved = random.chance(round % 4 === 3 ? 0.9 : 0.4);
         const row = isRemoved ? undefined : new Uint8Array(random.integer(3000)).fill(i);
         harness.engine.write([{ partition: 4, key: each, row }], ++token);

@@ -1,11 +1,11 @@
 /**
- * A process that writes to an engine until it is killed, and says on its standard output what was
- * completed: the token of each write, a line each.
+ * A child process that writes to an engine until it is killed. It prints the token of each
+ * completed write on a line of standard output.
  *
  *     node engine-writer.js <module> <class> <directory> <first number>
  *
- * Every write puts two rows that hold its number, one of them under a key longer than 2000 bytes.
- * Every second one puts a third row, and the others remove it.
+ * Every write puts two rows that contain its number, one of them under a key longer than 2000
+ * bytes. Even-numbered writes put a third row, and odd-numbered writes remove it.
  */
 import { writeSync } from "node:fs";
 import { Random } from "#src/core/base/random.ts";
@@ -20,12 +20,12 @@ export function writerKeys(index: number): readonly [Key, Key] {
   return [keyOf("crash", `${index}`), keyOf("crash", `${index} ${"long ".repeat(400)}${index}`)];
 }
 
-/** The third key: it has a row when the number is even. */
+/** Returns the third key, which has a row after an even-numbered write. */
 export function toggledKey(index: number): Key {
   return keyOf("crash", `${index} comes and goes`);
 }
 
-/** A token is the number of the write and the index of its keys in one. */
+/** A token encodes the write number and the key index. */
 export function tokenOf(number: number, index: number): number {
   return number * WRITER_KEYS + index;
 }

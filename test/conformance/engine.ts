@@ -1,6 +1,6 @@
 /**
- * What every engine promises, as tests that run on any of them (see `src/core/storage/engine.ts`).
- * Those of removing are in `engine-removal.ts`.
+ * The conformance suite for the `Engine` interface in `src/core/storage/engine.ts`. The tests for
+ * removal are in `engine-removal.ts`.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -35,7 +35,7 @@ export function testEngine(name: string, createEngine: EngineFactory): void {
   testClosing(name, open);
 }
 
-/** For engines that remember: what was completed is there after a restart. */
+/** Also tests that completed writes survive a restart. */
 export function testDurableEngine(name: string, createEngine: EngineFactory): void {
   testEngine(name, createEngine);
   testReopening(name, () => openHarness(createEngine, []));
@@ -43,7 +43,7 @@ export function testDurableEngine(name: string, createEngine: EngineFactory): vo
 }
 
 function testOneRow(name: string, open: OpenHarness): void {
-  void test(`${name}: a write is visible at once, to its partition and its key only`, async () => {
+  void test(`${name}: a write is visible immediately, only under its partition and key`, async () => {
     const { engine, close } = await open();
     assert.equal(engine.get(1, key("a")), undefined);
     engine.write([{ partition: 1, key: key("a"), row: bytes(1, 2) }], 1);
@@ -53,7 +53,7 @@ function testOneRow(name: string, open: OpenHarness): void {
     await close();
   });
 
-  void test(`${name}: the last write of a key wins, inside one batch too`, async () => {
+  void test(`${name}: the last write of a key wins, also within a batch`, async () => {
     const { engine, close } = await open();
     engine.write([{ partition: 1, key: key("a"), row: bytes(1) }], 1);
     engine.write(
@@ -69,7 +69,7 @@ function testOneRow(name: string, open: OpenHarness): void {
     await close();
   });
 
-  void test(`${name}: an empty row is a row, and large ones come back whole`, async () => {
+  void test(`${name}: stores empty rows and large rows`, async () => {
     const { engine, close } = await open();
     for (const length of [0, 1, 16 * 1024 - 1, 16 * 1024, 256 * 1024, 1024 * 1024 + 1]) {
       const row = Uint8Array.from({ length }, (_, index) => index * 7);
@@ -79,7 +79,7 @@ function testOneRow(name: string, open: OpenHarness): void {
     await close();
   });
 
-  void test(`${name}: keys are any bytes`, async () => {
+  void test(`${name}: keys may contain any bytes`, async () => {
     const { engine, close } = await open();
     const keys = ["\x00", "\xff", "\x00\x00", "__proto__", "constructor", "a/b", "{"].map(key);
     for (const [index, each] of keys.entries()) {
@@ -89,7 +89,7 @@ function testOneRow(name: string, open: OpenHarness): void {
     await close();
   });
 
-  void test(`${name}: a row that was read stays as it was, whatever is written later`, async () => {
+  void test(`${name}: later writes do not modify a row that was already read`, async () => {
     const { engine, close } = await open();
     engine.write([{ partition: 0, key: key("a"), row: bytes(1, 2, 3) }], 1);
     const before = engine.get(0, key("a"));
@@ -103,7 +103,7 @@ function testOneRow(name: string, open: OpenHarness): void {
 }
 
 function testCompletions(name: string, open: OpenHarness): void {
-  void test(`${name}: every token comes back once, in the order of the writes`, async () => {
+  void test(`${name}: completes each token once, in write order`, async () => {
     const harness = await open();
     const { engine, completions, close } = harness;
     const tokens = [5, 0, 7, 7, 2 ** 40, 0];
@@ -130,7 +130,7 @@ function testCompletions(name: string, open: OpenHarness): void {
 }
 
 function testScan(name: string, open: OpenHarness): void {
-  void test(`${name}: a scan meets every row of its partition once, in any pieces`, async () => {
+  void test(`${name}: a scan returns each row of its partition once, at any slice size`, async () => {
     const { engine, close } = await open();
     const texts = Array.from({ length: 50 }, (_, index) => `key ${(index * 37) % 50}`);
     for (const text of texts) {
@@ -153,7 +153,7 @@ function testScan(name: string, open: OpenHarness): void {
 }
 
 function testScanWhileWriting(name: string, open: OpenHarness): void {
-  void test(`${name}: a scan meets every row that is not written meanwhile once`, async () => {
+  void test(`${name}: a scan during writes returns each unmodified row once`, async () => {
     const harness = await open();
     const { engine, close } = harness;
     const random = new Random("engine scan");
@@ -191,14 +191,14 @@ function testScanWhileWriting(name: string, open: OpenHarness): void {
 }
 
 function testAgainstModel(name: string, open: OpenHarness): void {
-  void test(`${name}: agrees with a map over thousands of writes, its statistics too`, async () => {
+  void test(`${name}: rows and statistics match a Map over thousands of writes`, async () => {
     const harness = await open();
     const { engine, close } = harness;
     const random = new Random("engine model");
     const model = new Map<string, Uint8Array>();
     for (let step = 0; step < 8000; step++) {
       const partition = random.integer(4);
-      // A few keys are written all the time and most only once or twice.
+      // A few keys are written constantly, and most only once or twice.
       const each = key(`${random.chance(0.7) ? random.integer(5) : random.integer(2000)}`);
       const row = new Uint8Array(random.integer(random.chance(0.01) ? 40_000 : 300)).fill(step);
       const isRemoved = random.chance(0.2);
@@ -220,7 +220,7 @@ function testAgainstModel(name: string, open: OpenHarness): void {
 }
 
 function testInterleaved(name: string, open: OpenHarness): void {
-  void test(`${name}: agrees with a map while it writes, reads, scans and pauses`, async () => {
+  void test(`${name}: matches a Map with interleaved writes, reads, scans and pauses`, async () => {
     let harness = await open();
     const random = new Random("engine interleaved");
     const model: Model = new Map([0, 1, 300].map((partition) => [partition, new Map()]));
@@ -261,7 +261,7 @@ function testInterleaved(name: string, open: OpenHarness): void {
 }
 
 function testClosing(name: string, open: OpenHarness): void {
-  void test(`${name}: closing completes what was written, flushed or not`, async () => {
+  void test(`${name}: close completes flushed and unflushed writes`, async () => {
     const { engine, completions, close } = await open();
     for (let token = 0; token < 50; token++) {
       engine.write([{ partition: 0, key: key(`${token}`), row: bytes(token) }], token);
@@ -275,7 +275,7 @@ function testClosing(name: string, open: OpenHarness): void {
     );
   });
 
-  void test(`${name}: nothing written, nothing kept, and it closes`, async () => {
+  void test(`${name}: an unused engine is empty and closes`, async () => {
     const harness = await open();
     harness.engine.flush();
     assert.deepEqual(harness.engine.stats(), { keys: 0, bytes: 0 });
@@ -285,7 +285,7 @@ function testClosing(name: string, open: OpenHarness): void {
 }
 
 function testReopening(name: string, open: OpenHarness): void {
-  void test(`${name}: nothing is completed from inside a call`, async () => {
+  void test(`${name}: never completes a write synchronously`, async () => {
     const { engine, completions, close } = await open();
     engine.write([{ partition: 0, key: key("a"), row: bytes(1) }], 1);
     engine.flush();
@@ -293,7 +293,7 @@ function testReopening(name: string, open: OpenHarness): void {
     await close();
   });
 
-  void test(`${name}: reopened, it has every row, and goes on with them`, async () => {
+  void test(`${name}: keeps every row after reopening and accepts more writes`, async () => {
     let harness = await open();
     const model: Model = new Map([2, 255, 256, 1023].map((partition) => [partition, new Map()]));
     const random = new Random("engine reopened");
@@ -306,7 +306,7 @@ function testReopening(name: string, open: OpenHarness): void {
     await harness.close();
   });
 
-  void test(`${name}: keys of every length come back, and are told apart`, async () => {
+  void test(`${name}: stores and distinguishes keys of every length`, async () => {
     let harness = await open();
     const rows = new Map<Key, Uint8Array>();
     const most = "x".repeat(USER_KEY_BYTES_MAX - 1);

@@ -53,12 +53,12 @@ async function put(
   });
   const key = Buffer.from(rowId, "latin1");
   const stored = await database.get(key);
-  assert.ok(stored !== undefined, "the row is where the test looks for it");
+  assert.ok(stored !== undefined, "the entry to corrupt must exist");
   await database.put(key, change(stored));
   await database.close();
 }
 
-test("level engine: a row that changed on the disk is damaged, not absent, until it is written", async () => {
+test("level engine: a corrupt row reads as damaged until it is rewritten", async () => {
   const directory = temporaryDirectory();
   const key = keyOf("b", "k");
   const first = await harness(directory);
@@ -86,7 +86,7 @@ test("level engine: a row that changed on the disk is damaged, not absent, until
   await closed(second);
 });
 
-test("level engine: a damaged place in the list leaves out its row, and only that one", async () => {
+test("level engine: a scan skips only the row of a damaged list entry", async () => {
   const directory = temporaryDirectory();
   const first = await harness(directory);
   for (const text of ["a", "b", "c"]) {
@@ -103,7 +103,7 @@ test("level engine: a damaged place in the list leaves out its row, and only tha
   await closed(second);
 });
 
-test("level engine: without room a write is refused as a whole, in its turn", async () => {
+test("level engine: a full disk rejects a whole write, in write order", async () => {
   let freeBytes = 0;
   const completions: [number, DiskWriteResult][] = [];
   const completed = (token: number, result: DiskWriteResult): void =>
@@ -131,7 +131,7 @@ test("level engine: without room a write is refused as a whole, in its turn", as
   await closed(instance);
 });
 
-test("level engine: totals that are damaged are counted anew", async () => {
+test("level engine: recounts damaged totals", async () => {
   const directory = temporaryDirectory();
   const first = await harness(directory, { sync: "never" });
   for (let i = 0; i < 20; i++) {
@@ -146,7 +146,7 @@ test("level engine: totals that are damaged are counted anew", async () => {
   await closed(second);
 });
 
-test("level engine: keys that come and go take the same places in the list", async () => {
+test("level engine: reuses the list indexes of removed keys", async () => {
   const directory = temporaryDirectory();
   let instance = await harness(directory, { sync: "never" });
   const write = (text: string, row: Uint8Array | undefined): void =>
@@ -161,18 +161,18 @@ test("level engine: keys that come and go take the same places in the list", asy
     await closed(instance);
     instance = await harness(directory, { sync: "never" });
   }
-  // What lies in its list is counted by the places that a scan goes through.
+  // Measure the length of the list by counting scan slices of one entry each.
   let slices = 0;
   let from: ScanPosition | undefined = undefined;
   do {
     from = instance.engine.scan(1, from, 1).next;
     slices++;
   } while (from !== undefined);
-  assert.ok(slices <= 6, `${slices} places for 3 keys`);
+  assert.ok(slices <= 6, `${slices} list entries for 3 keys`);
   await closed(instance);
 });
 
-test("level engine: a key whose index is damaged or was never stored can be removed", async () => {
+test("level engine: removes a key whose index entry is damaged or truncated", async () => {
   for (const isDamaged of [true, false]) {
     const directory = temporaryDirectory();
     const [one, other] = [keyOf("b", "one"), keyOf("b", "other")];
@@ -196,7 +196,7 @@ test("level engine: a key whose index is damaged or was never stored can be remo
   }
 });
 
-test("level engine: a damaged place in the list is written anew by the scan that meets it", async () => {
+test("level engine: a scan repairs a damaged list entry", async () => {
   const directory = temporaryDirectory();
   const keys = ["one", "two", "three"].map((name) => keyOf("b", name));
   const first = await harness(directory);
@@ -220,14 +220,14 @@ test("level engine: a damaged place in the list is written anew by the scan that
   await closed(third);
 });
 
-test("level engine: a directory is opened once", async () => {
+test("level engine: a directory cannot be opened twice", async () => {
   const directory = temporaryDirectory();
   const first = await harness(directory);
   await assert.rejects(LevelEngine.open(directory));
   await closed(first);
 });
 
-test("level engine: files without the one that names them are refused, not taken for none", async () => {
+test("level engine: rejects data files without a CURRENT file instead of starting empty", async () => {
   const directory = temporaryDirectory();
   const key = keyOf("b", "k");
   const first = await harness(directory);

@@ -33,7 +33,7 @@ function closed({ engine }: EngineUnderTest): Promise<void> {
   return new Promise((resolve) => engine.close(resolve));
 }
 
-/** Flips one bit of the last byte of every row whose place holds this text. */
+/** Flips one bit in the last byte of every row whose database key contains `text`. */
 async function damage(directory: string, text: string): Promise<void> {
   const database = open<Buffer, Buffer>({
     path: directory,
@@ -50,7 +50,7 @@ async function damage(directory: string, text: string): Promise<void> {
   await database.close();
 }
 
-test("lmdb engine: a row that changed on the disk is damaged, not absent, until it is written", async () => {
+test("lmdb engine: a corrupt row reads as damaged until it is rewritten", async () => {
   const directory = temporaryDirectory();
   const [short, long] = [keyOf("b", "short"), keyOf("b", `long${"g".repeat(3000)}`)];
   const first = await harness(directory);
@@ -70,7 +70,7 @@ test("lmdb engine: a row that changed on the disk is damaged, not absent, until 
     engine.scan(1, undefined, 10).entries.map(({ key }) => key),
     [keyOf("b", "sound")],
   );
-  // Of a long one its place tells the beginning.
+  // Only the prefix of a damaged long key is known.
   const named = engine.scan(1, undefined, 10).damaged!;
   assert.deepEqual([named[0]!, named[1]], [long.slice(0, named[0]!.length), short]);
   for (const key of [short, long]) {
@@ -85,7 +85,7 @@ test("lmdb engine: a row that changed on the disk is damaged, not absent, until 
   await closed(third);
 });
 
-test("lmdb engine: long keys of one beginning and one digest are told apart", async () => {
+test("lmdb engine: distinguishes long keys with the same prefix and digest", async () => {
   const directory = temporaryDirectory();
   const options = { digest: () => "d".repeat(32) };
   const keys = ["a", "b", "c"].map((end) => keyOf("b", "k".repeat(3000) + end));
@@ -109,7 +109,7 @@ test("lmdb engine: long keys of one beginning and one digest are told apart", as
   await closed(second);
 });
 
-test("lmdb engine: of long keys of one digest any can be removed, and the others are found", async () => {
+test("lmdb engine: removing one of several colliding long keys leaves the others readable", async () => {
   const options = { digest: () => "d".repeat(32) };
   const keys = ["a", "b", "c", "d"].map((end) => keyOf("b", "k".repeat(3000) + end));
   const rowOf = (key: Key): Uint8Array => Uint8Array.from([key.charCodeAt(key.length - 1)]);
@@ -135,7 +135,7 @@ test("lmdb engine: of long keys of one digest any can be removed, and the others
         assert.equal(scanned.damaged, undefined);
         assert.equal(instance.engine.stats().keys, left.size);
       }
-      // A vacant place is taken again.
+      // Vacant slots are reused.
       for (const key of keys) instance.engine.write([{ partition: 1, key, row: rowOf(key) }], 3);
       await instance.settle();
       assert.equal(instance.engine.scan(1, undefined, 9).entries.length, keys.length);
@@ -144,7 +144,7 @@ test("lmdb engine: of long keys of one digest any can be removed, and the others
   }
 });
 
-test("lmdb engine: a damaged row is gone when its key is removed", async () => {
+test("lmdb engine: removing a key also removes its damaged row", async () => {
   const directory = temporaryDirectory();
   const keys = [keyOf("b", "short"), keyOf("b", `long${"g".repeat(3000)}`)];
   const first = await harness(directory);
@@ -166,7 +166,7 @@ test("lmdb engine: a damaged row is gone when its key is removed", async () => {
   await closed(third);
 });
 
-test("lmdb engine: without room a write is refused as a whole, in its turn", async () => {
+test("lmdb engine: a full disk rejects a whole write, in write order", async () => {
   let freeBytes = 2 ** 40;
   const completions: [number, DiskWriteResult][] = [];
   const completed = (token: number, result: DiskWriteResult): void =>
@@ -186,7 +186,7 @@ test("lmdb engine: without room a write is refused as a whole, in its turn", asy
   await instance.settle();
   write("refused", 3);
   engine.write([{ partition: 1, key: keyOf("b", "before"), row: undefined }], 5);
-  assert.equal(engine.get(1, keyOf("b", "before")), undefined, "a removal needs no such room");
+  assert.equal(engine.get(1, keyOf("b", "before")), undefined, "a removal may use the reserved space");
   engine.flush();
   assert.equal(engine.get(1, keyOf("b", "refused")), undefined);
   await instance.settle();
@@ -199,7 +199,7 @@ test("lmdb engine: without room a write is refused as a whole, in its turn", asy
   await closed(instance);
 });
 
-test("lmdb engine: totals that are damaged are counted anew", async () => {
+test("lmdb engine: recounts damaged totals", async () => {
   const directory = temporaryDirectory();
   const first = await harness(directory);
   for (let i = 0; i < 20; i++) {

@@ -22,7 +22,7 @@ const OPTIONS: LogOptions = {
   newStoreId: new Uint8Array(8),
 };
 
-/** A simulated disk and the tickets that its world still holds. */
+/** A simulated disk and the tickets of its pending operations. */
 class DiskHarness {
   readonly #tickets: number[] = [];
   readonly disk: SimulatedDisk = new SimulatedDisk(new Random("conformance"), FAST_LATENCY, {

@@ -1,10 +1,12 @@
-/** The log engine over real files, in the form in which the library engines open. */
+/**
+ * Opens the log engine on real files through the same interface as the LMDB and LevelDB engines.
+ */
 import type { SyncKind } from "#src/core/storage/engine.ts";
 import { openEngine } from "#src/server/disk/open-engine.ts";
 import { STORAGE_DEFAULTS } from "#src/server/disk/storage-settings.ts";
 import type { Opened, OpenEngine } from "./engine-on-disk.ts";
 
-/** Small, so that a test meets many segments, hint files and compactions. */
+/** Small sizes, so that a test covers many segments, hint files and compactions. */
 const SIZES = { segmentBytes: 256 * 1024, reserveBytes: 64 * 1024, tailCacheBytes: 64 * 1024 };
 
 async function openLog(sync: SyncKind, directory: string): Promise<Opened> {

@@ -13,7 +13,7 @@ testEngine("memory engine", (events) => ({
   settle: () => {},
 }));
 
-test("memory engine: closed, it holds nothing", () => {
+test("memory engine: is empty after close", () => {
   const engine = new MemoryEngine(NO_EVENTS);
   engine.write([{ partition: 0, key: keyOf("b", "k"), row: new Uint8Array(9) }], 1);
   engine.close(() => {});
@@ -22,14 +22,14 @@ test("memory engine: closed, it holds nothing", () => {
   assert.deepEqual(engine.scan(0, undefined, 1).entries, []);
 });
 
-test("memory engine: a few rows among many overwritten ones do not keep the memory of those", () => {
+test("memory engine: a few live rows do not pin the memory of overwritten ones", () => {
   const engine = new MemoryEngine(NO_EVENTS);
   let token = 0;
   const write = (text: string): void => {
     const row = new Uint8Array(1024);
     engine.write([{ partition: 0, key: keyOf("b", text), row }], ++token);
   };
-  // Each key is written for a while, as long as 256 KiB last, and then never again.
+  // Each key is overwritten for 256 KiB, which is one slab, and then never again.
   for (let step = 0; step < 40_000; step++) write(`key ${step >> 8}`);
   const rows = engine.scan(0, undefined, 1000).entries.map(({ row }) => row);
   const arrays = new Set(rows.map(({ buffer }) => buffer));
@@ -39,12 +39,12 @@ test("memory engine: a few rows among many overwritten ones do not keep the memo
   assert.ok(held < 4 * bytes + 1024 * 1024, `${held} bytes are held for ${bytes}`);
 });
 
-test("memory engine: rows that are removed do not keep their memory, nor that of others", () => {
+test("memory engine: releases the memory of removed rows", () => {
   const engine = new MemoryEngine(NO_EVENTS);
   const write = (text: string, row: Uint8Array | undefined): void =>
     engine.write([{ partition: 0, key: keyOf("b", text), row }], 0);
   for (let i = 0; i < 20_000; i++) write(`key ${i}`, new Uint8Array(1024).fill(i));
-  // One row stays in each slab.
+  // One row stays live in each slab.
   for (let i = 0; i < 20_000; i++) if (i % 250 !== 0) write(`key ${i}`, undefined);
   const { entries } = engine.scan(0, undefined, 1000);
   assert.equal(entries.length, 80);
@@ -61,10 +61,10 @@ test("memory engine: rows that are removed do not keep their memory, nor that of
   assert.ok(held < 4 * bytes + 1024 * 1024, `${held} bytes are held for ${bytes}`);
 });
 
-test("memory engine: overwriting for ever behind one row that stays takes no more memory", async () => {
+test("memory engine: memory stays bounded during overwrites while one slab stays sparse", async () => {
   setFlagsFromString("--expose-gc");
   const gc = runInNewContext("gc") as () => void;
-  // Buffers are given back beside the program: it takes turns until all of them are.
+  // Array buffers are freed concurrently, so several collections are needed.
   const collect = async (): Promise<void> => {
     for (let i = 0; i < 5; i++) {
       gc();
@@ -75,7 +75,7 @@ test("memory engine: overwriting for ever behind one row that stays takes no mor
   const write = (text: string, size: number): void => {
     engine.write([{ partition: 0, key: keyOf("b", text), row: new Uint8Array(size) }], 0);
   };
-  // Enough rows that stay: the slabs as a whole are never worth emptying.
+  // With this many live rows, the slabs never reach the compaction threshold.
   for (let i = 0; i < 2_000; i++) write(`stays ${i}`, 4_000);
   for (let i = 0; i < 600; i++) {
     write(`hot ${i % 100}`, 1_000);
@@ -86,5 +86,5 @@ test("memory engine: overwriting for ever behind one row that stays takes no mor
   for (let i = 0; i < 60_000; i++) write(`hot ${i % 100}`, 1_000);
   await collect();
   const grown = process.memoryUsage().arrayBuffers - before;
-  assert.ok(grown < 16 * 1024 * 1024, `${grown} bytes more after 60 MB of overwriting`);
+  assert.ok(grown < 16 * 1024 * 1024, `memory grew by ${grown} bytes after 60 MB of overwrites`);
 });

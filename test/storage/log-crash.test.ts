@@ -16,7 +16,7 @@ function runWorkload(scenario: LogScenario, steps: number): void {
 }
 
 for (const sync of ["always", "later"] as const) {
-  test(`log engine, ${sync}: no crash of the process loses or brings back anything`, () => {
+  test(`log engine, ${sync}: a process crash neither loses nor resurrects rows`, () => {
     for (let seed = 0; seed < 60; seed++) {
       const scenario = new LogScenario(`kill ${sync} ${seed}`, sync);
       for (let boot = 0; boot < 8; boot++) {
@@ -30,13 +30,13 @@ for (const sync of ["always", "later"] as const) {
   });
 }
 
-test("log engine, always: no crash of the machine loses or brings back anything", () => {
+test("log engine, always: a power failure neither loses nor resurrects rows", () => {
   for (let seed = 0; seed < 120; seed++) {
     const scenario = new LogScenario(`crash ${seed}`);
     for (let boot = 0; boot < 8; boot++) {
       assert.equal(scenario.open(), undefined);
       scenario.checkRecovered();
-      assert.equal(scenario.engine.findings.lostRegions, 0, "the end of a write was taken for rot");
+      assert.equal(scenario.engine.findings.lostRegions, 0, "a torn write was mistaken for corruption");
       runWorkload(scenario, scenario.random.integer(250));
       if (scenario.random.chance(0.2)) scenario.close();
       if (scenario.random.chance(0.3)) scenario.kill();
@@ -45,7 +45,7 @@ test("log engine, always: no crash of the machine loses or brings back anything"
   }
 });
 
-test("log engine: killed at any step of a compaction, then without power, it loses nothing", () => {
+test("log engine: a kill at any compaction step followed by a power failure loses nothing", () => {
   for (let steps = 0; steps < 30; steps++) {
     for (let seed = 0; seed < 6; seed++) {
       const scenario = new LogScenario(`compaction ${steps} ${seed}`);
@@ -74,7 +74,7 @@ test("log engine: killed at any step of a compaction, then without power, it los
   }
 });
 
-test("log engine: killed at any two steps of beginning segments, it neither loses nor doubts", () => {
+test("log engine: repeated kills at any step of segment creation cause no loss or damage", () => {
   const sizes = { ...TINY_SIZES, segmentBytes: 300 };
   for (let first = 0; first < 16; first++) {
     for (let second = 0; second < 16; second++) {
@@ -87,7 +87,7 @@ test("log engine: killed at any two steps of beginning segments, it neither lose
           `killed after ${first}, ${second} steps`,
         );
         scenario.checkRecovered();
-        // Two segments full, and the next one begun up to some step.
+        // Fill two segments, and run the creation of the next one up to some step.
         for (let i = 0; i < 6; i++) {
           scenario.write([[0, `key ${i}`, new Uint8Array(60).fill(i + steps)]]);
           scenario.engine.flush();
@@ -104,7 +104,7 @@ test("log engine: killed at any two steps of beginning segments, it neither lose
   }
 });
 
-test("log engine: killed between two manifests, then without power, it still has one", () => {
+test("log engine: a manifest survives a kill during a save followed by a power failure", () => {
   for (let round = 0; round < 600; round++) {
     const scenario = new LogScenario(`manifests ${round}`, "always", {
       ...TINY_SIZES,

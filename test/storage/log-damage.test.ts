@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { LogScenario } from "./log-scenario.ts";
 
-/** A store of some segments, everything in it durable, and closed. */
+/** Returns a closed store with several segments, all durable. */
 function settled(seed: string, steps = 250, removalRate = 0.25): LogScenario {
   const scenario = new LogScenario(seed);
   scenario.removalRate = removalRate;
@@ -27,16 +27,16 @@ const DAMAGES: readonly (readonly [string, (scenario: LogScenario) => unknown])[
 ];
 
 for (const [name, damage] of DAMAGES) {
-  test(`log engine: ${name} are answered as damage, never as other data and never as nothing`, () => {
+  test(`log engine: ${name} cause damaged reads, never wrong or absent rows`, () => {
     let damaged = 0;
     for (let seed = 0; seed < 80; seed++) {
       const scenario = settled(`${name} ${seed}`);
       const times = scenario.random.between(1, 3);
       for (let i = 0; i < times; i++) damage(scenario);
-      // A start that says no loses nothing either: nobody is told anything wrong.
+      // A rejected startup is acceptable, because it returns no wrong data.
       if (scenario.open() !== undefined) continue;
       damaged += scenario.checkAfterDamage();
-      // And it goes on: what is written now is there, through work, crashes and starts.
+      // New writes must survive background work, crashes and restarts.
       for (let boot = 0; boot < 3; boot++) {
         for (let step = 0; step < 60; step++) scenario.writeRandom();
         scenario.drain();
@@ -47,11 +47,11 @@ for (const [name, damage] of DAMAGES) {
         scenario.checkAfterDamage();
       }
     }
-    assert.ok(damaged > 0, "no damage was ever met");
+    assert.ok(damaged > 0, "no run produced a damaged row");
   });
 }
 
-test("log engine: damage while it runs is found by reading and by compaction", () => {
+test("log engine: reads and compaction detect corruption at run time", () => {
   let damaged = 0;
   for (let seed = 0; seed < 80; seed++) {
     const scenario = new LogScenario(`running damage ${seed}`);
@@ -72,10 +72,10 @@ test("log engine: damage while it runs is found by reading and by compaction", (
     assert.equal(scenario.open(), undefined);
     damaged += scenario.checkAfterDamage();
   }
-  assert.ok(damaged > 0, "no damage was ever met");
+  assert.ok(damaged > 0, "no run produced a damaged row");
 });
 
-test("log engine: an overwritten row is not damaged any more", () => {
+test("log engine: overwriting a damaged row repairs it", () => {
   const scenario = settled("overwrite", 20, 0);
   for (const { name } of scenario.disk.list()) {
     if (name.endsWith(".log")) scenario.disk.damage.rot(name, 1);
@@ -91,7 +91,7 @@ test("log engine: an overwritten row is not damaged any more", () => {
   assert.equal(scenario.checkAfterDamage(), 0);
 });
 
-test("log engine: a failed sync or append stops it, and what was acknowledged is there afterwards", () => {
+test("log engine: stops after a failed sync or append and keeps acknowledged writes", () => {
   for (const fault of ["sync-failed", "append-failed"] as const) {
     for (let seed = 0; seed < 40; seed++) {
       const scenario = new LogScenario(`${fault} ${seed}`);
@@ -110,7 +110,7 @@ test("log engine: a failed sync or append stops it, and what was acknowledged is
       const { acknowledged } = scenario;
       scenario.engine.flush();
       scenario.settle();
-      assert.equal(scenario.acknowledged, acknowledged, "something was acknowledged afterwards");
+      assert.equal(scenario.acknowledged, acknowledged, "a write was acknowledged after the failure");
       scenario.disk.faults.disableFaults();
       scenario.crash();
       assert.equal(scenario.open(), undefined);
@@ -119,7 +119,7 @@ test("log engine: a failed sync or append stops it, and what was acknowledged is
   }
 });
 
-test("log engine: a full disk refuses what needs room, and compaction makes some again", () => {
+test("log engine: a full disk rejects writes that need space, and compaction frees space", () => {
   let rejections = 0;
   for (let seed = 0; seed < 30; seed++) {
     const scenario = new LogScenario(`full ${seed}`);
@@ -138,7 +138,7 @@ test("log engine: a full disk refuses what needs room, and compaction makes some
     scenario.crash();
     assert.equal(scenario.open(), undefined);
     scenario.checkRecovered();
-    // Deletes are rows that are shorter than those before them, and removals make room too.
+    // A delete writes a row that is shorter than the previous one. Removals free space too.
     const before = scenario.rejections;
     for (let i = 0; i < 6; i++) {
       for (let partition = 0; partition < 3; partition++) {
@@ -148,15 +148,15 @@ test("log engine: a full disk refuses what needs room, and compaction makes some
         scenario.drain();
       }
     }
-    assert.ok(scenario.rejections - before < 36, "no delete went through");
+    assert.ok(scenario.rejections - before < 36, "all deletes were rejected");
     scenario.disk.capacityBytes = Infinity;
     for (let i = 0; i < 400 && scenario.engine.isFull; i++) scenario.drain();
-    assert.equal(scenario.engine.isFull, false, "it never noticed that there is room again");
+    assert.equal(scenario.engine.isFull, false, "the engine did not detect the free space");
     const rejected = scenario.rejections;
     scenario.write([[0, "large", new Uint8Array(3000)]]);
     scenario.drain();
     assert.equal(scenario.rejections, rejected);
     scenario.checkCurrent();
   }
-  assert.ok(rejections > 0, "nothing was ever refused");
+  assert.ok(rejections > 0, "no write was rejected");
 });

@@ -1,4 +1,4 @@
-/** The account of `log-story.ts` must catch a disk and an engine that lie. */
+/** Tests that the model in `log-scenario.ts` detects bugs injected into the disk and the engine. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Disk } from "#src/core/storage/disk.ts";
@@ -8,7 +8,7 @@ import { Segments } from "#src/core/storage/log/segments.ts";
 import { patchMethod, type Undo } from "#src/sim/mutations/patch.ts";
 import { LogScenario, TINY_SIZES } from "./log-scenario.ts";
 
-/** Lives and crashes until the account objects; answers what it said. */
+/** Runs boots and crashes until a check fails, and returns its message, or "nothing". */
 function caught(name: string, wrap: (disk: Disk) => Disk): string {
   for (let seed = 0; seed < 60; seed++) {
     const scenario = new LogScenario(`${name} ${seed}`, "always", TINY_SIZES, wrap);
@@ -35,14 +35,14 @@ function caught(name: string, wrap: (disk: Disk) => Disk): string {
   return "nothing";
 }
 
-test("planted: an honest disk is not objected to, a failed sync among its faults", () => {
+test("injected bugs: a correct disk passes, even with failed syncs", () => {
   assert.equal(
     caught("honest", (disk) => disk),
     "nothing",
   );
 });
 
-test("planted: acknowledging before the sync is caught", () => {
+test("injected bugs: detects acknowledging before the sync", () => {
   const violation = caught("ack before sync", (disk) => ({
     ...bound(disk),
     sync: (file, result) => disk.append(file, [], () => result("done")),
@@ -50,7 +50,7 @@ test("planted: acknowledging before the sync is caught", () => {
   assert.match(violation, /missing|absent|never written|damaged/);
 });
 
-test("planted: trying a failed sync again is caught", () => {
+test("injected bugs: detects retrying a failed sync", () => {
   const violation = caught("retry after failed sync", (disk) => {
     const retry: Disk["sync"] = (file, result) => {
       disk.sync(file, (first) => (first === "done" ? result(first) : retry(file, result)));
@@ -60,8 +60,8 @@ test("planted: trying a failed sync again is caught", () => {
   assert.match(violation, /missing|damaged/);
 });
 
-test("planted: removing a compacted segment at once, before its rows are durable elsewhere, is caught", () => {
-  // The barrier before the removal rests on syncs: here those of all but the manifest say too much.
+test("injected bugs: detects deleting a compacted segment before its copied rows are durable", () => {
+  // The barrier before the deletion relies on syncs. Here, only manifest syncs are real.
   const violation = caught("index ahead of log", (disk) => ({
     ...bound(disk),
     sync: (file, result) => {
@@ -72,7 +72,7 @@ test("planted: removing a compacted segment at once, before its rows are durable
   assert.match(violation, /missing|absent|never written|damaged/);
 });
 
-/** What the account says of lives on an honest disk. */
+/** Runs `caught` on a correct disk, and then undoes the patch. */
 function caughtWith(name: string, undo: Undo): string {
   try {
     return caught(name, (disk) => disk);
@@ -81,12 +81,12 @@ function caughtWith(name: string, undo: Undo): string {
   }
 }
 
-test("planted: dropping removals while older segments are there is caught", () => {
+test("injected bugs: detects dropping removals while older segments exist", () => {
   const undo = patchMethod(Segments.prototype, "isFirst", () => () => true);
   assert.match(caughtWith("removals dropped", undo), /missing|never written/);
 });
 
-test("planted: hint files without removals are caught", () => {
+test("injected bugs: detects hint files that omit removals", () => {
   const undo = patchMethod(
     HintWriter.prototype,
     "add",

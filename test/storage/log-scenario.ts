@@ -1,11 +1,10 @@
 /**
- * A log engine on a simulated disk, and the account of what it was given: what a crash may leave,
- * and what it may not.
+ * A log engine on a simulated disk, with a model of all writes that checks the state after a crash.
  *
- * Writes have an order, and the log keeps it. So what is found after a crash must be a front part
- * of all writes, up to some place: not before the last one that was called durable, and not within
- * a write of several rows. Each key says between which places the end can be, and the account
- * checks that one place suits them all.
+ * The log preserves write order, so the recovered state must be a prefix of all writes. The prefix
+ * must include the last acknowledged write, and must not end inside a multi-row write. The value of
+ * each key constrains where the prefix can end, and the model checks that one end satisfies all
+ * keys.
  */
 import assert from "node:assert/strict";
 import { Random } from "#src/core/base/random.ts";
@@ -20,7 +19,7 @@ import type { DiskFault } from "#src/sim/storage/disk/disk-faults.ts";
 import { FAST_LATENCY } from "#src/sim/storage/disk/disk-latency.ts";
 import { SimulatedDisk } from "#src/sim/storage/disk/simulated-disk.ts";
 
-/** So small that a few hundred writes meet every border there is. */
+/** Small enough that a few hundred writes cross every size boundary. */
 export const TINY_SIZES: LogSizes = {
   segmentBytes: 4096,
   reserveBytes: 16_384,
@@ -29,7 +28,7 @@ export const TINY_SIZES: LogSizes = {
 };
 const PARTITIONS = 3;
 const NEVER = Infinity;
-/** What there was of each key before the first write. */
+/** The state of every key before the first write. */
 const INITIAL: ModelWrite = { sequence: 0, row: undefined };
 
 interface Ticket {
@@ -38,13 +37,13 @@ interface Ticket {
 }
 
 interface ModelWrite {
-  /** The place of its write in the order of all. */
+  /** The position of the write in the global order. */
   readonly sequence: number;
-  /** Nothing for a removal. */
+  /** Undefined for a removal. */
   readonly row: Uint8Array | undefined;
 }
 
-/** A row of a write, or that there is to be none. */
+/** One row of a write. An undefined row is a removal. */
 export type ScenarioRow = readonly [partition: number, name: string, row: Uint8Array | undefined];
 
 export class LogScenario {
@@ -53,7 +52,7 @@ export class LogScenario {
   readonly faults: Map<DiskFault, number> = new Map();
   removalRate = 0.25;
   engine!: LogEngine;
-  /** What the engine said when it gave up. */
+  /** The error with which the engine failed, if any. */
   failure: string | undefined = undefined;
   readonly #sizes: LogSizes;
   readonly #sync: SyncPolicy;
@@ -62,10 +61,10 @@ export class LogScenario {
   #now = 0;
   #boot = 0;
   #sequence = 0;
-  /** The last place that was called durable, and what was refused. */
+  /** The sequence number of the last acknowledged write. */
   #acknowledged = 0;
   readonly #rejected = new Set<number>();
-  /** By partition and key, in the order of the writes. */
+  /** The writes in order, by partition and key. */
   readonly #written = new Map<string, ModelWrite[]>();
 
   constructor(
@@ -91,7 +90,7 @@ export class LogScenario {
     });
   }
 
-  /** Starts the engine on what is there. Answers the problem when it does not start. */
+  /** Recovers and starts the engine. Returns the error message if recovery fails. */
   open(): string | undefined {
     const boot = ++this.#boot;
     const disk = this.#wrap(this.disk);
@@ -101,7 +100,7 @@ export class LogScenario {
       hashSecret: { high: boot, low: 7 },
       newStoreId: Uint8Array.of(1, 2, 3, 4, 5, 6, 7, boot),
     };
-    let problem: string | undefined = "it never answered";
+    let problem: string | undefined = "recovery never completed";
     recoverLog(disk, options, (log) => {
       problem = "problem" in log ? log.problem : undefined;
       if ("problem" in log) return;
@@ -117,7 +116,7 @@ export class LogScenario {
     return problem;
   }
 
-  /** One write of some rows. The token is its place. */
+  /** Submits one write. Its token is its sequence number. */
   write(rows: readonly ScenarioRow[]): void {
     const sequence = ++this.#sequence;
     for (const [partition, name, row] of rows) {
@@ -132,7 +131,7 @@ export class LogScenario {
     );
   }
 
-  /** A write drawn among a few hot keys and many cold ones; some of it removes them. */
+  /** Submits a random write or removal over a few hot keys and many cold ones. */
   writeRandom(): void {
     const { random } = this;
     const count = random.chance(0.1) ? random.between(2, 5) : 1;
@@ -147,7 +146,7 @@ export class LogScenario {
     this.write(rows);
   }
 
-  /** Lets so many operations of the disk come to their end. */
+  /** Completes up to `count` disk operations. */
   settle(count: number = Infinity): void {
     for (let i = 0; i < count; i++) {
       const next = this.#tickets.shift();
@@ -157,38 +156,38 @@ export class LogScenario {
     }
   }
 
-  /** Flushes and settles until nothing is under way, the background work included. */
+  /** Flushes and settles until no write or background work remains. */
   drain(): void {
     for (let round = 0; round < 2000; round++) {
       this.engine.flush();
       this.settle();
       if (!this.engine.work(1 << 20)) return;
     }
-    assert.fail("the background work does not end");
+    assert.fail("background work did not finish");
   }
 
   close(): void {
     let isClosed = false;
     this.engine.close(() => (isClosed = true));
     this.settle();
-    assert.ok(isClosed, "the engine does not close");
+    assert.ok(isClosed, "the engine did not close");
   }
 
-  /** The process dies; what the system has, it keeps. */
+  /** Simulates a process crash. The page cache survives. */
   kill(): void {
     this.#boot++;
     this.disk.kill();
     this.#tickets = [];
   }
 
-  /** The machine dies. */
+  /** Simulates a power failure. */
   crash(): void {
     this.#boot++;
     this.disk.crash();
     this.#tickets = [];
   }
 
-  /** Every key reads as the last write said, scans name those that have rows, and they count. */
+  /** Checks that reads, scans and the key count reflect the last write of every key. */
   checkCurrent(): void {
     const expected = new Set<string>();
     for (const [id, written] of this.#written) {
@@ -207,11 +206,11 @@ export class LogScenario {
   }
 
   /**
-   * After a restart: a front part of all writes, with everything acknowledged in it when `atLeast`
-   * says so. What is not in it never was: the account goes on from there.
+   * Checks that the recovered state is a prefix of all writes that extends at least to `atLeast`.
+   * Later writes are dropped from the model.
    */
   checkRecovered(atLeast: number = this.#acknowledged): void {
-    /** For each end of the front part, how many more keys begin or cease to suit it there. */
+    /** A difference array: the change in the number of keys that match each possible prefix end. */
     const changes = new Int32Array(this.#sequence + 2);
     for (const [id, written] of this.#written) {
       const row = this.#read(id);
@@ -227,7 +226,7 @@ export class LogScenario {
         }
         before = each;
       }
-      assert.ok(isKnown, `${id} reads as something that was never written to it`);
+      assert.ok(isKnown, `${id} has a value that was never written to it`);
     }
     let matching = 0;
     let end: number | undefined = undefined;
@@ -237,14 +236,14 @@ export class LogScenario {
     }
     assert.ok(
       end !== undefined,
-      `what is there is no front part from ${atLeast} on: a row is missing`,
+      `the state matches no prefix of at least ${atLeast} writes: a row is missing`,
     );
     this.#discardAfter(end);
   }
 
   /**
-   * After damage: what can be read is right, and what cannot says so. Nothing acknowledged is
-   * absent or older than it was, and nothing removed is back. Answers how many keys are damaged.
+   * Checks that every row is either correct or reported as damaged: no acknowledged row is absent
+   * or stale, and no removed row has reappeared. Returns the number of damaged keys.
    */
   checkAfterDamage(): number {
     let damaged = 0;
@@ -256,9 +255,9 @@ export class LogScenario {
       }
       const least = this.#lastOf(written, this.#acknowledged) ?? INITIAL;
       const found = [INITIAL, ...written].findLast((each) => isSame(each.row, row));
-      assert.ok(found !== undefined, `${id} reads as something that was never written to it`);
+      assert.ok(found !== undefined, `${id} has a value that was never written to it`);
       const description =
-        row === undefined ? "was acknowledged and is absent" : "is older than it was";
+        row === undefined ? "was acknowledged and is absent" : "is older than the acknowledged write";
       assert.ok(found.sequence >= least.sequence, `${id} ${description}`);
     }
     return damaged;
@@ -273,7 +272,7 @@ export class LogScenario {
   }
 
   #onCompleted(boot: number, token: number, result: DiskWriteResult): void {
-    assert.equal(boot, this.#boot, "a word from an engine that is dead");
+    assert.equal(boot, this.#boot, "a crashed engine completed a write");
     if (result === "full") {
       this.#rejected.add(token);
       return;

@@ -1,10 +1,10 @@
-/** A scrub finds what rots at rest, before anybody asks, and never more than that. */
+/** Tests that a scrub finds corruption before a read does, and reports no false positives. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { ScrubResult } from "#src/core/storage/log/scrub.ts";
 import { LogScenario } from "./log-scenario.ts";
 
-/** A store of some segments with everything in it durable, and hint files where they belong. */
+/** Returns a store with several segments, all durable and with their hint files. */
 function filled(seed: string, steps = 250): LogScenario {
   const scenario = new LogScenario(seed);
   assert.equal(scenario.open(), undefined);
@@ -17,11 +17,11 @@ function filled(seed: string, steps = 250): LogScenario {
   return scenario;
 }
 
-/** Scrubs to the end; in between something may happen. */
+/** Runs a scrub to completion, calling `betweenSteps` after each step. */
 function scrubbed(scenario: LogScenario, betweenSteps: () => void = () => {}): ScrubResult {
   let results: ScrubResult | undefined = undefined;
   scenario.engine.scrub((result) => {
-    assert.equal(results, undefined, "told twice");
+    assert.equal(results, undefined, "the scrub completed twice");
     results = result;
   });
   for (let round = 0; round < 20_000 && results === undefined; round++) {
@@ -30,17 +30,17 @@ function scrubbed(scenario: LogScenario, betweenSteps: () => void = () => {}): S
     scenario.settle();
     betweenSteps();
   }
-  assert.ok(results !== undefined, "the scrub does not end");
+  assert.ok(results !== undefined, "the scrub did not finish");
   return results;
 }
 
-/** Segments behind which another one begins. */
+/** Returns the names of all segment files except the last. */
 function sealed(scenario: LogScenario): readonly string[] {
   const logs = scenario.disk.list().filter(({ name }) => name.endsWith(".log"));
   return logs.slice(0, -1).map(({ name }) => name);
 }
 
-test("scrub: a whole store is read to its last sealed byte, and nothing is wrong with it", () => {
+test("scrub: reads all sealed segments of a healthy store and finds no damage", () => {
   const scenario = filled("whole");
   const files = scenario.disk.list().filter(({ name }) => sealed(scenario).includes(name));
   const bytes = files.reduce((sum, file) => sum + file.bytes, 0);
@@ -49,10 +49,10 @@ test("scrub: a whole store is read to its last sealed byte, and nothing is wrong
   assert.ok(result.bytes >= bytes - files.length * 30 && result.bytes <= 2 * bytes);
   assert.equal(result.damagedRows, 0);
   scenario.checkCurrent();
-  assert.deepEqual(scrubbed(scenario), result, "a second one finds the same");
+  assert.deepEqual(scrubbed(scenario), result, "a second scrub has the same result");
 });
 
-test("scrub: it is no work that holds anybody up, and who asks meanwhile shares it", () => {
+test("scrub: does not count as pending work, and concurrent callers share one scrub", () => {
   const scenario = filled("shared");
   const results: ScrubResult[] = [];
   scenario.engine.scrub((result) => results.push(result));
@@ -68,7 +68,7 @@ test("scrub: it is no work that holds anybody up, and who asks meanwhile shares 
 });
 
 for (const damage of ["rot", "breakSector"] as const) {
-  test(`scrub: what ${damage} took from current rows is known afterwards, and nothing else`, () => {
+  test(`scrub: finds exactly the live rows damaged by ${damage}`, () => {
     let found = 0;
     for (let seed = 0; seed < 60; seed++) {
       const scenario = filled(`${damage} ${seed}`);
@@ -82,12 +82,12 @@ for (const damage of ["rot", "breakSector"] as const) {
       const { bytes: after } = scenario.engine.stats();
       const damaged = scenario.checkAfterDamage();
       if (damaged === 0) assert.equal(after, before);
-      // Compaction reads in pieces that are larger than a sector, and may come first.
+      // Compaction reads more than a sector at a time, and may find the damage first.
       if (damage === "rot") assert.equal(damaged, damagedRows);
       else assert.ok(damaged >= damagedRows);
-      assert.equal(scenario.engine.stats().bytes, after, "a reader found what the scrub did not");
-      assert.equal(scrubbed(scenario).damagedRows, 0, "one row is counted once");
-      // And a start finds no less.
+      assert.equal(scenario.engine.stats().bytes, after, "a read found damage that the scrub missed");
+      assert.equal(scrubbed(scenario).damagedRows, 0, "a damaged row is counted only once");
+      // At least the same rows are damaged after a restart.
       scenario.drain();
       scenario.close();
       scenario.crash();
@@ -98,7 +98,7 @@ for (const damage of ["rot", "breakSector"] as const) {
   });
 }
 
-test("scrub: among writes, compactions and damage it ends, and no good row is called damaged", () => {
+test("scrub: finishes during writes, compaction and corruption without false positives", () => {
   for (let seed = 0; seed < 40; seed++) {
     const scenario = filled(`busy ${seed}`);
     const isDamaged = seed % 2 === 1;
@@ -115,7 +115,7 @@ test("scrub: among writes, compactions and damage it ends, and no good row is ca
   }
 });
 
-test("scrub: a hint file that has rotted is written anew", () => {
+test("scrub: a corrupt hint file is rewritten", () => {
   const scenario = filled("hint");
   const hint = scenario.disk.list().find(({ name }) => name.endsWith(".hint"))!.name;
   const before = scenario.disk.read(hint, 0, Infinity);
@@ -127,9 +127,9 @@ test("scrub: a hint file that has rotted is written anew", () => {
   scenario.checkCurrent();
 });
 
-test("scrub: one that is under way is given up when the engine closes", () => {
+test("scrub: is abandoned when the engine closes", () => {
   const scenario = filled("closed");
-  scenario.engine.scrub(() => assert.fail("told after the end"));
+  scenario.engine.scrub(() => assert.fail("the scrub completed after close"));
   scenario.engine.work(4096);
   scenario.close();
   for (let round = 0; round < 100; round++) scenario.engine.work(4096);

@@ -7,7 +7,7 @@ import { DiskReserve, RESERVE_FILE } from "#src/core/storage/log/reserve.ts";
 import { FAST_LATENCY } from "#src/sim/storage/disk/disk-latency.ts";
 import { SimulatedDisk } from "#src/sim/storage/disk/simulated-disk.ts";
 
-/** A disk whose tickets the test hands out, in the order in which they come due. */
+/** A simulated disk whose operations the test completes in the order of their due times. */
 class Harness {
   readonly #tickets: { readonly at: number; readonly ticket: number }[] = [];
   #now = 0;
@@ -37,8 +37,8 @@ class Harness {
   }
 }
 
-test("reserve: while it looks for room it never takes that of somebody who writes", () => {
-  // The whole of it fits, or half of it, or nothing.
+test("reserve: probing for free space never makes a concurrent write fail", () => {
+  // All, half or none of the reserve fits.
   for (const used of [1000, 4000, 6900]) {
     for (let steps = 0; steps < 14; steps++) {
       for (let seed = 0; seed < 8; seed++) {
@@ -67,24 +67,24 @@ test("reserve: while it looks for room it never takes that of somebody who write
   }
 });
 
-test("reserve: writers go on while something is moved, as long as there is enough for both", () => {
+test("reserve: writes continue during compaction while there is space for both", () => {
   const { disk } = new Harness(1);
   const reserve = new DiskReserve(disk, 8000);
   reserve.setSpent(4000);
   assert.equal(reserve.compactionBudget, 3000);
   assert.equal(reserve.tryConsume(400), true);
   reserve.beginMove(2000);
-  assert.equal(reserve.tryConsume(500), true, "a quarter of what was left is for writers");
-  assert.equal(reserve.tryConsume(200), false, "and no more");
+  assert.equal(reserve.tryConsume(500), true, "writes may use a quarter of the remaining reserve");
+  assert.equal(reserve.tryConsume(200), false, "writes may not exceed their share");
   reserve.endMove(2500);
-  assert.equal(reserve.tryConsume(500), true, "what was freed is there for them too");
+  assert.equal(reserve.tryConsume(500), true, "writes may use the space that compaction freed");
   reserve.beginMove(reserve.compactionBudget);
-  assert.equal(reserve.tryConsume(100), false, "what is moved must find its room");
+  assert.equal(reserve.tryConsume(100), false, "writes may not use the space set aside for compaction");
   reserve.endMove(0);
   assert.equal(reserve.compactionBudget, 0);
 });
 
-test("reserve: all who find no room at one moment have it, not the first alone", () => {
+test("reserve: all concurrent operations that find the disk full are retried", () => {
   const harness = new Harness(1);
   const { disk } = harness;
   disk.capacityBytes = 10_000;
@@ -100,7 +100,7 @@ test("reserve: all who find no room at one moment have it, not the first alone",
   assert.deepEqual(results, ["done", "done"]);
 });
 
-test("reserve: what was given back is not taken again before it was used", () => {
+test("reserve: is not reallocated before a pending retry has used the space", () => {
   const harness = new Harness(1);
   const { disk } = harness;
   disk.capacityBytes = 10_000;

@@ -1,6 +1,6 @@
 /**
- * What was found in a data directory, as one document: `gramme inspect --json` prints it, and the
- * text for people is made from it. Every field is always there.
+ * Builds the result of `gramme inspect`. `--json` prints this document, and the text report is
+ * derived from it. Every field is always present.
  */
 import { fromBinary, toBinary } from "../../core/base/utf8.ts";
 import type { NodeIdentity } from "../../core/cluster/identity/identity.ts";
@@ -20,7 +20,7 @@ export interface StoreDocument {
   readonly verdict: "good" | "damaged";
   readonly identity: IdentityDocument;
   readonly log: LogDocument | null;
-  /** Null when they were not asked for. */
+  /** Null without `--keys`, or for an engine other than `log`. */
   readonly keys: readonly KeyDocument[] | null;
 }
 
@@ -33,11 +33,11 @@ export interface IdentityDocument {
   readonly leaseEnd: number | null;
   readonly bootFloor: number | null;
   readonly isClean: boolean | null;
-  /** Otherwise its rows were put back, and the next start asks whether they count. */
+  /** False if the data was restored, in which case the next boot runs the restore check. */
   readonly isVerified: boolean | null;
-  /** The directory is the one in which the identity was written, and no copy of it. */
+  /** Whether the identity was written in this directory, as opposed to a copy of it. */
   readonly isOriginalDirectory: boolean | null;
-  /** Its rows are those that it left; null when nobody can tell, as with another engine. */
+  /** Whether the rows match the identity's store mark. Null if unknown, as with other engines. */
   readonly hasMatchingRows: boolean | null;
 }
 
@@ -48,7 +48,7 @@ export interface LogDocument {
   readonly totals: TotalsDocument;
   readonly findings: RecoveryFindings;
   readonly loss: LogPosition | null;
-  /** Null when it was not asked for. */
+  /** Null without `--check`. */
   readonly check: CheckDocument | null;
 }
 
@@ -63,7 +63,7 @@ export interface SegmentDocument {
   readonly state: "sealed" | "active";
   readonly bytes: number;
   readonly liveBytes: number;
-  /** Null when only a check can tell. */
+  /** Null if the count is only available with `--check`. */
   readonly records: number | null;
   readonly keys: number;
   readonly damagedKeys: number;
@@ -93,7 +93,7 @@ export interface KeyDocument {
   readonly key: string;
   readonly encoding: "utf8" | "base64";
   readonly partition: number;
-  /** Null when it cannot be read. */
+  /** Null if the row is unreadable. */
   readonly rowBytes: number | null;
   readonly segment: number;
   readonly state: "good" | "damaged" | "doubtful";
@@ -152,7 +152,7 @@ function logDocument({ recovered, manifests, checks }: InspectedLog): LogDocumen
   const segments = list.map((segment, at): SegmentDocument => {
     const { number, isSealed, end, liveBytes: live, firstSequence, hasHint } = segment;
     const counted = checks?.get(number)?.records;
-    // Behind one that could not be read, numbers were left out.
+    // Sequence numbers are skipped after an unreadable segment, so they do not yield a count.
     const isUncertain = all.isBeforeLoss(number, 0);
     return {
       number,
@@ -188,7 +188,10 @@ function logDocument({ recovered, manifests, checks }: InspectedLog): LogDocumen
   };
 }
 
-/** Inside a segment no sequence number is left out, so the next one tells how many there were. */
+/**
+ * Sequence numbers within a segment are consecutive, so the next segment's first one yields the
+ * count.
+ */
 function countRecords(
   { number, firstSequence }: Segment,
   next: Segment | undefined,

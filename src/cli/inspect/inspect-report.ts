@@ -1,4 +1,7 @@
-/** The text of `gramme inspect` for people: what is there, what is wrong, and what it means. */
+/**
+ * Prints the text report of `gramme inspect`: the contents of the directory, any problems, and
+ * their consequences.
+ */
 import type {
   IdentityDocument,
   KeyDocument,
@@ -12,8 +15,8 @@ export function printReport(store: StoreDocument): void {
   print(`data directory ${colorize("bold", store.directory)}`);
   printIdentity(store.identity);
   if (store.log !== null) printLog(store.log);
-  else if (store.engine === null) print("rows       none were kept yet");
-  else print(`rows       kept by the engine ${store.engine}, which has tools of its own`);
+  else if (store.engine === null) print("rows       none stored yet");
+  else print(`rows       stored by the ${store.engine} engine; inspect them with its own tools`);
   if (store.keys !== null && store.log !== null) printKeys(store.keys, store.log.totals.keys);
 }
 
@@ -21,13 +24,13 @@ function printIdentity(identity: IdentityDocument): void {
   const { state, clusterId, nodeId, actor, generation, leaseEnd, bootFloor } = identity;
   switch (state) {
     case "nothing":
-      print("identity   none: the next start draws one");
+      print("identity   none: the next start creates one");
       return;
     case "damaged":
-      print(`identity   ${colorize("red", "damaged")}: the next start draws a new one`);
+      print(`identity   ${colorize("red", "damaged")}: the next start creates a new one`);
       return;
     case "newer":
-      print("identity   written by a later release: this one can neither read nor start it");
+      print("identity   written by a newer release: this release cannot read or start it");
       return;
     case "found":
       print(
@@ -37,7 +40,7 @@ function printIdentity(identity: IdentityDocument): void {
       print(`           epochs from ${leaseEnd} on were never used, boot floor ${bootFloor}`);
       print(`           ${describeShutdown(identity)}`);
       if (identity.isVerified === false) {
-        print("           its rows were put back: a start asks other members whether they count");
+        print("           restored data: the next start runs the restore check with other members");
       }
   }
 }
@@ -48,13 +51,13 @@ function describeShutdown({
   hasMatchingRows,
 }: IdentityDocument): string {
   if (isOriginalDirectory === false) {
-    return "written in another place: this is a copy, and the next start draws a new actor";
+    return "this directory is a copy: the next start uses a new actor ID";
   }
   if (hasMatchingRows === false) {
-    return "its rows are older than it, or others: the next start draws a new actor";
+    return "the rows are older than the identity or from another store: the next start uses a " + "new actor ID";
   }
-  if (isClean === true) return "stopped in order: the next start goes on where it ended";
-  return "not stopped in order: the next start raises the boot floor";
+  if (isClean === true) return "clean shutdown: the next start resumes with this identity";
+  return "unclean shutdown: the next start raises the boot floor";
 }
 
 function printLog(log: LogDocument): void {
@@ -92,33 +95,32 @@ function tableRow(segment: SegmentDocument): readonly string[] {
 function printFindings({ findings, totals, loss, check }: LogDocument): void {
   const lines: string[] = [];
   if (findings.tornBytes > 0) {
-    const torn = `${findings.tornBytes} bytes of a write that was under way at a crash`;
-    lines.push(`${torn}: the next start cuts them off`);
+    const torn = `${findings.tornBytes} bytes of an incomplete write left by a crash`;
+    lines.push(`${torn}: the next start truncates them`);
   }
   if (totals.damagedKeys > 0) {
     lines.push(colorize("red", `damaged: the rows of ${totals.damagedKeys} keys cannot be read`));
-    lines.push("a write to such a key, or repair from another owner, mends it");
+    lines.push("to fix such a key, overwrite it or let another replica repair it");
   }
   if (loss !== null) {
     const fingerprint = `before byte ${loss.offset} of segment ${loss.segment}`;
-    lines.push(colorize("red", `lost: records of unknown keys, ${fingerprint}`), LOSS_EXPLANATION);
+    lines.push(colorize("red", `lost: records with unknown keys, ${fingerprint}`), LOSS_EXPLANATION);
     lines.push("see --accept-losses");
   }
   if (check === null) {
-    if (lines.length === 0) lines.push("nothing is wrong that a start would see");
-    lines.push("rows behind hint files were not read: --check reads every record");
+    if (lines.length === 0) lines.push("no problems that affect startup");
+    lines.push("segments with hint files were not read: use --check to read every record");
   } else {
     const { records, bytes, damagedRows, corruptRegions } = check;
     lines.push(`every record was read: ${records} records, ${formatBytes(bytes)}`);
-    lines.push(`${damagedRows} damaged rows that a start does not see`);
-    if (corruptRegions > 0) lines.push(`${corruptRegions} places where no record begins`);
+    lines.push(`${damagedRows} damaged rows that startup does not detect`);
+    if (corruptRegions > 0) lines.push(`${corruptRegions} corrupt regions without a valid record`);
   }
   lines.forEach((line, at) => print(`${(at === 0 ? "findings" : "").padEnd(11)}${line}`));
 }
 
-/** Also told by the help. */
 const LOSS_EXPLANATION: string =
-  "whatever lies before may be out of date, so it is answered as damaged";
+  "earlier records may be stale, so their keys read as damaged";
 
 function printKeys(keys: readonly KeyDocument[], total: number): void {
   print("");
@@ -131,7 +133,7 @@ function printKeys(keys: readonly KeyDocument[], total: number): void {
     state === "good" ? state : colorize("red", state),
   ]);
   print(formatTable({ head, right: ["PARTITION", "ROW", "SEGMENT"], rows }));
-  if (keys.length < total) print(`… and ${total - keys.length} more: --limit shows them`);
+  if (keys.length < total) print(`… and ${total - keys.length} more: raise --limit to list them`);
 }
 
 function formatPercent(share: number): string {

@@ -1,6 +1,6 @@
 /**
- * What lies in the data directory of a node that does not run: found out as a start would find it,
- * under the lock of the directory, and without changing a byte.
+ * Reads the data directory of a stopped node for `gramme inspect`. It holds the directory lock and
+ * runs the same recovery as a boot, without modifying any data.
  */
 import { randomBytes } from "node:crypto";
 import { existsSync } from "node:fs";
@@ -23,19 +23,19 @@ import { ENGINE_KINDS } from "../../server/disk/storage-settings.ts";
 
 export interface InspectedStore {
   readonly path: string;
-  /** Which one keeps the rows; undefined when none has begun. */
+  /** The engine that stores the rows, or undefined if none has been opened here. */
   readonly engine: EngineKind | undefined;
   readonly stored: StoredIdentity;
-  /** Of this directory, as a start would find it. */
+  /** The directory fingerprint, as a boot would compute it. */
   readonly fingerprint: string;
-  /** Undefined when another engine keeps the rows. */
+  /** Undefined unless the engine is `log`. */
   readonly log: InspectedLog | undefined;
 }
 
 export interface InspectedLog {
   readonly recovered: RecoveredLog;
   readonly manifests: readonly InspectedManifest[];
-  /** By segment; undefined when it was not asked for. */
+  /** The check results by segment number, or undefined without `--check`. */
   readonly checks: ReadonlyMap<number, SegmentCheck> | undefined;
 }
 
@@ -45,10 +45,12 @@ export interface InspectedManifest {
   readonly generation: number | undefined;
 }
 
-/** Hears of bytes that were checked, of so many in all. */
+/** Reports progress: the bytes checked since the last call, and the total to check. */
 export type OnChecked = (bytes: number, totalBytes: number) => void;
 
-/** With the lock of a directory in which a node has kept something. Throws a DirectoryError. */
+/**
+ * Runs a function while holding the lock of an existing data directory. Throws a DirectoryError.
+ */
 export async function withDirectory<Result>(
   dir: string,
   run: (directory: DataDirectory) => Promise<Result>,
@@ -56,11 +58,11 @@ export async function withDirectory<Result>(
   const path = resolve(dir);
   const known = [...IDENTITY_FILES, ...ENGINE_KINDS];
   if (!known.some((name) => existsSync(join(path, name)))) {
-    const problem = existsSync(path) ? "no node has kept anything in it" : "it is not there";
+    const problem = existsSync(path) ? "it contains no node data" : "it does not exist";
     throw new DirectoryError(
       path,
       problem,
-      "name the directory that a node was given by --data-dir",
+      "specify the directory that you passed to the node as --data-dir",
     );
   }
   const directory = openUnlocked(path);
@@ -76,13 +78,13 @@ function openUnlocked(path: string): DataDirectory {
     return openDataDirectory(path, "read-only");
   } catch (error) {
     if (!(error instanceof DirectoryLockedError)) throw error;
-    const problem = `it is in use by the process ${error.pid}`;
-    const hint = "stop that node first; a running one tells how it is by gramme status";
+    const problem = `it is in use by process ${error.pid}`;
+    const hint = "stop that node first, or use gramme status to check a running node";
     throw new DirectoryError(path, problem, hint, error);
   }
 }
 
-/** Verifies every record when `onChecked` is given. */
+/** Verifies every record if `onChecked` is provided. */
 export async function inspectStore(
   directory: DataDirectory,
   onChecked: OnChecked | undefined,
@@ -113,12 +115,12 @@ export async function withLog<Result>(
   }
 }
 
-/** Throws a DirectoryError when a start would refuse the log. */
+/** Throws a DirectoryError if a boot would reject the log. */
 export async function recover(path: string, disk: Disk): Promise<RecoveredLog> {
   const seed = randomBytes(8);
   const options: LogOptions = {
     ...DEFAULT_LOG_SIZES,
-    // The reserve that is there, whatever its size, is the right one.
+    // Accept the existing reserve file at any size.
     reserveBytes: disk.list().find(({ name }) => name === RESERVE_FILE)?.bytes ?? 0,
     sync: "always",
     hashSecret: { high: seed.readInt32BE(0), low: seed.readInt32BE(4) },
@@ -127,7 +129,7 @@ export async function recover(path: string, disk: Disk): Promise<RecoveredLog> {
   const log = await new Promise<RecoveredLog | { readonly problem: string }>((recovered) => {
     recoverLog(disk, options, recovered);
   });
-  if ("problem" in log) throw new DirectoryError(path, log.problem, "nothing was changed in it");
+  if ("problem" in log) throw new DirectoryError(path, log.problem, "the directory was not modified");
   return log;
 }
 
@@ -170,16 +172,15 @@ function checkAll(
   return checks;
 }
 
-/**
- * A disk that is looked at and not changed: whatever would change it is answered as done, and is
- * not. A recovery on it tells what a start would find, and leaves the directory for that start.
- *
- * It need not remember what it has not done: a recovery does not read again what it has cut off or
- * removed.
- */
+/** The callback of a `DryRunDisk` operation, which always succeeds. */
 
 type Done = (callback: "done") => void;
 
+/**
+ * A read-only view of a disk that reports every modification as done without performing it.
+ * Recovery on it finds the same results as a boot and leaves the directory unchanged. The skipped
+ * operations need not be tracked, because recovery never rereads truncated or deleted data.
+ */
 class DryRunDisk implements Disk {
   readonly #disk: Disk;
 
@@ -208,7 +209,7 @@ class DryRunDisk implements Disk {
   }
 }
 
-/** Never from inside the call. */
+/** The `Disk` interface forbids calling back from inside the call. */
 function defer(callback: Done): void {
   setImmediate(callback, "done");
 }

@@ -1,7 +1,7 @@
 /**
- * `gramme inspect`: what lies in the data directory of a node that does not run. It takes the lock
- * of the directory, so that no node starts meanwhile, and changes nothing; only `--accept-losses
- * --yes` writes, and says before what that means.
+ * The `gramme inspect` command, which reports on the data directory of a stopped node. It locks the
+ * directory so that no node can start meanwhile. It writes only with `--accept-losses --yes`, after
+ * explaining the consequences.
  */
 import type { Command } from "commander";
 import type { AppendResult } from "../../core/storage/disk.ts";
@@ -42,12 +42,12 @@ Terms in the report:
 
 Exit codes: 0 no corruption, 5 the directory cannot be used, 6 corruption was found.`;
 
-const ACCEPT_LOSSES_WARNING = `To accept the losses means:
-  what is left is the truth from now on: a key whose newest record was lost reads as it was
-  before, or as not found, and a deleted one may be back;
-  rows whose keys are known to be damaged stay damaged.
-Where other owners have the rows, give the node an empty directory instead, and let them repair
-it. There is no way back: copy the directory first.`;
+const ACCEPT_LOSSES_WARNING = `Accepting the losses makes the remaining records authoritative:
+  - A key whose newest record was lost reads as an older value or as not found.
+  - A deleted key may reappear.
+  - Damaged rows with known keys stay damaged.
+If other replicas have the data, start the node with an empty directory instead and let them
+repair it. You cannot undo this operation, so copy the directory first.`;
 
 export function defineInspect(command: Command): void {
   command
@@ -93,7 +93,7 @@ async function inspect(directory: DataDirectory, flags: InspectFlags): Promise<S
 async function accept(directory: DataDirectory, { yes, json }: InspectFlags): Promise<void> {
   const before = storeDocument(await inspectStore(directory, undefined), undefined);
   if (before.log === null || before.log.loss === null) {
-    return printStderr("nothing is lost in there: there is nothing to accept");
+    return printStderr("no records are lost, so there is nothing to accept");
   }
   if (json !== true) {
     printReport(before);
@@ -102,14 +102,14 @@ async function accept(directory: DataDirectory, { yes, json }: InspectFlags): Pr
     print("");
   }
   if (yes !== true) {
-    const message = "--accept-losses changes the directory, and was not confirmed";
+    const message = "--accept-losses modifies the directory and requires confirmation";
     throw new CommandError(EXIT.usage, message, "add --yes to accept the losses");
   }
   const { segment, offset } = (await acceptDirectoryLosses(directory)) ?? before.log.loss;
-  printStderr(`accepted: what was lost before byte ${offset} of segment ${segment}`);
+  printStderr(`accepted the loss of records before byte ${offset} of segment ${segment}`);
 }
 
-/** A bar for people at a terminal, and silence for everybody else. */
+/** Shows a progress bar if standard error is a terminal. */
 class CheckProgress {
   #progress: Progress | undefined = undefined;
   #bytes = 0;
@@ -127,23 +127,23 @@ class CheckProgress {
   }
 }
 
-/**
- * An operator accepts that records are gone. The order makes every crash on the way harmless:
- *
- *     identity says "not clean" ─▶ hint files ─▶ manifest without the place of the loss
- *
- * The identity comes first: among what was lost may be dots of this node, and when the log calls
- * itself whole again, nothing else would make the next start raise its boot floor.
- */
 
-/** Answers what was accepted; undefined when nothing is lost. Throws a DirectoryError. */
+/**
+ * Accepts the loss of records. Returns the position of the loss, or undefined if there is none.
+ * Throws a DirectoryError. The order of the steps makes a crash at any point safe:
+ *
+ *     mark the identity as unclean ─▶ write hint files ─▶ save a manifest without the loss
+ *
+ * The identity comes first because the lost records may contain dots of this node. Once the log no
+ * longer reports a loss, only the unclean flag makes the next boot raise its boot floor.
+ */
 async function acceptDirectoryLosses(directory: DataDirectory): Promise<LogPosition | undefined> {
   return withLog(directory.path, async (disk) => {
     const log = await recover(directory.path, disk);
     const { loss } = log.segments;
     if (loss === undefined) return undefined;
     await markUnclean(directory);
-    await writeOrThrow(directory, "its log", (callback) => acceptLosses(disk, log, callback));
+    await writeOrThrow(directory, "the log", (callback) => acceptLosses(disk, log, callback));
     return loss;
   });
 }
@@ -151,13 +151,13 @@ async function acceptDirectoryLosses(directory: DataDirectory): Promise<LogPosit
 async function markUnclean(directory: DataDirectory): Promise<void> {
   const { stored } = directory.identityFile;
   if (stored.kind === "newer") {
-    const problem = "its identity was written by a later release";
+    const problem = "its identity was written by a newer release";
     throw new DirectoryError(directory.path, problem, "use that release");
   }
-  // Without an identity the next start draws a new actor, which has handed out nothing.
+  // Without a valid identity, the next boot uses a new actor, which has issued no dots.
   if (stored.kind !== "found") return;
   const identity = { ...stored.identity, isClean: false };
-  await writeOrThrow(directory, "its identity", (callback) =>
+  await writeOrThrow(directory, "the identity", (callback) =>
     directory.identityFile.write(identity, callback),
   );
 }
@@ -173,6 +173,6 @@ async function writeOrThrow(
   throw new DirectoryError(
     path,
     `${subject} cannot be written: ${problem}`,
-    "the loss is as it was",
+    "the losses were not accepted",
   );
 }

@@ -1,19 +1,19 @@
 /**
- * The port to a directory of append-only files: five operations, which is all that the log engine
- * and the identity of a node need of a disk. The simulator implements them with every fault that
- * disks have; the host with real files.
+ * The interface to a directory of append-only files. The log engine and the identity file need only
+ * these five operations. The simulator implements them with fault injection, and the server
+ * implements them with real files.
  *
- *     list      what is there
- *     read      at once: bytes of one file
- *     append    later: bytes behind the last ones, whole or not at all
- *     sync      later: everything appended before is durable, and so is the name of the file
- *     remove    later: the end of a file, or the file
+ *     list      synchronous: returns the files
+ *     read      synchronous: returns bytes of one file
+ *     append    asynchronous: adds bytes at the end of a file, completely or not at all
+ *     sync      asynchronous: makes earlier appends and the file's directory entry durable
+ *     remove    asynchronous: truncates or deletes a file
  *
- * What is answered later is answered once, in the order of asking for one file, and never from
- * inside the call. What was appended can be read once the append was answered.
+ * Each callback is called once, in submission order for one file, and never from inside the call.
+ * Appended bytes are readable once the append has completed.
  *
- * Without a sync everything may be lost at a crash, in pieces: later bytes may survive earlier
- * ones, a file may be shorter, and a removed one may be back.
+ * A crash may lose any part of the unsynced changes: later bytes may survive while earlier ones do
+ * not, a file may be shorter, and a deleted file may reappear.
  */
 
 export interface FileEntry {
@@ -21,34 +21,33 @@ export interface FileEntry {
   readonly bytes: number;
 }
 
-/** The disk could not read them: a broken sector, not the end of the file. */
+/** The read failed, for example on a bad sector. This is different from the end of the file. */
 export const UNREADABLE = "unreadable";
 
-/** `full`: there was no room, and nothing of it was appended. */
+/** `full` means that the disk had no space and nothing was appended. */
 export type AppendResult = "done" | "full" | DiskError;
 
 /**
- * It did not work, and nothing can be said about what is on the disk now. Nobody may go on as if it
- * had worked later: after a failed sync the system may have forgotten the bytes, and a second sync
- * succeeds without them.
+ * An I/O error, after which the state of the disk is unknown. The caller must not retry: after a
+ * failed sync the operating system may have dropped the bytes, and a second sync would succeed
+ * without them.
  */
 export interface DiskError {
   readonly problem: string;
 }
 
 export interface Disk {
-  /** Where it can tell. Others may take the room at any moment: only an append knows. */
-  freeBytes?(): number;
-  /** In the order of their names. */
-  list(): readonly FileEntry[];
-  /** Fewer bytes at the end of the file, none behind it or without such a file. */
-  read(file: string, offset: number, length: number): Uint8Array | typeof UNREADABLE;
   /**
-   * Creates the file when it is not there. The pieces belong to the disk until the answer: nobody
-   * changes them.
+   * An estimate, if available. Other processes may use the space, so only an append is conclusive.
    */
+  freeBytes?(): number;
+  /** Returns the files sorted by name. */
+  list(): readonly FileEntry[];
+  /** Returns fewer bytes at the end of the file, and none past the end or for a missing file. */
+  read(file: string, offset: number, length: number): Uint8Array | typeof UNREADABLE;
+  /** Creates the file if needed. The caller must not modify `pieces` until `onDone` is called. */
   append(file: string, pieces: readonly Uint8Array[], onDone: (onDone: AppendResult) => void): void;
   sync(file: string, onDone: (onDone: "done" | DiskError) => void): void;
-  /** Everything from an offset on; from 0 on, the file itself. It need not be there. */
+  /** Truncates the file at `from`, or deletes it if `from` is 0. The file need not exist. */
   remove(file: string, from: number, onDone: (onDone: "done" | DiskError) => void): void;
 }

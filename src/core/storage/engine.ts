@@ -1,13 +1,13 @@
 /**
- * The port to whatever keeps the rows of a node. One conformance suite runs on every
- * implementation.
+ * The interface of a storage engine, which stores the rows of a node. The suite in test/conformance
+ * runs against every implementation.
  *
- * Reading is synchronous, so that read, join and write of one key happen inside one input of the
- * node and nothing can come in between. Writing is visible to the next `get` at once and durable
- * later: a message that promises durability leaves only after the completion of its write.
+ * Reads are synchronous, so a node can read, merge and write a key while handling one input,
+ * without interleaving. A write is visible to the next `get` immediately and becomes durable later.
+ * A node sends a message that promises durability only after the write has completed.
  *
- * A row that cannot be read is not an absent row. To say "absent" of a damaged row would let the
- * node mint a dot that it has handed out before, and an acknowledged write would be lost.
+ * An unreadable row is reported as damaged, never as absent. Otherwise the node could reuse a dot
+ * that it has already issued, and an acknowledged write would be lost.
  */
 import type { Key } from "../model/ring/key.ts";
 
@@ -17,8 +17,8 @@ export type SyncKind = "always" | "interval" | "never";
 export const DAMAGED = "damaged";
 
 /**
- * The bytes of a row (never changed, so a caller may keep them), nothing, or the word that it
- * cannot be read.
+ * The bytes of a row, undefined if it is absent, or `DAMAGED` if it is unreadable. The bytes are
+ * never modified, so the caller may keep them.
  */
 export type RowRead = Uint8Array | undefined | typeof DAMAGED;
 
@@ -26,11 +26,12 @@ export interface RowWrite {
   readonly partition: number;
   readonly key: Key;
   /**
-   * Short-lived bytes: an engine copies what it keeps. The caller never changes them. Nothing, to
-   * remove the row: the key is as if it had never been written. It need not have a row.
+   * The new row, or undefined to remove the key as if it had never been written. The key need not
+   * exist. The caller never modifies the bytes, but they are short-lived, so an engine must copy
+   * them to keep them.
    */
   readonly row: Uint8Array | undefined;
-  /** Without it the node could not be relieved of anything: it may have of what is kept back. */
+  /** Lets the write use the disk reserve, because the node cannot free space without this write. */
   readonly canUseReserve?: boolean;
 }
 
@@ -40,37 +41,40 @@ export interface RowEntry {
 }
 
 /**
- * `durable`: the write survives what the sync policy promises. `full`: nothing was written, there
- * is no room.
+ * `durable`: the write is as safe as the sync policy promises. `full`: the disk had no space and
+ * nothing was written.
  */
 export type DiskWriteResult = "durable" | "full";
 
 export interface EngineStats {
   readonly keys: number;
-  /** Bytes of keys and rows together, without the engine's own structures. */
+  /** The total size of keys and rows, excluding the engine's overhead. */
   readonly bytes: number;
 }
 
 /**
- * Where a scan goes on. Only the engine that made it can read it, and it stays good while rows are
- * written and removed.
+ * An opaque position at which a scan resumes. Only the engine that returned it can interpret it. It
+ * stays valid while rows are written and removed.
  */
 export type ScanPosition = number | string;
 
 export interface ScanSlice {
   readonly entries: readonly RowEntry[];
-  /** Nothing when this slice was the last. */
+  /** Undefined if this is the last slice. */
   readonly next: ScanPosition | undefined;
-  /** Keys of this slice whose rows cannot be read, where there are any. */
+  /** The keys in this slice whose rows are unreadable, if there are any. */
   readonly damaged?: readonly Key[];
 }
 
-/** What an engine says by itself, later: never from inside a call, but for the memory engine. */
+/**
+ * Callbacks from an engine. Only the memory engine calls them from inside `write`; the others call
+ * them later.
+ */
 export interface EngineEvents {
   completed(token: number, result: DiskWriteResult): void;
   /**
-   * The disk failed: nothing that is not completed yet will ever be, and the node must stop. The
-   * text is for its operator.
+   * Reports a disk failure. Pending writes will never complete, and the node must stop. `problem`
+   * is a message for the operator.
    */
   failed(problem: string): void;
 }
@@ -81,22 +85,22 @@ export interface RowReader {
 
 export interface RowScanner {
   /**
-   * About `limit` rows of a partition in an order of the engine's own. A row that was there before
-   * the first slice and is neither written nor removed meanwhile comes exactly once; a damaged one
-   * is only named.
+   * Returns about `limit` rows of a partition, in an engine-specific order. A row that exists
+   * before the first slice and is not written or removed during the scan is returned exactly once.
+   * For a damaged row, only the key is returned.
    */
   scan(partition: number, from: ScanPosition | undefined, limit: number): ScanSlice;
 }
 
 export interface Engine extends RowReader, RowScanner {
-  /** All or nothing. The token comes back, once, through `EngineEvents`. */
+  /** Applies the writes atomically. `EngineEvents.completed` is called once with the token. */
   write(writes: readonly RowWrite[], token: number): void;
   /**
-   * Sends what was written since the last time on its way to the disk, in one piece. The host calls
-   * it at the end of each of its turns: writers of one turn share a sync.
+   * Submits the writes since the last flush to the disk as one batch. The host calls it at the end
+   * of every tick, so that the writes of one tick share a sync.
    */
   flush(): void;
   stats(): EngineStats;
-  /** What was written before is completed first; then nothing is touched any more. */
+  /** Completes the pending writes, and then stops accessing the disk. */
   close(onClosed: () => void): void;
 }

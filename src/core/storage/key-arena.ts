@@ -1,11 +1,12 @@
 /**
- * The bytes of many keys, outside the heap of the garbage collector.
+ * Stores the bytes of many keys in typed arrays, outside the garbage-collected heap.
  *
- *     piece   [length u16 | key] [length u16 | key] …        one MiB each
- *     free    [start of the next free one u32 | …            a list for each length
+ *     chunk        [length u16 | key] [length u16 | key] …     1 MiB each
+ *     free entry   [offset of the next free entry u32 | …      one free list per key length
  *
- * The room of a key that is gone is for the next one of just its length: keys of one kind are
- * alike, so that fits nearly always, and nothing is ever moved.
+ * The space of a removed key is reused for the next key of exactly the same length. Keys of one
+ * kind tend to have similar lengths, so the space is nearly always reused, and keys never have to
+ * move.
  */
 import { assert } from "../base/assert.ts";
 import { decodeBinaryString } from "../base/bytes.ts";
@@ -15,16 +16,16 @@ const CHUNK_LOG2 = 20;
 const CHUNK_BYTES = 1 << CHUNK_LOG2;
 const CHUNKS_MAX = 4096;
 const LENGTH_BYTES = 2;
-/** No key starts so near to the end of the last piece. */
+/** Ends a free list. No key can start this close to the end of the last chunk. */
 const NO_OFFSET = 0xffff_ffff;
 
 export class KeyArena {
   readonly #chunks: Uint8Array[] = [];
-  /** By length: where the first free room of that length starts. */
+  /** The offset of the first free entry, by key length. */
   readonly #free: Map<number, number> = new Map();
   #used = CHUNK_BYTES;
 
-  /** Answers where it starts. */
+  /** Stores a key and returns its offset. */
   add(key: Key): number {
     const start = this.#allocate(key.length);
     const chunk = this.#chunks[start >>> CHUNK_LOG2]!;
@@ -39,7 +40,7 @@ export class KeyArena {
     const chunk = this.#chunks[start >>> CHUNK_LOG2]!;
     const at = start & (CHUNK_BYTES - 1);
     const length = (chunk[at]! << 8) | chunk[at + 1]!;
-    // A key has a bucket, a slash and a name, so the number of a place fits over it.
+    // A key has a bucket, a slash and a name, so every entry has space for a 4-byte offset.
     const next = this.#free.get(length) ?? NO_OFFSET;
     for (let i = 0; i < 4; i++) chunk[at + i] = next >>> (24 - 8 * i);
     this.#free.set(length, start);
@@ -68,7 +69,7 @@ export class KeyArena {
     if (free !== undefined) return this.#takeFree(length, free);
     const size = LENGTH_BYTES + length;
     if (this.#used + size > CHUNK_BYTES) {
-      assert(this.#chunks.length < CHUNKS_MAX, "more than {} MiB of keys in one store", CHUNKS_MAX);
+      assert(this.#chunks.length < CHUNKS_MAX, "the store holds more than {} MiB of keys", CHUNKS_MAX);
       this.#chunks.push(new Uint8Array(CHUNK_BYTES));
       this.#used = 0;
     }

@@ -17,7 +17,7 @@ function keysOf(table: KeyTable, partition: number, limit: number): Key[] {
   return visited;
 }
 
-test("key table: numbers keys in the order in which they come, and gives free numbers again", () => {
+test("key table: assigns IDs in insertion order and reuses freed IDs", () => {
   const table = new KeyTable({ high: 1, low: 2 });
   const key = keyOf("b", "k");
   assert.equal(table.find(3, key), NO_KEY_ID);
@@ -37,13 +37,13 @@ test("key table: numbers keys in the order in which they come, and gives free nu
   assert.equal(table.keyOf(0), keyOf("b", "other"));
 });
 
-test("key table: agrees with a map while keys of many lengths come and go", () => {
+test("key table: matches a Map while keys of many lengths are added and removed", () => {
   const table = new KeyTable({ high: -7, low: 99 });
   const random = new Random("key table");
   const model = new Map<string, number>();
   const byPartition: Set<Key>[] = [new Set(), new Set(), new Set()];
   for (let step = 0; step < 120_000; step++) {
-    // It grows, and shrinks to nearly nothing.
+    // The table alternately grows and shrinks to almost empty.
     const isShrinking = Math.floor(step / 30_000) % 2 === 1;
     const partition = random.integer(3);
     const keys = byPartition[partition]!;
@@ -64,7 +64,7 @@ test("key table: agrees with a map while keys of many lengths come and go", () =
     }
     if (step % 20_000 !== 19_999) continue;
     assert.equal(table.count, model.size);
-    assert.equal(new Set(model.values()).size, model.size, "two keys have one number");
+    assert.equal(new Set(model.values()).size, model.size, "two keys share an ID");
     for (const [index, expected] of byPartition.entries()) {
       for (const limit of [1, 7, 10_000]) {
         assert.deepEqual(keysOf(table, index, limit).sort(), [...expected].sort());
@@ -73,7 +73,7 @@ test("key table: agrees with a map while keys of many lengths come and go", () =
   }
 });
 
-test("key table: a walk meets what is there all the time once, while others come and go", () => {
+test("key table: a walk visits each stable key once while other keys are added and removed", () => {
   for (let seed = 0; seed < 30; seed++) {
     const random = new Random(`walk ${seed}`);
     const table = new KeyTable({ high: seed, low: 3 });
@@ -91,7 +91,7 @@ test("key table: a walk meets what is there all the time once, while others come
       const keyIds: number[] = [];
       position = table.walk(1, position, 1 + random.integer(50), keyIds);
       visited.push(...keyIds.map((keyId) => table.keyOf(keyId)));
-      // Its table becomes larger in some runs, and much smaller in others.
+      // The table grows in some runs and shrinks a lot in others.
       for (let i = 0; i < 60; i++) {
         const other = others.pop();
         if (seed % 2 === 0 && other !== undefined) table.remove(1, other);
@@ -103,7 +103,7 @@ test("key table: a walk meets what is there all the time once, while others come
   }
 });
 
-test("key arena: the room of a key that is gone is for the next one of its length", () => {
+test("key arena: reuses the space of a removed key for a key of the same length", () => {
   const arena = new KeyArena();
   const lengths = [1, 2, 200, 4000];
   const keys = lengths.map((length) => keyOf("b", "k".repeat(length)));

@@ -1,21 +1,19 @@
 /**
- * Gives every key of a store a number, for as long as the key is in it; the next key gets a number
- * that was given back.
+ * Assigns an integer ID to every key in a store. The ID of a removed key is reused.
  *
- * A store may know a hundred million keys. As strings in a Map the garbage collector would visit
- * every one of them again and again, so keys and tables are bytes in typed arrays:
+ * A store may hold a hundred million keys. The garbage collector would repeatedly visit each of
+ * them if they were strings in a Map, so keys and hash tables are stored in typed arrays:
  *
- *     table of a partition   [hash | number + 1] …    open addressing, at most three quarters full
- *     starts                 number → where its key lies; of a free number, the next free one
- *     arena                  [length u16 | key] …     in pieces of one MiB
+ *     partition table   [hash | ID + 1] …       open addressing, at most three quarters full
+ *     starts            ID → arena offset       for a free ID, the next free ID
+ *     arena             [length u16 | key] …    in chunks of 1 MiB
  *
- * A table for each partition keeps each of them small, so none takes long to grow. Whoever writes
- * keys chooses them, so the hash is a keyed one (HalfSipHash-1-3): nobody can choose keys that all
- * collide.
+ * Each partition has its own table, so tables stay small and resize quickly. Clients choose the
+ * keys, so the hash is keyed (HalfSipHash-1-3) to prevent collision attacks.
  *
- * A hash begins at the slot that its first bits name. So the order of the slots is nearly that of
- * the hashes, and who walks through a partition goes by them: the hash of a key does not change
- * when others come and go and the table grows or shrinks, and each key is met once.
+ * The leading bits of a hash select its ideal slot, so slot order is close to hash order. `walk`
+ * iterates in hash order. The hash of a key does not change when other keys are added or removed or
+ * when the table is resized, so each key is visited once.
  */
 import { PagedUint32Array } from "../base/paged-array.ts";
 import type { HashSecret } from "../base/half-siphash.ts";
@@ -24,24 +22,24 @@ import type { Key } from "../model/ring/key.ts";
 import { KeyArena } from "./key-arena.ts";
 
 export const NO_KEY_ID = -1;
-/** Where every walk through a partition begins. */
+/** The position at which every walk of a partition starts. */
 export const FIRST_POSITION = 0;
-/** And where it ends. */
+/** The position returned at the end of a walk. */
 export const NO_POSITION = -1;
 
 const NO_SLOT = -1;
 const FIRST_SLOTS_LOG2 = 3;
 const HASH_BITS = 32;
-/** A table that is less than this part full is cut in halves. */
+/** A table is halved when less than 1 / 2^SPARSE_LOG2 of it is in use. */
 const SPARSE_LOG2 = 3;
-/** Of the walk that is going on: none happens inside another. */
+/** Scratch space for the current walk. Walks are never nested. */
 const SLOT_BUFFER: number[] = [];
 
 class PartitionTable {
-  /** Pairs of a hash and a number + 1; a zero number is an empty place. */
+  /** Pairs of a hash and a key ID + 1. A zero in the second element marks an empty slot. */
   slots: Int32Array = new Int32Array(2 << FIRST_SLOTS_LOG2);
   mask: number = (1 << FIRST_SLOTS_LOG2) - 1;
-  /** What is cut off a hash to know its slot. */
+  /** The right shift that turns a hash into its ideal slot. */
   shift: number = HASH_BITS - FIRST_SLOTS_LOG2;
   count = 0;
 
@@ -50,7 +48,10 @@ class PartitionTable {
     this.#insert(hash, keyId + 1);
   }
 
-  /** What lies behind, up to the next empty place, closes the gap as far as its hash lets it. */
+  /**
+   * Backward-shift deletion: the entries up to the next empty slot move into the gap, unless that
+   * would place them before their ideal slot.
+   */
   removeAt(removed: number): void {
     const { slots, mask, shift } = this;
     let gap = removed;
@@ -76,7 +77,7 @@ class PartitionTable {
       for (let i = 0; i < count; i++) {
         const at = 2 * SLOT_BUFFER[i]!;
         const hash = slots[at]! >>> 0;
-        // Of equal hashes none is left for the next time: a position could not tell them apart.
+        // A position is a hash, so keys with equal hashes must be returned in the same slice.
         if (keyIds.length >= limit && hash !== last) return hash;
         keyIds.push(slots[at + 1]! - 1);
         last = hash;
@@ -85,7 +86,10 @@ class PartitionTable {
     return NO_POSITION;
   }
 
-  /** The slots of hashes that begin here and are not before `from`, in the order of the hashes. */
+  /**
+   * Fills `SLOT_BUFFER`, in hash order, with the slots whose hash has this ideal slot and is at
+   * least `from`. Returns their count.
+   */
   #collectSlots(idealSlot: number, from: number): number {
     const { slots, mask, shift } = this;
     let count = 0;
@@ -125,7 +129,7 @@ export class KeyTable {
   readonly #starts: PagedUint32Array = new PagedUint32Array();
   readonly #arena: KeyArena = new KeyArena();
   #count = 0;
-  /** All numbers that were ever given are below this one. */
+  /** An exclusive upper bound of all IDs assigned so far. */
   #end = 0;
   #firstFree = NO_KEY_ID;
 
@@ -137,7 +141,7 @@ export class KeyTable {
     return this.#count;
   }
 
-  /** All partitions that have keys are below this number. */
+  /** An exclusive upper bound of the partitions that have keys. */
   get partitions(): number {
     return this.#partitions.length;
   }
@@ -149,7 +153,7 @@ export class KeyTable {
     return slot === NO_SLOT ? NO_KEY_ID : table.slots[2 * slot + 1]! - 1;
   }
 
-  /** A key that is not there yet. */
+  /** Adds a key that is not in the table, and returns its ID. */
   add(partition: number, key: Key): number {
     const table = (this.#partitions[partition] ??= new PartitionTable());
     const keyId = this.#allocateId();
@@ -159,7 +163,7 @@ export class KeyTable {
     return keyId;
   }
 
-  /** Answers the number that the key had. */
+  /** Returns the ID that the key had, or `NO_KEY_ID`. */
   remove(partition: number, key: Key): number {
     const table = this.#partitions[partition];
     const slot = table === undefined ? NO_SLOT : this.#slotOf(table, key);
@@ -178,8 +182,8 @@ export class KeyTable {
   }
 
   /**
-   * Puts about `limit` numbers of a partition into the list, and answers where the next ones
-   * follow. A key that is there all the time is met exactly once.
+   * Appends about `limit` key IDs of a partition to `keyIds`, and returns the position at which to
+   * resume. A key that exists throughout the walk is visited exactly once.
    */
   walk(partition: number, from: number, limit: number, keyIds: number[]): number {
     return this.#partitions[partition]?.walk(from, limit, keyIds) ?? NO_POSITION;

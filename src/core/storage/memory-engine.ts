@@ -1,25 +1,24 @@
 /**
- * The engine without a disk. For caches and tests; a restart loses everything, so a node on this
- * engine takes a new identity at every boot.
+ * A storage engine without a disk, for caches and tests. A restart loses all rows, so a node on
+ * this engine takes a new identity at every boot.
  *
- * Rows are copied into slabs; a map gives every key a number, a list tells where the row of a
- * number lies. What the garbage collector gets to see of a row is one small integer: an object for
- * each row, kept and replaced with every write, would cost more than everything else that a write
- * does. And the map does not change when a row is overwritten.
+ * Rows are copied into slabs. A map assigns an ID to each key, and an array holds the location of
+ * each ID's row. The garbage collector sees only one small integer per row; allocating an object
+ * per write would cost more than the rest of the write. Overwriting a row does not modify the map.
  *
- *     map         key → number
- *     members     place in its partition → key              a scan goes by places
- *     locations   number → (number of the slab · 2^15 + offset / 8)
- *     slab        [row length u32 | number u32 | row] …      entries start at multiples of 8
+ *     keyIds      key → ID
+ *     scanKeys    position in the partition → key       a scan iterates over positions
+ *     locations   ID → (slab number · 2^15 + offset / 8)
+ *     slab        [row length u32 | ID u32 | row] …     entries start at multiples of 8
  *
- * Numbers and places of keys that are gone are for the next ones, and nobody else ever moves: so a
- * scan meets each key once that is there all the time.
+ * The IDs and positions of removed keys are reused, and those of other keys never change. A scan
+ * therefore visits each key that exists throughout it exactly once.
  *
- * A slab fills from the front and is never changed behind it, so a row that was handed out stays as
- * it is. Most slabs empty by themselves, as their rows are overwritten. Only when all of them take
- * three times what the rows need, the live rows of one that is less than a quarter full move to the
- * current one, when a slab is full or a row is removed. So the memory is at most about four times
- * the rows.
+ * A slab is append-only, so a row returned to a caller never changes. Most slabs empty by
+ * themselves as their rows are overwritten. When the slabs take more than three times the live
+ * bytes, the live rows of slabs that are less than a quarter full are copied to the current slab.
+ * This is checked when a slab fills up or a row is removed, and limits memory to about four times
+ * the size of the rows.
  */
 import { assert } from "../base/assert.ts";
 import type { Key } from "../model/ring/key.ts";
@@ -38,11 +37,11 @@ const SLAB_BYTES = 256 * 1024;
 const SLAB_UNITS = 2 ** 15;
 const UNIT_LOG2 = 3;
 const HEADER_BYTES = 8;
-/** Entries from this size on get a slab of their own, as large as they need. */
+/** An entry of at least this size gets its own slab of exactly that size. */
 const LARGE_ENTRY_BYTES = 16 * 1024;
-/** Slabs may take so many times the bytes of live entries before any of those is moved. */
+/** Compaction starts when the slabs take more than this multiple of the live bytes. */
 const SPACE_AMPLIFICATION_MAX = 3;
-/** A slab of which less than this share is live is worth emptying. */
+/** A slab is a candidate for compaction when less than this share of it is live. */
 const SPARSE_SHARE = 1 / 4;
 const NONE = -1;
 
@@ -55,7 +54,7 @@ interface Partition {
 interface Slab {
   readonly number: number;
   readonly bytes: Uint8Array;
-  /** The words of the heads, over the same bytes. */
+  /** A 32-bit view of `bytes`, for the entry headers. */
   readonly words: Uint32Array;
   used: number;
   live: number;
@@ -64,14 +63,14 @@ interface Slab {
 
 export class MemoryEngine implements Engine {
   readonly #partitions: (Partition | undefined)[] = [];
-  /** By number; nowhere for one that is free. */
+  /** Row locations by key ID, or `NONE` for a free ID. */
   readonly #locations: number[] = [];
-  /** By number. */
+  /** Scan positions by key ID. */
   readonly #positions: number[] = [];
   readonly #freeKeyIds: number[] = [];
   readonly #slabs: (Slab | undefined)[] = [];
   readonly #freeSlabs: number[] = [];
-  /** Those worth emptying, the longest sparse first, until they are empty by themselves. */
+  /** Candidates for compaction, in the order in which they became sparse. */
   readonly #sparse: Set<Slab> = new Set();
   readonly #events: EngineEvents;
   #current: Slab;
@@ -79,14 +78,12 @@ export class MemoryEngine implements Engine {
   #slabBytes = 0;
   #liveBytes = 0;
   #bytes = 0;
-  /** What was looked up last: who writes a key has just read it. */
+  /** Caches the last lookup, because a write of a key usually follows a read of it. */
   #lastKey: Key | undefined = undefined;
   #lastPartition = NONE;
   #lastKeyId = NONE;
 
-  /**
-   * Completions come inside `write`: whoever hears them must not run the node from there.
-   */
+  /** Completions are reported from inside `write`, so the listener must not reenter the node. */
   constructor(events: EngineEvents) {
     this.#events = events;
     this.#current = this.#newSlab(SLAB_BYTES);
@@ -103,11 +100,11 @@ export class MemoryEngine implements Engine {
   }
 
   flush(): void {
-    // Nothing is on its way anywhere.
+    // Writes complete immediately, so there is nothing to flush.
   }
 
   scan(partition: number, from: ScanPosition | undefined, limit: number): ScanSlice {
-    assert(limit > 0, "scan limit {}", limit);
+    assert(limit > 0, "scan limit must be positive (got {})", limit);
     const entries: RowEntry[] = [];
     const scanKeys = this.#partitions[partition]?.scanKeys ?? [];
     let position = Number(from ?? 0);
@@ -157,7 +154,7 @@ export class MemoryEngine implements Engine {
     }
     if (number === NONE) return this.#insert(partition, key, row);
     const location = this.#append(number, row);
-    // Looked up only now: to make room, the old row may have moved.
+    // Read the old location only now, because the append may have moved the old row.
     const before = this.#locations[number]!;
     this.#locations[number] = location;
     this.#bytes += row.length - this.#rowLengthAt(before);
@@ -168,7 +165,7 @@ export class MemoryEngine implements Engine {
     const { keyIds, scanKeys, freePositions } = (this.#partitions[partition] ??= emptyPartition());
     const isNewNumber = this.#freeKeyIds.length === 0;
     const number = isNewNumber ? this.#locations.length : this.#freeKeyIds.pop()!;
-    // What is moved to make room goes by the locations of all numbers.
+    // The append may trigger compaction, so every ID needs an entry in `#locations` first.
     if (isNewNumber) this.#locations.push(NONE);
     this.#locations[number] = this.#append(number, row);
     const position = freePositions.length === 0 ? scanKeys.push(key) - 1 : freePositions.pop()!;
@@ -195,7 +192,7 @@ export class MemoryEngine implements Engine {
     this.#compactSparseSlabs();
   }
 
-  /** Copies the row behind the others and answers its location. */
+  /** Copies a row into a slab and returns its location. */
   #append(number: number, row: Uint8Array): number {
     const size = entryBytes(row.length);
     const slab = size >= LARGE_ENTRY_BYTES ? this.#newSlab(size) : this.#slabFor(size);
@@ -215,7 +212,7 @@ export class MemoryEngine implements Engine {
     this.#current = this.#newSlab(SLAB_BYTES);
     this.#onShrunk(filled);
     this.#compactSparseSlabs();
-    // Moved rows may have filled it again.
+    // Compaction may have filled the new slab.
     return this.#slabFor(size);
   }
 
@@ -249,9 +246,9 @@ export class MemoryEngine implements Engine {
     }
   }
 
-  /** The longest sparse first: it has had the most time to empty by itself. */
+  /** Starts with the slab that has been sparse longest, which has had the most time to empty. */
   #compactSparseSlabs(): void {
-    // What moves may fill a slab, and whoever fills one comes here.
+    // Copying rows may fill a slab, which calls this method again.
     if (this.#isCompacting) return;
     this.#isCompacting = true;
     for (const slab of this.#sparse) {
@@ -292,7 +289,9 @@ function emptyPartition(): Partition {
   return { keyIds: new Map(), scanKeys: [], freePositions: [] };
 }
 
-/** Arithmetic, not bits: after sixty thousand slabs a location is more than 31 bits can say. */
+/**
+ * Uses arithmetic instead of bit operations, because a location exceeds 31 bits at 65,536 slabs.
+ */
 function locationOf(slab: number, start: number): number {
   return slab * SLAB_UNITS + (start >> UNIT_LOG2);
 }
@@ -301,12 +300,12 @@ function slabOf(location: number): number {
   return Math.floor(location / SLAB_UNITS);
 }
 
-/** The offset of an entry in its slab. */
+/** Returns the offset of an entry in its slab. */
 function startOf(location: number): number {
   return (location % SLAB_UNITS) << UNIT_LOG2;
 }
 
-/** What an entry takes, up to where the next one may start. */
+/** Returns the size of an entry, including its header and alignment padding. */
 function entryBytes(rowLength: number): number {
   return ((HEADER_BYTES + rowLength + 7) >> UNIT_LOG2) << UNIT_LOG2;
 }

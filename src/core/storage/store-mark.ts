@@ -1,24 +1,24 @@
 /**
- * How far a store of rows has come: its name, drawn when it was made, and a count that every write
- * to it raises. The identity of a node keeps the mark of its rows, so that rows which were put back
- * by themselves, or are another store's, are not taken for those that the node left.
+ * A store mark records the progress of a row store: a random ID chosen at creation, and a counter
+ * that increases with every write. The node identity holds the last known mark, so a boot can
+ * detect rows that were restored separately or belong to another store.
  *
- *     identity   store A, 250     store A, 250    store A, 250    store A, 0       nothing known
- *     rows       store A, 260     store A, 130    store B, 900    store C, 0       store A, 130
- *                as they should   set back        not these       never written    says nothing
+ *     identity   store A, 250    store A, 250    store A, 250    store A, 0      no mark
+ *     rows       store A, 260    store A, 130    store B, 900    store C, 0      store A, 130
+ *     result     current         rolled back     other store     never written   undecidable
  */
 import { bytesEqual } from "../base/bytes.ts";
 
 export interface StoreMark {
-  /** Eight bytes. */
+  /** The 8-byte store ID. */
   readonly store: Uint8Array;
-  /** Never goes down; 0 until the first write, which is also when the name is first stored. */
+  /** Never decreases. It is 0 until the first write, which also persists the store ID. */
   readonly writes: number;
 }
 
 export const STORE_ID_BYTES = 8;
 
-/** Whether rows with this mark are not those that a node left which knew the other one. */
+/** Returns whether `mark` is older than `known` or belongs to another store. */
 export function isBehind(mark: StoreMark | undefined, known: StoreMark | undefined): boolean {
   if (mark === undefined || known === undefined || known.writes === 0) return false;
   return mark.writes < known.writes || !bytesEqual(mark.store, known.store);

@@ -8,7 +8,7 @@ import type { AppendResult, Disk } from "../../core/storage/disk.ts";
 import { AddressFile } from "./address-file.ts";
 import { FileDisk } from "./file-disk.ts";
 
-/** In a directory of its own; what is done on a disk is over when the next one is opened. */
+/** Runs `work` in a temporary directory. */
 async function inFolder(work: (folder: string) => Promise<void>): Promise<void> {
   const folder = mkdtempSync(join(tmpdir(), "gramme-addresses-"));
   try {
@@ -38,7 +38,7 @@ function storeAddresses(pairs: Readonly<Record<string, string>>): (file: Address
 const stored = (folder: string): Promise<readonly string[]> =>
   opened(folder, ({ addresses }) => addresses);
 
-test("address file: what was remembered is there at the next start", async () => {
+test("address file: stored addresses are available after a restart", async () => {
   await inFolder(async (folder) => {
     assert.deepEqual(await stored(folder), []);
     await opened(folder, storeAddresses({ n2: "db2:7400" }));
@@ -51,7 +51,7 @@ test("address file: what was remembered is there at the next start", async () =>
   });
 });
 
-test("address file: of a damaged one the one before is known, of two nothing", async () => {
+test("address file: falls back to the previous file if one is corrupt, and to no addresses if both are", async () => {
   await inFolder(async (folder) => {
     await opened(folder, storeAddresses({ n2: "db2:7400" }));
     await opened(folder, storeAddresses({ n3: "db3:7400" }));
@@ -74,7 +74,7 @@ test("address file: of a damaged one the one before is known, of two nothing", a
   });
 });
 
-test("address file: it is bounded, and the oldest goes first", async () => {
+test("address file: evicts the oldest address at the limit", async () => {
   await inFolder(async (folder) => {
     await opened(folder, (file) => {
       for (let n = 0; n <= LAYOUT_NODES_MAX; n++) file.storeAddress(`n${n}`, `db${n}:7400`);
@@ -84,7 +84,7 @@ test("address file: it is bounded, and the oldest goes first", async () => {
   });
 });
 
-test("address file: one write at a time, and a full disk is no trouble", async () => {
+test("address file: writes one file at a time and tolerates a full disk", async () => {
   const calls: string[] = [];
   const answers: ((result: AppendResult) => void)[] = [];
   const later = (what: string, result: (result: AppendResult) => void): void => {

@@ -1,15 +1,15 @@
 /**
- * Where the other members were met last, so that a node finds its cluster again when every
- * seed is gone.
+ * Persists the last known addresses of the other members, so that a node can find its cluster when
+ * all seeds are gone.
  *
- *     gramme addresses 7          the seventh that was written
+ *     gramme addresses 7          write counter
  *     n2 db2:7400
  *     n3 10.0.0.9:7400
- *     sum 5f1c03aa                of all the lines above
+ *     sum 5f1c03aa                checksum of the lines above
  *
- * There are two files, written in turn, whole: wherever a write is cut off, the one before is still
- * there. It is a memory and no more. What cannot be read is not known, a full disk only keeps an
- * older one, and an address in it is somewhere to ask: whoever is there says who it is.
+ * Two files are rewritten alternately, so the previous version survives an interrupted write. The
+ * contents are only a cache: an unreadable file is ignored, a full disk leaves an older version,
+ * and the handshake verifies which node is at an address.
  */
 import { hash32OfString } from "../../core/base/hash.ts";
 import { utf8Decode, utf8Encode } from "../../core/base/utf8.ts";
@@ -32,7 +32,7 @@ interface AddressSnapshot {
 
 export class AddressFile {
   readonly #disk: Disk;
-  /** Whoever has moved goes to the end. */
+  /** Addresses by member ID, in the order of their last change. */
   readonly #addresses: Map<string, string>;
   #count: number;
   #isDirty = false;
@@ -66,7 +66,7 @@ export class AddressFile {
     this.#write();
   }
 
-  /** Resolves when nothing is being written any more, and nothing will be. */
+  /** Stops further writes, and resolves when the current one has finished. */
   close(): Promise<void> {
     this.#isClosed = true;
     return new Promise((resolve) => {
@@ -75,7 +75,7 @@ export class AddressFile {
     });
   }
 
-  /** One write at a time; what changes meanwhile makes the next. */
+  /** Writes one file at a time. Changes made during a write go into the next one. */
   #write(): void {
     if (this.#isWriting || !this.#isDirty) return;
     this.#isWriting = true;
@@ -101,8 +101,8 @@ export class AddressFile {
 }
 
 /**
- * What another directory has met is not for this one to look for, nor for its next start. Rejects
- * with a DirectoryError.
+ * Durably deletes the stored addresses, so that a copied directory does not contact the cluster of
+ * the original, now or after a restart. Rejects with a DirectoryError.
  */
 export async function deleteAddressFiles({ disk, path }: DataDirectory): Promise<void> {
   const names = new Set(disk.list().map(({ name }) => name));

@@ -1,16 +1,17 @@
 /**
- * A file that every boot makes anew, and that the identity knows by its inode. So a directory whose
- * files were put back has another one than its identity says, also when whoever put them back left
- * alone what had not changed: this file has.
+ * Detects a data directory that was restored in place. Every boot creates a new, empty marker file
+ * and records its inode in the identity. After a restore the marker no longer matches the identity,
+ * even if the restore tool skipped unchanged files, because the marker changes with every boot.
  *
- *     boot: compare ─▶ make the other one anew ─▶ identity that knows it ─▶ remove the older one
+ *     boot: compare ─▶ create the other marker ─▶ record it in the identity ─▶ delete the old marker
  *
- * There are two, in turn, and each step is durable before the next: wherever a boot is cut off, the
- * one that the identity knows is still there. They are empty: also a full disk has an inode left.
+ * Two file names are used alternately, and each step is durable before the next, so the marker
+ * recorded in the identity survives an interrupted boot. The files are empty, so that a full disk
+ * needs only a free inode.
  *
- * A second name for the inode would bring it back after this one is removed, so it must have one
- * name. And where the file system keeps no times of birth it gives a number away again at once:
- * there the time of the last change counts as well, which no tool can put back.
+ * A hard link could restore the inode after the marker is deleted, so the marker must have a link
+ * count of one. A file system without birth times may reuse an inode number immediately. There the
+ * fingerprint includes the change time (ctime), which no tool can restore.
  */
 import { existsSync, statSync } from "node:fs";
 import { join } from "node:path";
@@ -22,7 +23,7 @@ const FILES = ["place-0", "place-1"] as const;
 export class BootMarker {
   readonly #directory: DataDirectory;
   #file: (typeof FILES)[number] | undefined;
-  /** Tells this directory, as it is now, from any copy and from any earlier state. */
+  /** Distinguishes the current state of this directory from any copy and any earlier state. */
   fingerprint: string;
 
   constructor(directory: DataDirectory) {
@@ -39,8 +40,8 @@ export class BootMarker {
   }
 
   /**
-   * Another place from now on, which the identity is to know before `settle`. Rejects with a
-   * DirectoryError.
+   * Creates a new marker and updates `fingerprint`. Write it to the identity before calling
+   * `removePrevious`. Rejects with a DirectoryError.
    */
   async rotate(): Promise<void> {
     const { disk, path } = this.#directory;
@@ -53,8 +54,8 @@ export class BootMarker {
   }
 
   /**
-   * The identity knows the present one. What stayed behind would be known again by an identity
-   * that was put back. Rejects with a DirectoryError.
+   * Deletes the previous marker, which would otherwise match a restored older identity. Rejects
+   * with a DirectoryError.
    */
   async removePrevious(): Promise<void> {
     const { disk, path } = this.#directory;
@@ -75,6 +76,6 @@ function fingerprintWithMarker({ fingerprint, path }: DataDirectory, file: strin
     const names = nlink === 1 ? "" : ` of ${nlink} names`;
     return `${fingerprint} ${ino}/${hasBirthTime(fingerprint) ? birthtimeMs : ctimeMs}${names}`;
   } catch (error) {
-    throw DirectoryError.of(mark, "look at it", error);
+    throw DirectoryError.of(mark, "stat it", error);
   }
 }

@@ -4,7 +4,7 @@ import { SLICE_BYTES_MAX, SLICE_BYTES_MIN, CompactionThrottle } from "./compacti
 
 const UNUSED = { bytesChanged: 0, memoryReads: 0, diskReads: 0, isFull: false, writesRejected: 0 };
 
-test("work pace: slices are small beside readers, until those are gone or the disk is full", () => {
+test("compaction throttle: uses small slices during reads, and large ones when idle or full", () => {
   const throttle = new CompactionThrottle();
   assert.equal(throttle.next(0, UNUSED), SLICE_BYTES_MAX);
   const read = { ...UNUSED, diskReads: 1 };
@@ -14,7 +14,7 @@ test("work pace: slices are small beside readers, until those are gone or the di
   assert.equal(throttle.next(1_010, read), SLICE_BYTES_MAX);
 });
 
-test("work pace: it keeps up with writers, be they even or in bursts", () => {
+test("compaction throttle: keeps up with steady and bursty writes", () => {
   for (const every of [1, 100]) {
     const throttle = new CompactionThrottle();
     let [bytesChanged, worked] = [0, 0];
@@ -26,7 +26,7 @@ test("work pace: it keeps up with writers, be they even or in bursts", () => {
   }
 });
 
-test("work pace: writes that have left nothing to do are not made up for later", () => {
+test("compaction throttle: drops the backlog when the engine has caught up", () => {
   const throttle = new CompactionThrottle();
   const written = { ...UNUSED, bytesChanged: 10_000_000 };
   throttle.next(0, written);
@@ -34,7 +34,7 @@ test("work pace: writes that have left nothing to do are not made up for later",
   assert.equal(throttle.next(250, written), SLICE_BYTES_MIN);
 });
 
-test("work pace: a write that has found no room makes it hurry", () => {
+test("compaction throttle: uses large slices after a write is rejected for lack of space", () => {
   const throttle = new CompactionThrottle();
   for (const diskReads of [1, 2, 3]) {
     assert.equal(

@@ -1,16 +1,20 @@
 /**
- * How much compaction and hint files get at one time: a request that comes meanwhile waits for it.
+ * Sizes the slices of background work (compaction and hint files) in the log engine. A request that
+ * arrives during a slice has to wait for it.
  *
- *     nobody reads or writes, or room is short    large slices
- *     else                                        small ones, and what keeps up with the writes
+ *     no reads or writes, or low on space    large slices
+ *     otherwise                              small slices, enlarged to keep up with the writes
  */
 import type { LogActivity } from "../../core/storage/log/log-engine.ts";
 
 export const SLICE_BYTES_MIN: number = 64 * 1024;
 export const SLICE_BYTES_MAX: number = 512 * 1024;
-/** With a third of the log dead, a byte has three read for compaction and three for hint files. */
+/**
+ * With a third of the log dead, a written byte causes three bytes of reads for compaction and three
+ * for hint files.
+ */
 const WORK_PER_BYTE = 8;
-/** A burst of writes is made up for during so many large slices at most. */
+/** Limits the catch-up work after a burst of writes to 1,024 large slices. */
 const BACKLOG_BYTES_MAX: number = 1_024 * SLICE_BYTES_MAX;
 const IDLE_AFTER_MS = 1_000;
 
@@ -26,7 +30,7 @@ export class CompactionThrottle {
   #lastActiveAt: number = Number.NEGATIVE_INFINITY;
   #backlog = 0;
 
-  /** The bytes of the next slice. */
+  /** Returns the size of the next slice in bytes. */
   next(now: number, usage: EngineUsage): number {
     const { bytesChanged, memoryReads, diskReads, isFull, writesRejected } = usage;
     if (writesRejected > this.#rejected) this.#backlog = BACKLOG_BYTES_MAX;
@@ -45,7 +49,7 @@ export class CompactionThrottle {
     return bytes;
   }
 
-  /** There was nothing to do. */
+  /** Clears the backlog when the engine has no work left. */
   onCaughtUp(): void {
     this.#backlog = 0;
   }

@@ -26,7 +26,7 @@ interface Booted {
   readonly identity: NodeIdentity;
 }
 
-/** Boots, makes the identity durable, and stops, clean or not. */
+/** Boots, persists the identity, and stops with a clean or unclean shutdown. */
 async function bootOnce(
   path: string,
   fields: Partial<BootInput> & { clean?: boolean },
@@ -60,7 +60,7 @@ function close(directory: DataDirectory): Promise<unknown> {
   return new Promise((resolve) => directory.close(resolve));
 }
 
-test("an identity comes back with its directory, boot after boot", async (t) => {
+test("data directory: keeps the identity across boots", async (t) => {
   const path = join(temporaryDirectory(t), "node", "data");
   const boots = [await bootOnce(path, {}), await bootOnce(path, { clean: false })];
   boots.push(await bootOnce(path, {}), await bootOnce(path, {}));
@@ -77,7 +77,7 @@ test("an identity comes back with its directory, boot after boot", async (t) => 
   assert.deepEqual(fs.readdirSync(path).sort(), ["identity-0", "identity-1"]);
 });
 
-test("a copy of a directory is known as one, however it was made", async (t) => {
+test("data directory: detects a copy, even with preserved timestamps", async (t) => {
   const parent = temporaryDirectory(t);
   const path = join(parent, "data");
   await bootOnce(path, {});
@@ -87,12 +87,12 @@ test("a copy of a directory is known as one, however it was made", async (t) => 
   assert.equal(copy.reason, "copied");
   assert.deepEqual(copy.identity.actor, freshActor);
   assert.equal((await bootOnce(path, {})).reason, "clean");
-  // A directory that was moved is the same one.
+  // A renamed directory is not a copy.
   fs.renameSync(path, join(parent, "moved"));
   assert.equal((await bootOnce(join(parent, "moved"), {})).reason, "clean");
 });
 
-test("both copies of the identity gone bad: another actor, and the directory heals", async (t) => {
+test("data directory: boots with a new actor if both identity files are corrupt", async (t) => {
   const path = temporaryDirectory(t);
   await bootOnce(path, {});
   for (const name of ["identity-0", "identity-1"]) fs.truncateSync(join(path, name), 30);
@@ -103,7 +103,7 @@ test("both copies of the identity gone bad: another actor, and the directory hea
   assert.equal((await bootOnce(path, {})).reason, "clean");
 });
 
-test("a directory is opened once at a time, and free again after a failed opening", async (t) => {
+test("data directory: cannot be opened twice, and can be reopened after a failed attempt", async (t) => {
   const path = temporaryDirectory(t);
   const directory = openDataDirectory(path);
   assert.throws(() => openDataDirectory(path), DirectoryLockedError);

@@ -1,11 +1,12 @@
 /**
- * The directory of a node, opened in the one order that is safe:
+ * Opens and closes the data directory of a node in a safe order:
  *
- *     make ─▶ lock ─▶ place ─▶ list ─▶ identity        and back: close the files ─▶ unlock
+ *     open:   create ─▶ lock ─▶ fingerprint ─▶ list the files ─▶ read the identity
+ *     close:  close the files ─▶ unlock
  *
- * Nothing is read before the lock is held, since a node that stops may still write its identity;
- * and nothing is written here, since what a boot makes of the identity (`core/identity/boot.ts`)
- * hangs on what the engine finds.
+ * Nothing is read before the lock is held, because a stopping node may still be writing its
+ * identity. The identity is not written here, because `decideBoot` needs the result of the engine's
+ * recovery.
  */
 import * as fs from "node:fs";
 import { IdentityFile } from "../../core/cluster/identity/identity-file.ts";
@@ -16,20 +17,20 @@ import { FileDisk } from "./file-disk.ts";
 import { ensureDirectory } from "./ensure-directory.ts";
 
 export interface DataDirectory {
-  /** Absolute. */
+  /** The absolute path. */
   readonly path: string;
   readonly disk: FileDisk;
-  /** Says in `stored` what was found. */
+  /** Its `stored` field holds the identity found on disk. */
   readonly identityFile: IdentityFile;
-  /** Tells it from a copy. */
+  /** Distinguishes this directory from a copy of it. */
   readonly fingerprint: string;
-  /** The last call: closes the disk, then lets others into the directory. */
+  /** Closes the disk and then releases the lock. This must be the last call. */
   close(closed: (result: "done" | DiskError) => void): void;
 }
 
 /**
- * Throws a DirectoryError; a DirectoryHeldError when another process works in there. Who only looks
- * needs no lock on a file system that nobody can write to.
+ * Throws a DirectoryLockedError if the directory is in use, and a DirectoryError for other
+ * failures. In read-only mode, the lock is skipped on a read-only file system.
  */
 export function openDataDirectory(
   path: string,
@@ -68,12 +69,11 @@ function acquireLock(path: string, mode: "read-write" | "read-only"): DirectoryL
   }
 }
 
-/**
- * What a start must have on the disk before it goes on: there, or the start ends with an error that
- * names the directory.
- */
 
-/** Waits for what `start` asks of the disk. Rejects with a DirectoryError: `what` is not there. */
+/**
+ * Waits for a disk operation that the boot depends on. Rejects with a DirectoryError that names the
+ * directory and `description` if the operation fails.
+ */
 export async function awaitDiskWrite(
   path: string,
   description: string,
@@ -82,34 +82,34 @@ export async function awaitDiskWrite(
   const result = await new Promise<AppendResult>(start);
   if (result === "done") return;
   const problem = result === "full" ? "the disk is full" : result.problem;
-  throw new DirectoryError(path, `${description} cannot be written: ${problem}`, "make room there");
+  throw new DirectoryError(path, `${description} cannot be written: ${problem}`, "free some disk space");
 }
 
-/**
- * Tells a directory from a copy of it: the number of its inode, and when that was made. A
- * copy and a restored archive have others. A copy of the whole file system has the same.
- */
 
-/** Longer than the steps in which file systems count time. */
+/** Longer than the timestamp granularity of the file system. */
 const TICK_MS = 25;
 const SEPARATOR = "/";
 
+/**
+ * Identifies a directory by its inode number and birth time. A copy or a restored archive has a
+ * different fingerprint, but a snapshot of the whole file system has the same one.
+ */
 function directoryFingerprint(path: string): string {
   try {
     const first = fs.statSync(path);
     if (first.birthtimeMs !== first.ctimeMs) return formatFingerprint(first);
-    // Just made, or a system without times of birth, which tells the last change instead: that
-    // one moves.
+    // Either the directory is new, or the system has no birth times and reports the change time
+    // instead. Touch the directory to find out: a real birth time stays the same.
     Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, TICK_MS);
     fs.utimesSync(path, first.atime, first.mtime);
     const second = fs.statSync(path);
     return second.birthtimeMs === first.birthtimeMs ? formatFingerprint(second) : `${second.ino}`;
   } catch (error) {
-    throw DirectoryError.of(path, "look at it", error);
+    throw DirectoryError.of(path, "stat it", error);
   }
 }
 
-/** Whether this place lies on a file system that tells when something was made. */
+/** Returns whether the fingerprint comes from a file system that records birth times. */
 export function hasBirthTime(fingerprint: string): boolean {
   return fingerprint.includes(SEPARATOR);
 }

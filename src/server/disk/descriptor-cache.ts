@@ -1,11 +1,11 @@
 /**
- * The open descriptors of a disk: a bounded number of them, or a store of many segments would meet
- * the limit of its process.
+ * A bounded cache of open file descriptors. Without a bound, a store with many segments would reach
+ * the open file limit of the process.
  *
- * The least recently used one is closed for a new one, but none of a file with an operation under
- * way: its number could be given to another file in the middle of it. Files with bytes that are not
- * synced go last. The system reports a failed write-back to those who have the file open, and may
- * have forgotten it by the time it is opened again.
+ * The least recently used descriptor is evicted, but never that of a file with a pending operation,
+ * because its number could be reassigned during the operation. Files with unsynced bytes are
+ * evicted last: the kernel reports a write-back error to open descriptors, and may have dropped the
+ * error by the time the file is reopened.
  */
 import * as fs from "node:fs";
 import { systemErrorCode } from "./directory-error.ts";
@@ -17,7 +17,7 @@ import {
 } from "./file-state.ts";
 
 const { O_CREAT, O_DSYNC, O_RDONLY, O_RDWR, O_WRONLY } = fs.constants;
-/** What is stored is nobody else's to read. */
+/** Only the owner may read data files. */
 const MODE = 0o600;
 
 export class DescriptorCache {
@@ -41,7 +41,10 @@ export class DescriptorCache {
     return this.#open.size;
   }
 
-  /** At once, for a file that is there. Throws what the system says. */
+  /**
+   * Returns the descriptor of an existing file, opening it synchronously if needed. Throws system
+   * errors.
+   */
   use(file: FileState): number {
     if (file.descriptor === NO_DESCRIPTOR) {
       this.#evictIfFull();
@@ -51,13 +54,13 @@ export class DescriptorCache {
     return file.descriptor;
   }
 
-  /** Later, unless it is open: creates the file when it is not there. */
+  /** Opens the file asynchronously, and creates it if it does not exist. */
   open(file: FileState, callback: (error: SyscallError) => void): void {
     this.#evictIfFull();
     const flags = file.exists ? O_RDWR : O_RDWR | O_CREAT;
     this.#calls.open(file.path, flags, MODE, (error, descriptor) => {
       if (error !== null) return callback(error);
-      // A read may have opened it meanwhile.
+      // A read may have opened the file in the meantime.
       if (file.descriptor === NO_DESCRIPTOR) this.#register(file, descriptor);
       else this.#calls.close(descriptor, () => {});
       file.lastUse = ++this.#uses;
@@ -65,7 +68,7 @@ export class DescriptorCache {
     });
   }
 
-  /** A second one, of a file that has one: what is written to it is durable at once. */
+  /** Opens a second descriptor with O_DSYNC for a file that is already open. */
   openDurable(file: FileState, callback: (error: SyscallError) => void): void {
     if (file.durableDescriptor !== NO_DESCRIPTOR) return callback(null);
     this.#calls.open(file.path, O_WRONLY | O_DSYNC, MODE, (error, descriptor) => {
@@ -74,7 +77,7 @@ export class DescriptorCache {
     });
   }
 
-  /** The file keeps no descriptor; `answer` is called when the system has let go of it. */
+  /** Closes the descriptors of an open file, and calls back when they are closed. */
   close(file: FileState, callback: () => void): void {
     const descriptors = [file.descriptor, file.durableDescriptor].filter(
       (each) => each !== NO_DESCRIPTOR,
@@ -101,7 +104,7 @@ export class DescriptorCache {
     }
   }
 
-  /** Where nothing can be written there is still something to read. */
+  /** Falls back to read-only access on a read-only file system. */
   #openSync(path: string): number {
     try {
       return this.#calls.openSync(path, O_RDWR);
@@ -116,7 +119,7 @@ export class DescriptorCache {
     this.#open.add(file);
   }
 
-  /** Where every file is busy there are more for a moment: as many as are worked on at once. */
+  /** If every open file is busy, the cache temporarily exceeds its limit. */
   #evictIfFull(): void {
     while (this.#open.size >= this.#countMax) {
       let oldest: FileState | undefined;

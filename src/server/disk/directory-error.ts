@@ -1,4 +1,7 @@
-/** A data directory that cannot be used: which one, why, and what to do about it. */
+/**
+ * Errors for a data directory that cannot be used. Each names the directory, the cause and a
+ * remedy.
+ */
 
 export class DirectoryError extends Error {
   override readonly name: string = "DirectoryError";
@@ -11,13 +14,13 @@ export class DirectoryError extends Error {
     this.hint = hint;
   }
 
-  /** For what the system answered. An error that is not the system's is a bug, and goes on. */
+  /** Wraps a system error. Any other error is a bug and is rethrown. */
   static of(path: string, action: string, error: unknown): DirectoryError {
     const code = systemErrorCode(error);
     if (code === undefined) throw error;
     if (code === "ENOTDIR" || code === "EEXIST") {
-      const hint = "name a directory, or a path where one can be made";
-      return new DirectoryError(path, "it is not a directory, or lies below a file", hint, error);
+      const hint = "specify a directory, or a path where one can be created";
+      return new DirectoryError(path, "it is not a directory, or one of its parents is a file", hint, error);
     }
     return new DirectoryError(
       path,
@@ -28,36 +31,33 @@ export class DirectoryError extends Error {
   }
 }
 
-/** Another process works in it, or this one does already. */
+/** The directory is in use by another process or by this one. */
 export class DirectoryLockedError extends DirectoryError {
   override readonly name = "DirectoryLockedError";
   readonly pid: number;
 
   constructor(path: string, pid: number, lockPath: string) {
-    const holder = pid === process.pid ? `this process (${pid})` : `the process ${pid}`;
-    const hint = `stop that node, or give this one another directory (the lock is ${lockPath})`;
+    const holder = pid === process.pid ? `this process (${pid})` : `process ${pid}`;
+    const hint = `stop that node, or use another directory for this one (lock file: ${lockPath})`;
     super(path, `it is in use by ${holder}`, hint);
     this.pid = pid;
   }
 }
 
-/**
- * What an error of the system's calls says to people: its code, its text, and what to do. An error
- * without a code does not come from the system: it is a bug of ours, and nobody handles it.
- */
+/** Remedies for the operator, by system error code. */
 
 const HINTS: ReadonlyMap<string, string> = new Map([
-  ["EACCES", "give the user of this process the right to read and write there"],
-  ["EPERM", "give the user of this process the right to read and write there"],
-  ["EROFS", "the file system is read-only: mount it for writing, after a look at the system's log"],
-  ["EMFILE", "raise the limit of open files for this process (ulimit -n)"],
-  ["ENFILE", "the system has no more file descriptors: raise its limit"],
-  ["ENOSPC", "make room on the file system"],
-  ["EDQUOT", "raise the quota, or make room"],
-  ["EFBIG", "raise the limit of the size of a file (ulimit -f)"],
-  ["ENOENT", "something removed it: look for who else works in this directory"],
+  ["EACCES", "give the user of this process read and write permission"],
+  ["EPERM", "give the user of this process read and write permission"],
+  ["EROFS", "the file system is read-only: check the system log, then remount it read-write"],
+  ["EMFILE", "raise the open file limit of this process (ulimit -n)"],
+  ["ENFILE", "the system is out of file descriptors: raise the system-wide limit"],
+  ["ENOSPC", "free some space on the file system"],
+  ["EDQUOT", "raise the disk quota or free some space"],
+  ["EFBIG", "raise the file size limit (ulimit -f)"],
+  ["ENOENT", "the file was deleted: check whether another process modifies this directory"],
 ]);
-const HINT_DEFAULT = "look at the device and at the system's log before starting the node again";
+const HINT_DEFAULT = "check the device and the system log before restarting the node";
 
 export function systemErrorCode(error: unknown): string | undefined {
   if (!(error instanceof Error) || !("code" in error)) return undefined;
@@ -72,7 +72,7 @@ export function systemErrorHint(error: unknown): string {
   return HINTS.get(systemErrorCode(error) ?? "") ?? HINT_DEFAULT;
 }
 
-/** No room: of the device, or of what this user may fill. */
+/** Returns whether the device is out of space or the user's quota is exceeded. */
 export function isDiskFull(error: unknown): boolean {
   const code = systemErrorCode(error);
   return code === "ENOSPC" || code === "EDQUOT";

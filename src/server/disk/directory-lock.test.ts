@@ -9,7 +9,10 @@ import { DirectoryLockedError } from "./directory-error.ts";
 import { DirectoryLock } from "./directory-lock.ts";
 import { temporaryDirectory } from "./temporary-directory.test.ts";
 
-/** Obeys lines: `take AT` tries to take the lock at that instant, `release` gives it back. */
+/**
+ * A child process that reads commands: `take AT` tries to acquire the lock at that time, and
+ * `release` releases it.
+ */
 const PROGRAM = `
   import { createInterface } from "node:readline";
   const { DirectoryLock } = await import(process.argv[1]);
@@ -57,7 +60,7 @@ async function start(context: TestContext, directory: string, count: number): Pr
   return contenders;
 }
 
-test("a lock is taken once, by name, and free after its release", (t) => {
+test("directory lock: a second acquire fails and names the holder until the lock is released", (t) => {
   const path = temporaryDirectory(t);
   const lock = DirectoryLock.acquire(path);
   assert.throws(
@@ -75,12 +78,12 @@ test("a lock is taken once, by name, and free after its release", (t) => {
   DirectoryLock.acquire(path).release();
 });
 
-test("what a process left behind that is gone is removed: pid, start or boot differ", (t) => {
+test("directory lock: deletes stale locks whose pid, start time or boot ID differs", (t) => {
   const path = temporaryDirectory(t);
   const lock = DirectoryLock.acquire(path);
   const [own, pid, startTime, boot] = /^\.lock-(\d+)-(\d+|x)-(.+)$/.exec(fs.readdirSync(path)[0]!)!;
   lock.release();
-  if (startTime === "x" || boot === "x") return t.skip("this system tells no starts and boots");
+  if (startTime === "x" || boot === "x") return t.skip("this system provides no process start time or boot ID");
   const stale = [
     `.lock-${pid}-${Number(startTime) - 1}-${boot}`,
     `.lock-${pid}-${startTime}-00000000-0000-0000-0000-000000000000`,
@@ -90,26 +93,27 @@ test("what a process left behind that is gone is removed: pid, start or boot dif
   const again = DirectoryLock.acquire(path);
   assert.deepEqual(fs.readdirSync(path), [own]);
   again.release();
-  // A living process that is not ours, and a file that only looks alike.
+  // The lock of another live process, and a file that only resembles a lock.
   fs.writeFileSync(join(path, ".lock-old"), "");
   fs.writeFileSync(join(path, ".lock-1-x-x"), "x");
   assert.throws(() => DirectoryLock.acquire(path), { name: "DirectoryLockedError", pid: 1 });
   assert.deepEqual(fs.readdirSync(path).sort(), [".lock-1-x-x", ".lock-old"]);
 });
 
-test("a candidate that never comes to hold the lock is waited for, then named", (t) => {
+test("directory lock: waits for a candidate that never backs off, then reports it", (t) => {
   const path = temporaryDirectory(t);
-  // It lives, since it has our pid, and its name is above ours, where the start is a number.
+  // The candidate is alive because it has our pid. Its name sorts after ours, which has a numeric
+  // start time.
   const candidate = `.lock-${process.pid}-x-x`;
   fs.writeFileSync(join(path, candidate), "");
-  if (!fs.existsSync("/proc/self/stat")) return t.skip("our own name is the same here");
+  if (!fs.existsSync("/proc/self/stat")) return t.skip("without /proc, the candidate has the same name as our lock");
   const startTime = performance.now();
   assert.throws(() => DirectoryLock.acquire(path), { pid: process.pid });
   assert.ok(performance.now() - startTime > 200);
   const waited = performance.now();
   fs.writeFileSync(join(path, candidate), "x");
   assert.throws(() => DirectoryLock.acquire(path), { pid: process.pid });
-  // A lower candidate is the one that waits, for us.
+  // A candidate with a lower name has priority, so we back off without waiting.
   fs.writeFileSync(join(path, candidate), "");
   fs.writeFileSync(join(path, ".lock-1-x-x"), "");
   assert.throws(() => DirectoryLock.acquire(path), { pid: 1 });
@@ -117,10 +121,10 @@ test("a candidate that never comes to hold the lock is waited for, then named", 
   assert.deepEqual(fs.readdirSync(path).sort(), [".lock-1-x-x", candidate]);
 });
 
-test("a zombie holds nothing", async (t) => {
+test("directory lock: ignores the lock of a zombie process", async (t) => {
   const path = temporaryDirectory(t);
   if (!fs.existsSync("/proc/self/stat")) return t.skip("this system has no /proc");
-  // The shell becomes a program that never asks how its child ended.
+  // The shell execs a program that never reaps its child.
   const parent = spawn("sh", ["-c", "sleep 0 & echo $!; exec sleep 60"], {
     stdio: ["ignore", "pipe", "inherit"],
   });
@@ -135,7 +139,7 @@ test("a zombie holds nothing", async (t) => {
   assert.deepEqual(fs.readdirSync(path), []);
 });
 
-test("a process holds it against others until it is killed, 20 rounds", async (t) => {
+test("directory lock: excludes other processes until the holder is killed, 20 rounds", async (t) => {
   const path = temporaryDirectory(t);
   for (let round = 0; round < 20; round++) {
     const [holder] = await start(t, path, 1);
@@ -146,7 +150,7 @@ test("a process holds it against others until it is killed, 20 rounds", async (t
   }
 });
 
-test("of several at once one gets it, over a lock left by a killed one, 60 rounds", async (t) => {
+test("directory lock: exactly one concurrent process wins, even with a stale lock, 60 rounds", async (t) => {
   const path = temporaryDirectory(t);
   const contenders = await start(t, path, 3);
   for (let round = 0; round < 60; round++) {

@@ -1,27 +1,28 @@
 /**
- * One process in a data directory at a time. Two that append to the same files destroy both.
+ * Restricts a data directory to one process at a time. Two processes appending to the same files
+ * would corrupt them.
  *
- *     .lock-4711-88123-2b1f…    pid, its start in ticks since the boot, the boot of the machine
+ *     .lock-4711-88123-2b1f…    pid, process start time in ticks, boot ID of the machine
  *
- * A process makes a file with its own name (O_EXCL), then looks for those of others. One whose
- * process is gone is removed; one whose process lives has the directory. Everybody makes first and
- * looks then, so of two at once the later one sees the earlier. A file is named after one life of
- * one process: whoever removes a stale one never hits the lock of somebody who came after, which a
- * single file with a fixed name could not avoid.
+ * A process creates its own lock file (O_EXCL) and then lists the others. It deletes those of dead
+ * processes, and fails if a live process holds one. Because every process creates before it lists,
+ * the later of two concurrent processes sees the earlier one. Each name identifies one process
+ * instance, so deleting a stale lock can never delete a newer one, which a single fixed name could
+ * not guarantee.
  *
- * Two that see each other before either holds the directory go by their names: the lower one waits
- * for the other to step back. A holder's file has a byte, a candidate's is empty.
+ * If two candidates see each other before either holds the lock, the one with the lower name waits
+ * for the other to back off. A holder's file is one byte long, and a candidate's is empty.
  *
- * A process is gone when its pid is, or belongs to a later process, or to a zombie, or when the
- * machine was booted since: nothing has to be removed by hand after a kill. Where the system does
- * not tell starts and boots, the pid alone decides, and the error names the file. Processes that do
- * not see each other's pids, on two machines or in two containers, must not share a directory.
+ * A process counts as dead if its pid does not exist, was reused or is a zombie, or if the machine
+ * has rebooted, so a kill needs no manual cleanup. On systems that provide no start time or boot
+ * ID, only the pid is checked, and the error names the lock file. Processes that cannot see each
+ * other's pids, such as on two machines or in two containers, must not share a directory.
  */
 import * as fs from "node:fs";
 import { join } from "node:path";
 import { DirectoryError, DirectoryLockedError, systemErrorCode } from "./directory-error.ts";
 
-/** What the lock knows of a process; a field that the system does not tell is `UNKNOWN`. */
+/** Identifies a process instance. A field that the system does not provide is `UNKNOWN`. */
 interface LockOwner {
   readonly pid: number;
   readonly start: string;
@@ -32,7 +33,7 @@ const UNKNOWN = "x";
 const LOCK_NAME = /^\.lock-(\d+)-(\d+|x)-([0-9a-z-]+)$/;
 const HELD_BYTES = 1;
 const WAIT_MS = 5;
-/** A candidate looks around right after making its file; a quarter of a second is a long time. */
+/** A candidate lists the directory right after creating its file, so 250 ms in total is ample. */
 const WAITS_MAX = 50;
 
 export class DirectoryLock {
@@ -42,7 +43,7 @@ export class DirectoryLock {
     this.path = path;
   }
 
-  /** Of a directory that is there. Throws a DirectoryHeldError, or another DirectoryError. */
+  /** Locks an existing directory. Throws a DirectoryLockedError or another DirectoryError. */
   static acquire(directory: string): DirectoryLock {
     const owner = thisProcess();
     const name = lockFileName(owner);
@@ -53,28 +54,28 @@ export class DirectoryLock {
       if (systemErrorCode(error) === "EEXIST") {
         throw new DirectoryLockedError(directory, owner.pid, path);
       }
-      throw DirectoryError.of(directory, "make its lock", error);
+      throw DirectoryError.of(directory, "create the lock file", error);
     }
     try {
       waitForOthers(directory, name);
-      // A longer file without a block of its own: also a full disk can be opened.
+      // Extending the file with truncate allocates no block, so this works on a full disk.
       fs.truncateSync(path, HELD_BYTES);
     } catch (error) {
       remove(path);
       throw error instanceof DirectoryError
         ? error
-        : DirectoryError.of(directory, "take its lock", error);
+        : DirectoryError.of(directory, "acquire the lock", error);
     }
     return new DirectoryLock(path);
   }
 
-  /** The name is that of this process alone: what it removes is its own, or nothing. */
+  /** The file name is unique to this process, so this never deletes another process's lock. */
   release(): void {
     remove(this.path);
   }
 }
 
-/** Returns when no other living process has a lock in here. */
+/** Returns once no other live process has a lock file here, or throws a DirectoryLockedError. */
 function waitForOthers(directory: string, own: string): void {
   for (let waits = 0; ; waits++) {
     const other = findOther(directory, own);
@@ -87,7 +88,9 @@ function waitForOthers(directory: string, own: string): void {
   }
 }
 
-/** The lock of a living process: one that holds the directory, or the lowest. */
+/**
+ * Deletes stale locks, and returns the live holder or else the live candidate with the lowest name.
+ */
 function findOther(
   directory: string,
   own: string,
@@ -110,7 +113,7 @@ function isAlive({ pid, start, boot }: LockOwner): boolean {
   const currentBoot = bootId();
   if (boot !== UNKNOWN && currentBoot !== UNKNOWN && boot !== currentBoot) return false;
   try {
-    // Signal 0 asks whether there is such a process, and does nothing to it.
+    // Signal 0 only checks whether the process exists.
     process.kill(pid, 0);
   } catch (error) {
     if (systemErrorCode(error) === "ESRCH") return false;
@@ -121,8 +124,8 @@ function isAlive({ pid, start, boot }: LockOwner): boolean {
 }
 
 /**
- * From /proc/PID/stat: the state is its third field and the start its twenty-second. The second is
- * the name of the program in brackets, which may have blanks and brackets itself.
+ * Parses /proc/PID/stat, in which field 3 is the state and field 22 is the start time. Field 2 is
+ * the program name in parentheses, and may itself contain spaces and parentheses.
  *
  *     4711 (node (x) y) S 1 4711 ...
  */

@@ -1,16 +1,16 @@
 /**
- * Makes a directory and those above it, and sees that it can be used. The name of a new directory
- * stands in the one above it, which must be synced too: else a crash may take the directory, with
- * everything in it that was synced.
+ * Creates a directory and its parents durably, and checks that it is accessible. The entry of a new
+ * directory is in its parent, so the parent must be synced too. Otherwise a crash could lose the
+ * directory with all the synced files in it.
  */
 import * as fs from "node:fs";
 import { dirname, resolve } from "node:path";
 import { DirectoryError, systemErrorCode } from "./directory-error.ts";
 
-/** Windows keeps names durable by itself, and opens no directories. */
+/** Windows cannot open directories, and makes their entries durable by itself. */
 export const SYNCS_DIRECTORIES: boolean = process.platform !== "win32";
 
-/** Answers the absolute path. Throws a DirectoryError. */
+/** Returns the absolute path. Throws a DirectoryError. */
 export function ensureDirectory(path: string): string {
   const absolute = resolve(path);
   try {
@@ -18,14 +18,14 @@ export function ensureDirectory(path: string): string {
     fs.accessSync(absolute, fs.constants.R_OK | fs.constants.W_OK | fs.constants.X_OK);
     if (first !== undefined) syncParents(absolute, resolve(first));
   } catch (error) {
-    // There may be something to look at all the same; who wants to write is refused then.
+    // A directory on a read-only file system can still be inspected. Writes fail later.
     if (systemErrorCode(error) === "EROFS" && fs.existsSync(absolute)) return absolute;
-    throw DirectoryError.of(absolute, "make it", error);
+    throw DirectoryError.of(absolute, "create it", error);
   }
   return absolute;
 }
 
-/** From the directory up to the first that was made, each one's name. */
+/** Syncs the parent of each created directory, from `path` up to `first`. */
 function syncParents(path: string, first: string): void {
   if (!SYNCS_DIRECTORIES) return;
   for (let created = path; ; created = dirname(created)) {

@@ -9,7 +9,7 @@ import type { FileSyscalls } from "./file-state.ts";
 import { FileDisk, type FileDiskOptions } from "./file-disk.ts";
 import { temporaryDirectory } from "./temporary-directory.test.ts";
 
-/** The calls of the system, some of them replaced. */
+/** Returns the real system calls with some of them replaced. */
 function calls(replaced: Partial<FileSyscalls>): FileSyscalls {
   const real: FileSyscalls = fs;
   return {
@@ -30,25 +30,25 @@ function calls(replaced: Partial<FileSyscalls>): FileSyscalls {
 }
 
 function failure(code: string): NodeJS.ErrnoException {
-  return Object.assign(new Error(`${code}: as it was told to`), { code, errno: -1 });
+  return Object.assign(new Error(`${code}: injected failure`), { code, errno: -1 });
 }
 
 function open(context: TestContext, options: FileDiskOptions = {}, path?: string): FileDisk {
-  // Calls that are watched or replaced are those of a thread, also for a few bytes.
+  // Disable inline writes, so that even small appends use the replaced asynchronous calls.
   const all = options.calls === undefined ? options : { inlineWriteBytesMax: 0, ...options };
   const disk = new FileDisk(path ?? temporaryDirectory(context), all);
   context.after(() => new Promise((resolve) => disk.close(resolve)));
   return disk;
 }
 
-/** The answer of one operation, which must not come from inside the call. */
+/** Resolves with the result of an operation, and rejects if it calls back synchronously. */
 function answered<DiskResult>(
   submit: (callback: (callback: DiskResult) => void) => void,
 ): Promise<DiskResult> {
   return new Promise((resolve, reject) => {
     let isSubmitting = true;
     submit((callback) =>
-      isSubmitting ? reject(new Error("answered inside the call")) : resolve(callback),
+      isSubmitting ? reject(new Error("the callback was called synchronously")) : resolve(callback),
     );
     isSubmitting = false;
   });
@@ -64,7 +64,7 @@ const remove = (disk: FileDisk, file: string, from = 0): Promise<"done" | DiskEr
 const bytes = (...values: number[]): Uint8Array => Uint8Array.from(values);
 const numbered = (count: number): Uint8Array => Uint8Array.from({ length: count }, (_, i) => i);
 
-test("what is appended is read, listed, cut, removed, and found after a reopening", async (t) => {
+test("file disk: appends, reads, lists, truncates and deletes files, and finds them after reopening", async (t) => {
   const path = join(temporaryDirectory(t), "a", "b");
   const disk = open(t, {}, path);
   assert.deepEqual(disk.list(), []);
@@ -83,7 +83,7 @@ test("what is appended is read, listed, cut, removed, and found after a reopenin
   assert.deepEqual(disk.read("one", 4, 1), bytes());
   assert.deepEqual(disk.read("one", 5, 1), bytes());
   const read = disk.read("one", 0, 4);
-  assert.equal(Object.getPrototypeOf(read), Uint8Array.prototype, "a slice of it is a copy");
+  assert.equal(Object.getPrototypeOf(read), Uint8Array.prototype, "read returns a plain Uint8Array, whose slice() copies");
   assert.equal(await remove(disk, "one", 9), "done");
   assert.equal(await remove(disk, "one", 2), "done");
   assert.deepEqual(disk.read("one", 0, 9), bytes(1, 2));
@@ -99,7 +99,7 @@ test("what is appended is read, listed, cut, removed, and found after a reopenin
   }
 });
 
-test("one file answers in the order of asking, and takes everything at once", async (t) => {
+test("file disk: queues operations on one file and completes them in order", async (t) => {
   const disk = open(t);
   const results: string[] = [];
   const record = (label: string) => (): unknown => results.push(label);
@@ -109,13 +109,13 @@ test("one file answers in the order of asking, and takes everything at once", as
   disk.remove("log", 150, record("cut"));
   disk.remove("log", 0, record("remove"));
   disk.append("log", [bytes(9)], record("append 3"));
-  assert.deepEqual(disk.read("log", 0, 10), bytes(), "nothing is answered yet");
+  assert.deepEqual(disk.read("log", 0, 10), bytes(), "no operation has completed yet");
   assert.equal(await sync(disk, "log"), "done");
   assert.deepEqual(results, ["append 1", "sync 1", "append 2", "cut", "remove", "append 3"]);
   assert.deepEqual(disk.read("log", 0, 10), bytes(9));
 });
 
-test("an append is one call of the system, and a read is one", async (t) => {
+test("file disk: an append and a read take one system call each", async (t) => {
   const counts = { writev: 0, readSync: 0 };
   const real = calls({});
   const counting = calls({
@@ -134,11 +134,11 @@ test("an append is one call of the system, and a read is one", async (t) => {
   assert.deepEqual(counts, { writev: 1, readSync: 1 });
 });
 
-test("short writes and short reads are carried on until everything is through", async (t) => {
+test("file disk: continues after short writes and short reads", async (t) => {
   const real = calls({});
   const sparing = calls({
     writev: (descriptor, buffers, position, callback) => {
-      // Five bytes at most, which may end within a piece, at its end, or behind empty ones.
+      // Write at most five bytes, which may end inside a buffer, at its end, or after empty ones.
       const some = Buffer.concat(buffers).subarray(0, 5);
       real.writev(descriptor, [some], position, callback);
     },
@@ -152,12 +152,12 @@ test("short writes and short reads are carried on until everything is through", 
   assert.deepEqual(disk.read("log", 1, 99), new Uint8Array(Buffer.concat(buffers)));
 });
 
-test("a file system without room takes nothing of an append, and more when there is room", (t) => {
+test("file disk: a full file system rejects a whole append and accepts it once space is freed", (t) => {
   const path = temporaryDirectory(t);
   try {
     execFileSync("mount", ["-t", "tmpfs", "-o", "size=64k", "tmpfs", path], { stdio: "ignore" });
   } catch {
-    return t.skip("this user may not mount a small file system");
+    return t.skip("this user may not mount a tmpfs");
   }
   return fillUp(path).finally(() => execFileSync("umount", ["-l", path]));
 });
@@ -178,7 +178,7 @@ async function fillUp(path: string): Promise<void> {
   assert.equal(await answered<"done" | DiskError>((callback) => disk.close(callback)), "done");
 }
 
-test("an append and a sync in one breath are one durable write, into room taken ahead", async (t) => {
+test("file disk: combines an append and a sync into one durable write to preallocated space", async (t) => {
   const made: string[] = [];
   const real = calls({});
   const watched = calls({
@@ -215,7 +215,7 @@ test("an append and a sync in one breath are one durable write, into room taken 
   assert.equal(fs.statSync(join(directory, "log")).size, 3 + room);
   assert.deepEqual(disk.list(), [{ name: "log", bytes: 12 }]);
   assert.deepEqual(disk.read("log", 0, 99).slice(0, 12).length, 12);
-  // What was appended without a sync before is not forgotten by a durable write behind it.
+  // A durable write does not cover an earlier unsynced append, so a real sync is needed.
   assert.equal(await append(disk, "log", numbered(1)), "done");
   await both(numbered(1));
   assert.deepEqual(made.splice(0), ["write 1 at 12", "write 1 at 13", "sync"]);
@@ -223,10 +223,10 @@ test("an append and a sync in one breath are one durable write, into room taken 
   assert.equal(fs.statSync(join(directory, "log")).size, 14);
   await both(numbered(2));
   await answered<"done" | DiskError>((callback) => disk.close(callback));
-  assert.equal(fs.statSync(join(directory, "log")).size, 16, "a stop in order leaves no zeros");
+  assert.equal(fs.statSync(join(directory, "log")).size, 16, "a clean shutdown truncates the preallocated zeros");
 });
 
-test("a few bytes that are appended at once meet no room, and failures, like any others", async (t) => {
+test("file disk: inline appends report a full disk and I/O errors", async (t) => {
   let code = "";
   const real = calls({});
   const failing = calls({
@@ -247,7 +247,7 @@ test("a few bytes that are appended at once meet no room, and failures, like any
   assert.match(((await append(disk, "log", bytes(4))) as DiskError).problem, /could not write/);
 });
 
-test("no room, told at once, in the middle, or when a file is made", async (t) => {
+test("file disk: reports a full disk on file creation, before a write and during a write", async (t) => {
   for (const code of ["ENOSPC", "EDQUOT"]) {
     const real = calls({});
     let room = 0;
@@ -280,7 +280,7 @@ test("no room, told at once, in the middle, or when a file is made", async (t) =
   }
 });
 
-test("after the first failure nothing is tried, and all are told the same", async (t) => {
+test("file disk: after the first failure, operations return the same error without system calls", async (t) => {
   const failing: readonly (readonly [Partial<FileSyscalls>, RegExp])[] = [
     [
       { fdatasync: (_, callback) => void setImmediate(callback, failure("EIO")) },
@@ -305,7 +305,7 @@ test("after the first failure nothing is tried, and all are told the same", asyn
       },
       /cut back .*log \(EIO/,
     ],
-    // The first sync covers the directory too.
+    // The first sync also syncs the directory.
     [{ fsync: (_, callback) => void setImmediate(callback, failure("EIO")) }, /sync .*gramme-disk/],
   ];
   for (const [replaced, expected] of failing) {
@@ -331,7 +331,7 @@ test("after the first failure nothing is tried, and all are told the same", asyn
   }
 });
 
-test("bytes that cannot be read are not absent", async (t) => {
+test("file disk: reports a read error as UNREADABLE, not as missing bytes", async (t) => {
   let isBroken = false;
   const real = calls({});
   const broken = calls({
@@ -352,7 +352,7 @@ test("bytes that cannot be read are not absent", async (t) => {
   assert.equal(elsewhere.read("log", 0, 3), UNREADABLE);
 });
 
-test("the directory is synced when a name came or went, and not otherwise", async (t) => {
+test("file disk: syncs the directory only after a file is created or deleted", async (t) => {
   const synced: string[] = [];
   const real = calls({});
   const watched = calls({
@@ -386,7 +386,7 @@ test("the directory is synced when a name came or went, and not otherwise", asyn
   assert.deepEqual(since(), ["directory"]);
 });
 
-test("descriptors are few, and never taken from a file that is worked on", async (t) => {
+test("file disk: limits open descriptors and never evicts that of a busy file", async (t) => {
   const opened = new Set<number>();
   let openMax = 0;
   const stalled: (() => void)[] = [];
@@ -425,7 +425,7 @@ test("descriptors are few, and never taken from a file that is worked on", async
   assert.ok(openMax <= 4, `${openMax} open`);
 });
 
-test("a read opens what an append is opening, and no descriptor is lost", async (t) => {
+test("file disk: leaks no descriptor when a read and an append open a file concurrently", async (t) => {
   const path = temporaryDirectory(t);
   fs.writeFileSync(join(path, "log"), Buffer.of(1, 2));
   let openCount = 0;
@@ -452,10 +452,10 @@ test("a read opens what an append is opening, and no descriptor is lost", async 
   assert.deepEqual(disk.read("log", 0, 9), bytes(1, 2, 3));
   assert.equal(openCount, 1);
   await answered<unknown>((callback) => disk.close(callback));
-  assert.equal(openCount, -1, "and the directory, which is opened apart");
+  assert.equal(openCount, -1, "the directory descriptor, whose open was not counted, is closed too");
 });
 
-test("reads go on while a file is removed, and none is answered with half of it", async (t) => {
+test("file disk: a read during a delete returns the whole file or nothing", async (t) => {
   const disk = open(t);
   await append(disk, "log", numbered(100));
   const removing = remove(disk, "log");
@@ -470,7 +470,7 @@ test("reads go on while a file is removed, and none is answered with half of it"
   assert.deepEqual(fs.readdirSync(disk.path), []);
 });
 
-test("closing waits for what is under way; afterwards nothing may be asked", async (t) => {
+test("file disk: close waits for pending operations and rejects later ones", async (t) => {
   const disk = new FileDisk(temporaryDirectory(t));
   const results: string[] = [];
   disk.append("log", [bytes(1)], () => results.push("append"));
@@ -484,7 +484,7 @@ test("closing waits for what is under way; afterwards nothing may be asked", asy
   await new Promise((resolve) => inside.append("log", [], () => inside.close(resolve)));
 });
 
-test("a read that fails for want of descriptors or rights is no damage, and ends the disk", async (t) => {
+test("file disk: EMFILE or EACCES on a read stops the disk", async (t) => {
   for (const code of ["EMFILE", "EACCES"]) {
     const failing = calls({
       readSync: () => {
@@ -498,7 +498,7 @@ test("a read that fails for want of descriptors or rights is no damage, and ends
   }
 });
 
-test("a callback that throws harms nobody else", async (t) => {
+test("file disk: a callback that throws does not affect other operations", async (t) => {
   const thrown: unknown[] = [];
   const real = calls({});
   const catching = calls({
@@ -512,7 +512,7 @@ test("a callback that throws harms nobody else", async (t) => {
       }),
   });
   const disk = open(t, { calls: catching });
-  const bug = new Error("of the caller");
+  const bug = new Error("bug in the caller");
   disk.append("log", [bytes(1)], () => {
     throw bug;
   });
@@ -521,7 +521,7 @@ test("a callback that throws harms nobody else", async (t) => {
   assert.deepEqual(disk.read("log", 0, 9), bytes(1, 2));
 });
 
-test("a name that is none, or that would lead elsewhere, is a bug", (t) => {
+test("file disk: asserts on invalid file names and path traversal", (t) => {
   const disk = open(t);
   for (const name of ["", ".", "..", ".lock", "a/b", "../a", "a\0b"]) {
     assert.throws(() => disk.sync(name, () => {}), /no name of a file/);
@@ -529,7 +529,7 @@ test("a name that is none, or that would lead elsewhere, is a bug", (t) => {
   }
 });
 
-test("a path that is no directory is refused by name, with what to do", (t) => {
+test("file disk: rejects a path that is not a directory, naming the path and a remedy", (t) => {
   const path = join(temporaryDirectory(t), "file");
   fs.writeFileSync(path, "");
   for (const wrong of [path, join(path, "below")]) {
@@ -545,7 +545,7 @@ test("a path that is no directory is refused by name, with what to do", (t) => {
   }
 });
 
-test("a file system that nobody can write to is read all the same", async (t) => {
+test("file disk: reads from a read-only file system", async (t) => {
   const path = temporaryDirectory(t);
   fs.writeFileSync(join(path, "a"), "text");
   const openSync: FileSyscalls["openSync"] = (file, flags) => {
@@ -557,13 +557,13 @@ test("a file system that nobody can write to is read all the same", async (t) =>
   assert.equal(disk.problem, undefined);
 });
 
-test("a directory of somebody else is refused by name, with what to do", (t) => {
+test("file disk: rejects a directory without permission, naming the path and a remedy", (t) => {
   const path = temporaryDirectory(t);
   const own = process.getuid?.();
-  if (own === undefined) return t.skip("this system has no users to tell apart");
+  if (own === undefined) return t.skip("this system has no user IDs");
   fs.chmodSync(path, own === 0 ? 0o700 : 0o500);
   const program = `
-    // The superuser may do everything, so it becomes somebody else once the program is loaded.
+    // Root bypasses permission checks, so switch to another user after loading the module.
     const { FileDisk } = await import(${JSON.stringify(new URL("file-disk.js", import.meta.url))});
     if (process.getuid() === 0) process.setuid(65534);
     try { new FileDisk(${JSON.stringify(path)}) } catch (error) { console.log(error.message) }`;

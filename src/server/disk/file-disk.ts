@@ -1,20 +1,19 @@
 /**
- * The disk port over a real directory.
+ * Implements the `Disk` interface on a real directory.
  *
- *     append   one write behind the last byte, again for the rest when the system took only a part;
- *              a durable one, into room that was taken ahead, when a sync was asked for as well;
- *              without room the file is cut back to what it was
- *     sync     fdatasync; fsync of the directory when a name came or went since its last one
- *     remove   ftruncate and fsync, or unlink; all of it off the loop, where freeing a big file
- *              takes its time
- *     read     pread on a descriptor that stays open: one call and one allocation
+ *     append   one write at the end of the file, continued after a short write; if a sync is queued
+ *              behind it, one O_DSYNC write into preallocated space; on a full disk, the file is
+ *              truncated to its previous length
+ *     sync     fdatasync, and fsync of the directory if a file was created or deleted since the last
+ *     remove   ftruncate and fsync, or unlink; asynchronous, because freeing a large file is slow
+ *     read     pread on a cached descriptor: one system call and one allocation
  *
- * After the first failed operation nothing is tried any more, and everybody is told the same
- * problem (law 9): the system may have dropped the bytes of a failed sync and marked them clean,
- * so that the next one succeeds without them.
+ * After the first failure, every later append, sync and remove fails with the same error (fail
+ * stop). The kernel may have dropped the pages of a failed sync and marked them clean, so a retry
+ * could succeed without them.
  *
- * The directory is listed once, at opening: the lock sees to it that nobody else changes it. Other
- * directories in it and names with a dot in front are not the disk's.
+ * The directory is listed once, on opening; the directory lock keeps other processes from changing
+ * it. Subdirectories and names that start with a dot are ignored.
  */
 import * as fs from "node:fs";
 import { join } from "node:path";
@@ -40,21 +39,21 @@ import { ensureDirectory, SYNCS_DIRECTORIES } from "./ensure-directory.ts";
 
 export interface FileDiskOptions {
   readonly descriptorsMax?: number;
-  /** Appends without a sync up to this length are done at once: see `AT_ONCE_BYTES_MAX`. */
+  /** Unsynced appends up to this size are written synchronously. See `INLINE_WRITE_BYTES_MAX`. */
   readonly inlineWriteBytesMax?: number;
   readonly calls?: FileSyscalls;
 }
 
-/** What who asks too late is told: a node that dies leaves things under way. */
-const CLOSED: DiskError = { problem: "the disk was closed before this was asked of it" };
+/** The result of operations submitted after `close`, which a failing node may still do. */
+const CLOSED: DiskError = { problem: "the disk was closed before this operation was submitted" };
 const DESCRIPTORS_MAX = 128;
-/** A read that fails with one of these has met broken sectors. */
+/** The read error codes that indicate bad sectors or file system corruption. */
 const CORRUPTION_CODES: ReadonlySet<string> = new Set(["EIO", "EUCLEAN", "EBADMSG", "EREMOTEIO"]);
-/** Appends up to this length are not worth a thread of their own. */
+/** Appends up to this size are cheaper inline than on the thread pool. */
 const INLINE_WRITE_BYTES_MAX = 64 * 1024;
-/** So much room is taken ahead of durable appends. */
+/** The space that is preallocated for durable appends. */
 const PREALLOCATE_BYTES = 1024 * 1024;
-/** With less, room that is taken ahead, be it for a moment, is what other files lack. */
+/** With less free space, even a brief preallocation could make writes to other files fail. */
 const PREALLOCATE_FREE_BYTES_MIN = 16 * PREALLOCATE_BYTES;
 
 type Append = Extract<FileOperation, { kind: "append" }>;
@@ -66,8 +65,10 @@ export class FileDisk implements Disk {
   readonly #descriptors: DescriptorCache;
   readonly #files: Map<string, FileState>;
   readonly #directory: number;
-  /** Names that came or went, and how many of them a sync of the directory has covered. */
-  /** One more than synced: a process that was killed may have made names. */
+  /**
+   * Counts file creations and deletions. `#directoryChangesSynced` is the count at the last sync.
+   */
+  /** It starts at 1 because a killed process may have left unsynced directory entries. */
   #directoryChanges = 1;
   #directoryChangesSynced = 0;
   #problem: DiskError | undefined;
@@ -75,7 +76,7 @@ export class FileDisk implements Disk {
   #isClosing = false;
   #onClosed: ((result: "done" | DiskError) => void) | undefined;
 
-  /** Makes the directory when it is not there. Throws a DirectoryError. */
+  /** Creates the directory if needed. Throws a DirectoryError. */
   constructor(path: string, { descriptorsMax, inlineWriteBytesMax, calls }: FileDiskOptions = {}) {
     this.path = ensureDirectory(path);
     this.#inlineWriteBytesMax = inlineWriteBytesMax ?? INLINE_WRITE_BYTES_MAX;
@@ -93,7 +94,7 @@ export class FileDisk implements Disk {
     }
   }
 
-  /** What ended the work of this disk, if anything did. */
+  /** The error that stopped this disk, if any. */
   get problem(): DiskError | undefined {
     return this.#problem;
   }
@@ -101,7 +102,7 @@ export class FileDisk implements Disk {
   freeBytes(): number {
     try {
       const { bavail, bfree, bsize, blocks } = fs.statfsSync(this.path);
-      // Some file systems count nothing, and root may use what is kept from others.
+      // Some file systems report no block counts. Root may also use the reserved blocks.
       return blocks === 0 ? Infinity : (process.getuid?.() === 0 ? bfree : bavail) * bsize;
     } catch {
       return Infinity;
@@ -116,7 +117,7 @@ export class FileDisk implements Disk {
   }
 
   read(name: string, offset: number, length: number): Uint8Array | typeof UNREADABLE {
-    assert(this.#onClosed === undefined, "a closed disk is not read");
+    assert(this.#onClosed === undefined, "cannot read from a closed disk");
     const file = this.#files.get(name);
     if (file === undefined) return EMPTY_BYTES;
     const readLength = Math.min(length, file.bytes - offset);
@@ -126,8 +127,8 @@ export class FileDisk implements Disk {
     } catch (error) {
       const code = systemErrorCode(error);
       if (code === undefined) throw error;
-      // What says nothing about the bytes is no damage, and ends the work of this disk: whoever
-      // takes it for damage cannot write that down any more.
+      // Other errors, such as EMFILE, do not indicate corruption. They stop the disk, so that the
+      // caller cannot persist a damage marker for an intact row.
       if (!CORRUPTION_CODES.has(code)) this.#fail("read", file.path, error as Error);
       return UNREADABLE;
     }
@@ -149,9 +150,12 @@ export class FileDisk implements Disk {
     this.#enqueue(name, { kind: "remove", from, callback });
   }
 
-  /** The last call: answers when everything that was asked for is answered and all is closed. */
+  /**
+   * Calls back when all submitted operations have completed and all descriptors are closed. This
+   * must be the last call.
+   */
   close(closed: (result: "done" | DiskError) => void): void {
-    assert(this.#onClosed === undefined, "a disk is closed once");
+    assert(this.#onClosed === undefined, "the disk was closed twice");
     this.#onClosed = closed;
     this.#closeWhenIdle();
   }
@@ -174,21 +178,24 @@ export class FileDisk implements Disk {
     file.operations.push(operation);
     if (wasBusy) return;
     this.#busyCount++;
-    // Not yet: an append that a sync was asked for in the same breath is done together with it.
+    // Defer the start, so that an append can be combined with a sync submitted in the same tick.
     process.nextTick(() => this.#startNext(file));
   }
 
   #fileOf(name: string): FileState {
     let file = this.#files.get(name);
     if (file === undefined) {
-      assert(isManagedName(name) && !/[/\\\0]/.test(name), `"${name}" is no name of a file`);
+      assert(isManagedName(name) && !/[/\\\0]/.test(name), `"${name}" is not a valid file name`);
       file = new FileState(name, join(this.path, name), undefined);
       this.#files.set(name, file);
     }
     return file;
   }
 
-  /** The first operation of the file, which always ends in `#end`, and never in this call. */
+  /**
+   * Starts the file's first queued operation, which always ends in `#complete`, and never
+   * synchronously.
+   */
   #startNext(file: FileState): void {
     const operation = file.operations[0]!;
     if (this.#problem !== undefined) return this.#completeLater(file, this.#problem);
@@ -240,7 +247,7 @@ export class FileDisk implements Disk {
     this.#appendInline(file, operation.buffers, end);
   }
 
-  /** A few bytes for the system to keep are copied faster than a thread is woken. */
+  /** Copying a few bytes into the page cache is faster than waking a thread. */
   #appendInline(file: FileState, buffers: readonly Uint8Array[], end: number): void {
     try {
       const written = this.#calls.writevSync(file.descriptor, buffers, file.bytes);
@@ -257,8 +264,8 @@ export class FileDisk implements Disk {
   }
 
   /**
-   * One call for the append and the sync behind it. Into room that the file has already, such a
-   * write changes nothing but the bytes, and takes half as long: so room is taken ahead.
+   * Performs an append and the following sync as one O_DSYNC write. A write into allocated space
+   * changes no metadata and takes half as long, so space is preallocated.
    */
   #appendDurably(file: FileState, buffers: readonly Uint8Array[], end: number): void {
     this.#descriptors.openDurable(file, (error) => {
@@ -271,7 +278,10 @@ export class FileDisk implements Disk {
     });
   }
 
-  /** Zeros up to there, durable. Without room for them the write has its chance all the same. */
+  /**
+   * Fills the file with durable zeros up to `end`. If they do not fit, the write is still
+   * attempted.
+   */
   #preallocate(file: FileState, end: number, then: () => void): void {
     const zeros = new Uint8Array(end - file.allocatedBytes);
     this.#calls.writev(file.descriptor, [zeros], file.allocatedBytes, (error, written) => {
@@ -289,7 +299,7 @@ export class FileDisk implements Disk {
 
   #releasePreallocation(file: FileState, then: () => void): void {
     this.#calls.ftruncate(file.descriptor, file.bytes, (error) => {
-      if (error !== null) return this.#complete(file, this.#fail("cut back", file.path, error));
+      if (error !== null) return this.#complete(file, this.#fail("truncate", file.path, error));
       file.allocatedBytes = file.bytes;
       then();
     });
@@ -308,11 +318,11 @@ export class FileDisk implements Disk {
         return this.#complete(file, this.#fail("write", file.path, error));
       }
       if (at + written < end) {
-        // The system took a part of it; why, it says when asked to take the rest.
+        // After a short write, writing the rest either succeeds or returns the error.
         if (written > 0) {
           return this.#write(file, descriptor, skipBytes(buffers, written), at + written, end);
         }
-        const shortWrite = new Error("the system took no bytes and gave no reason");
+        const shortWrite = new Error("the system wrote no bytes and reported no error");
         return this.#complete(file, this.#fail("write", file.path, shortWrite));
       }
       file.bytes = end;
@@ -324,7 +334,7 @@ export class FileDisk implements Disk {
   #rollBackAppend(file: FileState): void {
     this.#calls.ftruncate(file.descriptor, file.bytes, (error) => {
       file.allocatedBytes = file.bytes;
-      this.#complete(file, error === null ? "full" : this.#fail("cut back", file.path, error));
+      this.#complete(file, error === null ? "full" : this.#fail("truncate", file.path, error));
     });
   }
 
@@ -357,7 +367,7 @@ export class FileDisk implements Disk {
 
   #truncate(file: FileState, from: number): void {
     this.#calls.ftruncate(file.descriptor, from, (error) => {
-      if (error !== null) return this.#complete(file, this.#fail("cut", file.path, error));
+      if (error !== null) return this.#complete(file, this.#fail("truncate", file.path, error));
       file.bytes = Math.min(file.bytes, from);
       file.allocatedBytes = from;
       this.#calls.fsync(file.descriptor, (failure) => {
@@ -368,7 +378,9 @@ export class FileDisk implements Disk {
     });
   }
 
-  /** The name first: reads go on meanwhile. The room is free when the descriptor is closed. */
+  /**
+   * Unlinks first, so that reads can continue meanwhile. Closing the descriptor frees the space.
+   */
   #unlink(file: FileState): void {
     if (!file.exists) return this.#completeLater(file, "done");
     this.#calls.unlink(file.path, (error) => {
@@ -387,7 +399,7 @@ export class FileDisk implements Disk {
     setImmediate(() => this.#complete(file, result));
   }
 
-  /** The next one begins before the answer: whoever is told may ask again, or throw. */
+  /** Starts the next operation before the callback, which may submit another operation or throw. */
   #complete(file: FileState, outcome: AppendResult): void {
     const { callback } = file.operations.shift()!;
     if (file.isBusy) {
@@ -403,14 +415,14 @@ export class FileDisk implements Disk {
     }
   }
 
-  /** The first problem is the one that everybody hears of. */
+  /** Records a failure. All operations report the first one. */
   #fail(action: string, path: string, error: Error): DiskError {
     const problem = `could not ${action} ${path} (${errorMessage(error)}): ${systemErrorHint(error)}`;
     this.#problem ??= { problem };
     return this.#problem;
   }
 
-  /** A stop in order leaves no zeros; where it cannot, the next start cuts them off. */
+  /** Truncates preallocated zeros on a clean shutdown. If that fails, recovery truncates them. */
   #releaseAllPreallocations(callback: () => void): void {
     const files = [...this.#files.values()].filter(({ allocatedBytes, bytes, descriptor }) => {
       return allocatedBytes > bytes && descriptor !== NO_DESCRIPTOR;
@@ -437,7 +449,7 @@ export class FileDisk implements Disk {
   }
 }
 
-/** What is left of the pieces behind so many bytes, none of them copied. */
+/** Returns the buffers without their first `count` bytes, without copying. */
 function skipBytes(buffers: readonly Uint8Array[], count: number): Uint8Array[] {
   let skip = count;
   let index = 0;

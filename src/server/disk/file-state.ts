@@ -1,19 +1,18 @@
 /**
- * One file of a disk: what is known of it, and what was asked of it and is not answered yet.
+ * The state of one file of a `FileDisk`, including its queue of pending operations.
  *
- * Operations of a file are carried out one after the other, which gives the order of the answers
- * for nothing. Different files do not wait for each other.
+ * Operations on one file run sequentially, so they complete in submission order. Operations on
+ * different files run concurrently.
  */
 import type { AppendResult } from "../../core/storage/disk.ts";
 
-/**
- * The calls of the system that a disk of files makes while it works: `node:fs` has them all. They
- * stand here by themselves because every one of them can fail in a way that no real disk shows on
- * demand, and what happens then is what a store is judged by.
- */
 
 export type SyscallError = NodeJS.ErrnoException | null;
 
+/**
+ * The subset of `node:fs` that `FileDisk` uses. Tests replace these calls to inject failures that
+ * a real disk cannot produce on demand.
+ */
 export interface FileSyscalls {
   open(
     path: string,
@@ -60,20 +59,22 @@ type DiskCallback = (result: Exclude<AppendResult, "full">) => void;
 export class FileState {
   readonly name: string;
   readonly path: string;
-  /** False before the first append and after the removal. */
+  /** False before the first append and after deletion. */
   exists: boolean;
-  /** Only what was appended and answered: nobody reads what may still be cut off. */
+  /**
+   * The length covered by completed appends. Reads never see bytes that may still be rolled back.
+   */
   bytes: number;
   descriptor: number = NO_DESCRIPTOR;
-  /** Every write to this one is durable when it returns. */
+  /** An O_DSYNC descriptor: each write to it is durable when it returns. */
   durableDescriptor: number = NO_DESCRIPTOR;
-  /** The room that the system gave it: zeros behind its bytes. */
+  /** The length on disk, including preallocated zeros. */
   allocatedBytes: number;
-  /** When it was last used, in a count of uses. */
+  /** The value of the descriptor cache's use counter at the last access. */
   lastUse = 0;
-  /** Something was appended since the last sync, or by a process that may have been killed. */
+  /** The file has unsynced appends, or may have some from a killed process. */
   isUnsynced: boolean;
-  /** The first one is under way. */
+  /** The pending operations. The first one is running. */
   readonly operations: FileOperation[] = [];
 
   constructor(name: string, path: string, bytes: number | undefined) {

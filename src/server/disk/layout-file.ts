@@ -1,15 +1,16 @@
 /**
- * The layout that a data directory was written under, as a line of text:
+ * Records the initial layout of a data directory as one line of text:
  *
  *     3 replicas of 256 partitions, placed balanced, on n0 n1 n2
  *
- * Which partitions a node keeps follows from it. A node started on the same rows with other members
- * would look for keys where nobody ever put them, and find nothing. So another line is refused,
- * with both of them; addresses may change. Once the cluster has changed its layout, that is kept
- * among the rows and counts alone: then any line will do.
+ * The layout determines which partitions a node stores. A node started on the same rows with other
+ * members would look for keys on the wrong nodes and not find them. A boot with a different line is
+ * therefore rejected, with an error that shows both lines. Addresses may change. Once the cluster
+ * has changed its layout, the layout stored among the rows takes precedence and any line is
+ * accepted.
  *
- * The file is for people: the identity, which has a checksum and a second copy, keeps a digest of
- * the line, and a file that is lost or rotten is written anew when the settings have that digest.
+ * The file is for human readers. The identity, which has a checksum and a second copy, holds a
+ * digest of the line. A missing or corrupt file is rewritten if the settings match that digest.
  */
 import { hash } from "node:crypto";
 import { utf8Decode, utf8Encode } from "../../core/base/utf8.ts";
@@ -26,7 +27,7 @@ export function layoutDigest(line: string): string {
   return hash("sha256", line, "hex").slice(0, DIGEST_CHARACTERS);
 }
 
-/** Answers what is wrong when this is not the layout of the directory. */
+/** Returns an error if `line` is not the directory's layout. Rewrites a missing or corrupt file. */
 export async function verifyLayoutFile(
   directory: DataDirectory,
   line: string,
@@ -37,9 +38,9 @@ export async function verifyLayoutFile(
   if (text === `${line}\n`) return undefined;
   const stored = text?.replaceAll("\0", "").trim() ?? "";
   if (!matchesIdentity(identityFile.stored, stored, line)) {
-    const storedText = stored === "" ? "(it cannot be read)" : stored;
-    const problem = `its layout is "${storedText}", and that of the settings "${line}"`;
-    const hint = "go back to those settings, or name another directory";
+    const storedText = stored === "" ? "(unreadable)" : stored;
+    const problem = `its layout is "${storedText}", but the settings specify "${line}"`;
+    const hint = "restore the original settings, or use another directory";
     return new DirectoryError(path, problem, hint);
   }
   await awaitDiskWrite(path, "the layout", (done) => disk.remove(FILE, 0, done));
@@ -51,8 +52,8 @@ export async function verifyLayoutFile(
 }
 
 /**
- * Where the file does not say this line. Without an identity there may be no file either, or one
- * that a power failure has left without its bytes.
+ * Decides whether to accept a line that the file does not match. Without an identity, the file may
+ * be missing, or empty after a power failure.
  */
 function matchesIdentity(identity: StoredIdentity, stored: string, line: string): boolean {
   const digest = identity.kind === "found" ? identity.identity.layout : "";

@@ -1,15 +1,15 @@
 /**
- * The sums that anti-entropy compares, kept over a clean stop, so that the next start need not make
- * them from all rows.
+ * Saves the anti-entropy Merkle trees at a clean shutdown, so that the next boot does not have to
+ * rebuild them from all rows.
  *
  *     trees   gramme trees 1, boot 7, rows 5d41…c592 ⏎ snapshot
  *
- * Sums that are ahead of the rows would prove things in sync that are not. So they are written
- * when the rows are closed, and say which boot they are of and what the files of the rows were
- * then: name, inode, length, times of change. They are believed by the next boot alone, if that
- * one finds a clean stop and the same files; and they are removed before it tells anybody who it
- * is, so before its first write. Whatever else a boot finds, rows put back from a backup, files
- * that somebody has touched, half a file, it makes the sums from the rows.
+ * Trees that are ahead of the rows would make divergent replicas look identical. The snapshot is
+ * therefore written after the engine is closed, with the boot's generation and a fingerprint of the
+ * engine's files (name, inode, size, mtime and ctime). Only the next boot uses it, and only after a
+ * clean shutdown with unchanged files. That boot deletes it before writing its identity, and so
+ * before its first write. In every other case, such as restored rows, modified files or a truncated
+ * snapshot, the trees are rebuilt from the rows.
  */
 import { createHash } from "node:crypto";
 import { existsSync, readdirSync, statSync } from "node:fs";
@@ -20,10 +20,10 @@ import { UNREADABLE } from "../../core/storage/disk.ts";
 import { type DataDirectory, awaitDiskWrite } from "./data-directory.ts";
 
 const FILE = "trees";
-/** Written by libraries whenever they like, and no rows. */
+/** Lock and diagnostic files, which hold no rows and which the libraries modify at any time. */
 const NON_DATA_FILES = /^(lock\.mdb|.*-lock|LOCK|LOG(\.old)?)$/;
 
-/** What was kept of the boot before, if the rows are those that it closed. */
+/** Returns the previous boot's snapshot, if the engine's files have not changed since. */
 export function loadTrees(directory: DataDirectory, enginePath: string): Uint8Array | undefined {
   const { disk, identityFile } = directory;
   const bytes = disk.list().find(({ name }) => name === FILE)?.bytes ?? 0;
@@ -35,14 +35,14 @@ export function loadTrees(directory: DataDirectory, enginePath: string): Uint8Ar
   return isMatch ? stored.slice(header.length) : undefined;
 }
 
-/** There are none on the disk any more, for certain. Rejects with a DirectoryError. */
+/** Durably deletes the snapshot. Rejects with a DirectoryError. */
 export async function deleteTrees({ disk, path }: DataDirectory): Promise<void> {
   if (!existsSync(join(path, FILE))) return;
   await awaitDiskWrite(path, FILE, (done) => disk.remove(FILE, 0, done));
   await awaitDiskWrite(path, FILE, (done) => disk.sync(FILE, done));
 }
 
-/** After the engine has closed its files. Without room for them they are not kept. */
+/** Call this after the engine has closed its files. The snapshot is skipped if the disk is full. */
 export async function saveTrees(
   { disk }: DataDirectory,
   generation: number,

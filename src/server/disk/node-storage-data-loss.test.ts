@@ -1,4 +1,4 @@
-/** Rows and identity belong together: what becomes of a node whose rows are not those it left. */
+/** Tests how a boot reacts when the rows do not match the identity. */
 import assert from "node:assert/strict";
 import { cpSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -17,7 +17,7 @@ function open(dir: string, engine: EngineKind): Promise<NodeStorage> {
   return NodeStorage.open({ ...STORAGE_DEFAULTS, ...SIZES, dir, engine }, OWNER);
 }
 
-/** Writes so many rows, and stops. */
+/** Writes `rows` rows and stops. */
 async function boot(storage: NodeStorage, rows: number, isClean = true): Promise<void> {
   await new Promise<void>((written) => {
     let left = rows;
@@ -34,7 +34,7 @@ async function boot(storage: NodeStorage, rows: number, isClean = true): Promise
   await storage.close(isClean);
 }
 
-/** Leaves the identity as an earlier release has written it. */
+/** Rewrites the identity without a store mark or layout digest, as an earlier release wrote it. */
 async function forgetRows(dir: string): Promise<void> {
   const directory = openDataDirectory(dir);
   const { stored } = directory.identityFile;
@@ -45,7 +45,7 @@ async function forgetRows(dir: string): Promise<void> {
 }
 
 for (const engine of ENGINE_KINDS) {
-  test(`node storage: ${engine}: rows that were put back alone make somebody new`, async (t) => {
+  test(`node storage: ${engine}: restoring only the rows causes a new actor`, async (t) => {
     const dir = temporaryDirectory(t);
     const rows = join(dir, engine);
     const backup = join(temporaryDirectory(t), "rows");
@@ -66,7 +66,7 @@ for (const engine of ENGINE_KINDS) {
     await boot(next, 0);
   });
 
-  test(`node storage: ${engine}: a place where the rows are not mounted makes somebody new`, async (t) => {
+  test(`node storage: ${engine}: an unmounted row volume causes a new actor`, async (t) => {
     const dir = temporaryDirectory(t);
     const rows = join(dir, engine);
     const mounted = join(temporaryDirectory(t), "rows");
@@ -76,9 +76,9 @@ for (const engine of ENGINE_KINDS) {
     for (const name of readdirSync(rows)) rmSync(join(rows, name));
     const empty = await open(dir, engine);
     assert.equal(empty.reason, "restored");
-    assert.equal(empty.findings, "all its rows are gone");
+    assert.equal(empty.findings, "all rows are missing");
     await boot(empty, 1);
-    // Mounted again they have come further, but are another store.
+    // The remounted rows have a higher write count, but belong to another store.
     rmSync(rows, { recursive: true });
     cpSync(mounted, rows, { recursive: true });
     const again = await open(dir, engine);
@@ -86,7 +86,7 @@ for (const engine of ENGINE_KINDS) {
     await boot(again, 0);
   });
 
-  test(`node storage: ${engine}: an identity of an earlier release misses rows that are gone`, async (t) => {
+  test(`node storage: ${engine}: detects missing rows with an identity from an earlier release`, async (t) => {
     const dir = temporaryDirectory(t);
     await boot(await open(dir, engine), 1);
     await forgetRows(dir);
@@ -96,11 +96,11 @@ for (const engine of ENGINE_KINDS) {
     await forgetRows(dir);
     for (const name of readdirSync(join(dir, engine))) rmSync(join(dir, engine, name));
     const empty = await open(dir, engine);
-    assert.deepEqual([empty.reason, empty.findings], ["unclean", "all its rows are gone"]);
+    assert.deepEqual([empty.reason, empty.findings], ["unclean", "all rows are missing"]);
     await boot(empty, 0);
   });
 
-  test(`node storage: ${engine}: a node that was never written to misses nothing`, async (t) => {
+  test(`node storage: ${engine}: reports no loss for a node that never had writes`, async (t) => {
     const dir = temporaryDirectory(t);
     await boot(await open(dir, engine), 0, false);
     const second = await open(dir, engine);
@@ -112,7 +112,7 @@ for (const engine of ENGINE_KINDS) {
   });
 }
 
-test("node storage: level: nothing is left in the library's log that could rot unseen", async (t) => {
+test("node storage: level: a clean shutdown leaves no rows in the write-ahead log", async (t) => {
   const dir = temporaryDirectory(t);
   await boot(await open(dir, "level"), 300);
   const logs = readdirSync(join(dir, "level")).filter((name) => name.endsWith(".log"));

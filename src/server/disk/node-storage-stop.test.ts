@@ -1,4 +1,4 @@
-/** How a node lets go of its directory: what has failed on the way is told, and nothing goes on. */
+/** Tests that closing a node's storage reports failures and leaves no operation running. */
 import assert from "node:assert/strict";
 import fs from "node:fs";
 import { syncBuiltinESMExports } from "node:module";
@@ -34,7 +34,7 @@ async function wasClean(dir: string): Promise<boolean> {
 
 type Sync = (descriptor: number, result: fs.NoParamCallback) => void;
 
-/** Stands in for the system's sync until the test is over. */
+/** Replaces `fs.fdatasync` until the test ends. */
 function replaceSync(context: TestContext, call: (original: Sync) => Sync): void {
   const original = fs.fdatasync;
   fs.fdatasync = Object.assign(call(original), { __promisify__: original.__promisify__ });
@@ -46,7 +46,7 @@ function replaceSync(context: TestContext, call: (original: Sync) => Sync): void
 }
 
 for (const engine of ENGINE_KINDS) {
-  test(`node storage: ${engine}: a start that went no further, and a death, leave nothing open`, async (t) => {
+  test(`node storage: ${engine}: an aborted boot and an unclean shutdown release the directory`, async (t) => {
     const dir = temporaryDirectory(t);
     await (await open(dir, engine)).close(true);
     const died = await open(dir, engine);
@@ -63,7 +63,7 @@ for (const [engine, tree] of [
   ["lmdb", LmdbDatabase],
   ["level", LevelDatabase],
 ] as const) {
-  test(`node storage: ${engine}: rows that were lost while the node stopped are no stop in order`, async (t) => {
+  test(`node storage: ${engine}: a failed commit during shutdown makes the shutdown unclean`, async (t) => {
     const dir = temporaryDirectory(t);
     const storage = await open(dir, engine);
     const log: string[] = [];
@@ -80,7 +80,7 @@ for (const [engine, tree] of [
   });
 }
 
-test("node storage: log: a sync that fails while the node stops is told, and is no stop in order", async (t) => {
+test("node storage: log: a failed sync during shutdown is reported and makes the shutdown unclean", async (t) => {
   const dir = temporaryDirectory(t);
   const storage = await open(dir, "log");
   const log: string[] = [];
@@ -99,7 +99,7 @@ test("node storage: log: a sync that fails while the node stops is told, and is 
   assert.equal(await wasClean(dir), false);
 });
 
-test("node storage: log: the directory is held as long as something in it is under way", async (t) => {
+test("node storage: log: the directory stays locked while a disk operation is pending", async (t) => {
   const dir = temporaryDirectory(t);
   const storage = await open(dir, "log");
   const made = storage.engine({ completed: () => {}, failed: () => {} });

@@ -31,7 +31,7 @@ function settings(dir: string, more: Partial<StorageSettings> = {}): StorageSett
   return { ...STORAGE_DEFAULTS, ...SIZES, dir, ...more };
 }
 
-/** Writes one row, and stops in order or not at all. */
+/** Writes one row and stops with a clean or unclean shutdown. */
 async function bootAndStop(
   storage: NodeStorage,
   isClean: boolean,
@@ -48,7 +48,7 @@ async function bootAndStop(
   await storage.close(isClean, trees);
 }
 
-test("node storage: a boot goes on as who it was, and raises its floor after an unclean stop", async (t) => {
+test("node storage: keeps the actor across boots and raises the boot floor after a crash", async (t) => {
   const dir = temporaryDirectory(t);
   const first = await NodeStorage.open(settings(dir), OWNER);
   assert.equal(first.reason, "first");
@@ -64,7 +64,7 @@ test("node storage: a boot goes on as who it was, and raises its floor after an 
   await third.close(true);
 });
 
-test("node storage: where members were met is known again, but not by a copy", async (t) => {
+test("node storage: keeps member addresses across boots, but not in a copy", async (t) => {
   const dir = temporaryDirectory(t);
   const copy = temporaryDirectory(t);
   const first = await NodeStorage.open(settings(dir), OWNER);
@@ -82,7 +82,7 @@ test("node storage: where members were met is known again, but not by a copy", a
   await restored.close(true);
 });
 
-test("node storage: a copy of the directory, and a restored one, go on as somebody new", async (t) => {
+test("node storage: a copied or restored directory gets a new actor", async (t) => {
   const dir = temporaryDirectory(t);
   const first = await NodeStorage.open(settings(dir), OWNER);
   await bootAndStop(first, true);
@@ -100,7 +100,7 @@ test("node storage: a copy of the directory, and a restored one, go on as somebo
   await restored.close(true);
 });
 
-test("node storage: a directory that was filled again from a backup goes on as somebody new", async (t) => {
+test("node storage: detects a directory refilled from a backup", async (t) => {
   const dir = temporaryDirectory(t);
   await bootAndStop(await NodeStorage.open(settings(dir), OWNER), true);
   const backup = temporaryDirectory(t);
@@ -115,7 +115,7 @@ test("node storage: a directory that was filled again from a backup goes on as s
   await refilled.close(true);
 });
 
-test("node storage: a backup put back by a tool that leaves unchanged files alone is noticed", async (t) => {
+test("node storage: detects a restore by a tool that skips unchanged files", async (t) => {
   const dir = temporaryDirectory(t);
   await bootAndStop(await NodeStorage.open(settings(dir), OWNER), true);
   const backup = temporaryDirectory(t);
@@ -129,7 +129,7 @@ test("node storage: a backup put back by a tool that leaves unchanged files alon
   await refilled.close(true);
 });
 
-test("node storage: a boot that was cut off before or behind its identity leaves who the node is", async (t) => {
+test("node storage: keeps the actor if a boot is interrupted before or after the identity write", async (t) => {
   const dir = temporaryDirectory(t);
   const first = await NodeStorage.open(settings(dir), OWNER);
   await bootAndStop(first, true);
@@ -147,7 +147,7 @@ test("node storage: a boot that was cut off before or behind its identity leaves
   await last.close(true);
 });
 
-test("node storage: a backup of hard links that is put back is noticed", async (t) => {
+test("node storage: detects a restore from a hard-link backup", async (t) => {
   const dir = temporaryDirectory(t);
   await bootAndStop(await NodeStorage.open(settings(dir), OWNER), true);
   const backup = temporaryDirectory(t);
@@ -162,7 +162,7 @@ test("node storage: a backup of hard links that is put back is noticed", async (
   await refilled.close(true);
 });
 
-/** As `cp -al` does it. */
+/** Copies a directory with hard links, like `cp -al`. */
 function linkAll(from: string, to: string): void {
   for (const entry of readdirSync(from, { withFileTypes: true })) {
     const [old, now] = [join(from, entry.name), join(to, entry.name)];
@@ -175,7 +175,7 @@ function linkAll(from: string, to: string): void {
   }
 }
 
-/** A boot up to its new place mark, and perhaps to the identity that knows it. */
+/** Runs a boot up to the new boot marker, and optionally up to the identity write. */
 async function cutOffBoot(dir: string, isIdentityWritten: boolean): Promise<void> {
   const directory = openDataDirectory(dir);
   const { identityFile } = directory;
@@ -189,7 +189,9 @@ async function cutOffBoot(dir: string, isIdentityWritten: boolean): Promise<void
   await new Promise((closed) => directory.close(closed));
 }
 
-/** As rsync does it: what differs in length or time is written beside, then renamed. */
+/**
+ * Restores like rsync: files that differ in size or mtime are copied and then renamed into place.
+ */
 function restoreCopy(backup: string, dir: string): void {
   for (const name of readdirSync(dir)) {
     if (!existsSync(join(backup, name))) rmSync(join(dir, name), { recursive: true });
@@ -207,21 +209,21 @@ function restoreCopy(backup: string, dir: string): void {
   }
 }
 
-test("node storage: an identity without its rows says so, and goes on as somebody new", async (t) => {
+test("node storage: reports missing rows and boots with a new actor", async (t) => {
   const dir = temporaryDirectory(t);
   const first = await NodeStorage.open(settings(dir), OWNER);
   await bootAndStop(first, true);
   rmSync(join(dir, "log"), { recursive: true });
   const second = await NodeStorage.open(settings(dir), OWNER);
   assert.equal(second.reason, "restored");
-  assert.equal(second.findings, "all its rows are gone");
+  assert.equal(second.findings, "all rows are missing");
   assert.notDeepEqual(second.identity.actor, first.identity.actor);
   await second.close(true);
 });
 
 const TREES = Uint8Array.of(7, 7, 7);
 
-test("node storage: trees come back once, of a clean stop, and are gone before the first row", async (t) => {
+test("node storage: returns trees once after a clean shutdown and deletes them before any write", async (t) => {
   const dir = temporaryDirectory(t);
   const file = join(dir, "trees");
   await bootAndStop(await NodeStorage.open(settings(dir), OWNER), true, TREES);
@@ -231,7 +233,7 @@ test("node storage: trees come back once, of a clean stop, and are gone before t
   assert.deepEqual(next.takeTrees(), TREES);
   assert.equal(next.takeTrees(), undefined);
   await bootAndStop(next, false, TREES);
-  assert.equal(existsSync(file), false, "not of a stop that was not clean");
+  assert.equal(existsSync(file), false, "an unclean shutdown saves no trees");
   const last = await NodeStorage.open(settings(dir), OWNER);
   assert.deepEqual([last.reason, last.takeTrees()], ["unclean", undefined]);
   await last.close(true);
@@ -239,9 +241,9 @@ test("node storage: trees come back once, of a clean stop, and are gone before t
 
 const STALE_TREES: readonly (readonly [what: string, harm: (dir: string) => Promise<void>])[] = [
   ["a later boot was killed", (dir) => laterBoot(dir, false)],
-  ["a later boot wrote, and stopped in order", (dir) => laterBoot(dir, true)],
+  ["a later boot wrote rows and shut down cleanly", (dir) => laterBoot(dir, true)],
   [
-    "rows were put back from a backup",
+    "the rows were restored from a backup",
     async (dir) => {
       const backup = `${dir}-backup`;
       cpSync(join(dir, "log"), backup, { recursive: true, preserveTimestamps: true });
@@ -249,12 +251,12 @@ const STALE_TREES: readonly (readonly [what: string, harm: (dir: string) => Prom
       renameSync(backup, join(dir, "log"));
     },
   ],
-  ["rows are gone", async (dir) => rmSync(join(dir, "log"), { recursive: true })],
+  ["the rows are missing", async (dir) => rmSync(join(dir, "log"), { recursive: true })],
   [
-    "a file of the rows was written to",
+    "a segment file was modified",
     async (dir) => writeFileSync(segmentOf(dir), readFileSync(segmentOf(dir))),
   ],
-  ["the file is torn", async (dir) => truncateSync(join(dir, "trees"), 40)],
+  ["the snapshot is truncated", async (dir) => truncateSync(join(dir, "trees"), 40)],
 ];
 
 for (const [label, corrupt] of STALE_TREES) {
@@ -263,7 +265,7 @@ for (const [label, corrupt] of STALE_TREES) {
     await bootAndStop(await NodeStorage.open(settings(dir), OWNER), true, TREES);
     const trees = readFileSync(join(dir, "trees"));
     await corrupt(dir);
-    // As if the file had never been removed.
+    // Simulate a snapshot that was never deleted.
     if (!existsSync(join(dir, "trees"))) writeFileSync(join(dir, "trees"), trees);
     const storage = await NodeStorage.open(settings(dir), OWNER);
     assert.equal(storage.takeTrees(), undefined);
@@ -272,7 +274,7 @@ for (const [label, corrupt] of STALE_TREES) {
   });
 }
 
-test("node storage: trees are not used by somebody new", async (t) => {
+test("node storage: trees are not used with a new actor", async (t) => {
   const dir = temporaryDirectory(t);
   await bootAndStop(await NodeStorage.open(settings(dir), OWNER), true, TREES);
   const restored = await NodeStorage.open(settings(dir, { restored: true }), OWNER);
@@ -292,7 +294,7 @@ function segmentOf(dir: string): string {
   );
 }
 
-test("node storage: a layout that is lost or rotten is known to the identity", async (t) => {
+test("node storage: checks a missing or corrupt layout file against the identity", async (t) => {
   const dir = temporaryDirectory(t);
   const file = join(dir, "layout");
   const other = { ...OWNER, layout: "3 replicas on n1 n2 n3" };
@@ -308,7 +310,7 @@ test("node storage: a layout that is lost or rotten is known to the identity", a
   }
 });
 
-test("node storage: a start by mistake leaves no layout, and a first one cut off is no hindrance", async (t) => {
+test("node storage: tolerates an interrupted first boot, and a rejected boot writes no layout", async (t) => {
   const dir = temporaryDirectory(t);
   writeFileSync(join(dir, "layout"), Buffer.alloc(40));
   await bootAndStop(await NodeStorage.open(settings(dir), OWNER), true);
@@ -318,7 +320,7 @@ test("node storage: a start by mistake leaves no layout, and a first one cut off
   assert.ok(!existsSync(join(dir, "layout")));
 });
 
-test("node storage: an identity that was renounced is not written back by its lease", async (t) => {
+test("node storage: a lease renewal does not overwrite a superseded identity", async (t) => {
   const dir = temporaryDirectory(t);
   const first = await NodeStorage.open(settings(dir), OWNER);
   const ahead = Date.now() + 86_400_000;
@@ -332,7 +334,7 @@ test("node storage: an identity that was renounced is not written back by its le
   await second.close(true);
 });
 
-test("node storage: a disk that fails leaves no lock, however often it is closed", async (t) => {
+test("node storage: releases the lock after a disk failure, even if closed twice", async (t) => {
   const dir = temporaryDirectory(t);
   const storage = await NodeStorage.open(settings(dir), OWNER);
   rmSync(join(dir, "log"), { recursive: true });
@@ -348,7 +350,7 @@ test("node storage: a disk that fails leaves no lock, however often it is closed
   await again.close(true);
 });
 
-test("node storage: a directory is held by one process, for one node, engine and layout", async (t) => {
+test("node storage: a directory belongs to one process, node, cluster, engine and layout", async (t) => {
   const dir = temporaryDirectory(t);
   const held = await NodeStorage.open(settings(dir), OWNER);
   await assert.rejects(NodeStorage.open(settings(dir), OWNER), DirectoryLockedError);
@@ -366,13 +368,13 @@ test("node storage: a directory is held by one process, for one node, engine and
       return true;
     });
   }
-  // And nothing of that has changed it.
+  // The rejected boots did not modify the directory.
   const again = await NodeStorage.open(settings(dir), OWNER);
   assert.equal(again.reason, "clean");
   await again.close(true);
 });
 
-test("node storage: without its identity the rows belong to somebody new", async (t) => {
+test("node storage: rows without a valid identity get a new one", async (t) => {
   const dir = temporaryDirectory(t);
   const first = await NodeStorage.open(settings(dir), OWNER);
   await bootAndStop(first, true);

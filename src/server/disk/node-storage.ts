@@ -1,20 +1,21 @@
 /**
- * What a node has on its disk, opened: who it is, and the rows it keeps.
+ * The persistent state of a node: its identity and its rows. This file runs the boot and shutdown
+ * sequences.
  *
- *     data directory ─▶ engine recovered ─▶ boot decided ─▶ identity durable ─▶ the node may speak
- *     stop:  engine closed ─▶ trees kept ─▶ identity says clean ─▶ files closed ─▶ unlocked
- *                                                    rows given up: moved aside ─┘
+ *     boot:  lock ─▶ recover the engine ─▶ decideBoot ─▶ persist the identity ─▶ the node may send
+ *     stop:  close the engine ─▶ save the trees ─▶ mark the identity clean
+ *                             ─▶ quarantine the rows, if requested ─▶ close the files ─▶ unlock
  *
- *     DIR/identity-0, identity-1     who the node is
- *     DIR/place-0, place-1           that it is this directory, and as the last boot left it
- *     DIR/layout                     under which its keys were placed
- *     DIR/addresses-0, addresses-1   where the other members were
- *     DIR/trees                      sums of its rows, from a clean stop to the next start
- *     DIR/log/ · lmdb/ · level/      its rows: one engine for a directory, for ever
- *     DIR/log.given-up-1/ …          rows that were put back and were too old (`given-up-rows.ts`)
+ *     DIR/identity-0, identity-1     the node identity
+ *     DIR/place-0, place-1           the boot marker, which detects copies and restores
+ *     DIR/layout                     the initial layout
+ *     DIR/addresses-0, addresses-1   the last known addresses of other members
+ *     DIR/trees                      Merkle trees, from a clean shutdown until the next boot
+ *     DIR/log/ · lmdb/ · level/      the rows; a directory never changes its engine
+ *     DIR/log.given-up-1/ …          restored rows that were too old (`quarantine.ts`)
  *
- * A directory that another engine has written to is refused: an empty store beside the full one
- * would look like lost data.
+ * A directory written by another engine is rejected, because an empty store next to the full one
+ * would look like data loss.
  */
 import { randomUUID } from "node:crypto";
 import { existsSync } from "node:fs";
@@ -48,10 +49,10 @@ import { ENGINE_KINDS, type StorageSettings } from "./storage-settings.ts";
 import { deleteTrees, saveTrees, loadTrees } from "./merkle-snapshot-file.ts";
 
 export interface StorageOwner {
-  /** Undefined: whatever is stored, else a new one is drawn. */
+  /** If undefined, the stored cluster ID is used, or a random one for a new directory. */
   readonly clusterId: string | undefined;
   readonly nodeId: string;
-  /** What the place of a key follows from, as a line. */
+  /** The parameters that determine key placement, as one line. See `layout-file.ts`. */
   readonly layout: string;
 }
 
@@ -65,14 +66,14 @@ interface NodeStorageParts {
   readonly trees: Uint8Array | undefined;
 }
 
-/** What the engine found. */
+/** The result of opening the engine. */
 interface RecoveryResult {
   readonly rows: StoreMark;
-  /** In words; empty when nothing is wrong. */
+  /** A description of the problems found, or an empty string. */
   readonly findings: string;
 }
 
-/** A block that the disk had no room for is tried again after this. */
+/** The delay before retrying an epoch lease extension that failed on a full disk. */
 const LEASE_RETRY_MS = 1_000;
 
 export class NodeStorage {
@@ -80,7 +81,7 @@ export class NodeStorage {
   readonly identity: NodeIdentity;
   readonly reason: BootReason;
   readonly epochs: EpochLease;
-  /** What the engine found that a clean stop does not leave, in words; empty when nothing. */
+  /** A description of the problems found during recovery, or an empty string. */
   readonly findings: string;
   readonly #directory: DataDirectory;
   readonly #opened: OpenedEngine;
@@ -91,9 +92,9 @@ export class NodeStorage {
   #events: EngineEvents | undefined = undefined;
   #leaseRetryAt = 0;
   #isVerified: boolean;
-  /** Where the rows go at the end, if they are given up. */
+  /** If set, `close` moves the rows to this path. */
   #quarantinePath: string | undefined = undefined;
-  /** After it nothing is written any more. */
+  /** The first fatal error. Nothing is written after it. */
   #problem: string | undefined = undefined;
   #closing: Promise<void> | undefined = undefined;
 
@@ -119,13 +120,13 @@ export class NodeStorage {
     });
   }
 
-  /** Rejects with a DirectoryError, or with LibraryMissing. */
+  /** Rejects with a DirectoryError or a MissingPackageError. */
   static async open(settings: StorageSettings, owner: StorageOwner): Promise<NodeStorage> {
     const directory = openDataDirectory(settings.dir);
     try {
       rejectOtherEngines(directory.path, settings);
       const mark = new BootMarker(directory);
-      // Whose it is, is known before anything in it is touched.
+      // Check that the directory belongs to this node before modifying anything.
       decideBootOrThrow(directory, mark.fingerprint, settings, owner, undefined);
       const layoutMismatch = await verifyLayoutFile(directory, owner.layout);
       const savedTrees = loadTrees(directory, enginePath(directory, settings));
@@ -164,27 +165,27 @@ export class NodeStorage {
     return enginePath(this.#directory, this.settings);
   }
 
-  /** Otherwise its rows may have been put back: see `core/identity/settling.ts`. */
+  /** False while the rows may be restored data that has not passed the restore check. */
   get isVerified(): boolean {
     return this.#isVerified;
   }
 
-  /** The rows may be believed, from now on and durably. Rejects with a DirectoryError. */
+  /** Durably records that the rows passed the restore check. Rejects with a DirectoryError. */
   async markVerified(): Promise<void> {
     const { path } = this.#directory;
-    await awaitDiskWrite(path, "that its rows are settled", (done) =>
+    await awaitDiskWrite(path, "the result of the restore check", (done) =>
       this.#leaseRenewer.markVerified(done),
     );
     this.#isVerified = true;
   }
 
-  /** When this is closed, the rows are moved out of the way: answers where to. */
+  /** Makes `close` move the rows aside, and returns their new path. */
   quarantineOnClose(): string {
     this.#quarantinePath ??= nextQuarantinePath(this.#directory.path, this.settings.engine);
     return this.#quarantinePath;
   }
 
-  /** Where rows lie that were given up, also by earlier boots. */
+  /** The paths of quarantined rows, including those from earlier boots. */
   get quarantined(): readonly string[] {
     return listQuarantined(this.#directory.path);
   }
@@ -197,12 +198,12 @@ export class NodeStorage {
     return this.#opened.activity;
   }
 
-  /** That the cluster has gone over to, if it ever has; as this node has heard of it last. */
+  /** The latest layout stored on this node, or undefined if it has stored no layout change. */
   get persistedLayout(): Layout | undefined {
     return readPersistedLayout(this.#engine.rows);
   }
 
-  /** Once. See `OpenedEngine.begin`. */
+  /** Starts the engine. Call it once. See `OpenedEngine.start`. */
   engine(events: EngineEvents, share?: () => number): Engine {
     this.#events = events;
     const own: EngineEvents = {
@@ -212,7 +213,7 @@ export class NodeStorage {
     return this.#engine.start(own, share);
   }
 
-  /** Where members were when this node met them last: somewhere to ask. */
+  /** The last known addresses of other members, for use as additional seeds. */
   get addresses(): readonly string[] {
     return this.#addresses.addresses;
   }
@@ -221,14 +222,17 @@ export class NodeStorage {
     this.#addresses.storeAddress(member, address);
   }
 
-  /** Of exactly the rows that are there, if a clean stop has left them. Once. */
+  /**
+   * Returns the Merkle tree snapshot of the current rows, if a clean shutdown saved one. Later
+   * calls return undefined.
+   */
   takeTrees(): Uint8Array | undefined {
     const trees = this.#trees;
     this.#trees = undefined;
     return trees;
   }
 
-  /** Called at the end of every turn of the host: it costs a comparison. */
+  /** Extends the epoch lease if it is running low. It is cheap enough to call on every tick. */
   renewLease(): void {
     if (this.#problem !== undefined || this.#closing !== undefined) return;
     if (!this.epochs.runsLow || performance.now() < this.#leaseRetryAt) return;
@@ -236,24 +240,23 @@ export class NodeStorage {
   }
 
   /**
-   * Peers have refused this boot for an older one than that of the generation which they know: the
-   * directory was set back under the node, or a clock was. It goes on under a new identity at its
-   * next start.
+   * Called when peers reject this boot because they know a higher generation, which means that the
+   * directory or a clock was rolled back. Writes a new identity for the next boot.
    */
   markSuperseded(known: number | undefined, done: (result: AppendResult) => void): void {
     const { identity } = this;
     const actor = randomActorId();
     const generation = Math.max(identity.generation, known ?? 0, Date.now()) + 1;
-    this.#problem = "peers know a younger boot";
+    this.#problem = "peers have seen a newer boot of this node";
     const fresh = { actor, generation, leaseEnd: 1, bootFloor: 0 };
     const unverified = { isClean: false, isVerified: false, hasLaterGcEpoch: true } as const;
     this.#directory.identityFile.write({ ...identity, ...fresh, ...unverified }, done);
   }
 
   /**
-   * After the engine was closed, or has failed. Clean is a stop that leaves nothing in memory
-   * alone; then sums of the rows may be kept. It rejects with a DirectoryError when something
-   * failed on the way. The first call counts.
+   * Call this after the engine has closed or failed. `isClean` means that no state remains only in
+   * memory; in that case `trees` is saved. A clean close rejects with a DirectoryError if any
+   * operation failed. Only the first call has an effect.
    */
   close(isClean: boolean, trees?: Uint8Array): Promise<void> {
     this.#closing ??= this.#close(isClean, trees);
@@ -283,8 +286,8 @@ export class NodeStorage {
       await closed((done) => this.#directory.close(() => done()));
     }
     if (!isClean || this.#problem === undefined) return;
-    const problem = `the node did not stop in order: ${this.#problem}`;
-    throw new DirectoryError(this.#directory.path, problem, "the next start takes it for a crash");
+    const problem = `the node did not shut down cleanly: ${this.#problem}`;
+    throw new DirectoryError(this.#directory.path, problem, "the next start will recover as after a crash");
   }
 
   #checkResult(result: AppendResult): void {
@@ -313,7 +316,7 @@ async function boot(
 ): Promise<BootDecision> {
   const decision = decideBootOrThrow(directory, mark.fingerprint, settings, owner, found);
   await deleteTrees(directory);
-  // A copy that is tried out elsewhere must not go and find the cluster of the original.
+  // A copy started elsewhere must not contact the cluster of the original.
   if (decision.reason === "copied" || decision.reason === "restored") {
     await deleteAddressFiles(directory);
   }
@@ -346,10 +349,10 @@ function decideBootOrThrow(
     knownGeneration: undefined,
   });
   if (!("problem" in decision)) return decision;
-  throw new DirectoryError(path, decision.problem, "nothing was changed in it");
+  throw new DirectoryError(path, decision.problem, "the directory was not modified");
 }
 
-/** LevelDB that does not sync leaves it to the system when its last writes are on the disk. */
+/** Without sync, LevelDB leaves it to the operating system to persist its last writes. */
 function isDurableAtRest({ engine, sync }: StorageSettings): boolean {
   return engine !== "level" || sync === "always";
 }
@@ -358,17 +361,17 @@ function enginePath({ path }: DataDirectory, { engine }: StorageSettings): strin
   return join(path, engine);
 }
 
-/** What the engine cannot find, because it is not there. */
+/** Describes missing or rolled-back rows, which the engine cannot detect by itself. */
 function detectDataLoss(
   { identityFile: { stored } }: DataDirectory,
   { isEmpty, mark }: OpenedEngine,
 ): string {
   if (stored.kind !== "found") return "";
   const { rows, isVerified } = stored.identity;
-  // It gave them up, or somebody had enough of them.
+  // The unverified rows were quarantined, or an operator deleted them.
   if (isEmpty && !isVerified) return "";
-  if (isEmpty && rows?.writes !== 0) return "all its rows are gone";
-  return isBehind(mark, rows) ? "its rows are older than the node: they were set back" : "";
+  if (isEmpty && rows?.writes !== 0) return "all rows are missing";
+  return isBehind(mark, rows) ? "the rows are older than the node identity: they were rolled back" : "";
 }
 
 function isNonEmpty(finding: string): boolean {
@@ -378,8 +381,8 @@ function isNonEmpty(finding: string): boolean {
 function rejectOtherEngines(path: string, { engine }: StorageSettings): void {
   const other = ENGINE_KINDS.find((kind) => kind !== engine && existsSync(join(path, kind)));
   if (other === undefined) return;
-  const problem = `it was written by the engine ${other}, and the settings name ${engine}`;
-  throw new DirectoryError(path, problem, `choose ${other}, or another directory`);
+  const problem = `it was written by the ${other} engine, but the settings specify ${engine}`;
+  throw new DirectoryError(path, problem, `use --engine ${other}, or another directory`);
 }
 
 function closed(close: (done: () => void) => void): Promise<void> {
@@ -387,8 +390,8 @@ function closed(close: (done: () => void) => void): Promise<void> {
 }
 
 /**
- * An opened engine that is begun when somebody wants to read of it, and told later who hears what
- * it says: what a node has kept may decide whether there will be one.
+ * Starts an opened engine on its first read, and attaches the event listener later. The boot needs
+ * to read stored rows to decide whether the node can start at all.
  */
 
 class LazyEngine implements EngineEvents {
@@ -402,13 +405,13 @@ class LazyEngine implements EngineEvents {
     this.#opened = opened;
   }
 
-  /** To be read only, until somebody hears it. */
+  /** The engine, for reading only until `start` is called. */
   get rows(): Engine {
     this.#engine ??= this.#opened.start(this, () => this.#share());
     return this.#engine;
   }
 
-  /** Once. See `OpenedEngine.begin`. */
+  /** Attaches the listener. Call it once. See `OpenedEngine.start`. */
   start(events: EngineEvents, share: () => number = () => 1): Engine {
     const { rows } = this;
     this.#events = events;
@@ -428,12 +431,8 @@ class LazyEngine implements EngineEvents {
   }
 }
 
-/**
- * The layout among the rows of a node: there is one once its cluster has gone over to another than
- * that of its birth. It is what counts then, whatever the settings say of members.
- */
 
-/** Before every one that was ever agreed on. */
+/** Older than any layout that a cluster has agreed on. */
 const PLACEHOLDER_LAYOUT = new Layout({
   epoch: 1,
   clusterId: "none",
@@ -444,6 +443,10 @@ const PLACEHOLDER_LAYOUT = new Layout({
   ownerIndexes: new Uint16Array(16),
 });
 
+/**
+ * Reads the layout stored among the rows, which exists once the cluster has changed its initial
+ * layout. It takes precedence over the members in the settings.
+ */
 function readPersistedLayout(rows: Engine): Layout | undefined {
   const own = new SystemRows({ get: rows.get.bind(rows), persist: () => {} }, { high: 0, low: 0 });
   const { current } = new PersistedLayout(PLACEHOLDER_LAYOUT, own, () => {});

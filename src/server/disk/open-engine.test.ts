@@ -8,7 +8,7 @@ import { temporaryDirectory } from "./temporary-directory.test.ts";
 
 const RESERVE_BYTES = 1024 * 1024;
 
-test("opened engine: a reserve that is one hole is no room, and is taken anew", async (t) => {
+test("openEngine: reallocates a sparse reserve file", async (t) => {
   const dir = temporaryDirectory(t);
   const reserve = join(dir, "reserve");
   writeFileSync(reserve, "");

@@ -1,5 +1,6 @@
 /**
- * An engine that was opened and not begun: what it holds is known, and who hears its events is not.
+ * Opens the configured storage engine, and runs the background timers of the log engine. Opening
+ * recovers the store; `start` then attaches the event listener.
  */
 import { randomBytes } from "node:crypto";
 import { rmSync, statSync } from "node:fs";
@@ -27,35 +28,35 @@ import type { StorageSettings } from "./storage-settings.ts";
 import { CompactionThrottle } from "./compaction-throttle.ts";
 
 export interface OpenedEngine {
-  /** What is not as a clean stop leaves it, in words; empty when nothing. */
+  /** A description of the problems found during recovery, or an empty string. */
   readonly findings: string;
-  /** How far the rows have come: as they were found, later as the engine has left them. */
+  /** The store mark: as recovered at first, and the engine's current one after `start`. */
   readonly mark: StoreMark;
-  /** Nobody ever wrote to it. */
+  /** The store has never been written to. */
   readonly isEmpty: boolean;
-  /** What the last scrub found that came to its end; nothing before, or where there is none. */
+  /** The result of the last completed scrub, or undefined if there has been none. */
   readonly lastScrub: ScrubResult | undefined;
-  /** Of the engine `log`, once it has begun. */
+  /** Available for the `log` engine after `start`. */
   readonly activity?: LogActivity | undefined;
   /**
-   * Once. What can wait is done at the share of its usual pace that `share` says: above 0, at most
-   * 1, which it is when nobody says. It is not asked before this has returned.
+   * Creates the engine. Call it once. `share` scales the pace of background work, from above 0 to
+   * the default of 1. It is not called before `start` returns.
    */
   start(events: EngineEvents, share?: () => number): Engine;
   /**
-   * The engine was closed, or has failed, or will not begin: nothing is done any more, and when
-   * this is kept nothing of it is under way. May be called again.
+   * Stops background work, and resolves when no operation is pending. Call it after the engine has
+   * closed or failed, or instead of `start`. It may be called more than once.
    */
   close(): Promise<"done" | DiskError>;
 }
 
-/** In which the system counts the room of a file, whatever the file system does. */
+/** The unit of `stat.blocks`, regardless of the file system's block size. */
 const BLOCK_BYTES = 512;
-/** What can wait is done in slices, so often when there is something to do … */
+/** The delay between slices of background work. */
 const BUSY_INTERVAL_MS = 10;
-/** … and looked for so often when there was nothing. */
+/** The delay before checking for background work again when there was none. */
 const IDLE_INTERVAL_MS = 250;
-/** From the end of one look at everything that rests on the disk to the beginning of the next. */
+/** The delay from the end of one scrub to the start of the next. */
 const SCRUB_INTERVAL_MS = 24 * 60 * 60 * 1000;
 
 export function openEngine(path: string, settings: StorageSettings): Promise<OpenedEngine> {
@@ -75,12 +76,12 @@ async function openLibrary(
 ): Promise<OpenedEngine> {
   const opened = await opening.catch((error: unknown) => {
     if (error instanceof MissingPackageError) throw error;
-    // Libraries say little: often it is a disk without room, or a file that is damaged.
+    // The libraries' messages are vague. Common causes are a full disk and a corrupt file.
     const { cause } = error as { readonly cause?: unknown };
     const detail =
       cause instanceof Error ? `${errorMessage(error)}: ${cause.message}` : errorMessage(error);
-    const hint = "make room there, or look at its files";
-    throw new DirectoryError(path, `its engine cannot open it (${detail})`, hint, error);
+    const hint = "check for a full disk or corrupt files";
+    throw new DirectoryError(path, `the engine cannot open it (${detail})`, hint, error);
   });
   let engine: NativeEngine | undefined = undefined;
   return {
@@ -91,7 +92,7 @@ async function openLibrary(
       return (engine ?? opened).mark;
     },
     start: (events) => (engine = opened.start(events)),
-    // An engine that closes the library hears by itself how that went.
+    // A close error is reported by the engine, which also closes the database.
     close: async () => {
       await opened.close().catch(() => {});
       return "done";
@@ -108,19 +109,22 @@ async function openLog(path: string, settings: StorageSettings): Promise<OpenedE
   });
   if ("problem" in log) {
     await new Promise((done) => disk.close(done));
-    throw new DirectoryError(path, log.problem, "put that right, then start again");
+    throw new DirectoryError(path, log.problem, "fix this, then restart the node");
   }
   return new OpenedLog(disk, options, log, settings);
 }
 
-/** A copy of the reserve may have its length and none of its room: then it is taken anew. */
+/**
+ * A copied reserve file may be sparse and occupy no space. Deleting it makes recovery allocate it
+ * again.
+ */
 function removeIfSparse(reserve: string): void {
   try {
     const { size, blocks } = statSync(reserve);
     if (blocks * BLOCK_BYTES < size) rmSync(reserve);
   } catch (error) {
     if (systemErrorCode(error) === "ENOENT") return;
-    throw DirectoryError.of(reserve, "look at it", error);
+    throw DirectoryError.of(reserve, "stat it", error);
   }
 }
 
@@ -211,9 +215,9 @@ class OpenedLog implements OpenedEngine {
 
 function formatFindings({ tornBytes, damagedRows, lostRegions }: RecoveryFindings): string {
   const parts = [
-    tornBytes > 0 ? `${tornBytes} bytes of an unfinished write were cut off` : "",
+    tornBytes > 0 ? `${tornBytes} bytes of an incomplete write were truncated` : "",
     damagedRows > 0 ? `${damagedRows} rows are damaged` : "",
-    lostRegions > 0 ? `records of unknown keys were lost in ${lostRegions} places` : "",
+    lostRegions > 0 ? `records with unknown keys were lost in ${lostRegions} regions` : "",
   ];
   return parts.filter((part) => part !== "").join("; ");
 }

@@ -6,7 +6,7 @@ import { DirectoryLockedError } from "./directory-error.ts";
 import { loadOverlayNodeId } from "./overlay-node-id.ts";
 import { temporaryDirectory } from "./temporary-directory.test.ts";
 
-test("a directory keeps the name of its node, for one process at a time", (context) => {
+test("overlay node ID: persists across starts and locks the directory", (context) => {
   const dir = join(temporaryDirectory(context), "new");
   const first = loadOverlayNodeId(dir);
   assert.match(first.name, /^[0-9a-f]{40}$/);
@@ -17,7 +17,7 @@ test("a directory keeps the name of its node, for one process at a time", (conte
   assert.equal(second.name, first.name);
 });
 
-test("what is no name is drawn anew", (context) => {
+test("overlay node ID: an invalid file is replaced with a new ID", (context) => {
   const dir = temporaryDirectory(context);
   writeFileSync(join(dir, "overlay-node"), "");
   const stored = loadOverlayNodeId(dir);

@@ -1,12 +1,11 @@
 /**
- * The name of an overlay's node, where there is nothing else to keep: drawn once, and the same at
- * every start from this directory.
+ * Persists the ID of an overlay node, which is its only durable state. The ID is generated once and
+ * reused at every start from this directory.
  *
- *     overlay-node        40 hexadecimal digits and a line break
+ *     overlay-node        40 hexadecimal digits and a newline
  *
- * Two processes of one name would take each other's place, so the directory is locked as long as it
- * is used. A file that cannot be read as one is written anew: to have forgotten a name costs a
- * move.
+ * Two processes with one ID would displace each other, so the directory stays locked while in use.
+ * An invalid file is replaced with a new ID, which only moves the node in the overlay.
  */
 import { randomBytes } from "node:crypto";
 import { readFileSync, writeFileSync } from "node:fs";
@@ -21,16 +20,16 @@ const FILE = "overlay-node";
 
 export interface PersistentNodeId {
   readonly name: NodeId;
-  /** Lets others into the directory. */
+  /** Releases the directory lock. */
   release(): void;
 }
 
-/** Of a node that keeps none: nobody ever had it. */
+/** Returns a new random ID, for a node without a stored one. */
 export function randomOverlayNodeId(): NodeId {
   return nodeId(randomBytes(20).toString("hex"));
 }
 
-/** Throws a DirectoryError. */
+/** Locks the directory, and loads or creates the ID. Throws a DirectoryError. */
 export function loadOverlayNodeId(dir: string): PersistentNodeId {
   const path = ensureDirectory(dir);
   const lock = DirectoryLock.acquire(path);
@@ -38,7 +37,7 @@ export function loadOverlayNodeId(dir: string): PersistentNodeId {
     return { name: readOrCreate(join(path, FILE)), release: () => lock.release() };
   } catch (error) {
     lock.release();
-    throw DirectoryError.of(path, `keep the name of the node in ${FILE}`, error);
+    throw DirectoryError.of(path, `store the node ID in ${FILE}`, error);
   }
 }
 

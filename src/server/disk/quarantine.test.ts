@@ -1,4 +1,7 @@
-/** Rows that were put back: not settled until that is said, and moved aside when given up. */
+/**
+ * Tests that restored rows stay unverified until they are marked, and are moved aside when
+ * discarded.
+ */
 import assert from "node:assert/strict";
 import { cpSync, existsSync, mkdirSync } from "node:fs";
 import { join } from "node:path";
@@ -28,7 +31,7 @@ async function stop(storage: NodeStorage, engine: Engine, isClean = true): Promi
   await storage.close(isClean);
 }
 
-/** A directory with one row in it, copied. */
+/** Writes one row to `dir` and copies the directory to `copy`. */
 async function copyOf(dir: string, copy: string, engine: EngineKind): Promise<void> {
   const storage = await open(dir, engine);
   assert.ok(storage.isVerified);
@@ -45,7 +48,7 @@ async function copyOf(dir: string, copy: string, engine: EngineKind): Promise<vo
 }
 
 for (const kind of ENGINE_KINDS) {
-  test(`given up: ${kind}: a copy is not settled, whatever happens to it, until that is said`, async (t) => {
+  test(`quarantine: ${kind}: a copy stays unverified across restarts until it is marked as verified`, async (t) => {
     const copy = temporaryDirectory(t);
     await copyOf(temporaryDirectory(t), copy, kind);
     for (const [isClean, reason] of [
@@ -68,7 +71,7 @@ for (const kind of ENGINE_KINDS) {
     await stop(later, started(later));
   });
 
-  test(`given up: ${kind}: the rows are moved aside whole, and the next start has none`, async (t) => {
+  test(`quarantine: ${kind}: moves all rows aside, and the next boot has none`, async (t) => {
     const copy = temporaryDirectory(t);
     await copyOf(temporaryDirectory(t), copy, kind);
     const waiting = await open(copy, kind);
@@ -92,7 +95,7 @@ for (const kind of ENGINE_KINDS) {
   });
 }
 
-test("given up: a directory has as many as were given up, each with a name of its own", (t) => {
+test("quarantine: each quarantined store gets the next number", (t) => {
   const dir = temporaryDirectory(t);
   for (const number of [1, 2, 10, 11]) {
     if (number === 10) mkdirSync(join(dir, "log.given-up-9"));

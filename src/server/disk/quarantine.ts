@@ -1,11 +1,12 @@
 /**
- * Rows that were put back and were too old to be joined with those of the others
- * (`core/identity/settling.ts`): moved out of the way, and never touched again.
+ * Quarantines restored rows that the restore check found too old to merge with those of other
+ * replicas. They are moved aside, and the node never accesses them again.
  *
- *     DIR/log ──▶ DIR/log.given-up-1          one rename: the rows are here or there
+ *     DIR/log ──▶ DIR/log.given-up-1          one atomic rename
  *
- * A start that is cut off right after it finds a directory without rows, as one whose disk is lost.
- * Whoever wants them after all gives them their name again and says so (`--trust-restored-data`).
+ * If the boot is interrupted right after the rename, the next one finds no rows, as after a disk
+ * loss. To use the rows after all, rename the directory back and start with
+ * `--trust-restored-data`.
  */
 import * as fs from "node:fs";
 import { join } from "node:path";
@@ -16,19 +17,19 @@ import { ENGINE_KINDS } from "./storage-settings.ts";
 
 const QUARANTINE_NAME = new RegExp(`^(?:${ENGINE_KINDS.join("|")})\\.given-up-([0-9]+)$`);
 
-/** The paths of all there are in a data directory, oldest first. */
+/** Returns the paths of all quarantined stores in a data directory, oldest first. */
 export function listQuarantined(path: string): readonly string[] {
   return quarantinedNames(path).map((name) => join(path, name));
 }
 
-/** Where the next ones will be. */
+/** Returns the path for the next quarantined store. */
 export function nextQuarantinePath(path: string, engine: EngineKind): string {
   const last = quarantinedNames(path).at(-1);
   const number = last === undefined ? 1 : numberOf(last) + 1;
   return join(path, `${engine}.given-up-${number}`);
 }
 
-/** Their files are closed. Throws a DirectoryError. */
+/** The engine's files must be closed. Throws a DirectoryError. */
 export function quarantineData(path: string, engine: EngineKind, quarantinePath: string): void {
   try {
     fs.renameSync(join(path, engine), quarantinePath);

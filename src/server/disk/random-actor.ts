@@ -1,4 +1,7 @@
-/** Who mints dots from now on: drawn, so that nobody ever was the same one. */
+/**
+ * Generates the actor ID under which a node issues dots. It is random so that no earlier boot or
+ * other node has used it.
+ */
 import { randomBytes } from "node:crypto";
 import type { ActorId } from "../../core/model/causality/actor.ts";
 

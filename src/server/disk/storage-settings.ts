@@ -1,31 +1,31 @@
-/** Where and how a node keeps its rows, with nothing left open. */
+/** The fully resolved storage settings of a node, and their defaults. */
 import type { EngineKind, SyncKind } from "../../core/storage/engine.ts";
 
 export const ENGINE_KINDS: readonly EngineKind[] = ["log", "lmdb", "level"];
 export const SYNC_KINDS: readonly SyncKind[] = ["always", "interval", "never"];
 
 export interface StorageSettings {
-  /** The data directory; made when it is not there. */
+  /** The data directory. It is created if it does not exist. */
   readonly dir: string;
   readonly engine: EngineKind;
   /**
-   * When a write is called durable: after its sync; when the system has it, with a sync now and
-   * then; or without any sync but that of a clean stop.
+   * When a write completes: after a sync (`always`), or once the operating system has it, with
+   * periodic syncs (`interval`) or a sync at clean shutdown (`never`).
    */
   readonly sync: SyncKind;
-  /** Between two syncs, with sync `interval`. */
+  /** The time between syncs with sync `interval`. */
   readonly syncIntervalMs: number;
-  /** `log` only: a segment that has reached this length is sealed. */
+  /** `log` only: a segment is sealed when it reaches this size. */
   readonly segmentBytes: number;
-  /** `log` only: room that is kept for deletes and compaction on a full disk. */
+  /** `log` only: the space reserved for deletes and compaction on a full disk. */
   readonly reserveBytes: number;
-  /** `log` only: what is kept in memory of the end of the log. */
+  /** `log` only: how much of the end of the log is cached in memory. */
   readonly tailCacheBytes: number;
-  /** The directory comes from a backup: the node goes on under a new identity. */
+  /** The directory was restored from a backup, so the node takes a new identity. */
   readonly restored: boolean;
-  /** Rows that were put back count, whatever the other members have forgotten since. */
+  /** Accept restored rows without the restore check. Deleted keys may reappear. */
   readonly trustRestoredData: boolean;
-  /** An operator says that rows which were put back and are too old may be moved aside. */
+  /** Allow the node to quarantine restored rows that the restore check finds too old. */
   readonly discardRestoredData: boolean;
 }
 

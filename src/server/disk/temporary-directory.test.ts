@@ -1,6 +1,4 @@
-/**
- * A directory for a test, gone after it.
- */
+/** A test helper that creates a temporary directory and deletes it after the test. */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import { tmpdir } from "node:os";

@@ -1,11 +1,13 @@
 /**
- * What an operator may decide and no program: that records of unknown keys were lost, and that what
- * is left is the truth from now on. Until then every key that may have been among them is damaged.
+ * Implements `gramme inspect --accept-losses`. After records with unknown keys are lost, every key
+ * that may have been among them reads as damaged. Only an operator can decide that the remaining
+ * records are authoritative instead.
  *
- *     log recovered ─▶ hint files up to the place of the loss ─▶ manifest without that place
+ *     recover the log ─▶ write hint files up to the loss ─▶ save a manifest without the loss
  *
- * The hint files come first, because they say what a segment holds without its bad places: a start
- * that finds them does not meet the loss again. A crash before the manifest leaves all as it was.
+ * The hint files come first because they list the contents of a segment without its corrupt
+ * regions, so a later recovery does not detect the loss again. After a crash before the manifest is
+ * saved, the loss is still recorded.
  */
 import type { AppendResult, Disk } from "../disk.ts";
 import type { DiskTask } from "./disk-task.ts";
@@ -15,7 +17,7 @@ import type { LogIndex } from "./log-index.ts";
 import type { RecoveredLog } from "./log-recovery.ts";
 import type { Segment } from "./segment.ts";
 
-/** Of a log that no engine works on. */
+/** The log must not be in use by an engine. */
 export function acceptLosses(
   disk: Disk,
   log: RecoveredLog,
@@ -34,7 +36,10 @@ function* accept(disk: Disk, { segments, index, manifest }: RecoveredLog): DiskT
   return yield (done) => manifest.save(done);
 }
 
-/** In one piece, since nobody waits meanwhile; and all that was found is durable. */
+/**
+ * Runs without pausing, because no requests are waiting. No barrier is needed, because all
+ * recovered records are durable.
+ */
 function collectHintsSync(disk: Disk, segment: Segment, index: LogIndex): Uint8Array {
   const collecting = collectHints(disk, segment, index);
   let step = collecting.next();

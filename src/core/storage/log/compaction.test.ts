@@ -5,12 +5,12 @@ import { OpenedEngine, PlainDisk } from "./plain-disk.test.ts";
 
 const ROW = new Uint8Array(1000).fill(7);
 
-test("compaction: writers that never rest starve neither it nor the hint files", () => {
+test("compaction: continuous writes starve neither compaction nor hint files", () => {
   const disk = new PlainDisk();
   const opened = new OpenedEngine(disk);
   const hints = new Set<string>();
   const logs = new Set<string>();
-  // A segment is full long before the background has made a hint file of the last one.
+  // Segments fill up much faster than the background job writes their hint files.
   for (let round = 0; round < 400; round++) {
     for (let i = 0; i < 5; i++) opened.put(0, keyOf("b", `${i}`), ROW);
     opened.settle();
@@ -20,5 +20,5 @@ test("compaction: writers that never rest starve neither it nor the hint files",
   }
   const removed = [...logs].filter((name) => !disk.files.has(name)).length;
   assert.ok(removed > 20, `${removed} of ${logs.size} segments were compacted`);
-  assert.ok(hints.size > 20, `${hints.size} hint files were made for ${logs.size} segments`);
+  assert.ok(hints.size > 20, `${hints.size} hint files were written for ${logs.size} segments`);
 });

@@ -1,19 +1,21 @@
 /**
- * Makes room: what is still current in a segment is appended behind everything else, and when that
- * is durable the segment goes.
+ * Compaction reclaims disk space. It copies the live records of a segment to the end of the log,
+ * and deletes the segment once the copies are durable.
  *
- *     move what is current ─▶ wait until it is durable ─▶ manifest without the segment ─▶ remove it
+ *     copy live records ─▶ wait until durable ─▶ save the manifest ─▶ delete the segment
  *
- * In this order a crash at any moment leaves every current record in one place at least. Moving a
- * record is a write like any other, made at a moment when the index says that it is current: so the
- * order of the log stays the truth, and nothing old can come back.
+ * With this order, at least one copy of every live record survives a crash at any point. A copy is
+ * an ordinary write, made while the index shows that the record is current. The order of the log
+ * therefore stays authoritative, and old values cannot reappear.
  *
- * A current row that the disk cannot read may be read another time: then the segment stays, and
- * what was moved out of it is moved. Only bytes that are there and wrong are a damaged row.
+ * A read error may be transient. If one affects a live row, the segment is kept, and the records
+ * already copied stay at their new positions. A row is recorded as damaged only if its bytes can be
+ * read and are wrong.
  *
- * A removal moves like a row while the key is absent and any segment lies before its own: there may
- * be a row that must not come back. In the first segment it is dropped. So what removals take is
- * given back in the end by compacting from the front, also segments of which everything is current.
+ * A removal record is copied while its key is absent and an older segment exists, because that
+ * segment may hold a row that must not reappear. It is dropped only from the first segment. To
+ * reclaim the space of removals, compaction eventually picks the first segment even if all its
+ * records are live.
  */
 import { EMPTY_BYTES } from "../../base/bytes.ts";
 import type { Key } from "../../model/ring/key.ts";
@@ -31,7 +33,10 @@ import type { Segment } from "./segment.ts";
 import type { Segments } from "./segments.ts";
 
 const SLICE_BYTES = 64 * 1024;
-/** More than this share of all sealed bytes must be dead, or the disk be full, to be worth it. */
+/**
+ * Compaction runs when more than this share of the sealed bytes is dead. The threshold is lower on
+ * a full disk.
+ */
 const DEAD_RATIO = 1 / 3;
 const DEAD_RATIO_WHEN_FULL = 1 / 20;
 
@@ -45,9 +50,9 @@ export interface CompactionDeps {
 }
 
 /**
- * The segment worth compacting now: the one with the least to move, or the first one when all are
- * full of rows and of removals that only the first one can drop. On a full disk there is room for
- * `roomBytes` of it; undefined when there is enough for all.
+ * Returns the segment to compact next, if any: the one with the smallest share to copy, or the
+ * first one if all are filled with live rows and removals that only the first can drop. On a full
+ * disk, `freeBytes` limits the bytes to copy; otherwise it is undefined.
  */
 export function pickCompactionTarget(
   segments: Segments,
@@ -63,7 +68,7 @@ export function pickCompactionTarget(
     if (segment === lastCreated || !segments.isReplaceable(segment)) continue;
     const moved = movedBytes(segment, segments);
     bytes += segment.end;
-    // Where something was lost, the first segment stays, and removals with it.
+    // After a loss the first segment cannot be compacted, so removals do not count as dead.
     dead += segment.end - (segments.loss === undefined ? segment.liveBytes : moved);
     if (best !== undefined && moved * best.end >= bestMoved * segment.end) continue;
     best = segment;
@@ -76,7 +81,7 @@ export function pickCompactionTarget(
   return movedBytes(victim, segments) <= (freeBytes ?? Infinity) ? victim : undefined;
 }
 
-/** What compaction appends of a segment, at most. */
+/** Returns an upper bound of the bytes that compacting this segment appends. */
 export function movedBytes(segment: Segment, segments: Segments): number {
   return segments.isFirst(segment) ? segment.liveBytes : segment.liveBytes + segment.removalBytes;
 }
@@ -86,9 +91,9 @@ export function* compactionJob(segment: Segment, deps: CompactionDeps): Backgrou
   const { hasCorruptRegion, isUnreadable } = yield* moveLiveRecords(segment, deps);
   segment.isUnreadable = isUnreadable;
   if (isUnreadable) return "done";
-  // What keeps a key removed may be what could not be read: the segment stays.
+  // The corrupt region may hold a removal record that hides an older row, so keep the segment.
   if (hasCorruptRegion && segments.markUnreadableRemovals(segment)) return "done";
-  // Also if nothing was moved: what has replaced the records of this segment must be durable.
+  // Needed even if nothing was copied: the records that superseded this segment's must be durable.
   const barrierResult = yield (done) => writer.barrier(done);
   if (barrierResult !== "done") return barrierResult;
   segment.isCompacted = true;
@@ -105,7 +110,7 @@ export function* compactionJob(segment: Segment, deps: CompactionDeps): Backgrou
 
 interface MoveResult {
   readonly hasCorruptRegion: boolean;
-  /** Something current was left where it is. */
+  /** A live row could not be copied because of a read error. */
   readonly isUnreadable: boolean;
 }
 
@@ -121,7 +126,7 @@ function* moveLiveRecords(
     index.set(partition, key, writer.segment.number, offset, length);
   };
   let isUnreadable = false;
-  /** What this reader could not read. */
+  /** Retries a row that the segment reader could not read. */
   const salvage = (partition: number, key: Key, offset: number): void => {
     const row = rereadRow(disk, segment, offset, key.length);
     if (row === UNREADABLE) isUnreadable = true;

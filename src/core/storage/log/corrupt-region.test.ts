@@ -6,7 +6,7 @@ import { LogIndex } from "./log-index.ts";
 import { Segment } from "./segment.ts";
 import { Segments } from "./segments.ts";
 
-test("keys within: those of the part, and none that was written again between two slices", () => {
+test("keysInRange: returns the keys in the range, except one rewritten between slices", () => {
   const segments = new Segments();
   segments.add(new Segment(1, 1));
   segments.add(new Segment(2, 100_000));

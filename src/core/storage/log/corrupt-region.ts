@@ -1,9 +1,10 @@
 /**
- * The keys whose current records lie in a part of a segment that cannot be read: the index knows
- * what the disk has forgotten. It goes through all keys, in slices, because this is rare.
+ * Helpers for compaction, hint files and the scrub when part of a segment is unreadable. The
+ * in-memory index still has the keys whose current records are in that part. Finding them takes a
+ * sliced scan of all keys, which is acceptable because corruption is rare.
  *
- * Between two slices a key may be written again or removed, and is not lost then: who would call it
- * damaged would undo that. So what is answered is looked at once more, at the end.
+ * A key may be written or removed between two slices, and marking it as damaged would undo that
+ * change. The result is therefore checked against the index again at the end.
  */
 import type { Key } from "../../model/ring/key.ts";
 import { type Disk, UNREADABLE } from "../disk.ts";
@@ -26,7 +27,7 @@ export interface LostKey {
 }
 
 const SLICE_KEYS = 4096;
-/** What a key counts for in the budget of bytes. */
+/** The cost of checking one key, in bytes of the work budget. */
 const BYTES_PER_KEY = 16;
 
 export function* keysInRange(
@@ -60,12 +61,12 @@ export function* keysInRange(
 }
 
 /**
- * Where a segment cannot be read: the way to the next record behind it, and the keys whose heads
- * are gone there, which the index still knows.
+ * The result of skipping a corrupt region: the reader's new state, and the keys whose records were
+ * in the region according to the index.
  */
 
 interface CorruptRegion {
-  /** What the reader stands at now. */
+  /** Whether the reader is now at a record or at the end of the segment. */
   readonly next: "record" | "end";
   readonly lost: readonly LostKey[];
 }
@@ -81,15 +82,15 @@ export function* skipCorruptRegion(
   return { next, lost: yield* keysInRange(index, segment.number, from, to) };
 }
 
-/**
- * A second look at one record that a reader in windows could not read: by itself, as a reader of
- * its key would. A bad sector takes more than itself from who reads more at once, and what a device
- * cannot read now it may read in a moment, which bytes that are wrong never do.
- */
+/** Scratch space for `rereadRow`. */
 
 const HEADER = new RecordHeader();
 
-/** The row at this place; nothing when it is no good row, or no longer one. */
+/**
+ * Reads one record by itself after `SegmentReader` failed on it. A bad sector fails a larger range
+ * of a windowed read, and a read error, unlike wrong bytes, may be transient. Returns the row,
+ * `UNREADABLE` on a read error, or undefined if there is no intact row at this offset.
+ */
 export function rereadRow(
   disk: Disk,
   { file, number, end }: Segment,

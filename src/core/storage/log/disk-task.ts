@@ -1,14 +1,14 @@
 /**
- * A sequence of disk operations that reads from top to bottom, without promises: a generator that
- * yields what it waits for and is resumed with the answer.
+ * Lets the core write sequential disk I/O without promises. A task is a generator that yields each
+ * operation and is resumed with its result. `JobRunner` runs background jobs in the same style.
  *
- *     const answer = yield (done) => disk.append(file, pieces, done);
- *     if (answer !== "done") return answer;
+ *     const result = yield (done) => disk.append(file, pieces, done);
+ *     if (result !== "done") return result;
  *     return yield (done) => disk.sync(file, done);
  */
 import type { AppendResult } from "../disk.ts";
 
-/** Starts something and hands it what is to be called, later and once, with the answer. */
+/** Starts an operation, which later calls `done` once with its result. */
 export type DiskStep = (done: (result: AppendResult) => void) => void;
 
 export type DiskTask<Result> = Generator<DiskStep, Result, AppendResult>;
@@ -19,15 +19,16 @@ export function runTask<Result>(task: DiskTask<Result>, onDone: (result: Result)
     if (step.done === true) onDone(step.value);
     else step.value(advance);
   };
-  // What the first `next` is given, nobody sees.
+  // A generator ignores the argument of its first `next` call.
   advance("done");
 }
 
 /**
- * What can wait: one job at a time, in slices, so that it never holds up a request for long.
+ * Background work. Jobs run one at a time and in slices, so that they never delay a request for
+ * long.
  *
- * A job is a generator. It yields the number of bytes a slice has cost, and is resumed while the
- * budget lasts; or it yields what it waits for, and is resumed with the answer.
+ * A job yields either the cost of a slice in bytes, and is resumed while the budget lasts, or a
+ * disk operation, and is resumed with its result.
  */
 
 export type BackgroundJob = Generator<number | DiskStep, AppendResult, AppendResult>;
@@ -39,13 +40,13 @@ export class JobRunner {
   #isWaiting = false;
   #result: AppendResult = "done";
 
-  /** `next` answers what is worth doing now; `onEnd` hears how each job has ended. */
+  /** `next` returns the next job, if there is one. `onEnd` receives the result of each job. */
   constructor(next: () => BackgroundJob | undefined, onEnd: (result: AppendResult) => void) {
     this.#next = next;
     this.#onEnd = onEnd;
   }
 
-  /** Works for about so many bytes; answers whether there is more to do. */
+  /** Performs about `budgetBytes` of work, and returns whether work remains. */
   run(budgetBytes: number): boolean {
     let remaining = budgetBytes;
     while (remaining > 0) {
@@ -66,7 +67,7 @@ export class JobRunner {
     return true;
   }
 
-  /** What is under way is given up where it stands. */
+  /** Abandons the current job and runs no further jobs. */
   stop(): void {
     this.#job = undefined;
     this.#isWaiting = true;

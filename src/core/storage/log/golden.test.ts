@@ -1,7 +1,8 @@
 /**
- * The fixtures are the format: a small store, written once by a program that shares nothing with
- * this one. It is read for ever, and written the same way while the version stays. A failure here
- * is a change of the format. It needs a new version, and these files stay as they are.
+ * Golden tests of the log format. The fixtures are small stores written once by an independent
+ * implementation. They must always stay readable, and the writer must produce the same bytes for
+ * the same format version. A failure here means that the format changed: add a new version, and do
+ * not edit these fixtures.
  *
  *     v1, segment 1 sealed     a=apple │ b=bread c="" d=dates │ a=avocado │ x damaged │ a long key
  *         segment 2 active     b=brioche │ \xff\x00=00…ff last=end
@@ -51,7 +52,7 @@ function textOrBytes(bytes: Uint8Array | string): Uint8Array {
   return typeof bytes === "string" ? utf8Encode(bytes) : bytes;
 }
 
-/** Writes in their order, each a batch of its own. */
+/** The writes in order. Each is a separate batch. */
 const WRITES: readonly (readonly Row[])[] = [
   [row(0, keyOf("carts", "a"), "apple")],
   [
@@ -91,7 +92,7 @@ const WRITES_AND_REMOVALS: readonly (readonly Row[])[] = [
   [removal(0, keyOf("carts", "b")), row(9, keyOf("carts", "f"), "fig")],
 ];
 
-/** By the directory of their fixtures. */
+/** The writes of each store, by fixture directory. */
 const STORES = { v1: WRITES, "v1-removed": WRITES_AND_REMOVALS };
 
 function fixtures(store: keyof typeof STORES): PlainDisk {
@@ -124,7 +125,7 @@ for (const withHint of [true, false]) {
 }
 
 for (const withHint of [true, false]) {
-  test(`golden log: what was removed is absent, ${withHint ? "with" : "without"} the hint file`, () => {
+  test(`golden log: removed keys are absent, ${withHint ? "with" : "without"} the hint file`, () => {
     const disk = fixtures("v1-removed");
     if (!withHint) disk.files.delete(HINT);
     const { engine, log } = new OpenedEngine(disk);
@@ -144,7 +145,7 @@ for (const withHint of [true, false]) {
 }
 
 for (const [store, writes] of Object.entries(STORES)) {
-  test(`golden log, ${store}: every record is met in its order, with every field`, () => {
+  test(`golden log, ${store}: records are read in order with all their fields`, () => {
     const disk = fixtures(store as keyof typeof STORES);
     const { segments } = recovered(disk);
     const met: unknown[] = [];
@@ -166,7 +167,10 @@ for (const [store, writes] of Object.entries(STORES)) {
 
 const NEWEST_GENERATION = 3;
 
-/** The newest manifest says what the fixture's newest says; the older one there is encoded anew. */
+/**
+ * Gives the written manifest the generation of the newest fixture manifest. The older fixture
+ * manifest is only decoded and encoded again.
+ */
 function withGeneration(written: Uint8Array, fixture: Uint8Array): Uint8Array {
   const [ours, theirs] = [decodeManifest(written), decodeManifest(fixture)] as LogManifest[];
   const isNewest = theirs!.generation === NEWEST_GENERATION;
@@ -174,7 +178,7 @@ function withGeneration(written: Uint8Array, fixture: Uint8Array): Uint8Array {
 }
 
 for (const [store, writes] of Object.entries(STORES)) {
-  test(`golden log, ${store}: the same writes make the same bytes`, () => {
+  test(`golden log, ${store}: the same writes produce the same bytes`, () => {
     const disk = new PlainDisk();
     const log = recovered(disk);
     disk.files.delete("reserve");
@@ -217,7 +221,7 @@ for (const [store, writes] of Object.entries(STORES)) {
     const expected = fixtures(store as keyof typeof STORES);
     assert.deepEqual([...disk.files.keys()].sort(), [...expected.files.keys()].sort());
     for (const [name, bytes] of expected.files) {
-      // How often a manifest was saved until then is not a matter of the format: its number is.
+      // The number of manifest saves is not part of the format, so the generation is normalized.
       const written = name.startsWith("manifest")
         ? withGeneration(disk.bytes(name), bytes)
         : disk.bytes(name);

@@ -1,7 +1,7 @@
 /**
- * A hint file: where the records of a sealed segment lie that were current when it was written, so
- * that a start need not read the rows, and which keys the segment removes. Drawn in
- * `docs/internals/formats/log.md`.
+ * The codec for hint files, which are unrelated to hinted handoff. A hint file lists the positions
+ * of the records of a sealed segment that were live when it was written, and the keys that the
+ * segment removes. Recovery reads it instead of the segment. See `docs/internals/formats/log.md`.
  */
 import { ByteReader, ByteWriter } from "../../base/bytes.ts";
 import { crc32c } from "../../base/crc32c.ts";
@@ -13,7 +13,7 @@ const HEADER_BYTES = 14;
 const TAIL_BYTES = 10;
 const FIRST_BYTES = 64 * 1024;
 
-/** Fills up while a segment is read. */
+/** Builds a hint file while its segment is being read. */
 export class HintWriter {
   readonly #writer = new ByteWriter(FIRST_BYTES);
 
@@ -41,12 +41,12 @@ export class HintWriter {
   }
 }
 
-/** Who reads the entries of a hint file hears of them one after the other. */
+/** Receives each entry of a hint file, in order. */
 export type HintVisitor = (partition: number, key: Key, offset: number, length: number) => void;
 
 /**
- * Visits every entry and answers the last sequence number of the segment; nothing is visited when
- * the bytes are not the hint file of a segment with this number and length.
+ * Visits every entry and returns the last sequence number of the segment. Returns undefined and
+ * visits nothing unless the bytes are a valid hint file for this segment number and length.
  */
 export function readHints(
   bytes: Uint8Array,

@@ -6,7 +6,7 @@ import { OpenedEngine, PlainDisk } from "./plain-disk.test.ts";
 const OLD = new Uint8Array(100).fill(1);
 const NEW = new Uint8Array(100).fill(2);
 
-test("hint job: what it leaves out was replaced by something durable, at whatever moment it looks", () => {
+test("hint job: omits a record only after its replacement is durable", () => {
   const disk = new PlainDisk();
   const opened = new OpenedEngine(disk);
   for (let i = 0; i < 40; i++) {
@@ -16,7 +16,7 @@ test("hint job: what it leaves out was replaced by something durable, at whateve
   let hasHint = false;
   for (let i = 0; i < 20; i++) {
     opened.put(0, keyOf("b", `${i}`), NEW);
-    // Nobody flushes: only the job itself may wait for this write.
+    // There is no flush here, so only the job's barrier can make this write durable.
     opened.engine.work(1 << 20);
     disk.settle();
     const crashed = new OpenedEngine(disk.copy());

@@ -1,12 +1,12 @@
 /**
- * Writes the hint file of a sealed segment: every key whose current record lies in it, and every
- * key that it removes and that is absent.
+ * The background job that writes the hint file of a sealed segment. The file lists every key whose
+ * current record is in the segment, and every absent key that the segment removes.
  *
- *     collect from segment and index ─▶ wait until what was appended is durable ─▶ write the file
+ *     collect from the segment and index ─▶ wait until appends are durable ─▶ write the file
  *
- * What is not current any more is left out, so it must have been replaced by something durable: it
- * would be missed after a crash that takes the replacement. Writes go on while the segment is read,
- * and that is why the waiting comes behind it.
+ * Superseded records are omitted, so the records that replaced them must be durable first.
+ * Otherwise a crash could lose both. Writes continue while the segment is read, so the wait comes
+ * after the collection.
  */
 import type { Key } from "../../model/ring/key.ts";
 import { type AppendResult, type Disk, UNREADABLE } from "../disk.ts";
@@ -32,9 +32,11 @@ export interface HintDeps {
 
 export interface CollectedHints {
   readonly bytes: Uint8Array;
-  /** Of what could not be read only the rows are in it. */
+  /**
+   * Part of the segment is corrupt. The entries cover the rows in that part, but not its removals.
+   */
   readonly hasCorruptRegion: boolean;
-  /** It calls a row damaged that the disk may read another time. */
+  /** A row is listed as damaged because of a read error, which may be transient. */
   readonly isUnreadable: boolean;
 }
 
@@ -50,7 +52,7 @@ export function* hintJob(
   return passed === "done" ? yield* storeHints(disk, segment, bytes) : passed;
 }
 
-/** The hint file, in slices. */
+/** Builds the contents of the hint file in slices. */
 export function* collectHints(
   disk: Disk,
   segment: Segment,
@@ -82,7 +84,7 @@ export function* collectHints(
     const key = reader.key();
     const number = index.keys.find(header.partition, key);
     if (header.kind === KIND_REMOVED) {
-      // Of a key that has a row by now, that one hides what is older.
+      // If the key has a row again, that row already hides older records.
       if (number === NO_KEY_ID) hints.add(header.partition, key, reader.offset, REMOVED_LENGTH);
     } else if (index.isAt(number, segment.number, reader.offset)) {
       const isIntact = header.kind === KIND_ROW && reader.isIntact;
@@ -98,7 +100,7 @@ export function* collectHints(
   return { bytes: hints.finish(lastSequence), hasCorruptRegion, isUnreadable };
 }
 
-/** Everything was made durable that was appended before the end of the collecting. */
+/** Writes the hint file. All records appended before the collection ended must be durable. */
 export function* storeHints(
   disk: Disk,
   segment: Segment,

@@ -1,4 +1,6 @@
-/** The four codecs of the log, against bytes that were put together by hand from the document. */
+/**
+ * Tests the four log codecs against bytes assembled by hand from `docs/internals/formats/log.md`.
+ */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
@@ -20,7 +22,7 @@ function hexOf(bytes: Uint8Array): string {
   return Buffer.from(bytes).toString("hex");
 }
 
-/** The bytes with one bit changed, for every bit. */
+/** Yields every copy of the bytes that has one bit flipped. */
 function* flipped(bytes: Uint8Array): Generator<readonly [bit: number, wrong: Uint8Array]> {
   for (let bit = 0; bit < bytes.length * 8; bit++) {
     const wrong = bytes.slice();
@@ -29,7 +31,7 @@ function* flipped(bytes: Uint8Array): Generator<readonly [bit: number, wrong: Ui
   }
 }
 
-/** A later version, with a good checksum over it. */
+/** Returns a copy with one byte changed and the checksum recomputed. */
 function resealed(bytes: Uint8Array, at: number, value: number, checked: number): Uint8Array {
   const sealed = bytes.slice();
   sealed[at] = value;
@@ -41,7 +43,7 @@ const SEGMENT_HEADER = bytesOf(
   "47524d53 0001 0000 01020304 a0b0c0d0e0f0 1021324354657687 5d28b1aa",
 );
 
-test("segment head: its bytes, and no wrong bit goes unnoticed", () => {
+test("segment header: matches the documented bytes and detects every bit flip", () => {
   const header = { number: 0x0102_0304, first: 0xa0b0_c0d0_e0f0, store: STORE };
   assert.equal(hexOf(encodeSegmentHeader(header)), hexOf(SEGMENT_HEADER));
   assert.deepEqual(decodeSegmentHeader(SEGMENT_HEADER), header);
@@ -55,7 +57,7 @@ test("segment head: its bytes, and no wrong bit goes unnoticed", () => {
   assert.deepEqual(decodeSegmentHeader(resealed(SEGMENT_HEADER, 5, 2, 26)), { version: 2 });
 });
 
-test("segment: the names of its files and their numbers", () => {
+test("segment: converts between segment numbers and file names", () => {
   const segment = new Segment(17, 1);
   assert.equal(segment.file, "segment-0000000017.log");
   assert.equal(segment.hintFile, "segment-0000000017.hint");
@@ -79,7 +81,7 @@ const PLACE = {
   durable: 0x0506_0000,
 };
 
-test("record: its bytes, wherever they stand", () => {
+test("record: matches the documented bytes at any buffer offset", () => {
   for (const at of [0, 1, 13]) {
     const bytes = new Uint8Array(at + RECORD.length + 2).fill(0xee);
     writeRecord(bytes, at, PLACE, 1, true, 0x0b0c, KEY, utf8Encode("row"));
@@ -104,7 +106,7 @@ test("record: its bytes, wherever they stand", () => {
   }
 });
 
-test("record: a wrong bit in the head or the key is no record, one in the row a damaged row", () => {
+test("record: a bit flip invalidates the record in the header or key, and only the row elsewhere", () => {
   const header = new RecordHeader();
   const rowAt = RECORD.length - 3;
   for (const [bit, wrong] of flipped(RECORD)) {
@@ -116,7 +118,7 @@ test("record: a wrong bit in the head or the key is no record, one in the row a 
   }
 });
 
-test("record: one that is cut short, or stands at another place, is none", () => {
+test("record: a truncated or misplaced record is invalid", () => {
   const header = new RecordHeader();
   const { segment, offset } = PLACE;
   for (let end = 0; end < RECORD.length; end++) {
@@ -130,7 +132,7 @@ test("record: one that is cut short, or stands at another place, is none", () =>
   assert.equal(readHeader(header, RECORD, 0, end, offset, segment), false);
 });
 
-test("record: one that says more was durable than what is before it is none", () => {
+test("record: a durable offset beyond the record's own offset is invalid", () => {
   const bytes = new Uint8Array(RECORD.length);
   const header = new RecordHeader();
   for (const [durable, isOne] of [
@@ -144,7 +146,7 @@ test("record: one that says more was durable than what is before it is none", ()
   }
 });
 
-test("record: a length of four billion is only a number", () => {
+test("record: a row length of 2^32 - 1 is reported as a damaged row", () => {
   const bytes = new Uint8Array(recordLength(KEY, 3));
   writeRecord(bytes, 0, { ...PLACE }, 1, false, 0, KEY, utf8Encode("row"));
   const view = new DataView(bytes.buffer);
@@ -167,7 +169,7 @@ const MANIFEST = bytesOf(
   ),
 );
 
-test("manifest: its bytes, and no wrong bit, cut or byte too many goes unnoticed", () => {
+test("manifest: matches the documented bytes and detects bit flips, truncation and extra bytes", () => {
   const manifest = {
     store: STORE,
     generation: 0x01_0203_0405,
@@ -192,7 +194,7 @@ test("manifest: its bytes, and no wrong bit, cut or byte too many goes unnoticed
   assert.deepEqual(decodeManifest(later), { version: 2 });
 });
 
-test("manifest: a count of four billion segments is refused before any is made", () => {
+test("manifest: rejects a segment count of 2^32 - 1 without allocating", () => {
   const many = MANIFEST.slice();
   many.fill(0xff, 28, 32);
   assert.equal(decodeManifest(resealed(many, 28, 0xff, MANIFEST.length - 4)), undefined);
@@ -204,7 +206,7 @@ const HINTS = bytesOf(
    ${"6b".repeat(198)} 00000000000c 0dcfe36e`.replaceAll("\n", ""),
 );
 
-test("hint file: its bytes, and no wrong bit or cut goes unnoticed", () => {
+test("hint file: matches the documented bytes and detects bit flips and truncation", () => {
   const writer = new HintWriter(3, 4096);
   writer.add(5, KEY, 30, 0);
   writer.add(6, LONG, 61, 300);
@@ -224,10 +226,10 @@ test("hint file: its bytes, and no wrong bit or cut goes unnoticed", () => {
   assert.equal(read(HINTS, 4), undefined);
   assert.equal(read(HINTS, 3, 4097), undefined);
   assert.equal(read(resealed(HINTS, 5, 2, HINTS.length - 4)), undefined);
-  assert.deepEqual(met, [], "an entry of a wrong file was visited");
+  assert.deepEqual(met, [], "an entry of an invalid file was visited");
 });
 
-test("codecs: bytes of strangers never throw", () => {
+test("codecs: never throw on arbitrary bytes", () => {
   const header = new RecordHeader();
   fc.assert(
     fc.property(fc.uint8Array({ minLength: 10, maxLength: 300 }), fc.nat(400), (bytes, offset) => {

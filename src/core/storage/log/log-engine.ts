@@ -1,14 +1,14 @@
 /**
- * The engine for everything whose keys fit in memory: one append-only log in segments, and an index
- * in memory that tells where the current record of each key lies.
+ * The default storage engine: an append-only log split into segments, with an in-memory index of
+ * the current record of each key. All keys must fit in memory.
  *
  *     write  ─▶ LogWriter: record ─▶ batch ─▶ append ─▶ sync ─▶ completed
- *            └▶ LogIndex: key ─▶ where the record will lie        (visible at once)
- *     get    ─▶ LogIndex ─▶ RecentBytes, or the disk with both checksums verified
- *     work   ─▶ Background: hint files, compaction, the reserve; then Scrub
- *     start  ─▶ LogRecovery
+ *            └▶ LogIndex: key ─▶ position of the record           (visible immediately)
+ *     get    ─▶ LogIndex ─▶ TailCache, or the disk with both checksums verified
+ *     work   ─▶ JobRunner: hint files, compaction, refilling the reserve; then Scrub
+ *     start  ─▶ recoverLog
  *
- * What is on the disk is drawn in `docs/internals/formats/log.md`.
+ * The file format is described in `docs/internals/formats/log.md`.
  */
 import { assert } from "../../base/assert.ts";
 import { EMPTY_BYTES } from "../../base/bytes.ts";
@@ -49,20 +49,20 @@ import type { Segment } from "./segment.ts";
 import type { Segments } from "./segments.ts";
 
 /**
- * For want of room nothing is tried again for so many calls of `work`, and for twice as many each
- * time that it was in vain: to try means to write as much as the disk takes.
+ * After a job finds the disk full, background jobs pause for this many calls of `work`. The pause
+ * doubles after each failure, because every attempt writes until the disk is full.
  */
 const BACKOFF_ROUNDS_MIN = 8;
 const BACKOFF_ROUNDS_MAX = 256;
 
-/** What it has done since it was opened, and how it stands. */
+/** Counters since the engine was opened, and its current state. */
 export interface LogActivity {
   readonly rowsWritten: number;
-  /** For want of room. */
+  /** Writes rejected because the disk was full. */
   readonly writesRejected: number;
-  /** What was written, or what that has replaced where it is more: compaction will meet it. */
+  /** The bytes written, or the bytes they replaced if that is more. It predicts compaction work. */
   readonly bytesChanged: number;
-  /** Rows that were read: from what was written of late, and from files. */
+  /** Rows read from the tail cache; `diskReads` counts those read from files. */
   readonly memoryReads: number;
   readonly diskReads: number;
   readonly compactions: number;
@@ -93,15 +93,15 @@ export class LogEngine implements Engine {
   readonly #writer: LogWriter;
   readonly #jobs: JobRunner;
   #scrub: Scrub | undefined = undefined;
-  /** Tokens of writes there was no room for. */
+  /** Tokens of writes rejected for lack of space. The next flush completes them as `full`. */
   #rejectedTokens: number[] = [];
   #compacting: Segment | undefined = undefined;
-  /** Something was refused: even little room is worth making. */
+  /** A write was rejected, so compaction uses its lower threshold. */
   #isLowOnSpace = false;
   #backoffRounds = 0;
   #nextBackoffRounds = BACKOFF_ROUNDS_MIN;
   #isRefillDue = true;
-  /** Hint files and compaction take turns: writers that never rest always leave more of both. */
+  /** Hint jobs and compactions alternate, so that continuous writes cannot starve either. */
   #isCompactionNext = false;
   #isClosed = false;
 
@@ -133,12 +133,12 @@ export class LogEngine implements Engine {
     );
   }
 
-  /** How far the log has come: up to the last record that was written. */
+  /** The store ID and the sequence number of the last record written. */
   get mark(): StoreMark {
     return { store: this.#store, writes: this.#writer.sequence };
   }
 
-  /** The disk has been full: what needs more room than before is refused. */
+  /** Whether the reserve has been released. Writes that need additional space are then rejected. */
   get isFull(): boolean {
     return !this.#reserve.isAllocated;
   }
@@ -171,7 +171,8 @@ export class LogEngine implements Engine {
     for (const [index, { partition, key, row }] of writes.entries()) {
       const hasMore = index < writes.length - 1;
       if (row === undefined) {
-        // In a write of several it cannot be left out: the record before it says that more follows.
+        // Removing an absent key needs no record, except in a multi-row write, where the previous
+        // record may announce that another follows.
         if (hasMore || index > 0 || !this.#isAbsent(partition, key)) {
           this.#remove(partition, key, hasMore);
         }
@@ -193,14 +194,16 @@ export class LogEngine implements Engine {
     for (const token of rejectedTokens) this.#events.completed(token, "full");
   }
 
-  /** What was acknowledged without a sync is durable some time after this call. */
+  /**
+   * Starts a sync of the writes that were acknowledged without one. It does not wait for the sync.
+   */
   sync(): void {
     this.#writer.barrier(() => {});
   }
 
   /**
-   * Does what can wait, for about so many bytes; answers whether there is more. A scrub does not
-   * count as more: it gets a slice when there is nothing else, at the pace of who has time to ask.
+   * Performs about `budgetBytes` of background work, and returns whether work remains. A scrub does
+   * not count as remaining work: it advances by one slice per call when there is no other job.
    */
   work(budgetBytes: number): boolean {
     if (this.#isClosed) return false;
@@ -210,8 +213,8 @@ export class LogEngine implements Engine {
   }
 
   /**
-   * Verifies everything that rests on the disk, in the course of many calls of `work`. It is told
-   * once, and never when the engine is closed before.
+   * Verifies all sealed segments over many calls of `work`. `done` is called once, or never if the
+   * engine is closed first.
    */
   scrub(done: (result: ScrubResult) => void): void {
     this.#scrub ??= new Scrub({
@@ -223,7 +226,7 @@ export class LogEngine implements Engine {
   }
 
   scan(partition: number, from: ScanPosition | undefined, limit: number): ScanSlice {
-    assert(limit > 0, "scan limit {}", limit);
+    assert(limit > 0, "scan limit must be positive (got {})", limit);
     const { keys } = this.#index;
     const entries: RowEntry[] = [];
     const damaged: Key[] = [];
@@ -243,7 +246,10 @@ export class LogEngine implements Engine {
     return { keys: this.#index.keys.count, bytes: this.#index.bytes };
   }
 
-  /** The manifest that is saved last says how much was durable: a clean stop leaves no doubt. */
+  /**
+   * The final manifest records the durable length, so that recovery after a clean shutdown cannot
+   * mistake corruption for a torn write.
+   */
   close(onClosed: () => void): void {
     this.#isClosed = true;
     this.#jobs.stop();
@@ -259,7 +265,7 @@ export class LogEngine implements Engine {
   #stepScrub(): void {
     const scrub = this.#scrub;
     if (scrub === undefined || scrub.step()) return;
-    // Whoever is told may ask again.
+    // Cleared first, because a listener may start another scrub.
     this.#scrub = undefined;
     scrub.finish();
   }
@@ -298,7 +304,9 @@ export class LogEngine implements Engine {
     return DAMAGED;
   }
 
-  /** What was taken on cannot be refused any more: a disk that has no room for it ends the log. */
+  /**
+   * An accepted write cannot be rejected later. If the disk has no space for it, the engine fails.
+   */
   #hasSpaceFor(bytes: number): boolean {
     const unmoved =
       this.#compacting === undefined ? 0 : movedBytes(this.#compacting, this.#segments);
@@ -306,8 +314,9 @@ export class LogEngine implements Engine {
   }
 
   /**
-   * On a full disk what takes no more room than before goes on, deletes and removals above all, and
-   * what is vital, as long as most of the reserve is left for compaction.
+   * On a full disk, accepts removals, writes that are no larger than the row they replace (such as
+   * tombstones) and writes with `canUseReserve`, as long as most of the reserve remains for
+   * compaction.
    */
   #fitsIntoReserve(writes: readonly RowWrite[]): boolean {
     let bytes = 0;
@@ -349,7 +358,10 @@ export class LogEngine implements Engine {
     return undefined;
   }
 
-  /** The reserve is tried after every compaction, and now and then: others may make room too. */
+  /**
+   * Tries to refill the reserve after every compaction, and periodically, because other processes
+   * may free space too.
+   */
   #nextWhenFull(): BackgroundJob | undefined {
     if (this.#isRefillDue) return this.#refill();
     this.#isRefillDue = true;
@@ -403,7 +415,7 @@ export class LogEngine implements Engine {
     return result;
   }
 
-  /** A job that finds no room leaves everything as it was. */
+  /** A job that ran out of space is safe to retry later. Any other error stops the engine. */
   #onJobEnd(result: AppendResult): void {
     if (result === "full") this.#backOff();
     if (result === "done" || result === "full") return;

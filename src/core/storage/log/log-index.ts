@@ -1,13 +1,13 @@
 /**
- * Where the current record of every key lies. It is in memory only and made anew at every start, so
- * it is never ahead of the log.
+ * The in-memory index of the log engine, which maps each key to its current record. It is rebuilt
+ * from the log at every startup, so it is never ahead of the recovered log.
  *
- *     number of the key → segment · offset · length of the record, 0 when its row is damaged
+ *     key ID → segment · offset · record length (0 if the row is damaged)
  *
- * Some forty bytes for a key beside the key itself, all of them outside the heap of the garbage
- * collector. Of a key that was removed nothing is kept: what is not found is absent. Only when
- * records of unknown keys were lost, what is not found may have been among them; then the keys are
- * kept that were removed since.
+ * An entry takes about 40 bytes in addition to the key, all outside the garbage-collected heap.
+ * Removed keys take no memory: a key that is not found is absent. The exception is a log that has
+ * lost records with unknown keys. A missing key may have been among them, so the index then tracks
+ * the keys removed after the loss.
  */
 import { PagedUint32Array } from "../../base/paged-array.ts";
 import type { HashSecret } from "../../base/half-siphash.ts";
@@ -16,9 +16,9 @@ import { KeyTable, NO_KEY_ID } from "../key-table.ts";
 import { RECORD_HEADER_BYTES, recordLength } from "./log-record.ts";
 import type { Segments } from "./segments.ts";
 
-/** Instead of a length: the row is damaged. */
+/** The length that marks a damaged row. */
 export const DAMAGED_LENGTH = 0;
-/** In hint files and while a log is read: there is no row. No record is so short. */
+/** The length that marks a removal in hint files and during recovery. No record is this short. */
 export const REMOVED_LENGTH = 1;
 
 export class LogIndex {
@@ -27,7 +27,7 @@ export class LogIndex {
   readonly #segmentNumbers: PagedUint32Array = new PagedUint32Array();
   readonly #offsets: PagedUint32Array = new PagedUint32Array();
   readonly #lengths: PagedUint32Array = new PagedUint32Array();
-  /** By partition, behind the place of the last loss; empty where nothing was lost. */
+  /** The keys removed after the last loss, by partition. Empty if nothing was lost. */
   readonly #removed: Map<number, Set<Key>> = new Map();
   #rowBytes = 0;
 
@@ -36,7 +36,7 @@ export class LogIndex {
     this.#segments = segments;
   }
 
-  /** Bytes of keys and rows that are not damaged. */
+  /** The total size of undamaged rows and their keys. */
   get bytes(): number {
     return this.#rowBytes;
   }
@@ -53,7 +53,7 @@ export class LogIndex {
     return this.#lengths.get(keyId);
   }
 
-  /** Whether the current record of this key is the one at this place. */
+  /** Returns whether the current record of the key is at this position. */
   isAt(keyId: number, segment: number, offset: number): boolean {
     return (
       keyId !== NO_KEY_ID &&
@@ -62,7 +62,7 @@ export class LogIndex {
     );
   }
 
-  /** From now on this is the current record of the key. */
+  /** Makes the record at this position the current record of the key. */
   set(partition: number, key: Key, segment: number, offset: number, length: number): void {
     let keyId = this.keys.find(partition, key);
     if (keyId === NO_KEY_ID) keyId = this.#add(partition, key);
@@ -74,7 +74,7 @@ export class LogIndex {
     if (length !== DAMAGED_LENGTH) this.#rowBytes += length - RECORD_HEADER_BYTES;
   }
 
-  /** The record at this place says that the key has no row from now on. */
+  /** Applies the removal record at this position. */
   remove(partition: number, key: Key, segment: number, offset: number): void {
     const keyId = this.keys.remove(partition, key);
     if (keyId !== NO_KEY_ID) this.#release(keyId, key);
@@ -86,17 +86,17 @@ export class LogIndex {
     else removed.add(key);
   }
 
-  /** Whether a key that is not found has no row, for certain. */
+  /** Returns whether a key that is not in the index is certain to have no row. */
   isAbsent(partition: number, key: Key): boolean {
     return this.#segments.loss === undefined || this.#removed.get(partition)?.has(key) === true;
   }
 
-  /** Records of unknown keys were lost behind all that was placed and removed until now. */
+  /** Called on a new loss, because a lost record may have rewritten any key removed before it. */
   clearKnownRemovals(): void {
     this.#removed.clear();
   }
 
-  /** The record is where it was, and nobody can read its row. */
+  /** Marks the row as unreadable and keeps its position. */
   markDamaged(keyId: number): void {
     const key = this.keys.keyOf(keyId);
     this.#release(keyId, key);
@@ -117,8 +117,8 @@ export class LogIndex {
 }
 
 /**
- * What compaction would keep of a record: of a damaged one the word that it is. Would that count as
- * nothing, a store of many damaged keys would be compacted without end.
+ * Returns the bytes that compaction would keep of a record. A damaged row keeps a marker record. If
+ * markers counted as dead, a store with many damaged keys would be compacted endlessly.
  */
 function liveBytesOf(length: number, key: Key): number {
   return length === DAMAGED_LENGTH ? recordLength(key, 0) : length;

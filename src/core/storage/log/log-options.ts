@@ -1,27 +1,26 @@
-/** How a log engine uses its disk. */
+/** The options of the log engine and their defaults. */
 import type { HashSecret } from "../../base/half-siphash.ts";
 
 /**
- * When a write is called durable: after a sync of its own (`always`), or when the system has it and
- * a sync comes later (`later`). The second survives the end of the process, not that of the
- * machine.
+ * When a write completes: after a sync (`always`), or once the operating system has it (`later`).
+ * With `later`, a completed write survives a process crash but may not survive a power failure.
  */
 export type SyncPolicy = "always" | "later";
 
 export interface LogOptions extends LogSizes {
   readonly sync: SyncPolicy;
-  /** Of the keys in memory: drawn anew at every start. */
+  /** The secret for hashing keys in the index. It is random for every startup. */
   readonly hashSecret: HashSecret;
-  /** The name of the store, if this is the first start: eight drawn bytes. */
+  /** Eight random bytes, used as the store ID if the log is new. */
   readonly newStoreId: Uint8Array;
 }
 
 export interface LogSizes {
-  /** A segment that has reached this length is sealed. */
+  /** A segment is sealed when it reaches this size. */
   readonly segmentBytes: number;
-  /** Room kept free for a full disk. */
+  /** The size of the reserve file, which is released when the disk is full. */
   readonly reserveBytes: number;
-  /** What is kept in memory of the end of the log, in chunks. */
+  /** How much of the end of the log is cached in memory, in chunks of `chunkBytes`. */
   readonly tailCacheBytes: number;
   readonly chunkBytes: number;
 }

@@ -1,10 +1,10 @@
 /**
- * One record of the log: a row behind a head that tells where it belongs. The layout is drawn in
+ * The codec for log records. A record is a header, a key and a row; see
  * `docs/internals/formats/log.md`.
  *
- * Both checksums are made when the record is made. The one of the head begins with the place of the
- * record, so that a good record at a wrong place, left there by a lost or a misdirected write, is
- * no record.
+ * Both checksums are computed when the record is created. The header checksum is seeded with the
+ * record's position, so a valid record left at the wrong position by a lost or misdirected write
+ * fails verification.
  */
 import { crc32c } from "../../base/crc32c.ts";
 import type { Key } from "../../model/ring/key.ts";
@@ -12,24 +12,24 @@ import { BUCKET_LENGTH_MAX, USER_KEY_BYTES_MAX } from "../../model/ring/key.ts";
 
 export const RECORD_HEADER_BYTES = 28;
 export const KIND_ROW = 1;
-/** The row of this key was damaged, and nothing of it is left here. */
+/** Marks a key whose row was damaged. The record has no row bytes. */
 export const KIND_DAMAGED = 2;
-/** The key has no row from here on. */
+/** Marks the removal of a key. The record has no row bytes. */
 export const KIND_REMOVED = 3;
 const FLAG_MORE = 1;
 const KEY_BYTES_MAX = BUCKET_LENGTH_MAX + 1 + USER_KEY_BYTES_MAX;
 const U32 = 0x1_0000_0000;
 
-/** What the next record is, besides its key and its row. */
+/** The position of a new record in the log. */
 export interface RecordPosition {
   segment: number;
   offset: number;
   sequence: number;
-  /** So much of the segment is durable now. */
+  /** The number of bytes of the segment that are durable when the record is created. */
   durable: number;
 }
 
-/** The head of a record, in place of the one before it: a scan makes no objects. */
+/** A decoded record header. It is overwritten for each record, so that a scan does not allocate. */
 export class RecordHeader {
   sequence = 0;
   kind = 0;
@@ -48,7 +48,7 @@ export function recordLength(key: Key, rowLength: number): number {
   return RECORD_HEADER_BYTES + key.length + rowLength;
 }
 
-/** Writes the record at `at`, where there is room for it. */
+/** Encodes a record into `bytes` at `at`. The buffer must be large enough. */
 export function writeRecord(
   bytes: Uint8Array,
   at: number,
@@ -76,8 +76,8 @@ export function writeRecord(
 }
 
 /**
- * Reads the head of the record at `at`, which says that it is the one at `offset` of this segment.
- * False when it is none, or does not end before `end`.
+ * Decodes the header at `at` into `header`, expecting the record at `offset` of `segment`. Returns
+ * false if the header is invalid, or if the header and key extend past `end`.
  */
 export function readHeader(
   header: RecordHeader,
@@ -92,7 +92,7 @@ export function readHeader(
   if (kind < KIND_ROW || kind > KIND_REMOVED) return false;
   const keyLength = u16At(bytes, at + 18);
   if (keyLength === 0 || keyLength > KEY_BYTES_MAX) return false;
-  // Before the checksum, which is dear: who looks for a record tries every byte of a large row.
+  // Cheap checks precede the checksum, because resynchronization tries every byte of a large row.
   if (u32At(bytes, at + 24) > offset || bytes[at + 15]! > FLAG_MORE) return false;
   if (at + RECORD_HEADER_BYTES + keyLength > end) return false;
   if (headerChecksum(bytes, at, keyLength, segment, offset) !== u32At(bytes, at)) return false;
@@ -106,7 +106,7 @@ export function readHeader(
   return true;
 }
 
-/** Whether the row of a record with a good head is all there, as it was written. */
+/** Returns whether the row of a record with a valid header is complete and matches its checksum. */
 export function isRowIntact(
   header: RecordHeader,
   bytes: Uint8Array,
@@ -120,7 +120,7 @@ export function isRowIntact(
 
 const HEADER = new RecordHeader();
 
-/** Whether the bytes are the whole, undamaged record that is meant. */
+/** Returns whether the bytes are the complete, intact record expected at this position. */
 export function isRecordOf(
   bytes: Uint8Array,
   segment: number,

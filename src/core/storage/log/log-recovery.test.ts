@@ -20,7 +20,7 @@ function nth(i: number): Key {
   return keyOf("b", `key ${String(i).padStart(4, "0")}`);
 }
 
-/** So many rows, each in a batch of its own, all of them durable. */
+/** Writes `count` rows, each in its own batch, and closes the engine. */
 function filled(count: number, from = 0, disk: PlainDisk = new PlainDisk()): PlainDisk {
   const opened = new OpenedEngine(disk);
   for (let i = from; i < from + count; i++) {
@@ -35,7 +35,7 @@ function loseManifests(disk: PlainDisk): void {
   for (const file of MANIFEST_FILES) disk.files.delete(file);
 }
 
-/** What is written after the start is there, now and after another one. */
+/** Checks that a row written after recovery is readable, also after another restart. */
 function checkStillWritable(disk: PlainDisk): void {
   for (let boot = 0; boot < 2; boot++) {
     const opened = new OpenedEngine(disk);
@@ -46,11 +46,11 @@ function checkStillWritable(disk: PlainDisk): void {
     opened.drain();
     opened.close();
     const again = new OpenedEngine(disk.copy());
-    assert.deepEqual(again.engine.get(1, key), ROW, "a new row cannot be read after a start");
+    assert.deepEqual(again.engine.get(1, key), ROW, "a new row cannot be read after a restart");
   }
 }
 
-test("recovery: without manifests, a torn end of the last segment takes no new rows into doubt", () => {
+test("recovery: without manifests, new rows are readable after a torn last segment", () => {
   const disk = filled(40);
   assert.ok(disk.files.has(SECOND));
   disk.files.set(SECOND, disk.bytes(SECOND).slice(0, -3));
@@ -58,7 +58,7 @@ test("recovery: without manifests, a torn end of the last segment takes no new r
   checkStillWritable(disk);
 });
 
-test("recovery: without manifests, a last segment without a head takes no new rows into doubt", () => {
+test("recovery: without manifests, new rows are readable after a corrupt last segment header", () => {
   for (const bytes of [SEGMENT_HEADER_BYTES, 400]) {
     const disk = filled(40);
     disk.files.set(SECOND, disk.bytes(SECOND).slice(0, bytes));
@@ -69,16 +69,16 @@ test("recovery: without manifests, a last segment without a head takes no new ro
   }
 });
 
-test("recovery: one segment without a manifest and without a head is lost, and not a new store", () => {
+test("recovery: a single segment with a corrupt header and no manifest is a loss, not a new store", () => {
   const disk = filled(5);
   disk.corrupt(FIRST, 3);
   loseManifests(disk);
   const opened = new OpenedEngine(disk);
   assert.equal(opened.engine.get(0, nth(0)), DAMAGED);
-  assert.ok(disk.files.has(FIRST), "its file was removed");
+  assert.ok(disk.files.has(FIRST), "the segment file was deleted");
 });
 
-test("recovery: a segment that was never written to is left over, whatever its bytes", () => {
+test("recovery: deletes an unlisted segment without records, even with a corrupt header", () => {
   const disk = filled(5);
   disk.files.set(SECOND, new Uint8Array(SEGMENT_HEADER_BYTES).fill(9));
   const opened = new OpenedEngine(disk);
@@ -88,15 +88,15 @@ test("recovery: a segment that was never written to is left over, whatever its b
   assert.deepEqual(opened.engine.findings, { tornBytes: 0, damagedRows: 0, lostRegions: 0 });
 });
 
-test("recovery: a number that no segment can have is no segment", () => {
+test("recovery: ignores a file with an out-of-range segment number", () => {
   const disk = filled(5);
   disk.files.set("segment-9999999999.log", new Uint8Array(100));
   const opened = new OpenedEngine(disk);
   assert.deepEqual(opened.engine.get(0, nth(0)), ROW);
-  assert.ok(disk.files.has("segment-9999999999.log"), "a file of somebody else was removed");
+  assert.ok(disk.files.has("segment-9999999999.log"), "an unrelated file was deleted");
 });
 
-test("recovery: a later version of the manifest or of a segment is told, and nothing is changed", () => {
+test("recovery: rejects a newer manifest or segment version and changes nothing", () => {
   for (const file of [...MANIFEST_FILES, FIRST]) {
     const disk = filled(5);
     const bytes = disk.bytes(file);
@@ -110,7 +110,7 @@ test("recovery: a later version of the manifest or of a segment is told, and not
   }
 });
 
-/** A record of its own batch behind the others, as the engine would write it. */
+/** Appends a record as a separate batch, as the engine would, and returns its offset. */
 function appendRecord(disk: PlainDisk, i: number, hasMore: boolean, sequence: number): number {
   const before = disk.bytes(FIRST);
   const bytes = new Uint8Array(before.length + RECORD_BYTES);
@@ -122,7 +122,7 @@ function appendRecord(disk: PlainDisk, i: number, hasMore: boolean, sequence: nu
   return offset;
 }
 
-test("recovery: a torn write behind rot takes no durable write along, and nothing is appended there", () => {
+test("recovery: a torn write after corruption truncates no durable write and seals the segment", () => {
   const disk = filled(1);
   const rot = disk.bytes(FIRST).length + RECORD_BYTES;
   appendRecord(disk, 1, true, 2);
@@ -134,12 +134,12 @@ test("recovery: a torn write behind rot takes no durable write along, and nothin
   const log = recovered(disk.copy());
   assert.deepEqual(log.segments.loss, { segment: 1, offset: torn });
   assert.equal(log.findings.tornBytes, 2 * RECORD_BYTES);
-  assert.equal(log.segments.get(1).end, torn, "something durable was cut off");
+  assert.equal(log.segments.get(1).end, torn, "durable records were truncated");
   assert.equal(log.active, undefined);
   checkStillWritable(disk);
 });
 
-test("recovery: many damaged rows in the active segment are read once, and not once for each", () => {
+test("recovery: does not rescan the active segment for each damaged row", () => {
   const disk = new PlainDisk();
   const opened = new OpenedEngine(disk, { segmentBytes: 8 << 20 });
   for (let i = 0; i < 4000; i++) {
@@ -156,7 +156,7 @@ test("recovery: many damaged rows in the active segment are read once, and not o
   assert.ok(disk.bytesRequested < 6 * bytes.length, `${disk.bytesRequested} of ${bytes.length}`);
 });
 
-test("recovery: bytes of strangers never throw, and never hang", () => {
+test("recovery: never throws or hangs on arbitrary bytes", () => {
   const file = fc.uint8Array({ maxLength: 3000 });
   const names = [FIRST, SECOND, "segment-0000000001.hint", ...MANIFEST_FILES];
   fc.assert(
@@ -169,7 +169,7 @@ test("recovery: bytes of strangers never throw, and never hang", () => {
   );
 });
 
-test("recovery: a head that claims four billion bytes costs no more than the file has", () => {
+test("recovery: a header that claims a 4 GiB row causes reads bounded by the file size", () => {
   for (const isSealed of [false, true]) {
     const disk = filled(isSealed ? 40 : 5);
     const bytes = disk.bytes(FIRST);
@@ -191,7 +191,7 @@ test("recovery: a head that claims four billion bytes costs no more than the fil
   }
 });
 
-test("recovery: records of any lengths and numbers, with good checksums, never throw or hang", () => {
+test("recovery: never throws or hangs on arbitrary header fields with valid checksums", () => {
   const whole = filled(40);
   const wrong = fc.tuple(fc.nat(39), fc.constantFrom(8, 10, 14, 15, 16, 18, 20, 24), fc.nat());
   fc.assert(
@@ -223,7 +223,7 @@ test("recovery: records of any lengths and numbers, with good checksums, never t
   );
 });
 
-test("recovery: whatever a few wrong bytes do to a store, what it says of its rows is honest", () => {
+test("recovery: after random corruption, each row is correct or reported as damaged", () => {
   const whole = filled(40);
   const names = [...whole.files.keys()];
   const wrong = fc.record({
@@ -234,7 +234,7 @@ test("recovery: whatever a few wrong bytes do to a store, what it says of its ro
   });
   fc.assert(
     fc.property(fc.array(wrong, { minLength: 1, maxLength: 2 }), (corruptions) => {
-      // Only the newest manifest knows that the end of the last segment was not torn.
+      // Without the newest manifest, corruption at the end of the log looks like a torn write.
       const hit = corruptions.map(({ name }) => name);
       fc.pre(!(hit.includes(SECOND) && hit.some((name) => name.startsWith("manifest"))));
       const disk = whole.copy();
@@ -260,7 +260,7 @@ test("recovery: whatever a few wrong bytes do to a store, what it says of its ro
   );
 });
 
-test("recovery: a store of many damaged keys is not compacted without end", () => {
+test("recovery: compaction terminates on a store with many damaged keys", () => {
   const small = Uint8Array.of(1);
   const disk = new PlainDisk();
   const opened = new OpenedEngine(disk);
@@ -278,7 +278,7 @@ test("recovery: a store of many damaged keys is not compacted without end", () =
   assert.deepEqual(again.engine.get(0, nth(999)), small);
 });
 
-test("accepted losses: what is left is the truth, for this start and all later ones", () => {
+test("accepted losses: the remaining rows are readable after every later restart", () => {
   const disk = filled(100);
   const logs = [...disk.files.keys()].filter((name) => name.endsWith(".log"));
   assert.ok(logs.length >= 4);
@@ -303,14 +303,14 @@ test("accepted losses: what is left is the truth, for this start and all later o
     assert.equal(opened.engine.get(0, keyOf("b", "never")), undefined);
     const rows = Array.from({ length: 100 }, (_, i) => opened.engine.get(i % 3, nth(i)));
     const count = (row: unknown): number => rows.filter((each) => each === row).length;
-    assert.equal(count(DAMAGED), 1, "the key of a damaged row is known");
-    assert.ok(count(undefined) > 20 && count(undefined) < 40, `${count(undefined)} are lost`);
+    assert.equal(count(DAMAGED), 1, "a damaged row with a known key stays damaged");
+    assert.ok(count(undefined) > 20 && count(undefined) < 40, `${count(undefined)} rows are lost`);
     opened.drain();
     opened.close();
   }
 });
 
-test("accepted losses: a crash before the manifest leaves the loss as it was", () => {
+test("accepted losses: the loss stays recorded after a crash before the manifest is saved", () => {
   const disk = filled(100);
   disk.files.delete(SECOND);
   const log = recovered(disk);

@@ -1,10 +1,11 @@
 /**
- * Finds out what a directory holds: the index and the segments of a log as the last run left them,
- * and what is not as it should be.
+ * Recovers a log at startup: rebuilds the index and the segment list from the files, and reports
+ * any damage.
  *
- * Segments are read in their order, from hint files where there are any. What a bad place means is
- * told in `docs/internals/formats/log.md`: the end of a write that was under way is cut off before anything is
- * appended; everything else is rot, stays where it is, and is never taken for an absent row.
+ * Segments are read in order, from their hint files where possible. An invalid record is either a
+ * torn write, which is truncated before anything is appended, or corruption, which is left in place
+ * and never treated as an absent row. `docs/internals/formats/log.md` explains how the two are
+ * distinguished.
  */
 import { bytesEqual } from "../../base/bytes.ts";
 import type { Key } from "../../model/ring/key.ts";
@@ -33,13 +34,15 @@ import {
 import { SegmentReader } from "./segment-reader.ts";
 import { Segments } from "./segments.ts";
 
-/** What a start found that was not as a clean stop leaves it. */
+/**
+ * The problems that recovery found. All counts are zero for a healthy log after a clean shutdown.
+ */
 export interface RecoveryFindings {
-  /** Of a write that was under way. */
+  /** The bytes of an incomplete write that were truncated. */
   tornBytes: number;
-  /** Rows that cannot be read, their keys known. */
+  /** Unreadable rows whose keys are known. */
   damagedRows: number;
-  /** Places where records of unknown keys were lost: see `Segments.loss`. */
+  /** Regions in which records with unknown keys were lost. See `Segments.loss`. */
   lostRegions: number;
 }
 
@@ -47,7 +50,7 @@ export interface RecoveredLog {
   readonly store: Uint8Array;
   readonly segments: Segments;
   readonly index: LogIndex;
-  /** To go on with; without one a new segment begins. */
+  /** The segment to append to. If undefined, the writer starts a new one. */
   readonly active: Segment | undefined;
   readonly sequence: number;
   readonly manifest: ManifestFile;
@@ -55,7 +58,7 @@ export interface RecoveredLog {
   readonly findings: RecoveryFindings;
 }
 
-/** An entry of the index that waits for the rest of its write. */
+/** An index entry that is applied once the last record of its write has been read. */
 interface PendingEntry {
   readonly partition: number;
   readonly key: Key;
@@ -74,7 +77,7 @@ export function recoverLog(
 type Problem = string | undefined;
 
 const WINDOW_BYTES = 64 * 1024;
-/** Behind everything in its segment. */
+/** An offset beyond the end of any segment. */
 const OFFSET_MAX = 0xffff_ffff;
 
 class LogRecovery {
@@ -84,16 +87,16 @@ class LogRecovery {
   readonly #index: LogIndex;
   readonly #findings: RecoveryFindings = { tornBytes: 0, damagedRows: 0, lostRegions: 0 };
   readonly #manifest: LogManifest | undefined;
-  /** Of a manifest that a later program has written. */
+  /** The format version of a manifest written by a newer release. */
   readonly #newerVersion: number | undefined;
   readonly #listed: ReadonlyMap<number, ManifestSegment>;
   readonly #reserve: DiskReserve;
   readonly #newStoreId: Uint8Array;
   #store: Uint8Array | undefined;
   #sequence = 0;
-  /** Rot of one of the manifests changes nothing. */
+  /** Both manifests agree, so the corruption of one would lose nothing. */
   readonly #isPaired: boolean;
-  /** There is a segment with records that the manifest does not name. */
+  /** A segment with records is missing from the manifest. */
   #isUnlisted = false;
 
   constructor(disk: Disk, options: LogOptions) {
@@ -144,7 +147,10 @@ class LogRecovery {
     };
   }
 
-  /** Those of the manifest, and of the files those behind it; without a manifest, all files. */
+  /**
+   * Returns the segments in the manifest and any newer segment files, or all segment files if there
+   * is no manifest.
+   */
   #segmentNumbers(): readonly number[] {
     const numbers = new Set(this.#listed.keys());
     const lastListed = Math.max(0, ...numbers);
@@ -156,10 +162,12 @@ class LogRecovery {
   }
 
   /**
-   * The first manifest follows the first segment at once: where there were more of them it is lost,
-   * and nobody knows what is missing. Behind a loss nothing is appended: a new segment begins. Its
-   * sequence numbers begin behind all that the last one has room for: what cannot be read now may
-   * be read at the next start, and no number means two records.
+   * The first manifest is saved right after the first segment is created. If there is a later
+   * segment and no manifest, the manifest was lost, and any segment may be missing.
+   *
+   * A segment at or before a loss is sealed, so appends go to a new one. Its sequence numbers skip
+   * as many records as the last segment could hold, because records that are unreadable now may be
+   * readable at the next startup, and two records must never share a number.
    */
   #sealAfterLoss(lastNumber: number): void {
     const { last } = this.#segments;
@@ -180,17 +188,16 @@ class LogRecovery {
       return newerFormatProblem(file, header.version);
     }
     if (header !== undefined && !this.#belongsToStore(header)) {
-      return `${file} belongs to another store: it was copied here, move it away`;
+      return `${file} belongs to another store: move it out of this directory`;
     }
-    // A segment is in the manifest before its first record: with no more than a head it is left
-    // over.
+    // A segment is listed before its first record is written, so this one is an orphan.
     if (listed === undefined && fileBytes <= SEGMENT_HEADER_BYTES) return undefined;
     const next = this.#sequence + 1;
     const segment = new Segment(number, listed?.first ?? Math.max(next, header?.first ?? 0));
     const isReadable = header?.number === number && header.first === segment.firstSequence;
     if (listed === undefined) {
       this.#isUnlisted = true;
-      // Without a manifest nobody knows what compaction has removed between two segments.
+      // Without a manifest, a gap in the sequence numbers may be the result of compaction.
       if (this.#manifest !== undefined && segment.firstSequence > next) this.#recordLoss(number, 1);
     }
     segment.isCreated = true;
@@ -211,7 +218,7 @@ class LogRecovery {
   }
 
   #belongsToStore({ store }: SegmentHeader): boolean {
-    // Without a manifest the first head that can be read says it.
+    // Without a manifest, the first readable segment header determines the store ID.
     this.#store ??= store;
     return bytesEqual(store, this.#store);
   }
@@ -221,7 +228,7 @@ class LogRecovery {
     if (bytes === UNREADABLE) return false;
     const { number, end } = segment;
     const lastSequence = readHints(bytes, number, end, (partition, key, offset, hinted) => {
-      // What was removed need not be read.
+      // A removal has no row to read, so it is valid even if the segment is unreadable.
       const length = isReadable || hinted === REMOVED_LENGTH ? hinted : DAMAGED_LENGTH;
       this.#applyEntry(segment, { partition, key, offset, length });
       if (length === DAMAGED_LENGTH) this.#findings.damagedRows++;
@@ -232,25 +239,28 @@ class LogRecovery {
     return true;
   }
 
-  /** `durable`: so much of an active segment was durable for certain. */
+  /**
+   * Reads every record of a segment. For the active segment, the first `durable` bytes are known to
+   * have been durable.
+   */
   *#scan(segment: Segment, durable: number): DiskTask<Problem> {
     const reader = new SegmentReader(this.#disk, segment, segment.end);
     const { header } = reader;
-    /** Records of a write whose end has not been met. */
+    /** The records of a write whose last record has not been read yet. */
     let open: PendingEntry[] = [];
     let certain = -1;
     let found = reader.next();
     while (found !== "end") {
       const isBad = found === "bad" || header.sequence <= this.#sequence;
       if (!segment.isSealed && (isBad || !reader.isIntact)) {
-        // What lies behind the first such place decides about all: a record says no more than
-        // what is before it.
+        // One look-ahead from the first invalid record is enough: it covers all later records, and
+        // a record's durable offset never exceeds its own offset.
         const start = open[0]?.offset ?? reader.offset;
         if (certain < 0) certain = Math.max(durable, this.#durableOffsetAfter(segment, start));
         if (reader.offset >= certain) return yield* this.#truncate(segment, start);
       }
       if (isBad) {
-        // Their write was durable: what is torn behind it does not take them along.
+        // These records were durable, so a later torn write must not truncate them.
         this.#applyEntries(segment, open);
         open = [];
         found = reader.resync() ? "record" : "end";
@@ -285,8 +295,9 @@ class LogRecovery {
   }
 
   /**
-   * What the records behind this place say of how much was durable. All of it, where the disk
-   * cannot read: that is no end of a write, and those records have no say.
+   * Returns the highest durable offset stored in the records from `offset` on. After a read error,
+   * the whole segment counts as durable, because a read error does not indicate a torn write and
+   * may hide such records.
    */
   #durableOffsetAfter(segment: Segment, offset: number): number {
     const reader = new SegmentReader(this.#disk, segment, segment.end, offset);
@@ -306,7 +317,7 @@ class LogRecovery {
     return problemOf(cut);
   }
 
-  /** Without the zeros at the end, which a disk that takes room ahead leaves behind. */
+  /** Returns the end of the written bytes, ignoring trailing zeros left by preallocation. */
   #writtenEnd({ file, end }: Segment, from: number): number {
     for (let stop = end; stop > from; stop -= WINDOW_BYTES) {
       const start = Math.max(from, stop - WINDOW_BYTES);
@@ -318,13 +329,16 @@ class LogRecovery {
     return from;
   }
 
-  /** What is left over goes, what goes on is durable, and what is lost is not forgotten. */
+  /**
+   * Deletes orphan files, syncs the last segment, allocates the reserve and records any loss in the
+   * manifest.
+   */
   *#finalize(manifest: ManifestFile): DiskTask<Problem> {
     const removed = yield* this.#removeOrphanFiles();
     if (removed !== undefined) return removed;
     const { last, loss } = this.#segments;
     if (last !== undefined && this.#listed.get(last.number)?.isSealed !== true) {
-      // What a killed process left may be known to the system and not to the disk.
+      // The writes of a killed process may still be only in the page cache.
       const problem = problemOf(yield (done) => this.#disk.sync(last.file, done));
       if (problem !== undefined) return problem;
       last.durable = last.end;
@@ -339,9 +353,10 @@ class LogRecovery {
   }
 
   /**
-   * The manifest that says so is durable first: a killed process may have left one that only the
-   * system has, and after a crash the one before it would miss what was removed. Also where nothing
-   * is: the next one is written over the older, which may be the only one that the disk has.
+   * Syncs the manifests first. A killed process may have left the newest one only in the page
+   * cache, and after a power failure the older one would list the deleted files. The sync is needed
+   * even without orphans, because the next save overwrites the older manifest, which may be the
+   * only durable one.
    */
   *#removeOrphanFiles(): DiskTask<Problem> {
     const files = [...this.#files.keys()].filter((file) => {
@@ -363,28 +378,30 @@ class LogRecovery {
   #recordLoss(segment: number, offset: number): void {
     this.#findings.lostRegions++;
     this.#segments.recordLoss({ segment, offset });
-    // What was lost may have come after them.
+    // A lost record may have rewritten any of the keys removed so far.
     this.#index.clearKnownRemovals();
   }
 }
 
-/** What the index is told instead of the length of the record, where it is not a good row. */
+/** Returns the length to store in the index, or the marker for a removal or a damaged row. */
 function lengthOf({ kind, length }: RecordHeader, isIntact: boolean): number {
   if (kind === KIND_REMOVED) return REMOVED_LENGTH;
   return kind === KIND_ROW && isIntact ? length : DAMAGED_LENGTH;
 }
 
-/** A full disk is no problem for a start: what it could not write is found again. */
+/**
+ * A full disk does not fail recovery: the next recovery detects again anything that was not saved.
+ */
 function problemOf(result: AppendResult): Problem {
   return result === "done" || result === "full" ? undefined : result.problem;
 }
 
 interface FoundManifests {
-  /** The one that counts. */
+  /** The valid manifest with the highest generation. */
   readonly manifest: LogManifest | undefined;
-  /** Of one that this program does not know. */
+  /** The version of a manifest in an unsupported format. */
   readonly newerVersion: number | undefined;
-  /** The other one says the same, or there is none at all. */
+  /** The other manifest has the same contents, or there is no valid manifest. */
   readonly isPaired: boolean;
 }
 
@@ -404,7 +421,7 @@ function readManifests(disk: Disk, files: ReadonlyMap<string, number>): FoundMan
   return { manifest: newest, newerVersion: undefined, isPaired };
 }
 
-/** As one save leaves them: a crash in it, or another one, leaves a copy that knows too little. */
+/** Returns whether both manifests come from one save. A crash during a save leaves one outdated. */
 function isPair(newest: LogManifest, other: LogManifest): boolean {
   const before = { ...newest, generation: other.generation };
   const isNext = newest.generation === other.generation + 1;
@@ -413,5 +430,5 @@ function isPair(newest: LogManifest, other: LogManifest): boolean {
 
 function newerFormatProblem(subject: string, version: number): string {
   const found = `${subject} has format ${version}`;
-  return `${found}, and this program reads ${LOG_VERSION}: use a newer program`;
+  return `${found}, and this release reads ${LOG_VERSION}: upgrade to a newer release`;
 }

@@ -1,16 +1,17 @@
 /**
- * The one who appends: gathers records into a batch, and sends one batch at a time to the disk.
+ * Appends records to the log with group commit: it collects records into a batch and writes one
+ * batch at a time.
  *
- *     open batch ──flush──▶ under way: append ─▶ sync ─▶ its tokens are completed
- *       gathers on                     the next batch starts when this one is durable
+ *     open batch ──flush──▶ in flight: append ─▶ sync ─▶ complete its tokens
+ *     collects records                 the next batch starts when this one completes
  *
- * So all who write while a batch is under way share the next sync. A batch lies in one segment.
- * When that is full, the next batch begins another one, which happens before its first record:
+ * All writes that arrive while a batch is in flight share the next sync. A batch never spans
+ * segments. When a segment is full, the next batch creates a new one before writing its records:
  *
- *     (sync the old one) ─▶ append the head ─▶ sync ─▶ save the manifest ─▶ the batch
+ *     (sync the old segment) ─▶ append the header ─▶ sync ─▶ save the manifest ─▶ write the batch
  *
- * After a failed append or sync nothing is known about the disk: nothing is written any more, and
- * no token comes back.
+ * After a failed append or sync, the state of the disk is unknown. The writer then stops writing
+ * and completes no more tokens.
  */
 import type { Key } from "../../model/ring/key.ts";
 import type { AppendResult, Disk, DiskError } from "../disk.ts";
@@ -31,13 +32,13 @@ interface ChunkRange {
   to: number;
 }
 
-/** Records on their way: neighbours in one segment. */
+/** Consecutive records of one segment that are written together. */
 interface Batch {
   readonly segment: Segment;
   end: number;
   readonly pieces: ChunkRange[];
   readonly tokens: number[];
-  /** Who waits until it is durable, whatever the policy. */
+  /** Callbacks that wait for a sync of this batch, regardless of the sync policy. */
   readonly barriers: ((result: AppendResult) => void)[];
 }
 
@@ -50,9 +51,9 @@ export interface LogWriterDeps {
   readonly manifest: ManifestFile;
   readonly reserve: DiskReserve;
   readonly events: EngineEvents;
-  /** The sequence number of the last record there is. */
+  /** The sequence number of the last existing record. */
   readonly sequence: number;
-  /** A segment to go on with, durable up to its end. */
+  /** The segment to append to. It must be durable up to its end. */
   readonly active: Segment | undefined;
 }
 
@@ -64,7 +65,7 @@ export class LogWriter {
   #failure: DiskError | undefined = undefined;
   /** The open batch is the last one of its segment. */
   #isRolloverDue = false;
-  /** The segment that has a file, and how much of it the system has. */
+  /** The newest segment that has a file. `#appendedEnd` is how much of it has been appended. */
   #appendedSegment: Segment | undefined;
   #appendedEnd: number;
   #pendingBytes = 0;
@@ -77,22 +78,22 @@ export class LogWriter {
     this.#open = this.#batchIn(deps.active ?? this.#nextSegment());
   }
 
-  /** That of the last record there is. */
+  /** The sequence number of the last record. */
   get sequence(): number {
     return this.#sequence;
   }
 
-  /** Of records that the disk does not have yet. */
+  /** The size of the records that have not been appended to a file yet. */
   get pendingBytes(): number {
     return this.#pendingBytes;
   }
 
-  /** Where the next record would lie. */
+  /** The segment that receives the next record. */
   get segment(): Segment {
     return this.#open.segment;
   }
 
-  /** Puts a record behind the last one, and answers its offset in `segment`. */
+  /** Adds a record to the open batch and returns its offset in `segment`. */
   append(kind: number, hasMore: boolean, partition: number, key: Key, row: Uint8Array): number {
     const batch = this.#open;
     const { segment } = batch;
@@ -116,9 +117,10 @@ export class LogWriter {
   }
 
   /**
-   * What is in this segment cannot all be read: what comes next lies in another one. The next batch
-   * still goes there, and says how much was durable, but not where bytes are missing, be it that
-   * the file is gone: it would not lie where the index looks for it.
+   * Switches to a new segment after damage was found in the active one. Normally the open batch
+   * still goes to the old segment, where its records show how much was durable. If the file is
+   * truncated or missing and the batch is empty, the switch is immediate, because an append would
+   * not land at the offset in the index.
    */
   rollOver(segment: number, isTruncated: boolean): void {
     if (segment !== this.#open.segment.number) return;
@@ -126,15 +128,12 @@ export class LogWriter {
     else this.#isRolloverDue = true;
   }
 
-  /** The token of what was appended last comes back when all before it is durable. */
+  /** Completes the token once all records appended so far are durable under the sync policy. */
   complete(token: number): void {
     this.#open.tokens.push(token);
   }
 
-  /**
-   * Answered when everything is durable that was appended before, also where writes are completed
-   * without.
-   */
+  /** Calls back once all records appended so far are synced, regardless of the sync policy. */
   barrier(onDurable: (result: AppendResult) => void): void {
     if (this.#failure !== undefined) return onDurable(this.#failure);
     this.#open.barriers.push(onDurable);
@@ -167,7 +166,7 @@ export class LogWriter {
       const written = yield* reserve.withRetry(write);
       if (written !== "done") return written;
       if (wasAllocated && !reserve.isAllocated) {
-        // What was taken on before anybody knew that the disk is full comes out of the reserve.
+        // Writes accepted before the disk turned out to be full are charged to the reserve.
         reserve.setSpent(this.#pendingBytes);
       }
       this.#pendingBytes -= lengthOf(pieces);
@@ -197,7 +196,7 @@ export class LogWriter {
     if (before !== undefined) {
       const synced = yield* this.#sync();
       if (synced !== "done") return synced;
-      // The disk may have taken room ahead.
+      // Truncate any preallocated space.
       const cut = yield (done) => disk.remove(before.file, before.end, done);
       if (cut !== "done") return cut;
       before.isSealed = true;
@@ -256,7 +255,7 @@ function append(disk: Disk, file: string, pieces: readonly Uint8Array[]): DiskSt
   return (done) => disk.append(file, pieces, done);
 }
 
-/** Asked for in one breath: a disk can do both in one go. */
+/** Submits both operations together, so that the disk can combine them into one durable write. */
 function appendAndSync(disk: Disk, file: string, pieces: readonly Uint8Array[]): DiskStep {
   return (done) => {
     let appended: AppendResult = "done";
@@ -269,8 +268,8 @@ function appendAndSync(disk: Disk, file: string, pieces: readonly Uint8Array[]):
 
 const DISK_FULL: DiskError = {
   problem:
-    "the disk is full and the room that was kept for this is used up: make room, then start again",
+    "the disk is full and the reserve is used up: free some space, then restart the node",
 };
 
-/** Of the record that is being made: none is made inside another. */
+/** Scratch space for the record being encoded. `append` is not reentrant. */
 const POSITION = { segment: 0, offset: 0, sequence: 0, durable: 0 };

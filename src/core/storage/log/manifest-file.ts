@@ -1,9 +1,9 @@
 /**
- * Keeps the manifest in two files, the older one written first: a crash while one is written leaves
- * the other, and so does rot at any other time.
+ * Stores the manifest in two files, overwriting the older one first. One valid copy therefore
+ * survives a crash during a save, or the corruption of one file at any other time.
  *
- * Who asks to save is answered when a manifest is durable that was made after the asking. Those who
- * ask while one is being written share the next.
+ * `save` calls back once a manifest encoded after the call is durable. Calls made during a save
+ * share the next one.
  */
 import type { AppendResult, Disk } from "../disk.ts";
 import type { DiskTask } from "./disk-task.ts";
@@ -21,7 +21,7 @@ export class ManifestFile {
   #isSaving = false;
   #waiting: ((result: AppendResult) => void)[] = [];
 
-  /** The generation is that of the manifest that counts now. */
+  /** `generation` is the generation of the newest stored manifest. */
   constructor(disk: Disk, store: Uint8Array, generation: number, segments: Segments) {
     this.#disk = disk;
     this.#store = store;

@@ -1,6 +1,6 @@
 /**
- * The manifest says which segments there are, so that a lost one is missed and a left-over one is
- * not believed. The bytes are drawn in `docs/internals/formats/log.md`.
+ * The codec for the manifest, which lists the segments of a log so that recovery can detect a
+ * missing segment and ignore an orphan. See `docs/internals/formats/log.md`.
  */
 import { ByteReader, ByteWriter } from "../../base/bytes.ts";
 import { crc32c } from "../../base/crc32c.ts";
@@ -10,16 +10,16 @@ export interface ManifestSegment {
   readonly number: number;
   readonly isSealed: boolean;
   readonly first: number;
-  /** Its length when sealed; of the active one, so much was durable for certain. */
+  /** The length of a sealed segment, or the length known to be durable of the active one. */
   readonly bytes: number;
 }
 
 export interface LogManifest {
   readonly store: Uint8Array;
   readonly generation: number;
-  /** Records of unknown keys were lost before this place. */
+  /** Records with unknown keys were lost before this position. */
   readonly loss: LogPosition | undefined;
-  /** Ascending by number. */
+  /** In ascending order of segment number. */
   readonly segments: readonly ManifestSegment[];
 }
 
@@ -50,7 +50,7 @@ export function encodeManifest({ store, generation, loss, segments }: LogManifes
   return writer.finishExact();
 }
 
-/** A version that this program does not know is a problem to tell, and no damage. */
+/** Returns only the version for an unsupported format, and undefined for corrupt bytes. */
 export function decodeManifest(
   bytes: Uint8Array,
 ): LogManifest | { readonly version: number } | undefined {

@@ -1,4 +1,7 @@
-/** A disk for the tests of this room: an array for each file, and answers that wait. */
+/**
+ * An in-memory disk for the tests in this folder. Each file is an array, and callbacks are deferred
+ * until `settle`.
+ */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Disk, FileEntry } from "../disk.ts";
@@ -24,9 +27,9 @@ export const OPTIONS: LogOptions = {
 
 export class PlainDisk implements Disk {
   readonly files: Map<string, Uint8Array> = new Map();
-  /** Names of files that cannot be read at all. */
+  /** The names of files for which every read fails. */
   readonly broken: Set<string> = new Set();
-  /** Bytes that all reads together have asked for. */
+  /** The total number of bytes requested by reads. */
   bytesRequested = 0;
   #callbacks: (() => void)[] = [];
 
@@ -68,7 +71,7 @@ export class PlainDisk implements Disk {
     return bytes;
   }
 
-  /** Changes the bytes at a place. */
+  /** Corrupts `count` bytes at an offset. */
   corrupt(file: string, at: number, count = 1): void {
     const bytes = this.bytes(file);
     for (let i = at; i < at + count; i++) bytes[i]! ^= 0x5a;
@@ -95,7 +98,7 @@ export function recover(disk: PlainDisk): RecoveredLog | { readonly problem: str
   let log: RecoveredLog | { readonly problem: string } | undefined = undefined;
   recoverLog(disk, OPTIONS, (found) => (log = found));
   disk.settle();
-  assert.ok(log !== undefined, "it never answered");
+  assert.ok(log !== undefined, "recovery never completed");
   return log;
 }
 
@@ -105,7 +108,7 @@ export function recovered(disk: PlainDisk): RecoveredLog {
   return log;
 }
 
-/** An engine that completes whatever is flushed and settled, and must not fail. */
+/** A recovered engine that fails the test on any disk error or rejected write. */
 export class OpenedEngine {
   readonly disk: PlainDisk;
   readonly log: RecoveredLog;
@@ -133,13 +136,13 @@ export class OpenedEngine {
     this.disk.settle();
   }
 
-  /** Until the background has nothing to do. */
+  /** Runs background work until none remains. */
   drain(): void {
     for (let round = 0; round < 1000; round++) {
       this.settle();
       if (!this.engine.work(1 << 20)) return;
     }
-    assert.fail("the background work does not end");
+    assert.fail("background work did not finish");
   }
 
   close(): void {
@@ -152,7 +155,7 @@ export class OpenedEngine {
   }
 }
 
-test("the plain disk keeps what is appended, and answers when it is told to", () => {
+test("plain disk: stores appended bytes and defers callbacks until settle", () => {
   const disk = new PlainDisk();
   let callbacks = 0;
   disk.append("a", [Uint8Array.of(1), Uint8Array.of(2, 3)], () => callbacks++);

@@ -1,4 +1,7 @@
-/** A removed key stays removed, whatever becomes of the segments, and takes no room in the end. */
+/**
+ * Tests that a removed key stays removed through compaction and corruption, and eventually takes no
+ * space.
+ */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Random } from "../../base/random.ts";
@@ -14,7 +17,7 @@ import { Segments } from "./segments.ts";
 
 const ROW = new Uint8Array(100).fill(7);
 const RECORD_BYTES: number = RECORD_HEADER_BYTES + nth(0).length + ROW.length;
-/** So many of them fill a segment. */
+/** The number of records that fill a segment. */
 const PER_SEGMENT: number = Math.ceil((4096 - SEGMENT_HEADER_BYTES) / RECORD_BYTES);
 
 function nth(i: number): Key {
@@ -36,7 +39,7 @@ class RemovalHarness extends OpenedEngine {
     this.engine.write([{ partition, key, row: undefined }], 0);
   }
 
-  /** Whole segments of rows, one write each. */
+  /** Writes `count` rows, each in its own batch. */
   fill(from: number, count: number, row: Uint8Array = ROW): void {
     for (let i = from; i < from + count; i++) {
       this.put(0, nth(i), row);
@@ -52,14 +55,14 @@ class RemovalHarness extends OpenedEngine {
   }
 }
 
-test("removal: compaction takes it along while an older segment may hold the key", () => {
+test("removal: compaction copies it while an older segment may hold the key", () => {
   const disk = new PlainDisk();
   const opened = new RemovalHarness(disk);
-  // The first segment is full of rows that stay, but for one.
+  // All rows of the first segment stay live, except one.
   opened.fill(0, PER_SEGMENT);
   opened.drain();
   opened.remove(0, nth(3));
-  // And all that follows is replaced again and again.
+  // All later rows are overwritten repeatedly.
   for (let round = 0; round < 40; round++) {
     opened.fill(100, 20);
     opened.drain();
@@ -71,10 +74,10 @@ test("removal: compaction takes it along while an older segment may hold the key
     }
   }
   assert.ok(!logFiles(disk).includes("segment-0000000002.log"), "nothing was compacted");
-  assert.ok(logFiles(disk).includes("segment-0000000001.log"), "the first one was compacted too");
+  assert.ok(logFiles(disk).includes("segment-0000000001.log"), "the first segment was compacted too");
 });
 
-test("removal: when all is removed, hardly anything is left", () => {
+test("removal: removing all keys frees almost all space", () => {
   const disk = new PlainDisk();
   const opened = new RemovalHarness(disk);
   opened.fill(0, 1000);
@@ -92,7 +95,7 @@ test("removal: when all is removed, hardly anything is left", () => {
   assert.deepEqual(again.engine.get(0, nth(1)), ROW);
 });
 
-test("removal: keys that come and go beside rows that stay take no more room in the end", () => {
+test("removal: disk use stays bounded while short-lived keys are added and removed", () => {
   for (const rowBytes of [0, 300]) {
     const disk = new PlainDisk();
     const opened = new RemovalHarness(disk);
@@ -118,7 +121,7 @@ test("removal: keys that come and go beside rows that stay take no more room in 
   }
 });
 
-test("removal: of a key without a row nothing is written", () => {
+test("removal: writes no record for an absent key", () => {
   const disk = new PlainDisk();
   const opened = new RemovalHarness(disk);
   opened.fill(0, 1);
@@ -129,12 +132,12 @@ test("removal: of a key without a row nothing is written", () => {
   assert.equal(disk.bytes(logFiles(disk)[0]!).length, before);
 });
 
-test("removal: a damaged row is gone with its key, also when it was found damaged by compaction", () => {
+test("removal: removes a damaged row, including one that compaction marked as damaged", () => {
   for (const isCompacted of [false, true]) {
     const disk = new PlainDisk();
     const opened = new RemovalHarness(disk);
     opened.fill(0, 3 * PER_SEGMENT);
-    // Its head is good, its last byte is not.
+    // Corrupt the last byte of the row and leave the header intact.
     disk.corrupt(logFiles(disk)[0]!, SEGMENT_HEADER_BYTES + 4 * RECORD_BYTES - 1);
     if (isCompacted) {
       opened.fill(4, PER_SEGMENT - 4);
@@ -150,7 +153,10 @@ test("removal: a damaged row is gone with its key, also when it was found damage
   }
 });
 
-/** Rows that stay; then a segment that begins with the removal of one of them; then another. */
+/**
+ * Writes a segment of live rows, a segment that starts with the removal of one of them, and a third
+ * segment.
+ */
 function removedInTheSecond(): RemovalHarness {
   const opened = new RemovalHarness(new PlainDisk());
   opened.fill(0, PER_SEGMENT);
@@ -159,28 +165,28 @@ function removedInTheSecond(): RemovalHarness {
   return opened;
 }
 
-test("removal: one that cannot be read keeps its segment, and no hint file calls it whole", () => {
+test("removal: a corrupt removal record blocks compaction and the hint file of its segment", () => {
   const opened = removedInTheSecond();
   const { disk } = opened;
   const second = logFiles(disk)[1]!;
   disk.corrupt(second, SEGMENT_HEADER_BYTES + 9);
-  // Everything else in it is replaced.
+  // Overwrite all other records of the segment.
   opened.fill(100, PER_SEGMENT);
   opened.drain();
   assert.equal(opened.engine.get(0, nth(3)), undefined);
-  assert.ok(disk.files.has(second), "it was compacted");
-  assert.ok(!disk.files.has(second.replace(".log", ".hint")), "it has a hint file");
+  assert.ok(disk.files.has(second), "the segment was compacted");
+  assert.ok(!disk.files.has(second.replace(".log", ".hint")), "the segment has a hint file");
   assert.equal(new OpenedEngine(disk.copy()).engine.get(0, nth(3)), DAMAGED);
-  // Until it is the first one: then nothing is left that it could hide.
+  // Once it is the first segment, there is no older row for the removal to hide.
   opened.fill(0, PER_SEGMENT);
   opened.drain();
   opened.remove(0, nth(3));
   opened.drain();
-  assert.ok(!disk.files.has(second), "it stays for ever");
+  assert.ok(!disk.files.has(second), "the segment was never compacted");
   assert.equal(new OpenedEngine(disk.copy()).engine.get(0, nth(3)), undefined);
 });
 
-test("removal: a hint file that was written before knows what cannot be read later", () => {
+test("removal: an existing hint file preserves a removal whose record is corrupted later", () => {
   const opened = removedInTheSecond();
   const { disk } = opened;
   opened.drain();
@@ -189,14 +195,14 @@ test("removal: a hint file that was written before knows what cannot be read lat
   disk.corrupt(second, SEGMENT_HEADER_BYTES + 9);
   opened.fill(100, PER_SEGMENT);
   opened.drain();
-  assert.ok(disk.files.has(second), "it was compacted");
+  assert.ok(disk.files.has(second), "the segment was compacted");
   const again = new OpenedEngine(disk.copy());
   assert.equal(again.engine.get(0, nth(3)), undefined);
   again.drain();
   assert.equal(new OpenedEngine(again.disk.copy()).engine.get(0, nth(3)), undefined);
 });
 
-test("removal: where something was lost, only what was removed behind it is absent", () => {
+test("removal: after a loss, only keys removed after the loss are absent", () => {
   const disk = new PlainDisk();
   const first = new RemovalHarness(disk);
   first.fill(0, 2 * PER_SEGMENT);
@@ -205,7 +211,7 @@ test("removal: where something was lost, only what was removed behind it is abse
   first.close();
   disk.files.delete(logFiles(disk)[3]!);
   const second = new RemovalHarness(disk);
-  assert.equal(second.engine.get(0, nth(3)), DAMAGED, "it may have been written again");
+  assert.equal(second.engine.get(0, nth(3)), DAMAGED, "a lost record may have rewritten the key");
   second.remove(0, nth(3));
   second.remove(0, nth(4));
   assert.equal(second.engine.get(0, nth(3)), undefined);
@@ -221,13 +227,13 @@ test("removal: where something was lost, only what was removed behind it is abse
   third.fill(300, 2 * PER_SEGMENT);
   assert.equal(third.engine.get(0, nth(4)), undefined);
   third.close();
-  // Another loss, behind all of them.
+  // Cause another loss, after all the removals.
   const last = logFiles(disk).at(-1)!;
   disk.corrupt(last, 3);
   assert.equal(new RemovalHarness(disk.copy()).engine.get(0, nth(4)), DAMAGED);
 });
 
-test("removal: accepting losses brings nothing back that was removed where it can be read", () => {
+test("removal: accepting losses does not undo a readable removal", () => {
   for (const withHints of [true, false]) {
     const opened = removedInTheSecond();
     if (withHints) opened.drain();
@@ -250,38 +256,38 @@ test("removal: accepting losses brings nothing back that was removed where it ca
   }
 });
 
-test("removal: the last segment that was begun stays, and one that gives nothing back is no gain", () => {
+test("removal: compaction skips the newest segment and segments that free no space", () => {
   const segments = new Segments();
   const [first, second, third] = [new Segment(1, 1), new Segment(2, 10), new Segment(3, 20)];
   for (const segment of [first, second, third]) segments.add(segment);
   for (const segment of [first, second]) {
     Object.assign(segment, { isSealed: true, isCreated: true, end: 1030 });
   }
-  // Nothing is current in either.
+  // Neither segment has live records.
   assert.equal(pickCompactionTarget(segments, undefined), first);
   segments.delete(first);
   assert.equal(pickCompactionTarget(segments, undefined), undefined);
   third.isCreated = true;
   assert.equal(pickCompactionTarget(segments, undefined), second);
 
-  // All of the first one is current, and of the second nothing but removals is left.
+  // The first segment is entirely live, and the second holds only removals.
   const both = new Segments();
   for (const segment of [first, second, third]) both.add(segment);
   first.liveBytes = 1000;
   second.removalBytes = 1000;
   assert.equal(pickCompactionTarget(both, undefined), first);
   assert.equal(pickCompactionTarget(both, 999), undefined);
-  // A part of it is neither.
+  // Part of the second segment is now dead.
   second.removalBytes = 600;
   assert.equal(pickCompactionTarget(both, undefined), second);
   both.recordLoss({ segment: 1, offset: 500 });
   assert.equal(pickCompactionTarget(both, undefined), second);
-  // The first one stays, and so do the removals: that is no room to be had.
+  // The loss pins the first segment and therefore the removals, so no space can be freed.
   second.removalBytes = 1000;
   assert.equal(pickCompactionTarget(both, undefined), undefined);
 });
 
-test("removal: files that a crash brings back after compaction say nothing", () => {
+test("removal: recovery ignores compacted segments that reappear after a crash", () => {
   for (let seed = 0; seed < 20; seed++) {
     const random = new Random(`ghosts ${seed}`);
     const disk = new PlainDisk();

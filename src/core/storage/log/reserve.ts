@@ -1,35 +1,35 @@
 /**
- * Room that is taken while there is some, and given back when the disk is full: deletes and
- * compaction, which make room again, need a little of it first.
+ * A file that occupies disk space while space is available, and is deleted when the disk is full.
+ * Deletes and compaction free space, but they need some first.
  *
- *     kept ──an append finds no room──▶ spent ──there is room again──▶ kept
+ *     allocated ──an append finds the disk full──▶ released ──space is available──▶ allocated
  */
 import type { AppendResult, Disk } from "../disk.ts";
 import type { DiskTask, DiskStep } from "./disk-task.ts";
 
 export const RESERVE_FILE = "reserve";
 const PIECE_BYTES = 256 * 1024;
-/** Of what is left of it, for writes that take no more room than what they replace. */
+/** The share of the remaining reserve for writes that are accepted on a full disk. */
 const WRITERS_RATIO = 1 / 4;
-/** Of the reserve, when the disk is full: what nobody plans with. */
+/** The share of the reserve that is left out of the compaction budget as a safety margin. */
 const MARGIN = 1 / 8;
-/** Of the reserve, what may be on its way to a disk that has no room for it. */
+/** The share of the reserve that pending writes may reach before free space is checked. */
 const BURST_RATIO = 5 / 8;
-/** Less than this part of the reserve, a power of two, is not worth finding. */
+/** Probing for free space stops at 1 / 2^PARTS_LOG2 of the reserve. */
 const PARTS_LOG2 = 4;
 
 export class DiskReserve {
   readonly #disk: Disk;
   readonly bytes: number;
-  /** So much of it is used up, since it was given back. */
+  /** The bytes used since the reserve was released. */
   #spentBytes = 0;
-  /** Promised to a compaction that is under way. */
+  /** The bytes set aside for the running compaction. */
   #movedBytes = 0;
-  /** So far writes may go, of which no more is spent: the rest is for compaction. */
+  /** The limit of `#spentBytes` for writes. The rest of the reserve is for compaction. */
   #writersEnd = 0;
   #isAllocated = false;
   #isFilling = false;
-  /** Those that it was given back for, until they have had their second try. */
+  /** Operations that released the reserve and have not finished their retry. */
   #pendingRetries = 0;
 
   constructor(disk: Disk, bytes: number) {
@@ -37,24 +37,27 @@ export class DiskReserve {
     this.bytes = bytes;
   }
 
-  /** False when the disk has been full, or there never was enough room. */
+  /** False after the disk filled up, or if there was never enough space for the reserve. */
   get isAllocated(): boolean {
     return this.#isAllocated;
   }
 
-  /** While it is kept: whether so much can be appended, if need be by giving it back. */
+  /**
+   * While the reserve is allocated, returns whether `bytes` can be appended, if necessary by
+   * releasing it.
+   */
   covers(bytes: number): boolean {
     const beyond = bytes - this.bytes * BURST_RATIO;
     return beyond <= 0 || beyond <= (this.#disk.freeBytes?.() ?? Infinity);
   }
 
-  /** The disk is full, and so much of the reserve is gone already. */
+  /** Records how much of the released reserve is already used. */
   setSpent(spentBytes: number): void {
     this.#spentBytes = spentBytes;
     this.#writersEnd = spentBytes + (this.bytes - spentBytes) * WRITERS_RATIO;
   }
 
-  /** Whether a write may have so much of it, which is spent then. */
+  /** Charges a write to the reserve. Returns false and charges nothing if it does not fit. */
   tryConsume(bytes: number): boolean {
     if (this.#spentBytes + bytes > this.#writersEnd) return false;
     if (this.#movedBytes > 0 && bytes > this.compactionBudget - this.#movedBytes) return false;
@@ -62,23 +65,23 @@ export class DiskReserve {
     return true;
   }
 
-  /** What a compaction may move now. */
+  /** The number of bytes that a compaction may copy now. */
   get compactionBudget(): number {
     return this.bytes - this.bytes * MARGIN - this.#spentBytes;
   }
 
-  /** A compaction begins. Writers go on meanwhile, as long as there is enough for both. */
+  /** Sets space aside for a compaction. Writes continue as long as there is enough for both. */
   beginMove(bytes: number): void {
     this.#movedBytes = bytes;
   }
 
-  /** It is over, and has freed so much. */
+  /** Records the end of a compaction and the space that it freed. */
   endMove(freedBytes: number): void {
     this.#spentBytes = Math.max(0, this.#spentBytes + this.#movedBytes - freedBytes);
     this.#movedBytes = 0;
   }
 
-  /** Takes the room, if there is as much. If not, it finds out how much there is. */
+  /** Allocates the reserve file. If it does not fit, measures the free space instead. */
   *fill(): DiskTask<AppendResult> {
     if (this.#pendingRetries > 0) return "full";
     const found = this.#disk.list().find(({ name }) => name === RESERVE_FILE);
@@ -93,7 +96,10 @@ export class DiskReserve {
     return result;
   }
 
-  /** What could be taken a moment ago is there: only that much is left to promise. */
+  /**
+   * Measures free space by allocating smaller and smaller files, and limits the budget to the
+   * result.
+   */
   *#measure(): DiskTask<AppendResult> {
     let freeBytes = 0;
     let result: AppendResult = "full";
@@ -109,7 +115,10 @@ export class DiskReserve {
     return released === "done" ? "full" : released;
   }
 
-  /** "full" also when somebody found no room meanwhile: what is there is theirs. */
+  /**
+   * Also returns "full" if another operation ran out of space meanwhile, because that one has
+   * priority.
+   */
   *#allocate(bytes: number): DiskTask<AppendResult> {
     const piece = new Uint8Array(Math.min(PIECE_BYTES, bytes));
     const pieces: Uint8Array[] = [];
@@ -122,9 +131,7 @@ export class DiskReserve {
     return yield (done) => this.#disk.append(RESERVE_FILE, pieces, done);
   }
 
-  /**
-   * What `start` starts, and once more with the reserve given back when the disk is full for it.
-   */
+  /** Runs an operation. If the disk is full, releases the reserve and retries once. */
   *withRetry(start: DiskStep): DiskTask<AppendResult> {
     const first = yield start;
     if (first !== "full") return first;
@@ -132,7 +139,7 @@ export class DiskReserve {
     this.#isAllocated = false;
     this.#isFilling = false;
     this.#pendingRetries++;
-    // Also when it is gone by now: it may have been in the way when the first try was made.
+    // Retry even if the file is gone by now, because it may have existed during the first attempt.
     const removed = yield (done) => this.#disk.remove(RESERVE_FILE, 0, done);
     const second = removed === "done" ? yield start : removed;
     this.#pendingRetries--;

@@ -1,9 +1,9 @@
 /**
- * Reads everything that rests, to find what has rotted while another owner still has a good copy:
- * all sealed segments once, from the oldest to the newest, and their hint files.
+ * The scrub reads all sealed segments and their hint files, from oldest to newest, to detect
+ * corruption while another replica still has a good copy.
  *
- * It disturbs nobody: a step is one slice, made when nothing else waits to be done, and who asks
- * for steps decides how often. A segment that compaction takes away meanwhile is left out.
+ * Each step reads one slice and runs only when there is no other background job, so the caller
+ * controls the pace. A segment that is compacted in the meantime is skipped.
  */
 import { type Disk, UNREADABLE } from "../disk.ts";
 import { skipCorruptRegion } from "./corrupt-region.ts";
@@ -17,7 +17,7 @@ import type { Segments } from "./segments.ts";
 export interface ScrubResult {
   readonly segments: number;
   readonly bytes: number;
-  /** Current rows that were found to be unreadable, each counted once in the life of an engine. */
+  /** Live rows newly found to be unreadable. A row is counted once while the engine is open. */
   readonly damagedRows: number;
 }
 
@@ -42,12 +42,12 @@ export class Scrub {
     this.#pending = [...deps.segments].filter(({ isSealed }) => isSealed);
   }
 
-  /** Who asks while it is under way hears of the same one. */
+  /** Adds a callback for the result. Callers that arrive during a scrub share it. */
   addListener(done: (result: ScrubResult) => void): void {
     this.#listeners.push(done);
   }
 
-  /** One slice; false when there was none left. */
+  /** Checks one slice. Returns false if none was left. */
   step(): boolean {
     const segment = this.#segment();
     if (segment === undefined) return false;
@@ -58,7 +58,7 @@ export class Scrub {
     return true;
   }
 
-  /** Tells everybody. */
+  /** Passes the result to all listeners. */
   finish(): void {
     const result = {
       segments: this.#segments,
@@ -84,7 +84,7 @@ export class Scrub {
     this.#bytes += check.bytes;
     this.#damagedRows += check.damagedRows;
     segment.isUnreadable = false;
-    // One that is wrong is written anew, while the index still knows every key.
+    // An invalid hint file is rewritten while the index still has every key.
     if (segment.hasHint) segment.hasHint = this.#isHintValid(segment);
   }
 
@@ -97,27 +97,26 @@ export class Scrub {
 }
 
 /**
- * Reads a segment to its last byte and verifies every record in it. What the index holds for
- * current and nobody can read becomes damaged there, so that readers and repair hear of it before
- * they ask.
+ * The result of `checkSegment`, which verifies every record of a segment. It marks unreadable live
+ * rows as damaged in the index, so that reads and repair see the damage without accessing the disk.
  *
- *     head ✓ row ✓     nothing to say
- *     head ✓ row ✗     the key of the record is damaged, if this is its current one
- *     head ✗           the keys that the index places there are damaged
+ *     header ✓ row ✓     intact
+ *     header ✓ row ✗     the key is damaged if this is its current record
+ *     header ✗           the keys that the index locates in this region are damaged
  *
- * A bad sector takes more than itself from who reads in windows: what seems damaged is read once
- * more by itself, as a reader of that key would.
+ * A bad sector fails a larger range of a windowed read, so a suspect record is read again by
+ * itself, as `get` would read it.
  *
- * It goes in slices: it yields what each has cost, and writes may happen in between.
+ * The check yields the cost of each slice, and writes may happen between slices.
  */
 
 export interface SegmentCheck {
-  /** Records with a good head. */
+  /** Records with a valid header. */
   records: number;
   bytes: number;
-  /** Current rows that cannot be read, and were not known to be damaged. */
+  /** Unreadable live rows that were not already marked as damaged. */
   damagedRows: number;
-  /** Places where no record begins. */
+  /** Regions without a valid record header. */
   corruptRegions: number;
 }
 
@@ -162,7 +161,7 @@ export function* checkSegment(
   return check;
 }
 
-/** A key whose current record seems to be damaged. */
+/** Rereads the current record of a key, and marks it as damaged if that fails too. */
 function verify(
   disk: Disk,
   { file, number: segment }: Segment,

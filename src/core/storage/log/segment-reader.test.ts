@@ -17,7 +17,7 @@ interface Record {
   offset: number;
 }
 
-/** A sealed segment of records with keys and rows of these lengths. */
+/** A segment whose records have the specified key and row lengths. */
 class Written {
   readonly disk: PlainDisk = new PlainDisk();
   readonly segment: Segment = new Segment(1, 1);
@@ -47,7 +47,7 @@ class Written {
     this.disk.corrupt(this.segment.file, at, count);
   }
 
-  /** The records that are met, those behind bad places among them. */
+  /** Returns the records that a reader finds, resynchronizing after corrupt regions. */
   visited(): readonly { readonly index: number; readonly isIntact: boolean }[] {
     const reader = this.reader();
     const visited: { index: number; isIntact: boolean }[] = [];
@@ -76,7 +76,7 @@ function intact(count: number, without: readonly number[] = []): unknown {
   );
 }
 
-test("segment reader: records larger than its window, and small ones between them", () => {
+test("segment reader: reads a mix of small records and records larger than the window", () => {
   const written = new Written([
     [5, 10],
     [5, WINDOW_BYTES - 100],
@@ -88,7 +88,7 @@ test("segment reader: records larger than its window, and small ones between the
   assert.deepEqual(written.visited(), intact(6));
 });
 
-test("segment reader: heads, keys and rows at every distance from the end of a window", () => {
+test("segment reader: reads headers, keys and rows that cross the end of a window", () => {
   const last = RECORD_HEADER_BYTES + 202 + 50;
   for (let before = 0; before <= last + 2; before += 3) {
     const first = WINDOW_BYTES - (RECORD_HEADER_BYTES + 12) - before;
@@ -101,14 +101,14 @@ test("segment reader: heads, keys and rows at every distance from the end of a w
   }
 });
 
-test("segment reader: every byte is read about once, also of many small records", () => {
+test("segment reader: reads each byte about once with many small records", () => {
   const written = new Written(Array.from({ length: 20_000 }, () => [10, 30] as const));
   assert.equal(written.visited().length, 20_000);
   const { end } = written.segment;
   assert.ok(written.disk.bytesRequested < 1.2 * end, `${written.disk.bytesRequested} of ${end}`);
 });
 
-test("segment reader: behind a bad head the next record is found, near and far", () => {
+test("segment reader: finds the next record after a corrupt header, at any distance", () => {
   for (const rowLength of [0, 100, WINDOW_BYTES / 2, WINDOW_BYTES + 1, 3 * WINDOW_BYTES]) {
     const written = new Written([
       [10, 20],
@@ -123,7 +123,7 @@ test("segment reader: behind a bad head the next record is found, near and far",
   }
 });
 
-test("segment reader: a bad row is told and passed, and a bad end is an end", () => {
+test("segment reader: reports a corrupt row and continues, and stops at a corrupt last header", () => {
   const written = new Written([
     [10, 20],
     [10, 300_000],
@@ -140,7 +140,7 @@ test("segment reader: a bad row is told and passed, and a bad end is an end", ()
   assert.equal(written.visited().length, 2);
 });
 
-test("segment reader: slices of a search add up to the same, and each is small", () => {
+test("segment reader: sliced resynchronization finds the record in small slices", () => {
   const written = new Written([
     [10, 1000 * KIB],
     [10, 20],
@@ -160,8 +160,8 @@ test("segment reader: slices of a search add up to the same, and each is small",
   assert.ok(slices >= 15, `${slices} slices`);
 });
 
-test("segment reader: a row that looks like heads is searched without a checksum for each byte", () => {
-  // The kind, the length of a key, and the flags of a record, at every place.
+test("segment reader: does not compute a checksum at each byte of a row that resembles headers", () => {
+  // With these bytes, the kind, key length and flags are plausible at every offset.
   const written = new Written([
     [10, 4000 * KIB],
     [10, 20],
@@ -174,7 +174,7 @@ test("segment reader: a row that looks like heads is searched without a checksum
   assert.ok(performance.now() - before < 5_000);
 });
 
-test("segment reader: what the disk cannot read, or does not have, counts as zeros", () => {
+test("segment reader: treats unreadable and missing bytes as zeros", () => {
   const written = new Written([
     [10, 20],
     [10, 20],
@@ -192,7 +192,7 @@ test("segment reader: what the disk cannot read, or does not have, counts as zer
   assert.deepEqual(gone.visited(), []);
 });
 
-test("segment reader: wherever bytes are wrong, what is met is as it was written", () => {
+test("segment reader: returns only records as written, despite random corruption", () => {
   for (let seed = 0; seed < 60; seed++) {
     const random = new Random(`wrong bytes ${seed}`);
     const written = new Written(

@@ -1,11 +1,11 @@
 /**
- * Reads a segment from its front, a window at a time, record by record.
+ * Reads the records of a segment sequentially through a buffered window.
  *
- *     next() → "record"   `head` and `offset` tell which; `isIntact` whether its row can be read
- *            → "bad"      at `offset` is no record: `resync()` looks for the next one behind it
- *            → "end"      nothing is left
+ *     next() → "record"   `header` and `offset` describe it; `isIntact` if its row is valid
+ *            → "bad"      there is no valid record at `offset`; `resync()` finds the next one
+ *            → "end"      the end of the segment
  *
- * A part that the disk cannot read counts as zeros, which are no record; `unreadableEnd` tells.
+ * Unreadable ranges are read as zeros, which never form a record. `unreadableEnd` reports them.
  */
 import { decodeBinaryString } from "../../base/bytes.ts";
 import type { Key } from "../../model/ring/key.ts";
@@ -17,21 +17,22 @@ import { SEGMENT_HEADER_BYTES } from "./segment.ts";
 
 const WINDOW_BYTES = 256 * 1024;
 /**
- * What an unreadable window is read again in: more than this is not given up for one bad sector.
+ * An unreadable window is read again in pieces of this size, which limits the effect of a bad
+ * sector.
  */
 const PIECE_BYTES = 4096;
-/** So many places are tried in one slice. */
+/** The number of offsets that resynchronization tries in one slice. */
 const RESYNC_BYTES = 64 * 1024;
 const NO_BYTES = new Uint8Array(0);
 
 export class SegmentReader {
   readonly header: RecordHeader = new RecordHeader();
-  /** Where the current record begins, or where there is none. */
+  /** The offset of the current record, or of the invalid bytes. */
   offset: number;
   isIntact = false;
-  /** Where the last part ends that the disk could not read; 0 when it could read all so far. */
+  /** The end of the last range that caused a read error, or 0 if there was none. */
   unreadableEnd = 0;
-  /** Bytes read so far, to pace who reads. */
+  /** The bytes read so far, for pacing. */
   bytesRead = 0;
   readonly #disk: Disk;
   readonly #segment: Segment;
@@ -40,7 +41,7 @@ export class SegmentReader {
   #window: Uint8Array = NO_BYTES;
   #windowStart = 0;
 
-  /** Up to `end`, which is where the file ends or where it once ended. */
+  /** Reads up to `end`, which exceeds the length of the file if the file was truncated. */
   constructor(disk: Disk, segment: Segment, end: number, from: number = SEGMENT_HEADER_BYTES) {
     this.offset = from;
     this.#next = from;
@@ -55,14 +56,14 @@ export class SegmentReader {
     return this.#readAt(this.offset) ? "record" : "bad";
   }
 
-  /** From a bad place to the next record behind it, which becomes the current one. */
+  /** Advances from invalid bytes to the next valid record. Returns false if there is none. */
   resync(): boolean {
     while (this.#hasRemaining()) if (this.#tryUpTo(RESYNC_BYTES)) return true;
     this.#next = this.#end;
     return false;
   }
 
-  /** The same in slices, for who must not hold up others: yields what each has cost. */
+  /** Like `resync`, for background jobs: yields the cost of each slice. */
   *resyncInSlices(): Generator<number, boolean, unknown> {
     while (this.#hasRemaining()) {
       if (this.#tryUpTo(RESYNC_BYTES)) return true;
@@ -72,13 +73,13 @@ export class SegmentReader {
     return false;
   }
 
-  /** The key of the current record. */
+  /** Returns the key of the current record. */
   key(): Key {
     const at = this.offset - this.#windowStart + RECORD_HEADER_BYTES;
     return decodeBinaryString(this.#window, at, at + this.header.keyLength) as Key;
   }
 
-  /** The row of the current record, when it is intact. */
+  /** Returns the row of the current record, which must be intact. */
   row(): Uint8Array {
     const end = this.offset - this.#windowStart + this.header.length;
     return this.#window.subarray(end - this.header.rowLength, end);
@@ -88,7 +89,7 @@ export class SegmentReader {
     return this.offset + 1 + RECORD_HEADER_BYTES < this.#end;
   }
 
-  /** Whether there is a record at one of the next so many places. */
+  /** Tries the next `count` offsets, and returns whether a record starts at one of them. */
   #tryUpTo(count: number): boolean {
     for (let left = count; left > 0 && this.#hasRemaining(); left--) {
       this.offset++;
@@ -101,7 +102,7 @@ export class SegmentReader {
     const { header } = this;
     if (!this.#isBuffered(offset, RECORD_HEADER_BYTES)) this.#load(offset, WINDOW_BYTES);
     if (!this.#readHeader(offset)) {
-      // Its key may go on behind the window.
+      // The key may extend past the window.
       if (this.#isBuffered(offset, WINDOW_BYTES / 2)) return false;
       this.#load(offset, WINDOW_BYTES);
       if (!this.#readHeader(offset)) return false;
@@ -134,7 +135,7 @@ export class SegmentReader {
     this.bytesRead += requested;
   }
 
-  /** Always as long as wanted: what is not there, or cannot be read, is zeros. */
+  /** Always returns `requested` bytes. Missing and unreadable bytes are zeros. */
   #read(offset: number, requested: number): Uint8Array {
     const { file } = this.#segment;
     const whole = this.#disk.read(file, offset, requested);
@@ -142,7 +143,7 @@ export class SegmentReader {
     const bytes = new Uint8Array(requested);
     let at = 0;
     while (at < requested) {
-      // To the next border in the file, where the disk has one too.
+      // Align the pieces with the blocks of the file.
       const length = Math.min(PIECE_BYTES - ((offset + at) % PIECE_BYTES), requested - at);
       const piece = this.#disk.read(file, offset + at, length);
       if (piece !== UNREADABLE) bytes.set(piece, at);

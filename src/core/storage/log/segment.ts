@@ -1,6 +1,7 @@
 /**
- * A segment: one file of the log. The last one grows, all others are sealed and never change again.
- * The head of the file is drawn in `docs/internals/formats/log.md`.
+ * A segment is one file of the log. The last segment is appended to, and all others are sealed and
+ * immutable. This file holds a segment's in-memory state and the codec for its header; see
+ * `docs/internals/formats/log.md`.
  */
 import { ByteReader, ByteWriter } from "../../base/bytes.ts";
 import { crc32c } from "../../base/crc32c.ts";
@@ -19,23 +20,27 @@ export class Segment {
   readonly firstSequence: number;
   readonly file: string;
   readonly hintFile: string;
-  /** Where the next record goes; of a sealed one, its length. */
+  /** The offset of the next record, or the length of a sealed segment. */
   end: number = SEGMENT_HEADER_BYTES;
-  /** So much of it is durable for certain. */
+  /** The number of bytes known to be durable. */
   durable = 0;
-  /** Bytes of records that are the current ones of their keys. */
+  /** The size of the records that are current for their keys. */
   liveBytes = 0;
-  /** Bytes of records that remove keys. They count until this is the first segment. */
+  /**
+   * The size of the removal records. Compaction may have to copy them unless this segment is first.
+   */
   removalBytes = 0;
-  /** Its file has a head that is durable: only then the manifest may know of it. */
+  /** The file header is durable. Only then may the manifest list the segment. */
   isCreated = false;
   isSealed = false;
-  /** All that is current in it is durable elsewhere: the next manifest is without it. */
+  /** All live records are durable in other segments, so the next manifest omits this one. */
   isCompacted = false;
   hasHint = false;
-  /** A current row in it could not be read, which may pass: kept as it is until the next scrub. */
+  /**
+   * A live row had a possibly transient read error. The segment is left alone until the next scrub.
+   */
   isUnreadable = false;
-  /** A record was there that removed a key, or may have been, and cannot be read any more. */
+  /** A corrupt region of the segment may contain a removal record. */
   mayHideRemovals = false;
 
   constructor(number: number, firstSequence: number) {
@@ -64,7 +69,7 @@ export function encodeSegmentHeader({ number, first, store }: SegmentHeader): Ui
   return writer.finishExact();
 }
 
-/** A version that this program does not know is a problem to tell, and no damage. */
+/** Returns only the version for an unsupported format, and undefined for corrupt bytes. */
 export function decodeSegmentHeader(
   bytes: Uint8Array,
 ): SegmentHeader | { readonly version: number } | undefined {
@@ -80,7 +85,7 @@ export function decodeSegmentHeader(
   return version === LOG_VERSION ? { number, first, store } : { version };
 }
 
-/** The number in the name of a segment or of its hint file. */
+/** Returns the segment number in the name of a segment file or hint file. */
 export function segmentNumberOf(file: string): number | undefined {
   const number = Number(NAME.exec(file)?.[1]);
   return number <= NUMBER_MAX ? number : undefined;
@@ -94,7 +99,7 @@ function fileName(number: number, extension: "log" | "hint"): string {
   return `segment-${String(number).padStart(10, "0")}.${extension}`;
 }
 
-/** A place in the log, which has one order over all segments. */
+/** A position in the log. Positions are totally ordered across segments. */
 
 export interface LogPosition {
   readonly segment: number;

@@ -1,10 +1,10 @@
-/** The segments of a log, in their order. */
+/** The ordered set of the segments of a log, and the position of the last data loss, if any. */
 import { assert } from "../../base/assert.ts";
 import type { ManifestSegment } from "./manifest.ts";
 import { type LogPosition, isBefore, type Segment } from "./segment.ts";
 
 export class Segments implements Iterable<Segment> {
-  /** A Map keeps the order of insertion, and numbers only grow. */
+  /** Iterates in segment order, because a Map keeps insertion order and numbers only increase. */
   readonly #byNumber: Map<number, Segment> = new Map();
   #last: Segment | undefined = undefined;
   #loss: LogPosition | undefined = undefined;
@@ -18,8 +18,8 @@ export class Segments implements Iterable<Segment> {
   }
 
   /**
-   * It stays, whatever is in it: a manifest without any segment would take for new what a crash
-   * brings back of those that were removed.
+   * The newest segment that has a file. It is never compacted: with an empty manifest, recovery
+   * would treat deleted segments that reappear after a crash as new ones.
    */
   get lastCreated(): Segment | undefined {
     let last: Segment | undefined = undefined;
@@ -28,8 +28,8 @@ export class Segments implements Iterable<Segment> {
   }
 
   /**
-   * Records of unknown keys were lost before this place, the last such place there is. So whatever
-   * lies before it may be out of date, and what is not found may have been there.
+   * The position of the last region in which records with unknown keys were lost. Any earlier
+   * record may be stale, and any key that is not found may have been in that region.
    */
   get loss(): LogPosition | undefined {
     return this.#loss;
@@ -39,19 +39,19 @@ export class Segments implements Iterable<Segment> {
     if (this.#loss === undefined || isBefore(this.#loss, position)) this.#loss = position;
   }
 
-  /** What was lost stays lost: what is there is the truth from now on. */
+  /** Clears the loss, which makes the remaining records authoritative. */
   acceptLoss(): void {
     this.#loss = undefined;
   }
 
-  /** Whether a record at this place may have been replaced by a lost one. */
+  /** Returns whether a lost record may have superseded the record at this position. */
   isBeforeLoss(segment: number, offset: number): boolean {
     return this.#loss !== undefined && isBefore({ segment, offset }, this.#loss);
   }
 
   get(number: number): Segment {
     const segment = this.#byNumber.get(number);
-    assert(segment !== undefined, "no segment {}", number);
+    assert(segment !== undefined, "segment {} does not exist", number);
     return segment;
   }
 
@@ -60,42 +60,42 @@ export class Segments implements Iterable<Segment> {
   }
 
   add(segment: Segment): void {
-    assert(segment.number > (this.#last?.number ?? 0), "segment {} out of order", segment.number);
+    assert(segment.number > (this.#last?.number ?? 0), "segment {} was added out of order", segment.number);
     this.#byNumber.set(segment.number, segment);
     this.#last = segment;
   }
 
-  /** Nothing lies before it: what its records have removed is nowhere else. */
+  /** Returns whether this is the oldest segment, whose removals hide no rows in other segments. */
   isFirst(segment: Segment): boolean {
     return segment === this.first;
   }
 
   /**
-   * A part of it cannot be read. From now on it is kept as it is if a removal may be there: the
-   * index knows of rows only, and something older may lie in another segment.
+   * Called when part of a segment is corrupt. Pins the segment and returns true if that part may
+   * contain a removal. The index does not track removals, and an older segment may still hold the
+   * removed row.
    */
   markUnreadableRemovals(segment: Segment): boolean {
     segment.mayHideRemovals = segment.removalBytes > 0 && !this.isFirst(segment);
     return segment.mayHideRemovals;
   }
 
-  /**
-   * Whether it may be read anew and replaced: by a hint file, or by its current records behind all
-   * others.
-   */
+  /** Returns whether the segment may be compacted or summarized in a hint file. */
   isReplaceable(segment: Segment): boolean {
     if (!segment.isSealed || segment.isUnreadable) return false;
     if (this.isBeforeLoss(segment.number, 0)) return false;
     return !segment.mayHideRemovals || this.isFirst(segment);
   }
 
-  /** One that was compacted; never the last one. */
+  /** Drops a compacted segment, which must not be the last one. */
   delete(segment: Segment): void {
-    assert(segment !== this.#last, "segment {} is the active one", segment.number);
+    assert(segment !== this.#last, "cannot delete the active segment {}", segment.number);
     this.#byNumber.delete(segment.number);
   }
 
-  /** One that was not begun may have no file: it would be missed. */
+  /**
+   * Omits compacted segments, and those without a file yet, which recovery would report as lost.
+   */
   manifestEntries(): readonly ManifestSegment[] {
     return [...this]
       .filter(({ isCreated, isCompacted }) => isCreated && !isCompacted)

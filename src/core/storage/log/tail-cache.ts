@@ -1,19 +1,19 @@
 /**
- * The end of the log in memory. Rows are written here first, and the disk gets views of the same
- * bytes; what was written lately is read here, without a system call and without a check.
+ * Caches the end of the log in memory. Records are encoded here first, and the disk receives views
+ * of the same bytes. Recent rows are read from here without a system call or checksum verification.
  *
  *     ┌ chunk ────────┐┌ chunk ────────┐┌ chunk ──────
  *     │ segment 4, 30 ││ segment 4, 1M ││ segment 5, 30 …          a chunk is part of one segment
  *     └───────────────┘└───────────────┘└─────────────
- *       oldest: dropped when there are too many bytes and it is on the disk
+ *       oldest: evicted when the cache is over capacity and the chunk has been written
  *
- * Written bytes are never changed, so a view of them may be handed out and outlives the chunk.
+ * Written bytes are never modified, so a view of them stays valid after its chunk is evicted.
  */
 import { assert } from "../../base/assert.ts";
 
 export interface TailChunk {
   readonly segment: number;
-  /** Where in the segment its first byte is. */
+  /** The offset of the chunk's first byte in the segment. */
   readonly start: number;
   readonly bytes: Uint8Array;
   used: number;
@@ -30,11 +30,11 @@ export class TailCache {
     this.#capacityBytes = capacityBytes;
   }
 
-  /** The chunk in which `size` bytes are free at just this place of the log. */
+  /** Returns a chunk with `size` free bytes at this log position, allocating one if needed. */
   chunkFor(segment: number, offset: number, size: number): TailChunk {
     const last = this.#chunks.at(-1);
     if (last !== undefined && last.segment === segment && last.used + size <= last.bytes.length) {
-      assert(last.start + last.used === offset, "a gap before {} of segment {}", offset, segment);
+      assert(last.start + last.used === offset, "gap in the tail cache before offset {} of segment {}", offset, segment);
       return last;
     }
     const bytes = new Uint8Array(Math.max(size, this.#chunkBytes));
@@ -48,22 +48,21 @@ export class TailCache {
     const chunks = this.#chunks;
     let low = 0;
     let high = chunks.length;
-    // The last chunk that begins at this place or before it.
+    // Find the last chunk that starts at or before this position.
     while (low < high) {
       const middle = (low + high) >> 1;
       const { segment: other, start } = chunks[middle]!;
       if (other < segment || (other === segment && start <= offset)) low = middle + 1;
       else high = middle;
     }
-    // At -1 V8 would look for a property of that name, which costs more than the read from the
-    // file.
+    // V8 treats index -1 as a property lookup, which is slower than reading from the file.
     if (low === 0) return undefined;
     const chunk = chunks[low - 1]!;
     const holds = chunk.segment === segment && offset < chunk.start + chunk.used;
     return holds ? chunk : undefined;
   }
 
-  /** Drops the oldest chunks of which the disk has everything before this place. */
+  /** While over capacity, evicts the oldest chunks that end at or before this written position. */
   trim(segment: number, offset: number): void {
     const chunks = this.#chunks;
     let count = 0;

@@ -1,4 +1,4 @@
-/** A device that answers with errors for a while, and is well again: nothing is lost by that. */
+/** Tests that transient read errors cause no data loss. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type Key, keyOf } from "../../model/ring/key.ts";
@@ -13,7 +13,7 @@ const SECOND = "segment-0000000002.log";
 const ROW = new Uint8Array(100).fill(7);
 const NEW_ROW = new Uint8Array(100).fill(9);
 
-/** Cannot read these bytes of a file now. */
+/** A disk on which reads of one byte range fail. */
 class FlakyDisk extends PlainDisk {
   unreadable: { readonly file: string; readonly from: number; readonly to: number } | undefined;
 
@@ -37,7 +37,7 @@ function fill(opened: OpenedEngine, from: number, to: number, row: Uint8Array = 
 }
 
 for (const stop of ["clean", "killed"]) {
-  test(`unreadable: the last segment, for one start: what is written then stays (${stop})`, () => {
+  test(`read errors: writes made while the last segment is unreadable survive (${stop})`, () => {
     const disk = new PlainDisk();
     const first = new OpenedEngine(disk);
     fill(first, 0, 60);
@@ -55,7 +55,7 @@ for (const stop of ["clean", "killed"]) {
   });
 }
 
-test("unreadable: the end of the active segment is not torn, and nothing is cut off", () => {
+test("read errors: an unreadable end of the active segment is not truncated as torn", () => {
   const disk = new FlakyDisk();
   fill(new OpenedEngine(disk, { segmentBytes: 1 << 20 }), 0, 100);
   const { length } = disk.bytes(FIRST);
@@ -72,7 +72,7 @@ test("unreadable: the end of the active segment is not torn, and nothing is cut 
 });
 
 for (const isBusy of [false, true]) {
-  test(`unreadable: what is written again does not join the file that lost it (${isBusy})`, () => {
+  test(`read errors: rewritten rows go to a new segment after the file is lost (${isBusy})`, () => {
     const disk = new PlainDisk();
     const opened = new OpenedEngine(disk, { segmentBytes: 1 << 20 });
     fill(opened, 0, 40);
@@ -80,14 +80,14 @@ for (const isBusy of [false, true]) {
     if (isBusy) opened.put(0, nth(100), ROW);
     assert.equal(opened.engine.get(0, nth(0)), DAMAGED);
     opened.settle();
-    // Who mends it writes once.
+    // Repair writes each row only once, so that write must be readable.
     fill(opened, 0, 40, NEW_ROW);
     for (let i = 0; i < 40; i++) assert.deepEqual(opened.engine.get(0, nth(i)), NEW_ROW, `${i}`);
     assert.ok(disk.files.has(SECOND));
   });
 }
 
-test("unreadable: compaction and hint files take no error of a moment for the end of a row", () => {
+test("read errors: compaction and hint files do not record a transient error as damage", () => {
   for (const unreadableUntil of ["hints", "compaction"]) {
     const disk = new FlakyDisk();
     const opened = new OpenedEngine(disk);
@@ -98,7 +98,7 @@ test("unreadable: compaction and hint files take no error of a moment for the en
     opened.drain();
     disk.unreadable = undefined;
     for (let i = 0; i < 100; i++) assert.deepEqual(opened.engine.get(0, nth(i)), ROW, `key ${i}`);
-    // A scrub looks at it again, and then it is compacted as well as any other.
+    // A scrub makes the segment eligible for compaction again.
     opened.engine.scrub(() => {});
     for (let round = 0; round < 40; round++) opened.drain();
     fill(opened, 0, 100);
@@ -109,7 +109,7 @@ test("unreadable: compaction and hint files take no error of a moment for the en
   }
 });
 
-test("unreadable: a segment is compacted when nothing current lies where it cannot be read", () => {
+test("read errors: a segment is compacted if the unreadable range has no live rows", () => {
   const disk = new FlakyDisk();
   const opened = new OpenedEngine(disk);
   fill(opened, 0, 60);
@@ -120,7 +120,7 @@ test("unreadable: a segment is compacted when nothing current lies where it cann
   assert.ok(!disk.files.has(FIRST));
 });
 
-test("manifest: whatever a crash leaves of a pair, the next start makes it a pair again", () => {
+test("manifest: recovery restores two matching copies after a crash during a save", () => {
   const disk = new PlainDisk();
   const moments: PlainDisk[] = [];
   const append = disk.append.bind(disk);

@@ -1,13 +1,13 @@
 /**
- * Whether there is room for a write, asked before it is visible: a piece that a library cannot
- * write any more is rows that were seen and are lost, and the node must stop. So the end of the
- * room is drawn well before the end of the disk. What only removes rows makes room in the end, and
- * may go on into what is kept free.
+ * Checks that the disk has space for an LMDB or LevelDB write before the write becomes visible. If
+ * a commit ran out of space, rows that were already read would be lost and the node would have to
+ * stop. Writes are therefore rejected well before the disk is full. Writes that only remove rows
+ * eventually free space, so they may use the reserved bytes.
  *
- *     free bytes now  -  what is kept free  -  needs of what is not durable yet   >=   need
+ *     free bytes  -  reserved bytes  -  needs of uncommitted writes   >=   need of this write
  *
- * A row needs more than its bytes: LMDB writes the pages on the way to it, LevelDB the row twice,
- * first to its log and later to a table.
+ * A row needs more than its own size: LMDB rewrites the pages on the path to it, and LevelDB writes
+ * it twice, to its log and later to a table.
  */
 const RESERVED_BYTES = 64 * 1024 * 1024;
 const ROW_PAGES_BYTES = 16 * 1024;
@@ -15,9 +15,9 @@ const ROW_COPIES = 2;
 
 export class DiskSpaceGuard {
   readonly #freeBytes: () => number;
-  /** At the last look. */
+  /** The free bytes minus the reserved bytes, as of the last check. */
   #available = 0;
-  /** Needs of the rows that are waiting, and of those on their way to the disk. */
+  /** The estimated needs of pending writes; `#inFlight` covers the running commit. */
   #pending = 0;
   #inFlight = 0;
 
@@ -25,7 +25,7 @@ export class DiskSpaceGuard {
     this.#freeBytes = freeBytes;
   }
 
-  /** Takes the room of so many rows, or answers that there is none and takes nothing. */
+  /** Reserves space for a write. Returns false and reserves nothing if it does not fit. */
   tryReserve(rows: number, bytes: number, isRemoval: boolean): boolean {
     const need = rows * ROW_PAGES_BYTES + bytes * ROW_COPIES;
     const allowance = isRemoval ? RESERVED_BYTES : 0;
@@ -35,7 +35,7 @@ export class DiskSpaceGuard {
     return true;
   }
 
-  /** What was waiting is on its way; what was on its way before is on the disk. */
+  /** The pending writes are now in flight, and the previous commit is on disk. */
   onCommitStarted(): void {
     this.#inFlight = this.#pending;
     this.#pending = 0;

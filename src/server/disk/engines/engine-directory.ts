@@ -1,21 +1,22 @@
 /**
- * The directory of a library. Libraries sync their files and mostly not the directory, but a file
- * whose name is lost in a power failure is lost with all that was synced into it. So the names are
- * made durable here.
+ * The directory of an LMDB or LevelDB store. These libraries sync their files but usually not the
+ * directory, and a file whose directory entry is lost in a power failure is lost with all its
+ * synced data. This class syncs the directory.
  *
- * A name that came or went changes the time of the directory. That time ticks slowly: one that was
- * fresh when it was looked at may hide a later change, and says nothing.
+ * Creating or deleting a file changes the directory's mtime, so the sync is skipped while the mtime
+ * is unchanged. Timestamps are coarse, so a recent mtime may hide a later change and is not
+ * trusted.
  */
 import { mkdirSync, readdirSync, statfsSync, statSync } from "node:fs";
 import { open } from "node:fs/promises";
 import { dirname, resolve } from "node:path";
 
-/** File systems count in ticks of up to two seconds. */
+/** File system timestamps have a granularity of up to two seconds. */
 const MTIME_GRANULARITY_MS = 2_500;
 
 export class EngineDirectory {
   readonly path: string;
-  /** The time of the directory when all its names were durable; nothing when that is not sure. */
+  /** The directory's mtime at the last sync, or undefined if it was too recent to trust. */
   #syncedMtimeMs: number | undefined = undefined;
 
   constructor(path: string) {
@@ -23,13 +24,13 @@ export class EngineDirectory {
     mkdirSync(this.path, { recursive: true });
   }
 
-  /** For a library that has just opened its files here: they and the directory keep their names. */
+  /** Syncs the directory and its parent. Call it after the library has opened its files. */
   async syncWithParent(): Promise<void> {
     await syncDirectory(dirname(this.path));
     await this.sync();
   }
 
-  /** Every name that is there now survives a power failure when this is kept. */
+  /** Resolves when all current directory entries are durable. */
   async sync(): Promise<void> {
     const { mtimeMs } = statSync(this.path);
     if (mtimeMs === this.#syncedMtimeMs) return;
@@ -49,7 +50,7 @@ export class EngineDirectory {
 }
 
 async function syncDirectory(directory: string): Promise<void> {
-  // Windows has no such thing: there the file system keeps names by itself.
+  // Windows cannot sync a directory. Its file system makes directory entries durable by itself.
   if (process.platform === "win32") return;
   const handle = await open(directory, "r");
   try {

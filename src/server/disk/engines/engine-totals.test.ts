@@ -10,7 +10,7 @@ const TOTALS = {
   mark: { store: Uint8Array.of(1, 2, 3, 4, 5, 6, 7, 8), writes: 41 },
 };
 
-test("totals: come back, and damage to them does not go unnoticed", () => {
+test("engine totals: round-trip and detect corruption", () => {
   const stored = encodeTotals(TOTALS);
   assert.deepEqual(decodeTotals(stored), TOTALS);
   stored[stored.length - 1]! ^= 1;
@@ -19,7 +19,7 @@ test("totals: come back, and damage to them does not go unnoticed", () => {
   assert.equal(decodeTotals(undefined), undefined);
 });
 
-test("totals: those of earlier releases have no mark, and get a name of their own", () => {
+test("engine totals: the earlier format without a mark gets a new store ID", () => {
   const old = new DataView(new ArrayBuffer(16));
   old.setFloat64(0, TOTALS.keys);
   old.setFloat64(8, TOTALS.bytes);

@@ -1,12 +1,11 @@
 /**
- * How many rows a library holds and how many bytes they are: what an engine answers for its
- * statistics. Counting them at every opening would read every row, so they are a row themselves,
- * written in the same piece as the rows that changed them: one small row more for each piece. In it
- * stands the mark of the store too: its name, and how many pieces it has got.
+ * The key count and byte count of an LMDB or LevelDB store. Counting at startup would read every
+ * row, so the totals are stored as one small extra row in every commit. That row also holds the
+ * store mark: the store ID and the number of commits.
  *
- *     stored   [CRC-32C u32 | keys f64 | bytes f64 | pieces f64 | name u8 x 8]
+ *     stored   [CRC-32C u32 | keys f64 | bytes f64 | commits f64 | store ID u8 x 8]
  *
- * Earlier releases have left it without pieces and name.
+ * Earlier releases wrote the row without the commit count and store ID.
  */
 import { randomBytes } from "node:crypto";
 import { DAMAGED, type EngineStats, type RowRead } from "../../../core/storage/engine.ts";
@@ -17,7 +16,7 @@ export interface EngineTotals extends EngineStats {
   readonly mark: StoreMark;
 }
 
-/** Before the places of all rows, which begin with two bytes for their partition. */
+/** Sorts before all row keys, which start with a two-byte partition number. */
 export const TOTALS_KEY = "\0";
 
 const STATS_BYTES = 16;
@@ -34,7 +33,7 @@ export function encodeTotals({ keys, bytes, mark }: EngineTotals): Uint8Array {
   return withChecksum(totals);
 }
 
-/** Nothing when they were never written; damaged ones have to be counted anew. */
+/** Returns undefined if the totals were never written. `DAMAGED` totals must be recounted. */
 export function decodeTotals(stored: RowRead): EngineTotals | undefined | typeof DAMAGED {
   const totals = verifyChecksum(stored);
   if (totals === undefined || totals === DAMAGED) return totals;
@@ -46,7 +45,7 @@ export function decodeTotals(stored: RowRead): EngineTotals | undefined | typeof
   return { ...stats, mark: { store, writes: view.getFloat64(STATS_BYTES) } };
 }
 
-/** Of a store that has no name yet. */
+/** Returns the mark of a new store, with a random ID. */
 export function newMark(): StoreMark {
   return { store: new Uint8Array(randomBytes(STORE_ID_BYTES)), writes: 0 };
 }

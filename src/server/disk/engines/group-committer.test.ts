@@ -9,7 +9,7 @@ interface Sent {
   readonly fail: (error: Error) => void;
 }
 
-/** A library whose pieces are kept or lost when the test says so. */
+/** A committer over a fake database whose commits succeed or fail on demand. */
 class Fixture {
   readonly sent: Sent[] = [];
   readonly log: string[] = [];
@@ -42,7 +42,7 @@ function tick(): Promise<void> {
   return new Promise((resolve) => setImmediate(resolve));
 }
 
-test("commits: one piece is under way, and what is written meanwhile makes the next", async () => {
+test("group commit: runs one commit at a time and batches the writes made meanwhile", async () => {
   const fixture = new Fixture();
   const { committer, sent, log } = fixture;
   fixture.write(1);
@@ -65,7 +65,7 @@ test("commits: one piece is under way, and what is written meanwhile makes the n
   );
 });
 
-test("commits: a piece that fails is not tried again, nor is any other", async () => {
+test("group commit: stops committing after a failure and does not retry", async () => {
   const fixture = new Fixture();
   const { committer, sent, log } = fixture;
   fixture.write(1);
@@ -84,7 +84,7 @@ test("commits: a piece that fails is not tried again, nor is any other", async (
   assert.deepEqual(log.slice(1), ["library closed", "closed"]);
 });
 
-test("commits: closing waits for what is under way and for what was never flushed", async () => {
+test("group commit: close waits for the running commit and for unflushed writes", async () => {
   const fixture = new Fixture();
   const { committer, sent, log } = fixture;
   fixture.write(1);

@@ -1,13 +1,13 @@
 /**
- * How rows get into a library: in pieces, one on its way at a time. Both library engines share it.
+ * Group commit for the LMDB and LevelDB engines. Writes are collected into batches, and one batch
+ * is committed at a time.
  *
- *     put, remove ─▶ waiting ──flush──▶ under way ──▶ library
- *     read            looks here first, then here, then there
+ *     put, remove ─▶ pending ──flush──▶ in flight ──▶ database
+ *     read            checks pending, then in flight, then the database
  *
- * What the library has not confirmed stays in front of it, so a write is visible at once. Whatever
- * is written while a piece is under way goes with the next one: its writers share one sync, and one
- * promise. A piece that fails is never tried again: after a failed sync nobody can say what is on
- * the disk.
+ * Uncommitted rows overlay the database, so a write is visible immediately. All writes made during
+ * a commit go into the next batch and share one sync and one promise. A failed commit is never
+ * retried, because the state of the disk is unknown after a failed sync.
  */
 import { assert } from "../../../core/base/assert.ts";
 import { EMPTY_BYTES } from "../../../core/base/bytes.ts";
@@ -23,17 +23,19 @@ import type { StoreMark } from "../../../core/storage/store-mark.ts";
 import { DiskSpaceGuard } from "./disk-space-guard.ts";
 import { encodeTotals, type EngineTotals, TOTALS_KEY } from "./engine-totals.ts";
 
-/** Instead of stored bytes, of which there are never none: nothing lies there any more. */
+/**
+ * Marks a removed row in a batch. Stored values are never empty, because they include a checksum.
+ */
 export const REMOVED: Uint8Array = EMPTY_BYTES;
 
-/** Rows, or that they are removed, by their place, a binary string: the key of the library. */
+/** Stored values, or `REMOVED`, by database key. A database key is a binary string. */
 export type CommitBatch = ReadonlyMap<string, Uint8Array>;
 
-/** What the library engines need of a library. */
+/** The operations that `GroupCommitter` needs from LMDB or LevelDB. */
 export interface NativeDatabase {
-  /** Throws when it cannot read. The bytes are the caller's. */
+  /** Throws on a read error. The caller owns the returned bytes. */
   read(dbKey: string): Uint8Array | undefined;
-  /** All or nothing; kept when the rows are as durable as they shall be. */
+  /** Commits atomically, and resolves when the batch is durable under the sync policy. */
   commit(batch: CommitBatch): Promise<void>;
   close(): Promise<void>;
 }
@@ -52,18 +54,18 @@ export class GroupCommitter {
   readonly #spaceGuard: DiskSpaceGuard;
   #keys: number;
   #bytes: number;
-  /** As the library will have it when all pieces are committed that were sent. */
+  /** The mark that the database will have once all submitted batches are committed. */
   #mark: StoreMark;
   #pending: PendingBatch = emptyBatch();
   #inFlight: CommitBatch = NO_ROWS;
   #isCommitting = false;
-  /** Something waits that was flushed while another piece was under way. */
+  /** `flush` was called during a commit, so the next commit starts when that one ends. */
   #isFlushPending = false;
   #problem: string | undefined = undefined;
   #isFailureReported = false;
   #closed: (() => void) | undefined = undefined;
   #isClosing = false;
-  /** What was read last: who writes a key has just read it. */
+  /** Caches the last read, because a write of a key usually follows a read of it. */
   #lastDbKey = "";
   #lastStored: RowRead = undefined;
 
@@ -81,7 +83,7 @@ export class GroupCommitter {
     this.#mark = totals.mark;
   }
 
-  /** The stored bytes. */
+  /** Returns the stored bytes, including their checksum. */
   read(dbKey: string): RowRead {
     if (dbKey === this.#lastDbKey) return this.#lastStored;
     const uncommitted = this.uncommittedAt(dbKey) ?? this.#readDatabase(dbKey);
@@ -90,7 +92,7 @@ export class GroupCommitter {
     return this.#lastStored;
   }
 
-  /** Room is taken for a whole write, so that it is refused or put as a whole. */
+  /** Reserves space for all rows of a write, so that it is accepted or rejected as a whole. */
   reserveSpace(writes: readonly RowWrite[]): boolean {
     let bytes = 0;
     let isRemoval = true;
@@ -103,13 +105,13 @@ export class GroupCommitter {
     return this.#spaceGuard.tryReserve(writes.length, bytes, isRemoval);
   }
 
-  /** The bytes are the library's from now on. */
+  /** Takes ownership of `stored`. */
   put(dbKey: string, stored: Uint8Array): void {
     this.#pending.rows.set(dbKey, stored);
     if (dbKey === this.#lastDbKey) this.#lastStored = stored;
   }
 
-  /** There need not be anything. */
+  /** The key need not exist. */
   remove(dbKey: string): void {
     this.#pending.rows.set(dbKey, REMOVED);
     if (dbKey === this.#lastDbKey) this.#lastStored = undefined;
@@ -120,9 +122,9 @@ export class GroupCommitter {
     this.#bytes += bytes;
   }
 
-  /** A write is whole: this is what will be answered for it. */
+  /** Ends a write. Its token completes with `result` when the batch is committed. */
   endWrite(token: number, result: DiskWriteResult): void {
-    assert(this.#closed === undefined, "a write after close");
+    assert(this.#closed === undefined, "write after the engine was closed");
     this.#pending.tokens.push(token);
     this.#pending.results.push(result);
   }
@@ -133,7 +135,7 @@ export class GroupCommitter {
     else this.#commitPending();
   }
 
-  /** What the library does not know yet, of this beginning and behind this place. */
+  /** Returns the uncommitted database keys that start with `prefix` and sort after `after`. */
   uncommitted(prefix: string, after: string): Set<string> {
     const dbKeys = new Set<string>();
     for (const rows of [this.#inFlight, this.#pending.rows]) {
@@ -156,14 +158,14 @@ export class GroupCommitter {
     return { keys: this.#keys, bytes: this.#bytes };
   }
 
-  /** Says later, once, that the node must stop; at the latest before it is closed. */
+  /** Reports a fatal error once and asynchronously, at the latest before `close` calls back. */
   fail(problem: string): void {
     this.#problem ??= problem;
     setImmediate(() => this.#reportFailure());
   }
 
   close(closed: () => void): void {
-    assert(this.#closed === undefined, "closed twice");
+    assert(this.#closed === undefined, "the engine was closed twice");
     this.flush();
     this.#closed = closed;
     if (!this.#isCommitting) this.#closeDatabase();
@@ -186,7 +188,7 @@ export class GroupCommitter {
     if (rows.size > 0) this.#addTotals(rows);
     this.#inFlight = rows;
     this.#spaceGuard.onCommitStarted();
-    // Refused writes alone make a piece without rows: they too are answered later.
+    // A batch of only rejected writes has no rows, but must still complete asynchronously.
     const commit = rows.size > 0 ? this.#database.commit(rows) : Promise.resolve();
     commit.then(
       () => this.#onCommitted(tokens, results),
@@ -203,7 +205,7 @@ export class GroupCommitter {
   #onCommitted(tokens: readonly number[], results: readonly DiskWriteResult[]): void {
     this.#isCommitting = false;
     this.#inFlight = NO_ROWS;
-    // The disk works on while the node hears of what is done.
+    // Start the next commit first, so that the disk works while the node handles completions.
     if (this.#isFlushPending) this.#commitPending();
     for (let i = 0; i < tokens.length && this.#problem === undefined; i++) {
       this.#events.completed(tokens[i]!, results[i]!);
@@ -222,13 +224,13 @@ export class GroupCommitter {
     this.#isClosing = true;
     const closed = this.#closed!;
     const problem = (error: unknown): void => {
-      this.#problem ??= `the rows could not be closed: ${messageOf(error)}`;
+      this.#problem ??= `the database could not be closed: ${messageOf(error)}`;
     };
     void this.#database
       .close()
       .catch(problem)
       .then(() => {
-        // Who hears first that all is closed would call this a stop in order.
+        // Report a failure first, or the caller would record a clean shutdown.
         this.#reportFailure();
         closed();
       });

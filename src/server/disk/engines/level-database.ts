@@ -1,7 +1,6 @@
 /**
- * The tree of the `classic-level` package as the library engines see one: bytes at places, written
- * in pieces. A piece is one batch of the package and one promise; it walks the tree only while it
- * opens.
+ * Adapts the `classic-level` package to `NativeDatabase`. Each commit is one LevelDB batch and one
+ * promise. Iterators are used only at startup and to repair a damaged list entry.
  */
 import type { ClassicLevel } from "classic-level";
 import { decodeBinaryString } from "../../../core/base/bytes.ts";
@@ -21,13 +20,13 @@ import type { EngineDirectory } from "./engine-directory.ts";
 import { rowLength, verifyChecksum } from "./row-checksum.ts";
 import { newMark, type EngineTotals, TOTALS_KEY, decodeTotals } from "./engine-totals.ts";
 
-/** No key begins with such a byte. */
+/** Sorts after every database key. */
 const KEY_UPPER_BOUND = "\xff\xff\xff";
 
 export class LevelDatabase implements NativeDatabase {
   readonly #database: ClassicLevel<Uint8Array, Uint8Array>;
   readonly #directory: EngineDirectory;
-  /** A piece that was committed is on the disk, and so are the names of its files. */
+  /** Whether a commit syncs both its data and the directory. */
   readonly #isSynced: boolean;
   #closing: Promise<void> | undefined = undefined;
 
@@ -56,12 +55,12 @@ export class LevelDatabase implements NativeDatabase {
     if (this.#isSynced) await this.#directory.sync();
   }
 
-  /** How many keys each partition has: one look at the end of each list. */
+  /** Returns the length of each partition's key list, by seeking to the end of each list. */
   async listLengths(): Promise<number[]> {
     const listLengths: number[] = [];
     for (let before = await this.#lastBefore(KEY_UPPER_BOUND); before !== undefined;) {
       const partition = before.charCodeAt(0) * 0x100 + before.charCodeAt(1);
-      // The totals alone are shorter than two bytes.
+      // Only the totals key is shorter than two bytes.
       if (before.length < 2) break;
       const last = await this.#lastBefore(listUpperBound(partition));
       const index = last === undefined ? undefined : parseListEntryKey(last);
@@ -71,7 +70,7 @@ export class LevelDatabase implements NativeDatabase {
     return listLengths;
   }
 
-  /** The key that has this index, looked for among all of its partition. */
+  /** Finds the key that has this index by scanning the index entries of the partition. */
   async keyAt(partition: number, index: number): Promise<Key | undefined> {
     const range = {
       gt: bytesOf(listUpperBound(partition)),
@@ -92,8 +91,9 @@ export class LevelDatabase implements NativeDatabase {
   }
 
   /**
-   * The library's log goes into a table first, synced whatever the policy: when it opens it passes
-   * over what is damaged in a log without a word. To compact where nothing lies does no more.
+   * Flushes LevelDB's write-ahead log into a synced table, regardless of the sync policy, and then
+   * closes. LevelDB silently skips corrupt log records when it opens. Compacting an empty key range
+   * performs only this flush.
    */
   close(): Promise<void> {
     this.#closing ??= this.#close();
@@ -115,7 +115,7 @@ export class LevelDatabase implements NativeDatabase {
     return last === undefined ? undefined : decodeBinaryString(last, 0, last.length);
   }
 
-  /** Only when nobody ever wrote totals, or they are damaged. */
+  /** Counts all rows. Used only if the totals are missing or damaged. */
   async #recount(): Promise<EngineStats> {
     const stats = { keys: 0, bytes: 0 };
     for await (const [dbKey, stored] of this.#database.iterator({ gt: bytesOf(TOTALS_KEY) })) {

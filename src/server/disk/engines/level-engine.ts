@@ -1,18 +1,17 @@
 /**
- * The engine over LevelDB: a log-structured tree. For rows written more often than read, and more
- * of them than memory holds.
+ * The storage engine on LevelDB, a log-structured merge tree. It suits write-heavy data sets that
+ * do not fit in memory.
  *
- * The library walks its tree only asynchronously, and a scan must answer at once. So every key is
- * listed when its first row is written, in the same piece, and a scan reads the list by index. The
- * index of a key never changes; that of a removed one is for the next new key. A key costs two more
- * small rows, and a scan two look-ups for each of its rows. A damaged place in the list names
- * nobody: the first scan that meets it misses its key, and has the place written anew from the
- * index of the key.
+ * LevelDB iterators are asynchronous, but `scan` must be synchronous. Each partition therefore has
+ * a list of its keys, which a scan reads by index. A key is added to the list in the same batch as
+ * its first row. Its index never changes, and is reused after the key is removed. This costs two
+ * small extra entries per key, and two lookups per scanned row. The first scan that reaches a
+ * damaged list entry misses that key, and starts rebuilding the entry from the key's index entry.
  *
- * `always` waits for the sync of the library's log, and then for the names of its files: LevelDB
- * begins a new log file every few MiB and goes on without a sync of the directory. The other
- * policies confirm what the operating system has: it survives the end of the process, not of the
- * power.
+ * With sync `always`, a commit syncs LevelDB's log and then the directory, because LevelDB starts a
+ * new log file every few MiB without syncing the directory. With the other policies, a write
+ * completes once the operating system has it, so it survives a process crash but may not survive a
+ * power failure.
  */
 import { assert } from "../../../core/base/assert.ts";
 import { decodeBinaryString } from "../../../core/base/bytes.ts";
@@ -43,23 +42,23 @@ import { type NativeEngine, type OpenedNativeEngine, closeOnError } from "./nati
 
 export interface LevelOptions {
   readonly sync?: "always" | "interval" | "never";
-  /** How many bytes the disk has left; what the file system says, unless a test knows better. */
+  /** Returns the free disk space. Tests override it; the default queries the file system. */
   readonly freeBytes?: () => number;
 }
 
-/** So many free indices of a partition are remembered; a scan finds the others again. */
+/** The maximum number of free indexes tracked per partition. Scans rediscover the others. */
 const FREE_INDEXES_MAX = 4096;
 const ROWS_FILE = /^\d+\.(log|ldb|sst)$/;
 
 export class LevelEngine implements NativeEngine {
   readonly #db: LevelDatabase;
   readonly #committer: GroupCommitter;
-  /** By partition: every index that is taken is below. */
+  /** By partition, an exclusive upper bound of the indexes in use. */
   readonly #listLengths: number[];
-  /** By partition. */
+  /** The reusable indexes, by partition. */
   readonly #freeIndexes: (Set<number> | undefined)[] = [];
 
-  /** Places in the lists that were found to be damaged. */
+  /** The database keys of the damaged list entries for which a repair was started. */
   readonly #repairedEntries: Set<string> = new Set();
 
   private constructor(db: LevelDatabase, committer: GroupCommitter, listLengths: number[]) {
@@ -69,9 +68,9 @@ export class LevelEngine implements NativeEngine {
   }
 
   /**
-   * Opens the rows in this directory; the engine starts when its events are known. Rejects with
-   * `LibraryMissing` without the package, with the error of the library when it cannot open: also
-   * when another process has the directory open.
+   * Opens the store in this directory. Call `start` on the result to get the engine. Rejects with
+   * `MissingPackageError` if the package is not installed, and with the library's error if the
+   * store cannot be opened, including when another process has it open.
    */
   static async open(path: string, options: LevelOptions = {}): Promise<OpenedNativeEngine> {
     const { ClassicLevel } = await importOptional("classic-level", () => import("classic-level"));
@@ -79,7 +78,7 @@ export class LevelEngine implements NativeEngine {
     const database = new ClassicLevel<Uint8Array, Uint8Array>(directory.path, {
       keyEncoding: "view",
       valueEncoding: "view",
-      // It would take files without the one that names them for none, and remove them.
+      // Without its CURRENT file, LevelDB would create a new database and delete the data files.
       createIfMissing: !directory.has(ROWS_FILE),
     });
     await database.open();
@@ -115,9 +114,9 @@ export class LevelEngine implements NativeEngine {
     this.#committer.flush();
   }
 
-  /** In the order of the indices. */
+  /** Returns rows in the order of their list indexes. */
   scan(partition: number, from: ScanPosition | undefined, limit: number): ScanSlice {
-    assert(limit > 0, `scan limit ${limit}`);
+    assert(limit > 0, `scan limit must be positive (got ${limit})`);
     const first = Number(from ?? 0);
     const count = this.#listLengths[partition] ?? 0;
     const end = Math.min(first + limit, count);
@@ -154,7 +153,7 @@ export class LevelEngine implements NativeEngine {
       this.#list(partition, key);
       this.#committer.adjustTotals(1, key.length + row.length);
     } else {
-      // Of a row that the library cannot read not even the length is known.
+      // The length of a row that LevelDB cannot read is unknown.
       this.#committer.adjustTotals(0, row.length - (stored === DAMAGED ? 0 : rowLength(stored)));
     }
     this.#committer.put(dbKey, withChecksum(row));
@@ -179,7 +178,7 @@ export class LevelEngine implements NativeEngine {
     this.#listLengths[partition] = Math.max(this.#listLengths[partition] ?? 0, index + 1);
   }
 
-  /** Without its index, which may be damaged, the key is looked for in the whole list. */
+  /** Returns the list index of a key. If its index entry is unusable, searches the whole list. */
   #indexOf(partition: number, key: Key): number | undefined {
     const stored = verifyChecksum(this.#committer.read(indexEntryKey(partition, key)));
     const known = stored instanceof Uint8Array ? decodeIndex(stored) : undefined;
@@ -198,18 +197,21 @@ export class LevelEngine implements NativeEngine {
     return decodeBinaryString(entry, 0, entry.length) as Key;
   }
 
-  /** Once for each place. What is put goes with the next piece; until then it is visible. */
+  /**
+   * Rebuilds a damaged list entry, at most once. The new entry is visible as soon as it is put, and
+   * is committed with the next batch.
+   */
   #repair(partition: number, index: number): void {
     const dbKey = listEntryKey(partition, index);
     if (this.#repairedEntries.has(dbKey)) return;
     this.#repairedEntries.add(dbKey);
     const put = (key: Key | undefined): void => {
-      // Meanwhile it may have been removed, and the place given to another key.
+      // The key may have been removed in the meantime, and its index reused.
       if (key === undefined || this.#indexOf(partition, key) !== index) return;
       if (verifyChecksum(this.#committer.read(dbKey)) !== DAMAGED) return;
       this.#committer.put(dbKey, withChecksum(Buffer.from(key, "latin1")));
     };
-    // A tree that was closed, or cannot be walked, leaves the place as it is.
+    // If the database is closed or the iteration fails, the entry stays damaged.
     this.#db.keyAt(partition, index).then(put, () => {});
   }
 

@@ -1,12 +1,12 @@
 /**
- * Where things lie in LevelDB, which has no limit for the length of a key:
+ * The key layout in LevelDB, which does not limit key length. Every value has a checksum.
  *
- *     row     [partition u16 | key]             the sealed row
- *     list    [partition u16 | 0 | index u32]   the sealed key that has this index in its partition
- *     index   [partition u16 | 1 | key]         and the sealed index, u32, of the key
+ *     row     [partition u16 | key]             the row
+ *     list    [partition u16 | 0 | index u32]   the key that has this index in its partition
+ *     index   [partition u16 | 1 | key]         the index of the key, as a u32
  *
- * No key begins with a zero or a one, so no row lies in a list or among the indices, and the list
- * of a partition lies before those and its rows.
+ * No key starts with byte 0 or 1, so the three ranges do not overlap. Within a partition, the list
+ * comes first, then the index entries, then the rows.
  */
 import type { Key } from "../../../core/model/ring/key.ts";
 
@@ -20,7 +20,7 @@ export function partitionPrefix(partition: number): string {
   return String.fromCharCode(partition >>> 8, partition & 0xff);
 }
 
-/** Where it stands which key was the index-th of its partition. */
+/** Returns the database key of the list entry at this index. */
 export function listEntryKey(partition: number, index: number): string {
   const dbKey = String.fromCharCode(
     index >>> 24,
@@ -31,28 +31,28 @@ export function listEntryKey(partition: number, index: number): string {
   return partitionPrefix(partition) + LIST + dbKey;
 }
 
-/** The index in such a place; nothing for a place of another kind. */
+/** Returns the index in the database key of a list entry, or undefined for any other key. */
 export function parseListEntryKey(dbKey: string): number | undefined {
   if (dbKey.length !== LIST_ENTRY_KEY_BYTES || dbKey[2] !== LIST) return undefined;
   return Buffer.from(dbKey, "latin1").readUInt32BE(3);
 }
 
-/** Behind the list of a partition and before all else. */
+/** Returns a bound that sorts after the partition's list and before its other entries. */
 export function listUpperBound(partition: number): string {
   return partitionPrefix(partition) + INDEX;
 }
 
-/** The key whose index lies there. */
+/** Returns the key that an index entry belongs to. */
 export function parseIndexEntryKey(dbKey: string): Key {
   return dbKey.slice(listUpperBound(0).length) as Key;
 }
 
-/** Behind the indices of all keys of a partition. */
+/** Returns a bound that sorts after all index entries of the partition. */
 export function indexUpperBound(partition: number): string {
   return partitionPrefix(partition) + ROWS;
 }
 
-/** Where it stands which index a key has. */
+/** Returns the database key of the entry that stores the index of `key`. */
 export function indexEntryKey(partition: number, key: Key): string {
   return partitionPrefix(partition) + INDEX + key;
 }
@@ -63,7 +63,7 @@ export function encodeIndex(index: number): Uint8Array {
   return bytes;
 }
 
-/** Nothing for bytes that are no index. */
+/** Returns undefined if the bytes have the wrong length. */
 export function decodeIndex(bytes: Uint8Array): number | undefined {
   if (bytes.length !== INDEX_BYTES) return undefined;
   return new DataView(bytes.buffer, bytes.byteOffset).getUint32(0);

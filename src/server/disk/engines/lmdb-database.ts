@@ -1,6 +1,6 @@
 /**
- * The B+tree of the `lmdb` package as the library engines see one: bytes at places, written in
- * pieces. A piece is one transaction, one call of the package and one promise.
+ * Adapts the `lmdb` package to `NativeDatabase`. Each commit is one transaction, one call into the
+ * package and one promise.
  */
 import type { RootDatabase } from "lmdb";
 import { DAMAGED, type EngineStats } from "../../../core/storage/engine.ts";
@@ -10,7 +10,7 @@ import { entryOf, DB_KEY_BYTES_MAX } from "./lmdb-keys.ts";
 
 export class LmdbDatabase implements NativeDatabase {
   readonly #database: RootDatabase<Uint8Array, Uint8Array>;
-  /** LMDB copies a key before it returns, so all of them share these bytes. */
+  /** A shared key buffer. This is safe because LMDB copies a key before the call returns. */
   readonly #keyBytes = Buffer.alloc(DB_KEY_BYTES_MAX);
 
   #closing: Promise<void> | undefined = undefined;
@@ -33,12 +33,12 @@ export class LmdbDatabase implements NativeDatabase {
         }
       });
     } catch (error) {
-      // What went wrong comes as a promise beside the error.
+      // The package provides the cause as a promise attached to the error.
       throw await causeOf(error);
     }
   }
 
-  /** At most so many rows behind one place and before another. */
+  /** Returns up to `limit` entries between `after` and `end`, both exclusive. */
   range(after: string, end: string, limit: number): Map<string, Uint8Array> {
     const start = Buffer.from(after, "latin1");
     const rows = new Map<string, Uint8Array>();
@@ -60,7 +60,7 @@ export class LmdbDatabase implements NativeDatabase {
     return this.#closing;
   }
 
-  /** Only when nobody ever wrote totals, or they are damaged. */
+  /** Counts all rows. Used only if the totals are missing or damaged. */
   #recount(): EngineStats {
     const stats = { keys: 0, bytes: 0 };
     for (const { key, value } of this.#database.getRange({ start: Buffer.from([0, 0]) })) {

@@ -1,13 +1,13 @@
 /**
- * The engine over LMDB: a B+tree in one file, read through a mapping of it into memory. For more
- * keys than memory holds, read far more often than written.
+ * The storage engine on LMDB, a B+tree in one memory-mapped file. It suits read-heavy data sets
+ * whose keys do not fit in memory.
  *
- * A piece of rows is one transaction. LMDB writes its pages, syncs, then writes the page that makes
- * them count, through a handle that syncs by itself; only then the piece is confirmed. The library
- * also offers to write that page before the sync, and to leave the syncs out: neither is used here.
- * The mapping grows with the file; its end is the end of the disk.
+ * Each batch is one transaction. LMDB writes the data pages, syncs, and then writes the meta page
+ * through a synchronous descriptor. Only then does the batch complete. The library's options to
+ * write the meta page before the sync or to skip syncs are not used. The mapping grows with the
+ * file, so only the disk limits the size.
  *
- * LMDB lets several processes open one directory. Whoever opens it keeps others out.
+ * LMDB allows several processes to open one directory, so the caller must lock it.
  */
 import { assert } from "../../../core/base/assert.ts";
 import { EMPTY_BYTES } from "../../../core/base/bytes.ts";
@@ -48,32 +48,32 @@ import { LmdbDatabase } from "./lmdb-database.ts";
 import { type NativeEngine, type OpenedNativeEngine, closeOnError } from "./native-engine.ts";
 
 export interface LmdbOptions {
-  /** How many bytes the disk has left; what the file system says, unless a test knows better. */
+  /** Returns the free disk space. Tests override it; the default queries the file system. */
   readonly freeBytes?: () => number;
-  /** The digest of long keys, to make them collide in a test. */
+  /** The digest function for long keys. Tests override it to force collisions. */
   readonly digest?: KeyDigest;
 }
 
 const SETTINGS = {
-  // A name with a dot in it is a directory too.
+  // Treat the path as a directory even if its name contains a dot.
   noSubdir: false,
   encoding: "binary",
   keyEncoding: "binary",
   overlappingSync: false,
-  // A batch is in one piece without it. With it, a failed one also rejects a promise that nobody
-  // can reach, and ends the process without a word.
+  // A batch is atomic without this option. With it, a failed batch also rejects an internal
+  // promise, and the unhandled rejection ends the process.
   eventTurnBatching: false,
 } as const;
 
 const SLOTS = 256;
-/** Behind every place of its partition: no bucket begins with this byte. */
+/** Sorts after every key of a partition, because no bucket name starts with this byte. */
 const KEY_UPPER_BOUND = "\xff";
 
-/** Where a key lies, or would lie, and the stored bytes there. */
+/** The database key at which a key is or would be stored, and the bytes stored there. */
 interface Lookup {
   readonly dbKey: string;
   readonly stored: RowRead;
-  /** Slots before it that may be those of the key. */
+  /** Earlier damaged slots that may belong to the key. */
   readonly damaged: readonly string[];
 }
 
@@ -91,8 +91,9 @@ export class LmdbEngine implements NativeEngine {
   }
 
   /**
-   * Opens the rows in this directory; the engine starts when its events are known. Rejects with
-   * `LibraryMissing` without the package, with the error of the library when it cannot open.
+   * Opens the store in this directory. Call `start` on the result to get the engine. Rejects with
+   * `MissingPackageError` if the package is not installed, and with the library's error if the
+   * store cannot be opened.
    */
   static async open(path: string, options: LmdbOptions = {}): Promise<OpenedNativeEngine> {
     const lmdb = await importOptional("lmdb", () => import("lmdb"));
@@ -131,12 +132,12 @@ export class LmdbEngine implements NativeEngine {
     this.#committer.flush();
   }
 
-  /** In the order of places, which is nearly that of keys. */
+  /** Returns rows in database key order, which is key order except among long keys. */
   scan(partition: number, from: ScanPosition | undefined, limit: number): ScanSlice {
-    assert(limit > 0, `scan limit ${limit}`);
+    assert(limit > 0, `scan limit must be positive (got ${limit})`);
     const prefix = partitionPrefix(partition);
     const after = from === undefined ? prefix : String(from);
-    // One more tells whether this slice is the last.
+    // One extra entry shows whether this slice is the last.
     const range = this.#range(after, prefix + KEY_UPPER_BOUND, limit + 1);
     const dbKeys = new Set([...range.keys(), ...this.#committer.uncommitted(prefix, after)]);
     const inOrder = [...dbKeys].sort((left, right) => (left < right ? -1 : 1));
@@ -175,7 +176,10 @@ export class LmdbEngine implements NativeEngine {
     this.#committer.put(dbKey, withChecksum(isLongDbKey(dbKey) ? withKey(key, row) : row));
   }
 
-  /** A damaged slot goes with the key: that it is another one's is as good as impossible. */
+  /**
+   * Also clears the key's damaged slots. A digest collision with another key is practically
+   * impossible.
+   */
   #remove(key: Key, { dbKey, stored, damaged }: Lookup): void {
     if (stored === undefined) return;
     this.#committer.adjustTotals(-1, -key.length - storedRowBytes(dbKey, key, stored));
@@ -197,8 +201,9 @@ export class LmdbEngine implements NativeEngine {
   }
 
   /**
-   * A damaged slot may be that of the key or not. So long as it is not found behind it, the key is
-   * damaged and not absent; its next write goes to the first free slot, where it is found again.
+   * A damaged slot may belong to this key. Unless the key is found in a later slot, it is reported
+   * as damaged, not absent. Its next write goes to the first free slot, where later lookups find
+   * it.
    */
   #findLong(partition: number, key: Key): Lookup {
     const dbKeys = longKeyPrefix(partition, key, this.#digest(key));
@@ -219,10 +224,10 @@ export class LmdbEngine implements NativeEngine {
       else if (content.length === 0) vacant ??= dbKey;
       else if (storedKey(content) === key) return { dbKey, stored, damaged };
     }
-    throw new Error(`${SLOTS} keys of one digest`);
+    throw new Error(`more than ${SLOTS} keys have the same digest`);
   }
 
-  /** A tree that cannot be walked is not a partition without rows: the node must stop. */
+  /** A failed iteration stops the node, because it must not pass for an empty partition. */
   #range(after: string, end: string, limit: number): Map<string, Uint8Array> {
     try {
       return this.#db.range(after, end, limit);
@@ -233,7 +238,7 @@ export class LmdbEngine implements NativeEngine {
   }
 }
 
-/** What the statistics hold for the row that is there. */
+/** Returns the size that the existing row contributes to the totals. */
 function storedRowBytes(dbKey: string, key: Key, stored: RowRead): number {
   if (stored === undefined || stored === DAMAGED) return 0;
   const length = rowLength(stored);

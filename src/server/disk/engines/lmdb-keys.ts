@@ -1,18 +1,18 @@
 /**
- * Where the row of a key lies in LMDB, whose keys end at 1978 bytes while ours reach 4161.
+ * The key layout in LMDB. LMDB keys are limited to 1978 bytes, while Gramme keys can have 4161.
  *
- *     short key   [partition u16 | key]                                   up to 1977 bytes
- *     long key    [partition u16 | its first bytes | SHA-256 | slot u8]   always 1978 bytes
+ *     short key   [partition u16 | key]                              up to 1977 bytes
+ *     long key    [partition u16 | key prefix | SHA-256 | slot u8]   always 1978 bytes
  *
- * So the length alone tells which it is. Behind a long place the key stands before the row, because
- * the place does not hold all of it:
+ * The length distinguishes the two forms. The database key holds only part of a long key, so the
+ * value includes the full key:
  *
- *     stored      [length of the key u16 | key | row]
+ *     value       [key length u16 | key | row]
  *
- * Two long keys of one place are as good as impossible, and cost nothing to get right: the second
- * one takes the next slot. A slot with nothing in it ends the search, so a row that is removed
- * before another one leaves a vacant slot behind: no bytes under a good checksum, where there is
- * always a key otherwise.
+ * A digest collision is practically impossible but cheap to handle: the second key takes the next
+ * slot. A missing slot ends the search, so removing a key that precedes another leaves a vacant
+ * slot. A vacant slot is an empty value with a valid checksum; an occupied one always contains a
+ * key.
  */
 import { hash } from "node:crypto";
 import { decodeBinaryString } from "../../../core/base/bytes.ts";
@@ -27,7 +27,7 @@ const DIGEST_BYTES = 32;
 const KEY_PREFIX_BYTES = DB_KEY_BYTES_MAX - PARTITION_BYTES - DIGEST_BYTES - 1;
 const LENGTH_BYTES = 2;
 
-/** The SHA-256 of a long key, as a binary string; another one only to test collisions. */
+/** Returns the SHA-256 of a long key as a binary string. Tests replace it to force collisions. */
 export type KeyDigest = (key: Key) => string;
 
 export const digestOf: KeyDigest = (key) => {
@@ -43,7 +43,7 @@ export function shortDbKey(partition: number, key: Key): string {
   return partitionPrefix(partition) + key;
 }
 
-/** The place of slot 0 of a long key, without the slot. */
+/** Returns the database key of a long key without its final slot byte. */
 export function longKeyPrefix(partition: number, key: Key, digest: string): string {
   return partitionPrefix(partition) + key.slice(0, KEY_PREFIX_BYTES) + digest;
 }
@@ -52,12 +52,12 @@ export function slotDbKey(prefix: string, slot: number): string {
   return prefix + String.fromCharCode(slot);
 }
 
-/** The slot behind the one of this place. */
+/** Returns the database key of the following slot. */
 export function nextSlot(dbKey: string): string {
   return slotDbKey(dbKey.slice(0, -1), dbKey.charCodeAt(dbKey.length - 1) + 1);
 }
 
-/** Whether nobody's row lies in a slot that is passed on the way to others. */
+/** Returns whether the entry is an empty slot that only keeps later slots reachable. */
 export function isVacant(dbKey: string, stored: Uint8Array): boolean {
   return (
     isLongDbKey(dbKey) && stored.length === CHECKSUM_BYTES && verifyChecksum(stored) !== DAMAGED
@@ -68,12 +68,12 @@ export function isLongDbKey(dbKey: string): boolean {
   return dbKey.length === DB_KEY_BYTES_MAX;
 }
 
-/** What every place of a partition begins with. */
+/** Returns the prefix of all database keys of a partition. */
 export function partitionPrefix(partition: number): string {
   return String.fromCharCode(partition >>> 8, partition & 0xff);
 }
 
-/** What lies at a place; nothing when it is damaged or vacant. */
+/** Decodes a stored entry. Returns undefined if it is missing, damaged or vacant. */
 export function entryOf(dbKey: string, stored: Uint8Array | undefined): RowEntry | undefined {
   const row = verifyChecksum(stored);
   if (row === undefined || row === DAMAGED) return undefined;
@@ -82,13 +82,13 @@ export function entryOf(dbKey: string, stored: Uint8Array | undefined): RowEntry
   return { key: dbKey.slice(PARTITION_BYTES) as Key, row };
 }
 
-/** The key whose row lies there; of a long one the beginning, which is all that a place tells. */
+/** Returns the key in a database key. For a long key, only the prefix is available. */
 export function keyAt(dbKey: string): Key {
   const end = isLongDbKey(dbKey) ? PARTITION_BYTES + KEY_PREFIX_BYTES : dbKey.length;
   return dbKey.slice(PARTITION_BYTES, end) as Key;
 }
 
-/** How long the key before a row is, with its length. */
+/** Returns the size of the length field and key that precede the row of a long key. */
 export function bytesBeforeRow(key: Key): number {
   return LENGTH_BYTES + key.length;
 }
@@ -109,7 +109,7 @@ export function storedRow(stored: Uint8Array): Uint8Array {
   return stored.subarray(rowStart(stored));
 }
 
-/** Checked bytes: what a checksum covers has the form it was written in. */
+/** Needs no bounds check, because the checksum has been verified. */
 function rowStart(stored: Uint8Array): number {
   return LENGTH_BYTES + stored[0]! * 0x100 + stored[1]!;
 }

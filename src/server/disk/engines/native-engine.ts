@@ -1,27 +1,30 @@
 /**
- * The rows of a library, opened: what they are is known, and who hears the events of their engine
- * is not.
+ * The types shared by the LMDB and LevelDB engines. They open in two steps: `open` reads the state
+ * of the store, and `start` attaches the event listener.
  */
 import type { Engine, EngineEvents } from "../../../core/storage/engine.ts";
 import type { StoreMark } from "../../../core/storage/store-mark.ts";
 import type { NativeDatabase } from "./group-committer.ts";
 
 export interface NativeEngine extends Engine {
-  /** How far the rows have come. */
+  /** The current store mark. */
   readonly mark: StoreMark;
 }
 
 export interface OpenedNativeEngine {
   readonly mark: StoreMark;
-  /** Nobody ever wrote to it. */
+  /** The store has never been written to. */
   readonly isEmpty: boolean;
-  /** Once. */
+  /** Creates the engine. Call it at most once. */
   start(events: EngineEvents): NativeEngine;
-  /** Waits for what is under way. The engine closes it too: the first one does it, for all. */
+  /**
+   * Closes the database after pending operations finish. The engine also closes it; only the first
+   * call has an effect.
+   */
   close(): Promise<void>;
 }
 
-/** What `look` finds in a library that was just opened; when it fails, nobody holds it open. */
+/** Runs `read` on a newly opened database, and closes the database if it fails. */
 export async function closeOnError<Result>(
   database: NativeDatabase,
   read: () => Promise<Result>,

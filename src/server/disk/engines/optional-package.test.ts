@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { MissingPackageError, importOptional } from "./optional-package.ts";
 
-test("a library that is not installed is told by name, with what to do", async () => {
+test("optional package: the error names the missing package and the install command", async () => {
   const missing = "a-package-that-is-not-there";
   const loading = importOptional(missing, () => import(missing) as Promise<unknown>);
   await assert.rejects(loading, (error) => {

@@ -1,6 +1,6 @@
 /**
- * The packages of the library engines are the operator's choice and come with native code, so they
- * are not installed along with this one, and looked for only when their engine is chosen.
+ * Loads the LMDB and LevelDB packages on demand. They contain native code, so they are optional
+ * peer dependencies that the operator installs only for the chosen engine.
  */
 export class MissingPackageError extends Error {
   override readonly name = "MissingPackageError";
@@ -8,8 +8,7 @@ export class MissingPackageError extends Error {
 
   constructor(packageName: string, cause: unknown) {
     super(
-      `the "${packageName}" package could not be loaded: install the version that package.json names ` +
-        `under peerDependencies, npm install ${packageName}@<version>`,
+      `could not load the "${packageName}" package: run npm install ` + `${packageName}@<version> with the version listed under peerDependencies in ` + "package.json",
       { cause },
     );
     this.packageName = packageName;
