@@ -87,7 +87,10 @@ async function check(
   let keys = 0;
   for (const [index, number] of completed.entries()) {
     const found = storedNumber(engine, index);
-    assert.ok(found >= number, `write ${number} to key ${index} was completed, but ${found} is stored`);
+    assert.ok(
+      found >= number,
+      `write ${number} to key ${index} was completed, but ${found} is stored`,
+    );
     if (found >= 0) keys += found % 2 === 0 ? 3 : 2;
     highest = Math.max(highest, found);
   }
@@ -110,6 +113,10 @@ function storedNumber(engine: Engine, index: number): number {
   const [number, other] = writerKeys(index).map(read) as [number, number];
   assert.equal(number, other, "a write was applied partially");
   const third = number % 2 === 0 ? number : -1;
-  assert.equal(read(toggledKey(index)), third, "a removal is missing, or a write was applied partially");
+  assert.equal(
+    read(toggledKey(index)),
+    third,
+    "a removal is missing, or a write was applied partially",
+  );
   return number;
 }

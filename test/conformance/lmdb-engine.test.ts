@@ -186,7 +186,11 @@ test("lmdb engine: a full disk rejects a whole write, in write order", async () 
   await instance.settle();
   write("refused", 3);
   engine.write([{ partition: 1, key: keyOf("b", "before"), row: undefined }], 5);
-  assert.equal(engine.get(1, keyOf("b", "before")), undefined, "a removal may use the reserved space");
+  assert.equal(
+    engine.get(1, keyOf("b", "before")),
+    undefined,
+    "a removal may use the reserved space",
+  );
   engine.flush();
   assert.equal(engine.get(1, keyOf("b", "refused")), undefined);
   await instance.settle();

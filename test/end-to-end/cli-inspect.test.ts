@@ -151,9 +151,9 @@ test("inspect: rows that are not those which the identity knows are told", async
   const dir = await stored(3, { store: OPTIONS.newStoreId, writes: 4 });
   const { code, stdout } = await gramme(["inspect", dir]);
   assert.equal(code, 0);
-  assert.match(stdout, /its rows are older than it.*the next start draws a new actor/);
+  assert.match(stdout, /the rows are older than the identity.*the next start uses a new actor/);
   const same = await stored(3, { store: OPTIONS.newStoreId, writes: 3 });
-  assert.match((await gramme(["inspect", same])).stdout, /stopped in order/);
+  assert.match((await gramme(["inspect", same])).stdout, / clean shutdown/);
 });
 
 test("inspect: a whole store, with all fields", async () => {
@@ -227,10 +227,10 @@ test("inspect: text for people, and the exit code, say what is damaged", async (
   const whole = await gramme(["inspect", dir]);
   assert.equal(whole.code, 0);
   assert.match(whole.stdout, /node n1 of cluster c1/);
-  assert.match(whole.stdout, /stopped in order/);
+  assert.match(whole.stdout, / clean shutdown/);
   assert.match(whole.stdout, /SEGMENT +STATE +BYTES/);
   assert.match(whole.stdout, /100 keys/);
-  assert.match(whole.stdout, /nothing is wrong that a start would see/);
+  assert.match(whole.stdout, /no problems that affect startup/);
   corrupt(segmentPath(dir, 2), HEAD_BYTES + RECORD_BYTES - 1);
   const damaged = await gramme(["inspect", dir, "--keys"]);
   assert.equal(damaged.code, 6);
@@ -244,7 +244,7 @@ test("inspect: a torn end is told, is no damage, and is left where it is", async
   fs.appendFileSync(segmentPath(dir, 1), new Uint8Array(50).fill(1));
   const report = await inspected(dir, 0, "--check");
   assert.equal(report.log.findings["tornBytes"], 50);
-  assert.match((await gramme(["inspect", dir])).stdout, /50 bytes of a write that was under way/);
+  assert.match((await gramme(["inspect", dir])).stdout, /50 bytes of an incomplete write/);
 });
 
 test("inspect: a check finds what a hint file hides", async () => {
@@ -274,12 +274,12 @@ test("inspect: losses are accepted with --yes alone, and then what is left is go
   const before = state(dir);
   const asked = await gramme(["inspect", dir, "--accept-losses"]);
   assert.equal(asked.code, 2);
-  assert.match(asked.stdout, /what is left is the truth from now on/);
+  assert.match(asked.stdout, /makes the remaining records authoritative/);
   assert.match(asked.stderr, /add --yes/);
   assert.deepEqual(state(dir), before);
   const accepted = await gramme(["inspect", dir, "--accept-losses", "--yes", "--json"]);
   assert.equal(accepted.code, 0, accepted.stderr);
-  assert.match(accepted.stderr, /accepted: what was lost before byte \d+ of segment 2/);
+  assert.match(accepted.stderr, /accepted the loss of records before byte \d+ of segment 2/);
   const report = JSON.parse(accepted.stdout) as Report;
   assert.equal(report.log.loss, null);
   assert.equal(report.log.totals["keys"], 99);
@@ -293,20 +293,17 @@ test("inspect: what is no data directory, or is in use, is refused, and nothing 
   const nowhere = join(root, "nowhere");
   const missing = await gramme(["inspect", nowhere]);
   assert.equal(missing.code, 5);
-  assert.match(missing.stderr, /nowhere: it is not there/);
+  assert.match(missing.stderr, /nowhere: it does not exist/);
   assert.equal(fs.existsSync(nowhere), false);
   fs.mkdirSync(nowhere);
-  assert.match((await gramme(["inspect", nowhere])).stderr, /no node has kept anything in it/);
+  assert.match((await gramme(["inspect", nowhere])).stderr, /it contains no node data/);
   assert.deepEqual(fs.readdirSync(nowhere), []);
 
   const dir = await stored(3);
   const holder = openDataDirectory(dir);
   const held = await gramme(["inspect", dir]);
   assert.equal(held.code, 5);
-  assert.match(
-    held.stderr,
-    new RegExp(`in use by the process ${process.pid}; stop that node first`),
-  );
+  assert.match(held.stderr, new RegExp(`in use by process ${process.pid}; stop that node first`));
   await new Promise((done) => holder.close(done));
   assert.equal((await gramme(["inspect", dir])).code, 0);
   assert.equal((await gramme(["inspect"])).code, 2);

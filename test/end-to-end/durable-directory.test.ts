@@ -149,7 +149,7 @@ test("durable: a second process on a directory is told who has it, and disturbs 
     const second = await solo.refused(...args);
     assert.equal(second.code, 5);
     const { pid } = holder.process;
-    assert.match(second.stderr, new RegExp(`held: it is in use by the process ${pid}; stop that`));
+    assert.match(second.stderr, new RegExp(`held: it is in use by process ${pid}; stop that`));
   }
   const inspected = await gramme(["inspect", solo.dir]);
   assert.equal(inspected.code, 5);
@@ -174,8 +174,8 @@ test("durable: another node, cluster, layout or engine is refused by name, and c
     [["--peers", peers], /on solo".*on other solo"/],
     [["--partitions", "64"], /of 256 partitions.*of 64 partitions/],
     [["--placement", "ring"], /placed balanced.*placed ring/],
-    [["--engine", "lmdb"], /was written by the engine log, and the settings name lmdb/],
-    [["--engine", "level"], /was written by the engine log, and the settings name level/],
+    [["--engine", "lmdb"], /was written by the log engine, but the settings specify lmdb/],
+    [["--engine", "level"], /was written by the log engine, but the settings specify level/],
   ];
   for (const [args, result] of cases) {
     const { code, stdout, stderr } = await solo.refused(...args);
@@ -220,7 +220,10 @@ test("durable: a path that is a file, or lies below one, is refused", async () =
       dir,
     ]);
     assert.equal(code, 5);
-    assert.match(stderr, /it is not a directory, or lies below a file; name a directory/);
+    assert.match(
+      stderr,
+      /it is not a directory, or one of its parents is a file; specify a directory/,
+    );
   }
 });
 

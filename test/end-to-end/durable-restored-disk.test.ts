@@ -215,7 +215,7 @@ test("put back: a node that finds too few others waits, says why, and stops when
       assert.ok(existsSync(join(cluster.directory(0), "log")));
       assert.ok(!existsSync(join(cluster.directory(0), "log.given-up-1")));
       const inspected = await gramme(["inspect", cluster.directory(0)]);
-      assert.match(inspected.stdout, /its rows were put back: a start asks other members/);
+      assert.match(inspected.stdout, /restored data: the next start runs the restore check/);
     }
     await cluster.start(2);
     await cluster.start(0, ["--discard-restored-data"]);

@@ -36,7 +36,11 @@ test("log engine, always: a power failure neither loses nor resurrects rows", ()
     for (let boot = 0; boot < 8; boot++) {
       assert.equal(scenario.open(), undefined);
       scenario.checkRecovered();
-      assert.equal(scenario.engine.findings.lostRegions, 0, "a torn write was mistaken for corruption");
+      assert.equal(
+        scenario.engine.findings.lostRegions,
+        0,
+        "a torn write was mistaken for corruption",
+      );
       runWorkload(scenario, scenario.random.integer(250));
       if (scenario.random.chance(0.2)) scenario.close();
       if (scenario.random.chance(0.3)) scenario.kill();

@@ -110,7 +110,11 @@ test("log engine: stops after a failed sync or append and keeps acknowledged wri
       const { acknowledged } = scenario;
       scenario.engine.flush();
       scenario.settle();
-      assert.equal(scenario.acknowledged, acknowledged, "a write was acknowledged after the failure");
+      assert.equal(
+        scenario.acknowledged,
+        acknowledged,
+        "a write was acknowledged after the failure",
+      );
       scenario.disk.faults.disableFaults();
       scenario.crash();
       assert.equal(scenario.open(), undefined);

@@ -257,7 +257,9 @@ export class LogScenario {
       const found = [INITIAL, ...written].findLast((each) => isSame(each.row, row));
       assert.ok(found !== undefined, `${id} has a value that was never written to it`);
       const description =
-        row === undefined ? "was acknowledged and is absent" : "is older than the acknowledged write";
+        row === undefined
+          ? "was acknowledged and is absent"
+          : "is older than the acknowledged write";
       assert.ok(found.sequence >= least.sequence, `${id} ${description}`);
     }
     return damaged;

@@ -85,7 +85,11 @@ for (const damage of ["rot", "breakSector"] as const) {
       // Compaction reads more than a sector at a time, and may find the damage first.
       if (damage === "rot") assert.equal(damaged, damagedRows);
       else assert.ok(damaged >= damagedRows);
-      assert.equal(scenario.engine.stats().bytes, after, "a read found damage that the scrub missed");
+      assert.equal(
+        scenario.engine.stats().bytes,
+        after,
+        "a read found damage that the scrub missed",
+      );
       assert.equal(scrubbed(scenario).damagedRows, 0, "a damaged row is counted only once");
       // At least the same rows are damaged after a restart.
       scenario.drain();

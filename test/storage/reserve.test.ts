@@ -79,7 +79,11 @@ test("reserve: writes continue during compaction while there is space for both",
   reserve.endMove(2500);
   assert.equal(reserve.tryConsume(500), true, "writes may use the space that compaction freed");
   reserve.beginMove(reserve.compactionBudget);
-  assert.equal(reserve.tryConsume(100), false, "writes may not use the space set aside for compaction");
+  assert.equal(
+    reserve.tryConsume(100),
+    false,
+    "writes may not use the space set aside for compaction",
+  );
   reserve.endMove(0);
   assert.equal(reserve.compactionBudget, 0);
 });

@@ -54,7 +54,7 @@ function describeShutdown({
     return "this directory is a copy: the next start uses a new actor ID";
   }
   if (hasMatchingRows === false) {
-    return "the rows are older than the identity or from another store: the next start uses a " + "new actor ID";
+    return "the rows are older than the identity or unrelated: the next start uses a new actor ID";
   }
   if (isClean === true) return "clean shutdown: the next start resumes with this identity";
   return "unclean shutdown: the next start raises the boot floor";
@@ -103,8 +103,8 @@ function printFindings({ findings, totals, loss, check }: LogDocument): void {
     lines.push("to fix such a key, overwrite it or let another replica repair it");
   }
   if (loss !== null) {
-    const fingerprint = `before byte ${loss.offset} of segment ${loss.segment}`;
-    lines.push(colorize("red", `lost: records with unknown keys, ${fingerprint}`), LOSS_EXPLANATION);
+    const position = `before byte ${loss.offset} of segment ${loss.segment}`;
+    lines.push(colorize("red", `lost: records with unknown keys, ${position}`), LOSS_EXPLANATION);
     lines.push("see --accept-losses");
   }
   if (check === null) {
@@ -119,8 +119,7 @@ function printFindings({ findings, totals, loss, check }: LogDocument): void {
   lines.forEach((line, at) => print(`${(at === 0 ? "findings" : "").padEnd(11)}${line}`));
 }
 
-const LOSS_EXPLANATION: string =
-  "earlier records may be stale, so their keys read as damaged";
+const LOSS_EXPLANATION: string = "earlier records may be stale, so their keys read as damaged";
 
 function printKeys(keys: readonly KeyDocument[], total: number): void {
   print("");

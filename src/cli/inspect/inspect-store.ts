@@ -129,7 +129,8 @@ export async function recover(path: string, disk: Disk): Promise<RecoveredLog> {
   const log = await new Promise<RecoveredLog | { readonly problem: string }>((recovered) => {
     recoverLog(disk, options, recovered);
   });
-  if ("problem" in log) throw new DirectoryError(path, log.problem, "the directory was not modified");
+  if ("problem" in log)
+    throw new DirectoryError(path, log.problem, "the directory was not modified");
   return log;
 }
 
@@ -174,7 +175,7 @@ function checkAll(
 
 /** The callback of a `DryRunDisk` operation, which always succeeds. */
 
-type Done = (callback: "done") => void;
+type Done = (result: "done") => void;
 
 /**
  * A read-only view of a disk that reports every modification as done without performing it.

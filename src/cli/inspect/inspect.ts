@@ -127,7 +127,6 @@ class CheckProgress {
   }
 }
 
-
 /**
  * Accepts the loss of records. Returns the position of the loss, or undefined if there is none.
  * Throws a DirectoryError. The order of the steps makes a crash at any point safe:
@@ -165,11 +164,11 @@ async function markUnclean(directory: DataDirectory): Promise<void> {
 async function writeOrThrow(
   { path }: DataDirectory,
   subject: string,
-  write: (callback: (callback: AppendResult) => void) => void,
+  write: (callback: (result: AppendResult) => void) => void,
 ): Promise<void> {
-  const callback = await new Promise<AppendResult>(write);
-  if (callback === "done") return;
-  const problem = callback === "full" ? "the disk is full" : callback.problem;
+  const result = await new Promise<AppendResult>(write);
+  if (result === "done") return;
+  const problem = result === "full" ? "the disk is full" : result.problem;
   throw new DirectoryError(
     path,
     `${subject} cannot be written: ${problem}`,

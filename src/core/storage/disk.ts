@@ -46,8 +46,8 @@ export interface Disk {
   /** Returns fewer bytes at the end of the file, and none past the end or for a missing file. */
   read(file: string, offset: number, length: number): Uint8Array | typeof UNREADABLE;
   /** Creates the file if needed. The caller must not modify `pieces` until `onDone` is called. */
-  append(file: string, pieces: readonly Uint8Array[], onDone: (onDone: AppendResult) => void): void;
-  sync(file: string, onDone: (onDone: "done" | DiskError) => void): void;
+  append(file: string, pieces: readonly Uint8Array[], onDone: (result: AppendResult) => void): void;
+  sync(file: string, onDone: (result: "done" | DiskError) => void): void;
   /** Truncates the file at `from`, or deletes it if `from` is 0. The file need not exist. */
-  remove(file: string, from: number, onDone: (onDone: "done" | DiskError) => void): void;
+  remove(file: string, from: number, onDone: (result: "done" | DiskError) => void): void;
 }

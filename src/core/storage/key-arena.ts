@@ -69,7 +69,11 @@ export class KeyArena {
     if (free !== undefined) return this.#takeFree(length, free);
     const size = LENGTH_BYTES + length;
     if (this.#used + size > CHUNK_BYTES) {
-      assert(this.#chunks.length < CHUNKS_MAX, "the store holds more than {} MiB of keys", CHUNKS_MAX);
+      assert(
+        this.#chunks.length < CHUNKS_MAX,
+        "the store holds more than {} MiB of keys",
+        CHUNKS_MAX,
+      );
       this.#chunks.push(new Uint8Array(CHUNK_BYTES));
       this.#used = 0;
     }

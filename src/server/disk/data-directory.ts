@@ -69,7 +69,6 @@ function acquireLock(path: string, mode: "read-write" | "read-only"): DirectoryL
   }
 }
 
-
 /**
  * Waits for a disk operation that the boot depends on. Rejects with a DirectoryError that names the
  * directory and `description` if the operation fails.
@@ -82,9 +81,12 @@ export async function awaitDiskWrite(
   const result = await new Promise<AppendResult>(start);
   if (result === "done") return;
   const problem = result === "full" ? "the disk is full" : result.problem;
-  throw new DirectoryError(path, `${description} cannot be written: ${problem}`, "free some disk space");
+  throw new DirectoryError(
+    path,
+    `${description} cannot be written: ${problem}`,
+    "free some disk space",
+  );
 }
-
 
 /** Longer than the timestamp granularity of the file system. */
 const TICK_MS = 25;

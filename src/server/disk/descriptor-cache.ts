@@ -132,7 +132,7 @@ export class DescriptorCache {
   }
 }
 
-function evictsBefore(remaining: FileState, right: FileState): boolean {
-  if (remaining.isUnsynced !== right.isUnsynced) return right.isUnsynced;
-  return remaining.lastUse < right.lastUse;
+function evictsBefore(left: FileState, right: FileState): boolean {
+  if (left.isUnsynced !== right.isUnsynced) return right.isUnsynced;
+  return left.lastUse < right.lastUse;
 }

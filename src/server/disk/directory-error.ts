@@ -20,7 +20,12 @@ export class DirectoryError extends Error {
     if (code === undefined) throw error;
     if (code === "ENOTDIR" || code === "EEXIST") {
       const hint = "specify a directory, or a path where one can be created";
-      return new DirectoryError(path, "it is not a directory, or one of its parents is a file", hint, error);
+      return new DirectoryError(
+        path,
+        "it is not a directory, or one of its parents is a file",
+        hint,
+        error,
+      );
     }
     return new DirectoryError(
       path,

@@ -83,7 +83,11 @@ test("file disk: appends, reads, lists, truncates and deletes files, and finds t
   assert.deepEqual(disk.read("one", 4, 1), bytes());
   assert.deepEqual(disk.read("one", 5, 1), bytes());
   const read = disk.read("one", 0, 4);
-  assert.equal(Object.getPrototypeOf(read), Uint8Array.prototype, "read returns a plain Uint8Array, whose slice() copies");
+  assert.equal(
+    Object.getPrototypeOf(read),
+    Uint8Array.prototype,
+    "read returns a plain Uint8Array, whose slice() copies",
+  );
   assert.equal(await remove(disk, "one", 9), "done");
   assert.equal(await remove(disk, "one", 2), "done");
   assert.deepEqual(disk.read("one", 0, 9), bytes(1, 2));
@@ -223,7 +227,11 @@ test("file disk: combines an append and a sync into one durable write to preallo
   assert.equal(fs.statSync(join(directory, "log")).size, 14);
   await both(numbered(2));
   await answered<"done" | DiskError>((callback) => disk.close(callback));
-  assert.equal(fs.statSync(join(directory, "log")).size, 16, "a clean shutdown truncates the preallocated zeros");
+  assert.equal(
+    fs.statSync(join(directory, "log")).size,
+    16,
+    "a clean shutdown truncates the preallocated zeros",
+  );
 });
 
 test("file disk: inline appends report a full disk and I/O errors", async (t) => {
@@ -292,7 +300,7 @@ test("file disk: after the first failure, operations return the same error witho
     ],
     [
       { writev: (_, __, ___, callback) => void setImmediate(callback, null, 0) },
-      /write .*log \(the system took no bytes/,
+      /write .*log \(the system wrote no bytes/,
     ],
     [
       { open: (_, __, ___, callback) => void setImmediate(callback, failure("EMFILE"), -1) },
@@ -303,7 +311,7 @@ test("file disk: after the first failure, operations return the same error witho
         writev: (_, __, ___, callback) => void setImmediate(callback, failure("ENOSPC"), 0),
         ftruncate: (_, __, callback) => void setImmediate(callback, failure("EIO")),
       },
-      /cut back .*log \(EIO/,
+      /truncate .*log \(EIO/,
     ],
     // The first sync also syncs the directory.
     [{ fsync: (_, callback) => void setImmediate(callback, failure("EIO")) }, /sync .*gramme-disk/],
@@ -452,7 +460,11 @@ test("file disk: leaks no descriptor when a read and an append open a file concu
   assert.deepEqual(disk.read("log", 0, 9), bytes(1, 2, 3));
   assert.equal(openCount, 1);
   await answered<unknown>((callback) => disk.close(callback));
-  assert.equal(openCount, -1, "the directory descriptor, whose open was not counted, is closed too");
+  assert.equal(
+    openCount,
+    -1,
+    "the directory descriptor, whose open was not counted, is closed too",
+  );
 });
 
 test("file disk: a read during a delete returns the whole file or nothing", async (t) => {
@@ -524,7 +536,7 @@ test("file disk: a callback that throws does not affect other operations", async
 test("file disk: asserts on invalid file names and path traversal", (t) => {
   const disk = open(t);
   for (const name of ["", ".", "..", ".lock", "a/b", "../a", "a\0b"]) {
-    assert.throws(() => disk.sync(name, () => {}), /no name of a file/);
+    assert.throws(() => disk.sync(name, () => {}), /is not a valid file name/);
     assert.deepEqual(disk.read(name, 0, 1), bytes());
   }
 });
@@ -538,7 +550,7 @@ test("file disk: rejects a path that is not a directory, naming the path and a r
       (error) => {
         assert.ok(error instanceof DirectoryError);
         assert.equal(error.path, wrong);
-        assert.match(error.message, /not a directory.*name a directory/);
+        assert.match(error.message, /not a directory.*specify a directory/);
         return true;
       },
     );
@@ -569,5 +581,5 @@ test("file disk: rejects a directory without permission, naming the path and a r
     try { new FileDisk(${JSON.stringify(path)}) } catch (error) { console.log(error.message) }`;
   const output = execFileSync(process.execPath, ["--input-type=module", "-e", program]).toString();
   assert.ok(output.includes(path));
-  assert.match(output, /EACCES.*give the user of this process the right/);
+  assert.match(output, /EACCES.*give the user of this process read and write permission/);
 });

@@ -6,7 +6,6 @@
  */
 import type { AppendResult } from "../../core/storage/disk.ts";
 
-
 export type SyscallError = NodeJS.ErrnoException | null;
 
 /**

@@ -58,7 +58,7 @@ for (const engine of ENGINE_KINDS) {
     cpSync(backup, rows, { recursive: true });
     const setBack = await open(dir, engine);
     assert.equal(setBack.reason, "restored");
-    assert.match(setBack.findings, /set back/);
+    assert.match(setBack.findings, /rolled back/);
     assert.notDeepEqual(setBack.identity.actor, since.identity.actor);
     await boot(setBack, 0);
     const next = await open(dir, engine);

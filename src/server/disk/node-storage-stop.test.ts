@@ -75,7 +75,7 @@ for (const [engine, tree] of [
     put(made, 10);
     await new Promise<void>((closed) => made.close(closed));
     assert.match(log[0]!, /could not be written: EIO/);
-    await assert.rejects(storage.close(true), /did not stop in order: .*EIO/);
+    await assert.rejects(storage.close(true), /did not shut down cleanly: .*EIO/);
     assert.equal(await wasClean(dir), false);
   });
 }
@@ -95,7 +95,7 @@ test("node storage: log: a failed sync during shutdown is reported and makes the
   replaceSync(t, () => (_, result) => void setImmediate(result, error));
   await new Promise<void>((closed) => made.close(closed));
   assert.match(log[0]!, /could not sync .*manifest/);
-  await assert.rejects(storage.close(true), /did not stop in order/);
+  await assert.rejects(storage.close(true), /did not shut down cleanly/);
   assert.equal(await wasClean(dir), false);
 });
 

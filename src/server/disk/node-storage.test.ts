@@ -359,7 +359,7 @@ test("node storage: a directory belongs to one process, node, cluster, engine an
     [settings(dir), { ...OWNER, nodeId: "n2" }, /node "n1"/],
     [settings(dir), { ...OWNER, clusterId: "d" }, /cluster "c"/],
     [settings(dir), { ...OWNER, layout: "3 replicas on n1 n2 n3" }, /1 replicas on n1.*3 replicas/],
-    [settings(dir, { engine: "lmdb" }), OWNER, /engine log.*lmdb/],
+    [settings(dir, { engine: "lmdb" }), OWNER, /log engine.*lmdb/],
   ] as const;
   for (const [requested, owner, expected] of rejections) {
     await assert.rejects(NodeStorage.open(requested, owner), (error: unknown) => {

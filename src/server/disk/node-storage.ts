@@ -287,7 +287,11 @@ export class NodeStorage {
     }
     if (!isClean || this.#problem === undefined) return;
     const problem = `the node did not shut down cleanly: ${this.#problem}`;
-    throw new DirectoryError(this.#directory.path, problem, "the next start will recover as after a crash");
+    throw new DirectoryError(
+      this.#directory.path,
+      problem,
+      "the next start will recover as after a crash",
+    );
   }
 
   #checkResult(result: AppendResult): void {
@@ -371,7 +375,9 @@ function detectDataLoss(
   // The unverified rows were quarantined, or an operator deleted them.
   if (isEmpty && !isVerified) return "";
   if (isEmpty && rows?.writes !== 0) return "all rows are missing";
-  return isBehind(mark, rows) ? "the rows are older than the node identity: they were rolled back" : "";
+  return isBehind(mark, rows)
+    ? "the rows are older than the node identity: they were rolled back"
+    : "";
 }
 
 function isNonEmpty(finding: string): boolean {
@@ -430,7 +436,6 @@ class LazyEngine implements EngineEvents {
     else this.#events.failed(problem);
   }
 }
-
 
 /** Older than any layout that a cluster has agreed on. */
 const PLACEHOLDER_LAYOUT = new Layout({

@@ -77,8 +77,8 @@ export function pickCompactionTarget(
   if (best === undefined || first === undefined || dead <= bytes * ratio) return undefined;
   const isBestEmpty = best.end - bestMoved > best.end * ratio;
   if (!isBestEmpty && (first === lastCreated || !segments.isReplaceable(first))) return undefined;
-  const victim = isBestEmpty ? best : first;
-  return movedBytes(victim, segments) <= (freeBytes ?? Infinity) ? victim : undefined;
+  const target = isBestEmpty ? best : first;
+  return movedBytes(target, segments) <= (freeBytes ?? Infinity) ? target : undefined;
 }
 
 /** Returns an upper bound of the bytes that compacting this segment appends. */

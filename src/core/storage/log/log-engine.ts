@@ -340,13 +340,13 @@ export class LogEngine implements Engine {
     this.#nextBackoffRounds = BACKOFF_ROUNDS_MIN;
     const unhinted = this.#nextUnhinted();
     const shouldCompact = this.#isCompactionNext || unhinted === undefined;
-    const victim = shouldCompact
+    const target = shouldCompact
       ? pickCompactionTarget(this.#segments, this.#isLowOnSpace ? Infinity : undefined)
       : undefined;
-    if (victim !== undefined) this.#isLowOnSpace = false;
-    this.#isCompactionNext = victim === undefined;
-    if (victim !== undefined && this.#hasSpaceFor(movedBytes(victim, this.#segments))) {
-      return this.#compact(victim);
+    if (target !== undefined) this.#isLowOnSpace = false;
+    this.#isCompactionNext = target === undefined;
+    if (target !== undefined && this.#hasSpaceFor(movedBytes(target, this.#segments))) {
+      return this.#compact(target);
     }
     return unhinted === undefined ? undefined : this.#createHintJob(unhinted);
   }
@@ -365,8 +365,8 @@ export class LogEngine implements Engine {
   #nextWhenFull(): BackgroundJob | undefined {
     if (this.#isRefillDue) return this.#refill();
     this.#isRefillDue = true;
-    const victim = pickCompactionTarget(this.#segments, this.#reserve.compactionBudget);
-    if (victim !== undefined) return this.#compactWhenFull(victim);
+    const target = pickCompactionTarget(this.#segments, this.#reserve.compactionBudget);
+    if (target !== undefined) return this.#compactWhenFull(target);
     this.#backOff();
     return undefined;
   }

@@ -105,7 +105,7 @@ test("recovery: rejects a newer manifest or segment version and changes nothing"
     new DataView(bytes.buffer).setUint32(checked, crc32c(bytes, 0, checked, 0));
     const before = disk.copy().files;
     const log = recover(disk);
-    assert.match("problem" in log ? log.problem : "", /has format 2, and this program reads 1/);
+    assert.match("problem" in log ? log.problem : "", /has format 2, and this release reads 1/);
     assert.deepEqual(disk.files, before);
   }
 });

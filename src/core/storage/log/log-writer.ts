@@ -267,8 +267,7 @@ function appendAndSync(disk: Disk, file: string, pieces: readonly Uint8Array[]):
 }
 
 const DISK_FULL: DiskError = {
-  problem:
-    "the disk is full and the reserve is used up: free some space, then restart the node",
+  problem: "the disk is full and the reserve is used up: free some space, then restart the node",
 };
 
 /** Scratch space for the record being encoded. `append` is not reentrant. */

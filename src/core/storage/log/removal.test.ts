@@ -74,7 +74,10 @@ test("removal: compaction copies it while an older segment may hold the key", ()
     }
   }
   assert.ok(!logFiles(disk).includes("segment-0000000002.log"), "nothing was compacted");
-  assert.ok(logFiles(disk).includes("segment-0000000001.log"), "the first segment was compacted too");
+  assert.ok(
+    logFiles(disk).includes("segment-0000000001.log"),
+    "the first segment was compacted too",
+  );
 });
 
 test("removal: removing all keys frees almost all space", () => {

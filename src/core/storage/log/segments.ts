@@ -60,7 +60,11 @@ export class Segments implements Iterable<Segment> {
   }
 
   add(segment: Segment): void {
-    assert(segment.number > (this.#last?.number ?? 0), "segment {} was added out of order", segment.number);
+    assert(
+      segment.number > (this.#last?.number ?? 0),
+      "segment {} was added out of order",
+      segment.number,
+    );
     this.#byNumber.set(segment.number, segment);
     this.#last = segment;
   }

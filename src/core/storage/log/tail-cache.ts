@@ -34,7 +34,12 @@ export class TailCache {
   chunkFor(segment: number, offset: number, size: number): TailChunk {
     const last = this.#chunks.at(-1);
     if (last !== undefined && last.segment === segment && last.used + size <= last.bytes.length) {
-      assert(last.start + last.used === offset, "gap in the tail cache before offset {} of segment {}", offset, segment);
+      assert(
+        last.start + last.used === offset,
+        "gap in the tail cache before offset {} of segment {}",
+        offset,
+        segment,
+      );
       return last;
     }
     const bytes = new Uint8Array(Math.max(size, this.#chunkBytes));

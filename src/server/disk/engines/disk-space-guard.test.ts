@@ -22,5 +22,8 @@ test("disk space guard: reserves space for a whole write and releases it after t
   guard.onCommitStarted();
   assert.ok(!guard.tryReserve(1, 1, true), "a removal may not exceed the free space");
   freeBytes = 80 * MIB;
-  assert.ok(guard.tryReserve(1, 100, false), "the free space is checked again when a write does not fit");
+  assert.ok(
+    guard.tryReserve(1, 100, false),
+    "the free space is checked again when a write does not fit",
+  );
 });

@@ -8,7 +8,9 @@ export class MissingPackageError extends Error {
 
   constructor(packageName: string, cause: unknown) {
     super(
-      `could not load the "${packageName}" package: run npm install ` + `${packageName}@<version> with the version listed under peerDependencies in ` + "package.json",
+      `could not load the "${packageName}" package: run npm install ` +
+        `${packageName}@<version> with the version listed under peerDependencies in ` +
+        "package.json",
       { cause },
     );
     this.packageName = packageName;
